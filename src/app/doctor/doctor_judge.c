@@ -332,6 +332,24 @@ static void judge_versions(struct judging *j)
     }
 }
 
+static void judge_groups(struct judging *j, const struct doctor_cluster *cluster)
+{
+    if (cluster->groups_lost > 0) {
+        find(j, DOCTOR_FAIL, "groups_lost", "data groups that are lost, with their streams: %u",
+             cluster->groups_lost);
+        advise(j, "flotilla groups ls names them; docs/operations.md, \"Data groups\"");
+    } else if (cluster->groups_waiting > 0) {
+        find(j, DOCTOR_FAIL, "groups_waiting", "data groups most of whose nodes are away: %u",
+             cluster->groups_waiting);
+        advise(j, "start the nodes that flotilla groups ls names");
+    } else if (cluster->groups_unsettled > 0) {
+        find(j, DOCTOR_WARN, "groups_unsettled",
+             "data groups that are still being copied, and may bear less: %u",
+             cluster->groups_unsettled);
+        advise(j, "flotilla groups ls shows how far they are");
+    }
+}
+
 static void judge_members(struct judging *j)
 {
     const struct doctor_cluster *cluster = &j->facts->cluster;
@@ -358,6 +376,9 @@ static void judge_members(struct judging *j)
         advise(j, "flotilla invite prints the line for another machine");
     } else {
         find(j, DOCTOR_OK, "members_fine", "%s", bears.text);
+    }
+    if (cluster->has_leader) {
+        judge_groups(j, cluster);
     }
     judge_versions(j);
 }

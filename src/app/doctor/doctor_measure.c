@@ -122,7 +122,12 @@ static void list_members(struct examination *e)
     struct doctor_cluster *cluster = &e->facts->cluster;
     const json_t *rows = json_object_get(e->status, "members");
     const json_t *level = json_object_get(e->status, "level");
+    const json_t *groups = json_object_get(e->status, "groups");
     cluster->has_leader = json_is_true(json_object_get(e->status, "known_leader"));
+    cluster->groups_lost = (uint32_t)client_number(groups, "lost");
+    cluster->groups_waiting = (uint32_t)client_number(groups, "waiting");
+    cluster->groups_unsettled =
+        (uint32_t)(client_number(groups, "count") - client_number(groups, "settled"));
     cluster->level = (uint32_t)client_number(level, "level");
     cluster->level_known = (uint32_t)client_number(level, "known");
     for (size_t i = 0; i < json_array_size(rows) && cluster->count < DOCTOR_MEMBERS_MAX; i++) {

@@ -262,6 +262,9 @@ static void the_cluster_is_judged(void **state)
     WITH(other->version[0] = '2', "warn:version_differs");
     WITH(facts.cluster.level = 1, "warn:level_low");
     WITH(facts.cluster.has_leader = false, "fail:no_leader");
+    WITH(facts.cluster.groups_lost = 1, "fail:groups_lost");
+    WITH(facts.cluster.groups_waiting = 1, "fail:groups_waiting");
+    WITH(facts.cluster.groups_unsettled = 1, "warn:groups_unsettled");
     WITH(facts.cluster.count = 2, "warn:bears_nothing");
     WITH(facts.cluster.count = 1, "");
 }
