@@ -124,7 +124,7 @@ def main():
     gate = Gate("docs", __doc__)
     gate.arguments()
     tree = Tree(gate.root)
-    for path in [*sorted(gate.root.glob("*.md")), *sorted((gate.root / "docs").rglob("*.md")),
+    for path in [*sorted(gate.root.glob("*.md")), *sorted(gate.root.glob("*/README.md")), *sorted((gate.root / "docs").rglob("*.md")),
                  *sorted((gate.root / "tests").glob("*/README.md")), *sorted((gate.root / "examples").glob("*/README.md"))]:
         text = path.read_text()
         gate.checked += 1

@@ -30,6 +30,9 @@ PICTURES = [
     ("releases", "/ui/releases/checkout", "rolled", 20),
     ("queues", "/ui/queues/ORDERS?show=dead", "shells", 0),
     ("logs", f"/ui/logs?since=2m&query={urllib.parse.quote(REVENUE)}", "", 1),
+    ("keys", "/ui/keys?key=shop/open", "shop/open", 0),
+    ("tree", "/ui/tree?path=/services/prices", "ephemeral", 0),
+    ("cluster", "/ui/cluster", "n3", 0),
 ]
 
 

@@ -10,6 +10,8 @@ import itertools
 import os
 import pathlib
 import pwd
+import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -156,6 +158,13 @@ def the_console_the_pages_and_the_demo_are_there():
         print("#", sh(f"LANG=C systemd-analyze security --threshold={tenths} {unit}.service").splitlines()[-1])
 
 
+def the_readmes_ten_minutes_go_as_told():
+    blocks = re.findall(r"```console\n(.*?)```", pathlib.Path("/source/README.md").read_text(), re.DOTALL)
+    script = "\n".join(["top=$(mktemp -d) && cd $top || exit", *re.findall(r"^\$ (.*)", "".join(blocks), re.MULTILINE), "flotilla logs notes; wait; rm -r $top"])
+    says(sh(f"sudo -u ann bash -c {shlex.quote(script)}"), "release 1 is stable", "has stored note 1", "passing", "| buy tea", "number=1 bytes=7", "release 2 was ROLLED BACK")
+    sh("flotilla remove notes")
+
+
 def services_outlive_a_restart_and_a_crash_of_the_server():
     with CONFIG.open("a") as config:
         config.write("run-as: guest\nsecret-file: /etc/flotilla/secret\n")
@@ -283,6 +292,7 @@ CASES = [
     an_admins_first_deploy_says_how_it_works,
     an_upgrade_under_load_fails_no_request_and_loses_no_write,
     the_console_the_pages_and_the_demo_are_there,
+    the_readmes_ten_minutes_go_as_told,
     services_outlive_a_restart_and_a_crash_of_the_server,
     the_sandbox_holds_services_and_lets_them_work,
     limits_are_those_of_cgroups,
