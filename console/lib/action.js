@@ -25,7 +25,7 @@ export function tell(text) {
 
 /* title; verb: on the button that does it; about: more to read; danger: a sentence on what cannot be undone;
  * fields: [{ name, label, value, help, type (an input's, or textarea), options: { value: label }, more attributes }];
- * command: words after "flotilla"; run(values): a promise (none: only the command is shown);
+ * command: words after "flotilla"; run(values, isOpen): a promise (none: only the command is shown);
  * done: what to tell then; after(answer, values).
  * about, danger and command may be functions of the values, done of the answer and the values. */
 export function act(action) {
@@ -48,14 +48,15 @@ async function submit(event, mine) {
   const element = event.target.closest('dialog');
   Object.assign(mine, { isRunning: true, error: null });
   try {
-    const answer = await action.run(values);
-    element.close();
+    const answer = await action.run(values, () => open === mine);
     tell(valueOf(action.done, answer, values) ?? `Done: ${action.title}`);
-    action.after?.(answer, values);
+    /* Who has gone on meanwhile is told, and stays where they are. */
+    if (open === mine) action.after?.(answer, values);
+    element.close();
   } catch (error) {
     if (!(error instanceof Refusal)) reportError(error);
     mine.error = error;
-    if (!element.open) tell(`Failed: ${action.title}: ${error.message}`);
+    if (open !== mine) tell(`Failed: ${action.title}: ${error.message}`);
   }
   mine.isRunning = false;
   reloadAll();
@@ -74,9 +75,11 @@ function field({ label, help, options, type = 'text', ...attributes }, values) {
 function dialog(mine) {
   const { action, values, error, isRunning, key } = mine;
   const danger = valueOf(action.danger, values);
-  const hasFields = action.fields?.length > 0;
+  /* Enter in a field submits: neither one more press nor a key that is still down may do harm. */
+  const isWary = Boolean(danger) && !action.fields?.some(one => one.required && values[one.name] === '');
+  const onkeydown = event => { if (event.repeat && event.key === 'Enter' && event.target.localName !== 'textarea') event.preventDefault(); };
   const onclose = () => { if (open === mine) open = null; };
-  return h('dialog', { key, 'aria-labelledby': 'action-title', mounted: element => element.showModal(), onclose },
+  return h('dialog', { key, 'aria-labelledby': 'action-title', mounted: element => element.showModal(), onclose, onkeydown },
     h('form.stack', { onsubmit: event => submit(event, mine) },
       h('h2', { id: 'action-title' }, action.title),
       action.about && h('div', valueOf(action.about, values)),
@@ -85,9 +88,9 @@ function dialog(mine) {
       action.command && h('div', h('p.muted.small', 'The same from a shell'), command(valueOf(action.command, values))),
       error && refusal(error),
       h('.row.end',
-        h('button', { type: 'button', autofocus: !hasFields && Boolean(danger), onclick: event => event.target.closest('dialog').close() },
+        h('button', { type: 'button', autofocus: isWary, onclick: event => event.target.closest('dialog').close() },
           action.run ? 'Cancel' : 'Close'),
-        action.run && h(danger ? 'button.danger' : 'button.primary', { type: 'submit', autofocus: !hasFields && !danger, 'aria-disabled': isRunning },
+        action.run && h(danger ? 'button.danger' : 'button.primary', { type: 'submit', autofocus: !action.fields?.length && !danger, 'aria-disabled': isRunning },
           action.verb ?? action.title))));
 }
 

@@ -47,6 +47,8 @@ function refusalOf(response, text) {
  * missing: what a 404 gives instead of a Refusal. */
 export async function request(method, url, options = {}) {
   const { query, json, signal, timeout = 15_000, secret = token(), as = 'json' } = options;
+  /* Even escaped, they would be resolved, and the request be one for something else. */
+  if (/\/\.\.?(\/|$)/.test(url.split('?')[0])) throw new Refusal(400, 'bad_input', 'A browser cannot name what is called "." or "..": use the command line.');
   let response, bytes;
   try {
     response = await fetch(withQuery(url, query), {

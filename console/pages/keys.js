@@ -3,15 +3,14 @@ import { act, actionButton } from '../lib/action.js';
 import { del, get, Refusal, request } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { bytes } from '../lib/format.js';
-import { badge, card, command, empty, facts, heading, link, notice, show } from '../lib/parts.js';
+import { badge, card, command, empty, facts, heading, link, show } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { history, releases } from './keys_history.js';
-import { folderHref, folderOf, inPath, isReachable, keyHref, nameOf, ofText, ofUrl, textOf } from './keys_names.js';
+import { folderHref, folderOf, inPath, keyHref, nameOf, ofText, ofUrl, textOf } from './keys_names.js';
 import { changedMeanwhile, curl, download, fromBase64, pager, payload, valueFields, valueOf, withValue, words } from './stores.js';
 
 const AT_A_TIME = 100;
 const LIVE = { topics: ['keys'] };
-const UNREACHABLE = 'A browser cannot name the keys "." and "..": use flotilla kv for them.';
 
 const kvUrl = key => `/v1/kv/${inPath(key)}`;
 const putUrl = (key, index, flags) => `${kvUrl(key)}?cas=${index}${flags === '0' ? '' : `&flags=${flags}`}`;
@@ -23,7 +22,6 @@ function putCommand(key, index, flags, values) {
 }
 
 async function put(key, index, flags, values) {
-  if (!isReachable(key)) throw new Refusal(400, 'bad_input', UNREACHABLE);
   if (await request('PUT', putUrl(key, index, flags), { body: valueOf(values) })) return;
   throw new Refusal(409, 'conflict', `Nothing was written: ${index === 0 ? 'there is such a key already' : 'the key was changed or deleted meanwhile'}.`);
 }
@@ -126,7 +124,7 @@ function keyView(page, source, key, session) {
       up: crumbs(folderOf(key)), badge: row?.session && badge('busy', 'locked'),
       actions: row && [remove(page, key, row), h('button.primary', { type: 'button', onclick: () => edit(source, key) }, 'Edit')],
     }),
-    !isReachable(key) ? notice('warn', UNREACHABLE) : missing || show(source, () => [
+    missing || show(source, () => [
       card({ title: 'Value', actions: h('button.small', { type: 'button', onclick: () => download(row.value, name) }, 'Download') }, payload(row.value)),
       card('About', facts([
         ['Size', bytes(row.size)], ['Flags', row.flags], ['Modify index', row.modify_index], ['Create index', row.create_index],
@@ -146,7 +144,7 @@ export default function (page) {
     read: async (what, options) =>
       ({ folder: what.folder, ...await get(`/v1/flotilla/keys?stale&limit=${AT_A_TIME}&prefix=${what.prefix}&from=${what.from}`, options) }),
   });
-  const one = page.watch(() => key() && isReachable(key()) && `/v1/flotilla/keys/${inPath(key())}?stale`, {
+  const one = page.watch(() => key() && `/v1/flotilla/keys/${inPath(key())}?stale`, {
     ...LIVE,
     read: (url, options) => get(url, options).then(row => ({ ...row, value: fromBase64(row.value) })),
   });

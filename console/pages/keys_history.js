@@ -39,7 +39,7 @@ async function rollBack(prefix, version) {
 
 async function askToGoBack(page, prefix, version) {
   try {
-    const diff = await get(path`/v1/flotilla/config/diff/${prefix}`, { query: { from: version } });
+    const diff = await get(path`/v1/flotilla/config/diff/${prefix}`, { query: { from: version }, signal: page.signal });
     act({
       title: `Roll ${prefix} back to version ${version}`, verb: 'Roll back', about: difference(page, prefix, diff, { Now: 'after', Then: 'before' }),
       danger: `${plural(diff.count, 'key')} will change for all readers, and so will any that is changed before you confirm. This can be taken back in turn.`,
@@ -47,7 +47,7 @@ async function askToGoBack(page, prefix, version) {
       run: () => rollBack(prefix, version),
     });
   } catch (error) {
-    tell(`Failed: ${error.message}`);
+    if (!page.signal.aborted) tell(`Failed: ${error.message}`);
   }
 }
 

@@ -24,9 +24,8 @@ export function nameOf(key) {
   return text === null ? String.fromCharCode(...bytes).replace(/[^ -~]|\\/g, escaped) : text.replace(/[\t\n\\]|^ | $/g, escaped);
 }
 
-/* As one part of a path, since a browser would resolve a/../b. The keys "." and ".." it resolves even so. */
+/* As one part of a path, since a browser would resolve a/../b. */
 export const inPath = key => key.replaceAll('/', '%2F');
-export const isReachable = key => key !== '.' && key !== '..';
 
 export const folderOf = key => key.slice(0, key.lastIndexOf('/') + 1);
 export const folderHref = prefix => href('keys', '', { prefix });

@@ -92,13 +92,13 @@ export function messages(page, source, stream) {
 }
 
 /* The node replays some at a time. */
-async function replay(name, first, to, progress) {
+async function replay(name, [first, to], progress, isOpen) {
   const refused = [];
   for (let from = first; from;) {
     const answer = await post(path`/v1/flotilla/queues/${name}/replay`, undefined, { query: { from, to } });
     progress.replayed += answer.replayed;
     refused.push(...answer.refused);
-    from = progress.isOpen() && answer.next;
+    from = isOpen() && answer.next;
   }
   if (refused.length > 0) {
     const [{ letter, error }] = refused;
@@ -107,17 +107,13 @@ async function replay(name, first, to, progress) {
   return progress.replayed;
 }
 
-function replayButton(label, title, name, [from, to], line) {
+function replayButton(label, title, name, range, line) {
   const progress = { replayed: 0 };
   return actionButton(label, {
     title, verb: 'Replay', command: line,
     about: () => [h('p', 'Each becomes a new message of its subject, for all consumers of that.'),
       progress.replayed > 0 && h('p', { role: 'status' }, `Replayed so far: ${progress.replayed}. Cancel stops it.`)],
-    run() {
-      const dialog = document.querySelector('dialog');
-      progress.isOpen = () => dialog.open;
-      return replay(name, from, to, progress);
-    },
+    run: (_, isOpen) => replay(name, range, progress, isOpen),
     done: replayed => `Replayed ${plural(replayed, 'letter')}`,
   }, label === 'Replay' ? 'small' : '');
 }

@@ -40,12 +40,24 @@ function rollback({ name, release, releases, stable }) {
   };
 }
 
-function ordersOf(page, service) {
+/* The API promotes the newest release, which need not be the one that the dialog names any more. */
+function promote({ name, release: { number } }, source) {
+  return {
+    danger: `Release ${number} skips what is left of its steps and its watch: after that only you take it back.`,
+    async run() {
+      if (source.data?.release.number !== number) throw new Refusal(409, 'conflict', `Nothing was promoted: release ${number} is not the newest any more.`);
+      return order(name, 'promote');
+    },
+  };
+}
+
+function ordersOf(page, source) {
+  const service = source.data;
   const { name, kind, state, release } = service;
   const plain = (label, word, more) => ({ title: `${label} ${name}`, command: [word, name], run: () => order(name, word), ...more });
   const [isJob, isStopped] = [kind === 'job', state === 'stopped'];
   return {
-    Promote: !release.ended && !isStopped && plain('Promote', 'promote', { danger: `Release ${release.number} skips what is left of its steps and its watch: after that only you take it back.` }),
+    Promote: !release.ended && !isStopped && plain('Promote', 'promote', promote(service, source)),
     Run: isJob && !isStopped && plain('Run', 'run', { command: ['job', 'run', name], after: answer => page.setQuery({ run: answer.run }) }),
     Start: isStopped && plain('Start', 'start'),
     'Roll back': rollback(service),
@@ -59,8 +71,9 @@ function ordersOf(page, service) {
   };
 }
 
-export function orderButtons(page, service) {
+export function orderButtons(page, source) {
+  const service = source.data;
   const limits = service.may_deploy ? {} : { run: null, danger: null, about: notice('idle', h('strong', 'Not allowed here. '), RIGHT) };
-  return service.state !== 'removing' && Object.entries(ordersOf(page, service)).map(([label, action]) =>
+  return service.state !== 'removing' && Object.entries(ordersOf(page, source)).map(([label, action]) =>
     action && actionButton(label, { ...action, ...limits }, ['Promote', 'Run', 'Start'].includes(label) ? 'primary' : ''));
 }

@@ -141,7 +141,7 @@ export default function (page) {
       !service.may_deploy && ' · You may only look: each button shows its command.',
     ];
     return [
-      heading(name, { up: [link('Releases', 'releases')], badge: service && stateBadge(service.state), about, actions: service && orderButtons(page, service) }),
+      heading(name, { up: [link('Releases', 'releases')], badge: service && stateBadge(service.state), about, actions: service && orderButtons(page, source) }),
       show(source, body),
     ];
   };

@@ -82,6 +82,18 @@ def a_shell_reads_shown_words_as_they_were(world, tab):
     check(read.split("\0")[:-1] == words and "\x1b" not in line and "\u202e" not in line, line)
 
 
+def a_dialog_ignores_a_held_key_and_moves_nobody_who_has_left(world, tab):
+    open_frame(tab)
+    tab.js("""import('/ui/lib/action.js').then(({ act }) => act({
+      title: 'Slow', run: () => new Promise(done => { globalThis.answer = done; }), after: () => { globalThis.isMoved = true; } }))""")
+    tab.until("the dialog", lambda: tab.focused() == "Slow")
+    tab.call("Input.dispatchKeyEvent", type="keyDown", key="Enter", text="\r", windowsVirtualKeyCode=13, autoRepeat=True)
+    check(tab.js("!globalThis.answer"), "a key that was still down has confirmed")
+    tab.press("Enter")
+    visit(tab, "/ui/none", "No such page")
+    check(tab.js("answer(); new Promise(done => setTimeout(() => done(!globalThis.isMoved)))"), "a late answer leads elsewhere")
+
+
 def of_ten_thousand_rows_few_are_drawn(world, tab):
     open_frame(tab)
     drawn = tab.js("""Promise.all([import('/ui/lib/dom.js'), import('/ui/lib/table.js')]).then(([{ render }, { table }]) =>
@@ -228,7 +240,8 @@ def a_token_signs_in_is_revoked_and_signs_out(world, tab):
 
 CASES = [files_are_served_as_written_and_within_the_budget, paths_that_are_no_page_are_refused, a_link_from_another_site_opens_it,
          the_browser_refuses_to_make_markup_of_text, updates_keep_focus_selection_and_typed_text, a_shell_reads_shown_words_as_they_were,
-         of_ten_thousand_rows_few_are_drawn, a_tab_holds_one_long_poll_and_asks_nothing_while_hidden,
+         a_dialog_ignores_a_held_key_and_moves_nobody_who_has_left, of_ten_thousand_rows_few_are_drawn,
+         a_tab_holds_one_long_poll_and_asks_nothing_while_hidden,
          every_page_fits_a_phone_and_is_reached_by_keyboard,
          every_page_has_names_and_contrast_in_light_and_dark, nobody_is_asked_to_sign_in_while_there_are_no_tokens]
 HARMFUL = [every_page_goes_on_while_the_leader_is_killed, when_its_node_dies_it_says_so_offers_the_others_and_recovers]

@@ -91,7 +91,7 @@ def odd_keys_are_each_their_own(world, tab):
         tab.confirm()
         tab.until(f"{shown} alone is gone", lambda: "key=" not in tab.url() and len(tab.rows("keys")) == len(odd) - number - 1)
     tab.open("/ui/keys?key=..")
-    tab.see("cannot name")
+    tab.see("cannot name", "bad_input")
 
 
 def keys_are_made_and_a_folder_is_deleted_after_asking(world, tab):

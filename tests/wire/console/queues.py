@@ -99,7 +99,7 @@ def a_message_is_published_and_a_purge_asks(world, tab):
     tab.see("Messages\n2", within=".stats")
     tab.click("Purge")
     tab.see("2 messages", "for good", within="dialog")
-    check(tab.focused() != "Purge", "a key that is still down would purge")
+    check(tab.focused() == "Cancel", "one more Enter would purge")
     store(world, "NOTES", "NOTES.x", "came meanwhile")
     tab.confirm()
     tab.until("the later one stays", lambda: [row[0] for row in tab.rows("messages")] == ["3"])
