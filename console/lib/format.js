@@ -43,12 +43,14 @@ export function age(time) {
   return seconds === 0 ? '0 s' : duration(seconds * 1000);
 }
 
+/* In the reader's zone: 2026-12-25T18:04:59. */
+export const localTime = time => new Date(millis(time) - new Date(time).getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
+
 /* In the reader's zone: 18:04:59 today, else 2026-12-25 18:04:59. */
 export function clock(time) {
   if (!isNumber(millis(time))) return NONE;
-  const local = date => new Date(date - date.getTimezoneOffset() * 60_000).toISOString();
-  const text = local(new Date(time));
-  return text.slice(text.startsWith(local(new Date()).slice(0, 10)) ? 11 : 0, 19).replace('T', ' ');
+  const text = localTime(time);
+  return text.slice(text.startsWith(localTime(Date.now()).slice(0, 10)) ? 11 : 0).replace('T', ' ');
 }
 
 /* One word for a shell. What cannot be seen is written as bytes, in the $'..' of bash and zsh. */
@@ -59,7 +61,10 @@ export function quote(word) {
   return `$'${word.replace(/['\\]/g, '\\$&').replace(UNSEEN, escape)}'`;
 }
 
-export const shell = words => words.map(word => quote(String(word))).join(' ');
+export const shell = line => line.map(word => quote(String(word))).join(' ');
 
-/* The last words of a command, so that none is taken for a flag. */
-export const operands = (...words) => (words.some(word => word.startsWith('-')) ? ['--', ...words] : words);
+/* The words of a command that ends in names, so that none is taken for a flag. */
+export const words = (head, ...names) => [...head, ...(names.some(name => /^-./.test(name)) ? ['--'] : []), ...names];
+
+/* The words of a flag with its value; none without one. */
+export const flag = (name, value) => (!value ? [] : /^-/.test(value) ? [`--${name}=${value}`] : [`--${name}`, value]);

@@ -8,7 +8,8 @@ const compare = (a, b) => (typeof a === 'string' || typeof b === 'string' ? coll
 const slug = column => column.name.toLowerCase();
 const classOf = column => [column.numeric && 'numeric', column.wide && 'wide', column.class].filter(Boolean).join(' ');
 
-function filtered(rows, textOf, wanted) {
+/* The rows whose text has all the words. */
+export function filtered(rows, textOf, wanted) {
   const words = wanted.toLowerCase().split(/\s+/).filter(Boolean);
   if (!textOf || words.length === 0) return rows;
   return rows.filter(row => {
@@ -33,6 +34,12 @@ function head(column, order, setOrder) {
     column.sort ? h('button', { type: 'button', onclick: () => setOrder(order === first ? second : first) }, label) : label);
 }
 
+/* A field that is one parameter of the URL; `resets`: another, which means nothing once this one has changed. */
+export const filterField = (page, label, name, resets) => h('input', {
+  type: 'search', placeholder: label, 'aria-label': label, value: page.query(name),
+  oninput: event => page.setQuery({ [resets]: '', [name]: event.target.value }),
+});
+
 /* For a table whose pages the server cuts. */
 export function pager(number, size, total, turn) {
   const step = (label, to, isThere) =>
@@ -52,10 +59,7 @@ export function table(page, { label, rows, key, columns: all, filter, tools, ord
   const order = page.query(SORT) || first;
   const found = sorted(filtered(rows, filter, page.query(Q)), columns, order);
   const number = Math.max(1, Math.min(parseInt(page.query(PAGE)) || 1, Math.ceil(found.length / size)));
-  const search = filter && (rows.length > 0 || page.query(Q) !== '') && h('input', {
-    type: 'search', placeholder: `Filter ${label}`, 'aria-label': `Filter ${label}`, value: page.query(Q),
-    oninput: event => page.setQuery({ [Q]: event.target.value, [PAGE]: '' }),
-  });
+  const search = filter && (rows.length > 0 || page.query(Q) !== '') && filterField(page, `Filter ${label}`, Q, PAGE);
   return h('.table',
     (search || tools) && h('.tools', search, tools),
     rows.length === 0 && (rest.empty ?? empty(`No ${label}.`)),

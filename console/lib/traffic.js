@@ -1,6 +1,7 @@
 /* What goes through the gateways of all nodes, as `flotilla top` has it. Each node tells its counts since its start; what has
  * come since that node's last answer is added up, so a node that goes or comes makes no jump in a rate. */
 import { get, Refusal } from './api.js';
+import { nameOf } from './nodes.js';
 
 const HISTORY_MS = 120_000;
 const RECENT_MS = 10_000; /* what the numbers in tables are of */
@@ -134,7 +135,7 @@ async function askAll(members, signal) {
   };
   await Promise.all(Array.from({ length: AT_ONCE }, ask));
   const missing = others.filter(member => !answers.some(answer => answer.node.id === member.id));
-  return { answers, missing: missing.map(member => member.name || `node ${member.id}`) };
+  return { answers, missing: missing.map(nameOf) };
 }
 
 /* A source of what Traffic.add returns, with `nodes`: how many are in the sums, and `missing`: the names of the others. */

@@ -1,6 +1,7 @@
 /* What can be done to members, data groups and settings: actions for lib/action.js. */
 import { del, path, put } from '../lib/api.js';
 import { h } from '../lib/dom.js';
+import { words } from '../lib/format.js';
 import { consoleAt, nameOf } from '../lib/nodes.js';
 
 const choices = members => Object.fromEntries(members.map(member => [member.id, nameOf(member)]));
@@ -58,7 +59,7 @@ export function set({ name, value, help, min, max }) {
   return {
     title: `Set ${name}`, about: help,
     fields: [{ name: 'value', label: 'Value', value, ...(isNumber && { type: 'number', required: true, min, max, help: `From ${min} to ${max}.` }) }],
-    command: values => ['settings', 'set', name, given(values)],
+    command: values => words(['settings', 'set'], name, given(values)),
     run: values => put(path`/v1/flotilla/settings/${name}`, { value: given(values) }),
   };
 }

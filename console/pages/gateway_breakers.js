@@ -2,7 +2,7 @@
 import { actionButton } from '../lib/action.js';
 import { put } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { count, duration, operands } from '../lib/format.js';
+import { count, duration, words } from '../lib/format.js';
 import { badge, card, link, show } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { worse } from '../lib/traffic.js';
@@ -23,7 +23,7 @@ function orderAction(title, fields, of, first) {
     title, verb: 'Set',
     fields: [...fields, { name: 'order', label: 'The breaker shall be', options: ORDERS, value: first }],
     danger: ({ order }) => order === 'open' && 'No gateway sends it a request, also after a restart, until the breaker is set to auto.',
-    command: values => ['breaker', values.order, ...operands(...[whose(values).service || 'SERVICE', whose(values).instance].filter(Boolean))],
+    command: values => words(['breaker', values.order], ...[whose(values).service || 'SERVICE', whose(values).instance].filter(Boolean)),
     run: values => put('/v1/flotilla/breakers', { ...whose(values), order: values.order === 'close' ? 'closed' : values.order }),
   };
 }

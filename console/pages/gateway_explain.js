@@ -1,7 +1,7 @@
 /* A request's way through this node's gateway, as `flotilla route explain` tells it. Nothing is sent to a service. */
 import { request } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { bytes, count, duration, operands, percent, plural } from '../lib/format.js';
+import { bytes, count, duration, percent, plural, words } from '../lib/format.js';
 import { badge, card, command, empty, link, notice, show } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { breakerBadge } from './gateway_breakers.js';
@@ -106,7 +106,7 @@ export default function (page, isShown) {
           h('label.field.grow', h('span', 'URL'), h('input', { name: 'url', required: true, value: page.query('url'), placeholder: 'shop.example.com/api/orders', spellcheck: 'false' })),
           h('button.primary', 'Explain')),
         h('label.field', h('span', 'Headers, one a line'), h('textarea', { name: 'headers', rows: 2, value: headers, placeholder: 'X-Canary: yes', spellcheck: 'false' })),
-        what && command(['route', 'explain', ...what.headers.flatMap(header => ['-H', header]), ...operands(what.method, what.url)]))),
+        what && command(words(['route', 'explain', ...what.headers.flatMap(header => ['-H', header])], what.method, what.url)))),
       what ? show(source, told) : empty('Nothing is sent. It tells which route would take a request from this node’s machine, who would get it, and what would refuse it.'),
     ];
   };

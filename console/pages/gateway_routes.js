@@ -2,7 +2,7 @@
 import { actionButton } from '../lib/action.js';
 import { del, path, put, Refusal } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { count, operands, percent } from '../lib/format.js';
+import { count, flag, percent, words } from '../lib/format.js';
 import { ago, badge, card, empty, href, link, show, tags } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 
@@ -38,7 +38,6 @@ function routeOf({ host, path: prefix, service }) {
 }
 
 function addAction(known) {
-  const flag = (name, value) => (value ? [`--${name}`, value] : []);
   return {
     title: 'Add a route', verb: 'Add',
     fields: [
@@ -61,7 +60,7 @@ function routeActions(route) {
     h('a.button.small', { href: href('gateway', '', { tab: 'explain', method: [route.methods ?? []].flat()[0], url }), 'aria-label': `Explain route ${id}` }, 'Explain'),
     id.startsWith(FLEET) ? h('a.button.small', { href: href('releases', id.slice(FLEET.length)) }, 'Release') : actionButton('Remove', {
       title: `Remove route ${id}`, danger: 'Its requests go to a broader route, or get 404. Going back to the version before brings it again.',
-      command: ['route', 'rm', ...operands(id)], run: () => del(path`/v1/flotilla/routes/${id}`),
+      command: words(['route', 'rm'], id), run: () => del(path`/v1/flotilla/routes/${id}`),
     }, 'small'),
   ];
 }
@@ -85,8 +84,8 @@ export function routes(page, isShown) {
 }
 
 function changesOf({ changed, rows }) {
-  const words = changed.map(one => [one.new && 'new', one.kind, one.id].filter(Boolean).join(' '));
-  return tags(rows > changed.length ? [...words, `${count(rows - changed.length)} more`] : words);
+  const names = changed.map(one => [one.new && 'new', one.kind, one.id].filter(Boolean).join(' '));
+  return tags(rows > changed.length ? [...names, `${count(rows - changed.length)} more`] : names);
 }
 
 function rollbackButton({ version }, all) {

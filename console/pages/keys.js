@@ -2,12 +2,12 @@
 import { act, actionButton } from '../lib/action.js';
 import { del, get, Refusal, request } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { bytes } from '../lib/format.js';
+import { bytes, words } from '../lib/format.js';
 import { badge, card, command, empty, facts, heading, link, show } from '../lib/parts.js';
-import { table } from '../lib/table.js';
+import { filterField, table } from '../lib/table.js';
 import { history, releases } from './keys_history.js';
 import { folderHref, folderOf, inPath, keyHref, nameOf, ofText, ofUrl, textOf } from './keys_names.js';
-import { changedMeanwhile, curl, download, fromBase64, pager, payload, valueFields, valueOf, withValue, words } from './stores.js';
+import { changedMeanwhile, curl, download, fromBase64, pager, payload, valueFields, valueOf, withValue } from './stores.js';
 
 const AT_A_TIME = 100;
 const LIVE = { topics: ['keys'] };
@@ -86,12 +86,8 @@ function nameCell(folder, { key, folder: isFolder }) {
 }
 
 function folderView(page, source, folder) {
-  const begin = page.query('q');
-  const search = h('input', {
-    type: 'search', placeholder: 'Names that begin with', 'aria-label': 'Names that begin with', value: begin,
-    oninput: event => page.setQuery({ q: event.target.value, from: '' }),
-  });
-  const isWhole = !begin && !page.query('from');
+  const search = filterField(page, 'Names that begin with', 'q', 'from');
+  const isWhole = !page.query('q') && !page.query('from');
   return [
     heading(folder ? nameOf(folder) : 'Keys', {
       up: folder ? crumbs(folder).slice(0, -1) : [],

@@ -2,11 +2,11 @@
 import { act, tell } from '../lib/action.js';
 import { get, path, put } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { count, plural } from '../lib/format.js';
+import { count, plural, words } from '../lib/format.js';
 import { ago, card, empty, notice, show, tags } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { folderHref, nameOf, ofText, textOf } from './keys_names.js';
-import { encode, fromBase64, payload, words } from './stores.js';
+import { encode, fromBase64, payload } from './stores.js';
 
 const VERSIONS = 50;
 const KEYS_SHOWN = 10;

@@ -1,7 +1,7 @@
 /* Logs: lines by a search or a query, numbers by a query, and rules. All that is asked for stands in the URL. */
 import { get, Refusal } from '../lib/api.js';
 import { h, styles } from '../lib/dom.js';
-import { millis, operands } from '../lib/format.js';
+import { flag, millis, words } from '../lib/format.js';
 import { Lines, LOKI, nanos, QUERY_MS } from '../lib/lines.js';
 import { card, command, heading, link, show } from '../lib/parts.js';
 import { form, LEVELS, placeOf } from './logs_form.js';
@@ -24,9 +24,9 @@ const spanOf = since => parseInt(since) * UNITS[since.at(-1)];
 
 /* The fields of a search in LogQL. A trace's id is in a line's text or in its metadata: the stored lines' filters answer each
  * of the two, while a tail needs both in one query. */
-function queriesOf({ service, text: words, level, trace }) {
+function queriesOf({ service, text: part, level, trace }) {
   const levels = LEVELS[level]?.[1];
-  const base = `{service_name${service ? `=${text(service)}` : '=~".+"'}}${words && ` |= ${text(words)}`}${levels ? ` | detected_level=~"${levels}"` : ''}`;
+  const base = `{service_name${service ? `=${text(service)}` : '=~".+"'}}${part && ` |= ${text(part)}`}${levels ? ` | detected_level=~"${levels}"` : ''}`;
   if (!trace) return { queries: [base], whole: base };
   const anywhere = text(`(?s).*${trace.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')}.*`);
   return {
@@ -59,10 +59,9 @@ async function find({ queries, whole, since, until, isRaw }, known, signal) {
 
 function wordsOf({ whole, since, until, isRaw, fields }, found, isLive) {
   if (until) return null; /* the command has no such flag */
-  const flag = (name, value) => (value ? [`--${name}`, value] : []);
   const flags = [...flag('since', since !== '1h' && since), ...(found.promql ? ['--promql'] : []), ...(isLive && found instanceof Lines ? ['-f'] : [])];
-  if (isRaw || fields.level || /[^\w-]/.test(fields.trace) || /^query$|\{/.test(fields.service)) return ['logs', 'query', ...flags, ...operands(whole)];
-  return ['logs', ...flags, ...flag('grep', fields.text), ...flag('trace', fields.trace), ...(fields.service ? operands(fields.service) : [])];
+  if (isRaw || fields.level || /[^\w-]/.test(fields.trace) || /^query$|\{/.test(fields.service)) return words(['logs', 'query', ...flags], whole);
+  return words(['logs', ...flags, ...flag('grep', fields.text), ...flag('trace', fields.trace)], ...[fields.service].filter(Boolean));
 }
 
 export default function (page) {
@@ -90,8 +89,8 @@ export default function (page) {
   });
 
   const results = (what, data) => {
-    const words = wordsOf(what, data, isLive());
-    return [data instanceof Lines ? lines(data, what, volume()) : numbers(found), words && command(words)];
+    const line = wordsOf(what, data, isLive());
+    return [data instanceof Lines ? lines(data, what, volume()) : numbers(found), line && command(line)];
   };
 
   return () => {

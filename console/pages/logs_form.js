@@ -1,6 +1,6 @@
 /* The form of a search or a query, which puts what is asked for into the URL; and a query's fault, at its place. */
 import { h } from '../lib/dom.js';
-import { millis } from '../lib/format.js';
+import { localTime, millis } from '../lib/format.js';
 import { refusal } from '../lib/parts.js';
 
 const SPANS = { '5m': '5 minutes', '15m': '15 minutes', '1h': 'hour', '6h': '6 hours', '24h': '24 hours', '7d': '7 days', '30d': '30 days' };
@@ -18,14 +18,17 @@ function fault(query, error) {
   return h('.stack.tight', { id: 'fault' }, refusal(error), line && h('pre', part(0, column - 1), h('mark', part(column - 1) || ' ')));
 }
 
-const localTime = ms => (ms ? new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19).replace(/:00$/, '') : '');
+const inField = ms => (ms ? localTime(ms).replace(/:00$/, '') : '');
+
+export const followButton = (page, isLive) =>
+  h('button.small', { type: 'button', onclick: () => page.setQuery({ live: isLive ? '' : 1, until: '' }) }, isLive ? 'Pause' : 'Follow');
 
 /* what: is asked for now; services: names to choose from; again(): for the same once more. */
 export function form(page, what, { error, services, again }) {
   const onsubmit = event => {
     event.preventDefault();
     const { end, until, since, ...values } = Object.fromEntries(new FormData(event.target));
-    const isSame = until === localTime(what.until); /* the field has no milliseconds */
+    const isSame = until === inField(what.until); /* the field has no milliseconds */
     const then = isSame ? page.query('until') : new Date(until ? millis(until) + 999 : Date.now()).toISOString();
     const url = page.hrefWith({ ...values, since: since === '1h' ? '' : since, until: end && then });
     if (url === page.hrefWith({})) again();
@@ -58,6 +61,6 @@ export function form(page, what, { error, services, again }) {
       !what.isRaw && searchFields(what.fields),
       field('In the last', choice('since', what.since, Object.entries({ ...SPANS, [what.since]: SPANS[what.since] ?? what.since }))),
       field('Until', choice('end', what.until ? 'then' : '', [['', 'now'], ['then', 'a time']])),
-      what.until > 0 && h('input', { type: 'datetime-local', step: 1, name: 'until', 'aria-label': 'That time', value: localTime(what.until) }),
+      what.until > 0 && h('input', { type: 'datetime-local', step: 1, name: 'until', 'aria-label': 'That time', value: inField(what.until) }),
       h('button.primary', what.isRaw ? 'Run' : 'Search')));
 }

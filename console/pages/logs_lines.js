@@ -4,6 +4,7 @@ import { h } from '../lib/dom.js';
 import { clock, count, duration, plural } from '../lib/format.js';
 import { ROWS_MAX } from '../lib/lines.js';
 import { badge, card, empty, link, notice, refusal } from '../lib/parts.js';
+import { followButton } from './logs_form.js';
 
 const OLDER_LINES = 200;
 const SHORT_MAX = 600; /* letters of a line that is not opened */
@@ -40,7 +41,7 @@ function opened(page, { labels, text, ms }, { whole, since }) {
   const fields = fieldsOf(text).slice(0, FIELDS_MAX);
   const trace = labels.trace_id ?? fields.find(([name]) => /^trace_?id$/i.test(name))?.[1];
   const service = labels.service_name;
-  const only = (name, value) => h('a', { href: page.hrefWith({ tab: 'query', query: `${whole} | ${name}=${JSON.stringify(value)}` }), title: 'Only lines with this' }, value);
+  const only = (name, value) => h('a', { href: page.hrefWith({ tab: 'query', query: `${whole}${whole.includes('#') ? '\n' : ' '}| ${name}=${JSON.stringify(value)}` }), title: 'Only lines with this' }, value);
   return h('.opened.stack.tight',
     h('pre', text),
     h('.columns', pairs('Labels', Object.entries(labels).map(([name, value]) => [name, only(name, value)])), pairs('Fields', fields)),
@@ -120,13 +121,12 @@ export function linesView(page, isLive) {
   function draw(lines, what, volume) {
     const { rows, notes, tail } = lines;
     const isAway = isLive() && page.status.error?.status === 0;
-    const toggle = h('button.small', { type: 'button', onclick: () => page.setQuery({ live: isLive() ? '' : 1, until: '' }) }, isLive() ? 'Pause' : 'Follow');
     const first = rows.includes(stop) ? stop : rows[0];
     return [
       (isAway || tail === 'lost') && notice('warn', 'The tail has broken off, and is dialled again; the lines of meanwhile come then. ', !isAway && 'A proxy in between must pass WebSockets.'),
       notes.length > 0 && notice('warn', h('strong', 'Lines may be missing'), notes.map(note => h('p', note))),
       volume,
-      card({ title: `${lines.hasOlder ? 'The newest ' : ''}${plural(rows.length, 'line')}`, actions: [TAILS[tail] && badge(...TAILS[tail]), toggle] },
+      card({ title: `${lines.hasOlder ? 'The newest ' : ''}${plural(rows.length, 'line')}`, actions: [TAILS[tail] && badge(...TAILS[tail]), followButton(page, isLive())] },
         rows.length === 0 && empty('No line fits in this time. Deployed services’ output comes by itself; others send by Loki’s API, OTLP or syslog.', ['logs', '--since', '7d']),
         rows.length > 0 && [h('.lines.flush', { onkeydown: moveFocus }, rows.map(row => rowOf(row, what, row === first))), foot(lines)]),
     ];

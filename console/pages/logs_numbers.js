@@ -5,7 +5,8 @@ import { count, duration, plural } from '../lib/format.js';
 import { LOKI, nanos, QUERY_MS } from '../lib/lines.js';
 import { card, empty, notice, show } from '../lib/parts.js';
 import { plot, SERIES_MAX } from '../lib/plot.js';
-import { table } from '../lib/table.js';
+import { filtered, table } from '../lib/table.js';
+import { followButton } from './logs_form.js';
 
 const STEPS_S = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800, 3600, 7200, 21_600];
 const AGAIN_MS = 5000;
@@ -55,15 +56,13 @@ export function numbersView(page, isLive) {
   return source => {
     const answer = source.data;
     const all = (answer.series ??= seriesOf(answer.data));
-    const words = page.query('q').toLowerCase().split(/\s+/);
-    const fitting = all.filter(one => words.every(word => one.name.toLowerCase().includes(word)));
+    const fitting = filtered(all, one => one.name, page.query('q'));
     const drawn = fitting.slice(0, SERIES_MAX).sort((a, b) => a.name.localeCompare(b.name)); /* each keeps its pattern */
-    const toggle = h('button.small', { type: 'button', onclick: () => page.setQuery({ live: isLive() ? '' : 1, until: '' }) }, isLive() ? 'Pause' : 'Follow');
     const column = (name, field, wide) => ({ name, numeric: true, wide, cell: one => precise.format(one[field]), sort: one => one[field] || 0 });
     if (isLive()) renew(source);
     return [
       warnings(answer),
-      card({ title: `${plural(all.length, 'series', 'series')}, every ${duration(answer.steps.step)}`, actions: toggle },
+      card({ title: `${plural(all.length, 'series', 'series')}, every ${duration(answer.steps.step)}`, actions: followButton(page, isLive()) },
         all.length === 0 ? empty('No series has a value in this time.') : draw({ label: 'the query’s series', series: drawn, ...answer.steps }),
         fitting.length > SERIES_MAX && h('p.muted.small', `The ${SERIES_MAX} highest are drawn: the filter below chooses others.`)),
       all.length > 0 && card(null, table(page, {

@@ -2,7 +2,7 @@
 import { actionButton } from '../lib/action.js';
 import { del, path, put } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { count, operands } from '../lib/format.js';
+import { count, flag, words } from '../lib/format.js';
 import { ago, badge, card, empty, link, show } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { nameOf } from './logs_numbers.js';
@@ -30,14 +30,14 @@ function setAction(known) {
       { name: 'webhook', label: 'Webhook', type: 'url', help: 'Gets what fires and what is resolved, by POST.' },
     ],
     danger: ({ name }) => known().some(rule => rule.name === name) && `There is a rule ${name}: it is replaced, with its webhook.`,
-    command: values => ['rules', 'set', ...given(values).flatMap(([name, value]) => [`--${name}`, value]), ...operands(values.name, values.query)],
+    command: values => words(['rules', 'set', ...given(values).flatMap(pair => flag(...pair))], values.name, values.query),
     run: values => put(path`/v1/flotilla/rules/${values.name}`, { query: values.query, ...Object.fromEntries(given(values)) }),
   };
 }
 
 const remove = ({ name }) => actionButton('Remove', {
   title: `Remove rule ${name}`, danger: 'It is gone with its webhook, which is not told that its alerts have ended.',
-  command: ['rules', 'rm', ...operands(name)], run: () => del(path`/v1/flotilla/rules/${name}`),
+  command: words(['rules', 'rm'], name), run: () => del(path`/v1/flotilla/rules/${name}`),
 }, 'small');
 
 export default function (page, isShown) {

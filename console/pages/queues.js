@@ -2,11 +2,11 @@
 import { actionButton } from '../lib/action.js';
 import { path, post, request } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { bytes, count, duration, plural } from '../lib/format.js';
+import { bytes, count, duration, flag, plural, words } from '../lib/format.js';
 import { ago, badge, card, empty, facts, heading, link, notice, show, stat, tabs, tags } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { letters, messages, watchMessages } from './queues_messages.js';
-import { pager, valueFields, valueOf, withValue, words } from './stores.js';
+import { pager, valueFields, valueOf, withValue } from './stores.js';
 
 const LIVE = { topics: ['queues'], every: 1000 }; /* the feed does not tell of messages */
 const number = (name, of, wide) => ({ name, numeric: true, wide, cell: row => count(of(row)), sort: of });
@@ -89,7 +89,7 @@ function publish({ name, subjects }) {
       ...valueFields('Data'),
       { name: 'id', label: 'Id', help: 'With one, it is stored once however often it is sent.' },
     ],
-    command: values => withValue(['queue', 'publish', ...(values.id ? [`--id=${values.id}`] : [])], values.subject, values),
+    command: values => withValue(['queue', 'publish', ...flag('id', values.id)], values.subject, values),
     run: values => request('POST', path`/v1/flotilla/queues/${name}/messages`, { query: { subject: values.subject, id: values.id }, body: valueOf(values) }),
     done: ({ seq, duplicate }) => `${duplicate ? 'It was there already' : 'Stored'} as message ${seq}`,
   }, 'primary');
@@ -102,7 +102,7 @@ function purge({ name, messages: held, state }) {
     title: `Purge ${name}`,
     fields: [{ name: 'filter', label: 'Only these subjects', help: 'Such as orders.eu.>; empty: all.' }],
     danger: ({ filter }) => `${filter ? `Messages of ${filter}` : plural(held, 'message')}, up to number ${seq - 1}, will be deleted for good, whether consumed or not.`,
-    command: ({ filter }) => words(['queue', 'purge', '--below', seq, ...(filter ? [`--subject=${filter}`] : [])], name),
+    command: ({ filter }) => words(['queue', 'purge', '--below', seq, ...flag('subject', filter)], name),
     run: ({ filter }) => post(path`/v1/flotilla/queues/${name}/purge`, { seq, ...(filter && { filter }) }),
     done: ({ purged }) => `Purged ${plural(purged, 'message')}`,
   });

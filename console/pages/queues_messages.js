@@ -2,10 +2,10 @@
 import { actionButton, tell } from '../lib/action.js';
 import { get, path, post, Refusal } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { bytes, plural } from '../lib/format.js';
+import { bytes, flag, plural, words } from '../lib/format.js';
 import { ago, badge, card, command, empty, show } from '../lib/parts.js';
 import { table } from '../lib/table.js';
-import { download, fromBase64, glimpse, pager, payload, words } from './stores.js';
+import { download, fromBase64, glimpse, pager, payload } from './stores.js';
 
 const AT_A_TIME = 20;
 const WHOLE = 7 * 1024 * 1024;
@@ -78,7 +78,7 @@ function finder(page, stream) {
 export function messages(page, source, stream) {
   const { name } = page;
   const from = page.query('from');
-  const flags = ['--limit', AT_A_TIME, ...(page.query('subject') ? [`--subject=${page.query('subject')}`] : [])];
+  const flags = ['--limit', AT_A_TIME, ...flag('subject', page.query('subject'))];
   return card(null, finder(page, stream), show(source, ({ messages: rows, next }) => [table(page, {
     label: 'messages', rows, key: row => row.seq, empty: empty(from || page.query('subject') ? 'No such messages.' : 'No messages.'),
     columns: [

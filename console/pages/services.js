@@ -3,7 +3,7 @@ import { withQuery } from '../lib/api.js';
 import { h, styles } from '../lib/dom.js';
 import { count, plural } from '../lib/format.js';
 import { ago, card, curlLine, empty, heading, link, show, tags } from '../lib/parts.js';
-import { pager, table } from '../lib/table.js';
+import { filterField, pager, table } from '../lib/table.js';
 import oneService from './services_one.js';
 import { PROTOCOLS, stateBadge, STATES } from './services_words.js';
 
@@ -64,12 +64,7 @@ function allServices(page) {
     return [
       heading('Services', { about: totals ? `${plural(instances, 'instance')}, ${count(totals.instances.passing)} passing` : '\u00a0' }),
       choices(page, states(), totals),
-      card(null,
-        h('.tools.flush', h('input', {
-          type: 'search', placeholder: 'Filter services', 'aria-label': 'Filter services', value: page.query('q'),
-          oninput: event => page.setQuery({ q: event.target.value, page: '' }),
-        })),
-        show(summary, rows)),
+      card(null, h('.tools.flush', filterField(page, 'Filter services', 'q', 'page')), show(summary, rows)),
     ];
   };
 }

@@ -2,7 +2,7 @@
 import { actionButton } from '../lib/action.js';
 import { del, path, put } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { clock, count, plural } from '../lib/format.js';
+import { clock, count, plural, words } from '../lib/format.js';
 import { ago, badge, card, empty, heading, href, link, notice, show, tabs } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { instanceTable } from './services_instances.js';
@@ -34,19 +34,19 @@ const HAPPENINGS = {
 };
 
 function happening(change) {
-  const [tone, words, field] = HAPPENINGS[change.event] ?? ['idle', change.event];
+  const [tone, what, field] = HAPPENINGS[change.event] ?? ['idle', change.event];
   const more = field === 'place' ? `${change.address ?? ''}:${change.port}, ${change.mode}, ${change.status}` : change[field];
-  return { ...change, tone, words, more: more ?? '' };
+  return { ...change, tone, what, more: more ?? '' };
 }
 
 const history = (page, { changes }) => table(page, {
   label: 'changes', id: 'history', rows: changes.map(happening).reverse(), key: ({ n }) => n,
-  filter: ({ instance = '', words, more, who = '' }) => `${instance} ${words} ${more} ${who}`,
+  filter: ({ instance = '', what, more, who = '' }) => `${instance} ${what} ${more} ${who}`,
   empty: empty('This node knows of no change of it.'),
   columns: [
     { name: 'Time', class: 'muted', cell: ({ time }) => h('time', clock(time)) },
-    { name: 'What', class: 'service-name', cell: ({ tone, words, instance, more }) =>
-      [badge(tone, words), instance && [' ', h('strong', instance)], more && h('span.muted', ` ${more}`)] },
+    { name: 'What', class: 'service-name', cell: ({ tone, what, instance, more }) =>
+      [badge(tone, what), instance && [' ', h('strong', instance)], more && h('span.muted', ` ${more}`)] },
     { name: 'Who', wide: true, cell: ({ who }) => who ?? '–' },
   ],
 });
@@ -55,7 +55,7 @@ const changeMode = (name, mode) => actionButton('Mode', {
   title: `Set the mode of ${name}`, verb: 'Set',
   about: 'Instances move by themselves, without a pause. Those in ZooKeeper\'s tree stay CP, and deployed ones AP.',
   fields: [{ name: 'mode', label: 'Mode', options: MODES, value: mode }],
-  command: values => ['service', 'mode', ...(name.startsWith('-') ? ['--'] : []), name, values.mode.toLowerCase()],
+  command: values => words(['service', 'mode'], name, values.mode.toLowerCase()),
   run(values) {
     const url = path`/v1/flotilla/services/${name}/mode`;
     return values.mode === 'default' ? del(url) : put(url, { mode: values.mode });
@@ -79,7 +79,7 @@ export default function (page) {
 
   function instances(data) {
     if (data?.instances.length) return instanceTable(page, data);
-    return empty(`No instance of ${page.name} is registered.`, ['service', 'history', page.name]);
+    return empty(`No instance of ${page.name} is registered.`, words(['service', 'history'], page.name));
   }
 
   return () => {

@@ -1,7 +1,7 @@
 /* What the pages of queues, keys and the tree share: values that may be any bytes, and commands that carry them. */
 import { Refusal } from '../lib/api.js';
 import { h, styles } from '../lib/dom.js';
-import { bytes as size, quote } from '../lib/format.js';
+import { bytes as size, quote, words } from '../lib/format.js';
 import { commandLine, curlLine } from '../lib/parts.js';
 
 await styles('pages/stores.css');
@@ -76,9 +76,6 @@ function fed({ value, base64 }, line) {
   if (value.length > IN_COMMAND) return `${line} < FILE`;
   return `printf %s ${quote(value)} | ${base64 ? 'base64 -d | ' : ''}${line}`;
 }
-
-/* The words for a command: no name is taken for a flag. */
-export const words = (head, ...names) => [...head, ...(names.some(name => /^-./.test(name)) ? ['--'] : []), ...names];
 
 /* One that ends in the value of valueFields. */
 export function withValue(head, name, values) {

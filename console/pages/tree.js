@@ -4,7 +4,7 @@ import { get, Refusal, request, withQuery } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { bytes, count, duration } from '../lib/format.js';
 import { ago, badge, card, empty, facts, heading, href, link, notice, show } from '../lib/parts.js';
-import { table } from '../lib/table.js';
+import { filterField, table } from '../lib/table.js';
 import { changedMeanwhile, curl, download, encode, fromBase64, pager, payload, toBase64, valueFields, valueOf } from './stores.js';
 
 const AT_A_TIME = 100;
@@ -74,10 +74,7 @@ function userButton() {
 }
 
 function children(page, node) {
-  const search = h('input', {
-    type: 'search', placeholder: 'From this name on', 'aria-label': 'From this name on', value: page.query('from'),
-    oninput: event => page.setQuery({ from: event.target.value }),
-  });
+  const search = filterField(page, 'From this name on', 'from', 'page');
   return card(`Children (${count(node.child_count)})`, (node.child_count > 10 || page.query('from')) && h('.tools.flush', search), table(page, {
     label: 'children', rows: node.children, key: row => row.name, size: AT_A_TIME, empty: empty(node.child_count > 0 ? 'None from there on.' : 'No children.'),
     columns: [
