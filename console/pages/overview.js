@@ -7,6 +7,7 @@ import { healthOf, watchEach, watchStatuses } from '../lib/nodes.js';
 import { ago, badge, card, command, empty, heading, href, show, stat } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { CHANGE_COLUMNS, changesOf } from './overview_changes.js';
+import { readEvents } from './overview_events.js';
 import { ofBreakers, ofCluster, ofFleet, ofQueues, ofRules, ofServices } from './overview_troubles.js';
 
 const HOURS = { 1: 'Last hour', 24: 'Last day', 168: 'Last week' };
@@ -31,7 +32,7 @@ async function readStreams(url, options) {
 function rulesUrl(status) {
   const lookers = status?.members.filter(member => member.state !== 'left' && member.connected !== false)
     .map(member => member.id).sort((a, b) => a - b).slice(0, RULES_LOOKERS);
-  return lookers && `${lookers.includes(status.node.id) ? '' : `/v1/flotilla/nodes/${lookers[0]}`}/v1/flotilla/rules`;
+  return lookers && `${lookers.includes(status.node.id) ? '' : `/v1/flotilla/nodes/${lookers[0]}`}/v1/flotilla/rules?stale`;
 }
 
 function numbers(status, { services, fleet, queues }, top) {
@@ -89,8 +90,10 @@ export default function (page) {
   const rules = page.watch(() => rulesUrl(page.status.data), { topics: ['rules'], every: 10_000, keep: true });
   const top = watchEach(page, '/v1/flotilla/top?brief', 2000);
   const changes = page.watch(() => `/v1/flotilla/changes?since=${hours()}h`, { topics: ['changes'], keep: true });
+  const events = page.watch(hours, { every: 10_000, keep: true, read: readEvents });
   const parts = [
-    ['Nodes', page.status, () => ofCluster(page.status, statusOf)], ['Services', services, ofServices], ['Breakers', breakers, ofBreakers],
+    ['Nodes', page.status, () => ofCluster(page.status, statusOf)], ['Services', services, ofServices],
+    ['Breakers', breakers, (data, time) => ofBreakers(data, time, events.data)],
     ['Releases', fleet, ofFleet], ['Queues', queues, ofQueues], ['Rules', rules, ofRules],
   ];
   const range = () => h('select', { 'aria-label': 'How far back', value: hours(), onchange: event => page.setQuery({ hours: event.target.value }) },
@@ -101,7 +104,7 @@ export default function (page) {
     h('.columns',
       attention(page, parts),
       card({ title: 'Latest changes', actions: range() }, show(changes, data => table(page, {
-        label: 'changes', rows: changesOf(data.changes, fleet.data?.services ?? [], hours() * 3_600_000), columns: CHANGE_COLUMNS, size: 12,
+        label: 'changes', rows: changesOf(data.changes, fleet.data?.services ?? [], events.data ?? {}, hours() * 3_600_000), columns: CHANGE_COLUMNS, size: 12,
         key: one => `${one.time} ${one.subject} ${one.words}`, filter: one => `${one.subject} ${one.words} ${one.details}`,
         empty: empty('Nothing has changed in that time.'),
       })))),

@@ -1,4 +1,4 @@
-/* What has changed, the newest first: the node's change log (docs/events.md), and where releases and counts stand. */
+/* What has changed, the newest first: the node's change log (docs/events.md), releases, counts and breakers. */
 import { h } from '../lib/dom.js';
 import { clock, millis } from '../lib/format.js';
 import { href } from '../lib/parts.js';
@@ -49,19 +49,34 @@ function ofLog(change) {
   return { time: millis(change.time), tone, subject, to, words, details: details.map(wordsOf).join(' · ') };
 }
 
-function ofDeployed({ name, release, count, count_since: scaled, count_reason: reason }) {
-  const about = { subject: name, to: href('releases', name) };
-  return [
-    release && { ...about, time: millis(release.since), tone: PHASE_TONES[release.phase] ?? 'busy',
-      words: `release ${release.number}: ${release.phase.replace('_', ' ')}`,
-      details: [release.reason, release.who && `deployed by ${release.who}`].filter(Boolean).join(' · ') },
-    reason && { ...about, time: millis(scaled), tone: 'busy', words: `was scaled to ${count}`, details: reason },
-  ].filter(Boolean);
+function ofFleetEvent({ service, count, release, phase, who, reason, ms }) {
+  const about = { subject: service, to: href('releases', service), time: ms };
+  if (!phase) return { ...about, tone: 'busy', words: `was scaled to ${count}`, details: reason };
+  return { ...about, tone: PHASE_TONES[phase] ?? 'busy', words: `release ${release}: ${phase.replace('_', ' ')}`,
+    details: [reason, who && `deployed by ${who}`].filter(Boolean).join(' · ') };
+}
+
+/* Where each stands now, which needs no log lines; and before that the counts that it had, and how its releases have ended. */
+function ofFleet(deployed, events) {
+  const byService = Map.groupBy(events, event => event.service);
+  return deployed.flatMap(({ name: service, release, count, count_since: scaled, count_reason: reason }) => {
+    const past = byService.get(service) ?? [];
+    const ends = past.filter(one => one.phase in PHASE_TONES && Number(one.release) !== release.number);
+    const counts = past.filter(one => !one.phase).filter((one, i) => i > 0 || one.reason !== reason);
+    const now = [{ ...release, service, release: release.number, ms: millis(release.since) }, reason && { service, count, reason, ms: millis(scaled) }];
+    return [...ends, ...counts, ...now].filter(Boolean).map(ofFleetEvent);
+  });
+}
+
+function ofSpell({ service, instance, began, ended }) {
+  const about = { subject: service, to: href('gateway', '', { q: service }), details: instance && `instance ${instance}` };
+  return [{ ...about, time: began, tone: 'bad', words: 'had a breaker open' }, { ...about, time: ended, tone: 'ok', words: 'had a breaker close again' }];
 }
 
 /* A run of the same thing is one row, with `more`: a hundred instances that come must not hide what came before. */
-export function changesOf(changes, deployed, sinceMs) {
-  const all = [...changes.map(ofLog), ...deployed.flatMap(ofDeployed).filter(one => one.time > Date.now() - sinceMs)];
+export function changesOf(changes, deployed, { spells = [], fleet = [] }, sinceMs) {
+  const others = [...ofFleet(deployed, fleet), ...spells.flatMap(ofSpell)];
+  const all = [...changes.map(ofLog), ...others.filter(one => one.time > Date.now() - sinceMs)];
   const rows = [];
   for (const one of all.reverse().sort((a, b) => b.time - a.time)) {
     const last = rows.at(-1);

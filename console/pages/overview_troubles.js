@@ -2,6 +2,7 @@
 import { bytes, count, duration, plural } from '../lib/format.js';
 import { healthOf, nameOf } from '../lib/nodes.js';
 import { href } from '../lib/parts.js';
+import { firstOpening } from './overview_events.js';
 
 const OLD_MESSAGE_MS = 5 * 60_000;
 const STUCK_MS = 10 * 60_000; /* in one phase of a release, beyond what it was to wait */
@@ -58,24 +59,25 @@ export function ofServices({ services, matching }) {
 }
 
 /* One for each service, however many instances, nodes and threads have a breaker open. */
-export function ofBreakers({ breakers }, time) {
+export function ofBreakers({ breakers }, time, events) {
   const open = Map.groupBy(breakers.filter(breaker => breaker.state !== 'closed'), breaker => breaker.service);
   return [...open].map(([service, all]) => {
     const instances = new Set(all.map(breaker => breaker.instance));
     const isWhole = instances.has('');
-    const longest = Math.max(...all.map(breaker => breaker.since_ms ?? -1));
+    const openings = all.filter(breaker => breaker.node).map(breaker => firstOpening(events, breaker, time - breaker.since_ms));
     const trips = Math.max(...all.map(breaker => breaker.trips ?? 0));
+    const whose = isWhole ? '' : ` at ${[...instances].slice(0, 3).join(', ')}${instances.size > 3 ? ' and more' : ''}`;
     const what = isWhole ? `The breaker of ${service} is open` : `The breaker is open for ${plural(instances.size, 'instance')} of ${service}`;
     const why = all.some(breaker => breaker.order === 'open') ? 'Somebody has opened it.'
-      : `Too many requests have failed.${trips > 1 ? ` It has opened ${count(trips)} times in a row.` : ''}`;
-    return trouble('Gateway', href('gateway', '', { q: service }))(isWhole ? 'bad' : 'warn', what, why, longest < 0 ? null : time - longest);
+      : `Too many requests have failed${whose}.${trips > 1 ? ` It has opened ${count(trips)} times in a row.` : ''}`;
+    return trouble('Gateway', href('gateway', '', { q: service }))(isWhole ? 'bad' : 'warn', what, why, openings.length > 0 ? Math.min(...openings) : null);
   });
 }
 
 function ofDeployed(service) {
   const { name, state, problem, release, run, ready, count: wanted } = service;
   const say = trouble('Release', href('releases', name));
-  const due = Math.max(Date.parse(release?.since), Date.parse(service.until) || 0);
+  const due = Math.max(Date.parse(release.since), Date.parse(service.until) || 0);
   const isShort = state === 'down' || state === 'degraded' || problem === 'failing';
   return [
     problem === 'release_failed' && say(state === 'failed' ? 'bad' : 'warn',
@@ -94,7 +96,7 @@ export const ofFleet = ({ services }) => services.flatMap(ofDeployed);
 function ofStream({ name, dead_letters: dead, oldest_waiting_ms: oldest, ...stream }, time) {
   return [
     dead > 0 && trouble('Queue', href('queues', name, { show: 'dead' }))('warn', `${name} has ${plural(dead, 'dead letter')}`,
-      'Its consumers have given them up.', stream.first_letter_time),
+      `Its consumers have given ${dead === 1 ? 'it' : 'them'} up.`, stream.first_letter_time),
     oldest > OLD_MESSAGE_MS && trouble('Queue', href('queues', name))('warn', `${name} has a message that is ${duration(oldest)} old`,
       `${count(stream.waiting)} waiting, ${count(stream.unacknowledged)} not acknowledged.`, time - oldest),
   ];

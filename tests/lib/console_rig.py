@@ -36,6 +36,12 @@ class World(Fleet):
         check(answer.status < 300, f"{method} {path}: {answer.status} {answer.text()}")
         return answer
 
+    def push(self, labels, values, node=None):
+        """Log lines, as Loki's API takes them."""
+        body = json.dumps({"streams": [{"stream": labels, "values": values}]})
+        headers = {"Content-Type": "application/json", "Authorization": f"Bearer {self.root_token or 'anonymous'}"}
+        wait_until("a push is taken", lambda: rig.ask((node or self.node).http, "POST", "/loki/api/v1/push", body, headers).status == 204, 60, 0.2)
+
     def shell(self, line):
         """Runs a command as a page shows it; returns what it prints."""
         given = {"FLOTILLA_ADDR": f"{self.node.host}:{self.node.http}", **({"FLOTILLA_TOKEN": self.root_token} if self.root_token else {})}

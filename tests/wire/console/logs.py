@@ -1,11 +1,10 @@
 """The page of logs: searches, the tail, plots and rules."""
 
-import json
 import time
 import urllib.parse
 
 from console_rig import MARKUP
-from rig import ask, check, wait_until
+from rig import check
 
 NOW = time.time_ns()
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
@@ -14,9 +13,7 @@ VIEWS = {"/ui/logs?service=lg-shop": "4 lines", f"/ui/logs?query={urllib.parse.q
 
 
 def push(world, service, values, node=None):
-    body = {"streams": [{"stream": {"service_name": service}, "values": [[str(at), *rest] for at, *rest in values]}]}
-    headers = {"Content-Type": "application/json", "Authorization": f"Bearer {world.root_token or 'anonymous'}"}
-    wait_until("a push is taken", lambda: ask((node or world.node).http, "POST", "/loki/api/v1/push", json.dumps(body), headers).status == 204, 60, 0.2)
+    world.push({"service_name": service}, [[str(at), *rest] for at, *rest in values], node)
 
 
 def seed(world):

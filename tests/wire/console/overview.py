@@ -2,10 +2,11 @@
 
 import json
 import re
+import time
 
 import nats_rig
 from console_rig import MARKUP
-from rig import check, wait_until
+from rig import ask, check, free_ports, wait_until
 
 VIEWS = {"/ui/": "Requests a second"}
 FAILING = f"overview {MARKUP}\u202e"
@@ -73,9 +74,31 @@ def breakers_releases_dead_letters_and_rules_are_told(world, tab):
     world.remove("overview-broken")
 
 
+def a_breaker_is_as_old_as_its_first_opening(world, tab):
+    """Its events are made up, and minutes old; the breaker is real."""
+    def is_open():
+        return ask(world.node.gateway, "GET", "/", headers={"X-Service": "overview-ill"}).headers.get("X-Breaker") == "open"
+
+    events = [(50, "open"), (49, "closed"), *((minutes, "open") for minutes in (30, 21, 12, 3))]
+    lines = [[str(time.time_ns() - minutes * 60 * 10**9), f"WARN breaker service=overview-ill instance= state={state}"] for minutes, state in events]
+    world.push({"service_name": "flotilla"}, lines)
+    world.must("PUT", "/v1/agent/service/register", {"Name": "overview-ill", "Address": "127.0.0.1", "Port": free_ports(1)[0]})
+    wait_until("its breaker opens", is_open)
+    tab.open("/ui/?q=overview-ill")
+    tab.until("half an hour", lambda: re.fullmatch(r"3\d min", trouble(tab, "breaker of overview-ill is open")[-1]))
+    tab.see_row("changes", "had a breaker close again")
+    world.must("PUT", "/v1/agent/service/deregister/overview-ill")
+
+
 def without_a_majority_it_tells_who_is_missing(world, tab):
-    register(world, "critical")
-    wait_until("its node has it", lambda: "overview" in world.ask("GET", "/v1/flotilla/summary?state=failing").text())
+    def is_dated():
+        """A node that has just started dates nothing."""
+        rows = world.ask("GET", "/v1/flotilla/summary?search=overview+%3C").json().get("services", [])
+        if rows and rows[0]["state"] == "failing" and rows[0]["since"]:
+            return True
+        return register(world, "passing" if rows and rows[0]["state"] == "failing" else "critical")
+
+    wait_until("its node knows since when it fails", is_dated, 60, 0.3)
     others = [node for node in world.nodes if node is not world.node]
     try:
         for node in others:
@@ -102,6 +125,7 @@ def what_a_token_may_not_read_is_not_called_well(world, tab):
     check("are well" not in tab.text(), tab.text())
 
 
-CASES = [a_service_that_fails_is_told_live_with_what_changed, breakers_releases_dead_letters_and_rules_are_told]
+CASES = [a_service_that_fails_is_told_live_with_what_changed, breakers_releases_dead_letters_and_rules_are_told,
+         a_breaker_is_as_old_as_its_first_opening]
 HARMFUL = [without_a_majority_it_tells_who_is_missing]
 WITH_TOKENS = [what_a_token_may_not_read_is_not_called_well]
