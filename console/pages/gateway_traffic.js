@@ -34,8 +34,8 @@ function totals(data) {
   const now = data.hasRates ? recent(data.all) : {};
   const errors = now.errors > 0 ? { note: `${percent(now.errors / now.requests)} of all`, tone: 'bad' } : { note: 'answers with 5xx' };
   return h('.stats',
-    stat('Requests/s', number(now.requests), { note: 'in the last 10 s' }),
-    stat('Errors/s', number(now.errors), errors),
+    stat('Requests per second', number(now.requests), { note: 'in the last 10 s' }),
+    stat('Errors per second', number(now.errors), errors),
     stat('Latency, p99', duration(now.p99), { note: `median ${duration(now.p50)}` }),
     stat('Gateways', `${data.nodes} of ${data.nodes + data.missing.length}`, data.missing.length > 0 ? { note: 'some are silent', tone: 'warn' } : { note: 'all are counted' }));
 }

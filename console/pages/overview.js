@@ -53,13 +53,13 @@ function numbers(status, { services, fleet, queues }, top) {
       ...(members && (leader ? { note: `${leader.name} leads`, tone: alive < members.length ? 'warn' : 'ok' } : { note: 'no leader', tone: 'bad' })) }),
     stat('Services', count(totals?.services), { href: href('services'),
       ...(totals && noted([totals.failing, 'bad', 'failing'], [totals.degraded, 'warn', 'degraded'], [totals.passing, 'ok', 'passing'])) }),
-    stat('Requests a second', number(rate('requests_per_s')), { href: href('gateway'),
+    stat('Requests per second', number(rate('requests_per_s')), { href: href('gateway'),
       ...(noted([rate('errors_per_s'), 'bad', 'failing']) ?? { note: gateways.length > 0 && `through ${plural(gateways.length, 'gateway')}` }) }),
     stat('Deployed', count(deployed?.length), { href: href('releases'),
       ...(deployed && noted([deployed.filter(one => one.problem).length, 'warn', 'with a problem'],
         [deployed.filter(one => one.candidate).length, 'busy', 'rolling out'], [deployed.filter(one => one.state === 'running').length, 'ok', 'running'])) }),
     stat('Messages waiting', count(silent === 0 && sum('waiting')), { href: href('queues'),
-      ...(streams && (noted([silent, 'bad', 'not answering'], [sum('dead_letters'), 'warn', 'dead']) ?? { note: `in ${plural(streams.length, 'stream')}` })) }));
+      ...(streams && (noted([silent, 'bad', 'not answering'], [sum('dead_letters'), 'warn', 'dead']) ?? { note: `in ${plural(streams.filter(stream => !stream.dead_of).length, 'stream')}` })) }));
 }
 
 /* parts: [name, source, troubles of its data and time] */

@@ -8,7 +8,7 @@ import nats_rig
 from console_rig import MARKUP
 from rig import ask, check, free_ports, wait_until
 
-VIEWS = {"/ui/": "Requests a second"}
+VIEWS = {"/ui/": "Requests per second"}
 FAILING = f"overview {MARKUP}\u202e"
 SHOWN = f"overview {MARKUP}\\u202e"
 
