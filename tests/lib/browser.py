@@ -22,7 +22,7 @@ from rig import Failure, check, wait_until
 PROGRAM = shutil.which(os.environ.get("CHROMIUM", "chromium-headless-shell")) or shutil.which("chromium")
 FLAGS = ["--headless", "--remote-debugging-pipe", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
          "--disable-component-update", "--disable-sync", "--disable-extensions", "--disable-breakpad", "--disable-smooth-scrolling",
-         "--disable-dev-shm-usage", "--no-proxy-server", "--lang=en-US", "--hide-scrollbars",
+         "--disable-dev-shm-usage", "--no-proxy-server", "--explicitly-allowed-ports=10080", "--lang=en-US", "--hide-scrollbars",
          "--disable-features=BackForwardCache,Translate,OptimizationHints,MediaRouter,AutofillServerCommunication",
          "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"]
 KEYS = {"Tab": 9, "Enter": 13, "Escape": 27, "Backspace": 8, " ": 32, "End": 35, "Home": 36, "ArrowLeft": 37, "ArrowUp": 38,
@@ -33,6 +33,10 @@ SHIFT = 8
 
 class Lost(Failure):
     """The document was replaced during a call."""
+
+
+class Fault(Failure):
+    """A page has thrown, or broken its policy."""
 
 
 class Browser:
@@ -127,11 +131,12 @@ class Browser:
         try:
             return wait_until(what, look, LIMIT_S, PAUSE_S)
         except Failure as failure:
-            raise Failure(f"{failure}\n{self.js('location.href')} shows:\n{self.text('body')[:3000]}") from None
+            raise type(failure)(f"{failure}\n{self.js('location.href')} shows:\n{self.text('body')[:3000]}") from None
 
     def check_no_errors(self):
         errors, self.errors = self.errors, []
-        check(not errors, "the page has errors:\n" + "\n".join(errors[:5]))
+        if errors:
+            raise Fault("the page has errors:\n" + "\n".join(errors[:5]))
 
     # ---- what people do and see ----
 

@@ -56,6 +56,10 @@ class World(Fleet):
             node.runs() or node.start()
         self.wait_settled()
 
+    def terms(self):
+        """Of the cluster and of its data groups."""
+        return [self.must("GET", "/v1/flotilla/status").json()["term"], *(one["term"] for one in self.must("GET", "/v1/flotilla/groups").json()["groups"])]
+
     def ask_for_tokens(self):
         """From now on, for good."""
         if self.root_token is None:

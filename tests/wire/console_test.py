@@ -9,9 +9,11 @@ Each file of tests/wire/console has the cases of one page, and may have:
   CASES         functions of (world, tab); see tests/lib/console_rig.py and browser.py
   WITH_TOKENS   the same, run when the cluster asks for tokens; the tab has the first one
   HARMFUL       the same, but they kill nodes and start them again: run after all CASES
-A case fails on any error of the page, a violation of its policy too. With PICTURES=FOLDER each leaves its last screen there.
+A case fails on any error of the page, a violation of its policy too. One that fails otherwise while there was an election is tried again, at a new
+cluster. With PICTURES=FOLDER each leaves its last screen there.
 """
 
+import contextlib
 import functools
 import importlib
 import os
@@ -27,22 +29,53 @@ from console_rig import Tab, World  # noqa: E402
 KINDS = ("CASES", "HARMFUL", "WITH_TOKENS")
 
 
-def prepared(case, kind, world, tab):
+class Stage(contextlib.ExitStack):
+    """Has the world of all cases, from when one needs it until it is closed."""
+
+    def __init__(self, program, pages):
+        super().__init__()
+        self.program, self.pages, self.world = program, pages, None
+
+    @contextlib.contextmanager
+    def act(self):
+        """An action that meets an election may be refused, or done without an answer, and no case is written to go on from there."""
+        is_new = self.world is None
+        if is_new:
+            self.world = self.enter_context(World(self.program))
+            self.world.views = {path: text for page in self.pages for path, text in getattr(page, "VIEWS", {}).items()}
+        terms = self.world.terms()
+        try:
+            for page in self.pages if is_new else ():
+                getattr(page, "seed", lambda world: None)(self.world)
+            yield self.world
+        except browser.Fault:
+            raise
+        except Exception as failure:
+            self.world.none_has_ended()
+            if self.world.terms() == terms:
+                raise
+            self.close()
+            self.world = None
+            raise rig.Disturbed(" ".join(f"{type(failure).__name__}: {failure}".split())) from None
+
+
+def prepared(case, kind, stage, tab):
     @functools.wraps(case)
     def run():
-        if kind == "WITH_TOKENS":
-            world.ask_for_tokens()
-        tab.origin = f"http://{world.node.host}:{world.node.http}"
-        tab.screen()
-        tab.use_token(world.root_token)
-        try:
-            skipped = case(world, tab)
-            tab.probe("drawn")
-            tab.check_no_errors()
-            return skipped
-        finally:
-            if "PICTURES" in os.environ:
-                tab.picture(pathlib.Path(os.environ["PICTURES"], f"{case.__name__}.png"))
+        with stage.act() as world:
+            if kind == "WITH_TOKENS":
+                world.ask_for_tokens()
+            tab.origin = f"http://{world.node.host}:{world.node.http}"
+            tab.screen()
+            tab.use_token(world.root_token)
+            try:
+                skipped = case(world, tab)
+                tab.probe("drawn")
+                tab.check_no_errors()
+                return skipped
+            finally:
+                if "PICTURES" in os.environ:
+                    tab.picture(pathlib.Path(os.environ["PICTURES"], f"{case.__name__}.png"))
     return run
 
 
@@ -55,11 +88,8 @@ def main():
     rig.check(chosen, f"no page or case is called {names}")
     seeded = [page for page in pages.values() if any(page is one for one, _, _ in chosen)]
     seeded = pages.values() if seeded == [pages["frame"]] else seeded
-    with World(program) as world, Tab() as tab:
-        world.views = {path: text for page in seeded for path, text in getattr(page, "VIEWS", {}).items()}
-        for page in seeded:
-            getattr(page, "seed", lambda world: None)(world)
-        return rig.run_cases([prepared(case, kind, world, tab) for _, kind, case in chosen])
+    with Stage(program, seeded) as stage, Tab() as tab:
+        return rig.run_cases([prepared(case, kind, stage, tab) for _, kind, case in chosen])
 
 
 if __name__ == "__main__":

@@ -37,11 +37,11 @@ def seed(world):
 def rates_are_those_of_all_nodes(world, tab):
     def errors_at_another_node():
         through(world.nodes[2], "/bad")
-        return any(row[0].startswith("gw-shop") and "100%" in row[3] for row in tab.rows("services"))
+        return any(row[0].startswith("gw-shop") and "100%" in row[3] for row in tab.rows("services")) and "of all" in tab.text(".stats")
 
     tab.open("/ui/gateway?q=gw-")
     tab.until("errors of n3 are seen at n1", errors_at_another_node)
-    tab.see("3 of 3", "of all")
+    tab.see("3 of 3")
     tab.click("Instances")
     tab.see_row("instances", MARKUP, "closed")
     tab.click("Routes", within=".tools")

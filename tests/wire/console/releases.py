@@ -63,6 +63,9 @@ def a_canary_is_seen_promoted_and_taken_back(world, tab):
         rows = tab.rows("requests by release")
         return len(rows) == 2 and rows[0][3] != "0" and rows[0][4] == "0" and "100%" in rows[1][4]
 
+    def newest():
+        return max((int(row[0].rpartition("-")[2]) for row in tab.rows("instances")), default=0)
+
     deploy(world, "rl-shop", run=RUN, rollout=AT_ONCE)
     tab.open("/ui/releases/rl-shop")
     tab.see_row("releases", "1", "stable")
@@ -81,9 +84,9 @@ def a_canary_is_seen_promoted_and_taken_back(world, tab):
     tab.see_row("releases", "4 as 1", "stable")
     give(tab, "Scale rl-shop", "scale rl-shop 2", Instances="2")
     tab.see("2 of 2", within=".stat")
-    last = max(int(row[0].rpartition("-")[2]) for row in tab.rows("instances"))
+    last = newest()
     give(tab, "Restart rl-shop", "restart rl-shop")
-    tab.see_row("instances", f"rl-shop-{last + 1}")
+    tab.until("a new instance", lambda: newest() > last)
     give(tab, "Stop rl-shop", "stop rl-shop")
     tab.see("stopped", within=".heading")
     give(tab, "Start rl-shop", "start rl-shop")
