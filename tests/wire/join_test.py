@@ -181,8 +181,11 @@ def the_page_leads_to_three_machines_with_tokens_and_tls():
     said = follow("2.")
     check("2 nodes bear no failure" in said and "This machine is the member n3" in said, said)
     check(not list(second.data.glob("aside*")) and (second.data / "notes").exists(), "an unused node is gone, and nothing else")
+    if "goes on when any one fails" not in said:
+        wait_until("three vote", lambda: "goes on when any one fails" in world[2].sh(JOIN), 120, 0.5)
+    groups = world[2].ask("GET", "/v1/flotilla/groups?stale").json()["groups"]
+    check(all([one["role"] for one in row["members"]] == ["voter"] * 3 for row in groups), f"and so do the queues: {groups}")
     second.refuses(JOIN, "nothing is changed", 0)
-    wait_until("three vote", lambda: "goes on when any one fails" in second.sh(JOIN), 60, 0.5)
     check(second.sh("flotilla kv get old") == "1", "the data is the cluster's")
     follow("3.")
     check(follow("4.").count("hello") == 1, "the key comes back")

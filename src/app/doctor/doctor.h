@@ -81,7 +81,7 @@ struct doctor_cluster {
     bool has_leader; /* up to count: as the running node says */
     uint32_t groups_lost;
     uint32_t groups_waiting;
-    uint32_t groups_unsettled; /* their replicas are not yet those that they shall have */
+    uint32_t group_voters; /* the fewest that a data group has; 0: there is none */
     uint32_t level;
     uint32_t level_known; /* by all members' programs */
     size_t count;

@@ -342,11 +342,6 @@ static void judge_groups(struct judging *j, const struct doctor_cluster *cluster
         find(j, DOCTOR_FAIL, "groups_waiting", "data groups most of whose nodes are away: %u",
              cluster->groups_waiting);
         advise(j, "start the nodes that flotilla groups ls names");
-    } else if (cluster->groups_unsettled > 0) {
-        find(j, DOCTOR_WARN, "groups_unsettled",
-             "data groups that are still being copied, and may bear less: %u",
-             cluster->groups_unsettled);
-        advise(j, "flotilla groups ls shows how far they are");
     }
 }
 
@@ -360,7 +355,7 @@ static void judge_members(struct judging *j)
         voters += cluster->members[i].votes ? 1 : 0;
         away += cluster->members[i].votes && cluster->members[i].err != ERR_OK ? 1 : 0;
     }
-    join_bears((uint32_t)cluster->count, voters, &bears);
+    bool is_safe = join_bears((uint32_t)cluster->count, voters, cluster->group_voters, &bears);
     if (!j->facts->answers) {
         find(j, DOCTOR_UNSEEN, "members_unseen", "who leads and votes, and the cluster's level");
         advise(j, WITH_SERVER);
@@ -371,9 +366,12 @@ static void judge_members(struct judging *j)
         find(j, DOCTOR_WARN, "voters_away", "of %u nodes that vote, %u cannot be reached", voters,
              away);
         advise(j, "bring them back; one that is gone for good: flotilla members remove NODE");
-    } else if (voters < 3 && cluster->count > 1) {
+    } else if (!is_safe && cluster->count > 1) {
         find(j, DOCTOR_WARN, "bears_nothing", "%s", bears.text);
-        advise(j, "flotilla invite prints the line for another machine");
+        advise(j, "%s",
+               voters < 3 ? "flotilla invite prints the line for another machine"
+                          : "flotilla groups ls shows whether more are on their way; else flotilla "
+                            "settings set groups.replicas 3");
     } else {
         find(j, DOCTOR_OK, "members_fine", "%s", bears.text);
     }

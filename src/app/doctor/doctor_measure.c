@@ -126,8 +126,7 @@ static void list_members(struct examination *e)
     cluster->has_leader = json_is_true(json_object_get(e->status, "known_leader"));
     cluster->groups_lost = (uint32_t)client_number(groups, "lost");
     cluster->groups_waiting = (uint32_t)client_number(groups, "waiting");
-    cluster->groups_unsettled =
-        (uint32_t)(client_number(groups, "count") - client_number(groups, "settled"));
+    cluster->group_voters = (uint32_t)client_number(groups, "fewest_voters");
     cluster->level = (uint32_t)client_number(level, "level");
     cluster->level_known = (uint32_t)client_number(level, "known");
     for (size_t i = 0; i < json_array_size(rows) && cluster->count < DOCTOR_MEMBERS_MAX; i++) {

@@ -208,6 +208,7 @@ struct join_seen {
     bool is_settled; /* all vote that can, and the data groups are where they shall be */
     uint32_t nodes;
     uint32_t voters;
+    uint32_t group_voters;
 };
 
 static struct join_seen see_cluster(const struct join_work *work)
@@ -232,7 +233,10 @@ static struct join_seen see_cluster(const struct join_work *work)
         }
     }
     seen.is_member = seen.is_member && json_is_true(json_object_get(status, "known_leader"));
-    seen.is_settled = (seen.voters + 2 > willing || seen.voters >= 5) &&
+    seen.group_voters = (uint32_t)client_number(groups, "fewest_voters");
+    /* A group is called settled, too, before the leader has given it more replicas. */
+    bool is_spread = seen.voters < 3 || seen.group_voters == 0 || seen.group_voters >= 3;
+    seen.is_settled = (seen.voters + 2 > willing || seen.voters >= 5) && is_spread &&
                       client_number(groups, "settled") == client_number(groups, "count");
     json_decref(status);
     return seen;
@@ -261,10 +265,10 @@ static int await_membership(struct join_work *work)
         seen = next.is_member ? next : seen;
     }
     struct err_note bears;
-    join_bears(seen.nodes, seen.voters, &bears);
+    (void)join_bears(seen.nodes, seen.voters, seen.group_voters, &bears);
     (void)printf("This machine is the member %s.\n%s.\n%s", seen.name, bears.text,
                  seen.is_settled ? ""
-                                 : "Data is still being copied, and until then it may bear less: "
+                                 : "Replicas and votes may still be on their way: "
                                    "flotilla groups ls, flotilla members ls\n");
     return CLIENT_OK;
 }

@@ -39,7 +39,9 @@ struct join_self {
 /* ERR_OK: it may join. ERR_EXISTS: it is a member. Others with a note that says what to do. */
 ERR_CHECKED enum err join_judge(const struct join_self *self, const struct peers_look *look,
                                 struct err_note *note);
-/* What a cluster of so many nodes bears, of which so many vote: a sentence. */
-void join_bears(uint32_t nodes, uint32_t voters, struct err_note *ret_sentence);
+/* What a cluster of so many nodes bears, of which so many vote: a sentence. group_voters: the
+ * fewest that a data group has; 0: there is none. False: it, or a group, bears no failure. */
+bool join_bears(uint32_t nodes, uint32_t voters, uint32_t group_voters,
+                struct err_note *ret_sentence);
 
 #endif

@@ -64,13 +64,21 @@ enum err join_judge(const struct join_self *self, const struct peers_look *look,
     return judge_others(self, look, note);
 }
 
-void join_bears(uint32_t nodes, uint32_t voters, struct err_note *ret_sentence)
+bool join_bears(uint32_t nodes, uint32_t voters, uint32_t group_voters,
+                struct err_note *ret_sentence)
 {
     uint32_t borne = voters > 0 ? (voters - 1) / 2 : 0;
-    if (borne > 0) {
+    uint32_t group_borne = group_voters > 0 ? (group_voters - 1) / 2 : borne;
+    if (borne > 0 && group_borne == 0) {
         (void)err_note_set(ret_sentence, ERR_OK,
-                           "%u nodes, %u of which vote: the cluster goes on when any %s", nodes,
-                           voters, borne == 1 ? "one fails" : "two fail");
+                           "%u nodes, %u of which vote, but a data group bears no failure: it has "
+                           "fewer than three replicas",
+                           nodes, voters);
+    } else if (borne > 0) {
+        (void)err_note_set(ret_sentence, ERR_OK,
+                           "%u nodes, %u of which vote: the cluster goes on when any %s%s", nodes,
+                           voters, borne == 1 ? "one fails" : "two fail",
+                           group_borne < borne ? ", its queues when one does" : "");
     } else if (nodes <= 2) {
         (void)err_note_set(ret_sentence, ERR_OK,
                            "%s no failure: it takes three for the cluster to go on when one fails",
@@ -79,4 +87,5 @@ void join_bears(uint32_t nodes, uint32_t voters, struct err_note *ret_sentence)
         (void)err_note_set(ret_sentence, ERR_OK,
                            "%u nodes bear no failure as long as fewer than three vote", nodes);
     }
+    return borne > 0 && group_borne > 0;
 }

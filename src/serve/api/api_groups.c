@@ -30,6 +30,7 @@ struct survey {
     uint64_t settled;
     uint64_t waiting;
     uint64_t lost;
+    uint64_t fewest_voters; /* of a group that has been made; 0: there is none */
 };
 
 static enum err take_disk(void *context, const struct member *member)
@@ -149,6 +150,13 @@ static enum err count_row(void *context, const struct group *group)
     survey->settled += group_is_settled(group) ? 1 : 0;
     survey->waiting += fate == GROUP_WAITS ? 1 : 0;
     survey->lost += fate == GROUP_LOST ? 1 : 0;
+    uint64_t voters = 0;
+    for (uint32_t i = 0; group->state == GROUP_SERVING && i < group->seen.member_count; i++) {
+        voters += group->seen.members[i].role == RAFT_VOTER ? 1 : 0;
+    }
+    if (voters > 0 && (survey->fewest_voters == 0 || voters < survey->fewest_voters)) {
+        survey->fewest_voters = voters;
+    }
     return ERR_OK;
 }
 
@@ -176,6 +184,7 @@ enum err api_write_group_summary(struct json_out *out, struct table_txn *txn)
     json_out_field_u64(out, "settled", survey.settled);
     json_out_field_u64(out, "waiting", survey.waiting);
     json_out_field_u64(out, "lost", survey.lost);
+    json_out_field_u64(out, "fewest_voters", survey.fewest_voters);
     json_out_object_end(out);
     return err;
 }

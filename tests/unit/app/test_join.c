@@ -160,14 +160,18 @@ static void only_voters_bear_failures(void **state)
 {
     (void)state;
     struct err_note said;
-    join_bears(2, 1, &said);
+    assert_false(join_bears(2, 1, 1, &said));
     assert_non_null(strstr(said.text, "2 nodes bear no failure"));
-    join_bears(3, 1, &said);
+    assert_false(join_bears(3, 1, 3, &said));
     assert_non_null(strstr(said.text, "no failure"));
-    join_bears(4, 3, &said);
+    assert_false(join_bears(3, 3, 1, &said));
+    assert_non_null(strstr(said.text, "a data group bears no failure"));
+    assert_true(join_bears(4, 3, 0, &said));
     assert_non_null(strstr(said.text, "any one fails"));
-    join_bears(5, 5, &said);
-    assert_non_null(strstr(said.text, "any two fail"));
+    assert_true(join_bears(5, 5, 3, &said));
+    assert_non_null(strstr(said.text, "any two fail, its queues when one does"));
+    assert_true(join_bears(5, 5, 5, &said));
+    assert_null(strstr(said.text, "queues"));
 }
 
 /* ---- the doctor ------------------------------------------------------------------------------ */
@@ -264,7 +268,7 @@ static void the_cluster_is_judged(void **state)
     WITH(facts.cluster.has_leader = false, "fail:no_leader");
     WITH(facts.cluster.groups_lost = 1, "fail:groups_lost");
     WITH(facts.cluster.groups_waiting = 1, "fail:groups_waiting");
-    WITH(facts.cluster.groups_unsettled = 1, "warn:groups_unsettled");
+    WITH(facts.cluster.group_voters = 2, "warn:bears_nothing");
     WITH(facts.cluster.count = 2, "warn:bears_nothing");
     WITH(facts.cluster.count = 1, "");
 }
