@@ -38,6 +38,12 @@ static const struct {
             {"sealed_", "secrets"},   {"access_", "tokens"},
             {"setting_", "settings"}, {"member_join", "other members"}};
 
+/* What was seen goes before what could not be read: under a running server only that counts. */
+static const char *surer_use(const char *a, const char *b)
+{
+    return a == NULL || (b != NULL && strcmp(a, UNREADABLE) == 0) ? b : a;
+}
+
 static bool is_housekeeping(const struct machine_command *command)
 {
     static const uint16_t KINDS[] = {MEMBER_CMD_PUT,  MEMBER_CMD_STATE, MEMBER_CMD_OBSERVED,
@@ -99,8 +105,9 @@ static void on_used_record(void *context, const struct wal_seen *seen)
 
 static void on_used_damage(void *context, const struct wal_damage *damage)
 {
+    struct used_log *log = context;
     (void)damage;
-    ((struct used_log *)context)->use = UNREADABLE;
+    log->use = surer_use(log->use, UNREADABLE);
 }
 
 static void on_used_torn(void *context, const struct wal_torn *torn)
@@ -125,7 +132,7 @@ static const char *use_of_log(struct disk *disk)
     struct err_note note = {{0}};
     enum err err = wal_inspect(disk, 0, &inspector, &report, &note);
     if (err != ERR_OK) {
-        return err == ERR_NOT_FOUND ? NULL : UNREADABLE;
+        return surer_use(log.use, err == ERR_NOT_FOUND ? NULL : UNREADABLE);
     }
     bool is_whole = report.first_segment == 1 && (log.has_beginning || !log.has_groups);
     return log.use != NULL || is_whole ? log.use : "data";
@@ -167,7 +174,7 @@ static void on_used_file(void *context, const char *name)
     if (disk_open(lines->disk, name, &file.file, &note) != ERR_OK ||
         disk_size(file.file, &file.size, &note) != ERR_OK ||
         part_scan(lines->reader, &file, &lines->scan, &note) != ERR_OK) {
-        lines->use = UNREADABLE;
+        lines->use = surer_use(lines->use, UNREADABLE);
     }
     disk_close(file.file);
 }
@@ -181,7 +188,7 @@ static const char *use_of_lines(struct disk *disk)
     struct err_note note = {{0}};
     enum err err = disk_list(disk, on_used_file, &lines, &note);
     part_reader_free(lines.reader);
-    return err == ERR_OK ? lines.use : UNREADABLE;
+    return surer_use(lines.use, err == ERR_OK ? NULL : UNREADABLE);
 }
 
 /* ---- all of it ------------------------------------------------------------------------------- */
@@ -206,11 +213,13 @@ const char *site_use(const struct site *site)
     site_act_as_owner(site, true);
     const char *use = use_in(site->config.data, use_of_log);
     (void)snprintf(path, sizeof(path), "%s/" GOSSIP_FILE, site->config.data);
-    if (use == NULL && stat(path, &soft) == 0 && soft.st_size > SOFT_HEAD_BYTES) {
-        use = "services";
+    if (stat(path, &soft) == 0 && soft.st_size > SOFT_HEAD_BYTES) {
+        use = surer_use(use, "services");
     }
     (void)snprintf(path, sizeof(path), "%s/logs", site->config.data);
-    use = use != NULL ? use : use_in(path, use_of_lines);
+    if (use == NULL || strcmp(use, UNREADABLE) == 0) {
+        use = surer_use(use, use_in(path, use_of_lines));
+    }
     site_act_as_owner(site, false);
     long holder = site_holder(site);
     bool is_changing = holder != 0 && holder != getpid();

@@ -109,6 +109,8 @@ static void a_node_that_was_used_at_the_last_moment_is_kept_with_its_secret(void
     put_file(dir, "settings", text, 0600);
     (void)snprintf(text, sizeof(text), "%s/settings", dir);
     assert_int_equal(site_open(text, &site, &note), ERR_OK);
+    put_file(dir, "wal-00000001", "no log", 0600);
+    assert_string_equal(site_use(site), "services"); /* which holds while a server writes, too */
     assert_int_equal(site_clear(site, false, kept, &note), ERR_OK);
     site_free(site);
     (void)snprintf(text, sizeof(text), "%s/soft", kept);
