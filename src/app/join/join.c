@@ -12,6 +12,7 @@
 
 /* A member is useful at once; votes and replicas follow by themselves. */
 #define SETTLING CLK_S(15)
+#define ELECTION CLK_S(10)
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
@@ -77,6 +78,11 @@ static int look_at_cluster(struct join_work *work, const struct net_addr *member
         *ret_identity = (struct identity){0}; /* whether there is data, site_use says */
     }
     enum err err = peers_look(&work->ring, member, ret_identity->storage_id, &work->look, &note);
+    work->until = loop_clock() + ELECTION;
+    while (err == ERR_OK && work->look.leader == 0 && join_pause(work)) {
+        err = peers_look(&work->ring, member, ret_identity->storage_id, &work->look, &note);
+    }
+    work->until = 0;
     if (err == ERR_UNSUPPORTED) {
         guess_look(work, net_addr_format(member, text), ret_identity, book);
     }
