@@ -42,6 +42,12 @@ ssh() { { echo "${1#root@}"; shift; echo "$*"; cat; } > /var/lib/asking; mv /var
 curl() { command curl --retry 5 "$@"; }
 flotilla() { command flotilla "$@" || { [ "$1" = status ] && timeout 60 sh -c 'until flotilla status; do sleep 0.2; done'; }; }
 """
+# Presses Ctrl-C at the question.
+TYPIST = """import os, pty, sys
+pid, terminal = pty.fork()
+pid or os.execvp(sys.argv[1], sys.argv[1:])
+os.read(terminal, 99), os.write(terminal, b"a\\3\\n")
+print("signal", os.waitpid(pid, 0)[1])"""
 HELLO = "name: hello\ndir: .\nrun: python3 -m http.server $PORT --bind $HOST\nroute: /hello\n"
 story = contextlib.ExitStack()
 world = []
@@ -163,6 +169,7 @@ def what_does_not_fit_changes_nothing():
     for one in world[1:]:
         shutil.copy(first.etc / "flotilla/secret", one.lib / "secret")
     second.refuses("flotilla join 10.0.0.1 --secret-file /etc/passwd", "give --secret-file with a copy", 2)
+    second.refuses(f"python3 -c '{TYPIST}' flotilla join 10.0.0.1 --secret-file -", "signal 2", 0)
     second.refuses(f"{JOIN} --peer-listen 10.0.0.7", "give another with --peer-listen")
     second.refuses(f"{JOIN} --peer-listen 127.0.0.1", "does not reach this machine", 2)
     second.refuses(f"PATH=/nowhere /var/lib/bin/{JOIN}", "no unit of systemd runs it: stop it")

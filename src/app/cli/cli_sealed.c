@@ -1,6 +1,7 @@
 /* flotilla secret set, list and remove: the secrets of services. */
 #include "cli/cli_fleet.h"
 #include "file/file.h"
+#include "file/typed.h"
 #include "grid/grid.h"
 #include "sealed/sealed.h"
 
@@ -18,8 +19,7 @@ static int read_secret_value(const struct cli_work *work, struct buf *value)
     if (file != NULL) {
         err = file_read(file, value, &note);
     } else if (isatty(STDIN_FILENO) == 1) {
-        const char *typed = getpass("Value: ");
-        err = typed == NULL ? ERR_IO : buf_append(value, bytes_of_str(typed));
+        err = typed_read("Value: ", value);
     } else {
         err = file_read_fd(STDIN_FILENO, value, &note);
         if (value->len > 0 && bytes_find(buf_bytes(value), '\n') == value->len - 1) {

@@ -2,6 +2,7 @@
 #include "cli/cli_zk.h"
 
 #include "file/file.h"
+#include "file/typed.h"
 #include "mem/mem.h"
 #include "tree/tree.h"
 
@@ -72,15 +73,13 @@ static enum err ask_password(const char *user, struct buf *to, struct err_note *
 {
     char question[QUESTION_MAX];
     (void)snprintf(question, sizeof(question), "Password of %.80s: ", user);
-    char *password = isatty(STDIN_FILENO) == 1 ? getpass(question) : NULL;
-    if (password == NULL) {
+    if (isatty(STDIN_FILENO) != 1) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "there is no terminal to ask for the password: give --auth-file FILE "
                             "or FLOTILLA_ZOOKEEPER_AUTH");
     }
-    enum err err = buf_printf(to, "%s:%s", user, password);
-    explicit_bzero(password, strlen(password));
-    return err;
+    enum err err = buf_printf(to, "%s:", user);
+    return err == ERR_OK ? typed_read(question, to) : err;
 }
 
 int cli_zk_auth_read(const struct cli_call *call, struct cli_zk_auth *auth, const char **ret_auth)

@@ -3,6 +3,7 @@
 
 #include "callers/callers.h"
 #include "file/file.h"
+#include "file/typed.h"
 #include "ports/ports.h"
 #include "remedy/remedy.h"
 #include "secret/secret.h"
@@ -282,8 +283,7 @@ int client_token_file(const struct client *client, const char *path)
     enum err err = ERR_OK;
     buf_init(&text, TOKEN_FILE_MAX);
     if (strcmp(path, "-") == 0 && isatty(STDIN_FILENO) == 1) {
-        char *typed = getpass("Token: ");
-        err = typed == NULL ? ERR_IO : buf_append(&text, bytes_of_str(typed));
+        err = typed_read("Token: ", &text);
     } else {
         err = strcmp(path, "-") == 0 ? file_read_fd(STDIN_FILENO, &text, &note)
                                      : file_read_text(path, &text, &note);

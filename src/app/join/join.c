@@ -4,6 +4,7 @@
 #include "join/join.h"
 
 #include "file/file.h"
+#include "file/typed.h"
 #include "join/join_priv.h"
 
 #include <stdio.h>
@@ -24,8 +25,8 @@ static enum err read_given_secret(const char *path, struct secret_ring *ring, st
     bool is_input = strcmp(path, "-") == 0;
     buf_init(&text, SECRET_FILE_BYTES_MAX);
     if (is_input && isatty(STDIN_FILENO) == 1) {
-        const char *typed = getpass("The cluster's secret: ");
-        err = buf_append(&text, bytes_of_str(typed != NULL ? typed : ""));
+        err = typed_read("The cluster's secret: ", &text);
+        (void)err_note_set(note, err, "%s", err_text(err));
     } else {
         err = is_input ? file_read_fd(STDIN_FILENO, &text, note) : file_read(path, &text, note);
     }

@@ -1,1 +1,1 @@
-io_sources += files('file.c')
+io_sources += files('file.c', 'typed.c')

@@ -1,0 +1,33 @@
+/* See typed.h. Not getpass(3), to which Ctrl-C is a letter of the answer. */
+#include "file/typed.h"
+
+#include <signal.h>
+#include <stdio.h>
+#include <termios.h>
+#include <unistd.h>
+
+enum err typed_read(const char *question, struct buf *to)
+{
+    struct termios before;
+    if (tcgetattr(STDIN_FILENO, &before) != 0) {
+        return ERR_IO;
+    }
+    /* A signal would leave the echo off: so that key ends the line first. */
+    struct termios hidden = before;
+    hidden.c_lflag &= ~(tcflag_t)(ECHO | ISIG);
+    hidden.c_cc[VEOL] = before.c_cc[VINTR];
+    enum err err = tcsetattr(STDIN_FILENO, TCSAFLUSH, &hidden) == 0 ? ERR_OK : ERR_IO;
+    (void)fputs(question, stderr);
+    uint8_t key = '\n';
+    while (err == ERR_OK && read(STDIN_FILENO, &key, 1) == 1 && key != '\n' &&
+           key != before.c_cc[VINTR]) {
+        err = buf_append(to, bytes_of(&key, 1));
+    }
+    (void)fputc('\n', stderr);
+    (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &before);
+    if (key == before.c_cc[VINTR]) {
+        (void)raise(SIGINT);
+        return ERR_IO;
+    }
+    return err;
+}
