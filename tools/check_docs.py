@@ -6,7 +6,6 @@ one of the tree, and `function` in `file.c` is there; a header that lists the fi
 of tests/sim/mutants says what it is, still applies to the sources, and stands in the table of tests/sim/README.md.
 """
 
-import pathlib
 import re
 import subprocess
 import sys
