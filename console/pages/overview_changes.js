@@ -62,7 +62,7 @@ function ofFleet(deployed, events) {
   return deployed.flatMap(({ name: service, release, count, count_since: scaled, count_reason: reason }) => {
     const past = byService.get(service) ?? [];
     const ends = past.filter(one => one.phase in PHASE_TONES && Number(one.release) !== release.number);
-    const counts = past.filter(one => !one.phase).filter((one, i) => i > 0 || one.reason !== reason);
+    const counts = past.filter(one => !one.phase && one.reason).filter((one, i) => i > 0 || one.reason !== reason);
     const now = [{ ...release, service, release: release.number, ms: millis(release.since) }, reason && { service, count, reason, ms: millis(scaled) }];
     return [...ends, ...counts, ...now].filter(Boolean).map(ofFleetEvent);
   });

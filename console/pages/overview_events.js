@@ -3,8 +3,8 @@
 import { get } from '../lib/api.js';
 import { linesOf, LOKI, QUERY_MS, ROWS_MAX } from '../lib/lines.js';
 
-const BREAKERS = '{service_name="flotilla"} |= "WARN breaker service=" | logfmt service, instance, state';
-const FLEET = '{service_name="flotilla"} |~ "^[A-Z]+ (scaled|release|release_failed) service=" | logfmt service, count, release, phase, who, reason';
+const BREAKERS = '{service_name="flotilla"} |= "WARN breaker service=" | logfmt';
+const FLEET = '{service_name="flotilla"} |~ "^[A-Z]+ (scaled|release|release_failed) service=" | logfmt';
 const SILENCE_MS = 10 * 60_000; /* a breaker that goes on failing opens again sooner; one whose instance has gone never closes */
 
 /* The times in which a breaker has opened again and again, on whichever gateway: { service, instance, began, last, ended }. */

@@ -63,12 +63,14 @@ def breakers_releases_dead_letters_and_rules_are_told(world, tab):
         dead = {"name": "OVERVIEW-dead", "subjects": ["overview.dead"]}
         wait_until("one for its dead", lambda: "error" not in link.api("STREAM.CREATE.OVERVIEW-dead", json.dumps(dead).encode()))
     world.shell("flotilla queue publish overview.dead letter")
+    earlier = ['release service=overview-broken release=7 phase=stable who=ann reason=""', 'scaled service=overview-broken count=5 reason="a rush"']
+    world.push({"service_name": "flotilla"}, [[str(time.time_ns()), f"INFO {line}"] for line in earlier])
     tab.open("/ui/")
     trouble(tab, "The breaker of overview-shut is open", "Somebody has opened it")
     for text in ("overview-rule fires", "Release 1 of overview-broken has failed", "OVERVIEW has 1 dead letter"):
         has_age(trouble(tab, text))
     tab.fill("Filter changes", "overview-broken")
-    tab.see_row("changes", "release 1: failed")
+    tab.see("release 1: failed", "release 7: stable", "was scaled to 5", within="[aria-label=changes]")
     world.must("PUT", "/v1/flotilla/breakers", {**order, "order": "auto"})
     world.must("DELETE", "/v1/flotilla/rules/overview-rule")
     world.remove("overview-broken")
