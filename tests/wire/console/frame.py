@@ -141,11 +141,17 @@ def visit(tab, path, text):
     tab.see(text, within="[data-page]")
 
 
+def visit_whole(tab, path, text):
+    """What is examined must not depend on which answer comes first."""
+    visit(tab, path, text)
+    tab.see_no("Loading…")
+
+
 def every_page_fits_a_phone_and_is_reached_by_keyboard(world, tab):
     tab.screen(360, 740)
     tab.open("/ui/nothing")
     for path, text in world.views.items():
-        visit(tab, path, text)
+        visit_whole(tab, path, text)
         tab.until(f"{path} is 360 px wide", lambda: tab.js("document.documentElement.scrollWidth") <= 360)
         check(not (found := tab.probe("outOfReach")), f"{path}: only a mouse reaches {found}")
     tab.open("/ui/nothing")
@@ -163,7 +169,7 @@ def every_page_has_names_and_contrast_in_light_and_dark(world, tab):
     for path, text in world.views.items():
         for dark, rules in ((False, ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa"]), (True, ["color-contrast"])):
             tab.screen(dark=dark)
-            visit(tab, path, text)
+            visit_whole(tab, path, text)
             seen = tab.probe("violations", rules) and tab.probe("violations", rules)  # twice: the page changes while it is examined
             found += [f"{path}{', dark' if dark else ''}: {one}" for one in seen]
     check(not found, "\n".join(found))
