@@ -80,6 +80,16 @@ def a_purge_deletes_nothing_where_links_or_settings_lead_elsewhere():
             check([file.exists() for file in files] == [stays] * 3 and ("none is deleted" in said) == stays, f"{data}, {link}: {said}")
 
 
+def a_purge_deletes_only_where_the_settings_surely_have_the_data():
+    for settings, stays in (("# Mine.\ndata: /var/lib/flotilla # here\n", False), ("{data: /srv}\n", True), ("\ufeffdata: /srv\n", True)):
+        with tempfile.TemporaryDirectory(prefix="flotilla-test-") as root:
+            etc = pathlib.Path(root, "etc/flotilla")
+            etc.mkdir(parents=True)
+            (etc / "flotilla.yaml").write_bytes(settings.encode())
+            run("sh", SOURCE / "debian" / "flotilla.postrm", "purge", env={**os.environ, "DPKG_ROOT": root})
+            check(etc.exists() == stays, settings)
+
+
 def the_package_is_built_with_the_libraries_of_bootstrap():
     listed = {name for name in run(SOURCE / "tools" / "bootstrap", "--list").split() if name.endswith("-dev")} - {"libc6-dev"}
     named = {line.strip(" ,") for line in (SOURCE / "debian" / "control").read_text().splitlines() if line.endswith("-dev,")}
@@ -143,6 +153,7 @@ CASES = [
     the_installed_program_runs_as_its_units_say,
     the_scripts_of_the_package_are_sound,
     a_purge_deletes_nothing_where_links_or_settings_lead_elsewhere,
+    a_purge_deletes_only_where_the_settings_surely_have_the_data,
     the_package_is_built_with_the_libraries_of_bootstrap,
     the_newest_backups_stay_and_none_goes_for_one_that_failed,
     a_nodes_key_does_for_a_token_in_backups_and_nowhere_else,
