@@ -176,6 +176,7 @@ def what_does_not_fit_changes_nothing():
     second.refuses(f"FLAGS='--datacenter a --data=/srv' {JOIN}", "starts the server with --data:")
     second.settings.write_text("data: var/lib/flotilla\n")
     second.refuses(JOIN, "as whole paths")
+    second.refuses(f"PATH=/nowhere /var/lib/bin/{JOIN}", "as whole paths")
     second.settings.write_text(f"{SETTINGS}name: n1\n")
     second.refuses(JOIN, "is called n1, too")
     second.settings.write_text(SETTINGS)
@@ -207,7 +208,7 @@ def a_used_node_is_kept_and_a_join_that_was_cut_short_goes_on():
     last.sh("""curl -fsS -H 'Content-Type: application/json' -d "{\\"streams\\": [{\\"stream\\": {\\"app\\": \\"a\\"},"""
             """ \\"values\\": [[\\"$(date +%s%N)\\", \\"mine\\"]]}]}" http://127.0.0.1:3100/loki/api/v1/push""")
     last.refuses(JOIN, "has log lines")
-    last.sh("flotilla kv put mine 2 && flotilla snapshot save mine.snap && mkdir restored && echo 'data: restored' > restored.yaml && "
+    last.sh("flotilla kv put mine 2 && flotilla snapshot save mine.snap && mkdir restored && echo data: $PWD/restored > restored.yaml && "
             "flotilla snapshot restore mine.snap --data restored --id 1")
     last.refuses(f"{JOIN} --config restored.yaml --peer-listen 10.0.0.4:8301", "has data")
     shutil.copytree(world[0].lib / "home/hello", last.lib / "home/hello")

@@ -156,11 +156,11 @@ enum err site_claim(const struct site *site, struct err_note *note)
                             SITE_UNIT " starts the server with %s: say that in %s instead",
                             site->unit_flag, site->path);
     }
-    if (site->has_unit && (site->config.data[0] != '/' || site->secret_path[0] != '/')) {
+    if (site->config.data[0] != '/' || site->secret_path[0] != '/') {
         return err_note_set(
             note, ERR_CONFLICT,
             "%s: write \"data\" and \"secret-file\" as whole paths, since the server "
-            "does not run in this directory",
+            "may run in another directory",
             site->path);
     }
     for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++) {
