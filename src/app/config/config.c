@@ -301,25 +301,35 @@ enum err config_plan_address(const char *flag, const char *text, struct net_addr
     return ERR_OK;
 }
 
-enum err config_plan_door(const struct config *config, const char *flag, const char *text,
-                          struct net_addr *ret_addr, struct err_note *note)
+/* safer: another way out than the two that every door has. */
+static enum err plan_loopback_door(const struct config *config, const char *flag, const char *text,
+                                   const char *safer, struct net_addr *ret_addr,
+                                   struct err_note *note)
 {
     enum err err = config_plan_address(flag, text, ret_addr, note);
     if (err != ERR_OK || config->insecure_clients || net_addr_is_loopback(ret_addr)) {
         return err;
     }
     return err_note_set(note, ERR_BAD_INPUT,
-                        "--%s: %s is not on loopback, and this version asks clients for no "
-                        "credentials: use 127.0.0.1:%u, or give --insecure-clients to serve "
-                        "whoever reaches it",
-                        flag, text, net_addr_port(ret_addr));
+                        "--%s: %s is not on loopback: use 127.0.0.1:%u, %sor give "
+                        "--insecure-clients to serve whoever reaches it",
+                        flag, text, net_addr_port(ret_addr), safer);
+}
+
+enum err config_plan_door(const struct config *config, const char *flag, const char *text,
+                          struct net_addr *ret_addr, struct err_note *note)
+{
+    return plan_loopback_door(config, flag, text, "", ret_addr, note);
 }
 
 enum err config_plan_api(const struct config *config, const char *flag, const char *text,
                          struct net_addr *ret_addr, struct err_note *note)
 {
-    return config->secret_file != NULL ? config_plan_address(flag, text, ret_addr, note)
-                                       : config_plan_door(config, flag, text, ret_addr, note);
+    return config->secret_file != NULL
+               ? config_plan_address(flag, text, ret_addr, note)
+               : plan_loopback_door(config, flag, text,
+                                    "or --secret-file (flotilla invite makes it) and tokens, ",
+                                    ret_addr, note);
 }
 
 bool config_may_advertise(const char *host, const struct net_addr *peer)

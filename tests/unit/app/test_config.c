@@ -205,10 +205,12 @@ static void addresses_beyond_loopback_are_refused(void **state)
     config.http = "0.0.0.0:8500";
     assert_int_equal(check(), ERR_BAD_INPUT);
     assert_non_null(strstr(note.text, "--http: 0.0.0.0:8500 is not on loopback"));
+    assert_non_null(strstr(note.text, "--secret-file"));
     config.http = "127.0.0.1:8500";
     config.gateway = "10.0.0.1:80";
     assert_int_equal(check(), ERR_BAD_INPUT);
     assert_non_null(strstr(note.text, "--gateway: 10.0.0.1:80 is not on loopback"));
+    assert_null(strstr(note.text, "--secret-file"));
     config.gateway = "[::1]:8080";
     assert_int_equal(check(), ERR_OK);
     config.peers = "1=127.0.0.1:8300,2=10.0.0.2:8300,3=127.0.0.1:8320";
