@@ -129,7 +129,8 @@ static int print_newest_lines(const struct cli_logs *logs, const json_t *streams
         (void)client_fail(&work->client, code, "these are the newest %zu lines; more: --limit",
                           count);
     } else if (count == 0) {
-        (void)client_fail(&work->client, code, "no lines in the last %s; earlier ones: --since",
+        (void)client_fail(&work->client, code,
+                          "no lines in the last %s; earlier ones: --since; those to come: --follow",
                           work->options.since);
     }
     mem_free(all);
