@@ -8,10 +8,11 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from fleet_rig import AT_ONCE, SERVICE, Fleet  # noqa: E402
-from rig import ask, check, run_cases, wait_until  # noqa: E402
+from rig import Ports, ask, check, run_cases, wait_until  # noqa: E402
 
 fleet = None
 
@@ -118,6 +119,12 @@ def a_failure_is_shown_as_text_and_explained():
     ends(waiting, 1)
 
 
+def an_instance_that_does_not_get_ready_is_named_with_the_cause():
+    waiting = begin_until("| ready: nothing listens at", "deploy", service("deaf", run="exec sleep 600", rollout={**AT_ONCE, "deadline": "60s"}))
+    flotilla("remove", "deaf")
+    ends(waiting, 1)
+
+
 def a_run_shows_each_task_and_fails_with_any():
     file = service("sums", run="echo part $TASK of $TASKS; test $TASK = 0", job={"count": 2}) / "flotilla.yaml"
     flotilla("job", "run", file, code=1, says=[": exit 0", "| part 0 of 2", ": exit 1", "| part 1 of 2", "has FAILED"])
@@ -165,9 +172,37 @@ def deploying_takes_a_right_of_its_own():
     flotilla("remove", "secretive", token=token)
 
 
+def the_example_of_the_readme_goes_on_with_tokens_as_its_file_says():
+    def sh(script):
+        done = subprocess.run(["sh", "-ec", f'flotilla() {{ "$0" "$@"; }}\n{script}', os.path.abspath(sys.argv[1])], cwd=source, env=environment,
+                              capture_output=True, text=True, timeout=120)
+        check(done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}")
+
+    def answers(part):
+        wait_until(f"it answers {part}", lambda: part in ask(alone.any().gateway, "POST", "/notes", "tea").text(), 120, 0.1)
+
+    with tempfile.TemporaryDirectory() as home, (ports := Ports()).claim:
+        source = shutil.copytree(pathlib.Path(__file__).resolve().parents[2] / "examples/fleet/notes", pathlib.Path(home, "notes"))
+        file, environment = source / "flotilla.yaml", {"PATH": os.environ["PATH"]}
+        sh("flotilla secret new ../secret")
+        with Fleet(sys.argv[1], 1, lambda number: {"secret_file": f"{home}/secret", "nats": f"127.0.0.1:{ports.take(1)[0]}"}) as alone:
+            environment["FLOTILLA_ADDR"] = f"127.0.0.1:{alone.any().http}"
+            wait_until("the queue serves", lambda: begin("queue", "add", "NOTES", "notes.new", node=alone.any()).wait() == 0, 60, 0.2)
+            sh("flotilla deploy")
+            answers("has stored note")
+            sh("flotilla access init --save ../root.token")
+            environment["FLOTILLA_TOKEN"] = pathlib.Path(home, "root.token").read_text().strip()
+            answers("wants a token")
+            sh("\n".join(line[1:] for line in file.read_text().splitlines() if line.startswith("#   ")))
+            file.write_text(file.read_text().replace("#env:", "env:"))
+            sh("flotilla deploy --detach")
+            answers("has stored note")
+
+
 CASES = [a_service_is_deployed_routed_changed_taken_back_and_removed, orders_end_when_they_have_been_carried_out,
-         a_failure_is_shown_as_text_and_explained, a_run_shows_each_task_and_fails_with_any,
-         a_rollout_outlives_who_watches_it_and_the_node_that_is_asked, deploying_takes_a_right_of_its_own]
+         a_failure_is_shown_as_text_and_explained, an_instance_that_does_not_get_ready_is_named_with_the_cause,
+         a_run_shows_each_task_and_fails_with_any, a_rollout_outlives_who_watches_it_and_the_node_that_is_asked,
+         deploying_takes_a_right_of_its_own, the_example_of_the_readme_goes_on_with_tokens_as_its_file_says]
 
 
 def main():

@@ -7,8 +7,8 @@ enum {
     FOLLOW_WAIT_MS = 5000,
     FOLLOW_OUTPUT_MS = 300, /* while a test writes: lines are no change of the fleet */
     CLOCKS_APART_MS = 1000,
-    FETCHING_USUAL_MS = 3000,
-    TROUBLES_SHOWN = 3 /* of one answer */
+    WAIT_USUAL_MS = 3000, /* for files, and for an instance to get ready */
+    TROUBLES_SHOWN = 3    /* of one answer */
 };
 
 struct following {
@@ -17,7 +17,7 @@ struct following {
     const char *name;
     unsigned number;
     const json_t *release;
-    json_t *told;                   /* by ids of instances: true when no more is to be said */
+    json_t *told;                   /* by ids: that a test has ended; in what a server waits */
     struct cli_output output;       /* of the one that runs */
     char stage[CLI_FLEET_PATH_MAX]; /* what was said last */
     char counts[CLI_FLEET_WORDS_MAX];
@@ -62,14 +62,15 @@ static bool tell_test(struct following *f, const json_t *instance)
 static bool is_new_trouble(const struct following *f, const json_t *instance)
 {
     const char *id = client_text(instance, "id");
-    if (cli_fleet_is(instance, "state", "fetching") && cli_fleet_has(instance, "text")) {
-        return cli_fleet_time(instance, "since") + FETCHING_USUAL_MS < loop_wall_clock() &&
-               json_object_get(f->told, id) == NULL &&
-               json_object_set(f->told, id, json_true()) == 0;
+    const char *state = client_text(instance, "state");
+    if ((strcmp(state, "fetching") == 0 || strcmp(state, "starting") == 0) &&
+        cli_fleet_has(instance, "text")) {
+        return cli_fleet_time(instance, "since") + WAIT_USUAL_MS < loop_wall_clock() &&
+               !cli_fleet_is(f->told, id, state) &&
+               json_object_set_new(f->told, id, json_string(state)) == 0;
     }
     return cli_fleet_is_unwell(instance) &&
-           !cli_fleet_is(instance_called(f->watch->before, id), "state",
-                         client_text(instance, "state")) &&
+           !cli_fleet_is(instance_called(f->watch->before, id), "state", state) &&
            (cli_fleet_count(instance, "restarts") <= 2 ||
             cli_fleet_is(instance, "state", "given_up"));
 }
