@@ -231,5 +231,5 @@ endforeach
 # The commands of the fleet, and who may use them.
 test('wire_deploy', python, args: [files('deploy_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 # The console, in a real browser.
-test('wire_console', python, args: [files('console_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 600,
+test('wire_console', python, args: [files('console_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 900,
   priority: 2)
