@@ -33,8 +33,7 @@ static const struct flag FLAGS_BACKUP[] = {
      offsetof(struct cli_backup_options, timeout_s)},
     {"addr", FLAG_TEXT, "[https://]HOST:PORT", "node to ask (default FLOTILLA_ADDR, then 127.0.0.1:8500)",
      offsetof(struct cli_backup_options, addr)},
-    {"token-file", FLAG_TEXT, "FILE", "who asks: a token's secret (default FLOTILLA_TOKEN); -: it is asked for",
-     offsetof(struct cli_backup_options, token_file)}};
+    CLI_FLAG_TOKEN_OF(cli_backup_options)};
 static const struct flag FLAGS_SNAPSHOT_SAVE[] = {
     {"timeout", FLAG_SECONDS, "SECONDS", "for the whole transfer (default 3600)",
      offsetof(struct cli_options, timeout_s)},
@@ -46,6 +45,7 @@ static const struct flag FLAGS_SNAPSHOT_RESTORE[] = {
      offsetof(struct cli_recover_options, addr)},
     {"timeout", FLAG_SECONDS, "SECONDS", "with --addr: for all of it (default 3600)",
      offsetof(struct cli_recover_options, timeout_s)},
+    CLI_FLAG_TOKEN_OF(cli_recover_options),
     {"secret-file", FLAG_TEXT, "FILE", "the cluster's secret: with deployed services, from another"
      " machine", offsetof(struct cli_recover_options, secret_file)},
     {"data", FLAG_TEXT, "DIR", "for a new cluster: an empty or new directory, the node's data",

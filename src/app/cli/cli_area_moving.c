@@ -14,7 +14,7 @@
 static const struct flag FLAGS_IMPORT[] = {
     {"from", FLAG_TEXT, "HOST:PORT,...", "servers of the ensemble, where clients connect (required)",
      offsetof(struct cli_move_options, ensemble)},
-    FLAG_MOVE_ADDR,
+    FLAG_MOVE_ADDR, CLI_FLAG_TOKEN_OF(cli_move_options),
     {"path", FLAG_TEXT, "PATH", "only this node and what is below it (default /)",
      offsetof(struct cli_move_options, path)},
     {"auth", FLAG_TEXT, "USER", "who asks, best super: what is hidden cannot be copied; the password"
@@ -31,7 +31,7 @@ static const struct flag FLAGS_IMPORT[] = {
 static const struct flag FLAGS_EXPORT[] = {
     {"to", FLAG_TEXT, "HOST:PORT,...", "servers of the ensemble, where clients connect (required)",
      offsetof(struct cli_move_options, ensemble)},
-    FLAG_MOVE_ADDR,
+    FLAG_MOVE_ADDR, CLI_FLAG_TOKEN_OF(cli_move_options),
     {"path", FLAG_TEXT, "PATH", "only this node and what is below it (default /)",
      offsetof(struct cli_move_options, path)},
     {"auth", FLAG_TEXT, "USER", "who writes there, best super; the password is asked for",

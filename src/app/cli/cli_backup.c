@@ -305,6 +305,9 @@ static int restore_online(const struct cli_call *call, const struct cli_recover_
         return cli_usage(call, "the file's path or name, or the timeout, is too long");
     }
     int code = client_open(&client, call->title, options->addr, timeout_s);
+    if (code == CLIENT_OK && options->token_file != NULL) {
+        code = client_token_file(&client, options->token_file);
+    }
     if (code == CLIENT_OK && !cli_is_archive(path) && verify(&place, &whole, &note) != ERR_OK) {
         code = client_fail(&client, CLIENT_FAILED, "%s", note.text);
     }

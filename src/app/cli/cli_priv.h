@@ -68,9 +68,10 @@ struct cli_options {
 };
 
 /* clang-format off */
-#define CLI_FLAG_TOKEN                                                                             \
+#define CLI_FLAG_TOKEN_OF(options)                                                                 \
     {"token-file", FLAG_TEXT, "FILE", "who asks: a token's secret (default FLOTILLA_TOKEN); -: it" \
-     " is asked for", offsetof(struct cli_options, token_file)}
+     " is asked for", offsetof(struct options, token_file)}
+#define CLI_FLAG_TOKEN CLI_FLAG_TOKEN_OF(cli_options)
 #define CLI_FLAGS_COMMON                                                                           \
     {"addr", FLAG_TEXT, "[https://]HOST:PORT", "node to ask (default FLOTILLA_ADDR, then 127.0.0.1:8500)",   \
      offsetof(struct cli_options, addr)},                                                          \
@@ -115,6 +116,7 @@ struct cli_recover_options {
     uint64_t id;
     bool accept;
     const char *addr; /* of a running cluster */
+    const char *token_file;
     const char *secret_file;
     uint64_t timeout_s;
 };

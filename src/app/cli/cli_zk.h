@@ -39,6 +39,7 @@ struct cli_zk_options {
 struct cli_move_options {
     const char *ensemble; /* --from or --to */
     const char *addr;
+    const char *token_file;
     const char *path;
     struct cli_zk_auth auth;
     const char *kinds;

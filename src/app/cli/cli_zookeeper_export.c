@@ -305,6 +305,9 @@ int cli_zookeeper_export(const struct cli_call *call)
     struct exporting *self = mem_alloc(sizeof(*self));
     self->options = &options;
     code = client_open(&self->client, call->title, options.addr, options.timeout_s);
+    if (code == CLIENT_OK && options.token_file != NULL) {
+        code = client_token_file(&self->client, options.token_file);
+    }
     code = code == CLIENT_OK ? cli_zk_auth_read(call, &options.auth, &cfg.auth) : code;
     cfg.patience = CLK_S(options.timeout_s);
     if (code == CLIENT_OK &&

@@ -423,6 +423,9 @@ int cli_zookeeper_import(const struct cli_call *call)
         return code;
     }
     code = client_open(&self.client, call->title, options.addr, options.timeout_s);
+    if (code == CLIENT_OK && options.token_file != NULL) {
+        code = client_token_file(&self.client, options.token_file);
+    }
     code = code == CLIENT_OK ? cli_zk_auth_read(call, &options.auth, &cfg.auth) : code;
     if (code != CLIENT_OK) {
         return code;

@@ -96,6 +96,22 @@ static void every_command_has_examples_that_name_it(void **state)
     }
 }
 
+static void every_command_that_asks_a_node_takes_a_token_file(void **state)
+{
+    (void)state;
+    const struct cli_command *command = NULL;
+    struct err_note note = {{0}};
+    unsigned lacking = 0;
+    for (size_t i = 0; (command = cli_command_at(i)) != NULL; i++) {
+        if (flags_find(*command->flags, "addr", &note) != NULL &&
+            flags_find(*command->flags, "token-file", &note) == NULL) {
+            print_error("flotilla %s has no --token-file\n", command->name);
+            lacking++;
+        }
+    }
+    assert_int_equal(lacking, 0);
+}
+
 static const char *guess_of(const char *line)
 {
     static char name[CLI_NAME_MAX];
@@ -409,6 +425,7 @@ int main(void)
         cmocka_unit_test(a_server_that_does_not_answer_is_told_apart),
         cmocka_unit_test(a_file_that_is_not_there_is_a_failure),
         cmocka_unit_test(every_command_has_examples_that_name_it),
+        cmocka_unit_test(every_command_that_asks_a_node_takes_a_token_file),
         cmocka_unit_test(a_mistyped_command_is_guessed_word_by_word),
         cmocka_unit_test(a_line_is_split_as_a_shell_does),
         cmocka_unit_test(every_command_line_in_the_help_parses),
