@@ -91,6 +91,24 @@ def nobody_is_asked_until_it_begins_once():
         check(f"access_changed change=begun id={mine['AccessorID']}" in two.log(), "the log tells of it")
 
 
+def calls_at_once_by_an_id_alone_spare_a_namesake_that_the_token_may_not_write():
+    with rig.Cluster(PROGRAM) as cluster, concurrent.futures.ThreadPoolExecutor(8) as pool:
+        one, two, three = cluster.nodes
+        root = begin_everywhere(cluster)
+        token = make_token(one, root, 'service "meant" { policy = "write" }')["SecretID"]
+        done(two, "PUT", "/v1/agent/service/register", {"Name": "spared", "ID": "twice", "Check": {"TTL": "1h"}}, root)
+        for path, body in (("service/deregister/twice", None), ("service/maintenance/twice?enable=true", None),
+                           ("check/deregister/service:twice", None), ("check/register", {"Name": "more", "ServiceID": "twice", "TTL": "1h"})):
+            done(one, "PUT", "/v1/agent/service/register", {"Name": "meant", "ID": "twice", "Check": {"TTL": "1h"}}, token)
+            calls = [("service/deregister/twice", None), (path, body)] * 4
+            list(pool.map(lambda call: ask(one, "PUT", f"/v1/agent/{call[0]}", call[1], token), calls))
+            left = [row["CheckID"] for row in done(one, "GET", "/v1/health/checks/spared?consistent", token=root)]
+            check(left == ["service:twice"], f"{path}: {left}")
+        done(one, "PUT", "/v1/agent/service/register", {"Name": "meant", "ID": "once"}, token)
+        done(three, "PUT", "/v1/agent/service/deregister/once", token=token)  # the only one, though the news may not be there yet
+        check(ask(three, "PUT", "/v1/agent/service/deregister/once", token=token).status == 404, "it is still there")
+
+
 def a_token_may_what_its_policy_says_and_lists_leave_out_the_rest():
     with rig.Cluster(PROGRAM) as cluster:
         one, two, _ = cluster.nodes
@@ -527,7 +545,8 @@ CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_
          tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_tells_nothing_that_its_token_may_not_read,
          an_operator_sees_what_is_missing_what_ends_and_who_has_opened, who_waits_is_judged_again_before_the_answer,
          a_shared_answer_is_of_one_token_and_of_its_rules_of_today, sessions_outside_nodes_and_transactions_need_what_they_touch,
-         an_alias_sees_what_its_token_may_read_today, who_waits_at_a_node_that_has_started_alone_sees_all_when_the_others_come]
+         an_alias_sees_what_its_token_may_read_today, who_waits_at_a_node_that_has_started_alone_sees_all_when_the_others_come,
+         calls_at_once_by_an_id_alone_spare_a_namesake_that_the_token_may_not_write]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:]] or CASES))

@@ -254,6 +254,10 @@ static enum err make_plan(void *context, struct table_txn *txn)
         return plan_registration(p);
     }
     enum err err = find_meant(txn, &p->subject, &instance);
+    if (err == ERR_OK && instance.node != p->subject.node &&
+        registry_is_aimed(p->command.kind, p->command.body)) {
+        err = ERR_NOT_FOUND; /* a namesake */
+    }
     if (err == ERR_NOT_FOUND || err == ERR_CONFLICT) {
         /* It is about a node; or the log knows more, or refuses. */
         return p->command.id.len == 0 ? add_command(p, &it) : add_parts_for(p, &p->command, &it);

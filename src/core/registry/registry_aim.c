@@ -43,6 +43,21 @@ enum err registry_aim_encode(uint16_t kind, struct bytes body, uint32_t node, st
     return reader_ok(&r) ? w.err : ERR_BAD_INPUT;
 }
 
+bool registry_is_aimed(uint16_t kind, struct bytes body)
+{
+    struct reader r = reader_of(body);
+    const uint8_t version = read_u8(&r);
+    struct registry_check check = {.node = read_u32(&r)};
+    (void)read_blob(&r, REGISTRY_CHECK_ID_MAX);
+    if (kind == REGISTRY_CMD_CHECK_REGISTER) {
+        registry_check_read(&r, version, &check);
+    } else if (kind == REGISTRY_CMD_MAINTENANCE) {
+        (void)read_u8(&r);
+        (void)read_blob(&r, REGISTRY_NOTES_MAX);
+    }
+    return kind != REGISTRY_CMD_SERVICE_REGISTER && reader_ok(&r) && registry_aim_read(&r, version);
+}
+
 enum err registry_command_on(uint32_t node, struct bytes body, struct buf *to)
 {
     struct reader r = reader_of(body);

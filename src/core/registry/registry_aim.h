@@ -12,6 +12,9 @@
 ERR_CHECKED enum err registry_aim_encode(uint16_t kind, struct bytes body, uint32_t node,
                                          struct buf *to);
 
+/* Whether it is such a command, but for a registration. */
+bool registry_is_aimed(uint16_t kind, struct bytes body);
+
 /* The same command as if it had been given at this node. Errors as above. */
 ERR_CHECKED enum err registry_command_on(uint32_t node, struct bytes body, struct buf *to);
 

@@ -196,8 +196,6 @@ void consul_headers_make(struct consul_headers *headers, const struct consul_rea
 
 /* ---- whose an ID is: consul_whose.c ---------------------------------------------------------- */
 
-/* Whether ?service and ?node say which instance is meant. */
-bool consul_names_instance(const struct web_ask *ask);
 /* The node whose service, or check, a call with this ID means; the asked one when there is none. 0:
  * refused. */
 uint32_t consul_node_of(const struct web_ask *ask, struct bytes id, bool of_check);

@@ -3,17 +3,26 @@
 #include "check/check.h"
 #include "consul/consul_priv.h"
 #include "http/http_query.h"
+#include "level/level.h"
 #include "machine/machine.h"
+#include "registry/registry_aim.h"
 
 enum {
-    COMMAND_MAX = 1024 * 1024,
-    LEVEL_OF_AIMING = 2 /* registry_deregister_here_encode */
+    COMMAND_MAX = 1024 * 1024
 };
 
-/* A write with the thing that it is about, for the text of a refusal. */
+/* What a command is about, where it was seen. */
+struct agent_target {
+    uint16_t kind;   /* of the command */
+    struct bytes id; /* of a check that is removed, else of an instance; empty: the node itself */
+    uint32_t node;
+    struct bytes service; /* in the request's memory; empty: it is the node's */
+};
+
 struct agent_write {
     struct web_write write; /* first: it begins with the operation */
-    struct bytes subject;
+    struct web_ask ask;
+    struct agent_target target;
 };
 
 static struct agent_write *agent_write_of(struct web_write *write)
@@ -30,32 +39,8 @@ static void answer_empty(struct web_write *write, const struct node_result *resu
 
 static void answer_registered(struct web_write *write, const struct node_result *result)
 {
-    node_checks_again(write->op.door->web->edge, agent_write_of(write)->subject);
+    node_checks_again(write->op.door->web->edge, agent_write_of(write)->target.id);
     answer_empty(write, result);
-}
-
-static void refuse_service(struct web_write *write, const struct node_result *result)
-{
-    struct bytes subject = agent_write_of(write)->subject;
-    if (result->verdict.err == ERR_NOT_FOUND) {
-        web_refuse(write->op.door, write->op.request, ERR_NOT_FOUND, CONSUL_UNKNOWN_SERVICE,
-                   BYTES_PRINT(subject));
-    } else {
-        web_refuse(write->op.door, write->op.request, result->verdict.err, "%s",
-                   result->verdict.reason);
-    }
-}
-
-static void refuse_check(struct web_write *write, const struct node_result *result)
-{
-    struct bytes subject = agent_write_of(write)->subject;
-    if (result->verdict.err == ERR_NOT_FOUND) {
-        web_refuse(write->op.door, write->op.request, ERR_NOT_FOUND, CONSUL_UNKNOWN_CHECK,
-                   BYTES_PRINT(subject));
-    } else {
-        web_refuse(write->op.door, write->op.request, result->verdict.err, "%s",
-                   result->verdict.reason);
-    }
 }
 
 /* NULL: refused. */
@@ -63,7 +48,7 @@ static struct agent_write *agent_write_new(const struct web_ask *ask)
 {
     struct agent_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
     if (write != NULL) {
-        write->subject = ask->rest;
+        write->ask = *ask;
         write->write.done = answer_empty;
     }
     return write;
@@ -79,14 +64,6 @@ static bool parse_body(const struct web_ask *ask, json_t **ret_root)
         return false;
     }
     return true;
-}
-
-/* The node whose service, or check, is meant, when the caller may change it; 0: refused, or asked
- * again later. */
-static uint32_t writable_node_of(const struct web_ask *ask, struct bytes id, bool of_check)
-{
-    uint32_t node = consul_node_of(ask, id, of_check);
-    return node == 0 || consul_refuse_id(ask, node, id, of_check, ACCESS_WRITE) ? 0 : node;
 }
 
 /* The node that would run a script looks at its own flag, too. True: refused. */
@@ -112,6 +89,119 @@ static bool refuse_scripts(const struct web_ask *ask, const struct registry_chec
     return false;
 }
 
+/* ---- commands that name an ID ---------------------------------------------------------------- */
+
+struct target_look {
+    struct agent_target target;
+    struct arena *arena;
+};
+
+/* On the target's node, or else the only one that has its ID. */
+static enum err find_target(void *context, struct table_txn *txn)
+{
+    struct target_look *look = context;
+    struct agent_target *target = &look->target;
+    struct registry_check check = {.node = 0};
+    struct registry_instance instance = {.node = 0};
+    const bool of_check = target->kind == REGISTRY_CMD_CHECK_DEREGISTER;
+    enum err err = of_check ? registry_check_find(txn, target->node, target->id, &check)
+                            : registry_instance_find(txn, target->node, target->id, &instance);
+    if (err != ERR_OK) {
+        return err == ERR_CONFLICT ? ERR_NOT_FOUND : err;
+    }
+    const struct bytes service = of_check ? check.service : instance.service;
+    target->node = of_check ? check.node : instance.node;
+    target->service = bytes_of(arena_dup(look->arena, service), service.len);
+    return service.len > 0 && target->service.data == NULL ? ERR_FULL : ERR_OK;
+}
+
+static void refuse_unknown_target(const struct web_ask *ask, const struct agent_target *target)
+{
+    if (target->kind == REGISTRY_CMD_CHECK_REGISTER) {
+        web_refuse(ask->door, ask->http, ERR_NOT_FOUND, "ServiceID \"%.*s\" does not exist",
+                   BYTES_PRINT(target->id));
+    } else if (target->kind == REGISTRY_CMD_CHECK_DEREGISTER) {
+        web_refuse(ask->door, ask->http, ERR_NOT_FOUND, CONSUL_UNKNOWN_CHECK,
+                   BYTES_PRINT(target->id));
+    } else {
+        web_refuse(ask->door, ask->http, ERR_NOT_FOUND, CONSUL_UNKNOWN_SERVICE,
+                   BYTES_PRINT(target->id));
+    }
+}
+
+/* Finds what has the target's ID, if the caller may change it. False: refused, or asked again
+ * later. */
+static bool choose_target(const struct web_ask *ask, struct agent_target *target)
+{
+    const bool of_check = target->kind == REGISTRY_CMD_CHECK_DEREGISTER;
+    target->node = consul_node_of(ask, target->id, of_check);
+    if (target->node == 0) {
+        return false;
+    }
+    struct target_look look = {*target, ask->http->arena};
+    enum err err = node_peek(ask->door->web->edge, CATALOG_GROUP, find_target, &look);
+    if (err == ERR_OK && look.target.node == target->node) {
+        *target = look.target;
+        return !consul_refuse_id(ask, target->node, target->id, of_check, ACCESS_WRITE);
+    }
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        web_refuse(ask->door, ask->http, err, NULL);
+    } else if (node_is_cut_off(ask->door->web->node)) {
+        web_refuse(ask->door, ask->http, ERR_NO_LEADER, NULL); /* the others may know it */
+    } else if (!ask->caught_up) {
+        web_catch_up(ask);
+    } else {
+        refuse_unknown_target(ask, target);
+    }
+    return false;
+}
+
+/* Whether its service has the ID on another node now: this one may have been behind. */
+static bool has_target_moved(const struct agent_write *write)
+{
+    struct target_look look = {write->target, write->ask.http->arena};
+    return write->target.service.len > 0 &&
+           node_peek(write->ask.door->web->edge, CATALOG_GROUP, find_target, &look) == ERR_OK &&
+           bytes_eq_nocase(look.target.service, write->target.service);
+}
+
+static void refuse_targeted(struct web_write *write, const struct node_result *result)
+{
+    const struct agent_write *self = agent_write_of(write);
+    if (result->verdict.err != ERR_NOT_FOUND) {
+        web_refuse(write->op.door, write->op.request, result->verdict.err, "%s",
+                   result->verdict.reason);
+    } else if (!self->ask.caught_up && has_target_moved(self)) {
+        web_catch_up(&self->ask);
+    } else {
+        refuse_unknown_target(&self->ask, &self->target);
+    }
+}
+
+/* err: of encoding the body. The target may be gone before this is applied: from level 2 on no
+ * namesake on another node is taken in its place. */
+static void propose_targeted(const struct web_ask *ask, const struct agent_target *target,
+                             enum err err, struct bytes body)
+{
+    struct agent_write *write = agent_write_new(ask);
+    if (write == NULL) {
+        return;
+    }
+    write->target = *target;
+    write->write.refused = refuse_targeted;
+    if (target->kind == REGISTRY_CMD_CHECK_REGISTER) {
+        write->write.done = answer_registered;
+    }
+    struct buf aimed;
+    buf_init(&aimed, COMMAND_MAX);
+    if (err == ERR_OK && target->id.len > 0 && node_level(ask->door->web->node) > LEVEL_FIRST) {
+        err = registry_aim_encode(target->kind, body, target->node, &aimed);
+        body = buf_bytes(&aimed);
+    }
+    web_write_start(&write->write, err, target->kind, body);
+    buf_done(&aimed);
+}
+
 /* ---- services -------------------------------------------------------------------------------- */
 
 static void propose_registration(const struct web_ask *ask,
@@ -123,7 +213,7 @@ static void propose_registration(const struct web_ask *ask,
     }
     struct bytes id = registration->instance.id;
     const uint8_t *subject = arena_dup(ask->http->arena, id);
-    write->subject = bytes_of(subject, subject == NULL ? 0 : id.len);
+    write->target.id = bytes_of(subject, subject == NULL ? 0 : id.len);
     write->write.done = answer_registered;
     struct registry_register reg = {
         .level = registration->level,
@@ -177,20 +267,14 @@ void consul_service_deregister(const struct web_ask *ask)
     if (consul_refuse_scope(ask) || consul_refuse_name(ask, "service ID")) {
         return;
     }
-    uint32_t node = writable_node_of(ask, ask->rest, false);
-    struct agent_write *write = node == 0 ? NULL : agent_write_new(ask);
-    if (write == NULL) {
+    struct agent_target target = {.kind = REGISTRY_CMD_SERVICE_DEREGISTER, .id = ask->rest};
+    if (!choose_target(ask, &target)) {
         return;
     }
     struct buf body;
     buf_init(&body, COMMAND_MAX);
-    write->write.refused = refuse_service;
-    /* The named one may be gone before this is applied: then no namesake goes in its place. */
-    bool is_aimed =
-        consul_names_instance(ask) && node_level(ask->door->web->node) >= LEVEL_OF_AIMING;
-    enum err err = is_aimed ? registry_deregister_here_encode(node, ask->rest, &body)
-                            : registry_deregister_encode(node, ask->rest, &body);
-    web_write_start(&write->write, err, REGISTRY_CMD_SERVICE_DEREGISTER, buf_bytes(&body));
+    enum err err = registry_deregister_encode(target.node, target.id, &body);
+    propose_targeted(ask, &target, err, buf_bytes(&body));
     buf_done(&body);
 }
 
@@ -245,10 +329,7 @@ static enum err keep_first_reason(void *context, struct table_txn *txn)
 /* An empty rest: of the node. */
 static void set_maintenance(const struct web_ask *ask)
 {
-    struct registry_maintenance maintenance = {
-        .node = consul_self(ask),
-        .instance_id = ask->rest,
-    };
+    struct registry_maintenance maintenance = {.instance_id = ask->rest};
     if (consul_refuse_scope(ask) || !parse_enable(ask, &maintenance.enable)) {
         return;
     }
@@ -257,16 +338,14 @@ static void set_maintenance(const struct web_ask *ask)
         maintenance.reason = ask->rest.len > 0 ? BYTES_LITERAL(NO_REASON("service"))
                                                : BYTES_LITERAL(NO_REASON("node"));
     }
-    if (ask->rest.len > 0) {
-        maintenance.node = writable_node_of(ask, ask->rest, false);
-    }
-    struct agent_write *write = maintenance.node == 0 ? NULL : agent_write_new(ask);
-    if (write == NULL) {
+    struct agent_target target = {
+        .kind = REGISTRY_CMD_MAINTENANCE, .id = ask->rest, .node = consul_self(ask)};
+    if (target.id.len > 0 && !choose_target(ask, &target)) {
         return;
     }
+    maintenance.node = target.node;
     struct buf body;
     buf_init(&body, COMMAND_MAX);
-    write->write.refused = refuse_service;
     if (maintenance.enable && ask->rest.len <= REGISTRY_ID_MAX) {
         struct standing_reason standing = {&maintenance, ask->http->arena};
         enum err found =
@@ -278,7 +357,7 @@ static void set_maintenance(const struct web_ask *ask)
                              node_level(ask->door->web->node)) {
         err = ERR_TOO_LARGE; /* only the next level's limits take it */
     }
-    web_write_start(&write->write, err, REGISTRY_CMD_MAINTENANCE, buf_bytes(&body));
+    propose_targeted(ask, &target, err, buf_bytes(&body));
     buf_done(&body);
 }
 
@@ -297,18 +376,6 @@ void consul_node_maintenance(const struct web_ask *ask)
 }
 
 /* ---- checks ---------------------------------------------------------------------------------- */
-
-static void refuse_check_registration(struct web_write *write, const struct node_result *result)
-{
-    struct bytes subject = agent_write_of(write)->subject;
-    if (result->verdict.err == ERR_NOT_FOUND) {
-        web_refuse(write->op.door, write->op.request, ERR_NOT_FOUND,
-                   "ServiceID \"%.*s\" does not exist", BYTES_PRINT(subject));
-    } else {
-        web_refuse(write->op.door, write->op.request, result->verdict.err, "%s",
-                   result->verdict.reason);
-    }
-}
 
 /* The whole check, or a note. */
 static enum err decode_agent_check(const struct web_ask *ask, const json_t *root,
@@ -345,26 +412,26 @@ void consul_check_register(const struct web_ask *ask)
         json_decref(root);
         return;
     }
-    if (check.instance_id.len > 0) {
-        check.node = writable_node_of(ask, check.instance_id, false);
-    } else if (web_refuse_access(ask, ACCESS_NODE, ACCESS_WRITE, consul_self_name(ask))) {
-        check.node = 0;
+    const uint8_t *id = arena_dup(ask->http->arena, check.instance_id);
+    struct agent_target target = {.kind = REGISTRY_CMD_CHECK_REGISTER,
+                                  .id = bytes_of(id, id == NULL ? 0 : check.instance_id.len),
+                                  .node = check.node};
+    bool may = false;
+    if (target.id.len != check.instance_id.len) {
+        web_refuse(ask->door, ask->http, ERR_FULL, NULL);
+    } else {
+        may = target.id.len > 0
+                  ? choose_target(ask, &target)
+                  : !web_refuse_access(ask, ACCESS_NODE, ACCESS_WRITE, consul_self_name(ask));
     }
-    bool refused = check.node == 0 ||
-                   consul_refuse_checks(ask, check.node, check.instance_id, &check, 1) ||
-                   refuse_scripts(ask, &check, 1);
-    struct agent_write *write = refused ? NULL : agent_write_new(ask);
-    uint8_t *subject = arena_dup(ask->http->arena, check.instance_id);
-    if (write != NULL) {
+    if (may && !consul_refuse_checks(ask, target.node, target.id, &check, 1) &&
+        !refuse_scripts(ask, &check, 1)) {
         struct buf body;
         buf_init(&body, COMMAND_MAX);
-        write->subject =
-            subject == NULL ? bytes_of(NULL, 0) : bytes_of(subject, check.instance_id.len);
-        write->write.done = answer_registered;
-        write->write.refused = refuse_check_registration;
+        check.node = target.node;
         consul_lend_token(ask, &check, 1);
         err = registry_check_register_encode(&check, &body);
-        web_write_start(&write->write, err, REGISTRY_CMD_CHECK_REGISTER, buf_bytes(&body));
+        propose_targeted(ask, &target, err, buf_bytes(&body));
         buf_done(&body);
     }
     json_decref(root);
@@ -375,16 +442,14 @@ void consul_check_deregister(const struct web_ask *ask)
     if (consul_refuse_scope(ask) || consul_refuse_name(ask, "check ID")) {
         return;
     }
-    uint32_t node = writable_node_of(ask, ask->rest, true);
-    struct agent_write *write = node == 0 ? NULL : agent_write_new(ask);
-    if (write == NULL) {
+    struct agent_target target = {.kind = REGISTRY_CMD_CHECK_DEREGISTER, .id = ask->rest};
+    if (!choose_target(ask, &target)) {
         return;
     }
     struct buf body;
     buf_init(&body, COMMAND_MAX);
-    write->write.refused = refuse_check;
-    enum err err = registry_check_deregister_encode(node, ask->rest, &body);
-    web_write_start(&write->write, err, REGISTRY_CMD_CHECK_DEREGISTER, buf_bytes(&body));
+    enum err err = registry_check_deregister_encode(target.node, target.id, &body);
+    propose_targeted(ask, &target, err, buf_bytes(&body));
     buf_done(&body);
 }
 

@@ -106,7 +106,7 @@ static void on_read(struct node_reading *reading, enum err err,
     err = l->of_check ? registry_check_find(l->txn, self, l->id, &check)
                       : registry_instance_find(l->txn, self, l->id, &instance);
     if (err != ERR_CONFLICT) {
-        l->node = self; /* the command finds it, or says that there is none */
+        l->node = err != ERR_OK ? self : l->of_check ? check.node : instance.node;
         l->count = 1;
         return;
     }
@@ -156,14 +156,10 @@ static uint32_t node_of_named(const struct web_ask *ask, struct bytes id)
     return named.number;
 }
 
-bool consul_names_instance(const struct web_ask *ask)
-{
-    return http_query_has(ask->http->query, "service") && http_query_has(ask->http->query, "node");
-}
-
 uint32_t consul_node_of(const struct web_ask *ask, struct bytes id, bool of_check)
 {
-    if (!of_check && consul_names_instance(ask)) {
+    if (!of_check && http_query_has(ask->http->query, "service") &&
+        http_query_has(ask->http->query, "node")) {
         return node_of_named(ask, id);
     }
     if (consul_agent_of(ask->http).len > 0) {
