@@ -47,6 +47,7 @@ foreach module : [
   'place',
   'rollout',
   'restore',
+  'admit',
   'tidy',
   'terms',
   'life',

@@ -4,6 +4,7 @@
 #include "machine/machine.h"
 
 #include "access/access.h"
+#include "admit/admit.h"
 #include "check/check.h"
 #include "consumer/consumer.h"
 #include "coordinate/coordinate.h"
@@ -48,12 +49,12 @@ static const struct {
     {TRAFFIC_CMD_CHANGE >> 8, traffic_apply},
     {SETTING_CMD_PUT >> 8, setting_apply},
     {GROUP_CMD_ADD >> 8, group_apply},
-    {RESTORE_CMD_BEGIN >> 8, restore_apply},
+    {RESTORE_CMD_BEGIN >> 8, admit_apply},
     {SESSION_CMD_OPEN >> 8, session_apply},
     {TREE_CMD_CHANGE >> 8, share_tree_apply},
     {EVENT_CMD_FIRE >> 8, event_apply},
     {TIDY_CMD_STEP >> 8, tidy_apply},
-    {ACCESS_CMD_BEGIN >> 8, access_apply},
+    {ACCESS_CMD_BEGIN >> 8, admit_apply},
     {SHARE_CMD_BEGIN >> 8, share_apply},
     {LOCK_CMD_CREATE >> 8, lock_apply},
     {QUERY_CMD_CREATE >> 8, query_apply},
@@ -61,7 +62,7 @@ static const struct {
     {OUTSIDE_CMD_AGAIN >> 8, outside_apply},
     {TXN_CMD_RUN >> 8, txn_apply},
     {STREAM_CMD_CREATE >> 8, consumer_apply},
-    {FLEET_CMD_DEPLOY >> 8, fleet_apply},
+    {FLEET_CMD_DEPLOY >> 8, admit_apply},
     {SEALED_CMD_PUT >> 8, sealed_apply},
 };
 

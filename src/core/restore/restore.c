@@ -181,6 +181,12 @@ static bool is_filling(const struct restore *restore, uint64_t id)
     return restore->id == id && restore->phase == RESTORE_FILLING;
 }
 
+bool restore_awaits(const struct restore *restore, struct bytes commit_body)
+{
+    struct reader r;
+    return apply_body_open(commit_body, &r) == ERR_OK && is_filling(restore, read_u64(&r));
+}
+
 static enum err begin(struct apply *a, const struct restore *last, uint64_t id)
 {
     a->result->value = 1;

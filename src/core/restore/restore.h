@@ -90,6 +90,9 @@ ERR_CHECKED enum err restore_clear_encode(struct buf *to);
 /* Changes: TABLE_RESTORE; of a commit everything (apply_sink.replaced). */
 ERR_CHECKED enum err restore_apply(struct apply *a, uint16_t kind, struct bytes body);
 
+/* Whether the body of a commit is of this restore, and that is under way. */
+bool restore_awaits(const struct restore *restore, struct bytes commit_body);
+
 /* Errors: ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err restore_get(struct table_txn *txn, struct restore *ret_restore);
 

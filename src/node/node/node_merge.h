@@ -4,6 +4,7 @@
 #ifndef NODE_NODE_MERGE_H
 #define NODE_NODE_MERGE_H
 
+#include "admit/admit.h"
 #include "node/node.h"
 
 /* Before node_restore_end: members keep their services and checks of Consul. */
@@ -11,6 +12,9 @@ void node_restore_spare_members(struct node_restore *restore);
 
 /* Likewise: a backup that has deployed services is refused with ERR_DENIED. */
 void node_restore_bar_services(struct node_restore *restore);
+
+/* Likewise: whom the door has let in; the commit may be refused for it with ERR_DENIED. */
+void node_restore_admit(struct node_restore *restore, enum admit_who who);
 
 /* What is written is no backup, but becomes a list of core/restore/restore_merge.h. */
 struct node_merge {

@@ -13,6 +13,7 @@
  * in memory for each. */
 #include "check/check.h"
 #include "group/group.h"
+#include "level/level.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "node/node_merge.h"
@@ -63,6 +64,7 @@ struct node_restore_run {
     uint64_t merge_sent;      /* bytes of its list */
     uint16_t commit;          /* as of struct restore_run */
     bool bars_services;
+    enum admit_who admitted;
 
     struct restore_run run;
     bool begun; /* others may have heard of it */
@@ -511,8 +513,12 @@ static void say(struct node_restore_run *self)
 {
     uint16_t kind = 0;
     buf_clear(&self->body);
-    enum err err =
-        restore_run_encode(&self->run, buf_bytes(&self->rows.commands), &self->body, &kind);
+    const bool is_judged = self->part == 0 && self->run.step == RESTORE_COMMIT &&
+                           node_level(self->edge->node) > LEVEL_FIRST;
+    enum err err = is_judged ? admit_encode(self->admitted, &self->body) : ERR_OK;
+    if (err == ERR_OK) {
+        err = restore_run_encode(&self->run, buf_bytes(&self->rows.commands), &self->body, &kind);
+    }
     CHECK(err == ERR_OK);
     self->begun = true;
     self->proposal.done = on_said;
@@ -650,6 +656,11 @@ void node_restore_spare_members(struct node_restore *restore)
 void node_restore_bar_services(struct node_restore *restore)
 {
     restore->run->bars_services = true;
+}
+
+void node_restore_admit(struct node_restore *restore, enum admit_who who)
+{
+    restore->run->admitted = who;
 }
 
 void node_restore_merge(struct node_restore *restore, struct node_merge *merge)

@@ -54,6 +54,7 @@ static void answer_fleet_write(struct web_write *write, const struct node_result
 struct fleet_deploy {
     struct api_look look; /* first: it begins with the operation */
     bool dry;
+    enum admit_who admitted;
     struct artifact_hash artifact;
     struct fleet_release release;
     struct manifest manifest;
@@ -149,7 +150,10 @@ static void propose_release(struct api_look *look)
         write->name = self->manifest.name;
         write->made = "release";
         write->before = self->newest;
-        enum err err = fleet_deploy_encode(&self->release, web_flag(ask, "force"), &body);
+        enum err err = admit_encode(self->admitted, &body);
+        if (err == ERR_OK) {
+            err = fleet_deploy_encode(&self->release, web_flag(ask, "force"), &body);
+        }
         web_write_start(&write->write, err, FLEET_CMD_DEPLOY, buf_bytes(&body));
         buf_done(&body);
     }
@@ -171,6 +175,7 @@ void api_fleet_deploy(const struct web_ask *ask)
         }
     }
     self->dry = web_flag(ask, "dry-run");
+    self->admitted = web_admitted_as(ask);
     self->look.ask = *ask;
     self->look.consistency = NODE_CONSISTENT;
     self->look.work = read_service_file;

@@ -684,6 +684,17 @@ static bool refuse_other_first(const struct web_ask *ask, struct bytes given)
     return true;
 }
 
+/* The route is open also while the node does not know yet whether there are tokens. Who has the one
+ * that the settings name has shown a token. */
+static enum admit_who maker_of_first(const struct web_ask *ask)
+{
+    const struct callers_demand *demand = callers_unmet(ask->door->web->edge);
+    if (demand != NULL && demand->has_first) {
+        return ADMIT_TOKEN;
+    }
+    return web_is_owner(ask) ? ADMIT_OWNER : ADMIT_STRANGER;
+}
+
 void consul_acl_bootstrap(const struct web_ask *ask)
 {
     struct bytes given = {NULL, 0};
@@ -732,7 +743,9 @@ void consul_acl_bootstrap(const struct web_ask *ask)
         uint64_t proved =
             callers_proved(ask->door->web->node, proof, loop_wall_ms(ask->door->web->loop));
         proved = proved > 0 || initial.len > 0 ? proved : proof_of_reset_file(ask);
-        err = access_begin_encode(&token, bytes_eq_str(word, "allow"), proved, &command);
+        const bool allows = bytes_eq_str(word, "allow");
+        err = admit_encode(maker_of_first(ask), &command);
+        err = err == ERR_OK ? access_begin_encode(&token, allows, proved, &command) : err;
         web_write_start(&write->write, err, ACCESS_CMD_BEGIN, buf_bytes(&command));
         buf_done(&command);
     }

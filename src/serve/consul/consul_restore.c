@@ -255,6 +255,7 @@ void consul_restore(const struct web_ask *ask)
     if (CONTAINER_OF(ask->door, struct consul, door)->is_agent && consul_level(ask) > LEVEL_FIRST) {
         node_restore_spare_members(&put->restore);
     }
+    node_restore_admit(&put->restore, web_admitted_as(ask));
     if (!web_may_bring_services(ask)) {
         node_restore_bar_services(&put->restore);
     }

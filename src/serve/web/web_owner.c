@@ -2,7 +2,6 @@
 #include "web/web_owner.h"
 
 #include "callers/callers.h"
-#include "fleet/fleet.h"
 #include "web/web_access.h"
 
 struct fleet_use {
@@ -13,11 +12,9 @@ struct fleet_use {
 static void on_fleet_use(struct node_reading *reading, enum err err,
                          const struct node_snapshot *snapshot)
 {
-    uint64_t plans = 0;
-    uint32_t services = 0;
-    err = err == ERR_OK ? fleet_plans(snapshot->txn, &plans) : err;
-    err = err == ERR_OK ? fleet_services(snapshot->txn, &services) : err;
-    err = err == ERR_OK && (plans > 0 || services > 0) ? ERR_EXISTS : err;
+    bool has_fleet = false;
+    err = err == ERR_OK ? admit_has_fleet(snapshot->txn, &has_fleet) : err;
+    err = has_fleet ? ERR_EXISTS : err;
     CONTAINER_OF(reading, struct fleet_use, reading)->err = err;
 }
 
@@ -59,6 +56,11 @@ bool web_is_own_backup(const struct web_ask *ask)
            has_node_key(ask);
 }
 
+enum admit_who web_admitted_as(const struct web_ask *ask)
+{
+    return web_asks(ask) ? ADMIT_TOKEN : web_is_owner(ask) ? ADMIT_OWNER : ADMIT_STRANGER;
+}
+
 bool web_may_bring_services(const struct web_ask *ask)
 {
     return web_is_owner(ask) || (web_asks(ask) && read_fleet_use(ask) == ERR_EXISTS);
@@ -66,7 +68,7 @@ bool web_may_bring_services(const struct web_ask *ask)
 
 bool web_refuse_takeover(const struct web_ask *ask)
 {
-    const enum err err = web_asks(ask) || web_is_owner(ask) ? ERR_OK : read_fleet_use(ask);
+    const enum err err = web_admitted_as(ask) == ADMIT_STRANGER ? read_fleet_use(ask) : ERR_OK;
     if (err == ERR_EXISTS) {
         web_refuse_status(ask->door, ask->http, 403, "may_not_deploy",
                           "this decides which programs run on the nodes: " WEB_AS_OWNER);

@@ -3,6 +3,8 @@
 #include "restore/restore.h"
 
 #include "access/access_table.h"
+#include "admit/admit.h"
+#include "fleet/fleet.h"
 #include "group/group.h"
 #include "kv/kv.h"
 #include "lock/lock.h"
@@ -314,6 +316,71 @@ static void a_backup_from_before_tokens_does_not_open_the_cluster(void **state)
     look(w, "a", "1");
     assert_true(rules(w, 2));
     check_digest(w);
+    world_free(from);
+}
+
+static enum err first_token_as(struct world *w, enum admit_who who)
+{
+    const struct access_object token = {.kind = ACCESS_TOKEN, .id = {{1}}, .secret = {1}};
+    assert_int_equal(admit_encode(who, &w->body), ERR_OK);
+    assert_int_equal(access_begin_encode(&token, false, 0, &w->body), ERR_OK);
+    return world_run(w, ACCESS_CMD_BEGIN);
+}
+
+static enum err deploy_by(struct world *w, enum admit_who who)
+{
+    const uint8_t hash[FLEET_HASH_BYTES] = {1};
+    const struct fleet_release release = {.hash = {hash, sizeof(hash)},
+                                          .manifest = BYTES_LITERAL("\1\4\0shop\2\1\0x")};
+    assert_int_equal(admit_encode(who, &w->body), ERR_OK);
+    assert_int_equal(fleet_deploy_encode(&release, false, &w->body), ERR_OK);
+    return world_run(w, FLEET_CMD_DEPLOY);
+}
+
+static enum err commit_as(struct world *w, const struct restore_run *run, enum admit_who who)
+{
+    assert_int_equal(admit_encode(who, &w->body), ERR_OK);
+    assert_int_equal(restore_commit_encode(run->id, run->number, &w->body), ERR_OK);
+    return world_run(w, RESTORE_CMD_COMMIT);
+}
+
+static void the_first_service_overtakes_a_strangers_token_and_restore(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    struct restore_run run = {.id = 5};
+    stage(w, from, &run);
+    assert_int_equal(deploy_by(w, ADMIT_OWNER), ERR_OK);
+    assert_int_equal(first_token_as(w, ADMIT_STRANGER), ERR_DENIED);
+    assert_int_equal(commit_as(w, &run, ADMIT_STRANGER), ERR_DENIED);
+    assert_int_equal(first_token_as(w, ADMIT_OWNER), ERR_OK);
+    assert_int_equal(commit_as(w, &run, ADMIT_OWNER), ERR_OK);
+    world_free(from);
+}
+
+static void the_first_token_overtakes_who_was_let_in_without_one(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    struct restore_run run = {.id = 5};
+    stage(w, from, &run);
+    assert_int_equal(first_token_as(w, ADMIT_STRANGER), ERR_OK);
+    assert_int_equal(deploy_by(w, ADMIT_OWNER), ERR_DENIED);
+    assert_int_equal(commit_as(w, &run, ADMIT_OWNER), ERR_DENIED);
+    assert_int_equal(commit_as(w, &run, ADMIT_STRANGER), ERR_DENIED);
+    assert_int_equal(deploy_by(w, ADMIT_TOKEN), ERR_OK);
+    world_free(from);
+}
+
+static void a_commit_is_not_refused_for_the_tokens_that_it_has_brought(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    struct restore_run run = {.id = 5};
+    ask_who_calls(from, 1);
+    stage(w, from, &run);
+    assert_int_equal(commit_as(w, &run, ADMIT_STRANGER), ERR_OK);
+    assert_int_equal(commit_as(w, &run, ADMIT_STRANGER), ERR_OK);
     world_free(from);
 }
 
@@ -995,6 +1062,9 @@ int main(void)
         WORLD_TEST(what_belongs_to_the_cluster_stays),
         WORLD_TEST(tokens_are_those_of_the_backup),
         WORLD_TEST(a_backup_from_before_tokens_does_not_open_the_cluster),
+        WORLD_TEST(the_first_service_overtakes_a_strangers_token_and_restore),
+        WORLD_TEST(the_first_token_overtakes_who_was_let_in_without_one),
+        WORLD_TEST(a_commit_is_not_refused_for_the_tokens_that_it_has_brought),
         WORLD_TEST(data_groups_stay),
         WORLD_TEST(a_tree_comes_with_its_stats_and_without_sessions),
         WORLD_TEST(a_join_and_the_history_go_on),
