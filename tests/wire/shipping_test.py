@@ -134,6 +134,19 @@ def secrets_outlive_a_rotation_and_a_restore_and_lost_files_are_sent_again():
     wait_environment(DB=VALUES[1], FIXED=VALUES[0])
 
 
+def a_rollback_without_files_is_refused_and_changes_nothing():
+    def releases():
+        return json.loads(flotilla("releases", "shop", "--json"))
+
+    before = {path.name for path in packed_files()}
+    (home / "shop" / "more").write_text("x")
+    deploy()
+    restart_servers(lambda node: [(node.directory / "artifacts" / name).unlink(missing_ok=True) for name in before])
+    known = releases()
+    check("no node has the files of release" in flotilla("rollback", "shop", "--detach", code=1), "no word of the files")
+    check(releases() == known, "the releases have changed")
+
+
 def status_of(node, method, path, body=None, headers=None):
     """Again while the cluster has no leader."""
     return wait_until(path, lambda: (status := ask(node.http, method, path, body, headers or {}).status) < 500 and status, pause_s=0.2)
@@ -201,7 +214,7 @@ def no_value_is_on_any_disk():
 
 
 CASES = [a_directory_and_its_secrets_reach_every_instance, a_new_version_is_a_new_release, what_is_refused_says_why,
-         secrets_outlive_a_rotation_and_a_restore_and_lost_files_are_sent_again,
+         secrets_outlive_a_rotation_and_a_restore_and_lost_files_are_sent_again, a_rollback_without_files_is_refused_and_changes_nothing,
          neither_the_first_token_nor_a_backup_gives_a_stranger_the_machines, a_server_gets_no_key_but_its_own,
          no_value_is_on_any_disk]
 

@@ -149,7 +149,9 @@ static bool is_needless(const struct artifacts_item *item, enum shelf_form form,
         return false;
     }
     if (is_short) {
-        return item->need <= stays && now >= used + (GRACE_SHORT < grace ? GRACE_SHORT : grace);
+        const bool is_spare =
+            item->need <= stays || (item->need == ARTIFACTS_PROVEN && !artifacts->is_keeper);
+        return is_spare && now >= used + (GRACE_SHORT < grace ? GRACE_SHORT : grace);
     }
     return item->need < stays && now >= used + grace &&
            (form == SHELF_UNPACKED || now >= item->named + grace);
@@ -256,7 +258,10 @@ static enum err count_row(void *context, const struct fleet_row *row)
     }
     struct artifacts_item *item = item_of_bytes(census->artifacts, of.release.artifact);
     const bool is_live = is_instance || of.release.phase <= FLEET_STABLE;
-    item->need = is_live || item->need == ARTIFACTS_LIVE ? ARTIFACTS_LIVE : ARTIFACTS_PAST;
+    const enum artifacts_need ended =
+        of.release.phase == FLEET_RETIRED ? ARTIFACTS_PROVEN : ARTIFACTS_PAST;
+    const enum artifacts_need need = is_live ? ARTIFACTS_LIVE : ended;
+    item->need = need > item->need ? need : item->need;
     item->runs_here |= is_instance && row->instance.node == census->artifacts->status.self;
     return ERR_OK;
 }

@@ -7,6 +7,7 @@
  *
  * Invariants:
  *   1. Voters keep every artifact that a release names; beside a single voter all nodes do.
+ *      When the disk is short, only those of releases that run, or that a rollback may go to.
  *   2. A file or directory with the name of a hash is whole and synced.
  *   3. A directory stays while it is wanted, or an instance's row on this node needs it.
  *   4. Nothing ticks on a node that knows no artifact. */

@@ -45,7 +45,8 @@ struct artifacts_message {
 /* By the rows of the fleet. */
 enum artifacts_need {
     ARTIFACTS_UNNAMED,
-    ARTIFACTS_PAST, /* only releases name it that have ended, and that nothing runs */
+    ARTIFACTS_PAST,   /* only releases name it that have ended, and that nothing runs */
+    ARTIFACTS_PROVEN, /* likewise, but one was stable: a rollback may go there */
     ARTIFACTS_LIVE
 };
 

@@ -4,6 +4,7 @@
  *   deploy:  force u8 | the fields of a release | revision u64, only if it follows one
  *   order:   verb u8 | name blob | number u32 */
 #include "fleet/fleet_priv.h"
+#include "fleet/fleet_way_back.h"
 
 /* A service as a command finds it. The slices of its releases hold until the first write. */
 struct wished {
@@ -227,16 +228,35 @@ static enum err note_way_back(void *context, const struct fleet_row *row)
     return err;
 }
 
+static enum err find_way_back(struct table_txn *txn, const struct wished *w, uint32_t number,
+                              struct fleet_row *ret_release)
+{
+    bool on_its_way = !fleet_phase_is_end(w->newest.release.phase);
+    struct way_back way = {txn, w, number > 0 || !on_its_way ? number : w->stable.number};
+    enum err err = ERR_OK;
+    if (number == 0 && !on_its_way) {
+        err = fleet_each(txn, FLEET_RELEASE, w->row.name, note_way_back, &way);
+    }
+    return err == ERR_OK ? fleet_get(txn, FLEET_RELEASE, w->row.name, way.release, ret_release)
+                         : err;
+}
+
+enum err fleet_way_back(struct table_txn *txn, struct bytes name, uint32_t number,
+                        struct fleet_row *ret_release)
+{
+    struct wished w = {.releases = 0};
+    arena_init(&w.arena, MANIFEST_ARENA_BYTES, MANIFEST_ARENA_BYTES);
+    enum err err = find_wished(txn, name, &w);
+    err = err == ERR_OK ? find_way_back(txn, &w, number, ret_release) : err;
+    arena_done(&w.arena);
+    return err;
+}
+
 static enum err order_rollback(struct apply *a, struct wished *w, uint32_t number)
 {
     bool on_its_way = !fleet_phase_is_end(w->newest.release.phase);
-    struct way_back way = {a->txn, w, number > 0 || !on_its_way ? number : w->stable.number};
     struct fleet_row target;
-    enum err err = ERR_OK;
-    if (number == 0 && !on_its_way) {
-        err = fleet_each(a->txn, FLEET_RELEASE, w->row.name, note_way_back, &way);
-    }
-    err = err == ERR_OK ? fleet_get(a->txn, FLEET_RELEASE, w->row.name, way.release, &target) : err;
+    enum err err = find_way_back(a->txn, w, number, &target);
     if (err != ERR_OK) {
         const char *reason =
             number > 0 ? "no such release is kept" : "there is no earlier release that was stable";

@@ -9,7 +9,9 @@
 #include "api/api_fleet.h"
 #include "api/api_look.h"
 #include "artifact/artifact.h"
+#include "artifacts/artifacts.h"
 #include "doc/doc_manifest.h"
+#include "fleet/fleet_way_back.h"
 #include "level/level.h"
 #include "manifest/manifest_show.h"
 #include "rules/rule.h"
@@ -17,6 +19,9 @@
 #include "text/text.h"
 #include "web/web_json.h"
 #include "web/web_owner.h"
+
+/* A rollback is urgent: after so long it goes on without knowing of its files. */
+#define FILES_PATIENCE CLK_S(10)
 
 enum {
     DEPLOY_BYTES_MAX = 4 * SHAPE_BYTES_MAX,
@@ -198,8 +203,113 @@ static const struct fleet_word {
     {"promote", FLEET_HURRY, NULL, NULL}, {"run", FLEET_RUN_JOB, NULL, "run"},
 };
 
-static enum err encode_fleet_order(const struct fleet_word *word, struct bytes name,
-                                   struct bytes body, struct buf *to, struct err_note *note)
+struct fleet_order {
+    enum fleet_verb verb;
+    struct bytes name;
+    uint32_t number;
+    const char *made;
+};
+
+static void propose_fleet_order(const struct web_ask *ask, const struct fleet_order *order)
+{
+    struct fleet_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
+    if (write != NULL) {
+        struct buf body;
+        buf_init(&body, ORDER_BYTES_MAX);
+        write->write.done = answer_fleet_write;
+        write->name = order->name;
+        write->made = order->made;
+        enum err err = fleet_order_encode(order->verb, order->name, order->number, &body);
+        web_write_start(&write->write, err, FLEET_CMD_ORDER, buf_bytes(&body));
+        buf_done(&body);
+    }
+}
+
+/* A rollback while the files of its release are looked for. Made by web_op_new. */
+struct fleet_rollback {
+    struct web_op op; /* first */
+    struct web_ask ask;
+    struct fleet_order order;
+    uint32_t release;
+    struct artifacts_offer files;
+    struct artifacts_put put;
+    struct loop_timer patience;
+};
+
+/* ERR_NOT_FOUND: it needs no files but those that run, or will be refused. */
+static enum err find_rollbacks_files(void *context, struct table_txn *txn)
+{
+    struct fleet_rollback *self = context;
+    struct fleet_row row;
+    enum err err = fleet_way_back(txn, self->order.name, self->order.number, &row);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (row.release.phase != FLEET_RETIRED || row.release.artifact.len != ARTIFACT_HASH_BYTES) {
+        return ERR_NOT_FOUND;
+    }
+    self->release = row.number;
+    memcpy(self->files.hash.bytes, row.release.artifact.data, ARTIFACT_HASH_BYTES);
+    return ERR_OK;
+}
+
+/* Only a certain no stops it: one copy is enough, also where a disk is full or a voter is away. */
+static void on_rollbacks_files(struct artifacts_put *put, enum err err, const char *text)
+{
+    (void)text;
+    struct fleet_rollback *self = CONTAINER_OF(put, struct fleet_rollback, put);
+    loop_timer_cancel(self->op.door->web->loop, &self->patience);
+    web_op_end(&self->op);
+    if (err == ERR_NOT_FOUND) {
+        web_refuse(self->op.door, self->op.request, ERR_CONFLICT,
+                   "no node has the files of release %u, so nothing was changed: deploy its "
+                   "directory again",
+                   self->release);
+    } else {
+        propose_fleet_order(&self->ask, &self->order);
+    }
+}
+
+static void on_rollbacks_patience(struct loop_timer *timer)
+{
+    struct fleet_rollback *self = CONTAINER_OF(timer, struct fleet_rollback, patience);
+    artifacts_put_cancel(&self->put);
+    on_rollbacks_files(&self->put, ERR_TIMEOUT, "");
+}
+
+static void cancel_fleet_rollback(struct web_op *op)
+{
+    struct fleet_rollback *self = CONTAINER_OF(op, struct fleet_rollback, op);
+    loop_timer_cancel(op->door->web->loop, &self->patience);
+    artifacts_put_cancel(&self->put);
+}
+
+static void begin_fleet_rollback(const struct web_ask *ask, const struct fleet_order *order)
+{
+    const struct api *api = CONTAINER_OF(ask->door, struct api, door);
+    struct web *web = ask->door->web;
+    struct err_note note = {{0}};
+    struct fleet_rollback *self = web_op_new(ask->door, ask->http, sizeof(*self));
+    if (self == NULL) {
+        return;
+    }
+    self->ask = *ask;
+    self->order = *order;
+    self->put.done = on_rollbacks_files;
+    if (node_peek(web->edge, 0, find_rollbacks_files, self) != ERR_OK ||
+        artifacts_put_start(api->artifacts, web->edge, &self->files, &self->put, &note) != ERR_OK) {
+        propose_fleet_order(ask, order);
+        return;
+    }
+    self->op.cancel = cancel_fleet_rollback;
+    web_op_begin(&self->op);
+    loop_timer_set(web->loop, &self->patience, loop_now(web->loop) + FILES_PATIENCE,
+                   on_rollbacks_patience);
+    artifacts_put_end(&self->put);
+}
+
+static enum err parse_fleet_order(const struct fleet_word *word, struct bytes body,
+                                  struct fleet_order *order, struct err_note *note)
 {
     json_t *root = NULL;
     const json_t *value = NULL;
@@ -219,9 +329,9 @@ static enum err encode_fleet_order(const struct fleet_word *word, struct bytes n
                            pins ? ", or \"auto\"" : "");
     }
     json_decref(root);
-    return err == ERR_OK
-               ? fleet_order_encode(unpins ? FLEET_UNPIN : word->verb, name, (uint32_t)number, to)
-               : err;
+    order->verb = unpins ? FLEET_UNPIN : word->verb;
+    order->number = (uint32_t)number;
+    return err;
 }
 
 void api_fleet_order(const struct web_ask *ask, struct bytes name, struct bytes word)
@@ -238,23 +348,18 @@ void api_fleet_order(const struct web_ask *ask, struct bytes name, struct bytes 
         web_refuse_method(ask->door, ask->http, word.len > 0 ? "POST" : "GET,HEAD,DELETE");
         return;
     }
-    struct fleet_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
-    if (write == NULL) {
-        return;
-    }
     struct err_note note = {{0}};
-    struct buf body;
-    buf_init(&body, ORDER_BYTES_MAX);
-    write->write.done = answer_fleet_write;
-    write->name = name;
-    write->made = found->made;
-    enum err err = encode_fleet_order(found, name, ask->http->body, &body, &note);
+    struct fleet_order order = {.name = name, .made = found->made};
+    enum err err = parse_fleet_order(found, ask->http->body, &order, &note);
     if (err != ERR_OK) {
         web_refuse(ask->door, ask->http, err, "%s", note.text);
+    } else if (order.verb != FLEET_ROLLBACK) {
+        propose_fleet_order(ask, &order);
+    } else if (!ask->caught_up) {
+        web_catch_up(ask); /* where it goes depends on the newest releases */
     } else {
-        web_write_start(&write->write, err, FLEET_CMD_ORDER, buf_bytes(&body));
+        begin_fleet_rollback(ask, &order);
     }
-    buf_done(&body);
 }
 
 void api_fleet_node(const struct web_ask *ask)

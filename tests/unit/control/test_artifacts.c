@@ -307,6 +307,8 @@ static enum err encode_retirement(void *body, struct table_txn *txn)
     err = err == ERR_OK ? fleet_plan_begin(0, body) : err;
     err = err == ERR_OK ? fleet_plan_section(shop, row.service.revision, body) : err;
     row = (struct fleet_row){FLEET_RELEASE, shop, 1, .release.phase = FLEET_RETIRED};
+    err = err == ERR_OK ? fleet_put(&row, body) : err;
+    row = (struct fleet_row){FLEET_RELEASE, shop, 2, .release.phase = FLEET_FAILED};
     return err == ERR_OK ? fleet_put(&row, body) : err;
 }
 
@@ -322,10 +324,12 @@ static void look_at_disk(void *node)
     say_done(node);
 }
 
-static void a_full_disk_takes_idle_releases_and_refuses_new_ones(void **state)
+static void a_full_disk_takes_failed_releases_and_refuses_new_ones(void **state)
 {
     (void)state;
-    const struct artifact_hash past = sample.packed.hash;
+    const struct artifact_hash proven = sample.packed.hash;
+    const struct artifact_hash past = deploy_sample();
+    wait_at(2, "artifacts", true);
     const struct artifact_hash live = deploy_sample();
     struct buf body;
     wait_at(2, "artifacts", true);
@@ -343,6 +347,8 @@ static void a_full_disk_takes_idle_releases_and_refuses_new_ones(void **state)
     make_sample();
     assert_int_equal(send_sample(sample.packed.bytes), ERR_NO_SPACE);
     sample.packed.hash = live;
+    assert_true(is_at(2, "artifacts"));
+    sample.packed.hash = proven;
     assert_true(is_at(2, "artifacts"));
 }
 
@@ -375,7 +381,7 @@ int main(void)
         cmocka_unit_test(a_damaged_copy_is_passed_by),
         cmocka_unit_test(a_part_is_gone_on_with),
         cmocka_unit_test(voters_fetch_what_a_release_names_and_the_rest_goes),
-        cmocka_unit_test(a_full_disk_takes_idle_releases_and_refuses_new_ones),
+        cmocka_unit_test(a_full_disk_takes_failed_releases_and_refuses_new_ones),
     };
     return cmocka_run_group_tests(tests, start, stop);
 }
