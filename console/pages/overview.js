@@ -52,7 +52,8 @@ function numbers(status, { services, fleet, queues }, top) {
     stat('Nodes', members ? `${alive} of ${members.length}` : '–', { href: href('cluster'),
       ...(members && (leader ? { note: `${leader.name} leads`, tone: alive < members.length ? 'warn' : 'ok' } : { note: 'no leader', tone: 'bad' })) }),
     stat('Services', count(totals?.services), { href: href('services'),
-      ...(totals && noted([totals.failing, 'bad', 'failing'], [totals.degraded, 'warn', 'degraded'], [totals.passing, 'ok', 'passing'])) }),
+      ...(totals && (noted([totals.failing, 'bad', 'failing'], [totals.degraded, 'warn', 'degraded'], [totals.passing, 'ok', 'passing'])
+        ?? { note: status.data?.asks_for_tokens && 'that you may see' })) }),
     stat('Requests per second', number(rate('requests_per_s')), { href: href('gateway'),
       ...(noted([rate('errors_per_s'), 'bad', 'failing']) ?? { note: gateways.length > 0 && `through ${plural(gateways.length, 'gateway')}` }) }),
     stat('Deployed', count(deployed?.length), { href: href('releases'),
