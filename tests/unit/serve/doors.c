@@ -1,6 +1,7 @@
 /* For tests of the HTTP doors: see doors.h. */
 #include "doors.h"
 
+#include "callers/callers.h"
 #include "level/level.h"
 #include "loop_test.h"
 #include "mem/mem.h"
@@ -62,6 +63,7 @@ static void open_doors(struct edge_call *call)
     struct doors_node *node = call->node;
     struct net_addr addr;
     struct err_note note = {0};
+    callers_open(node_edge_at(node->node, 0));
     web_open(&node->web, node_edge_at(node->node, 0), &WEB_CONFIG_DEFAULT);
     web_metrics(&node->web, node_metrics(node->node));
     consul_mount(&node->consul, &node->web);
@@ -184,6 +186,12 @@ static void close_web(struct edge_call *call)
     web_close(&call->node->web, on_closed);
 }
 
+static void close_callers(struct edge_call *call)
+{
+    callers_close(node_edge_at(call->node->node, 0));
+    finish(call);
+}
+
 static void stop_health(struct edge_call *call)
 {
     health_stop(call->node->health, finish, call);
@@ -221,6 +229,7 @@ void doors_stop_node(struct doors *doors, uint32_t number)
         return;
     }
     on_edge(node, close_web);
+    on_edge(node, close_callers);
     on_edge(node, stop_locks);
     on_edge(node, stop_groups);
     on_edge(node, stop_members);
