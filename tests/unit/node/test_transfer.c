@@ -99,6 +99,7 @@ struct world {
     uint64_t chunk_bytes; /* of all chunks delivered */
     int in_flight;        /* chunks without an ACK, of node 1 */
     int in_flight_max;
+    int offers;
     int accepts;
     uint64_t resumed_at; /* offset of the last ACCEPT */
 };
@@ -176,6 +177,8 @@ static void deliver(struct world *w, struct frame *frame)
         }
     } else if (kind == KIND_ACK && frame->to == 1) {
         w->in_flight--;
+    } else if (kind == KIND_OFFER) {
+        w->offers++;
     } else if (kind == KIND_ACCEPT) {
         w->accepts++;
         w->resumed_at = get_u64(frame->bytes + HEAD);
@@ -533,7 +536,9 @@ static void two_transfers_never_write_one_file(void **state)
     side_stop(&w->sides[1]);
     side_start(&w->sides[1]);
     assert_int_equal(w->accepts, 1);
+    const int offers = w->offers;
     send_ok(&w->sides[1], GROUP, 2, 1);
+    UNTIL(w, w->offers > offers); /* until then the first one would go on writing */
     clk_ns begun = loop_now(w->loop);
     UNTIL(w, loop_now(w->loop) - begun > CLK_MS(500));
     assert_int_equal(w->accepts, 1);
