@@ -17,8 +17,10 @@
 #include "setting/setting.h"
 
 enum {
-    LEVEL_FIRST = 1, /* without any row */
-    LEVEL_NEWEST = 2 /* all that this program knows */
+    LEVEL_FIRST = 1,           /* released as c1cb34e; in force without any row */
+    LEVEL_SECOND = 2,          /* released as 8efb36d0 */
+    LEVEL_THIRD = 3,           /* not released yet: new and changed commands go here */
+    LEVEL_NEWEST = LEVEL_THIRD /* all that this program knows */
 };
 
 /* The body of the SETTING_CMD_PUT that puts a level above the first in force. ERR_FULL (buffer). */

@@ -66,7 +66,7 @@ void api_artifact(const struct web_ask *ask)
                    "an artifact's name is its SHA-256, as 64 hexadecimal digits in lower case");
         return;
     }
-    if (node_level(ask->door->web->node) < LEVEL_NEWEST) {
+    if (node_level(ask->door->web->node) < LEVEL_SECOND) {
         web_refuse(ask->door, ask->http, ERR_UNSUPPORTED, WEB_NOT_YET);
         return;
     }

@@ -134,7 +134,7 @@ static void propose_release(struct api_look *look)
                    look->note.text[0] != '\0' ? look->note.text : err_text(look->err));
         return;
     }
-    if (node_level(ask->door->web->node) < LEVEL_NEWEST) {
+    if (node_level(ask->door->web->node) < LEVEL_SECOND) {
         web_refuse(ask->door, ask->http, ERR_UNSUPPORTED, WEB_NOT_YET);
         return;
     }

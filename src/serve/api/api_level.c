@@ -72,13 +72,15 @@ static void rise(const struct web_ask *ask, struct buf *body)
     if (status == NULL) {
         return;
     }
-    if (status->rise.known < LEVEL_NEWEST) {
+    uint32_t level = node_level(ask->door->web->node);
+    uint32_t known = level < LEVEL_NEWEST ? status->rise.known : level;
+    if (known < LEVEL_NEWEST && known <= level) {
         web_refuse(ask->door, ask->http, ERR_CONFLICT, "%s",
                    status->rise.wait[0] != '\0' ? status->rise.wait
                                                 : "this node has only just started: try again");
         return;
     }
-    web_propose(ask, SETTING_CMD_PUT, level_raise_encode(LEVEL_NEWEST, body), body);
+    web_propose(ask, SETTING_CMD_PUT, level_raise_encode(known, body), body);
 }
 
 void api_level(const struct web_ask *ask)
