@@ -6,7 +6,8 @@ cheapest first. Cases are counted, not programs: cmocka and TAP output is read c
 is one case. A build, too, is a case: it passes when it ends without errors and warnings.
 
 Skipped (exit status 77, or a skip line) are only tests that tests/skipped.txt names for a condition that holds
-here. The last line printed is "N passed, N failed, N skipped"; the exit status is 1 when something failed.
+here. A test that retries a case prints "# RETRY CASE: why"; the summary names and counts those.
+The last line printed is "N passed, N failed, N skipped"; the exit status is 1 when something failed.
 """
 
 import argparse
@@ -89,6 +90,7 @@ class Case:
     def __init__(self, name, outcome, seconds=0.0, detail=""):
         self.name, self.outcome, self.seconds, self.detail = name, outcome, seconds, detail
         self.reason = detail.strip().partition("\n")[0][:REASON_MAX]
+        self.retries = []  # "suite/test/case: why", of its whole program
 
 
 def say(text=""):
@@ -253,9 +255,15 @@ def reason_of(case, output):
 
 
 def cases_of(suite, row, mark, may_be_cut=False):
-    """The cases of one program's row in meson's log."""
+    """The cases of one program's row in meson's log. The first one has the program's retries."""
     name = f"{suite}/{row['name'].split(' / ')[-1]}{mark}"
     output = (row.get("stdout") or "") + "\n" + (row.get("stderr") or "")
+    cases = judge_program(name, row, output, may_be_cut)
+    cases[0].retries = [f"{name}/{text[:REASON_MAX]}" for text in re.findall(r"^# RETRY (.*)$", output, re.M)]
+    return cases
+
+
+def judge_program(name, row, output, may_be_cut):
     result = row["result"]
     if result == "SKIP":
         return [Case(name, "skipped", row["duration"])]
@@ -399,6 +407,15 @@ def write_report(cases):
     with open(ROOT / "build" / "test-report.txt", "w") as out:
         for case in cases:
             out.write(f"{case.outcome:<8} {case.seconds:8.2f} s  {case.name}\n")
+        out.writelines(f"retried  {retry}\n" for case in cases for retry in case.retries)
+
+
+def summary(cases):
+    """The last lines of the output: each retry, their number, and the counts of cases."""
+    retries = [retry for case in cases for retry in case.retries]
+    counts = [sum(case.outcome == kind for case in cases) for kind in ("passed", "failed", "skipped")]
+    return [*(f"RETRIED {retry}" for retry in retries), f"{len(retries)} {'retry' if len(retries) == 1 else 'retries'}",
+            f"{counts[0]} passed, {counts[1]} failed, {counts[2]} skipped"]
 
 
 def parse_arguments():
@@ -506,8 +523,7 @@ def main():
     for case in failed[:20]:
         say(f"FAILED {case.name}: {case.reason}")
     say(f"total {time.monotonic() - started:.0f} s; all cases: build/test-report.txt")
-    counts = [sum(case.outcome == kind for case in cases) for kind in ("passed", "failed", "skipped")]
-    say(f"{counts[0]} passed, {counts[1]} failed, {counts[2]} skipped")
+    say("\n".join(summary(cases)))
     return 1 if failed else 0
 
 

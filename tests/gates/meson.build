@@ -19,3 +19,5 @@ if profile == 'release' and cc.get_id() == 'gcc'
 endif
 # What ./test counts is a gate as well.
 test('runner_counts', python, args: [files('test_runner.py')], suite: 'gate', protocol: 'tap', timeout: 30)
+test('runner_retries', python, args: [files('test_retries.py')], suite: 'gate', protocol: 'tap', timeout: 90,
+  env: {'PYTHONDONTWRITEBYTECODE': '1'})

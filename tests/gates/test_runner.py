@@ -77,6 +77,13 @@ def a_failure_has_its_reason_however_much_is_printed_after_it():
     assert [case.reason for case in run_tests.cases_of("wire", row, "")] == ["Failure: one two", "FAIL"]
 
 
+def retries_are_named_and_counted_before_the_last_line():
+    row = {"name": "t", "result": "OK", "stdout": "# RETRY a: a stall\n# RETRY a: an election\nok 1 - a\nok 2 - b\n", "duration": 1.0}
+    assert run_tests.summary(run_tests.cases_of("wire", row, "")) == [
+        "RETRIED wire/t/a: a stall", "RETRIED wire/t/a: an election", "2 retries", "2 passed, 0 failed, 0 skipped"]
+    assert run_tests.summary([run_tests.Case("a", "passed")]) == ["0 retries", "1 passed, 0 failed, 0 skipped"]
+
+
 def exit_77_is_a_skip():
     assert count("SKIP")["skipped"] == ["unit/t"]
 

@@ -172,12 +172,10 @@ class Cluster(rig.Cluster):
             try:
                 return case()
             except Exception as failure:
-                try:
-                    rig.wait_until("an election is known", lambda: self.terms()[:len(before)] != before, 5)
-                except rig.Failure:
-                    raise failure from None
+                if not (election := rig.election_since(before, self.terms)):
+                    raise
                 rig.wait_until("the streams are gone", self.has_no_streams, rig.START_LIMIT_S)
-                raise rig.Disturbed(f"{type(failure).__name__}: {failure}") from None
+                raise rig.Disturbed(f"{type(failure).__name__}: {failure}", election) from None
         return run
 
 

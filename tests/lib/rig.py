@@ -17,7 +17,9 @@ import subprocess
 import sys
 import tempfile
 import time
+import weakref
 
+import stalls
 from child import LIBC, bounded, die_with_parent  # noqa: F401  partly for tests
 
 ATTEMPTS = 3
@@ -34,8 +36,34 @@ class Failure(Exception):
 
 
 class Disturbed(Failure):
-    """Leadership moved although nothing that the case does should move it. A busy machine moves it now and then: whether the case
-    does is told by another attempt, because a cause moves it each time."""
+    """A failure during an election or a stall that the test observed; `cause` says which. Only such a case is retried."""
+
+    def __init__(self, failure, cause):
+        super().__init__(f"{cause}: {' '.join(str(failure).split())}")
+
+
+class Disturbances:
+    """What has disturbed the current attempt of a case: measured stalls (stalls.py), and leaders that stepped down."""
+
+    def __init__(self):
+        self.watcher, self.stall = None, ""
+        self.log_sizes = weakref.WeakKeyDictionary()  # of each Node, when the attempt began
+
+    def begin(self):
+        self.watcher = self.watcher or stalls.Watcher()
+        self.watcher.take()
+        self.stall = ""
+        for node in list(self.log_sizes):
+            self.log_sizes[node] = node.log_path.stat().st_size if node.log_path.exists() else 0
+
+    def observed(self):
+        """Describes one of them; empty if there was none."""
+        self.stall = self.stall or (self.watcher.take() if self.watcher else "")
+        return self.stall or next((f"node {node.number} lost its leadership" for node, size in list(self.log_sizes.items())
+                                   if node.log_path.exists() and b"leadership_lost" in node.log_path.read_bytes()[size:]), "")
+
+
+DISTURBANCES = Disturbances()
 
 
 def check(condition, text):
@@ -44,8 +72,21 @@ def check(condition, text):
 
 
 def check_calm(condition, text):
+    """A check that holds only without elections and stalls. Its failure is final unless one of them was observed."""
     if not condition:
-        raise Disturbed(text)
+        cause = DISTURBANCES.observed()
+        raise Disturbed(text, cause) if cause else Failure(f"{text} (no election or stall was observed)")
+
+
+def election_since(before, terms, limit_s=5):
+    """Describes how terms(), those of the cluster and of its data groups, differs from `before`; empty if it does not.
+
+    A failure may come before the node that is asked knows of the election, so this waits for limit_s."""
+    try:
+        after = wait_until("an election", lambda: (now := terms()[:len(before)]) != before and now, limit_s, 0.2)
+    except Failure:
+        return ""
+    return f"an election changed the terms from {before} to {after}"
 
 
 def wait_until(what, condition, limit_s=30.0, pause_s=0.02):
@@ -167,6 +208,7 @@ class Node:
         self.http, self.gateway, self.peer = ports
         self.peers, self.process = peers, None
         self.log_path = self.directory.parent / f"{self.directory.name}.log"
+        DISTURBANCES.log_sizes[self] = 0
 
     def arguments(self, **changes):
         settings = {"id": self.number, "data": self.directory, "http": f"{self.host}:{self.http}",
@@ -307,6 +349,7 @@ class Cluster:
                 self.kill_all()
                 if not taken:
                     raise
+                report_retry("start", "a node logged that its port is in use")
                 for node in self.nodes:
                     shutil.rmtree(node.directory, ignore_errors=True)
                     node.log_path.unlink(missing_ok=True)
@@ -413,13 +456,21 @@ class Growing(Cluster):
             raise Failure(f"{failure}\n{json.dumps(self.table(), indent=1)}") from None
 
 
-def attempt(case):
-    for _ in range(ATTEMPTS - 1):
+def report_retry(name, why):
+    """tools/run_tests.py counts these lines."""
+    print(f"# RETRY {name}: {why}", flush=True)
+
+
+def attempt(case, name=None):
+    """Runs the case, and again after each failure that is Disturbed: at most ATTEMPTS times."""
+    for number in range(1, ATTEMPTS + 1):
+        DISTURBANCES.begin()
         try:
             return case()
         except Disturbed as failure:
-            print(f"# {case.__name__} is tried again: {failure}", flush=True)
-    return case()
+            if number == ATTEMPTS:
+                raise
+            report_retry(name or case.__name__, failure)
 
 
 def skip_all(reason):

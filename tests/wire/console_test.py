@@ -52,11 +52,11 @@ class Stage(contextlib.ExitStack):
             raise
         except Exception as failure:
             self.world.none_has_ended()
-            if self.world.terms() == terms:
+            if not (election := rig.election_since(terms, self.world.terms)):
                 raise
             self.close()
             self.world = None
-            raise rig.Disturbed(" ".join(f"{type(failure).__name__}: {failure}".split())) from None
+            raise rig.Disturbed(f"{type(failure).__name__}: {failure}", election) from None
 
 
 def prepared(case, kind, stage, tab):

@@ -83,10 +83,14 @@ def metric(node, name, part="eureka"):
     return int(next(line.split()[-1] for line in lines if line.startswith(f"flotilla_{part}_{name} ")))
 
 
-def was_a_node_late():
+def late_members():
+    return sum(metric(node, "late_members_total", "soft") for node in SHARED)
+
+
+def was_a_node_late(before):
     """The counter is shown a moment later."""
     with contextlib.suppress(rig.Failure):
-        return wait_until("it is counted", lambda: any(metric(node, "late_members_total", "soft") for node in SHARED), 2)
+        return wait_until("it is counted", lambda: late_members() > before, 2)
     return False
 
 
@@ -95,14 +99,18 @@ def across_nodes(case):
     second to show a write: when one has, a failure says nothing, and the case begins again on new nodes."""
     @functools.wraps(case)
     def run():
+        before = late_members()
         try:
             case()
         except Exception as failure:
-            if not isinstance(failure, rig.Disturbed) and not was_a_node_late():
+            is_disturbed = isinstance(failure, rig.Disturbed)
+            if not is_disturbed and not was_a_node_late(before):
                 raise
             SHARED.clear()
             STACK.close()
-            raise rig.Disturbed(f"a node was late: {failure}") from None
+            if is_disturbed:
+                raise
+            raise rig.Disturbed(failure, "flotilla_soft_late_members_total has risen") from None
     return run
 
 

@@ -431,7 +431,7 @@ def a_group_that_loses_entries_before_it_serves_is_made_anew():
             try:
                 wait_until("two of three vote", lambda: record_of_two_voters(bad, row["id"]))
             except rig.Failure:  # who is missed by now is waited for, with one voter
-                raise rig.Disturbed("the leader was busy while the group was founded") from None
+                rig.check_calm(False, "the group was not founded with two voters")
             bad.stop()
             record = record_of_two_voters(bad, row["id"])
             with open(bad.directory / record["file"], "r+b") as log:

@@ -237,10 +237,7 @@ def a_circle_of_streams_republishes_a_message_once_each():
         link.send("SUB *.ball ball\r\n")
         for _ in range(2):  # the second is not taken for the first, and comes behind whatever that has set off
             link.publish("ping.ball")
-            try:
-                heard = [link.hear().subject for _ in range(3)]
-            except TimeoutError as error:
-                raise rig.Disturbed("it was not stored") from error
+            heard = [link.hear().subject for _ in range(3)]
             check(heard == ["ping.ball", "pong.ball", "ping.ball"], heard)
             link.api("STREAM.INFO.ping")
             check(link.flush() == [], "it goes round again")

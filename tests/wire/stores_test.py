@@ -431,12 +431,10 @@ def calm(case):
         try:
             return case()
         except Exception as failure:
-            try:
-                wait_until("an election is known", lambda: terms()[:len(before)] != before, 5, 0.2)
-            except rig.Failure:
-                raise failure from None
+            if not (election := rig.election_since(before, terms)):
+                raise
             begin_cluster()
-            raise rig.Disturbed(f"{type(failure).__name__}: {failure}") from None
+            raise rig.Disturbed(f"{type(failure).__name__}: {failure}", election) from None
     return run
 
 
