@@ -4,17 +4,21 @@ tests/released/data.tar.xz is a small directory of it, made by tests/released/ma
 Python's standard library only.
 """
 
+import fcntl
 import json
 import pathlib
+import shutil
 import subprocess
 
 import jute
 import rig
 from rig import check, wait_until
 
-COMMIT = "c1cb34eeb6e638cebdadf30df90f0dd061658062"
+FIRST, SECOND = "c1cb34e", "8efb36d0"
+COMMITS = {FIRST: "c1cb34eeb6e638cebdadf30df90f0dd061658062", SECOND: "8efb36d0c620680ce0e75cc6aa56674ed372c4b2"}
+LEVELS = {FIRST: 1, SECOND: 2}
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
-HOME = ROOT / "build" / "released" / COMMIT[:7]
+BUILDS = ROOT / "build" / "released"
 DATA = ROOT / "tests" / "released" / "data.tar.xz"
 BUILD_LIMIT_S = 900
 DECADE_MS = 10 * 365 * 86400 * 1000  # what is kept must not expire in the archive
@@ -31,27 +35,44 @@ routes:
 READER = ((1, "world", "anyone"),)
 
 
-def is_in_history():
-    return subprocess.run(["git", "cat-file", "-e", f"{COMMIT}^{{commit}}"], cwd=ROOT, capture_output=True).returncode == 0
+def is_in_history() -> bool:
+    return all(subprocess.run(["git", "cat-file", "-e", f"{commit}^{{commit}}"], cwd=ROOT, capture_output=True).returncode == 0
+               for commit in COMMITS.values())
 
 
-def program():
-    """Path of the released program, built once; None where the history does not have it."""
-    found = HOME / "build" / "flotilla"
-    if found.exists():
-        return found
-    if not is_in_history():
-        return None
-    source = HOME / "source"
-    source.mkdir(parents=True, exist_ok=True)
-    archive = subprocess.run(["git", "archive", COMMIT], cwd=ROOT, capture_output=True, check=True).stdout
-    subprocess.run(["tar", "x"], cwd=source, input=archive, check=True)
-    log = HOME / "build.log"
+def source(version: str, directory: pathlib.Path) -> None:
+    """Extracts the tree of a released version."""
+    directory.mkdir(parents=True, exist_ok=True)
+    archive = subprocess.run(["git", "archive", COMMITS[version]], cwd=ROOT, capture_output=True, check=True).stdout
+    subprocess.run(["tar", "x"], cwd=directory, input=archive, check=True)
+
+
+def build(version: str, home: pathlib.Path) -> None:
+    """The binary gets its name last, so an interrupted build is never taken for a finished one."""
+    for leftover in ("source", "objects"):
+        shutil.rmtree(home / leftover, ignore_errors=True)
+    source(version, home / "source")
+    log = home / "build.log"
     with open(log, "w") as out:
-        for command in (["meson", "setup", HOME / "build", source, "-Dtests=disabled", "-Doptimization=0", "-Ddebug=false"],
-                        ["ninja", "-C", HOME / "build", "flotilla"]):
-            done = subprocess.run(command, stdout=out, stderr=out, timeout=BUILD_LIMIT_S)
-            check(done.returncode == 0, f"the released version does not build: see {log}")
+        for command in (["meson", "setup", "objects", "source", "-Dtests=disabled", "-Doptimization=0", "-Ddebug=false"],
+                        ["ninja", "-C", "objects", "flotilla"]):
+            done = subprocess.run(command, cwd=home, stdout=out, stderr=out, timeout=BUILD_LIMIT_S)
+            check(done.returncode == 0, f"the released version {version} does not build: see {log}")
+    (home / "objects" / "flotilla").rename(home / "flotilla")
+
+
+def program(version: str = FIRST) -> pathlib.Path | None:
+    """The binary of a released version, or None when the history lacks it. Concurrent callers share one build."""
+    home = BUILDS / version
+    found = home / "flotilla"
+    if not found.exists():
+        if not is_in_history():
+            return None
+        home.mkdir(parents=True, exist_ok=True)
+        with open(home / "lock", "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not found.exists():
+                build(version, home)
     return found
 
 

@@ -214,7 +214,7 @@ class Node:
         settings = {"id": self.number, "data": self.directory, "http": f"{self.host}:{self.http}",
                     "gateway": f"{self.host}:{self.gateway}", "peer-listen": f"{self.host}:{self.peer}",
                     "peers": self.peers, "zookeeper": "off", "loop": os.environ.get("FLOTILLA_TEST_LOOP")}
-        if "released" not in pathlib.Path(self.program).parts:  # that one has no such flags
+        if "c1cb34e" not in pathlib.Path(self.program).parts:  # the first release has no such flags
             settings.update(eureka="off", dns="off", nats="off", loki="off", syslog="off")
         settings.update({name.replace("_", "-"): value for name, value in changes.items()})
         return [str(self.program), "server"] + [f"--{name}={value}" for name, value in settings.items()

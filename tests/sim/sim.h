@@ -27,7 +27,7 @@
  *   sim_stream.c   publishers and consumers of streams; sim_stream_model.c judges them
  *   sim_payload.c  the bytes of their messages, in blocks
  *   sim_groups.c   data groups come, move and go, as their table says
- *   sim_level.c    programs of two levels
+ *   sim_level.c    programs of different levels
  *   sim_check.c    the invariants, after every step
  *   sim_member.c   those that are about configurations
  *   sim_quiet.c    quiet groups rely on nobody who does not know
@@ -976,8 +976,8 @@ void sim_levels_start(struct sim *sim);
 void sim_levels_end(struct sim *sim);
 /* Which program starts on the node's directory. */
 uint32_t sim_level_program(struct sim_node *node);
-/* Whether the node may propose commands of the newest level. */
-bool sim_level_is_newest(struct sim_node *node);
+/* Whether the node may propose commands of this level. */
+bool sim_level_allows(struct sim_node *node, uint32_t level);
 /* The engine does not talk to older programs any more. */
 void sim_level_rose(struct sim_node *node, uint32_t level);
 

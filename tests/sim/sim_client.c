@@ -257,7 +257,8 @@ void sim_client_insist(struct sim_node *node, uint32_t group)
 /* Half of the deletions are of all keys that begin so: that is this one. */
 static bool removes_tree(struct sim *sim, const struct sim_op *op, uint64_t number)
 {
-    return op->kind == SIM_DELETE && number % 2 == 0 && sim_level_is_newest(&sim->nodes[op->node]);
+    return op->kind == SIM_DELETE && number % 2 == 0 &&
+           sim_level_allows(&sim->nodes[op->node], machine_kind_level(KV_CMD_REMOVE_TREE));
 }
 
 static enum err encode_body(struct sim *sim, const struct sim_op *op, uint64_t number)

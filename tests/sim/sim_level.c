@@ -1,7 +1,7 @@
-/* Programs of two levels side by side (core/level): nodes are upgraded and go back, one at a time,
+/* Programs of all levels side by side (core/level): nodes are upgraded and go back, one at a time,
  * and some are down, while the level of the cluster is raised. See sim.h.
  *
- * The older program is played by an engine that calls a command above its level fatal: so what is
+ * An older program is played by an engine that calls a command above its level fatal: so what is
  * checked is that no node ever meets one, whoever leads and whatever is under way. */
 #include "sim.h"
 
@@ -19,8 +19,12 @@ uint32_t sim_level_program(struct sim_node *node)
     if (!sim->params.levels || sim->phase == SIM_HEALED) {
         return LEVEL_NEWEST;
     }
-    bool refused = node->identity.format > LEVEL_FIRST; /* by its own directory */
-    return refused || sim_chance(sim, 65) ? LEVEL_NEWEST : LEVEL_FIRST;
+    /* Its own directory rejects programs below its format. */
+    uint32_t oldest = node->identity.format > LEVEL_FIRST ? node->identity.format : LEVEL_FIRST;
+    if (oldest == LEVEL_NEWEST || sim_chance(sim, 55)) {
+        return LEVEL_NEWEST;
+    }
+    return oldest + (uint32_t)rnd_below(&sim->rnd, LEVEL_NEWEST - oldest);
 }
 
 static bool is_there(const struct sim_node *node)
@@ -28,7 +32,7 @@ static bool is_there(const struct sim_node *node)
     return node->running && !node->fatal && !sim_node_paused(node);
 }
 
-/* A supervisor starts another program, now the newer one and now the older. */
+/* A supervisor starts another program, now a newer one and now an older. */
 static void replace(struct sim *sim, struct sim_event *event)
 {
     struct sim_node *node = &sim->nodes[1 + rnd_below(&sim->rnd, sim->params.nodes)];
@@ -50,13 +54,12 @@ static uint32_t level_of_state(struct sim_node *node)
     return level;
 }
 
-bool sim_level_is_newest(struct sim_node *node)
+bool sim_level_allows(struct sim_node *node, uint32_t level)
 {
-    return !node->sim->params.levels ||
-           (node->program == LEVEL_NEWEST && level_of_state(node) == LEVEL_NEWEST);
+    return !node->sim->params.levels || (node->program >= level && level_of_state(node) >= level);
 }
 
-/* What control/members does, without the hour: all have said that they know the next level, at some
+/* What control/members does, without the hour: all have said that they know a higher level, at some
  * time; by now another program may run there. */
 static void raise(struct sim *sim, struct sim_event *event)
 {
@@ -67,18 +70,20 @@ static void raise(struct sim *sim, struct sim_event *event)
     struct sim_node *node = &sim->nodes[1 + rnd_below(&sim->rnd, sim->params.nodes)];
     struct raft_view view;
     if (!is_there(node) || engine_view(node->engine, 1, &view) != ERR_OK || !view.leads_safely ||
-        view.role != RAFT_LEADER || level_of_state(node) == LEVEL_NEWEST) {
+        view.role != RAFT_LEADER) {
         return;
     }
+    uint32_t known = node->program;
     for (uint32_t i = 0; i < view.config.count; i++) {
         uint32_t id = view.config.members[i].node;
         uint32_t knows = id == node->id ? node->program : engine_peer_level(node->engine, id);
-        if (knows < LEVEL_NEWEST) {
-            return;
-        }
+        known = knows < known ? knows : known;
+    }
+    if (known <= level_of_state(node)) {
+        return;
     }
     buf_clear(&sim->body);
-    CHECK(level_raise_encode(LEVEL_NEWEST, &sim->body) == ERR_OK);
+    CHECK(level_raise_encode(known, &sim->body) == ERR_OK);
     sim_client_say(node, 0, SETTING_CMD_PUT);
     sim->coverage->raises++;
 }
@@ -91,11 +96,13 @@ static void use(struct sim *sim, struct sim_event *event)
     }
     heap_set(&sim->events, &event->due, sim->now + sim_between(sim, 1, USE_EVERY));
     struct sim_node *node = &sim->nodes[1 + rnd_below(&sim->rnd, sim->params.nodes)];
-    if (!is_there(node) || !sim_level_is_newest(node)) {
+    if (!is_there(node) || !sim_level_allows(node, LEVEL_SECOND)) {
         return;
     }
-    if (sim_chance(sim, 50)) { /* the core thread hears of it a moment later, or not yet */
-        engine_rise(node->engine, LEVEL_NEWEST);
+    uint32_t level = level_of_state(node);
+    /* The core thread learns of it a moment later, or not yet. */
+    if (level <= node->program && sim_chance(sim, 50)) {
+        engine_rise(node->engine, level);
     }
     buf_clear(&sim->body);
     CHECK(registry_mode_encode(BYTES_LITERAL("web"), node->id % 2 == 0 ? REGISTRY_AP : REGISTRY_CP,

@@ -215,7 +215,8 @@ static void tick(struct sim *sim, struct sim_event *event)
 static void tidy(struct sim_node *node, uint32_t group)
 {
     struct sim *sim = node->sim;
-    if (sim_state_is_untidy(node, group) && sim_level_is_newest(node)) {
+    if (sim_state_is_untidy(node, group) &&
+        sim_level_allows(node, machine_kind_level(TIDY_CMD_STEP))) {
         CHECK(tidy_step_encode((uint32_t)rnd_range(&sim->rnd, 1, 3), &sim->scratch) == ERR_OK);
         node->caring = true;
         propose(node, group, TIDY_CMD_STEP, CARE_TAG);

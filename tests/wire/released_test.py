@@ -22,6 +22,7 @@ from upgrade_test import Load, Node, running  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 FOUNDED_AT = 1  # the level of the released version
+NEWEST = 3
 
 
 def level(node, *flags):
@@ -59,7 +60,7 @@ def the_kept_directory_is_read_whole():
     with kept() as (node, _, seen):
         check_whole(node, seen)
         check(level_of(node) == FOUNDED_AT, "it goes on as it was")
-        check("level 2 of 2" in level(node, "--raise"), "until somebody raises it")
+        check(f"level {NEWEST} of {NEWEST}" in level(node, "--raise"), "until somebody raises it")
         check_whole(node, seen)
 
 
@@ -71,7 +72,7 @@ def the_kept_log_makes_the_same_state():
 def the_kept_backup_is_restored():
     with kept() as (_, backup, seen), zookeeper_rig.Cluster(PROGRAM, 1) as cluster:
         node = cluster.nodes[0]
-        wait_until("a new cluster begins at the highest level", lambda: level_of(node) == 2)
+        wait_until("a new cluster begins at the highest level", lambda: level_of(node) == NEWEST)
         released.ask(node, "PUT", "/v1/snapshot", backup.read_bytes())
         seen.pop("groups")  # have logs of their own
         for key in seen["keys"]:
@@ -79,7 +80,7 @@ def the_kept_backup_is_restored():
         seen["settings"] = {name: value for name, value in seen["settings"].items() if not name.startswith("groups.")}
         found = released.difference(seen, released.read(node, groups=False))
         check(found is None, f"{found}")
-        check(level_of(node) == 2, "the level is the cluster's, not the backup's")
+        check(level_of(node) == NEWEST, "the level is the cluster's, not the backup's")
 
 
 def what_was_taken_is_taken_until_the_level_rises():
@@ -102,7 +103,7 @@ def a_backup_with_something_newer_waits_for_the_level():
     path = "/" + "p" * 4500  # longer than the released version keeps
     with kept() as (old, _, seen), zookeeper_rig.Cluster(PROGRAM, 1) as cluster:
         new = cluster.nodes[0]
-        wait_until("a new cluster begins at the highest level", lambda: level_of(new) == 2)
+        wait_until("a new cluster begins at the highest level", lambda: level_of(new) == NEWEST)
         with contextlib.closing(jute.Link(new.zookeeper)) as link:
             check(link.connect() is not None, "a session")
             check(link.call("create", path, b"new", jute.OPEN, 0).error == 0, "a long path")
@@ -110,7 +111,7 @@ def a_backup_with_something_newer_waits_for_the_level():
         refusal = rig.ask(old.http, "PUT", "/v1/snapshot", backup, timeout_s=60)
         check(refusal.status >= 400 and b"flotilla members level --raise" in refusal.body, f"{refusal.status} {refusal.text()}")
         check_whole(old, seen)
-        check("level 2 of 2" in level(old, "--raise"), "it is raised")
+        check(f"level {NEWEST} of {NEWEST}" in level(old, "--raise"), "it is raised")
         released.ask(old, "PUT", "/v1/snapshot", backup)
         with contextlib.closing(jute.Link(old.zookeeper)) as link:
             check(link.connect() is not None, "a session")
@@ -141,7 +142,7 @@ def snapshots_are_whole_files_until_the_level_rises():
     with kept() as (node, _, _):
         released.ask(node, "PUT", "/v1/kv/large", bytes(400_000))
         check(since(node) == 0 and since(node) == 0, "they are whole")
-        check("level 2 of 2" in level(node, "--raise"), "it is raised")
+        check(f"level {NEWEST} of {NEWEST}" in level(node, "--raise"), "it is raised")
         check(since(node) > 0, "now it has what changed")
 
 
@@ -167,12 +168,12 @@ def nodes_are_replaced_under_load_and_back_until_the_level_is_raised():
             replace(cluster, second, program)
         check(level_of(first) == FOUNDED_AT, "nobody has raised it")
         wait_until("all have said what they know", lambda: "rises by itself" in level(first))
-        check("level 2 of 2" in level(first, "--raise"), "it rises")
-        wait_until("everywhere", lambda: all(level_of(node) == 2 for node in cluster.nodes))
+        check(f"level {NEWEST} of {NEWEST}" in level(first, "--raise"), "it rises")
+        wait_until("everywhere", lambda: all(level_of(node) == NEWEST for node in cluster.nodes))
         check(second.stop() == 0, "it stops in order")
         second.program = old
         second.start()
-        check(second.wait_end() != 0 and "format 2" in second.log(), "the old program does not open the directory any more")
+        check(second.wait_end() != 0 and f"format {NEWEST}" in second.log(), "the old program does not open the directory any more")
         second.program = PROGRAM
         second.start()
         cluster.wait_caught_up(second)

@@ -208,7 +208,7 @@ def deploy(cluster, names):
 
 def open_shop(cluster, is_own):
     began = time.monotonic()
-    wait_until("the cluster takes releases", lambda: (level := cluster.get("/v1/flotilla/level"))["level"] == level["newest"])
+    wait_until("the cluster takes releases", lambda: cluster.get("/v1/flotilla/level")["level"] >= 2)
     cluster.call("PUT", OPEN, {"own_nodes": is_own, "sets_mirror": not mirror_root(cluster), "makes_root": not zk(cluster, "stat", ROOT)})
     if has_tokens(cluster):
         make_token(cluster)

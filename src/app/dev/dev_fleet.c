@@ -1,6 +1,8 @@
 /* What the guide learns of deployed services, and the files of `flotilla dev FILE...`. */
 #include "dev/dev_priv.h"
 
+#include "level/level.h"
+
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -52,8 +54,7 @@ static bool takes_releases(const struct dev *dev, const char *name)
 {
     (void)name;
     json_t *level = dev_ask_json(dev->places[0].http, "/v1/flotilla/level");
-    const bool takes =
-        level != NULL && client_number(level, "level") == client_number(level, "newest");
+    const bool takes = level != NULL && client_number(level, "level") >= LEVEL_SECOND;
     json_decref(level);
     return takes;
 }

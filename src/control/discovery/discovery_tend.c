@@ -101,7 +101,7 @@ static enum err encode_registration(struct tending *t, struct bytes held)
     struct registry_check shown;
     struct registry_check *checks = mem_alloc_array(REGISTRY_CHECKS_MAX + 1, sizeof(*checks));
     struct registry_register reg = {
-        .level = LEVEL_NEWEST, .instance = &entry.instance, .checks = checks};
+        .level = LEVEL_SECOND, .instance = &entry.instance, .checks = checks};
     enum err err = registry_entry_open(held, &entry);
     entry.instance.node = t->instance->node; /* one of Eureka may have had to take another number */
     while (err == ERR_OK && reg.check_count <= REGISTRY_CHECKS_MAX &&

@@ -12,6 +12,7 @@ struct looking {
     struct node_reading reading;
     struct members *members;
     struct level_view view;
+    uint32_t lowest;     /* level of all programs that have started on the members' directories */
     raft_node_id behind; /* whose program knows least, or has not said what it knows; 0: nobody's */
     char name[MEMBER_NAME_MAX + 1]; /* its */
     enum err err;
@@ -46,7 +47,7 @@ static void count_in(struct looking *looking, raft_node_id id, struct bytes name
     bool self = id == status->self;
     uint32_t lowest = self ? status->lowest_level : peer != NULL ? peer->lowest_level : 0;
     uint32_t knows = self ? LEVEL_NEWEST : peer != NULL ? peer->level : 0;
-    looking->view.is_new = looking->view.is_new && lowest >= LEVEL_NEWEST;
+    looking->lowest = lowest < looking->lowest ? lowest : looking->lowest;
     if (knows < looking->view.known) {
         looking->view.known = knows;
         looking->behind = id;
@@ -70,14 +71,16 @@ static void on_look(struct node_reading *reading, enum err err,
     const struct raft_view *meta = &looking->members->status.meta;
     looking->err = err == ERR_OK ? level_view_read(snapshot->txn, &looking->view) : err;
     looking->view.known = LEVEL_NEWEST;
-    /* Members that came later may have taken the place of older programs. */
-    looking->view.is_new = meta->config.count == 1 || meta->config_index <= 1;
+    looking->lowest = LEVEL_NEWEST;
     for (uint32_t i = 0; i < meta->config.count; i++) {
         count_in(looking, meta->config.members[i].node, BYTES_LITERAL(""));
     }
     if (looking->err == ERR_OK) {
         looking->err = member_each_row(snapshot->txn, count_member, looking);
     }
+    /* Members that came later may have taken the place of older programs. */
+    bool only_founders = meta->config.count == 1 || meta->config_index <= 1;
+    looking->view.is_new = only_founders && looking->lowest >= looking->view.known;
 }
 
 /* ---- what follows ---------------------------------------------------------------------------- */
@@ -98,7 +101,7 @@ static void note(struct members *members, const struct looking *looking, clk_ns 
     } else if (view->is_new) {
         (void)snprintf(rise.wait, sizeof(rise.wait), "the cluster is new: it rises now");
     } else {
-        clk_ns waited = now - members->known_since;
+        clk_ns waited = now - view->known_since;
         clk_ns left = waited < LEVEL_PATIENCE ? LEVEL_PATIENCE - waited : 0;
         (void)snprintf(rise.wait, sizeof(rise.wait), "it rises by itself in %llu min",
                        (unsigned long long)(left / CLK_S(60)) + 1);
@@ -134,12 +137,8 @@ void members_level_tick(struct members *members)
     if (err != ERR_OK || looking.err != ERR_OK) {
         return;
     }
-    if (looking.view.known <= looking.view.in_force) {
-        members->known_since = 0;
-    } else if (members->known_since == 0) {
-        members->known_since = now;
-    }
-    looking.view.known_since = members->known_since;
+    level_known_update(&members->all_know, looking.view.known, now);
+    looking.view.known_since = members->all_know.since;
     note(members, &looking, now);
     if (!members->raising && node_is_leader(members->node) && level_is_due(&looking.view, now)) {
         propose(members, looking.view.known);

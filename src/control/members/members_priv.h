@@ -12,6 +12,7 @@
 #ifndef MEMBERS_MEMBERS_PRIV_H
 #define MEMBERS_MEMBERS_PRIV_H
 
+#include "level/level.h"
 #include "loop/loop.h"
 #include "member/member.h"
 #include "members/members.h"
@@ -75,8 +76,8 @@ struct members {
     /* members_level.c */
     struct node_proposal raise;
     bool raising;
-    clk_ns known_since; /* by all: a level above the one in force; 0: not */
-    clk_ns led_since;   /* a young node: since when it knows of a leader; 0: it does not */
+    struct level_known all_know;
+    clk_ns led_since; /* a young node: since when it knows of a leader; 0: it does not */
 
     /* members_restore.c */
     struct node_proposal tidy;

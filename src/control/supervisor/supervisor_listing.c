@@ -214,7 +214,7 @@ static enum err encode_listing(const struct supervised *it, struct buf *to)
                                          .weight_warning = 1,
                                          .origin = REGISTRY_ORIGIN_FLEET};
     const struct registry_register reg = {
-        .level = LEVEL_NEWEST, .instance = &instance, .checks = &check, .check_count = 1};
+        .level = LEVEL_SECOND, .instance = &instance, .checks = &check, .check_count = 1};
     const struct registry_pair release = {FLEET_META_RELEASE, text_u64(it->memo.release, number)};
     struct buf tags;
     struct buf meta;

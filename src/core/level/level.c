@@ -78,6 +78,13 @@ enum err level_view_read(struct table_txn *txn, struct level_view *ret_view)
     return ERR_OK;
 }
 
+void level_known_update(struct level_known *known, uint32_t level, clk_ns now)
+{
+    if (level != known->level) {
+        *known = (struct level_known){.level = level, .since = now};
+    }
+}
+
 bool level_is_due(const struct level_view *view, clk_ns now)
 {
     return view->known > view->in_force && !view->kept &&

@@ -37,7 +37,7 @@ struct level_view {
     uint32_t in_force;
     uint32_t known; /* the highest level that the programs of all members know; 0: not heard of */
     bool kept;      /* somebody has said so */
-    bool is_new;    /* no older program was ever in the cluster */
+    bool is_new;    /* no program below `known` was ever in the cluster */
     clk_ns known_since; /* by all; with `known` above the level in force */
 };
 
@@ -46,6 +46,16 @@ struct level_view {
 
 /* Of the state: in_force and kept. ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err level_view_read(struct table_txn *txn, struct level_view *ret_view);
+
+/* Which level all members know, and since when. Zero-initialised at the start. */
+struct level_known {
+    uint32_t level;
+    clk_ns since;
+};
+
+/* Records what all members know now. The waiting period starts again whenever that changes, so each
+ * upgrade can be taken back for the whole period. */
+void level_known_update(struct level_known *known, uint32_t level, clk_ns now);
 /* Whether it is time to rise to the level that all know. */
 bool level_is_due(const struct level_view *view, clk_ns now);
 

@@ -243,7 +243,7 @@ enum err registry_instance_again_encode(struct bytes row, struct buf *to)
     const char *reason = NULL;
     bool first =
         !instance.apart && registry_instance_check(&instance, LEVEL_FIRST, &reason) == ERR_OK;
-    const struct registry_register reg = {.level = first ? LEVEL_FIRST : LEVEL_NEWEST,
+    const struct registry_register reg = {.level = first ? LEVEL_FIRST : LEVEL_SECOND,
                                           .instance = &instance};
     return registry_register_encode(&reg, to);
 }

@@ -30,7 +30,7 @@ enum err node_level_look(struct node *node, struct err_note *note)
     if (err == ERR_OK) {
         atomic_store_explicit(&node->level, level, memory_order_release);
     }
-    if (level == LEVEL_NEWEST) {
+    if (level > LEVEL_FIRST) { /* a new cluster rises once, to the level that all founders know */
         node_grow_up(node);
     }
     return err;

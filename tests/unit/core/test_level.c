@@ -69,6 +69,19 @@ static void it_rises_an_hour_after_all_know_it_or_at_once_when_it_is_new(void **
     assert_false(level_is_due(&view, CLK_S(10) + LEVEL_PATIENCE));
 }
 
+static void a_second_upgrade_starts_the_waiting_period_again(void **state)
+{
+    struct level_view view = view_of(*state);
+    struct level_known known = {0};
+    level_known_update(&known, LEVEL_SECOND, CLK_S(10));
+    level_known_update(&known, LEVEL_SECOND, CLK_S(20));
+    assert_int_equal(known.since, CLK_S(10));
+    level_known_update(&known, LEVEL_THIRD, LEVEL_PATIENCE);
+    view.known_since = known.since;
+    assert_false(level_is_due(&view, 2 * LEVEL_PATIENCE - 1));
+    assert_true(level_is_due(&view, 2 * LEVEL_PATIENCE));
+}
+
 static void it_is_kept_at_the_level_that_was_said(void **state)
 {
     struct world *w = *state;
@@ -88,6 +101,7 @@ int main(void)
         WORLD_TEST(a_raise_that_comes_late_lowers_nothing),
         WORLD_TEST(other_settings_are_no_level),
         WORLD_TEST(it_rises_an_hour_after_all_know_it_or_at_once_when_it_is_new),
+        WORLD_TEST(a_second_upgrade_starts_the_waiting_period_again),
         WORLD_TEST(it_is_kept_at_the_level_that_was_said),
         cmocka_unit_test(a_command_is_of_the_level_of_its_kind_or_of_its_bodys_version),
     };

@@ -114,7 +114,7 @@ static void unknown_kinds_and_versions_stop_the_node(void **state)
         assert_int_equal(buf_append(&w->body, BYTES_LITERAL("\377")), ERR_OK);
         assert_int_equal(world_apply(w, known[i]), ERR_UNSUPPORTED);
     }
-    assert_int_equal(world_apply_raw(w, BYTES_LITERAL("\003anything")), ERR_UNSUPPORTED);
+    assert_int_equal(world_apply_raw(w, BYTES_LITERAL("\377anything")), ERR_UNSUPPORTED);
 }
 
 static void malformed_envelope_is_refused_and_applied(void **state)

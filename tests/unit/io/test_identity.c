@@ -156,7 +156,9 @@ static void a_newer_format_is_refused_whatever_its_length(void **state)
     struct identity identity;
     struct err_note note = {""};
     assert_int_equal(identity_read(mem_disk_base(disk), &identity, &note), ERR_MISMATCH);
-    assert_non_null(strstr(note.text, "format 3"));
+    struct err_note format = {""};
+    (void)err_note_set(&format, ERR_OK, "format %d", IDENTITY_FORMAT + 1);
+    assert_non_null(strstr(note.text, format.text));
     mem_disk_truncate(disk, IDENTITY_NAME, 4);
     assert_int_equal(identity_read(mem_disk_base(disk), &identity, &note), ERR_CORRUPT);
     mem_disk_free(disk);
