@@ -41,6 +41,9 @@ test('wire_gateway_npm', python, args: [files('gateway_test.py'), flotilla_exe, 
 # HTTP/2 between clients and the gateway.
 test('wire_http2', python, args: [files('http2_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+# Many uploads and many long-lived responses through the gateway.
+test('wire_gateway_load', python, args: [files('gateway_load_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # Instances that are known by host names.
 test('wire_names', python, args: [files('names_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

@@ -11,6 +11,14 @@ const struct limit_cfg LIMIT_CFG_DEFAULT = {
     .queue_time = CLK_S(1),
 };
 
+bool limit_is_default(const struct limit_cfg *cfg)
+{
+    const struct limit_cfg *plain = &LIMIT_CFG_DEFAULT;
+    return cfg->in_flight == plain->in_flight &&
+           cfg->endpoint_in_flight == plain->endpoint_in_flight && cfg->queue == plain->queue &&
+           cfg->queue_time == plain->queue_time;
+}
+
 static uint32_t part_of(uint32_t all, uint32_t edges)
 {
     return all / edges + (all % edges > 0 ? 1 : 0);

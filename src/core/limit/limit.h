@@ -31,6 +31,14 @@ struct limit_cfg {
 };
 
 extern const struct limit_cfg LIMIT_CFG_DEFAULT;
+
+enum {
+    /* The queue of each edge for a service with default limits. It has room for thousands of
+     * clients that open their event streams at the same moment. */
+    LIMIT_BURST_QUEUE = 8192
+};
+
+bool limit_is_default(const struct limit_cfg *cfg);
 /* What each of a node's edges has of it, rounded up. */
 struct limit_cfg limit_part(const struct limit_cfg *all, uint32_t edges);
 

@@ -195,7 +195,6 @@ struct policy policy_default(void)
         .timeout = CLK_NEVER,
         .try_timeout = CLK_S(15),
         .connect_timeout = CLK_MS(1500), /* a lost SYN is sent again after 1 s (RFC 6298, 2.1) */
-        .idle_timeout = CLK_S(30),
         .body_rate = 100,
         .logged = 1000,
     };

@@ -41,7 +41,7 @@ struct policy {
     clk_ns timeout;         /* of a whole request; CLK_NEVER: none */
     clk_ns try_timeout;     /* of an attempt, until the answer's head is there */
     clk_ns connect_timeout; /* of an attempt */
-    clk_ns idle_timeout;    /* that an answer may be silent for, once it has begun */
+    clk_ns idle_timeout;    /* of a response that has begun; 0: depends on its content type */
     /* Of connections; 0: as the gateway has it. */
     clk_ns tunnel_timeout;             /* a WebSocket without a byte */
     clk_ns keepalive_timeout;          /* a client after its answer */

@@ -45,19 +45,26 @@ struct tcp_chunk *chunk_take(struct chunk_pool *pool)
     return chunk;
 }
 
-struct tcp_chunk *chunk_copy(const uint8_t *data, uint32_t len)
+struct tcp_chunk *chunk_copy(struct chunk_pool *pool, const uint8_t *data, uint32_t len)
 {
     struct tcp_chunk *chunk = mem_alloc(sizeof(*chunk) + len);
     chunk->data = (uint8_t *)(chunk + 1);
     chunk->index = CHUNK_ON_HEAP;
     chunk->len = len;
     memcpy(chunk->data, data, len);
+    pool->heap_bytes += len;
     return chunk;
+}
+
+size_t tcp_parked_bytes(const struct loop *loop)
+{
+    return loop->chunks.heap_bytes;
 }
 
 void chunk_return(struct loop *loop, struct tcp_chunk *chunk)
 {
     if (chunk->index == CHUNK_ON_HEAP) {
+        loop->chunks.heap_bytes -= chunk->len;
         mem_free(chunk);
     } else {
         /* Last in, first out: the warm ones are used again. */

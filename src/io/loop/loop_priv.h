@@ -51,6 +51,7 @@ struct tcp_chunk {
 
 struct chunk_pool {
     struct tcp_chunk *chunks;
+    size_t heap_bytes;           /* in chunks from chunk_copy */
     struct tcp_chunk *free_list; /* those that the kernel does not have */
     uint8_t *memory;
     uint32_t count;
@@ -64,7 +65,7 @@ void chunk_pool_done(struct chunk_pool *pool);
 struct tcp_chunk *chunk_take(struct chunk_pool *pool);
 /* A copy on the heap, for bytes that must wait for a stopped receiver: waiting must not use the
  * pool up, or one slow reader would starve all connections. */
-struct tcp_chunk *chunk_copy(const uint8_t *data, uint32_t len);
+struct tcp_chunk *chunk_copy(struct chunk_pool *pool, const uint8_t *data, uint32_t len);
 /* Back to where it came from: the heap or the pool. */
 void chunk_return(struct loop *loop, struct tcp_chunk *chunk);
 

@@ -20,7 +20,8 @@
 #include <sys/socket.h>
 
 enum {
-    SLOW_CHUNKS = 8
+    SLOW_CHUNKS = 8,
+    PARKED_HIGH = 16 * 1024 * 1024 /* per loop; above it, new receives take one chunk at a time */
 };
 
 void uring_tcp_attach(struct tcp_conn *conn)
@@ -56,6 +57,9 @@ void uring_tcp_recv(struct tcp_conn *conn)
     if ((conn->flags & (TCP_RECV_ARMED | TCP_RECV_ENDED | TCP_CLOSING)) != 0 ||
         conn->parked != NULL) {
         return;
+    }
+    if (tcp_parked_bytes(conn->loop) > PARKED_HIGH) {
+        conn->flags |= TCP_RECV_SINGLE;
     }
     struct io_uring_sqe *sqe = uring_sqe(conn->loop);
     if ((conn->flags & TCP_RECV_SINGLE) != 0) {

@@ -131,7 +131,7 @@ void tcp_received(struct tcp_conn *conn, struct tcp_chunk *chunk, uint32_t len)
         return;
     }
     if ((conn->flags & TCP_CLOSING) == 0) {
-        struct tcp_chunk *copy = chunk_copy(chunk->data, len);
+        struct tcp_chunk *copy = chunk_copy(&conn->loop->chunks, chunk->data, len);
         if (conn->parked == NULL) {
             conn->parked = copy;
         } else {

@@ -101,6 +101,8 @@ void tcp_recv_awaits_more(struct tcp_conn *conn);
 struct tcp_chunk *tcp_recv_keep(struct tcp_conn *conn);
 /* Gives a kept chunk back, on the loop's thread, also after the connection was closed. */
 void tcp_chunk_release(struct loop *loop, struct tcp_chunk *chunk);
+/* Memory for bytes that arrived on the loop's connections after receiving was stopped. */
+size_t tcp_parked_bytes(const struct loop *loop);
 
 /* Sends all bytes of iov[0..count), count from 1 to TCP_IOV_MAX, after the sends before it. iov and
  * the bytes are borrowed until on_sent, and iov may be changed by the loop. on_sent: ERR_OK (the

@@ -93,7 +93,12 @@ void gw_service_link(struct gw_service *service)
     if (service->traffic->name.len > 0) {
         table->services[service->traffic->number] = service;
     }
-    service->limits = limit_part(&service->traffic->policy.limit, service->edge->edges);
+    const struct limit_cfg *limit = &service->traffic->policy.limit;
+    service->limits = limit_part(limit, service->edge->edges);
+    service->has_default_limits = limit_is_default(limit);
+    if (service->has_default_limits) {
+        service->limits.queue = LIMIT_BURST_QUEUE;
+    }
     gw_service_obey(service);
 }
 

@@ -550,6 +550,17 @@ static void client_on_end(struct gw_client *client)
     }
 }
 
+/* Buffers bytes that cannot be processed yet. If they do not fit and belong to a request body, that
+ * request is rejected. Any other error ends the connection. */
+static enum err hold_ahead(struct gw_client *client, struct bytes data)
+{
+    if (client->state == GW_PROXY && !client->request.body.done) {
+        (void)gw_on_body_ahead(client->request.exchange, &client->ahead, data);
+        return ERR_OK;
+    }
+    return gw_hold(client->edge, &client->ahead, data);
+}
+
 static void client_on_recv(struct conn *net, enum err err, struct bytes data)
 {
     struct gw_client *client = CONTAINER_OF(net, struct gw_client, net);
@@ -562,7 +573,7 @@ static void client_on_recv(struct conn *net, enum err err, struct bytes data)
     } else {
         size_t used = client->ahead.len == 0 ? client_feed(client, data, net) : 0;
         if (used < data.len && client->state != GW_CLOSING) {
-            err = gw_hold(client->edge, &client->ahead, bytes_from(data, used));
+            err = hold_ahead(client, bytes_from(data, used));
         } else if (client->request.partial != NULL ||
                    (client->state == GW_PROXY && !client->request.body.done)) {
             conn_recv_awaits_more(net);

@@ -3,8 +3,10 @@
  * Place: proxy/downstream; nghttp2 does the work (ADR 0023). What a stream brings becomes a request
  * of HTTP/1 and is parsed as strictly as one (http2_stream.c).
  *
- * Windows hold clients up: a stream's bytes are its client's again when an instance has taken them.
- * What leaves waits in the streams until the connection takes it.
+ * Only a stream's own window applies back-pressure: it opens when the instance has taken the bytes.
+ * The connection's window opens on receipt, so a waiting stream never blocks another one; the
+ * node's budget (flow/hold.h) bounds the sum. Responses wait in their streams until the connection
+ * takes them.
  *
  * Source: RFC 9113. */
 #include "downstream/http2.h"
@@ -13,12 +15,14 @@
 #include "downstream/client.h"
 #include "downstream/http2_priv.h"
 #include "edge/state.h"
+#include "exchange/exchange.h"
 #include "mem/mem.h"
 
 enum {
-    STREAMS_MAX = 100,
+    REQUESTS_MAX = 100,  /* concurrent streams, not counting long-lived responses */
+    STREAMS_MAX = 8192,  /* including them */
     MISTAKES_MAX = 100,  /* of a client, before it must connect anew */
-    WINDOW = 1024 * 1024 /* of the connection; each stream has 64 KiB of it */
+    WINDOW = 1024 * 1024 /* of the connection; each stream has 64 KiB */
 };
 
 bool gw_http2_begins(struct bytes data)
@@ -114,11 +118,8 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     if (stream == NULL || stream->request.exchange == NULL) {
         return nghttp2_session_consume(session, id, len); /* nobody needs it */
     }
-    if (!gw_stream_body(stream, bytes_of(data, len))) {
-        (void)nghttp2_session_consume(session, id, len);
-        return nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, id, NGHTTP2_ENHANCE_YOUR_CALM);
-    }
-    return 0;
+    gw_stream_body(stream, bytes_of(data, len));
+    return nghttp2_session_consume_connection(session, len);
 }
 
 static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error, void *self)
@@ -187,13 +188,14 @@ static nghttp2_session *open_session(struct gw_http2 *http2)
 struct gw_http2 *gw_http2_new(struct gw_client *client)
 {
     static const nghttp2_settings_entry settings[] = {
-        {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, STREAMS_MAX},
+        {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, REQUESTS_MAX},
         {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, HTTP1_HEAD_MAX},
     };
 
     struct gw_http2 *http2 = mem_alloc(sizeof(*http2));
     http2->client = client;
     http2->edge = client->edge;
+    http2->streams_max = REQUESTS_MAX;
     list_init(&http2->streams);
     http2->session = open_session(http2);
     int rc = nghttp2_submit_settings(http2->session, NGHTTP2_FLAG_NONE, settings,
@@ -220,14 +222,36 @@ void gw_http2_feed(struct gw_http2 *http2, struct bytes data)
         http2->failed || nghttp2_session_mem_recv(http2->session, data.data, data.len) < 0;
 }
 
+/* Keeps REQUESTS_MAX streams available beside the long-lived responses. The limit rises in steps,
+ * because clients limit the rate of SETTINGS frames, and never falls, because that would reject
+ * requests that are already on the wire. */
+static void raise_stream_limit(struct gw_http2 *http2, uint32_t long_lived)
+{
+    if (long_lived + REQUESTS_MAX <= http2->streams_max || http2->streams_max == STREAMS_MAX) {
+        return;
+    }
+    uint32_t wanted = 2 * long_lived + REQUESTS_MAX;
+    http2->streams_max = wanted < STREAMS_MAX ? wanted : STREAMS_MAX;
+    const nghttp2_settings_entry entry = {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS,
+                                          http2->streams_max};
+    (void)nghttp2_submit_settings(http2->session, NGHTTP2_FLAG_NONE, &entry, 1);
+}
+
 bool gw_http2_work(struct gw_http2 *http2)
 {
     struct gw_client *client = http2->client;
     if (http2->failed) {
         return false;
     }
+    uint32_t long_lived = 0;
     LIST_FOREACH_SAFE (link, after, &http2->streams) {
-        gw_stream_work(CONTAINER_OF(link, struct gw_stream, link));
+        struct gw_stream *stream = CONTAINER_OF(link, struct gw_stream, link);
+        gw_stream_work(stream);
+        long_lived += stream->request.exchange != NULL && stream->request.exchange->long_lived;
+    }
+    raise_stream_limit(http2, long_lived);
+    if (gw_buffers_are_scarce(http2->edge) && conn_unsent(&client->net) > GW_COPY_MAX) {
+        return true; /* the end of the pending send calls this again */
     }
     struct gw_flow flow = gw_client_flow(client);
     const uint8_t *data = NULL;

@@ -19,6 +19,7 @@ struct gw_http2 {
     struct list streams;
     struct http1_head head; /* of answers on their way */
     uint32_t mistakes;      /* for which a stream was reset */
+    uint32_t streams_max;   /* as last advertised */
     bool leaving;
     bool failed; /* nothing can be said any more */
 };
@@ -43,8 +44,7 @@ struct gw_stream {
     clk_ns timer_at;
     struct gw_stream_head *head; /* NULL: it is whole */
     struct buf ahead;            /* of the request's body, framed as in HTTP/1 */
-    size_t owed;                 /* bytes of it that the client may send anew once they are taken */
-    size_t owed_alone;           /* more of them, which the connection's window has got back */
+    size_t owed;                 /* added to the stream's window once `ahead` is empty */
     bool head_only;
     bool chunked; /* the request's body */
     bool whole;   /* the client has sent it all */
@@ -78,8 +78,8 @@ void gw_stream_free(struct gw_stream *stream, enum gateway_reason why);
 void gw_stream_field(struct gw_stream *stream, struct bytes name, struct bytes value);
 /* Its head is whole: the exchange begins. */
 void gw_stream_begin(struct gw_stream *stream);
-/* Bytes of the body; false: there is no room for them. */
-bool gw_stream_body(struct gw_stream *stream, struct bytes data);
+/* Bytes of the body. The request is rejected if they cannot be buffered. */
+void gw_stream_body(struct gw_stream *stream, struct bytes data);
 void gw_stream_body_end(struct gw_stream *stream);
 /* Passes on what may go on: to the exchange, and from it into the session. */
 void gw_stream_work(struct gw_stream *stream);

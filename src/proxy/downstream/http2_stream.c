@@ -321,46 +321,33 @@ static void feed(struct gw_stream *stream)
         buf_consume(ahead, used < ahead->len ? used : ahead->len);
     }
     if (ahead->len > 0 && stream->request.exchange != NULL) {
-        if (stream->request.exchange->phase == GW_HELD) {
-            /* It may wait long, and behind others, which need the connection's window. */
-            (void)nghttp2_session_consume_connection(stream->http2->session, stream->owed);
-            stream->owed_alone += stream->owed;
-            stream->owed = 0;
-        }
         return;
     }
     gw_let_go(edge, ahead);
     buf_init(ahead, GW_AHEAD_MAX);
-    (void)nghttp2_session_consume(stream->http2->session, stream->id, stream->owed);
-    (void)nghttp2_session_consume_stream(stream->http2->session, stream->id, stream->owed_alone);
+    (void)nghttp2_session_consume_stream(stream->http2->session, stream->id, stream->owed);
     stream->owed = 0;
-    stream->owed_alone = 0;
 }
 
-bool gw_stream_body(struct gw_stream *stream, struct bytes data)
+void gw_stream_body(struct gw_stream *stream, struct bytes data)
 {
-    struct gateway_edge *edge = stream->http2->edge;
+    struct gw_exchange *ex = stream->request.exchange;
     uint8_t line[HTTP1_CHUNK_HEAD_MAX];
-    enum err err = ERR_OK;
-    if (stream->chunked) {
-        err = gw_hold(edge, &stream->ahead, bytes_of(line, http1_chunk_head(data.len, line)));
+    if (!stream->chunked) {
+        (void)gw_on_body_ahead(ex, &stream->ahead, data);
+    } else if (gw_on_body_ahead(ex, &stream->ahead,
+                                bytes_of(line, http1_chunk_head(data.len, line))) &&
+               gw_on_body_ahead(ex, &stream->ahead, data)) {
+        (void)gw_on_body_ahead(ex, &stream->ahead, HTTP1_CRLF);
     }
-    err = err == ERR_OK ? gw_hold(edge, &stream->ahead, data) : err;
-    if (err == ERR_OK && stream->chunked) {
-        err = gw_hold(edge, &stream->ahead, HTTP1_CRLF);
-    }
-    if (err == ERR_OK) {
-        stream->owed += data.len;
-        feed(stream);
-    }
-    return err == ERR_OK;
+    stream->owed += data.len;
+    feed(stream);
 }
 
 void gw_stream_body_end(struct gw_stream *stream)
 {
     if (stream->chunked && stream->request.exchange != NULL) {
-        enum err err = gw_hold(stream->http2->edge, &stream->ahead, HTTP1_LAST_CHUNK);
-        stream->cut = stream->cut || err != ERR_OK;
+        (void)gw_on_body_ahead(stream->request.exchange, &stream->ahead, HTTP1_LAST_CHUNK);
         feed(stream);
     }
 }
@@ -529,8 +516,6 @@ void gw_stream_free(struct gw_stream *stream, enum gateway_reason why)
     loop_timer_cancel(edge->loop, &stream->timer);
     free_head(stream);
     gw_let_go(edge, &stream->ahead);
-    /* The connection's window outlives it. */
-    (void)nghttp2_session_consume_connection(stream->http2->session, stream->owed);
     gw_partial_free(edge, stream->request.partial);
     list_remove(&stream->link);
     client->since = loop_now(edge->loop);

@@ -34,7 +34,7 @@ const struct gateway_limits GATEWAY_LIMITS_DEFAULT = {
     .upstreams_max = 1024,
     .upstreams_all_max = 65536,
     .upstreams_idle_max = 32,
-    .buffers_max = 4096,
+    .buffers_max = 32768,
     .held_max = (size_t)128 * 1024 * 1024,
     .http1 = {.body_max_bytes = UINT64_MAX,
               .start_line_max = HTTP1_START_LINE_MAX,
@@ -55,6 +55,7 @@ struct gateway_edge *gateway_edge_new(const struct gateway_edge_cfg *cfg)
     struct gateway_edge *edge = mem_alloc(sizeof(*edge));
     edge->loop = cfg->loop;
     edge->limits = cfg->limits != NULL ? *cfg->limits : GATEWAY_LIMITS_DEFAULT;
+    edge->node_held = cfg->node_held;
     edge->number = cfg->number;
     edge->proxies = cfg->proxies;
     edge->tls_proxies = cfg->tls_proxies;

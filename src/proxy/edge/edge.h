@@ -45,7 +45,7 @@ struct gateway_limits {
     uint32_t upstreams_all_max;   /* connections to all endpoints together, idle ones too */
     uint32_t upstreams_idle_max;  /* kept longer than a second, per endpoint */
     uint32_t buffers_max;         /* of 16 KiB, all connections together */
-    /* bytes that wait: heads in pieces, what comes too early, copies */
+    /* Bytes per node, not per edge: heads in pieces, buffered request bodies, copies. */
     size_t held_max;
     struct http1_limits http1;
 };
@@ -57,6 +57,7 @@ struct gateway_edge_cfg {
     const struct gateway_limits *limits; /* copied; NULL: the defaults */
     struct gateway_log *log;             /* borrowed; NULL: none */
     struct gateway_series *series;       /* the node's, borrowed; NULL: this edge has its own */
+    _Atomic size_t *node_held;           /* held_max counter of all edges, borrowed; NULL: alone */
     uint32_t number;                     /* label of the metrics */
     struct net_prefixes proxies;         /* whose connections begin with the PROXY protocol */
     struct net_prefixes tls_proxies;     /* whose X-Forwarded-Proto counts; never local */

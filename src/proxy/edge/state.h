@@ -65,8 +65,10 @@ struct gateway_edge {
     struct pool small_pool;
     size_t outs;
     size_t outs_peak;
-    size_t held;  /* bytes: see gw_hold */
-    size_t gzips; /* answers that are being compressed */
+    size_t held;               /* bytes: see gw_hold */
+    size_t held_shared;        /* the part of `held` that is included in node_held */
+    _Atomic size_t *node_held; /* NULL: this is the only edge */
+    size_t gzips;              /* answers that are being compressed */
     struct http_client copier;
     struct list copies; /* on their way to mirrors */
     size_t copy_count;

@@ -13,6 +13,7 @@
 #include "exchange/events.h"
 #include "exchange/exchange.h"
 #include "exchange/interim.h"
+#include "exchange/long_lived.h"
 #include "exchange/refuse.h"
 #include "exchange/tunnel.h"
 #include "flow/gzip.h"
@@ -57,6 +58,7 @@ static void take_head(struct gw_exchange *ex, struct gw_flow *flow, const struct
     ex->answered = loop_now(ex->edge->loop);
     gw_interim_learn(ex);
     ex->chunked_answer = unbounded && !ex->http10;
+    ex->event_stream = unbounded && gw_is_event_stream(head, found->data);
     gw_gzip_begin(ex, head, found->data);
     if (ex->te_trailers && ex->chunked_answer && head->framing == HTTP1_FRAMING_CHUNKED) {
         http1_body_keep_trailers(&ex->answer);
@@ -132,6 +134,24 @@ static void answer_failed(struct gw_exchange *ex, struct gw_flow *flow, enum err
         detail);
 }
 
+/* A part of the response was passed on, and more will follow. */
+static void await_rest(struct gw_exchange *ex, bool first)
+{
+    size_t unsent = gw_downstream_unsent(ex->downstream);
+    if (ex->progress >= gw_long_lived_due(ex)) {
+        gw_long_lived_begin(ex);
+    }
+    if (unsent > (gw_buffers_are_scarce(ex->edge) ? 0 : GW_UNSENT_HIGH)) {
+        gw_upstream_pause(ex->upstream);
+    } else {
+        conn_recv_awaits_more(&ex->upstream->net);
+    }
+    bool patient = ex->tunnel || gw_idle_timeout(ex) > ex->body_timeout;
+    if (first || (patient && unsent > 0)) {
+        gw_downstream_wake(ex->downstream); /* another deadline holds from now on */
+    }
+}
+
 void gw_on_answer(struct gw_exchange *ex, struct bytes data)
 {
     struct gw_upstream *upstream = ex->upstream;
@@ -174,15 +194,7 @@ void gw_on_answer(struct gw_exchange *ex, struct bytes data)
         gw_exchange_answered(ex, used < data.len);
         return;
     }
-    if (gw_downstream_unsent(ex->downstream) > GW_UNSENT_HIGH) {
-        gw_upstream_pause(upstream);
-    } else {
-        conn_recv_awaits_more(&upstream->net);
-    }
-    bool patient = ex->tunnel || ex->idle_timeout > ex->body_timeout;
-    if (first || (patient && gw_downstream_unsent(ex->downstream) > 0)) {
-        gw_downstream_wake(ex->downstream); /* another deadline holds from now on */
-    }
+    await_rest(ex, first);
 }
 
 /* RFC 9112 section 9.6: a server that closes before it has read all of a request resets the
@@ -229,7 +241,8 @@ void gw_on_answer_end(struct gw_exchange *ex, enum err err)
 void gw_on_taken(struct gw_exchange *ex, bool low)
 {
     ex->progress = loop_now(ex->edge->loop);
-    if (low && ex->upstream != NULL) {
+    if (low && ex->upstream != NULL &&
+        (!gw_buffers_are_scarce(ex->edge) || gw_downstream_unsent(ex->downstream) <= GW_COPY_MAX)) {
         gw_upstream_resume(ex->upstream);
     }
 }

@@ -16,6 +16,7 @@
 #include "exchange/held.h"
 #include "exchange/interim.h"
 #include "exchange/keep.h"
+#include "exchange/long_lived.h"
 #include "exchange/reason.h"
 #include "exchange/tunnel.h"
 #include "flow/head.h"
@@ -61,7 +62,7 @@ static void send_head(struct gw_exchange *ex)
 
 static void open_connection(struct gw_exchange *ex)
 {
-    if (ex->endpoint->open_count >= ex->edge->limits.upstreams_max) {
+    if (ex->endpoint->open_count - ex->endpoint->idle_count >= ex->edge->limits.upstreams_max) {
         gw_exchange_refuse(ex, GATEWAY_REASON_OVERLOAD,
                            "too many connections to the instance are open");
     } else if (ex->edge->upstream_count >= ex->edge->limits.upstreams_all_max) {
@@ -122,6 +123,7 @@ void gw_exchange_admit(struct gw_exchange *ex)
         break;
     case GW_WAITS:
         ex->phase = GW_QUEUED;
+        ex->long_lived_seen = ex->service->long_lived;
         ex->progress = loop_now(ex->edge->loop);
         gw_downstream_wake(ex->downstream);
         break;
@@ -417,7 +419,8 @@ clk_ns gw_exchange_deadline(const struct gw_exchange *ex)
             after(ex->progress, ex->downstream->body.done ? ex->try_timeout : ex->body_timeout),
             last_moment(ex));
     case GW_ANSWERING:
-        return after(ex->progress, is_sending(ex) ? ex->body_timeout : ex->idle_timeout);
+        return earlier(after(ex->progress, is_sending(ex) ? ex->body_timeout : gw_idle_timeout(ex)),
+                       gw_long_lived_due(ex));
     }
     return CLK_NEVER;
 }
@@ -449,6 +452,10 @@ static bool is_moving(struct gw_exchange *ex)
 
 void gw_on_time(struct gw_exchange *ex)
 {
+    if (ex->phase == GW_ANSWERING && loop_now(ex->edge->loop) >= gw_long_lived_due(ex)) {
+        gw_long_lived_begin(ex);
+        return;
+    }
     if (is_moving(ex)) {
         return;
     }
@@ -460,7 +467,9 @@ void gw_on_time(struct gw_exchange *ex)
     case GW_ROUTING:
         break;
     case GW_QUEUED:
-        gw_exchange_refuse(ex, GATEWAY_REASON_OVERFLOW, NULL);
+        if (loop_now(ex->edge->loop) >= last_moment(ex) || !gw_long_lived_extend_wait(ex)) {
+            gw_exchange_refuse(ex, GATEWAY_REASON_OVERFLOW, NULL);
+        }
         break;
     case GW_HELD:
         gw_held_timed_out(ex);

@@ -11,6 +11,7 @@
 #include "exchange/interim.h"
 #include "exchange/keep.h"
 #include "exchange/tunnel.h"
+#include "flow/hold.h"
 #include "flow/out.h"
 #include "traffic/traffic_table.h"
 #include "upstream/upstream.h"
@@ -34,7 +35,26 @@ bool gw_wants_body(const struct gw_exchange *ex)
     if (ex->downstream->body.done || ex->phase < GW_WAITING) {
         return false;
     }
-    return ex->send_failed || conn_unsent(&ex->upstream->net) <= GW_UNSENT_HIGH;
+    size_t unsent = conn_unsent(&ex->upstream->net);
+    return ex->send_failed || unsent <= GW_COPY_MAX ||
+           (unsent <= GW_UNSENT_HIGH && gw_hold_fits(ex->edge, GW_HOLD_LARGE, 0));
+}
+
+static void reject_body(struct gw_exchange *ex)
+{
+    ex->keep_alive = false;
+    gw_exchange_fail(ex, GATEWAY_REASON_OVERLOAD,
+                     "the gateway's memory for request bodies is full; retry later");
+}
+
+bool gw_on_body_ahead(struct gw_exchange *ex, struct buf *ahead, struct bytes data)
+{
+    enum err err = ex->phase >= GW_CONNECTING ? gw_hold_relayed(ex->edge, ahead, data)
+                                              : gw_hold(ex->edge, ahead, data);
+    if (err != ERR_OK) {
+        reject_body(ex);
+    }
+    return err == ERR_OK;
 }
 
 /* Some bytes are no progress when fewer come than body_rate says: clients that send one a second
@@ -56,7 +76,13 @@ bool gw_exchange_awaits_body(const struct gw_exchange *ex)
 
 size_t gw_on_body(struct gw_exchange *ex, struct bytes data, struct conn *from)
 {
+    bool adds_up = data.len > GW_COPY_MAX || conn_unsent(&ex->upstream->net) > 0;
+    if (adds_up && !gw_hold_fits(ex->edge, GW_HOLD_RELAYED, data.len)) {
+        reject_body(ex);
+        return data.len;
+    }
     struct gw_flow flow = {.edge = ex->edge,
+                           .is_request_body = true,
                            .to = &ex->upstream->net,
                            .owner = ex->upstream,
                            .trailers = &ex->downstream->partial,

@@ -15,6 +15,7 @@
 #include "exchange/reason.h"
 #include "http1/http1.h"
 
+struct buf;
 struct gw_downstream;
 struct gw_exchange;
 struct gw_out;
@@ -33,6 +34,9 @@ void gw_on_bad_request(struct gw_downstream *downstream, enum gateway_reason rea
 size_t gw_on_body(struct gw_exchange *ex, struct bytes data, struct conn *from);
 /* Whether they may come now. */
 bool gw_wants_body(const struct gw_exchange *ex);
+/* Appends bytes of the body to `ahead`, where they wait for gw_on_body. False: the node's budget is
+ * exhausted, and the request was rejected. */
+bool gw_on_body_ahead(struct gw_exchange *ex, struct buf *ahead, struct bytes data);
 /* Nothing more comes. False: the request is not whole, and will not be answered. */
 bool gw_on_body_end(struct gw_exchange *ex);
 /* The client has taken some of the answer. low: little enough waits for it to send on. */

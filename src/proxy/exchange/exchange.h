@@ -64,13 +64,14 @@ struct gw_exchange {
     struct http1_body answer;
     clk_ns timeout; /* as route and policy say; CLK_NEVER: none */
     clk_ns try_timeout;
-    clk_ns idle_timeout;
+    clk_ns idle_timeout; /* 0: not configured, see gw_idle_timeout */
     clk_ns tunnel_timeout;
     clk_ns body_timeout;
     uint32_t retries_max;
-    struct gw_kept *kept; /* of the request's body; NULL: nothing */
-    uint64_t balance_key; /* BALANCE_HASH */
-    uint64_t stuck_to;    /* balance_node.id of the instance that a cookie names; 0: none */
+    uint32_t long_lived_seen; /* GW_QUEUED: gw_service.long_lived at `progress` */
+    struct gw_kept *kept;     /* of the request's body; NULL: nothing */
+    uint64_t balance_key;     /* BALANCE_HASH */
+    uint64_t stuck_to;        /* balance_node.id of the instance that a cookie names; 0: none */
     struct breaker_pass service_pass;
     struct breaker_pass endpoint_pass;
     struct bulkhead_wait wait;
@@ -107,6 +108,8 @@ struct gw_exchange {
     bool retries_spent;    /* another attempt was due, and none was left */
     bool fallen;           /* to the route's fallback */
     bool entered;          /* counts among the requests under way */
+    bool long_lived;       /* the response is open and no longer counts there */
+    bool event_stream;     /* see gw_is_event_stream */
     bool keep_alive;       /* the client's connection may go on afterwards */
     bool http10;
     bool inside;    /* may name services */

@@ -14,7 +14,7 @@
 #include "edge/state.h"
 #include "exchange/answer.h"
 #include "exchange/exchange.h"
-#include "service/policy.h"
+#include "exchange/long_lived.h"
 #include "upstream/upstream.h"
 
 bool gw_tunnel_is_asked_for(const struct http1_head *head)
@@ -30,8 +30,7 @@ void gw_tunnel_open(struct gw_exchange *ex)
 {
     struct gw_downstream *client = ex->downstream;
     ex->tunnel = true;
-    gw_upstream_is_tunnel(ex->upstream);
-    gw_service_release(ex);
+    gw_long_lived_begin(ex);
     ex->keep_alive = false;
     ex->answer_keep_alive = false;
     http1_body_init_framing(&ex->answer, HTTP1_FRAMING_CLOSE, 0, &HTTP1_LIMITS_DEFAULT);

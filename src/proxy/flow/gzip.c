@@ -119,8 +119,9 @@ void gw_gzip_begin(struct gw_exchange *ex, const struct http1_head *head, const 
     const struct traffic_rule *rule = ex->match.rule;
     bool gains = rule != NULL && rule->route.gzip && may_gain(head, data);
     ex->gzip_varies = gains || (rule != NULL && rule->route.gzip && head->status == 304);
-    ex->gzip_said =
-        gains && ex->takes_gzip && !ex->http10 && !ex->te_trailers && ex->edge->gzips < GZIPS_MAX;
+    /* Event streams keep their compressor for hours, so they may use only half of them. */
+    bool has_room = ex->edge->gzips < (ex->event_stream ? GZIPS_MAX / 2 : GZIPS_MAX);
+    ex->gzip_said = gains && ex->takes_gzip && !ex->http10 && !ex->te_trailers && has_room;
     if (!ex->gzip_said || ex->head_only) {
         return;
     }

@@ -26,6 +26,7 @@ struct gw_out *gw_out_get(struct gateway_edge *edge, size_t cap)
     out->owner = NULL;
     out->chunk = NULL;
     out->len = 0;
+    out->charge = 0;
     out->small = small;
     out->cap = small ? GW_OUT_SMALL : GW_OUT_BYTES;
     out->data = out->room;
@@ -43,6 +44,11 @@ struct gw_out *gw_out_get(struct gateway_edge *edge, size_t cap)
     return out;
 }
 
+bool gw_buffers_are_scarce(const struct gateway_edge *edge)
+{
+    return edge->out_pool.live > edge->limits.buffers_max / 8;
+}
+
 void gw_out_free(struct gw_out *out)
 {
     struct gateway_edge *edge = out->edge;
@@ -52,6 +58,9 @@ void gw_out_free(struct gw_out *out)
     }
     if (out->data != out->room) {
         mem_free(out->data);
+    }
+    if (out->charge > 0) {
+        gw_hold_refund(edge, out->charge);
     }
     edge->outs--;
     pool_put(out->small ? &edge->small_pool : &edge->out_pool, out);
@@ -100,6 +109,10 @@ void gw_flow_end(struct gw_flow *flow)
         return;
     }
     CHECK(!out->pieces.full);
+    if (flow->is_request_body) {
+        out->charge = out->cap;
+        gw_hold_charge(flow->edge, out->charge);
+    }
     flow->sent = true;
     out->owner = flow->owner;
     out->sending = true;

@@ -36,6 +36,7 @@ struct gw_out {
     uint8_t *data;           /* room, or memory of its own for what is larger */
     size_t len;
     size_t cap;
+    size_t charge; /* bytes that count against the budget of flow/hold.h */
     bool sending;
     bool held;  /* an exchange needs the bytes after they were sent */
     bool small; /* from the pool of small ones */
@@ -56,6 +57,7 @@ struct gw_flow {
     struct gw_partial **trailers; /* where those of a body wait until they are whole */
     struct gw_gzip *gzip;         /* what compresses the body, or NULL */
     struct buf *copy;             /* gets the content too, or NULL */
+    bool is_request_body;         /* its buffers count against the budget of flow/hold.h */
     bool copy_cut;                /* not all of it had room there */
     struct gw_out *out;           /* being filled, or NULL */
     uint64_t bytes;               /* put so far */
@@ -66,6 +68,9 @@ struct gw_flow {
 /* cap: at least so many bytes of our own words. NULL: buffers_max is reached, for which those up to
  * GW_OUT_SMALL do not count: requests and clients are limited. */
 struct gw_out *gw_out_get(struct gateway_edge *edge, size_t cap);
+/* Whether an eighth of buffers_max is in use. Responses then read ahead of their clients as little
+ * as possible, so that thousands of slow downloads leave buffers for other requests. */
+bool gw_buffers_are_scarce(const struct gateway_edge *edge);
 /* Not while it is being sent. */
 void gw_out_free(struct gw_out *out);
 /* For on_sent callbacks: the bytes have left (or never will). */

@@ -116,13 +116,23 @@ static void look_at_instances(const struct gw_service *service, clk_ns now)
     }
 }
 
+/* Includes long-lived responses other than WebSockets, as the gauges of the instances do. */
+static int64_t in_flight_of(const struct gw_service *service)
+{
+    int64_t count = service->bulkhead.in_flight;
+    for (size_t i = 0; i < service->count; i++) {
+        count += CONTAINER_OF(service->endpoints[i], struct gw_endpoint, load)->streams;
+    }
+    return count;
+}
+
 static void look_at(struct gw_service *service, clk_ns now)
 {
     struct gw_tally *tally = service->tally;
     if (tally != NULL) {
         uint64_t retries = retry_left(&service->budget, &service->traffic->policy.retry, now);
         metric_gauge_set(&tally->gauges[GW_GAUGE_BREAKER], severity(&service->breaker.own, now));
-        metric_gauge_set(&tally->gauges[GW_GAUGE_IN_FLIGHT], service->bulkhead.in_flight);
+        metric_gauge_set(&tally->gauges[GW_GAUGE_IN_FLIGHT], in_flight_of(service));
         metric_gauge_set(&tally->gauges[GW_GAUGE_QUEUED], service->bulkhead.queued);
         metric_gauge_set(&tally->gauges[GW_GAUGE_RETRIES], (int64_t)retries);
     }

@@ -18,7 +18,8 @@ struct gw_endpoint {
     struct gateway_edge *edge;
     struct balance_node load;
     uint32_t refs;       /* the service's list, upstreams, exchanges */
-    uint32_t open_count; /* upstreams that are no tunnels */
+    uint32_t open_count; /* upstreams, except those of long-lived responses */
+    uint32_t streams;    /* long-lived responses in load.in_flight: balanced, but not limited */
     uint32_t idle_count;
     bool gone;            /* in no service's list any more */
     bool never_continues; /* it takes bodies without saying 100 (Continue) before */

@@ -39,7 +39,7 @@ static clk_ns now_of(const struct gw_exchange *ex)
 
 static bool has_room(const struct gw_service *service, const struct gw_endpoint *endpoint)
 {
-    return endpoint->load.in_flight < service->limits.endpoint_in_flight;
+    return endpoint->load.in_flight - endpoint->streams < service->limits.endpoint_in_flight;
 }
 
 /* Whether an instance could take one more. When there is none at all nobody need wait for it. */
@@ -169,6 +169,9 @@ void gw_service_step_out(struct gw_exchange *ex)
         ex->entered = false;
         bulkhead_leave(&service->bulkhead);
         gw_service_wake(service);
+    } else if (ex->long_lived) {
+        ex->long_lived = false;
+        service->long_lived--;
     } else if (ex->phase == GW_QUEUED) {
         ex->phase = GW_ROUTING;
         bulkhead_give_up(&service->bulkhead, &ex->wait);
@@ -191,7 +194,13 @@ void gw_service_release(struct gw_exchange *ex)
 {
     CHECK(ex->entered);
     ex->entered = false;
-    ex->endpoint->load.in_flight--;
+    ex->long_lived = true;
+    ex->service->long_lived++;
+    if (ex->tunnel) {
+        ex->endpoint->load.in_flight--;
+    } else {
+        ex->endpoint->streams++;
+    }
     bulkhead_leave(&ex->service->bulkhead);
     gw_service_wake(ex->service);
 }
@@ -581,6 +590,7 @@ void gw_endpoint_leave(struct gw_exchange *ex)
     }
     breaker_leave(&endpoint->breaker.own, &ex->endpoint_pass);
     endpoint->load.in_flight -= ex->tunnel ? 0 : 1;
+    endpoint->streams -= ex->long_lived && !ex->tunnel ? 1 : 0;
     ex->endpoint = NULL;
     gw_endpoint_unref(endpoint);
     gw_service_wake(ex->service);

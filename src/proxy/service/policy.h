@@ -38,7 +38,7 @@ void gw_service_step_out(struct gw_exchange *ex);
 void gw_service_note_shut(struct gw_exchange *ex);
 /* Those who wait may be able to go on; they do it later in the turn. */
 void gw_service_wake(struct gw_service *service);
-/* It has become a tunnel, which may last for days: limits are for requests. */
+/* The response has become long-lived and may last for days: limits are for requests. */
 void gw_service_release(struct gw_exchange *ex);
 
 /* Chooses an instance and lets the exchange hold it, instead of the one that it held; that one is

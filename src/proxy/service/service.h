@@ -29,6 +29,8 @@ struct gw_service {
     const struct traffic_service *traffic; /* its policy in the newest table; NULL: dropped */
     uint32_t refs;                         /* the map, exchanges */
     struct limit_cfg limits;               /* this edge's part of the policy's */
+    bool has_default_limits;               /* the policy changes none of them */
+    uint32_t long_lived;                   /* open responses that have left the bulkhead */
     struct gw_breaker breaker;
     struct retry_budget budget;
     struct bulkhead bulkhead;

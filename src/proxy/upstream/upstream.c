@@ -36,7 +36,7 @@ static void upstream_on_closed(struct conn *net)
     struct gateway_edge *edge = upstream->edge;
     CHECK(upstream->exchange == NULL && !list_linked(&upstream->in_pool));
     list_remove(&upstream->link);
-    upstream->endpoint->open_count -= !upstream->tunnel;
+    upstream->endpoint->open_count -= !upstream->long_lived;
     gw_endpoint_unref(upstream->endpoint);
     pool_put(&edge->upstream_pool, upstream);
     edge->upstream_count--;
@@ -173,6 +173,8 @@ void gw_upstream_release(struct gw_upstream *upstream, bool reusable)
         upstream_close(upstream);
         return;
     }
+    endpoint->open_count += upstream->long_lived;
+    upstream->long_lived = false;
     list_push_front(&endpoint->idle, &upstream->in_pool);
     list_push_back(&edge->idle, &upstream->by_age);
     upstream->idle_since = loop_now(edge->loop);
@@ -185,10 +187,10 @@ void gw_upstream_release(struct gw_upstream *upstream, bool reusable)
     }
 }
 
-void gw_upstream_is_tunnel(struct gw_upstream *upstream)
+void gw_upstream_set_long_lived(struct gw_upstream *upstream)
 {
-    CHECK(!upstream->tunnel);
-    upstream->tunnel = true;
+    CHECK(!upstream->long_lived);
+    upstream->long_lived = true;
     upstream->endpoint->open_count--;
 }
 

@@ -24,7 +24,7 @@ struct gw_upstream {
     uint64_t tls_digest; /* of the policy that it was made by; 0: in the clear */
     bool recv_stopped;
     bool closing;
-    bool tunnel;
+    bool long_lived; /* not counted in endpoint->open_count */
 };
 
 /* The last used idle connection, for this exchange; NULL when there is none. */
@@ -34,7 +34,7 @@ void gw_upstream_connect(struct gw_endpoint *endpoint, struct gw_exchange *excha
 /* Leaves its exchange and goes to the pool, or is closed. */
 void gw_upstream_release(struct gw_upstream *upstream, bool reusable);
 /* It does not count among the endpoint's connections any more: those are limited for requests. */
-void gw_upstream_is_tunnel(struct gw_upstream *upstream);
+void gw_upstream_set_long_lived(struct gw_upstream *upstream);
 void gw_upstream_pause(struct gw_upstream *upstream);
 void gw_upstream_resume(struct gw_upstream *upstream);
 void gw_upstream_close_idle(struct gw_endpoint *endpoint);

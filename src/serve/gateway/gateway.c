@@ -20,6 +20,7 @@ struct gateway {
     struct node *node;
     struct gateway_cfg cfg;
     struct gateway_limits limits;
+    _Atomic size_t held; /* bytes that count against limits.held_max */
     uint32_t count;
     _Atomic uint32_t running; /* proxies that have not stopped, and what is held */
     clk_ns patience;          /* with idle clients at the end; 0: none */
@@ -39,12 +40,13 @@ struct gateway {
 static void start_edge(void *self)
 {
     struct gateway_mount *mount = self;
-    const struct gateway *gateway = mount->gateway;
+    struct gateway *gateway = mount->gateway;
     const struct gateway_edge_cfg cfg = {
         .loop = node_edge_loop(mount->edge),
         .limits = &gateway->limits,
         .log = gateway->log,
         .series = gateway->series,
+        .node_held = &gateway->held,
         .number = node_edge_number(mount->edge),
         .proxies = gateway->cfg.proxies,
         .tls_proxies = gateway->cfg.tls_proxies,

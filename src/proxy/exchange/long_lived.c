@@ -1,0 +1,74 @@
+/* Long-lived responses: see long_lived.h.
+ *
+ * Place: proxy/exchange. */
+#include "exchange/long_lived.h"
+
+#include "edge/state.h"
+#include "exchange/exchange.h"
+#include "service/policy.h"
+#include "service/service.h"
+#include "upstream/upstream.h"
+
+#define IDLE_DEFAULT CLK_S(30)
+/* Under a limit that the user has lowered, a response still counts for this long after its head:
+ * the instance is usually still working on it. */
+#define STRICT_GRACE CLK_S(1)
+
+enum {
+    BURST_GROWTH_MIN = 16 /* more open responses per wait period; less is ordinary fluctuation */
+};
+
+bool gw_is_event_stream(const struct http1_head *head, const uint8_t *data)
+{
+    static const char *const types[] = {"text/event-stream",       "application/x-ndjson",
+                                        "application/jsonl",       "application/json-seq",
+                                        "application/stream+json", "multipart/x-mixed-replace"};
+    struct bytes type = http1_head_value(head, data, HTTP1_HEADER_CONTENT_TYPE);
+    type.len = bytes_find(type, ';');
+    while (type.len > 0 && type.data[type.len - 1] == ' ') {
+        type.len--;
+    }
+    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
+        if (bytes_eq_nocase(type, bytes_of_str(types[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+clk_ns gw_idle_timeout(const struct gw_exchange *ex)
+{
+    if (ex->idle_timeout != 0) {
+        return ex->idle_timeout;
+    }
+    return ex->event_stream ? ex->edge->limits.tunnel_timeout : IDLE_DEFAULT;
+}
+
+clk_ns gw_long_lived_due(const struct gw_exchange *ex)
+{
+    if (ex->long_lived) {
+        return CLK_NEVER;
+    }
+    const struct limit_cfg *limit = &ex->traffic->policy.limit;
+    bool is_strict = limit->in_flight < LIMIT_CFG_DEFAULT.in_flight ||
+                     limit->endpoint_in_flight < LIMIT_CFG_DEFAULT.endpoint_in_flight;
+    return ex->answered + (is_strict && !ex->event_stream ? STRICT_GRACE : 0);
+}
+
+void gw_long_lived_begin(struct gw_exchange *ex)
+{
+    gw_upstream_set_long_lived(ex->upstream);
+    gw_service_release(ex);
+}
+
+bool gw_long_lived_extend_wait(struct gw_exchange *ex)
+{
+    const struct gw_service *service = ex->service;
+    if (!service->has_default_limits ||
+        service->long_lived < ex->long_lived_seen + BURST_GROWTH_MIN) {
+        return false;
+    }
+    ex->long_lived_seen = service->long_lived;
+    ex->progress = loop_now(ex->edge->loop);
+    return true;
+}
