@@ -133,6 +133,10 @@
       "Another node floods this one with news; most is dropped, and it is read from more slowly.") \
     X(LOG_LANE_FAILED, "lane_failed", WARN,                                                        \
       "A connection between edges of two nodes was given up, for this reason; another one is made.") \
+    X(LOG_PEER_UNRESOLVED, "peer_unresolved", WARN,                                                \
+      "The host name of a peer does not resolve. The node keeps running and retries the lookup.")  \
+    X(LOG_ADDRESS_REPLACED, "address_replaced", WARN,                                              \
+      "This machine does not have the configured peer address. The node uses another one.")        \
     X(LOG_PEER_REFUSED, "peer_refused", WARN,                                                      \
       "A connection on the peer port was refused: wrong secret, cluster, version or identity."     \
       " The reason says which of them.")                                                           \

@@ -68,7 +68,7 @@ struct node_door {
 
 struct node_peer_cfg {
     raft_node_id id;
-    char peer_addr[NODE_ADDR_MAX]; /* HOST:PORT of its peer port */
+    char peer_addr[NODE_HOST_PORT_MAX]; /* HOST:PORT of its peer port; in node_cfg also a name */
 };
 
 struct node_cfg {
@@ -106,7 +106,10 @@ struct node_cfg {
     /* Members' peer ports: with an empty data directory the node joins their cluster, and the
      * initial members above are none (peer_count 0). */
     uint32_t join_count;
-    char joins[NODE_JOINS_MAX][NODE_ADDR_MAX];
+    char joins[NODE_JOINS_MAX][NODE_HOST_PORT_MAX];
+    /* "HOST[:PORT],...": more places to search for members that have moved; NULL: none. Borrowed
+     * during node_start. */
+    const char *seeds;
     bool script_checks;    /* checks that were registered may start programs here */
     bool scripts_of_files; /* but those alone that this process registers itself */
     bool worker;           /* joining: it shall never vote */

@@ -44,7 +44,7 @@ static enum err remember(struct node *node, const struct peers_join_answer *answ
     for (uint32_t i = 0; i < answer->count; i++) {
         struct node_peer_cfg *peer = &list[count++];
         peer->id = answer->known[i].id;
-        memcpy(peer->peer_addr, answer->known[i].addr, sizeof(peer->peer_addr));
+        memcpy(peer->peer_addr, answer->known[i].addr, sizeof(answer->known[i].addr));
     }
     return node_peers_write(node, list, count, note);
 }
