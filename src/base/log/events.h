@@ -240,6 +240,14 @@
       "A door accepts clients at the address.")                                                    \
     X(LOG_DOOR_LEFT_OUT, "door_left_out", WARN,                                                    \
       "Another process has a port that no setting names; name one, if the door is wanted.")        \
+    X(LOG_CONNECTIONS_REJECTED, "connections_rejected", WARN,                                      \
+      "A listener has used up its share of file descriptors and closes new connections."           \
+      " Find the clients that hold them, or raise the limit of open files.")                       \
+    X(LOG_DESCRIPTORS_EXHAUSTED, "descriptors_exhausted", ERROR,                                   \
+      "The process cannot open any file. Raise its limit of open files, or fs.file-max.")          \
+    X(LOG_REQUESTS_EVICTED, "requests_evicted", WARN,                                              \
+      "Unfinished requests were dropped because they arrived too slowly or held too much memory."  \
+      " Look for slow or stalled clients.")                                                        \
     X(LOG_NATS_CLIENT_CLOSED, "nats_client_closed", WARN,                                          \
       "A client of NATS was sent away for this reason; at most ten lines a second and thread.")    \
     X(LOG_NATS_LAME_DUCK, "nats_lame_duck", INFO,                                                  \
