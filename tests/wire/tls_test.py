@@ -366,6 +366,37 @@ def a_service_has_an_authority_of_its_own():
         rig.wait_until("it counts for connections that are kept, too", lambda: rig.ask(it.node.gateway, "GET", "/own").status in (502, 503))
 
 
+def an_intermediate_ca_is_trusted_without_its_root():
+    with Secure() as it:
+        root = it.authority
+        it.authority, sibling = (certificate(it.root, name, root) for name in ("issuing", "sibling"))
+        it.server = certificate(it.root, "server", it.authority)
+        ann, bob = certificate(it.root, "ann", it.authority), certificate(it.root, "bob", sibling)
+        bob["pem"].write_text("".join(one["pem"].read_text() for one in (bob, sibling, root)))
+        at = service_at(it, Echo)
+        it.start(**{"tls-clients": it.authority["pem"], "tls-servers": it.authority["pem"]})
+        it.cluster.wait_settled()
+
+        def cli(*words, own=ann):
+            env = {**os.environ, "FLOTILLA_ADDR": f"https://127.0.0.1:{it.port}", "FLOTILLA_TLS_SERVERS": it.authority["pem"],
+                   "FLOTILLA_TLS_CERTIFICATE": own["pem"], "FLOTILLA_TLS_KEY": own["key"]}
+            return subprocess.run([PROGRAM, *words], env=env, capture_output=True, text=True, timeout=60)
+
+        tls = {"name": "service.example"}
+        file = it.root / "gateway.yaml"
+        file.write_text(json.dumps({
+            "services": {"file": {"at": at, "tls": tls}, "inline": {"at": at, "tls": {**tls, "authorities": it.authority["pem"].read_text()}}},
+            "routes": [{"match": f"/{name}", "to": name} for name in ("file", "inline")]}))
+        told = cli("apply", "-f", file)
+        check(told.returncode == 0, f"the listener and the command line trust each other: {told.stderr}")
+        check(cli("status", own=bob).returncode != 0, "a client of another CA below the same root is served")
+        for path in ("/file", "/inline"):
+            rig.wait_until(f"the gateway trusts {path}", lambda: rig.ask(it.node.gateway, "GET", path).status == 200)
+        probe = {"Name": "page", "Interval": "1s", "HTTP": f"https://{at}/", "TLSServerName": "service.example"}
+        check(rig.ask(it.node.http, "PUT", "/v1/agent/check/register", json.dumps(probe)).status == 200, "a check is registered")
+        rig.wait_until("the check passes", lambda: rig.ask(it.node.http, "GET", "/v1/agent/checks").json()["page"]["Status"] == "passing")
+
+
 def the_next_process_takes_clients_over():
     """Nobody who speaks TLS with the gateway fails while another process takes its place."""
     with Secure() as it:
@@ -435,6 +466,7 @@ if __name__ == "__main__":
         the_gateway_serves_clients_that_speak_tls,
         the_gateway_asks_services_over_tls,
         a_service_has_an_authority_of_its_own,
+        an_intermediate_ca_is_trusted_without_its_root,
         the_next_process_takes_clients_over,
         a_load_balancer_speaks_before_the_handshake,
     ]))

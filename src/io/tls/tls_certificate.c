@@ -28,6 +28,9 @@ void tls_allow_certificates(SSL_CTX *ctx)
                               SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION | SSL_OP_NO_RENEGOTIATION);
     (void)SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
     (void)SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
+    /* Every certificate of a CA file is a trust anchor, as in Go's crypto/x509. Without this flag
+     * OpenSSL accepts only chains that end at a self-signed one. */
+    (void)X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(ctx), X509_V_FLAG_PARTIAL_CHAIN);
 }
 
 /* RFC 7301, section 3.2: the server's order counts; who offers nothing that it speaks is told. */
