@@ -154,8 +154,8 @@ def pushes_come_in_every_coding_and_count_once():
     same(texts("coded", direction="FORWARD"), ["compress", "compress", "bare_deflate", "zstd", "protobuf", "chunked", "at the API", "TLS"])
     answer = post(zstd(otlp_of(AT)), {**JSON, "Content-Encoding": "zstd"}, "/otlp/v1/logs")
     same((answer.status, answer.headers["Content-Type"], answer.json()), (200, "application/json", {}))
-    same(int(post(otlp_of(AT + 2, 2 * AT), path="/v1/logs").json()["partialSuccess"]["rejectedLogRecords"]), 2)
-    same(post(otlp_of(AT + 1, 5), path="/v1/logs").json(), {})
+    same(int(post(otlp_of(AT + 2, 2 * AT), path="/v1/logs").json()["partialSuccess"]["rejectedLogRecords"]), 1)
+    check("timestamp too old" in post(otlp_of(AT + 1, 5), path="/v1/logs").json()["partialSuccess"]["errorMessage"], "the reason")
     answer = post(b"", {"Content-Type": "application/x-protobuf"}, "/v1/logs")
     same((answer.status, answer.headers["Content-Type"], answer.body), (200, "application/x-protobuf", b""))
     body = body_of("ahead", [(AT, "x")])
@@ -163,13 +163,16 @@ def pushes_come_in_every_coding_and_count_once():
     with socket.create_connection(("127.0.0.1", NODES[0].loki), timeout=60) as conn:
         conn.sendall((head + b"\r\n" + body) * 2 + head + b"Connection: close\r\n\r\n" + body)
         same(conn.makefile("rb").read().count(b"HTTP/1.1 204"), 3)
-    same(texts("otlp"), ["by otlp"] * 2)
+    same(texts("otlp"), ["by otlp"] * 3)
 
 
 def bad_pushes_are_refused_for_good():
     refused(post(body_of("mixed", [(AT, "good"), (AT, "long" * 70000)])), 400, "lines_refused", "1 of 2 lines were refused")
-    refused(post(body_of("mixed", [(AT, "lost"), (2 * AT, "ahead")])), 400, "push_refused", "none of 2 lines is stored")
-    same(texts("mixed"), ["good"])
+    for node in (0, 0, 1):  # a resent push counts once
+        refused(post(body_of("mixed", [(2 * AT, "ahead"), (AT + 1, "kept")]), node=node), 400, "lines_refused",
+                """entry for stream '{service_name="mixed"}' has timestamp too new""")
+    refused(post(body_of("mixed", [(5, "old"), (2 * AT, "ahead")])), 400, "push_refused", "none of 2 lines is stored")
+    same(sorted(texts("mixed")), ["good", "kept"])
     users = [{"stream": {"service_name": "users", "user": str(user)}, "values": [[str(AT), f"of {user}"]]} for user in range(1001)]
     refused(post(json.dumps({"streams": users}).encode()), 400, "label_refused", "the label user of service users has had 1000 values")
     same([value[1] for stream in whole("query_range", query='{service_name="users"} | user="1000"', **AROUND)["data"]["result"] for value in stream["values"]], ["of 1000"])

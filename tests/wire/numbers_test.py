@@ -30,7 +30,7 @@ class Shop(http.server.BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
     def do_GET(self):
-        self.answer(200, f'# TYPE depth gauge\ndepth{{queue="orders"}} {shared["depth"]}\n' if self.path == "/numbers" else "<html>")
+        self.answer(200, f'# TYPE depth gauge\nbad line\ndepth{{queue="orders"}} {shared["depth"]}\n' if self.path == "/numbers" else "<html>")
 
     def do_POST(self):
         notice = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
@@ -98,6 +98,7 @@ def nodes_and_instances_are_scraped_and_who_fails_says_why():
     wait_until("each node knows itself", lambda: values(2, "flotilla_node_info", "instance") == {"n1": "1", "n2": "1", "n3": "1"})
     wait_until("the sample is there", lambda: values(1, "depth", "instance") == {f"127.0.0.1:{shared['port']}": "0"})
     wait_until("the reason is", lambda: lines(0, '{service_name="flotilla-scrape"} |= "of page at" |= "line 1 is no sample"'))
+    wait_until("the bad sample is named", lambda: lines(0, '{service_name="flotilla-scrape"} |= "of shop at" |= "line 2 is no sample"'))
     check(lines(0, '{job="shop"}') == [], "samples are among the lines")
 
 

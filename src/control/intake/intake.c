@@ -18,7 +18,10 @@
 
 enum {
     PUSH_COST_BYTES = 1024, /* besides its batch */
-    COUNTERS = 4
+    COUNTERS = 4,
+    SERVICE_SHOWN_MAX = 48, /* bytes of a service's name in a note */
+    /* Bounds what a line gains besides its labels when they become metadata: lengths, suffixes. */
+    LINE_GROWTH_BYTES = 1024
 };
 
 /* Of a sender that has something under way. */
@@ -235,49 +238,40 @@ void intake_cancel(struct intake_push *push)
 
 /* ---- what is refused ------------------------------------------------------------------------- */
 
-/* What this node or this hour has against a push, another may not have, and a search takes any copy
- * of an id: so no such reason leaves out some of its lines. */
-static void refuse_all_lines(struct intake_run *run, uint32_t count, const struct err_note *why)
-{
-    batch_writer_init(&run->push->writer, &run->record);
-    batch_refuse(&run->push->writer, count, why);
-}
-
-/* By its newest line. Older ones go with it: no search shows what is before the retention. */
-static enum err judge_times(const struct intake_run *run, clk_ms now_ms, struct err_note *why)
-{
-    struct segment_record record;
-    enum err err = segment_head_read(buf_bytes(&run->record), &record);
-    CHECK(err == ERR_OK);
-    const clk_ms newest_ms = (clk_ms)(record.newest / NS_PER_MS);
-    const uint64_t retention_ms = logs_config(run->intake->logs)->retention_ms;
-    char newest[25];
-    char oldest[25];
-    if (newest_ms > now_ms + FUTURE_MS) {
-        text_utc(newest_ms, newest);
-        return err_note_set(why, ERR_BAD_INPUT,
-                            "a line's time, %s, is over a day ahead: look at the sender's clock, "
-                            "and send the others without it",
-                            newest);
-    }
-    if (newest_ms + retention_ms < now_ms) {
-        text_utc(newest_ms, newest);
-        text_utc(now_ms - retention_ms, oldest);
-        return err_note_set(why, ERR_BAD_INPUT,
-                            "the newest line's time, %s, is before %s, where --logs-retention ends "
-                            "(times are nanoseconds since 1970)",
-                            newest, oldest);
-    }
-    return ERR_OK;
-}
-
-/* The labels of a batch, as they are taken now. */
+/* What this node accepts of a batch now. */
 struct sieve {
     struct intake_run *run;
+    int64_t oldest; /* the acceptable times, ns since 1970 */
+    int64_t newest;
     clk_ms now_ms;
     struct intake_verdict verdict; /* of the stream at hand */
     struct arena names;            /* of the line at hand */
+    size_t unread;                 /* bytes of the streams that follow */
+    uint32_t expired;              /* lines before `oldest` that were written */
 };
+
+/* The text begins as Loki's does (pkg/validation/validate.go). */
+static void reject_line_time(const struct sieve *sieve, struct bytes labels, int64_t time)
+{
+    struct batch_writer *writer = &sieve->run->push->writer;
+    struct err_note why = {""};
+    if (writer->refused == 0) { /* only the first reason is kept */
+        const bool is_new = time > sieve->newest;
+        struct bytes service = labels_get(labels, LABEL_SERVICE);
+        service.len = service.len < SERVICE_SHOWN_MAX ? service.len : SERVICE_SHOWN_MAX;
+        char seen[25];
+        char limit[25];
+        text_utc((clk_ms)(time / NS_PER_MS), seen);
+        text_utc((clk_ms)((is_new ? sieve->newest : sieve->oldest) / NS_PER_MS), limit);
+        (void)err_note_set(
+            &why, ERR_BAD_INPUT,
+            "entry for stream '{service_name=\"%.*s\"}' has timestamp too %s: %s, "
+            "%s acceptable timestamp is: %s; %s",
+            BYTES_PRINT(service), is_new ? "new" : "old", seen, is_new ? "newest" : "oldest", limit,
+            is_new ? "check the sender's clock" : "send nanoseconds, or raise --logs-retention");
+    }
+    batch_refuse(writer, 1, &why);
+}
 
 /* Whether one of its labels is refused. */
 static bool judge_stream(struct sieve *sieve, struct bytes labels)
@@ -291,10 +285,13 @@ static bool judge_stream(struct sieve *sieve, struct bytes labels)
 
 static bool passes_whole(struct sieve *sieve)
 {
+    struct segment_record record;
+    enum err err = segment_head_read(buf_bytes(&sieve->run->record), &record);
+    CHECK(err == ERR_OK);
     struct bytes rest = bytes_from(buf_bytes(&sieve->run->record), SEGMENT_HEAD_BYTES);
     struct bytes labels;
     struct bytes lines;
-    bool passes = true;
+    bool passes = record.oldest >= sieve->oldest && record.newest <= sieve->newest;
     while (passes && batch_next_stream(&rest, &labels, &lines)) {
         passes = !judge_stream(sieve, labels);
     }
@@ -317,30 +314,57 @@ static struct bytes name_beside_refused(struct sieve *sieve, struct bytes name)
     return name;
 }
 
-/* Its refused labels become metadata of each line. */
+/* The refused labels of its stream become metadata. A line that grows by that must not take the
+ * space that the following streams need. */
+static void sift_line(struct sieve *sieve, struct bytes labels, struct line line,
+                      struct batch_writer *to)
+{
+    static const struct err_note NO_SPACE = {
+        "a label has too many values, and with that label as structured metadata the push has "
+        "over 16 MiB: send smaller batches, and put what varies in the line"};
+    const struct intake_verdict *verdict = &sieve->verdict;
+    const size_t most = line.text.len + line.metadata.len + 2 * labels.len + LINE_GROWTH_BYTES;
+    if (verdict->refused_count > 0 && to->to->len + most + sieve->unread > SEGMENT_RECORD_MAX) {
+        batch_refuse(to, 1, &NO_SPACE);
+        return;
+    }
+    struct label metadata[BATCH_LABELS_MAX + 1 + BATCH_METADATA_MAX];
+    size_t count = verdict->refused_count;
+    memcpy(metadata, verdict->refused, count * sizeof(*metadata));
+    for (struct label label; labels_next(&line.metadata, &label);) {
+        CHECK(count < sizeof(metadata) / sizeof(*metadata));
+        metadata[count++] = (struct label){name_beside_refused(sieve, label.name), label.value};
+    }
+    batch_line(to, line.time, line.text, metadata, count);
+    arena_reset(&sieve->names);
+}
+
+/* A line that is too old is reported as rejected but stays in the record, where no search of this
+ * node shows it. Another node may have a longer retention, and a search takes any copy of an id. */
 static void sift_stream(struct sieve *sieve, struct bytes labels, struct bytes lines,
                         struct batch_writer *to)
 {
     struct intake_verdict *verdict = &sieve->verdict;
-    struct label metadata[BATCH_LABELS_MAX + 1 + BATCH_METADATA_MAX];
     if (judge_stream(sieve, labels) && to->why.text[0] == '\0') {
         to->why = verdict->why;
     }
     batch_stream_as_is(to, verdict->kept, verdict->kept_count);
-    memcpy(metadata, verdict->refused, verdict->refused_count * sizeof(*metadata));
-    struct line line;
-    while (batch_next_line(&lines, &line)) {
-        size_t count = verdict->refused_count;
-        for (struct label label; labels_next(&line.metadata, &label);) {
-            CHECK(count < sizeof(metadata) / sizeof(*metadata));
-            metadata[count++] = (struct label){name_beside_refused(sieve, label.name), label.value};
+    for (struct line line; batch_next_line(&lines, &line);) {
+        if (line.time > sieve->newest) {
+            reject_line_time(sieve, labels, line.time);
+            continue;
         }
-        batch_line(to, line.time, line.text, metadata, count);
-        arena_reset(&sieve->names);
+        const uint32_t written = to->lines;
+        sift_line(sieve, labels, line, to);
+        if (line.time < sieve->oldest && to->lines > written) {
+            reject_line_time(sieve, labels, line.time);
+            sieve->expired++;
+        }
     }
 }
 
-/* The record is written anew, and keeps its id and all its lines, or none. */
+/* The record keeps the id of the push as it was sent, so a resent push counts once whatever each
+ * node rejects of it. */
 static void rewrite_record(struct sieve *sieve)
 {
     struct intake_run *run = sieve->run;
@@ -357,28 +381,33 @@ static void rewrite_record(struct sieve *sieve)
     struct bytes labels;
     struct bytes lines;
     while (writer->err == ERR_OK && batch_next_stream(&rest, &labels, &lines)) {
+        sieve->unread = rest.len;
         sift_stream(sieve, labels, lines, writer);
     }
     arena_done(&sieve->names);
     buf_done(&old);
-    if (writer->lines == before.lines) {
-        segment_record_renew(run->record.data, run->record.len);
-        return;
+    writer->lines -= sieve->expired;
+    struct err_note full;
+    if (batch_outcome(writer, &full) != ERR_OK) {
+        writer->err = ERR_OK;
+        batch_refuse(writer, before.lines + before.refused - writer->lines - writer->refused,
+                     &full);
     }
-    refuse_all_lines(run, before.lines + before.refused,
-                     &(struct err_note){"labels have too many values, and with these as structured "
-                                        "metadata a line has too much of that, or the push is too "
-                                        "large: send what varies in the line"});
+    if (writer->lines > 0) {
+        segment_record_renew(run->record.data, run->record.len);
+    }
 }
 
 static void sift_record(struct intake_run *run)
 {
-    const struct batch_writer *writer = &run->push->writer;
-    struct sieve sieve = {.run = run, .now_ms = loop_wall_clock()};
-    struct err_note why;
-    if (judge_times(run, sieve.now_ms, &why) != ERR_OK) {
-        refuse_all_lines(run, writer->lines + writer->refused, &why);
-    } else if (!passes_whole(&sieve)) {
+    const clk_ms now_ms = loop_wall_clock();
+    const uint64_t retention_ms = logs_config(run->intake->logs)->retention_ms;
+    struct sieve sieve = {
+        .run = run,
+        .oldest = now_ms > retention_ms ? (int64_t)(now_ms - retention_ms) * NS_PER_MS : 0,
+        .newest = (int64_t)(now_ms + FUTURE_MS) * NS_PER_MS,
+        .now_ms = now_ms};
+    if (!passes_whole(&sieve)) {
         rewrite_record(&sieve);
     }
 }

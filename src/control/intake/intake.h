@@ -7,8 +7,8 @@
  *   1. What is under way is bounded, and a sender gets no more than its share of that while others
  *      want some: who floods is told to wait, and the others go on.
  *   2. A label has a bounded number of values at a time: further ones become metadata.
- *   3. One id has one set of lines, whichever node has taken it and when: what depends on the node
- *      or the time refuses all of a push, or nothing. */
+ *   3. A bad line costs that line only.
+ *   4. The id of a push does not depend on the node or the time, so a resent push counts once. */
 #ifndef INTAKE_INTAKE_H
 #define INTAKE_INTAKE_H
 
@@ -45,9 +45,9 @@ void intake_stop(struct intake *intake, void (*on_stopped)(void *self), void *se
 /* Makes the writer ready. ERR_FULL: this sender has to wait, and nothing has begun. */
 ERR_CHECKED enum err intake_begin(struct intake *intake, struct node_edge *edge,
                                   const struct intake_sender *sender, struct intake_push *push);
-/* After the codec, whose writer has no error, and on its thread: it reads all of the batch. Refuses
- * a push whose newest line is outside of the retention, and labels that have too many values: see
- * the writer. */
+/* After the codec, whose writer has no error, and on its thread: it reads all of the batch. Rejects
+ * lines that are older than the retention or over a day ahead, and labels that have too many
+ * values: see the writer. */
 void intake_check(struct intake_push *push);
 /* On the edge; checks it, unless that has been done. done() follows. */
 void intake_commit(struct intake_push *push);

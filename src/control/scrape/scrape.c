@@ -90,7 +90,8 @@ static void write_scrape_failure(struct scraper *scraper, int64_t time, const ch
     batch_line(&scraper->push.writer, time, bytes_of_str(line), NULL, 0);
 }
 
-/* All samples of an answer, or none. When intake has no room, this round has none of the target. */
+/* The good samples of a response, and a warning about the others. When intake has no room, this
+ * round has none of the target. */
 static void store_samples(struct scraper *scraper, enum err err, struct bytes answer,
                           struct err_note *note)
 {
@@ -104,7 +105,10 @@ static void store_samples(struct scraper *scraper, enum err err, struct bytes an
         err = promtext_read(answer, &target, writer, note);
         err = err != ERR_OK ? err : promtext_read(BYTES_LITERAL("up 1"), &target, writer, note);
         if (err == ERR_OK && writer->refused > 0) {
-            err = err_note_set(note, ERR_TOO_LARGE, "%s", writer->why.text);
+            (void)err_note_set(note, ERR_BAD_INPUT, "%u samples were rejected; the first: %s",
+                               writer->refused, writer->why.text);
+            write_scrape_failure(scraper, target.time, note->text);
+            err = batch_outcome(writer, note);
         }
         if (err != ERR_OK) {
             intake_cancel(&scraper->push);

@@ -8,9 +8,10 @@
  *   stream = 1: labels, as the text {a="b"} | { 2: line }
  *   line   = 1: (1: seconds | 2: nanoseconds) | 2: text | { 3: (1: name | 2: value) }
  *
- * A line whose time or labels cannot be read is left out, as the writer leaves out others. Both
- * return ERR_BAD_INPUT when the body is no push, and ERR_TOO_LARGE when the batch is full; the note
- * tells more, and what has been written is of no use. */
+ * A line or a stream that cannot be read is left out, as the writer leaves out others. Both return
+ * ERR_BAD_INPUT when the body is no push, or has malformed parts and no good line, and
+ * ERR_TOO_LARGE when the batch is full; the note tells more, and what has been written is of no
+ * use. */
 #ifndef LOKIMSG_LOKIMSG_H
 #define LOKIMSG_LOKIMSG_H
 

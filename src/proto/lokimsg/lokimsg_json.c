@@ -11,10 +11,27 @@ struct json_push {
     struct json_scan scan;
     struct batch_writer *to;
     struct lokimsg_pairs pairs;
+    bool has_labels;       /* of the stream at hand */
+    struct err_note fault; /* the first place that has another form; empty: none */
 };
 
 static const struct err_note BAD_JSON_TIME = {
     "a line's time is not nanoseconds since 1970 in digits, as \"1700000000000000000\""};
+
+static void note_json_fault(struct err_note *note, size_t at)
+{
+    (void)err_note_set(note, ERR_BAD_INPUT,
+                       "at byte %zu the body is not JSON of the form {\"streams\":[{\"stream\":"
+                       "{\"NAME\":\"VALUE\"},\"values\":[[\"NANOSECONDS\",\"LINE\"]]}]}",
+                       at);
+}
+
+static void keep_json_fault(struct json_push *push, size_t at)
+{
+    if (push->fault.text[0] == '\0') {
+        note_json_fault(&push->fault, at);
+    }
+}
 
 /* Enters the value, or takes it if it is null. */
 static bool enters_unless_null(struct json_scan *scan, void (*enter)(struct json_scan *scan))
@@ -59,7 +76,12 @@ static void read_json_line(struct json_push *push)
         }
     }
     uint64_t time = 0;
-    if (text_parse_u64(digits, &time) == ERR_OK && time <= INT64_MAX) {
+    if (scan->failed) {
+        return;
+    }
+    if (!push->has_labels) {
+        batch_refuse(push->to, 1, &push->fault);
+    } else if (text_parse_u64(digits, &time) == ERR_OK && time <= INT64_MAX) {
         batch_line(push->to, (int64_t)time, text, push->pairs.list, push->pairs.count);
     } else {
         batch_refuse(push->to, 1, &BAD_JSON_TIME);
@@ -79,9 +101,25 @@ static void open_json_stream(struct json_push *push)
         }
         (void)json_scan_skip(&ahead);
     }
-    batch_stream(push->to, push->pairs.list, push->pairs.count);
-    if (ahead.failed) {
-        push->scan = ahead;
+    push->has_labels = !ahead.failed;
+    if (push->has_labels) {
+        batch_stream(push->to, push->pairs.list, push->pairs.count);
+    } else {
+        keep_json_fault(push, ahead.at);
+    }
+}
+
+/* A line or a stream of another form is skipped and counts as one rejected line. The scan stays
+ * failed if the item is not even JSON, because then its end is unknown. */
+static void read_json_item(struct json_push *push, void (*read_item)(struct json_push *push))
+{
+    const struct json_scan before = push->scan;
+    read_item(push);
+    if (push->scan.failed) {
+        keep_json_fault(push, push->scan.at);
+        batch_refuse(push->to, 1, &push->fault);
+        push->scan = before;
+        (void)json_scan_skip(&push->scan);
     }
 }
 
@@ -99,7 +137,7 @@ static void read_json_list(struct json_push *push, struct bytes name,
         is_found = true;
         if (enters_unless_null(scan, json_scan_array)) {
             while (json_scan_item(scan)) {
-                read_item(push);
+                read_json_item(push, read_item);
             }
         }
     }
@@ -126,11 +164,11 @@ enum err lokimsg_read_json(struct bytes body, struct batch_writer *to, struct er
     read_json_list(&push, BYTES_LITERAL("streams"), read_json_stream);
     buf_done(&room);
     if (!json_scan_end(&push.scan)) {
-        return err_note_set(
-            note, ERR_BAD_INPUT,
-            "at byte %zu the body is not JSON of the form {\"streams\":[{\"stream\":"
-            "{\"NAME\":\"VALUE\"},\"values\":[[\"NANOSECONDS\",\"LINE\"]]}]}",
-            push.scan.at);
+        note_json_fault(note, push.scan.at);
+        return ERR_BAD_INPUT;
+    }
+    if (push.fault.text[0] != '\0' && to->lines == 0) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s", push.fault.text);
     }
     return batch_outcome(to, note);
 }

@@ -16,10 +16,13 @@ struct protobuf_push {
     struct batch_writer *to;
     struct lokimsg_pairs pairs;
     struct buf unquoted;
+    bool has_malformed; /* lines or streams */
 };
 
 static const struct err_note BAD_LABELS_TEXT = {
     "the labels of a stream are not of the form {name=\"value\", name=\"value\"}"};
+static const struct err_note BAD_PROTOBUF_ITEM = {
+    "a line or a stream is not a well-formed protocol buffer: check the sender's encoder"};
 static const struct err_note BAD_PROTOBUF_TIME = {"a line's time is not between 1970 and 2262"};
 
 /* ---- the text of labels ---------------------------------------------------------------------- */
@@ -167,6 +170,9 @@ static bool read_protobuf_line(struct protobuf_push *push, struct bytes message)
             lokimsg_add(&push->pairs, pair[0].bytes, pair[1].bytes);
         }
     }
+    if (!is_sound || !reader_ok(&from)) {
+        return false;
+    }
     int64_t time = 0;
     if (__builtin_mul_overflow(stamp[0].number, PUSH_NS_PER_S, &time) ||
         __builtin_add_overflow(time, (int32_t)stamp[1].number, &time)) {
@@ -174,22 +180,28 @@ static bool read_protobuf_line(struct protobuf_push *push, struct bytes message)
     } else {
         batch_line(push->to, time, text, push->pairs.list, push->pairs.count);
     }
-    return is_sound && reader_ok(&from);
+    return true;
+}
+
+static void reject_protobuf_item(struct protobuf_push *push)
+{
+    push->has_malformed = true;
+    batch_refuse(push->to, 1, &BAD_PROTOBUF_ITEM);
 }
 
 static bool read_protobuf_stream(struct protobuf_push *push, struct bytes message)
 {
     struct protobuf_field field;
-    bool is_sound = protobuf_find(message, PROTOBUF_BYTES(1), &field);
+    const bool is_sound = protobuf_find(message, PROTOBUF_BYTES(1), &field);
     const bool has_labels = read_labels_text(push, field.bytes);
     if (has_labels) {
         batch_stream(push->to, push->pairs.list, push->pairs.count);
     }
-    for (struct reader from = reader_of(message); is_sound && protobuf_next(&from, &field);) {
-        if (field.tag == PROTOBUF_BYTES(2) && has_labels) {
-            is_sound = read_protobuf_line(push, field.bytes);
-        } else if (field.tag == PROTOBUF_BYTES(2)) {
+    for (struct reader from = reader_of(message); protobuf_next(&from, &field);) {
+        if (field.tag == PROTOBUF_BYTES(2) && !has_labels) {
             batch_refuse(push->to, 1, &BAD_LABELS_TEXT);
+        } else if (field.tag == PROTOBUF_BYTES(2) && !read_protobuf_line(push, field.bytes)) {
+            reject_protobuf_item(push);
         }
     }
     return is_sound;
@@ -200,12 +212,13 @@ enum err lokimsg_read_protobuf(struct bytes body, struct batch_writer *to, struc
     struct protobuf_push push = {.to = to};
     buf_init(&push.unquoted, body.len + 1);
     struct reader from = reader_of(body);
-    bool is_sound = true;
-    for (struct protobuf_field field; is_sound && protobuf_next(&from, &field);) {
-        is_sound = field.tag != PROTOBUF_BYTES(1) || read_protobuf_stream(&push, field.bytes);
+    for (struct protobuf_field field; protobuf_next(&from, &field);) {
+        if (field.tag == PROTOBUF_BYTES(1) && !read_protobuf_stream(&push, field.bytes)) {
+            reject_protobuf_item(&push);
+        }
     }
     buf_done(&push.unquoted);
-    if (!is_sound || !reader_ok(&from)) {
+    if (!reader_ok(&from) || (push.has_malformed && to->lines == 0)) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "the body is not a PushRequest as protocol buffer; JSON needs the "
                             "header Content-Type: application/json");

@@ -13,8 +13,9 @@ enum otlp_encoding {
 };
 
 /* body: an ExportLogsServiceRequest, no longer compressed. now_ns is for records that have no time
- * at all. ERR_BAD_INPUT, or ERR_TOO_LARGE when the batch is full: the note tells more, and what has
- * been written is of no use. */
+ * at all. Malformed records are left out. ERR_BAD_INPUT if no other is left or the body is no
+ * request, ERR_TOO_LARGE when the batch is full: the note tells more, and what has been written is
+ * of no use. */
 ERR_CHECKED enum err otlp_read(enum otlp_encoding encoding, struct bytes body, int64_t now_ns,
                                struct batch_writer *to, struct err_note *note);
 /* Appends the body of a 200: a partial success if records were refused. ERR_FULL. */

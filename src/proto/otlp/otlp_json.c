@@ -82,7 +82,16 @@ struct otlp_translation {
     struct json_scan scan;
     struct writer out;
     const char *member; /* the last that was begun, for the note */
+    struct err_note *fault;
 };
+
+static void note_otlp_fault(const struct otlp_translation *work, struct err_note *note)
+{
+    (void)err_note_set(note, ERR_BAD_INPUT,
+                       "at byte %zu, near %s, the body is not an ExportLogsServiceRequest in "
+                       "OTLP's JSON, where ids are hexadecimal and enums are numbers",
+                       work->scan.at, work->member);
+}
 
 /* As the collector does, it takes the names of the .proto files, too: time_unix_nano. */
 static bool is_otlp_name(struct bytes key, const char *name)
@@ -158,6 +167,24 @@ static bool translate_scalar(struct writer *out, const struct otlp_member *membe
 
 static void translate_message(struct otlp_translation *work, enum otlp_type type);
 
+/* A record, or a message around it, that has another form is skipped, and its translation is one
+ * byte that no protocol buffer consists of. The scan stays failed if the item is not even JSON. */
+static void translate_item(struct otlp_translation *work, enum otlp_type type)
+{
+    const struct json_scan before = work->scan;
+    const size_t start = work->out.to->len;
+    translate_message(work, type);
+    if (work->scan.failed && type <= AS_RECORD) {
+        if (work->fault->text[0] == '\0') {
+            note_otlp_fault(work, work->fault);
+        }
+        work->scan = before;
+        (void)json_scan_skip(&work->scan);
+        work->out.to->len = start;
+        write_u8(&work->out, UINT8_MAX);
+    }
+}
+
 static void translate_value(struct otlp_translation *work, const struct otlp_member *member)
 {
     work->member = member->name;
@@ -173,7 +200,7 @@ static void translate_value(struct otlp_translation *work, const struct otlp_mem
     write_varint(&work->out, member->tag);
     (void)writer_take(&work->out, OTLP_LENGTH_BYTES);
     const size_t start = to->len;
-    translate_message(work, member->type);
+    translate_item(work, member->type);
     for (size_t i = 0; i < OTLP_LENGTH_BYTES && work->out.err == ERR_OK; i++) {
         const size_t more = i + 1 < OTLP_LENGTH_BYTES ? 0x80 : 0;
         to->data[start - OTLP_LENGTH_BYTES + i] =
@@ -204,20 +231,21 @@ static void translate_message(struct otlp_translation *work, enum otlp_type type
     }
 }
 
-enum err otlp_from_json(struct bytes body, struct buf *to, struct err_note *note)
+enum err otlp_from_json(struct bytes body, struct buf *to, struct err_note *fault,
+                        struct err_note *note)
 {
+    fault->text[0] = '\0';
     struct buf room;
     buf_init(&room, body.len + 1);
     enum err err = buf_reserve(&room, body.len);
     CHECK(err == ERR_OK);
-    struct otlp_translation work = {json_scan_of(body, room.data), writer_of(to), "its start"};
+    struct otlp_translation work = {json_scan_of(body, room.data), writer_of(to), "its start",
+                                    fault};
     translate_message(&work, AS_REQUEST);
     buf_done(&room);
     if (!json_scan_end(&work.scan)) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "at byte %zu, near %s, the body is not an ExportLogsServiceRequest in "
-                            "OTLP's JSON, where ids are hexadecimal and enums are numbers",
-                            work.scan.at, work.member);
+        note_otlp_fault(&work, note);
+        return ERR_BAD_INPUT;
     }
     if (work.out.err != ERR_OK) {
         return err_note_set(note, ERR_TOO_LARGE, "the request is too large: send fewer records");

@@ -52,7 +52,10 @@ struct bytes otlp_text(struct otlp_texts *texts, struct protobuf_field value);
 /* What has been made since `start`; empty, and is_over, after an error. */
 struct bytes otlp_made(struct otlp_texts *texts, size_t start, enum err err);
 
-/* Appends the protocol buffer that says the same as the JSON. Errors as otlp_read. */
-ERR_CHECKED enum err otlp_from_json(struct bytes body, struct buf *to, struct err_note *note);
+/* Appends the protocol buffer that says the same as the JSON. A record, scope or resource of
+ * another form becomes a malformed message, and `fault` describes the first. Errors as
+ * otlp_read. */
+ERR_CHECKED enum err otlp_from_json(struct bytes body, struct buf *to, struct err_note *fault,
+                                    struct err_note *note);
 
 #endif

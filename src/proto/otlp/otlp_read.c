@@ -29,7 +29,13 @@ static const struct err_note OTLP_OVERSIZED = {
     "a record's body is too long, or it has too many attributes with those of its resource and "
     "scope: a line has up to 256 KiB, and up to 128 attributes of 64 KiB together"};
 
+static const struct err_note OTLP_MALFORMED = {
+    "the body is not an ExportLogsServiceRequest as protocol buffer; JSON needs the header "
+    "Content-Type: application/json"};
+
 struct otlp_request {
+    const struct err_note *why_malformed;
+    bool has_malformed; /* records, scopes or resources */
     struct batch_writer *to;
     int64_t now_ns;
     struct otlp_texts texts;
@@ -98,7 +104,8 @@ static void push_attribute(struct otlp_request *request, struct bytes prefix, st
     }
 }
 
-/* Reads each field of the message with this tag; what one has put on the stack goes after it. */
+/* Reads each field of the message with this tag; what one has put on the stack goes after it. A
+ * malformed one costs its own records, or counts as one if none of them can be found. */
 static void read_otlp_items(struct otlp_request *request, struct bytes message, enum otlp_tag tag,
                             void (*read_item)(struct otlp_request *request, struct bytes item))
 {
@@ -106,11 +113,18 @@ static void read_otlp_items(struct otlp_request *request, struct bytes message, 
     const size_t bytes = request->bytes;
     const size_t made = request->texts.made.len;
     const bool is_over = request->texts.is_over;
+    const bool is_malformed = request->texts.is_malformed;
     struct reader from = reader_of(message);
     struct protobuf_field field;
     while (request->to->err == ERR_OK && otlp_next(&request->texts, &from, &field)) {
         if (field.tag == tag) {
+            const uint32_t refused = request->to->refused;
             read_item(request, field.bytes);
+            if (request->texts.is_malformed) {
+                request->has_malformed = true;
+                batch_refuse(request->to, request->to->refused == refused, request->why_malformed);
+            }
+            request->texts.is_malformed = is_malformed;
             request->count = count;
             request->bytes = bytes;
             request->texts.made.len = made;
@@ -167,6 +181,13 @@ static void read_record_field(struct otlp_request *request, struct protobuf_fiel
 static void read_otlp_record(struct otlp_request *request, struct bytes message)
 {
     struct otlp_texts *texts = &request->texts;
+    if (texts->is_malformed) {
+        return;
+    }
+    if (texts->is_over || request->bytes > BATCH_METADATA_BYTES_MAX) {
+        batch_refuse(request->to, 1, &OTLP_OVERSIZED);
+        return;
+    }
     request->inherited += request->bytes;
     if (request->inherited > BATCH_BYTES_MAX) {
         request->to->err = ERR_TOO_LARGE;
@@ -178,6 +199,9 @@ static void read_otlp_record(struct otlp_request *request, struct bytes message)
         read_record_field(request, field, &record);
     }
     const struct bytes text = otlp_text(texts, otlp_value(texts, record.body));
+    if (texts->is_malformed) {
+        return;
+    }
     if (texts->is_over) {
         batch_refuse(request->to, 1, &OTLP_OVERSIZED);
         return;
@@ -235,19 +259,18 @@ static void read_otlp_resource(struct otlp_request *request, struct bytes group)
     read_otlp_items(request, group, OTLP_GROUP_ITEMS, read_otlp_scope);
 }
 
-static enum err read_otlp_request(struct bytes body, int64_t now_ns, struct batch_writer *to,
+static enum err read_otlp_request(struct bytes body, int64_t now_ns,
+                                  const struct err_note *why_malformed, struct batch_writer *to,
                                   struct err_note *note)
 {
-    struct otlp_request request = {.to = to, .now_ns = now_ns};
+    struct otlp_request request = {.why_malformed = why_malformed, .to = to, .now_ns = now_ns};
     buf_init(&request.texts.made, OTLP_MADE_MAX);
     enum err err = buf_reserve(&request.texts.made, OTLP_MADE_MAX);
     CHECK(err == ERR_OK);
     read_otlp_items(&request, body, OTLP_REQUEST_RESOURCES, read_otlp_resource);
     buf_done(&request.texts.made);
-    if (request.texts.is_malformed) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "the body is not an ExportLogsServiceRequest as protocol buffer; JSON "
-                            "needs the header Content-Type: application/json");
+    if (request.texts.is_malformed || (request.has_malformed && to->lines == 0)) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s", why_malformed->text);
     }
     return batch_outcome(to, note);
 }
@@ -256,13 +279,14 @@ enum err otlp_read(enum otlp_encoding encoding, struct bytes body, int64_t now_n
                    struct batch_writer *to, struct err_note *note)
 {
     if (encoding == OTLP_PROTOBUF) {
-        return read_otlp_request(body, now_ns, to, note);
+        return read_otlp_request(body, now_ns, &OTLP_MALFORMED, to, note);
     }
     struct buf same;
     buf_init(&same, BATCH_BYTES_MAX);
-    enum err err = otlp_from_json(body, &same, note);
+    struct err_note fault;
+    enum err err = otlp_from_json(body, &same, &fault, note);
     if (err == ERR_OK) {
-        err = read_otlp_request(buf_bytes(&same), now_ns, to, note);
+        err = read_otlp_request(buf_bytes(&same), now_ns, &fault, to, note);
     }
     buf_done(&same);
     return err;

@@ -141,6 +141,8 @@ enum err promtext_read(struct bytes text, const struct promtext_target *target,
     CHECK(target->label_count <= PROMTEXT_TARGET_LABELS_MAX);
     const struct bytes mark = BYTES_LITERAL("\xef\xbb\xbf"); /* .NET's writers begin with it */
     text = bytes_from(text, bytes_has_prefix(text, mark) ? mark.len : 0);
+    const uint32_t taken = to->lines;
+    const uint32_t refused = to->refused;
     size_t samples = 0;
     for (size_t number = 1; text.len > 0; number++) {
         const size_t end = bytes_find(text, '\n');
@@ -150,14 +152,22 @@ enum err promtext_read(struct bytes text, const struct promtext_target *target,
             continue;
         }
         if (!read_sample(line, target, to)) {
-            return err_note_set(note, ERR_BAD_INPUT,
-                                "line %zu is no sample in Prometheus' text format", number);
+            struct err_note why;
+            (void)err_note_set(&why, ERR_BAD_INPUT,
+                               "line %zu is no sample in Prometheus' text format", number);
+            batch_refuse(to, 1, &why);
+        }
+        if (samples == 0 && line.data[0] == '<') {
+            break; /* HTML: some of its lines, such as "margin: 0 auto", look like samples */
         }
         if (++samples > PROMTEXT_SAMPLES_MAX || to->err != ERR_OK) {
             return err_note_set(note, ERR_TOO_LARGE,
                                 "there are more than %d samples, or %d MiB of them",
                                 PROMTEXT_SAMPLES_MAX, BATCH_BYTES_MAX >> 20);
         }
+    }
+    if (to->lines == taken && to->refused > refused) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s", to->why.text);
     }
     return ERR_OK;
 }

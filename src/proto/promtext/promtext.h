@@ -19,8 +19,9 @@ struct promtext_target {
     int64_t time;
 };
 
-/* ERR_BAD_INPUT with a note that names the line. ERR_TOO_LARGE: too many samples, or the batch is
- * full. Then the batch has some of them. */
+/* A bad line is left out and counted by the writer. ERR_BAD_INPUT: there are only bad lines, or the
+ * text is HTML; the note says what is wrong with the first. ERR_TOO_LARGE: too many samples, or the
+ * batch is full. Then the batch has some of them. */
 ERR_CHECKED enum err promtext_read(struct bytes text, const struct promtext_target *target,
                                    struct batch_writer *to, struct err_note *note);
 

@@ -90,8 +90,8 @@ struct mixed {
     const char *sender;
     unsigned users;
     size_t names; /* of the last user's metadata, of which the first is named like the label */
-    int64_t time; /* of all lines but two */
-    int64_t last; /* one of these */
+    int64_t time; /* of all lines but the last */
+    int64_t last;
 };
 
 static void do_push_mixed(void *self)
@@ -107,8 +107,6 @@ static void do_push_mixed(void *self)
         metadata[i] = (struct label){bytes_of_str(names[i]), BYTES_LITERAL("own")};
     }
     CHECK(begin(push, mixed->sender) == ERR_OK);
-    add_stream(push, "old", 0);
-    add_line(push, now - 2 * HOUR, "not shown");
     for (unsigned user = 0; user < mixed->users; user++) {
         add_stream(push, mixed->sender, user);
         batch_line(&push->writer, mixed->time, BYTES_LITERAL("kept"), metadata,
@@ -178,7 +176,7 @@ static void labels_become_metadata_and_all_counts_once(void **state)
         if (!push_mixed(&mixed, hour)) {
             return;
         }
-        assert_int_equal(mixed.push.writer.refused, 0); /* nor the old one: retentions differ */
+        assert_int_equal(mixed.push.writer.refused, 0);
         assert_non_null(strstr(mixed.push.writer.why.text, "the label user"));
     }
     struct counting counting = {0};
@@ -190,28 +188,81 @@ static void labels_become_metadata_and_all_counts_once(void **state)
     assert_int_equal(counting.kept, counting.all);
 }
 
-static void is_refused_whole(struct mixed mixed, const char *why)
+static size_t count_found(void)
 {
-    if (push_mixed(&mixed, this_hour())) {
-        assert_int_equal(mixed.push.writer.lines, 0);
-        assert_int_equal(mixed.push.writer.refused, mixed.users + 2);
-        assert_non_null(strstr(mixed.push.writer.why.text, why));
-    }
+    struct counting counting = {0};
+    test_on_edge(cluster.nodes[0], do_search, &counting);
+    wait_done();
+    return counting.all;
 }
 
-static void what_another_node_or_hour_may_take_whole_is_not_stored_in_part(void **state)
+/* The push is sent twice, and counts once. */
+static void loses_one_line(struct mixed mixed, const char *why)
+{
+    const size_t before = count_found();
+    const clk_ms hour = this_hour();
+    for (int i = 0; i < 2; i++) {
+        if (!push_mixed(&mixed, hour)) {
+            return;
+        }
+        assert_int_equal(mixed.push.writer.lines, mixed.users);
+        assert_int_equal(mixed.push.writer.refused, 1);
+        assert_non_null(strstr(mixed.push.writer.why.text, why));
+    }
+    assert_int_equal(count_found() - before, mixed.users);
+}
+
+static void a_bad_line_costs_only_itself(void **state)
 {
     (void)state;
-    is_refused_whole(
+    loses_one_line(
         (struct mixed){.sender = "ahead", .users = 1, .time = now, .last = now + 25 * HOUR},
-        "a day ahead");
-    is_refused_whole((struct mixed){.sender = "old", .users = 1}, "--logs-retention");
-    is_refused_whole((struct mixed){.sender = "full",
-                                    .users = INTAKE_VALUES_MAX + 1,
-                                    .names = BATCH_METADATA_MAX,
-                                    .time = now,
-                                    .last = now},
-                     "too many values");
+        "timestamp too new");
+    loses_one_line((struct mixed){.sender = "old", .users = 1, .time = now, .last = now - 2 * HOUR},
+                   "timestamp too old");
+    loses_one_line((struct mixed){.sender = "full",
+                                  .users = INTAKE_VALUES_MAX + 1,
+                                  .names = BATCH_METADATA_MAX,
+                                  .time = now,
+                                  .last = now},
+                   "metadata has more than");
+}
+
+/* The last user's long label becomes metadata of each of its lines. */
+static void do_push_growing(void *self)
+{
+    static char value[BATCH_LABELS_BYTES_MAX / 2];
+    struct intake_push *push = self;
+    memset(value, 'v', sizeof(value));
+    CHECK(begin(push, "growing") == ERR_OK);
+    for (unsigned user = 0; user < INTAKE_VALUES_MAX; user++) {
+        add_stream(push, "growing", user);
+        add_line(push, now, "");
+    }
+    struct label labels[] = {{BYTES_LITERAL("app"), BYTES_LITERAL("growing")},
+                             {BYTES_LITERAL("user"), bytes_of(value, sizeof(value))}};
+    batch_stream(&push->writer, labels, 2);
+    for (size_t i = 0; i < BATCH_BYTES_MAX / sizeof(value); i++) {
+        add_line(push, now, "");
+    }
+    add_stream(push, "other", 0);
+    for (int i = 0; i < 10000; i++) {
+        add_line(push, now, "of another service");
+    }
+    intake_commit(push);
+}
+
+static void a_stream_that_outgrows_the_batch_leaves_space_for_the_others(void **state)
+{
+    (void)state;
+    struct intake_push push;
+    const clk_ms hour = this_hour();
+    test_on_edge(cluster.nodes[0], do_push_growing, &push);
+    wait_done();
+    if (hour == this_hour()) {
+        assert_in_range(push.writer.refused, 1, 200);
+        assert_non_null(strstr(push.writer.why.text, "too many values"));
+    }
 }
 
 static void the_streams_of_the_node_itself_are_never_too_many(void **state)
@@ -249,7 +300,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_sender_with_its_share_under_way_waits_and_another_goes_on),
         cmocka_unit_test(labels_become_metadata_and_all_counts_once),
-        cmocka_unit_test(what_another_node_or_hour_may_take_whole_is_not_stored_in_part),
+        cmocka_unit_test(a_bad_line_costs_only_itself),
+        cmocka_unit_test(a_stream_that_outgrows_the_batch_leaves_space_for_the_others),
         cmocka_unit_test(the_streams_of_the_node_itself_are_never_too_many),
     };
     return cmocka_run_group_tests(tests, start, stop);

@@ -197,9 +197,14 @@ static void what_is_no_exposition_is_refused_by_its_line(void **state)
     struct err_note note;
     buf_init(&batch, 4096);
     for (size_t i = 0; i < COUNT(texts); i++) {
-        assert_int_equal(read_exposition(bytes_of_str(texts[i]), &batch, &note), ERR_BAD_INPUT);
+        const struct bytes text = bytes_of_str(texts[i]);
+        assert_int_equal(read_exposition(text, &batch, &note), ERR_OK);
+        assert_batch(&batch, "{__name__=\"a\", job=\"shop\"} 9 1 {};");
+        assert_int_equal(read_exposition(bytes_from(text, 3), &batch, &note), ERR_BAD_INPUT);
         assert_non_null(strstr(note.text, "line 2 "));
     }
+    assert_int_equal(read_exposition(BYTES_LITERAL("<style>\nmargin: 0 auto;"), &batch, &note),
+                     ERR_BAD_INPUT);
     buf_done(&batch);
     buf_init(&batch, 16);
     assert_int_equal(read_exposition(BYTES_LITERAL("a 1"), &batch, &note), ERR_TOO_LARGE);

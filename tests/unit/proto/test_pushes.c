@@ -289,16 +289,49 @@ static void an_oversized_record_costs_only_itself(void **state)
            2, UNKNOWN "77 1 {}\n");
 }
 
-/* These lines are refused, and so would never fill the batch. */
-static void attributes_times_records_end_at_the_limit_of_a_batch(void **state)
+static void an_oversized_resource_costs_only_its_records(void **state)
 {
     (void)state;
     const struct bytes value = TIMES(BATCH_METADATA_BYTES_MAX, BYTES_LITERAL("v"));
+    expect(OTEL_PROTOBUF,
+           ALL(IN(1, IN(1, PAIR(1, "a", IN(1, value))), IN(2, TIMES(10000, TEXT(2, "")))),
+               RECORDS(TEXT(2, ""))),
+           10000, UNKNOWN "77  {}\n");
+}
+
+/* These lines are refused for their time, and so would never fill the batch. */
+static void attributes_times_records_end_at_the_limit_of_a_batch(void **state)
+{
+    (void)state;
+    const struct bytes value = TIMES(BATCH_METADATA_BYTES_MAX / 2, BYTES_LITERAL("v"));
     const struct bytes request =
-        IN(1, IN(1, PAIR(1, "a", IN(1, value))), IN(2, TIMES(10000, TEXT(2, ""))));
+        IN(1, IN(1, PAIR(1, "a", IN(1, value))), IN(2, TIMES(10000, IN(2, FIXED(1, UINT64_MAX)))));
     assert_int_equal(decode(OTEL_PROTOBUF, request), ERR_TOO_LARGE);
-    assert_true(writer.refused <= BATCH_BYTES_MAX / BATCH_METADATA_BYTES_MAX);
+    assert_true(writer.refused <= BATCH_BYTES_MAX / value.len);
     assert_non_null(strstr(note.text, "send fewer"));
+}
+
+static void a_malformed_item_costs_only_itself(void **state)
+{
+    (void)state;
+    expect(LOKI_JSON,
+           json("{'streams':[7,{'entries':[]},{'stream':'a','values':[['1','x'],['2','y']]},"
+                "{'values':[['3'],null,['4','x','meta'],['5','\\q'],['6','kept']]}]}"),
+           8, UNKNOWN "6 kept {}\n");
+    assert_non_null(strstr(writer.why.text, "at byte 12"));
+    expect(
+        LOKI_PROTOBUF,
+        ALL(TEXT(1, "\x0b"), IN(1, TEXT(1, "{}"), IN(2, TEXT(3, "\x0b")), IN(2, TEXT(2, "kept")))),
+        2, UNKNOWN "0 kept {}\n");
+    expect(
+        OTEL_JSON,
+        json("{'resourceLogs':[{'resource':{'attributes':7},'scopeLogs':[{'logRecords':[{},{}]}]},"
+             "{'scopeLogs':[7,{'logRecords':[{'traceId':'AQI='},{'timeUnixNano':'-1'},"
+             "{'body':{'stringValue':'kept'}}]}]}]}"),
+        5, UNKNOWN "77 kept {}\n");
+    assert_non_null(strstr(writer.why.text, "near attributes"));
+    expect(OTEL_PROTOBUF, RECORDS(IN(2, IN(5, TEXT(5, "\x0a\x05"))), IN(2, IN(5, TEXT(1, "kept")))),
+           1, UNKNOWN "77 kept {}\n");
 }
 
 static void what_is_no_request_is_refused(void **state)
@@ -348,6 +381,8 @@ int main(void)
         cmocka_unit_test(a_body_of_any_type_becomes_text),
         cmocka_unit_test(values_are_cut_at_a_depth),
         cmocka_unit_test(an_oversized_record_costs_only_itself),
+        cmocka_unit_test(an_oversized_resource_costs_only_its_records),
+        cmocka_unit_test(a_malformed_item_costs_only_itself),
         cmocka_unit_test(attributes_times_records_end_at_the_limit_of_a_batch),
         cmocka_unit_test(what_is_no_request_is_refused),
         cmocka_unit_test(answers_have_the_encoding_of_the_request),
