@@ -3,7 +3,7 @@
 
 Reads their static libraries, built plain (sanitizers add symbols of their own), with nm. Refuses every
 undefined symbol that is neither in tools/purity_allow.txt nor defined by base (without base/log, which
-writes), and every variable that outlives a call: state of a pure layer lives in the objects that its
+writes, and base/clk, which reads the clocks), and every variable that outlives a call: state of a pure layer lives in the objects that its
 caller hands in.
 
 usage: check_purity.py --base libbase.a core=libcore.a proto=libproto.a
@@ -19,7 +19,7 @@ from gatelib import Gate
 
 # Sections that hold variables; tables of constants with pointers are in .data.rel.ro and are fine.
 VARIABLE_SECTIONS = re.compile(r"^(\.data|\.bss|\.tdata|\.tbss|\*COM\*)(?!\.rel\.ro)")
-IMPURE_BASE_MODULES = ("log_",)
+IMPURE_BASE_MODULES = ("log_", "clk_")
 
 
 def symbols(library):

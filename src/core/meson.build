@@ -6,6 +6,7 @@ foreach module : [
   'apply',
   'setting',
   'level',
+  'clocks',
   'tomb',
   'kv',
   'registry',

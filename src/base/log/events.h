@@ -35,6 +35,21 @@
     X(LOG_APPLY_STOPPED, "apply_stopped", ERROR,                                                   \
       "A committed command cannot be applied by this version; the node stops before it."           \
       " Install the version that the other nodes run.")                                            \
+    /* clocks */                                                                                   \
+    X(LOG_CLOCK_SKEWED, "clock_skewed", WARN,                                                      \
+      "A node's wall clock differs from the majority's by a second or more, and is ignored."       \
+      " Check the time synchronization on that machine.")                                          \
+    X(LOG_CLOCK_AGREES, "clock_agrees", INFO,                                                      \
+      "The node's wall clock agrees with the majority's again.")                                   \
+    X(LOG_CLOCK_STEPPED, "clock_stepped", WARN,                                                    \
+      "The wall clock of the majority has stepped. Dates follow it; timeouts and retention do not."\
+      " If nobody has corrected the time, check the time servers.")                                \
+    X(LOG_CLOCK_GROUP_AHEAD, "clock_group_ahead", WARN,                                            \
+      "A Raft group has stored times that lie in the future, because a clock was wrong earlier."   \
+      " Its timeouts run at the normal speed from there; no action is needed.")                    \
+    X(LOG_CLOCK_FILE_FAILED, "clock_file_failed", WARN,                                            \
+      "The file `clock` could not be read or written, so the next start takes the time from other" \
+      " nodes or from the wall clock. Check the disk.")                                            \
     /* disk */                                                                                     \
     X(LOG_WAL_FAILED, "wal_failed", ERROR,                                                         \
       "Writing or syncing the write-ahead log failed, which is final: the node stops."             \

@@ -4,6 +4,7 @@
  * only state is where lines go and which are wanted. */
 #include "log/log.h"
 
+#include "clk/clk_now.h"
 #include "log/log_tap.h"
 #include "text/text.h"
 
@@ -134,10 +135,8 @@ static void put_value(struct line *line, struct bytes value)
 
 static void put_head(struct line *line, enum log_id id)
 {
-    struct timespec now = {0};
-    (void)clock_gettime(CLOCK_REALTIME, &now);
     char stamp[25];
-    text_utc((uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000, stamp);
+    text_utc(clk_wall_ms(), stamp);
     put_str(line, stamp);
     put_str(line, " ");
     put_str(line, level_names[events[id].level]);

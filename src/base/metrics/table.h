@@ -139,6 +139,12 @@
       "",                                                                                          \
       "With tables of this size the node takes no new data. Delete some, or raise --state-"        \
       "limit.")                                                                                    \
+    X(METRIC_CLOCK_SKEW, GAUGE, "flotilla_clock_skew_milliseconds",                                \
+      "",                                                                                          \
+      "How far this machine's wall clock is ahead of the majority's; negative when it is behind.") \
+    X(METRIC_CLOCK_OFFSET, GAUGE, "flotilla_clock_offset_milliseconds",                            \
+      "",                                                                                          \
+      "The sum of all steps of the majority's wall clock: wall time minus cluster time.")          \
     X(METRIC_SCRUB_BYTES, COUNTER, "flotilla_scrub_bytes_total",                                   \
       "",                                                                                          \
       "Bytes of log, snapshot files and blocks that were read again, to find damage.")             \

@@ -1,0 +1,301 @@
+/* Clocks: how cluster time and wall time follow from the samples of all nodes. */
+#include "clocks/clocks.h"
+
+#include "check/check.h"
+
+#include <string.h>
+
+#define US_PER_MS INT64_C(1000)
+#define SECOND_US INT64_C(1000000)
+#define APART_US  (CLOCKS_APART_MS * US_PER_MS)
+
+enum {
+    SLEW_PART = 500 /* cluster time runs at most 0.2 % fast or slow */
+};
+
+/* The bases of one clock on several nodes, in ascending order. */
+struct bases {
+    size_t count;
+    int64_t at[CLOCKS_NODES];
+};
+
+static int64_t distance(int64_t a, int64_t b)
+{
+    return a > b ? a - b : b - a;
+}
+
+/* A sample that cannot be told from this node's own clock counts as equal to it. Clocks that are
+ * synchronized therefore give exactly the machine's time, without the jitter of the network. */
+static void add_base(struct bases *bases, int64_t base, int64_t error_us, int64_t own)
+{
+    base = distance(base, own) <= error_us ? own : base;
+    size_t place = bases->count++;
+    for (; place > 0 && bases->at[place - 1] > base; place--) {
+        bases->at[place] = bases->at[place - 1];
+    }
+    bases->at[place] = base;
+}
+
+static size_t count_voters(const struct clocks *clocks)
+{
+    size_t count = 0;
+    for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
+        count += clocks->nodes[id].is_voter ? 1 : 0;
+    }
+    return count;
+}
+
+static bool has_silent_peer(const struct clocks *clocks)
+{
+    for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
+        if (clocks->nodes[id].is_silent) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void sample_self(struct clocks *clocks, struct clocks_reading now)
+{
+    struct clocks_peer *self = &clocks->nodes[clocks->self];
+    self->has_sample = true;
+    self->is_confirmed = clocks->is_confirmed;
+    self->cluster_base = clocks->cluster_base;
+    self->wall_base = now.wall_us - now.uptime_us;
+}
+
+/* ---- cluster time ---------------------------------------------------------------------------- */
+
+/* Until it is confirmed, wall time moves along and so keeps its saved distance. */
+static void move_estimate(struct clocks *clocks, int64_t base)
+{
+    clocks->wall_base += base - clocks->cluster_base;
+    clocks->cluster_base = base;
+}
+
+static void follow_own_wall_clock(struct clocks *clocks, struct clocks_reading now)
+{
+    const int64_t base = now.wall_us - now.uptime_us + clocks->estimate_shift_us;
+    move_estimate(clocks, base > clocks->estimate_floor_base ? base : clocks->estimate_floor_base);
+}
+
+static void gather_confirmed(const struct clocks *clocks, struct bases *ret_bases)
+{
+    ret_bases->count = 0;
+    for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
+        const struct clocks_peer *node = &clocks->nodes[id];
+        if (node->has_sample && node->is_confirmed) {
+            add_base(ret_bases, node->cluster_base, node->error_us, clocks->cluster_base);
+        }
+    }
+}
+
+/* Nobody has kept the time. The result is the latest time that a quorum of voters has reached, so
+ * a minority of wrong clocks can make the downtime seem shorter, but never longer. */
+static void confirm_by_quorum(struct clocks *clocks, struct clocks_reading now)
+{
+    const size_t voters = count_voters(clocks);
+    const size_t quorum = voters / 2 + 1;
+    struct bases estimates = {0};
+    for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
+        const struct clocks_peer *node = &clocks->nodes[id];
+        if (node->has_sample && node->is_voter) {
+            add_base(&estimates, node->cluster_base, node->error_us, clocks->cluster_base);
+        }
+    }
+    if (!clocks->nodes[clocks->self].is_voter || estimates.count < quorum) {
+        clocks->quorum_since_us = 0;
+        return;
+    }
+    const int64_t reached = estimates.at[estimates.count - quorum];
+    const bool agree = estimates.at[quorum - 1] - reached <= APART_US;
+    if (clocks->quorum_since_us == 0 || has_silent_peer(clocks)) {
+        clocks->quorum_since_us = now.uptime_us;
+    }
+    if (agree || estimates.count == voters ||
+        now.uptime_us - clocks->quorum_since_us >= CLOCKS_PATIENCE_MS * US_PER_MS) {
+        move_estimate(clocks, reached);
+        clocks->is_confirmed = true;
+    }
+}
+
+static void confirm(struct clocks *clocks, struct clocks_reading now)
+{
+    struct bases confirmed;
+    gather_confirmed(clocks, &confirmed);
+    if (confirmed.count == 0) {
+        confirm_by_quorum(clocks, now);
+        return;
+    }
+    move_estimate(clocks, confirmed.at[(confirmed.count - 1) / 2]);
+    clocks->is_confirmed = true;
+}
+
+/* A group that only seemed to be ahead because this node was behind loses that much of its lead. */
+static void step(struct clocks *clocks, int64_t base)
+{
+    const int64_t forward_ms = (base - clocks->cluster_base) / US_PER_MS;
+    for (size_t i = clocks->lead_count; forward_ms > 0 && i-- > 0;) {
+        const struct clocks_lead lead = clocks->leads[i];
+        const int64_t left_ms = (int64_t)lead.lead_ms - forward_ms;
+        clocks_lead_set(clocks, lead.group, left_ms > CLOCKS_APART_MS ? (clk_ms)left_ms : 0);
+    }
+    clocks->cluster_base = base;
+}
+
+static void slew(struct clocks *clocks, int64_t goal, int64_t elapsed_us)
+{
+    const int64_t most = elapsed_us / SLEW_PART;
+    const int64_t wanted = goal - clocks->cluster_base;
+    clocks->cluster_base += wanted > most ? most : wanted < -most ? -most : wanted;
+}
+
+/* Uptimes drift, and stand still while a virtual machine is paused. */
+static void keep_with_others(struct clocks *clocks, int64_t elapsed_us)
+{
+    struct bases confirmed;
+    gather_confirmed(clocks, &confirmed);
+    const int64_t median = confirmed.at[(confirmed.count - 1) / 2];
+    size_t near = 0;
+    for (size_t i = 0; i < confirmed.count; i++) {
+        near += distance(confirmed.at[i], median) <= APART_US ? 1 : 0;
+    }
+    if (distance(median, clocks->cluster_base) > APART_US) {
+        if (2 * near > confirmed.count) {
+            step(clocks, median);
+        }
+        return;
+    }
+    slew(clocks, distance(clocks->wall_base, median) <= APART_US ? clocks->wall_base : median,
+         elapsed_us);
+}
+
+/* ---- wall time ------------------------------------------------------------------------------- */
+
+static void follow_majority(struct clocks *clocks)
+{
+    const int64_t own = clocks->nodes[clocks->self].wall_base;
+    struct bases walls = {0};
+    for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
+        const struct clocks_peer *node = &clocks->nodes[id];
+        if (node->has_sample && node->is_voter) {
+            add_base(&walls, node->wall_base, node->error_us, own);
+        }
+    }
+    if (2 * walls.count > count_voters(clocks)) {
+        /* Of two middle clocks, the one that has not stepped is nearer to the previous time. */
+        const int64_t low = walls.at[(walls.count - 1) / 2];
+        const int64_t high = walls.at[walls.count / 2];
+        const bool is_low = distance(low, clocks->wall_base) <= distance(high, clocks->wall_base);
+        clocks->wall_base = is_low ? low : high;
+    } else if (has_silent_peer(clocks) && !clocks->is_confirmed) {
+        clocks->wall_base = own;
+    }
+}
+
+static void follow_offset(struct clocks *clocks)
+{
+    const int64_t offset_us = clocks->wall_base - clocks->cluster_base;
+    if (distance(offset_us, 0) <= APART_US) {
+        clocks->offset_ms = 0;
+    } else if (distance(offset_us, clocks->offset_ms * US_PER_MS) > SECOND_US) {
+        const int64_t half = offset_us > 0 ? SECOND_US / 2 : -SECOND_US / 2;
+        clocks->offset_ms = (offset_us + half) / SECOND_US * (SECOND_US / US_PER_MS);
+    }
+}
+
+/* ---- interface ------------------------------------------------------------------------------- */
+
+void clocks_init(struct clocks *clocks, uint32_t self, uint64_t boot_id, struct clocks_reading now)
+{
+    CHECK(self > 0 && self < CLOCKS_NODES);
+    memset(clocks, 0, sizeof(*clocks));
+    clocks->self = self;
+    clocks->boot_id = boot_id;
+    clocks->cluster_base = clocks->wall_base = now.wall_us - now.uptime_us;
+    clocks->estimate_floor_base = -now.uptime_us;
+    clocks->updated_us = now.uptime_us;
+    sample_self(clocks, now);
+}
+
+void clocks_update(struct clocks *clocks, struct clocks_reading now)
+{
+    const bool was_confirmed = clocks->is_confirmed;
+    if (!was_confirmed) {
+        follow_own_wall_clock(clocks, now);
+    }
+    sample_self(clocks, now);
+    if (!was_confirmed) {
+        confirm(clocks, now);
+    }
+    follow_majority(clocks);
+    if (was_confirmed) {
+        keep_with_others(clocks, now.uptime_us - clocks->updated_us);
+    }
+    follow_offset(clocks);
+    clocks->updated_us = now.uptime_us;
+}
+
+void clocks_forget(struct clocks *clocks, uint32_t node)
+{
+    CHECK(node < CLOCKS_NODES && node != clocks->self);
+    clocks->nodes[node] = (struct clocks_peer){.is_voter = clocks->nodes[node].is_voter};
+}
+
+bool clocks_are_usable(const struct clocks *clocks)
+{
+    return clocks->is_confirmed || has_silent_peer(clocks);
+}
+
+clk_ms clocks_cluster_ms(const struct clocks *clocks, int64_t uptime_us)
+{
+    const int64_t time_ms = (uptime_us + clocks->cluster_base) / US_PER_MS;
+    return time_ms > 0 ? (clk_ms)time_ms : 1;
+}
+
+bool clocks_skew_ms(const struct clocks *clocks, uint32_t node, int64_t *ret_skew_ms)
+{
+    CHECK(node < CLOCKS_NODES);
+    const struct clocks_peer *peer = &clocks->nodes[node];
+    if (!peer->has_sample) {
+        return false;
+    }
+    const int64_t skew_us = peer->wall_base - clocks->wall_base;
+    *ret_skew_ms = distance(skew_us, 0) <= peer->error_us ? 0 : skew_us / US_PER_MS;
+    return true;
+}
+
+/* ---- groups that are ahead ------------------------------------------------------------------- */
+
+static size_t find_lead(const struct clocks *clocks, uint32_t group)
+{
+    size_t at = 0;
+    while (at < clocks->lead_count && clocks->leads[at].group != group) {
+        at++;
+    }
+    return at;
+}
+
+clk_ms clocks_lead_ms(const struct clocks *clocks, uint32_t group)
+{
+    const size_t at = find_lead(clocks, group);
+    return at < clocks->lead_count ? clocks->leads[at].lead_ms : 0;
+}
+
+clk_ms clocks_lead_needed(const struct clocks *clocks, uint32_t group, int64_t ahead_ms)
+{
+    const clk_ms lead_ms = clocks_lead_ms(clocks, group);
+    const bool grows = clocks->is_confirmed && ahead_ms > (int64_t)lead_ms + CLOCKS_APART_MS;
+    return grows ? (clk_ms)ahead_ms : lead_ms;
+}
+
+void clocks_lead_set(struct clocks *clocks, uint32_t group, clk_ms lead_ms)
+{
+    const size_t at = find_lead(clocks, group);
+    if (lead_ms == 0 && at < clocks->lead_count) {
+        clocks->leads[at] = clocks->leads[--clocks->lead_count];
+    } else if (lead_ms > 0 && at < CLOCKS_LEADS_MAX) {
+        clocks->leads[at] = (struct clocks_lead){group, lead_ms};
+        clocks->lead_count += at == clocks->lead_count ? 1 : 0;
+    }
+}

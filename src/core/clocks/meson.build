@@ -1,0 +1,1 @@
+core_sources += files('clocks.c', 'clocks_codec.c')
