@@ -2,6 +2,7 @@
 #include "callers/callers.h"
 
 #include "check/check.h"
+#include "clk/clk_now.h"
 #include "node/node_ext.h"
 #include "secret/secret.h"
 #include "text/text.h"
@@ -92,14 +93,21 @@ void callers_prove(const struct secret *secret, clk_ms now_ms, char dest[CALLERS
     make_proof(secret, now_ms, dest);
 }
 
+static bool is_recent(uint64_t time_ms, clk_ms now_ms)
+{
+    return time_ms + PROOF_AGE_MS > now_ms && time_ms < now_ms + PROOF_AGE_MS;
+}
+
 uint64_t callers_proved(const struct node *node, struct bytes field, clk_ms now_ms)
 {
     const char *path = node_config(node)->secret_file;
     struct secret_ring ring = {0};
     uint64_t time_ms = 0;
     bool proved = false;
+    /* A command line on this machine has the machine's clock, which may be wrong. */
+    const clk_ms machine_ms = (clk_ms)(clk_machine_us() / 1000);
     bool fresh = text_parse_u64(bytes_of(field.data, bytes_find(field, '-')), &time_ms) == ERR_OK &&
-                 time_ms + PROOF_AGE_MS > now_ms && time_ms < now_ms + PROOF_AGE_MS;
+                 (is_recent(time_ms, now_ms) || is_recent(time_ms, machine_ms));
     if (path == NULL || !fresh || secret_file_read(path, &ring, NULL) != ERR_OK) {
         return 0;
     }

@@ -4,6 +4,7 @@
 #include "catalog/catalog.h"
 #include "changes/changes_priv.h"
 #include "check/check.h"
+#include "clk/clk_now.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
 #include "process/process.h"
@@ -40,8 +41,8 @@ void changes_note_start(struct changes *c)
     const struct log_field fields[] = {
         {"member", bytes_of_str(node_config(node_edge_node(c->edge))->name)}};
     if (!c->told_start) {
-        changes_lines_add(&c->lines,
-                          &(struct changes_event){c->opened_ms, LOG_NODE_STARTED, FIELDS(fields)});
+        changes_lines_add(&c->lines, &(struct changes_event){clk_meta_date(c->opened_ms),
+                                                             LOG_NODE_STARTED, FIELDS(fields)});
     }
     c->told_start = true;
 }
@@ -197,7 +198,7 @@ void changes_open(struct node_edge *edge)
     c->edge = edge;
     c->census = census_new();
     c->reading.done = on_first_snapshot;
-    c->opened_ms = loop_wall_ms(loop);
+    c->opened_ms = clk_meta_ms();
     c->listener.event = on_event;
     buf_init(&c->noted, NOTED_MAX);
     process_random(&c->seed, sizeof(c->seed));

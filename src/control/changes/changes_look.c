@@ -2,6 +2,7 @@
 #include "changes/changes_priv.h"
 
 #include "catalog/catalog.h"
+#include "clk/clk_now.h"
 #include "mem/mem.h"
 #include "setting/setting.h"
 #include "text/text.h"
@@ -14,7 +15,8 @@ void changes_add(struct changes *c, enum log_id event, const struct log_field *f
 {
     changes_note_start(c);
     log_event_fields(event, fields, count);
-    changes_lines_add(&c->lines, &(struct changes_event){c->time_ms, event, fields, count});
+    changes_lines_add(&c->lines,
+                      &(struct changes_event){clk_meta_date(c->time_ms), event, fields, count});
 }
 
 static void changes_tell(struct changes *c, enum log_id event, const struct log_field *fields,

@@ -1,6 +1,7 @@
 /* Coordinates at work: see coordinates.h. */
 #include "coordinates/coordinates.h"
 
+#include "clk/clk_now.h"
 #include "duty/duty.h"
 #include "lanes/lanes.h"
 #include "mem/mem.h"
@@ -148,8 +149,7 @@ bool coordinates_of(struct node_edge *edge, uint32_t node, struct coordinate *re
 {
     struct written_coordinate written = {.node = node};
     if (node_peek(edge, 0, peek_coordinate, &written) == ERR_OK &&
-        (registry_is_outside(node) ||
-         loop_wall_ms(node_edge_loop(edge)) < written.when_ms + WRITTEN_HOLDS_MS)) {
+        (registry_is_outside(node) || clk_meta_ms() < written.when_ms + WRITTEN_HOLDS_MS)) {
         *ret_coordinate = written.at;
         return true;
     }

@@ -4,6 +4,7 @@
  *
  *   records --> a registry in memory that has just these --> registry_apply --> records */
 #include "check/check.h"
+#include "clk/clk_now.h"
 #include "discovery/discovery_priv.h"
 #include "mem/mem.h"
 
@@ -173,7 +174,7 @@ static enum err override_znode(struct discovery *d, const struct discovery_comma
 enum err discovery_apply_softly(struct discovery *d, const struct discovery_command *command,
                                 struct node_result *ret_result)
 {
-    clk_ms now_ms = loop_wall_ms(d->loop);
+    clk_ms now_ms = clk_meta_ms();
     d->last_index = now_ms > d->last_index ? now_ms : d->last_index + 1;
     *ret_result = (struct node_result){.index = d->last_index};
     if (node_soft_is_behind(d->node)) {

@@ -2,6 +2,7 @@
 #include "expiry/expiry.h"
 
 #include "access/access_table.h"
+#include "clk/clk_now.h"
 #include "duty/duty.h"
 #include "log/log.h"
 #include "loop/loop.h"
@@ -9,7 +10,7 @@
 #include "node/node_ext.h"
 
 #define SOON_MS   250   /* one look, which reads all tokens, for many changes */
-#define LATEST_MS 60000 /* the wall clock may be set meanwhile */
+#define LATEST_MS 60000 /* the machine may be suspended meanwhile */
 #define PRINCIPAL "system:expiry"
 
 enum {
@@ -134,7 +135,7 @@ static void look_for_ended(struct loop_timer *timer)
         look_in(expiry, SOON_MS);
         return;
     }
-    expiry->now_ms = loop_wall_ms(expiry->duty.loop);
+    expiry->now_ms = clk_cluster_ms();
     expiry->first_end_ms = UINT64_MAX;
     expiry->found = 0;
     if (node_read(expiry->duty.edge, &who, NODE_STALE, &expiry->reading) != ERR_OK) {

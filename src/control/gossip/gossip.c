@@ -3,6 +3,7 @@
  * Place: control/gossip; see gossip.h. */
 #include "gossip/gossip.h"
 
+#include "clk/clk_now.h"
 #include "gossip/gossip_priv.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -22,7 +23,7 @@ struct soft *gossip_map(struct gossip *gossip)
 
 struct soft_now gossip_now(const struct gossip *gossip)
 {
-    return (struct soft_now){loop_now(gossip->loop), loop_wall_ms(gossip->loop)};
+    return (struct soft_now){loop_now(gossip->loop), clk_cluster_ms()};
 }
 
 void gossip_keep(struct gossip *gossip, struct gossip_keeper *keeper)

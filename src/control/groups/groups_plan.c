@@ -3,6 +3,7 @@
 #include "groups/groups_priv.h"
 
 #include "check/check.h"
+#include "clk/clk_now.h"
 #include "mem/mem.h"
 #include "setting/setting.h"
 
@@ -132,8 +133,7 @@ static enum err plan(struct groups_look *look, struct rows *rows)
     struct groups *groups = look->groups;
     struct table_txn *txn = look->snapshot->txn;
     struct group_scene scene = {0};
-    struct survey survey = {.config = &groups->status.meta.config,
-                            .now_ms = loop_wall_ms(groups->duty.loop)};
+    struct survey survey = {.config = &groups->status.meta.config, .now_ms = clk_meta_ms()};
     enum err err = read_settings(txn, &scene, &survey.patience_ms);
     if (err == ERR_OK) {
         err = member_each(txn, survey_one, &survey);

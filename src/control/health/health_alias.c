@@ -8,6 +8,7 @@
  * duties know the tokens only while there are aliases that have one. */
 #include "callers/callers.h"
 #include "catalog/catalog.h"
+#include "clk/clk_now.h"
 #include "health/health_priv.h"
 #include "node/node_ext.h"
 
@@ -113,7 +114,7 @@ static bool take_alias_rights(struct health *health, struct aliased *aliased)
         node_callers(health->edge) == NULL ? NULL : callers_table(health->edge);
     memcpy(id.bytes, token.data, token.len < sizeof(id.bytes) ? token.len : sizeof(id.bytes));
     aliased->is_asked = table != NULL && access_is_on(table);
-    aliased->who = aliased->is_asked ? access_by_id(table, &id, loop_wall_ms(health->loop)) : NULL;
+    aliased->who = aliased->is_asked ? access_by_id(table, &id, clk_cluster_ms()) : NULL;
     if (table == NULL) {
         health_alias_look(health);
     }

@@ -5,6 +5,7 @@
 #include "members/members_priv.h"
 
 #include "check/check.h"
+#include "clk/clk_now.h"
 #include "log/log.h"
 #include "peers/peers_join.h"
 
@@ -187,7 +188,7 @@ static void answer_look(struct members *members, uint64_t ticket, uint64_t stora
     looking.look.cluster_id = members->status.cluster_id;
     looking.look.leader = members->status.meta.leader;
     looking.look.level = node_level(members->node);
-    looking.look.wall_ms = loop_wall_clock();
+    looking.look.wall_ms = (clk_ms)(clk_machine_us() / 1000);
     (void)snprintf(looking.look.version, sizeof(looking.look.version), "%s", members->version);
     enum err err = node_read(members->edge, &call, NODE_STALE, &looking.reading);
     CHECK(err == ERR_OK);

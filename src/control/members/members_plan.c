@@ -3,6 +3,7 @@
 #include "members/members_priv.h"
 
 #include "check/check.h"
+#include "clk/clk_now.h"
 #include "duty/duty.h"
 #include "group/group.h"
 #include "member/member_pilot.h"
@@ -346,7 +347,7 @@ void members_plan_look(struct members *members, const struct node_snapshot *snap
                             .status = &members->status,
                             .txn = snapshot->txn,
                             .led_ms = (now - members->leads_since) / CLK_MS(1),
-                            .now_ms = loop_wall_ms(members->loop)};
+                            .now_ms = clk_meta_ms()};
     struct raft_config target;
     struct err_note why = {{0}};
     node_status_get(members->edge, &members->status);

@@ -1,6 +1,7 @@
 /* The alerts of one rule. See alerts.h. */
 #include "rules/alerts.h"
 
+#include "clk/clk_now.h"
 #include "text/text.h"
 
 enum {
@@ -135,7 +136,7 @@ void alerts_told(struct alerts *alerts)
 static void write_alert_time(struct json_out *out, const char *key, clk_ms time_ms)
 {
     char stamp[25];
-    text_utc(time_ms, stamp);
+    text_utc(clk_shift(time_ms, clk_cluster_offset_ms()), stamp);
     json_out_field_str(out, key, stamp);
 }
 

@@ -1,6 +1,7 @@
 /* Rules: following their rows, looking, and calling webhooks. See rules.h. */
 #include "rules/rules.h"
 
+#include "clk/clk_now.h"
 #include "duty/duty.h"
 #include "log/log.h"
 #include "mutex/mutex.h"
@@ -176,8 +177,8 @@ static void on_rule_looked(struct search *search, enum err err, const struct sea
     guard->has_failed = err != ERR_OK;
     if (err == ERR_OK) {
         why = result->is_partial && result->warning_count > 0 ? result->warnings[0] : "";
-        has_changed = alerts_see(&guard->alerts, &result->series, guard->rule.for_ms,
-                                 loop_wall_ms(rules->duty.loop));
+        has_changed =
+            alerts_see(&guard->alerts, &result->series, guard->rule.for_ms, clk_cluster_ms());
     }
     (void)err_note_set(&guard->of_look, err, "%s", why);
     unlock_and_tell(rules);

@@ -1,5 +1,6 @@
 /* One search on the node that was asked: see search_priv.h. It asks for one unit after the other,
  * each time with the times that still matter, and a few at each member at once. */
+#include "clk/clk_now.h"
 #include "node/node_ext.h"
 #include "search/search_priv.h"
 
@@ -395,7 +396,8 @@ void run_arrive(struct search_run *run)
 void run_begin(struct search_run *run)
 {
     struct loop *loop = run->searches->duty.loop;
-    clk_ms now = loop_wall_ms(loop);
+    /* A step of the date must not hide lines before their retention is over. */
+    clk_ms now = clk_cluster_offset_ms() > 0 ? clk_cluster_ms() : loop_wall_ms(loop);
     uint64_t retention = logs_config(run->searches->logs)->retention_ms;
     run->runs_since = loop_now(loop);
     run->question.times =

@@ -2,6 +2,7 @@
  *
  * Source: ContainerManager of ZooKeeper 3.8, which looks once per minute. What is due by this
  * node's view is judged again when the command is applied. */
+#include "clk/clk_now.h"
 #include "mem/mem.h"
 #include "sessions/sessions_priv.h"
 #include "tree/tree.h"
@@ -63,7 +64,7 @@ static void on_snapshot(struct node_reading *reading, enum err err,
 {
     struct sessions_reap *reap = CONTAINER_OF(reading, struct look, reading)->reap;
     if (err == ERR_OK) {
-        clk_ms now = loop_wall_ms(node_edge_loop(reap->edge));
+        clk_ms now = clk_meta_ms();
         struct tree_stretch stretch = {.at = buf_bytes(&reap->from), .most = LOOK_MAX};
         err = tree_reapable(snapshot->txn, now, &stretch, take_path, reap);
         if (err == ERR_OK) {

@@ -4,6 +4,7 @@
  * the slot is over. So where it ends follows from where it begins: a server that finds lines again
  * which its predecessor has stored makes the same batches of them, and these count once. For
  * that their labels are those of the shim's start, also when a rollback renumbers the instance. */
+#include "clk/clk_now.h"
 #include "intake/intake.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -11,6 +12,7 @@
 #include "text/text.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #define SLOT      CLK_MS(200)
 #define WAIT_TIME CLK_MS(30) /* for room in the intake */
@@ -26,7 +28,8 @@ struct output_piece {
     struct list link;
     struct supervised_output *output;
     struct intake_push push;
-    uint64_t end; /* the offset behind it */
+    uint64_t end;    /* the offset behind it */
+    int64_t skew_ns; /* to subtract from the times of its lines */
     bool is_stored;
 };
 
@@ -40,10 +43,11 @@ struct supervised_output {
     struct loop_timer timer;
     struct list pieces; /* under way, in their order */
     uint32_t piece_count;
-    uint64_t sent;   /* the offset behind them */
-    uint64_t stored; /* and before them */
-    uint64_t slot;   /* whose end is waited for */
-    clk_ns asked;    /* the shim, after that; 0: not yet */
+    uint64_t sent;        /* the offset behind them */
+    uint64_t stored;      /* and before them */
+    uint64_t slot;        /* whose end is waited for */
+    clk_ns asked;         /* the shim, after that; 0: not yet */
+    int64_t past_skew_ns; /* the last skew of this machine's clock that was not 0 */
     uint64_t dropped;
     clk_ns dropped_at; /* when that was said */
     clk_ns moved_at;   /* when it was retired, or a piece was stored */
@@ -144,8 +148,8 @@ static bool write_piece_line(void *context, const struct shim_line *line)
     }
     if (line->stream == writing->stream) {
         memcpy(metadata, writing->metadata, sizeof(metadata));
-        batch_line(&writing->piece->push.writer, (int64_t)line->unix_ns, line->text, metadata,
-                   writing->count);
+        batch_line(&writing->piece->push.writer, (int64_t)line->unix_ns - writing->piece->skew_ns,
+                   line->text, metadata, writing->count);
     }
     return true;
 }
@@ -176,6 +180,26 @@ static bool write_piece_stream(struct output_piece *piece, enum shim_stream stre
     return shim_read(output->shim, output->sent, write_piece_line, &writing) >= piece->end;
 }
 
+/* The shim stamps lines with the machine's clock, and the log store would reject or expire those
+ * of a wrong one. A slot was stamped before, during or after the latest skew: the correction is the
+ * one that puts the slot closest to now without putting it in the future. Whole seconds keep the
+ * batches the same for a server that finds the lines again. */
+static int64_t skew_of_slot(struct supervised_output *output, uint64_t slot)
+{
+    const int64_t second = (int64_t)CLK_S(1);
+    const int64_t now = (int64_t)CLK_MS(clk_wall_ms());
+    const int64_t skew = (int64_t)CLK_US(clk_machine_us()) - now;
+    const int64_t rounded = (skew + (skew > 0 ? second : -second) / 2) / second * second;
+    const int64_t skews[] = {0, output->past_skew_ns, llabs(skew) > 2 * second ? rounded : 0};
+    const int64_t ahead = (int64_t)(slot * SLOT) - now;
+    int64_t best = INT64_MAX;
+    for (size_t i = 0; i < sizeof(skews) / sizeof(*skews); i++) {
+        best = ahead - skews[i] <= 3 * second && skews[i] < best ? skews[i] : best;
+    }
+    output->past_skew_ns = skews[2] != 0 ? skews[2] : output->past_skew_ns;
+    return best != INT64_MAX ? best : ahead;
+}
+
 /* False: it has to wait. */
 static bool push_output_piece(struct supervised_output *output, const struct output_cut *cut,
                               uint64_t end)
@@ -191,6 +215,7 @@ static bool push_output_piece(struct supervised_output *output, const struct out
     }
     piece->output = output;
     piece->end = end;
+    piece->skew_ns = skew_of_slot(output, cut->slot);
     piece->push.done = on_piece_stored;
     if ((cut->has[0] && !write_piece_stream(piece, SHIM_STDOUT)) ||
         (cut->has[1] && !write_piece_stream(piece, SHIM_STDERR))) {
@@ -220,7 +245,7 @@ static bool has_whole_slot(struct supervised_output *output, uint64_t slot)
 {
     if (output->slot != slot) {
         const uint64_t ends = (slot + 1) * SLOT;
-        const uint64_t wall = CLK_MS(loop_wall_clock());
+        const uint64_t wall = CLK_US(clk_machine_us());
         const clk_ns left = ends > wall ? ends - wall : 0;
         output->slot = slot;
         output->asked = 0;

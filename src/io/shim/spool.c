@@ -91,7 +91,9 @@ static void spool_put(struct spool *spool, enum shim_stream stream, struct bytes
     struct timespec now = {0};
     (void)clock_gettime(CLOCK_REALTIME, &now);
     uint64_t ns = CLK_S(now.tv_sec) + (uint64_t)now.tv_nsec;
-    spool->last_ns = ns > spool->last_ns ? ns : spool->last_ns + 1;
+    /* Times rise strictly, unless the clock was set back: else they would stay in the future. */
+    const bool is_set_back = ns + CLK_S(1) < spool->last_ns;
+    spool->last_ns = ns > spool->last_ns || is_set_back ? ns : spool->last_ns + 1;
     size_t at = spool->batch.len;
     struct writer w = writer_of(&spool->batch);
     write_u32(&w, 0);

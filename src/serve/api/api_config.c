@@ -8,6 +8,7 @@
  *
  * A key is PREFIX and NAME together. */
 #include "api/api_config.h"
+#include "clk/clk_now.h"
 #include "text/text.h"
 #include "web/web_json.h"
 #include "json/json_in.h"
@@ -167,7 +168,7 @@ static enum err write_release(void *context, const struct share_release *release
     if (release->items.len == 0 || !web_may(&read->ask, ACCESS_KEY, ACCESS_READ, release->prefix)) {
         return ERR_OK;
     }
-    text_utc(release->time_ms, time);
+    text_utc(clk_meta_date(release->time_ms), time);
     json_out_object(out);
     json_out_field_bytes(out, "prefix", release->prefix);
     json_out_field_bytes(out, "label", release->label);

@@ -7,6 +7,7 @@
  * A rollback is one change. Of more keys than a step takes it does a step and says how many are
  * left: the same request with its version goes on. */
 #include "api/api_config.h"
+#include "clk/clk_now.h"
 #include "mem/mem.h"
 #include "text/text.h"
 
@@ -55,7 +56,7 @@ static void write_version(struct json_out *out, const struct share_event *events
         [SHARE_BY_SET] = "set",         [SHARE_BY_ROLLBACK] = "rollback",
         [SHARE_BY_PROMOTE] = "promote", [SHARE_BY_JOIN] = "share"};
     char time[25];
-    text_utc(events->time_ms, time);
+    text_utc(clk_meta_date(events->time_ms), time);
     json_out_object(out);
     json_out_field_u64(out, "version", events->version);
     json_out_field_str(out, "time", time);

@@ -9,6 +9,7 @@
  *   PUT gateway/version    {"to": N}: everything as it was in that version */
 #include "api/api.h"
 #include "api/api_look.h"
+#include "clk/clk_now.h"
 #include "doc/doc_traffic.h"
 #include "text/text.h"
 #include "traffic/traffic_show.h"
@@ -364,7 +365,7 @@ static enum err show_version(void *context, const struct traffic_version *versio
     struct json_out *out = showing->out;
     char time[25];
     showing->shown = 0;
-    text_utc(version->time_ms, time);
+    text_utc(clk_meta_date(version->time_ms), time);
     json_out_object(out);
     json_out_field_u64(out, "version", version->number);
     json_out_field_str(out, "time", time);

@@ -10,6 +10,7 @@
  * it waits for is "members_wait" of its status. */
 #include "api/api_priv.h"
 #include "check/check.h"
+#include "clk/clk_now.h"
 #include "text/text.h"
 #include "web/web_json.h"
 #include "web/web_lead.h"
@@ -53,7 +54,7 @@ void api_write_member(struct json_out *out, const struct member *member,
                       const struct node_status *status)
 {
     char since[25];
-    text_utc(member->since_ms, since);
+    text_utc(clk_meta_date(member->since_ms), since);
     json_out_object(out);
     json_out_field_u64(out, "id", member->node);
     json_out_field_bytes(out, "name", member->name);

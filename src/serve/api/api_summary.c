@@ -6,6 +6,7 @@
 #include "catalog/catalog.h"
 #include "census/census.h"
 #include "changes/changes.h"
+#include "clk/clk_now.h"
 #include "text/text.h"
 
 enum {
@@ -115,7 +116,7 @@ static void write_summary_row(struct json_out *out, const struct census_row *row
     if (row->since_ms == 0) {
         json_out_null(out);
     } else {
-        text_utc(row->since_ms, since);
+        text_utc(clk_meta_date(row->since_ms), since);
         json_out_str(out, since);
     }
     write_by_status(out, counts->status[REGISTRY_PASSING], counts->status[REGISTRY_WARNING],

@@ -5,6 +5,7 @@
 #include "consul/consul_acl.h"
 
 #include "access/access_template.h"
+#include "clk/clk_now.h"
 #include "map/map.h"
 #include "text/text.h"
 
@@ -196,9 +197,10 @@ void consul_acl_write(struct json_out *out, struct table_txn *txn,
     }
     if (is_token) {
         json_out_field_bool(out, "Local", object->local);
-        write_time(out, "CreateTime", object->created_ms);
+        write_time(out, "CreateTime", clk_meta_date(object->created_ms));
         if (object->expires_ms > 0) {
-            write_time(out, "ExpirationTime", object->expires_ms);
+            write_time(out, "ExpirationTime",
+                       clk_shift(object->expires_ms, clk_cluster_offset_ms()));
         }
     }
     if (object->kind != ACCESS_METHOD && object->kind != ACCESS_BINDING) {
@@ -367,7 +369,7 @@ static bool has_grant(struct bytes grants, enum access_grant_kind kind, struct b
 static enum err write_row(void *context, const struct access_object *object)
 {
     const struct acl_list *list = context;
-    clk_ms now_ms = loop_wall_ms(list->read->ask.door->web->loop);
+    clk_ms now_ms = clk_cluster_ms();
     bool gone = object->expires_ms > 0 && object->expires_ms <= now_ms;
     bool of_method = list->method.len == 0 || bytes_eq_nocase(list->method, object->name);
     if (!gone && of_method && has_grant(object->grants, ACCESS_GRANT_POLICY, list->policy) &&

@@ -5,6 +5,7 @@
 #include "access/access_template.h"
 #include "callers/callers.h"
 #include "callers/callers_local.h"
+#include "clk/clk_now.h"
 #include "consul/consul_acl.h"
 #include "consul/consul_agents.h"
 #include "consul/consul_migration_items.h"
@@ -335,6 +336,17 @@ static bool read_body(const struct web_ask *ask, enum access_kind kind, struct a
     return err == ERR_OK;
 }
 
+/* Reads a date as cluster time, in which tokens expire. */
+static enum err read_expiry(struct bytes date, clk_ms *ret_ms)
+{
+    clk_ms date_ms = 0;
+    enum err err = text_parse_utc(date, &date_ms);
+    if (err == ERR_OK) {
+        *ret_ms = clk_shift(date_ms, -clk_cluster_offset_ms());
+    }
+    return err;
+}
+
 enum err consul_acl_restored(const json_t *root, enum access_kind kind, struct arena *arena,
                              struct buf *to, struct err_note *note)
 {
@@ -344,8 +356,9 @@ enum err consul_acl_restored(const json_t *root, enum access_kind kind, struct a
     buf_init(&body.grants, ACCESS_GRANTS_BYTES_MAX);
     enum err err = decode_body(&body, arena);
     err = err == ERR_OK && !access_id_parse(body.id, &object->id) ? ERR_BAD_INPUT : err;
-    err = err == ERR_OK && body.end.len > 0 ? text_parse_utc(body.end, &object->expires_ms) : err;
+    err = err == ERR_OK && body.end.len > 0 ? read_expiry(body.end, &object->expires_ms) : err;
     err = err == ERR_OK && created.len > 0 ? text_parse_utc(created, &object->created_ms) : err;
+    object->created_ms = clk_shift(object->created_ms, -clk_meta_offset_ms());
     if (body.secret.len > 0 && !access_id_eq(&object->id, &ACCESS_ANONYMOUS)) {
         callers_hash(body.secret, object->secret);
     }
@@ -390,13 +403,13 @@ static void set_secret(struct acl_write *write, struct bytes given, struct acces
 /* When a new token ends: after a time, at one, or never. False: refused. */
 static bool choose_end(const struct web_ask *ask, struct acl_body *body)
 {
-    clk_ms now_ms = loop_wall_ms(ask->door->web->loop);
+    clk_ms now_ms = clk_cluster_ms();
     const char *fault = NULL;
     if (body->end.len == 0) {
         body->object.expires_ms = body->ttl_ms > 0 ? now_ms + body->ttl_ms : 0;
     } else if (body->ttl_ms > 0) {
         fault = "and ExpirationTTL cannot both be set";
-    } else if (text_parse_utc(body->end, &body->object.expires_ms) != ERR_OK) {
+    } else if (read_expiry(body->end, &body->object.expires_ms) != ERR_OK) {
         fault = "is no time like 2030-01-31T12:00:00Z";
     } else if (body->object.expires_ms <= now_ms) {
         fault = "is over already";

@@ -5,6 +5,7 @@
  * text that its owner reads back. The policy is written first and removed last: a call that fails
  * in between has given nobody more than was asked for. */
 #include "callers/callers.h"
+#include "clk/clk_now.h"
 #include "consul/consul_acl.h"
 
 enum {
@@ -87,7 +88,7 @@ static enum err find_legacy(const struct web_ask *ask, struct table_txn *txn, st
     uint8_t hash[ACCESS_HASH_BYTES];
     callers_hash(secret, hash);
     const struct access_holder *who =
-        access_by_secret(callers_table_here(web->edge), hash, loop_wall_ms(web->loop));
+        access_by_secret(callers_table_here(web->edge), hash, clk_cluster_ms());
     const struct access_id *id = bytes_eq_str(secret, "anonymous") ? &ACCESS_ANONYMOUS
                                  : who != NULL                     ? &who->id
                                                                    : NULL;

@@ -10,6 +10,7 @@
  * had their share of its time. Between steps a login keeps texts in its request's arena and nothing
  * else, since it may be given up at any of them. The bearer token is in no answer and no log. */
 #include "check/check.h"
+#include "clk/clk_now.h"
 #include "consul/consul.h"
 #include "consul/consul_acl_auth.h"
 #include "web/web_visit.h"
@@ -143,7 +144,7 @@ static void make_login_token(const struct login *login, const struct consul_meth
         .description = login->description,
         .grants = buf_bytes(&grants),
         .local = !bytes_eq_str(method->locality, "global"),
-        .expires_ms = method->ttl_ms > 0 ? loop_wall_ms(ask->door->web->loop) + method->ttl_ms : 0,
+        .expires_ms = method->ttl_ms > 0 ? clk_cluster_ms() + method->ttl_ms : 0,
     };
     if (err == ERR_BAD_INPUT) {
         refuse_login(login, "binding rules failed", binder.note.text);

@@ -2,6 +2,7 @@
  *
  * Source: Consul's HTTP API, "Operator" and "Agent". All is a view of Raft's configuration and
  * the member table as this node has them, so it answers without a leader. */
+#include "clk/clk_now.h"
 #include "consul/consul_acl.h"
 #include "consul/consul_operate.h"
 #include "filter/filter.h"
@@ -361,7 +362,7 @@ static void write_server_health(struct json_out *out, const struct node_status *
     char contact[TEXT_DURATION_MAX];
     char since[25];
     text_duration(was_heard ? peer->last_heard_ms : 0, contact);
-    text_utc(member->since_ms, since);
+    text_utc(clk_meta_date(member->since_ms), since);
     json_out_object(out);
     json_out_field_str(out, "ID", row->id);
     json_out_field_bytes(out, "Name", member->name);
@@ -600,7 +601,7 @@ static enum err force_agent_to_leave(void *context, struct table_txn *txn)
         err = registry_check_get(txn, node, BYTES_LITERAL("serfHealth"), &beat);
     } else if (err == ERR_NOT_FOUND) {
         struct member left;
-        err = outside_left_find(txn, ask->rest, loop_wall_ms(ask->door->web->loop), &left);
+        err = outside_left_find(txn, ask->rest, clk_meta_ms(), &left);
     }
     if (err != ERR_OK) {
         return err;

@@ -4,6 +4,7 @@
 #include "consul/consul_query.h"
 
 #include "callers/callers.h"
+#include "clk/clk_now.h"
 #include "coordinates/coordinates.h"
 #include "queries/queries.h"
 
@@ -305,7 +306,7 @@ static bool take_query_rights(struct execution *run)
     const struct web *web = run->ask->door->web;
     const struct access_table *table = callers_table_here(web->edge);
     bool has_own = run->query.has_token && access_is_on(table);
-    run->who = has_own ? access_by_secret(table, run->query.token, loop_wall_ms(web->loop))
+    run->who = has_own ? access_by_secret(table, run->query.token, clk_cluster_ms())
                        : web_caller(run->ask->http);
     return run->who != NULL || !access_is_on(table);
 }

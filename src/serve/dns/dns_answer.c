@@ -2,6 +2,8 @@
  * none. */
 #include "dns/dns_priv.h"
 
+#include "clk/clk_now.h"
+
 /* RFC 8914 section 4. */
 enum {
     WHY_OTHER = 0,
@@ -140,7 +142,7 @@ static enum dns_outcome admit_ask(const struct dns_ask *ask, const struct access
         return is_closed ? DNS_NO_TOKENS_YET : DNS_ANSWERED;
     }
     *ret_who = edge->token == NULL ? access_anonymous(table)
-                                   : access_by_secret(table, edge->token, loop_wall_ms(edge->loop));
+                                   : access_by_secret(table, edge->token, clk_cluster_ms());
     return DNS_ANSWERED;
 }
 

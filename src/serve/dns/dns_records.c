@@ -1,4 +1,5 @@
 /* The DNS door: the records of services, nodes and addresses. */
+#include "clk/clk_now.h"
 #include "coordinates/coordinates.h"
 #include "dns/dns_priv.h"
 
@@ -287,8 +288,8 @@ static enum err offer_as_prepared(struct offer *offer)
     struct bytes near = dns_set_text(offer->set, query->near);
     char ip[NET_IP_TEXT_MAX];
     if (offer->who != NULL && query->has_token) {
-        offer->who = access_by_secret(callers_table_here(edge->node), query->token,
-                                      loop_wall_ms(edge->loop));
+        offer->who =
+            access_by_secret(callers_table_here(edge->node), query->token, clk_cluster_ms());
         if (offer->who == NULL) {
             return ERR_DENIED;
         }

@@ -5,6 +5,7 @@
  * tokens change, also when they are first asked for. */
 #include "nats/nats_priv.h"
 
+#include "clk/clk_now.h"
 #include "process/process.h"
 #include "text/text.h"
 
@@ -39,7 +40,7 @@ static void on_certified_name(void *self, enum tls_name kind, struct bytes name)
         found->user = user_called(edge->users, name, false);
     } else if (found->table != NULL && found->holder == NULL && name.len <= ACCESS_NAME_MAX) {
         callers_hash_name(name, hash);
-        found->holder = access_by_secret(found->table, hash, loop_wall_ms(edge->loop));
+        found->holder = access_by_secret(found->table, hash, clk_cluster_ms());
     }
 }
 
@@ -99,7 +100,7 @@ static const struct access_holder *holder_shown(const struct nats_conn *conn,
                                                 const struct access_table *table)
 {
     if (conn->who.has_secret) {
-        return access_by_secret(table, conn->who.secret, loop_wall_ms(conn->edge->loop));
+        return access_by_secret(table, conn->who.secret, clk_cluster_ms());
     }
     const struct access_holder *holder = by_certificate(conn, table).holder;
     if (holder != NULL || conn->edge->users != NULL) {
@@ -133,9 +134,9 @@ static bool take_token(struct nats_conn *conn)
 const struct access_holder *nats_holder(const struct nats_conn *conn)
 {
     const struct nats_edge *edge = conn->edge;
-    return conn->who.has_token ? access_by_id(callers_table_here(edge->node), &conn->who.token,
-                                              loop_wall_ms(edge->loop))
-                               : NULL;
+    return conn->who.has_token
+               ? access_by_id(callers_table_here(edge->node), &conn->who.token, clk_cluster_ms())
+               : NULL;
 }
 
 struct bytes nats_principal(const struct nats_conn *conn)
@@ -322,7 +323,7 @@ void nats_judge_anew(struct nats_conn *conn)
         return;
     }
     if (who->user == NULL && !take_token(conn)) {
-        bool is_over = who->expires_ms > 0 && who->expires_ms <= loop_wall_ms(conn->edge->loop);
+        bool is_over = who->expires_ms > 0 && who->expires_ms <= clk_cluster_ms();
         enum nats_end end = is_over ? NATS_END_EXPIRED : NATS_END_REVOKED;
         nats_conn_leave(conn, who->has_token ? end : NATS_END_DENIED);
         return;

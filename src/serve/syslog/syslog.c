@@ -2,6 +2,7 @@
 #include "syslog/syslog.h"
 
 #include "callers/callers_certificate.h"
+#include "clk/clk_now.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "syslog/syslog_priv.h"
@@ -52,7 +53,7 @@ enum err syslog_admit(struct syslog *door, const struct tls *tls)
     if (!access_is_on(table)) {
         return ERR_OK;
     }
-    const struct access_holder *who = callers_by_certificate(table, tls, loop_wall_ms(door->loop));
+    const struct access_holder *who = callers_by_certificate(table, tls, clk_cluster_ms());
     who = who != NULL ? who : access_anonymous(table);
     return access_may(who, ACCESS_LOGS_INTAKE, ACCESS_WRITE, BYTES_LITERAL("")) ? ERR_OK
                                                                                 : ERR_DENIED;

@@ -3,6 +3,7 @@
 
 #include "catalog/catalog.h"
 #include "check/check.h"
+#include "clk/clk_now.h"
 #include "web/web_access.h"
 #include "web/web_write.h"
 
@@ -153,7 +154,7 @@ static void limit_foreign_wait(struct web_read *read, const struct node_snapshot
 static bool is_ahead(const struct web_read *read, const struct node_snapshot *snapshot)
 {
     return read->group == CATALOG_GROUP && read->min_index > snapshot->index &&
-           read->min_index > loop_wall_ms(web_of(read)->loop);
+           read->min_index > clk_meta_ms();
 }
 
 /* Answers, or waits (on). */

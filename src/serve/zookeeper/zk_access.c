@@ -4,6 +4,7 @@
  * a user of the scheme digest (add_auth), or of SASL; or they show a certificate that a token
  * names. The user's name is of no matter. Access lists of nodes hold as ever, beside this. */
 #include "callers/callers.h"
+#include "clk/clk_now.h"
 #include "zookeeper/zk_priv.h"
 
 /* The last credentials that are a token's count, and until there are some, the last ones: the token
@@ -11,7 +12,7 @@
 static void keep(struct zk_conn *conn, const uint8_t hash[ACCESS_HASH_BYTES])
 {
     const struct access_table *table = callers_table_here(conn->edge->node);
-    clk_ms now_ms = loop_wall_ms(conn->edge->loop);
+    clk_ms now_ms = clk_cluster_ms();
     struct zk_ids *ids = conn->ids;
     if (ids != NULL && (!ids->has_token || access_by_secret(table, hash, now_ms) != NULL)) {
         ids->has_token = true;
@@ -44,7 +45,7 @@ static const struct access_holder *caller(const struct zk_conn *conn)
         return NULL;
     }
     if (conn->ids != NULL && conn->ids->has_token) {
-        who = access_by_secret(table, conn->ids->token, loop_wall_ms(conn->edge->loop));
+        who = access_by_secret(table, conn->ids->token, clk_cluster_ms());
     }
     return who != NULL ? who : access_anonymous(table);
 }

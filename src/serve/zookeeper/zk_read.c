@@ -1,6 +1,8 @@
 /* Reads: one snapshot, one answer. Watches are set where the read shows what they begin with. */
 #include "zookeeper/zk_priv.h"
 
+#include "clk/clk_now.h"
+
 enum jute_error zk_read_error(struct zk_conn *conn, enum err err)
 {
     if (err == ERR_NOT_FOUND || err == ERR_TOO_LARGE) { /* no node has such a path */
@@ -17,8 +19,8 @@ void zk_write_stat(struct writer *w, const struct tree_stat *stat)
 {
     const struct jute_stat out = {.czxid = stat->czxid,
                                   .mzxid = stat->mzxid,
-                                  .ctime_ms = stat->ctime_ms,
-                                  .mtime_ms = stat->mtime_ms,
+                                  .ctime_ms = clk_meta_date(stat->ctime_ms),
+                                  .mtime_ms = clk_meta_date(stat->mtime_ms),
                                   .version = stat->version,
                                   .cversion = stat->cversion,
                                   .aversion = stat->aversion,

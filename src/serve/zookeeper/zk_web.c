@@ -4,6 +4,7 @@
  * A caller is a client without a session, and the user whom it proves to be by X-Flotilla-Digest.
  * Its address is no id: proxies and health checks make requests for others. Tokens are asked as in
  * zk_access.c, access lists as in zk_read.c; those of changes by the tree itself. */
+#include "clk/clk_now.h"
 #include "text/text.h"
 #include "web/web_access.h"
 #include "web/web_params.h"
@@ -104,7 +105,7 @@ static void out_tree_facts(struct json_out *out, const struct tree_node *node)
 {
     json_out_field_u64(out, "size", node->stat.data_length);
     json_out_field_u64(out, "child_count", node->stat.children);
-    json_out_field_u64(out, "mtime_ms", node->stat.mtime_ms);
+    json_out_field_u64(out, "mtime_ms", clk_meta_date(node->stat.mtime_ms));
     json_out_key(out, "version");
     json_out_i64(out, node->stat.version);
     json_out_field_str(out, "kind",
@@ -117,7 +118,7 @@ static void out_tree_facts(struct json_out *out, const struct tree_node *node)
 static void out_tree_stat(struct json_out *out, const struct tree_node *node)
 {
     out_tree_facts(out, node);
-    json_out_field_u64(out, "ctime_ms", node->stat.ctime_ms);
+    json_out_field_u64(out, "ctime_ms", clk_meta_date(node->stat.ctime_ms));
     json_out_key(out, "cversion");
     json_out_i64(out, node->stat.cversion);
     json_out_key(out, "aversion");
