@@ -79,9 +79,20 @@ def only_an_election_during_the_attempt_counts() -> None:
             rig.check_calm(False, "moved")
 
         seen = outcome(elect)[1]
-        rig.check(seen[0] == "# RETRY case: node 1 lost its leadership: moved", seen)
+        rig.check(seen[0] == "# RETRY case: node 1 logged leadership_lost: moved", seen)
         seen = outcome(failing_once(rig.check_calm))
         rig.check(seen[0] and not seen[1], seen)
+
+
+def a_rejected_request_is_repeated_only_for_an_observed_cause() -> None:
+    def rejected_once(text: str) -> Callable[[], None]:
+        responses = iter((text, ""))
+        return lambda: rig.until_accepted("a write", lambda: next(responses), str)
+
+    seen = outcome(rejected_once("503 no_leader"))
+    rig.check(seen == ("", ["# RETRY case: the node had no leader: a write: 503 no_leader"]), seen)
+    seen = outcome(rejected_once("500 io"))
+    rig.check(seen == ("a write: 500 io (no election or stall was observed)", []), seen)
 
 
 def a_process_that_waits_for_a_cpu_is_a_stall() -> None:
@@ -103,4 +114,5 @@ if __name__ == "__main__":
     sys.exit(rig.run_cases([
         a_failure_on_a_calm_machine_is_final, a_failure_during_a_stall_is_retried_and_reported,
         a_plain_check_is_never_retried, a_failure_that_recurs_is_final, only_an_election_during_the_attempt_counts,
-        a_process_that_waits_for_a_cpu_is_a_stall, a_process_that_hangs_is_no_stall]))
+        a_rejected_request_is_repeated_only_for_an_observed_cause, a_process_that_waits_for_a_cpu_is_a_stall,
+        a_process_that_hangs_is_no_stall]))

@@ -8,7 +8,7 @@ import subprocess
 import rig
 from browser import Browser
 from fleet_rig import Fleet
-from rig import check, wait_until
+from rig import check
 
 MARKUP = "<img src=x onerror=alert(1)>"  # for names: it must be shown as it is
 
@@ -32,7 +32,7 @@ class World(Fleet):
 
     def must(self, method, path, body=None, node=None):
         """A success; asked again while there is no leader, so for what may be done twice."""
-        answer = wait_until(f"{method} {path}", lambda: (got := self.ask(method, path, body, node)).status < 500 and got, 60, 0.2)
+        answer = rig.until_accepted(f"{method} {path}", lambda: self.ask(method, path, body, node), rig.server_error)
         check(answer.status < 300, f"{method} {path}: {answer.status} {answer.text()}")
         return answer
 
@@ -40,7 +40,9 @@ class World(Fleet):
         """Log lines, as Loki's API takes them."""
         body = json.dumps({"streams": [{"stream": labels, "values": values}]})
         headers = {"Content-Type": "application/json", "Authorization": f"Bearer {self.root_token or 'anonymous'}"}
-        wait_until("a push is taken", lambda: rig.ask((node or self.node).http, "POST", "/loki/api/v1/push", body, headers).status == 204, 60, 0.2)
+        answer = rig.until_accepted("a push", lambda: rig.ask((node or self.node).http, "POST", "/loki/api/v1/push", body, headers),
+                                    rig.server_error)
+        check(answer.status == 204, f"a push: {answer.status} {answer.text()}")
 
     def shell(self, line):
         """Runs a command as a page shows it; returns what it prints."""
@@ -89,6 +91,7 @@ class Tab(Browser):
         """Clicks the dialog's last button, and waits until that is done; again when it has met an election."""
         def is_done():
             if self.text("dialog .reason") == "no_leader":
+                rig.report_retry(rig.DISTURBANCES.case, "the node had no leader: a dialog is submitted again")
                 self.click("", within="dialog [type=submit]")
             return self.js("!document.querySelector('dialog')")
 

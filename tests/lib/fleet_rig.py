@@ -121,18 +121,13 @@ class Fleet(rig.Cluster):
     def order(self, method, path, body=None):
         """Again until it is taken: for what may be done twice."""
         def attempt():
-            nonlocal refusal
             try:
-                return [self.any().api(method, path, body)]
+                return self.any().api(method, path, body), ""
             except Failure as failure:
-                refusal = failure
                 check(": 50" in str(failure), str(failure))
+                return None, str(failure)
 
-        refusal = None
-        try:
-            return wait_until("the order is taken", attempt, pause_s=0.2)[0]
-        except Failure as failure:
-            raise refusal or failure from None
+        return rig.until_accepted("an order", attempt, lambda result: result[1])[0]
 
     def deploy(self, name, **file):
         """Does not wait. Without `run` it is fleet_service.py."""

@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import shutil
 import socket
 import subprocess
@@ -23,6 +24,7 @@ import stalls
 from child import LIBC, bounded, die_with_parent  # noqa: F401  partly for tests
 
 ATTEMPTS = 3
+NO_LEADER = re.compile(r"no_leader|not_leader|No cluster leader")
 PORT_FIRST, PORT_LAST, PORTS_EACH = 10000, 32000, 550  # below the ports that systems give to clients
 START_LIMIT_S = 60
 STATUS_S = 4.0  # longer than a busy machine holds a node up
@@ -46,21 +48,31 @@ class Disturbances:
     """What has disturbed the current attempt of a case: measured stalls (stalls.py), and leaders that stepped down."""
 
     def __init__(self):
-        self.watcher, self.stall = None, ""
+        self.watcher, self.stall, self.case = None, "", "setup"
         self.log_sizes = weakref.WeakKeyDictionary()  # of each Node, when the attempt began
 
-    def begin(self):
+    def watch(self):
         self.watcher = self.watcher or stalls.Watcher()
-        self.watcher.take()
-        self.stall = ""
+        return self.watcher
+
+    def begin(self, case):
+        self.watch().take()
+        self.stall, self.case = "", case
         for node in list(self.log_sizes):
             self.log_sizes[node] = node.log_path.stat().st_size if node.log_path.exists() else 0
 
+    def stalled(self):
+        """Describes a stall; empty if there was none."""
+        self.stall = self.stall or self.watch().take()
+        return self.stall
+
+    def logged(self, event):
+        """Names a node that has logged this event; empty if none has."""
+        return next((f"node {node.number} logged {event}" for node, size in list(self.log_sizes.items())
+                     if node.log_path.exists() and event.encode() in node.log_path.read_bytes()[size:]), "")
+
     def observed(self):
-        """Describes one of them; empty if there was none."""
-        self.stall = self.stall or (self.watcher.take() if self.watcher else "")
-        return self.stall or next((f"node {node.number} lost its leadership" for node, size in list(self.log_sizes.items())
-                                   if node.log_path.exists() and b"leadership_lost" in node.log_path.read_bytes()[size:]), "")
+        return self.stalled() or self.logged("leadership_lost")
 
 
 DISTURBANCES = Disturbances()
@@ -107,6 +119,34 @@ def wait_until(what, condition, limit_s=30.0, pause_s=0.02):
         if time.monotonic() > deadline:
             raise Failure(f"not within {limit_s:.0f} s: {what}{refusal}")
         time.sleep(pause_s)
+
+
+def until_accepted(what, request, rejection, limit_s=60.0):
+    """The response to request(), which must be safe to repeat. rejection(response) is the text of a temporary error, or empty.
+
+    A request that had to be repeated counts as one retry, and is a Failure unless the error says that there is no leader, or
+    an election or a stall was observed. That is judged last, because a node may reject a request before it logs the election."""
+    def accepted():
+        response = request()
+        if text := " ".join(rejection(response).split()):
+            errors.append(text)
+        return not text and [response]
+
+    errors = []
+    try:
+        (response,) = wait_until(what, accepted, limit_s, 0.2)
+    except Failure as failure:
+        raise Failure(f"{failure}: {errors[-1]}" if errors else failure) from None
+    if errors:
+        cause = "the node had no leader" if NO_LEADER.search(errors[0]) else DISTURBANCES.observed() or DISTURBANCES.logged("leader_elected")
+        check(cause, f"{what}: {errors[0]} (no election or stall was observed)")
+        report_retry(DISTURBANCES.case, f"{cause}: {what}: {errors[0]}")
+    return response
+
+
+def server_error(answer):
+    """For until_accepted: the text of an Answer of status 5xx."""
+    return f"{answer.status} {answer.headers.get('X-Flotilla-Reason', '')} {answer.text()}" if answer.status >= 500 else ""
 
 
 def is_free(port):
@@ -327,6 +367,7 @@ class Cluster:
                       for i in range(self.size)]
 
     def __enter__(self):
+        DISTURBANCES.watch()  # also for what a test does before its first case
         try:
             self.lay_out()
             if self.start_at_once:
@@ -464,7 +505,7 @@ def report_retry(name, why):
 def attempt(case, name=None):
     """Runs the case, and again after each failure that is Disturbed: at most ATTEMPTS times."""
     for number in range(1, ATTEMPTS + 1):
-        DISTURBANCES.begin()
+        DISTURBANCES.begin(name or case.__name__)
         try:
             return case()
         except Disturbed as failure:

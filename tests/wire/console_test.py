@@ -9,8 +9,8 @@ Each file of tests/wire/console has the cases of one page, and may have:
   CASES         functions of (world, tab); see tests/lib/console_rig.py and browser.py
   WITH_TOKENS   the same, run when the cluster asks for tokens; the tab has the first one
   HARMFUL       the same, but they kill nodes and start them again: run after all CASES
-A case fails on any error of the page, a violation of its policy too. One that fails otherwise while there was an election is tried again, at a new
-cluster. With PICTURES=FOLDER each leaves its last screen there.
+A case fails on any error of the page, a violation of its policy too. After another failure it is retried at a new cluster if a Raft term
+changed meanwhile; a HARMFUL one only if a stall was measured as well. With PICTURES=FOLDER each leaves its last screen there.
 """
 
 import contextlib
@@ -37,7 +37,7 @@ class Stage(contextlib.ExitStack):
         self.program, self.pages, self.world = program, pages, None
 
     @contextlib.contextmanager
-    def act(self):
+    def act(self, kind):
         """An action that meets an election may be refused, or done without an answer, and no case is written to go on from there."""
         is_new = self.world is None
         if is_new:
@@ -54,6 +54,10 @@ class Stage(contextlib.ExitStack):
             self.world.none_has_ended()
             if not (election := rig.election_since(terms, self.world.terms)):
                 raise
+            if kind == "HARMFUL":  # it causes elections itself, so they excuse nothing on a calm machine
+                if not (stall := rig.DISTURBANCES.stalled()):
+                    raise
+                election = f"{stall}, and {election}"
             self.close()
             self.world = None
             raise rig.Disturbed(f"{type(failure).__name__}: {failure}", election) from None
@@ -62,7 +66,7 @@ class Stage(contextlib.ExitStack):
 def prepared(case, kind, stage, tab):
     @functools.wraps(case)
     def run():
-        with stage.act() as world:
+        with stage.act(kind) as world:
             if kind == "WITH_TOKENS":
                 world.ask_for_tokens()
             tab.origin = f"http://{world.node.host}:{world.node.http}"

@@ -12,7 +12,7 @@ import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from fleet_rig import AT_ONCE, SERVICE, Fleet  # noqa: E402
-from rig import Ports, ask, check, run_cases, wait_until  # noqa: E402
+from rig import Ports, ask, check, run_cases, until_accepted, wait_until  # noqa: E402
 
 fleet = None
 
@@ -33,9 +33,9 @@ def flotilla(*words, code=0, says=(), token=""):
     def attempt():
         command = begin(*words, token=token, errors=subprocess.PIPE)
         out, errors = command.communicate(timeout=120)
-        return "answers 50" not in errors and (command.returncode, out, errors)
+        return command.returncode, out, errors
 
-    ended, out, errors = wait_until(f"{words} is taken", attempt, 120)
+    ended, out, errors = until_accepted(f"{words}", attempt, lambda done: done[2] if "answers 50" in done[2] else "", 120)
     check(ended == code and all(part in out + errors for part in says), f"{words} ended with {ended}:\n{out}{errors}")
     return out
 
@@ -47,10 +47,11 @@ def begin_until(part, *words, node=None):
         for line in command.stdout:
             seen += line
             if part in line:
-                return command
+                return command, ""
         check(command.wait() == 1 and "answers 50" in seen, f"{words} never said {part}:\n{seen}")
+        return None, seen
 
-    return wait_until(f"{words} is taken", attempt, 120)
+    return until_accepted(f"{words}", attempt, lambda result: result[1], 120)[0]
 
 
 def service(name, **file):

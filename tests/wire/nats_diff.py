@@ -8,8 +8,8 @@ usage: nats_diff.py FLOTILLA [--kinds core,streams,consumers] [--stories N] [--l
 
 Our clients are on different nodes and edges, and must see what those of one real server see. Times are compared as being now, never or
 odd. Where we answer otherwise on purpose, nats_differences.txt says why. The real server does some of its work after it has
-answered, so each step waits until it rests. A difference counts when it shows three times, since an election among our nodes may make one;
-it is printed with the shortest story that shows it, and one that shows less often as a comment. Output is TAP.
+answered, so each step waits until it rests. Every difference fails, also one that shows only once, and is printed with the shortest story
+that shows it. A story is retried only if a Raft term of our cluster changed while it ran. Output is TAP.
 """
 
 import argparse
@@ -328,8 +328,9 @@ def show(step):
 
 
 class Teller:
-    def __init__(self, real, ours):
+    def __init__(self, real, ours, terms):
         self.servers, self.played, self.known, self.steps = (real, ours), 0, read_differences(), 0
+        self.terms = terms
 
     def unexplained(self, lines, facts):
         """None: the story ends here."""
@@ -375,25 +376,36 @@ class Teller:
                 story, at = (tried[:found[0] + 1], at) if found else (story, at + chunk)
         return story
 
-    def tell(self, story):
-        """"" or what differs."""
+    def play_without_election(self, story):
+        """As play. A request that meets an election may be rejected or get no response, which nats-server alone never shows."""
+        before = self.terms()
         found = self.play(story)
+        if found and (election := rig.election_since(before, self.terms)):
+            raise rig.Disturbed(f"step {found[0]}: {'; '.join(found[1])}", election)
+        return found
+
+    def tell(self, story, name):
+        """"" or what differs."""
+        found = rig.attempt(lambda: self.play_without_election(story), name)
         if not found:
             return ""
-        if any(self.play(story) != found for _ in range(2)):
-            print(f"# not each time, at step {found[0]}: {'; '.join(found[1])}")
-            return ""
+        if self.play(story) != found:
+            return self.report("nats-server != Flotilla, but not each time: a race", found[1], story[:found[0] + 1])
         short = self.shorten(story[:found[0] + 1])
         again = self.play(short)
         lines, short = (again[1], short) if again else (found[1], story[:found[0] + 1])
-        return "nats-server != Flotilla\n" + "".join(f"  {line}\n" for line in lines) + "".join(f"    {show(step)}\n" for step in short)
+        return self.report("nats-server != Flotilla", lines, short)
+
+    @staticmethod
+    def report(title, lines, story):
+        return f"{title}\n" + "".join(f"  {line}\n" for line in lines) + "".join(f"    {show(step)}\n" for step in story)
 
 
 def case_of(kind, teller, args):
     def case():
         found, before = [], teller.steps
         for seed in range(args.seed, args.seed + args.stories):
-            if len(found) < args.most and (text := teller.tell(nats_story.KINDS[kind](seed, args.length))):
+            if len(found) < args.most and (text := teller.tell(nats_story.KINDS[kind](seed, args.length), f"{case.__name__} (seed {seed})")):
                 found.append(f"--kinds {kind} --seed {seed} --stories 1 --length {args.length}: {text}")
         print(f"# {teller.steps - before} steps")
         rig.check(not found, "".join(found))
@@ -416,7 +428,7 @@ def main():
     with nats_rig.Real() as real, nats_rig.Real() if args.itself else nats_rig.Cluster(args.program, 3) as other:
         for servers in (real, other):
             servers.wait_ready(streams=args.kinds != ["core"])
-        teller = Teller(real.nodes, other.nodes)
+        teller = Teller(real.nodes, other.nodes, list if args.itself else other.terms)
         status = rig.run_cases([case_of(kind, teller, args) for kind in args.kinds])
         for node in other.nodes:
             rig.check(node.runs(), f"node {node.number} has ended:\n{node.log()[-4000:]}")

@@ -13,13 +13,20 @@ import sys
 
 from cluster import Cluster
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+import rig  # noqa: E402
+
 SOURCE = pathlib.Path(__file__).resolve().parent / "clients"
 FILES = ("package.json", "package-lock.json", "cases.js")
 
 
 def tried(command, folder):
     """Whether it works, three times at most: a registry is far away."""
-    return any(subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, timeout=120).returncode == 0 for _ in range(3))
+    for left in (2, 1, 0):
+        status = subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, timeout=120).returncode
+        if status == 0 or not left:
+            return status == 0
+        rig.report_retry("download", f"{' '.join(map(str, command))} exited with {status}")
 
 
 def keep_only(folder, package):

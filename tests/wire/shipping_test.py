@@ -17,7 +17,7 @@ import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from fleet_rig import AT_ONCE, RUN, Fleet  # noqa: E402
-from rig import ask, check, run_cases, wait_until  # noqa: E402
+from rig import ask, check, run_cases, server_error, until_accepted, wait_until  # noqa: E402
 
 VALUES = ["hush-1f3a9c", "hush-77be02", "hush-c04d15"]
 fleet = home = None
@@ -27,10 +27,9 @@ def flotilla(*words, given=None, code=0):
     """Again while the cluster has no leader."""
     def attempt():
         far = [] if words[:2] in (("secret", "new"), ("secret", "rotate")) else ["--addr", f"127.0.0.1:{fleet.any().http}"]
-        done = subprocess.run([sys.argv[1], *map(str, words), *far], input=given or "", capture_output=True, text=True, timeout=120)
-        return None if " answers 50" in done.stderr else done
+        return subprocess.run([sys.argv[1], *map(str, words), *far], input=given or "", capture_output=True, text=True, timeout=120)
 
-    done = wait_until(f"flotilla {words}", attempt, 120, 0.2)
+    done = until_accepted(f"flotilla {words}", attempt, lambda done: done.stderr if " answers 50" in done.stderr else "", 120)
     check(done.returncode == code, f"{words}: {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout + done.stderr
 
@@ -149,7 +148,7 @@ def a_rollback_without_files_is_refused_and_changes_nothing():
 
 def status_of(node, method, path, body=None, headers=None):
     """Again while the cluster has no leader."""
-    return wait_until(path, lambda: (status := ask(node.http, method, path, body, headers or {}).status) < 500 and status, pause_s=0.2)
+    return until_accepted(path, lambda: ask(node.http, method, path, body, headers or {}), server_error).status
 
 
 def neither_the_first_token_nor_a_backup_gives_a_stranger_the_machines():

@@ -47,7 +47,8 @@ def ask(method, path, body=None, token=None, user=None, at=2, **more):
     headers = {**({"Authorization": f"Bearer {token}"} if token else {}), **({"X-Flotilla-Digest": base64.b64encode(user.encode())} if user else {})}
     target = path if path.startswith("/") else f"/v1/flotilla/{path}"
     body = json.dumps(body) if isinstance(body, (dict, list)) else body
-    return wait_until(target, lambda: (got := rig.ask(CLUSTER.nodes[at].http, method, target, body, headers, **more)).status != 503 and got, 60, 0.2)
+    return rig.until_accepted(target, lambda: rig.ask(CLUSTER.nodes[at].http, method, target, body, headers, **more),
+                              lambda got: rig.server_error(got) if got.status == 503 else "")
 
 
 def done(*what, **how):

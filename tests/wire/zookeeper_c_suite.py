@@ -108,7 +108,9 @@ def main():
     for suite in SUITES:
         done = run(folder, suite)
         for _ in range(3):
-            done = run(folder, suite) if done.returncode == -signal.SIGABRT else done
+            if done.returncode == -signal.SIGABRT:
+                print(f"# RETRY {suite}: ZooKeeper's test program aborted", flush=True)
+                done = run(folder, suite)
         print(done.stdout, flush=True)
         passed += done.stdout.count(" : OK\n")
         failed += [line for line in done.stdout.splitlines() if ": Assertion: " in line and not line.startswith(KNOWN)]

@@ -4,7 +4,7 @@ import base64
 
 import nats_rig
 from console_rig import MARKUP
-from rig import check, wait_until
+from rig import check, until_accepted, wait_until
 
 ODD = "<b&?#%"  # a stream's name has no > and no /
 VIEWS = {"/ui/queues": "PARCELS", "/ui/queues/PARCELS": "sorter", "/ui/queues/PARCELS?show=dead": "no such street"}
@@ -22,8 +22,8 @@ def store(world, stream, subject, data):
 def asked(world, suffix, config):
     def attempt():
         with nats_rig.Link(world.node.nats, timeout_s=10, auth_token=world.root_token or "") as link:
-            return "config" in link.api(suffix, config)
-    wait_until(suffix, attempt, 90, 0.2)
+            return link.api(suffix, config)
+    until_accepted(suffix, attempt, lambda answer: "" if "config" in answer else str(answer), 90)
 
 
 def make(world, name, prefix=None):
