@@ -76,7 +76,8 @@ static int wait_once(struct epoll_state *state, clk_ns timeout)
         struct timespec ts = {.tv_sec = (time_t)(timeout / CLK_S(1)),
                               .tv_nsec = (long)(timeout % CLK_S(1))};
         int count = epoll_pwait2(state->fd, state->events, EPOLL_EVENTS_MAX, &ts, NULL);
-        if (count >= 0 || errno != ENOSYS) {
+        /* It exists since Linux 5.11; older seccomp profiles deny it. */
+        if (count >= 0 || (errno != ENOSYS && errno != EPERM)) {
             return count;
         }
         state->has_pwait2 = false;

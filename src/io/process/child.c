@@ -7,11 +7,11 @@
 
 #include "check/check.h"
 #include "net/net.h"
+#include "process/descriptors.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <linux/close_range.h>
 #include <sched.h>
 #include <signal.h>
 #include <string.h>
@@ -86,7 +86,7 @@ static _Noreturn void child_main(const struct child_plan *plan)
     if (spec->work_dir != NULL && chdir(spec->work_dir) != 0) {
         child_fail(plan, STEP_WORK_DIR);
     }
-    (void)close_range(STDERR_FILENO + 1, ~0u, CLOSE_RANGE_CLOEXEC);
+    (void)descriptors_cloexec_from(STDERR_FILENO + 1);
     child_reset_signals();
 
     /* exec takes its arrays as char *const[] for historical reasons and does not change them. */

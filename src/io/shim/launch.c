@@ -6,6 +6,7 @@
 
 #include "file/file.h"
 #include "mem/mem.h"
+#include "process/descriptors.h"
 #include "text/text.h"
 
 #include <ctype.h>
@@ -15,7 +16,6 @@
 #include <grp.h>
 #include <limits.h>
 #include <linux/capability.h>
-#include <linux/close_range.h>
 #include <poll.h>
 #include <sched.h>
 #include <signal.h>
@@ -221,7 +221,7 @@ static bool place_descriptors(struct launch_child *child)
     for (int i = 0; i < count; i++) {
         ok = ok && dup2(spare[i], FIRST_SOCKET + i) >= 0 && fcntl(spare[i], F_SETFL, 0) == 0;
     }
-    return ok && close_range((unsigned)(FIRST_SOCKET + count), ~0u, CLOSE_RANGE_CLOEXEC) == 0;
+    return ok && descriptors_cloexec_from(FIRST_SOCKET + count);
 }
 
 static bool set_number(const char *name, uint64_t number)
@@ -319,7 +319,7 @@ static _Noreturn void run_warden(const struct life_setting *setting, int shim, i
     struct pollfd polls[] = {{.fd = dup2(shim, 0), .events = POLLIN},
                              {.fd = dup2(lease_timer, 1), .events = POLLIN},
                              {.events = POLLIN}};
-    (void)close_range(2, ~0u, 0);
+    (void)descriptors_close_from(2);
     polls[2].fd = signalfd(-1, &heard, SFD_NONBLOCK);
     bool is_dismissed = false;
     while (poll(polls, 3, -1) < 0 || (polls[0].revents == 0 && polls[1].revents == 0)) {
