@@ -323,6 +323,14 @@
       "A run of a job has begun, is done, or has failed.")                                         \
     X(LOG_SCALED, "scaled", INFO,                                                                  \
       "A service shall have another count of instances; the reason has what that follows from.")   \
+    X(LOG_REBALANCE_STARTED, "rebalance_started", INFO,                                            \
+      "An instance is being moved to another node: its replacement starts. Logged by the leader.") \
+    X(LOG_REBALANCE_FAILED, "rebalance_failed", WARN,                                              \
+      "A replacement did not become healthy. The old instance stays; the move is retried later.")  \
+    X(LOG_ORPHAN_STOPPED, "orphan_stopped", WARN,                                                  \
+      "The server stops an instance that an earlier data directory of this node left running.")    \
+    X(LOG_REMOVED_NODE_STOPS, "removed_node_stops_instances", WARN,                                \
+      "This node is no longer a member of the cluster, and stops its instances.")                  \
     X(LOG_SIGNAL_UNREADABLE, "signal_unreadable", WARN,                                            \
       "A queue or a query that a service is scaled or judged by cannot be read. Said once.")       \
     X(LOG_ENDPOINT_UNUSABLE, "endpoint_unusable", WARN,                                            \

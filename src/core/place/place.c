@@ -163,18 +163,52 @@ struct place_node *place_choose(struct place_node *nodes, size_t count,
     return best;
 }
 
+static bool is_as_crowded(const struct place_node *node, const struct place_node *than)
+{
+    return than == NULL || node->zone_peers > than->zone_peers ||
+           (node->zone_peers == than->zone_peers && node->peers >= than->peers);
+}
+
 struct place_node *place_most_crowded(struct place_node *nodes, size_t count)
 {
     struct place_node *most = NULL;
     count_zones(nodes, count);
     for (struct place_node *node = nodes; node < nodes + count; node++) {
-        if (node->peers > 0 &&
-            (most == NULL || node->zone_peers > most->zone_peers ||
-             (node->zone_peers == most->zone_peers && node->peers >= most->peers))) {
+        if (node->peers > 0 && is_as_crowded(node, most)) {
             most = node;
         }
     }
     return most;
+}
+
+static bool evens_out(const struct place_node *from, const struct place_node *to)
+{
+    if (from->zone != to->zone && from->zone_peers != to->zone_peers + 1) {
+        return from->peers > 0 && from->zone_peers > to->zone_peers;
+    }
+    return from->peers > to->peers + 1;
+}
+
+bool place_choose_move(struct place_node *nodes, size_t count, const struct manifest *manifest,
+                       struct place_move *ret_move)
+{
+    struct place_move best = {NULL, NULL};
+    count_zones(nodes, count);
+    for (struct place_node *to = nodes; to < nodes + count; to++) {
+        if (!place_fits(to, manifest, PLACE_NOW) ||
+            (best.to != NULL && !is_better_node(to, best.to, manifest->limit.memory > 0))) {
+            continue;
+        }
+        struct place_node *most = NULL;
+        for (struct place_node *from = nodes; from < nodes + count; from++) {
+            most = evens_out(from, to) && is_as_crowded(from, most) ? from : most;
+        }
+        best = most != NULL ? (struct place_move){most, to} : best;
+    }
+    if (best.to != NULL) {
+        *ret_move = best;
+    }
+    return best.to != NULL;
 }
 
 enum err place_explain(const struct place_node *node, const struct manifest *manifest,

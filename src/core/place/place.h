@@ -56,6 +56,16 @@ struct place_node *place_choose(struct place_node *nodes, size_t count,
                                 const struct manifest *manifest, enum place_room room);
 /* The node to take one of the peers from; NULL: none has one. */
 struct place_node *place_most_crowded(struct place_node *nodes, size_t count);
+
+struct place_move {
+    struct place_node *from;
+    struct place_node *to;
+};
+
+/* Finds a move of one peer, to a node that fits now, that makes the zones more even, or leaves them
+ * as even as they are and makes the nodes more even. False: there is none. */
+bool place_choose_move(struct place_node *nodes, size_t count, const struct manifest *manifest,
+                       struct place_move *ret_move);
 /* Appends "n2: needs 512MiB, has 300MiB" of a node that does not fit now. ERR_FULL. */
 ERR_CHECKED enum err place_explain(const struct place_node *node, const struct manifest *manifest,
                                    struct buf *to);

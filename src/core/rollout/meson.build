@@ -2,6 +2,7 @@ core_sources += files(
   'rollout.c',
   'rollout_instance.c',
   'rollout_job.c',
+  'rollout_move.c',
   'rollout_release.c',
   'rollout_room.c',
   'rollout_servers.c',

@@ -42,7 +42,25 @@ struct rollout_member {
     struct bytes name;
     clk_ms silent_ms; /* for how long the leader has not heard it; at most its time in office */
     bool leaving;     /* the cluster: as if it were drained */
+    clk_ms steady_ms; /* from when instances may be moved to it: see rollout_presence_note */
 };
+
+/* What a leader remembers of one member's outages. Zeroed when it takes office. */
+struct rollout_presence {
+    bool is_heard;
+    uint32_t outages;
+    clk_ms steady_ms;
+};
+
+/* Call it before each plan. Returns the member's steady_ms, which is later with each outage. */
+clk_ms rollout_presence_note(struct rollout_presence *presence, clk_ms silent_ms, clk_ms now_ms);
+
+/* Whether the instance was started to rebalance its service and has not taken over: the move is in
+ * progress or, if the instance is GONE, has failed. `task` is the instance that it replaces. */
+static inline bool rollout_is_replacement(const struct fleet_instance *instance)
+{
+    return instance->role == FLEET_SERVER && instance->task != 0;
+}
 
 struct rollout_input {
     struct table_txn *txn;
@@ -60,6 +78,7 @@ struct rollout_input {
     /* Once for each service that was looked at: when it is to be looked at again, unless its rows,
      * its advice, the nodes or their silence change before; 0: never. */
     void (*due)(void *self, struct bytes name, clk_ms when_ms);
+    bool rebalances; /* instances are moved to even out their spread */
 };
 
 /* Appends the body of a FLEET_CMD_PLAN, or nothing when there is nothing to do. What does not fit

@@ -205,7 +205,8 @@ static void tidy_item(struct rollout_work *work, struct rollout_item *item, uint
     if (is_test && !is_awaited) {
         rollout_wish(work, item, FLEET_GONE);
     }
-    if (item->row.wish != FLEET_GONE || item->row.role == FLEET_TASK) {
+    if (item->row.wish != FLEET_GONE || item->row.role == FLEET_TASK ||
+        rollout_is_failed_move(work, item)) {
         return;
     }
     if (rollout_has_ended(item)) {

@@ -4,6 +4,7 @@
  *   rollout.c           loads and writes
  *   rollout_release.c   the phases of a release, and the count
  *   rollout_servers.c   makes the instances that serve follow them
+ *   rollout_move.c      moves them to even out their spread
  *   rollout_job.c       schedules, runs and tasks
  *   rollout_room.c      what the nodes have left, and who gets it
  *   rollout_instance.c  what can be said of one instance, and when its rows go */
@@ -22,6 +23,8 @@ struct rollout_machine {
     bool is_lost;
     bool is_quiet; /* lost, or perhaps about to be: nothing is placed on it, or counted on */
     bool is_draining;
+    clk_ms steady_ms;
+    uint32_t arrivals;                  /* rollout_is_arriving; once the round is counted */
     struct place_use used[PLACE_ROOMS]; /* once the round is counted */
     struct rollout_item *cursor;        /* scratch */
 };
@@ -196,6 +199,8 @@ void rollout_tidy(struct rollout_work *work);
 void rollout_load_machines(struct rollout_round *round);
 /* NULL: no member. */
 struct rollout_machine *rollout_machine_of(const struct rollout_round *round, uint32_t id);
+/* Why it accepts no instances, for people; empty: it does. */
+struct bytes rollout_why_closed(const struct rollout_machine *machine);
 /* In how many of the rooms of place.h an instance counts. */
 uint32_t rollout_rooms_of(const struct fleet_instance *instance, uint32_t state, uint32_t stable);
 /* Whether nodes that are about to offer themselves are still waited for. */
@@ -212,6 +217,17 @@ enum rollout_placed rollout_place(struct rollout_work *work, struct rollout_rele
                                   const struct rollout_machine *only);
 /* Says of each node of the survey that takes none why not. */
 void rollout_explain(struct rollout_work *work, const struct rollout_release *release);
+
+/* ---- rollout_move.c -------------------------------------------------------------------------- */
+
+/* Whether it is a replacement that is starting, and counts against its node's limit for these. */
+bool rollout_is_arriving(const struct fleet_instance *instance, uint32_t state, clk_ms now_ms);
+/* Whether its row is kept to delay the next move to its node. */
+bool rollout_is_failed_move(const struct rollout_work *work, const struct rollout_item *item);
+/* Completes or cancels the move in progress when that is due. */
+void rollout_follow_move(struct rollout_work *work, const struct rollout_side *side);
+/* Starts a move if the service is at rest and unevenly spread. */
+void rollout_start_move(struct rollout_work *work, const struct rollout_side *side);
 
 /* ---- rollout_servers.c, rollout_release.c, rollout_job.c ------------------------------------- */
 

@@ -46,6 +46,7 @@ void rollout_load_machines(struct rollout_round *round)
             .is_lost = member->silent_ms >= input->lost_ms,
             .is_quiet = member->silent_ms >= quiet_ms || is_unheard,
             .is_draining = member->leaving || row.node.draining,
+            .steady_ms = member->steady_ms,
         };
     }
 }
@@ -132,6 +133,8 @@ static enum err count_instance(void *context, const struct fleet_row *row)
     for (uint32_t room = 0; room < rooms; room++) {
         place_add(&machine->used[room], use);
     }
+    machine->arrivals +=
+        rollout_is_arriving(&row->instance, report.report.state, round->input->now_ms);
     if (rooms == PLACE_SQUEEZED) {
         struct rollout_warm *warm = rollout_alloc(&round->lasting, sizeof(*warm));
         *warm = (struct rollout_warm){round->warm, *row, machine, use, false};
@@ -175,7 +178,7 @@ static void count_anew(const struct rollout_work *work, struct rollout_item *ite
 
 /* ---- who gets it ----------------------------------------------------------------------------- */
 
-static struct bytes why_closed(const struct rollout_machine *machine)
+struct bytes rollout_why_closed(const struct rollout_machine *machine)
 {
     if (machine->is_quiet) {
         return BYTES_LITERAL("does not answer");
@@ -225,7 +228,7 @@ void rollout_survey(struct rollout_work *work, const struct rollout_release *rel
         round->nodes[i] = (struct place_node){
             .name = machine->name,
             .offer = &machine->offer,
-            .closed = why_closed(machine),
+            .closed = rollout_why_closed(machine),
         };
         memcpy(round->nodes[i].used, machine->used, sizeof(machine->used));
     }

@@ -70,6 +70,7 @@ static bool may_be_warm(const struct keeping *k, const struct rollout_item *item
 static bool is_of_side(const struct rollout_side *side, const struct rollout_item *item)
 {
     return item->row.role == FLEET_SERVER && item->row.wish != FLEET_GONE &&
+           !rollout_is_replacement(&item->row) &&
            (side->is_canary ? item->release == side->release : item->release != side->beside);
 }
 
@@ -385,6 +386,7 @@ void rollout_keep(struct rollout_work *work, struct rollout_side *side)
         .is_urgent = side->is_urgent,
         .is_exclusive = side->release != NULL && side->release->manifest->exclusive,
     };
+    rollout_follow_move(work, side);
     sort_servers(&k);
     uint32_t least = side->is_canary ? least_kept(work, side) : side->count;
     shed_servers(&k, SERVER_FRESH, least);
@@ -404,4 +406,5 @@ void rollout_keep(struct rollout_work *work, struct rollout_side *side)
     shed_servers(&k, SERVER_LOST, short_of(side->count, k.of[SERVER_FRESH] + k.of[SERVER_STALE]));
     side->fresh = k.of[SERVER_FRESH];
     side->stale = k.of[SERVER_STALE];
+    rollout_start_move(work, side);
 }

@@ -152,6 +152,14 @@ static const struct setting_info infos[SETTING_COUNT] = {
             .min = 2000,
             .max = 86400000,
         },
+    [SETTING_FLEET_REBALANCE] =
+        {
+            .name = "fleet.rebalance",
+            .help = "1: instances of deployed services move to nodes that join or return; 0: off.",
+            .fallback = 1,
+            .min = 0,
+            .max = 1,
+        },
 };
 
 const struct setting_info *setting_info(enum setting_id id)

@@ -42,6 +42,7 @@ enum setting_id {
     SETTING_SESSION_TTL_MIN_MS,
     SETTING_QUEUE_MIN_REPLICAS,
     SETTING_FLEET_LOST_MS, /* the instances of a node that is silent for so long start elsewhere */
+    SETTING_FLEET_REBALANCE, /* 1: instances move to even out their spread */
     SETTING_COUNT
 };
 

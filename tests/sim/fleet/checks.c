@@ -2,7 +2,8 @@
 #include "world.h"
 
 enum {
-    FAILURES_SHOWN = 5
+    FAILURES_SHOWN = 5,
+    MOVE_RETRY_MS = 10 * 60000
 };
 
 #define NAMED(p) BYTES_PRINT((p)->app->name), (p)->number
@@ -112,12 +113,47 @@ void check_start(struct world *w, const struct proc *proc)
     }
 }
 
+void check_move(struct world *w, const struct proc *placed)
+{
+    const struct app *app = placed->app;
+    if (!rollout_is_replacement(&placed->row)) {
+        return;
+    }
+    uint32_t others = 0;
+    w->coverage->moves++;
+    PROCS_FOREACH (w, p) {
+        others += p != placed && p->app == app && p->has_row && p->row.wish != FLEET_GONE;
+    }
+    if (app->is_job || placed->spec->is_exclusive || app->deployment.candidate != 0 || others < 2 ||
+        others != app->deployment.count) {
+        violation(w, "%.*s-%u moves a service that must stay as it is", NAMED(placed));
+    }
+    const clk_ms failed_ms = app->move_failed_ms[placed->row.node - 1];
+    if (failed_ms != 0 && placed->row.wish_ms < failed_ms + MOVE_RETRY_MS) {
+        violation(w, "%.*s-%u repeats a move that has just failed", NAMED(placed));
+    }
+}
+
+/* A failed move counts until the service runs on that node anyway, or has another release. */
+static void note_failed_moves(struct world *w, const struct proc *p,
+                              const struct fleet_instance *row)
+{
+    clk_ms *failed_ms = &p->app->move_failed_ms[row->node - 1];
+    if (!rollout_is_replacement(row)) {
+        *failed_ms = 0;
+    } else if (row->wish == FLEET_GONE && p->row.wish != FLEET_GONE) {
+        *failed_ms = row->wish_ms;
+        w->coverage->moves_failed++;
+    }
+}
+
 void check_wish(struct world *w, const struct proc *p, const struct fleet_instance *row)
 {
     if (p->app->specs[row->release] != p->spec || row->node != p->row.node ||
         (p->row.wish == FLEET_GONE && row->wish != FLEET_GONE)) {
         violation(w, "%.*s-%u has become another one", NAMED(p));
     }
+    note_failed_moves(w, p, row);
     bool is_untried = (p->spec->flaw == FLAW_GATE && row->role != FLEET_GATE) ||
                       (p->spec->flaw == FLAW_SMOKE && row->wish == FLEET_SERVING);
     if (is_untried) {
@@ -136,6 +172,7 @@ void check_release(struct world *w, struct app *app, const struct fleet_row *row
           release->hash.data[0], FLEET_PHASE_NAMES[release->phase], BYTES_PRINT(release->reason));
     app->specs[row->number] = spec;
     app->phases[row->number] = release->phase;
+    memset(app->move_failed_ms, 0, sizeof(app->move_failed_ms));
     w->coverage->phases[release->phase]++;
     if (release->phase < was || was > FLEET_STABLE) {
         violation(w, "release %u goes on from %s", row->number, FLEET_PHASE_NAMES[was]);
@@ -219,6 +256,30 @@ static bool has_room(struct world *w, const struct app *app, const struct host *
            (spec->per_node == 0 || same < spec->per_node);
 }
 
+/* Of a service that has its count. Nodes with even and odd ids are the two zones. */
+static void check_spread(struct world *w, const struct app *app)
+{
+    const bool by_zone = app->specs[app->deployment.stable]->is_spread_by_zone;
+    uint32_t on[HOSTS] = {0};
+    uint32_t in[2] = {0};
+    PROCS_FOREACH (w, p) {
+        const bool counts = p->app == app && p->runs && host_of(w, p)->is_member;
+        on[p->row.node - 1] += counts;
+        in[by_zone ? (p->row.node - 1) % 2 : 0] += counts;
+    }
+    for (uint32_t pair = 0; pair < HOSTS * HOSTS; pair++) {
+        const uint32_t from = pair / HOSTS;
+        const uint32_t to = pair % HOSTS;
+        const bool is_uneven = by_zone && from % 2 != to % 2
+                                   ? on[from] > 0 && in[from % 2] > in[to % 2] + 1
+                                   : on[from] > on[to] + 1;
+        if (is_uneven && has_room(w, app, &w->hosts[to])) {
+            violation(w, "%.*s has %u on n%u and %u on n%u", BYTES_PRINT(app->name), on[from],
+                      from + 1, on[to], to + 1);
+        }
+    }
+}
+
 static void check_app_at_rest(struct world *w, const struct app *app)
 {
     const struct fleet_deployment *d = &app->deployment;
@@ -231,7 +292,8 @@ static void check_app_at_rest(struct world *w, const struct app *app)
         is_room = is_room || has_room(w, app, host);
     }
     PROCS_FOREACH (w, p) {
-        rows += p->app == app && p->has_row && p->row.role != FLEET_TASK;
+        rows += p->app == app && p->has_row && p->row.role != FLEET_TASK &&
+                !(rollout_is_replacement(&p->row) && p->row.release == d->stable);
         if (p->app == app && p->runs && host_of(w, p)->is_member) {
             running++;
             fresh += p->row.release == d->stable && p->row.wish == FLEET_SERVING &&
@@ -242,6 +304,9 @@ static void check_app_at_rest(struct world *w, const struct app *app)
     if (running > count || (!is_met && (is_room || count == 0 || d->waiting.len == 0))) {
         violation(w, "%.*s shall have %u: %u run, %u as they should", BYTES_PRINT(app->name), count,
                   running, fresh);
+    }
+    if (is_met && count > 1) {
+        check_spread(w, app);
     }
     if (rows > running + FAILURES_SHOWN || app->service.removed || app->open_runs > 0) {
         violation(w, "%.*s keeps what is of no use", BYTES_PRINT(app->name));

@@ -117,7 +117,8 @@ static uint32_t new_spec(struct world *w, struct app *app)
                     "name=%.*s;run=x;limit.memory=%uM;rollout.deadline=40s;test.timeout=10s;",
                     BYTES_PRINT(app->name), spec->mib));
     MUST(buf_printf(&text, "%s", spec->flaw == FLAW_GATE || percent(w, 25) ? "test.gate=x;" : ""));
-    MUST(buf_printf(&text, "%s", percent(w, 30) ? "place.spread=zone;" : ""));
+    spec->is_spread_by_zone = percent(w, 30);
+    MUST(buf_printf(&text, "%s", spec->is_spread_by_zone ? "place.spread=zone;" : ""));
     MUST(spec->per_node > 0 ? buf_printf(&text, "place.per_node=%u;", spec->per_node) : ERR_OK);
     if (app->is_job) {
         describe_job(w, spec, &text);
@@ -245,6 +246,7 @@ void set_stage(struct world *w)
     for (uint32_t i = 0; i < HOSTS; i++) {
         w->hosts[i] = (struct host){.is_member = i < members, .sync_ms = NEVER};
         w->hosts[i].mib = w->profile->is_tight ? pick(w, 1, 4) * 100 : 1000000;
+        w->hosts[i].is_broken = has(w, FAULT_MEMBERS) && percent(w, 20);
         host_wake(w, &w->hosts[i]);
     }
     for (uint32_t i = 0; i < w->app_count; i++) {

@@ -6,7 +6,8 @@
 #include "world.h"
 
 enum {
-    RESTART_BUDGET = 2
+    RESTART_BUDGET = 2,
+    SILENT_MS = 1000 /* the leader looks at all services when a node is back from such a silence */
 };
 
 void host_wake(struct world *w, struct host *host)
@@ -55,7 +56,13 @@ static void stop_renewing(const struct world *w, struct proc *p)
 
 static enum flaw flaw_of(const struct world *w, const struct proc *p)
 {
-    return w->are_flaws_mended ? FLAW_NONE : p->spec->flaw;
+    if (w->are_flaws_mended) {
+        return FLAW_NONE;
+    }
+    if (rollout_is_replacement(&p->row) && w->hosts[p->row.node - 1].is_broken) {
+        return p->number % 2 == 0 ? FLAW_HANG : FLAW_UNUSABLE;
+    }
+    return p->spec->flaw;
 }
 
 static void start_process(struct world *w, struct proc *p)
@@ -250,7 +257,7 @@ void host_cut(struct world *w, struct host *host)
 void host_heal(struct world *w, struct host *host)
 {
     if (host->is_member) {
-        if (silence_of(w, host) >= LOST_MS) {
+        if (silence_of(w, host) >= SILENT_MS) {
             mark_dirty(w, NULL);
         }
         host->cut_ms = 0;

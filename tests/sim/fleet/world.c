@@ -163,6 +163,7 @@ static void apply_command(struct world *w, struct command *command)
     PROCS_FOREACH (w, p) {
         if (p->row.born == w->index) {
             check_room(w, p);
+            check_move(w, p);
         }
     }
     if (command->host != NULL) {
@@ -204,6 +205,9 @@ void change_leader(struct world *w)
     w->leader++;
     w->ahead_ms = percent(w, 50) ? pick(w, 0, SKEW_MOST_MS) : w->ahead_ms;
     w->led_ms = w->now_ms;
+    for (struct host *host = w->hosts; host < w->hosts + HOSTS; host++) {
+        host->presence = (struct rollout_presence){0};
+    }
     w->is_planning = false;
     trace(w, "another leader, %" PRIu64 " ms ahead", w->ahead_ms);
     mark_dirty(w, NULL);
@@ -241,7 +245,10 @@ static size_t list_members(struct world *w, struct rollout_member *members)
     for (uint32_t i = 0; i < HOSTS; i++) {
         clk_ms silent_ms = silence_of(w, &w->hosts[i]);
         if (w->hosts[i].is_member) {
-            members[count++] = (struct rollout_member){i + 1, bytes_of_str(names[i]), silent_ms, 0};
+            members[count++] = (struct rollout_member){
+                i + 1, bytes_of_str(names[i]), silent_ms,
+                .steady_ms = rollout_presence_note(&w->hosts[i].presence, silent_ms,
+                                                   w->now_ms + w->ahead_ms)};
         }
         if (silent_ms >= LOST_MS && silent_ms - LOST_MS < w->now_ms - w->looked_ms) {
             mark_dirty(w, NULL);
@@ -269,7 +276,8 @@ static bool look(struct world *w)
                                   names,
                                   .self = w,
                                   .advise = advise,
-                                  .due = note_due};
+                                  .due = note_due,
+                                  .rebalances = true};
     for (struct app *app = w->apps; app < w->apps + w->app_count; app++) {
         if (app->is_dirty || (app->due_ms != 0 && app->due_ms <= input.now_ms)) {
             names[input.name_count++] = app->name;
@@ -459,6 +467,8 @@ void sim_coverage_print(const struct sim_coverage *c, double took)
     sim_print_counter("adopted", c->adopted);
     sim_print_counter("kept warm", c->warmed);
     sim_print_counter("stopped to make room", c->without_surge);
+    sim_print_counter("moves", c->moves);
+    sim_print_counter("moves that failed", c->moves_failed);
     sim_print_counter("runs by a schedule", c->scheduled);
     printf("\nreleases that were\n");
     for (size_t i = 0; i < FLEET_PHASES; i++) {

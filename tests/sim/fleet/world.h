@@ -41,6 +41,8 @@ struct sim_coverage {
     uint64_t warmed;
     uint64_t without_surge;
     uint64_t scheduled;
+    uint64_t moves;
+    uint64_t moves_failed;
     uint64_t phases[FLEET_PHASES];
     uint64_t run_states[FLEET_RUN_STATES];
 };
@@ -62,6 +64,7 @@ struct spec {
     enum flaw flaw;
     bool is_exclusive;
     bool is_portless;
+    bool is_spread_by_zone;
     bool was_hurt; /* a fault has made one of its instances crash */
     uint32_t mib;
     uint32_t per_node;
@@ -88,6 +91,7 @@ struct app {
     uint32_t last_run;
     uint32_t stormy_runs;
     uint64_t scheduled_minute;
+    clk_ms move_failed_ms[HOSTS]; /* the leader's time of the last failed move to each; 0: none */
 };
 
 /* An instance: its rows, and what its node makes of them. */
@@ -114,6 +118,8 @@ struct host {
     bool is_draining;
     bool has_offered;
     bool is_proposing;
+    bool is_broken;                   /* no replacement becomes ready on it */
+    struct rollout_presence presence; /* the leader's */
     uint32_t mib;
     clk_ms cut_ms;  /* since when; 0: it is not */
     clk_ms sync_ms; /* when it next looks at the rows */
@@ -218,6 +224,7 @@ void check_room(struct world *w, const struct proc *placed);
 void check_start(struct world *w, const struct proc *proc);
 /* Before the row is the instance's. */
 void check_wish(struct world *w, const struct proc *p, const struct fleet_instance *row);
+void check_move(struct world *w, const struct proc *placed);
 void check_release(struct world *w, struct app *app, const struct fleet_row *row);
 void check_run(struct world *w, struct app *app, const struct fleet_row *row);
 bool have_all_ended(struct world *w);

@@ -27,6 +27,9 @@ static struct stage {
     struct rollout_member members[NODES];
     size_t member_count;
     clk_ms cut_ms[NODES]; /* since when it is silent; 0: it is not */
+    struct rollout_presence presences[NODES];
+    bool is_broken[NODES]; /* instances never become ready on it */
+    bool rebalances;
     clk_ms led_ms;
     clk_ms due_ms;
     struct rollout_advice advice;
@@ -174,6 +177,9 @@ static enum err answer_for(void *context, const struct fleet_row *row)
     struct bytes commands[FLEET_ROLES] = {m.run, m.test.gate, m.test.smoke, m.run};
     struct fleet_row now = {FLEET_REPORT, row->name, row->number,
                             .report = report_for(instance, commands[instance->role])};
+    if (s.is_broken[instance->node - 1]) {
+        now.report = report_for(instance, BYTES_LITERAL("hang"));
+    }
     now.report.born = instance->born;
     if (instance->wish == FLEET_GONE) {
         now.report.cause = was.cause == FLEET_NOT_ENDED ? FLEET_SIGNALED : was.cause;
@@ -218,9 +224,14 @@ static bool plan(void)
     for (size_t i = 0; i < NODES; i++) {
         s.members[i].silent_ms = s.cut_ms[i] == 0 ? 0 : now_ms - s.cut_ms[i];
     }
-    const struct rollout_input input = {&s.w->txn,        now_ms,         s.led_ms,
-                                        LOST_MS,          s.members,      s.member_count,
-                                        .advise = advise, .due = note_due};
+    for (size_t i = 0; i < s.member_count; i++) {
+        s.members[i].steady_ms =
+            rollout_presence_note(&s.presences[i], s.members[i].silent_ms, now_ms);
+    }
+    const struct rollout_input input = {
+        &s.w->txn,        now_ms,          s.led_ms,
+        LOST_MS,          s.members,       s.member_count,
+        .advise = advise, .due = note_due, .rebalances = s.rebalances};
     s.due_ms = UINT64_MAX;
     OK(rollout_plan(&input, &s.w->body));
     if (s.w->body.len == 0) {
@@ -638,6 +649,130 @@ static void when_most_give_up_one_goes_ahead(void **state)
     assert_int_equal(census(1, FLEET_SERVING).up, 5);
 }
 
+/* ---- rebalancing ----------------------------------------------------------------------------- */
+
+static void deploy_on_one_node(const char *fields)
+{
+    s.rebalances = true;
+    s.member_count = 1;
+    deploy(fields, MINUTES);
+    s.fewest = UINT32_MAX;
+}
+
+static void add_two_nodes(void)
+{
+    s.member_count = NODES;
+    offer(2, 1024, "zone=b");
+    offer(3, 1024, "zone=b");
+}
+
+static void instances_move_to_new_nodes_one_at_a_time(void **state)
+{
+    (void)state;
+    deploy_on_one_node("scale.min=3");
+    add_two_nodes();
+    s.rebalances = false;
+    pass(MINUTES);
+    assert_serving(1, 3, 0, 0);
+    s.rebalances = true;
+    pass(9000);
+    assert_serving(1, 3, 1, 0);
+    pass(12000);
+    assert_serving(1, 1, 1, 1);
+    pass(600 * MINUTES);
+    assert_int_equal(deployment().last_instance, 5);
+    assert_int_equal(s.fewest, 3);
+    assert_int_equal(s.most, 4);
+}
+
+static void single_instances_and_releases_in_progress_are_not_moved(void **state)
+{
+    (void)state;
+    deploy_on_one_node("place.spread=zone");
+    add_two_nodes();
+    pass(MINUTES);
+    assert_int_equal(deployment().last_instance, 1);
+
+    deploy_on_one_node("scale.min=2;rollout.steps=100%;rollout.watch=1h;rollout.warm=0%");
+    add_two_nodes();
+    pass(50 * MINUTES);
+    assert_serving(0, 2, 0, 0);
+    pass(11 * MINUTES);
+    assert_serving(2, 1, 1, 0);
+}
+
+static void a_move_needs_labels_capacity_and_a_node_that_is_not_drained(void **state)
+{
+    (void)state;
+    deploy_on_one_node("scale.min=3;limit.memory=300M;place.require=disk=ssd");
+    add_two_nodes();
+    offer(3, 200, "disk=ssd");
+    pass(5 * MINUTES);
+    OK(fleet_drain_encode(2, true, &s.w->body));
+    run_now(FLEET_CMD_DRAIN);
+    offer(2, 1024, "disk=ssd");
+    pass(5 * MINUTES);
+    assert_int_equal(deployment().last_instance, 3);
+    offer(3, 400, "disk=ssd");
+    pass(MINUTES);
+    assert_serving(1, 2, 0, 1);
+}
+
+static void a_failed_move_is_repeated_later_and_later(void **state)
+{
+    (void)state;
+    deploy_on_one_node("scale.min=2;rollout.deadline=1m");
+    s.is_broken[1] = s.is_broken[2] = true;
+    add_two_nodes();
+    pass(10 * MINUTES);
+    assert_int_equal(deployment().last_instance, 4);
+    pass(20 * MINUTES);
+    assert_int_equal(deployment().last_instance, 6);
+    assert_serving(1, 2, 0, 0);
+    s.is_broken[2] = false;
+    pass(5 * MINUTES);
+    assert_serving(1, 1, 0, 1);
+    assert_int_equal(s.fewest, 2);
+}
+
+static void a_node_waits_longer_for_instances_after_each_outage(void **state)
+{
+    (void)state;
+    s.rebalances = true;
+    deploy("scale.min=3", MINUTES);
+    for (clk_ms hold_ms = 10000; hold_ms <= 160000; hold_ms *= 4) {
+        s.cut_ms[2] = s.w->time_ms;
+        pass(MINUTES);
+        s.cut_ms[2] = 0;
+        pass(hold_ms - 1);
+        assert_int_equal(census(1, FLEET_SERVING).on[3], 0);
+        pass(MINUTES);
+        assert_serving(1, 1, 1, 1);
+    }
+}
+
+static enum err count_replacement(void *context, const struct fleet_row *row)
+{
+    *(uint32_t *)context += rollout_is_replacement(&row->instance);
+    return ERR_OK;
+}
+
+static void a_node_starts_four_replacements_at_a_time(void **state)
+{
+    (void)state;
+    uint32_t count = 0;
+    for (int i = 0; i < 10; i++) {
+        char fields[64];
+        snprintf(fields, sizeof(fields), "name=s%d;scale.min=2", i);
+        deploy_on_one_node(fields);
+    }
+    s.is_broken[1] = s.is_broken[2] = true;
+    add_two_nodes();
+    pass(20000);
+    OK(fleet_each(&s.w->txn, FLEET_INSTANCE, BYTES_LITERAL(""), count_replacement, &count));
+    assert_int_equal(count, 2 * 4);
+}
+
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
 static void assert_run(uint32_t number, enum fleet_run_state state, const char *reason)
@@ -734,6 +869,12 @@ int main(void)
         STORY(warm_ones_give_way_to_another_service),
         STORY(who_gives_up_is_placed_elsewhere_later_and_later),
         STORY(when_most_give_up_one_goes_ahead),
+        STORY(instances_move_to_new_nodes_one_at_a_time),
+        STORY(single_instances_and_releases_in_progress_are_not_moved),
+        STORY(a_move_needs_labels_capacity_and_a_node_that_is_not_drained),
+        STORY(a_failed_move_is_repeated_later_and_later),
+        STORY(a_node_waits_longer_for_instances_after_each_outage),
+        STORY(a_node_starts_four_replacements_at_a_time),
         STORY(tasks_are_fanned_out_and_tried_again),
         STORY(a_schedule_does_not_pile_up),
         STORY(schedules_are_read_as_cron_does),
