@@ -28,6 +28,20 @@
       "",                                                                                          \
       "Memory that only this process has. Watch this one: it grows with clients and "              \
       "watches, and is bounded.")                                                                  \
+    X(METRIC_LISTENER_OPEN, GAUGE, "flotilla_listener_connections",                                \
+      "listener",                                                                                  \
+      "Open connections by listening address; `upstream` counts those of the gateway to "          \
+      "instances.")                                                                                \
+    X(METRIC_LISTENER_REJECTED, COUNTER, "flotilla_listener_rejected_total",                       \
+      "listener",                                                                                  \
+      "Connections closed because the listener had used up its share of file descriptors. "        \
+      "Find the clients that hold them, or raise the limit of open files.")                        \
+    X(METRIC_UNFINISHED_BYTES, GAUGE, "flotilla_unfinished_request_bytes",                         \
+      "",                                                                                          \
+      "Buffered bytes of HTTP, NATS, ZooKeeper and syslog requests that are still arriving.")      \
+    X(METRIC_UNFINISHED_EVICTED, COUNTER, "flotilla_unfinished_requests_evicted_total",            \
+      "",                                                                                          \
+      "Unfinished requests dropped because they arrived too slowly or held too much memory.")      \
     G("consensus")                                                                                 \
     X(METRIC_RAFT_LEADS, GAUGE, "flotilla_raft_is_leader",                                         \
       "",                                                                                          \
