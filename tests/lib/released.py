@@ -1,6 +1,6 @@
-"""The released version: its program, built from the history, and data of every kind that it writes and every later version reads.
+"""The released versions: their programs, built from the history, and the records of level 1, which every later version reads.
 
-tests/released/data.tar.xz is a small directory of it, made by tests/released/make.py, for checkouts that have no history.
+tests/released/VERSION.tar.xz is a small data directory of each, made by tests/released/make.py, for checkouts that have no history.
 Python's standard library only.
 """
 
@@ -19,7 +19,6 @@ COMMITS = {FIRST: "c1cb34eeb6e638cebdadf30df90f0dd061658062", SECOND: "8efb36d0c
 LEVELS = {FIRST: 1, SECOND: 2}
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 BUILDS = ROOT / "build" / "released"
-DATA = ROOT / "tests" / "released" / "data.tar.xz"
 BUILD_LIMIT_S = 900
 DECADE_MS = 10 * 365 * 86400 * 1000  # what is kept must not expire in the archive
 SERVICES, GROUP_KEYS = ("web", "mail", "old"), 5
@@ -43,8 +42,8 @@ def is_in_history() -> bool:
 def source(version: str, directory: pathlib.Path) -> None:
     """Extracts the tree of a released version."""
     directory.mkdir(parents=True, exist_ok=True)
-    archive = subprocess.run(["git", "archive", COMMITS[version]], cwd=ROOT, capture_output=True, check=True).stdout
-    subprocess.run(["tar", "x"], cwd=directory, input=archive, check=True)
+    tree = subprocess.run(["git", "archive", COMMITS[version]], cwd=ROOT, capture_output=True, check=True).stdout
+    subprocess.run(["tar", "x"], cwd=directory, input=tree, check=True)
 
 
 def build(version: str, home: pathlib.Path) -> None:
@@ -76,15 +75,20 @@ def program(version: str = FIRST) -> pathlib.Path | None:
     return found
 
 
-def unpack(directory):
+def archive(version: str) -> pathlib.Path:
+    return ROOT / "tests" / "released" / f"{version}.tar.xz"
+
+
+def unpack(directory, version=FIRST):
     """The kept node's directory, a backup of it, and what its own program read in it."""
     directory = pathlib.Path(directory)
-    subprocess.run(["tar", "--extract", "--xz", "--file", DATA, "--directory", directory], check=True)
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--xz", "--file", archive(version), "--directory", directory], check=True)
     return directory / "node", directory / "backup.snap", json.loads((directory / "seen.json").read_text())
 
 
 def ask(node, method, target, body=None):
-    answer = rig.ask(node.http, method, target, body if isinstance(body, (str, bytes, type(None))) else json.dumps(body))
+    headers = {"X-Consul-Token": node.token} if getattr(node, "token", "") else {}
+    answer = rig.ask(node.http, method, target, body if isinstance(body, (str, bytes, type(None))) else json.dumps(body), headers)
     check(answer.status == 200, f"{method} {target}: {answer.status} {answer.text()[:300]}")
     return answer
 

@@ -51,9 +51,11 @@ test('wire_names', python, args: [files('names_test.py'), flotilla_exe], env: wi
 test('wire_spawner', python, args: [files('spawner_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 test('wire_upgrade', python, args: [files('upgrade_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
-# Data and nodes of the released version.
-test('wire_released', python, args: [files('released_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
-  protocol: 'tap', timeout: 900, priority: 2)
+# Data and nodes of the released versions. The first run builds their programs.
+foreach name : ['released', 'released_records']
+  test('wire_' + name, python, args: [files(name + '_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+    protocol: 'tap', timeout: 1800, priority: 2)
+endforeach
 # The gateway between hostile clients and hostile instances.
 test('wire_hostile', python, args: [files('hostile_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What the released version wrote is read whole, and its nodes are replaced one by one under load, there and back.
+"""What c1cb34e (level 1) wrote is read whole, and the nodes of each released version are replaced one by one under load, there and back.
 
 released_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 """
@@ -21,7 +21,7 @@ from rig import check, wait_until  # noqa: E402
 from upgrade_test import Load, Node, running  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
-FOUNDED_AT = 1  # the level of the released version
+FOUNDED_AT = 1  # the level of the stored directory
 NEWEST = 3
 
 
@@ -154,8 +154,8 @@ def replace(cluster, node, program):
     cluster.wait_caught_up(node)
 
 
-def nodes_are_replaced_under_load_and_back_until_the_level_is_raised():
-    old = released.program()
+def replace_under_load_and_back_until_the_level_is_raised(version):
+    old = released.program(version)
     if old is None:
         return "the history does not have the released version"
     with running(3, old) as cluster, Writers(cluster) as writers:
@@ -166,7 +166,7 @@ def nodes_are_replaced_under_load_and_back_until_the_level_is_raised():
         first, second, _ = cluster.nodes
         for program in (old, PROGRAM):
             replace(cluster, second, program)
-        check(level_of(first) == FOUNDED_AT, "nobody has raised it")
+        check(level_of(first) == released.LEVELS[version], "nobody has raised it")
         wait_until("all have said what they know", lambda: "rises by itself" in level(first))
         check(f"level {NEWEST} of {NEWEST}" in level(first, "--raise"), "it rises")
         wait_until("everywhere", lambda: all(level_of(node) == NEWEST for node in cluster.nodes))
@@ -179,6 +179,14 @@ def nodes_are_replaced_under_load_and_back_until_the_level_is_raised():
         cluster.wait_caught_up(second)
         writers.stopping = True
         writers.check_kept()
+
+
+def nodes_of_level_1_are_replaced_under_load():
+    return replace_under_load_and_back_until_the_level_is_raised(released.FIRST)
+
+
+def nodes_of_level_2_are_replaced_under_load():
+    return replace_under_load_and_back_until_the_level_is_raised(released.SECOND)
 
 
 def tokens_are_asked_for_when_every_member_knows_them():
@@ -209,7 +217,8 @@ CASES = [the_kept_directory_is_read_whole, the_kept_log_makes_the_same_state, th
          what_was_taken_is_taken_until_the_level_rises, a_backup_with_something_newer_waits_for_the_level,
          a_backup_is_taken_of_a_node_without_the_data_groups,
          snapshots_are_whole_files_until_the_level_rises,
-         nodes_are_replaced_under_load_and_back_until_the_level_is_raised, tokens_are_asked_for_when_every_member_knows_them]
+         nodes_of_level_1_are_replaced_under_load, nodes_of_level_2_are_replaced_under_load,
+         tokens_are_asked_for_when_every_member_knows_them]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))
