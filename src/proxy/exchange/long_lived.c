@@ -24,6 +24,9 @@ bool gw_is_event_stream(const struct http1_head *head, const uint8_t *data)
                                         "application/jsonl",       "application/json-seq",
                                         "application/stream+json", "multipart/x-mixed-replace"};
     struct bytes type = http1_head_value(head, data, HTTP1_HEADER_CONTENT_TYPE);
+    if (type.data == NULL) {
+        return false;
+    }
     type.len = bytes_find(type, ';');
     while (type.len > 0 && type.data[type.len - 1] == ' ') {
         type.len--;
