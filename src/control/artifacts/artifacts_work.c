@@ -29,10 +29,9 @@ static struct node_room room_now(struct node_edge *edge)
 
 void artifacts_allow(struct node_edge *edge, bool may_push, struct shelf_task *task)
 {
-    /* With nothing free a use owes all that it has to leave; a little more if it owed before. */
-    struct budget floors = {.owes = {[BUDGET_LOGS] = 1, [BUDGET_STREAMS] = 1}};
-    budget_see(&floors, 0, room_now(edge).reserve_bytes);
-    task->floor_bytes = floors.owes[may_push ? BUDGET_STREAMS : BUDGET_LOGS];
+    const struct node_room room = room_now(edge);
+    task->floor_bytes = may_push ? budget_release_floor(room.free_bytes, room.reserve_bytes)
+                                 : budget_resume_floor(BUDGET_LOGS, room.reserve_bytes);
     task->patience = may_push ? OTHERS_YIELD : 0;
 }
 

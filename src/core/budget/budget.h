@@ -9,7 +9,9 @@
  *
  *   free   2 reserves   1 1/2        1 1/4        1            0
  *          |  logs shrink |  releases go |  no publishes |  no data  |  the node stops
- */
+ *
+ * A release that is needed now is the exception, because it may be the fix that drains a full
+ * queue: see budget_release_floor. */
 #ifndef BUDGET_BUDGET_H
 #define BUDGET_BUDGET_H
 
@@ -33,5 +35,12 @@ struct budget {
 
 /* free_bytes, reserve_bytes: of the disk, as it is now. */
 void budget_see(struct budget *budget, uint64_t free_bytes, uint64_t reserve_bytes);
+/* The bytes that must be free for a use to grow again once it owes something. */
+uint64_t budget_resume_floor(enum budget_use use, uint64_t reserve_bytes);
+/* The bytes that must stay free when a needed release is written. It may take the largest of:
+ *   - all that the streams do not need in order to accept publishes;
+ *   - a quarter of the reserve's size, as long as the reserve stays free;
+ *   - a sixteenth of it (at least 8 MiB), as long as a quarter of the reserve stays free. */
+uint64_t budget_release_floor(uint64_t free_bytes, uint64_t reserve_bytes);
 
 #endif

@@ -278,8 +278,8 @@ static void set_secret(const struct web_ask *ask)
                    "a secret is not empty, and has at most 64 KiB");
         return;
     }
-    struct secret_setting *set =
-        web_refuse_data(ask) ? NULL : web_op_new(ask->door, ask->http, sizeof(*set));
+    /* Accepted on nearly full disks too: the release that frees them may need the secret. */
+    struct secret_setting *set = web_op_new(ask->door, ask->http, sizeof(*set));
     if (set != NULL) {
         set->ask = *ask;
         set->call = web_call(ask->http);

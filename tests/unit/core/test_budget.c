@@ -47,11 +47,24 @@ static void who_owes_gives_a_little_more(void **state)
     assert_int_equal(budget.owes[BUDGET_STATE], 0);
 }
 
+static void a_needed_release_has_room_when_publishes_are_rejected(void **state)
+{
+    (void)state;
+    const uint64_t mib = (uint64_t)1024 * 1024;
+    const uint64_t reserve = 128 * mib;
+    assert_int_equal(budget_release_floor(1000 * mib, reserve), 164 * mib);
+    assert_int_equal(budget_release_floor(170 * mib, reserve), 138 * mib);
+    assert_int_equal(budget_release_floor(150 * mib, reserve), reserve);
+    assert_int_equal(budget_release_floor(100 * mib, reserve), 92 * mib);
+    assert_int_equal(budget_release_floor(1 * mib, reserve), 32 * mib);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_gives_way_before_the_next),
         cmocka_unit_test(who_owes_gives_a_little_more),
+        cmocka_unit_test(a_needed_release_has_room_when_publishes_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
