@@ -190,6 +190,10 @@ static void on_owner_read(struct node_reading *reading, enum err err,
         err = registry_check_find(snapshot->txn, renewal->node == 0 ? self : renewal->node,
                                   check_id_of(renewal), &check);
     }
+    if (renewal->node != 0 &&
+        (err == ERR_CONFLICT || (err == ERR_OK && check.node != renewal->node))) {
+        err = ERR_NOT_FOUND; /* only other nodes have a check with this ID */
+    }
     if (err != ERR_OK) {
         answer(renewal, err);
         return;

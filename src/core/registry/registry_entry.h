@@ -41,6 +41,10 @@ ERR_CHECKED enum err registry_check_keep(struct registry_check *check, struct bu
 
 /* Where the instance of a change of TABLE_INSTANCES was, and where it is; 0: nowhere. */
 void registry_change_nodes(const struct apply_change *change, uint32_t *ret_was, uint32_t *ret_is);
+/* A hash of the instance's own address and port; 0: it has no address of its own. */
+uint64_t registry_address_hash(const struct registry_instance *instance);
+/* registry_address_hash of the instance that a change of TABLE_INSTANCES stored or deleted. */
+uint64_t registry_change_address_hash(const struct apply_change *change);
 
 /* The following write what they are given, with its indices, owners and epochs, where it differs
  * from what is there; a check without a modify index gets the one of now. They tell of changes as

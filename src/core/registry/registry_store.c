@@ -7,6 +7,7 @@
  *      a node). Every instance row has one row each in 'i' and 'n'.
  *   2. A service row exists exactly while TABLE_INSTANCES has a row under its key. */
 #include "check/check.h"
+#include "map/map.h"
 #include "registry/registry_entry.h"
 #include "registry/registry_priv.h"
 #include "tomb/tomb.h"
@@ -239,17 +240,28 @@ static enum err delete_instance_places(struct apply *a, struct bytes id, uint32_
     return err;
 }
 
+uint64_t registry_address_hash(const struct registry_instance *instance)
+{
+    uint64_t hash = hash_u64(instance->port);
+    for (size_t i = 0; i < instance->address.len; i++) {
+        uint8_t c = instance->address.data[i];
+        hash = hash_u64(hash ^ (c >= 'A' && c <= 'Z' ? c | 0x20U : c));
+    }
+    return instance->address.len > 0 ? hash | 1U : 0;
+}
+
 /* With the nodes that it is and was on; 0: none. */
 static void report_instance(struct apply *a, const struct registry_key *key, uint32_t is,
-                            uint32_t was)
+                            uint32_t was, uint64_t address_hash)
 {
-    uint8_t nodes[2 * sizeof(uint32_t)];
-    put_u32(nodes, is);
-    put_u32(nodes + sizeof(uint32_t), was);
+    uint8_t more[(2 * sizeof(uint32_t)) + sizeof(uint64_t)];
+    put_u32(more, is);
+    put_u32(more + sizeof(uint32_t), was);
+    put_u64(more + (2 * sizeof(uint32_t)), address_hash);
     apply_report(a, &(struct apply_change){.table = TABLE_INSTANCES,
                                            .deleted = is == 0,
                                            .key = registry_key_bytes(key),
-                                           .more = bytes_of(nodes, sizeof(nodes))});
+                                           .more = bytes_of(more, sizeof(more))});
 }
 
 void registry_change_nodes(const struct apply_change *change, uint32_t *ret_was, uint32_t *ret_is)
@@ -258,6 +270,12 @@ void registry_change_nodes(const struct apply_change *change, uint32_t *ret_was,
     *ret_is = read_u32(&more);
     *ret_was = read_u32(&more);
     CHECK(reader_ok(&more));
+}
+
+uint64_t registry_change_address_hash(const struct apply_change *change)
+{
+    struct reader more = reader_of(bytes_from(change->more, 2 * sizeof(uint32_t)));
+    return read_u64(&more);
 }
 
 bool registry_change_is_on(const struct apply_change *change, uint32_t node)
@@ -273,7 +291,7 @@ bool registry_change_is_on(const struct apply_change *change, uint32_t node)
 }
 
 static enum err delete_instance_row(struct apply *a, struct bytes service_key, struct bytes id,
-                                    const struct registry_was *was)
+                                    const struct registry_was *was, uint64_t address_hash)
 {
     struct registry_key seat;
     struct registry_key key;
@@ -281,7 +299,7 @@ static enum err delete_instance_row(struct apply *a, struct bytes service_key, s
     registry_key_instance(&key, service_key, registry_key_bytes(&seat));
     enum err err = table_delete(a->txn, TABLE_INSTANCES, registry_key_bytes(&key));
     if (err == ERR_OK) {
-        report_instance(a, &key, 0, was->node);
+        report_instance(a, &key, 0, was->node, address_hash);
     }
     return err;
 }
@@ -297,6 +315,7 @@ enum err registry_instance_store(struct apply *a, const struct registry_instance
     CHECK(fits);
     registry_key_set(&id, instance->id);
     uint32_t node = instance->node;
+    const uint64_t address_hash = registry_address_hash(instance);
     registry_key_seat(&seat, instance->id, node, instance->apart);
     registry_key_instance(&key, registry_key_bytes(&service_key), registry_key_bytes(&seat));
     buf_clear(a->record);
@@ -305,12 +324,12 @@ enum err registry_instance_store(struct apply *a, const struct registry_instance
         err = table_put(a->txn, TABLE_INSTANCES, registry_key_bytes(&key), buf_bytes(a->record));
     }
     if (err == ERR_OK) {
-        report_instance(a, &key, node, was->node);
+        report_instance(a, &key, node, was->node, address_hash);
     }
     bool moved = was->node != 0 && was->node != node;
     if (err == ERR_OK && moved && was->apart) {
-        err =
-            delete_instance_row(a, registry_key_bytes(&service_key), registry_key_bytes(&id), was);
+        err = delete_instance_row(a, registry_key_bytes(&service_key), registry_key_bytes(&id), was,
+                                  address_hash);
     }
     if (err == ERR_OK && moved) {
         err = delete_instance_places(a, registry_key_bytes(&id), was->node);
@@ -400,10 +419,11 @@ enum err registry_instance_remove(struct apply *a, const struct registry_key *se
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
     const struct registry_was was = {.node = node, .apart = instance.apart};
+    const uint64_t address_hash = registry_address_hash(&instance);
     registry_key_seat(&seat, id, node, was.apart);
     err = registry_instance_places(a, service_key, registry_key_bytes(&seat), remove_place, NULL);
     if (err == ERR_OK) {
-        err = delete_instance_row(a, registry_key_bytes(service_key), id, &was);
+        err = delete_instance_row(a, registry_key_bytes(service_key), id, &was, address_hash);
     }
     if (err == ERR_OK) {
         err = delete_instance_places(a, id, node);

@@ -3,12 +3,13 @@
  * Place: serve; mounted on the node's HTTP port under /v1/. What is there and what is not:
  * docs/protocols/consul.md. Source: Consul's HTTP API documentation (v1), as its clients use it.
  *
- * Deliberately different from Consul: a service id is unique per service name in the whole cluster,
- * so that single services and checks can be asked for, changed and removed through any node; agent
+ * Deliberately different from Consul: single services and checks can be read, changed and removed
+ * through any node, unless the ID may mean another host's instance (consul_whose.c); agent
  * lists show what was registered through the asked node. */
 #ifndef CONSUL_CONSUL_H
 #define CONSUL_CONSUL_H
 
+#include "consul/consul_former_ids.h"
 #include "locks/locks.h"
 #include "web/web_shared.h"
 
@@ -36,6 +37,7 @@ struct consul {
     struct hash_seed seed;
     struct consul_known_index known[CONSUL_KNOWN_INDICES];
     struct locks_renewals renewals;
+    struct consul_former_ids former_ids; /* opened and closed by the owner of this struct */
     /* When the logins so far will have had their time: all, and those of some addresses. */
     clk_ns logins_paid;
     clk_ns logins_paid_by[CONSUL_LOGIN_ACCOUNTS];

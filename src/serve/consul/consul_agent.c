@@ -345,6 +345,10 @@ static enum err find_asked_service(struct consul_read *read, struct table_txn *t
                                    struct registry_instance *ret_instance)
 {
     enum err err = registry_instance_find(txn, read->node, read->ask.rest, ret_instance);
+    if ((err == ERR_CONFLICT || (err == ERR_OK && ret_instance->node != read->node)) &&
+        !consul_id_is_portable(&read->ask, read->ask.rest, false)) {
+        return ERR_NOT_FOUND;
+    }
     return err == ERR_OK && !consul_shows_service(read, ret_instance->service) ? ERR_NOT_FOUND
                                                                                : err;
 }

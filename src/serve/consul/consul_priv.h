@@ -199,6 +199,9 @@ void consul_headers_make(struct consul_headers *headers, const struct consul_rea
 /* The node whose service, or check, a call with this ID means; the asked one when there is none. 0:
  * refused. */
 uint32_t consul_node_of(const struct web_ask *ask, struct bytes id, bool of_check);
+/* Whether the call may fall back to any other node that has the ID. If not, only the node that
+ * consul_node_of returns counts. */
+bool consul_id_is_portable(const struct web_ask *ask, struct bytes id, bool of_check);
 /* Whether the caller may not do this to the service of the instance, or check, with this ID; true:
  * it was refused, or is asked again later. */
 bool consul_refuse_id(const struct web_ask *ask, uint32_t node, struct bytes id, bool of_check,

@@ -144,11 +144,13 @@ static bool choose_target(const struct web_ask *ask, struct agent_target *target
         *target = look.target;
         return !consul_refuse_id(ask, target->node, target->id, of_check, ACCESS_WRITE);
     }
+    const bool is_cut_off = node_is_cut_off(ask->door->web->node);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         web_refuse(ask->door, ask->http, err, NULL);
-    } else if (node_is_cut_off(ask->door->web->node)) {
+    } else if (is_cut_off && (target->node != consul_self(ask) ||
+                              consul_id_is_portable(ask, target->id, of_check))) {
         web_refuse(ask->door, ask->http, ERR_NO_LEADER, NULL); /* the others may know it */
-    } else if (!ask->caught_up) {
+    } else if (!is_cut_off && !ask->caught_up) {
         web_catch_up(ask);
     } else {
         refuse_unknown_target(ask, target);
@@ -496,16 +498,16 @@ static void renew_lease(const struct web_ask *ask, const struct node_lease *leas
 
 static void renew_check(const struct web_ask *ask, enum registry_status status, struct bytes output)
 {
-    bool of_agent = consul_agent_of(ask->http).len > 0;
-    const struct node_lease lease = {
-        .node = of_agent ? consul_agent_node_of(ask, ask->rest, CONSUL_ID_OF_TTL) : 0,
-        .check_id = ask->rest,
-        .status = (int)status,
-        .output = output,
-    };
-    if (!of_agent || lease.node != 0) {
-        renew_lease(ask, &lease);
+    struct node_lease lease = {.check_id = ask->rest, .status = (int)status, .output = output};
+    if (!consul_id_is_portable(ask, ask->rest, true)) {
+        lease.node = consul_agent_of(ask->http).len > 0
+                         ? consul_agent_node_of(ask, ask->rest, CONSUL_ID_OF_TTL)
+                         : consul_node_of(ask, ask->rest, true);
+        if (lease.node == 0) {
+            return;
+        }
     }
+    renew_lease(ask, &lease);
 }
 
 static void renew_with_note(const struct web_ask *ask, enum registry_status status)

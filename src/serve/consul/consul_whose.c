@@ -2,8 +2,14 @@
  *
  * An ID belongs to its node, and clients may stand behind a balancer. So it is the asked node's own
  * when that has it, else the only one that there is, else the one at the caller's address; else the
- * caller must ask the right node, or say which instance it means: ?service=NAME&node=NAME. */
+ * caller must ask the right node, or say which instance it means: ?node=NAME, and ?service=NAME.
+ *
+ * Under `flotilla consul agent` an ID is always the asked node's own, as in Consul. So is an ID
+ * that this node had recently, unless the instance elsewhere is the same process: it has the
+ * address and port of the former one, or the call comes from its address. */
+#include "consul/consul.h"
 #include "consul/consul_priv.h"
+#include "registry/registry_entry.h"
 #include "web/web_params.h"
 
 enum {
@@ -17,12 +23,40 @@ static struct node_call catalog_call(const struct web_ask *ask)
     return call;
 }
 
+static const struct consul *consul_of(const struct web_ask *ask)
+{
+    return CONTAINER_OF(ask->door, struct consul, door);
+}
+
+static bool names_node(const struct web_ask *ask)
+{
+    struct bytes name;
+    return web_param(ask, "node", &name) && name.len > 0;
+}
+
+bool consul_id_is_portable(const struct web_ask *ask, struct bytes id, bool of_check)
+{
+    return !consul_of(ask)->is_agent && consul_agent_of(ask->http).len == 0 && !names_node(ask) &&
+           consul_former_id_find(&consul_of(ask)->former_ids, id, of_check) == NULL;
+}
+
+/* Whether the instance is the one that this node had, registered again through another node. */
+static bool has_moved_from_here(const struct web_ask *ask, const struct registry_instance *instance)
+{
+    const struct consul_former_id *former =
+        consul_former_id_find(&consul_of(ask)->former_ids, instance->id, false);
+    return former != NULL && former->address_hash != 0 &&
+           former->address_hash == registry_address_hash(instance) &&
+           (consul_is_one_machine(ask) || !text_is_this_machine(instance->address));
+}
+
 struct looking {
     const struct web_ask *ask;
     struct table_txn *txn;
     struct bytes id;
     bool of_check;
-    struct bytes caller; /* its address */
+    bool is_former;      /* this node had the ID recently */
+    struct bytes caller; /* its address; empty: it decides nothing */
     uint32_t node;       /* that has one there */
     uint32_t count;      /* of those */
     char names[NAMES_MAX];
@@ -59,7 +93,8 @@ static enum err look_at(void *context, const struct member *member)
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    if (bytes_eq_nocase(address, l->caller)) {
+    if ((l->caller.len > 0 && bytes_eq_nocase(address, l->caller)) ||
+        (l->is_former && has_moved_from_here(l->ask, &found))) {
         l->node = member->node;
         l->count++;
     }
@@ -77,6 +112,9 @@ static enum err take_caller(struct looking *l, char text[NET_IP_TEXT_MAX])
     if (peer.len > 0 && !net_addr_is_loopback(&peer)) {
         l->caller = bytes_of_str(net_ip_format(&peer, text));
         return ERR_OK;
+    }
+    if (l->is_former) {
+        return ERR_OK; /* a local caller means the instance that is gone */
     }
     enum err err = member_get(l->txn, consul_self(l->ask), &self);
     l->caller = err == ERR_OK ? member_host(&self) : l->caller;
@@ -105,13 +143,22 @@ static void on_read(struct node_reading *reading, enum err err,
     l->txn = snapshot->txn;
     err = l->of_check ? registry_check_find(l->txn, self, l->id, &check)
                       : registry_instance_find(l->txn, self, l->id, &instance);
-    if (err != ERR_CONFLICT) {
-        l->node = err != ERR_OK ? self : l->of_check ? check.node : instance.node;
+    uint32_t found = self;
+    if (err == ERR_OK) {
+        found = l->of_check ? check.node : instance.node;
+    }
+    l->is_former = !consul_id_is_portable(l->ask, l->id, l->of_check);
+    if (err != ERR_CONFLICT && (found == self || !l->is_former)) {
+        l->node = found;
         l->count = 1;
         return;
     }
     err = take_caller(l, caller);
     read->err = err == ERR_OK ? member_each_row(l->txn, look_at, l) : err;
+    if (l->is_former && l->count != 1) {
+        l->node = self;
+        l->count = 1;
+    }
 }
 
 struct named_instance {
@@ -156,14 +203,44 @@ static uint32_t node_of_named(const struct web_ask *ask, struct bytes id)
     return named.number;
 }
 
+static enum err find_named_node(void *context, struct table_txn *txn)
+{
+    struct named_instance *named = context;
+    struct member member;
+    enum err err = outside_any_find(txn, named->node, &member);
+    named->number = err == ERR_OK ? member.node : CONSUL_NO_NODE;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* 0: rejected. */
+static uint32_t node_by_name(const struct web_ask *ask)
+{
+    struct named_instance named = {.number = 0};
+    if (!web_params_text(ask, "node", SIZE_MAX, &named.node)) {
+        return 0;
+    }
+    enum err err = node_peek(ask->door->web->edge, CATALOG_GROUP, find_named_node, &named);
+    if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err, NULL);
+        return 0;
+    }
+    return named.number;
+}
+
 uint32_t consul_node_of(const struct web_ask *ask, struct bytes id, bool of_check)
 {
     if (!of_check && http_query_has(ask->http->query, "service") &&
         http_query_has(ask->http->query, "node")) {
         return node_of_named(ask, id);
     }
+    if (names_node(ask)) {
+        return node_by_name(ask);
+    }
     if (consul_agent_of(ask->http).len > 0) {
         return consul_agent_node_of(ask, id, of_check ? CONSUL_ID_OF_CHECK : CONSUL_ID_OF_SERVICE);
+    }
+    if (consul_of(ask)->is_agent) {
+        return consul_self(ask);
     }
     struct whose_read read = {
         .reading = {.done = on_read},
@@ -223,10 +300,18 @@ static enum err keep_owner(struct owner_read *read, struct table_txn *txn,
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
+static bool is_meant(const struct owner_read *read, uint32_t node)
+{
+    return node == read->node || consul_id_is_portable(read->ask, read->id, read->of_check);
+}
+
 static enum err owner_of_check(struct owner_read *read, struct table_txn *txn)
 {
     struct registry_check check;
     enum err err = registry_check_find(txn, read->node, read->id, &check);
+    if (err == ERR_OK && !is_meant(read, check.node)) {
+        return ERR_NOT_FOUND;
+    }
     return err == ERR_OK ? keep_owner(read, txn, &check) : err;
 }
 
@@ -239,6 +324,7 @@ static void on_owner_read(struct node_reading *reading, enum err err,
         err = owner_of_check(read, snapshot->txn);
     } else if (err == ERR_OK) {
         err = registry_instance_find(snapshot->txn, read->node, read->id, &instance);
+        err = err == ERR_OK && !is_meant(read, instance.node) ? ERR_NOT_FOUND : err;
         if (err == ERR_OK) {
             keep_name(read, instance.service);
         }
