@@ -537,7 +537,7 @@ void life_init(struct life *life, const struct life_rights *rights, const char *
     (void)snprintf(life->setting.tag, sizeof(life->setting.tag), "%s", tag);
     enum err err = setting_make(&life->setting, rights, fds, &note);
     spool_init(&life->spool, fds->fds[WIRE_FD_SPOOL], spec->spool_bytes);
-    lines_mask_init(&life->mask, spec->variables, spec->variable_count);
+    mask_init(&life->mask, spec->variables, spec->variable_count);
     for (int i = 0; i < SHIM_PROBES; i++) {
         life->probes[i] = (struct life_probe){.pipe = {-1, -1}, .until = CLK_NEVER};
         lines_init(&life->probes[i].lines, &life->mask, on_probe_line);

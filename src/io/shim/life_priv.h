@@ -90,7 +90,7 @@ struct life {
     bool is_untold;
     struct wire_wishes wishes;
     struct spool spool;
-    struct lines_mask mask;
+    struct mask mask;
     struct life_stream streams[LIFE_STREAMS];
     struct buf text;
     struct life_probe probes[SHIM_PROBES];

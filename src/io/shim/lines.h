@@ -1,32 +1,20 @@
 /* Output becomes lines, in which secrets are `***`.
  *
- * Lines are put together first, so it does not matter how they were written and read. A secret of
- * several lines is masked line by line, without the white space around each, and without those of
- * under four bytes when it has longer ones: a brace alone is no secret. */
+ * Lines are put together first, so it does not matter how they were written and read. */
 #ifndef SHIM_LINES_H
 #define SHIM_LINES_H
 
-#include "shim/shim.h"
-
-struct lines_mask {
-    struct bytes *pieces; /* borrowed from the variables */
-    size_t *places;       /* of each piece, where it comes next in the line at hand */
-    size_t count;
-    size_t longest;
-};
-
-void lines_mask_init(struct lines_mask *mask, const struct shim_variable *variables, size_t count);
-void lines_mask_done(struct lines_mask *mask);
+#include "shim/mask.h"
 
 struct lines {
-    struct lines_mask *mask;
+    const struct mask *mask;
     /* text: at most SHIM_LINE_MAX bytes. */
     void (*on_line)(struct lines *lines, struct bytes text);
     struct buf begun;
     size_t hidden; /* bytes at its beginning: the rest of a secret at which a line was split */
 };
 
-void lines_init(struct lines *lines, struct lines_mask *mask,
+void lines_init(struct lines *lines, const struct mask *mask,
                 void (*on_line)(struct lines *lines, struct bytes text));
 void lines_feed(struct lines *lines, struct bytes output);
 /* What has begun is a line too. Then it holds no memory, and may be fed again. */

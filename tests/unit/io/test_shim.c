@@ -779,20 +779,23 @@ static void on_line(struct lines *lines, struct bytes text)
 
 static const char *lines_of(struct bytes output, size_t at_once)
 {
-    const struct shim_variable secrets[] = {{{0}, BYTES_LITERAL("abcd"), SHIM_SECRET},
-                                            {{0}, BYTES_LITERAL("cdef\n"), SHIM_FILE},
-                                            {{0}, BYTES_LITERAL(""), SHIM_SECRET},
-                                            {{0}, BYTES_LITERAL("plain"), SHIM_PLAIN}};
-    struct lines_mask mask;
+    const struct shim_variable secrets[] = {
+        {{0}, BYTES_LITERAL("abcd"), SHIM_SECRET},
+        {{0}, BYTES_LITERAL("cdef\n"), SHIM_FILE},
+        {{0}, BYTES_LITERAL(""), SHIM_SECRET},
+        {{0}, BYTES_LITERAL("p\"\\/<+ %41\t\xc3\xa9\xf0\x9f\x98\x80"), SHIM_SECRET},
+        {{0}, BYTES_LITERAL("raw\xff"), SHIM_SECRET},
+        {{0}, BYTES_LITERAL("plain"), SHIM_PLAIN}};
+    struct mask mask;
     struct lines lines;
-    lines_mask_init(&mask, secrets, 4);
+    mask_init(&mask, secrets, 6);
     lines_init(&lines, &mask, on_line);
     for (size_t at = 0; at < output.len; at += at_once) {
         lines_feed(&lines, bytes_of(output.data + at,
                                     at_once < output.len - at ? at_once : output.len - at));
     }
     lines_finish(&lines);
-    lines_mask_done(&mask);
+    mask_done(&mask);
     return collected();
 }
 
@@ -813,6 +816,34 @@ static void secrets_are_masked_however_they_are_read_and_split(void **state)
         assert_in_range(strlen(masked), len - 3 + 2, len - 3 + 3); /* stars may need a line */
     }
     mem_free(line);
+}
+
+static void secrets_are_masked_in_json_and_percent_encoding(void **state)
+{
+    (void)state;
+    static const char *const FORMS[] = {
+        "p\\\"\\\\/<+ %41\\t\\u00e9\\ud83d\\ude00",                /* Python */
+        "p\\\"\\\\/\\u003c+ %41\\t\xc3\xa9\xf0\x9f\x98\x80",       /* Go, Gson */
+        "p\\\"\\\\\\/<+ %41\\t\\u00e9\\ud83d\\ude00",              /* PHP */
+        "p\\u0022\\\\/\\u003C\\u002B %41\\t\\u00E9\\uD83D\\uDE00", /* .NET */
+        "p\\\\\\\"\\\\\\\\/<+ %41\\\\t\xc3\xa9\xf0\x9f\x98\x80",   /* Node.js, twice */
+        "p%22%5C%2F%3C%2B%20%2541%09%C3%A9%F0%9F%98%80",
+        "p%22%5c%2f%3c%2b+%2541%09%c3%a9%f0%9f%98%80",
+        "%70%22%5C/%3C+%20%2541%09%C3%A9%F0%9F%98%80",
+        "p%22%5C\\/%3C%2B%20%2541%09%C3%A9%F0%9F%98%80", /* a URL in PHP's JSON */
+        "raw\\udcff"};
+    char line[256];
+    for (size_t i = 0; i < sizeof(FORMS) / sizeof(FORMS[0]); i++) {
+        (void)snprintf(line, sizeof(line), "\\n%%20[%s]\\u00 %%2\\", FORMS[i]);
+        assert_string_equal(lines_of(bytes_of_str(line), 7), "\\n%20[***]\\u00 %2\\\n");
+    }
+    const struct bytes form = bytes_of_str(FORMS[5]);
+    size_t len = SHIM_LINE_MAX + 1024;
+    char *long_line = mem_alloc(len);
+    memset(long_line, '.', len);
+    memcpy(long_line + SHIM_LINE_MAX - 2, form.data, form.len);
+    assert_null(strpbrk(lines_of(bytes_of(long_line, len), 4093), "p%2"));
+    mem_free(long_line);
 }
 
 static void a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks(void **state)
@@ -1013,6 +1044,7 @@ int main(int argc, char **argv)
         CASE(usage_is_measured),
         CASE(delays_double_and_a_long_run_resets_them),
         CASE(secrets_are_masked_however_they_are_read_and_split),
+        CASE(secrets_are_masked_in_json_and_percent_encoding),
         CASE(a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks),
         CASE(messages_of_other_versions_are_understood),
         CASE(version_2_has_limits_and_usage_beside_the_leaf),

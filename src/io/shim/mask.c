@@ -1,0 +1,212 @@
+/* Finding secrets in output: see mask.h. Sources: RFC 8259, section 7; RFC 3986, section 2.1. */
+#include "shim/mask.h"
+
+#include "mem/mem.h"
+#include "text/text.h"
+
+enum {
+    PIECE_MIN = 4,
+    PIECE_MAX = SHIM_LINE_MAX / 4, /* a longer line of a secret is several pieces */
+    ENCODINGS_NESTED_MAX = 2,
+    GROWTH_MAX = 8 /* of one byte: "<" is "%5Cu003c" in JSON inside a URL */
+};
+
+static struct bytes next_secret_piece(struct bytes *rest)
+{
+    size_t len = bytes_find(*rest, '\n');
+    struct bytes piece = {rest->data, len < PIECE_MAX ? len : PIECE_MAX};
+    *rest = bytes_from(*rest, piece.len == len && len < rest->len ? len + 1 : piece.len);
+    return text_trim(piece);
+}
+
+static void mask_secret(struct mask *mask, struct bytes secret)
+{
+    size_t least = 1;
+    size_t count = 1;
+    for (struct bytes rest = secret; rest.len > 0; count++) {
+        least = next_secret_piece(&rest).len >= PIECE_MIN ? PIECE_MIN : least;
+    }
+    mask->pieces = mem_resize(mask->pieces, (mask->count + count) * sizeof(*mask->pieces));
+    for (struct bytes rest = secret; rest.len > 0;) {
+        struct bytes piece = next_secret_piece(&rest);
+        if (piece.len >= least) {
+            mask->pieces[mask->count++] = piece;
+            size_t encoded = piece.len * GROWTH_MAX;
+            mask->longest = encoded > mask->longest ? encoded : mask->longest;
+            mask->has_space = mask->has_space || bytes_find(piece, ' ') < piece.len;
+        }
+    }
+}
+
+void mask_init(struct mask *mask, const struct shim_variable *variables, size_t count)
+{
+    *mask = (struct mask){0};
+    for (size_t i = 0; i < count; i++) {
+        if (variables[i].form != SHIM_PLAIN) {
+            mask_secret(mask, variables[i].value);
+        }
+    }
+}
+
+void mask_done(struct mask *mask)
+{
+    mem_free(mask->pieces);
+}
+
+/* ---- decoding -------------------------------------------------------------------------------- */
+
+enum encoding {
+    ENCODING_JSON,
+    ENCODING_PERCENT,
+    ENCODING_FORM, /* percent-encoding with + for a space */
+    ENCODINGS
+};
+
+/* The first character of a text, decoded. It is never longer than its encoded form. */
+struct character {
+    uint8_t bytes[4];
+    size_t len;
+    size_t used; /* bytes of the text */
+};
+
+/* The value of \uXXXX at this offset, or -1. */
+static int32_t code_unit_at(struct bytes text, size_t at)
+{
+    if (at + 6 > text.len || text.data[at] != '\\' || text.data[at + 1] != 'u') {
+        return -1;
+    }
+    int32_t unit = 0;
+    for (size_t i = at + 2; i < at + 6; i++) {
+        int digit = text_hex_digit(text.data[i]);
+        if (digit < 0) {
+            return -1;
+        }
+        unit = unit * 16 + digit;
+    }
+    return unit;
+}
+
+static struct character utf8_of(uint32_t code, size_t used)
+{
+    static const uint8_t LEADS[] = {0, 0x00, 0xc0, 0xe0, 0xf0};
+    struct character c = {.used = used};
+    c.len = code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x10000 ? 3 : 4;
+    for (size_t i = c.len - 1; i > 0; i--, code >>= 6) {
+        c.bytes[i] = (uint8_t)(0x80 | (code & 0x3f));
+    }
+    c.bytes[0] = (uint8_t)(LEADS[c.len] | code);
+    return c;
+}
+
+static struct character decode_json(struct bytes text)
+{
+    static const char NAMES[] = "\"\\/'bfnrt";
+    static const char VALUES[] = "\"\\/'\b\f\n\r\t";
+    const int32_t unit = code_unit_at(text, 0);
+    const int32_t low = unit >= 0xd800 && unit < 0xdc00 ? code_unit_at(text, 6) : -1;
+    if (low >= 0xdc00 && low < 0xe000) {
+        return utf8_of((uint32_t)(0x10000 + (unit - 0xd800) * 0x400 + (low - 0xdc00)), 12);
+    }
+    if (unit >= 0xdc80 && unit < 0xdd00) { /* Python's form of a byte that is not UTF-8 (PEP 383) */
+        return (struct character){{(uint8_t)(unit - 0xdc00)}, 1, 6};
+    }
+    if (unit >= 0) {
+        return utf8_of((uint32_t)unit, 6);
+    }
+    const char *name = text.data[0] == '\\' && text.len > 1
+                           ? memchr(NAMES, text.data[1], sizeof(NAMES) - 1)
+                           : NULL;
+    return name != NULL ? (struct character){{(uint8_t)VALUES[name - NAMES]}, 1, 2}
+                        : (struct character){{text.data[0]}, 1, 1};
+}
+
+static struct character decode_character(struct bytes text, enum encoding encoding)
+{
+    if (encoding == ENCODING_JSON) {
+        return decode_json(text);
+    }
+    const int escaped = text_escape_at(text, 0);
+    if (escaped >= 0) {
+        return (struct character){{(uint8_t)escaped}, 1, 3};
+    }
+    const bool is_space = encoding == ENCODING_FORM && text.data[0] == '+';
+    return (struct character){{is_space ? (uint8_t)' ' : text.data[0]}, 1, 1};
+}
+
+/* ---- searching ------------------------------------------------------------------------------- */
+
+struct search {
+    const struct mask *mask;
+    size_t line_len;
+    bool *flags;
+};
+
+/* The line, or a decoded form of it. */
+struct form {
+    struct bytes text;
+    const uint32_t *origins; /* in the line, of each byte and of the end; NULL: this is the line */
+};
+
+static size_t origin_of(const struct form *form, size_t at)
+{
+    return form->origins != NULL ? form->origins[at] : at;
+}
+
+static void flag_piece(struct search *search, const struct form *form, struct bytes piece)
+{
+    const struct bytes text = form->text;
+    size_t flagged = 0;
+    for (size_t at = 0; at < text.len; at++) {
+        const uint8_t *found = memmem(text.data + at, text.len - at, piece.data, piece.len);
+        if (found == NULL) {
+            return;
+        }
+        at = (size_t)(found - text.data);
+        if (search->flags == NULL) {
+            search->flags = mem_alloc_array(search->line_len, sizeof(bool));
+        }
+        flagged = origin_of(form, at) > flagged ? origin_of(form, at) : flagged;
+        for (; flagged < origin_of(form, at + piece.len); flagged++) {
+            search->flags[flagged] = true;
+        }
+    }
+}
+
+static void search_form(struct search *search, const struct form *form, int decodings_left)
+{
+    static const uint8_t SIGNS[ENCODINGS] = {'\\', '%', '+'};
+    const struct bytes text = form->text;
+    for (size_t i = 0; i < search->mask->count; i++) {
+        flag_piece(search, form, search->mask->pieces[i]);
+    }
+    for (enum encoding encoding = 0; decodings_left > 0 && encoding < ENCODINGS; encoding++) {
+        if ((encoding == ENCODING_FORM && !search->mask->has_space) ||
+            bytes_find(text, SIGNS[encoding]) == text.len) {
+            continue;
+        }
+        uint8_t *decoded = mem_alloc(text.len);
+        uint32_t *origins = mem_alloc_array(text.len + 1, sizeof(*origins));
+        size_t len = 0;
+        for (size_t at = 0; at < text.len;) {
+            const struct character c = decode_character(bytes_from(text, at), encoding);
+            for (size_t i = 0; i < c.len; i++, len++) {
+                decoded[len] = c.bytes[i];
+                origins[len] = (uint32_t)origin_of(form, at);
+            }
+            at += c.used;
+        }
+        origins[len] = (uint32_t)search->line_len;
+        search_form(search, &(struct form){bytes_of(decoded, len), origins}, decodings_left - 1);
+        mem_free(decoded);
+        mem_free(origins);
+    }
+}
+
+bool *mask_find(const struct mask *mask, struct bytes line)
+{
+    struct search search = {.mask = mask, .line_len = line.len};
+    if (mask->count > 0) {
+        search_form(&search, &(struct form){.text = line}, ENCODINGS_NESTED_MAX);
+    }
+    return search.flags;
+}
