@@ -223,7 +223,7 @@ def the_timer_makes_a_backup_that_restores_also_with_tokens():
 
 
 def check_all_has_ended():
-    left = sh("ps -e -o user:20,args | grep -E '^(flotilla|guest) |^root +[^ ]*flotilla'; ls -d /var/tmp/flotilla* /dev/shm/flotilla* 2>/dev/null",
+    left = sh("ps -e -o user:20,args | grep -E '^(flotilla|guest) |^root +[^ ]*flotilla'; ls -d /var/tmp/flotilla* /var/lib/flotilla-services/flotilla* /dev/shm/flotilla* 2>/dev/null",
               code=None)
     check(not left, left)
 

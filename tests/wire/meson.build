@@ -48,6 +48,8 @@ test('wire_gateway_load', python, args: [files('gateway_load_test.py'), flotilla
 test('wire_names', python, args: [files('names_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 # A running node is replaced by another process.
+test('wire_isolation', python, args: [files('isolation_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 600)
 test('wire_spawner', python, args: [files('spawner_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 test('wire_upgrade', python, args: [files('upgrade_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

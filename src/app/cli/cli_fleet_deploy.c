@@ -2,6 +2,7 @@
 #include "cli/cli_fleet.h"
 #include "doc/doc_manifest.h"
 #include "file/file.h"
+#include "level/level.h"
 #include "manifest/manifest_show.h"
 #include "upload/upload.h"
 
@@ -64,6 +65,54 @@ static int print_effective(const struct deploying *d)
                              : client_fail(client, CLIENT_FAILED, "too much to print");
     buf_done(&text);
     return code;
+}
+
+static void warn_not_isolated(const struct client *client, const char *nodes, const char *why)
+{
+    (void)client_fail(client, CLIENT_OK,
+                      "warning: services on %s are not isolated, and can read the cluster secret, "
+                      "fleet.key and each other's secrets: %s",
+                      nodes, why);
+}
+
+/* Why a node does not isolate. The status is newer than the row, and exists before any service. */
+static const char *isolation_gap_of(const json_t *node, const json_t *status)
+{
+    const bool is_asked =
+        client_number(node, "id") == client_number(json_object_get(status, "node"), "id");
+    return client_text(is_asked ? status : node, "not_isolated");
+}
+
+/* One warning for each reason. */
+static void warn_of_missing_isolation(const struct deploying *d)
+{
+    const struct client *client = &d->work->client;
+    json_t *status = cli_fleet_try(client, "/v1/flotilla/status");
+    json_t *answer = cli_fleet_try(client, "/v1/fleet/nodes?stale");
+    json_t *reasons = json_object();
+    const json_t *nodes = json_object_get(answer, "nodes");
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *node = json_array_get(nodes, i);
+        const char *why = isolation_gap_of(node, status);
+        const char *before = client_text(reasons, why);
+        if (why[0] != '\0') {
+            (void)json_object_set_new(reasons, why,
+                                      json_sprintf("%s%s%s", before, before[0] != '\0' ? ", " : "",
+                                                   client_text(node, "name")));
+        }
+    }
+    for (void *at = json_object_iter(reasons); at != NULL;
+         at = json_object_iter_next(reasons, at)) {
+        warn_not_isolated(client, client_text(reasons, json_object_iter_key(at)),
+                          json_object_iter_key(at));
+    }
+    const uint64_t known = client_number(json_object_get(status, "level"), "known");
+    if (known > 0 && known < LEVEL_THIRD) {
+        warn_not_isolated(client, "nodes of an older version", "upgrade and restart these nodes");
+    }
+    json_decref(reasons);
+    json_decref(answer);
+    json_decref(status);
 }
 
 /* A file is also checked where no node runs. Not inlined, for the size of its caller's frame. */
@@ -221,6 +270,9 @@ int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool on
     if (code == CLIENT_OK) {
         (void)snprintf(ret_name, CLI_FLEET_WORDS_MAX, "%.*s", BYTES_PRINT(d.manifest.name));
         code = work->options.check ? check_service(&d) : release_service(&d, ret_name);
+        if (code == CLIENT_OK && d.manifest.user.len == 0) {
+            warn_of_missing_isolation(&d);
+        }
     }
     arena_done(&d.arena);
     buf_done(&d.text);

@@ -61,7 +61,9 @@ struct doctor_limits {
     bool uring_is_off;      /* kernel.io_uring_disabled */
     uint64_t memlock_bytes; /* of the server; 0: not seen */
     bool runs_services;
-    enum doctor_answer cgroups; /* of memory, CPU and processes, for the server to hand down */
+    enum doctor_answer cgroups;  /* of memory, CPU and processes, for the server to hand down */
+    enum doctor_answer isolates; /* services from the node and from each other */
+    char isolation_gap[DOCTOR_TEXT_MAX]; /* with DOCTOR_NO: why not, and what to do */
 };
 
 struct doctor_member {

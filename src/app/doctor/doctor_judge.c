@@ -236,6 +236,21 @@ static void judge_uring(struct judging *j, const struct doctor_limits *limits)
                                 : "take a newer kernel, allow io_uring to the container");
 }
 
+static void judge_isolation(struct judging *j, const struct doctor_limits *limits)
+{
+    if (limits->isolates == DOCTOR_YES) {
+        find(j, DOCTOR_OK, "services_isolated", "services are isolated: each has its own user");
+    } else if (limits->isolates == DOCTOR_NO) {
+        find(j, DOCTOR_WARN, "services_not_isolated",
+             "services are not isolated: they can read the cluster secret, fleet.key and each "
+             "other's secrets");
+        advise(j, "%s", limits->isolation_gap);
+    } else {
+        find(j, DOCTOR_UNSEEN, "isolation_unseen", "whether services are isolated");
+        advise(j, "start the server, and run doctor again");
+    }
+}
+
 static void judge_limits(struct judging *j)
 {
     const struct doctor_limits *limits = &j->facts->limits;
@@ -273,6 +288,7 @@ static void judge_limits(struct judging *j)
         find(j, DOCTOR_UNSEEN, "cgroups_unseen", "the server's control groups");
         advise(j, "%s", to_see);
     }
+    judge_isolation(j, limits);
 }
 
 static void judge_peers(struct judging *j)

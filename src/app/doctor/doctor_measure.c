@@ -296,6 +296,17 @@ static void ask_status(struct examination *e)
     }
 }
 
+static void measure_isolation(const struct examination *e)
+{
+    struct doctor_limits *limits = &e->facts->limits;
+    const char *gap = json_string_value(json_object_get(e->status, "not_isolated"));
+    if (e->status != NULL) {
+        COPY_TEXT(limits->isolation_gap,
+                  gap != NULL ? gap : "the running server is too old. Upgrade and restart it");
+        limits->isolates = limits->isolation_gap[0] == '\0' ? DOCTOR_YES : DOCTOR_NO;
+    }
+}
+
 static void measure_node(struct examination *e)
 {
     struct doctor_facts *facts = e->facts;
@@ -311,6 +322,7 @@ static void measure_node(struct examination *e)
     }
     facts->limits.wants_epoll = site->plan.node.loop_backend == (int)LOOP_BACKEND_EPOLL;
     facts->limits.runs_services = !text_is_off(bytes_of_str(site->config.fleet.on));
+    measure_isolation(e);
     measure_ports(e);
     measure_secret_file(e);
     measure_certificates(e);

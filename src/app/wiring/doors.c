@@ -147,6 +147,7 @@ static void on_edge_listen(void *self)
     edge->api.artifacts = doors->beside.artifacts;
     edge->api.secrets = doors->beside.secrets;
     edge->api.rules = doors->beside.rules;
+    edge->api.isolation_gap = doors->beside.isolation_gap;
     edge->api.loki = doors->plan->loki;
     edge->api.syslog = doors->plan->syslog;
     if (doors->beside.zookeeper != NULL) {

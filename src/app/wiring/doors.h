@@ -32,6 +32,7 @@ struct doors_beside {
     struct artifacts *artifacts;
     struct rules *rules;
     struct secrets *secrets;
+    const char *_Atomic *isolation_gap;
 };
 
 /* Prepares the doors on every edge; nothing listens yet. plan is borrowed until doors_close. */

@@ -191,6 +191,7 @@ static enum err start_http(struct parts *parts, struct err_note *note)
                                         .logs = parts->logs,
                                         .secrets = parts->secrets,
                                         .artifacts = parts->artifacts,
+                                        .isolation_gap = &parts->isolation_gap,
                                         .rules = parts->rules};
     return doors_listen(parts->doors, &beside, parts->certificates.shown, note);
 }
@@ -288,6 +289,7 @@ static enum err start_supervisor(struct parts *parts, struct err_note *note)
                                              .http = parts->plan.http,
                                              .eureka = parts->plan.eureka,
                                              .zookeeper = parts->plan.zookeeper,
+                                             .isolation_gap = &parts->isolation_gap,
                                              .naming_path = parts->naming_path};
     return supervisor_start(parts->node, &parts->plan.fleet, &beside, &parts->supervisor);
 }

@@ -27,6 +27,7 @@ struct parts {
     struct gauges *gauges;
     struct deployer *deployer;
     struct supervisor *supervisor;
+    const char *_Atomic isolation_gap; /* from the supervisor to the API */
     struct locks *locks;
     struct logs *logs;
     struct artifacts *artifacts;

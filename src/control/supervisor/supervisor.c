@@ -106,6 +106,7 @@ static void close_supervisor(struct duty *duty)
     loop_timer_cancel(duty->loop, &s->beat);
     loop_timer_cancel(duty->loop, &s->tending);
     ports_done(&s->ports);
+    buf_done(&s->shared_releases);
     s->closing = s->shims != NULL ? 2 : 1;
     if (s->shims != NULL) {
         shims_close(s->shims, on_shims_closed);

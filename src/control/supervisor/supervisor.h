@@ -51,6 +51,8 @@ struct supervisor_beside {
     struct net_addr http;
     struct net_addr eureka;
     struct net_addr zookeeper;
+    /* Written by the supervisor, for any thread: why services are not isolated; "": they are. */
+    const char *_Atomic *isolation_gap;
     const char *naming_path; /* the gateway's, before the name of a service */
 };
 

@@ -279,6 +279,7 @@ static enum err make_environment(void *context, struct table_txn *txn)
     struct launch *launch = context;
     const struct supervised *it = launch->it;
     struct fleet_row row;
+    launch->it->memo.has_own_user = it->manifest.user.len == 0 && supervised_gets_own_user(it, txn);
     add_port_variables(launch);
     enum err err =
         fleet_get(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release, &row);
@@ -330,6 +331,7 @@ static struct shim_spec spec_of_launch(const struct launch *launch)
                    : it->memo.role == FLEET_SMOKE ? m->test.smoke
                                                   : m->run,
         .user = m->user,
+        .service = bytes_of_str(it->memo.has_own_user ? it->key.name : ""),
         .dir = bytes_of_str(it->dir != NULL ? it->dir : ""),
         .private_tmp = m->user.len > 0,
         .variables = launch->variables,

@@ -4,6 +4,7 @@
  *   supervisor_instance.c  the set of instances; core/life's steps are done
  *   supervisor_rows.c      what the rows wish, how far they are believed, leases
  *   supervisor_launch.c    what a start needs: files, ports, the environment
+ *   supervisor_isolation.c which instances get their service's own user
  *   supervisor_ports.c     which ports are free
  *   supervisor_shims.c     what shims say, and remember
  *   supervisor_probe.c     ready and live
@@ -47,6 +48,7 @@ struct supervised_memo {
     bool was_lost;     /* the one before */
     uint16_t ports[MANIFEST_PORTS_MAX];
     char host[NET_IP_TEXT_MAX]; /* that they are bound at; "": none, or any */
+    bool has_own_user;          /* it runs as the user that is allocated for its service */
 };
 
 /* An instance as the registry has it, or shall. */
@@ -156,8 +158,10 @@ struct supervisor {
     struct net_addr probed;           /* where this node reaches them */
     char reached[NODE_HOST_PORT_MAX]; /* and others */
     struct ports ports;
-    struct shims *shims;    /* NULL: nothing is done */
-    struct err_note broken; /* why */
+    struct shims *shims;        /* NULL: nothing is done */
+    struct err_note broken;     /* why */
+    struct buf shared_releases; /* that keep the node's user: see supervisor_isolation.c */
+    bool is_list_saved;
     uint64_t generation;
     uint32_t closing; /* parts that have not closed yet */
 
@@ -240,6 +244,13 @@ void supervisor_rows_close(struct supervisor *s);
 void supervised_equip(struct supervised *it);
 void supervised_launch(struct supervised *it);
 void supervised_unequip(struct supervised *it);
+
+/* supervisor_isolation.c */
+void supervisor_isolation_open(struct supervisor *s);
+/* For an instance that is about to start, and whose file names no user. */
+bool supervised_gets_own_user(const struct supervised *it, struct table_txn *txn);
+/* Why services here are not isolated, and what to do: a constant text; "": they are. */
+const char *supervisor_isolation_gap(const struct supervisor *s);
 
 /* supervisor_shims.c */
 void supervisor_shims_open(struct supervisor *s);

@@ -215,6 +215,11 @@ static void encode_own_offer(const struct supervisor *s, struct buf *to)
     const uint64_t spare = mib - (mib / 4 < SPARED_MIB ? mib / 4 : SPARED_MIB);
     (void)snprintf(labels, sizeof(labels), "node=%s,arch=%s%s", cfg->name, machine.system.machine,
                    s->cfg.labels);
+    char warning[FLEET_TEXT_MAX];
+    const struct bytes lacks = s->shims != NULL ? shims_warning(s->shims) : BYTES_LITERAL("");
+    const char *gap = *s->beside.isolation_gap;
+    (void)snprintf(warning, sizeof(warning), "%.*s%s%s", BYTES_PRINT(lacks),
+                   gap[0] != '\0' ? FLEET_NOT_ISOLATED : "", gap);
     const struct fleet_node offer = {
         .memory = s->cfg.memory != 0 ? s->cfg.memory : spare << 20,
         .cpu = s->cfg.cpu != 0 ? s->cfg.cpu : (uint32_t)machine.processors * 1000,
@@ -222,7 +227,7 @@ static void encode_own_offer(const struct supervisor *s, struct buf *to)
         .labels = bytes_of_str(labels),
         .refusal =
             bytes_of_str(s->cfg.is_off ? "it runs no services (--fleet off)" : s->broken.text),
-        .warning = s->shims != NULL ? shims_warning(s->shims) : bytes_of(NULL, 0)};
+        .warning = bytes_of_str(warning)};
     enum err err = fleet_offer_encode(cfg->id, &offer, to);
     CHECK(err == ERR_OK);
 }
@@ -280,6 +285,7 @@ static void propose_offer(struct loop_timer *timer)
     struct supervisor *s = CONTAINER_OF(timer, struct supervisor, offer_timer);
     const struct node_call call = {.principal = SUPERVISOR_WHO};
     struct offering offering = {.supervisor = s};
+    *s->beside.isolation_gap = supervisor_isolation_gap(s);
     buf_init(&offering.body, ROW_BYTES_MAX);
     enum err err = node_peek(s->duty.edge, 0, compare_offers, &offering);
     if (err == ERR_OK && offering.body.len > 0) {

@@ -2,8 +2,8 @@
  *
  * A shim is named ID.GENERATION: one that is lost keeps its lines while the next one runs.
  *
- * Memo: version u8 = 1 | the fields of struct supervised_memo as varints, the host as a blob. More
- * may follow. */
+ * Memo: version u8 = 1 | the fields of struct supervised_memo as varints, the host as a blob,
+ * has_own_user as a varint. More may follow. */
 #include "log/log.h"
 #include "supervisor/supervisor_priv.h"
 
@@ -32,6 +32,7 @@ static void write_shims_memo(const struct supervised_memo *memo, struct buf *to)
         write_varint(&w, memo->ports[i]);
     }
     write_blob(&w, bytes_of_str(memo->host));
+    write_varint(&w, memo->has_own_user);
     CHECK(w.err == ERR_OK);
 }
 
@@ -57,10 +58,19 @@ static struct supervised_memo read_shims_memo(struct bytes kept)
                                              sizeof(memo.host)) != ERR_OK) {
         memo.host[0] = '\0';
     }
+    memo.has_own_user = reader_left(&r) > 0 && read_varint(&r) != 0;
     return version == MEMO_VERSION && reader_ok(&r) ? memo : (struct supervised_memo){0};
 }
 
 /* ---- an instance's shim ---------------------------------------------------------------------- */
+
+/* The offer says whether any instance runs as the node's user on a node that can isolate. */
+static void review_isolation(const struct supervised *it)
+{
+    if (it->shim != NULL && !it->memo.has_own_user && it->supervisor->is_list_saved) {
+        supervisor_offer_soon(it->supervisor);
+    }
+}
 
 static void attach_shim(struct supervised *it, struct shim *shim, enum life_process process)
 {
@@ -107,6 +117,7 @@ enum err supervised_spawn(struct supervised *it, const struct shim_spec *spec,
 
 void supervised_retire(struct supervised *it)
 {
+    review_isolation(it);
     if (it->output != NULL) {
         supervised_output_retire(it->output);
     }
@@ -133,6 +144,7 @@ static void follow_shim(struct supervised *it)
         [SHIM_BACKING_OFF] = LIFE_RESTS, [SHIM_ENDED] = LIFE_OVER,   [SHIM_GIVEN_UP] = LIFE_SPENT};
     const struct shim_status *status = shim_status(it->shim);
     const enum life_process before = it->life.process;
+    review_isolation(it);
     const bool is_new = status->starts != it->starts;
     if (status->state == SHIM_OPENING) {
         return;
@@ -261,6 +273,8 @@ void supervisor_shims_open(struct supervisor *s)
                                   .on_probed = on_shim_probed,
                                   .on_warning = on_shims_warning,
                                   .self = s};
+    supervisor_isolation_open(s);
+    *s->beside.isolation_gap = supervisor_isolation_gap(s);
     if (shims_open(&cfg, &s->shims, &s->broken) != ERR_OK) {
         log_event(LOG_FLEET_LIMITED, "detail=%s", s->broken.text);
         return;

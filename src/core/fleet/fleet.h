@@ -221,6 +221,9 @@ struct fleet_report {
     struct bytes text;
 };
 
+/* In a node's warning, the text after this says why its services are not isolated. */
+#define FLEET_NOT_ISOLATED " Services are not isolated: "
+
 /* What a node offers, under its id. */
 struct fleet_node {
     uint64_t memory; /* bytes */

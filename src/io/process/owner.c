@@ -1,6 +1,8 @@
 /* Whose process this is: root gives its rights away.
  *
  * Place: io. Source: capabilities(7), "Effect of user ID changes on capabilities". */
+#include "process/owner.h"
+
 #include "process/process.h"
 
 #include <errno.h>
@@ -16,8 +18,20 @@
 #include <unistd.h>
 
 enum {
-    NAMES_MAX = 4096
+    NAMES_MAX = 4096,
+    NO_GROUP = 65534
 };
+
+gid_t process_owner_group(const struct stat *file)
+{
+    char names[NAMES_MAX];
+    struct passwd entry;
+    struct passwd *found = NULL;
+    if (getpwuid_r(file->st_uid, &entry, names, sizeof(names), &found) == 0 && found != NULL) {
+        return found->pw_gid;
+    }
+    return file->st_gid != 0 ? file->st_gid : NO_GROUP;
+}
 
 /* With the owner's further groups, so that a key that is readable for one of them can be read; an
  * owner without a name has none. */
@@ -76,7 +90,7 @@ enum err process_become_owner(const char *path, enum process_keep keep, struct e
     }
     keep = keep == PROCESS_KEEP_WRITING && !is_way_roots(path) ? PROCESS_KEEP_NOTHING : keep;
     uid_t user = stat_of.st_uid;
-    gid_t group = stat_of.st_gid;
+    gid_t group = process_owner_group(&stat_of);
     pid_t parent = getppid();
     int bound_to = 0; /* PR_SET_PDEATHSIG */
     if (prctl(PR_GET_PDEATHSIG, &bound_to) != 0 || prctl(PR_SET_KEEPCAPS, 1, 0, 0, 0) != 0 ||

@@ -51,6 +51,7 @@ struct shim {
     struct shim_link *link; /* to the shim, or to who sweeps; NULL: none */
     uint32_t sweeps;        /* begun; above 0: it is dead */
     bool is_swept;
+    int state_lock;          /* its $STATE_DIRECTORY, if that is in /var/tmp; else -1 */
     struct wire_fds request; /* of a START, or a SWEEP, that the spawner has not got yet */
     struct wire_wishes wishes;
     bool has_wishes; /* that are not sent */

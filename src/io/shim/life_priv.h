@@ -2,12 +2,14 @@
  *
  *   shim_main.c   waits, and talks to the server
  *   life.c        starts, stops and restarts; output, probes
- *   setting.c     what all runs share: user, cgroup, files with secrets, a directory
+ *   setting.c     what all runs share: user, cgroup, files with secrets
+ *   account.c     a service's own user
+ *   state.c       $STATE_DIRECTORY
  *   view.c        their mounts
  *   launch.c      from fork to exec; finding and ending processes
  *
- * lines.c, spool.c and wire.c have headers. spawner_main.c forks shims. shim.c, shim_link.c and
- * spawner.c are the server's side. */
+ * lines.c, mask.c, spool.c and wire.c have headers. spawner_main.c forks shims. shim.c, shim_link.c
+ * and spawner.c are the server's side. */
 #ifndef SHIM_LIFE_PRIV_H
 #define SHIM_LIFE_PRIV_H
 
@@ -15,8 +17,11 @@
 #include "shim/spool.h"
 #include "shim/wire.h"
 
+/* Only root writes here: state directories, and the user IDs of services. */
+#define LIFE_SERVICES_DIR "/var/lib/flotilla-services"
+
 enum {
-    LIFE_TAG_MAX = SHIM_NAME_MAX + 64,
+    LIFE_TAG_MAX = WIRE_TAG_MAX,
     LIFE_STREAMS = 2
 };
 
@@ -32,8 +37,9 @@ struct life_user {
     gid_t gid;
     gid_t *groups;
     size_t group_count;
-    char *name; /* NULL: it has none */
-    char *home; /* NULL: none that is its own */
+    char *name;        /* NULL: it has none */
+    char *home;        /* NULL: none that is its own */
+    bool is_allocated; /* by account_take: the machine's user database does not have it */
 };
 
 /* What a child needs to enter a mount namespace, in this order. */
@@ -146,6 +152,23 @@ void setting_sweep(const char *tag);
 bool view_make(struct life_setting *setting);
 /* In a child. False: see errno. */
 bool view_enter(const struct life_setting *setting);
+
+/* ---- account.c, state.c ---------------------------------------------------------------------- */
+
+/* Whether this process can run services under their own users. Forks, and waits for the child. */
+enum wire_isolation account_probe(void);
+/* The user of a service of this server's user, allocated at the first call. Needs root. */
+ERR_CHECKED enum err account_take(struct life_user *ret_user, uid_t owner, struct bytes service,
+                                  struct err_note *note);
+/* Adds the user to /etc/passwd and /etc/group as the present mount namespace shows them, which must
+ * be the instance's. Some programs, such as PostgreSQL and ssh, need that. Best effort. */
+void account_publish(const struct life_setting *setting);
+
+/* Makes LIFE_SERVICES_DIR. False: root cannot write to it, or others can. */
+bool state_prepare_services_dir(void);
+/* For both, the working directory is the shims' directory. */
+void state_make(struct life_setting *setting);
+void state_remove(const char *tag);
 
 /* ---- launch.c -------------------------------------------------------------------------------- */
 

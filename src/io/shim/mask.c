@@ -125,7 +125,7 @@ static struct character decode_character(struct bytes text, enum encoding encodi
     if (encoding == ENCODING_JSON) {
         return decode_json(text);
     }
-    const int escaped = text_escape_at(text, 0);
+    const int escaped = text.data[0] == '%' ? text_escape_at(text, 0) : -1;
     if (escaped >= 0) {
         return (struct character){{(uint8_t)escaped}, 1, 3};
     }

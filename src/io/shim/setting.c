@@ -9,23 +9,15 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <grp.h>
 #include <limits.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 /* Memory, under a path that is the same for all processes of an instance. */
 #define FILES_HOME "/dev/shm/"
-/* A disk that all users reach. Both are root's and sticky, as the data directory is not. */
-#define STATE_HOME "/var/tmp/"
-
-enum {
-    WALK_FDS = 16
-};
 
 static enum err read_spec(struct life_setting *setting, const struct wire_fds *fds,
                           struct err_note *note)
@@ -86,6 +78,9 @@ static enum err find_user(struct life_setting *setting, const struct life_rights
     struct bytes wanted = setting->spec.user;
     char name[LOGIN_NAME_MAX];
     struct life_user *user = &setting->user;
+    if (wanted.len == 0 && setting->spec.service.len > 0) {
+        return account_take(user, rights->owner, setting->spec.service, note);
+    }
     const struct passwd *entry = wanted.len == 0 ? getpwuid(rights->owner)
                                  : bytes_to_cstr(wanted, name, sizeof(name)) == ERR_OK
                                      ? getpwnam(name)
@@ -95,16 +90,15 @@ static enum err find_user(struct life_setting *setting, const struct life_rights
                             BYTES_PRINT(wanted));
     }
     *user = (struct life_user){.uid = rights->owner, .gid = rights->group};
-    if (entry != NULL && entry->pw_uid != rights->owner) {
-        if (geteuid() != 0 || !is_allowed_user(rights, wanted)) {
-            return err_note_set(note, ERR_DENIED,
-                                "this node may not run processes as %.*s: start its server as root "
-                                "with --run-as %.*s (an upgrade is not enough)",
-                                BYTES_PRINT(wanted), BYTES_PRINT(wanted));
-        }
-        *user = (struct life_user){.uid = entry->pw_uid, .gid = entry->pw_gid};
+    if (entry != NULL && entry->pw_uid != rights->owner &&
+        (geteuid() != 0 || !is_allowed_user(rights, wanted))) {
+        return err_note_set(note, ERR_DENIED,
+                            "this node may not run processes as %.*s: start its server as root "
+                            "with --run-as %.*s (an upgrade is not enough)",
+                            BYTES_PRINT(wanted), BYTES_PRINT(wanted));
     }
     if (entry != NULL) {
+        *user = (struct life_user){.uid = entry->pw_uid, .gid = entry->pw_gid};
         take_passwd(user, entry);
     }
     return ERR_OK;
@@ -170,67 +164,6 @@ static enum err write_secret_files(const struct life_setting *setting, struct er
     return ERR_OK;
 }
 
-/* ---- $STATE_DIRECTORY ------------------------------------------------------------------------ */
-
-/* Go, for one, leaves directories that their owner may not write. */
-static int unlock_state(const char *path, const struct stat *status, int kind, struct FTW *walk)
-{
-    (void)walk;
-    if ((kind == FTW_D || kind == FTW_DNR) && (status->st_mode & S_IRWXU) != S_IRWXU) {
-        (void)chmod(path, S_IRWXU);
-    }
-    return 0;
-}
-
-static int unlink_state(const char *path, const struct stat *status, int kind, struct FTW *walk)
-{
-    (void)status;
-    (void)kind;
-    (void)walk;
-    (void)remove(path);
-    return 0;
-}
-
-/* With no more rights than who has filled it. One of root's that others may write somebody else
- * could have moved there. */
-static void remove_state(const char *tag)
-{
-    char path[PATH_MAX];
-    struct stat status;
-    (void)snprintf(path, sizeof(path), STATE_HOME "%s", tag);
-    if (rmdir(path) == 0 || lstat(path, &status) != 0 || !S_ISDIR(status.st_mode) ||
-        (status.st_uid == 0 && (status.st_mode & (S_IWGRP | S_IWOTH)) != 0)) {
-        return;
-    }
-    pid_t child = fork();
-    if (child == 0) {
-        uid_t user = status.st_uid;
-        (void)close_range(STDERR_FILENO + 1, ~0u, 0);
-        if (user == geteuid() ||
-            (setgroups(0, NULL) == 0 && setgid(status.st_gid) == 0 && setuid(user) == 0)) {
-            (void)nftw(path, unlock_state, WALK_FDS, FTW_PHYS | FTW_MOUNT);
-            (void)nftw(path, unlink_state, WALK_FDS, FTW_PHYS | FTW_MOUNT | FTW_DEPTH);
-        }
-        _exit(0);
-    }
-    if (child > 0) {
-        (void)waitpid(child, NULL, 0);
-    }
-}
-
-static void make_state(struct life_setting *setting)
-{
-    char path[PATH_MAX];
-    (void)snprintf(path, sizeof(path), STATE_HOME "%s", setting->tag);
-    remove_state(setting->tag);
-    if (mkdir(path, 0700) == 0 &&
-        (geteuid() != 0 || lchown(path, setting->user.uid, setting->user.gid) == 0)) {
-        setting->state = mem_strdup(path);
-    } else {
-        setting->lacks |= WIRE_LACKS_STATE;
-    }
-}
-
 /* ---- all of it ------------------------------------------------------------------------------- */
 
 enum err setting_limit(struct life_setting *setting, struct err_note *note)
@@ -260,11 +193,12 @@ enum err setting_make(struct life_setting *setting, const struct life_rights *ri
         err = write_secret_files(setting, note);
     }
     if (err == ERR_OK) {
-        make_state(setting);
+        state_make(setting);
         err = setting_limit(setting, note);
     }
     if (err == ERR_OK && geteuid() == 0 &&
-        (setting->spec.dir.len > 0 || setting->spec.private_tmp) && !view_make(setting)) {
+        (setting->spec.dir.len > 0 || setting->spec.private_tmp || setting->user.is_allocated) &&
+        !view_make(setting)) {
         setting->lacks |= WIRE_LACKS_MOUNTS;
     }
     return err;
@@ -276,5 +210,5 @@ void setting_sweep(const char *tag)
     cgroup_open(&group, "/proc", tag);
     cgroup_remove(&group);
     remove_secret_files(tag);
-    remove_state(tag);
+    state_remove(tag);
 }

@@ -53,6 +53,7 @@ static struct shim *add_shim(struct shims *shims, struct bytes name)
 {
     struct shim *shim = mem_alloc(sizeof(*shim));
     shim->shims = shims;
+    shim->state_lock = -1;
     memcpy(shim->name, name.data, name.len);
     buf_init(&shim->memo, 2 * (size_t)SHIM_MEMO_MAX);
     buf_init(&shim->text, SHIM_TEXT_MAX);
@@ -66,6 +67,7 @@ static void free_shim(struct shim *shim)
     link_drop(&shim->link);
     loop_timer_cancel(shim->shims->cfg.loop, &shim->timer);
     wire_fds_close(&shim->request);
+    wire_close(&shim->state_lock);
     for (int i = 0; i < SHIM_PROBES; i++) {
         mem_free(shim->asked[i].command);
     }
@@ -186,7 +188,9 @@ struct bytes shims_warning(struct shims *shims)
         (lacks & WIRE_LACKS_MOUNTS) != 0
             ? "it may not mount (CAP_SYS_ADMIN): no private /tmp, and releases are not read-only"
             : "",
-        (lacks & WIRE_LACKS_STATE) != 0 ? "/var/tmp cannot be written: no $STATE_DIRECTORY" : ""};
+        (lacks & WIRE_LACKS_STATE) != 0 ? "$STATE_DIRECTORY cannot be created: check the free "
+                                          "space and permissions of /var/lib/flotilla-services"
+                                        : ""};
     size_t len = 0;
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
         if (parts[i][0] != '\0') {

@@ -57,7 +57,10 @@ struct shim_spec {
     struct bytes name;    /* unique in the directory */
     struct bytes memo;    /* the caller's own, for when it is found again; on disk: no secrets */
     struct bytes command; /* for /bin/sh -c */
-    struct bytes user;    /* empty: the server's */
+    struct bytes user;    /* empty: see `service` */
+    /* Without `user` it runs as the user that is allocated for this service, which needs a spawner
+     * that isolates (spawner.h). Empty: as the server's user. */
+    struct bytes service;
     /* Where it runs; empty: in $STATE_DIRECTORY. With root it is read-only there, and within reach
      * under its real path whatever the modes above it; its own modes must let the user read. */
     struct bytes dir;

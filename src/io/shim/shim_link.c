@@ -10,6 +10,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
+#include <sys/file.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -143,13 +145,15 @@ static enum err begin_sweep(struct shim *shim)
         find_lost(shim);
         return ERR_OK;
     }
-    if (spool < 0 ||
+    int home = fcntl(shim->shims->dir, F_DUPFD_CLOEXEC, 0);
+    if (spool < 0 || home < 0 ||
         socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) != 0) {
+        wire_close(&home);
         wire_close(&spool);
         return ERR_FULL;
     }
     shim->sweeps++;
-    shim->request = (struct wire_fds){{pair[1], spool}, 2};
+    shim->request = (struct wire_fds){{pair[1], spool, home}, 3};
     shim->link = link_new(shim->shims, shim, pair[0]);
     return ERR_OK;
 }
@@ -229,10 +233,33 @@ void link_work_later(struct shim *shim)
 
 /* ---- hearing --------------------------------------------------------------------------------- */
 
+/* A directory that is in use cannot be moved without losing writes. So one that an older spawner
+ * has made in /var/tmp stays there until its instance ends, under a lock: systemd-tmpfiles skips a
+ * locked directory with all its contents (tmpfiles.d(5), "Age"). */
+static void lock_temporary_state(struct shim *shim)
+{
+    char tag[WIRE_TAG_MAX];
+    char path[sizeof(WIRE_TEMPORARY_STATE) + WIRE_TAG_MAX];
+    struct stat status;
+    int spool = client_open_file(shim, CLIENT_SPOOL, O_PATH);
+    if (spool >= 0 && fstat(spool, &status) == 0) {
+        wire_tag(shim_name(shim), &status, tag);
+        (void)snprintf(path, sizeof(path), WIRE_TEMPORARY_STATE "/%s", tag);
+        shim->state_lock = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    }
+    if (shim->state_lock >= 0) {
+        (void)flock(shim->state_lock, LOCK_SH | LOCK_NB);
+    }
+    wire_close(&spool);
+}
+
 static void hear_status(struct shim *shim, const struct wire_status *heard)
 {
     struct shims *shims = shim->shims;
     struct shim_status *status = &shim->status;
+    if (status->state == SHIM_OPENING && shim->state_lock < 0) {
+        lock_temporary_state(shim);
+    }
     *status = heard->status;
     /* After a downgrade shims are newer than their server, and may have more to say. */
     status->state = status->state <= SHIM_LOST ? status->state : SHIM_RUNNING;

@@ -214,7 +214,7 @@ void shim_main(const struct life_rights *rights, const char *tag, struct wire_fd
                               .server = -1};
     (void)getrlimit(RLIMIT_CORE, &core);
     core.rlim_cur = 0; /* it would have the secrets */
-    /* Its directory only shows whose it is: it uses no relative path. */
+    /* Root uses no path relative to its directory. */
     if (self.signals < 0 || self.timer < 0 || setsid() < 0 || setrlimit(RLIMIT_CORE, &core) != 0 ||
         prctl(PR_SET_CHILD_SUBREAPER, 1) != 0 || fchdir(fds->fds[WIRE_FD_HOME]) != 0) {
         _exit(1);

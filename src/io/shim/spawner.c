@@ -2,11 +2,13 @@
  * the credentials of who made it. */
 #include "shim/spawner.h"
 
+#include "process/owner.h"
 #include "shim/client_priv.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/capability.h>
+#include <poll.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
@@ -15,6 +17,10 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
+
+enum {
+    REPLY_WAIT_MS = 30 * 1000
+};
 
 void spawner_init(struct spawner *spawner, const char *users)
 {
@@ -70,13 +76,34 @@ static enum err start_spawner(struct spawner *spawner, uid_t owner, gid_t group,
     return ERR_OK;
 }
 
+static enum wire_isolation ask_isolation(const struct spawner *spawner)
+{
+    int pair[2];
+    uint8_t packet[WIRE_PACKET_MAX];
+    struct wire_message message = {.kind = WIRE_ISOLATION};
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0) {
+        return WIRE_ISOLATION_UNKNOWN;
+    }
+    enum err err = wire_send(spawner->fd, &message, &(struct wire_fds){{pair[1]}, 1});
+    wire_close(&pair[1]);
+    bool has_reply =
+        err == ERR_OK && poll(&(struct pollfd){pair[0], POLLIN, 0}, 1, REPLY_WAIT_MS) == 1 &&
+        wire_receive(pair[0], packet, &message, NULL) == ERR_OK && message.kind == WIRE_ISOLATION;
+    wire_close(&pair[0]);
+    return has_reply ? message.isolation : WIRE_ISOLATION_UNKNOWN;
+}
+
 enum err spawner_keep_root(struct spawner *spawner, const char *dir, struct err_note *note)
 {
     struct stat status;
     if (geteuid() != 0 || stat(dir, &status) != 0 || status.st_uid == 0) {
         return ERR_OK;
     }
-    return start_spawner(spawner, status.st_uid, status.st_gid, note);
+    enum err err = start_spawner(spawner, status.st_uid, process_owner_group(&status), note);
+    if (err == ERR_OK) {
+        spawner->isolation = ask_isolation(spawner);
+    }
+    return err;
 }
 
 enum err spawner_need(struct spawner *spawner, struct err_note *note)
@@ -100,6 +127,7 @@ void spawner_inherit(struct spawner *spawner, int fd)
     }
     spawner_done(spawner);
     spawner->fd = fd;
+    spawner->isolation = ask_isolation(spawner);
 }
 
 void spawner_lose(struct spawner *spawner)
@@ -115,6 +143,35 @@ void spawner_done(struct spawner *spawner)
 {
     wire_close(&spawner->fd);
     spawner->child = 0;
+}
+
+const char *spawner_isolation_gap(const struct spawner *spawner)
+{
+    if (geteuid() == 0) {
+        return "the data directory belongs to root, so services run as root. Give the directory to "
+               "an unprivileged user, and start the server as root";
+    }
+    if (!wire_peer_is(spawner->fd, 0)) {
+        return spawner->was_killed || spawner->was_missing
+                   ? "the spawner has no root privileges any more. Restart the server"
+                   : "the server was not started as root. Start it as root, with a data directory "
+                     "that belongs to an unprivileged user";
+    }
+    switch (spawner->isolation) {
+    case WIRE_ISOLATION_WORKS:
+        return NULL;
+    case WIRE_ISOLATION_NO_DIRECTORY:
+        return "/var/lib/flotilla-services must be writable by root only, with mode 0711. Add "
+               "StateDirectory=flotilla-services to the unit, and restart the server";
+    case WIRE_ISOLATION_NO_MOUNTS:
+        return "the server cannot mount file systems. Start it with CAP_SYS_ADMIN";
+    case WIRE_ISOLATION_NO_IDS:
+        return "user IDs from 1879048192 up are not available in this container. Map them, or give "
+               "each service a `user`";
+    default:
+        return "the spawner is from before the last upgrade. Restart the server once (systemctl "
+               "restart flotilla); services keep running";
+    }
 }
 
 #define UNTIL_RESTART                                                                              \

@@ -9,7 +9,6 @@
 #include "shim/life_priv.h"
 #include "text/text.h"
 
-#include <inttypes.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -28,7 +27,8 @@ static struct {
     char *title; /* the arguments, which ps shows */
     size_t title_size;
     int signals;
-    struct buf children; /* pid_t of each that it has forked */
+    enum wire_isolation isolation; /* probed at the first request */
+    struct buf children;           /* pid_t of each that it has forked */
 } spawning;
 
 static void set_title(const char *name, struct bytes detail)
@@ -50,14 +50,26 @@ static _Noreturn void serve_request(const struct wire_message *message, struct w
         spool.st_uid != spawning.rights.owner) {
         _exit(1);
     }
-    (void)snprintf(tag, sizeof(tag), "flotilla-%.*s-%jx-%jx", BYTES_PRINT(message->name),
-                   (uintmax_t)spool.st_dev, (uintmax_t)spool.st_ino);
+    wire_tag(message->name, &spool, tag);
     if (message->kind == WIRE_START) {
         set_title("flotilla-shim", message->name);
         shim_main(&spawning.rights, tag, fds);
     }
+    if (fds->count > WIRE_FD_SWEEP_HOME && fchdir(fds->fds[WIRE_FD_SWEEP_HOME]) != 0) {
+        _exit(1);
+    }
     setting_sweep(tag);
     _exit(wire_send(fds->fds[WIRE_FD_DOOR], message, NULL) == ERR_OK ? 0 : 1);
+}
+
+static void tell_isolation(int fd)
+{
+    if (spawning.isolation == WIRE_ISOLATION_UNKNOWN) {
+        spawning.isolation = account_probe();
+    }
+    const struct wire_message reply = {.kind = WIRE_ISOLATION, .isolation = spawning.isolation};
+    enum err err = wire_send(fd, &reply, NULL);
+    (void)err; /* the server has stopped waiting */
 }
 
 /* What it does not serve it closes, which looks like a death. False: no server is left. */
@@ -69,6 +81,9 @@ static bool hear_request(void)
     enum err err = wire_receive(SPAWNER_FD, packet, &message, &fds);
     if (err != ERR_OK) {
         return err == ERR_INCOMPLETE;
+    }
+    if (message.kind == WIRE_ISOLATION && fds.count > 0) {
+        tell_isolation(fds.fds[0]);
     }
     bool is_whole = (message.kind == WIRE_START && fds.count >= WIRE_FD_SOCKETS) ||
                     (message.kind == WIRE_SWEEP && fds.count > WIRE_FD_SPOOL);

@@ -92,6 +92,9 @@ static bool build_view(const struct life_setting *setting, struct wire_fds *ret_
     if (unshare(CLONE_NEWNS) != 0 || mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0) {
         return false;
     }
+    if (setting->user.is_allocated) {
+        account_publish(setting);
+    }
     int root = open("/", STEP_FLAGS);
     int space = open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC);
     *ret_view = (struct wire_fds){{space, root, has_dir ? tree : root}, VIEW_FDS};

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <signal.h>
+#include <stdio.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
@@ -28,6 +29,7 @@ struct wire_field {
 static const struct wire_field FIELDS[] = {
     SAYS_TEXT(WIRE_START, name),
     SAYS_TEXT(WIRE_SWEEP, name),
+    SAYS(WIRE_ISOLATION, isolation),
 
     SAYS(WIRE_WISHES, wishes.stop), SAYS(WIRE_WISHES, wishes.fail), SAYS(WIRE_WISHES, wishes.cause),
     SAYS(WIRE_WISHES, wishes.lease_from), SAYS(WIRE_WISHES, wishes.measure),
@@ -49,7 +51,7 @@ static const struct wire_field FIELDS[] = {
     SPEC(limits.cpu_max), SPEC(limits.memory), SPEC(limits.pids), SPEC(when), SPEC(budget.restarts),
     SPEC(budget.within), SPEC(stop_signal), SPEC(grace), SPEC(timeout), SPEC(notify),
     SPEC(watchdog), SPEC(lease), SPEC(spool_bytes),
-    SPEC_TEXT(command), SPEC_TEXT(user), SPEC_TEXT(dir),
+    SPEC_TEXT(command), SPEC_TEXT(user), SPEC_TEXT(dir), SPEC_TEXT(service),
 };
 /* clang-format on */
 
@@ -202,7 +204,7 @@ static struct wire_message wire_message_of(struct bytes packet)
     memset(&message, 0, sizeof(message));
     bool is_known = read_u8(&r) <= WIRE_VERSION;
     uint8_t kind = read_u8(&r);
-    if (is_known && kind <= WIRE_PROBED && kind != WIRE_SPEC) {
+    if (is_known && kind <= WIRE_ISOLATION && kind != WIRE_SPEC) {
         read_wire_numbers(&r, (enum wire_kind)kind, &message);
         read_wire_texts(&r, (enum wire_kind)kind, &message);
         message.kind = reader_ok(&r) ? (enum wire_kind)kind : WIRE_UNKNOWN;
@@ -261,6 +263,12 @@ bool wire_peer_is(int fd, uid_t user)
     socklen_t len = sizeof(who);
     return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &len) == 0 &&
            (who.uid == user || who.uid == 0);
+}
+
+void wire_tag(struct bytes name, const struct stat *spool, char dest[WIRE_TAG_MAX])
+{
+    (void)snprintf(dest, WIRE_TAG_MAX, "flotilla-%.*s-%jx-%jx", BYTES_PRINT(name),
+                   (uintmax_t)spool->st_dev, (uintmax_t)spool->st_ino);
 }
 
 bool wire_name_is_sound(struct bytes name)

@@ -6,7 +6,8 @@
  * over, and what is missing is 0 or empty. `version` is that of the oldest reader that may go on
  * so: it rises only in a spec that wants something which must not be passed over.
  *
- *   server -> spawner   START name, with descriptors; SWEEP name, likewise
+ *   server -> spawner   START name and SWEEP name, with descriptors; ISOLATION, with a socket
+ *   spawner -> server   ISOLATION, over that socket. An older spawner only closes it
  *   server -> shim      WISHES, PROBE
  *   shim -> server      STATUS, PROBED
  *
@@ -16,10 +17,12 @@
 
 #include "shim/shim.h"
 
+#include <sys/stat.h>
 #include <sys/types.h>
 
 enum {
     WIRE_VERSION = 1,
+    WIRE_TAG_MAX = SHIM_NAME_MAX + 64,
     WIRE_PACKET_MAX = SHIM_COMMAND_MAX + 1024,
     WIRE_SPEC_MAX = 32 * 1024 * 1024
 };
@@ -27,6 +30,9 @@ enum {
 /* Its argv[0], and its descriptor of the socket. */
 #define SPAWNER_NAME "flotilla-spawner"
 #define SPAWNER_FD   3
+
+/* Where $STATE_DIRECTORY is with older spawners, and when its usual place cannot be written. */
+#define WIRE_TEMPORARY_STATE "/var/tmp"
 
 enum wire_kind {
     WIRE_UNKNOWN,
@@ -36,11 +42,12 @@ enum wire_kind {
     WIRE_WISHES,
     WIRE_PROBE,
     WIRE_STATUS,
-    WIRE_PROBED
+    WIRE_PROBED,
+    WIRE_ISOLATION
 };
 
-/* The descriptors of START. SWEEP has two: a socket that gets SWEEP when all that a dead shim has
- * left is gone, and the spool. */
+/* The descriptors of START. SWEEP has three: a socket that gets SWEEP when all that a dead shim has
+ * left is gone, the spool, and (not from older servers) the shims' directory. */
 enum wire_fd {
     WIRE_FD_DOOR,
     WIRE_FD_SPOOL,
@@ -49,6 +56,10 @@ enum wire_fd {
     WIRE_FD_DIR,
     WIRE_FD_SOCKETS,
     WIRE_FDS_MAX = WIRE_FD_SOCKETS + SHIM_SOCKETS_MAX
+};
+
+enum {
+    WIRE_FD_SWEEP_HOME = WIRE_FD_SPOOL + 1
 };
 
 struct wire_fds {
@@ -87,6 +98,15 @@ enum wire_lack {
     WIRE_LACKS_STATE = 16
 };
 
+/* Whether a spawner can give services their own users, or why not. */
+enum wire_isolation {
+    WIRE_ISOLATION_UNKNOWN,
+    WIRE_ISOLATION_WORKS,
+    WIRE_ISOLATION_NO_DIRECTORY,
+    WIRE_ISOLATION_NO_MOUNTS,
+    WIRE_ISOLATION_NO_IDS
+};
+
 struct wire_status {
     struct shim_status status;
     uint32_t lacks;
@@ -101,6 +121,7 @@ struct wire_message {
         struct wire_wishes wishes;
         struct wire_probe probe;
         struct wire_status status;
+        enum wire_isolation isolation;
     };
 };
 
@@ -117,6 +138,8 @@ void wire_close(int *fd);
 /* Whether the other end of a socket is this user's, or root's. */
 bool wire_peer_is(int fd, uid_t user);
 bool wire_name_is_sound(struct bytes name);
+/* The name of a shim's cgroup and directories, unique on the machine. */
+void wire_tag(struct bytes name, const struct stat *spool, char dest[WIRE_TAG_MAX]);
 
 /* Without name, memo and the sockets' descriptors. ERR_FULL. */
 ERR_CHECKED enum err wire_spec_encode(const struct shim_spec *spec, struct buf *to);

@@ -23,8 +23,9 @@ struct secrets;
 struct api {
     struct web_door door;
     /* For the status; set by its owner before anything listens. */
-    struct logs *logs;   /* NULL: the node keeps none */
-    struct rules *rules; /* there with them */
+    struct logs *logs;                  /* NULL: the node keeps none */
+    struct rules *rules;                /* there with them */
+    const char *_Atomic *isolation_gap; /* the supervisor's; the text is NULL before its start */
     struct net_addr loki;
     struct net_addr syslog;
     /* For the fleet; likewise. */

@@ -467,6 +467,17 @@ static void show_room(struct json_out *out, const char *key, const struct fleet_
     json_out_object_end(out);
 }
 
+static void show_warning(struct json_out *out, struct bytes warning)
+{
+    const struct bytes sign = BYTES_LITERAL(FLEET_NOT_ISOLATED);
+    const uint8_t *found =
+        warning.len > 0 ? memmem(warning.data, warning.len, sign.data, sign.len) : NULL;
+    const size_t at = found != NULL ? (size_t)(found - warning.data) : warning.len;
+    json_out_field_bytes(out, "warning", bytes_of(warning.data, at));
+    json_out_field_bytes(out, "not_isolated",
+                         found != NULL ? bytes_from(warning, at + sign.len) : BYTES_LITERAL(""));
+}
+
 static enum err show_fleet_node(void *context, const struct member *member)
 {
     const struct nodes_showing *all = context;
@@ -484,7 +495,7 @@ static enum err show_fleet_node(void *context, const struct member *member)
     json_out_field_bool(out, "draining", row.node.draining);
     json_out_field_bytes(out, "labels", row.node.labels);
     json_out_field_bytes(out, "refusal", row.node.refusal);
-    json_out_field_bytes(out, "warning", row.node.warning);
+    show_warning(out, row.node.warning);
     if (err == ERR_OK) {
         show_room(out, "offers", &row.node);
     }

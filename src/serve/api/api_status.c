@@ -340,6 +340,10 @@ static enum err render_status(struct api_read *read, struct json_out *out,
         json_out_null(out);
     }
     json_out_field_bool(out, "asks_for_tokens", web_asks(&read->ask));
+    const char *gap = rows.api->isolation_gap != NULL ? *rows.api->isolation_gap : NULL;
+    if (gap != NULL) {
+        json_out_field_str(out, "not_isolated", gap);
+    }
     write_raft(&rows);
     json_out_field_str(out, "members_wait", status->members_wait);
     json_out_key(out, "level");

@@ -193,7 +193,8 @@ static void make_well(void)
                    .backlog = 4096,
                    .uring = DOCTOR_YES,
                    .runs_services = true,
-                   .cgroups = DOCTOR_YES},
+                   .cgroups = DOCTOR_YES,
+                   .isolates = DOCTOR_YES},
         .cluster = {.has_leader = true, .level = 2, .level_known = 2, .count = 3},
         .secret = {.path = "s", .mode = 0600},
         .certificate_count = 1,
@@ -249,6 +250,8 @@ static void the_machine_is_judged(void **state)
     WITH(facts.limits.backlog = 128, "warn:backlog_short");
     WITH(facts.limits.uring = DOCTOR_NO, "warn:no_uring");
     WITH((facts.limits.uring = DOCTOR_NO, facts.limits.wants_epoll = true), "");
+    WITH((facts.limits.isolates = DOCTOR_NO, facts.limits.isolation_gap[0] = 'x'),
+         "warn:services_not_isolated");
     WITH(facts.limits.cgroups = DOCTOR_NO, "warn:no_cgroups");
     WITH((facts.limits.cgroups = DOCTOR_NO, facts.limits.runs_services = false), "");
     WITH(facts.backups.age_s = UINT64_C(2) * 86400, "warn:backup_old");

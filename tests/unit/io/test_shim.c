@@ -516,7 +516,9 @@ static void it_has_a_directory_of_its_own_until_its_end(void **state)
     shim_renew(shim, shim_clock());
     assert_int_equal(await_state(shim, SHIM_ENDED)->starts, 2);
     const char *path = output_of(shim);
-    assert_memory_equal(path, "/var/tmp/flotilla-test-", 23);
+    assert_true(bytes_has_prefix(
+        bytes_of_str(path),
+        bytes_of_str(geteuid() == 0 ? "/var/lib/flotilla-services/flotilla-test-" : rig.dir)));
     *strchr(path, '\n') = '\0';
     assert_int_not_equal(access(path, F_OK), 0);
     assert_string_equal(text_at(path_of("kept/file")), "text");
@@ -784,7 +786,7 @@ static const char *lines_of(struct bytes output, size_t at_once)
         {{0}, BYTES_LITERAL("cdef\n"), SHIM_FILE},
         {{0}, BYTES_LITERAL(""), SHIM_SECRET},
         {{0}, BYTES_LITERAL("p\"\\/<+ %41\t\xc3\xa9\xf0\x9f\x98\x80"), SHIM_SECRET},
-        {{0}, BYTES_LITERAL("raw\xff"), SHIM_SECRET},
+        {{0}, BYTES_LITERAL("raw42\xff"), SHIM_SECRET},
         {{0}, BYTES_LITERAL("plain"), SHIM_PLAIN}};
     struct mask mask;
     struct lines lines;
@@ -831,7 +833,8 @@ static void secrets_are_masked_in_json_and_percent_encoding(void **state)
         "p%22%5c%2f%3c%2b+%2541%09%c3%a9%f0%9f%98%80",
         "%70%22%5C/%3C+%20%2541%09%C3%A9%F0%9F%98%80",
         "p%22%5C\\/%3C%2B%20%2541%09%C3%A9%F0%9F%98%80", /* a URL in PHP's JSON */
-        "raw\\udcff"};
+        "raw42%FF",
+        "raw42\\udcff"};
     char line[256];
     for (size_t i = 0; i < sizeof(FORMS) / sizeof(FORMS[0]); i++) {
         (void)snprintf(line, sizeof(line), "\\n%%20[%s]\\u00 %%2\\", FORMS[i]);

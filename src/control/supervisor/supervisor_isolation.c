@@ -1,0 +1,122 @@
+/* Supervisor: which instances run under their service's own user (ADR 0063).
+ *
+ * A release that has run as the node's user may depend on files of that user. So when a node can
+ * isolate for the first time, it lists the releases that exist, and these keep the node's user.
+ * Every later release is isolated; if it fails for that reason, its rollout is rolled back.
+ *
+ * DATA/shared-user-releases: made_ms of each such release, as u64. */
+#include "file/file.h"
+#include "log/log.h"
+#include "shim/spawner.h"
+#include "supervisor/supervisor_priv.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#define LIST_FILE "shared-user-releases"
+
+enum {
+    LIST_BYTES_MAX = 8 * 1024 * 1024
+};
+
+static void data_path(const struct supervisor *s, const char *name, char dest[PATH_MAX])
+{
+    (void)snprintf(dest, PATH_MAX, "%s/%s", node_config(s->duty.node)->data_dir, name);
+}
+
+static enum err list_release(void *context, const struct fleet_row *row)
+{
+    struct writer w = writer_of(context);
+    write_u64(&w, row->release.made_ms);
+    return w.err;
+}
+
+static enum err list_releases(void *context, struct table_txn *txn)
+{
+    return fleet_each(txn, FLEET_RELEASE, bytes_of(NULL, 0), list_release, context);
+}
+
+/* Blocks for one sync, once in the life of a data directory. */
+static void save_list(struct supervisor *s)
+{
+    char draft[PATH_MAX];
+    char path[PATH_MAX];
+    data_path(s, LIST_FILE ".new", draft);
+    data_path(s, LIST_FILE, path);
+    int fd = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    s->is_list_saved = fd >= 0 && file_write_fd(fd, buf_bytes(&s->shared_releases)) == ERR_OK &&
+                       fdatasync(fd) == 0 && rename(draft, path) == 0;
+    if (!s->is_list_saved) {
+        log_event(LOG_FLEET_LIMITED, "detail=cannot write %s: %s", path, strerrordesc_np(errno));
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+}
+
+void supervisor_isolation_open(struct supervisor *s)
+{
+    char path[PATH_MAX];
+    buf_init(&s->shared_releases, LIST_BYTES_MAX);
+    data_path(s, LIST_FILE, path);
+    s->is_list_saved = file_read(path, &s->shared_releases, NULL) == ERR_OK;
+    data_path(s, "shims", path);
+    const bool has_run_services = access(path, F_OK) == 0;
+    if (!s->is_list_saved && has_run_services && spawner_isolation_gap(s->beside.spawner) == NULL &&
+        node_peek(s->duty.edge, 0, list_releases, &s->shared_releases) == ERR_OK) {
+        save_list(s);
+    }
+}
+
+static bool is_listed(const struct supervisor *s, clk_ms made_ms)
+{
+    struct reader r = reader_of(buf_bytes(&s->shared_releases));
+    while (reader_left(&r) >= sizeof(uint64_t)) {
+        if (read_u64(&r) == made_ms) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool supervised_gets_own_user(const struct supervised *it, struct table_txn *txn)
+{
+    struct supervisor *s = it->supervisor;
+    if (spawner_isolation_gap(s->beside.spawner) != NULL) {
+        return false;
+    }
+    if (!s->is_list_saved) {
+        save_list(s);
+    }
+    /* A rollback runs as the release that it returns to. */
+    struct fleet_row row;
+    for (uint32_t number = it->memo.release;
+         number != 0 &&
+         fleet_get(txn, FLEET_RELEASE, bytes_of_str(it->key.name), number, &row) == ERR_OK;
+         number = row.release.again < number ? row.release.again : 0) {
+        if (is_listed(s, row.release.made_ms)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+const char *supervisor_isolation_gap(const struct supervisor *s)
+{
+    const char *gap = spawner_isolation_gap(s->beside.spawner);
+    if (gap != NULL || s->cfg.is_off) {
+        return s->cfg.is_off ? "" : gap;
+    }
+    MAP_FOREACH (node, &s->instances) {
+        const struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
+        if (it->shim != NULL && shim_status(it->shim)->state < SHIM_ENDED &&
+            !it->memo.has_own_user && it->manifest.user.len == 0) {
+            return "some instances are of releases from before isolation, and run as the node's "
+                   "user. Deploy a new release of each such service";
+        }
+    }
+    return "";
+}

@@ -1,0 +1,135 @@
+/* The user that the spawner allocates for a service: see life_priv.h and ADR 0063.
+ *
+ * An id is reserved by a symbolic link, USERS_DIR/ID -> OWNER:SERVICE. Making a link is atomic, so
+ * shims need no lock. Links are never removed: no service inherits another one's files. The search
+ * starts at a hash of the name, so a service usually has the same id on all machines. */
+#include "shim/life_priv.h"
+
+#include "crc/crc32c.h"
+#include "file/file.h"
+#include "mem/mem.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <limits.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define USERS_DIR LIFE_SERVICES_DIR "/users"
+
+enum {
+    /* Above the ranges of subuid(5) and of systemd's containers (https://systemd.io/UIDS-GIDS). */
+    ID_FIRST = 0x70000000,
+    ID_COUNT = 0x1000000,
+    ID_TRIES = 64,
+    DATABASE_BYTES_MAX = 64 * 1024 * 1024
+};
+
+/* ERR_IN_USE: the id is somebody else's. ERR_IO: see errno. */
+static enum err reserve_id(uid_t id, const char *holder)
+{
+    char path[sizeof(USERS_DIR) + 16];
+    char found[LIFE_TAG_MAX] = "";
+    (void)snprintf(path, sizeof(path), USERS_DIR "/%u", id);
+    if (getpwuid(id) != NULL || getgrgid(id) != NULL) {
+        return ERR_IN_USE;
+    }
+    if ((symlink(holder, path) != 0 && errno != EEXIST) ||
+        readlink(path, found, sizeof(found) - 1) < 0) {
+        return ERR_IO;
+    }
+    return strcmp(found, holder) == 0 ? ERR_OK : ERR_IN_USE;
+}
+
+enum err account_take(struct life_user *ret_user, uid_t owner, struct bytes service,
+                      struct err_note *note)
+{
+    char holder[LIFE_TAG_MAX];
+    char name[LIFE_TAG_MAX];
+    if (geteuid() != 0 || !wire_name_is_sound(service) || !state_prepare_services_dir()) {
+        return err_note_set(note, ERR_DENIED,
+                            "this node can no longer give a service its own user: check that root "
+                            "can write to " LIFE_SERVICES_DIR ", and restart the server");
+    }
+    (void)mkdir(USERS_DIR, 0700);
+    (void)snprintf(holder, sizeof(holder), "%u:%.*s", owner, BYTES_PRINT(service));
+    (void)snprintf(name, sizeof(name), "flotilla-%.*s", BYTES_PRINT(service));
+    const uint32_t hash = crc32c(0, service.data, service.len);
+    enum err err = ERR_IN_USE;
+    for (uint32_t i = 0; i < ID_TRIES && err == ERR_IN_USE; i++) {
+        const uid_t id = ID_FIRST + (hash + i) % ID_COUNT;
+        err = reserve_id(id, holder);
+        if (err == ERR_OK) {
+            *ret_user = (struct life_user){
+                .uid = id, .gid = id, .name = mem_strdup(name), .is_allocated = true};
+            return ERR_OK;
+        }
+    }
+    return err_note_set(note, err, "cannot reserve a user ID in " USERS_DIR ": %s",
+                        err == ERR_IO ? strerrordesc_np(errno) : "no free ID was found");
+}
+
+/* Mounts a copy of the database, with one more line, over it. */
+static void extend_database(const char *database, const char *tag, const char *line)
+{
+    char path[PATH_MAX];
+    struct buf text;
+    (void)snprintf(path, sizeof(path), USERS_DIR "/%s", tag);
+    buf_init(&text, DATABASE_BYTES_MAX);
+    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+    if (fd >= 0 && file_read(database, &text, NULL) == ERR_OK &&
+        file_write_fd(fd, buf_bytes(&text)) == ERR_OK &&
+        dprintf(fd, "%s%s\n", text.len > 0 && text.data[text.len - 1] != '\n' ? "\n" : "", line) >
+            0) {
+        (void)mount(path, database, NULL, MS_BIND, NULL);
+    }
+    (void)unlink(path);
+    wire_close(&fd);
+    buf_done(&text);
+}
+
+void account_publish(const struct life_setting *setting)
+{
+    const struct life_user *user = &setting->user;
+    char line[2 * LIFE_TAG_MAX + 128];
+    (void)snprintf(line, sizeof(line), "%s:x:%u:%u::%s:/bin/sh", user->name, user->uid, user->gid,
+                   setting->state != NULL ? setting->state : "/");
+    extend_database("/etc/passwd", setting->tag, line);
+    (void)snprintf(line, sizeof(line), "%s:x:%u:", user->name, user->gid);
+    extend_database("/etc/group", setting->tag, line);
+}
+
+/* In a child that exits next. An instance needs mounts to reach its release. */
+static enum wire_isolation try_isolation(void)
+{
+    static struct life_setting setting;
+    if (!state_prepare_services_dir()) {
+        return WIRE_ISOLATION_NO_DIRECTORY;
+    }
+    setting.spec.dir = BYTES_LITERAL(LIFE_SERVICES_DIR);
+    setting.dir = open(LIFE_SERVICES_DIR, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (!view_make(&setting) || !view_enter(&setting)) {
+        return WIRE_ISOLATION_NO_MOUNTS;
+    }
+    const uid_t id = ID_FIRST;
+    return setgroups(0, NULL) == 0 && setresgid(id, id, id) == 0 && setresuid(id, id, id) == 0
+               ? WIRE_ISOLATION_WORKS
+               : WIRE_ISOLATION_NO_IDS;
+}
+
+enum wire_isolation account_probe(void)
+{
+    int status = 0;
+    pid_t child = fork();
+    if (child == 0) {
+        _exit((int)try_isolation());
+    }
+    return child > 0 && waitpid(child, &status, 0) == child && WIFEXITED(status)
+               ? (enum wire_isolation)WEXITSTATUS(status)
+               : WIRE_ISOLATION_UNKNOWN;
+}

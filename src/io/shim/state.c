@@ -1,0 +1,116 @@
+/* $STATE_DIRECTORY: see life_priv.h.
+ *
+ * Root keeps it in LIFE_SERVICES_DIR, because an instance's user may not enter the data directory.
+ * Any other spawner runs instances as its own user, and keeps it beside the shim's files. */
+#include "shim/life_priv.h"
+
+#include "mem/mem.h"
+
+#include <ftw.h>
+#include <grp.h>
+#include <limits.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum {
+    WALK_FDS = 16
+};
+
+bool state_prepare_services_dir(void)
+{
+    struct stat status;
+    (void)mkdir(LIFE_SERVICES_DIR, 0711);
+    return stat(LIFE_SERVICES_DIR, &status) == 0 && status.st_uid == 0 &&
+           (status.st_mode & (S_IWGRP | S_IWOTH | S_IXOTH)) == S_IXOTH &&
+           access(LIFE_SERVICES_DIR, W_OK) == 0;
+}
+
+/* The usual place of the directory. False: it is not known. */
+static bool state_path(const char *tag, char dest[PATH_MAX])
+{
+    char home[PATH_MAX] = LIFE_SERVICES_DIR;
+    return (geteuid() == 0 || getcwd(home, sizeof(home)) != NULL) &&
+           snprintf(dest, PATH_MAX, "%s/%s", home, tag) < PATH_MAX;
+}
+
+/* Go, for one, leaves directories that their owner may not write. */
+static int unlock_state(const char *path, const struct stat *status, int kind, struct FTW *walk)
+{
+    (void)walk;
+    if ((kind == FTW_D || kind == FTW_DNR) && (status->st_mode & S_IRWXU) != S_IRWXU) {
+        (void)chmod(path, S_IRWXU);
+    }
+    return 0;
+}
+
+static int unlink_state(const char *path, const struct stat *status, int kind, struct FTW *walk)
+{
+    (void)status;
+    (void)kind;
+    (void)walk;
+    (void)remove(path);
+    return 0;
+}
+
+/* With no more rights than who has filled it. One of root's that others may write somebody else
+ * could have moved there. */
+static void remove_tree(const char *path)
+{
+    struct stat status;
+    if (rmdir(path) == 0 || lstat(path, &status) != 0 || !S_ISDIR(status.st_mode) ||
+        (status.st_uid == 0 && (status.st_mode & (S_IWGRP | S_IWOTH)) != 0)) {
+        return;
+    }
+    pid_t child = fork();
+    if (child == 0) {
+        uid_t user = status.st_uid;
+        (void)close_range(STDERR_FILENO + 1, ~0u, 0);
+        if (user == geteuid() ||
+            (setgroups(0, NULL) == 0 && setgid(status.st_gid) == 0 && setuid(user) == 0)) {
+            (void)nftw(path, unlock_state, WALK_FDS, FTW_PHYS | FTW_MOUNT);
+            (void)nftw(path, unlink_state, WALK_FDS, FTW_PHYS | FTW_MOUNT | FTW_DEPTH);
+        }
+        _exit(0);
+    }
+    if (child > 0) {
+        (void)waitpid(child, NULL, 0);
+    }
+    (void)rmdir(path); /* its user cannot write to the directory above */
+}
+
+void state_remove(const char *tag)
+{
+    char path[PATH_MAX];
+    if (state_path(tag, path)) {
+        remove_tree(path);
+    }
+    (void)snprintf(path, sizeof(path), WIRE_TEMPORARY_STATE "/%s", tag);
+    remove_tree(path);
+}
+
+static bool make_at(struct life_setting *setting, const char *path)
+{
+    if (mkdir(path, 0700) != 0 ||
+        (geteuid() == 0 && lchown(path, setting->user.uid, setting->user.gid) != 0)) {
+        return false;
+    }
+    setting->state = mem_strdup(path);
+    return true;
+}
+
+void state_make(struct life_setting *setting)
+{
+    char path[PATH_MAX];
+    state_remove(setting->tag);
+    if ((geteuid() != 0 || state_prepare_services_dir()) && state_path(setting->tag, path) &&
+        make_at(setting, path)) {
+        return;
+    }
+    /* For example under a hand-written unit that lets root write to few places. */
+    (void)snprintf(path, sizeof(path), WIRE_TEMPORARY_STATE "/%s", setting->tag);
+    if (!make_at(setting, path)) {
+        setting->lacks |= WIRE_LACKS_STATE;
+    }
+}
