@@ -2,6 +2,7 @@
  * intake.h. */
 #include "intake/intake.h"
 
+#include "clk/clk_now.h"
 #include "intake/intake_values.h"
 #include "map/map_hashed.h"
 #include "mem/mem.h"
@@ -398,13 +399,15 @@ static void rewrite_record(struct sieve *sieve)
     }
 }
 
+/* By the clocks of the majority. As in a search, a forward step of the date makes no line old. */
 static void sift_record(struct intake_run *run)
 {
-    const clk_ms now_ms = loop_wall_clock();
+    const clk_ms now_ms = clk_wall_ms();
+    const clk_ms aged_ms = clk_cluster_offset_ms() > 0 ? clk_cluster_ms() : now_ms;
     const uint64_t retention_ms = logs_config(run->intake->logs)->retention_ms;
     struct sieve sieve = {
         .run = run,
-        .oldest = now_ms > retention_ms ? (int64_t)(now_ms - retention_ms) * NS_PER_MS : 0,
+        .oldest = aged_ms > retention_ms ? (int64_t)(aged_ms - retention_ms) * NS_PER_MS : 0,
         .newest = (int64_t)(now_ms + FUTURE_MS) * NS_PER_MS,
         .now_ms = now_ms};
     if (!passes_whole(&sieve)) {
