@@ -280,10 +280,11 @@ class Facts:
         if pending is not None and name in self.consumers and pending == self.real.count_pending(name):
             self.now.add("recounted")
         removed = [dig(answer, "data", "purged") or (".MSG.DELETE." in str(subject) and dig(answer, "data", "success")) or 0 for answer in (real, ours)]
-        state = self.real.state(0, subjects_filter=">")
+        state = self.real.state(0, subjects_filter=">", deleted_details=True)
         more = state.get("messages", math.nan) + removed[0] - self.ours.state(0).get("messages", math.nan) - removed[1]
         self.now |= {"holds_more"} if more > 0 else {"holds_fewer"} if more < 0 else set()
-        if sum(state.get("subjects", {}).values()) > state.get("messages", 0):
+        present = state["last_seq"] - state["first_seq"] + 1 - state.get("num_deleted", 0) if state.get("messages") else 0
+        if max(present, sum(state.get("subjects", {}).values())) > state.get("messages", 0):
             self.now.add("revived")
         if state.get("last_seq") and not self.real.find(seq=state["last_seq"]):
             self.now |= {"unwanted"} if dig(real, "data", "seq") else set() if dig(real, "data", "config", "filter_subject") else {"last_gone"}
