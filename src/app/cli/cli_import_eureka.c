@@ -86,8 +86,9 @@ static enum err fetch_list(const struct eureka_import *self, json_t **ret_list,
                              .timeout = CLK_S(self->import.work.options.timeout_s),
                              .body_max = LIST_MAX};
     struct http_reply reply;
-    size_t count = 0;
-    enum err err = net_resolve(server->host, server->port, &call.addr, 1, &count, note);
+    struct reach reach = {.count = 0};
+    enum err err = reach_find(server->host, server->port, call.timeout, &reach, note);
+    call.addr = reach.addrs[0];
     err = err == ERR_OK ? http_call(&call, &reply, note) : err;
     if (err == ERR_OK) {
         err = judge_list(&reply, ret_list, note);

@@ -125,11 +125,9 @@ static enum err parse_addr(struct client *client, struct err_note *note)
     if (host[0] == '\0') {
         memcpy(host, "127.0.0.1", sizeof("127.0.0.1"));
     }
-    if (net_addr_make(bytes_of_str(host), port, &client->addr) == ERR_OK) {
-        return ERR_OK;
-    }
-    size_t count = 0;
-    return net_resolve(host, port, &client->addr, 1, &count, note);
+    err = reach_find(host, port, CLK_S(client->timeout_s), &client->reach, note);
+    client->addr = client->reach.addrs[0];
+    return err;
 }
 
 enum err client_read_trust(struct tls_trust *trust, struct err_note *note)
@@ -170,6 +168,7 @@ int client_open(struct client *client, const char *command, const char *addr_tex
 int client_open_other(const struct client *client, struct bytes addr_text, struct client *ret_other)
 {
     *ret_other = *client;
+    ret_other->reach.count = 0;
     ret_other->secure = false; /* members say where their port in the clear is */
     if (net_addr_parse(addr_text, &ret_other->addr) != ERR_OK) {
         return CLIENT_UNREACHABLE;
@@ -222,6 +221,7 @@ static void sign(struct http_call *call)
             (struct http_field){BYTES_LITERAL(CALLERS_PROOF), bytes_of_str(owner.proof)};
     } else if (owner.key[0] != '\0' && net_addr_eq(&owner.key_of, &call->addr)) {
         fields[count++] = (struct http_field){BYTES_LITERAL(CALLERS_KEY), bytes_of_str(owner.key)};
+        call->other_count = 0; /* the key is for this address only */
     }
     call->fields = fields;
     call->field_count = count;
@@ -312,6 +312,8 @@ struct http_call client_call(const struct client *client, enum http1_method meth
                              struct bytes target)
 {
     struct http_call call = {.addr = client->addr,
+                             .others = &client->reach.addrs[1],
+                             .other_count = client->reach.count > 0 ? client->reach.count - 1 : 0,
                              .method = method,
                              .target = target,
                              .trust = client->secure ? &client->trust : NULL,

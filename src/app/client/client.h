@@ -6,6 +6,7 @@
 #define CLIENT_CLIENT_H
 
 #include "http/http_call.h"
+#include "names/reach.h"
 
 #include <jansson.h>
 
@@ -29,6 +30,7 @@ struct client {
     const char *command; /* for messages: "flotilla kv get" */
     const char *addr_text;
     struct net_addr addr;
+    struct reach reach; /* all addresses of the name; the first is addr */
     uint64_t timeout_s;
     bool secure;            /* https */
     struct tls_trust trust; /* then: by the environment */

@@ -5,6 +5,7 @@
 #include "courier/courier_priv.h"
 #include "dialer/dialer.h"
 #include "mem/mem.h"
+#include "names/reach.h"
 #include "process/process.h"
 #include "text/text.h"
 #include "wiring/server.h"
@@ -15,7 +16,6 @@
 
 enum {
     INFO_LINE_MAX = 64 * 1024,
-    ADDRESSES_MAX = 4,
     INBOX_MAX = 64,
     JSON_DEPTH = 32
 };
@@ -159,15 +159,15 @@ static enum err courier_flush(struct courier *c, clk_ns deadline, struct err_not
 static enum err courier_dial(struct courier *c, clk_ns deadline, struct err_note *note)
 {
     const struct courier_server *server = &c->cfg.servers[c->server];
-    struct net_addr at[ADDRESSES_MAX];
-    size_t count = 1;
-    enum err err = net_addr_make(bytes_of_str(server->host), server->port, &at[0]);
-    if (err != ERR_OK &&
-        net_resolve(server->host, server->port, at, ADDRESSES_MAX, &count, note) != ERR_OK) {
+    struct reach reach;
+    clk_ns now = loop_clock();
+    if (reach_find(server->host, server->port, deadline > now ? deadline - now : 0, &reach, note) !=
+        ERR_OK) {
         return ERR_REFUSED;
     }
-    for (size_t i = 0; i < count && !dialer_is_up(c->dialer); i++) {
-        err = dialer_dial(c->dialer, &at[i], deadline);
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < reach.count && !dialer_is_up(c->dialer); i++) {
+        err = dialer_dial(c->dialer, &reach.addrs[i], deadline);
         err = err == ERR_OK ? ERR_OK : courier_lose(c, err, note);
     }
     return err;

@@ -74,8 +74,8 @@ static void on_host_found(struct names_ask *ask, enum err err, const struct name
     for (size_t i = 0; err == ERR_OK && i < found->count; i++) {
         write_blob(&w, bytes_of_str(net_ip_format(&found->addrs[i], ip)));
     }
-    if (err == ERR_OK && found->other.len > 0) {
-        write_blob(&w, bytes_of_str(net_ip_format(&found->other, ip)));
+    for (size_t i = 0; err == ERR_OK && i < found->other_count; i++) {
+        write_blob(&w, bytes_of_str(net_ip_format(&found->others[i], ip)));
     }
     look_within(host->releases, SOON);
 }
@@ -96,7 +96,7 @@ static struct host *host_called(struct releases *releases, struct bytes name)
         host = mem_alloc(sizeof(*host));
         host->releases = releases;
         memcpy(host->name, name.data, name.len);
-        buf_init(&host->addresses, (NAMES_ADDRS_MAX + 1) * (NET_IP_TEXT_MAX + 1));
+        buf_init(&host->addresses, (size_t)2 * NAMES_ADDRS_MAX * (NET_IP_TEXT_MAX + 1));
         list_push_back(&releases->hosts, &host->link);
         releases->host_count++;
     }

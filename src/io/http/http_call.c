@@ -86,6 +86,8 @@ static void call_start(struct call_fetch *one)
     CHECK(call->timeout > 0);
     one->fetch = (struct http_fetch){
         .addr = call->addr,
+        .others = call->others,
+        .other_count = call->other_count,
         .method = call->method,
         .target = call->target,
         .host = call->host,

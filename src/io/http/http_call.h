@@ -17,6 +17,8 @@ struct http_reply {
 /* What to ask; slices are borrowed until the call returns. */
 struct http_call {
     struct net_addr addr;
+    const struct net_addr *others; /* as in http_fetch */
+    size_t other_count;
     enum http1_method method;
     struct bytes target; /* path and query as sent, begins with '/' */
     struct bytes host;   /* for the Host field; empty: addr */

@@ -154,8 +154,12 @@ static void conn_on_closed(struct conn *net)
     conn->fetch = NULL;
     if (fetch != NULL) {
         fetch->conn = NULL;
-        if (conn->again && fetch->result == ERR_CLOSED) {
+        if (conn->again && fetch->connected && fetch->result == ERR_CLOSED) {
             fetch->retried = true;
+            fetch->result = fetch_begin(fetch, false);
+        } else if (conn->again && !fetch->connected) {
+            fetch->addr = *fetch->others++;
+            fetch->other_count--;
             fetch->result = fetch_begin(fetch, false);
         }
         if (fetch->conn == NULL) {
@@ -408,6 +412,7 @@ static void conn_on_connect(struct conn *net, enum err err)
         const struct tls *tls = conn_tls(net);
         (void)snprintf(conn->fetch->refusal, sizeof(conn->fetch->refusal), "%s",
                        tls == NULL ? "" : tls_reason(tls));
+        conn->again = conn->fetch->other_count > 0 && conn->fetch->refusal[0] == '\0';
         conn_finish(conn, err, false);
         return;
     }
@@ -504,6 +509,14 @@ static enum err dial_tls(const struct http_fetch *fetch, struct tls **ret_tls)
     return err;
 }
 
+clk_ns http_connect_share(clk_ns left, size_t others)
+{
+    const clk_ns most = CLK_S(2); /* enough for one lost SYN */
+    clk_ns share = left / (others + 1);
+    share = others > 0 && share > most ? most : share;
+    return share > 0 ? share : 1;
+}
+
 /* ERR_OK: a connection has the fetch. Other errors: nothing was begun. */
 static enum err fetch_begin(struct http_fetch *fetch, bool may_reuse)
 {
@@ -529,6 +542,11 @@ static enum err fetch_begin(struct http_fetch *fetch, bool may_reuse)
     }
     if (made) {
         clk_ns timeout = fetch->connect_timeout > 0 ? fetch->connect_timeout : fetch->timeout;
+        if (fetch->other_count > 0) {
+            clk_ns now = loop_now(client->loop);
+            timeout = http_connect_share(fetch->deadline > now ? fetch->deadline - now : 0,
+                                         fetch->other_count);
+        }
         conn->state = CONN_CONNECTING;
         conn_connect(&conn->net, client->loop, &fetch->addr, tls, timeout, conn_on_connect);
         conn_recv_start(&conn->net, conn_on_recv);
@@ -567,6 +585,8 @@ void http_fetch_start(struct http_client *client, struct http_fetch *fetch)
     CHECK(fetch->tls == NULL || fetch->fresh || fetch->keyed);
     fetch->client = client;
     fetch->conn = NULL;
+    clk_ns now = loop_now(client->loop);
+    fetch->deadline = fetch->timeout < CLK_NEVER - now ? now + fetch->timeout : CLK_NEVER;
     fetch->retried = fetch->once;
     fetch->connected = false;
     fetch->answer_was_cut = false;
@@ -579,9 +599,8 @@ void http_fetch_start(struct http_client *client, struct http_fetch *fetch)
         client->fetch_count > client->limits.fetches_max ? ERR_FULL : fetch_begin(fetch, may_reuse);
     if (fetch->result != ERR_OK) {
         loop_defer(client->loop, &fetch->failed, fetch_run_failed);
-    } else if (fetch->timeout < CLK_NEVER - loop_now(client->loop)) {
-        loop_timer_set(client->loop, &fetch->timer, loop_now(client->loop) + fetch->timeout,
-                       fetch_on_timer);
+    } else if (fetch->deadline != CLK_NEVER) {
+        loop_timer_set(client->loop, &fetch->timer, fetch->deadline, fetch_on_timer);
     }
 }
 

@@ -61,6 +61,10 @@ void http_client_close(struct http_client *client, void (*on_closed)(struct http
 struct http_fetch {
     /* Set by the caller; slices are borrowed until on_done. */
     struct net_addr addr;
+    /* More addresses of the same host, tried in order while no connection is made. The fetch moves
+     * `addr` along. With these, server_name and authorities are borrowed until on_done. */
+    const struct net_addr *others;
+    size_t other_count;
     enum http1_method method; /* not OTHER, not CONNECT */
     struct bytes target;      /* path and query as sent, begins with '/' */
     struct bytes host;        /* for the Host field; empty: addr */
@@ -108,9 +112,13 @@ struct http_fetch {
     struct http_client_conn *conn;
     struct loop_timer timer;
     struct loop_call failed;
+    clk_ns deadline;
     enum err result;
     bool retried;
 };
+
+/* How long to wait for a connection when `others` more addresses must be tried within `left`. */
+clk_ns http_connect_share(clk_ns left, size_t others);
 
 /* Starts; on_done comes later, never inside. */
 void http_fetch_start(struct http_client *client, struct http_fetch *fetch);

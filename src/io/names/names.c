@@ -49,7 +49,8 @@ struct names_query {
     clk_ns valid;
     size_t count;
     struct net_addr addrs[NAMES_ADDRS_MAX];
-    struct net_addr other;
+    size_t other_count;
+    struct net_addr others[NAMES_ADDRS_MAX];
 };
 
 struct names_socket {
@@ -228,39 +229,43 @@ static struct net_addr addr_of(const struct ares_addrinfo_node *node)
     return addr;
 }
 
-/* The name's only address in this family; none when it has several. */
-static struct net_addr only_addr(const struct ares_addrinfo *info, int family)
+/* Returns how many addresses of this family it has put into `addrs`. */
+static size_t take_addrs(struct names_query *query, const struct ares_addrinfo *info, int family,
+                         struct net_addr addrs[NAMES_ADDRS_MAX])
 {
-    struct net_addr only = {.len = 0};
+    size_t count = 0;
     for (const struct ares_addrinfo_node *at = info->nodes; at != NULL; at = at->ai_next) {
-        const struct net_addr addr = addr_of(at);
-        if (at->ai_family == family && only.len > 0 && !net_addr_eq(&only, &addr)) {
-            return (struct net_addr){.len = 0};
-        }
-        only = at->ai_family == family ? addr : only;
-    }
-    return only;
-}
-
-static void take_addrs(struct names_query *query, const struct ares_addrinfo *info, int family)
-{
-    query->valid = CLK_NEVER;
-    for (const struct ares_addrinfo_node *at = info->nodes; at != NULL; at = at->ai_next) {
-        if (at->ai_family != family || query->count == NAMES_ADDRS_MAX) {
+        if (at->ai_family != family || count == NAMES_ADDRS_MAX) {
             continue;
         }
         const struct net_addr addr = addr_of(at);
         clk_ns valid = at->ai_ttl > 0 ? CLK_S((clk_ns)at->ai_ttl) : 0;
         query->valid = valid < query->valid ? valid : query->valid;
         bool known = false;
-        for (size_t i = 0; i < query->count; i++) {
-            known = known || net_addr_eq(&query->addrs[i], &addr);
+        for (size_t i = 0; i < count; i++) {
+            known = known || net_addr_eq(&addrs[i], &addr);
         }
         if (!known) {
-            query->addrs[query->count++] = addr;
+            addrs[count++] = addr;
         }
     }
-    qsort(query->addrs, query->count, sizeof(query->addrs[0]), compare_addrs);
+    qsort(addrs, count, sizeof(addrs[0]), compare_addrs);
+    return count;
+}
+
+size_t names_list(const struct names_found *found, uint16_t port,
+                  struct net_addr ret_addrs[NAMES_TRIED_MAX])
+{
+    size_t count = 0;
+    for (size_t i = 0; i < NAMES_TRIED_MAX; i++) {
+        if (i < found->count && count < NAMES_TRIED_MAX) {
+            ret_addrs[count++] = net_addr_with_port(&found->addrs[i], port);
+        }
+        if (i < found->other_count && count < NAMES_TRIED_MAX) {
+            ret_addrs[count++] = net_addr_with_port(&found->others[i], port);
+        }
+    }
+    return count;
 }
 
 static enum err err_of(int status)
@@ -296,11 +301,12 @@ static void on_answer(void *self, int status, int timeouts, struct ares_addrinfo
     query->names->asked--;
     query->err = err_of(status);
     if (query->err == ERR_OK) {
-        take_addrs(query, info, AF_INET);
+        query->valid = CLK_NEVER;
+        query->count = take_addrs(query, info, AF_INET, query->addrs);
         if (query->count == 0) {
-            take_addrs(query, info, AF_INET6);
-        } else if (query->count == 1) {
-            query->other = only_addr(info, AF_INET6);
+            query->count = take_addrs(query, info, AF_INET6, query->addrs);
+        } else {
+            query->other_count = take_addrs(query, info, AF_INET6, query->others);
         }
         query->err = query->count > 0 ? ERR_OK : ERR_NOT_FOUND;
     }
@@ -318,7 +324,7 @@ static void tell(struct loop_call *call)
         list_remove(&query->link);
         if (ask != NULL) {
             const struct names_found found = {query->addrs, query->count, query->valid,
-                                              query->other};
+                                              query->others, query->other_count};
             ask->query = NULL;
             ask->on_found(ask, query->err, &found);
         }

@@ -12,6 +12,7 @@
 enum {
     NAMES_HOST_MAX = 253, /* letters of a name; RFC 1035 section 2.3.4 */
     NAMES_ADDRS_MAX = 64, /* of one name; further ones are left out */
+    NAMES_TRIED_MAX = 16, /* of one name, by a client that needs a single connection */
     NAMES_ASKED_MAX = 512 /* look-ups at once */
 };
 
@@ -27,10 +28,15 @@ struct names_found {
     const struct net_addr *addrs;
     size_t count;
     clk_ns valid; /* the shortest TTL; 0: it was in /etc/hosts, or may not be kept */
-    /* Of a name with one address in each family: the IPv6 one, at which the same machine is reached
-     * when nobody listens at the first. Else none. */
-    struct net_addr other;
+    /* The IPv6 addresses of a name that also has IPv4 ones. */
+    const struct net_addr *others;
+    size_t other_count;
 };
+
+/* The addresses of both families with this port, in the order in which to try them: the families
+ * alternate (RFC 8305 section 4). Returns the count. */
+size_t names_list(const struct names_found *found, uint16_t port,
+                  struct net_addr ret_addrs[NAMES_TRIED_MAX]);
 
 struct names_ask {
     /* Private. */
@@ -48,6 +54,11 @@ void names_close(struct names *names, void (*on_closed)(void *self), void *self)
 void names_look_up(struct names *names, const char *host, struct names_ask *ask,
                    void (*on_found)(struct names_ask *ask, enum err err,
                                     const struct names_found *found));
+/* BLOCKS, for start-up and background threads. As net_resolve, but fails with ERR_TIMEOUT after a
+ * few seconds when the name servers do not respond. host may also be an address. */
+ERR_CHECKED enum err names_resolve(const char *host, uint16_t port,
+                                   struct net_addr ret_addrs[NAMES_TRIED_MAX], size_t *ret_count,
+                                   struct err_note *note);
 /* All that is being looked up is answered with ERR_CANCELED, later in the turn. */
 void names_give_up(struct names *names);
 /* on_found is not called. Does nothing when nothing is being looked up. */

@@ -102,6 +102,7 @@ static void free_probe(struct probe *probe)
     prober->unasked -= probe->was_asked ? 0 : 1;
     prober->probes--;
     mem_free(probe->host);
+    mem_free(probe->others);
     mem_free(probe);
     close_when_idle(prober);
 }
@@ -118,6 +119,24 @@ static void ask_at_address(struct probe *probe)
     }
 }
 
+/* The address that was used last stays the first one. */
+static void set_probe_addrs(struct probe *probe, struct net_addr *addrs, size_t count)
+{
+    size_t first = 0;
+    for (size_t i = 0; i < count; i++) {
+        first = net_addr_eq(&addrs[i], &probe->addr) ? i : first;
+    }
+    probe->addr = addrs[first];
+    addrs[first] = addrs[0];
+    mem_free(probe->others);
+    probe->others = count > 1 ? mem_alloc_array(count - 1, sizeof(*addrs)) : NULL;
+    for (size_t i = 1; i < count; i++) {
+        probe->others[i - 1] = addrs[i];
+    }
+    probe->other_count = (uint8_t)(count - 1);
+    probe->untried = probe->other_count;
+}
+
 static void on_host_found(struct names_ask *ask, enum err err, const struct names_found *found)
 {
     struct probe *probe = CONTAINER_OF(ask, struct probe, lookup);
@@ -126,8 +145,8 @@ static void on_host_found(struct names_ask *ask, enum err err, const struct name
         return;
     }
     clk_ns valid = found->valid < LOOKUP_VALID ? found->valid : LOOKUP_VALID;
-    probe->addr = net_addr_with_port(&found->addrs[0], probe->port);
-    probe->other = net_addr_with_port(&found->other, probe->port);
+    struct net_addr addrs[NAMES_TRIED_MAX];
+    set_probe_addrs(probe, addrs, names_list(found, probe->port, addrs));
     probe->known_until = loop_now(probe->prober->loop) + valid;
     ask_at_address(probe);
 }
@@ -163,7 +182,7 @@ static void take_turn(struct probe *probe)
     probe->asked_at = loop_now(prober->loop);
     probe->stalled_before = prober->stalled;
     probe->was_asked = true;
-    probe->tried_both = false;
+    probe->untried = probe->other_count;
     probe->state = PROBE_ASKING;
     if (probe->kind == &PROBE_SCRIPT) {
         probe->kind->ask(probe);
@@ -201,6 +220,22 @@ static void on_probe_time(struct loop_timer *timer)
     give_turns(turns);
 }
 
+/* "localhost" is never looked up, and its addresses reject a connection at once. */
+static bool shares_timeout(const struct probe *probe)
+{
+    return probe->known_until != CLK_NEVER && probe->other_count > 0;
+}
+
+clk_ns probe_connect_timeout(const struct probe *probe)
+{
+    clk_ns timeout = CLK_MS(probe->def.timeout_ms);
+    clk_ns spent = loop_now(probe->prober->loop) - probe->asked_at;
+    if (!shares_timeout(probe) || spent >= timeout) {
+        return timeout;
+    }
+    return http_connect_share(timeout - spent, probe->untried);
+}
+
 bool probe_connect(struct probe *probe, struct conn *conn, struct bytes protocols,
                    conn_connect_fn on_connect)
 {
@@ -214,7 +249,7 @@ bool probe_connect(struct probe *probe, struct conn *conn, struct bytes protocol
     if (tls != NULL && protocols.len > 0) {
         tls_offer(tls, protocols);
     }
-    conn_connect(conn, prober->loop, &probe->addr, tls, CLK_MS(probe->def.timeout_ms), on_connect);
+    conn_connect(conn, prober->loop, &probe->addr, tls, probe_connect_timeout(probe), on_connect);
     return true;
 }
 
@@ -334,15 +369,16 @@ const char *probe_error_text(enum err err)
 
 void probe_unreached(struct probe *probe, enum err err, const char *refusal)
 {
-    if (err == ERR_TIMEOUT || err == ERR_FULL || probe->is_stopped || probe->other.len == 0 ||
-        probe->tried_both || refusal[0] != '\0') {
+    bool is_late = loop_now(probe->prober->loop) - probe->asked_at >= CLK_MS(probe->def.timeout_ms);
+    if ((err == ERR_TIMEOUT && is_late) || err == ERR_FULL || probe->is_stopped ||
+        probe->untried == 0 || refusal[0] != '\0') {
         probe_fail(probe, refusal[0] != '\0' ? refusal : probe_error_text(err));
         return;
     }
     const struct net_addr before = probe->addr;
-    probe->addr = probe->other;
-    probe->other = before;
-    probe->tried_both = true;
+    struct net_addr *next = &probe->others[probe->other_count - probe->untried--];
+    probe->addr = *next;
+    *next = before;
     mem_free(probe->asking);
     probe->asking = NULL;
     ask_at_address(probe);
@@ -386,7 +422,8 @@ static void find_host(struct probe *probe)
                      : probe->kind != &PROBE_SCRIPT && split_host_port(at, host, &probe->port);
     probe->host = mem_strdup(found ? host : "");
     if (found && net_addr_make(bytes_of_str(host), probe->port, &probe->addr) == ERR_OK) {
-        probe->other = net_addr_other(bytes_of_str(host), probe->port);
+        struct net_addr addrs[] = {probe->addr, net_addr_other(bytes_of_str(host), probe->port)};
+        set_probe_addrs(probe, addrs, addrs[1].len > 0 ? 2 : 1);
         probe->known_until = CLK_NEVER;
     }
 }

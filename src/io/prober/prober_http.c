@@ -99,6 +99,7 @@ static void fetch_page(struct page_asking *page, enum http1_method method)
         .fields = page->fields,
         .field_count = page->field_count,
         .body = bytes_of(probe->def.body.data, has_body ? probe->def.body.len : 0),
+        .connect_timeout = page->moves == 0 ? probe_connect_timeout(probe) : 0,
         .timeout = page->answer_by > now ? page->answer_by - now : 1,
         .body_max = probe_output_max(probe),
         .cut_body = true,

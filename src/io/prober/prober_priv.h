@@ -77,11 +77,13 @@ struct probe {
     struct loop_timer timer;
     struct list turn;
     struct names_ask lookup;
-    void *asking;          /* the kind's, while it asks; freed at the end of that */
-    char *host;            /* owned; "": the definition names none */
-    struct net_addr addr;  /* with the definition's port */
-    struct net_addr other; /* where it may be reached when nobody listens at addr; or none */
-    clk_ns known_until;    /* the addresses, of a name */
+    void *asking;            /* the kind's, while it asks; freed at the end of that */
+    char *host;              /* owned; "": the definition names none */
+    struct net_addr addr;    /* with the definition's port */
+    struct net_addr *others; /* owned: the host's other addresses, in the order to try them */
+    uint8_t other_count;
+    uint8_t untried;    /* of the others, this time */
+    clk_ns known_until; /* the addresses, of a name */
     clk_ns asked_at;
     clk_ns stalled_before; /* the prober's, then */
     uint8_t excuses;       /* timeouts in a row that did not count */
@@ -91,11 +93,12 @@ struct probe {
     bool was_asked;
     bool has_passed; /* or warned, since it is run here or was registered again */
     bool is_spread;  /* it has its place in the interval */
-    bool tried_both; /* addresses, this time */
     bool is_stopped; /* freed when the asking has ended */
     uint8_t kept[];
 };
 
+/* How long to wait for a connection: less than the timeout while other addresses remain. */
+clk_ns probe_connect_timeout(const struct probe *probe);
 /* The asking is over. output may lie in probe->asking. */
 void probe_end(struct probe *probe, enum registry_status status, struct bytes output);
 /* The same, critical, with the kind's verb and the address before `why`. */

@@ -33,6 +33,7 @@ struct trip {
     char host[NAMES_HOST_MAX + 1];
     uint16_t port;
     struct names_ask lookup;
+    struct net_addr addrs[NAMES_TRIED_MAX];
     bool fetches;
     struct http_field fields[3];
     struct http_fetch fetch;
@@ -154,7 +155,7 @@ static void on_visited(struct http_fetch *fetch, enum err err)
     end_trip(trip, err, err == ERR_OK ? fetch->answer : bytes_of(NULL, 0), &note);
 }
 
-static void fetch_visited(struct trip *trip, const struct net_addr *addr)
+static void fetch_visited(struct trip *trip, size_t addr_count)
 {
     const struct bytes json = BYTES_LITERAL("application/json");
     const struct errand *errand = &trip->errand;
@@ -173,7 +174,9 @@ static void fetch_visited(struct trip *trip, const struct net_addr *addr)
     }
     trip->fetches = true;
     trip->fetch = (struct http_fetch){
-        .addr = net_addr_with_port(addr, trip->port),
+        .addr = trip->addrs[0],
+        .others = &trip->addrs[1],
+        .other_count = addr_count - 1,
         .method = errand->body.len > 0 ? HTTP1_METHOD_POST : HTTP1_METHOD_GET,
         .target = trip->target,
         .host = trip->url.authority,
@@ -196,7 +199,7 @@ static void on_visited_found(struct names_ask *ask, enum err err, const struct n
     struct trip *trip = CONTAINER_OF(ask, struct trip, lookup);
     struct err_note note = {.text = "the server's name has no address"};
     if (err == ERR_OK) {
-        fetch_visited(trip, &found->addrs[0]);
+        fetch_visited(trip, names_list(found, trip->port, trip->addrs));
     } else {
         end_trip(trip, err, bytes_of(NULL, 0), &note);
     }
@@ -245,7 +248,6 @@ void visit_start(struct visitor *visitor, struct visit *visit, const struct erra
     }
     struct trip *trip = mem_alloc(sizeof(*trip));
     struct err_note note = {.text = "this is no URL that can be asked"};
-    struct net_addr addr;
     trip->visitor = visitor;
     trip->visit = visit;
     buf_init(&trip->texts, VISIT_ERRAND_MAX);
@@ -253,8 +255,9 @@ void visit_start(struct visitor *visitor, struct visit *visit, const struct erra
     visit->trip = trip;
     if (!copy_errand(trip, errand)) {
         end_trip(trip, ERR_BAD_INPUT, bytes_of(NULL, 0), &note);
-    } else if (net_addr_make(bytes_of_str(trip->host), trip->port, &addr) == ERR_OK) {
-        fetch_visited(trip, &addr);
+    } else if (net_addr_make(bytes_of_str(trip->host), trip->port, trip->addrs) == ERR_OK) {
+        trip->addrs[1] = net_addr_other(bytes_of_str(trip->host), trip->port);
+        fetch_visited(trip, trip->addrs[1].len > 0 ? 2 : 1);
     } else {
         visitor->names = visitor->names != NULL ? visitor->names : names_new(visitor->loop);
         names_look_up(visitor->names, trip->host, &trip->lookup, on_visited_found);

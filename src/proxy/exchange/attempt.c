@@ -164,8 +164,7 @@ void gw_on_connected(struct gw_exchange *ex, enum err err)
         return;
     }
     const char *refusal = refusal_of(ex->upstream);
-    if (err != ERR_TIMEOUT && err != ERR_FULL && refusal == NULL && other->len > 0 &&
-        ex->elsewhere == 0) {
+    if (err != ERR_FULL && refusal == NULL && other->len > 0 && ex->elsewhere == 0) {
         ex->elsewhere = (uint8_t)other->sa.any.sa_family;
         gw_exchange_drop_upstream(ex);
         open_connection(ex);

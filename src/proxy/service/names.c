@@ -27,6 +27,12 @@ enum {
 #define NAME_KEPT   CLK_S(60)
 #define ANSWER_KEPT CLK_S(3600)
 
+/* One endpoint of a name. */
+struct gw_place {
+    struct net_addr addr;
+    struct net_addr other; /* of the other family, for when addr is unreachable; or none */
+};
+
 struct gw_name {
     struct map_node by_host;
     struct gateway_edge *edge;
@@ -38,8 +44,7 @@ struct gw_name {
     clk_ns found;  /* when it had addresses last */
     bool lost;     /* it was said that it has none */
     size_t count;
-    struct net_addr *addrs; /* owned */
-    struct net_addr other;  /* as in struct names_found */
+    struct gw_place *places; /* owned */
     struct bytes host;
     char text[];
 };
@@ -78,14 +83,14 @@ static void place_named(struct gw_given *given)
     const struct gw_name *name = given->name;
     struct gateway_endpoint_def defs[NAMES_ADDRS_MAX];
     for (size_t i = 0; i < name->count; i++) {
-        defs[i] =
-            (struct gateway_endpoint_def){.id = bytes_of(given->id, given->len),
-                                          .addr = net_addr_with_port(&name->addrs[i], given->port),
-                                          .other = net_addr_with_port(&name->other, given->port),
-                                          .host = name->host,
-                                          .down = given->down,
-                                          .weight = given->weight,
-                                          .release = given->release};
+        defs[i] = (struct gateway_endpoint_def){
+            .id = bytes_of(given->id, given->len),
+            .addr = net_addr_with_port(&name->places[i].addr, given->port),
+            .other = net_addr_with_port(&name->places[i].other, given->port),
+            .host = name->host,
+            .down = given->down,
+            .weight = given->weight,
+            .release = given->release};
     }
     recount(&given->service->unresolved, &given->unresolved, name->count == 0);
     gw_service_place(given->service, &given->endpoints, defs, name->count);
@@ -126,21 +131,34 @@ static void look_again(struct gw_name *name, clk_ns pause)
     look_at(name, loop_now(loop) + pause - rnd_below(loop_rnd(loop), pause / 4));
 }
 
+/* Pairs the addresses of the two families, so that each of them belongs to an endpoint. */
+static struct gw_place place_of(const struct names_found *found, size_t i)
+{
+    if (i >= found->count) {
+        return (struct gw_place){found->others[i], found->addrs[i % found->count]};
+    }
+    return found->other_count > 0
+               ? (struct gw_place){found->addrs[i], found->others[i % found->other_count]}
+               : (struct gw_place){.addr = found->addrs[i]};
+}
+
 static void set_addrs(struct gw_name *name, const struct names_found *found)
 {
-    bool same = name->count == found->count && net_addr_eq(&name->other, &found->other);
-    for (size_t i = 0; same && i < found->count; i++) {
-        same = net_addr_eq(&name->addrs[i], &found->addrs[i]);
+    size_t count = found->count > found->other_count ? found->count : found->other_count;
+    bool same = name->count == count;
+    for (size_t i = 0; same && i < count; i++) {
+        const struct gw_place place = place_of(found, i);
+        same = net_addr_eq(&name->places[i].addr, &place.addr) &&
+               net_addr_eq(&name->places[i].other, &place.other);
     }
     if (same) {
         return;
     }
-    mem_free(name->addrs);
-    name->addrs = mem_alloc_array(found->count, sizeof(*name->addrs));
-    name->count = found->count;
-    name->other = found->other;
-    for (size_t i = 0; i < found->count; i++) {
-        name->addrs[i] = found->addrs[i];
+    mem_free(name->places);
+    name->places = mem_alloc_array(count, sizeof(*name->places));
+    name->count = count;
+    for (size_t i = 0; i < count; i++) {
+        name->places[i] = place_of(found, i);
     }
     LIST_FOREACH (link, &name->users) {
         place_named(CONTAINER_OF(link, struct gw_given, of_name));
@@ -237,7 +255,7 @@ static void name_as(struct gw_given *given, struct gw_name *name)
         loop_timer_cancel(before->edge->loop, &before->again);
         names_cancel(&before->ask);
         map_remove(&before->edge->names, &before->by_host);
-        mem_free(before->addrs);
+        mem_free(before->places);
         mem_free(before);
     }
 }

@@ -53,7 +53,8 @@ struct real_peer {
     bool busy; /* with a batch */
     bool fetches;
     bool fails;
-    uint32_t failures; /* each takes the next address of its name */
+    struct net_addr addrs[NAMES_TRIED_MAX];
+    uint32_t failures; /* each starts at the next address of its name */
 };
 
 struct eureka_peers {
@@ -262,10 +263,14 @@ static void on_batch_answered(struct http_fetch *fetch, enum err err)
     }
 }
 
-static void send_batch(struct real_peer *peer, const struct net_addr *addr)
+static void send_batch(struct real_peer *peer, size_t addr_count)
 {
     const struct eureka_server *server = &peer->server;
-    peer->fetch = (struct http_fetch){.addr = net_addr_with_port(addr, server->port),
+    const struct net_addr first = peer->addrs[peer->failures % addr_count];
+    peer->addrs[peer->failures % addr_count] = peer->addrs[0];
+    peer->fetch = (struct http_fetch){.addr = first,
+                                      .others = &peer->addrs[1],
+                                      .other_count = addr_count - 1,
                                       .method = HTTP1_METHOD_POST,
                                       .target = bytes_of_str(peer->target),
                                       .host = bytes_of_str(server->authority),
@@ -286,7 +291,7 @@ static void on_peer_found(struct names_ask *ask, enum err err, const struct name
 {
     struct real_peer *peer = CONTAINER_OF(ask, struct real_peer, lookup);
     if (err == ERR_OK) {
-        send_batch(peer, &found->addrs[peer->failures % found->count]);
+        send_batch(peer, names_list(found, peer->server.port, peer->addrs));
     } else {
         end_batch(peer, "no address was found for its name");
     }
@@ -295,13 +300,14 @@ static void on_peer_found(struct names_ask *ask, enum err err, const struct name
 static void on_peer_timer(struct loop_timer *timer)
 {
     struct real_peer *peer = CONTAINER_OF(timer, struct real_peer, timer);
-    struct net_addr addr;
+    const struct bytes host = bytes_of_str(peer->server.host);
     peer->busy = true;
     enum err err = node_peek(peer->all->door->door.web->edge, CATALOG_GROUP, write_batch, peer);
     if (err != ERR_OK || list_empty(&peer->sent)) {
         end_batch(peer, err != ERR_OK ? err_text(err) : NULL);
-    } else if (net_addr_make(bytes_of_str(peer->server.host), peer->server.port, &addr) == ERR_OK) {
-        send_batch(peer, &addr);
+    } else if (net_addr_make(host, peer->server.port, peer->addrs) == ERR_OK) {
+        peer->addrs[1] = net_addr_other(host, peer->server.port);
+        send_batch(peer, peer->addrs[1].len > 0 ? 2 : 1);
     } else {
         names_look_up(peer->all->names, peer->server.host, &peer->lookup, on_peer_found);
     }

@@ -1,0 +1,65 @@
+/* A blocking lookup with a time limit; see names.h.
+ *
+ * Place: io/names. getaddrinfo cannot be interrupted, so c-ares goes first. When c-ares fails
+ * quickly, the name servers do not hang, and getaddrinfo gets its turn: it also knows the other
+ * sources in nsswitch.conf, such as mDNS. */
+#include "names/names.h"
+
+#define RESOLVE_PATIENCE CLK_MS(2500) /* c-ares repeats a lost query after 2 s */
+
+struct resolving {
+    struct names_ask ask;
+    uint16_t port;
+    struct net_addr *addrs;
+    size_t count;
+    bool answered;
+    bool closed;
+};
+
+static void on_resolved(struct names_ask *ask, enum err err, const struct names_found *found)
+{
+    struct resolving *resolving = CONTAINER_OF(ask, struct resolving, ask);
+    resolving->answered = true;
+    resolving->count = err == ERR_OK ? names_list(found, resolving->port, resolving->addrs) : 0;
+}
+
+static void on_resolving_closed(void *self)
+{
+    ((struct resolving *)self)->closed = true;
+}
+
+enum err names_resolve(const char *host, uint16_t port, struct net_addr ret_addrs[NAMES_TRIED_MAX],
+                       size_t *ret_count, struct err_note *note)
+{
+    const struct loop_config config = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 2};
+    struct resolving resolving = {.port = port, .addrs = ret_addrs};
+    struct loop *loop = NULL;
+    if (net_addr_make(bytes_of_str(host), port, &ret_addrs[0]) == ERR_OK) {
+        *ret_count = 1;
+        return ERR_OK;
+    }
+    enum err err = loop_new(&config, &loop, note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    struct names *names = names_new(loop);
+    clk_ns until = loop_now(loop) + RESOLVE_PATIENCE;
+    names_look_up(names, host, &resolving.ask, on_resolved);
+    while (!resolving.answered && loop_now(loop) < until) {
+        loop_turn(loop, until - loop_now(loop));
+    }
+    names_cancel(&resolving.ask);
+    names_close(names, on_resolving_closed, &resolving);
+    while (!resolving.closed) {
+        loop_turn(loop, CLK_NEVER);
+    }
+    loop_free(loop);
+    if (!resolving.answered) {
+        return err_note_set(note, ERR_TIMEOUT, "look up %s: the name servers do not respond", host);
+    }
+    if (resolving.count == 0) {
+        return net_resolve(host, port, ret_addrs, NAMES_TRIED_MAX, ret_count, note);
+    }
+    *ret_count = resolving.count;
+    return ERR_OK;
+}

@@ -1,0 +1,94 @@
+/* Chooses a reachable address of a host; see reach.h.
+ *
+ * Place: io. Source: RFC 8305 section 5: an attempt starts when the previous one has failed or has
+ * taken 250 ms, and the earlier attempts continue. */
+#include "names/reach.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <unistd.h>
+
+enum {
+    ATTEMPT_DELAY_MS = 250
+};
+
+/* -1: the attempt has failed already. */
+static int start_attempt(const struct net_addr *addr)
+{
+    int fd = -1;
+    if (net_socket(addr, &fd) != ERR_OK) {
+        return -1;
+    }
+    if (connect(fd, &addr->sa.any, addr->len) != 0 && errno != EINPROGRESS) {
+        (void)close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+/* Closes the attempts that have ended. True: one has connected, and *ret_index is set. */
+static bool collect_attempts(struct pollfd *attempts, size_t count, size_t *pending,
+                             size_t *ret_index)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (attempts[i].fd < 0 || attempts[i].revents == 0) {
+            continue;
+        }
+        if ((attempts[i].revents & (POLLERR | POLLHUP)) == 0) {
+            *ret_index = i;
+            return true;
+        }
+        (void)close(attempts[i].fd);
+        attempts[i].fd = -1;
+        (*pending)--;
+    }
+    return false;
+}
+
+/* 0 also when no address accepts. */
+static size_t first_reachable(const struct reach *reach, clk_ns timeout)
+{
+    struct pollfd attempts[REACH_ADDRS_MAX];
+    size_t started = 0;
+    size_t pending = 0;
+    size_t index = 0;
+    for (clk_ns waited = 0; waited < timeout && (pending > 0 || started < reach->count);) {
+        if (started < reach->count) {
+            int fd = start_attempt(&reach->addrs[started]);
+            attempts[started++] = (struct pollfd){.fd = fd, .events = POLLOUT};
+            pending += fd >= 0 ? 1 : 0;
+        }
+        if (pending > 0 && poll(attempts, started, ATTEMPT_DELAY_MS) <= 0) {
+            waited += CLK_MS(ATTEMPT_DELAY_MS);
+        } else if (collect_attempts(attempts, started, &pending, &index)) {
+            break;
+        }
+    }
+    for (size_t i = 0; i < started; i++) {
+        if (attempts[i].fd >= 0) {
+            (void)close(attempts[i].fd);
+        }
+    }
+    return index;
+}
+
+enum err reach_find(const char *host, uint16_t port, clk_ns timeout, struct reach *ret_reach,
+                    struct err_note *note)
+{
+    struct reach reach = {.count = 0};
+    enum err err = net_addr_make(bytes_of_str(host), port, &reach.addrs[0]);
+    if (err == ERR_OK) {
+        reach.addrs[1] = net_addr_other(bytes_of_str(host), port);
+        reach.count = reach.addrs[1].len > 0 ? 2 : 1;
+    } else {
+        err = net_resolve(host, port, reach.addrs, REACH_ADDRS_MAX, &reach.count, note);
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
+    size_t index = reach.count > 1 ? first_reachable(&reach, timeout) : 0;
+    *ret_reach = reach;
+    ret_reach->addrs[0] = reach.addrs[index];
+    ret_reach->addrs[index] = reach.addrs[0];
+    return ERR_OK;
+}

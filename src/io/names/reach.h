@@ -1,0 +1,25 @@
+/* Chooses a reachable address of a host, for blocking clients such as the command line.
+ *
+ * Place: io, over net/net.h. Never on a thread that runs a loop. */
+#ifndef NAMES_REACH_H
+#define NAMES_REACH_H
+
+#include "clk/clk.h"
+#include "net/net.h"
+
+enum {
+    REACH_ADDRS_MAX = 16
+};
+
+struct reach {
+    struct net_addr addrs[REACH_ADDRS_MAX];
+    size_t count; /* at least 1 */
+};
+
+/* Lists the IPv4 and IPv6 addresses of a name or address. If there are several, the first one that
+ * accepts a TCP connection within `timeout` is moved to the front. Errors as net_resolve; it is no
+ * error when none accepts. */
+ERR_CHECKED enum err reach_find(const char *host, uint16_t port, clk_ns timeout,
+                                struct reach *ret_reach, struct err_note *note);
+
+#endif
