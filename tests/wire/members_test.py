@@ -376,7 +376,7 @@ def a_second_node_with_an_id_cuts_nobody_off_in_the_status():
         check("refused a second connection of node 1" in said() and "no connection with" not in said(), said())
 
 
-def a_node_that_moved_without_a_word_says_that_nobody_reaches_it():
+def a_node_that_moved_without_a_word_dials_the_others():
     with rig.Cluster(PROGRAM) as cluster:
         *others, old = cluster.nodes
         old.kill()
@@ -386,13 +386,9 @@ def a_node_that_moved_without_a_word_says_that_nobody_reaches_it():
         moved = rig.Node(PROGRAM, old.number, ports, old.directory, peers)
         cluster.nodes[2] = moved
         moved.start()
-        wait_until("it says why it is alone", lambda: json.dumps(moved.status() or {}).count("another address") == 2, 30)
+        wait_until("it is back", lambda: moved.put("k", "v"), 30)
         for node in others:
-            node.stop()
-            node.start(peers=peers)
-            cluster.wait_leader()
-        wait_until("it is back", lambda: "another address" not in json.dumps(moved.status() or {}) and
-                   moved.put("k", "v"), 30)
+            wait_until("its address is listed", lambda n=node: n.members()[2]["peer_address"] == f"127.0.0.1:{moved.peer}")
 
 
 def who_was_missed_and_leads_is_alive():
@@ -643,7 +639,7 @@ CASES = [one_three_five_three_under_load, who_was_removed_hears_it_and_can_come_
          frozen_nodes_cost_the_status_one_wait_together, a_node_that_was_removed_while_it_was_dead_says_so,
          the_leader_that_is_told_to_go_says_that_it_has_gone,
          a_second_node_with_an_id_cuts_nobody_off_in_the_status,
-         a_node_that_moved_without_a_word_says_that_nobody_reaches_it, who_was_missed_and_leads_is_alive,
+         a_node_that_moved_without_a_word_dials_the_others, who_was_missed_and_leads_is_alive,
          a_wiped_node_gets_its_vote_back_on_its_new_disk, a_busy_heir_is_asked_again, leadership_goes_where_it_is_sent,
          a_rolling_restart_fails_no_request_that_is_tried_twice,
          a_cluster_that_grew_starts_again_without_being_told_who_it_is, a_join_that_is_cut_short_is_repeated,

@@ -11,6 +11,7 @@
 #define AGENT_CONF_AGENT_CONF_H
 
 #include "config/config.h"
+#include "config/config_address.h"
 
 #include <jansson.h>
 
@@ -20,9 +21,6 @@ enum {
     AGENT_CONF_PATH_MAX = 320,
     AGENT_CONF_PORT_OFF = -1
 };
-
-/* RFC 1918, 6598, 4193. */
-#define AGENT_CONF_PRIVATE_NETWORKS "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10,fc00::/7"
 
 struct agent_conf_list {
     const char *at[AGENT_CONF_LIST_MAX];

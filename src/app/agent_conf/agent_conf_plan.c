@@ -3,6 +3,7 @@
 
 #include "consul/consul_agents.h"
 #include "member/member.h"
+#include "names/names.h"
 #include "secret/secret.h"
 #include "text/text.h"
 #include "json/json_in.h"
@@ -55,9 +56,14 @@ enum err agent_conf_resolve(const char *join, uint16_t port, struct net_addr *re
     if (err != ERR_OK || port == 0 || strpbrk(host, " ,{/") != NULL) {
         return err_note_set(note, ERR_BAD_INPUT, "\"%s\" is not HOST or HOST:PORT", join);
     }
-    return net_addr_make(bytes_of_str(host), port, ret_addrs) == ERR_OK
-               ? ERR_OK
-               : net_resolve(host, port, ret_addrs, max, ret_count, note);
+    struct net_addr addrs[NAMES_TRIED_MAX];
+    size_t count = 0;
+    err = names_resolve(host, port, addrs, &count, note);
+    if (err == ERR_OK) {
+        *ret_count = count < max ? count : max;
+        memcpy(ret_addrs, addrs, *ret_count * sizeof(*addrs));
+    }
+    return err;
 }
 
 /* ---- what it is ------------------------------------------------------------------------------ */
@@ -225,12 +231,32 @@ static enum err agent_conf_plan_joins(const struct agent_conf *conf, struct net_
     return ERR_OK;
 }
 
+/* The hosts of -retry-join, without their ports, which are those for agents. */
+static void agent_conf_plan_seeds(struct agent_conf *conf)
+{
+    struct buf list;
+    buf_init(&list, (size_t)AGENT_CONF_LIST_MAX * (JOIN_HOST_MAX + 1));
+    struct writer w = writer_of(&list);
+    for (size_t i = 0; i < conf->joins.count; i++) {
+        struct bytes text = text_trim(bytes_of_str(conf->joins.at[i]));
+        struct net_addr addr;
+        write_raw(&w, bytes_of_str(i > 0 ? "," : ""));
+        write_raw(&w, net_addr_make(text, 0, &addr) == ERR_OK ? text : text_host_of(text));
+    }
+    conf->config.seeds = list.len > 0 ? agent_conf_keep(conf, buf_bytes(&list)) : NULL;
+    buf_done(&list);
+}
+
 /* Consul takes the machine's private address when it is told none. So it is here for who may listen
  * beyond loopback, but the way to the others is the better guess. */
 static enum err agent_conf_guess_own(struct agent_conf *conf, const struct net_addr *far,
                                      bool guarded, struct net_addr *ret_own, struct err_note *note)
 {
     if (far->len > 0 && net_addr_toward(far, ret_own) == ERR_OK) {
+        return ERR_OK;
+    }
+    if (guarded && conf->server && config_member_address(conf->config.data, NULL, 0, ret_own) &&
+        !net_addr_is_loopback(ret_own)) {
         return ERR_OK;
     }
     if (guarded && !conf->dev &&
@@ -430,6 +456,7 @@ enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_plan *ret_pl
     struct agent_conf_plan plan = {.http_count = 0};
     struct config *config = &conf->config;
     enum err err = agent_conf_plan_role(conf, note);
+    config->data = config->data != NULL ? config->data : agent_conf_file(conf, "flotilla");
     err = err == ERR_OK ? agent_conf_plan_acl(conf, note) : err;
     err = err == ERR_OK ? agent_conf_plan_meta(conf, note) : err;
     err = err == ERR_OK ? agent_conf_plan_keys(conf, &plan.keys, note) : err;
@@ -440,7 +467,7 @@ enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_plan *ret_pl
     if (err != ERR_OK) {
         return err;
     }
-    config->data = config->data != NULL ? config->data : agent_conf_file(conf, "flotilla");
+    agent_conf_plan_seeds(conf);
     config->zookeeper = config->zookeeper != NULL ? config->zookeeper : "off";
     config->eureka = config->eureka != NULL ? config->eureka : "off";
     config->nats.addr = config->nats.addr != NULL ? config->nats.addr : "off";

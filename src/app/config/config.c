@@ -730,10 +730,14 @@ static enum err plan_lease(const struct config *config, struct node_cfg *cfg, st
     return ERR_OK;
 }
 
-enum err config_plan(const struct config *config, struct server_plan *ret_plan,
+enum err config_plan(const struct config *given, struct server_plan *ret_plan,
                      struct err_note *note)
 {
+    struct config settled = *given;
+    const struct config *config = &settled;
+    char own[NODE_HOST_PORT_MAX];
     enum err err = config_check_numbers(config, note);
+    err = err == ERR_OK ? config_settle_self(&settled, own, note) : err;
     if (err != ERR_OK) {
         return err;
     }

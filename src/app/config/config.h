@@ -113,6 +113,8 @@ struct config {
     const char *advertise;   /* a name or address of this machine; NULL: that of peer_listen */
     const char *peer_listen; /* NULL: what peers says of id, else 127.0.0.1:8300 */
     bool peer_everywhere;    /* with a secret: on all addresses; peer_listen is what others dial */
+    const char *seeds;       /* no flag: as in node_cfg */
+    bool starts_server;      /* no flag: config_plan may wait for the node's own name, and log */
     const char *secret_file; /* NULL: none */
     bool insecure_clients;
     bool enable_script_checks;

@@ -1,28 +1,46 @@
 /* Who the other nodes are: the first members of a cluster, or those of a running one. */
 #include "config/config_priv.h"
 
+#include "config/config_address.h"
 #include "text/text.h"
 
+#include <stdio.h>
 #include <string.h>
+
+/* An address is checked and normalised in place. A name is looked up later, by the node. */
+static enum err plan_other_node(const struct config *config, const char *flag,
+                                char text[NODE_HOST_PORT_MAX], struct err_note *note)
+{
+    char host[NODE_HOST_PORT_MAX];
+    struct net_addr addr;
+    uint16_t port = 0;
+    if (config_split_name(text, host, &port)) {
+        (void)snprintf(text, NODE_HOST_PORT_MAX, "%.249s:%u", host, port);
+        return ERR_OK;
+    }
+    enum err err = config_plan_node_address(config, flag, text, &addr, note);
+    if (err == ERR_OK) {
+        (void)net_addr_format(&addr, text);
+    }
+    return err;
+}
 
 static enum err plan_one_peer(const struct config *config, struct bytes text, struct node_cfg *cfg,
                               struct err_note *note)
 {
     size_t equals = bytes_find(text, '=');
     uint64_t id = 0;
-    char peer[NODE_ADDR_MAX];
+    char peer[NODE_HOST_PORT_MAX];
     if (equals == text.len || text_parse_u64(bytes_of(text.data, equals), &id) != ERR_OK ||
         id == 0 || id > NODE_ID_MAX ||
         bytes_to_cstr(bytes_from(text, equals + 1), peer, sizeof(peer)) != ERR_OK) {
         return err_note_set(note, ERR_BAD_INPUT, "--peers: \"%.*s\" is not like 1=127.0.0.1:8300",
                             BYTES_PRINT(text));
     }
-    struct net_addr addr;
-    enum err err = config_plan_node_address(config, "peers", peer, &addr, note);
+    enum err err = plan_other_node(config, "peers", peer, note);
     if (err != ERR_OK) {
         return err;
     }
-    (void)net_addr_format(&addr, peer);
     if (cfg->peer_count == NODE_PEERS_MAX) {
         return err_note_set(note, ERR_BAD_INPUT, "--peers: a cluster begins with 1, 3 or 5 nodes");
     }
@@ -54,13 +72,19 @@ static enum err plan_own_id(struct node_cfg *cfg, struct err_note *note)
                         cfg->peer_addr);
 }
 
-static enum err plan_own_peer(const struct node_cfg *cfg, struct err_note *note)
+/* The entry may be a name, or a member's former address. */
+static enum err plan_own_peer(struct node_cfg *cfg, struct err_note *note)
 {
     for (uint32_t i = 0; i < cfg->peer_count; i++) {
         if (cfg->peers[i].id != cfg->id) {
             continue;
         }
-        if (strcmp(cfg->peers[i].peer_addr, cfg->peer_addr) == 0) {
+        char host[NODE_HOST_PORT_MAX];
+        uint16_t port = 0;
+        if (strcmp(cfg->peers[i].peer_addr, cfg->peer_addr) == 0 ||
+            config_split_name(cfg->peers[i].peer_addr, host, &port) ||
+            config_member_id(cfg->data_dir) == cfg->id) {
+            memcpy(cfg->peers[i].peer_addr, cfg->peer_addr, sizeof(cfg->peer_addr));
             return ERR_OK;
         }
         return err_note_set(note, ERR_BAD_INPUT,
@@ -80,31 +104,31 @@ static enum err plan_joins(const struct config *config, struct node_cfg *cfg, st
     cfg->worker = config->worker;
     struct bytes rest = bytes_of_str(config->join);
     for (struct bytes one; text_next_item(&rest, &one);) {
-        char text[NODE_ADDR_MAX];
-        struct net_addr addr;
+        char text[NODE_HOST_PORT_MAX];
         if (bytes_to_cstr(one, text, sizeof(text)) != ERR_OK) {
             return err_note_set(note, ERR_BAD_INPUT, "--join: an address is too long");
         }
-        enum err err = config_plan_node_address(config, "join", text, &addr, note);
+        enum err err = plan_other_node(config, "join", text, note);
         if (err != ERR_OK) {
             return err;
         }
         if (cfg->join_count == NODE_JOINS_MAX) {
             return err_note_set(note, ERR_BAD_INPUT, "--join: at most %d members", NODE_JOINS_MAX);
         }
-        if (strcmp(text, cfg->peer_addr) == 0) {
+        if (strcmp(text, cfg->peer_addr) == 0 && config_member_id(cfg->data_dir) == 0) {
             return err_note_set(note, ERR_BAD_INPUT,
                                 "--join: %s is where this node itself listens for the others: give "
                                 "it another address with --peer-listen",
                                 text);
         }
-        (void)net_addr_format(&addr, cfg->joins[cfg->join_count++]);
+        memcpy(cfg->joins[cfg->join_count++], text, sizeof(text));
     }
     return ERR_OK;
 }
 
 enum err config_plan_peers(const struct config *config, struct node_cfg *cfg, struct err_note *note)
 {
+    cfg->seeds = config->seeds;
     if (config->join != NULL) {
         return plan_joins(config, cfg, note);
     }

@@ -40,6 +40,12 @@ ERR_CHECKED enum err config_plan_tls(const struct config *config, struct server_
 /* text NULL: none. */
 ERR_CHECKED enum err config_plan_prefixes(const char *flag, const char *text,
                                           struct net_prefixes *ret_prefixes, struct err_note *note);
+/* Whether the text is NAME:PORT, with a host name that needs a lookup. */
+bool config_split_name(const char *text, char host[NODE_HOST_PORT_MAX], uint16_t *ret_port);
+/* Sets id and peer_listen where they depend on a lookup or on the data directory; peer_listen may
+ * point to `own` afterwards. */
+ERR_CHECKED enum err config_settle_self(struct config *config, char own[NODE_HOST_PORT_MAX],
+                                        struct err_note *note);
 ERR_CHECKED enum err config_plan_peers(const struct config *config, struct node_cfg *cfg,
                                        struct err_note *note);
 ERR_CHECKED enum err config_plan_dns(const struct config *config, struct server_plan *plan,

@@ -6,6 +6,8 @@
 #include "file/file.h"
 #include "file/typed.h"
 #include "join/join_priv.h"
+#include "names/names.h"
+#include "text/text.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -173,14 +175,25 @@ static int clear_stopped(const struct join_work *work, uint64_t storage_before)
     return CLIENT_OK;
 }
 
-static int replace_node(struct join_work *work, const struct net_addr *member, uint64_t storage_id)
+/* A name goes into the settings as it is, so that the node can look it up again. */
+static const char *member_setting(const char *given, const struct net_addr *member,
+                                  char text[NODE_HOST_PORT_MAX])
 {
-    char text[NET_ADDR_TEXT_MAX];
+    struct bytes host = text_host_of(bytes_of_str(given));
+    if (!names_is_host(host) || text_is_this_machine(host)) {
+        return net_addr_format(member, text);
+    }
+    (void)snprintf(text, NODE_HOST_PORT_MAX, "%.*s:%u", BYTES_PRINT(host), net_addr_port(member));
+    return text;
+}
+
+static int replace_node(struct join_work *work, const char *member, uint64_t storage_id)
+{
     struct err_note note = {{0}};
     const struct site_setting settings[] = {
         {"id", NULL},
         {"peers", NULL},
-        {"join", net_addr_format(member, text)},
+        {"join", member},
         {"peer-listen", work->own_text},
         {"secret-file", work->site->secret_path},
         {"worker", "true"}, /* the last */
@@ -192,7 +205,7 @@ static int replace_node(struct join_work *work, const struct net_addr *member, u
     if (code != CLIENT_OK) {
         return code;
     }
-    (void)printf("%s answers and has this secret. This machine joins as %s.\n", text,
+    (void)printf("%s answers and has this secret. This machine joins as %s.\n", member,
                  work->own_text);
     if (work->site->has_unit && site_unit_do("stop", &note) != ERR_OK) {
         return join_fail(work, CLIENT_FAILED, "%s", note.text);
@@ -283,6 +296,7 @@ static int await_membership(struct join_work *work)
 static int join_cluster(struct join_work *work, const char *address)
 {
     struct net_addr member;
+    char text[NODE_HOST_PORT_MAX];
     struct identity identity = {0};
     struct err_note note = {{0}};
     int code = join_read_address(work, address, SITE_PEER_PORT, &member);
@@ -304,8 +318,9 @@ static int join_cluster(struct join_work *work, const char *address)
                        work->site->plan.node.peer_addr);
         (void)printf("This machine has joined before: nothing is changed.\n");
     } else {
-        code = err == ERR_OK ? replace_node(work, &member, identity.storage_id)
-                             : join_fail(work, CLIENT_FAILED, "%s", note.text);
+        code = err == ERR_OK
+                   ? replace_node(work, member_setting(address, &member, text), identity.storage_id)
+                   : join_fail(work, CLIENT_FAILED, "%s", note.text);
     }
     bool runs = false;
     code = code == CLIENT_OK ? join_start(work, &runs) : code;

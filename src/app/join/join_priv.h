@@ -24,7 +24,7 @@ int join_work_run(const char *title, const struct join_options *options,
                   int (*run)(struct join_work *work, const char *word), const char *word);
 int join_fail(const struct join_work *work, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* HOST[:PORT]; a name is looked up. */
+/* HOST[:PORT]. Of the addresses of a name, one that accepts connections is preferred. */
 int join_read_address(const struct join_work *work, const char *text, uint16_t port,
                       struct net_addr *ret_addr);
 /* Where the settings have the node listen for the others. */

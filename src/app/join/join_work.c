@@ -1,6 +1,7 @@
 /* What `flotilla invite` and `join` share; see join_priv.h. */
 #include "join/join_priv.h"
 
+#include "names/reach.h"
 #include "ports/ports.h"
 #include "text/text.h"
 
@@ -57,7 +58,7 @@ int join_read_address(const struct join_work *work, const char *text, uint16_t p
 {
     char host[JOIN_HOST_MAX];
     struct err_note note = {{0}};
-    size_t count = 0;
+    struct reach reach;
     if (net_addr_make(bytes_of_str(text), port, ret_addr) == ERR_OK) {
         return CLIENT_OK;
     }
@@ -68,10 +69,11 @@ int join_read_address(const struct join_work *work, const char *text, uint16_t p
         return join_fail(work, CLIENT_USAGE, "\"%s\" is no address like 10.0.0.1 or 10.0.0.1:%d",
                          text, SITE_PEER_PORT);
     }
-    return net_addr_make(bytes_of_str(host), port, ret_addr) == ERR_OK ||
-                   net_resolve(host, port, ret_addr, 1, &count, &note) == ERR_OK
-               ? CLIENT_OK
-               : join_fail(work, CLIENT_UNREACHABLE, "%s: give the machine's address", note.text);
+    if (reach_find(host, port, CLK_S(5), &reach, &note) != ERR_OK) {
+        return join_fail(work, CLIENT_UNREACHABLE, "%s: give the machine's address", note.text);
+    }
+    *ret_addr = reach.addrs[0];
+    return CLIENT_OK;
 }
 
 struct net_addr join_present_address(const struct join_work *work)

@@ -8,7 +8,10 @@
  *   another count, and it names itself   the first 3 by address (of 2: one) found; others join
  *   another count                        it joins
  *
- * A data directory that knows its members needs none of that. */
+ * A data directory that knows its members needs none of that, and no name has to resolve. The node
+ * gets the routes as seeds, and looks them up whenever a peer is disconnected. */
+#include "config/config_address.h"
+#include "names/names.h"
 #include "nats_conf/nats_conf_priv.h"
 #include "text/text.h"
 
@@ -35,6 +38,10 @@ struct meeting {
     struct net_addr all[ROUTES_MAX + 1];
     size_t count;
     bool names_itself;
+    bool is_member;   /* the routes are not looked up */
+    struct buf seeds; /* "HOST:PORT,..." of the routes, except this server's own */
+    size_t seed_count;
+    size_t join_len; /* of the seeds that --join can take */
 };
 
 static const char *keep_address(struct nats_conf *conf, const struct net_addr *addr)
@@ -67,22 +74,47 @@ static enum err look_up_host(struct bytes host, uint16_t port, int tries, struct
     return err;
 }
 
+/* The node's data directory, also before plan_store; NULL: it depends on the port. */
+static const char *data_of(const struct nats_conf *conf, char path[TEXT_BYTES_MAX])
+{
+    if (conf->config.data != NULL || conf->store_dir == NULL) {
+        return conf->config.data;
+    }
+    (void)snprintf(path, TEXT_BYTES_MAX, "%s/flotilla", conf->store_dir);
+    return path;
+}
+
+/* A host that stands for this server. A member starts even when that name does not resolve. */
+static enum err look_up_self(const struct nats_conf *conf, const char *host, uint16_t port,
+                             int tries, struct net_addr *ret_addr, struct err_note *note)
+{
+    char path[TEXT_BYTES_MAX];
+    struct net_addr addrs[NAMES_TRIED_MAX];
+    struct err_note why = {{0}};
+    size_t count = 0;
+    const char *data = data_of(conf, path);
+    bool is_lost = names_is_host(bytes_of_str(host)) && config_member_id(data) != 0 &&
+                   names_resolve(host, port, addrs, &count, &why) != ERR_OK;
+    return is_lost && config_member_address(data, NULL, port, ret_addr)
+               ? ERR_OK
+               : look_up_host(bytes_of_str(host), port, tries, ret_addr, note);
+}
+
 /* host NULL: all addresses. */
-static enum err settle_place(const char *host, const char *port, struct net_addr *ret_addr,
-                             struct err_note *note)
+static enum err settle_place(const struct nats_conf *conf, const char *host, const char *port,
+                             struct net_addr *ret_addr, struct err_note *note)
 {
     uint64_t number = 0;
     bool is_any = text_parse_u64(bytes_of_str(port), &number) != ERR_OK;
     enum err err =
-        look_up_host(bytes_of_str(host != NULL ? host : ""), (uint16_t)number, 1, ret_addr, note);
+        look_up_self(conf, host != NULL ? host : "", (uint16_t)number, 1, ret_addr, note);
     return err == ERR_OK && is_any ? net_settle(ret_addr, note) : err;
 }
 
-/* "nats://user:password@host:6222", or any part of it with the host. */
-static enum err look_up_url(struct bytes url, uint16_t port, int tries, struct net_addr *ret_addr,
+/* "nats://user:password@host:6222", or any part of it with the host. *port stays if it has none. */
+static enum err split_route(struct bytes url, char host[NODE_HOST_PORT_MAX], uint16_t *port,
                             struct err_note *note)
 {
-    char host[NODE_HOST_PORT_MAX];
     url.len -= url.len > 0 && url.data[url.len - 1] == '/' ? 1 : 0;
     for (size_t at = url.len; at > 0; at--) {
         if (url.data[at - 1] == '@' || url.data[at - 1] == '/') {
@@ -90,8 +122,10 @@ static enum err look_up_url(struct bytes url, uint16_t port, int tries, struct n
             break;
         }
     }
-    bool has_port = text_parse_host_port(url, host, sizeof(host), &port) == ERR_OK;
-    return look_up_host(has_port ? bytes_of_str(host) : url, port, tries, ret_addr, note);
+    return text_parse_host_port(url, host, NODE_HOST_PORT_MAX, port) == ERR_OK ||
+                   bytes_to_cstr(url, host, NODE_HOST_PORT_MAX) == ERR_OK
+               ? ERR_OK
+               : err_note_set(note, ERR_BAD_INPUT, "the name of a host is too long");
 }
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
@@ -110,33 +144,61 @@ static bool is_own_route(const struct meeting *m, const struct net_addr *route)
     return net_addr_is_loopback(route) || net_addr_eq(&way, route);
 }
 
+static enum err add_route_seed(struct meeting *m, const char *host, uint16_t port)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    struct net_addr addr;
+    const char *comma = m->seeds.len > 0 ? "," : "";
+    bool is_address = net_addr_make(bytes_of_str(host), port, &addr) == ERR_OK;
+    enum err err = host[0] == '\0' || (is_address && net_addr_is_any(&addr))
+                       ? buf_printf(&m->seeds, "%s127.0.0.1:%u", comma, port)
+                   : is_address ? buf_printf(&m->seeds, "%s%s", comma, net_addr_format(&addr, text))
+                                : buf_printf(&m->seeds, "%s%s:%u", comma, host, port);
+    m->join_len = ++m->seed_count <= NODE_JOINS_MAX ? m->seeds.len : m->join_len;
+    return err;
+}
+
+static enum err add_route(struct meeting *m, struct bytes url, struct err_note *note)
+{
+    char host[NODE_HOST_PORT_MAX];
+    struct net_addr addr;
+    uint16_t port = 6222;
+    size_t known = 0;
+    enum err err = split_route(url, host, &port, note);
+    if (err != ERR_OK || m->is_member) {
+        return err == ERR_OK ? add_route_seed(m, host, port) : err;
+    }
+    err = look_up_host(bytes_of_str(host), port, LOOK_UPS_MAX, &addr, note);
+    if (err == ERR_OK && net_addr_is_any(&addr)) {
+        err = net_addr_make(BYTES_LITERAL("127.0.0.1"), port, &addr);
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
+    while (known < m->count && !net_addr_eq(&m->all[known], &addr)) {
+        known++;
+    }
+    if (is_own_route(m, &addr)) {
+        m->names_itself = true;
+    } else if (known == ROUTES_MAX) {
+        return ERR_FULL;
+    } else if (known == m->count) {
+        m->all[m->count++] = addr;
+        return add_route_seed(m, host, port);
+    }
+    return ERR_OK;
+}
+
 static enum err add_routes_of(struct meeting *m, const struct conf_value *value,
                               struct err_note *note)
 {
     struct bytes list = bytes_of_str(value->text);
     for (struct bytes url; text_next_item(&list, &url);) {
-        struct net_addr addr;
         struct err_note why = {{0}};
-        size_t known = 0;
-        if (url.len == 0) {
-            continue;
-        }
-        if (look_up_url(url, 6222, LOOK_UPS_MAX, &addr, &why) != ERR_OK) {
-            return conf_refuse(value, note, "%s", why.text);
-        }
-        if (net_addr_is_any(&addr) &&
-            net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(&addr), &addr) != ERR_OK) {
-            return ERR_BAD_INPUT;
-        }
-        while (known < m->count && !net_addr_eq(&m->all[known], &addr)) {
-            known++;
-        }
-        if (is_own_route(m, &addr)) {
-            m->names_itself = true;
-        } else if (known == ROUTES_MAX) {
-            return conf_refuse(value, note, "at most %d routes", ROUTES_MAX);
-        } else if (known == m->count) {
-            m->all[m->count++] = addr;
+        enum err err = url.len > 0 ? add_route(m, url, &why) : ERR_OK;
+        if (err != ERR_OK) {
+            return err == ERR_FULL ? conf_refuse(value, note, "at most %d routes", ROUTES_MAX)
+                                   : conf_refuse(value, note, "%s", why.text);
         }
     }
     return ERR_OK;
@@ -148,6 +210,11 @@ static enum err find_own_address(const struct nats_conf *conf, struct meeting *m
 {
     char name[NODE_HOST_PORT_MAX] = "127.0.0.1";
     uint16_t port = net_addr_port(&m->listen);
+    const char *seeds = conf->config.seeds;
+    if (m->is_member && config_member_address(conf->config.data, seeds, port, &m->own) &&
+        (seeds != NULL || !net_addr_is_loopback(&m->own))) {
+        return ERR_OK;
+    }
     if (m->count > 0 && net_addr_toward(&m->all[0], &m->own) == ERR_OK) {
         m->own = net_addr_with_port(&m->own, port);
         return ERR_OK;
@@ -155,18 +222,20 @@ static enum err find_own_address(const struct nats_conf *conf, struct meeting *m
     if (conf->config.secret_file != NULL) {
         (void)gethostname(name, sizeof(name) - 1);
     }
-    enum err err = look_up_host(bytes_of_str(name), port, 1, &m->own, note);
+    enum err err = look_up_self(conf, name, port, 1, &m->own, note);
     return err == ERR_OK ? err
                          : err_note_wrap(note, err, "give cluster.advertise, where others dial it");
 }
 
-static enum err meet_routes(const struct nats_conf *conf, struct meeting *m, struct err_note *note)
+static enum err meet_routes(struct nats_conf *conf, struct meeting *m, struct err_note *note)
 {
     const struct conf_value *routes = conf->routes;
-    enum err err = settle_place(conf->cluster_host, conf->cluster_port, &m->listen, note);
+    enum err err = settle_place(conf, conf->cluster_host, conf->cluster_port, &m->listen, note);
     if (err == ERR_OK && conf->cluster_advertise != NULL) {
-        err = look_up_url(bytes_of_str(conf->cluster_advertise), net_addr_port(&m->listen),
-                          LOOK_UPS_MAX, &m->own, note);
+        char host[NODE_HOST_PORT_MAX];
+        uint16_t port = net_addr_port(&m->listen);
+        err = split_route(bytes_of_str(conf->cluster_advertise), host, &port, note);
+        err = err == ERR_OK ? look_up_self(conf, host, port, LOOK_UPS_MAX, &m->own, note) : err;
     } else if (err == ERR_OK && !net_addr_is_any(&m->listen)) {
         m->own = m->listen;
     }
@@ -177,6 +246,7 @@ static enum err meet_routes(const struct nats_conf *conf, struct meeting *m, str
          each != NULL && err == ERR_OK; each = each->next) {
         err = add_routes_of(m, each, note);
     }
+    conf->config.seeds = m->seeds.len > 0 ? conf_keep(conf, buf_bytes(&m->seeds)) : NULL;
     return err == ERR_OK && m->own.len == 0 ? find_own_address(conf, m, note) : err;
 }
 
@@ -188,15 +258,13 @@ static int by_address_text(const void *left, const void *right)
 }
 
 /* How many of all, with itself among them and sorted, found the cluster; 0: it joins. */
-static size_t count_founders(const struct nats_conf *conf, const struct meeting *m)
+static size_t count_founders(const struct meeting *m)
 {
-    char path[TEXT_BYTES_MAX];
     size_t count = m->count == 1 || m->count == 3 || m->count == 5 ? m->count
                    : !m->names_itself                              ? 0
                    : m->count == 2                                 ? 1
                                                                    : 3;
-    (void)snprintf(path, sizeof(path), "%s/peers", conf->config.data);
-    for (size_t i = 0; i < count && (m->count == 1 || access(path, F_OK) != 0); i++) {
+    for (size_t i = 0; i < count && (m->seed_count == 0 || !m->is_member); i++) {
         if (net_addr_eq(&m->all[i], &m->own)) {
             return count;
         }
@@ -204,43 +272,50 @@ static size_t count_founders(const struct nats_conf *conf, const struct meeting 
     return 0;
 }
 
-static enum err plan_cluster(struct nats_conf *conf, struct err_note *note)
+static enum err plan_members(struct nats_conf *conf, struct meeting *m, struct err_note *note)
 {
     struct config *config = &conf->config;
-    struct meeting m = {.count = 0};
     char text[NET_ADDR_TEXT_MAX];
     struct buf list;
-    enum err err = meet_routes(conf, &m, note);
-    if (err != ERR_OK) {
-        return err;
-    }
-    if (!net_addr_is_loopback(&m.own) && config->secret_file == NULL) {
+    enum err err = ERR_OK;
+    if (!net_addr_is_loopback(&m->own) && config->secret_file == NULL) {
         return err_note_set(
             note, ERR_BAD_INPUT,
             "servers beyond loopback need a cluster secret: make it with \"flotilla "
             "secret new STORE_DIR/flotilla.secret\" and copy the file to each");
     }
     config->peer_listen =
-        config->peer_listen != NULL ? config->peer_listen : keep_address(conf, &m.own);
-    config->peer_everywhere = net_addr_is_any(&m.listen);
-    m.all[m.count++] = m.own;
-    qsort(m.all, m.count, sizeof(m.all[0]), by_address_text);
-    size_t founders = count_founders(conf, &m);
+        config->peer_listen != NULL ? config->peer_listen : keep_address(conf, &m->own);
+    config->peer_everywhere = net_addr_is_any(&m->listen);
+    m->all[m->count++] = m->own;
+    qsort(m->all, m->count, sizeof(m->all[0]), by_address_text);
+    size_t founders = count_founders(m);
     if (config->peers != NULL || config->join != NULL || founders == 1) {
         return ERR_OK;
     }
-    buf_init(&list, sizeof(m.all) * 4);
-    for (size_t i = 0, named = 0; i < (founders > 0 ? founders : m.count) && err == ERR_OK; i++) {
-        const char *comma = list.len > 0 ? "," : "";
-        (void)net_addr_format(&m.all[i], text);
-        if (founders > 0) {
-            err = buf_printf(&list, "%s%zu=%s", comma, i + 1, text);
-        } else if (!net_addr_eq(&m.all[i], &m.own) && named++ < NODE_JOINS_MAX) {
-            err = buf_printf(&list, "%s%s", comma, text);
-        }
+    if (founders == 0) {
+        config->join = conf_keep(conf, bytes_of(m->seeds.data, m->join_len));
+        return ERR_OK;
     }
-    *(founders > 0 ? &config->peers : &config->join) = conf_keep(conf, buf_bytes(&list));
+    buf_init(&list, sizeof(m->all) * 4);
+    for (size_t i = 0; i < founders && err == ERR_OK; i++) {
+        err = buf_printf(&list, "%s%zu=%s", i > 0 ? "," : "", i + 1,
+                         net_addr_format(&m->all[i], text));
+    }
+    config->peers = conf_keep(conf, buf_bytes(&list));
     buf_done(&list);
+    return err;
+}
+
+static enum err plan_cluster(struct nats_conf *conf, struct err_note *note)
+{
+    char path[TEXT_BYTES_MAX];
+    (void)snprintf(path, sizeof(path), "%s/peers", conf->config.data);
+    struct meeting m = {.is_member = access(path, F_OK) == 0};
+    buf_init(&m.seeds, (size_t)ROUTES_MAX * (NODE_HOST_PORT_MAX + 8));
+    enum err err = meet_routes(conf, &m, note);
+    err = err == ERR_OK ? plan_members(conf, &m, note) : err;
+    buf_done(&m.seeds);
     return err;
 }
 
@@ -319,7 +394,8 @@ static enum err plan_nats_ports(struct nats_conf *conf, uint16_t *ret_port, stru
     struct config_nats *nats = &conf->config.nats;
     char text[TEXT_BYTES_MAX];
     struct net_addr addr;
-    enum err err = settle_place(conf->host, conf->port != NULL ? conf->port : "4222", &addr, note);
+    enum err err =
+        settle_place(conf, conf->host, conf->port != NULL ? conf->port : "4222", &addr, note);
     if (err != ERR_OK) {
         return err;
     }
@@ -332,12 +408,12 @@ static enum err plan_nats_ports(struct nats_conf *conf, uint16_t *ret_port, stru
         nats->advertise = conf_keep(conf, bytes_of_str(text));
     }
     if (conf->monitor_port != NULL) {
-        err = settle_place(conf->monitor_host != NULL ? conf->monitor_host : conf->host,
+        err = settle_place(conf, conf->monitor_host != NULL ? conf->monitor_host : conf->host,
                            conf->monitor_port, &addr, note);
         nats->monitor = keep_address(conf, &addr);
     }
     if (err == ERR_OK && conf->websocket_port != NULL) {
-        err = settle_place(conf->websocket_host, conf->websocket_port, &addr, note);
+        err = settle_place(conf, conf->websocket_host, conf->websocket_port, &addr, note);
         nats->websocket = keep_address(conf, &addr);
     }
     return err;

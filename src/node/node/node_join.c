@@ -5,21 +5,26 @@
  * other members are. What was agreed is durable (identity, file `peers`) before the node goes on,
  * so a start that is cut short is repeated or continued, and never founds a cluster of its own.
  *
- * Of two nodes the one with the lower id dials. So a member that has moved, or that joined with an
- * address at which nobody reaches it, could wait for ever. It asks to join once more: its disk is
- * known, so it stays what it is, and the table gets its address. */
+ * A member that has moved dials its peers itself. Versions before level 3 reject a dial from a
+ * higher id, so while the cluster may have such nodes, the member also asks to join once more: its
+ * disk is known, so it keeps its identity, and the member table gets its address. */
 #include "check/check.h"
 #include "log/log.h"
 #include "member/member.h"
+#include "names/names.h"
 #include "node/node_priv.h"
 #include "peers/peers_join.h"
+#include "process/process.h"
+#include "text/text.h"
 
 #include <assert.h>
+#include <poll.h>
 #include <string.h>
 
 #define PATIENCE CLK_S(20)
 /* A cluster of which nobody answers starts, perhaps, at this moment. */
 #define MOVED_PATIENCE CLK_S(2)
+#define JOIN_PAUSE_MS  250
 
 static struct peers_join_ask ask_of(const struct node *node, const struct identity_want *want)
 {
@@ -66,9 +71,53 @@ static enum err check_own(const struct node_cfg *cfg, const struct net_addr *oth
         (void)net_addr_format(&way, text);
     }
     return err_note_set(note, ERR_BAD_INPUT,
-                        "joining the cluster: the other nodes do not reach this one at %s: give "
+                        "the other nodes do not reach this one at %s: give "
                         "--peer-listen %s",
                         cfg->peer_addr, text);
+}
+
+/* One round over the addresses of HOST:PORT. ERR_TIMEOUT: it is worth another try. */
+static enum err join_at(const struct node *node, const struct identity_want *want, const char *text,
+                        struct peers_join_answer *ret_answer, struct err_note *note)
+{
+    struct net_addr addrs[NAMES_TRIED_MAX];
+    char host[NODE_HOST_PORT_MAX];
+    uint16_t port = 0;
+    size_t count = 0;
+    enum err err = text_parse_host_port(bytes_of_str(text), host, sizeof(host), &port);
+    CHECK(err == ERR_OK); /* checked with the configuration */
+    if (names_resolve(host, port, addrs, &count, note) != ERR_OK) {
+        return ERR_TIMEOUT;
+    }
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        err = node->cfg.secret != NULL || net_addr_is_loopback(&addrs[i])
+                  ? check_own(&node->cfg, &addrs[i], note)
+                  : err_note_set(note, ERR_BAD_INPUT,
+                                 "%s is not on loopback, which requires a cluster secret: give "
+                                 "--secret-file FILE",
+                                 text);
+    }
+    const struct peers_join_cfg join = {.secret = node->cfg.secret,
+                                        .addrs = addrs,
+                                        .addr_count = (uint32_t)count,
+                                        .ask = ask_of(node, want)};
+    return err == ERR_OK ? peers_join(&join, ret_answer, note) : err;
+}
+
+/* Names are looked up in every round: the members may still be starting. */
+static enum err join_any(const struct node *node, const struct identity_want *want,
+                         struct peers_join_answer *ret_answer, struct err_note *note)
+{
+    clk_ns until = loop_clock() + PATIENCE;
+    for (uint32_t i = 0;; i = (i + 1) % node->cfg.join_count) {
+        enum err err = join_at(node, want, node->cfg.joins[i], ret_answer, note);
+        bool ends_round = i + 1 == node->cfg.join_count;
+        if (err != ERR_TIMEOUT || process_is_told_to_stop() ||
+            (ends_round && loop_clock() >= until)) {
+            return err;
+        }
+        (void)poll(NULL, 0, ends_round ? JOIN_PAUSE_MS : 0);
+    }
 }
 
 enum err node_join(struct node *node, struct identity_want *want, uint64_t *ret_cluster,
@@ -93,22 +142,8 @@ enum err node_join(struct node *node, struct identity_want *want, uint64_t *ret_
         want->new_storage_id = found.storage_id;
         cfg->id = found.node_id;
     }
-    struct net_addr addrs[NODE_JOINS_MAX];
-    for (uint32_t i = 0; i < cfg->join_count; i++) {
-        enum err err = net_addr_parse(bytes_of_str(cfg->joins[i]), &addrs[i]);
-        CHECK(err == ERR_OK); /* checked with the configuration */
-        err = check_own(cfg, &addrs[i], note);
-        if (err != ERR_OK) {
-            return err;
-        }
-    }
-    struct peers_join_cfg join = {.secret = cfg->secret,
-                                  .addrs = addrs,
-                                  .addr_count = cfg->join_count,
-                                  .patience = PATIENCE,
-                                  .ask = ask_of(node, want)};
     struct peers_join_answer answer;
-    enum err err = peers_join(&join, &answer, note);
+    enum err err = join_any(node, want, &answer, note);
     if (err == ERR_OK) {
         err = remember(node, &answer, note);
     }
@@ -129,6 +164,26 @@ enum err node_join(struct node *node, struct identity_want *want, uint64_t *ret_
     return ERR_OK;
 }
 
+/* A JOIN names no cluster, and another cluster may have taken over the address: so look first. */
+static enum err tell_member(const struct node *node, const struct net_addr *addr,
+                            struct err_note *note)
+{
+    struct peers_look look;
+    enum err err = peers_look(node->cfg.secret, addr, 0, &look, note);
+    if (err == ERR_UNSUPPORTED && node->identity.format <= LEVEL_FIRST) {
+        err = ERR_OK; /* that version cannot be asked */
+    } else if (err == ERR_OK && look.cluster_id != node->identity.cluster_id) {
+        err = err_note_set(note, ERR_MISMATCH, "another cluster responds at a member's address");
+    } else if (err == ERR_OK && look.leader == 0) {
+        err = err_note_set(note, ERR_NO_LEADER, "the cluster has no leader");
+    }
+    const struct identity_want same = {.new_storage_id = node->identity.storage_id};
+    const struct peers_join_cfg join = {
+        .secret = node->cfg.secret, .addrs = addr, .addr_count = 1, .ask = ask_of(node, &same)};
+    struct peers_join_answer answer;
+    return err == ERR_OK ? peers_join(&join, &answer, note) : err;
+}
+
 void node_tell_address(struct node *node, const struct node_peers *known)
 {
     const struct node_cfg *cfg = &node->cfg;
@@ -147,15 +202,13 @@ void node_tell_address(struct node *node, const struct node_peers *known)
     if (count == 0 || node->identity.cluster_id == 0) {
         return;
     }
-    const struct identity_want same = {.new_storage_id = node->identity.storage_id};
-    struct peers_join_cfg join = {.secret = cfg->secret,
-                                  .addrs = addrs,
-                                  .addr_count = count,
-                                  .patience = MOVED_PATIENCE,
-                                  .ask = ask_of(node, &same)};
-    struct peers_join_answer answer;
     struct err_note note = {{0}};
-    enum err err = peers_join(&join, &answer, &note);
+    clk_ns until = loop_clock() + MOVED_PATIENCE;
+    enum err err = node->identity.format >= LEVEL_THIRD ? ERR_OK : ERR_TIMEOUT;
+    for (uint32_t i = 0; err != ERR_OK && loop_clock() < until; i++) {
+        (void)poll(NULL, 0, i > 0 && i % count == 0 ? JOIN_PAUSE_MS : 0);
+        err = tell_member(node, &addrs[i % count], &note);
+    }
     log_event(LOG_ADDRESS_TOLD, "addr=%s error=%s detail=%s", cfg->peer_addr, err_name(err),
-              note.text);
+              err == ERR_OK ? "" : note.text);
 }

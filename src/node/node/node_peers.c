@@ -7,8 +7,8 @@
  *   peers:  the line "flotilla peers 1\n", then one for each node, most often this one too:
  *           "ID HOST:PORT\n"
  *
- * The same text is what nodes tell each other every second (PEERS_FRAME_BOOK): where others are of
- * whom they may not have heard.
+ * Nodes send each other the same text every second (PEERS_FRAME_BOOK), with their own current
+ * address and those of their connected peers. So addresses spread even without a leader.
  *
  * The file is a hint and no truth: who belongs to the cluster says Raft's configuration. It is
  * written in the background when something has changed. */
@@ -251,6 +251,33 @@ void node_sides_free(struct node *node)
     }
 }
 
+/* Every configured name or address is a place to search, also the former ones of this node. */
+static void add_seeds(struct node *node)
+{
+    const struct node_cfg *cfg = &node->cfg;
+    const struct node_peers *stored = &node->peers_file->peers;
+    struct peers_addr addr;
+    for (uint32_t i = 0; i < cfg->peer_count; i++) {
+        if (!addr_of(&cfg->peers[i], &addr)) {
+            peers_put(node->peers, &(struct peers_addr){.id = cfg->peers[i].id});
+            peers_add_seed(node->peers, cfg->peers[i].id, bytes_of_str(cfg->peers[i].peer_addr));
+        }
+    }
+    for (uint32_t i = 0; i < cfg->join_count; i++) {
+        peers_add_seed(node->peers, 0, bytes_of_str(cfg->joins[i]));
+    }
+    struct bytes rest = bytes_of_str(cfg->seeds != NULL ? cfg->seeds : "");
+    for (struct bytes one; rest.len > 0 && text_next_item(&rest, &one);) {
+        peers_add_seed(node->peers, 0, one);
+    }
+    for (uint32_t i = 0; i < stored->count; i++) {
+        if (stored->list[i].id == cfg->id &&
+            strcmp(stored->list[i].peer_addr, cfg->peer_addr) != 0) {
+            peers_add_seed(node->peers, 0, bytes_of_str(stored->list[i].peer_addr));
+        }
+    }
+}
+
 enum err node_peers_start(struct node *node, const struct peers_env *env, struct err_note *note)
 {
     const struct node_peers_file *file = node->peers_file;
@@ -261,8 +288,7 @@ enum err node_peers_start(struct node *node, const struct peers_env *env, struct
     struct peers_addr addr;
     enum err err = node_peer_listen(&node->cfg, &cfg.listen);
     for (uint32_t i = 0; i < node->cfg.peer_count && err == ERR_OK; i++) {
-        if (node->cfg.peers[i].id != cfg.self) {
-            err = addr_of(&node->cfg.peers[i], &addr) ? ERR_OK : ERR_BAD_INPUT;
+        if (node->cfg.peers[i].id != cfg.self && addr_of(&node->cfg.peers[i], &addr)) {
             cfg.peers[cfg.peer_count++] = addr;
         }
     }
@@ -276,6 +302,10 @@ enum err node_peers_start(struct node *node, const struct peers_env *env, struct
             peers_put(node->peers, &addr);
         }
     }
+    if (err == ERR_OK) {
+        add_seeds(node);
+    }
+    node->cfg.seeds = NULL; /* it was borrowed */
     return err;
 }
 
@@ -355,6 +385,22 @@ static void tell_awaited(struct node *node, clk_ns now)
 /* A node that was killed just after others had joined knows of them neither from its file nor from
  * its table, and needs their connection to get the table. Those whom it knows tell it. */
 
+static void encode_book(struct node *node)
+{
+    struct node_peers_file *file = node->peers_file;
+    struct node_peers current = file->peers;
+    for (uint32_t i = 0; i < current.count; i++) {
+        struct node_peer_cfg *peer = &current.list[i];
+        struct peers_status seen;
+        if (peer->id == node->cfg.id) {
+            memcpy(peer->peer_addr, node->cfg.peer_addr, sizeof(node->cfg.peer_addr));
+        } else if (peers_status_get(node->peers, peer->id, &seen) == ERR_OK && seen.connected) {
+            (void)net_addr_format(&seen.addr, peer->peer_addr);
+        }
+    }
+    encode(current.list, current.count, &file->book);
+}
+
 void node_peers_turn(struct node *node, clk_ns now)
 {
     struct node_peers_file *file = node->peers_file;
@@ -363,7 +409,7 @@ void node_peers_turn(struct node *node, clk_ns now)
         return;
     }
     file->book_at = now + BOOK_EVERY;
-    encode(file->peers.list, file->peers.count, &file->book);
+    encode_book(node);
     raft_node_id ids[RAFT_PEERS_MAX];
     uint32_t count = peers_list(node->peers, ids);
     for (uint32_t i = 0; i < count; i++) {
@@ -379,8 +425,12 @@ enum err node_peers_book(struct node *node, struct bytes body)
     for (uint32_t i = 0; err == ERR_OK && i < told.count; i++) {
         struct peers_addr addr;
         raft_node_id id = told.list[i].id;
-        bool news = !peers_has(node->peers, id) && !is_gone(&node->peers_file->peers, id);
-        if (news && addr_of(&told.list[i], &addr)) {
+        if (is_gone(&node->peers_file->peers, id) || !addr_of(&told.list[i], &addr)) {
+            continue;
+        }
+        if (peers_has(node->peers, id)) {
+            peers_suggest(node->peers, &addr);
+        } else {
             peers_put(node->peers, &addr);
         }
     }

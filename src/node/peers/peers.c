@@ -21,12 +21,6 @@ struct peers_peer *peers_find(struct peers *peers, raft_node_id id)
     return NULL;
 }
 
-const struct net_addr *peers_addr_of(const struct peers_peer *peer, uint32_t skip)
-{
-    bool both = peer->addrs[0].len > 0 && peer->addrs[1].len > 0;
-    return &peer->addrs[both ? (peer->dials + skip) % 2 : peer->addrs[1].len > 0];
-}
-
 /* Everything that was queued in this turn leaves now. */
 static void on_turn_end(struct loop_hook *hook)
 {
@@ -63,7 +57,7 @@ static void on_tick(struct loop_timer *timer)
     loop_timer_set(peers->loop, &peers->tick, now + CLK_MS(PEERS_ALIVE_MS), on_tick);
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         if (peers->peers[i].id != 0 && peers->peers[i].id < peers->self) {
-            peers_dial_ask(&peers->peers[i]);
+            peers_dial_lower(&peers->peers[i]);
         }
         for (int c = 0; c < PEERS_CHANNEL_COUNT; c++) {
             struct peers_link *link = &peers->peers[i].links[c];
@@ -113,7 +107,8 @@ static enum err add_peers(struct peers *peers, const struct peers_cfg *cfg, stru
         }
         struct peers_peer *peer = add_peer(peers, id);
         CHECK(peer != NULL);
-        peer->addrs[0] = cfg->peers[i].addr;
+        peer->configured = cfg->peers[i].addr;
+        peer->addr = peer->configured;
     }
     return ERR_OK;
 }
@@ -128,6 +123,7 @@ struct peers *peers_alloc(struct loop *loop, const struct peers_cfg *cfg)
     CHECK(peers->frame_bytes_max >= PEERS_JOINED_BYTES_MAX);
     CHECK(peers->frame_bytes_max <= peers->queue_bytes_max / 2);
     list_init(&peers->conns);
+    list_init(&peers->seeds);
     peers_secure_init(peers, cfg->secret);
     return peers;
 }
@@ -158,6 +154,7 @@ enum err peers_new(struct loop *loop, const struct peers_cfg *cfg, const struct 
             peers_dial_soon(&peers->peers[i].links[PEERS_LOG], 0);
         }
     }
+    peers_search_start(peers);
     *ret_peers = peers;
     return ERR_OK;
 }
@@ -188,22 +185,16 @@ void peers_put(struct peers *peers, const struct peers_addr *wanted)
         return;
     }
     struct peers_peer *peer = peers_find(peers, wanted->id);
-    bool news = peer == NULL;
-    if (news) {
+    if (peer == NULL) {
         peer = add_peer(peers, wanted->id);
     }
     if (peer == NULL) {
         peers_log_stranger(peers, "", "this node has as many peers as it can have");
         return;
     }
-    bool known =
-        net_addr_eq(&wanted->addr, &peer->addrs[0]) || net_addr_eq(&wanted->addr, &peer->addrs[1]);
-    if (!known && wanted->addr.len > 0) {
-        peer->addrs[1] = wanted->addr;
-        peer->links[PEERS_LOG].backoff = 0;
-    }
-    if (news && wanted->id > peers->self && wanted->addr.len > 0) {
-        peers_dial_soon(&peer->links[PEERS_LOG], 0);
+    if (wanted->addr.len > 0 && !net_addr_eq(&wanted->addr, &peer->stored)) {
+        peer->stored = wanted->addr;
+        peers_suggest(peers, wanted);
     }
 }
 
@@ -233,7 +224,7 @@ struct net_addr peers_listen_addr(const struct peers *peers)
 void peers_maybe_closed(struct peers *peers)
 {
     if (!peers->closing || !peers->listener_closed || !list_empty(&peers->conns) ||
-        peers->close_reported) {
+        peers->names != NULL || peers->close_reported) {
         return;
     }
     peers->close_reported = true;
@@ -255,6 +246,7 @@ void peers_close(struct peers *peers, void (*on_closed)(void *self), void *self)
     peers->on_closed_self = self;
     loop_hook_remove(&peers->hook);
     loop_timer_cancel(peers->loop, &peers->tick);
+    peers_search_stop(peers);
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         for (int c = 0; c < PEERS_CHANNEL_COUNT; c++) {
             loop_timer_cancel(peers->loop, &peers->peers[i].links[c].redial);
@@ -323,7 +315,7 @@ enum err peers_status_get(const struct peers *peers, raft_node_id node,
             ret_status->storage_id = peer->up ? peer->hello.storage_id : 0;
             ret_status->level = peer->hello.level;
             ret_status->lowest_level = peer->hello.lowest_level;
-            ret_status->addr = *peers_addr_of(peer, 0);
+            ret_status->addr = peer->addr;
             return ERR_OK;
         }
     }

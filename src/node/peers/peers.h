@@ -1,8 +1,10 @@
 /* Peers: the TCP connections between nodes, on the core thread; those of the edges begin here, too.
  *
- * Place: node. Two connections per pair of nodes, and the direction of dialling is fixed: the node
- * with the lower id dials, so each pair has exactly one LOG connection (Raft, proposals, leases)
- * and one BULK connection (snapshots), and a snapshot never delays a heartbeat. Each begins with a
+ * Place: node. Each pair of nodes has exactly one LOG connection (Raft, proposals, leases) and one
+ * BULK connection (snapshots), so a snapshot never delays a heartbeat. The node with the lower id
+ * dials at once; the other one dials when it has waited for up to a second. The node that dialled
+ * LOG dials the rest. A peer that has moved is searched for (peers_search.c).
+ * Each connection begins with a
  * hello from both sides; a peer of another cluster, another protocol version or with this node's
  * own id is refused with a reason before anything else is read. When the cluster has a secret, all
  * of this is inside TLS 1.3 with a key derived from it (tls/tls.h), from the first byte on.
@@ -20,8 +22,8 @@
  *        0    4 magic "FLTP"
  *        4    2 protocol version, 1
  *        6    1 channel
- *        7    1 flags: 1 = the node's log is empty
- *        8    4 id of the node that is addressed
+ *        7    1 flags: 1 = the node's log is empty, 2 = it can dial a node with a lower id
+ *        8    4 id of the node that is addressed; 0: a probe, which is always rejected
  *       12    4 id of the node that speaks
  *       16    8 cluster id, 0: none yet
  *       24    8 storage id
@@ -51,7 +53,7 @@
  *   3. A connection that broke, was refused or never answered is dialled again after 20 ms,
  *      doubling to 500 ms (10 s when it was refused 20 times), with jitter; a reset by the peer's
  *      machine is told at once (env->down), because it ends Raft's stickiness to a dead leader.
- *      A node that a lower one does not dial for 3 s asks it why, by a hello that is refused.
+ *      The node with the higher id dials once a second, and every 3 s after a rejection.
  *   4. Nothing of a frame but its length is acted on before its checksum was compared.
  *   5. With a secret, no byte of this protocol is read from one who has not proved to have it. The
  *      handshake's time counts as the hello's, and those who are in it as strangers, of whom there
@@ -147,7 +149,7 @@ static inline bool peers_are_cut(const volatile uint8_t *sides, raft_node_id a, 
 
 struct peers_addr {
     raft_node_id id;
-    struct net_addr addr; /* may be empty for a lower id: that one dials */
+    struct net_addr addr; /* empty: not known yet */
 };
 
 struct peers_cfg {
@@ -173,10 +175,15 @@ ERR_CHECKED enum err peers_new(struct loop *loop, const struct peers_cfg *cfg,
 /* For connections to come. Those that were made with a secret that is not in the ring any more are
  * closed. Only when peers_new got one; ring has one at least; copied. */
 void peers_set_secret(struct peers *peers, const struct secret_ring *ring);
-/* One more, or where it is now; beside the address given here it keeps the one that peers_new was
- * told, and both are tried in turn. The address may be empty as in peers_new. Does nothing for this
- * node's own id, and, with a line in the log, when there are RAFT_PEERS_MAX others already. */
+/* Adds a peer, or sets its stored address. The address from peers_new remains a candidate.
+ * Does nothing for this node's own id, and, with a line in the log, when there are RAFT_PEERS_MAX
+ * others already. */
 void peers_put(struct peers *peers, const struct peers_addr *peer);
+/* Adds a place to search for disconnected peers: "HOST:PORT", or "HOST" for the ports that those
+ * peers had. HOST is a name or an address; the text is copied. id: the expected node, or 0. */
+void peers_add_seed(struct peers *peers, raft_node_id id, struct bytes text);
+/* Tries this address once, unless the peer is connected and its address is verified. */
+void peers_suggest(struct peers *peers, const struct peers_addr *hint);
 bool peers_has(const struct peers *peers, raft_node_id node);
 /* It is none any more: it loses its connections, and is told the reason. */
 void peers_remove(struct peers *peers, raft_node_id node, const char *reason);

@@ -73,7 +73,7 @@ void peers_conn_drop(struct peers_conn *conn, const char *reason)
     conn->peers->stranger_count--;
     if (conn->asker != NULL) {
         peers_join_lost(conn, reason);
-    } else if (conn->state == PEERS_GREETING && !conn->peers->closing) {
+    } else if (conn->state == PEERS_GREETING && !conn->probe && !conn->peers->closing) {
         peers_log_stranger(conn->peers, conn->from, reason);
     }
 }
@@ -82,6 +82,9 @@ static void on_timer(struct loop_timer *timer)
 {
     struct peers_conn *conn = CONTAINER_OF(timer, struct peers_conn, timer);
     bool shaking = conn->tls != NULL && !tls_is_open(conn->tls);
+    if (conn->link != NULL && conn->link->channel == PEERS_LOG) {
+        conn->link->peer->mute = true;
+    }
     peers_conn_drop(conn, shaking ? "its TLS handshake took too long"
                           : conn->state == PEERS_JOINING
                               ? "nobody could decide on its joining in time"
@@ -314,6 +317,9 @@ static void whole_frame(struct peers_conn *conn, const uint8_t *frame, size_t si
         open_frame(conn, kind, body);
     } else if (conn->asker != NULL) {
         peers_join_answered(conn, kind, body);
+    } else if (conn->probe) {
+        peers_search_rejected(conn, body);
+        peers_conn_drop(conn, "it has responded");
     } else if (kind == PEERS_FRAME_HELLO) {
         peers_hello_receive(conn, body);
     } else if (kind == PEERS_FRAME_JOIN) {

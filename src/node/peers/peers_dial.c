@@ -11,7 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
-void peers_on_connect(struct tcp_conn *tcp, enum err err)
+static void on_peer_connect(struct tcp_conn *tcp, enum err err)
 {
     struct peers_conn *conn = CONTAINER_OF(tcp, struct peers_conn, tcp);
     if (conn->closing) {
@@ -27,10 +27,23 @@ void peers_on_connect(struct tcp_conn *tcp, enum err err)
     }
     if (conn->asker != NULL) {
         peers_join_ask(conn);
+    } else if (conn->probe) {
+        peers_hello_send(conn, 0, PEERS_LOG);
+        peers_conn_flush(conn);
     } else {
         peers_hello_send(conn, conn->link->peer->id, conn->link->channel);
         peers_conn_flush(conn); /* of lanes no turn's end knows */
     }
+}
+
+void peers_conn_dial(struct peers_conn *conn, const struct net_addr *addr)
+{
+    conn->state = PEERS_CONNECTING;
+    conn->dialled = true;
+    conn->addr = *addr;
+    (void)net_addr_format(addr, conn->from);
+    tcp_connect(&conn->tcp, conn->peers->loop, addr, CLK_MS(PEERS_DIAL_TIMEOUT_MS),
+                on_peer_connect);
 }
 
 static void dial(struct peers_link *link)
@@ -38,16 +51,10 @@ static void dial(struct peers_link *link)
     struct peers_peer *peer = link->peer;
     CHECK(link->conn == NULL);
     struct peers_conn *conn = peers_conn_new(peer->peers);
-    conn->state = PEERS_CONNECTING;
-    conn->dialled = true;
     conn->link = link;
     conn->number = link->number;
     link->conn = conn;
-    const struct net_addr *addr = peers_addr_of(peer, 0);
-    peer->dials++;
-    (void)net_addr_format(addr, conn->from);
-    tcp_connect(&conn->tcp, peer->peers->loop, addr, CLK_MS(PEERS_DIAL_TIMEOUT_MS),
-                peers_on_connect);
+    peers_conn_dial(conn, &peer->addr);
 }
 
 static bool is_beyond_a_cut(const struct peers_peer *peer)
@@ -55,25 +62,22 @@ static bool is_beyond_a_cut(const struct peers_peer *peer)
     return peers_are_cut(peer->peers->sides, peer->peers->self, peer->id);
 }
 
-void peers_dial_ask(struct peers_peer *peer)
+void peers_dial_lower(struct peers_peer *peer)
 {
     struct peers_link *link = &peer->links[PEERS_LOG];
     clk_ns now = loop_now(peer->peers->loop);
-    if (peer->ask_at == 0) {
-        peer->ask_at = now + CLK_MS(PEERS_ASK_AFTER_MS);
-    }
-    if (peer->up || link->conn != NULL || now < peer->ask_at || peers_addr_of(peer, 0)->len == 0 ||
+    if (peer->up || link->conn != NULL || now < peer->ask_at || peer->addr.len == 0 ||
         is_beyond_a_cut(peer)) {
         return;
     }
-    peer->ask_at = now + CLK_MS(PEERS_ASK_AFTER_MS);
+    peer->ask_at = link->refusals > 0 ? now + CLK_MS(PEERS_ASK_AFTER_MS) : 0;
     dial(link);
 }
 
 static void on_redial(struct loop_timer *timer)
 {
     struct peers_link *link = CONTAINER_OF(timer, struct peers_link, redial);
-    if (is_beyond_a_cut(link->peer)) {
+    if (is_beyond_a_cut(link->peer) || link->peer->addr.len == 0) {
         peers_dial_again(link);
     } else {
         dial(link);
@@ -124,8 +128,9 @@ void peers_link_lost(struct peers_link *link, const char *reason)
     if (link->channel == PEERS_LOG && peer->up) {
         peer_down(peer, reason);
     }
-    bool dials = peer->id > peer->peers->self && !peer->peers->closing && !peer->removed;
-    if (dials && link->conn == NULL && (link->channel == PEERS_LOG || peer->up)) {
+    bool dials =
+        link->channel == PEERS_LOG ? peer->id > peer->peers->self : peer->up && peer->dialled;
+    if (dials && link->conn == NULL && !peer->peers->closing && !peer->removed) {
         peers_dial_again(link);
     }
 }

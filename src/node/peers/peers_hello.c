@@ -18,16 +18,18 @@ enum {
     HELLO_BYTES_LEVEL = 72, /* before there were lanes */
     HELLO_BYTES_FIRST = 64, /* of programs of the first level */
     HELLO_FRESH = 1,
+    HELLO_DIALS_LOWER = 2,
 };
 
-/* To the higher one that looks for the reason why nobody dials it: there is none. */
+/* Rejects the connection of a node with a higher id, when this node's own takes precedence. */
 #define LOWER_DIALS "of two nodes the one with the lower id dials"
 
 struct hello {
     uint8_t channel;
     raft_node_id to;
-    uint8_t lanes;  /* that it wants */
-    uint8_t number; /* of this one */
+    bool dials_lower; /* it also dials BULK and lanes when its id is the higher one */
+    uint8_t lanes;    /* that it wants */
+    uint8_t number;   /* of this one */
     struct engine_hello engine;
 };
 
@@ -41,7 +43,7 @@ void peers_hello_send(struct peers_conn *conn, raft_node_id to, enum peers_chann
     put_u32(body, HELLO_MAGIC);
     put_u16(body + 4, HELLO_VERSION);
     body[6] = (uint8_t)channel;
-    body[7] = mine.fresh ? HELLO_FRESH : 0;
+    body[7] = HELLO_DIALS_LOWER | (mine.fresh ? HELLO_FRESH : 0);
     put_u32(body + 8, to);
     put_u32(body + 12, mine.node);
     put_u64(body + 16, mine.cluster_id);
@@ -82,6 +84,7 @@ static enum err hello_decode(struct bytes body, struct hello *ret_hello, struct 
     *ret_hello = (struct hello){
         .channel = p[6],
         .to = get_u32(p + 8),
+        .dials_lower = (p[7] & HELLO_DIALS_LOWER) != 0,
         .lanes = tells_lanes ? p[72] : 0,
         .number = tells_lanes ? p[73] : 0,
         .engine = {.node = get_u32(p + 12),
@@ -114,6 +117,34 @@ static enum err judge_dialled(struct peers_conn *conn, const struct hello *hello
     return ERR_OK;
 }
 
+/* When both nodes dial at once, both must keep the same connection: the one of the lower id. */
+static bool own_dial_wins(const struct peers_peer *peer, const struct hello *hello)
+{
+    const struct peers_conn *own = peer->links[PEERS_LOG].conn;
+    if (hello->channel != PEERS_LOG || own == NULL || !own->dialled) {
+        return false;
+    }
+    if (own->state != PEERS_OPEN) {
+        return own->state == PEERS_GREETING && !peer->mute;
+    }
+    return hello->engine.boot_id == peer->hello.boot_id &&
+           loop_now(peer->peers->loop) - own->heard_at < CLK_MS(PEERS_FRESH_MS);
+}
+
+/* A probe is routine and is not logged. A node of another cluster does not report its id. */
+static void answer_probe(struct peers_conn *conn, const struct hello *hello)
+{
+    struct peers *peers = conn->peers;
+    struct engine_hello mine = {0};
+    char reason[ERR_NOTE_MAX] = "this node belongs to another cluster";
+    peers->env.hello(peers->env.self, 0, &mine);
+    if (mine.cluster_id == 0 || hello->engine.cluster_id == 0 ||
+        mine.cluster_id == hello->engine.cluster_id) {
+        (void)snprintf(reason, sizeof(reason), PEERS_THIS_IS "%u, not node 0", peers->self);
+    }
+    peers_conn_refuse(conn, reason);
+}
+
 static enum err judge_accepted(struct peers_conn *conn, const struct hello *hello,
                                struct err_note *note)
 {
@@ -126,16 +157,17 @@ static enum err judge_accepted(struct peers_conn *conn, const struct hello *hell
         return err_note_set(note, ERR_MISMATCH, "node id %u is taken: this node has it too", from);
     }
     if (hello->to != peers->self) {
-        return err_note_set(note, ERR_MISMATCH, "this is node %u, not node %u", peers->self,
+        return err_note_set(note, ERR_MISMATCH, PEERS_THIS_IS "%u, not node %u", peers->self,
                             hello->to);
     }
-    if (peers_find(peers, from) == NULL) {
+    const struct peers_peer *peer = peers_find(peers, from);
+    if (peer == NULL) {
         return err_note_set(note, ERR_DENIED,
                             "node %u is no member of the cluster of node %u: it was removed, or "
                             "has yet to join (flotilla server --join)",
                             from, peers->self);
     }
-    if (from > peers->self) {
+    if (from > peers->self && (!hello->dials_lower || own_dial_wins(peer, hello))) {
         return err_note_set(note, ERR_DENIED, LOWER_DIALS);
     }
     return ERR_OK;
@@ -149,7 +181,7 @@ static enum err judge_rival(struct peers_conn *conn, struct peers_peer *peer,
 {
     struct peers_conn *old = peer->links[PEERS_LOG].conn;
     if (old == NULL || old->state != PEERS_OPEN) {
-        return ERR_OK; /* at most a question (peers_dial_ask), which is answered by this */
+        return ERR_OK; /* at most this node's own dial, which this connection replaces */
     }
     clk_ns now = loop_now(conn->peers->loop);
     bool fresh = now - old->heard_at < CLK_MS(PEERS_FRESH_MS);
@@ -183,7 +215,8 @@ static enum err judge_peer(struct peers_conn *conn, struct peers_peer *peer,
     }
     /* Not its cluster: it may have joined one since the other connection was made. */
     const struct engine_hello *log = &peer->hello;
-    if (!peer->up || hello->engine.storage_id != log->storage_id ||
+    if (!peer->up || conn->dialled != peer->dialled ||
+        hello->engine.storage_id != log->storage_id ||
         hello->engine.boot_count != log->boot_count || hello->engine.boot_id != log->boot_id) {
         return err_note_set(note, ERR_CONFLICT, "there is no log connection of the same node");
     }
@@ -214,6 +247,11 @@ static void opened(struct peers_conn *conn, struct peers_link *link, const struc
     if (link->channel != PEERS_LOG) {
         return;
     }
+    loop_timer_cancel(peers->loop, &link->redial);
+    peer->addr = conn->dialled ? conn->addr : peer->addr;
+    peer->dialled = conn->dialled;
+    peer->verified = conn->dialled;
+    peer->mute = false;
     peer->up = true;
     peer->trusted = trusted;
     peer->hello = hello->engine;
@@ -249,6 +287,10 @@ void peers_hello_receive(struct peers_conn *conn, struct bytes body)
     enum err err = hello_decode(body, &hello, &note);
     if (err == ERR_BAD_INPUT) {
         peers_conn_drop(conn, note.text);
+        return;
+    }
+    if (err == ERR_OK && !conn->dialled && hello.to == 0) {
+        answer_probe(conn, &hello);
         return;
     }
     if (err == ERR_OK) {
@@ -303,10 +345,11 @@ void peers_refused(struct peers_conn *conn, struct bytes body)
     struct peers_peer *peer = conn->link->peer;
     if (!bytes_eq_str(body, LOWER_DIALS)) {
         peers_note_refusal(peer, text);
-    } else if (conn->link->refusals > 1 && peer->status.refused[0] == '\0') {
+    } else if (conn->link->refusals > 2 && peer->status.refused[0] == '\0') {
         /* It was asked before, and has not come since. */
         peers_note_refusal(peer, "it does not reach this node: it knows another address for this "
                                  "id (--peers), or is cut off");
     }
+    peers_search_rejected(conn, body);
     peers_conn_drop(conn, text);
 }

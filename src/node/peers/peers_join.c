@@ -268,13 +268,10 @@ void peers_join_ask(struct peers_conn *conn)
 static void try_once(struct peers *peers, struct peers_asker *asker, const struct net_addr *addr)
 {
     struct peers_conn *conn = peers_conn_new(peers);
-    conn->state = PEERS_CONNECTING;
-    conn->dialled = true;
     conn->asker = asker;
     peers->stranger_count++;
     asker->ended = false;
-    (void)net_addr_format(addr, conn->from);
-    tcp_connect(&conn->tcp, peers->loop, addr, CLK_MS(PEERS_DIAL_TIMEOUT_MS), peers_on_connect);
+    peers_conn_dial(conn, addr);
     /* Until the connection is gone: it must not outlive what it points to. */
     while (!list_empty(&peers->conns)) {
         loop_turn(peers->loop, CLK_MS(RETRY_MS));
@@ -298,8 +295,8 @@ static void ask_all(struct peers *peers, struct peers_asker *asker,
                     const struct peers_join_cfg *cfg)
 {
     clk_ns until = loop_now(peers->loop) + cfg->patience;
-    for (uint32_t i = 0; asker->err == ERR_TIMEOUT && (i == 0 || loop_now(peers->loop) < until);
-         i++) {
+    for (uint32_t i = 0;
+         asker->err == ERR_TIMEOUT && (i < cfg->addr_count || loop_now(peers->loop) < until); i++) {
         if (i > 0 && i % cfg->addr_count == 0) {
             pause_between(peers->loop);
         }

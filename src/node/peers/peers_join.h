@@ -70,7 +70,7 @@ struct peers_join_cfg {
     const struct secret_ring *secret; /* as in peers_cfg */
     const struct net_addr *addrs;     /* of members; asked in turn */
     uint32_t addr_count;              /* > 0 */
-    clk_ns patience;                  /* how long it is tried */
+    clk_ns patience;                  /* how long it is tried; each address at least once */
     struct peers_join_ask ask;
 };
 

@@ -39,6 +39,7 @@ enum {
     PEERS_ALIVE_MS = 1000,
     PEERS_SILENCE_MS = 5000,
     PEERS_ASK_AFTER_MS = 3000,
+    PEERS_SEARCH_MS = 1000,
     /* An open connection that was heard of so lately is not given up for one with another data
      * directory. */
     PEERS_FRESH_MS = 2500,
@@ -53,6 +54,9 @@ enum {
     PEERS_REST_MS = 10 /* between two reads from one who says more */
 };
 
+/* The start of the rejection of a hello for another node. Other nodes parse the id after it. */
+#define PEERS_THIS_IS "this is node "
+
 enum peers_conn_state {
     PEERS_CONNECTING,
     PEERS_GREETING, /* waits for the other side's hello */
@@ -62,6 +66,7 @@ enum peers_conn_state {
     PEERS_REFUSING, /* what comes is thrown away until the other side has closed */
 };
 
+struct names;
 struct peers_peer;
 
 struct peers_link {
@@ -78,12 +83,15 @@ struct peers_link {
 
 struct peers_peer {
     struct peers *peers;
-    raft_node_id id; /* 0: a free place */
-    /* Where it is: as peers_new was told, and as peers_put said. Dialled in turn. */
-    struct net_addr addrs[2];
-    uint32_t dials;
-    bool removed;  /* inside of peers_remove */
-    clk_ns ask_at; /* of a lower id: see peers_dial_ask; 0: from now on */
+    raft_node_id id;            /* 0: a free place */
+    struct net_addr addr;       /* where it is dialled; empty: not known yet */
+    struct net_addr configured; /* from peers_new */
+    struct net_addr stored;     /* from peers_put */
+    bool dialled;               /* while up: this node dialled the LOG connection */
+    bool verified;              /* while up: the peer has responded at addr */
+    bool mute;                  /* the last dial connected, but no hello came */
+    bool removed;               /* inside of peers_remove */
+    clk_ns ask_at;              /* of a lower id: see peers_dial_lower; 0: at the next tick */
     bool up;
     bool trusted;
     struct engine_hello hello; /* of the LOG connection while up */
@@ -100,6 +108,8 @@ struct peers_conn {
     struct peers_link *link;
     enum peers_conn_state state;
     bool dialled;
+    bool probe;           /* dialled only to learn which node is there; it has no link */
+    struct net_addr addr; /* that was dialled */
     bool closing;
     bool sending;    /* out[1 - filling] is with the loop */
     struct tls *tls; /* NULL: the cluster has no secret */
@@ -143,6 +153,9 @@ struct peers {
     bool close_reported;
     struct loop_hook hook;
     struct loop_timer tick;
+    struct loop_timer search;
+    struct list seeds;       /* struct peers_seed */
+    struct names *names;     /* NULL: no name was looked up yet, or it is closed */
     struct list conns;       /* all that are not freed */
     struct tls_context *tls; /* NULL: the cluster has no secret */
     uint32_t stranger_count;
@@ -158,8 +171,6 @@ struct peers {
 /* peers.c */
 struct peers_peer *peers_find(struct peers *peers, raft_node_id id);
 void peers_maybe_closed(struct peers *peers);
-/* Where to dial it the next time but `skip`; empty when no address is known. */
-const struct net_addr *peers_addr_of(const struct peers_peer *peer, uint32_t skip);
 /* Without a port to listen on, a hook or a timer; the limits are the configuration's. */
 struct peers *peers_alloc(struct loop *loop, const struct peers_cfg *cfg);
 
@@ -230,14 +241,20 @@ void peers_join_answered(struct peers_conn *conn, uint8_t kind, struct bytes bod
 void peers_join_refused(struct peers_conn *conn, const char *reason);
 void peers_join_lost(struct peers_conn *conn, const char *reason);
 
+/* peers_search.c */
+void peers_search_start(struct peers *peers);
+void peers_search_stop(struct peers *peers);
+/* The connection was rejected; the reason may say which node is at its address. */
+void peers_search_rejected(struct peers_conn *conn, struct bytes reason);
+
 /* peers_dial.c: when connections begin */
-/* tcp_connect's callback: the first word of the one who dialled. */
-void peers_on_connect(struct tcp_conn *tcp, enum err err);
+/* Connects a new connection that has a link or an asker, or is a probe. */
+void peers_conn_dial(struct peers_conn *conn, const struct net_addr *addr);
 void peers_dial_soon(struct peers_link *link, clk_ns delay);
 void peers_dial_again(struct peers_link *link);
-/* One with a lower id dials by itself; when it does not for a while, this node asks why, by a hello
- * that is refused: it may have been removed, or the other one may be elsewhere. */
-void peers_dial_ask(struct peers_peer *peer);
+/* Once a second: dials a peer with a lower id that has not connected. It may not know this node's
+ * address. Versions before level 3 reject the connection, with a reason. */
+void peers_dial_lower(struct peers_peer *peer);
 void peers_on_accept(struct tcp_listener *listener, int fd);
 /* The link has no connection any more. */
 void peers_link_lost(struct peers_link *link, const char *reason);

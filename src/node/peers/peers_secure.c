@@ -88,7 +88,7 @@ static void note_machine(struct peers_conn *conn, const char *reason)
     (void)net_ip_format(&from, ip);
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         struct peers_peer *peer = &peers->peers[i];
-        const struct net_addr *addr = peers_addr_of(peer, 0);
+        const struct net_addr *addr = &peer->addr;
         bool missed = peer->id != 0 && !peer->up && peer->id < peers->self && addr->len > 0;
         if (missed && strcmp(net_ip_format(addr, peer_ip), ip) == 0) {
             char text[ERR_NOTE_MAX];
