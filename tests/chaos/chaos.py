@@ -41,6 +41,7 @@ FAULT_S = (0.3, 2.5)
 AIMED = 0.6  # how often a fault strikes who leads
 PROGRESS_LIMIT_S = 30.0
 PORTS = (8500, 8080, 8300)
+HOST_BYTES = range(2, 40)  # a node's address is 127.1.0.BYTE
 CUT_PPM = 1000000
 CLONE_NEWNET = 0x40000000
 
@@ -69,6 +70,13 @@ class Fabric:
 
     def cut(self, a, b):
         self.link(a, b, loss_ppm=CUT_PPM)
+
+    def move(self, node, host):
+        """Replaces the node's address. Its old one is silent until another node gets it."""
+        for change in (f"flush dev fabric to {node.host}/32", f"add {host}/24 dev fabric"):
+            subprocess.run(["nsenter", f"--net={node.namespace}", "ip", "address", *change.split()], check=True)
+        rig.check(self.say(f"place {node.number} {host.rpartition('.')[2]}") == "ok", "the fabric has ended")
+        node.host = host
 
     def heal(self):
         rig.check(self.say("heal") == "ok", "the fabric has ended")
@@ -461,6 +469,44 @@ class Nemesis:
         node.start()
         self.wait_all_vote()
 
+    def free_hosts(self, count):
+        taken = {node.host for node in self.nodes}
+        return self.rnd.sample([host for host in (f"127.1.0.{byte}" for byte in HOST_BYTES) if host not in taken], count)
+
+    def readdress(self, movers, hosts):
+        """The movers restart at these addresses, with a --peers that is up to date. The other nodes keep running, and
+        get that list only for their next start. The member table must follow."""
+        for node in movers:
+            node.kill()
+        for node, host in zip(movers, hosts):
+            self.fabric.move(node, host)
+        peers = ",".join(f"{node.number}={node.host}:{node.peer}" for node in self.nodes)
+        self.hold((0.0, 1.0))
+        for node in self.nodes:
+            node.peers = peers
+        for node in movers:
+            node.start()
+
+        def listed():
+            wanted = [f"{node.host}:{node.peer}" for node in self.nodes]
+            status = [node.status() or {"members": []} for node in self.nodes]
+            return all([row.get("peer_address") for row in one["members"]] == wanted for one in status)
+
+        rig.wait_until("every node lists the new addresses", listed, 2 * PROGRESS_LIMIT_S)
+
+    def move_one(self):
+        self.readdress(self.mixed()[:1], self.free_hosts(1))
+
+    def swap_two(self):
+        first, second = self.mixed()[:2]
+        self.readdress([first, second], [second.host, first.host])
+
+    def move_all(self):
+        """To unused addresses, or to each other's."""
+        nodes = self.mixed()
+        rotated = [node.host for node in nodes[1:] + nodes[:1]]
+        self.readdress(nodes, self.rnd.choice((rotated, self.free_hosts(len(nodes)))))
+
     def faults(self):
         return FAULTS
 
@@ -475,7 +521,8 @@ class Nemesis:
 FAULTS = (Nemesis.kill, Nemesis.power, Nemesis.power, Nemesis.power, Nemesis.stop, Nemesis.freeze, Nemesis.cut_halves,
           Nemesis.depose, Nemesis.late_answers, Nemesis.lagging_heir, Nemesis.cut_one_way, Nemesis.cut_bridge,
           Nemesis.slow_links, Nemesis.stall_disk, Nemesis.fail_disk, Nemesis.full_disk,
-          Nemesis.change_members, Nemesis.change_members, Nemesis.wipe)
+          Nemesis.change_members, Nemesis.change_members, Nemesis.wipe,
+          Nemesis.move_one, Nemesis.swap_two, Nemesis.move_all)
 
 
 def remove_leftovers():

@@ -10,6 +10,7 @@
  * Prints "ready PATH PATH ..." (of the namespaces, for setns), then obeys lines of standard input:
  *   link FROM TO DELAY_US LOSS_PPM KBIT   packets FROM -> TO; a loss of 1000000 cuts; KBIT 0: any
  *   rate heal                                  all links as at first
+ *   place MEMBER BYTE                     packets for 127.1.0.BYTE go to MEMBER from now on
  *   count                                 prints "packets CARRIED LOST"
  * and answers each other line with "ok". Ends at the end of input. Exit status 77: namespaces or
  * TUN devices cannot be had here; the reason is on standard error. */
@@ -61,6 +62,7 @@ static struct fabric {
     int members;
     int namespaces[MEMBERS_MAX];
     int devices[MEMBERS_MAX];
+    int places[256]; /* by the last byte of an address: its member + 1; 0: nobody's */
     struct link links[MEMBERS_MAX][MEMBERS_MAX];
     struct rnd rnd;
     uint64_t carried;
@@ -141,6 +143,7 @@ static void make_member(int member)
         cannot("open a network namespace");
     }
     fabric.devices[member] = open_device();
+    fabric.places[member + 1] = member + 1;
     run_ip("link set lo up");
     run_ip("address add 127.0.0.1/32 dev lo");
     run_ip("address delete 127.0.0.1/8 dev lo");
@@ -154,7 +157,7 @@ static void make_member(int member)
 
 static void take(int from, const uint8_t *data, size_t size)
 {
-    int to = size >= 20 && data[0] >> 4 == 4 ? data[19] - 1 : -1;
+    int to = size >= 20 && data[0] >> 4 == 4 ? fabric.places[data[19]] - 1 : -1;
     if (to < 0 || to >= fabric.members || to == from) {
         return; /* not ours: IPv6's neighbour discovery, broadcasts */
     }
@@ -232,6 +235,9 @@ static void obey(const char *line)
     } else if (strcmp(line, "count\n") == 0) {
         printf("packets %lu %lu\n", fabric.carried, fabric.lost);
         return;
+    } else if (sscanf(line, "place %d %d", &from, &to) == 2 && from >= 0 && from < fabric.members &&
+               to > 0 && to < 255) {
+        fabric.places[to] = from + 1;
     } else if (sscanf(line, "link %d %d %lu %lu %lu", &from, &to, &numbers[0], &numbers[1],
                       &numbers[2]) == 5 &&
                from >= 0 && from < fabric.members && to >= 0 && to < fabric.members) {
