@@ -250,8 +250,8 @@ struct agent_sync *agent_sync_start(const struct agent_sync_cfg *cfg)
         (void)json_array_append_new(syncer->joins, json_string(cfg->conf->joins.at[i]));
     }
     agent_sync_definitions_open(syncer);
-    int rc = pthread_create(&syncer->thread, NULL, agent_sync_run, syncer);
-    CHECK(rc == 0);
+    check_resource(pthread_create(&syncer->thread, NULL, agent_sync_run, syncer),
+                   "create a thread");
     return syncer;
 }
 

@@ -54,8 +54,7 @@ static void *run_traffic(void *self)
 static void traffic_start(struct traffic *traffic, const char *gateway)
 {
     *traffic = (struct traffic){.gateway = gateway};
-    int rc = pthread_create(&traffic->thread, NULL, run_traffic, traffic);
-    CHECK(rc == 0);
+    check_resource(pthread_create(&traffic->thread, NULL, run_traffic, traffic), "create a thread");
 }
 
 static void traffic_stop(struct traffic *traffic)

@@ -91,6 +91,12 @@ enum err err_from_errno(int errno_value)
     return ERR_IO;
 }
 
+const char *err_system_text(enum err code)
+{
+    const char *text = errno != 0 && err_from_errno(errno) == code ? strerrordesc_np(errno) : NULL;
+    return text != NULL ? text : err_text(code);
+}
+
 enum err err_note_set(struct err_note *note, enum err code, const char *format, ...)
 {
     if (note == NULL) {

@@ -42,6 +42,11 @@ bool err_retryable(enum err code);
 /* Maps an errno value (positive) to a code; what has no code of its own is ERR_IO. */
 enum err err_from_errno(int errno_value);
 
+/* For a code that the last failed system call of this thread has produced: the text of its errno,
+ * which tells EMFILE from ENOMEM and EROFS from EIO. err_text(code) if errno does not fit the code.
+ * Borrowed for ever. */
+const char *err_system_text(enum err code);
+
 /* Replaces the note's text, printf style; a NULL note is allowed and ignored. Returns code, so that
  * `return err_note_set(note, ERR_BAD_INPUT, "line %d: ...", line);` reads straight. */
 enum err err_note_set(struct err_note *note, enum err code, const char *format, ...)

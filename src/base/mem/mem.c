@@ -5,6 +5,7 @@
 
 #include "check/check.h"
 
+#include <errno.h>
 #include <malloc.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -14,13 +15,13 @@
 
 static _Noreturn void out_of_memory(size_t size)
 {
-    char text[96];
-    int length =
-        snprintf(text, sizeof(text), "out of memory: %zu bytes could not be allocated\n", size);
-    if (length > 0 && write(STDERR_FILENO, text, (size_t)length) < 0) {
-        /* Nobody is left to be told. */
+    char action[64];
+    if (size > SIZE_MAX / 2) {
+        check_failed(__FILE__, __LINE__, "out of memory: a size has overflowed");
     }
-    abort();
+    (void)snprintf(action, sizeof(action), "allocate %zu bytes", size);
+    check_resource(ENOMEM, action);
+    CHECK_UNREACHABLE();
 }
 
 void *mem_alloc(size_t size)

@@ -3,7 +3,7 @@
  * Place: base. Every queue, table and buffer of the program has its own limit and a defined answer
  * when full (ERR_FULL); what remains of "out of memory" is a machine too small for the configured
  * limits, where carrying on would mean untested paths. So mem_alloc never returns NULL: it prints
- * the size asked for and aborts, which a node survives like any kill -9.
+ * the size and the limits and exits, which a node survives like any kill -9.
  *
  * Also here: arenas (many objects, freed together) and pools (one size, recycled). */
 #ifndef MEM_MEM_H

@@ -36,7 +36,8 @@ static void sums_open(struct archive_sums *sums)
 {
     for (size_t i = 0; i < MEMBER_SUMS; i++) {
         sums->of[i] = EVP_MD_CTX_new();
-        CHECK(sums->of[i] != NULL && EVP_DigestInit_ex(sums->of[i], EVP_sha256(), NULL) == 1);
+        check_allocated(sums->of[i] != NULL &&
+                        EVP_DigestInit_ex(sums->of[i], EVP_sha256(), NULL) == 1);
     }
 }
 
@@ -100,7 +101,7 @@ struct archive_writer *archive_writer_new(struct bytes meta, uint64_t state_byte
     struct archive_writer *writer = mem_alloc(sizeof(*writer));
     int rc =
         deflateInit2(&writer->zip, Z_BEST_SPEED, Z_DEFLATED, GZIP_WINDOW, 8, Z_DEFAULT_STRATEGY);
-    CHECK(rc == Z_OK);
+    check_allocated(rc == Z_OK);
     writer->size = state_bytes;
     sums_open(&writer->sums);
     sums_add(&writer->sums, MEMBER_META, meta);
@@ -191,7 +192,7 @@ struct archive_reader *archive_reader_new(void)
 {
     struct archive_reader *reader = mem_alloc(sizeof(*reader));
     int rc = inflateInit2(&reader->zip, GZIP_WINDOW);
-    CHECK(rc == Z_OK);
+    check_allocated(rc == Z_OK);
     sums_open(&reader->sums);
     buf_init(&reader->said, BESIDE_MAX);
     return reader;

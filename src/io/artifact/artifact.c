@@ -45,7 +45,7 @@ enum err artifact_fail(const char *path, struct err_note *note)
 EVP_MD_CTX *artifact_sum_new(void)
 {
     EVP_MD_CTX *sum = EVP_MD_CTX_new();
-    CHECK(sum != NULL && EVP_DigestInit_ex(sum, EVP_sha256(), NULL) == 1);
+    check_allocated(sum != NULL && EVP_DigestInit_ex(sum, EVP_sha256(), NULL) == 1);
     return sum;
 }
 

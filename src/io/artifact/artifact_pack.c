@@ -347,7 +347,8 @@ enum err artifact_pack(const struct artifact_source *source, int to_fd,
     p->to_fd = to_fd;
     p->zstd = ZSTD_createCCtx();
     p->sum = artifact_sum_new();
-    CHECK(p->zstd != NULL && fstat(to_fd, &p->to) == 0);
+    check_allocated(p->zstd != NULL);
+    CHECK(fstat(to_fd, &p->to) == 0);
     (void)ZSTD_CCtx_setParameter(p->zstd, ZSTD_c_compressionLevel, PACK_LEVEL);
     enum err err = pack_directory(p, AT_FDCWD, source->dir);
     err = err == ERR_OK ? pack_zeros(p, (size_t)2 * TAR_BLOCK) : err;

@@ -290,7 +290,7 @@ enum err artifact_unpack(int from_fd, const struct artifact_sink *sink, uint32_t
     u->from_fd = from_fd;
     u->parent_fd = -1;
     u->zstd = ZSTD_createDCtx();
-    CHECK(u->zstd != NULL);
+    check_allocated(u->zstd != NULL);
     (void)ZSTD_DCtx_setParameter(u->zstd, ZSTD_d_windowLogMax, WINDOW_LOG_MAX);
     enum err err = unpack_all(u);
     if (err == ERR_OK) {

@@ -100,8 +100,7 @@ static void start_thread(struct loop *loop)
     sigset_t old;
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &old);
-    int rc = pthread_create(&files->thread, NULL, files_main, loop);
-    CHECK(rc == 0); /* as out of memory: a machine too small for the configuration */
+    check_resource(pthread_create(&files->thread, NULL, files_main, loop), "create a thread");
     (void)pthread_sigmask(SIG_SETMASK, &old, NULL);
     files->started = true;
 }

@@ -21,7 +21,7 @@ void part_output_init(struct part_output *output, struct disk_file *file, struct
 {
     *output = (struct part_output){
         .file = file, .note = note, .offset = PART_HEAD_BYTES, .zstd = ZSTD_createCCtx()};
-    CHECK(output->zstd != NULL);
+    check_allocated(output->zstd != NULL);
     buf_init(&output->pending, WRITE_BYTES + ZSTD_compressBound(PART_CHUNK_BYTES_MAX));
     buf_init(&output->directory, PART_CHUNKS_MAX * ENTRY_BYTES);
 }
@@ -224,7 +224,7 @@ enum err part_input_chunk(struct part_input *input, uint32_t number, struct buf 
     }
     if (input->zstd == NULL) {
         input->zstd = ZSTD_createDCtx();
-        CHECK(input->zstd != NULL);
+        check_allocated(input->zstd != NULL);
     }
     /* The library also reads the formats of its first years, with code that few try. */
     if (input->stored.len < 4 || get_u32(input->stored.data) != ZSTD_MAGICNUMBER ||

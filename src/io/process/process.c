@@ -111,7 +111,7 @@ void process_random(void *dest, size_t size)
     uint8_t *at = dest;
     while (size > 0) {
         ssize_t got = getrandom(at, size, 0);
-        CHECK(got > 0 || errno == EINTR); /* with these flags it has no other way to fail */
+        check_resource(got > 0 || errno == EINTR ? 0 : errno, "read random bytes (getrandom)");
         if (got > 0) {
             at += got;
             size -= (size_t)got;
@@ -204,8 +204,7 @@ void process_lift_files(void)
     struct rlimit files;
     if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
         files.rlim_cur = files.rlim_max;
-        int rc = setrlimit(RLIMIT_NOFILE, &files);
-        CHECK(rc == 0);
+        (void)setrlimit(RLIMIT_NOFILE, &files); /* a sandbox may forbid it: the old limit stays */
     }
 }
 
@@ -214,7 +213,6 @@ void process_thread_is_patient(void)
     /* Linux: the nice value is a thread's own (sched(7)). It may be raised, never lowered. */
     id_t thread = (id_t)gettid();
     if (getpriority(PRIO_PROCESS, thread) < PATIENT_NICE) {
-        int rc = setpriority(PRIO_PROCESS, thread, PATIENT_NICE);
-        CHECK(rc == 0);
+        (void)setpriority(PRIO_PROCESS, thread, PATIENT_NICE); /* a sandbox may forbid it */
     }
 }

@@ -180,7 +180,7 @@ static enum err write_new(const char *path, const struct secret_ring *ring, stru
     }
     if (err != ERR_OK) {
         (void)unlink(path);
-        return err_note_set(note, err, "secret file %.120s: %s", path, err_text(err));
+        return err_note_set(note, err, "secret file %.120s: %s", path, err_system_text(err));
     }
     return ERR_OK;
 }

@@ -138,7 +138,7 @@ enum err snapshot_dir_open(const char *path, struct snapshot_dir **ret_dir, stru
     if (err != ERR_OK) {
         snapshot_dir_close(dir);
         return err_note_set(note, err, "%s: cannot open the snapshot directory: %s", path,
-                            err_text(err));
+                            err_system_text(err));
     }
     *ret_dir = dir;
     return ERR_OK;

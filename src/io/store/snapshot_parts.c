@@ -135,7 +135,7 @@ static enum err note_parts(enum err err, const char *name, struct err_note *note
     return err == ERR_OK ? ERR_OK
                          : err_note_set(note, err, "%s: %s", name,
                                         err == ERR_CORRUPT ? "the list of its parts is damaged"
-                                                           : err_text(err));
+                                                           : err_system_text(err));
 }
 
 enum err snapshot_parts_get(struct snapshot_dir *dir, const char *name,

@@ -74,8 +74,8 @@ enum err snapshot_sink_open(struct snapshot_dir *dir, const struct snapshot_offe
         err = open_part(sink);
     }
     if (err != ERR_OK) {
-        err =
-            err_note_set(note, err, "%s/%s: cannot open: %s", dir->path, sink->part, err_text(err));
+        err = err_note_set(note, err, "%s/%s: cannot open: %s", dir->path, sink->part,
+                           err_system_text(err));
         snapshot_sink_close(sink);
         return err;
     }
@@ -105,7 +105,7 @@ enum err snapshot_sink_write(struct snapshot_sink *sink, uint64_t offset, struct
     if (err != ERR_OK) {
         sink->failed = true;
         return err_note_set(note, err, "%s/%s: cannot write: %s", sink->dir->path, sink->part,
-                            err_text(err));
+                            err_system_text(err));
     }
     sink->offset += chunk.len;
     return ERR_OK;
@@ -137,7 +137,7 @@ enum err snapshot_sink_finish(struct snapshot_sink *sink, const struct snapshot_
     struct snapshot_info info;
     enum err err = fs_sync(sink->fd);
     if (err != ERR_OK) {
-        return err_note_set(note, err, "%s: cannot sync: %s", sink->part, err_text(err));
+        return err_note_set(note, err, "%s: cannot sync: %s", sink->part, err_system_text(err));
     }
     err = check_part(sink, rows, &info, note);
     if (err == ERR_CORRUPT || err == ERR_MISMATCH) {
@@ -149,7 +149,7 @@ enum err snapshot_sink_finish(struct snapshot_sink *sink, const struct snapshot_
     }
     err = snapshot_publish(sink->dir, sink->part, ret_info);
     if (err != ERR_OK) {
-        return err_note_set(note, err, "%s: cannot rename: %s", sink->part, err_text(err));
+        return err_note_set(note, err, "%s: cannot rename: %s", sink->part, err_system_text(err));
     }
     return ERR_OK;
 }

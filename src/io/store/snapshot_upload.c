@@ -26,7 +26,8 @@ enum err snapshot_upload_new(struct snapshot_dir *dir, struct snapshot_upload **
         if (fd >= 0) {
             (void)close(fd);
         }
-        return err_note_set(note, err, "%s: cannot create a file: %s", dir->path, err_text(err));
+        return err_note_set(note, err, "%s: cannot create a file: %s", dir->path,
+                            err_system_text(err));
     }
     struct snapshot_upload *upload = mem_alloc(sizeof(*upload));
     *upload = (struct snapshot_upload){.dir = dir, .fd = fd};
@@ -54,7 +55,8 @@ enum err snapshot_upload_write(struct snapshot_upload *upload, struct bytes piec
     }
     enum err err = file_write_fd(upload->fd, piece);
     if (err != ERR_OK) {
-        return err_note_set(note, err, "%s: cannot write: %s", upload->dir->path, err_text(err));
+        return err_note_set(note, err, "%s: cannot write: %s", upload->dir->path,
+                            err_system_text(err));
     }
     upload->size = size;
     return ERR_OK;
@@ -67,7 +69,8 @@ enum err snapshot_upload_read(struct snapshot_upload *upload, uint64_t offset, s
     enum err err = buf_reserve(to, len);
     err = err == ERR_OK ? fs_read_at(upload->fd, to->data + to->len, len, offset, &read) : err;
     if (err != ERR_OK) {
-        return err_note_set(note, err, "%s: cannot read: %s", upload->dir->path, err_text(err));
+        return err_note_set(note, err, "%s: cannot read: %s", upload->dir->path,
+                            err_system_text(err));
     }
     to->len += read;
     return ERR_OK;

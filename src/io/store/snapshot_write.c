@@ -142,7 +142,7 @@ static enum err write_file(struct snapshot_dir *dir, struct table_txn *view, str
     snapshot_name(view->group, meta->index, meta->term, "", name);
     if (err != ERR_OK) {
         return err_note_set(note, err, "%s: cannot begin at applied index %llu: %s", name,
-                            (unsigned long long)applied, err_text(err));
+                            (unsigned long long)applied, err_system_text(err));
     }
     char temp[SNAPSHOT_NAME_MAX];
     snapshot_name(view->group, meta->index, meta->term, SNAPSHOT_TEMP_SUFFIX, temp);
@@ -155,7 +155,7 @@ static enum err write_file(struct snapshot_dir *dir, struct table_txn *view, str
     if (err != ERR_OK) {
         (void)unlinkat(dir->fd, temp, 0);
         const char *why =
-            err == ERR_CORRUPT ? "the state disagrees with its digest" : err_text(err);
+            err == ERR_CORRUPT ? "the state disagrees with its digest" : err_system_text(err);
         return err_note_set(note, err, "%s/%s: cannot write: %s", dir->path, name, why);
     }
     return ERR_OK;

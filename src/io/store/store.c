@@ -81,7 +81,7 @@ static enum err discard(struct store *store, struct err_note *note)
     }
     if (err != ERR_OK) {
         return err_note_set(note, err, "%s: cannot remove the old state: %s", store->dir,
-                            err_text(err));
+                            err_system_text(err));
     }
     store->marked = false;
     return ERR_OK;
@@ -104,7 +104,7 @@ static enum err create_lock_file(struct store *store, struct err_note *note)
     }
     if (err != ERR_OK) {
         return err_note_set(note, err, "%s/%s: cannot create: %s", store->dir, LOCK_NAME,
-                            err_text(err));
+                            err_system_text(err));
     }
     return ERR_OK;
 }
@@ -122,6 +122,10 @@ static uint64_t map_for_disk(const struct store *store)
     /* LMDB makes the file as large as the map first, and the signal would end the process. */
     if (getrlimit(RLIMIT_FSIZE, &largest) == 0 && largest.rlim_cur < bytes) {
         bytes = largest.rlim_cur > MAP_LEAST ? largest.rlim_cur : MAP_LEAST;
+    }
+    /* The other half is for the heap and for thread stacks, which come later. */
+    if (getrlimit(RLIMIT_AS, &largest) == 0 && largest.rlim_cur / 2 < bytes) {
+        bytes = largest.rlim_cur / 2;
     }
     return bytes - bytes % MAP_UNIT;
 }
@@ -280,7 +284,7 @@ static enum err open_database(struct store *store, struct err_note *note)
     enum err err = cut_file(fd, used_bytes, &allocated_bytes);
     if (err != ERR_OK) {
         return err_note_set(note, err, "%s/%s: cannot be cut: %s", store->dir, DATA_NAME,
-                            err_text(err));
+                            err_system_text(err));
     }
     atomic_store_explicit(&store->used_bytes, used_bytes, memory_order_relaxed);
     atomic_store_explicit(&store->row_bytes, store_row_bytes(&stat), memory_order_relaxed);
@@ -293,7 +297,7 @@ static enum err lock_dir(struct store *store, struct err_note *note)
     enum err err = fs_open_dir(store->dir, &store->dir_fd);
     if (err != ERR_OK) {
         return err_note_set(note, err, "%s: cannot open the state directory: %s", store->dir,
-                            err_text(err));
+                            err_system_text(err));
     }
     if (flock(store->dir_fd, LOCK_EX | LOCK_NB) != 0) {
         err = errno == EWOULDBLOCK ? ERR_IN_USE : err_from_errno(errno);
@@ -360,13 +364,14 @@ static enum err sync_and_mark(struct store *store, struct err_note *note)
     int rc = mdb_env_sync(store->env, 1);
     enum err err = rc == MDB_SUCCESS ? fs_sync(store->space.fd) : store_err(store, rc);
     if (err != ERR_OK) {
-        return err_note_set(note, err, "%s: cannot sync the state: %s", store->dir, err_text(err));
+        return err_note_set(note, err, "%s: cannot sync the state: %s", store->dir,
+                            err_system_text(err));
     }
     struct store_mark mark = mark_of(store);
     err = mark_write(store->dir_fd, &mark);
     if (err != ERR_OK) {
         return err_note_set(note, err, "%s: cannot write the clean mark: %s", store->dir,
-                            err_text(err));
+                            err_system_text(err));
     }
     return ERR_OK;
 }

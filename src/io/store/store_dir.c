@@ -47,7 +47,7 @@ enum err store_remove(const char *dir, struct err_note *note)
         (void)remove(dir); /* an empty one does no harm */
     }
     if (err != ERR_OK) {
-        return err_note_set(note, err, "%s: cannot remove: %s", dir, err_text(err));
+        return err_note_set(note, err, "%s: cannot remove: %s", dir, err_system_text(err));
     }
     return ERR_OK;
 }
@@ -60,7 +60,8 @@ enum err store_rename(const char *dir, const char *to, struct err_note *note)
     }
     if (rename(dir, to) != 0) {
         err = err_from_errno(errno);
-        return err_note_set(note, err, "%s: cannot rename to %s: %s", dir, to, err_text(err));
+        return err_note_set(note, err, "%s: cannot rename to %s: %s", dir, to,
+                            err_system_text(err));
     }
     return ERR_OK;
 }

@@ -65,7 +65,7 @@ long tls_bio_ctrl(BIO *bio, int command, long number, void *pointer)
 static void set_bio(struct tls *tls)
 {
     BIO *bio = BIO_new(tls->context->bio_method);
-    CHECK(bio != NULL); /* out of memory is fatal here (base/mem) */
+    check_allocated(bio != NULL);
     BIO_set_data(bio, tls);
     BIO_set_init(bio, 1);
     SSL_set_bio(tls->ssl, bio, bio);
@@ -81,7 +81,7 @@ struct tls *tls_new(struct tls_context *context, bool dials)
     buf_init(&tls->pending, TLS_PENDING_BYTES_MAX);
     tls->to = &tls->pending;
     tls->ssl = SSL_new(context->ssl_ctx);
-    CHECK(tls->ssl != NULL);
+    check_allocated(tls->ssl != NULL);
     set_bio(tls);
     SSL_set_app_data(tls->ssl, tls);
     if (dials) {

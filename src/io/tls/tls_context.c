@@ -109,7 +109,7 @@ BIO_METHOD *tls_bio_method(int type)
 SSL_CTX *tls_handshakes_new(void)
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
-    CHECK(ctx != NULL);
+    check_allocated(ctx != NULL);
     return ctx;
 }
 

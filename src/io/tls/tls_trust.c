@@ -49,7 +49,7 @@ static void *read_system(void *self)
 {
     struct tls_system *system = self;
     system->store = X509_STORE_new();
-    CHECK(system->store != NULL);                      /* out of memory is fatal here (base/mem) */
+    check_allocated(system->store != NULL);
     (void)X509_STORE_set_default_paths(system->store); /* none is no failure */
     ERR_clear_error();
     atomic_store(&system->read, true);
@@ -61,8 +61,8 @@ bool tls_believe_system(struct tls *tls)
     struct tls_system *system = &tls->context->system;
     if (!system->begun) {
         system->begun = true;
-        int rc = pthread_create(&system->reader, NULL, read_system, system);
-        CHECK(rc == 0);
+        check_resource(pthread_create(&system->reader, NULL, read_system, system),
+                       "create a thread");
     }
     if (!atomic_load(&system->read)) {
         return false;
@@ -131,7 +131,7 @@ void tls_believe(struct tls *tls, struct bytes authorities)
     BIO *text = BIO_new_mem_buf(authorities.data, (int)authorities.len);
     X509_STORE *store = X509_STORE_new();
     X509 *authority = NULL;
-    CHECK(text != NULL && store != NULL); /* out of memory is fatal here (base/mem) */
+    check_allocated(text != NULL && store != NULL);
     int count = 0;
     ERR_clear_error();
     while ((authority = PEM_read_bio_X509(text, NULL, NULL, NULL)) != NULL) {

@@ -34,7 +34,7 @@ static enum err unpack_zlib(int window, struct bytes packed, size_t max, struct 
     size_t left = max;
     uint8_t beyond = 0; /* the end may be found only behind the last byte that fits */
     int rc = inflateInit2(&stream, window);
-    CHECK(rc == Z_OK);
+    check_allocated(rc == Z_OK);
     while (rc == Z_OK) {
         size_t step = left < UNPACK_STEP ? left : UNPACK_STEP;
         stream.next_out = step > 0 ? unpack_room(to, step) : &beyond;

@@ -42,14 +42,21 @@ static void batch_free(struct wal *wal, struct wal_batch *batch)
 
 void wal_fail(struct wal *wal, enum err err, const char *what, const char *name, int os_errno)
 {
+    struct err_note note;
+    const char *why = os_errno == 0 ? err_text(err) : strerrordesc_np(os_errno);
+    err_note_set(&note, err, "%s %s: %s", what, name, why == NULL ? "unknown error" : why);
+    wal_fail_as_noted(wal, err, &note);
+}
+
+void wal_fail_as_noted(struct wal *wal, enum err err, const struct err_note *why)
+{
     CHECK(err != ERR_OK);
     if (wal->failed != ERR_OK) {
         return;
     }
     wal->failed = err;
-    const char *why = os_errno == 0 ? err_text(err) : strerrordesc_np(os_errno);
-    err_note_set(&wal->failed_note, err, "the log failed: %s %s: %s", what, name,
-                 why == NULL ? "unknown error" : why);
+    wal->failed_note = *why;
+    err_note_wrap(&wal->failed_note, err, "the log failed");
     struct list *link;
     while ((link = list_pop_front(&wal->pending)) != NULL) {
         batch_free(wal, CONTAINER_OF(link, struct wal_batch, link));

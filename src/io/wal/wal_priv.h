@@ -282,6 +282,8 @@ void wal_tidy(struct wal *wal);
 
 /* The final error: everything stops. */
 void wal_fail(struct wal *wal, enum err err, const char *what, const char *name, int os_errno);
+/* The same after a call of the disk that has left a note. */
+void wal_fail_as_noted(struct wal *wal, enum err err, const struct err_note *why);
 /* A segment has become ready: a batch may be waiting for it. */
 void wal_segment_came(struct wal *wal);
 /* Puts a record behind the last one, in the next segment when this one is full, and says where. The

@@ -116,20 +116,25 @@ static void new_file_drop(struct wal *wal)
 {
     disk_close(wal->prepare.file);
     wal->prepare.file = NULL;
-    if (disk_remove(wal->disk, WAL_NEW_NAME, NULL) != ERR_OK) {
-        wal_fail(wal, ERR_IO, "remove", WAL_NEW_NAME, 0);
+    struct err_note note = {{0}};
+    if (disk_remove(wal->disk, WAL_NEW_NAME, &note) != ERR_OK) {
+        wal_fail_as_noted(wal, ERR_IO, &note);
     }
 }
 
 static void fill_start(struct wal *wal)
 {
     struct wal_prepare *prepare = &wal->prepare;
-    struct err_note note;
+    struct err_note note = {{0}};
     enum err err = disk_create(wal->disk, WAL_NEW_NAME, &prepare->file, &note);
-    if (err == ERR_NO_SPACE || err == ERR_FULL) {
+    if (err == ERR_NO_SPACE) {
         space_low(wal, note.text);
+    } else if (err == ERR_FULL && !wal->waits) {
+        /* No descriptor or memory for now; the current segment still has room. */
+        prepare->step = WAL_PREPARE_IDLE;
+        prepare->retry_at = wal->now + CLK_MS(RETRY_MS);
     } else if (err != ERR_OK) {
-        wal_fail(wal, err, "create", WAL_NEW_NAME, 0);
+        wal_fail_as_noted(wal, err == ERR_FULL ? ERR_IO : err, &note);
     } else {
         prepare->filled = 0;
         fill_chunk(wal);
@@ -141,7 +146,8 @@ static void name_start(struct wal *wal)
 {
     char name[DISK_NAME_MAX];
     wal_segment_name(wal_segment_ready(wal) + 1, name);
-    enum err err = disk_rename(wal->prepare.file, name, NULL);
+    struct err_note note = {{0}};
+    enum err err = disk_rename(wal->prepare.file, name, &note);
     if (err == ERR_NOT_FOUND) { /* a segment that nobody needs was lost: then a new one */
         disk_close(wal->prepare.file);
         wal->prepare.file = NULL;
@@ -150,7 +156,7 @@ static void name_start(struct wal *wal)
     }
     if (err != ERR_OK) {
         wal->prepare.step = WAL_PREPARE_IDLE;
-        wal_fail(wal, ERR_IO, "rename to", name, 0);
+        wal_fail_as_noted(wal, ERR_IO, &note);
         return;
     }
     op_start(wal, WAL_PREPARE_NAME, DISK_SYNC_DIR);
@@ -225,9 +231,10 @@ static void remove_oldest(struct wal *wal)
     char name[DISK_NAME_MAX];
     (void)snprintf(name, sizeof(name), "%s", file->name);
     disk_close(file);
-    enum err err = disk_remove(wal->disk, name, NULL);
+    struct err_note note = {{0}};
+    enum err err = disk_remove(wal->disk, name, &note);
     if (err != ERR_OK && err != ERR_NOT_FOUND) { /* the scrubber has told of one that was lost */
-        wal_fail(wal, ERR_IO, "remove", name, 0);
+        wal_fail_as_noted(wal, ERR_IO, &note);
         return;
     }
     wal->stats.segments_removed++;

@@ -105,7 +105,7 @@ enum err xml_in_parse(struct bytes text, json_t **ret_root, struct err_note *not
 {
     CHECK(text.len <= INT_MAX);
     struct xml_reading r = {.parser = XML_ParserCreate(NULL), .open = {json_object()}};
-    CHECK(r.parser != NULL);
+    check_allocated(r.parser != NULL);
     buf_init(&r.text, 2 * text.len + 2); /* no encoding's letters grow more as UTF-8 */
     XML_SetUserData(r.parser, &r);
     XML_SetElementHandler(r.parser, on_element, on_element_end);

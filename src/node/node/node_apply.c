@@ -607,8 +607,7 @@ enum err node_apply_start(struct node *node, struct err_note *note)
     }
     atomic_store(&node->shown, store_number(node->store));
     apply->running = true;
-    int rc = pthread_create(&apply->thread, NULL, thread_main, node);
-    CHECK(rc == 0);
+    check_resource(pthread_create(&apply->thread, NULL, thread_main, node), "create a thread");
     return ERR_OK;
 }
 

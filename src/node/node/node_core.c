@@ -719,8 +719,7 @@ enum err node_core_start(struct node *node, struct err_note *note)
     if (err == ERR_OK) {
         node_scrub_start(node);
         node_status_publish(node); /* clients may ask before the thread's first turn */
-        int rc = pthread_create(&core->thread, NULL, thread_main, node);
-        CHECK(rc == 0);
+        check_resource(pthread_create(&core->thread, NULL, thread_main, node), "create a thread");
         core->running = true;
     }
     return err;

@@ -389,8 +389,7 @@ void node_edges_meet(struct node *node)
 
 void node_edge_run(struct node_edge *edge)
 {
-    int rc = pthread_create(&edge->thread, NULL, thread_main, edge);
-    CHECK(rc == 0);
+    check_resource(pthread_create(&edge->thread, NULL, thread_main, edge), "create a thread");
 }
 
 struct rest {

@@ -75,7 +75,7 @@ struct gateway_log *gateway_log_new(int fd, struct gateway_log_reader reader)
     rc = pthread_cond_init(&log->given, NULL);
     CHECK(rc == 0);
     rc = fd >= 0 ? pthread_create(&log->thread, NULL, thread_main, log) : 0;
-    CHECK(rc == 0);
+    check_resource(rc, "create a thread");
     return log;
 }
 

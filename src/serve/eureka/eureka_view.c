@@ -87,7 +87,7 @@ static enum err deflate_plain(struct eureka_view *view)
         view->deflater = mem_alloc(sizeof(*view->deflater));
         int rc = deflateInit2(view->deflater, DEFLATE_LEVEL, Z_DEFLATED, DEFLATE_RAW,
                               DEFLATE_MEMORY, Z_DEFAULT_STRATEGY);
-        CHECK(rc == Z_OK);
+        check_allocated(rc == Z_OK);
     }
     z_stream *stream = view->deflater;
     size_t room = deflateBound(stream, view->plain.len) + 64; /* and the flush */
