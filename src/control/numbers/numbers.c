@@ -3,8 +3,10 @@
 #include "numbers/numbers.h"
 
 #include "catalog/catalog.h"
+#include "loop/inflow.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
+#include "net/fd_share.h"
 #include "process/process.h"
 
 #include <stdio.h>
@@ -66,6 +68,25 @@ static void put_process(struct page *page)
     put_seconds(page, METRIC_NODE_CPU, usage.cpu_ms);
     put(page, METRIC_NODE_MEMORY, usage.resident_bytes);
     put(page, METRIC_NODE_MEMORY_OWN, usage.private_bytes);
+}
+
+static void put_pressure(struct page *page)
+{
+    struct fd_share_stats shares[FD_SHARES_MAX];
+    char labels[FD_SHARES_MAX][sizeof("listener=\"\"") + NET_ADDR_TEXT_MAX];
+    size_t count = fd_shares_stats(shares);
+    put_head(page, METRIC_LISTENER_OPEN);
+    for (size_t i = 0; i < count; i++) {
+        (void)snprintf(labels[i], sizeof(labels[i]), "listener=\"%s\"", shares[i].name);
+        put_one(page, METRIC_LISTENER_OPEN, labels[i], shares[i].open);
+    }
+    put_head(page, METRIC_LISTENER_REJECTED);
+    for (size_t i = 0; i < count; i++) {
+        put_one(page, METRIC_LISTENER_REJECTED, labels[i], shares[i].rejected);
+    }
+    const struct inflow_stats inflow = inflow_stats();
+    put(page, METRIC_UNFINISHED_BYTES, inflow.held_bytes);
+    put(page, METRIC_UNFINISHED_EVICTED, inflow.evicted);
 }
 
 static void put_raft(struct page *page, const struct node_status *status,
@@ -211,6 +232,7 @@ enum err numbers_print(struct node_edge *edge, struct buf *to)
     page.reading.done = on_snapshot;
     page.err = metrics_print(node_metrics(node_edge_node(edge)), page.out);
     put_process(&page);
+    put_pressure(&page);
     /* Calls back before it returns. */
     enum err err = node_read(edge, &call, NODE_STALE, &page.reading);
     if (err == ERR_OK) {

@@ -77,6 +77,8 @@ void http_conn_ready(struct http_conn *conn, struct http_exchange *exchange)
 {
     if (conn->current == exchange) { /* a refusal */
         conn->current = NULL;
+        buf_recycle(&exchange->content, HTTP_KEEP_BYTES);
+        inflow_release(&conn->inflow);
         list_push_back(&conn->pending, &exchange->link);
         conn->pending_count++;
         conn_enter(conn, HTTP_LAST);
@@ -266,6 +268,7 @@ void http_conn_close(struct http_conn *conn)
     conn_enter(conn, HTTP_CLOSING);
     loop_timer_cancel(conn->server->loop, &conn->timer);
     loop_call_cancel(&conn->work);
+    inflow_release(&conn->inflow);
     conn_close(&conn->net, conn_on_closed);
 }
 
@@ -311,19 +314,22 @@ static void conn_hand_out(struct http_conn *conn)
     struct http_server *server = conn->server;
     struct http_exchange *exchange = conn->current;
     conn->current = NULL;
+    inflow_release(&conn->inflow);
     list_push_back(&conn->pending, &exchange->link);
     conn->pending_count++;
     exchange->last =
         !exchange->head->keep_alive || conn->request_count >= server->limits.requests_max;
     if (exchange->request.in_pieces) {
         conn->taker = exchange;
+        conn->body_fresh = 0;
+        conn->body_waited = 0;
         conn_enter(conn, HTTP_READ_PIECES);
     } else {
         conn_enter(conn, exchange->last ? HTTP_LAST : HTTP_READ_HEAD);
     }
     exchange->request.since = loop_now(server->loop);
     exchange->request.gone = conn->ended;
-    metric_add(&server->stats.requests, 1);
+    metric_add(&server->stats.requests, exchange->head_checked ? 0 : 1);
     exchange->handed_out = true;
     server->on_request(&exchange->request);
     /* The client had left before the handler could say where to tell it. */
@@ -354,8 +360,19 @@ static bool conn_wants_pieces(struct http_exchange *exchange)
     return wants(&exchange->request);
 }
 
-/* The head is complete, in head_bytes: may the body come? more: it began to come already. */
-static void conn_head_done(struct http_conn *conn, bool more)
+static void conn_begin_body(struct http_conn *conn)
+{
+    struct http_exchange *exchange = conn->current;
+    conn_enter(conn, HTTP_READ_BODY);
+    conn->body_fresh = 0;
+    if (exchange->wants_continue && conn->pending_count == 0) { /* else behind their answers */
+        exchange->wants_continue = false;
+        http_send_continue(exchange);
+    }
+}
+
+/* The head is complete, in head_bytes: may the body come? more: bytes that came behind the head. */
+static void conn_head_done(struct http_conn *conn, size_t more)
 {
     struct http_exchange *exchange = conn->current;
     conn->request_count++;
@@ -374,24 +391,51 @@ static void conn_head_done(struct http_conn *conn, bool more)
         conn_dispatch(conn);
         return;
     }
-    bool waits = exchange->head->expect_continue && exchange->head->minor_version > 0 && !more;
+    exchange->wants_continue =
+        exchange->head->expect_continue && exchange->head->minor_version > 0 && more == 0;
     if (conn_wants_pieces(exchange)) {
         http1_body_init(&exchange->body, exchange->head, &conn->server->unlimited);
         exchange->request.in_pieces = true;
-        exchange->wants_continue = waits;
         conn_dispatch(conn);
         return;
     }
-    if (exchange->head->framing == HTTP1_FRAMING_LENGTH &&
-        exchange->head->content_length > conn->server->limits.http1.body_max_bytes) {
+    bool has_length = exchange->head->framing == HTTP1_FRAMING_LENGTH;
+    if (has_length && exchange->head->content_length > conn->server->limits.http1.body_max_bytes) {
         refuse_by_reason(exchange, HTTP1_REASON_BODY_TOO_LARGE);
         return;
     }
-    conn_enter(conn, HTTP_READ_BODY);
-    conn->body_fresh = 0;
-    exchange->wants_continue = waits && conn->pending_count > 0; /* behind their answers */
-    if (waits && !exchange->wants_continue) {
-        http_send_continue(exchange);
+    bool has_arrived = has_length && exchange->head->content_length <= more;
+    if (conn->server->checks_heads && !has_arrived && conn->pending_count == 0) {
+        exchange->request.in_pieces = true;
+        exchange->request.head_only = true;
+        conn_dispatch(conn);
+    } else {
+        conn_begin_body(conn);
+    }
+}
+
+void http_request_read_body(struct http_request *request)
+{
+    struct http_exchange *exchange = http_exchange_of(request);
+    struct http_conn *conn = exchange->conn;
+    CHECK(request->head_only);
+    if (conn == NULL || conn->state == HTTP_CLOSING) {
+        http_request_cancel(request);
+        return;
+    }
+    list_remove(&exchange->link);
+    conn->pending_count--;
+    conn->taker = NULL;
+    conn->current = exchange;
+    exchange->handed_out = false;
+    exchange->head_checked = true;
+    exchange->told_gone = false;
+    request->in_pieces = false;
+    request->head_only = false;
+    request->on_gone = NULL;
+    conn_begin_body(conn);
+    if (!conn->feeding) {
+        http_conn_wake(conn);
     }
 }
 
@@ -408,7 +452,7 @@ static size_t conn_read_head(struct http_conn *conn, struct bytes data)
     if (err == ERR_BAD_INPUT) {
         refuse_by_reason(exchange, (enum http1_reason)exchange->head->reason);
     } else if (err == ERR_OK) {
-        conn_head_done(conn, used < data.len);
+        conn_head_done(conn, data.len - used);
     }
     return used;
 }
@@ -439,11 +483,16 @@ static size_t conn_read_body(struct http_conn *conn, struct bytes data)
                                                    : (enum http1_reason)exchange->body.reason);
         return data.len;
     }
-    if (exchange->body.done) {
-        conn_dispatch(conn);
-    } else {
+    if (!exchange->body.done) {
         conn_note_body(conn, used);
+        return used;
     }
+    /* No handler reads the body of a GET, and a blocking query would keep it for minutes. */
+    if (exchange->content.len > HTTP_KEEP_BYTES && (exchange->head->method == HTTP1_METHOD_GET ||
+                                                    exchange->head->method == HTTP1_METHOD_HEAD)) {
+        buf_recycle(&exchange->content, 0);
+    }
+    conn_dispatch(conn);
     return used;
 }
 
@@ -462,6 +511,8 @@ static size_t conn_read_piece(struct http_conn *conn, struct bytes data)
     }
     void (*on_piece)(struct http_request *, struct bytes) = exchange->on_piece;
     exchange->on_piece = NULL;
+    conn_note_body(conn, used);
+    conn->body_waited = loop_now(conn->server->loop) - conn->since;
     if (exchange->body.done) {
         exchange->request.in_pieces = false;
         conn->taker = NULL;
@@ -476,13 +527,13 @@ void http_request_take(struct http_request *request,
 {
     struct http_exchange *exchange = http_exchange_of(request);
     struct http_conn *conn = exchange->conn;
-    CHECK(request->in_pieces && exchange->on_piece == NULL);
+    CHECK(request->in_pieces && !request->head_only && exchange->on_piece == NULL);
     if (conn == NULL || conn->state == HTTP_CLOSING) {
         return; /* on_gone tells */
     }
     CHECK(conn->taker == exchange);
     exchange->on_piece = on_piece;
-    conn->since = loop_now(conn->server->loop);
+    conn->since = loop_now(conn->server->loop) - conn->body_waited; /* not the handler's time */
     if (exchange->wants_continue) {
         exchange->wants_continue = false;
         http_send_continue(exchange);
@@ -617,6 +668,45 @@ static bool conn_is_over(const struct http_conn *conn)
     return conn->draining && http_conn_is_idle(conn) && !is_awaited;
 }
 
+static void conn_report_inflow(struct http_conn *conn)
+{
+    const struct http_exchange *exchange = conn->current;
+    size_t held = conn->ahead.len;
+    size_t size = 0;
+    if (exchange != NULL) {
+        held += exchange->head_bytes.len + exchange->content.len;
+    }
+    if (exchange != NULL && conn->state == HTTP_READ_BODY) {
+        size = exchange->head_bytes.len + (exchange->head->framing == HTTP1_FRAMING_LENGTH
+                                               ? exchange->head->content_length
+                                               : conn->server->limits.http1.body_max_bytes);
+    }
+    inflow_update(&conn->inflow, held, size);
+}
+
+static void conn_on_resume(struct inflow *inflow)
+{
+    struct http_conn *conn = CONTAINER_OF(inflow, struct http_conn, inflow);
+    conn->since = loop_now(conn->server->loop);
+    http_conn_wake(conn);
+}
+
+static void conn_on_evict(struct inflow *inflow)
+{
+    struct http_conn *conn = CONTAINER_OF(inflow, struct http_conn, inflow);
+    if (conn->current == NULL) {
+        http_conn_close(conn);
+        return;
+    }
+    buf_recycle(&conn->ahead, 0);
+    http_refuse(conn->current, 503, "busy",
+                "the request arrived too slowly while the node was short of memory for unfinished "
+                "requests; send it again");
+    http_conn_wake(conn);
+}
+
+static const struct inflow_ops CONN_INFLOW = {.resume = conn_on_resume, .evict = conn_on_evict};
+
 void http_conn_settle(struct http_conn *conn)
 {
     if (conn->state == HTTP_CLOSING) {
@@ -626,7 +716,8 @@ void http_conn_settle(struct http_conn *conn)
         http_conn_close(conn);
         return;
     }
-    bool stop = conn->ahead.len >= HTTP_AHEAD_STOP;
+    conn_report_inflow(conn);
+    bool stop = conn->ahead.len >= HTTP_AHEAD_STOP || inflow_waits(&conn->inflow);
     if (stop != conn->recv_stopped) {
         conn->recv_stopped = stop;
         if (stop) {
@@ -666,6 +757,7 @@ void http_conn_open(struct http_server *server, int fd, struct tls_context *tls)
     list_init(&conn->pending);
     list_init(&conn->sending);
     buf_init(&conn->ahead, HTTP_AHEAD_MAX);
+    inflow_init(&conn->inflow, server->loop, &CONN_INFLOW);
     list_push_back(&server->conns, &conn->link);
     conn->busy = server->conn_count >= server->limits.connections_max;
     server->conn_count++;

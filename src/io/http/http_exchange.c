@@ -60,6 +60,7 @@ struct http_exchange *http_exchange_get(struct http_conn *conn)
     exchange->on_room = NULL;
     exchange->on_piece = NULL;
     exchange->lane = -1;
+    exchange->head_checked = false;
     exchange->handed_out = false;
     exchange->last = false;
     exchange->done = false;

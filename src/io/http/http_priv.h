@@ -31,6 +31,7 @@
 
 #include "http/http_server.h"
 #include "http1/http1_body.h"
+#include "loop/inflow.h"
 
 enum {
     HTTP_AHEAD_STOP = 16 * 1024, /* bytes sent ahead of an answer, then receiving stops */
@@ -68,6 +69,7 @@ struct http_conn {
     struct list pending;         /* struct http_exchange, oldest first */
     struct list sending;         /* struct http_exchange, oldest first */
     struct buf ahead;
+    struct inflow inflow;  /* the bytes of current and ahead */
     struct loop_call work; /* goes on reading */
     struct loop_timer timer;
     clk_ns timer_at;
@@ -75,6 +77,7 @@ struct http_conn {
     clk_ns write_since; /* when an answer last made progress */
     size_t unsent_seen;
     uint64_t body_fresh; /* bytes of the body since `since` */
+    clk_ns body_waited;  /* for these bytes, in HTTP_READ_PIECES */
     size_t ready_bytes;  /* of answers in pending */
     size_t expected;     /* bytes of the next answer to a GET, by those before it */
     uint32_t request_count;
@@ -83,7 +86,7 @@ struct http_conn {
     enum http_conn_state state;
     bool feeding;      /* bytes are being read: whoever changes the state need not ask for it */
     bool ended;        /* the client has finished sending */
-    bool recv_stopped; /* too many bytes ahead */
+    bool recv_stopped; /* too many bytes ahead, or inflow waits */
     bool draining;     /* it, or all of its server's */
     bool busy;         /* came over the limit: unless others leave it gets 503 */
 };
@@ -109,6 +112,7 @@ struct http_exchange {
     void (*on_piece)(struct http_request *request, struct bytes piece);
     int iov_count;
     int lane;            /* -1: not asked for yet */
+    bool head_checked;   /* on_request got it as head_only, and returned it */
     bool handed_out;     /* on_request got it */
     bool last;           /* of the connection, by the client's wish or our limit */
     bool done;           /* ended by the handler, or refused */

@@ -64,6 +64,12 @@ void http_server_pieces(struct http_server *server,
     server->wants_pieces = wants_pieces;
 }
 
+void http_server_check_heads(struct http_server *server)
+{
+    CHECK(server->conn_count == 0);
+    server->checks_heads = true;
+}
+
 /* --- accepting --- */
 
 static size_t hard_limit(const struct http_server *server)

@@ -9,14 +9,16 @@
  *                  +--------+--------+----------+---- closed, timed out -+--> closed
  *
  * Invariants:
- *   1. on_request is called for complete requests only (but see http_server_pieces), in the order
- *      of arrival, and answers leave in that order. Per connection one request is under way at a
- *      time, or, with http_server_lanes, up to HTTP_PIPELINE_MAX of one lane. What a client sends
- *      ahead of that waits, and at some point is left with the kernel.
+ *   1. on_request is called for complete requests only (but see http_server_pieces and
+ *      http_server_check_heads), in the order of arrival, and answers leave in that order. Per
+ *      connection one request is under way at a time, or, with http_server_lanes, up to
+ *      HTTP_PIPELINE_MAX of one lane. What a client sends ahead of that waits, and at some point is
+ *      left with the kernel.
  *   2. Every request that on_request got is ended exactly once, by http_respond,
  *      http_respond_end or http_request_cancel: during on_request or at any later time, also
  *      after on_gone. Until then it stays where it is, with all that it points to.
- *   3. All limits are hard: connections, bytes, requests and times.
+ *   3. All limits are hard: connections, bytes, requests and times. Unfinished requests count
+ *      against the loop's budget (loop/inflow.h); one that is evicted gets 503 "busy".
  *   4. A warm server allocates nothing for a request within HTTP_KEEP_BYTES per buffer.
  *
  * Source: RFC 9110, RFC 9112. Absent on purpose: content codings, ranges, CONNECT. */
@@ -74,6 +76,7 @@ struct http_request {
     struct http_query query;
     struct bytes body;   /* whole, without framing */
     bool in_pieces;      /* the body is still to come: http_request_take */
+    bool head_only;      /* in_pieces too; see http_server_check_heads */
     struct arena *arena; /* memory for the handler, forgotten when the request is ended */
     struct buf *out;     /* empty; a body that is built here is sent without copying */
     clk_ns since;        /* when the request was complete, in the loop's clock */
@@ -131,6 +134,7 @@ struct http_server {
     struct loop_call ended;
     uint64_t date_s; /* of date */
     uint8_t date[32];
+    bool checks_heads;
     bool paused;
     bool draining;
     bool closing;
@@ -153,6 +157,11 @@ void http_server_lanes(struct http_server *server,
  * size, and alone. Before the first connection. */
 void http_server_pieces(struct http_server *server,
                         bool (*wants_pieces)(const struct http_request *request));
+/* Lets the handler reject a request before its body is read. When a body does not arrive together
+ * with its head and no earlier request is pending, on_request is first called with head_only set.
+ * The handler then ends the request, which also ends the connection, or calls
+ * http_request_read_body. Call this before the first connection. */
+void http_server_check_heads(struct http_server *server);
 /* Listens on one more address (at most HTTP_LISTENERS_MAX: ERR_FULL); errors and note as
  * tcp_listen. tls: its clients speak TLS; borrowed as long as the server. NULL: in the clear. */
 ERR_CHECKED enum err http_server_listen(struct http_server *server, const struct net_addr *addr,
@@ -175,6 +184,10 @@ void http_server_close(struct http_server *server, void (*on_closed)(struct http
  * A body that is cut, malformed, or has made no progress in body_timeout is told by on_gone. */
 void http_request_take(struct http_request *request,
                        void (*on_piece)(struct http_request *request, struct bytes piece));
+
+/* Returns a head_only request to the server, which reads the body and calls on_request again. The
+ * handler must not use the request until then. */
+void http_request_read_body(struct http_request *request);
 
 /* For a request that may wait for long: it gives back the room for header fields that it has not,
  * a third of its memory. request->head is another pointer afterwards. */

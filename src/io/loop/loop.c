@@ -37,6 +37,7 @@ static enum err open_backend(struct loop *loop, enum loop_backend wanted, struct
 static void loop_discard(struct loop *loop)
 {
     chunk_pool_done(&loop->chunks);
+    inflow_budget_free(loop->inflow);
     if (loop->wake_fd >= 0) {
         (void)close(loop->wake_fd);
     }
@@ -66,6 +67,9 @@ enum err loop_new(const struct loop_config *config, struct loop **ret_loop, stru
     }
     if (err == ERR_OK) {
         err = chunk_pool_init(&loop->chunks, chunks, size);
+        if (err != ERR_OK) {
+            (void)err_note_set(note, err, "map the receive buffers: %s", strerrordesc_np(errno));
+        }
     }
     if (err == ERR_OK) {
         err = open_backend(loop, config->backend, note);

@@ -15,7 +15,6 @@
 enum {
     EPOLL_EVENTS_MAX = 256, /* per turn; the rest comes in the next */
     EPOLL_READS_MAX = 4,    /* chunks per connection and round: others have their turn */
-    EPOLL_ACCEPTS_MAX = 16, /* per listener and turn */
 };
 
 enum epoll_kind {

@@ -205,13 +205,5 @@ void epoll_accept_disarm(struct tcp_listener *listener)
 
 void epoll_on_listener(struct tcp_listener *listener)
 {
-    for (int i = 0; i < EPOLL_ACCEPTS_MAX && listener_wants(listener); i++) {
-        int fd = accept4(listener->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
-        int cause = errno;
-        listener->loop->stats.syscalls++;
-        if (fd < 0 && cause == EAGAIN) {
-            return;
-        }
-        listener_accepted(listener, fd, cause);
-    }
+    listener_accept_some(listener);
 }

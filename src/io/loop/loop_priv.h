@@ -29,6 +29,7 @@ enum {
     LOOP_CHUNKS_DEFAULT = 128,
     LOOP_CHUNK_SIZE_DEFAULT = 16 * 1024,
     LOOP_ACCEPT_BACKOFF_MS = 100,
+    LOOP_ACCEPTS_MAX = 16, /* per listener and turn */
 };
 
 enum loop_wake_state {
@@ -118,6 +119,9 @@ struct loop {
     struct chunk_pool chunks;
     struct tcp_chunk *delivering; /* whose on_recv runs at this moment */
     uint32_t delivering_len;
+    struct fd_share *accepted_share; /* inside on_accept, until tcp_open takes the charge over */
+    struct fd_share *connect_share;  /* tcp_charge_next_connect */
+    struct inflow_budget *inflow;    /* NULL until a request is unfinished */
     struct rnd rnd;
     struct loop_stats stats;
     size_t active;
@@ -192,11 +196,17 @@ enum listener_flags {
     LISTENER_ARMED = 1u << 3,
     LISTENER_CANCELING = 1u << 4,
     LISTENER_YIELDING = 1u << 5, /* closing, and what was accepted is still wanted */
+    LISTENER_USES_RESERVE = 1u << 6,
 };
 
 /* accept gave fd, or -1 with an errno. */
 void listener_accepted(struct tcp_listener *listener, int fd, int errno_value);
+/* Accepts what waits, up to LOOP_ACCEPTS_MAX connections. */
+void listener_accept_some(struct tcp_listener *listener);
 bool listener_wants(const struct tcp_listener *listener);
+
+/* Accepts NULL. */
+void inflow_budget_free(struct inflow_budget *budget);
 
 /* A part of op was done: true when it is complete and on_done is due; false: start the rest. result
  * is bytes, or a negative errno. */

@@ -306,7 +306,9 @@ void uring_accept_arm(struct tcp_listener *listener)
         return; /* its cancel is on the way: armed again when that has ended */
     }
     struct io_uring_sqe *sqe = uring_sqe(listener->loop);
-    io_uring_prep_multishot_accept(sqe, listener->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    /* Not multishot: in a burst the kernel would fill the descriptor table before this thread can
+     * reject a single connection. */
+    io_uring_prep_accept(sqe, listener->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     uring_tag(sqe, listener, URING_ACCEPT);
     listener->flags |= LISTENER_ARMED;
     listener->in_flight++;
@@ -328,6 +330,7 @@ void uring_on_accept(struct tcp_listener *listener, int res, uint32_t flags)
     }
     if (res >= 0) {
         listener_accepted(listener, res, 0);
+        listener_accept_some(listener);
     } else if (res != -ECANCELED) {
         listener_accepted(listener, -1, -res);
     }

@@ -7,6 +7,7 @@
 
 #include "loop/loop_priv.h"
 #include "mem/mem.h"
+#include "net/fd_share.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -41,6 +42,8 @@ void tcp_open(struct tcp_conn *conn, struct loop *loop, int fd)
 {
     CHECK(fd >= 0);
     conn_init(conn, loop, fd);
+    conn->share = loop->accepted_share;
+    loop->accepted_share = NULL;
     loop->ops->tcp_attach(conn);
 }
 
@@ -54,6 +57,29 @@ static void connect_timed_out(struct loop_timer *timer)
     conn->loop->ops->tcp_connect_cancel(conn);
 }
 
+void tcp_charge_next_connect(struct loop *loop, struct fd_share *share)
+{
+    loop->connect_share = share;
+}
+
+static enum err open_socket(struct tcp_conn *conn, const struct net_addr *addr, int *ret_fd)
+{
+    struct fd_share *share = conn->loop->connect_share;
+    conn->loop->connect_share = NULL;
+    int fd = -1;
+    enum err err = net_socket(addr, &fd);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (share != NULL && !fd_share_take(share, fd)) {
+        (void)close(fd);
+        return ERR_FULL;
+    }
+    conn->share = share;
+    *ret_fd = fd;
+    return ERR_OK;
+}
+
 void tcp_connect(struct tcp_conn *conn, struct loop *loop, const struct net_addr *addr,
                  clk_ns timeout, tcp_connect_fn on_connect)
 {
@@ -64,7 +90,7 @@ void tcp_connect(struct tcp_conn *conn, struct loop *loop, const struct net_addr
     *conn->dial = (struct tcp_dial){.conn = conn, .peer = *addr, .on_connect = on_connect};
     conn->flags |= TCP_CONNECTING;
     int fd = -1;
-    enum err err = net_socket(addr, &fd);
+    enum err err = open_socket(conn, addr, &fd);
     if (err != ERR_OK) {
         tcp_connected(conn, err);
         return;
@@ -434,6 +460,9 @@ static void tcp_run_ready(struct loop_call *call)
         CHECK(list_empty(&conn->sends) && conn->unsent == 0);
         list_remove(&conn->ready.link);
         conn->loop->active--;
+        if (conn->share != NULL) {
+            fd_share_give(conn->share);
+        }
         conn->on_closed(conn);
     }
 }

@@ -24,6 +24,7 @@
 struct tcp_conn;
 struct tcp_chunk;
 struct tcp_dial;
+struct fd_share;
 
 typedef void (*tcp_connect_fn)(struct tcp_conn *conn, enum err err);
 typedef void (*tcp_recv_fn)(struct tcp_conn *conn, enum err err, struct bytes data);
@@ -39,7 +40,8 @@ struct tcp_conn {
     struct list sent;         /* completed ones whose callback has not run */
     struct tcp_chunk *parked; /* bytes that arrived while receiving was stopped, oldest first */
     struct tcp_chunk *parked_last;
-    struct tcp_dial *dial; /* until on_connect; connections that were accepted have none */
+    struct tcp_dial *dial;  /* until on_connect; connections that were accepted have none */
+    struct fd_share *share; /* that its descriptor is charged to; NULL: none */
     tcp_recv_fn on_recv;
     tcp_closed_fn on_closed;
     size_t unsent;
@@ -79,6 +81,10 @@ void tcp_open(struct tcp_conn *conn, struct loop *loop, int fd);
  * come. */
 void tcp_connect(struct tcp_conn *conn, struct loop *loop, const struct net_addr *addr,
                  clk_ns timeout, tcp_connect_fn on_connect);
+
+/* Charges the next tcp_connect on this loop to a share (net/fd_share.h); it fails with ERR_FULL
+ * when the share is used up. For connections that clients cause: others use the reserve. */
+void tcp_charge_next_connect(struct loop *loop, struct fd_share *share);
 
 /* Starts or resumes receiving, or replaces the callback. on_recv gets
  *   ERR_OK with bytes      some data (1 byte to recv_chunk_size);
@@ -150,6 +156,7 @@ struct tcp_listener {
     struct loop *loop;
     struct loop_call ready;
     struct loop_timer timer; /* back-off after EMFILE and the like */
+    struct fd_share *share;
     int fd;
     uint32_t flags;
     uint32_t in_flight;
@@ -160,12 +167,17 @@ struct tcp_listener {
 /* Binds and listens at once, then accepts. addr's port may be 0 (see tcp_listener_addr).
  * reuse_port: several loops may listen on the same address, the kernel spreads connections over
  * them. Failure gives a note naming address and cause, and leaves nothing: ERR_IN_USE, ERR_DENIED,
- * ERR_BAD_INPUT, ERR_FULL, ERR_IO. on_accept owns fd: tcp_open() it, on this or another loop, or
- * close it. */
+ * ERR_BAD_INPUT, ERR_FULL, ERR_IO. on_accept owns fd: tcp_open() it on this loop before returning,
+ * or close it. A connection beyond the address's share of descriptors (net/fd_share.h) is closed
+ * without on_accept. */
 ERR_CHECKED enum err tcp_listen(struct tcp_listener *listener, struct loop *loop,
                                 const struct net_addr *addr, bool reuse_port,
                                 void (*on_accept)(struct tcp_listener *listener, int fd),
                                 struct err_note *note);
+/* This listener's connections use the reserve of descriptors. Its owner must bound their number,
+ * and counts those that it drops for that reason with tcp_listener_count_rejection. */
+void tcp_listener_use_reserve(struct tcp_listener *listener);
+void tcp_listener_count_rejection(struct tcp_listener *listener);
 /* The bound address, port filled in. */
 struct net_addr tcp_listener_addr(const struct tcp_listener *listener);
 /* No on_accept until resumed (a few may still come in the same turn: none after the next turn);

@@ -4,10 +4,29 @@
  * the pending connection keeps the socket readable, so trying again at once would spin. */
 #include "loop/loop_priv.h"
 #include "loop/tcp.h"
+#include "net/fd_share.h"
 
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
+
+static void admit(struct tcp_listener *listener, int fd)
+{
+    struct loop *loop = listener->loop;
+    struct fd_share *share =
+        (listener->flags & LISTENER_USES_RESERVE) != 0 ? NULL : listener->share;
+    if (share != NULL && !fd_share_take(share, fd)) {
+        (void)close(fd);
+        loop->stats.syscalls++;
+        return;
+    }
+    loop->accepted_share = share;
+    listener->on_accept(listener, fd);
+    if (loop->accepted_share != NULL) { /* on_accept has closed fd */
+        fd_share_give(loop->accepted_share);
+        loop->accepted_share = NULL;
+    }
+}
 
 /* Of the loops that wait on one socket, in all processes, the kernel wakes only one for a
  * connection (io_uring waits exclusively). When that was this one, and it was just about to stop,
@@ -18,7 +37,7 @@ static void accept_rest(struct tcp_listener *listener)
         int fd = accept4(listener->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         listener->loop->stats.syscalls++;
         if (fd >= 0) {
-            listener->on_accept(listener, fd);
+            admit(listener, fd);
         } else if (errno != ECONNABORTED && errno != EINTR) {
             return;
         }
@@ -55,6 +74,8 @@ enum err tcp_listen(struct tcp_listener *listener, struct loop *loop, const stru
     listener->loop = loop;
     listener->fd = fd;
     listener->on_accept = on_accept;
+    const struct net_addr bound = tcp_listener_addr(listener);
+    listener->share = fd_share_of(&bound);
     list_init(&listener->ready.link);
     listener->ready.run = listener_run_ready;
     err = loop->ops->accept_attach(listener);
@@ -66,6 +87,16 @@ enum err tcp_listen(struct tcp_listener *listener, struct loop *loop, const stru
     loop_count_early(loop);
     loop->ops->accept_arm(listener);
     return ERR_OK;
+}
+
+void tcp_listener_use_reserve(struct tcp_listener *listener)
+{
+    listener->flags |= LISTENER_USES_RESERVE;
+}
+
+void tcp_listener_count_rejection(struct tcp_listener *listener)
+{
+    fd_share_count_rejection(listener->share);
 }
 
 struct net_addr tcp_listener_addr(const struct tcp_listener *listener)
@@ -125,7 +156,7 @@ void listener_accepted(struct tcp_listener *listener, int fd, int errno_value)
     if (fd >= 0 && closing && (listener->flags & LISTENER_YIELDING) == 0) {
         (void)close(fd);
     } else if (fd >= 0) {
-        listener->on_accept(listener, fd);
+        admit(listener, fd);
     } else if (!closing && !is_transient(errno_value) &&
                (listener->flags & LISTENER_BACKOFF) == 0) {
         loop->stats.accept_failures++;
@@ -136,6 +167,19 @@ void listener_accepted(struct tcp_listener *listener, int fd, int errno_value)
         }
         loop_timer_set(loop, &listener->timer, loop->now + CLK_MS(LOOP_ACCEPT_BACKOFF_MS),
                        backoff_ended);
+    }
+}
+
+void listener_accept_some(struct tcp_listener *listener)
+{
+    for (int i = 0; i < LOOP_ACCEPTS_MAX && listener_wants(listener); i++) {
+        int fd = accept4(listener->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        int cause = errno;
+        listener->loop->stats.syscalls++;
+        if (fd < 0 && cause == EAGAIN) {
+            return;
+        }
+        listener_accepted(listener, fd, cause);
     }
 }
 

@@ -16,6 +16,7 @@
 #include "exchange/exchange.h"
 #include "flow/out.h"
 #include "mem/mem.h"
+#include "net/fd_share.h"
 #include "service/endpoint.h"
 #include "service/service.h"
 #include "traffic/traffic_table.h"
@@ -141,6 +142,7 @@ void gw_upstream_connect(struct gw_endpoint *endpoint, struct gw_exchange *excha
     const struct policy *policy = &exchange->traffic->policy;
     upstream->tls_digest = tls_digest(policy);
     struct tls *tls = upstream->tls_digest == 0 ? NULL : upstream_session(endpoint, &policy->tls);
+    tcp_charge_next_connect(edge->loop, fd_share_upstream());
     conn_connect(&upstream->net, edge->loop,
                  exchange->elsewhere != 0 ? &endpoint->other : &endpoint->addr, tls,
                  policy->connect_timeout, upstream_on_connect);

@@ -8,6 +8,7 @@
 #include "jobs/jobs.h"
 #include "loki/loki_priv.h"
 #include "lokimsg/lokimsg.h"
+#include "loop/inflow.h"
 #include "node/node_ext.h"
 #include "otlp/otlp.h"
 #include "text/text.h"
@@ -36,6 +37,8 @@ struct push {
     enum push_state state;
     struct list link; /* while it waits */
     clk_ns until;
+    struct loop_timer pace; /* while it receives */
+    size_t paced_bytes;     /* of the body when that timer was set */
     struct intake_sender sender;
     size_t room;         /* that it has of door->bodies */
     atomic_size_t *held; /* likewise, with the other pushes of its sender */
@@ -63,6 +66,7 @@ bool loki_is_json(const struct http_request *request)
 
 static void drop_push_body(struct push *push)
 {
+    loop_timer_cancel(push->op.door->web->loop, &push->pace);
     buf_done(&push->body);
     loki_room_give(push->door->bodies, push->room);
     *push->held -= push->room;
@@ -233,6 +237,21 @@ static void cancel_push(struct web_op *op)
 
 /* ---- receiving ------------------------------------------------------------------------------- */
 
+/* While more than half of the room is in use, a push must arrive at the minimum rate. */
+static void on_push_pace(struct loop_timer *timer)
+{
+    struct push *push = CONTAINER_OF(timer, struct push, pace);
+    struct loop *loop = push->op.door->web->loop;
+    const struct loki_room *room = push->door->bodies;
+    if (push->body.len - push->paced_bytes < INFLOW_RATE * INFLOW_GRACE / CLK_S(1) &&
+        atomic_load(&room->used) > room->max / 2) {
+        refuse_push(push, ERR_FULL, "the push arrived too slowly on a busy node: send it again");
+        return;
+    }
+    push->paced_bytes = push->body.len;
+    loop_timer_set(loop, timer, loop_now(loop) + INFLOW_GRACE, on_push_pace);
+}
+
 /* It pays for what has come, not for what is announced. */
 static void on_push_piece(struct http_request *request, struct bytes piece)
 {
@@ -242,13 +261,15 @@ static void on_push_piece(struct http_request *request, struct bytes piece)
         return;
     }
     size_t more = PUSH_BYTES_OWN + push->body.len - push->room;
-    if (!loki_room_take(push->door->bodies, *push->held, more)) {
+    bool is_small = !request->in_pieces && push->body.len <= INFLOW_SMALL_BYTES;
+    if (!loki_room_take(push->door->bodies, is_small ? 0 : *push->held, more)) {
         refuse_push(push, ERR_FULL, "too many pushes are under way: wait, or send smaller ones");
         return;
     }
     push->room += more;
     *push->held += more;
     if (!request->in_pieces) {
+        loop_timer_cancel(request->server->loop, &push->pace);
         push->state = PUSH_WAITS;
         push->op.for_client_only = false;
         list_push_back(&push->door->turns->waiting, &push->link);
@@ -312,5 +333,9 @@ void loki_push(const struct web_ask *ask)
     push->op.for_client_only = true;
     buf_init(&push->body, PUSH_BYTES_MAX);
     web_op_begin(&push->op);
+    if (request->in_pieces) {
+        struct loop *loop = request->server->loop;
+        loop_timer_set(loop, &push->pace, loop_now(loop) + INFLOW_GRACE, on_push_pace);
+    }
     on_push_piece(request, request->body);
 }

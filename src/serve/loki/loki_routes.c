@@ -1,5 +1,6 @@
 /* The paths of the three APIs, the answers that never change, and how each words a refusal. */
 #include "loki/loki_priv.h"
+#include "loop/inflow.h"
 #include "otlp/otlp.h"
 #include "web/web_numbers.h"
 
@@ -75,14 +76,17 @@ static const struct web_route PROMETHEUS_ROUTES[] = {
 
 /* clang-format on */
 
-static bool is_loki_push(const struct http_request *request)
+/* The HTTP server receives small pushes whole, so unfinished ones take none of the pushes' room. */
+static bool is_large_post(const struct http_request *request)
 {
-    return request->method == HTTP1_METHOD_POST && bytes_eq_str(request->path, "/loki/api/v1/push");
+    return request->method == HTTP1_METHOD_POST &&
+           (request->head->framing != HTTP1_FRAMING_LENGTH ||
+            request->head->content_length > INFLOW_SMALL_BYTES);
 }
 
-static bool is_otlp_push(const struct http_request *request)
+static bool is_large_loki_push(const struct http_request *request)
 {
-    return request->method == HTTP1_METHOD_POST;
+    return is_large_post(request) && bytes_eq_str(request->path, "/loki/api/v1/push");
 }
 
 static const char *word_as_loki(struct http_request *request, uint16_t status, const char *text)
@@ -124,9 +128,9 @@ struct web_door loki_routes(enum loki_api api)
 {
     static const struct web_door DOORS[LOKI_APIS] = {
         [LOKI_API_LOKI] = {ROUTES(LOKI_ROUTES), .errors = WEB_ERRORS_JSON,
-                           .wants_pieces = is_loki_push, .word_refusal = word_as_loki},
+                           .wants_pieces = is_large_loki_push, .word_refusal = word_as_loki},
         [LOKI_API_OTLP] = {ROUTES(OTLP_ROUTES), .errors = WEB_ERRORS_JSON,
-                           .wants_pieces = is_otlp_push, .word_refusal = word_as_otlp},
+                           .wants_pieces = is_large_post, .word_refusal = word_as_otlp},
         [LOKI_API_PROMETHEUS] = {ROUTES(PROMETHEUS_ROUTES), .errors = WEB_ERRORS_JSON,
                                  .word_refusal = word_as_prometheus},
     };

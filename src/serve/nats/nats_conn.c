@@ -46,6 +46,7 @@ static const struct {
     [NATS_END_PENDING]    = {"too_much_pending", SLOW, "Slow Consumer (Pending Bytes)", NULL},
     [NATS_END_MEMORY]     = {"memory_full", SLOW, "Slow Consumer (Pending Bytes)", NULL},
     [NATS_END_DEADLINE]   = {"write_deadline", SLOW, "Slow Consumer (Write Deadline)", NULL},
+    [NATS_END_INFLOW]     = {"slow_sender", REFUSED, "Read Error", NULL},
     [NATS_END_STALE]      = {"stale", REFUSED, "Stale Connection", "Stale Connection"},
     [NATS_END_CLIENTS]    = {"too_many_clients", REFUSED, "Maximum Connections Exceeded",
                              "maximum connections exceeded"},
@@ -149,6 +150,7 @@ void nats_conn_cut(struct nats_conn *conn, enum nats_end end)
     }
     note_end(conn, end);
     conn->state = NATS_CLOSING;
+    inflow_release(&conn->inflow);
     loop_timer_cancel(conn->edge->loop, &conn->timer);
     nats_out_end(conn, true);
     (void)nats_memory_count(conn, 0);
@@ -219,7 +221,11 @@ static bool run_kept(struct nats_conn *conn)
 {
     bool waits = conn->is_waiting;
     if (conn->in.len > 0 && conn->in.len >= conn->need) {
-        buf_consume(&conn->in, nats_run(conn, buf_bytes(&conn->in), &waits));
+        size_t done = nats_run(conn, buf_bytes(&conn->in), &waits);
+        buf_consume(&conn->in, done);
+        if (done > 0) {
+            inflow_release(&conn->inflow);
+        }
     }
     return !waits;
 }
@@ -233,7 +239,10 @@ static void rest_or_wait(struct nats_conn *conn, bool goes_on)
     if (goes_on && conn->end_behind != NATS_END_NONE) {
         nats_conn_leave(conn, conn->end_behind);
     }
-    set_receiving(conn, goes_on || conn->state != NATS_OPEN);
+    if (conn->state == NATS_OPEN) {
+        inflow_update(&conn->inflow, goes_on ? conn->in.len : 0, conn->need);
+    }
+    set_receiving(conn, (goes_on && !inflow_waits(&conn->inflow)) || conn->state != NATS_OPEN);
 }
 
 static void take_input(struct nats_conn *conn, struct bytes data)
@@ -270,6 +279,19 @@ void nats_conn_resume(struct nats_conn *conn)
 {
     loop_defer(conn->edge->loop, &conn->resume, go_on_reading);
 }
+
+static void on_inflow_resume(struct inflow *inflow)
+{
+    nats_conn_resume(CONTAINER_OF(inflow, struct nats_conn, inflow));
+}
+
+static void on_inflow_evict(struct inflow *inflow)
+{
+    nats_conn_cut(CONTAINER_OF(inflow, struct nats_conn, inflow), NATS_END_INFLOW);
+}
+
+static const struct inflow_ops CLIENT_INFLOW = {
+    .resume = on_inflow_resume, .evict = on_inflow_evict, .patience = INFLOW_PATIENCE};
 
 static bool client_may_publish(struct broker_client *client, struct bytes subject)
 {
@@ -499,6 +521,7 @@ void nats_conn_open(struct nats_edge *edge, int fd, bool is_websocket)
         conn->facts.peer.len = 0; /* it has gone again */
     }
     buf_init(&conn->in, edge->limits->payload_max + edge->limits->line_max + IN_SLACK);
+    inflow_init(&conn->inflow, edge->loop, &CLIENT_INFLOW);
     list_init(&conn->subs);
     list_init(&conn->dirty);
     list_init(&conn->wait.link);

@@ -24,6 +24,7 @@
 #include "broker/broker.h"
 #include "callers/callers.h"
 #include "conn/conn.h"
+#include "loop/inflow.h"
 #include "metrics/metrics.h"
 #include "nats/nats.h"
 #include "natsmsg/natsmsg.h"
@@ -51,6 +52,7 @@ enum nats_end {
     NATS_END_PENDING,
     NATS_END_MEMORY,
     NATS_END_DEADLINE,
+    NATS_END_INFLOW,
     NATS_END_STALE,
     NATS_END_CLIENTS,
     NATS_END_NO_LEADER,
@@ -180,6 +182,7 @@ struct nats_conn {
 
     struct buf in; /* what has come and is not done yet */
     size_t need;   /* of the operation that it begins with; 0: its line is not whole */
+    struct inflow inflow;
     size_t memory; /* of in and out, as the edge counts it */
     struct map subs_by_sid;
     struct list subs;

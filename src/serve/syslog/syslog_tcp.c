@@ -4,6 +4,7 @@
  * one chunk of the loop at most. One that has ended stays until the queue has all of that. */
 #include "syslog/syslog_priv.h"
 
+#include "loop/inflow.h"
 #include "mem/mem.h"
 
 #include <unistd.h>
@@ -26,6 +27,7 @@ struct syslog_conn {
     struct conn conn;
     struct syslogmsg_frames frames;
     struct buf in;
+    struct inflow inflow;
     clk_ns heard_at;
     char host[NET_IP_TEXT_MAX];
     bool has_ended; /* no more is read */
@@ -82,7 +84,12 @@ static bool advance_syslog_conn(struct syslog_conn *conn)
     if (list_linked(&conn->link)) {
         list_remove(&conn->link);
     }
-    if (conn->in.len > 0 && !hand_messages_on(conn)) {
+    const size_t before = conn->in.len;
+    const bool waits = conn->in.len > 0 && !hand_messages_on(conn);
+    if (waits || conn->has_ended || conn->in.len < before) {
+        inflow_release(&conn->inflow);
+    }
+    if (waits) {
         conn_recv_stop(&conn->conn);
         list_push_back(&door->waiting, &conn->link);
         return false;
@@ -95,6 +102,7 @@ static bool advance_syslog_conn(struct syslog_conn *conn)
     if (conn->in.len == 0) {
         buf_recycle(&conn->in, 0);
     }
+    inflow_update(&conn->inflow, conn->in.len, 0);
     conn->heard_at = loop_now(door->loop);
     list_push_back(&door->reading, &conn->link);
     conn_recv_start(&conn->conn, on_syslog_recv);
@@ -110,6 +118,16 @@ static void end_syslog_conn(struct syslog_conn *conn)
     (void)advance_syslog_conn(conn);
     syslog_work_soon(conn->door);
 }
+
+/* What has arrived of the message is stored, as when the sender closes. */
+static void on_syslog_evict(struct inflow *inflow)
+{
+    end_syslog_conn(CONTAINER_OF(inflow, struct syslog_conn, inflow));
+}
+
+/* Messages are small, so none waits for a reservation. */
+static const struct inflow_ops SYSLOG_INFLOW = {.evict = on_syslog_evict,
+                                                .patience = INFLOW_PATIENCE};
 
 static void on_syslog_recv(struct conn *from, enum err err, struct bytes data)
 {
@@ -206,6 +224,7 @@ void syslog_on_accept(struct tcp_listener *listener, int fd)
     conn->door = door;
     list_init(&conn->link);
     buf_init(&conn->in, SYSLOG_IN_MAX);
+    inflow_init(&conn->inflow, door->loop, &SYSLOG_INFLOW);
     metric_gauge_set(&door->connections, ++door->conn_count);
     net_set_keepalive(fd, SYSLOG_KEEPALIVE_S);
     conn_open(&conn->conn, door->loop, fd, at->tls != NULL ? tls_new(at->tls, false) : NULL);

@@ -79,7 +79,9 @@ void web_dispatch(struct web_door *door, struct http_request *request)
     if (web_refuse_browser(door, request) || web_route(door, request)) {
         return;
     }
-    if (door->on_request != NULL) {
+    if (door->on_request != NULL && request->head_only) {
+        http_request_read_body(request);
+    } else if (door->on_request != NULL) {
         door->on_request(door, request);
     } else {
         web_refuse_path(door, request);
@@ -218,6 +220,7 @@ void web_open(struct web *web, struct node_edge *edge, const struct web_config *
     http_server_init(&web->server, web->loop, &config->http, on_request);
     http_server_lanes(&web->server, lane_of);
     http_server_pieces(&web->server, wants_pieces);
+    http_server_check_heads(&web->server);
     web_waits_init(web);
     web_bodies_open(web);
 }

@@ -11,6 +11,10 @@
 #include "tls/tls.h"
 #include "web/web_owner.h"
 
+enum {
+    SMALL_BODY_BYTES = 16 * 1024
+};
+
 /* ---- who ------------------------------------------------------------------------------------- */
 
 /* What follows this scheme in Authorization; empty: it has another. */
@@ -364,6 +368,47 @@ bool web_refuse_anew(const struct web_ask *ask)
     return refuse_by_route(ask);
 }
 
+static bool has_any_permission(const struct access_holder *who)
+{
+    for (int resource = 0; resource < ACCESS_RESOURCES; resource++) {
+        if (access_may_some(who, (enum access_resource)resource)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The handler of a WEB_ASKS route checks access with the body in hand. This rejects earlier what
+ * the head already decides: a write to the key in the path, and a large body from a caller without
+ * any permission. A small body is read, so that the rejection can name what it is about. */
+static bool refuse_by_head(const struct web_ask *ask)
+{
+    const struct http1_head *head = ask->http->head;
+    const struct access_holder *who = web_caller(ask->http);
+    if (ask->route->verb != WEB_ASKS || who == NULL || ask->http->method == HTTP1_METHOD_GET ||
+        ask->http->method == HTTP1_METHOD_HEAD) {
+        return false;
+    }
+    if (ask->route->resource == ACCESS_KEY && ask->rest.len > 0) {
+        return web_refuse_access(ask, ACCESS_KEY, ACCESS_WRITE, ask->rest);
+    }
+    if ((head->framing == HTTP1_FRAMING_LENGTH && head->content_length <= SMALL_BODY_BYTES) ||
+        has_any_permission(who)) {
+        return false;
+    }
+    refuse(ask, ask->route->resource, ACCESS_WRITE, bytes_of(NULL, 0));
+    return true;
+}
+
+static void run_handler(const struct web_ask *ask)
+{
+    if (!ask->http->head_only) {
+        ask->route->handle(ask);
+    } else if (!refuse_by_head(ask)) {
+        http_request_read_body(ask->http);
+    }
+}
+
 void web_admit(const struct web_ask *ask)
 {
     const struct access_table *table = callers_table(ask->door->web->edge);
@@ -375,10 +420,10 @@ void web_admit(const struct web_ask *ask)
         (!access_is_on(table) || (is_open && callers_unmet(ask->door->web->edge) != NULL))) {
         if (!web_refuse_stranger(ask) &&
             (ask->route->resource != ACCESS_FLEET || !refuse_by_route(ask))) {
-            ask->route->handle(ask);
+            run_handler(ask);
         }
     } else if (is_open && (table != NULL || !is_stranger(ask))) {
-        ask->route->handle(ask);
+        run_handler(ask);
     } else if (table == NULL || web_caller(ask->http) == NULL) {
         if (!ask->caught_up) {
             web_catch_up(ask); /* another node may have made the token a moment ago */
@@ -388,6 +433,6 @@ void web_admit(const struct web_ask *ask)
             refuse_unknown(ask);
         }
     } else if (!refuse_by_route(ask)) {
-        ask->route->handle(ask);
+        run_handler(ask);
     }
 }

@@ -247,7 +247,9 @@ static void conn_settle(struct zk_conn *conn)
     if (conn->in.len == 0) {
         buf_recycle(&conn->in, 0);
     }
-    bool stop = conn->waits && conn->in.len >= ZK_IN_STOP;
+    size_t frame = conn->in.len < JUTE_LENGTH_BYTES ? 0 : get_u32_be(conn->in.data);
+    inflow_update(&conn->inflow, conn->waits ? 0 : conn->in.len, JUTE_LENGTH_BYTES + frame);
+    bool stop = conn->waits ? conn->in.len >= ZK_IN_STOP : inflow_waits(&conn->inflow);
     if (stop != conn->recv_stopped) {
         conn->recv_stopped = stop;
         if (stop) {
@@ -266,6 +268,7 @@ static void conn_take_kept(struct zk_conn *conn)
     size_t used = conn_take(conn, buf_bytes(&conn->in));
     buf_consume(&conn->in, used);
     if (used > 0) {
+        inflow_release(&conn->inflow);
         zk_session_heard(conn); /* a request is a sign of life, however long it had to wait */
     }
 }
@@ -383,6 +386,19 @@ void zk_conn_end(struct zk_conn *conn)
     loop_timer_set(loop, &conn->timer, loop_now(loop) + ZK_LINGER, conn_on_timer);
 }
 
+static void conn_on_resume(struct inflow *inflow)
+{
+    zk_conn_wake(CONTAINER_OF(inflow, struct zk_conn, inflow));
+}
+
+static void conn_on_evict(struct inflow *inflow)
+{
+    zk_conn_close(CONTAINER_OF(inflow, struct zk_conn, inflow));
+}
+
+static const struct inflow_ops CONN_INFLOW = {
+    .resume = conn_on_resume, .evict = conn_on_evict, .patience = INFLOW_PATIENCE};
+
 void zk_conn_open(struct zk_edge *edge, int fd, struct tls_context *tls)
 {
     struct net_addr peer = {0};
@@ -403,6 +419,7 @@ void zk_conn_open(struct zk_edge *edge, int fd, struct tls_context *tls)
     list_init(&conn->work.link);
     list_init(&conn->writes);
     buf_init(&conn->in, ZK_IN_MAX);
+    inflow_init(&conn->inflow, edge->loop, &CONN_INFLOW);
     list_push_back(&edge->conns, &conn->link);
     edge->conn_count++;
     metric_add(&edge->metrics.accepted, 1);
@@ -437,6 +454,7 @@ void zk_conn_close(struct zk_conn *conn)
     conn->state = ZK_CLOSING;
     loop_timer_cancel(edge->loop, &conn->timer);
     loop_call_cancel(&conn->work);
+    inflow_release(&conn->inflow);
     list_remove(&conn->dirty);
     list_remove(&conn->starved);
     if (conn->reading_on) {

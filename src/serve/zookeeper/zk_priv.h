@@ -29,6 +29,7 @@
 #include "conn/conn.h"
 #include "jute/jute_request.h"
 #include "jute/jute_write.h"
+#include "loop/inflow.h"
 #include "map/map.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
@@ -114,6 +115,7 @@ struct zk_conn {
     bool reading_on;     /* `reading` is under way */
     struct list starved; /* in edge->starved */
     struct buf in;       /* bytes of requests that are not dealt with */
+    struct inflow inflow;
     struct zk_out *out;
     struct zk_out *sending;
     struct loop_call work;

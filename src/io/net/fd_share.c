@@ -1,0 +1,129 @@
+/* File descriptor shares: see fd_share.h. Taking and giving use atomic counters only; the lock
+ * guards the creation of shares. */
+#include "net/fd_share.h"
+
+#include "mutex/mutex.h"
+
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/resource.h>
+
+enum {
+    RESERVE_MIN = 256,
+    RESERVE_MAX = 4096,
+    RESERVE_DIVISOR = 8,
+    MINIMUM_MIN = 4,
+    MINIMUM_MAX = 64,
+    MINIMUM_DIVISOR = 48,
+    POOL_FACTOR = 8
+};
+
+struct fd_share {
+    char name[NET_ADDR_TEXT_MAX];
+    int64_t minimum; /* constant, so that giving mirrors taking */
+    _Atomic int64_t open;
+    _Atomic uint64_t rejected;
+};
+
+static struct {
+    pthread_mutex_t lock;
+    struct fd_share shares[FD_SHARES_MAX];
+    _Atomic size_t count;
+    struct fd_share *_Atomic upstream;
+    _Atomic int64_t capacity; /* connections of all shares together; 0: unlimited */
+    _Atomic int64_t fd_end;   /* the first descriptor number that no share may hold */
+    _Atomic int64_t minimums; /* their sum */
+    _Atomic int64_t pooled;   /* connections beyond the minimum of their share */
+} all = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static int64_t clamp(int64_t value, int64_t least, int64_t most)
+{
+    if (value < least) {
+        return least;
+    }
+    return value > most ? most : value;
+}
+
+uint64_t fd_shares_enforce(uint32_t per_connection)
+{
+    struct rlimit files = {.rlim_cur = INT32_MAX};
+    (void)getrlimit(RLIMIT_NOFILE, &files);
+    int64_t limit = files.rlim_cur < INT32_MAX ? (int64_t)files.rlim_cur : INT32_MAX;
+    int64_t reserve = clamp(limit / RESERVE_DIVISOR, RESERVE_MIN, RESERVE_MAX);
+    reserve = clamp(reserve, 0, limit / 2);
+    all.fd_end = limit - reserve / 2;
+    all.capacity = clamp((limit - reserve) / per_connection, 1, limit);
+    return (uint64_t)limit;
+}
+
+static struct fd_share *share_named(const char *name)
+{
+    mutex_lock(&all.lock);
+    size_t at = 0;
+    while (at < all.count && at < FD_SHARES_MAX - 1 && strcmp(all.shares[at].name, name) != 0) {
+        at++;
+    }
+    struct fd_share *share = &all.shares[at];
+    if (at == all.count) {
+        (void)snprintf(share->name, sizeof(share->name), "%s", name);
+        share->minimum = clamp(all.capacity / MINIMUM_DIVISOR, MINIMUM_MIN, MINIMUM_MAX);
+        all.minimums += share->minimum;
+        all.count++;
+    }
+    mutex_unlock(&all.lock);
+    return share;
+}
+
+struct fd_share *fd_share_of(const struct net_addr *addr)
+{
+    char name[NET_ADDR_TEXT_MAX];
+    return share_named(net_addr_format(addr, name));
+}
+
+struct fd_share *fd_share_upstream(void)
+{
+    if (all.upstream == NULL) {
+        all.upstream = share_named("upstream");
+    }
+    return all.upstream;
+}
+
+bool fd_share_take(struct fd_share *share, int fd)
+{
+    int64_t beyond = ++share->open - share->minimum;
+    bool fits = fd < all.fd_end;
+    if (beyond > 0) {
+        int64_t pool_free = all.capacity - all.minimums - ++all.pooled;
+        fits = beyond <= POOL_FACTOR * pool_free && fd < all.fd_end - all.minimums;
+    }
+    if (fits || all.capacity == 0) {
+        return true;
+    }
+    fd_share_give(share);
+    fd_share_count_rejection(share);
+    return false;
+}
+
+void fd_share_give(struct fd_share *share)
+{
+    if (share->open-- > share->minimum) {
+        all.pooled--;
+    }
+}
+
+void fd_share_count_rejection(struct fd_share *share)
+{
+    share->rejected++;
+}
+
+size_t fd_shares_stats(struct fd_share_stats ret_stats[FD_SHARES_MAX])
+{
+    size_t count = all.count;
+    for (size_t i = 0; i < count; i++) {
+        const struct fd_share *share = &all.shares[i];
+        ret_stats[i] = (struct fd_share_stats){
+            .name = share->name, .open = (uint64_t)share->open, .rejected = share->rejected};
+    }
+    return count;
+}
