@@ -194,6 +194,9 @@ test('wire_eureka_npm', python, args: [files('eureka_test.py'), flotilla_exe, 'n
   env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300, priority: 1)
 # Loki's API, and flotilla logs.
 test('wire_loki', python, args: [files('loki_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
+# Descriptors, memory and threads run short.
+test('wire_resources', python, args: [files('resources_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # Deployed services are supervised and placed.
 test('wire_fleet', python, args: [files('fleet_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 # What nodes keep by themselves: events, requests, metrics; rules.

@@ -6,6 +6,7 @@
 
 #include "agent/agent_priv.h"
 #include "log/log.h"
+#include "wiring/pressure.h"
 #include "json/json_in.h"
 
 #include <signal.h>
@@ -271,14 +272,18 @@ static enum err agent_live(struct agent *agent, const struct agent_sync_cfg *cfg
     http_server_init(&agent->http, agent->loop, &HTTP_LIMITS_DEFAULT, agent_on_request);
     http_client_init(&agent->client, agent->loop, &limits);
     agent->prober = prober_new(agent->loop, agent->trust);
+    struct pressure pressure;
+    pressure_start(&pressure, agent->loop, 2); /* a client's connection, and one to a server */
     enum err err = agent_listen(agent, note);
     agent->syncer = agent_sync_start(cfg);
     if (err == ERR_OK) {
         loop_hook_add(agent->loop, &agent->hook, agent_on_turn_end);
         loop_timer_set(agent->loop, &agent->beat_timer, 0, agent_on_beat_time);
+        check_note_started();
         loop_run(agent->loop);
         loop_hook_remove(&agent->hook);
     }
+    pressure_stop(&pressure);
     agent->stopping = true;
     agent_part(agent);
     agent->open += 4;

@@ -8,6 +8,7 @@
 #include "file/file.h"
 #include "process/process.h"
 #include "text/text.h"
+#include "wiring/rlimits.h"
 #include "wiring/server.h"
 
 #include <errno.h>
@@ -96,13 +97,15 @@ static int run_agent_conf(const struct cli_call *call, struct agent_conf *conf,
     if (err == ERR_OK && conf->data_dir != NULL) {
         err = process_become_owner(conf->data_dir, PROCESS_KEEP_PORTS, &note);
     }
+    mem_share_heap();
+    if (err == ERR_OK) {
+        err = rlimits_prepare(conf->server ? RLIMITS_SERVER : RLIMITS_AGENT, &note);
+    }
     if (err != ERR_OK) {
         (void)fprintf(stderr, "%s: cannot start: %s\n", call->title, note.text);
         return CLIENT_FAILED;
     }
     process_signals_block();
-    process_lift_files();
-    mem_share_heap();
     int code = conf->server ? host_run(conf, plan, call->argc, call->argv)
                             : agent_run(conf, plan, settings, call->argc, call->argv);
     cli_pid_remove(conf->pid_file);

@@ -21,8 +21,10 @@
 #include "process/process.h"
 #include "shim/spawner.h"
 #include "wiring/parts.h"
+#include "wiring/pressure.h"
 #include "wiring/probe.h"
 #include "wiring/quiet.h"
+#include "wiring/rlimits.h"
 #include "wiring/upgrade.h"
 
 #include <errno.h>
@@ -50,6 +52,7 @@ struct server {
     struct process_signals signals;
     bool signals_closed;
     struct quiet quiet;
+    struct pressure pressure;
     struct process_lock pid_file;
     int access_log_fd;       /* -1: none */
     struct journal *journal; /* one for old and new parts */
@@ -328,6 +331,7 @@ static enum err start(struct server *server, struct err_note *note)
         err = process_signals_start(&server->signals, server->loop, on_signal);
         server->signals_closed = err != ERR_OK;
         quiet_start(&server->quiet, server->loop);
+        pressure_start(&server->pressure, server->loop, 1);
     }
     if (err == ERR_OK) {
         err = open_access_log(server, &server->access_log_fd, note);
@@ -402,8 +406,7 @@ static void take_back(struct server *server)
         return;
     }
     drop_sockets(server);
-    int rc = pthread_create(&server->retiring, NULL, retire, server);
-    CHECK(rc == 0);
+    check_resource(pthread_create(&server->retiring, NULL, retire, server), "create a thread");
     server->retires = true;
 }
 
@@ -497,6 +500,7 @@ static void stop_loop(struct server *server)
         process_forget(&server->child);
     }
     quiet_stop(&server->quiet);
+    pressure_stop(&server->pressure);
     while (!server->signals_closed || !server->door_closed || server->child_runs) {
         loop_turn(server->loop, CLK_NEVER);
     }
@@ -555,6 +559,7 @@ static bool run_once(const struct server_plan *plan, struct spawner *spawner, in
                             .lock = PTHREAD_MUTEX_INITIALIZER};
     struct err_note note = {{0}};
     enum err err = start(&server, &note);
+    check_note_started();
     if (err == ERR_OK && plan->owner != NULL) {
         plan->owner->serves(plan->owner);
     }
@@ -587,15 +592,15 @@ int server_run(const struct server_plan *plan)
     struct err_note note = {{0}};
     struct spawner spawner;
     log_init(STDERR_FILENO, plan->log_level);
+    mem_share_heap();
     spawner_init(&spawner, plan->run_as);
     if (spawner_keep_root(&spawner, plan->node.data_dir, &note) != ERR_OK ||
-        process_become_owner(plan->node.data_dir, PROCESS_KEEP_PORTS, &note) != ERR_OK) {
+        process_become_owner(plan->node.data_dir, PROCESS_KEEP_PORTS, &note) != ERR_OK ||
+        rlimits_prepare(RLIMITS_SERVER, &note) != ERR_OK) {
         (void)fprintf(stderr, "flotilla server: cannot start: %s\n", note.text);
         return status;
     }
     process_signals_block();
-    process_lift_files();
-    mem_share_heap();
     for (int run = 0; run < RUNS_MAX && run_once(plan, &spawner, &status); run++) {
     }
     spawner_done(&spawner);

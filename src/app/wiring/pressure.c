@@ -1,0 +1,75 @@
+/* Pressure: see pressure.h. */
+#include "wiring/pressure.h"
+
+#include "log/log.h"
+#include "loop/inflow.h"
+
+#include <errno.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#define CHECK_EVERY CLK_S(1)
+#define LOG_EVERY   CLK_S(60)
+
+/* How much the counter has grown since the last event; 0 when no event is due. */
+static unsigned long long take_due(struct pressure_report *report, uint64_t count, clk_ns now)
+{
+    if (count == report->count || now < report->quiet_until) {
+        return 0;
+    }
+    uint64_t grown = count - report->count;
+    *report = (struct pressure_report){.count = count, .quiet_until = now + LOG_EVERY};
+    return grown;
+}
+
+/* Listeners pause and storage retries in this state, and neither logs it. */
+static void check_descriptors(struct pressure *pressure, uint64_t limit)
+{
+    int fd = eventfd(0, EFD_CLOEXEC);
+    int cause = errno;
+    if (fd >= 0) {
+        (void)close(fd);
+    } else if (take_due(&pressure->exhausted, pressure->exhausted.count + 1,
+                        loop_now(pressure->loop)) > 0) {
+        log_event(LOG_DESCRIPTORS_EXHAUSTED, "limit=%llu detail=%s", (unsigned long long)limit,
+                  strerrordesc_np(cause));
+    }
+}
+
+static void on_check(struct loop_timer *timer)
+{
+    struct pressure *pressure = CONTAINER_OF(timer, struct pressure, timer);
+    clk_ns now = loop_now(pressure->loop);
+    uint64_t limit = fd_shares_enforce(pressure->per_connection);
+    struct fd_share_stats shares[FD_SHARES_MAX];
+    size_t count = fd_shares_stats(shares);
+    for (size_t i = 0; i < count; i++) {
+        unsigned long long rejected = take_due(&pressure->rejected[i], shares[i].rejected, now);
+        if (rejected > 0) {
+            log_event(LOG_CONNECTIONS_REJECTED, "listener=%s count=%llu open=%llu limit=%llu",
+                      shares[i].name, rejected, (unsigned long long)shares[i].open,
+                      (unsigned long long)limit);
+        }
+    }
+    unsigned long long evicted = take_due(&pressure->evicted, inflow_stats().evicted, now);
+    if (evicted > 0) {
+        log_event(LOG_REQUESTS_EVICTED, "count=%llu", evicted);
+    }
+    check_descriptors(pressure, limit);
+    loop_timer_set(pressure->loop, timer, now + CHECK_EVERY, on_check);
+}
+
+void pressure_start(struct pressure *pressure, struct loop *loop, uint32_t per_connection)
+{
+    *pressure = (struct pressure){.loop = loop, .per_connection = per_connection};
+    (void)fd_shares_enforce(per_connection);
+    loop_timer_set(loop, &pressure->timer, loop_now(loop) + CHECK_EVERY, on_check);
+}
+
+void pressure_stop(struct pressure *pressure)
+{
+    if (pressure->loop != NULL) {
+        loop_timer_cancel(pressure->loop, &pressure->timer);
+    }
+}
