@@ -371,8 +371,9 @@ def a_stream_that_is_away_is_waited_for_unless_others_are_chosen():
     away = {"total": 1, "missing": ["away"]}
     with relay_that_answers(REAL.nodes[0].nats, {"$JS.API.STREAM.LIST": away}.get) as port:
         has(run(*importing("present", "a.b", port=port), code=1), "present: 0 messages", "stream a.b is left out")
+    count = {"$JS.API.INFO": {"streams": 1}}
     lists = [away, {"total": 1, "streams": [api(THEIRS, "STREAM.INFO.present")]}]
-    with relay_that_answers(REAL.nodes[0].nats, lambda subject: lists.pop(0) if subject.endswith("STREAM.LIST") else None) as port:
+    with relay_that_answers(REAL.nodes[0].nats, lambda subject: lists.pop(0) if subject.endswith("STREAM.LIST") else count.get(subject)) as port:
         has(run(*importing(port=port)), "present: 0 messages")
 
 

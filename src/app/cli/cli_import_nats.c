@@ -60,6 +60,55 @@ static enum err nats_list(struct courier *courier, const char *stream, json_t **
     return err;
 }
 
+static uint64_t nats_state(const json_t *info, const char *key)
+{
+    return client_number(json_object_get(info, "state"), key);
+}
+
+/* The source's own count of a stream's consumers, or, with NULL, of the account's streams. */
+static enum err nats_count(const struct nats_import *self, const char *stream, uint64_t *ret_count,
+                           struct err_note *note)
+{
+    const struct courier_call call = {stream != NULL ? "STREAM.INFO" : "INFO", stream, NULL};
+    json_t *info = NULL;
+    enum err err = courier_api(self->theirs, call, NULL, &info, note);
+    *ret_count =
+        stream != NULL ? nats_state(info, "consumer_count") : client_number(info, "streams");
+    json_decref(info);
+    return err;
+}
+
+/* Lists the consumers of a stream, or, with NULL, the streams of the source, and reports a list
+ * that is shorter than the source's count. The count is taken before and after the list, because
+ * entries may be added or deleted meanwhile. *ret_named is the caller's, also after a failure. */
+static enum err nats_list_source(struct nats_import *self, const char *stream, json_t **ret_named,
+                                 struct err_note *note)
+{
+    uint64_t count = 0;
+    *ret_named = NULL;
+    enum err err = nats_count(self, stream, &count, note);
+    for (int attempt = 0; attempt < NATS_ATTEMPTS && err == ERR_OK; attempt++) {
+        json_decref(*ret_named);
+        err = nats_list(self->theirs, stream, ret_named, note);
+        if (err == ERR_OK && json_object_size(*ret_named) < count) {
+            err = nats_count(self, stream, &count, note);
+        }
+        if (json_object_size(*ret_named) >= count) {
+            return err;
+        }
+    }
+    if (err == ERR_OK) {
+        char why[CLI_SHOWN_MAX];
+        (void)snprintf(why, sizeof(why),
+                       "the source counts %llu %s but lists only %zu; run the import again",
+                       (unsigned long long)count, stream != NULL ? "consumers" : "streams",
+                       json_object_size(*ret_named));
+        nats_import_tell(self, stream != NULL ? "a part of the consumers of" : "a part of the",
+                         stream != NULL ? stream : "streams", true, why);
+    }
+    return err;
+}
+
 /* ---- consumers ------------------------------------------------------------------------------- */
 
 struct consumers {
@@ -286,12 +335,29 @@ static enum err nats_each_consumer(struct consumers *self, const json_t *list,
     return ERR_OK;
 }
 
+/* A list may lack a consumer that exists, as when a deletion shifts its pages. So the source must
+ * confirm that this consumer is not found. */
+static enum err nats_drop_consumer(struct consumers *self, const char *name, struct err_note *note)
+{
+    struct nats_import *import = self->import;
+    struct courier_call call = {"CONSUMER.INFO", self->stream, name};
+    enum err err = courier_api(import->theirs, call, NULL, NULL, note);
+    if (err != ERR_NOT_FOUND) {
+        return err;
+    }
+    uint64_t unused = 0;
+    err = nats_count(import, self->stream, &unused, note); /* fails if the stream is missing */
+    call.verb = "CONSUMER.DELETE";
+    err = err == ERR_OK ? courier_api(import->ours, call, NULL, NULL, note) : err;
+    import->import.round.removed += err == ERR_OK;
+    return err;
+}
+
 /* Only what this run has made, and nobody uses here. */
-static enum err nats_drop_consumers(struct consumers *self, const json_t *list,
+static enum err nats_drop_consumers(struct consumers *self, const json_t *there,
                                     struct err_note *note)
 {
     struct nats_import *import = self->import;
-    json_t *there = nats_by_name(list);
     enum err err = ERR_OK;
     for (void *at = json_object_iter(self->here); at != NULL && err == ERR_OK;
          at = json_object_iter_next(self->here, at)) {
@@ -302,25 +368,20 @@ static enum err nats_drop_consumers(struct consumers *self, const json_t *list,
             nats_is_at_work(json_object_iter_value(at))) {
             continue;
         }
-        err =
-            courier_api(import->ours, (struct courier_call){"CONSUMER.DELETE", self->stream, name},
-                        NULL, NULL, note);
-        import->import.round.removed += err == ERR_OK;
+        err = nats_drop_consumer(self, name, note);
     }
-    json_decref(there);
     return err;
 }
 
 /* A stream that keeps messages by interest drops what nobody wants when a consumer changes or goes:
  * so the new ones are in their places first. In a work queue they may need another's subjects. */
-static enum err nats_bring_consumers(struct consumers *self, const json_t *list,
-                                     struct err_note *note)
+static enum err nats_bring_consumers(struct consumers *self, json_t *list, struct err_note *note)
 {
     enum err err = nats_list(self->import->ours, self->stream, &self->here, note);
     json_t *fresh = json_array();
     json_t *known = json_array();
-    for (size_t i = 0; i < json_array_size(list); i++) {
-        json_t *one = json_array_get(list, i);
+    for (void *at = json_object_iter(list); at != NULL; at = json_object_iter_next(list, at)) {
+        json_t *one = json_object_iter_value(at);
         bool is_known = json_object_get(self->here, client_text(one, "name")) != NULL;
         (void)json_array_append(is_known ? known : fresh, one);
     }
@@ -335,11 +396,6 @@ static enum err nats_bring_consumers(struct consumers *self, const json_t *list,
 }
 
 /* ---- streams --------------------------------------------------------------------------------- */
-
-static uint64_t nats_state(const json_t *info, const char *key)
-{
-    return client_number(json_object_get(info, "state"), key);
-}
 
 static void nats_print_stream(const struct nats_import *self, const json_t *there, size_t durable)
 {
@@ -366,9 +422,11 @@ static enum err nats_attempt(struct nats_import *self, const char *name, json_t 
     bool is_again = there == NULL;
     bool has_any =
         is_again || nats_state(there, "consumer_count") + nats_state(here, "consumer_count") > 0;
-    enum err err = has_any ? courier_list(self->theirs, name, &list, note) : ERR_OK;
+    enum err err = has_any ? nats_list_source(self, name, &list, note) : ERR_OK;
     if (err == ERR_NO_LEADER) { /* as a watcher's, whose server is down: the messages can come */
         nats_import_tell(self, "each consumer of", name, true, note->text);
+        json_decref(list);
+        list = NULL;
         err = ERR_OK;
     }
     there = has_any ? NULL : json_incref(there);
@@ -420,12 +478,13 @@ static enum err nats_bring_stream(struct nats_import *self, const char *name, js
 }
 
 /* By name. Chosen ones are asked for one by one: a list fails with any stream that is away. */
-static enum err nats_list_streams(const struct nats_import *self, struct courier *courier,
+static enum err nats_list_streams(struct nats_import *self, struct courier *courier,
                                   json_t **ret_named, struct err_note *note)
 {
     const struct flag_texts *chosen = &self->import.work.options.streams;
     if (chosen->count == 0) {
-        return nats_list(courier, NULL, ret_named, note);
+        return courier == self->theirs ? nats_list_source(self, NULL, ret_named, note)
+                                       : nats_list(courier, NULL, ret_named, note);
     }
     enum err err = ERR_OK;
     *ret_named = json_object();
@@ -541,9 +600,11 @@ int cli_import_nats(const struct cli_call *call)
     }
     self.theirs = courier_new(&cfg);
     self.configs = json_object();
+    self.sources = json_object();
     self.told = json_object();
     code = cli_import_run(&self.import);
     json_decref(self.configs);
+    json_decref(self.sources);
     json_decref(self.told);
     courier_free(self.theirs);
     courier_free(self.ours);

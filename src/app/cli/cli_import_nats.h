@@ -16,6 +16,7 @@ struct nats_import {
     struct courier *theirs;
     struct courier *ours;
     json_t *configs; /* by "STREAM" and "STREAM.CONSUMER": what this run has set here */
+    json_t *sources; /* by "STREAM": its creation time at the source; false: it was replaced */
     json_t *told;    /* lines that were said, as keys */
     bool has_listed; /* the streams, on standard output */
 };

@@ -30,6 +30,8 @@ struct copying {
     struct nats_import *import;
     const char *name;
     const json_t *config; /* there */
+    const json_t *wanted; /* here */
+    bool is_unlimited;    /* max_msg_size is lifted here */
     struct extent there;
     struct extent here;
     uint64_t sent; /* the last sequence that is here or under way */
@@ -214,6 +216,26 @@ static enum err copy_recognise(struct copying *self, const json_t *there, const 
                               "the one here has other messages: delete it, to copy it anew");
 }
 
+/* A source that has lost its data may refill the stream beyond our last sequence, and then looks
+ * as if it had deleted our messages. So a run remembers a stream whose creation time changed or
+ * whose sequences went back, until the copy is deleted. */
+static enum err copy_check_history(const struct copying *self, const json_t *there, bool has_copy,
+                                   struct err_note *note)
+{
+    json_t *sources = self->import->sources;
+    const json_t *known = has_copy ? json_object_get(sources, self->name) : NULL;
+    json_int_t created_ms = (json_int_t)copy_time_ms(there, "created");
+    bool is_same =
+        known == NULL || (json_is_integer(known) && self->there.last >= self->here.last &&
+                          json_integer_value(known) == created_ms);
+    (void)json_object_set_new(sources, self->name,
+                              is_same ? json_integer(created_ms) : json_false());
+    return is_same ? ERR_OK
+                   : err_note_set(note, ERR_EXISTS,
+                                  "it was recreated or lost messages at the source, or was "
+                                  "published to here; delete the copy to import it again");
+}
+
 /* ---- messages that have come ----------------------------------------------------------------- */
 
 /* JSON has U+FFFD for each byte that is not UTF-8. Whether the subject really has that character,
@@ -251,6 +273,24 @@ static void copy_tell_progress(struct copying *self)
     }
 }
 
+/* A stream keeps its messages when max_msg_size is lowered below their size. The limit is lifted
+ * here until copy_stream sets it again, or the next attempt does. */
+static enum err copy_lift_size_limit(struct copying *self, size_t size, struct err_note *note)
+{
+    uint64_t limit = client_number(self->config, "max_msg_size");
+    if (self->is_unlimited || limit == 0 || size <= limit) {
+        return ERR_OK;
+    }
+    json_t *unlimited = json_deep_copy(self->wanted);
+    (void)json_object_del(unlimited, "max_msg_size");
+    (void)json_object_del(self->import->configs, self->name);
+    self->is_unlimited = true;
+    enum err err = copy_settle(self, &self->import->import.round.copied, note);
+    err = err == ERR_OK ? copy_configure(self, "STREAM.UPDATE", unlimited, false, note) : err;
+    json_decref(unlimited);
+    return err;
+}
+
 static enum err copy_message(void *context, const struct courier_stored *message,
                              struct err_note *note)
 {
@@ -263,6 +303,7 @@ static enum err copy_message(void *context, const struct courier_stored *message
     const struct natsmsg_op op = {
         .subject = bytes_of_str(subject), .headers = message->headers, .data = message->data};
     enum err err = copy_judge_subject(self, message, note);
+    err = err == ERR_OK ? copy_lift_size_limit(self, op.headers.len + op.data.len, note) : err;
     err = err == ERR_OK && self->ahead == 0 ? courier_begin(self->import->ours, note) : err;
     err = err == ERR_OK ? courier_ask(self->import->ours, &op, note) : err;
     if (err != ERR_OK) {
@@ -537,6 +578,14 @@ static enum err copy_stream(struct copying *self, const json_t *there, const jso
     }
     (void)json_object_set(configs, self->name, wanted);
     err = copy_contents(self, note);
+    if (self->is_unlimited) {
+        struct err_note why;
+        enum err limited = copy_configure(self, "STREAM.UPDATE", wanted, false, &why);
+        if (limited != ERR_OK) {
+            return err_note_set(note, limited, "cannot restore max_msg_size: %s", why.text);
+        }
+        (void)json_object_set(configs, self->name, wanted);
+    }
     return err == ERR_OK && seal ? copy_configure(self, "STREAM.UPDATE", wanted, true, note) : err;
 }
 
@@ -553,7 +602,9 @@ enum err nats_import_stream(struct nats_import *import, const json_t *there, con
         return err_note_set(note, ERR_EXISTS, "it is a mirror, and those are not built");
     }
     json_t *wanted = copy_wanted(&self, there);
-    enum err err = copy_stream(&self, there, here, wanted, note);
+    self.wanted = wanted;
+    enum err err = copy_check_history(&self, there, here != NULL, note);
+    err = err == ERR_OK ? copy_stream(&self, there, here, wanted, note) : err;
     json_decref(wanted);
     return err;
 }
@@ -589,13 +640,15 @@ enum err nats_import_count(struct nats_import *import, const json_t *there, stru
         return err;
     }
     unsigned long long missing = count_missing(info, here);
+    bool has_subject_limit =
+        client_number(json_object_get(info, "config"), "max_msgs_per_subject") > 0;
     json_decref(info);
     if (missing > 0) {
         char why[CLI_SHOWN_MAX];
         (void)snprintf(why, sizeof(why),
                        "%llu of its messages were removed here, by a limit or a request, or it was "
-                       "made anew there: delete the stream here, to copy it anew",
-                       missing);
+                       "recreated there: %sdelete the copy and import it again",
+                       missing, has_subject_limit ? "raise max_msgs_per_subject there, " : "");
         nats_import_tell(import, "a part of stream", name, true, why);
     }
     return ERR_OK;

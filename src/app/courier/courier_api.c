@@ -128,7 +128,10 @@ static enum err api_list(struct courier *c, const char *stream, json_t **ret_all
         size_t before = json_array_size(all);
         err = courier_api(c, call, json_pack("{sI}", "offset", (json_int_t)before), &page, note);
         (void)json_array_extend(all, json_object_get(page, key));
-        more = json_array_size(all) > before && json_array_size(all) < client_number(page, "total");
+        /* In a cluster, nats-server up to 2.9.20 reports the length of the page as "total". */
+        size_t added = json_array_size(all) - before;
+        more = added > 0 && (json_array_size(all) < client_number(page, "total") ||
+                             added == client_number(page, "limit"));
         const json_t *missing = json_array_get(json_object_get(page, "missing"), 0);
         if (json_is_string(missing)) {
             err = courier_fail(c, note, ERR_NO_LEADER, "of its %s, %.100s does not answer now", key,
