@@ -3,7 +3,8 @@
  * Reads over ZooKeeper's protocol, parents first, and writes in batches to PUT /v1/flotilla/znodes,
  * so that zxids, versions and times stay what clients have seen. Memory is bounded: a batch, and
  * the paths of the tree. It may be run again: a node that is there already is replaced. What has
- * gone there meanwhile is told, or deleted if that is asked for. */
+ * gone there meanwhile is told, or deleted if that is asked for. Nothing is deleted unless the copy
+ * agrees with the source's counts (docs/adr/0064-imports-check-their-source.md). */
 #include "cli/cli_zk.h"
 #include "keeper/keeper_kinds.h"
 #include "text/text.h"
@@ -32,6 +33,12 @@ struct import {
     struct buf acl;
     struct cli_zk_list seen; /* paths there */
     struct cli_zk_list left; /* those that are here only */
+    struct cli_zk_list sent; /* persistent nodes, which must be here afterwards */
+    struct cli_zk_list here; /* those of the copied part that this cluster lists */
+    uint64_t children;       /* the sum of numChildren over the nodes in `seen` */
+    uint64_t oldest_there_ms;
+    uint64_t oldest_left_ms;
+    int64_t root_deletions; /* how many children of the source's root were ever deleted */
     uint64_t nodes;
     uint64_t ephemeral;
     uint64_t refused;
@@ -196,6 +203,9 @@ static enum err add_node(struct import *self, const struct keeper_node *node)
     }
     buf_clear(&self->body);
     enum err err = tree_again_encode(&again, &self->body);
+    if (err == ERR_OK && again.node_kind == TREE_PERSISTENT && node->path.len > 1) {
+        err = cli_zk_list_add(&self->sent, node->path);
+    }
     if (err == ERR_OK) {
         err = add_row(self, TREE_CMD_AGAIN, node->path);
     }
@@ -206,6 +216,17 @@ static enum err add_node(struct import *self, const struct keeper_node *node)
         err = err == ERR_OK ? add_row(self, TREE_CMD_CHILDREN_AGAIN, node->path) : err;
     }
     return err;
+}
+
+static void count_node(struct import *self, const struct keeper_node *node)
+{
+    self->children += (uint64_t)node->stat.children;
+    if (node->path.len == 1) {
+        /* cversion counts creations and deletions; that of /zookeeper has subtracted one. */
+        self->root_deletions = ((int64_t)node->stat.cversion - node->stat.children) / 2 + 1;
+    } else if (!cli_move_is_own(node->path) && node->stat.ctime_ms < self->oldest_there_ms) {
+        self->oldest_there_ms = node->stat.ctime_ms;
+    }
 }
 
 static enum err take_node(void *context, const struct keeper_node *node, struct err_note *note)
@@ -219,6 +240,7 @@ static enum err take_node(void *context, const struct keeper_node *node, struct 
     if (err != ERR_OK) {
         return err_note_set(note, err, "more paths than fit into memory");
     }
+    count_node(self, node);
     if (node->stat.ephemeral_owner != 0) {
         self->ephemeral++;
         if (!self->options->quiet) {
@@ -239,11 +261,41 @@ static enum err take_node(void *context, const struct keeper_node *node, struct 
     return err == ERR_OK ? add_node(self, node) : err;
 }
 
+/* A follower may lag behind its leader, and would then lack nodes that exist. */
+static enum err sync_source(struct import *self, struct err_note *note)
+{
+    const struct jute_request request = {.op = JUTE_SYNC, .path = BYTES_LITERAL("/")};
+    struct jute_answer answer;
+    enum err err = keeper_do(self->keeper, &request, &answer, note);
+    return err != ERR_OK || answer.error == JUTE_OK
+               ? err
+               : err_note_set(note, ERR_REFUSED, "the server cannot sync with its leader: %s",
+                              keeper_error_text(answer.error));
+}
+
+/* Walks the subtree. Each list is checked by the walk itself. If no transaction happened meanwhile,
+ * no listed node can have been deleted either, so the total must agree as well. */
+static enum err take_counted(struct import *self, struct bytes path, const struct keeper_walk *walk,
+                             struct err_note *note)
+{
+    uint64_t zxid = keeper_zxid(self->keeper);
+    size_t above = self->seen.count;
+    self->children = 0;
+    enum err err = keeper_walk(self->keeper, path, walk, note);
+    size_t read = self->seen.count - above;
+    if (err == ERR_OK && keeper_zxid(self->keeper) == zxid && read > 0 && read <= self->children) {
+        return err_note_set(note, ERR_MISMATCH,
+                            "the server counts %llu nodes but returned only %zu below %.*s",
+                            (unsigned long long)self->children, read - 1, BYTES_PRINT(path));
+    }
+    return err;
+}
+
 /* The nodes above it, then it and all below. */
 static enum err take_all(struct import *self, struct bytes path, struct err_note *note)
 {
     struct keeper_walk walk = {.whole = true, .alone = true, .visit = take_node, .context = self};
-    enum err err = ERR_OK;
+    enum err err = sync_source(self, note);
     for (size_t i = 0; i < path.len && path.len > 1 && err == ERR_OK; i++) {
         if (path.data[i] == '/') {
             err = keeper_walk(self->keeper, bytes_of(path.data, i == 0 ? 1 : i), &walk, note);
@@ -252,7 +304,7 @@ static enum err take_all(struct import *self, struct bytes path, struct err_note
     walk.alone = false;
     uint64_t before = self->nodes;
     if (err == ERR_OK) {
-        err = keeper_walk(self->keeper, path, &walk, note);
+        err = take_counted(self, path, &walk, note);
     }
     if (err == ERR_OK && self->nodes == before) {
         err =
@@ -280,7 +332,14 @@ static enum err take_paths(struct import *self, const json_t *answer, struct buf
         const json_t *item = json_array_get(paths, i);
         struct bytes path = bytes_of(json_string_value(item), json_string_length(item));
         bool wanted = path.len > 1 && cli_move_is_in(path, top) && !cli_move_is_own(path);
-        if (wanted && !cli_zk_list_has(&self->seen, path)) {
+        if (cli_zk_list_has(&self->seen, path)) {
+            err = cli_zk_list_add(&self->here, path);
+        } else if (wanted) {
+            /* Nodes of level 2 do not send it. */
+            const json_t *ctime = json_array_get(json_object_get(answer, "ctimes_ms"), i);
+            uint64_t ctime_ms = ctime != NULL ? (uint64_t)json_integer_value(ctime) : INT64_MAX;
+            self->oldest_left_ms =
+                ctime_ms < self->oldest_left_ms ? ctime_ms : self->oldest_left_ms;
             err = cli_zk_list_add(&self->left, path);
         }
     }
@@ -329,14 +388,78 @@ static enum err delete_node(struct import *self, struct bytes path)
     return err == ERR_OK ? add_row(self, TREE_CMD_CHANGE, path) : err;
 }
 
+/* Rejected nodes were reported already. */
+static int check_copies(struct import *self)
+{
+    cli_zk_list_sort(&self->sent);
+    cli_zk_list_sort(&self->here);
+    for (size_t i = 0; i < self->sent.count && self->refused == 0; i++) {
+        if (!cli_zk_list_has(&self->here, self->sent.at[i])) {
+            return client_fail(&self->client, CLIENT_FAILED,
+                               "%.*s was copied, but this cluster does not list it; import again",
+                               BYTES_PRINT(self->sent.at[i]));
+        }
+    }
+    return CLIENT_OK;
+}
+
+/* If the source has no node as old as one that is here only, it has either deleted all its
+ * top-level nodes since, or lost its data. Its root has counted those deletions. */
+static int check_history(const struct import *self)
+{
+    int64_t top_level = 0;
+    for (size_t i = 0; i < self->left.count; i++) {
+        struct bytes path = self->left.at[i];
+        top_level += memrchr(path.data, '/', path.len) == path.data;
+    }
+    if (self->oldest_there_ms <= self->oldest_left_ms ||
+        (self->root_deletions > 0 && self->root_deletions >= top_level)) {
+        return CLIENT_OK;
+    }
+    return client_fail(
+        &self->client, CLIENT_FAILED,
+        "%s lacks %zu nodes such as %.*s, and has no record of deleting them: it has "
+        "lost its data, or is another ensemble. Nothing was deleted. Check --from, "
+        "or delete them with flotilla zk rm -r",
+        self->options->ensemble, self->left.count, BYTES_PRINT(self->left.at[0]));
+}
+
+/* A node may have been created again after the walk had passed it. */
+static int check_absence(struct import *self)
+{
+    for (size_t i = 0; i < self->left.count; i++) {
+        const struct jute_request request = {.op = JUTE_EXISTS, .path = self->left.at[i]};
+        struct jute_answer answer;
+        struct err_note note = {{0}};
+        if (keeper_do(self->keeper, &request, &answer, &note) != ERR_OK) {
+            return client_fail(&self->client, CLIENT_FAILED, "%s; nothing was deleted", note.text);
+        }
+        if (answer.error != JUTE_NO_NODE) {
+            return client_fail(&self->client, CLIENT_FAILED,
+                               "%.*s exists at the source but was not listed; nothing was deleted, "
+                               "import again",
+                               BYTES_PRINT(request.path));
+        }
+    }
+    return CLIENT_OK;
+}
+
 /* Children come behind their parents in the list, and go before them. */
 static int deal_with_left(struct import *self)
 {
     int code = compare_trees(self);
+    code = code == CLIENT_OK ? check_copies(self) : code;
     if (code != CLIENT_OK || self->left.count == 0) {
         return code;
     }
     cli_zk_list_sort(&self->left);
+    if (self->options->delete) {
+        code = check_history(self);
+        code = code == CLIENT_OK ? check_absence(self) : code;
+    }
+    if (code != CLIENT_OK) {
+        return code;
+    }
     enum err err = ERR_OK;
     for (size_t i = self->left.count; i-- > 0 && err == ERR_OK;) {
         if (!self->options->quiet) {
@@ -367,6 +490,9 @@ static int copy(struct import *self)
     struct err_note note = {{0}};
     cli_zk_list_init(&self->seen);
     cli_zk_list_init(&self->left);
+    cli_zk_list_init(&self->sent);
+    cli_zk_list_init(&self->here);
+    self->oldest_there_ms = self->oldest_left_ms = UINT64_MAX;
     buf_init(&self->batch, BATCH_MAX);
     buf_init(&self->paths, BATCH_MAX);
     buf_init(&self->body, BATCH_MAX);
@@ -376,6 +502,8 @@ static int copy(struct import *self)
     self->code = err == ERR_OK ? deal_with_left(self) : self->code;
     cli_zk_list_done(&self->seen);
     cli_zk_list_done(&self->left);
+    cli_zk_list_done(&self->sent);
+    cli_zk_list_done(&self->here);
     buf_done(&self->batch);
     buf_done(&self->paths);
     buf_done(&self->body);

@@ -84,7 +84,9 @@ struct keeper_node {
 };
 
 struct keeper_walk {
-    bool whole; /* data and access lists too; else only path and stat */
+    /* Data and access lists too, and ERR_MISMATCH for a list that lacks children which the server
+     * counts; else only path and stat. */
+    bool whole;
     bool alone; /* only the node itself */
     /* Anything but ERR_OK ends the walk. */
     enum err (*visit)(void *context, const struct keeper_node *node, struct err_note *note);

@@ -61,7 +61,8 @@ static struct item pop(struct buf *from)
 
 static void ask(struct walk *w, const struct item *item)
 {
-    struct jute_request request = {.op = JUTE_GET_CHILDREN, .path = item->path};
+    struct jute_request request = {.op = w->wants->whole ? JUTE_GET_CHILDREN2 : JUTE_GET_CHILDREN,
+                                   .path = item->path};
     if (item->task == TASK_LOOK) {
         request.op = w->wants->whole ? JUTE_GET_DATA : JUTE_EXISTS;
     }
@@ -154,7 +155,16 @@ static enum err list(struct walk *w, struct bytes path)
                          (const char *)path.data, BYTES_PRINT(name));
         err = err == ERR_OK ? push(&w->stack, buf_bytes(&w->path), TASK_LOOK) : err;
     }
-    return err == ERR_OK && !reader_ok(&answer.body) ? bad_answer(w) : err;
+    /* The stat is of the same moment as the list. */
+    uint32_t counted = w->wants->whole ? (uint32_t)jute_read_stat(&answer.body).children : count;
+    if (err != ERR_OK || !reader_ok(&answer.body)) {
+        return err != ERR_OK ? err : bad_answer(w);
+    }
+    return count >= counted
+               ? ERR_OK
+               : err_note_set(w->note, ERR_MISMATCH,
+                              "the server counts %u children but lists only %u of %.*s", counted,
+                              count, BYTES_PRINT(path));
 }
 
 /* ---- the window ------------------------------------------------------------------------------ */

@@ -1,8 +1,8 @@
 /* The API door: nodes of another ensemble, put into the tree as they were there.
  *
  * PUT znodes              body: {kind u16 | length varint | command} ..., as core/tree encodes them
- *   GET znodes?from=PATH    {"paths": [...], "next": PATH}: those that are not ephemeral, some at a
- *                           time; "next" is missing at the end
+ *   GET znodes?from=PATH    {"paths": [...], "ctimes_ms": [...], "next": PATH}: those that are not
+ *                           ephemeral, some at a time; "next" is missing at the end
  *
  * What `flotilla zookeeper import` sends and asks. The rows go through the log one after the other,
  * all under way at once. Only commands that make nodes, and that no ZooKeeper client can send, are
@@ -165,6 +165,22 @@ static enum err write_path(void *context, struct bytes path)
     return ERR_OK;
 }
 
+struct ctimes {
+    struct table_txn *txn;
+    struct json_out *out;
+};
+
+static enum err write_ctime(void *context, struct bytes path)
+{
+    const struct ctimes *ctimes = context;
+    struct tree_node node;
+    enum err err = tree_get(ctimes->txn, path, &node);
+    if (err == ERR_OK) {
+        json_out_u64(ctimes->out, node.stat.ctime_ms);
+    }
+    return err;
+}
+
 static enum err render_paths(struct api_read *read, struct json_out *out,
                              const struct node_snapshot *snapshot, uint64_t index)
 {
@@ -177,6 +193,12 @@ static enum err render_paths(struct api_read *read, struct json_out *out,
     json_out_key(out, "paths");
     json_out_array(out);
     enum err err = tree_nodes(snapshot->txn, &stretch, &next, write_path, out);
+    json_out_array_end(out);
+    struct ctimes ctimes = {snapshot->txn, out};
+    stretch = (struct tree_stretch){.at = from, .most = PATHS_MAX};
+    json_out_key(out, "ctimes_ms");
+    json_out_array(out);
+    err = err == ERR_OK ? tree_nodes(snapshot->txn, &stretch, &next, write_ctime, &ctimes) : err;
     json_out_array_end(out);
     if (stretch.at.len > 0) {
         json_out_key(out, "next");
