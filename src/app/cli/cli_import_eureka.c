@@ -28,6 +28,9 @@ struct eureka_import {
     struct eureka_server server;
     json_t *known;   /* by app and id: what was said of it last */
     json_t *changes; /* that are to be said */
+    bool is_short;   /* the last list had fewer instances than its own count */
+    /* In this list an instance still has its registration time, so the server has not restarted. */
+    bool has_continuity;
 };
 
 /* ---- their list ------------------------------------------------------------------------------ */
@@ -122,11 +125,12 @@ static json_t *describe_instance(json_t *info, const struct eureka_instance *ins
 {
     const struct eureka_now *now = &instance->now;
     struct bytes id = instance->texts[EUREKA_ID];
-    return json_pack("{sOss%sIsisssO*}", "app", json_object_get(info, "app"), "id", id.data, id.len,
-                     "dirty", (json_int_t)(now->dirty_ms > 1 ? now->dirty_ms - 1 : 1), "status",
-                     (int)now->status, "override",
+    return json_pack("{sOss%sIsisssO*sO*}", "app", json_object_get(info, "app"), "id", id.data,
+                     id.len, "dirty", (json_int_t)(now->dirty_ms > 1 ? now->dirty_ms - 1 : 1),
+                     "status", (int)now->status, "override",
                      registry_state_name(now->override != 0 ? now->override : REGISTRY_UP),
-                     "metadata", json_object_get(info, "metadata"));
+                     "metadata", json_object_get(info, "metadata"), "registered",
+                     json_object_get(json_object_get(info, "leaseInfo"), "registrationTimestamp"));
 }
 
 static void tell_refused(struct eureka_import *self, const char *app, const char *id,
@@ -162,6 +166,10 @@ static void plan_instance(struct eureka_import *self, json_t *info, json_t *seen
     self->import.round.pause_ms =
         pause_ms < self->import.round.pause_ms ? pause_ms : self->import.round.pause_ms;
     self->import.round.there++;
+    if (before != NULL &&
+        client_number(before, "registered") == client_number(about, "registered")) {
+        self->has_continuity = true;
+    }
     int rc = json_object_set(info, "lastDirtyTimestamp", json_object_get(about, "dirty"));
     bool same = json_equal(before, about);
     plan_change(self, about, same ? "Heartbeat" : "Register", same ? NULL : info);
@@ -174,26 +182,73 @@ static void plan_instance(struct eureka_import *self, json_t *info, json_t *seen
     json_decref(name);
 }
 
+/* apps__hashcode is the server's count of instances by status, as "DOWN_1_UP_12_". */
+static void check_count(struct eureka_import *self, const json_t *applications, size_t listed)
+{
+    unsigned long long counted = 0;
+    for (const char *at = strchr(client_text(applications, "apps__hashcode"), '_'); at != NULL;
+         at = strchr(at + 1, '_')) {
+        counted += strtoull(at + 1, NULL, 10);
+    }
+    if (listed < counted && !self->is_short) {
+        char why[CLI_SHOWN_MAX];
+        (void)snprintf(why, sizeof(why),
+                       "apps__hashcode counts %llu, but only %zu are listed; check for a proxy "
+                       "that filters the list",
+                       counted, listed);
+        cli_import_left_out(&self->import, BYTES_LITERAL("a part of the instances"),
+                            bytes_of_str(why));
+    }
+    self->is_short = listed < counted;
+}
+
+/* Copies whose instances are not listed. A server that has restarted lacks instances until their
+ * next heartbeat, which comes within a lease. */
+static void plan_unlisted(struct eureka_import *self, json_t *seen)
+{
+    size_t expiring = 0;
+    for (void *at = json_object_iter(self->known); at != NULL;
+         at = json_object_iter_next(self->known, at)) {
+        json_t *about = json_object_iter_value(at);
+        if (json_object_get(seen, json_object_iter_key(at)) != NULL) {
+            continue;
+        }
+        if (self->is_short) {
+            plan_change(self, about, "Heartbeat", NULL);
+            (void)json_object_set(seen, json_object_iter_key(at), about);
+        } else if (self->has_continuity) {
+            plan_change(self, about, "Cancel", NULL);
+        } else {
+            expiring++;
+        }
+    }
+    if (expiring > 0) {
+        (void)client_fail(&self->import.work.client, CLIENT_OK,
+                          "%s has none of its earlier registrations and may have restarted; the "
+                          "copies of %zu unlisted instances stay until their leases expire",
+                          self->server.shown, expiring);
+    }
+}
+
 /* What is known afterwards. */
 static json_t *plan_changes(struct eureka_import *self, json_t *list)
 {
     json_t *apps = json_object_get(json_object_get(list, "applications"), "application");
     json_t *seen = json_object();
     struct eureka_room room;
+    size_t listed = 0;
     eureka_room_init(&room);
+    self->has_continuity = false;
     for (size_t i = 0; nth_of(apps, i) != NULL; i++) {
         json_t *instances = json_object_get(nth_of(apps, i), "instance");
         for (size_t k = 0; nth_of(instances, k) != NULL; k++) {
             plan_instance(self, nth_of(instances, k), seen, &room);
+            listed++;
         }
     }
     eureka_room_done(&room);
-    for (void *at = json_object_iter(self->known); at != NULL;
-         at = json_object_iter_next(self->known, at)) {
-        if (json_object_get(seen, json_object_iter_key(at)) == NULL) {
-            plan_change(self, json_object_iter_value(at), "Cancel", NULL);
-        }
-    }
+    check_count(self, json_object_get(list, "applications"), listed);
+    plan_unlisted(self, seen);
     return seen;
 }
 

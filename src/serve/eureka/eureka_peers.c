@@ -235,6 +235,7 @@ static bool take_responses(struct real_peer *peer, struct bytes answer)
         }
     }
     metric_add(&peer->all->door->stats.sent, number);
+    is_answer = is_answer && json_array_size(rows) >= number; /* else some may not have arrived */
     json_decref(tree);
     return is_answer;
 }
