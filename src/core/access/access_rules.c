@@ -138,10 +138,13 @@ static enum err level_of(struct parser *p, enum access_resource resource, struct
     return fail(p, "a policy is read, write or deny (of keys also list), not", word);
 }
 
-/* The rules about others hold; a newer program may know this one. */
+/* The rules about others hold; a newer program may know this one. Workload identities belong to
+ * Consul's service mesh, so their rules control nothing here. */
 static enum err note_unknown(struct parser *p)
 {
-    if (p->unknown == ERR_OK) {
+    bool is_ignored =
+        bytes_eq_str(p->path[0], "identity") || bytes_eq_str(p->path[0], "identity_prefix");
+    if (p->unknown == ERR_OK && !is_ignored) {
         p->unknown = ERR_UNSUPPORTED;
         (void)fail(p, "there is no resource", p->path[0]);
     }

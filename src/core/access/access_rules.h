@@ -10,7 +10,8 @@
  * Of several rules that fit a name the exact one counts, else the one with the longest prefix; of
  * equal ones deny before write before list before read.
  *
- * Source: Consul's "ACL Rules". Absent: sentinel code; `intentions` is read and has no effect. */
+ * Source: Consul's "ACL Rules". Absent: sentinel code, namespaces and partitions. `intentions`,
+ * `identity` and `identity_prefix` are read and have no effect. */
 #ifndef ACCESS_ACCESS_RULES_H
 #define ACCESS_ACCESS_RULES_H
 

@@ -124,6 +124,9 @@ static void rules_are_read_as_hcl_and_as_json(void **state)
         {"\"znode_prefix\" \"/a\" { \"policy\" = \"READ\" }", "znode_prefix /a:read\n"},
         {"key \"a\\\"\\u00e9\" { policy = \"read\" }", "key a\"\xc3\xa9:read\n"},
         {"operator { policy = \"read\" }", "operator :read\n"},
+        {"identity_prefix \"\" { policy = \"read\" intentions = \"read\" }\n"
+         "identity \"web\" { policy = \"deny\" }\nmesh = \"read\"",
+         "mesh :read\n"},
     };
 
     (void)state;
