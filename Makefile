@@ -187,6 +187,7 @@ witness-agent: $(MESON_BUILD) $(CONSUL)
 	ninja -C build flotilla
 	CONSUL=$(CONSUL) python3 tests/witness/agent_witness.py build/flotilla
 	python3 tests/witness/agent_machines.py build/flotilla
+	CONSUL=$(CONSUL) python3 tests/wire/import_consul_test.py build/flotilla
 
 test-shop: $(MESON_BUILD)
 	ninja -C build flotilla

@@ -224,6 +224,7 @@ def a_wrong_file_changes_nothing_and_is_told_where():
         json.dumps([good, {**good, "flags": -1}]): "flags are a number",
         json.dumps([good, entry("k" * 1025)]): "a key has at most 1024 bytes",
         json.dumps([good, entry("wrong/b", b"x" * (512 * 1024 + 1))]): "a value 524288",
+        json.dumps([good, entry("wrong/\ufffd", b"1"), entry("wrong/\ufffd", b"2")]): "stands for several keys that are not UTF-8",
         "key: value\n": "line 1: a list of",
         "": "there is nothing in it",
     }

@@ -56,7 +56,8 @@ static const struct cli_command COMMANDS[] = {
     {"import consul", "URL|SNAPSHOT", "copy keys, services, policies and tokens of a Consul here",
      "From a running one, with CONSUL_HTTP_TOKEN, or from a file of consul snapshot save. What is here\n"
      "by the same name is replaced. --follow looks every second, and removes what it has copied when\n"
-     "that goes there. Nothing is written there. See docs/consul-agent.md.\n",
+     "that goes there. Nothing is written there. If the token cannot read everything, or a list is\n"
+     "incomplete, nothing is removed and the exit code is 1. See docs/consul-agent.md.\n",
      "  flotilla import consul backup.snap\n"
      "  flotilla import consul http://consul1:8500 --follow\n",
      FLAGS_OF(FLAGS_IMPORT_REGISTRY), cli_import_consul},

@@ -1,6 +1,6 @@
 /* flotilla import consul: keys, the catalog, queries, policies, roles and tokens of a running
  * Consul, or of its snapshot, are copied here (consul/consul_migration.h). Only what a round before
- * has copied is ever removed. */
+ * has copied is ever removed, and only after a complete read of the same source. */
 #include "cli/cli_import.h"
 
 #include "consul/consul_migration.h"
@@ -23,11 +23,13 @@ struct consul_import {
     bool is_saved;
     struct client theirs; /* of a URL */
     struct http_field token;
+    struct migration_source live;
     struct migration copied;
     struct migration told;
     size_t there[MIGRATION_AREAS];
     bool has_looked; /* for sessions */
     char marks[MIGRATION_AREAS][MIGRATION_MARK_MAX];
+    struct err_note gaps[MIGRATION_AREAS]; /* as last reported */
 };
 
 static void import_on_left_out(struct migration_report *report, const char *what, struct bytes name,
@@ -45,17 +47,50 @@ static void import_tell_sessions(struct consul_import *self, size_t count)
                         "their locks are free here; consul snapshot restore brings both");
 }
 
+static void import_tell_gap(struct consul_import *self, enum migration_area area,
+                            const struct err_note *gap)
+{
+    static const char *const PARTS[MIGRATION_AREAS] = {
+        "a part of the keys", "a part of the catalog", "a part of the ACL data",
+        "a part of the prepared queries"};
+    if (gap->text[0] != '\0' && strcmp(gap->text, self->gaps[area].text) != 0) {
+        cli_import_left_out(&self->import, bytes_of_str(PARTS[area]), bytes_of_str(gap->text));
+    }
+    self->gaps[area] = *gap;
+}
+
+/* What the source lacks now was not deleted by anybody. So the import forgets what it has copied,
+ * which is therefore never removed, and starts over. */
+static void import_start_over(struct consul_import *self)
+{
+    (void)client_fail(&self->import.work.client, CLIENT_OK,
+                      "%s has older data than before, or is another cluster; everything copied so "
+                      "far is kept",
+                      self->source);
+    self->live.has_gone_back = false;
+    migration_done(&self->copied);
+    migration_init(&self->copied);
+    memset(self->marks, 0, sizeof(self->marks));
+}
+
+/* gap: why `wanted` may be incomplete. */
 static enum err import_area(struct consul_import *self, enum migration_area area,
-                            const struct migration *wanted, struct err_note *note)
+                            const struct migration *wanted, const struct err_note *gap,
+                            struct err_note *note)
 {
     const struct client *client = &self->import.work.client;
     const struct http_call here = client_call(client, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
     const struct migration_move move = {.wanted = wanted,
+                                        .is_partial = gap->text[0] != '\0',
                                         .is_of_one_moment = self->is_saved,
                                         .copied = &self->copied,
                                         .told = &self->told,
                                         .report = &self->report};
+    import_tell_gap(self, area, gap);
     enum err err = migration_bring(&here, area, &move, note);
+    if (err == ERR_OK && !self->import.work.options.follow) {
+        err = migration_verify(&here, area, &self->copied, &self->report, note);
+    }
     self->import.round.there += migration_count(wanted, area) - self->there[area];
     self->there[area] = migration_count(wanted, area);
     self->import.round.copied = self->report.copied;
@@ -63,24 +98,22 @@ static enum err import_area(struct consul_import *self, enum migration_area area
     return err == ERR_OK ? err : err_note_wrap(note, err, "%s", client->addr_text);
 }
 
-/* An area is read when its indices have moved; they are taken first, so no change is missed. */
+/* An area is read when its indices have moved; they are taken first, so no change is missed. An
+ * incomplete area is read again in every round. */
 static enum err import_living(struct cli_import *import, struct err_note *note)
 {
     struct consul_import *self = CONTAINER_OF(import, struct consul_import, import);
-    struct http_call theirs = client_call(&self->theirs, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
     size_t sessions = 0;
     enum err err = ERR_OK;
-    theirs.fields = &self->token; /* never ours */
-    theirs.field_count = self->token.value.len > 0 ? 1 : 0;
     import->round =
         (struct cli_import_round){.there = import->round.there, .pause_ms = FOLLOW_PAUSE_MS};
     self->report = (struct migration_report){.left_out = import_on_left_out};
     char marks[MIGRATION_AREAS][MIGRATION_MARK_MAX];
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
-        err = migration_mark(&theirs, (enum migration_area)area, marks[area], note);
+        err = migration_mark(&self->live, (enum migration_area)area, marks[area], note);
     }
     if (err == ERR_OK && !self->has_looked) {
-        err = migration_count_sessions(&theirs, &sessions, note);
+        err = migration_count_sessions(&self->live.side, &sessions, note);
         self->has_looked = err == ERR_OK;
         import_tell_sessions(self, sessions);
     }
@@ -94,10 +127,15 @@ static enum err import_living(struct cli_import *import, struct err_note *note)
             continue;
         }
         migration_init(&wanted);
-        err = migration_read(&theirs, (enum migration_area)area, &wanted, note);
-        err = err == ERR_OK ? import_area(self, (enum migration_area)area, &wanted, note)
-                            : err_note_wrap(note, err, "%s", self->source);
-        if (err == ERR_OK) {
+        self->marks[area][0] = '\0';
+        err = migration_read(&self->live, (enum migration_area)area, &wanted, note);
+        if (self->live.has_gone_back) {
+            import_start_over(self);
+        }
+        err = err == ERR_OK
+                  ? import_area(self, (enum migration_area)area, &wanted, &self->live.gap, note)
+                  : err_note_wrap(note, err, "%s", self->source);
+        if (err == ERR_OK && self->live.gap.text[0] == '\0') {
             memcpy(self->marks[area], marks[area], MIGRATION_MARK_MAX);
         }
         migration_done(&wanted);
@@ -158,7 +196,9 @@ static enum err import_saved(struct cli_import *import, struct err_note *note)
     }
     import_tell_sessions(self, err == ERR_OK ? saved.sessions : 0);
     for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
-        err = import_area(self, (enum migration_area)area, &saved.wanted, note);
+        struct err_note gap = {{0}};
+        migration_note_merged(&saved.wanted, (enum migration_area)area, &gap);
+        err = import_area(self, (enum migration_area)area, &saved.wanted, &gap, note);
     }
     migration_done(&saved.wanted);
     return err;
@@ -190,6 +230,12 @@ int cli_import_consul(const struct cli_call *call)
     }
     self.token = (struct http_field){BYTES_LITERAL("X-Consul-Token"),
                                      bytes_of_str(token != NULL ? token : "")};
+    if (!saved) {
+        struct http_call theirs = client_call(&self.theirs, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
+        theirs.fields = &self.token; /* never ours */
+        theirs.field_count = self.token.value.len > 0 ? 1 : 0;
+        migration_source_init(&self.live, &theirs);
+    }
     self.is_saved = saved;
     self.import.once = saved ? import_saved : import_living;
     migration_init(&self.copied);
@@ -197,5 +243,6 @@ int cli_import_consul(const struct cli_call *call)
     code = cli_import_run(&self.import);
     migration_done(&self.copied);
     migration_done(&self.told);
+    migration_source_done(&self.live);
     return code;
 }

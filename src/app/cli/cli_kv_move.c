@@ -116,9 +116,21 @@ struct importing {
     uint64_t written;
 };
 
+/* context: the keys with U+FFFD so far. An export writes that character for each byte that is not
+ * UTF-8, so such a key that appears twice stands for different keys. */
 static enum err check_entry(void *context, const struct cli_kv_row *row, struct err_note *note)
 {
-    (void)context;
+    json_t *replaced = context;
+    const char *key = (const char *)row->key.data;
+    if (row->key.len > 0 && memmem(key, row->key.len, "\xef\xbf\xbd", 3) != NULL) {
+        if (json_object_getn(replaced, key, row->key.len) != NULL) {
+            return err_note_set(note, ERR_BAD_INPUT,
+                                "\"%.*s\" stands for several keys that are not UTF-8: nothing was "
+                                "imported; flotilla import consul and snapshots keep their bytes",
+                                (int)(row->key.len > 80 ? 80 : row->key.len), key);
+        }
+        (void)json_object_setn_new_nocheck(replaced, key, row->key.len, json_true());
+    }
     if (row->key.len > KV_KEY_MAX || row->value.len > KV_VALUE_MAX) {
         return err_note_set(
             note, ERR_TOO_LARGE,
@@ -229,7 +241,9 @@ static enum err write_entry_of(void *context, const struct cli_kv_row *row, stru
 static int import_rows(const struct cli_work *work, const char *name, struct bytes text)
 {
     struct err_note note = {{0}};
-    enum err err = cli_kv_rows(text, check_entry, NULL, &note);
+    json_t *replaced = json_object();
+    enum err err = cli_kv_rows(text, check_entry, replaced, &note);
+    json_decref(replaced);
     if (err != ERR_OK) {
         return client_next(
             client_fail(&work->client, CLIENT_FAILED, "%s: %s", name, note.text),

@@ -1,4 +1,4 @@
-/* A migration: its things, and reading them from an API. */
+/* A migration: its things, and the requests to an API. */
 #include "consul/consul_migration.h"
 
 #include "access/access_rules.h"
@@ -7,6 +7,7 @@
 #include "text/text.h"
 #include "json/json_in.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 
 enum {
@@ -42,6 +43,7 @@ void migration_init(struct migration *migration)
 {
     for (size_t i = 0; i < MIGRATION_KINDS; i++) {
         migration->of[i] = json_object();
+        migration->merged[i] = 0;
     }
 }
 
@@ -59,6 +61,39 @@ size_t migration_count(const struct migration *migration, enum migration_area ar
         count += json_object_size(migration->of[i]);
     }
     return count;
+}
+
+const char *migration_kind_name(enum migration_kind kind)
+{
+    static const char *const KIND_NAMES[MIGRATION_KINDS] = {
+        "key",  "node",        "service",      "check", "policy",
+        "role", "auth method", "binding rule", "token", "query"};
+    return KIND_NAMES[kind];
+}
+
+void migration_note_gap(struct err_note *gap, const char *format, ...)
+{
+    if (gap->text[0] == '\0') {
+        va_list values;
+        va_start(values, format);
+        (void)vsnprintf(gap->text, sizeof(gap->text), format, values);
+        va_end(values);
+    }
+}
+
+void migration_note_merged(const struct migration *migration, enum migration_area area,
+                           struct err_note *gap)
+{
+    for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1]; kind++) {
+        size_t distinct = json_object_size(migration->of[kind]);
+        if (migration->merged[kind] > 0) {
+            migration_note_gap(gap,
+                               "the source has %zu %s entries under only %zu different names; "
+                               "rename the duplicates there",
+                               distinct + migration->merged[kind],
+                               migration_kind_name((enum migration_kind)kind), distinct);
+        }
+    }
 }
 
 void migration_tell_many(struct migration_report *report, const char *what, size_t count,
@@ -99,9 +134,8 @@ bool migration_is_own(enum migration_kind kind, const json_t *thing)
             strcmp(migration_text(thing, "ID"), MIGRATION_MANAGEMENT_ID) == 0);
 }
 
-/* As Consul's API has it. node: of a service. A key's Flags are a string, its Value is base64. */
-static void migration_add(struct migration *migration, enum migration_kind kind,
-                          const json_t *thing, const json_t *node)
+void migration_add(struct migration *migration, enum migration_kind kind, const json_t *thing,
+                   const json_t *node)
 {
     static const char *const NAMED_BY[MIGRATION_KINDS] = {
         "Key", "Node", "ID", "CheckID", "Name", "Name", "Name", "ID", "AccessorID", "ID"};
@@ -121,8 +155,10 @@ static void migration_add(struct migration *migration, enum migration_kind kind,
                          kind == MIGRATION_SERVICE ? "Service" : "Check", body);
     }
     if (!migration_is_own(kind, thing) && json_string_length(name) > 0) {
+        size_t before = json_object_size(migration->of[kind]);
         (void)json_object_setn_nocheck(migration->of[kind], json_string_value(name),
                                        json_string_length(name), body);
+        migration->merged[kind] += json_object_size(migration->of[kind]) == before;
     }
     json_decref(body);
     json_decref(name);
@@ -320,12 +356,6 @@ static enum err migration_quote_flags(struct bytes text, struct buf *to)
     return w.err;
 }
 
-struct migration_getting {
-    struct migration_batch batch;
-    json_t *answers; /* null for what is not there */
-    char *mark;      /* NULL: not wanted */
-};
-
 static enum err migration_on_got(struct migration_batch *batch, struct bytes about,
                                  const struct http_reply *reply)
 {
@@ -337,14 +367,19 @@ static enum err migration_on_got(struct migration_batch *batch, struct bytes abo
     if (reply->status != 200 && reply->status != 404 && !is_off) {
         return migration_refused(reply, batch->note);
     }
+    /* Likewise a 404 without an index is no empty list. */
+    if (getting->of_lists && !is_off && index.len == 0) {
+        return err_note_set(batch->note, ERR_BAD_INPUT, "its answers are not Consul's");
+    }
+    if (getting->source != NULL) {
+        migration_source_observe(getting->source, about, getting->of_lists, reply);
+    }
     if (getting->mark != NULL) {
         size_t len = strlen(getting->mark);
         /* Not every list's index moves when something goes. */
         struct hash_seed seed = {hash_bytes((struct hash_seed){0, 0}, index), 0};
         text_hex64(hash_bytes(seed, buf_bytes(&reply->body)), getting->mark + len);
-        return is_off || index.len > 0
-                   ? ERR_OK
-                   : err_note_set(batch->note, ERR_BAD_INPUT, "its answers are not Consul's");
+        return ERR_OK;
     }
     struct buf text;
     buf_init(&text, 2 * reply->body.len + 1);
@@ -359,8 +394,7 @@ static enum err migration_on_got(struct migration_batch *batch, struct bytes abo
     return err;
 }
 
-static struct migration_getting *migration_getting_new(const struct http_call *side,
-                                                       struct err_note *note)
+struct migration_getting *migration_getting_new(const struct http_call *side, struct err_note *note)
 {
     struct migration_getting *getting = mem_alloc(sizeof(*getting));
     getting->batch.side = side;
@@ -370,16 +404,18 @@ static struct migration_getting *migration_getting_new(const struct http_call *s
     return getting;
 }
 
-static void migration_getting_add(struct migration_getting *getting, const char *path,
-                                  struct bytes rest)
+void migration_getting_add(struct migration_getting *getting, const char *path, struct bytes rest,
+                           const char *query)
 {
-    const struct migration_ask ask = {
-        .method = HTTP1_METHOD_GET, .path = path, .rest = rest, .about = bytes_of_str(path)};
+    const struct migration_ask ask = {.method = HTTP1_METHOD_GET,
+                                      .path = path,
+                                      .rest = rest,
+                                      .query = query,
+                                      .about = bytes_of_str(path)};
     migration_batch_add(&getting->batch, &ask);
 }
 
-/* Frees. *ret_answers is the caller's, also after an error. */
-static enum err migration_getting_end(struct migration_getting *getting, json_t **ret_answers)
+enum err migration_getting_end(struct migration_getting *getting, json_t **ret_answers)
 {
     enum err err = migration_batch_end(&getting->batch);
     *ret_answers = getting->answers;
@@ -392,122 +428,10 @@ enum err migration_get(const struct http_call *side, const char *target, json_t 
 {
     struct migration_getting *getting = migration_getting_new(side, note);
     json_t *answers = NULL;
-    migration_getting_add(getting, target, BYTES_LITERAL(""));
+    migration_getting_add(getting, target, BYTES_LITERAL(""), NULL);
     enum err err = migration_getting_end(getting, &answers);
     json_t *first = json_array_get(answers, 0);
     *ret_json = json_is_null(first) ? NULL : json_incref(first);
     json_decref(answers);
     return err == ERR_OK ? err : err_note_wrap(note, err, "%s", target);
-}
-
-enum err migration_mark(const struct http_call *side, enum migration_area area,
-                        char dest[MIGRATION_MARK_MAX], struct err_note *note)
-{
-    static const char *const LISTS[MIGRATION_AREAS] = {
-        "/v1/kv/?keys&separator=/", "/v1/catalog/nodes,/v1/catalog/services,/v1/health/state/any",
-        "/v1/acl/policies,/v1/acl/roles,/v1/acl/auth-methods,/v1/acl/binding-rules,/v1/acl/tokens",
-        "/v1/query"};
-    struct migration_getting *getting = migration_getting_new(side, note);
-    struct bytes rest = bytes_of_str(LISTS[area]);
-    json_t *answers = NULL;
-    dest[0] = '\0';
-    getting->mark = dest;
-    for (struct bytes one; text_next_item(&rest, &one);) {
-        char target[MIGRATION_MARK_MAX];
-        (void)snprintf(target, sizeof(target), "%.*s", BYTES_PRINT(one));
-        const struct migration_ask ask = {.method = HTTP1_METHOD_GET, .path = target, .about = one};
-        migration_batch_add(&getting->batch, &ask);
-    }
-    enum err err = migration_getting_end(getting, &answers);
-    json_decref(answers);
-    return err;
-}
-
-/* ---- reading --------------------------------------------------------------------------------- */
-
-/* How a kind is read: a list, and perhaps each of its items by one of their fields. */
-static const struct migration_reading {
-    const char *list;
-    const char *item;
-    const char *field;
-} MIGRATION_READINGS[MIGRATION_KINDS] = {
-    [MIGRATION_KEY] = {"/v1/kv/?recurse", NULL, NULL},
-    [MIGRATION_NODE] = {"/v1/catalog/nodes", NULL, NULL},
-    [MIGRATION_SERVICE] = {"/v1/catalog/nodes", "/v1/catalog/node/", "Node"},
-    [MIGRATION_CHECK] = {"/v1/health/state/any", NULL, NULL},
-    [MIGRATION_POLICY] = {"/v1/acl/policies", "/v1/acl/policy/", "ID"},
-    [MIGRATION_ROLE] = {"/v1/acl/roles", NULL, NULL},
-    [MIGRATION_METHOD] = {"/v1/acl/auth-methods", "/v1/acl/auth-method/", "Name"},
-    [MIGRATION_BINDING] = {"/v1/acl/binding-rules", NULL, NULL},
-    [MIGRATION_TOKEN] = {"/v1/acl/tokens", "/v1/acl/token/", "AccessorID"},
-    [MIGRATION_QUERY] = {"/v1/query", NULL, NULL},
-};
-
-/* Of data centers the nearest is named first, which is its own. */
-static enum err migration_note_all_idle(const struct http_call *side, json_t *policies,
-                                        struct err_note *note)
-{
-    json_t *names = NULL;
-    enum err err = migration_get(side, "/v1/catalog/datacenters", &names, note);
-    const char *own = json_string_value(json_array_get(names, 0));
-    for (size_t i = 0; i < json_array_size(policies); i++) {
-        migration_note_idle(json_array_get(policies, i), own != NULL ? own : "");
-    }
-    json_decref(names);
-    return err;
-}
-
-static enum err migration_read_kind(const struct http_call *side, enum migration_kind kind,
-                                    struct migration *migration, struct err_note *note)
-{
-    const struct migration_reading *reading = &MIGRATION_READINGS[kind];
-    json_t *things = NULL;
-    enum err err = migration_get(side, reading->list, &things, note);
-    if (err == ERR_OK && reading->item != NULL) {
-        struct migration_getting *getting = migration_getting_new(side, note);
-        for (size_t i = 0; i < json_array_size(things); i++) {
-            migration_getting_add(
-                getting, reading->item,
-                json_in_text(json_object_get(json_array_get(things, i), reading->field)));
-        }
-        json_decref(things);
-        err = migration_getting_end(getting, &things);
-    }
-    err = err == ERR_OK && kind == MIGRATION_POLICY ? migration_note_all_idle(side, things, note)
-                                                    : err;
-    for (size_t i = 0; err == ERR_OK && i < json_array_size(things); i++) {
-        const json_t *thing = json_array_get(things, i);
-        json_t *services = json_object_get(thing, "Services");
-        for (void *at = json_object_iter(services); at != NULL;
-             at = json_object_iter_next(services, at)) {
-            migration_add(migration, MIGRATION_SERVICE, json_object_iter_value(at),
-                          json_object_get(thing, "Node"));
-        }
-        if (kind != MIGRATION_SERVICE) {
-            migration_add(migration, kind, thing, thing);
-        }
-    }
-    json_decref(things);
-    return err;
-}
-
-enum err migration_count_sessions(const struct http_call *side, size_t *ret_count,
-                                  struct err_note *note)
-{
-    json_t *sessions = NULL;
-    enum err err = migration_get(side, "/v1/session/list", &sessions, note);
-    *ret_count = json_array_size(sessions);
-    json_decref(sessions);
-    return err;
-}
-
-enum err migration_read(const struct http_call *side, enum migration_area area,
-                        struct migration *migration, struct err_note *note)
-{
-    enum err err = ERR_OK;
-    for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1] && err == ERR_OK;
-         kind++) {
-        err = migration_read_kind(side, (enum migration_kind)kind, migration, note);
-    }
-    return err;
 }

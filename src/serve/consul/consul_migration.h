@@ -45,6 +45,7 @@ enum {
 /* Objects of jansson: by its name (a key, "NODE/ID", an accessor), the body that makes it. */
 struct migration {
     json_t *of[MIGRATION_KINDS];
+    size_t merged[MIGRATION_KINDS]; /* entries that were added under a name that another one had */
 };
 
 struct migration_report {
@@ -58,6 +59,9 @@ struct migration_report {
 void migration_init(struct migration *migration);
 void migration_done(struct migration *migration);
 size_t migration_count(const struct migration *migration, enum migration_area area);
+/* Sets *gap, unless it is set already, if entries of the area were merged. */
+void migration_note_merged(const struct migration *migration, enum migration_area area,
+                           struct err_note *gap);
 /* "WHAT (COUNT of them)" are left out, if there are any. */
 void migration_tell_many(struct migration_report *report, const char *what, size_t count,
                          const char *why);
@@ -97,16 +101,41 @@ void migration_add_record(struct migration *migration, const struct migration_re
 /* How many sessions it has. Errors as migration_read. */
 ERR_CHECKED enum err migration_count_sessions(const struct http_call *side, size_t *ret_count,
                                               struct err_note *note);
+
+/* A running Consul, and what earlier responses have shown of it. See docs/adr/0064. */
+struct migration_source {
+    struct http_call side;
+    /* Its data is older than before, or another cluster's. The caller resets this. */
+    bool has_gone_back;
+    /* Why the last migration_read may have missed something; empty: it is complete. */
+    struct err_note gap;
+
+    /* Private. */
+    json_t *indexes;  /* by list: its last X-Consul-Index */
+    json_t *servers;  /* their node IDs, as keys */
+    json_t *raw_keys; /* by a key as JSON shows it: the keys that were found behind it */
+    size_t probes;    /* requests made in the search for those */
+};
+
+/* The slices of `side` are borrowed until migration_source_done. */
+void migration_source_init(struct migration_source *source, const struct http_call *side);
+void migration_source_done(struct migration_source *source);
 /* A text that changes with the area. Errors as the next. */
-ERR_CHECKED enum err migration_mark(const struct http_call *side, enum migration_area area,
+ERR_CHECKED enum err migration_mark(struct migration_source *source, enum migration_area area,
                                     char dest[MIGRATION_MARK_MAX], struct err_note *note);
-/* Adds what the API shows of the area. ERR_DENIED: it refuses; ERR_BAD_INPUT: it is none of
- * Consul's kind; others as http_call; all with a note. */
-ERR_CHECKED enum err migration_read(const struct http_call *side, enum migration_area area,
+/* Adds what the API shows of the area to an empty migration, and sets source->gap. ERR_DENIED: it
+ * refuses; ERR_BAD_INPUT: it is none of Consul's kind; others as http_call; all with a note. */
+ERR_CHECKED enum err migration_read(struct migration_source *source, enum migration_area area,
                                     struct migration *migration, struct err_note *note);
+/* Reports each key, node, service and check of the area that is in `copied` but that the side does
+ * not list. Errors as migration_read. */
+ERR_CHECKED enum err migration_verify(const struct http_call *side, enum migration_area area,
+                                      const struct migration *copied,
+                                      struct migration_report *report, struct err_note *note);
 
 struct migration_move {
     const struct migration *wanted;
+    bool is_partial;       /* the source may have more than `wanted`, so nothing is removed */
     bool is_of_one_moment; /* so a link to what it does not have is to something removed */
     /* What has arrived here, as it was then; follows each answer. What differs from it is written;
      * what it has more is removed. */

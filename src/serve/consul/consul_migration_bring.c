@@ -7,11 +7,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define ANONYMOUS_ID "00000000-0000-0000-0000-000000000002"
-
-static const char *const KIND_NAMES[MIGRATION_KINDS] = {
-    "key",  "node",        "service",      "check", "policy",
-    "role", "auth method", "binding rule", "token", "query"};
 static const char *const ACCESS_PATHS[MIGRATION_KINDS] = {
     [MIGRATION_POLICY] = "/v1/acl/policy",
     [MIGRATION_ROLE] = "/v1/acl/role",
@@ -48,7 +43,8 @@ static bool bring_note(const struct bringing *self, struct migration *to, struct
 static void bring_not(struct bringing *self, struct bytes name, struct bytes why)
 {
     if (self->removes || !bring_note(self, self->move->told, name)) {
-        self->move->report->left_out(self->move->report, KIND_NAMES[self->kind], name, why);
+        self->move->report->left_out(self->move->report, migration_kind_name(self->kind), name,
+                                     why);
     }
 }
 
@@ -215,7 +211,7 @@ static void bring_access(struct bringing *self, struct bytes name, const json_t 
                                                                                 : "Name");
     struct bytes id = json_in_text(json_object_get(self->ids[self->kind], called));
     bool stays = id.len == 0 || bytes_eq_str(id, migration_text(self->caller, "AccessorID")) ||
-                 (self->kind == MIGRATION_TOKEN && bytes_eq_str(id, ANONYMOUS_ID)) ||
+                 (self->kind == MIGRATION_TOKEN && bytes_eq_str(id, MIGRATION_ANONYMOUS_ID)) ||
                  (self->kind == MIGRATION_METHOD &&
                   bytes_eq_str(id, migration_text(self->caller, "AuthMethod")));
     if (self->kind == MIGRATION_TOKEN && id.len == 0 && (secret[0] == '\0' || secret[0] == '<')) {
@@ -408,8 +404,8 @@ enum err migration_bring(const struct http_call *side, enum migration_area area,
         bring_forget_told(move, (enum migration_kind)kind);
         err = bring_kind(self, (enum migration_kind)kind, false);
     }
-    for (size_t kind = MIGRATION_FIRST[area + 1]; kind > MIGRATION_FIRST[area] && err == ERR_OK;
-         kind--) {
+    for (size_t kind = MIGRATION_FIRST[area + 1];
+         kind > MIGRATION_FIRST[area] && err == ERR_OK && !move->is_partial; kind--) {
         err = bring_kind(self, (enum migration_kind)(kind - 1), true);
     }
     for (size_t i = 0; i < MIGRATION_KINDS; i++) {
