@@ -97,6 +97,7 @@ static void on_edge_prepare(void *self)
     web_open(&edge->web, edge->edge, &WEB_CONFIG_DEFAULT);
     api_mount(&edge->api, &edge->web);
     consul_mount(&edge->consul, &edge->web);
+    consul_former_ids_open(&edge->consul.former_ids, edge->edge);
     console_mount(&edge->console, &edge->web);
     web_metrics(&edge->web, node_metrics(edge->doors->node));
     if (edge->doors->plan->guest != NULL) {
@@ -211,6 +212,7 @@ static void on_edge_forget(void *self)
     if (guest != NULL) {
         guest->close(guest, &edge->web);
     }
+    consul_former_ids_close(&edge->consul.former_ids);
     broker_close(edge->edge);
     callers_close(edge->edge);
     topics_close(edge->edge);
