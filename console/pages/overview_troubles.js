@@ -44,6 +44,8 @@ export function ofCluster(source, statusOf) {
     wait && say('warn', 'A change of the members waits', wait),
     groups.lost > 0 && ofGroups('bad', `${plural(groups.lost, 'data group')} lost`, 'Most of their disks have left the cluster.', lastLoss),
     groups.waiting > 0 && ofGroups('bad', `${plural(groups.waiting, 'data group')} without a majority`, 'Their streams take no messages.', lastLoss),
+    ...(source.data.publishes_rejected ?? []).map(({ detail, advice }) =>
+      trouble('Queue', href('queues'))('bad', `Publishes are being rejected: ${detail}`, `To fix this, ${advice}.`)),
     ...members.flatMap(member => ofMember(member, source, statusOf(member))),
   ];
 }

@@ -160,6 +160,18 @@ static enum err add_room(const json_t *first, const json_t *rows, struct buf *to
     return err;
 }
 
+static enum err add_rejected_publishes(const json_t *first, struct buf *to)
+{
+    const json_t *causes = json_object_get(first, "publishes_rejected");
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < json_array_size(causes) && err == ERR_OK; i++) {
+        const json_t *cause = json_array_get(causes, i);
+        err = buf_printf(to, "publishes are being rejected: %s; %s\n", client_text(cause, "detail"),
+                         client_text(cause, "advice"));
+    }
+    return err;
+}
+
 /* A group serves, and its voters vote, while they fetch the streams' messages. */
 static enum err add_incomplete(const json_t *rows, struct buf *to)
 {
@@ -552,6 +564,9 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     }
     if (err == ERR_OK) {
         err = add_room(first, rows, &text);
+    }
+    if (err == ERR_OK) {
+        err = add_rejected_publishes(first, &text);
     }
     if (err == ERR_OK) {
         err = add_left_out(rows, &text);

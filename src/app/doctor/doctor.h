@@ -39,6 +39,9 @@ struct doctor_disk {
     enum err sync_err;
     uint64_t median_us;
     uint64_t worst_us;
+    /* The first cause for which the cluster rejects publishes, and its remedy; "": none. */
+    char rejection[DOCTOR_TEXT_MAX];
+    char rejection_advice[DOCTOR_TEXT_MAX];
 };
 
 struct doctor_port {

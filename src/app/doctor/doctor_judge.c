@@ -167,6 +167,11 @@ static void judge_disk(struct judging *j)
         return;
     }
     judge_sync(j, disk);
+    if (disk->rejection[0] != '\0') {
+        find(j, DOCTOR_FAIL, "publishes_rejected", "publishes are being rejected: %s",
+             disk->rejection);
+        advise(j, "%s", disk->rejection_advice);
+    }
     if (disk->total_bytes == 0) {
         find(j, DOCTOR_UNSEEN, "room_unseen", "the room at %s", disk->path);
         advise(j, AS_ROOT);

@@ -334,6 +334,9 @@ static void measure_node(struct examination *e)
     doctor_measure_disk(site->config.data, &facts->disk);
     facts->disk.is_short =
         json_is_true(json_object_get(json_object_get(e->status, "disk"), "short"));
+    const json_t *cause = json_array_get(json_object_get(e->status, "publishes_rejected"), 0);
+    COPY_TEXT(facts->disk.rejection, client_text(cause, "detail"));
+    COPY_TEXT(facts->disk.rejection_advice, client_text(cause, "advice"));
     measure_members(e);
 }
 

@@ -34,7 +34,10 @@ enum news_topic {
     NEWS_CROWDED = 4, /* likewise: its disk has no room for messages; no key, no value */
     /* control/logs, of a node that leaves; no key; the index of the members by which it has judged
      * u64 | bytes of lines for which it is to be waited u64 */
-    NEWS_LEAVING = 5
+    NEWS_LEAVING = 5,
+    /* serve/jetstream: a stream's limit rejected a publish recently; key: the stream; value: the
+     * error's description */
+    NEWS_STREAM_FULL = 6
 };
 
 enum {

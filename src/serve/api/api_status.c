@@ -2,6 +2,7 @@
 #include "api/api_priv.h"
 
 #include "api/api.h"
+#include "api/api_publishes.h"
 #include "jobs/jobs.h"
 #include "logs/logs.h"
 #include "payloads/payloads.h"
@@ -354,6 +355,7 @@ static enum err render_status(struct api_read *read, struct json_out *out,
     write_scrub(&rows);
     write_jobs(&rows);
     write_room(&rows);
+    api_write_rejected_publishes(out, web->edge, snapshot->txn, status);
     if (rows.api->logs != NULL) {
         write_logs_status(out, rows.api->logs);
         json_out_key(out, "rules");

@@ -20,6 +20,7 @@ serve_sources += files(
   'api_look.c',
   'api_members.c',
   'api_nodes.c',
+  'api_publishes.c',
   'api_read.c',
   'api_routes.c',
   'api_rules.c',

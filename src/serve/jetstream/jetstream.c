@@ -5,6 +5,7 @@
 #include "jetstream/js_hold.h"
 #include "jetstream/js_home.h"
 #include "jetstream/js_metrics.h"
+#include "jetstream/js_publish.h"
 #include "jetstream/js_streams.h"
 #include "jetstream/js_survey.h"
 #include "mem/mem.h"
@@ -55,6 +56,7 @@ static void close_js_edge(void *self)
     js_directory_close(edge);
     js_api_close(edge);
     deliver_close(edge);
+    js_publish_close(edge);
     broker_leave(&edge->client);
     buf_done(&edge->answer);
     buf_done(&edge->scratch);

@@ -118,6 +118,15 @@ struct js_edge {
     struct lanes_at self;
     struct hash_seed seed;
     struct js_counts counts;
+
+    /* The last stream whose limit rejected a publish, as told in NEWS_STREAM_FULL. */
+    struct {
+        uint8_t name[STREAM_NAME_MAX];
+        size_t name_len;
+        clk_ns quiet_until;
+        struct loop_timer expiry;
+    } full;
+
     struct deliver *deliver;
     const char *domain; /* NULL: none */
     bool closing;

@@ -2,8 +2,11 @@
 #include "jetstream/js_publish.h"
 
 #include "natsmsg/natsmsg_header.h"
+#include "news/news.h"
 #include "subject/subject.h"
 #include "text/text.h"
+
+#define FULL_SHOWN_FOR CLK_S(30)
 
 enum {
     PUBACK_MAX = 2 * STREAM_NAME_MAX + 6 * (STREAM_MSG_ID_MAX + NODE_NAME_MAX) + 256
@@ -22,6 +25,37 @@ struct publish_note {
     uint16_t republishers_len; /* this stream is the last; each has made the headers longer */
     bool headers_only;
 };
+
+/* ---- full streams, for the status of all nodes ----------------------------------------------- */
+
+void js_publish_close(struct js_edge *edge)
+{
+    loop_timer_cancel(edge->loop, &edge->full.expiry);
+    news_drop(edge->node_edge, NEWS_STREAM_FULL, bytes_of(edge->full.name, edge->full.name_len));
+}
+
+static void on_full_expired(struct loop_timer *timer)
+{
+    js_publish_close(CONTAINER_OF(timer, struct js_edge, full.expiry));
+}
+
+/* Reports a rejection by a limit under the discard policy "new", once a second at most. */
+static void note_full_stream(struct js_edge *edge, struct bytes name,
+                             const struct stream_result *result)
+{
+    clk_ns now = loop_now(edge->loop);
+    if (result == NULL || result->error != STREAM_E_STORE_FAILED || now < edge->full.quiet_until ||
+        edge->closing || !bytes_has_prefix(result->more, BYTES_LITERAL("maximum "))) {
+        return;
+    }
+    js_publish_close(edge);
+    memcpy(edge->full.name, name.data, name.len);
+    edge->full.name_len = name.len;
+    edge->full.quiet_until = now + CLK_S(1);
+    if (news_put(edge->node_edge, NEWS_STREAM_FULL, name, result->more) == ERR_OK) {
+        loop_timer_set(edge->loop, &edge->full.expiry, now + FULL_SHOWN_FOR, on_full_expired);
+    }
+}
 
 /* ---- answers --------------------------------------------------------------------------------- */
 
@@ -56,6 +90,7 @@ static void acknowledge_publish(struct js_edge *edge, struct bytes name, struct 
     bool is_done = result != NULL && result->error == 0;
     if (!is_done) {
         metric_add(&edge->counts.refused, 1);
+        note_full_stream(edge, name, result);
     }
     if (reply.len == 0) {
         return;

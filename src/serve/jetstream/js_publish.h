@@ -16,6 +16,8 @@ struct stream_publish js_publish_of(struct bytes subject, struct bytes headers, 
 /* Adds it to the turn's batch. reply, unless it is empty, gets the PubAck. */
 void js_publish_to(const struct js_stream *stream, const struct stream_publish *publish,
                    struct bytes reply);
+/* Withdraws what this edge has reported about full streams. */
+void js_publish_close(struct js_edge *edge);
 
 /* For `flotilla import nats`; both are answered with a PubAck, and keep their order.
  *   STREAM.COPY.stream.AFTER.SEQUENCE.TIME_NS.subject   a message as another server has it,

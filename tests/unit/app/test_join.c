@@ -242,6 +242,7 @@ static void the_machine_is_judged(void **state)
     WITH(facts.disk.total_bytes *= 10, "warn:room_low");
     WITH(facts.disk.free_bytes = 0, "fail:room_low");
     WITH(facts.disk.is_short = true, "fail:room_low");
+    WITH(facts.disk.rejection[0] = facts.disk.rejection_advice[0] = 'x', "fail:publishes_rejected");
     WITH(facts.ports[0].err = ERR_IN_USE, "warn:port_taken");
     WITH((facts.ports[0].err = ERR_IN_USE, facts.ports[0].is_named = true), "fail:port_taken");
     WITH(facts.ports[0].err = ERR_CLOSED, "warn:port_left_out");
@@ -308,10 +309,11 @@ static void what_was_not_seen_is_not_taken_for_well(void **state)
                                   .certificate_count = 1,
                                   .certificates = {{.err = ERR_DENIED}},
                                   .backups.err = ERR_DENIED};
-    finds("fail:server_down unseen:members_unseen unseen:clock_unseen unseen:skew_unseen "
-          "unseen:sync_unseen unseen:room_unseen unseen:port_unseen unseen:files_unseen "
-          "unseen:backlog_unseen unseen:cgroups_unseen unseen:secret_unseen "
-          "unseen:certificate_unseen unseen:tokens_unseen unseen:backup_unseen");
+    finds(
+        "fail:server_down unseen:members_unseen unseen:clock_unseen unseen:skew_unseen "
+        "unseen:sync_unseen unseen:room_unseen unseen:port_unseen unseen:files_unseen "
+        "unseen:backlog_unseen unseen:cgroups_unseen unseen:isolation_unseen unseen:secret_unseen "
+        "unseen:certificate_unseen unseen:tokens_unseen unseen:backup_unseen");
     WITH(facts.settings_err = ERR_DENIED, "unseen:settings_unseen");
     WITH(facts.settings_err = ERR_BAD_INPUT, "fail:settings_wrong");
 }

@@ -1,0 +1,14 @@
+/* The API: why the cluster rejects publishes to streams.
+ *
+ * Place: serve/api, for api_status.c. */
+#ifndef API_API_PUBLISHES_H
+#define API_API_PUBLISHES_H
+
+#include "node/node.h"
+#include "json/json_out.h"
+
+/* Writes the field "publishes_rejected": a list of causes, empty when there is none. */
+void api_write_rejected_publishes(struct json_out *out, struct node_edge *edge,
+                                  struct table_txn *txn, const struct node_status *status);
+
+#endif
