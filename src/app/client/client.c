@@ -64,11 +64,22 @@ int client_print(const struct client *client, struct bytes text)
 
 int client_print_value(const struct client *client, struct bytes value)
 {
-    bool ends = value.len > 0 && value.data[value.len - 1] == '\n';
-    int code = client_print(client, value);
-    return code == CLIENT_OK && !ends && isatty(STDOUT_FILENO) == 1
-               ? client_print(client, BYTES_LITERAL("\n"))
-               : code;
+    if (isatty(STDOUT_FILENO) != 1) {
+        return client_print(client, value);
+    }
+    const bool ends = value.len > 0 && value.data[value.len - 1] == '\n';
+    while (value.len > 0) {
+        const bool is_space = value.data[0] == '\n' || value.data[0] == '\t' ||
+                              bytes_has_prefix(value, BYTES_LITERAL("\r\n"));
+        const size_t len = is_space ? 1 : text_shown_len(value);
+        if (len > 0) {
+            (void)fwrite(value.data, 1, len, stdout);
+        } else {
+            (void)printf("\\x%02x", value.data[0]);
+        }
+        value = bytes_from(value, len > 0 ? len : 1);
+    }
+    return client_print(client, ends ? BYTES_LITERAL("") : BYTES_LITERAL("\n"));
 }
 
 bool client_put_json(struct bytes text)
