@@ -53,9 +53,9 @@ static bool service_is_settled(const struct dev *dev, const char *name)
 static bool takes_releases(const struct dev *dev, const char *name)
 {
     (void)name;
-    json_t *level = dev_ask_json(dev->places[0].http, "/v1/flotilla/level");
-    const bool takes = level != NULL && client_number(level, "level") >= LEVEL_SECOND;
-    json_decref(level);
+    json_t *status = dev_ask_json(dev->places[0].http, "/v1/flotilla/status"); /* needs no token */
+    const bool takes = client_number(json_object_get(status, "level"), "level") >= LEVEL_SECOND;
+    json_decref(status);
     return takes;
 }
 

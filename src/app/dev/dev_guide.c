@@ -117,15 +117,13 @@ int dev_leader(struct dev *dev)
 /* Every node answers, knows the same leader, and is in the member table. */
 static bool all_ready(struct dev *dev, int *ret_leader)
 {
-    char answer[4096];
+    json_t *status = dev_ask_json(dev->places[0].http, "/v1/flotilla/status"); /* needs no token */
+    const json_t *rows = json_object_get(status, "members");
     unsigned members = 0;
-    if (dev_ask(dev->places[0].http, false, "/v1/flotilla/members", NULL, answer, sizeof(answer)) !=
-        200) {
-        return false;
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        members += client_text(json_array_get(rows, i), "http_address")[0] != '\0' ? 1 : 0;
     }
-    for (const char *at = answer; (at = strstr(at, "\"http_address\"")) != NULL; at++) {
-        members++;
-    }
+    json_decref(status);
     if (members < dev->node_count) {
         return false;
     }
@@ -317,6 +315,21 @@ static bool wait_ready(struct dev *dev, int *ret_leader)
     return true;
 }
 
+/* With the data of an earlier run, in which somebody has run `flotilla access init`. The demo and
+ * its tour have no token. Deployments that exist keep running. */
+static bool show_need_of_tokens(const struct dev *dev)
+{
+    json_t *status = dev_ask_json(dev->places[0].http, "/v1/flotilla/status");
+    const bool needs = json_is_true(json_object_get(status, "asks_for_tokens"));
+    json_decref(status);
+    if (needs) {
+        (void)printf("This cluster requires tokens: set FLOTILLA_TOKEN for commands.%s\n\n",
+                     dev->options.demo ? " The demo is not set up again, because it has no token."
+                                       : "");
+    }
+    return needs;
+}
+
 /* False: something did not hold. */
 static bool guide(struct dev *dev)
 {
@@ -325,10 +338,14 @@ static bool guide(struct dev *dev)
         return false;
     }
     show_places(dev, leader);
+    const bool needs_token = show_need_of_tokens(dev);
+    dev->options.demo = dev->options.demo && !needs_token;
     if (dev->options.demo && !dev_demo_start(dev)) {
         return false;
     }
-    show_commands(dev);
+    if (!needs_token || client_token()[0] != '\0') {
+        show_commands(dev);
+    }
     show_killing(dev);
     show_cutting(dev);
     show_ordering(dev);
