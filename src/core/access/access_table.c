@@ -558,15 +558,27 @@ static bool is_enough(const struct access_holder *who, enum access_resource reso
     return has != ACCESS_DENY && has >= need;
 }
 
-bool access_may(const struct access_holder *who, enum access_resource resource,
-                enum access_level need, struct bytes name)
+static enum access_level level_by_rules(const struct access_holder *who,
+                                        enum access_resource resource, struct bytes name)
 {
     const struct access_rule about = {.resource = resource, .name = name};
     struct best best = {0, ACCESS_NONE};
     for (uint32_t i = 0; i < who->policy_count; i++) {
         look_at_policy(who->policies[i], &about, &best);
     }
-    return is_enough(who, resource, need, best.level);
+    return best.level;
+}
+
+bool access_may(const struct access_holder *who, enum access_resource resource,
+                enum access_level need, struct bytes name)
+{
+    return is_enough(who, resource, need, level_by_rules(who, resource, name));
+}
+
+bool access_denies(const struct access_holder *who, enum access_resource resource,
+                   struct bytes name)
+{
+    return level_by_rules(who, resource, name) == ACCESS_DENY;
 }
 
 /* Whether each rule of the policy about names below the prefix lets them. */

@@ -55,6 +55,9 @@ bool access_allows_rest(const struct access_holder *who);
 /* Whether they may read, list or write this; name: empty for resources without names. */
 bool access_may(const struct access_holder *who, enum access_resource resource,
                 enum access_level need, struct bytes name);
+/* Whether the rule that counts for this name says deny; false when there is no rule. */
+bool access_denies(const struct access_holder *who, enum access_resource resource,
+                   struct bytes name);
 /* Whether they may do it to every name that begins so. */
 bool access_may_all(const struct access_holder *who, enum access_resource resource,
                     enum access_level need, struct bytes prefix);

@@ -4,6 +4,7 @@
  *   PUT    config/shares/PREFIX?keep=consul|zookeeper  without keep: only if they do not
  *   DELETE config/shares/PREFIX                        both keep what they have */
 #include "api/api_config.h"
+#include "web/web_instances.h"
 
 struct comparing {
     struct json_out *out; /* NULL: they are only counted */
@@ -106,7 +107,9 @@ static bool refuse_sharer(const struct web_ask *ask, bool writes)
     enum access_level need = writes ? ACCESS_WRITE : ACCESS_READ;
     memcpy(room + 1, ask->rest.data, ask->rest.len);
     return web_refuse_access_below(ask, ACCESS_ZNODE, need, bytes_of(room, 1 + ask->rest.len)) ||
-           (writes && web_refuse_access(ask, ACCESS_OPERATOR, need, bytes_of(NULL, 0)));
+           (writes && web_refuse_access(ask, ACCESS_OPERATOR, need, bytes_of(NULL, 0))) ||
+           (ask->http->method == HTTP1_METHOD_PUT &&
+            web_refuse_instances_below(ask, bytes_of(room, 1 + ask->rest.len)));
 }
 
 void api_config_share(const struct web_ask *ask)

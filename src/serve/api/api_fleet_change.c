@@ -10,6 +10,7 @@
 #include "api/api_look.h"
 #include "artifact/artifact.h"
 #include "artifacts/artifacts.h"
+#include "catalog/catalog.h"
 #include "doc/doc_manifest.h"
 #include "fleet/fleet_way_back.h"
 #include "level/level.h"
@@ -64,6 +65,7 @@ struct fleet_deploy {
     struct fleet_release release;
     struct manifest manifest;
     uint32_t newest;
+    bool was_listed; /* the newest release puts its instances into the registry */
 };
 
 /* Else the leader would find it out, when nobody looks. */
@@ -81,6 +83,22 @@ static enum err check_service_query(const char *key, struct bytes query, struct 
     }
     enum err err = rule_dialect(bytes_of(copy, query.len), &dialect, note);
     return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "%s", key);
+}
+
+static bool is_listed(const struct manifest *manifest)
+{
+    return !manifest->job.given && manifest->listen != MANIFEST_LISTEN_NONE;
+}
+
+static bool is_newest_listed(const struct fleet_deploy *self, struct table_txn *txn)
+{
+    struct fleet_row row;
+    struct manifest before;
+    const char *reason = NULL;
+    return fleet_get(txn, FLEET_RELEASE, self->manifest.name, self->newest, &row) == ERR_OK &&
+           manifest_load(row.release.manifest, self->look.ask.http->arena, &before, &reason) ==
+               ERR_OK &&
+           is_listed(&before);
 }
 
 static enum err read_service_file(struct api_look *look, struct table_txn *txn)
@@ -107,6 +125,7 @@ static enum err read_service_file(struct api_look *look, struct table_txn *txn)
     }
     err = fleet_get(txn, FLEET_SERVICE, self->manifest.name, 0, &row);
     self->newest = row.service.last_release;
+    self->was_listed = err == ERR_OK && is_newest_listed(self, txn);
     return err == ERR_OK || err == ERR_NOT_FOUND
                ? secrets_pin(txn, http->arena, &self->release, &look->note)
                : err;
@@ -125,9 +144,33 @@ static void answer_dry_run(const struct fleet_deploy *self)
     web_answer_json(ask, &out, NULL, 0);
 }
 
+static enum err find_registered(void *context, struct table_txn *txn)
+{
+    const struct fleet_deploy *self = context;
+    struct registry_service service;
+    return registry_service_get(txn, self->manifest.name, &service);
+}
+
+/* fleet = "write" includes write access to the services that the fleet runs. It does not override a
+ * rule that denies the service, and does not reach a service that others have registered. */
+static bool refuse_service_name(struct fleet_deploy *self)
+{
+    const struct web_ask *ask = &self->look.ask;
+    const struct manifest *m = &self->manifest;
+    if (!web_asks(ask) || !is_listed(m)) {
+        return false;
+    }
+    const struct access_holder *who = web_caller(ask->http);
+    const bool needs_rule =
+        who == NULL || access_denies(who, ACCESS_SERVICE, m->name) ||
+        (!self->was_listed &&
+         node_peek(ask->door->web->edge, CATALOG_GROUP, find_registered, self) != ERR_NOT_FOUND);
+    return needs_rule && web_refuse_access(ask, ACCESS_SERVICE, ACCESS_WRITE, m->name);
+}
+
 static void propose_release(struct api_look *look)
 {
-    const struct fleet_deploy *self = CONTAINER_OF(look, struct fleet_deploy, look);
+    struct fleet_deploy *self = CONTAINER_OF(look, struct fleet_deploy, look);
     const struct web_ask *ask = &look->ask;
     if (look->err != ERR_OK) {
         web_refuse(ask->door, ask->http, look->err, "%s",
@@ -141,6 +184,9 @@ static void propose_release(struct api_look *look)
     if (!web_may_bring_services(ask)) {
         web_refuse_status(ask->door, ask->http, 403, "may_not_deploy",
                           "a cluster's first service takes more than a token: " WEB_AS_OWNER);
+        return;
+    }
+    if (refuse_service_name(self)) {
         return;
     }
     if (self->dry) {

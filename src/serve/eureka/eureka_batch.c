@@ -112,6 +112,9 @@ static bool start_item(struct batch_item *item)
         fail_item(item, err, note.text);
     } else if (!bytes_eq(instance.texts[EUREKA_ID], change->id)) {
         fail_item(item, ERR_BAD_INPUT, "id is not that of instanceInfo");
+    } else if (eureka_denied_vip(&item->batch->ask, &instance).len > 0) {
+        fail_item(item, ERR_DENIED,
+                  "the token lacks 'service:write' on a name in vipAddress or secureVipAddress");
     } else {
         change->instance = &instance;
         ended = eureka_change_start(change);

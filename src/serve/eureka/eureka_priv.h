@@ -69,6 +69,9 @@ ERR_CHECKED enum err eureka_answer_instance(const struct web_ask *ask,
                                             struct eureka_answer *answer);
 /* The request's body without its content coding; it may lie in request->out. False: refused. */
 bool eureka_request_body(const struct web_ask *ask, struct bytes *ret_body);
+/* An instance appears under each of its virtual addresses, so it needs write access to services of
+ * those names. Returns the first that the caller lacks; empty: none. */
+struct bytes eureka_denied_vip(const struct web_ask *ask, const struct eureka_instance *instance);
 extern const char *const EUREKA_TYPES[EUREKA_FORMS];
 
 /* ---- eureka_lists.c -------------------------------------------------------------------------- */

@@ -229,6 +229,20 @@ static void put_heartbeat(const struct web_ask *ask, const struct names_of_path 
     answer_change(ask, &change);
 }
 
+struct bytes eureka_denied_vip(const struct web_ask *ask, const struct eureka_instance *instance)
+{
+    struct bytes lists[] = {instance->texts[EUREKA_VIP], instance->texts[EUREKA_SECURE_VIP]};
+    struct bytes vip;
+    for (size_t i = 0; i < 2; i++) {
+        while (lists[i].len > 0 && text_next_item(&lists[i], &vip)) {
+            if (vip.len > 0 && !web_may(ask, ACCESS_SERVICE, ACCESS_WRITE, vip)) {
+                return vip;
+            }
+        }
+    }
+    return bytes_of(NULL, 0);
+}
+
 static void post_instance(const struct web_ask *ask, const struct names_of_path *names)
 {
     struct eureka_change change = change_of(ask, names, EUREKA_REGISTER);
@@ -248,10 +262,11 @@ static void post_instance(const struct web_ask *ask, const struct names_of_path 
         err =
             change.id.data != NULL ? err : err_note_set(&note, ERR_TOO_LARGE, "the id is too long");
     }
-    if (err == ERR_OK) {
-        run_change(ask, &change);
-    } else {
+    const struct bytes vip = err == ERR_OK ? eureka_denied_vip(ask, &instance) : bytes_of(NULL, 0);
+    if (err != ERR_OK) {
         eureka_refuse(ask, err, "%s", note.text);
+    } else if (vip.len == 0 || !web_refuse_access(ask, ACCESS_SERVICE, ACCESS_WRITE, vip)) {
+        run_change(ask, &change);
     }
     eureka_room_done(&room);
 }
