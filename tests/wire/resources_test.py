@@ -67,7 +67,7 @@ def head(method: str, target: str, length: int, *fields: str) -> bytes:
 
 def idle_clients_of_one_listener_leave_descriptors_for_the_rest() -> None:
     with serving("--nofile=300:300") as (node, ports):
-        for name in ("gateway", "nats", "zookeeper", "eureka", "loki", "nats_monitor", "dns", "syslog"):
+        for name in ("gateway", "nats", "zookeeper", "eureka", "loki", "nats_monitor", "dns", "syslog", "peer"):
             with contextlib.ExitStack() as stack:
                 for _ in range(320):
                     connect(stack, ports[name])
@@ -193,14 +193,15 @@ def a_limit_that_is_too_low_is_named() -> None:
 
 
 def a_node_serves_under_limits_that_are_enough() -> None:
-    limits = ["--nofile=256", "--memlock=0"]
+    runs = [("--nofile=256", "--memlock=0")]
     if not child.has_sanitizer(PROGRAM):  # sanitizers reserve terabytes and need larger stacks
-        limits += [f"--as={2100 * MIB}", f"--stack={512 * KIB}"]
-    with serving(*limits) as (node, ports):
-        push = rig.ask(ports["loki"], "POST", "/loki/api/v1/push", b'{"streams":[]}',
-                       {"Content-Type": "application/json"})
-        check(push.status == 204 and node.put("a", b"b"), push.text())
-        check(node.stop() == 0 and " ERROR " not in node.log(), node.log())
+        runs += [(f"--as={1024 * MIB}",), (f"--as={2100 * MIB}",), (f"--stack={512 * KIB}",)]
+    for limits in runs:
+        with serving(*limits) as (node, ports):
+            push = rig.ask(ports["loki"], "POST", "/loki/api/v1/push", b'{"streams":[]}',
+                           {"Content-Type": "application/json"})
+            check(push.status == 204 and node.put("a", b"b"), f"{limits}: {push.text()}")
+            check(node.stop() == 0 and " ERROR " not in node.log(), f"{limits}: {node.log()}")
 
 
 CASES = [idle_clients_of_one_listener_leave_descriptors_for_the_rest,

@@ -177,7 +177,7 @@ static enum err load_all(struct tls_context *context, const struct tls_files *fi
         }
         if (ctx == NULL) {
             ctx = SSL_CTX_new(TLS_method());
-            CHECK(ctx != NULL);
+            check_allocated(ctx != NULL);
             context->named[context->named_count++] = ctx;
         }
         tls_allow_certificates(ctx);
@@ -220,7 +220,7 @@ typedef void (*name_fn)(void *self, enum tls_name kind, struct bytes name);
 static void tell_subject(const X509_NAME *subject, name_fn on_name, void *self)
 {
     BIO *text = BIO_new(BIO_s_mem());
-    CHECK(text != NULL); /* out of memory is fatal here (base/mem) */
+    check_allocated(text != NULL);
     (void)X509_NAME_print_ex(text, subject, 0, XN_FLAG_RFC2253);
     char *data = NULL;
     long len = BIO_get_mem_data(text, &data);

@@ -147,6 +147,7 @@ enum err peers_new(struct loop *loop, const struct peers_cfg *cfg, const struct 
         mem_free(peers);
         return err;
     }
+    tcp_listener_use_reserve(&peers->listener);
     loop_hook_add(loop, &peers->hook, on_turn_end);
     loop_timer_set(loop, &peers->tick, loop_now(loop) + CLK_MS(PEERS_ALIVE_MS), on_tick);
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {

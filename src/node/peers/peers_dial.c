@@ -156,6 +156,7 @@ void peers_on_accept(struct tcp_listener *listener, int fd)
         return;
     }
     if (peers->stranger_count >= PEERS_STRANGERS_MAX) {
+        tcp_listener_count_rejection(listener);
         drop_oldest_stranger(peers);
     }
     struct peers_conn *conn = peers_conn_new(peers);
