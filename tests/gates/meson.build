@@ -10,10 +10,10 @@ test('gate_lint', python, args: [files('../../tools/check_lint.py'), '--passed',
 test('gate_lint_refuses', python, args: [gates_test, 'lint'], suite: 'gate', protocol: 'tap', timeout: 180)
 test('gate_lint_console', python, args: [files('test_console_lint.py'), meson.current_build_dir() / 'eslint'], suite: 'gate',
   env: {'PYTHONDONTWRITEBYTECODE': '1'}, protocol: 'tap', timeout: 600)
-foreach name, script : {'compat': '../../tools/check_compat.py', 'compat_refuses': 'test_compat.py'}
-  test('gate_' + name, python, args: [files(script), flotilla_exe], env: {'PYTHONDONTWRITEBYTECODE': '1'}, suite: 'gate',
-    protocol: name == 'compat' ? 'exitcode' : 'tap', timeout: 600)
-endforeach
+test('gate_compat', python, args: [files('../../tools/check_compat.py'), flotilla_exe], suite: 'gate',
+  env: {'PYTHONDONTWRITEBYTECODE': '1'}, timeout: 600)
+test('gate_compat_refuses', python, args: [files('test_compat.py'), flotilla_exe], suite: 'gate',
+  env: {'PYTHONDONTWRITEBYTECODE': '1'}, protocol: 'tap', timeout: 600)
 # Sanitizers add symbols of their own, so purity is read from the plain build only.
 if profile == 'release' and cc.get_id() == 'gcc'
   test('gate_purity', python, suite: 'gate', timeout: 180, depends: [base_lib, core_lib, proto_lib],
