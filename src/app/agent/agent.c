@@ -141,7 +141,11 @@ static bool agent_on_round(void *self)
     struct net_addr doors[ROSTER_SERVERS_MAX];
     atomic_store(&agent->told, true);
     loop_wake(agent->loop);
-    return roster_doors(&agent->roster, true, doors) == 0 || roster_lacks_spare(&agent->roster);
+    bool has_server = roster_doors(&agent->roster, true, doors) > 0;
+    if (has_server && agent->conf->data_dir != NULL) {
+        roster_file_write(&agent->roster, agent->conf->data_dir, &agent->saved_servers);
+    }
+    return !has_server || roster_lacks_spare(&agent->roster);
 }
 
 /* It may have registered something, or read other scripts. */
@@ -304,6 +308,11 @@ static void agent_init(struct agent *agent)
     const char *token = conf->agent_token != NULL ? conf->agent_token : conf->default_token;
     const struct roster_server nobody = {.expects = 0};
     roster_init(&agent->roster, &nobody, conf->config.datacenter);
+    buf_init(&agent->saved_servers, ROSTER_FILE_MAX);
+    /* Only then: -retry-join may have been changed to another cluster. */
+    if (agent->plan->has_unresolved_join && conf->data_dir != NULL) {
+        roster_file_read(&agent->roster, conf->data_dir, &agent->saved_servers);
+    }
     list_init(&agent->asks);
     list_init(&agent->checks);
     buf_init(&agent->beat.text, ERRAND_BYTES_MAX);
@@ -353,6 +362,7 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
     buf_done(&agent->beat.text);
     buf_done(&agent->look.text);
     buf_done(&agent->report.text);
+    buf_done(&agent->saved_servers);
     roster_done(&agent->roster);
     keyring_close(agent->keyring);
     mem_free(agent);

@@ -82,6 +82,7 @@ struct agent {
     const struct server_plan *settings;
     struct loop *loop;
     struct process_signals signals;
+    struct buf saved_servers; /* the syncer's: the text of the file "doors" */
     struct roster roster;
     struct agent_sync *syncer;
     atomic_bool told; /* the syncer has had a round */

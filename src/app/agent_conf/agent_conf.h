@@ -98,6 +98,7 @@ struct agent_conf_plan {
     struct net_addr door; /* where a server listens for agents, and for servers that look for it */
     struct net_addr http[AGENT_CONF_HTTP_MAX];
     size_t http_count;
+    bool has_unresolved_join;
     struct tls_keys keys; /* of that door; count 0: all is on loopback, in the clear */
 };
 

@@ -211,8 +211,8 @@ static enum err agent_conf_needs_secret(const struct agent_conf *conf, const cha
 /* ---- addresses ------------------------------------------------------------------------------- */
 
 /* *ret_far: the first that is on another machine; len 0: none that is known by now. */
-static enum err agent_conf_plan_joins(const struct agent_conf *conf, struct net_addr *ret_far,
-                                      struct err_note *note)
+static enum err agent_conf_plan_joins(const struct agent_conf *conf, struct agent_conf_plan *plan,
+                                      struct net_addr *ret_far, struct err_note *note)
 {
     *ret_far = (struct net_addr){.len = 0};
     for (size_t i = 0; i < conf->joins.count; i++) {
@@ -222,6 +222,10 @@ static enum err agent_conf_plan_joins(const struct agent_conf *conf, struct net_
                                           &count, note);
         if (err == ERR_BAD_INPUT) {
             return err_note_wrap(note, err, "-retry-join");
+        }
+        plan->has_unresolved_join = plan->has_unresolved_join || err != ERR_OK;
+        if (err == ERR_TIMEOUT) {
+            break; /* the next name would wait as long */
         }
         if (err == ERR_OK && ret_far->len == 0 && !net_addr_is_loopback(&addr)) {
             *ret_far = addr;
@@ -275,7 +279,7 @@ static enum err agent_conf_plan_own(struct agent_conf *conf, struct agent_conf_p
 {
     struct net_addr far;
     bool guarded = conf->server ? conf->config.secret_file != NULL : plan->keys.count > 0;
-    enum err err = agent_conf_plan_joins(conf, &far, note);
+    enum err err = agent_conf_plan_joins(conf, plan, &far, note);
     if (err == ERR_OK) {
         err = agent_conf_one_address("bind", conf->bind != NULL ? conf->bind : "0.0.0.0",
                                      &plan->door, note);

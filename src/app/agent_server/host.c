@@ -13,6 +13,7 @@
 #include "consul/consul_agents.h"
 #include "file/file.h"
 #include "log/log.h"
+#include "member/member.h"
 #include "ports/ports.h"
 #include "process/process.h"
 #include "text/text.h"
@@ -202,48 +203,6 @@ static const char *founding_path(const struct host *host, const char *name, char
     return path;
 }
 
-static void doors_write(struct host *host)
-{
-    char path[PATH_MAX];
-    char addr[NET_ADDR_TEXT_MAX];
-    struct net_addr doors[ROSTER_SERVERS_MAX];
-    struct err_note note = {{0}};
-    struct buf text;
-    size_t count = roster_doors(&host->roster, false, doors);
-    enum err err = ERR_OK;
-    buf_init(&text, host->doors.max);
-    for (size_t i = 0; i < count && err == ERR_OK; i++) {
-        err = buf_printf(&text, "%s\n", net_addr_format(&doors[i], addr));
-    }
-    if (err != ERR_OK || bytes_eq(buf_bytes(&text), buf_bytes(&host->doors))) {
-        buf_done(&text);
-        return;
-    }
-    (void)mkdir(host->conf->config.data, 0700);
-    if (agent_sync_write_file(founding_path(host, "doors", path), buf_bytes(&text), &note) !=
-        ERR_OK) {
-        log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
-    }
-    buf_done(&host->doors);
-    host->doors = text;
-}
-
-/* A hint: what cannot be read is passed over. */
-static void doors_read(struct host *host)
-{
-    char path[PATH_MAX];
-    struct err_note note = {{0}};
-    enum err err = file_read(founding_path(host, "doors", path), &host->doors, &note);
-    for (struct bytes rest = buf_bytes(&host->doors); err == ERR_OK && rest.len > 0;) {
-        struct bytes line = bytes_of(rest.data, bytes_find(rest, '\n'));
-        struct net_addr door;
-        rest = bytes_from(rest, line.len < rest.len ? line.len + 1 : line.len);
-        if (net_addr_parse(line, &door) == ERR_OK) {
-            roster_add(&host->roster, &door, loop_clock());
-        }
-    }
-}
-
 static bool host_on_round(void *self)
 {
     struct host *host = self;
@@ -252,7 +211,7 @@ static bool host_on_round(void *self)
         loop_stop(host->loop);
     }
     if (atomic_load(&host->runs)) {
-        doors_write(host);
+        roster_file_write(&host->roster, host->conf->config.data, &host->doors);
     }
     return !atomic_load(&host->runs);
 }
@@ -291,7 +250,7 @@ static enum err founding_read(struct host *host, bool *ret_moved, struct err_not
     *ret_moved = has_node && strcmp(own, host->conf->config.peer_listen) != 0;
     if (err == ERR_OK || has_node) {
         roster_recall(&host->roster, &host->cluster);
-        doors_read(host);
+        roster_file_read(&host->roster, host->conf->config.data, &host->doors);
         atomic_store(&host->runs, true);
     }
     *note = (struct err_note){{0}};
@@ -305,11 +264,38 @@ static struct host *host_of(const struct web_ask *ask)
     return CONTAINER_OF(ask->door, struct host_edge, door)->host;
 }
 
+struct founders_view {
+    const char *founders;
+    struct raft_config *members;
+};
+
+/* A founder that has moved counts as removed: a new server at its former address must not take its
+ * identity. */
+static enum err drop_moved_founders(void *context, struct table_txn *txn)
+{
+    const struct founders_view *view = context;
+    struct raft_config *members = view->members;
+    for (uint32_t i = 0; i < members->count; i++) {
+        struct member row;
+        struct net_addr addr;
+        bool moved = member_get(txn, members->members[i].node, &row) == ERR_OK &&
+                     net_addr_parse(row.peer_address, &addr) == ERR_OK &&
+                     roster_founder(bytes_of_str(view->founders), &addr) != row.node;
+        if (moved) {
+            members->members[i].node = 0; /* no node has this id */
+        }
+    }
+    return ERR_OK;
+}
+
 static void host_on_meeting(const struct web_ask *ask)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(ask->door->web->edge, status);
-    host_meet(host_of(ask), ask->http, status->meta.commit > 0 ? &status->meta.config : NULL);
+    struct founders_view view = {host_of(ask)->cluster.founders, &status->meta.config};
+    bool is_known = status->meta.commit > 0 &&
+                    node_peek(ask->door->web->edge, 0, drop_moved_founders, &view) == ERR_OK;
+    host_meet(host_of(ask), ask->http, is_known ? &status->meta.config : NULL);
     mem_free(status);
 }
 
@@ -580,7 +566,7 @@ int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int ar
                                          .lock = PTHREAD_MUTEX_INITIALIZER};
     callers_default_set(&host->local,
                         bytes_of_str(conf->default_token != NULL ? conf->default_token : ""));
-    buf_init(&host->doors, (size_t)ROSTER_SERVERS_MAX * (NET_ADDR_TEXT_MAX + 1));
+    buf_init(&host->doors, ROSTER_FILE_MAX);
     roster_init(&host->roster, &self, conf->config.datacenter);
     enum err err = loop_new(&loop, &host->loop, &note);
     err = err == ERR_OK ? host_live(host, argc, argv, &code, &note) : err;

@@ -1,1 +1,1 @@
-app_sources += files('agent_sync.c', 'agent_sync_alone.c', 'agent_sync_define.c', 'agent_sync_settings.c', 'keyring.c', 'relay.c', 'roster.c')
+app_sources += files('agent_sync.c', 'agent_sync_alone.c', 'agent_sync_define.c', 'agent_sync_settings.c', 'keyring.c', 'relay.c', 'roster.c', 'roster_file.c')

@@ -113,8 +113,7 @@ static struct net_addr roster_choice(const struct roster *roster, clk_ns now)
     return choice;
 }
 
-/* The number of the founder at this address; 0: none is there. */
-static uint32_t roster_founder(struct bytes founders, const struct net_addr *peer)
+uint32_t roster_founder(struct bytes founders, const struct net_addr *peer)
 {
     uint32_t id = 1;
     for (struct bytes one; founders.len > 0 && text_next_item(&founders, &one); id++) {

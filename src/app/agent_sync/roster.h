@@ -25,6 +25,7 @@
 enum {
     ROSTER_SERVERS_MAX = 64, /* more are not looked for, until some have been silent for long */
     ROSTER_LIST_MAX = NODE_JOINS_MAX * (NET_ADDR_TEXT_MAX + 4),
+    ROSTER_FILE_MAX = ROSTER_SERVERS_MAX * (NET_ADDR_TEXT_MAX + 1),
     ROSTER_MESSAGE_MAX = 16 * 1024
 };
 
@@ -67,6 +68,11 @@ void roster_add(struct roster *roster, const struct net_addr *door, clk_ns now);
 size_t roster_doors(struct roster *roster, bool running,
                     struct net_addr ret_doors[ROSTER_SERVERS_MAX]);
 
+/* Saves the servers in the directory, unless they equal `written`, which is then updated. */
+void roster_file_write(struct roster *roster, const char *directory, struct buf *written);
+/* Adds the saved servers. text: empty, with the limit ROSTER_FILE_MAX; receives the file. */
+void roster_file_read(struct roster *roster, const char *directory, struct buf *text);
+
 /* Whether it knows one server alone, which says that there are more. */
 bool roster_lacks_spare(struct roster *roster);
 
@@ -81,6 +87,8 @@ ERR_CHECKED enum err roster_answer(struct roster *roster, struct bytes greeting,
 ERR_CHECKED enum err roster_hear(struct roster *roster, const struct net_addr *door,
                                  struct bytes answer, clk_ns now, struct err_note *note);
 
+/* The number of the founder that was at this address; 0: none was. */
+uint32_t roster_founder(struct bytes founders, const struct net_addr *peer);
 /* After a round of greetings. True: this server runs from now on, so. */
 bool roster_decide(struct roster *roster, clk_ns now, struct roster_cluster *ret_cluster);
 /* It was decided in an earlier life. */

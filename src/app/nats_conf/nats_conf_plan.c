@@ -287,10 +287,14 @@ static enum err plan_members(struct nats_conf *conf, struct meeting *m, struct e
     config->peer_listen =
         config->peer_listen != NULL ? config->peer_listen : keep_address(conf, &m->own);
     config->peer_everywhere = net_addr_is_any(&m->listen);
+    if (config->peers != NULL || config->join != NULL) {
+        return ERR_OK;
+    }
+    enum conf_rejoin rejoin = conf_rejoin(conf, m->all, m->count);
     m->all[m->count++] = m->own;
     qsort(m->all, m->count, sizeof(m->all[0]), by_address_text);
-    size_t founders = count_founders(m);
-    if (config->peers != NULL || config->join != NULL || founders == 1) {
+    size_t founders = rejoin == CONF_REJOIN_AS_NEW ? 0 : count_founders(m);
+    if (rejoin == CONF_REJOIN_PLANNED || founders == 1) {
         return ERR_OK;
     }
     if (founders == 0) {

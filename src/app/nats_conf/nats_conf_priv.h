@@ -55,4 +55,13 @@ ERR_CHECKED enum err conf_time(const struct conf_value *value, uint64_t *ret_ms,
 ERR_CHECKED enum err conf_take_keys(struct nats_conf *conf, struct err_note *note);
 ERR_CHECKED enum err conf_take_users(struct nats_conf *conf, struct err_note *note);
 
+enum conf_rejoin {
+    CONF_REJOIN_NO_CLUSTER, /* or the store is not empty */
+    CONF_REJOIN_PLANNED,    /* config.id and config.peers are set: it replaces its former store */
+    CONF_REJOIN_AS_NEW
+};
+
+/* Asks the other servers whether their cluster exists and knows this one; blocks. */
+enum conf_rejoin conf_rejoin(struct nats_conf *conf, const struct net_addr *others, size_t count);
+
 #endif

@@ -1,7 +1,9 @@
 /* From the settings of a zoo.cfg to those of a node. */
 #include "zoo/zoo.h"
 
+#include "config/config_address.h"
 #include "file/file.h"
+#include "names/names.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -11,7 +13,7 @@
 enum {
     HOST_MAX = 256,
     TEXT_MAX = 512,
-    PEERS_TEXT_MAX = ZOO_SERVERS_MAX * (NET_ADDR_TEXT_MAX + 8),
+    PEERS_TEXT_MAX = ZOO_SERVERS_MAX * (HOST_MAX + 16),
     HTTP_ABOVE = 6319,
     GATEWAY_ABOVE = 5899,
     PEER_ABOVE = 6119,
@@ -25,7 +27,7 @@ static const char *keep(struct zoo *zoo, const char *text)
     return (const char *)arena_dup(&zoo->config.texts, bytes_of(text, strlen(text) + 1));
 }
 
-/* "HOST:PORT" with the host's address: nodes know each other by numbers. */
+/* "HOST:PORT" with the first address of the host. */
 static enum err resolve(const char *text, struct net_addr *ret_addr, struct err_note *note)
 {
     char host[HOST_MAX];
@@ -35,9 +37,24 @@ static enum err resolve(const char *text, struct net_addr *ret_addr, struct err_
     if (err != ERR_OK || port == 0) {
         return err_note_set(note, ERR_BAD_INPUT, "\"%s\" is not an address like zk1:2888", text);
     }
-    return net_addr_make(bytes_of_str(host), port, ret_addr) == ERR_OK
-               ? ERR_OK
-               : net_resolve(host, port, ret_addr, 1, &count, note);
+    struct net_addr addrs[NAMES_TRIED_MAX];
+    err = names_resolve(host, port, addrs, &count, note);
+    *ret_addr = err == ERR_OK ? addrs[0] : (struct net_addr){.len = 0};
+    return err;
+}
+
+/* The same for this server. A member starts even when its name does not resolve. */
+static enum err resolve_self(const struct zoo *zoo, const char *text, struct net_addr *ret_addr,
+                             struct err_note *note)
+{
+    char host[HOST_MAX];
+    uint16_t port = 0;
+    enum err err = resolve(text, ret_addr, note);
+    bool is_replaced =
+        err != ERR_OK && err != ERR_BAD_INPUT &&
+        text_parse_host_port(bytes_of_str(text), host, sizeof(host), &port) == ERR_OK &&
+        config_member_address(zoo->config.data, NULL, port, ret_addr);
+    return is_replaced ? ERR_OK : err;
 }
 
 /* ---- who it is ------------------------------------------------------------------------------- */
@@ -98,6 +115,9 @@ static enum err find_way(const struct zoo *zoo, const struct zoo_server *self,
         return net_addr_make(BYTES_LITERAL("127.0.0.1"), 0, ret_addr);
     }
     enum err err = resolve(other->peer, &there, note);
+    if (err != ERR_OK && config_member_address(zoo->config.data, NULL, 0, ret_addr)) {
+        return ERR_OK;
+    }
     return err != ERR_OK || net_addr_toward(&there, ret_addr) == ERR_OK
                ? err
                : err_note_set(note, ERR_IO, "there is no way from here to %s", other->peer);
@@ -110,7 +130,7 @@ static enum err find_own(struct zoo *zoo, const struct zoo_server *self, struct 
 {
     struct net_addr way;
     char ip[NET_IP_TEXT_MAX];
-    enum err err = resolve(self->peer, ret_own, note);
+    enum err err = resolve_self(zoo, self->peer, ret_own, note);
     bool any = err == ERR_OK && net_addr_is_any(ret_own);
     zoo->config.peer_everywhere =
         any || (zoo->everywhere != NULL && !text_is_off(bytes_of_str(zoo->everywhere)));
@@ -127,28 +147,31 @@ static enum err find_own(struct zoo *zoo, const struct zoo_server *self, struct 
     return err;
 }
 
-/* A server's part of --peers, or of --join. */
+/* A server's part of --peers, or of --join. Names stay names: the node looks them up again. */
 static enum err add_server(struct zoo *zoo, const struct zoo_server *server, bool join,
                            const struct net_addr *own, struct buf *peers, struct err_note *note)
 {
     char text[NET_ADDR_TEXT_MAX];
-    struct net_addr addr;
+    struct net_addr addr = {.len = 0};
     enum err err = ERR_OK;
-    if (server->id == zoo->config.id) {
+    bool is_self = server->id == zoo->config.id;
+    bool is_name = !is_self && net_addr_parse(bytes_of_str(server->peer), &addr) != ERR_OK;
+    if (is_self) {
         addr = *own;
-    } else {
+    } else if (!is_name || config_member_id(zoo->config.data) == 0) {
         err = resolve(server->peer, &addr, note);
+        err = err == ERR_BAD_INPUT ? err : ERR_OK; /* the name may resolve later */
     }
-    if (err == ERR_OK && !net_addr_is_loopback(&addr)) {
+    if (err == ERR_OK && addr.len > 0 && !net_addr_is_loopback(&addr)) {
         err = check_far(zoo, own, server, note);
     }
     if (err != ERR_OK || server->observer) {
         return err;
     }
-    (void)net_addr_format(&addr, text);
+    const char *place = is_name ? server->peer : net_addr_format(&addr, text);
     const char *comma = peers->len > 0 ? "," : "";
-    return join ? buf_printf(peers, "%s%s", comma, text)
-                : buf_printf(peers, "%s%llu=%s", comma, (unsigned long long)server->id, text);
+    return join ? buf_printf(peers, "%s%s", comma, place)
+                : buf_printf(peers, "%s%llu=%s", comma, (unsigned long long)server->id, place);
 }
 
 /* What its line says of its clients, and ZooKeeper's own clients make of it: a port alone is at the
@@ -237,7 +260,7 @@ static enum err plan_door(struct zoo *zoo, const char *host, const char *port, u
         (void)snprintf(text, sizeof(text), "%s%s%s:%s", bare ? "[" : "",
                        host == NULL ? "0.0.0.0" : host, bare ? "]" : "", port);
     }
-    enum err err = resolve(text, &addr, note);
+    enum err err = resolve_self(zoo, text, &addr, note);
     if (err == ERR_OK) {
         *ret_port = net_addr_port(&addr);
         addr = net_addr_is_any(&addr) ? net_addr_all(net_addr_port(&addr)) : addr;

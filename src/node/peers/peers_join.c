@@ -259,7 +259,9 @@ void peers_join_answered(struct peers_conn *conn, uint8_t kind, struct bytes bod
 
 void peers_join_ask(struct peers_conn *conn)
 {
-    peers_conn_wait(conn, CLK_MS(PEERS_JOIN_TIMEOUT_MS) + CLK_S(1));
+    if (conn->asker->look == NULL) { /* a look needs no leader: the hello's limit applies */
+        peers_conn_wait(conn, CLK_MS(PEERS_JOIN_TIMEOUT_MS) + CLK_S(1));
+    }
     bool queued = peers_conn_queue(conn, PEERS_FRAME_JOIN, buf_bytes(&conn->asker->ask));
     CHECK(queued);
     peers_conn_flush(conn);

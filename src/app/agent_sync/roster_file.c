@@ -1,0 +1,53 @@
+/* The file "doors" of a data directory: the agent ports of the known servers, one per line. It is a
+ * hint, so whatever cannot be read is ignored. See roster.h. */
+#include "agent_sync/roster.h"
+
+#include "agent_sync/agent_sync.h"
+#include "file/file.h"
+#include "log/log.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <sys/stat.h>
+
+void roster_file_write(struct roster *roster, const char *directory, struct buf *written)
+{
+    char path[PATH_MAX];
+    char addr[NET_ADDR_TEXT_MAX];
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    struct err_note note = {{0}};
+    struct buf text;
+    size_t count = roster_doors(roster, false, doors);
+    enum err err = ERR_OK;
+    buf_init(&text, ROSTER_FILE_MAX);
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        err = buf_printf(&text, "%s\n", net_addr_format(&doors[i], addr));
+    }
+    if (err != ERR_OK || bytes_eq(buf_bytes(&text), buf_bytes(written))) {
+        buf_done(&text);
+        return;
+    }
+    (void)mkdir(directory, 0700);
+    (void)snprintf(path, sizeof(path), "%s/doors", directory);
+    if (agent_sync_write_file(path, buf_bytes(&text), &note) != ERR_OK) {
+        log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
+    }
+    buf_done(written);
+    *written = text;
+}
+
+void roster_file_read(struct roster *roster, const char *directory, struct buf *text)
+{
+    char path[PATH_MAX];
+    struct err_note note = {{0}};
+    (void)snprintf(path, sizeof(path), "%s/doors", directory);
+    enum err err = file_read(path, text, &note);
+    for (struct bytes rest = buf_bytes(text); err == ERR_OK && rest.len > 0;) {
+        struct bytes line = bytes_of(rest.data, bytes_find(rest, '\n'));
+        struct net_addr door;
+        rest = bytes_from(rest, line.len < rest.len ? line.len + 1 : line.len);
+        if (net_addr_parse(line, &door) == ERR_OK) {
+            roster_add(roster, &door, loop_clock());
+        }
+    }
+}

@@ -1,0 +1,84 @@
+/* A server with an empty store whose cluster already exists.
+ *
+ * Founders are numbered by their addresses. Once addresses have changed, that numbering would give
+ * this server the id of another member, so the running members are asked for the id instead. */
+#include "nats_conf/nats_conf_priv.h"
+
+#include "mem/mem.h"
+#include "peers/peers_join.h"
+#include "secret/secret.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+/* False: none of them knows a cluster of three or more. */
+static bool look_for_cluster(const struct config *config, const struct net_addr *others,
+                             size_t count, struct peers_look *look)
+{
+    struct secret_ring ring = {.count = 0};
+    struct err_note unused = {{0}};
+    bool found = false;
+    if (config->secret_file != NULL &&
+        secret_file_read(config->secret_file, &ring, &unused) != ERR_OK) {
+        return false; /* the node's start reports it */
+    }
+    for (size_t i = 0; i < count && !found; i++) {
+        found = (ring.count > 0 || net_addr_is_loopback(&others[i])) &&
+                peers_look(&ring, &others[i], 0, look, &unused) == ERR_OK &&
+                look->cluster_id != 0 && look->count >= 3;
+    }
+    secret_forget(&ring);
+    return found;
+}
+
+/* By its name, else by its address; 0: it is new. */
+static raft_node_id former_id(const struct nats_conf *conf, const struct peers_look *look)
+{
+    const char *name = conf->config.name != NULL ? conf->config.name : conf->name;
+    raft_node_id id = 0;
+    for (uint32_t i = 0; i < look->count; i++) {
+        const struct peers_seen *member = &look->members[i];
+        if (name != NULL && strcmp(member->name, name) == 0) {
+            return member->id;
+        }
+        id = strcmp(member->addr, conf->config.peer_listen) == 0 ? member->id : id;
+    }
+    return id;
+}
+
+/* This server and two or four others: --peers takes no other count. It learns of the rest later. */
+static void name_members(struct nats_conf *conf, const struct peers_look *look, raft_node_id id)
+{
+    struct buf list;
+    uint32_t left = look->count >= 5 ? 4 : 2;
+    buf_init(&list, sizeof(*look));
+    enum err err = buf_printf(&list, "%u=%s", id, conf->config.peer_listen);
+    for (uint32_t i = 0; i < look->count && left > 0 && err == ERR_OK; i++) {
+        if (look->members[i].id != id) {
+            err = buf_printf(&list, ",%u=%s", look->members[i].id, look->members[i].addr);
+            left--;
+        }
+    }
+    conf->config.id = id;
+    conf->config.peers = conf_keep(conf, buf_bytes(&list));
+    buf_done(&list);
+}
+
+enum conf_rejoin conf_rejoin(struct nats_conf *conf, const struct net_addr *others, size_t count)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/identity", conf->config.data);
+    struct peers_look *look = mem_alloc(sizeof(*look));
+    enum conf_rejoin result = CONF_REJOIN_NO_CLUSTER;
+    if (access(path, F_OK) != 0 && look_for_cluster(&conf->config, others, count, look)) {
+        raft_node_id id = former_id(conf, look);
+        result = id != 0 ? CONF_REJOIN_PLANNED : CONF_REJOIN_AS_NEW;
+        if (id != 0) {
+            name_members(conf, look, id);
+        }
+    }
+    mem_free(look);
+    return result;
+}
