@@ -5,6 +5,7 @@
 #include "shim/life_priv.h"
 
 #include "mem/mem.h"
+#include "process/descriptors.h"
 
 #include <ftw.h>
 #include <grp.h>
@@ -66,7 +67,7 @@ static void remove_tree(const char *path)
     pid_t child = fork();
     if (child == 0) {
         uid_t user = status.st_uid;
-        (void)close_range(STDERR_FILENO + 1, ~0u, 0);
+        (void)descriptors_close_from(STDERR_FILENO + 1);
         if (user == geteuid() ||
             (setgroups(0, NULL) == 0 && setgid(status.st_gid) == 0 && setuid(user) == 0)) {
             (void)nftw(path, unlock_state, WALK_FDS, FTW_PHYS | FTW_MOUNT);

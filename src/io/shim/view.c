@@ -16,6 +16,7 @@
 #include <sys/mount.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -78,6 +79,18 @@ static int pave_way(const struct life_setting *setting, dev_t own)
     return at;
 }
 
+/* For kernels before 5.12, which lack mount_setattr(2). The tree must be attached. */
+static bool remount_closed(int tree)
+{
+    struct statvfs before;
+    return fstatvfs(tree, &before) == 0 && fchdir(tree) == 0 &&
+           mount(NULL, ".", NULL, MS_PRIVATE, NULL) == 0 &&
+           mount(NULL, ".", NULL,
+                 MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV |
+                     ((before.f_flag & ST_NOEXEC) != 0 ? MS_NOEXEC : 0),
+                 NULL) == 0;
+}
+
 /* In a child that ends next, which closes all. */
 static bool build_view(const struct life_setting *setting, struct wire_fds *ret_view)
 {
@@ -101,8 +114,11 @@ static bool build_view(const struct life_setting *setting, struct wire_fds *ret_
     if (setting->spec.private_tmp && cover_directory(open("/tmp", STEP_FLAGS), "1777", &own) < 0) {
         return false;
     }
-    return !has_dir || (mount_setattr(tree, "", AT_EMPTY_PATH, &closed, sizeof(closed)) == 0 &&
-                        mount_over(tree, pave_way(setting, own)));
+    if (!has_dir) {
+        return true;
+    }
+    const bool is_closed = mount_setattr(tree, "", AT_EMPTY_PATH, &closed, sizeof(closed)) == 0;
+    return mount_over(tree, pave_way(setting, own)) && (is_closed || remount_closed(tree));
 }
 
 bool view_make(struct life_setting *setting)
