@@ -17,6 +17,7 @@
 #include "process/process.h"
 #include "recover/recover.h"
 #include "store/snapshot_file.h"
+#include "sweep/orphans.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -412,6 +413,10 @@ static enum err found(const struct cli_recover_options *options, const struct pl
     }
     if (err == ERR_OK) {
         err = copy_all(place, options->data, whole, note);
+    }
+    if (err == ERR_OK) {
+        err = orphans_note_predecessor(disk_loop_base(disk), &whole->backup.meta.config,
+                                       whole->backup.node, note);
     }
     if (err == ERR_OK) {
         err = recover_found(loop, disk_loop_base(disk), &whole->backup, random, ret_cluster, note);

@@ -1,9 +1,11 @@
-/* The program: but for its spawner, everything is in the table of commands (cli/cli.h). */
+/* The program: but for its spawner and monitor, all is in the table of commands (cli/cli.h). */
 #include "cli/cli.h"
 #include "shim/spawner.h"
+#include "sweep/orphans.h"
 
 int main(int argc, char **argv)
 {
     spawner_main(argc, argv);
+    orphans_monitor_main(argc, argv);
     return cli_main(argc, argv);
 }

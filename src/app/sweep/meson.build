@@ -1,1 +1,1 @@
-app_sources += files('sweep.c')
+app_sources += files('orphans_monitor.c', 'orphans_start.c', 'sweep.c')

@@ -20,6 +20,7 @@
 #include "net/net.h"
 #include "process/process.h"
 #include "shim/spawner.h"
+#include "sweep/orphans.h"
 #include "wiring/parts.h"
 #include "wiring/pressure.h"
 #include "wiring/probe.h"
@@ -593,6 +594,7 @@ int server_run(const struct server_plan *plan)
     struct spawner spawner;
     log_init(STDERR_FILENO, plan->log_level);
     mem_share_heap();
+    orphans_stop(&plan->node);
     spawner_init(&spawner, plan->run_as);
     if (spawner_keep_root(&spawner, plan->node.data_dir, &note) != ERR_OK ||
         process_become_owner(plan->node.data_dir, PROCESS_KEEP_PORTS, &note) != ERR_OK ||

@@ -102,6 +102,7 @@ static void close_supervisor(struct duty *duty)
     }
     map_done(&s->instances);
     supervisor_rows_close(s);
+    supervisor_removal_close(s);
     supervisor_keys_done(s, &s->catalog);
     loop_timer_cancel(duty->loop, &s->beat);
     loop_timer_cancel(duty->loop, &s->tending);

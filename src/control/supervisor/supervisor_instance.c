@@ -60,6 +60,7 @@ struct supervised *supervised_add(struct supervisor *s, const struct supervised_
     list_init(&it->listed);
     list_init(&it->unreported);
     map_insert(&s->instances, &it->by_key, hash_supervised(s, key));
+    supervisor_removal_watch(s);
     if (s->trust != LIFE_CONFIRMED) {
         supervisor_rows_confirm(s);
     }
@@ -167,8 +168,10 @@ static void tend_supervised(struct supervised *it)
     loop_timer_cancel(s->duty.loop, &it->timer);
     supervised_resume(it);
     supervised_probes_look(it);
-    it->life.is_listed = list_linked(&it->listed) || it->is_writing;
-    it->life.is_used = it->life.is_used || it->life.is_listed;
+    /* A removed node can neither deregister an instance nor hear the gateways finish with it. */
+    const bool is_member = !s->removal.is_removed;
+    it->life.is_listed = is_member && (list_linked(&it->listed) || it->is_writing);
+    it->life.is_used = is_member && (it->life.is_used || it->life.is_listed);
     const struct life_step step = life_next(&it->life, supervised_now(it));
     if (step.action == LIFE_FORGET) {
         supervisor_rows_look(s, &it->key);

@@ -3,6 +3,7 @@
  *   supervisor.c           its life
  *   supervisor_instance.c  the set of instances; core/life's steps are done
  *   supervisor_rows.c      what the rows wish, how far they are believed, leases
+ *   supervisor_removal.c   whether this node is still a member
  *   supervisor_launch.c    what a start needs: files, ports, the environment
  *   supervisor_isolation.c which instances get their service's own user
  *   supervisor_ports.c     which ports are free
@@ -149,6 +150,17 @@ struct supervisor_keys {
     struct loop_timer timer;
 };
 
+struct supervisor_removal {
+    bool is_removed; /* then no row counts as this node's */
+    struct loop_timer timer;
+    clk_ns ask_at;
+    bool is_asking;
+    bool needs_monitor;
+    pid_t monitor;   /* 0: none runs */
+    int socket;      /* the monitor's, while it runs */
+    int start_error; /* errno of the last attempt to start it */
+};
+
 struct supervisor {
     struct duty duty;
     struct supervisor_cfg cfg;
@@ -180,6 +192,8 @@ struct supervisor {
     struct loop_timer read_timer;
     uint64_t restored; /* index of the last restore */
     clk_ns restored_at;
+
+    struct supervisor_removal removal;
 
     struct http_client client;
     uint32_t askings;
@@ -239,6 +253,14 @@ void supervisor_rows_changed(struct duty *duty, const struct apply_change *chang
 /* A majority is asked whether the rows hold. */
 void supervisor_rows_confirm(struct supervisor *s);
 void supervisor_rows_close(struct supervisor *s);
+
+/* supervisor_removal.c */
+/* Checks this node's membership for as long as it has instances. */
+void supervisor_removal_watch(struct supervisor *s);
+/* Call it when a shim has reported. An earlier monitor could keep that shim from getting its cgroup
+ * limits, since a new process briefly has a foreign name (io/cgroup). */
+void supervisor_removal_start_monitor(struct supervisor *s);
+void supervisor_removal_close(struct supervisor *s);
 
 /* supervisor_launch.c */
 void supervised_equip(struct supervised *it);

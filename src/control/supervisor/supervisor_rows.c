@@ -50,7 +50,8 @@ static enum err read_instance_rows(const struct supervisor *s, struct table_txn 
     struct fleet_row row;
     *ret_rows = (struct instance_rows){.is_here = false};
     enum err err = fleet_get(txn, FLEET_INSTANCE, bytes_of_str(key->name), key->number, &row);
-    if (err == ERR_OK && row.instance.node == node_config(s->duty.node)->id) {
+    if (err == ERR_OK && row.instance.node == node_config(s->duty.node)->id &&
+        !s->removal.is_removed) {
         ret_rows->is_here = true;
         ret_rows->instance = row.instance;
         err = fleet_get(txn, FLEET_REPORT, bytes_of_str(key->name), key->number, &row);
@@ -151,7 +152,8 @@ static enum err follow_instance_rows(const struct rows_look *look, const struct 
         return err;
     }
     it = it != NULL ? it : supervised_add(s, key);
-    if (s->trust == LIFE_CONFIRMED || (s->trust == LIFE_ALONE && look->index >= it->memo.seen)) {
+    if (s->trust == LIFE_CONFIRMED || s->removal.is_removed ||
+        (s->trust == LIFE_ALONE && look->index >= it->memo.seen)) {
         take_instance_rows(it, look->txn, look->index, &rows);
     }
     return ERR_OK;

@@ -208,7 +208,7 @@ void supervisor_measure(void *supervisor)
 
 static void on_shim_changed(void *self, struct shim *shim)
 {
-    (void)self;
+    supervisor_removal_start_monitor(self);
     struct supervised_output *output = shim_owner(shim);
     struct supervised *it = supervised_output_of(output);
     supervised_output_changed(output);

@@ -1,22 +1,28 @@
 /* A shim's waiting, and its talk with the server: see life_priv.h.
  *
  * It listens to one server, the one that has connected last, and never waits for it. It leaves when
- * a connection ends and its spool has no name any more, or on SIGTERM; then it stops its processes
- * and says nothing more, so that a server which still wants them finds them lost. */
+ * a connection ends and its spool has no name any more, when no server could find its socket
+ * again, or on SIGTERM; then it stops its processes and says nothing more, so that a server which
+ * still wants them finds them lost. */
 #include "shim/life_priv.h"
 
+#include <errno.h>
+#include <limits.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdio.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/timerfd.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 enum {
-    MESSAGES_AT_ONCE = 64
+    MESSAGES_AT_ONCE = 64,
+    SOCKET_CHECK_MS = 500 /* while no server is connected */
 };
 
 enum {
@@ -37,6 +43,8 @@ struct shim_self {
     int timer;
     clk_ns due;
     int door;
+    char door_path[PATH_MAX + SHIM_NAME_MAX + 8]; /* when a server last connected; "": unknown */
+    struct stat door_file;
     int server; /* -1: none */
     uint64_t told_end;
     bool has_had_server;
@@ -58,6 +66,36 @@ static void lose_server(struct shim_self *self)
     }
 }
 
+/* The socket is in the working directory, and was bound through a path in /proc. */
+static void locate_socket(struct shim_self *self)
+{
+    struct sockaddr_un addr = {0};
+    socklen_t len = sizeof(addr) - 1;
+    char dir[PATH_MAX];
+    const char *name = getsockname(self->door, (struct sockaddr *)&addr, &len) == 0
+                           ? strrchr(addr.sun_path, '/')
+                           : NULL;
+    if (name == NULL || getcwd(dir, sizeof(dir)) == NULL ||
+        snprintf(self->door_path, sizeof(self->door_path), "%s%s", dir, name) >=
+            (int)sizeof(self->door_path) ||
+        lstat(self->door_path, &self->door_file) != 0) {
+        self->door_path[0] = '\0';
+    }
+}
+
+/* Whether the data directory was deleted, moved or replaced. Other errors may be temporary. */
+static bool is_unreachable(const struct shim_self *self)
+{
+    struct stat file;
+    if (self->door_path[0] == '\0') {
+        return false;
+    }
+    if (lstat(self->door_path, &file) != 0) {
+        return errno == ENOENT || errno == ENOTDIR;
+    }
+    return file.st_dev != self->door_file.st_dev || file.st_ino != self->door_file.st_ino;
+}
+
 static void admit_server(struct shim_self *self)
 {
     struct life *life = &self->life;
@@ -77,6 +115,7 @@ static void admit_server(struct shim_self *self)
     wire_close(&self->server);
     self->server = fd;
     self->has_had_server = true;
+    locate_socket(self);
     life->wishes.read = 0;
     life->is_untold = true;
     for (int i = 0; i < SHIM_PROBES; i++) {
@@ -173,7 +212,7 @@ static void wait_for_work(struct shim_self *self, bool wants_room)
     for (int i = 0; i < SHIM_PROBES; i++) {
         polls[POLL_PROBES + i] = (struct pollfd){life->probes[i].pipe[0], POLLIN, 0};
     }
-    (void)poll(polls, POLLS, -1);
+    (void)poll(polls, POLLS, self->server < 0 ? SOCKET_CHECK_MS : -1);
     for (int i = 0; i < LIFE_STREAMS; i++) {
         if (polls[POLL_STREAMS + i].revents != 0) {
             life_read_stream(&life->streams[i]);
@@ -195,6 +234,9 @@ static void wait_for_work(struct shim_self *self, bool wants_room)
     }
     if (polls[POLL_DOOR].revents != 0) {
         admit_server(self);
+    }
+    if (self->server < 0 && is_unreachable(self)) {
+        begin_leaving(self);
     }
 }
 

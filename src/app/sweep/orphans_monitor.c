@@ -1,0 +1,179 @@
+/* The monitor's process: see supervisor/monitor.h. It has the server's user and no privileges.
+ *
+ * While the server runs, the monitor only responds to it. After the server has ended, the monitor
+ * asks the cluster every few seconds, and stops the node's services once the node is no longer a
+ * member. It exits when no shim is left. */
+#include "sweep/orphans.h"
+
+#include "disk/identity.h"
+#include "mem/mem.h"
+#include "node/node_book.h"
+#include "peers/peers_join.h"
+#include "secret/secret.h"
+#include "supervisor/monitor.h"
+#include "sweep/sweep.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
+#include <stdio.h>
+#include <sys/file.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+enum {
+    STEP_MS = 500,
+    STEPS_PER_QUESTION = 6,
+    CONFIRM_AFTER_MS = 300
+};
+
+struct monitor {
+    const char *data;
+    const char *secret_file; /* "": none */
+    struct identity identity;
+    struct node_peers book;
+    struct secret_ring ring;
+    struct peers_look look;
+};
+
+static enum monitor_verdict judge_look(const struct identity *own, const struct peers_look *look)
+{
+    const struct peers_seen *row = NULL;
+    for (uint32_t i = 0; i < look->count; i++) {
+        row = look->members[i].id == own->node_id ? &look->members[i] : row;
+    }
+    if (look->leader == 0) {
+        return MONITOR_UNKNOWN;
+    }
+    /* Only a recovery or an offline restore leaves a member without a disk. */
+    if (look->cluster_id != own->cluster_id) {
+        return row != NULL && row->storage_id == 0 ? MONITOR_REMOVED : MONITOR_UNKNOWN;
+    }
+    if (row != NULL) {
+        return row->storage_id == own->storage_id ? MONITOR_MEMBER : MONITOR_REMOVED;
+    }
+    return look->removed != 0 ? MONITOR_REMOVED : MONITOR_UNKNOWN;
+}
+
+/* Read for each question: addresses and secrets change. */
+static bool read_node(struct monitor *m)
+{
+    struct disk_loop *disk = NULL;
+    long holder = 0;
+    m->book.count = 0;
+    const bool is_read =
+        disk_look_open(m->data, &disk, &holder, NULL) == ERR_OK &&
+        identity_read(disk_loop_base(disk), &m->identity, NULL) == ERR_OK &&
+        node_book_read(disk_loop_base(disk), &m->book, NULL) == ERR_OK &&
+        (m->secret_file[0] == '\0' || secret_file_read(m->secret_file, &m->ring, NULL) == ERR_OK);
+    disk_loop_close(disk);
+    return is_read;
+}
+
+/* A node that lags may have an outdated member table, so one MONITOR_MEMBER outweighs the rest. */
+static enum monitor_verdict ask_peers(struct monitor *m)
+{
+    enum monitor_verdict verdict = MONITOR_UNKNOWN;
+    const uint32_t count = read_node(m) ? m->book.count : 0;
+    for (uint32_t i = 0; i < count && verdict != MONITOR_MEMBER; i++) {
+        const struct node_peer_cfg *peer = &m->book.list[i];
+        struct err_note note = {{0}};
+        struct net_addr addr;
+        if (peer->id != m->identity.node_id &&
+            net_addr_parse(bytes_of_str(peer->peer_addr), &addr) == ERR_OK &&
+            peers_look(m->secret_file[0] != '\0' ? &m->ring : NULL, &addr, m->identity.storage_id,
+                       &m->look, &note) == ERR_OK) {
+            const enum monitor_verdict own = judge_look(&m->identity, &m->look);
+            verdict = own != MONITOR_UNKNOWN ? own : verdict;
+        }
+    }
+    secret_forget(&m->ring);
+    return verdict;
+}
+
+/* Asks twice: nodes that replay their logs pass through old member tables. */
+static enum monitor_verdict ask_cluster(struct monitor *m)
+{
+    const enum monitor_verdict verdict = ask_peers(m);
+    if (verdict != MONITOR_REMOVED) {
+        return verdict;
+    }
+    (void)poll(NULL, 0, CONFIRM_AFTER_MS);
+    return ask_peers(m);
+}
+
+/* The socket type is wrong on purpose: the kernel rejects it with EPROTOTYPE if a shim listens,
+ * and the shim does not mistake the monitor for a server (unix(7)). */
+static bool is_listening(int dir, const char *name)
+{
+    struct sockaddr_un addr = {.sun_family = AF_UNIX};
+    const int len =
+        snprintf(addr.sun_path, sizeof(addr.sun_path), "/proc/self/fd/%d/%s", dir, name);
+    const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    const bool listens = len < (int)sizeof(addr.sun_path) &&
+                         connect(fd, (const struct sockaddr *)&addr, sizeof(addr)) != 0 &&
+                         errno == EPROTOTYPE;
+    (void)close(fd);
+    return listens;
+}
+
+/* False also when the path names another directory than the one that was opened. */
+static bool has_shims(DIR *shims, const char *path)
+{
+    struct stat opened;
+    struct stat named;
+    if (fstat(dirfd(shims), &opened) != 0 || stat(path, &named) != 0 ||
+        opened.st_dev != named.st_dev || opened.st_ino != named.st_ino) {
+        return false;
+    }
+    rewinddir(shims);
+    const struct dirent *entry = readdir(shims);
+    while (entry != NULL && !is_listening(dirfd(shims), entry->d_name)) {
+        entry = readdir(shims);
+    }
+    return entry != NULL;
+}
+
+/* The lock keeps monitors from piling up: the first one stays, and covers later outages too. */
+static void watch_stopped_node(struct monitor *m)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/shims", m->data);
+    DIR *shims = opendir(path);
+    if (shims == NULL) {
+        return;
+    }
+    const bool is_first = flock(dirfd(shims), LOCK_EX | LOCK_NB) == 0;
+    for (uint32_t step = 1; is_first && has_shims(shims, path); step++) {
+        if (step % STEPS_PER_QUESTION == 0 &&
+            process_lock_holder(dirfd(shims), "../flotilla.pid") == 0 &&
+            ask_cluster(m) == MONITOR_REMOVED) {
+            sweep_services(MONITOR_NAME, &m->data, 1);
+        }
+        (void)poll(NULL, 0, STEP_MS);
+    }
+    (void)closedir(shims);
+}
+
+void orphans_monitor_main(int argc, char **argv)
+{
+    if (argc != 3 || strcmp(argv[0], MONITOR_NAME) != 0) {
+        return;
+    }
+    (void)prctl(PR_SET_NAME, MONITOR_NAME);
+    (void)prctl(PR_SET_DUMPABLE, 0); /* it reads the cluster secret */
+    struct monitor *m = mem_alloc(sizeof(*m));
+    m->data = argv[1];
+    m->secret_file = argv[2];
+    for (uint8_t byte = 0; read(MONITOR_FD, &byte, 1) == 1;) {
+        byte = (uint8_t)ask_cluster(m);
+        (void)send(MONITOR_FD, &byte, 1, MSG_NOSIGNAL);
+    }
+    watch_stopped_node(m);
+    _exit(0);
+}

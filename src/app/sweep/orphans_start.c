@@ -1,0 +1,271 @@
+/* Finds and stops the shims of a starting node's predecessors: see orphans.h.
+ *
+ * A shim's working directory is DATA/shims, which tells whose it is, also after DATA was moved or
+ * deleted. This works for shims of every version. A directory that a server holds is never
+ * touched, nor is one of another user. */
+#include "sweep/orphans.h"
+
+#include "disk/identity.h"
+#include "log/log.h"
+#include "mem/mem.h"
+#include "node/node_book.h"
+#include "shim/shim.h"
+#include "text/text.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <limits.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/pidfd.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define PREDECESSOR_FILE "predecessor" /* storage id u64; removed by the first start */
+#define SHIM_TITLE       "flotilla-shim "
+#define DELETED          " (deleted)"
+
+enum {
+    ORPHANS_MAX = 64 * 1024,
+    GRACE_MS = 12000, /* a little more than the default stop.grace; the server waits so long */
+    PROC_PATH_MAX = 64 + SHIM_NAME_MAX
+};
+
+struct data_dir {
+    bool is_held;
+    struct identity identity; /* zero: it has none */
+    struct node_peers book;
+    uint64_t predecessor; /* 0: none */
+};
+
+struct orphan_search {
+    const struct node_cfg *cfg;
+    uid_t owner;
+    char shims[PATH_MAX + 8]; /* DATA/shims without symbolic links */
+    struct data_dir own;
+    struct data_dir other;
+    struct buf found; /* a pidfd for each */
+};
+
+enum err orphans_note_predecessor(struct disk *disk, const struct raft_config *members,
+                                  raft_node_id node, struct err_note *note)
+{
+    const struct raft_member *member = raft_config_find(members, node);
+    uint8_t content[sizeof(uint64_t)];
+    if (member == NULL) {
+        return ERR_OK;
+    }
+    put_u64(content, member->storage_id);
+    return disk_replace(disk, PREDECESSOR_FILE, bytes_of(content, sizeof(content)), note);
+}
+
+/* What cannot be read stays zero. */
+static void read_data_dir(const char *path, struct data_dir *ret_dir)
+{
+    struct disk_loop *opened = NULL;
+    long holder = 0;
+    memset(ret_dir, 0, sizeof(*ret_dir));
+    if (disk_look_open(path, &opened, &holder, NULL) != ERR_OK) {
+        return;
+    }
+    struct disk *disk = disk_loop_base(opened);
+    struct buf content;
+    buf_init(&content, sizeof(uint64_t));
+    ret_dir->is_held = holder != 0;
+    if (identity_read(disk, &ret_dir->identity, NULL) != ERR_OK) {
+        ret_dir->identity = (struct identity){0};
+    }
+    if (node_book_read(disk, &ret_dir->book, NULL) != ERR_OK) {
+        ret_dir->book.count = 0;
+    }
+    if (disk_read_all(disk, PREDECESSOR_FILE, &content, NULL) == ERR_OK &&
+        content.len == sizeof(uint64_t)) {
+        ret_dir->predecessor = get_u64(content.data);
+    }
+    buf_done(&content);
+    disk_loop_close(opened);
+}
+
+static bool is_same_file(const char *a, const char *b)
+{
+    struct stat first;
+    struct stat second;
+    return stat(a, &first) == 0 && stat(b, &second) == 0 && first.st_dev == second.st_dev &&
+           first.st_ino == second.st_ino;
+}
+
+/* Whether the configuration names another node at the address that the book has for it. */
+static bool shares_a_peer(const struct node_cfg *cfg, const struct node_peers *book)
+{
+    bool shares = false;
+    for (const struct node_peer_cfg *peer = book->list; peer < book->list + book->count; peer++) {
+        for (uint32_t i = 0; peer->id != cfg->id && i < cfg->peer_count; i++) {
+            shares = shares || (cfg->peers[i].id == peer->id &&
+                                strcmp(cfg->peers[i].peer_addr, peer->peer_addr) == 0);
+        }
+        for (uint32_t i = 0; peer->id != cfg->id && i < cfg->join_count; i++) {
+            shares = shares || strcmp(cfg->joins[i], peer->peer_addr) == 0;
+        }
+    }
+    return shares;
+}
+
+/* Whether the shim's data directory is an earlier one of the node that is starting. */
+static bool is_of_predecessor(struct orphan_search *search, pid_t pid)
+{
+    const struct identity *own = &search->own.identity;
+    const struct identity *other = &search->other.identity;
+    char path[PROC_PATH_MAX];
+    (void)snprintf(path, sizeof(path), "/proc/%d/cwd/..", (int)pid);
+    read_data_dir(path, &search->other);
+    if (search->other.is_held || other->node_id == 0) {
+        return false;
+    }
+    if (own->cluster_id != 0) {
+        return other->node_id == own->node_id &&
+               (other->cluster_id == own->cluster_id || other->storage_id == own->storage_id ||
+                other->storage_id == search->own.predecessor);
+    }
+    /* An empty directory has no cluster ID yet, so the peers' addresses identify the cluster. */
+    (void)snprintf(path, sizeof(path), "/proc/%d/ns/net", (int)pid);
+    return other->node_id == search->cfg->id && is_same_file(path, "/proc/self/ns/net") &&
+           shares_a_peer(search->cfg, &search->other.book);
+}
+
+static bool is_orphan(struct orphan_search *search, pid_t pid, const char *name, const char *dir)
+{
+    char path[PROC_PATH_MAX];
+    struct stat status;
+    (void)snprintf(path, sizeof(path), "/proc/%d/cwd", (int)pid);
+    if (stat(path, &status) != 0 || status.st_uid != search->owner) {
+        return false;
+    }
+    if (is_same_file(path, search->shims)) {
+        (void)snprintf(path, sizeof(path), "/proc/%d/cwd/%s.sock", (int)pid, name);
+        return lstat(path, &status) != 0 && errno == ENOENT;
+    }
+    const size_t len = strlen(search->shims);
+    if (strncmp(dir, search->shims, len) == 0 && strcmp(dir + len, DELETED) == 0) {
+        return true;
+    }
+    return is_of_predecessor(search, pid);
+}
+
+/* False: the process is no shim, or belongs to a user that this one may not inspect. */
+static bool read_shim(pid_t pid, char ret_name[SHIM_NAME_MAX + 1], char ret_dir[PATH_MAX])
+{
+    char path[PROC_PATH_MAX];
+    (void)snprintf(path, sizeof(path), "/proc/%d/cmdline", (int)pid);
+    FILE *title = fopen(path, "re");
+    if (title == NULL) {
+        return false;
+    }
+    _Static_assert(SHIM_NAME_MAX == 80, "the width in the format");
+    const bool is_shim = fscanf(title, SHIM_TITLE "%80[a-z0-9.-]", ret_name) == 1;
+    (void)fclose(title);
+    (void)snprintf(path, sizeof(path), "/proc/%d/cwd", (int)pid);
+    const ssize_t len = is_shim ? readlink(path, ret_dir, PATH_MAX - 1) : -1;
+    ret_dir[len > 0 ? len : 0] = '\0';
+    return len > 0;
+}
+
+static void stop_if_orphan(struct orphan_search *search, pid_t pid)
+{
+    char name[SHIM_NAME_MAX + 1];
+    char dir[PATH_MAX];
+    if (!read_shim(pid, name, dir)) {
+        return;
+    }
+    /* Opened before the checks: if the pid is reused during them, no signal is delivered. */
+    const int handle = pidfd_open(pid, 0);
+    if (handle < 0) {
+        return;
+    }
+    if (is_orphan(search, pid, name, dir) && pidfd_send_signal(handle, SIGTERM, NULL, 0) == 0) {
+        log_event(LOG_ORPHAN_STOPPED, "instance=%.*s pid=%d directory=%s", (int)strcspn(name, "."),
+                  name, (int)pid, dir);
+        if (buf_append(&search->found, bytes_of(&handle, sizeof(handle))) == ERR_OK) {
+            return;
+        }
+    }
+    (void)close(handle);
+}
+
+static bool ends_before(int handle, clk_ns until)
+{
+    const clk_ns now = loop_clock();
+    const int wait_ms = until > now ? (int)((until - now) / CLK_MS(1)) : 0;
+    return poll(&(struct pollfd){handle, POLLIN, 0}, 1, wait_ms) == 1;
+}
+
+/* The kernel kills the processes of a shim that is killed (ADR 0051). */
+static void await_orphans(const struct buf *found)
+{
+    const clk_ns until = loop_clock() + CLK_MS(GRACE_MS);
+    for (size_t at = 0; at < found->len; at += sizeof(int)) {
+        int handle = -1;
+        memcpy(&handle, found->data + at, sizeof(handle));
+        if (!ends_before(handle, until)) {
+            (void)pidfd_send_signal(handle, SIGKILL, NULL, 0);
+        }
+        (void)close(handle);
+    }
+}
+
+/* The data directory may not exist yet. */
+static bool locate_shims(const char *data, char *dest, size_t size)
+{
+    char real[PATH_MAX];
+    char parent[PATH_MAX];
+    if (realpath(data, real) != NULL) {
+        return snprintf(dest, size, "%s/shims", real) < (int)size;
+    }
+    size_t len = strlen(data);
+    while (len > 1 && data[len - 1] == '/') {
+        len--;
+    }
+    const char *slash = memrchr(data, '/', len);
+    const int name = slash == NULL ? 0 : (int)(slash - data) + 1;
+    (void)snprintf(parent, sizeof(parent), "%.*s.", name, data);
+    return realpath(parent, real) != NULL &&
+           snprintf(dest, size, "%s/%.*s/shims", strcmp(real, "/") == 0 ? "" : real,
+                    (int)len - name, data + name) < (int)size;
+}
+
+static void search_orphans(struct orphan_search *search)
+{
+    DIR *proc = opendir("/proc");
+    if (proc == NULL) {
+        return;
+    }
+    for (const struct dirent *entry; (entry = readdir(proc)) != NULL;) {
+        uint64_t pid = 0;
+        if (text_parse_u64(bytes_of_str(entry->d_name), &pid) == ERR_OK) {
+            stop_if_orphan(search, (pid_t)pid);
+        }
+    }
+    (void)closedir(proc);
+}
+
+void orphans_stop(const struct node_cfg *cfg)
+{
+    struct orphan_search *search = mem_alloc(sizeof(*search));
+    struct stat data;
+    search->cfg = cfg;
+    search->owner = stat(cfg->data_dir, &data) == 0 ? data.st_uid : geteuid();
+    buf_init(&search->found, ORPHANS_MAX * sizeof(int));
+    read_data_dir(cfg->data_dir, &search->own);
+    if (!search->own.is_held && locate_shims(cfg->data_dir, search->shims, sizeof(search->shims))) {
+        search_orphans(search);
+        await_orphans(&search->found);
+    }
+    if (search->own.predecessor != 0) {
+        char path[PATH_MAX];
+        (void)snprintf(path, sizeof(path), "%s/" PREDECESSOR_FILE, cfg->data_dir);
+        (void)unlink(path);
+    }
+    buf_done(&search->found);
+    mem_free(search);
+}

@@ -1,0 +1,178 @@
+/* Supervisor: finds out that this node was removed from the cluster.
+ *
+ * A removed node receives no more entries, so its rows still assign it instances that have been
+ * replaced elsewhere. All it notices is that it has no leader. Then it checks its own member row,
+ * and asks the other nodes through the monitor (monitor.h). */
+#include "log/log.h"
+#include "mem/mem.h"
+#include "member/member.h"
+#include "supervisor/monitor.h"
+#include "supervisor/supervisor_priv.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define CHECK_EVERY     CLK_S(1)
+#define CHECK_SOON      CLK_MS(200) /* while a response is due */
+#define ASK_EVERY       CLK_S(3)
+#define LEADERLESS_TIME CLK_S(5) /* the gateways route to a silent node's instances for so long */
+
+/* Returns an errno. The monitor outlives the server, so it inherits only its socket. */
+static int spawn_monitor(const struct node_cfg *cfg, int socket, pid_t *ret_pid)
+{
+    char name[] = MONITOR_NAME;
+    char data[PATH_MAX];
+    char secret[PATH_MAX] = "";
+    char *argv[] = {name, data, secret, NULL};
+    if (realpath(cfg->data_dir, data) == NULL ||
+        (cfg->secret_file != NULL && realpath(cfg->secret_file, secret) == NULL)) {
+        return errno;
+    }
+    posix_spawn_file_actions_t files;
+    posix_spawnattr_t how;
+    sigset_t none;
+    (void)sigemptyset(&none);
+    int rc = posix_spawn_file_actions_init(&files) | posix_spawnattr_init(&how) |
+             posix_spawn_file_actions_adddup2(&files, socket, MONITOR_FD) |
+             posix_spawn_file_actions_addclosefrom_np(&files, MONITOR_FD + 1) |
+             posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDWR, 0) |
+             posix_spawn_file_actions_adddup2(&files, STDIN_FILENO, STDOUT_FILENO) |
+             posix_spawn_file_actions_adddup2(&files, STDIN_FILENO, STDERR_FILENO) |
+             posix_spawn_file_actions_addchdir_np(&files, "/") |
+             posix_spawnattr_setsigmask(&how, &none) |
+             posix_spawnattr_setflags(&how, POSIX_SPAWN_SETSID | POSIX_SPAWN_SETSIGMASK);
+    rc = rc != 0 ? ENOMEM : posix_spawn(ret_pid, "/proc/self/exe", &files, &how, argv, environ);
+    (void)posix_spawn_file_actions_destroy(&files);
+    (void)posix_spawnattr_destroy(&how);
+    return rc;
+}
+
+static void start_monitor(struct supervisor *s)
+{
+    struct supervisor_removal *removal = &s->removal;
+    int pair[2];
+    int cause = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0 ? errno : 0;
+    if (cause == 0) {
+        cause = spawn_monitor(node_config(s->duty.node), pair[1], &removal->monitor);
+        (void)close(pair[1]);
+        removal->socket = pair[0];
+        if (cause != 0) {
+            (void)close(pair[0]);
+            removal->monitor = 0;
+        }
+    }
+    if (cause != 0 && cause != removal->start_error) {
+        log_event(LOG_FLEET_LIMITED,
+                  "detail=cannot start " MONITOR_NAME ": %s. Run flotilla drain before removing "
+                  "this node, or its services keep running",
+                  strerrordesc_np(cause));
+    }
+    removal->start_error = cause;
+}
+
+static enum monitor_verdict hear_monitor(struct supervisor_removal *removal)
+{
+    uint8_t verdict = MONITOR_UNKNOWN;
+    const ssize_t got =
+        removal->monitor != 0 ? recv(removal->socket, &verdict, 1, MSG_DONTWAIT) : 1;
+    if (got < 0 && errno == EAGAIN) {
+        return MONITOR_UNKNOWN;
+    }
+    removal->is_asking = false;
+    if (got <= 0) {
+        (void)close(removal->socket);
+        (void)waitpid(removal->monitor, NULL, 0); /* its descriptors are closed already */
+        removal->monitor = 0;
+    }
+    return (enum monitor_verdict)verdict;
+}
+
+static enum err check_own_row(void *context, struct table_txn *txn)
+{
+    const struct supervisor *s = context;
+    struct member member;
+    enum err err = member_get(txn, node_config(s->duty.node)->id, &member);
+    return err == ERR_OK && member.state == MEMBER_LEFT ? ERR_DENIED : err;
+}
+
+static bool knows_a_leader(const struct supervisor *s)
+{
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(s->duty.edge, status);
+    const bool knows = status->meta.leader != 0;
+    mem_free(status);
+    return knows;
+}
+
+static void set_removed(struct supervisor *s, bool is_removed)
+{
+    if (is_removed == s->removal.is_removed) {
+        return;
+    }
+    s->removal.is_removed = is_removed;
+    if (is_removed) {
+        log_event(LOG_REMOVED_NODE_STOPS, "instances=%zu", s->instances.count);
+    } else {
+        s->trust = LIFE_UNASKED; /* its rows are old until a quorum confirms them */
+        supervisor_rows_confirm(s);
+    }
+    supervisor_rows_look(s, NULL);
+}
+
+static void check_removal(struct loop_timer *timer)
+{
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, removal.timer);
+    struct supervisor_removal *removal = &s->removal;
+    const clk_ns now = loop_now(s->duty.loop);
+    const enum monitor_verdict verdict = hear_monitor(removal);
+    if (removal->needs_monitor && removal->monitor == 0) {
+        start_monitor(s);
+    }
+    if (knows_a_leader(s)) {
+        removal->ask_at = now + LEADERLESS_TIME;
+        set_removed(s, false);
+    } else if (verdict == MONITOR_REMOVED) {
+        set_removed(s, true);
+    } else if (!removal->is_removed && !removal->is_asking && now >= removal->ask_at) {
+        removal->ask_at = now + ASK_EVERY;
+        removal->is_asking = removal->monitor != 0 &&
+                             send(removal->socket, "?", 1, MSG_DONTWAIT | MSG_NOSIGNAL) == 1;
+        set_removed(s, node_peek(s->duty.edge, 0, check_own_row, s) == ERR_DENIED);
+    }
+    if (s->instances.count > 0 || removal->is_removed) {
+        loop_timer_set(s->duty.loop, timer, now + (removal->is_asking ? CHECK_SOON : CHECK_EVERY),
+                       check_removal);
+    }
+}
+
+void supervisor_removal_watch(struct supervisor *s)
+{
+    struct supervisor_removal *removal = &s->removal;
+    if (!loop_timer_is_set(&removal->timer)) {
+        loop_timer_set(s->duty.loop, &removal->timer, loop_now(s->duty.loop) + CHECK_EVERY,
+                       check_removal);
+    }
+}
+
+void supervisor_removal_start_monitor(struct supervisor *s)
+{
+    if (!s->removal.needs_monitor) {
+        s->removal.needs_monitor = true;
+        start_monitor(s);
+    }
+}
+
+void supervisor_removal_close(struct supervisor *s)
+{
+    loop_timer_cancel(s->duty.loop, &s->removal.timer);
+    if (s->removal.monitor != 0) {
+        (void)close(s->removal.socket);
+    }
+}
