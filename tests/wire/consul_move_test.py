@@ -263,6 +263,14 @@ def an_import_adds_and_says_what_it_leaves_out():
         check("a snapshot of Consul" in run("snapshot", "inspect", REAL, code=1), "inspect names the right command")
 
 
+def entries_of_a_snapshot_that_get_the_same_name_are_reported() -> None:
+    with consul_agent.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        (yard.root / "a.snap").write_bytes(real_with((0, {"Node": "db1", "Address": "192.0.2.9", "PeerName": "other"})))
+        said = run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1)
+        check("has 3 node entries under only 2 different names" in said, said)
+
+
 def a_check_comes_with_its_definition_for_whoever_watches_it():
     definition = {"HTTP": "http://192.0.2.7/up", "Interval": 30 * 10**9, "TCP": "", "Timeout": 0, "TTL": 0}
     archive = real_with((0, {"Node": "db1", "Check": {"CheckID": "up", "Name": "up", "Definition": definition}}))
@@ -424,4 +432,5 @@ if __name__ == "__main__":
         what_servers_and_agents_have_outlives_a_restore_of_either_kind, what_was_left_out_is_not_removed_later,
         an_agent_registers_its_files_at_servers_that_come_back_older, a_check_comes_with_its_definition_for_whoever_watches_it,
         a_token_gets_a_policy_that_comes_after_it, nobody_arrives_without_a_policy_that_holds_them_back,
-        an_instance_that_a_restore_brings_again_has_no_history_of_it, a_join_fails_where_no_server_answers]))
+        an_instance_that_a_restore_brings_again_has_no_history_of_it, a_join_fails_where_no_server_answers,
+        entries_of_a_snapshot_that_get_the_same_name_are_reported]))

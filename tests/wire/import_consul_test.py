@@ -250,10 +250,23 @@ def a_policy_with_identity_rules_is_copied() -> None:
         check(move.new.process.get("/v1/kv/?keys", token) == ["app/colour"], "the other rules apply")
 
 
+def a_node_that_is_replaced_by_another_copy_is_reported() -> None:
+    """Node names have no case here, so both entries become one node."""
+    def edit(path: str, _: dict, body: bytes) -> tuple[int, bytes] | None:
+        twin = {"Node": "DB1", "Address": "192.0.2.8"}
+        return (200, json.dumps([*json.loads(body), twin]).encode()) if path == "/v1/catalog/nodes" else None
+
+    with moving() as move:
+        move.edit = edit
+        move.run(code=1, says="it was written, but this cluster does not list it")
+        move.edit = lambda *_: None
+        move.run()
+
+
 CASES = [a_token_that_cannot_read_everything_fails_the_import, the_default_policy_and_the_anonymous_token_count,
          keys_stay_while_the_token_cannot_see_them, filtered_stale_and_truncated_lists_are_reported_and_delete_nothing,
          a_source_that_lost_its_data_deletes_nothing, keys_that_are_not_utf8_keep_their_bytes,
-         a_policy_with_identity_rules_is_copied]
+         a_policy_with_identity_rules_is_copied, a_node_that_is_replaced_by_another_copy_is_reported]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:] or not sys.argv[2:]]))

@@ -149,6 +149,7 @@ def a_source_that_lost_its_data_deletes_nothing() -> None:
         create(THEIRS, "lost", *"abcd", max_msgs=1)
         follower.send_signal(signal.SIGCONT)
         rig.wait_until("it is reported", lambda: "stream lost is left out" in errors() or copy_of("lost", "first_seq") != 1)
+    check("stream lost is left out" in run_import(PORT, "lost", code=1), "a new run notices it, too")
     check([copy_of("lost", field) for field in ("first_seq", "messages", "consumer_count")] == [1, 2, 1], "the copy is unchanged")
 
 

@@ -191,6 +191,17 @@ static enum err copy_skip(const struct copying *self, uint64_t last, struct err_
                        NULL, NULL, note);
 }
 
+/* Whether the source's stream is younger than our first message, and shares none with us. A message
+ * that is older than the copy still has the source's time, so no clock difference can cause this. */
+static bool copy_predates_source(const struct copying *self, const json_t *there,
+                                 const json_t *here)
+{
+    uint64_t copied_ms = copy_time_ms(here, "created");
+    return self->here.messages > 0 && self->there.first > self->here.last &&
+           copy_time_ms(json_object_get(here, "state"), "first_ts") < copied_ms &&
+           copied_ms < copy_time_ms(there, "created");
+}
+
 /* Of a stream that was deleted there and made anew, or of another server's, sequences mean other
  * messages: our last one is beyond its end, or older than it and all that it has, or differs. */
 static enum err copy_recognise(struct copying *self, const json_t *there, const json_t *here,
@@ -199,7 +210,8 @@ static enum err copy_recognise(struct copying *self, const json_t *there, const 
     uint64_t last_ms = copy_time_ms(json_object_get(here, "state"), "last_ts") + CLOCKS_APART_MS;
     bool is_older = self->here.messages > 0 && last_ms < copy_time_ms(there, "created") &&
                     last_ms < copy_time_ms(json_object_get(there, "state"), "first_ts");
-    bool is_other = self->here.last > self->there.last || is_older;
+    bool is_other =
+        self->here.last > self->there.last || is_older || copy_predates_source(self, there, here);
     enum err err = copy_skip(self, self->here.last, note);
     self->is_found = false;
     if (err == ERR_OK && !is_other && self->here.messages > 0) {
