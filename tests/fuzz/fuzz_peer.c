@@ -218,7 +218,7 @@ static void rig_open(struct rig *rig, bool member)
                                              .claims = &rig->claims,
                                              .applied = on_applied,
                                              .now = rig->now,
-                                             .wall_ms = 1000},
+                                             .cluster_ms = 1000},
                       &rig->engine, NULL);
     CHECK(err == ERR_OK);
     buf_init(&rig->frame, ENGINE_FRAME_MAX);

@@ -6,6 +6,7 @@ sim_sources = files(
   'sim_check.c',
   'sim_churn.c',
   'sim_client.c',
+  'sim_clock.c',
   'sim_coverage.c',
   'sim_damage.c',
   'sim_fault.c',

@@ -14,6 +14,7 @@
  *   sim_run.c      one run: the event loop and its phases (birth, faults, healing, judgement)
  *   sim_net.c      connections and frames
  *   sim_node.c     start, crash and restart of a node; its turns
+ *   sim_clock.c    the machines' clocks, and the time that the nodes agree on
  *   sim_state.c    the state machines: apply, snapshots
  *   sim_client.c   proposals and reads, and what they were answered
  *   sim_fault.c    what goes wrong
@@ -37,6 +38,7 @@
 
 #include "check/check.h"
 #include "clk/clk.h"
+#include "clocks/clocks.h"
 #include "disk/claims.h"
 #include "disk/identity.h"
 #include "engine/engine.h"
@@ -86,7 +88,7 @@ enum sim_fault {
     SIM_PAUSE,    /* a node does nothing for a while */
     SIM_SLOW,     /* a node's disk is slow for a while */
     SIM_STALL,    /* a node's disk hangs for a while */
-    SIM_CLOCK,    /* a node's wall clock jumps */
+    SIM_CLOCK,    /* the wall clock of a node, or of all, steps */
     SIM_IO_ERROR, /* a write, a sync or a change of names fails: the node must stop */
     SIM_FULL,     /* a node's disk is full for a while: it may stop */
     /* SIM_FLIP to SIM_UNREADABLE are damage of a stopped node's log */
@@ -469,6 +471,18 @@ enum sim_harm {
     SIM_WIPED    /* for ever: it is another disk */
 };
 
+/* A machine's clocks, and what its node makes of them. */
+struct sim_clock {
+    int64_t skew_ms; /* of its wall clock */
+    bool has_stepped;
+    uint64_t boots;
+    clk_ns booted;
+    clk_ns tick_at;
+    struct clocks *clocks; /* NULL before the first start */
+    struct buf file;
+    uint64_t file_directory; /* the node's count of directories when the file was written */
+};
+
 struct sim_node {
     struct sim *sim;
     uint32_t id;
@@ -530,7 +544,7 @@ struct sim_node {
     clk_ns turn_at;
     clk_ns paused_until;
     clk_ns slow_until;
-    int64_t wall_skew_ms;
+    struct sim_clock clock;
     bool fatal;
     struct err_note fatal_note;
 };
@@ -603,6 +617,8 @@ struct sim {
     uint32_t group_count; /* so far; group 1 is at 0, and no place is used twice */
     struct sim_wish wishes[SIM_NODES_MAX + 1]; /* by node */
     uint64_t cluster_id;                       /* 0: not born yet */
+    bool time_may_lag; /* wrong clocks have decided cluster time after a cold start */
+    bool time_may_lead;
     uint32_t growth_stage;
     clk_ns growth_since;
     struct sim_backup backups[SIM_BACKUPS_MAX]; /* id - 1 */
@@ -673,7 +689,6 @@ void sim_node_restart_at(struct sim_node *node, clk_ns at);
 void sim_node_wake(struct sim_node *node);
 /* Something was fed: a turn follows soon. */
 void sim_node_touch(struct sim_node *node);
-clk_ms sim_node_wall(const struct sim_node *node);
 /* What the node's monotonic clock says; it may run faster or slower than the simulator's. */
 clk_ns sim_node_clock(const struct sim_node *node);
 bool sim_node_paused(const struct sim_node *node);
@@ -755,6 +770,21 @@ void sim_faults_start(struct sim *sim);
 /* Ends all that is wrong: restarts, reconnects. */
 void sim_faults_end(struct sim *sim);
 const char *sim_fault_name(enum sim_fault fault);
+
+/* ---- sim_clock.c ----------------------------------------------------------------------------- */
+
+void sim_clock_start(struct sim_node *node);
+void sim_clock_done(struct sim_node *node);
+/* Before each turn of the engine. */
+void sim_clock_turn(struct sim_node *node);
+/* SIM_CLOCK. */
+void sim_clock_step(struct sim *sim, struct sim_node *node);
+void sim_clock_reboot(struct sim_node *node);
+/* As the engine takes it; 0: not usable yet. */
+clk_ms sim_clock_cluster_ms(const struct sim_node *node);
+clk_ms sim_clock_group_ms(const struct sim_node *node, uint32_t group);
+/* engine_env.time_lead */
+clk_ms sim_clock_lead_ms(void *self, raft_group_id group, clk_ms last_ms);
 
 /* ---- sim_damage.c ---------------------------------------------------------------------------- */
 

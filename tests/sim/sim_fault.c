@@ -400,9 +400,7 @@ static bool pause(struct sim *sim)
 
 static bool shift_clock(struct sim *sim)
 {
-    struct sim_node *node = random_node(sim);
-    node->wall_skew_ms = (int64_t)rnd_below(&sim->rnd, 20000) - 10000;
-    sim_note(sim, "the clock of node %u is %lld ms off", node->id, (long long)node->wall_skew_ms);
+    sim_clock_step(sim, random_node(sim));
     return true;
 }
 

@@ -165,7 +165,7 @@ static void deliver(struct sim *sim, struct sim_event *event)
         return;
     }
     sim_mark(sim, "frame", event->peer, event->node, event->size);
-    enum err err = engine_receive(node->engine, sim_node_clock(node), sim_node_wall(node),
+    enum err err = engine_receive(node->engine, sim_node_clock(node), sim_clock_cluster_ms(node),
                                   event->peer, bytes_of(event->bytes, event->size));
     if (err != ERR_OK) {
         sim_note(sim, "node %u calls a frame of node %u %s", node->id, event->peer, err_name(err));

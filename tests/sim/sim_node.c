@@ -4,16 +4,9 @@
 #include <stdio.h>
 
 enum {
-    WALL_START_MS = 1700000000,
     RECORD_BYTES_MAX = 4096,
     STOP_STEPS_MAX = 10000
 };
-
-clk_ms sim_node_wall(const struct sim_node *node)
-{
-    return (clk_ms)((int64_t)WALL_START_MS * 1000 + (int64_t)(node->sim->now / 1000000) +
-                    node->wall_skew_ms);
-}
 
 enum {
     MILLION = 1000000
@@ -192,6 +185,7 @@ static struct engine_env env_of(struct sim_node *node)
         .apply = sim_state_apply,
         .proposer_last = sim_state_last,
         .applied_time = sim_state_time,
+        .time_lead = sim_clock_lead_ms,
         .proposal_failed = sim_client_failed,
         .read_done = sim_client_read_done,
         .role_changed = on_role,
@@ -444,7 +438,7 @@ static enum err open_engine(struct sim_node *node, struct err_note *note)
                                  .context = node,
                                  .committed = node->committed,
                                  .now = sim_node_clock(node),
-                                 .wall_ms = sim_node_wall(node)};
+                                 .cluster_ms = sim_clock_cluster_ms(node)};
     enum err err = engine_open(&cfg, &env, &start, &node->engine, note);
     if (err == ERR_OK) {
         err = open_others(node);
@@ -518,6 +512,7 @@ bool sim_node_start(struct sim_node *node)
     struct err_note note = {""};
     mem_disk_advance(node->dir.disk, sim->now);
     sim_payloads_open(node);
+    sim_clock_start(node);
     enum err err = open_directory(node, &note);
     if (err == ERR_OK) {
         const struct wal_recovery *found = wal_recovery(node->wal);
@@ -580,6 +575,9 @@ void sim_node_crash(struct sim_node *node, enum mem_disk_crash_kind kind)
     forget_process(node);
     mem_disk_crash(node->dir.disk, kind);
     sim_payloads_crash(node, kind);
+    if (kind != MEM_DISK_KILLED) {
+        sim_clock_reboot(node);
+    }
     node->paused_until = 0;
     mem_disk_stall(node->dir.disk, 0);
     sim_clients_lost(node);
@@ -758,7 +756,8 @@ void sim_node_wake(struct sim_node *node)
     if (!node->fatal) {
         (void)sim_state_work(node);
         node->turn_at = CLK_NEVER;
-        engine_turn(node->engine, sim_node_clock(node), sim_node_wall(node));
+        sim_clock_turn(node);
+        engine_turn(node->engine, sim_node_clock(node), sim_clock_cluster_ms(node));
     }
     if (node->fatal) {
         stop_fatal(node);
@@ -813,6 +812,7 @@ void sim_node_done(struct sim_node *node)
     sim_dir_done(&node->dir);
     sim_dir_done(&node->saved);
     machine_done(&node->machine);
+    sim_clock_done(node);
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) {
         sim_state_free(&node->states[g]);
     }

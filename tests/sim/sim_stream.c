@@ -239,7 +239,8 @@ static void add_burials(struct sim_node *node, uint32_t group, const struct stre
     enum err err = consumer_get(&txn, stream->id, CONSUMER_NAME, &consumer);
     CHECK(err == ERR_OK);
     for (int i = 0; i < BURIALS_MAX; i++) {
-        if (consumer_dying(&txn, &consumer, sim_node_wall(node), dying.seq, &dying) != ERR_OK ||
+        if (consumer_dying(&txn, &consumer, sim_clock_group_ms(node, group), dying.seq, &dying) !=
+                ERR_OK ||
             !sim_payloads_read(node, group, stream, dying.seq, true)) {
             return;
         }
@@ -260,7 +261,7 @@ static void be_home(struct sim_node *node, uint32_t group)
     struct sim_streams *s = node->sim->streams;
     struct table_txn txn = sim_state_txn(node, group, true);
     clk_ms due_ms = 0;
-    if (stream_due(&txn, &due_ms) == ERR_OK && due_ms <= sim_node_wall(node)) {
+    if (stream_due(&txn, &due_ms) == ERR_OK && due_ms <= sim_clock_group_ms(node, group)) {
         note_step(s, stream_write_tick(&s->batch), (struct step){.op = STREAM_OP_TICK});
     }
     for (struct stream stream = {.id = 0}; stream_get_after(&txn, stream.id, &stream) == ERR_OK;) {

@@ -7,6 +7,7 @@
 #include "group/group.h"
 #include "lanes/lanes.h"
 #include "mem/mem.h"
+#include "node/node_clock.h"
 #include "node/node_ext.h"
 
 enum {
@@ -61,7 +62,7 @@ static enum err add_consumer_backlog(void *context, struct bytes name)
     if (kept->stream != look->stream) {
         *kept = (struct kept_tally){.stream = look->stream};
     }
-    clk_ms now_ms = loop_wall_ms(node_edge_loop(look->backlogs->edge));
+    clk_ms now_ms = node_clock_now_ms(node_edge_node(look->backlogs->edge), look->group);
     err = consumer_look(look->txn, &consumer, now_ms, &outlook);
     err = err == ERR_OK
               ? consumer_count(look->txn, &consumer, consumer.delivered.seq, &kept->tally, &waiting)

@@ -2,6 +2,7 @@
 #include "deployer/deployer.h"
 
 #include "advice/advice.h"
+#include "clk/clk_now.h"
 #include "duty/duty.h"
 #include "gauges/gauges.h"
 #include "log/log.h"
@@ -11,12 +12,15 @@
 #include "process/process.h"
 #include "setting/setting.h"
 
+#include <stdlib.h>
+
 #define DEPLOYER_TICK  CLK_S(1)
 #define SNAPSHOT_SOON  CLK_MS(1) /* a change is told a moment before a snapshot shows it */
 #define DEPLOYER_AGAIN CLK_MS(50)
 
 enum {
     SILENT_MS = 1000, /* from here on a node's silence may matter to a plan */
+    DATE_STEP_MS = 500,
     NEWS_MAX = 256 * 1024
 };
 
@@ -49,6 +53,7 @@ struct deployer {
     struct advice *advice;
     clk_ns led;
     clk_ms led_ms;
+    int64_t date_offset_ms; /* when all services were last looked at for a step of the date */
     struct map services;
     struct hash_seed seed;
     struct list stale;
@@ -81,6 +86,11 @@ static void look_at_all_services(struct deployer *deployer, clk_ns time)
 static clk_ms fleet_now_ms(const struct deployer *deployer)
 {
     return deployer->led_ms + (loop_now(deployer->duty.loop) - deployer->led) / CLK_MS(1);
+}
+
+static int64_t date_offset_ms(const struct deployer *deployer)
+{
+    return (int64_t)(loop_wall_ms(deployer->duty.loop) - fleet_now_ms(deployer));
 }
 
 /* ---- services -------------------------------------------------------------------------------- */
@@ -272,6 +282,7 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
     struct bytes *names = mem_alloc_array(deployer->services.count + 1, sizeof(*names));
     struct rollout_input input = {.txn = txn,
                                   .now_ms = fleet_now_ms(deployer),
+                                  .date_offset_ms = date_offset_ms(deployer),
                                   .led_ms = deployer->led_ms,
                                   .lost_ms = deployer->lost_ms,
                                   .members = deployer->members,
@@ -372,7 +383,7 @@ static void look_at_fleet(struct loop_timer *timer)
     if (deployer->advice == NULL) {
         deployer->advice = advice_new(&deployer->advice_cfg);
         deployer->led = loop_now(deployer->duty.loop);
-        deployer->led_ms = loop_wall_ms(deployer->duty.loop);
+        deployer->led_ms = clk_meta_ms();
         deployer->all_are_stale = true;
     }
     if (deployer->is_proposing || (list_empty(&deployer->stale) && !deployer->all_are_stale)) {
@@ -407,6 +418,10 @@ static void tick_fleet(struct loop_timer *timer)
         }
         is_whole = is_whole && (is_lost || (silence < SILENT_MS &&
                                             gauges_hears(deployer->advice_cfg.gauges, member->id)));
+    }
+    if (llabs(date_offset_ms(deployer) - deployer->date_offset_ms) > DATE_STEP_MS) {
+        deployer->date_offset_ms = date_offset_ms(deployer);
+        look_at_all_services(deployer, 0); /* their schedules are due at other moments now */
     }
     if (deployer->services.count > 0) {
         loop_timer_set(deployer->duty.loop, timer, loop_now(deployer->duty.loop) + DEPLOYER_TICK,

@@ -8,6 +8,7 @@
 #include "member/member.h"
 #include "metrics/metrics.h"
 #include "news/news.h"
+#include "node/node_clock.h"
 #include "node/node_ext.h"
 #include "process/process.h"
 #include "segment/segment.h"
@@ -136,10 +137,19 @@ static clk_ns clock_for_store(void *self)
     return loop_clock();
 }
 
-static clk_ms wall_for_store(void *self)
+static clk_ms cluster_time_for_store(void *self)
 {
     (void)self;
-    return loop_wall_clock();
+    return clk_cluster_ms();
+}
+
+static enum logstore_aging aging_for_store(void *self)
+{
+    const struct logs *logs = self;
+    if (!node_clock_is_usable(logs->duty.node)) {
+        return LOGSTORE_NOT_NOW;
+    }
+    return clk_cluster_offset_ms() == 0 ? LOGSTORE_BY_LINES : LOGSTORE_BY_ARRIVAL;
 }
 
 static void wake_for_store(void *self)
@@ -331,6 +341,7 @@ static const struct duty_kind LOGS_DUTY = {.open = open_logs, .close = close_log
 static enum err load_logs(struct logs *logs, struct node *node, struct err_note *note)
 {
     const struct node_cfg *of_node = node_config(node);
+    logs->duty.node = node; /* the store asks for the time before the duty starts */
     node_status_get(node_duties(node), &logs->node_status);
     uint64_t seed;
     process_random(&seed, sizeof(seed));
@@ -345,8 +356,8 @@ static enum err load_logs(struct logs *logs, struct node *node, struct err_note 
                                      .scrub_bytes_per_s = of_node->scrub_bytes_per_s,
                                      .scrub_every = of_node->scrub_every};
     const struct logstore_env env = {
-        logs,           clock_for_store, wall_for_store,     wake_for_store,
-        send_for_store, run_for_store,   make_logs_directory};
+        logs,           clock_for_store, cluster_time_for_store, aging_for_store,
+        wake_for_store, send_for_store,  run_for_store,          make_logs_directory};
     struct loop *loop = node_edge_loop(node_duties(node));
     enum err err = disk_loop_open(loop, logs->path, false, &logs->disk, note);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {

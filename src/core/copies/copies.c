@@ -33,9 +33,14 @@ struct copy copies_at(const struct copies_unit *unit, uint32_t node)
     return (struct copy){0};
 }
 
+static bool is_expired(const struct copies_node *node, struct copies_key key, struct copy copy)
+{
+    return copy.newest < node->horizon || key.number < node->first_kept;
+}
+
 bool copies_is_wanted(const struct copies_node *node, struct copies_key key, struct copy copy)
 {
-    return key.number > node->floor && (copy.is_open || copy.newest >= node->horizon);
+    return key.number > node->floor && (copy.is_open || !is_expired(node, key, copy));
 }
 
 /* ---- the others ------------------------------------------------------------------------------ */
@@ -192,7 +197,7 @@ struct copies_step copies_plan(const struct copies_view *view, const struct copi
     if (!mine.is_there || mine.is_open) {
         return (struct copies_step){COPIES_KEEP, 0};
     }
-    if ((mine.is_sealed && mine.newest < view->self.horizon) ||
+    if ((mine.is_sealed && is_expired(&view->self, unit->key, mine)) ||
         (!is_own && copy_is_surplus(view, unit))) {
         return (struct copies_step){COPIES_DROP, 0};
     }

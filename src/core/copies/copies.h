@@ -52,8 +52,9 @@ struct copies_unit {
 struct copies_node {
     uint32_t id;
     uint64_t storage;
-    uint64_t floor;                  /* units up to this number it has had no room for */
-    int64_t horizon;                 /* those whose lines are all older it removes */
+    uint64_t floor;      /* units up to this number it has had no room for */
+    int64_t horizon;     /* those whose lines are all older it removes */
+    uint64_t first_kept; /* and those below this number; known only of the node itself */
     uint8_t hears[COPIES_NODES / 8]; /* a bit for each node that is live there */
     bool is_listed;                  /* it has told of all that it has */
     bool is_live;                    /* and is heard */

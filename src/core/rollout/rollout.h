@@ -64,7 +64,7 @@ static inline bool rollout_is_replacement(const struct fleet_instance *instance)
 
 struct rollout_input {
     struct table_txn *txn;
-    clk_ms now_ms;  /* the wall clock at led_ms, and the monotonic one since */
+    clk_ms now_ms;  /* the time of group 1 at led_ms, and the monotonic clock since */
     clk_ms led_ms;  /* since when this node leads */
     clk_ms lost_ms; /* of silence, after which a node's instances start elsewhere */
     const struct rollout_member *members;
@@ -78,7 +78,8 @@ struct rollout_input {
     /* Once for each service that was looked at: when it is to be looked at again, unless its rows,
      * its advice, the nodes or their silence change before; 0: never. */
     void (*due)(void *self, struct bytes name, clk_ms when_ms);
-    bool rebalances; /* instances are moved to even out their spread */
+    bool rebalances;        /* instances are moved to even out their spread */
+    int64_t date_offset_ms; /* added to now_ms, it gives the date that schedules follow */
 };
 
 /* Appends the body of a FLEET_CMD_PLAN, or nothing when there is nothing to do. What does not fit

@@ -9,6 +9,9 @@
 enum {
     RETRY_FIRST_MS = 1000, /* doubles with each try */
     RETRY_LONGEST_MS = 60000,
+    /* When the date goes back by more than this, the schedule follows it. After a smaller step it
+     * waits, so that no time runs twice. */
+    SET_BACK_MS = 5 * 60000,
     TASKS_KEPT = MANIFEST_COUNT_MAX /* of all runs that have ended; the last always fits */
 };
 
@@ -62,16 +65,23 @@ void rollout_follow_schedule(struct rollout_work *work)
         return;
     }
     struct bytes schedule = work->stable->manifest->job.schedule;
+    /* scheduled_ms is a date. Adding the offset as an unsigned number wraps as it should. */
+    const clk_ms offset_ms = (clk_ms)work->round->input->date_offset_ms;
+    const clk_ms date_ms = work->now_ms + offset_ms;
     if (deployment->scheduled_ms == 0) {
         /* The clock of the leader that made the last run may have been ahead. */
         deployment->scheduled_ms =
-            rollout_max(work->now_ms, work->runs == NULL ? 0 : work->runs->row.made_ms);
+            rollout_max(work->now_ms, work->runs == NULL ? 0 : work->runs->row.made_ms) + offset_ms;
     }
-    if (!rollout_is_past(work, cron_next(schedule, deployment->scheduled_ms))) {
+    if (deployment->scheduled_ms > date_ms + SET_BACK_MS) {
+        deployment->scheduled_ms = date_ms;
+    }
+    const clk_ms next_ms = cron_next(schedule, deployment->scheduled_ms);
+    if (!rollout_is_past(work, work->now_ms + (next_ms > date_ms ? next_ms - date_ms : 0))) {
         return;
     }
     /* All times that have passed are one; and none, while a run is under way. */
-    deployment->scheduled_ms = work->now_ms;
+    deployment->scheduled_ms = date_ms;
     if (current_run(work) == NULL && work->service.last_run < UINT32_MAX) {
         struct rollout_run *run = rollout_alloc(&work->round->passing, sizeof(*run));
         run->next = work->runs;

@@ -180,7 +180,7 @@ static bool move_when_due(struct keeping *k, struct rollout_item *item, bool is_
     if (!rollout_is_past(k->work, when_ms)) {
         if (k->work->waiting.len == 0) {
             char when[25];
-            text_utc(when_ms, when);
+            text_utc(when_ms + (clk_ms)k->work->round->input->date_offset_ms, when);
             struct bytes what = rollout_describe(k->work, item);
             k->work->waiting =
                 ROLLOUT_SAY(k->work, "placed anew at %s: %.*s", when, BYTES_PRINT(what));

@@ -4,6 +4,7 @@
  * Place: io. loop.h gives the order of a turn, loop_priv.h the sleep and wake protocol. */
 #include "loop/loop.h"
 
+#include "clk/clk_now.h"
 #include "loop/loop_priv.h"
 #include "mem/mem.h"
 
@@ -119,10 +120,7 @@ clk_ns loop_now(const struct loop *loop)
 
 clk_ms loop_wall_clock(void)
 {
-    struct timespec ts;
-    int rc = clock_gettime(CLOCK_REALTIME, &ts);
-    CHECK(rc == 0);
-    return (clk_ms)ts.tv_sec * 1000u + (clk_ms)ts.tv_nsec / 1000000u;
+    return clk_wall_ms();
 }
 
 clk_ms loop_wall_ms(struct loop *loop)

@@ -2,6 +2,7 @@
  * a BIO of our own, so nothing is copied that TLS itself does not copy. See tls.h. */
 #include "tls/tls.h"
 
+#include "clk/clk_now.h"
 #include "tls/tls_priv.h"
 
 #include "mem/mem.h"
@@ -84,6 +85,8 @@ struct tls *tls_new(struct tls_context *context, bool dials)
     check_allocated(tls->ssl != NULL);
     set_bio(tls);
     SSL_set_app_data(tls->ssl, tls);
+    /* Certificates are valid by the wall clock of the majority, not by this machine's. */
+    X509_VERIFY_PARAM_set_time(SSL_get0_param(tls->ssl), (time_t)(clk_wall_ms() / 1000));
     if (dials) {
         SSL_set_connect_state(tls->ssl);
         /* With a key no certificate is trusted: one who has no key and shows one is refused. */

@@ -93,7 +93,7 @@ enum err engine_open(const struct engine_cfg *cfg, const struct engine_env *env,
     engine->wal = start->wal;
     engine->claims = start->claims;
     engine->now = start->now;
-    engine->wall_ms = start->wall_ms;
+    engine->cluster_ms = start->cluster_ms;
     engine->level = LEVEL_FIRST;
     engine->start_seq = wal_durable_sequence(start->wal);
     cfg_defaults(&engine->cfg);
@@ -442,13 +442,11 @@ enum err engine_snapshot_meta(const struct engine *engine, raft_group_id group, 
 
 /* ---- the turn -------------------------------------------------------------------------------- */
 
-void engine_turn(struct engine *engine, clk_ns now, clk_ms wall_ms)
+void engine_turn(struct engine *engine, clk_ns now, clk_ms cluster_ms)
 {
     CHECK(!engine->in_turn);
     engine->now = now;
-    if (wall_ms > engine->wall_ms) {
-        engine->wall_ms = wall_ms;
-    }
+    engine->cluster_ms = cluster_ms;
     if (engine->failed) {
         return;
     }

@@ -102,6 +102,9 @@ struct engine_env {
     /* The time of the last entry that the state machine has applied; 0: none. Asked when this node
      * has just become leader. */
     clk_ms (*applied_time)(void *self, raft_group_id group);
+    /* How far the group's time is ahead of cluster time, given that its log has reached last_ms.
+     * Asked for each entry that this node stamps. NULL: no group is ever ahead. */
+    clk_ms (*time_lead)(void *self, raft_group_id group, clk_ms last_ms);
     /* A proposal will not be answered by env->apply: ERR_NO_LEADER (certainly not done),
      * ERR_UNKNOWN (its deadline passed after it was sent, or its entry came inside a snapshot). */
     void (*proposal_failed)(void *self, uint64_t tag, enum err err);
@@ -188,7 +191,7 @@ struct engine_start {
     void *context;
     struct raft_position committed; /* of group 1: see raft_boot */
     clk_ns now;
-    clk_ms wall_ms;
+    clk_ms cluster_ms; /* see engine_turn */
 };
 
 /* Whether a state machine that has applied up to an index goes with what the log is now. */
@@ -288,7 +291,7 @@ uint32_t engine_peer_level(const struct engine *engine, raft_node_id node);
 uint32_t engine_reluctance(const struct engine *engine, raft_node_id node);
 void engine_peer_down(struct engine *engine, clk_ns now, raft_node_id node);
 /* A frame from a peer, whole. ERR_BAD_INPUT: the peer is faulty, close the connection. */
-ERR_CHECKED enum err engine_receive(struct engine *engine, clk_ns now, clk_ms wall_ms,
+ERR_CHECKED enum err engine_receive(struct engine *engine, clk_ns now, clk_ms cluster_ms,
                                     raft_node_id from, struct bytes frame);
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -371,8 +374,9 @@ ERR_CHECKED enum err engine_snapshot_meta(const struct engine *engine, raft_grou
 
 /* Does everything that the calls since the last turn made necessary: drains effects, starts one WAL
  * write, sends one frame per peer. To be called after each batch of the calls above (end of a loop
- * turn), and at engine_deadline. */
-void engine_turn(struct engine *engine, clk_ns now, clk_ms wall_ms);
+ * turn), and at engine_deadline. cluster_ms stamps new entries (core/clocks). While it is 0, the
+ * time is not known, and a leader appends no commands: they wait as when it is busy. */
+void engine_turn(struct engine *engine, clk_ns now, clk_ms cluster_ms);
 clk_ns engine_deadline(const struct engine *engine);
 
 /* ---- inspection ------------------------------------------------------------------------------ */

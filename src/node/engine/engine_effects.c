@@ -54,6 +54,15 @@ void engine_log_changed(struct engine *engine, struct engine_group *group,
     group->log_bytes += group->cache.end_bytes - before;
 }
 
+clk_ms engine_entry_time(const struct engine *engine, const struct engine_group *group)
+{
+    clk_ms time_ms = engine->cluster_ms;
+    if (time_ms > 0 && engine->env.time_lead != NULL) {
+        time_ms += engine->env.time_lead(engine->env.self, group->id, group->last_time_ms);
+    }
+    return time_ms > group->last_time_ms ? time_ms : group->last_time_ms;
+}
+
 static void on_noop(struct engine *engine, struct engine_group *group,
                     const struct raft_effect *effect)
 {
@@ -65,9 +74,7 @@ static void on_noop(struct engine *engine, struct engine_group *group,
     if (applied > group->last_time_ms) {
         group->last_time_ms = applied;
     }
-    if (engine->wall_ms > group->last_time_ms) {
-        group->last_time_ms = engine->wall_ms;
-    }
+    group->last_time_ms = engine_entry_time(engine, group);
     engine_cache_append(&group->cache, &(struct cached_entry){.term = effect->term,
                                                               .time_ms = group->last_time_ms,
                                                               .kind = RAFT_ENTRY_NOOP});
@@ -79,9 +86,7 @@ static void on_config_entry(struct engine *engine, struct engine_group *group,
 {
     CHECK(effect->index == group->cache.last + 1);
     engine_group_touch(engine, group);
-    if (engine->wall_ms > group->last_time_ms) {
-        group->last_time_ms = engine->wall_ms;
-    }
+    group->last_time_ms = engine_entry_time(engine, group);
     struct buf encoded;
     buf_init(&encoded, RAFT_CONFIG_BYTES_MAX);
     enum err err = raft_config_encode(effect->config, &encoded);

@@ -200,7 +200,7 @@ struct engine {
     const struct claims *claims;
     struct raft_host *raft;
     clk_ns now;
-    clk_ms wall_ms;
+    clk_ms cluster_ms;
     uint64_t sync_tickets;
     uint64_t durable; /* wal_seq of core/raft's numbering */
     bool failed;
@@ -248,6 +248,9 @@ void engine_feed(struct engine *engine, const struct raft_input *input);
  * input. */
 void engine_log_changed(struct engine *engine, struct engine_group *group,
                         const struct raft_fed *fed, const struct cached_entry *entries);
+
+/* The time of an entry that this node appends to the group now. */
+clk_ms engine_entry_time(const struct engine *engine, const struct engine_group *group);
 
 /* A state machine that lags behind what it was given bounds what the log may take in. What is in
  * the log and not known to be committed does not count: after a restart that can be much, and only

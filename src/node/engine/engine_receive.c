@@ -137,14 +137,12 @@ static enum err receive_message(struct engine *engine, raft_node_id from, uint8_
     }
 }
 
-enum err engine_receive(struct engine *engine, clk_ns now, clk_ms wall_ms, raft_node_id from,
+enum err engine_receive(struct engine *engine, clk_ns now, clk_ms cluster_ms, raft_node_id from,
                         struct bytes frame)
 {
     CHECK(from > 0 && from < NODE_IDS && from != engine->cfg.self);
     engine->now = now;
-    if (wall_ms > engine->wall_ms) {
-        engine->wall_ms = wall_ms;
-    }
+    engine->cluster_ms = cluster_ms;
     struct engine_peer *peer = &engine->peers[from];
     if (!peer->up || !engine_level_fits(peer) || engine->failed) {
         return ERR_OK;

@@ -416,14 +416,14 @@ static bool expects(struct engine *engine, struct engine_group *group, raft_node
 static enum err append_command(struct engine *engine, struct engine_group *group,
                                struct bytes command)
 {
-    clk_ms time_ms = engine->wall_ms > group->last_time_ms ? engine->wall_ms : group->last_time_ms;
+    clk_ms time_ms = engine_entry_time(engine, group);
     struct raft_entry_info info = {.size = (uint32_t)command.len, .kind = RAFT_ENTRY_COMMAND};
     struct cached_entry cached = {
         .time_ms = time_ms, .payload = command.data, .size = info.size, .kind = RAFT_ENTRY_COMMAND};
     struct raft_input input = {
         .kind = RAFT_IN_PROPOSE, .group = group->id, .entries = &info, .entry_count = 1};
     struct raft_fed fed = {0};
-    if (engine_is_busy(engine, group)) {
+    if (engine_is_busy(engine, group) || engine->cluster_ms == 0) {
         return ERR_FULL;
     }
     enum err err = raft_feed(engine->raft, engine->now, &input, &fed);

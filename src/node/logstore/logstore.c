@@ -97,9 +97,15 @@ static void read_own_clock(struct logstore *store)
 
 static void move_horizon(struct logstore *store)
 {
-    clk_ms wall_ms = store->env.wall_ms(store->env.self);
-    uint64_t kept_ms = store->cfg.retention_ms;
-    store->view.self.horizon = wall_ms > kept_ms ? (int64_t)CLK_MS(wall_ms - kept_ms) : 0;
+    const enum logstore_aging aging = store->env.aging(store->env.self);
+    const clk_ms now_ms = store->env.cluster_ms(store->env.self);
+    const clk_ms from_ms = now_ms > store->cfg.retention_ms ? now_ms - store->cfg.retention_ms : 0;
+    const clk_ms open_ms = store->cfg.segment_age / CLK_MS(1); /* the longest a unit takes lines */
+    struct copies_node *self = &store->view.self;
+    self->horizon = aging == LOGSTORE_BY_LINES ? (int64_t)CLK_MS(from_ms) : 0;
+    self->first_kept = aging == LOGSTORE_BY_ARRIVAL && from_ms > open_ms
+                           ? (from_ms - open_ms) << LOGSTORE_TIME_SHIFT
+                           : 0;
 }
 
 enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env *env,

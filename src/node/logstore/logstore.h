@@ -41,10 +41,18 @@ struct logstore_cfg {
     clk_ns scrub_every;         /* pause before each pass */
 };
 
+/* How retention tells the age of a unit. */
+enum logstore_aging {
+    LOGSTORE_BY_LINES,   /* by the timestamp of its newest line */
+    LOGSTORE_BY_ARRIVAL, /* by when it began: the date has stepped, so timestamps say no age */
+    LOGSTORE_NOT_NOW     /* cluster time is not confirmed, and nothing expires */
+};
+
 struct logstore_env {
     void *self;
     clk_ns (*now)(void *self);
-    clk_ms (*wall_ms)(void *self);
+    clk_ms (*cluster_ms)(void *self);
+    enum logstore_aging (*aging)(void *self);
     /* logstore_turn is wanted soon; not inside this call. */
     void (*wake)(void *self);
     /* Copied; in order, and lost only with logstore_lost. False: not taken. */

@@ -111,7 +111,7 @@ void logstore_set_leaving(struct logstore *store, const bool *leaves)
     }
     memcpy(store->leaves, leaves, sizeof(store->leaves));
     store->view.leaves = leaves[store->cfg.node];
-    store->leaves_since_ms = store->env.wall_ms(store->env.self);
+    store->leaves_since_ms = store->env.cluster_ms(store->env.self);
     store->handed_at = store->now;
     logstore_judge_peers(store, true);
     logstore_wake(store);

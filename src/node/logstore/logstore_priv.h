@@ -195,7 +195,7 @@ struct logstore {
     struct copies_view view; /* its peers are those of struct logstore_peer */
     bool knows_members;
     bool leaves[COPIES_NODES];
-    clk_ms leaves_since_ms; /* when that has changed, by the wall clock */
+    clk_ms leaves_since_ms; /* when that has changed, in cluster time */
     clk_ns handed_at;       /* then, or when another node last took a part that began before */
 
     struct unit **units; /* by key */

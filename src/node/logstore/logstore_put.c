@@ -135,7 +135,7 @@ static uint64_t next_unit_number(struct logstore *store)
 {
     uint64_t last = store->open.last_number;
     last = (store->view.self.floor > last ? store->view.self.floor : last) >> LOGSTORE_TIME_SHIFT;
-    clk_ms now_ms = store->env.wall_ms(store->env.self);
+    clk_ms now_ms = store->env.cluster_ms(store->env.self);
     return (now_ms > last ? now_ms : last + 1) << LOGSTORE_TIME_SHIFT |
            rnd_below(&store->rnd, UINT64_C(1) << LOGSTORE_TIME_SHIFT);
 }

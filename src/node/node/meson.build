@@ -4,6 +4,7 @@ node_sources += files(
   'node_aside.c',
   'node_ask.c',
   'node_backup.c',
+  'node_clock.c',
   'node_commit.c',
   'node_coordinates.c',
   'node_core.c',

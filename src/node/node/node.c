@@ -193,6 +193,7 @@ static void close_data(struct node *node, bool clean)
     node_snapshot_done(node);
     node_peers_free(node);
     node_commit_free(node);
+    node_clock_close(node);
     transfer_free(node->transfer);
     if (node->core.peers_closed && node->peers != NULL) {
         peers_free(node->peers);
@@ -254,6 +255,7 @@ void node_stop(struct node *node)
     node_sides_free(node);
     workers_free(node->workers);
     (void)pthread_mutex_destroy(&node->status_lock);
+    mem_free(node->clock);
     mem_free(node->edges);
     mem_free(node);
 }

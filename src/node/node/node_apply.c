@@ -6,6 +6,7 @@
  *     -> publish its number -> wake edges, tell core
  * so an edge whose snapshot shows transaction T has everything up to T in its inbox already. */
 #include "check/check.h"
+#include "clk/clk_now.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
@@ -385,7 +386,7 @@ static enum err settle_catalog(struct node *node)
     const struct catalog_work work = {.strong = &strong,
                                       .own = &apply->tables,
                                       .changes = apply->running ? &apply->sink : NULL,
-                                      .now_ms = loop_wall_clock()};
+                                      .now_ms = clk_meta_ms()};
     err = err == ERR_OK ? node_soft_take(node, &work) : err;
     return err == ERR_OK ? catalog_settle(apply->catalog, &work) : err;
 }

@@ -144,6 +144,9 @@ static void env_apply(void *self, raft_group_id group, const struct engine_entry
     work->group = group;
     work->count = (uint32_t)count;
     memcpy(work->entries, entries, count * sizeof(*entries));
+    if (count > 0) { /* readers on followers need the group's lead, too */
+        (void)node_clock_lead_ms(self, group, entries[count - 1].time_ms);
+    }
     submit(self, work);
 }
 
@@ -169,7 +172,7 @@ static void env_proposer_last(void *self, raft_group_id group, raft_node_id of,
     }
 }
 
-static clk_ms env_applied_time(void *self, raft_group_id group)
+clk_ms node_core_applied_time(void *self, raft_group_id group)
 {
     struct node *node = self;
     clk_ms time_ms = 0;
@@ -293,6 +296,7 @@ static void env_group_closed(void *self, raft_group_id group)
     work->group = group;
     submit(node, work);
     node_snapshot_drop(node, group);
+    node_clock_group_closed(node, group);
     node_groups_changed(node);
 }
 
@@ -373,6 +377,7 @@ static enum err peers_up(void *self, const struct engine_hello *hello, bool *ret
         engine_peer_up(node->engine, loop_now(node->core.loop), hello, ret_trusted, note);
     if (err == ERR_OK) {
         heard(node, hello->node);
+        node_clock_peer_up(node, hello->node, hello->level);
     }
     return err;
 }
@@ -382,6 +387,7 @@ static void peers_down(void *self, raft_node_id peer)
     struct node *node = self;
     engine_peer_down(node->engine, loop_now(node->core.loop), peer);
     node_lanes_down(node, peer);
+    node_clock_peer_down(node, peer);
     for (uint32_t i = 0; i < node->edge_count; i++) {
         struct edge_msg *msg = node_core_edge_msg_new(EDGE_PEER_DOWN, 0);
         msg->from = peer;
@@ -399,8 +405,11 @@ static enum err peers_frame(void *self, raft_node_id from, enum peers_channel ch
     (void)channel;
     heard(node, from);
     if (kind == PEERS_FRAME_ENGINE) {
-        return engine_receive(node->engine, loop_now(node->core.loop),
-                              loop_wall_ms(node->core.loop), from, body);
+        return engine_receive(node->engine, loop_now(node->core.loop), node_clock_entry_ms(node),
+                              from, body);
+    }
+    if (kind == PEERS_FRAME_CLOCK) {
+        return node_clock_frame(node, from, body);
     }
     if (kind == PEERS_FRAME_BOOK) {
         return node_peers_book(node, body);
@@ -588,7 +597,7 @@ static void on_turn_end(struct loop_hook *hook)
         take_secret(node);
         node_peers_turn(node, now);
         node_commit_turn(node, now);
-        engine_turn(node->engine, now, loop_wall_ms(core->loop));
+        engine_turn(node->engine, now, node_clock_entry_ms(node));
         transfer_look(node->transfer);
     }
     flush_works(node);
@@ -680,7 +689,8 @@ struct engine_env node_core_env(struct node *node)
         .send = env_send,
         .apply = env_apply,
         .proposer_last = env_proposer_last,
-        .applied_time = env_applied_time,
+        .applied_time = node_core_applied_time,
+        .time_lead = node_clock_lead_ms,
         .proposal_failed = env_proposal_failed,
         .read_done = env_read_done,
         .role_changed = env_role_changed,
@@ -719,6 +729,7 @@ enum err node_core_start(struct node *node, struct err_note *note)
     if (err == ERR_OK) {
         node_scrub_start(node);
         node_status_publish(node); /* clients may ask before the thread's first turn */
+        node_clock_start(node);
         check_resource(pthread_create(&core->thread, NULL, thread_main, node), "create a thread");
         core->running = true;
     }

@@ -353,7 +353,7 @@ static enum err open_engine(struct node *node, struct err_note *note)
                            .context = node,
                            .committed = node_commit_open(node),
                            .now = loop_now(node->core.loop),
-                           .wall_ms = loop_wall_ms(node->core.loop),
+                           .cluster_ms = node_clock_entry_ms(node),
                        },
                        &node->engine, note);
 }
@@ -370,6 +370,7 @@ enum err node_open(struct node *node, struct err_note *note)
         err = open_wal(node, note);
     }
     if (err == ERR_OK) {
+        node_clock_open(node);
         err = node_peers_open(node, note);
     }
     if (err == ERR_OK) {

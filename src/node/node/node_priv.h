@@ -26,6 +26,7 @@
  *   node_peers.c     who the other nodes are: from the flags, the file `peers`, the table
  *   node_others.c    who else has what this disk has lost
  *   node_join.c      a start on an empty directory that joins a running cluster
+ *   node_clock.c     cluster time and wall time: the exchange with the peers, the file `clock`
  *   node_commit.c    the file `commit`: how far a start may apply the log without a leader
  *   node_room.c      room on the disk, and what happens before there is none
  *   node_status.c    what the core publishes for everybody
@@ -437,6 +438,7 @@ struct node {
     struct node_frame_handler pass_handler;
     struct node_peers_file *peers_file;   /* NULL: node_peers_start has not run */
     struct node_commit_file *commit_file; /* NULL: none */
+    struct node_clock *clock;             /* the edges read it until the node is freed */
     struct health *_Atomic health;
     struct discovery *_Atomic discovery;
     struct node_soft soft;
@@ -501,6 +503,26 @@ struct edge_msg *node_core_edge_msg_new(enum edge_msg_kind kind, size_t size);
 void node_core_backup_piece(struct node *node, uint64_t tag, enum err err, raft_index index,
                             uint64_t size, struct bytes piece);
 struct core_msg *node_core_msg_new(enum core_msg_kind kind, size_t extra);
+
+/* The time of the last entry of the group that the state has applied; 0: none. */
+clk_ms node_core_applied_time(void *self, raft_group_id group);
+
+/* node_clock.c; core thread, or before and after it */
+/* Continues the clocks from the directory's file. Before the engine is opened. */
+void node_clock_open(struct node *node);
+/* Begins to exchange clocks. After the first status has been published. */
+void node_clock_start(struct node *node);
+/* Saves the clocks. Does nothing if they were not opened. */
+void node_clock_close(struct node *node);
+void node_clock_peer_up(struct node *node, raft_node_id peer, uint32_t level);
+void node_clock_peer_down(struct node *node, raft_node_id peer);
+/* A PEERS_FRAME_CLOCK. ERR_BAD_INPUT. */
+ERR_CHECKED enum err node_clock_frame(struct node *node, raft_node_id from, struct bytes body);
+/* Cluster time as the engine takes it: 0 while it is not usable. */
+clk_ms node_clock_entry_ms(const struct node *node);
+/* As engine_env.time_lead; the context is the node. */
+clk_ms node_clock_lead_ms(void *context, raft_group_id group, clk_ms last_ms);
+void node_clock_group_closed(struct node *node, raft_group_id group);
 
 /* node_members.c */
 void node_members_on_msg(struct node *node, const struct core_msg *msg);

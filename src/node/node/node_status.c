@@ -1,5 +1,6 @@
 /* What the core thread publishes for everybody: a picture of the cluster, at most 50 ms old. */
 #include "check/check.h"
+#include "node/node_clock.h"
 #include "node/node_priv.h"
 
 #include <stdio.h>
@@ -66,8 +67,10 @@ static void publish_flags(struct node *node, const struct raft_view *view)
                               memory_order_relaxed);
     }
     atomic_store_explicit(&node->leader, view->leader, memory_order_relaxed);
-    atomic_store_explicit(&node->leads, view->role == RAFT_LEADER && view->leads_safely,
-                          memory_order_relaxed);
+    /* A leader's duties expire tokens, sessions and members, so they wait for a usable clock. */
+    const bool leads =
+        view->role == RAFT_LEADER && view->leads_safely && node_clock_is_usable(node);
+    atomic_store_explicit(&node->leads, leads, memory_order_relaxed);
     uint64_t heard = 0;
     if (view->leader == node->cfg.id) {
         heard = loop_now(node->core.loop);

@@ -104,6 +104,7 @@ enum peers_frame_kind {
     PEERS_FRAME_ASK = 11,     /* LOG, from level 2 on: node/node_ask.c; for control/answers */
     PEERS_FRAME_ANSWER = 12,  /* likewise */
     PEERS_FRAME_PROPOSE = 13, /* likewise: node/node_pass.c */
+    PEERS_FRAME_CLOCK = 14,   /* LOG, between programs of level 3 or later: core/clocks */
     PEERS_FRAME_KINDS
 };
 

@@ -1,6 +1,7 @@
 /* The API door: the fleet's rows as JSON, with the words that sum them up. */
 #include "api/api_fleet.h"
 #include "artifact/artifact.h"
+#include "clk/clk_now.h"
 #include "manifest/manifest_show.h"
 #include "text/text.h"
 
@@ -37,7 +38,7 @@ static void load_shown_manifest(struct fleet_showing *s, const struct fleet_rele
 static void show_fleet_time(struct json_out *out, const char *key, clk_ms time_ms)
 {
     char text[25];
-    text_utc(time_ms, text);
+    text_utc(clk_meta_date(time_ms), text);
     json_out_key(out, key);
     if (time_ms > 0) {
         json_out_str(out, text);

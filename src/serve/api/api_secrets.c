@@ -6,6 +6,7 @@
  *   DELETE /v1/fleet/secrets/PATH */
 #include "api/api.h"
 #include "api/api_priv.h"
+#include "clk/clk_now.h"
 #include "log/log.h"
 #include "secrets/secrets.h"
 #include "text/text.h"
@@ -42,7 +43,7 @@ static enum err list_secret_version(void *context, const struct sealed *sealed)
     struct json_out *out = listing->out;
     const char *fault = secrets_fault(listing->secrets, sealed);
     char made[25];
-    text_utc(sealed->made_ms, made);
+    text_utc(clk_meta_date(sealed->made_ms), made);
     if (!bytes_eq(listing->path, sealed->name.path)) {
         end_listed_secret(listing);
         listing->path = sealed->name.path;

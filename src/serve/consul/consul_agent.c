@@ -3,6 +3,7 @@
  * Lists of the agent show what was registered through this node; a single service is found wherever
  * it is. None of this needs a leader. */
 #include "callers/callers.h"
+#include "clk/clk_now.h"
 #include "consul/consul.h"
 #include "consul/consul_query.h"
 #include "consul/consul_rows.h"
@@ -108,7 +109,7 @@ static enum err render_members(struct consul_read *read, struct consul_view *vie
         json_out_array(view->out);
     }
     enum err err = outside_any_each(view->txn, visit_member, &rows);
-    clk_ms now_ms = loop_wall_ms(read->ask.door->web->loop);
+    clk_ms now_ms = clk_meta_ms();
     err = err == ERR_OK ? outside_left_each(view->txn, now_ms, visit_member, &rows) : err;
     if (err == ERR_OK) {
         json_out_array_end(view->out);

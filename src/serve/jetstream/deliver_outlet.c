@@ -262,7 +262,8 @@ static enum err outlet_see(void *context, struct table_txn *txn)
 {
     struct outlet *outlet = context;
     struct loop *loop = outlet_edge(outlet)->loop;
-    struct sight sight = {.txn = txn, .now = loop_now(loop), .now_ms = loop_wall_ms(loop)};
+    struct sight sight = {
+        .txn = txn, .now = loop_now(loop), .now_ms = js_home_now_ms(outlet->feed->home->home)};
     feed_stop_awaiting(outlet);
     enum err err = outlet_read(outlet, &sight);
     if (err == ERR_NOT_FOUND) {

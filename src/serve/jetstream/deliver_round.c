@@ -493,9 +493,10 @@ static void round_count_sent(struct round *round, const struct parcel *parcel, u
     outlet->told.seq =
         parcel->delivery.seq > outlet->told.seq ? parcel->delivery.seq : outlet->told.seq;
     if (outlet->rules.is_cursor) {
-        outlet->position = (struct consumer_position){.consumer_seq = parcel->delivery.consumer_seq,
-                                                      .seq = parcel->delivery.seq,
-                                                      .time_ms = loop_wall_ms(edge->loop)};
+        outlet->position =
+            (struct consumer_position){.consumer_seq = parcel->delivery.consumer_seq,
+                                       .seq = parcel->delivery.seq,
+                                       .time_ms = js_home_now_ms(outlet->feed->home->home)};
     }
 }
 
@@ -508,9 +509,9 @@ static enum handed round_hand(struct round *round, struct parcel *parcel,
     if (outlet->rules.is_cursor) {
         parcel->delivery.consumer_seq = outlet->position.consumer_seq + 1;
     }
-    const uint64_t numbers[ACK_NUMBERS] = {parcel->delivery.deliveries, parcel->delivery.seq,
-                                           parcel->delivery.consumer_seq, parcel->time_ns,
-                                           parcel->pending};
+    const uint64_t numbers[ACK_NUMBERS] = {
+        parcel->delivery.deliveries, parcel->delivery.seq, parcel->delivery.consumer_seq,
+        js_home_date_ns(outlet->feed->home->home, parcel->time_ns), parcel->pending};
     struct js_msg msg = {message->subject, ack_subject(outlet, numbers, reply), message->headers,
                          message->data};
     if (outlet->rules.headers_only) {

@@ -15,7 +15,7 @@ enum {
 
 /* ---- INFO ------------------------------------------------------------------------------------ */
 
-static void out_position(struct json_out *out, const char *key,
+static void out_position(struct json_out *out, const struct js_home *home, const char *key,
                          const struct consumer_position *position)
 {
     json_out_key(out, key);
@@ -23,7 +23,7 @@ static void out_position(struct json_out *out, const char *key,
     json_out_field_u64(out, "consumer_seq", position->consumer_seq);
     json_out_field_u64(out, "stream_seq", position->seq);
     if (position->time_ms != 0) {
-        js_out_time(out, "last_active", CLK_MS(position->time_ms));
+        js_out_time(out, "last_active", js_home_date_ns(home, CLK_MS(position->time_ms)));
     }
     json_out_object_end(out);
 }
@@ -36,7 +36,7 @@ static enum err out_oldest_waiting(struct json_out *out, const struct js_request
     enum err err = consumer_next_time(request->txn, consumer, after, &time_ns);
     if (err == ERR_OK) {
         clk_ms then_ms = time_ns / CLK_MS(1);
-        clk_ms now_ms = loop_wall_ms(request->edge->loop);
+        clk_ms now_ms = js_home_now_ms(request->home);
         json_out_field_u64(out, "oldest_waiting_ms", now_ms > then_ms ? now_ms - then_ms : 0);
     }
     return err == ERR_NOT_FOUND || err == ERR_INCOMPLETE ? ERR_OK : err;
@@ -64,10 +64,11 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     }
     json_out_field_bytes(out, "stream_name", request->stream->name);
     json_out_field_bytes(out, "name", consumer.config.name);
-    js_out_time(out, "created", CLK_MS(consumer.created_ms));
+    js_out_time(out, "created", js_home_date_ns(request->home, CLK_MS(consumer.created_ms)));
+    consumer.config.start_time_ns = js_home_date_ns(request->home, consumer.config.start_time_ns);
     js_out_consumer_config(out, &consumer.config);
-    out_position(out, "delivered", &view.position);
-    out_position(out, "ack_floor", &outlook.floor);
+    out_position(out, request->home, "delivered", &view.position);
+    out_position(out, request->home, "ack_floor", &outlook.floor);
     json_out_field_u64(out, "num_ack_pending", outlook.ack_pending);
     json_out_field_u64(out, "num_redelivered", outlook.redelivered);
     json_out_field_u64(out, "num_waiting", view.waiting);
@@ -410,6 +411,8 @@ static void create_from_json(const struct js_request *request, bool must_be_dura
     } else {
         struct js_draft draft;
         if (js_draft_read(&draft, request, json_object_get(root, "config"))) {
+            draft.config.start_time_ns =
+                js_group_time_ns(request->edge, request->stream->group, draft.config.start_time_ns);
             put_draft(request, &draft, put, must_be_durable);
         }
         js_draft_done(&draft);

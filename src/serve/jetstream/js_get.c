@@ -211,7 +211,7 @@ static void get_wished(const struct js_request *request, const struct get_wish *
     }
     struct message_get *get = mem_alloc(sizeof(*get));
     get->held = held;
-    get->time_ns = item.time_ns;
+    get->time_ns = js_home_date_ns(request->home, item.time_ns);
     get->item.seq = item.sequence;
     get->read = (struct payloads_read){.group = request->stream->group,
                                        .stream = stream.id,

@@ -4,6 +4,7 @@
 #include "jetstream/deliver.h"
 #include "jetstream/js_edge.h"
 #include "mem/mem.h"
+#include "node/node_clock.h"
 
 enum {
     HOME_SPREAD = 64 /* numbers above LANES_SPREAD */
@@ -107,4 +108,26 @@ void js_home_follow(struct js_group *group)
         js_tend_directory(group->home);
     }
     js_pass_waiting(group);
+}
+
+/* ---- time ------------------------------------------------------------------------------------ */
+
+static int64_t date_offset_ns(const struct js_edge *edge, raft_group_id group)
+{
+    return node_clock_offset_ms(edge->node, group) * (int64_t)CLK_MS(1);
+}
+
+clk_ms js_home_now_ms(const struct js_home *home)
+{
+    return node_clock_now_ms(home->edge->node, home->group);
+}
+
+uint64_t js_home_date_ns(const struct js_home *home, uint64_t time_ns)
+{
+    return clk_shift(time_ns, date_offset_ns(home->edge, home->group));
+}
+
+uint64_t js_group_time_ns(const struct js_edge *edge, raft_group_id group, uint64_t date_ns)
+{
+    return clk_shift(date_ns, -date_offset_ns(edge, group));
 }

@@ -44,6 +44,13 @@ ERR_CHECKED enum err js_home_peek(struct js_home *home, node_peek_fn *fn, void *
  * with request->home set. */
 void js_home_pass(const struct js_request *request, const struct js_stream *stream);
 
+/* The time that an entry of the home's group would get now. */
+clk_ms js_home_now_ms(const struct js_home *home);
+/* Converts a time that is stored in the home's group to the date that clients see. 0 stays 0. */
+uint64_t js_home_date_ns(const struct js_home *home, uint64_t time_ns);
+/* Converts a client's date to the time of the group. 0 stays 0. */
+uint64_t js_group_time_ns(const struct js_edge *edge, raft_group_id group, uint64_t date_ns);
+
 /* ---- the door's own -------------------------------------------------------------------------- */
 
 /* Opens or closes the group's home here, as its row and its streams say. Not inside a read. */

@@ -1,4 +1,5 @@
 /* JetStream: what clients are told of streams: INFO, NAMES, LIST, and the account's. */
+#include "clk/clk_now.h"
 #include "jetstream/js_hold.h"
 #include "jetstream/js_home.h"
 #include "jetstream/js_streams.h"
@@ -41,7 +42,7 @@ static void out_stream_head(struct json_out *out, struct js_edge *edge,
                             const struct stream_entry *entry)
 {
     js_out_config(out, &entry->config);
-    js_out_time(out, "created", CLK_MS(entry->created_ms));
+    js_out_time(out, "created", CLK_MS(clk_meta_date(entry->created_ms)));
     js_out_cluster(out, edge, entry->group);
 }
 
@@ -74,7 +75,7 @@ static bool begin_stream_info(const struct js_request *request, struct stream_vi
 {
     uint64_t id = request->stream->id;
     view->txn = request->txn;
-    enum err err = js_state_read(view->txn, id, &view->stream, &view->state);
+    enum err err = js_state_read(request, id, &view->stream, &view->state);
     err = err == ERR_OK ? stream_get_entry(view->txn, id, &view->entry) : err;
     if (err != ERR_OK) {
         if (err != ERR_NOT_FOUND || !js_hold_moment(request, js_pass_named)) {

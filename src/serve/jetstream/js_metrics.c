@@ -101,7 +101,7 @@ static enum err note_stream_gauge(void *context, const struct stream *state)
         gauge->messages = state->messages;
         gauge->bytes = state->bytes;
         gauge->last = state->last;
-        gauge->first_ns = state->first_ns;
+        gauge->first_ns = js_home_date_ns(home, state->first_ns);
         label_stream_gauge(gauge, stream->name);
     }
     return ERR_OK;

@@ -1,6 +1,7 @@
 /* JetStream: messages into streams. See js_publish.h. */
 #include "jetstream/js_publish.h"
 
+#include "jetstream/js_home.h"
 #include "natsmsg/natsmsg_header.h"
 #include "news/news.h"
 #include "subject/subject.h"
@@ -355,7 +356,7 @@ void js_on_copy(const struct js_request *request)
     publish.expects_last = true;
     publish.expected_last = numbers[0];
     publish.copy_sequence = numbers[1];
-    publish.copy_time_ns = numbers[2];
+    publish.copy_time_ns = js_group_time_ns(request->edge, stream->group, numbers[2]);
     js_publish_to(stream, &publish, request->msg.reply);
     js_queue_pace(stream->place);
 }

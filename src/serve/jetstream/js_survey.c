@@ -25,23 +25,24 @@ enum {
 #define FIRST_EDGE (UINT32_MAX - 1)
 #define OTHER_EDGE (UINT32_MAX - 2)
 
-enum err js_state_read(struct table_txn *txn, uint64_t id, struct stream *ret_stream,
+enum err js_state_read(const struct js_request *request, uint64_t id, struct stream *ret_stream,
                        struct js_state *ret_state)
 {
     uint64_t consumers = 0;
-    enum err err = stream_get(txn, id, ret_stream);
-    err = err == ERR_OK ? consumer_total(txn, id, &consumers) : err;
+    enum err err = stream_get(request->txn, id, ret_stream);
+    err = err == ERR_OK ? consumer_total(request->txn, id, &consumers) : err;
     if (err == ERR_OK) {
-        *ret_state = (struct js_state){.id = id,
-                                       .messages = ret_stream->messages,
-                                       .bytes = ret_stream->bytes,
-                                       .first = ret_stream->first,
-                                       .last = ret_stream->last,
-                                       .first_ns = ret_stream->first_ns,
-                                       .last_ns = ret_stream->last_ns,
-                                       .subjects = ret_stream->subjects,
-                                       .consumers = consumers,
-                                       .is_known = true};
+        *ret_state =
+            (struct js_state){.id = id,
+                              .messages = ret_stream->messages,
+                              .bytes = ret_stream->bytes,
+                              .first = ret_stream->first,
+                              .last = ret_stream->last,
+                              .first_ns = js_home_date_ns(request->home, ret_stream->first_ns),
+                              .last_ns = js_home_date_ns(request->home, ret_stream->last_ns),
+                              .subjects = ret_stream->subjects,
+                              .consumers = consumers,
+                              .is_known = true};
     }
     return err;
 }
@@ -56,7 +57,7 @@ void js_on_states(const struct js_request *request)
         uint32_t place = read_u32(&r);
         struct stream stream;
         struct js_state state;
-        if (js_state_read(request->txn, read_u64(&r), &stream, &state) == ERR_OK) {
+        if (js_state_read(request, read_u64(&r), &stream, &state) == ERR_OK) {
             write_u32(&w, place);
             write_raw(&w, bytes_of(&state, STATE_BYTES));
         }

@@ -38,9 +38,10 @@ struct js_state {
     struct js_backlog backlog;
 };
 
-/* Of the group's tables. ret_stream is the row. ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err js_state_read(struct table_txn *txn, uint64_t id, struct stream *ret_stream,
-                                   struct js_state *ret_state);
+/* Of the request's tables. ret_stream is the row; the times in ret_state are dates.
+ * ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
+ERR_CHECKED enum err js_state_read(const struct js_request *request, uint64_t id,
+                                   struct stream *ret_stream, struct js_state *ret_state);
 /* The fields of a stream's info. */
 void js_out_surveyed(struct json_out *out, const struct js_stream *stream,
                      const struct js_state *state);

@@ -1,6 +1,7 @@
 /* JetStream: what a home does without being asked. See js_tend.h. */
 #include "jetstream/js_tend.h"
 
+#include "clk/clk_now.h"
 #include "jetstream/js_hold.h"
 #include "jetstream/js_home.h"
 #include "jetstream/js_metrics.h"
@@ -123,7 +124,7 @@ static enum err report_unlisted(void *context, const struct stream *stream)
     struct stream_entry entry;
     if (!js_stream_is_listed(edge, stream->id) &&
         stream_get_entry(search->txn, stream->id, &entry) == ERR_OK &&
-        entry.created_ms + SEARCH_DELAY / CLK_MS(1) < loop_wall_ms(edge->loop)) {
+        entry.created_ms + SEARCH_DELAY / CLK_MS(1) < clk_meta_ms()) {
         log_event(LOG_STREAM_UNLISTED, "group=%u stream=%.*s messages=%llu", search->home->group,
                   BYTES_PRINT(entry.config.name), (unsigned long long)stream->messages);
     }
@@ -136,7 +137,7 @@ static enum err tick_if_due(struct js_home *home, struct table_txn *txn)
 {
     struct loop *loop = home->edge->loop;
     clk_ms due_ms = 0;
-    clk_ms now_ms = loop_wall_ms(loop);
+    clk_ms now_ms = js_home_now_ms(home);
     enum err err = stream_due(txn, &due_ms);
     if (err == ERR_OK && due_ms <= now_ms) {
         end_tend_op(home, stream_write_tick(js_op_begin(home->edge, home->group)), NULL);

@@ -2,6 +2,7 @@
  *
  * Operations are done where the loop has received them. Only the one that a chunk ends in is
  * copied, and the rest of a chunk when the connection has to wait. */
+#include "clk/clk_now.h"
 #include "log/log.h"
 #include "nats/nats_priv.h"
 #include "nats/nats_websocket.h"
@@ -412,7 +413,7 @@ static void on_client_timer(struct loop_timer *timer)
     struct loop *loop = conn->edge->loop;
     if (conn->hello_by > 0 && loop_now(loop) >= conn->hello_by) {
         nats_conn_leave(conn, NATS_END_HELLO_LATE);
-    } else if (conn->who.expires_ms > 0 && loop_wall_ms(loop) >= conn->who.expires_ms) {
+    } else if (conn->who.expires_ms > 0 && clk_cluster_ms() >= conn->who.expires_ms) {
         nats_judge_anew(conn);
     } else if (loop_now(loop) >= conn->ping_at) {
         ping_if_silent(conn, loop_now(loop));
@@ -430,7 +431,7 @@ void nats_conn_set_timer(struct nats_conn *conn)
     if (conn->hello_by > 0 && conn->hello_by < at) {
         at = conn->hello_by;
     }
-    clk_ms now_ms = loop_wall_ms(loop);
+    clk_ms now_ms = clk_cluster_ms();
     clk_ms ends_ms = conn->who.expires_ms;
     if (ends_ms > 0 && ends_ms < now_ms + conn->edge->limits->ping_ms) {
         clk_ns ends = loop_now(loop) + CLK_MS(ends_ms > now_ms ? ends_ms - now_ms : 0);

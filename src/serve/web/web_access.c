@@ -5,6 +5,7 @@
 #include "callers/callers_certificate.h"
 #include "callers/callers_local.h"
 #include "check/check.h"
+#include "clk/clk_now.h"
 #include "http/http_query.h"
 #include "http/http_websocket.h"
 #include "text/text.h"
@@ -142,7 +143,7 @@ const struct access_holder *web_caller(const struct http_request *request)
     if (table == NULL || !access_is_on(table)) {
         return NULL;
     }
-    clk_ms now_ms = loop_wall_ms(web->loop);
+    clk_ms now_ms = clk_cluster_ms();
     if (web->caller_of == request) {
         return access_by_id(table, &web->caller, now_ms);
     }

@@ -214,7 +214,8 @@ void check_run(struct world *w, struct app *app, const struct fleet_row *row)
     w->coverage->run_states[run->state]++;
     if (row->number > app->last_run && run->who.len == 0) {
         w->coverage->scheduled++;
-        if (run->made_ms / 60000 <= app->scheduled_minute || app->open_runs > 0) {
+        const bool is_repeated = run->made_ms / 60000 <= app->scheduled_minute;
+        if ((is_repeated && app->date_steps-- == 0) || app->open_runs > 0) {
             violation(w, "run %u is one too many of its schedule", row->number);
         }
         app->scheduled_minute = run->made_ms / 60000;

@@ -193,6 +193,16 @@ void mark_dirty(struct world *w, struct app *app)
     w->idle_looks = 0;
 }
 
+/* The date is 40 days ahead, right, or 40 days behind, in turns. */
+static void step_date(struct world *w)
+{
+    w->date_offset_ms = (1 - (int64_t)(w->leader / 2 % 3)) * 40 * 86400 * 1000;
+    for (uint32_t i = 0; i < w->app_count; i++) {
+        w->apps[i].date_steps++;
+    }
+    trace(w, "the date is %" PRId64 " ms off", w->date_offset_ms);
+}
+
 /* The plan of the one before is lost, or comes whenever it likes. */
 void change_leader(struct world *w)
 {
@@ -205,6 +215,9 @@ void change_leader(struct world *w)
     w->leader++;
     w->ahead_ms = percent(w, 50) ? pick(w, 0, SKEW_MOST_MS) : w->ahead_ms;
     w->led_ms = w->now_ms;
+    if (w->leader % 2 == 0 && w->seed % 2 == 0) {
+        step_date(w);
+    }
     for (struct host *host = w->hosts; host < w->hosts + HOSTS; host++) {
         host->presence = (struct rollout_presence){0};
     }
@@ -277,7 +290,8 @@ static bool look(struct world *w)
                                   .self = w,
                                   .advise = advise,
                                   .due = note_due,
-                                  .rebalances = true};
+                                  .rebalances = true,
+                                  .date_offset_ms = w->date_offset_ms};
     for (struct app *app = w->apps; app < w->apps + w->app_count; app++) {
         if (app->is_dirty || (app->due_ms != 0 && app->due_ms <= input.now_ms)) {
             names[input.name_count++] = app->name;

@@ -91,6 +91,7 @@ struct app {
     uint32_t last_run;
     uint32_t stormy_runs;
     uint64_t scheduled_minute;
+    uint32_t date_steps;          /* each of them may make one more run in the same minute */
     clk_ms move_failed_ms[HOSTS]; /* the leader's time of the last failed move to each; 0: none */
 };
 
@@ -163,9 +164,10 @@ struct world {
     struct command commands[COMMANDS];
     /* The leader: */
     uint64_t leader;
-    clk_ms ahead_ms; /* its clock, of the true time */
-    clk_ms led_ms;   /* the true time */
-    clk_ms look_ms;  /* when it looks at what is dirty */
+    clk_ms ahead_ms;        /* its clock, of the true time */
+    int64_t date_offset_ms; /* the step of all wall clocks, which only schedules may notice */
+    clk_ms led_ms;          /* the true time */
+    clk_ms look_ms;         /* when it looks at what is dirty */
     clk_ms looked_ms;
     uint32_t idle_looks;
     bool is_planning;

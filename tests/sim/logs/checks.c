@@ -15,7 +15,8 @@ enum {
     FILES_MAX = 256,
     REST_S = 45,  /* less than between two sweeps, which must not be needed */
     QUIET_S = 12, /* more than any pause before another attempt */
-    SWEEP_S = 60
+    SWEEP_S = 60,
+    UNIT_TIME_SHIFT = 22 /* a unit's number begins with its time: docs/disk-format.md */
 };
 
 /* A file as a reader finds it. */
@@ -260,8 +261,10 @@ static const char *wrong_with_unit(const struct logs_unit *unit, uint32_t member
         has_origin = has_origin || node->storage == unit->origin;
     }
     const uint32_t wanted = members - census.damaged < 2 ? members - census.damaged : 2;
+    const int64_t closed_by = (int64_t)(CLK_MS(unit->number >> UNIT_TIME_SHIFT) + SEGMENT_AGE);
+    const int64_t aged_from = date_step_ns() == 0 ? unit->newest : closed_by;
     const int64_t left_ms =
-        (int64_t)world.profile->retention_ms - (wall_ns() - unit->newest) / 1000000;
+        (int64_t)world.profile->retention_ms - (wall_ns() - aged_from) / 1000000;
     world.seen->damaged_at_rest += census.damaged;
     if (left_ms < -(SWEEP_S + 5) * 1000 && census.sound > 0) {
         return "is kept too long";

@@ -57,7 +57,7 @@ void push_batch(struct node *node)
     batch_stream(&writer, &label, 1);
     for (uint32_t line = 0; line < batch->lines; line++) {
         batch_text(number, line, &text);
-        batch_line(&writer, batch->time + line, buf_bytes(&text), NULL, 0);
+        batch_line(&writer, batch->time + date_step_ns() + line, buf_bytes(&text), NULL, 0);
     }
     CHECK(writer.err == ERR_OK && writer.lines == batch->lines);
     segment_record_finish(batch->record.data, batch->record.len, bytes_of(NULL, 0));

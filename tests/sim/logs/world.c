@@ -88,6 +88,12 @@ int64_t wall_ns(void)
     return (int64_t)(CLK_S(1800000000) + world.now);
 }
 
+int64_t date_step_ns(void)
+{
+    const int64_t step_ns = (int64_t)CLK_S(40 * 86400) * ((int64_t)(world.seed % 3) - 1);
+    return world.now >= CLK_S(5 + world.seed % 60) ? step_ns : 0;
+}
+
 /* ---- what a store asks for ------------------------------------------------------------------- */
 
 static clk_ns env_now(void *self)
@@ -96,7 +102,13 @@ static clk_ns env_now(void *self)
     return world.now;
 }
 
-static clk_ms env_wall_ms(void *self)
+static enum logstore_aging env_aging(void *self)
+{
+    (void)self;
+    return date_step_ns() == 0 ? LOGSTORE_BY_LINES : LOGSTORE_BY_ARRIVAL;
+}
+
+static clk_ms env_cluster_ms(void *self)
 {
     return (clk_ms)(wall_ns() / 1000000 + ((struct node *)self)->skew_ms);
 }
@@ -237,8 +249,8 @@ static void node_start(struct node *node)
                                      .patience = PATIENCE,
                                      .scrub_bytes_per_s = world.profile->has_rot ? 1 << 20 : 0,
                                      .scrub_every = CLK_S(20)};
-    const struct logstore_env env = {node,     env_now, env_wall_ms,  env_wake,
-                                     env_send, env_run, env_make_disk};
+    const struct logstore_env env = {node,     env_now,  env_cluster_ms, env_aging,
+                                     env_wake, env_send, env_run,        env_make_disk};
     struct disk *disk = mem_disk_name(node->disk, 0) != NULL ? mem_disk_base(node->disk) : NULL;
     struct err_note note;
     mem_disk_latency(node->disk, CLK_US(50), CLK_MS(4));

@@ -111,7 +111,10 @@ _Noreturn void violated(const char *format, ...) __attribute__((format(printf, 1
 uint64_t draw(uint64_t low, uint64_t high);
 bool one_in(uint64_t count);
 struct node *some_node(void);
+/* The true time. */
 int64_t wall_ns(void);
+/* How far the date is from the true time: in two of three seeds it steps by 40 days. */
+int64_t date_step_ns(void);
 void node_new_disk(struct node *node);
 void node_crash(struct node *node, enum mem_disk_crash_kind kind);
 void link_break(struct node *one, struct node *other);

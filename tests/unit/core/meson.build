@@ -6,6 +6,7 @@ core_rigs = static_library('core_rigs',
 core_tests = [
   'access',
   'level',
+  'clocks',
   'life',
   'registry_model',
   'member',

@@ -235,7 +235,7 @@ static void start(struct rig_node *node)
                                  .applied = on_applied,
                                  .context = node,
                                  .now = rig->now,
-                                 .wall_ms = 1000};
+                                 .cluster_ms = 1000};
     assert_int_equal(engine_open(&cfg, &env, &start, &node->engine, NULL), ERR_OK);
     memcpy(node->handed, node->applied, sizeof(node->handed));
 }

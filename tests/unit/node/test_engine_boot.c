@@ -138,7 +138,7 @@ static void rig_start(struct rig *rig, uint64_t boot_count, uint64_t cluster_id)
                                  .claims = &rig->claims,
                                  .applied = on_applied,
                                  .now = rig->now,
-                                 .wall_ms = 1000};
+                                 .cluster_ms = 1000};
     assert_int_equal(engine_open(&cfg, &env, &start, &rig->engine, NULL), ERR_OK);
 }
 

@@ -54,6 +54,12 @@ static clk_ms rig_wall_ms(void *self)
     return 1000000 + rig.now / CLK_MS(1);
 }
 
+static enum logstore_aging rig_aging(void *self)
+{
+    (void)self;
+    return LOGSTORE_BY_LINES;
+}
+
 static void rig_wake(void *self)
 {
     (void)self;
@@ -92,8 +98,8 @@ static void start_on(struct disk *disk)
                                      .piece_bytes = 1000,
                                      .segment_age = CLK_S(3600),
                                      .patience = CLK_S(300)};
-    const struct logstore_env env = {NULL,     rig_now, rig_wall_ms,  rig_wake,
-                                     rig_send, rig_run, rig_make_disk};
+    const struct logstore_env env = {NULL,     rig_now,  rig_wall_ms, rig_aging,
+                                     rig_wake, rig_send, rig_run,     rig_make_disk};
     struct err_note note;
     rig.job = NULL;
     assert_int_equal(logstore_new(&cfg, &env, disk, &rig.store, &note), ERR_OK);

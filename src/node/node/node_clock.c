@@ -1,0 +1,429 @@
+/* Runs core/clocks on the core thread: reads the machine's clocks, exchanges them with the peers,
+ * publishes the result to the process, reports skew, and keeps the file `clock`.
+ *
+ * Only the core thread changes the state. It holds the lock while it does, and reads without. */
+#include "node/node_clock.h"
+
+#include "clocks/clocks.h"
+#include "file/file.h"
+#include "level/level.h"
+#include "log/log.h"
+#include "mem/mem.h"
+#include "mutex/mutex.h"
+#include "node/node_priv.h"
+
+#include <stdlib.h>
+
+#define CLOCK_FILE   "clock"
+#define BOOT_ID_FILE "/proc/sys/kernel/random/boot_id"
+#define SAVE_EVERY   CLK_S(60)
+#define REPORT_AFTER CLK_S(1) /* when all clocks step, each node sees its own step first */
+
+enum {
+    BOOT_ID_BYTES_MAX = 64,
+    READ_TRIES = 3,
+    READ_GAP_MAX_US = 100,
+    SAVE_STEP_US = 500000
+};
+
+struct watched_skew {
+    clk_ns large_since; /* 0: it is small */
+    clk_ms since_ms;
+    bool is_reported;
+};
+
+struct node_clock {
+    struct node *node;
+    pthread_mutex_t lock;
+    struct clocks clocks;
+    struct watched_skew skews[CLOCKS_NODES];
+    bool is_connected[CLOCKS_NODES]; /* and exchanges clocks */
+    atomic_bool is_usable;
+    atomic_bool has_leads;
+    struct loop_timer timer;
+    int64_t reported_offset_ms;
+
+    struct job job;
+    bool is_saving;
+    bool has_failed; /* to save; reported once */
+    clk_ns save_at;
+    int64_t saved_machine_base;
+    int64_t saved_cluster_base;
+    struct buf file;
+    enum err save_err;
+    struct err_note save_note;
+
+    struct metric_gauge skew_gauge;
+    struct metric_gauge offset_gauge;
+    struct metric_entry metrics[2];
+};
+
+/* The thread may be preempted between the two clocks; a second try then gives a closer pair. */
+static struct clocks_reading read_machine(void)
+{
+    struct clocks_reading now = {0};
+    for (int tries = 0; tries < READ_TRIES; tries++) {
+        now.uptime_us = clk_uptime_us();
+        now.wall_us = clk_machine_us();
+        if (clk_uptime_us() - now.uptime_us <= READ_GAP_MAX_US) {
+            break;
+        }
+    }
+    return now;
+}
+
+/* ---- the file -------------------------------------------------------------------------------- */
+
+static void write_clock_file(struct job *job)
+{
+    struct node_clock *self = CONTAINER_OF(job, struct node_clock, job);
+    self->save_err = disk_replace(disk_loop_base(self->node->disk), CLOCK_FILE,
+                                  buf_bytes(&self->file), &self->save_note);
+}
+
+static void on_clock_saved(struct job *job)
+{
+    struct node_clock *self = CONTAINER_OF(job, struct node_clock, job);
+    self->is_saving = false;
+    if (self->save_err != ERR_OK && !self->has_failed) {
+        log_event(LOG_CLOCK_FILE_FAILED, "detail=%s", self->save_note.text);
+    }
+    self->has_failed = self->save_err != ERR_OK;
+}
+
+static bool encode_clock_file(struct node_clock *self, struct clocks_reading now)
+{
+    buf_clear(&self->file);
+    return self->clocks.is_confirmed && clocks_save(&self->clocks, now, &self->file) == ERR_OK;
+}
+
+/* After a reboot, a step of the machine's clock that the file does not know would be downtime. */
+static void save_if_due(struct node_clock *self, struct clocks_reading now)
+{
+    const clk_ns turn = loop_now(self->node->core.loop);
+    const int64_t machine_base = now.wall_us - now.uptime_us;
+    const bool is_due = turn >= self->save_at ||
+                        llabs(machine_base - self->saved_machine_base) > SAVE_STEP_US ||
+                        llabs(self->clocks.cluster_base - self->saved_cluster_base) > SAVE_STEP_US;
+    if (!is_due || self->is_saving || !encode_clock_file(self, now)) {
+        return;
+    }
+    self->job = (struct job){.work = write_clock_file, .done = on_clock_saved};
+    self->is_saving = jobs_run(self->node->jobs, &self->job) == ERR_OK;
+    if (self->is_saving) {
+        self->save_at = turn + SAVE_EVERY;
+        self->saved_machine_base = machine_base;
+        self->saved_cluster_base = self->clocks.cluster_base;
+    }
+}
+
+/* 0: the kernel does not say, so every start counts as a reboot. */
+static uint64_t read_boot_id(void)
+{
+    struct buf text;
+    struct err_note note;
+    buf_init(&text, BOOT_ID_BYTES_MAX);
+    const bool is_known = file_read(BOOT_ID_FILE, &text, &note) == ERR_OK && text.len > 0;
+    const uint64_t id = is_known ? hash_bytes((struct hash_seed){0, 0}, buf_bytes(&text)) : 0;
+    buf_done(&text);
+    return id;
+}
+
+static void load_clock_file(struct node_clock *self, struct clocks_reading now)
+{
+    struct err_note note = {{0}};
+    enum err err = disk_read_all(disk_loop_base(self->node->disk), CLOCK_FILE, &self->file, &note);
+    if (err == ERR_OK && clocks_load(&self->clocks, now, buf_bytes(&self->file)) != ERR_OK) {
+        err = err_note_set(&note, ERR_CORRUPT, "the file " CLOCK_FILE " is corrupt");
+    }
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        log_event(LOG_CLOCK_FILE_FAILED, "detail=%s", note.text);
+    }
+}
+
+/* ---- publishing ------------------------------------------------------------------------------ */
+
+static void publish_clocks(struct node_clock *self)
+{
+    const struct clocks *clocks = &self->clocks;
+    clk_publish(&(struct clk_agreed){.wall_base = clocks->wall_base,
+                                     .cluster_base = clocks->cluster_base,
+                                     .offset_ms = clocks->offset_ms,
+                                     .meta_lead_ms = clocks_lead_ms(clocks, META_GROUP)});
+    atomic_store(&self->has_leads, clocks->lead_count > 0);
+    atomic_store(&self->is_usable, clocks_are_usable(clocks));
+}
+
+static void set_lead(struct node_clock *self, raft_group_id group, clk_ms lead_ms)
+{
+    mutex_lock(&self->lock);
+    clocks_lead_set(&self->clocks, group, lead_ms);
+    mutex_unlock(&self->lock);
+    self->save_at = 0;
+    publish_clocks(self);
+}
+
+static void watch_skew(struct node_clock *self, raft_node_id id, clk_ns turn)
+{
+    struct watched_skew watched = self->skews[id];
+    int64_t skew_ms = 0;
+    if (!clocks_skew_ms(&self->clocks, id, &skew_ms)) {
+        return;
+    }
+    if (llabs(skew_ms) < (watched.is_reported ? CLOCKS_SKEW_MS / 2 : CLOCKS_SKEW_MS)) {
+        if (watched.is_reported) {
+            log_event(LOG_CLOCK_AGREES, "node=%u", id);
+        }
+        watched = (struct watched_skew){0};
+    } else if (watched.large_since == 0) {
+        watched = (struct watched_skew){.large_since = turn, .since_ms = clk_wall_ms()};
+    } else if (!watched.is_reported && turn - watched.large_since >= REPORT_AFTER) {
+        watched.is_reported = true;
+        log_event(LOG_CLOCK_SKEWED, "node=%u skew_ms=%lld", id, (long long)skew_ms);
+    }
+    mutex_lock(&self->lock);
+    self->skews[id] = watched;
+    mutex_unlock(&self->lock);
+    if (id == self->clocks.self) {
+        metric_gauge_set(&self->skew_gauge, skew_ms);
+    }
+}
+
+static void report_clocks(struct node_clock *self)
+{
+    const int64_t offset_ms = self->clocks.offset_ms;
+    for (raft_node_id id = 1; id < CLOCKS_NODES; id++) {
+        watch_skew(self, id, loop_now(self->node->core.loop));
+    }
+    if (offset_ms != self->reported_offset_ms) {
+        log_event(LOG_CLOCK_STEPPED, "step_ms=%lld offset_ms=%lld",
+                  (long long)(offset_ms - self->reported_offset_ms), (long long)offset_ms);
+        self->reported_offset_ms = offset_ms;
+        self->save_at = 0;
+    }
+    metric_gauge_set(&self->offset_gauge, offset_ms);
+}
+
+/* ---- updating -------------------------------------------------------------------------------- */
+
+/* Before a cluster is formed, its voters are the founders. */
+static void note_voters(struct node_clock *self)
+{
+    const struct node *node = self->node;
+    const struct raft_config *config = &node->core.status.meta.config;
+    struct clocks_peer *nodes = self->clocks.nodes;
+    for (raft_node_id id = 1; id < CLOCKS_NODES; id++) {
+        nodes[id].is_voter = false;
+    }
+    for (uint32_t i = 0; i < config->count; i++) {
+        const struct raft_member *member = &config->members[i];
+        nodes[member->node].is_voter = nodes[member->node].is_voter || raft_member_votes(member);
+    }
+    for (uint32_t i = 0; config->count == 0 && i < node->cfg.peer_count; i++) {
+        nodes[node->cfg.peers[i].id].is_voter = true;
+    }
+}
+
+static void note_applied_time(void *context, raft_group_id group)
+{
+    struct node *node = context;
+    (void)node_clock_lead_ms(node, group, node_core_applied_time(node, group));
+}
+
+static void update_clocks(struct node_clock *self, struct clocks_reading now)
+{
+    struct node *node = self->node;
+    const bool was_confirmed = self->clocks.is_confirmed;
+    const bool was_usable = atomic_load(&self->is_usable);
+    mutex_lock(&self->lock);
+    note_voters(self);
+    clocks_update(&self->clocks, now);
+    mutex_unlock(&self->lock);
+    publish_clocks(self);
+    if (self->clocks.is_confirmed && !was_confirmed) {
+        engine_each_group(node->engine, note_applied_time, node);
+    }
+    if (clocks_are_usable(&self->clocks) != was_usable) {
+        node->core.published_at = 0; /* a leader takes up its duties only with a usable clock */
+    }
+}
+
+static void ask_for_clocks(struct node_clock *self, raft_node_id peer)
+{
+    uint8_t request[CLOCKS_MESSAGE_BYTES];
+    clocks_request(read_machine(), request);
+    (void)peers_send(self->node->peers, peer, PEERS_LOG, PEERS_FRAME_CLOCK,
+                     bytes_of(request, sizeof(request))); /* the next tick asks again */
+}
+
+static void on_clock_tick(struct loop_timer *timer)
+{
+    struct node_clock *self = CONTAINER_OF(timer, struct node_clock, timer);
+    struct loop *loop = self->node->core.loop;
+    if (self->node->core.stopping) {
+        return;
+    }
+    const struct clocks_reading now = read_machine();
+    update_clocks(self, now);
+    report_clocks(self);
+    save_if_due(self, now);
+    for (raft_node_id id = 1; id < CLOCKS_NODES; id++) {
+        if (self->is_connected[id]) {
+            ask_for_clocks(self, id);
+        }
+    }
+    const clk_ms pause_ms = clocks_are_usable(&self->clocks) ? CLOCKS_TICK_MS : CLOCKS_HURRY_MS;
+    loop_timer_set(loop, timer, loop_now(loop) + CLK_MS(pause_ms), on_clock_tick);
+}
+
+/* ---- for the core thread --------------------------------------------------------------------- */
+
+void node_clock_open(struct node *node)
+{
+    struct node_clock *self = mem_alloc(sizeof(*self));
+    const struct clocks_reading now = read_machine();
+    self->node = node;
+    self->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    buf_init(&self->file, CLOCKS_FILE_BYTES_MAX);
+    clocks_init(&self->clocks, node->cfg.id, read_boot_id(), now);
+    load_clock_file(self, now);
+    clocks_update(&self->clocks, now);
+    self->reported_offset_ms = self->clocks.offset_ms;
+    self->metrics[0] = metric_of(METRIC_CLOCK_SKEW);
+    self->metrics[0].metric = &self->skew_gauge;
+    self->metrics[1] = metric_of(METRIC_CLOCK_OFFSET);
+    self->metrics[1].metric = &self->offset_gauge;
+    metrics_add(&node->metrics, &self->metrics[0]);
+    metrics_add(&node->metrics, &self->metrics[1]);
+    node->clock = self;
+    publish_clocks(self);
+}
+
+void node_clock_start(struct node *node)
+{
+    engine_each_group(node->engine, note_applied_time, node);
+    update_clocks(node->clock, read_machine());
+    loop_timer_set(node->core.loop, &node->clock->timer, loop_now(node->core.loop), on_clock_tick);
+}
+
+void node_clock_close(struct node *node)
+{
+    struct node_clock *self = node->clock;
+    if (self == NULL) {
+        return;
+    }
+    loop_timer_cancel(node->core.loop, &self->timer);
+    if (node->core.running && encode_clock_file(self, read_machine())) {
+        write_clock_file(&self->job);
+        on_clock_saved(&self->job);
+    }
+    buf_done(&self->file);
+}
+
+void node_clock_peer_up(struct node *node, raft_node_id peer, uint32_t level)
+{
+    struct node_clock *self = node->clock;
+    mutex_lock(&self->lock);
+    clocks_forget(&self->clocks, peer);
+    self->clocks.nodes[peer].is_silent = level < LEVEL_THIRD;
+    mutex_unlock(&self->lock);
+    self->is_connected[peer] = level >= LEVEL_THIRD;
+    /* The connection takes frames only after its hello has been accepted. */
+    loop_timer_set(node->core.loop, &self->timer, loop_now(node->core.loop), on_clock_tick);
+}
+
+void node_clock_peer_down(struct node *node, raft_node_id peer)
+{
+    struct node_clock *self = node->clock;
+    mutex_lock(&self->lock);
+    clocks_forget(&self->clocks, peer);
+    mutex_unlock(&self->lock);
+    self->is_connected[peer] = false;
+}
+
+enum err node_clock_frame(struct node *node, raft_node_id from, struct bytes body)
+{
+    struct node_clock *self = node->clock;
+    const struct clocks_reading now = read_machine();
+    uint8_t response[CLOCKS_MESSAGE_BYTES];
+    bool responds = false;
+    mutex_lock(&self->lock);
+    const enum err err = clocks_receive(&self->clocks, now, from, body, response, &responds);
+    mutex_unlock(&self->lock);
+    if (err == ERR_OK && responds) {
+        (void)peers_send(node->peers, from, PEERS_LOG, PEERS_FRAME_CLOCK,
+                         bytes_of(response, sizeof(response))); /* the peer asks again */
+    } else if (err == ERR_OK) {
+        update_clocks(self, now);
+    }
+    return err;
+}
+
+clk_ms node_clock_entry_ms(const struct node *node)
+{
+    const struct clocks *clocks = &node->clock->clocks;
+    return node_clock_is_usable(node) ? clocks_cluster_ms(clocks, clk_uptime_us()) : 0;
+}
+
+clk_ms node_clock_lead_ms(void *context, raft_group_id group, clk_ms last_ms)
+{
+    struct node_clock *self = ((struct node *)context)->clock;
+    const clk_ms now_ms = clocks_cluster_ms(&self->clocks, clk_uptime_us());
+    const clk_ms lead_ms = clocks_lead_needed(&self->clocks, group, (int64_t)(last_ms - now_ms));
+    if (lead_ms != clocks_lead_ms(&self->clocks, group)) {
+        log_event(LOG_CLOCK_GROUP_AHEAD, "group=%u lead_ms=%llu", group,
+                  (unsigned long long)lead_ms);
+        set_lead(self, group, lead_ms);
+    }
+    return lead_ms;
+}
+
+void node_clock_group_closed(struct node *node, raft_group_id group)
+{
+    if (clocks_lead_ms(&node->clock->clocks, group) > 0) {
+        set_lead(node->clock, group, 0);
+    }
+}
+
+/* ---- for any thread -------------------------------------------------------------------------- */
+
+static clk_ms lead_of_group(const struct node *node, raft_group_id group)
+{
+    struct node_clock *self = node->clock;
+    if (!atomic_load(&self->has_leads)) {
+        return 0;
+    }
+    mutex_lock(&self->lock);
+    const clk_ms lead_ms = clocks_lead_ms(&self->clocks, group);
+    mutex_unlock(&self->lock);
+    return lead_ms;
+}
+
+bool node_clock_is_usable(const struct node *node)
+{
+    return atomic_load(&node->clock->is_usable);
+}
+
+clk_ms node_clock_now_ms(const struct node *node, raft_group_id group)
+{
+    return clk_cluster_ms() + lead_of_group(node, group);
+}
+
+int64_t node_clock_offset_ms(const struct node *node, raft_group_id group)
+{
+    return clk_cluster_offset_ms() - (int64_t)lead_of_group(node, group);
+}
+
+struct node_skew node_clock_skew(const struct node *node, raft_node_id id)
+{
+    struct node_clock *self = node->clock;
+    struct node_skew skew = {0};
+    mutex_lock(&self->lock);
+    skew.is_known = id < CLOCKS_NODES && clocks_skew_ms(&self->clocks, id, &skew.ms);
+    if (skew.is_known) {
+        skew.is_reported = self->skews[id].is_reported;
+        skew.since_ms = self->skews[id].since_ms;
+    }
+    mutex_unlock(&self->lock);
+    return skew;
+}
