@@ -27,6 +27,9 @@ function ofMember(member, source, own) {
   const why = word === 'unseen' ? 'The leader does not hear it.' : `${source.data.node.name} has no connection with it.`;
   if (tone !== 'ok') return [tone === 'bad' && say('bad', `${name} is ${word}`, member.refused ?? why, since)];
   return [
+    member.clock_skewed_since && say('warn',
+      `The clock of ${name} is ${duration(Math.abs(member.clock_skew_ms) + 500)} ${member.clock_skew_ms > 0 ? 'ahead' : 'behind'}`,
+      'The cluster ignores this clock. Check the time synchronization on that machine.', member.clock_skewed_since),
     member.lag > 0 && say('warn', `${name} lags`, `It is up to ${count(member.lag)} entries behind.`),
     member.incomplete_replicas > 0 && say('warn', `${name} may lack messages`, `Of ${plural(member.incomplete_replicas, 'data group')}.`),
     ...(own ? ofOwnStatus(name, own) : []),

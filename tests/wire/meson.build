@@ -26,6 +26,8 @@ test('wire_kv', python, args: [files('kv_test.py')], env: wire_env, depends: flo
 test('wire_consul_npm', python, args: [files('npm_test.py'), meson.current_build_dir() / 'clients'], env: wire_env,
   depends: flotilla_exe, suite: 'wire', protocol: 'exitcode', timeout: 300)
 # Bad input and faults.
+test('wire_clocks', python, args: [files('clocks_test.py'), flotilla_exe, wall_clock_lib], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 900, priority: 1)
 test('wire_server', python, args: [files('server_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 400, priority: 1)
 test('wire_zookeeper_door', python, args: [files('zookeeper_door_test.py'), flotilla_exe], env: wire_env, suite: 'wire',

@@ -209,6 +209,8 @@ void cli_name_cell(struct grid *grid, const json_t *member);
 void cli_state_cell(struct grid *grid, const json_t *member, bool led, bool answers);
 /* Lines that say why others do not talk to the node with this status, or it not to them. */
 enum err cli_add_refused(const json_t *status, struct buf *to);
+/* A line for each wrong wall clock that a status names. */
+ERR_CHECKED enum err cli_add_clocks(const json_t *status, struct buf *to);
 /* What the level of the cluster waits for, if it is not at the highest. level: of a status. */
 enum err cli_add_level(const json_t *level, struct buf *to);
 /* Whether the node with this status was removed while it ran: it hears no more of the cluster. */

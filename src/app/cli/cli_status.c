@@ -586,6 +586,7 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     if (err == ERR_OK) {
         err = add_logs(rows, &text);
     }
+    err = err == ERR_OK ? cli_add_clocks(first, &text) : err;
     err = err == ERR_OK ? cli_rules_add_unwell(rows, &text) : err;
     err = err == ERR_OK && is_led(first) ? cli_fleet_add_unwell(&work->client, &text) : err;
     for (size_t i = 0; err == ERR_OK && i < sizeof(LISTED_DOORS) / sizeof(LISTED_DOORS[0]); i++) {

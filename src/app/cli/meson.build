@@ -73,6 +73,7 @@ app_sources += files(
   'cli_site.c',
   'cli_snapshot.c',
   'cli_status.c',
+  'cli_status_clocks.c',
   'cli_table.c',
   'cli_top.c',
   'cli_topics.c',

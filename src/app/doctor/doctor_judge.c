@@ -98,7 +98,7 @@ static void judge_skew(struct judging *j)
         if (member->has_skew && by >= SKEW_WARN_MS) {
             apart++;
             find(j, by >= SKEW_FAIL_MS ? DOCTOR_FAIL : DOCTOR_WARN, "clock_skew",
-                 "that of %s is %.1f s %s this one: times of log lines, jobs and tokens differ",
+                 "the clock of %s is %.1f s %s this one: applications see different times",
                  member->name, (double)by / 1000, member->skew_ms > 0 ? "ahead of" : "behind");
             advise(j, "have all machines follow the same time servers");
         }

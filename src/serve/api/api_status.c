@@ -5,6 +5,7 @@
 #include "api/api_publishes.h"
 #include "jobs/jobs.h"
 #include "logs/logs.h"
+#include "node/node_clock.h"
 #include "payloads/payloads.h"
 #include "process/process.h"
 #include "rules/rules.h"
@@ -43,6 +44,35 @@ static void write_peer(struct json_out *out, const struct node_status *status,
     }
 }
 
+static void write_date(struct json_out *out, const char *key, clk_ms date_ms)
+{
+    char date[25];
+    text_utc(date_ms, date);
+    json_out_field_str(out, key, date);
+}
+
+static void write_clock_skew(struct json_out *out, struct node_skew skew)
+{
+    if (skew.is_known) {
+        json_out_key(out, "clock_skew_ms");
+        json_out_i64(out, skew.ms);
+    }
+    if (skew.is_reported) {
+        write_date(out, "clock_skewed_since", skew.since_ms);
+    }
+}
+
+static void write_clock(struct json_out *out, const struct node *node)
+{
+    json_out_key(out, "clock");
+    json_out_object(out);
+    write_date(out, "wall_time", clk_wall_ms());
+    json_out_key(out, "offset_ms");
+    json_out_i64(out, clk_cluster_offset_ms());
+    json_out_field_bool(out, "usable", node_clock_is_usable(node));
+    json_out_object_end(out);
+}
+
 static enum err write_member_row(void *context, const struct member *member)
 {
     const struct status_rows *rows = context;
@@ -51,6 +81,7 @@ static enum err write_member_row(void *context, const struct member *member)
     api_write_member(rows->out, member, status);
     json_out_field_u64(rows->out, "incomplete_replicas",
                        payloads_incomplete(rows->node, member->node));
+    write_clock_skew(rows->out, node_clock_skew(rows->node, member->node));
     if (peer != NULL) {
         write_peer(rows->out, status, peer);
     }
@@ -352,6 +383,7 @@ static enum err render_status(struct api_read *read, struct json_out *out,
     api_write_level(out, web->node, status);
     json_out_object_end(out);
     enum err err = api_write_group_summary(out, snapshot->txn);
+    write_clock(out, web->node);
     write_scrub(&rows);
     write_jobs(&rows);
     write_room(&rows);
