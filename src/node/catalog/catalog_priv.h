@@ -4,6 +4,7 @@
  *   catalog_instance.c  an instance or a check of a node, made of its source and the soft map
  *   catalog_eureka.c    which number an instance of Eureka has as its node
  *   catalog_znode.c     znodes become sources
+ *   instance_access.c   whether a token may change such a znode
  *   catalog_place.c     where instances are, and how many
  *   catalog_read.c      reads
  *   catalog_healthy.c   the instances that callers may be sent to

@@ -11,6 +11,7 @@
 #include "level/level.h"
 #include "machine/machine.h"
 #include "tree/tree.h"
+#include "web/web_instances.h"
 
 enum {
     PATHS_MAX = 5000, /* looked at for one answer */
@@ -223,6 +224,9 @@ void api_znodes(const struct web_ask *ask)
 {
     if (ask->http->method != HTTP1_METHOD_PUT) {
         list_paths(ask);
+        return;
+    }
+    if (web_refuse_instances_below(ask, BYTES_LITERAL("/"))) {
         return;
     }
     uint32_t count = count_rows(ask->http->body);
