@@ -48,6 +48,7 @@ static const struct flag FLAGS_RELEASE[] = {
      offsetof(struct cli_zk_options, auth.text)},                                                  \
     {"auth-file", FLAG_TEXT, "FILE", "the same: a line USER:PASSWORD (default"                     \
      " FLOTILLA_ZOOKEEPER_AUTH)", offsetof(struct cli_zk_options, auth.file)},                     \
+    CLI_FLAG_TOKEN_OF(cli_zk_options),                                                             \
     {"timeout", FLAG_SECONDS, "SECONDS", "wait at most so long (default 15)",                       \
      offsetof(struct cli_zk_options, timeout_s)}
 #define FLAG_ZK_JSON {"json", FLAG_SWITCH, NULL, "print JSON", offsetof(struct cli_zk_options, json)}

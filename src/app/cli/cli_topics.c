@@ -82,7 +82,7 @@ static void write_environment(struct writer *w)
         {"FLOTILLA_TLS_KEY", "and one with its key"},
         {"FLOTILLA_NATS", "flotilla queue: the URL of a server (default: the port of that node)"},
         {"FLOTILLA_ZOOKEEPER", "flotilla zk: HOST:PORT,... (default 127.0.0.1:2181)"},
-        {"FLOTILLA_ZOOKEEPER_AUTH", "USER:PASSWORD there; with tokens any:SECRET"},
+        {"FLOTILLA_ZOOKEEPER_AUTH", "flotilla zk: USER:PASSWORD, for the access lists of znodes"},
         {"FLOTILLA_EUREKA_AUTH", "flotilla import eureka: USER:PASSWORD there"},
         {"FLOTILLA_NATS_AUTH", "flotilla import nats: USER:PASSWORD there, or a token"},
         {"CONSUL_HTTP_TOKEN", "flotilla import consul: the token there"},

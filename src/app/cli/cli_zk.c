@@ -119,11 +119,25 @@ int cli_zk_auth_read(const struct cli_call *call, struct cli_zk_auth *auth, cons
     return CLIENT_OK;
 }
 
+/* ZooKeeper's protocol has no place for a token: it is sent as a password (docs/access.md). */
+static int read_token(struct cli_zk *zk, const char **ret_token)
+{
+    const char *file = zk->options.token_file;
+    int code = file != NULL ? client_token_file(&zk->work.client, file) : CLIENT_OK;
+    buf_init(&zk->token, AUTH_BYTES_MAX);
+    if (code == CLIENT_OK && client_token()[0] != '\0' &&
+        buf_printf(&zk->token, "any:%s%c", client_token(), 0) == ERR_OK) {
+        *ret_token = (const char *)zk->token.data;
+    }
+    return code;
+}
+
 static int connect_to(struct cli_zk *zk)
 {
     struct err_note note = {{0}};
     struct keeper_cfg cfg = {.patience = CLK_S(zk->options.timeout_s)};
     int code = cli_zk_auth_read(zk->work.call, &zk->options.auth, &cfg.auth);
+    code = code == CLIENT_OK ? read_token(zk, &cfg.token) : code;
     if (code != CLIENT_OK) {
         return code;
     }
@@ -168,6 +182,7 @@ int cli_zk_end(struct cli_zk *zk, int code)
 {
     keeper_close(zk->keeper);
     buf_done(&zk->options.auth.secret);
+    buf_done(&zk->token);
     if (zk->stop_fd >= 0) {
         (void)close(zk->stop_fd);
     }

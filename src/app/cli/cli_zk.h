@@ -23,6 +23,7 @@ int cli_zk_auth_read(const struct cli_call *call, struct cli_zk_auth *auth, cons
 struct cli_zk_options {
     const char *servers;
     struct cli_zk_auth auth;
+    const char *token_file;
     const char *acl;
     uint64_t timeout_s;
     uint64_t version; /* CLI_ZK_ANY_VERSION: any */
@@ -63,6 +64,7 @@ struct cli_zk {
     struct cli_zk_options options;
     struct keeper *keeper;
     struct bytes path; /* the first word */
+    struct buf token;  /* "any:SECRET", terminated */
     int stop_fd;       /* SIGINT and SIGTERM, of commands that stay; else -1 */
 };
 

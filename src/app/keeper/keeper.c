@@ -91,13 +91,13 @@ static enum err greet(struct keeper *k, clk_ns deadline)
     return err;
 }
 
-static enum err prove(struct keeper *k, struct err_note *note)
+static enum err prove_one(struct keeper *k, const char *auth, struct err_note *note)
 {
-    if (k->cfg.auth == NULL) {
+    if (auth == NULL) {
         return ERR_OK;
     }
     const struct jute_request request = {
-        .op = JUTE_AUTH, .path = BYTES_LITERAL("digest"), .data = bytes_of_str(k->cfg.auth)};
+        .op = JUTE_AUTH, .path = BYTES_LITERAL("digest"), .data = bytes_of_str(auth)};
     struct writer w = writer_of(dialer_out(k->dialer));
     struct jute_answer answer;
     jute_write_request(&w, JUTE_XID_AUTH, &request);
@@ -105,6 +105,13 @@ static enum err prove(struct keeper *k, struct err_note *note)
     return err == ERR_OK && answer.error != JUTE_OK
                ? err_note_set(note, ERR_DENIED, "%s", keeper_error_text(answer.error))
                : err;
+}
+
+/* A node uses the last password that is a token's secret, so a token in `auth` takes precedence. */
+static enum err prove(struct keeper *k, struct err_note *note)
+{
+    enum err err = prove_one(k, k->cfg.token, note);
+    return err == ERR_OK ? prove_one(k, k->cfg.auth, note) : err;
 }
 
 static enum err attempt(struct keeper *k, clk_ns deadline, struct err_note *note)

@@ -32,8 +32,9 @@ ERR_CHECKED enum err keeper_servers_parse(const char *text, struct keeper_server
 
 struct keeper_cfg {
     struct keeper_servers servers;
-    const char *auth; /* "USER:PASSWORD" of the scheme digest; NULL: nobody; borrowed for ever */
-    clk_ns patience;  /* for a connection, and for an answer */
+    const char *auth;  /* "USER:PASSWORD" of the scheme digest; NULL: nobody; borrowed for ever */
+    const char *token; /* the same, with a token's secret as the password */
+    clk_ns patience;   /* for a connection, and for an answer */
 };
 
 struct keeper;

@@ -11,7 +11,8 @@ static const struct {
     {JUTE_UNIMPLEMENTED, "the server does not support it"},
     {JUTE_BAD_ARGUMENTS, "the path or another argument is not valid"},
     {JUTE_NO_NODE, "there is no such node"},
-    {JUTE_NO_AUTH, "the access list does not allow it (--auth USER:PASSWORD, or any:TOKEN)"},
+    {JUTE_NO_AUTH, "the access list does not allow it, or the token does not (FLOTILLA_TOKEN or "
+                   "--token-file FILE; --auth USER:PASSWORD, or any:TOKEN)"},
     {JUTE_BAD_VERSION, "it has another version"},
     {JUTE_NO_CHILDREN_FOR_EPHEMERALS, "the parent is ephemeral and can have no children"},
     {JUTE_NODE_EXISTS, "it exists already"},
