@@ -504,7 +504,7 @@ def what_root_makes_for_the_owner_is_the_owners():
         elsewhere.mkdir(mode=0o755)
         (node.directory / "snapshots").symlink_to(elsewhere)
         restore = ["snapshot", "restore", backup, "--data", node.directory, "--id", "1"]
-        refused_command(restore, "may not do this", code=1)
+        refused_command(restore, "Permission denied", code=1)
         check(not list(elsewhere.iterdir()), "it was led elsewhere")
         (node.directory / "snapshots").unlink()
         command_works(*restore)
