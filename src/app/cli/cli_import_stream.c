@@ -192,7 +192,7 @@ static enum err copy_skip(const struct copying *self, uint64_t last, struct err_
 }
 
 /* Whether the source's stream is younger than our first message, and shares none with us. A message
- * that is older than the copy still has the source's time, so no clock difference can cause this. */
+ * that is older than the copy still has the source's time, so clock skew cannot cause this. */
 static bool copy_predates_source(const struct copying *self, const json_t *there,
                                  const json_t *here)
 {
