@@ -123,7 +123,7 @@ void gw_exchange_admit(struct gw_exchange *ex)
         break;
     case GW_WAITS:
         ex->phase = GW_QUEUED;
-        ex->long_lived_seen = ex->service->long_lived;
+        gw_long_lived_note_wait(ex);
         ex->progress = loop_now(ex->edge->loop);
         gw_downstream_wake(ex->downstream);
         break;

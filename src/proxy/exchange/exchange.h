@@ -103,6 +103,7 @@ struct gw_exchange {
     uint8_t attempts;      /* so far */
     uint8_t retries_taken; /* of the service's budget */
     uint8_t knocks;        /* connections that instances of a deployed service have refused */
+    uint8_t stalls;        /* GW_QUEUED: wait periods in a row in which the service did nothing */
     uint8_t interim;       /* 1xx heads so far */
     uint8_t elsewhere;     /* this attempt goes to the other address, of this family; 0: no */
     bool retries_spent;    /* another attempt was due, and none was left */

@@ -15,7 +15,8 @@
 #define STRICT_GRACE CLK_S(1)
 
 enum {
-    BURST_GROWTH_MIN = 16 /* more open responses per wait period; less is ordinary fluctuation */
+    BURST_GROWTH_MIN = 16, /* more open responses per wait period; less is ordinary fluctuation */
+    BURST_STALLS_MAX = 10
 };
 
 bool gw_is_event_stream(const struct http1_head *head, const uint8_t *data)
@@ -64,11 +65,26 @@ void gw_long_lived_begin(struct gw_exchange *ex)
     gw_service_release(ex);
 }
 
+void gw_long_lived_note_wait(struct gw_exchange *ex)
+{
+    struct gw_service *service = ex->service;
+    uint32_t queued = service->bulkhead.queued;
+    if (queued == 1 || queued > service->queue_peak) {
+        service->queue_peak = queued;
+    }
+    ex->long_lived_seen = service->long_lived;
+}
+
 bool gw_long_lived_extend_wait(struct gw_exchange *ex)
 {
     const struct gw_service *service = ex->service;
-    if (!service->has_default_limits ||
-        service->long_lived < ex->long_lived_seen + BURST_GROWTH_MIN) {
+    if (!service->has_default_limits) {
+        return false;
+    }
+    if (service->long_lived >= ex->long_lived_seen + BURST_GROWTH_MIN) {
+        ex->stalls = 0;
+    } else if (service->completed_at > ex->progress || ++ex->stalls >= BURST_STALLS_MAX ||
+               ex->stalls >= service->queue_peak / LIMIT_CFG_DEFAULT.queue) {
         return false;
     }
     ex->long_lived_seen = service->long_lived;

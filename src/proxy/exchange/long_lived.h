@@ -20,8 +20,11 @@ clk_ns gw_idle_timeout(const struct gw_exchange *ex);
 clk_ns gw_long_lived_due(const struct gw_exchange *ex);
 /* Gives up the request's place in the limits of its service, its instance and the pool. Once. */
 void gw_long_lived_begin(struct gw_exchange *ex);
-/* A queued request has waited for the service's `wait`. True: the requests ahead of it are turning
- * into long-lived responses, as when all clients reconnect at once, so it waits another period. */
+/* The request has joined its service's queue. */
+void gw_long_lived_note_wait(struct gw_exchange *ex);
+/* A queued request has waited for the service's `wait`. True: it waits another period, because many
+ * clients seem to be connecting at once. Either the requests ahead of it are turning into
+ * long-lived responses, or the queue is very long and the burst has stalled the instances. */
 bool gw_long_lived_extend_wait(struct gw_exchange *ex);
 
 #endif

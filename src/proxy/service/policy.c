@@ -167,11 +167,13 @@ void gw_service_step_out(struct gw_exchange *ex)
     breaker_leave(&ex->judge->breaker.own, &ex->service_pass);
     if (ex->entered) {
         ex->entered = false;
+        service->completed_at = now_of(ex);
         bulkhead_leave(&service->bulkhead);
         gw_service_wake(service);
     } else if (ex->long_lived) {
         ex->long_lived = false;
         service->long_lived--;
+        service->completed_at = now_of(ex);
     } else if (ex->phase == GW_QUEUED) {
         ex->phase = GW_ROUTING;
         bulkhead_give_up(&service->bulkhead, &ex->wait);

@@ -31,6 +31,8 @@ struct gw_service {
     struct limit_cfg limits;               /* this edge's part of the policy's */
     bool has_default_limits;               /* the policy changes none of them */
     uint32_t long_lived;                   /* open responses that have left the bulkhead */
+    uint32_t queue_peak;                   /* since the queue was last empty */
+    clk_ns completed_at;                   /* when a request that had entered last ended */
     struct gw_breaker breaker;
     struct retry_budget budget;
     struct bulkhead bulkhead;

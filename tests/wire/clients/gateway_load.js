@@ -15,6 +15,8 @@ const tally = values => values.reduce((all, value) => ({ ...all, [value]: (all[v
 const open = []; // responses of the instance that stay open
 let resumeUploads;
 const uploadsResume = new Promise(resolve => { resumeUploads = resolve; });
+// An instance that is hit by a burst can stall for longer than the gateway's `wait` of 1 s.
+let firstResponses;
 const HEADS = {
   '/events': { 'Content-Type': 'text/event-stream' },
   '/chunked': { 'Content-Type': 'application/json' },
@@ -22,13 +24,15 @@ const HEADS = {
 };
 const instance = http.createServer({ requestTimeout: 0 }, async (request, response) => {
   if (request.url in HEADS) {
+    await firstResponses;
     open.push(response);
     response.writeHead(200, HEADS[request.url]).write('first');
     return;
   }
   if (request.url === '/stalled') await uploadsResume;
   request.resume().on('end', () => response.end('ok'));
-}).on('upgrade', (request, socket) => {
+}).on('upgrade', async (request, socket) => {
+  await firstResponses;
   open.push(socket.on('error', () => {}));
   socket.write('HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
 });
@@ -67,6 +71,7 @@ async function checkLongLived(start, ordinary) {
 const PATHS = Object.keys(HEADS);
 const SCENARIOS = {
   long_lived_http1() {
+    firstResponses = once(instance, 'request').then(() => new Promise(resolve => setTimeout(resolve, 2000)));
     const upgrade = { Connection: 'Upgrade', Upgrade: 'websocket' };
     return checkLongLived(i => (i % 4 === 3 ? overHttp1('/', upgrade) : overHttp1(PATHS[i % 4])), () => overHttp1('/'));
   },
