@@ -20,6 +20,7 @@ import threading
 from typing import Any, Callable, Iterator, Sequence
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+import released  # noqa: E402
 import rig  # noqa: E402
 from nameserver import NameServer  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -67,7 +68,7 @@ class Machine(rig.Node):
         return f"[{self.host}]:8300" if ":" in self.host else f"{self.host}:8300"
 
     def arguments(self) -> list[str]:
-        return [str(word) for word in (PROGRAM, *self.words)]
+        return [str(word) for word in (self.program, *self.words)]
 
     def launch(self, *words: object) -> None:
         """Without words: as the last time."""
@@ -159,6 +160,16 @@ def nodes_move_and_swap_without_any_change_of_settings() -> None:
         heals(nodes)
 
 
+def running_nodes_reconnect_after_their_addresses_have_changed() -> None:
+    with machines(3) as nodes:
+        found(nodes, NAMED)
+        for node in nodes:
+            node.place(f"10.0.0.1{node.number}")
+        for node in nodes:
+            wait_until(f"{node.name} accepts writes", lambda n=node: n.put("k", "v", timeout_s=2), LIMIT_S)
+        check(all(node.stop() == 0 for node in nodes), "all stop cleanly")
+
+
 def a_member_starts_while_no_name_resolves() -> None:
     with machines(3) as nodes:
         found(nodes, NAMED)
@@ -202,6 +213,22 @@ def another_cluster_at_an_old_address_is_left_alone() -> None:
         nodes[0].launch()
         heals(nodes)
         check(len(stranger.members()) == 1, f"the other cluster has no new members: {stranger.members()}")
+
+
+def a_released_leader_learns_the_address_of_a_node_that_it_rejects() -> str | None:
+    """The released node has a lower id than node 3, and there is no leader when the other two start."""
+    program = released.program(released.SECOND)
+    if program is None:
+        return "the released version is not in this repository's history"
+    with machines(3) as nodes:
+        nodes[1].program = program
+        for node in nodes:
+            node.server("--id", str(node.number), "--peers", NUMBERED, "--election-priority",
+                        "100" if node is nodes[1] else "0")
+        heals(nodes)
+        restart_at(nodes[::2], ["10.0.0.3", "10.0.0.1"])
+        heals(nodes)
+    return None
 
 
 def consul_servers_and_agents_follow_retry_join() -> None:
@@ -334,10 +361,12 @@ def every_address_of_a_name_is_tried() -> None:
         pages.shutdown()
 
 
-CASES: list[Callable[[], None]] = [
+CASES: list[Callable[[], str | None]] = [
     named_peers_heal_after_every_address_has_changed, nodes_move_and_swap_without_any_change_of_settings,
+    running_nodes_reconnect_after_their_addresses_have_changed,
     a_member_starts_while_no_name_resolves, names_that_resolve_later_and_to_several_addresses_are_found,
     another_cluster_at_an_old_address_is_left_alone, consul_servers_and_agents_follow_retry_join,
+    a_released_leader_learns_the_address_of_a_node_that_it_rejects,
     nats_servers_follow_their_routes, zookeeper_servers_follow_their_names, every_address_of_a_name_is_tried]
 
 

@@ -49,6 +49,9 @@ test('wire_gateway_load', python, args: [files('gateway_load_test.py'), flotilla
 # Instances that are known by host names.
 test('wire_names', python, args: [files('names_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+# Members whose addresses change; names with several addresses.
+test('wire_addresses', python, args: [files('addresses_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 1500, priority: 1)
 # A running node is replaced by another process.
 test('wire_isolation', python, args: [files('isolation_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 600)

@@ -7,6 +7,7 @@
 #include "log/log.h"
 #include "mem/mem.h"
 #include "names/names.h"
+#include "names/reach.h"
 #include "node/node_book.h"
 #include "text/text.h"
 
@@ -47,18 +48,6 @@ uint32_t config_member_id(const char *data)
 
 /* ---- this machine ---------------------------------------------------------------------------- */
 
-static bool is_local_address(const struct net_addr *addr)
-{
-    const struct net_addr any_port = net_addr_with_port(addr, 0);
-    struct err_note unused = {{0}};
-    int fd = -1;
-    if (addr->len == 0 || net_udp_bind(&any_port, &fd, &unused) != ERR_OK) {
-        return false;
-    }
-    (void)close(fd);
-    return true;
-}
-
 static bool is_private_address(const struct net_addr *addr)
 {
     struct net_prefixes networks;
@@ -87,7 +76,7 @@ enum err config_local_address(const char *host, uint16_t port, struct net_addr *
     for (size_t i = 0; i < count; i++) {
         bool is_better =
             best == NULL || (net_addr_is_loopback(best) && !net_addr_is_loopback(&addrs[i]));
-        best = is_better && is_local_address(&addrs[i]) ? &addrs[i] : best;
+        best = is_better && reach_is_local(&addrs[i]) ? &addrs[i] : best;
     }
     if (best == NULL) {
         return err_note_set(note, ERR_NOT_FOUND, "%s resolves to %s, which is not on this machine",
@@ -137,7 +126,7 @@ static bool route_to_others(const char *others, struct net_addr *ret_addr)
         err = text_parse_host_port(one, host, sizeof(host), &port);
         err = err == ERR_OK ? names_resolve(host, port, addrs, &count, &unused) : err;
         for (size_t i = 0; err == ERR_OK && i < count; i++) {
-            if (!is_local_address(&addrs[i]) && net_addr_toward(&addrs[i], ret_addr) == ERR_OK) {
+            if (!reach_is_local(&addrs[i]) && net_addr_toward(&addrs[i], ret_addr) == ERR_OK) {
                 return true;
             }
         }
@@ -171,7 +160,7 @@ bool config_member_address(const char *data, const char *others, uint16_t port,
             former = addr;
         }
     }
-    bool has_former = is_local_address(&former);
+    bool has_former = reach_is_local(&former);
     bool found = id != 0 && !(has_former && !net_addr_is_loopback(&former)) &&
                  route_to_others(others, &addr) && may_replace(&former, &addr);
     if (!found && id != 0) {
@@ -331,7 +320,7 @@ enum err config_settle_self(struct config *config, char own[NODE_HOST_PORT_MAX],
                                 "--%s: %s: give this machine's name or address", flag, why.text);
         }
     } else if (text == NULL || config->peer_everywhere ||
-               net_addr_parse(bytes_of_str(text), &addr) != ERR_OK || is_local_address(&addr) ||
+               net_addr_parse(bytes_of_str(text), &addr) != ERR_OK || reach_is_local(&addr) ||
                !replace_address(config, text, net_addr_port(&addr), &addr)) {
         return ERR_OK;
     }

@@ -81,8 +81,10 @@ static enum err plan_own_peer(struct node_cfg *cfg, struct err_note *note)
         }
         char host[NODE_HOST_PORT_MAX];
         uint16_t port = 0;
+        if (config_split_name(cfg->peers[i].peer_addr, host, &port)) {
+            return ERR_OK;
+        }
         if (strcmp(cfg->peers[i].peer_addr, cfg->peer_addr) == 0 ||
-            config_split_name(cfg->peers[i].peer_addr, host, &port) ||
             config_member_id(cfg->data_dir) == cfg->id) {
             memcpy(cfg->peers[i].peer_addr, cfg->peer_addr, sizeof(cfg->peer_addr));
             return ERR_OK;

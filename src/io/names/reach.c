@@ -72,6 +72,18 @@ static size_t first_reachable(const struct reach *reach, clk_ns timeout)
     return index;
 }
 
+bool reach_is_local(const struct net_addr *addr)
+{
+    const struct net_addr any_port = net_addr_with_port(addr, 0);
+    struct err_note unused = {{0}};
+    int fd = -1;
+    if (addr->len == 0 || net_udp_bind(&any_port, &fd, &unused) != ERR_OK) {
+        return false;
+    }
+    (void)close(fd);
+    return true;
+}
+
 enum err reach_find(const char *host, uint16_t port, clk_ns timeout, struct reach *ret_reach,
                     struct err_note *note)
 {

@@ -1,6 +1,6 @@
 /* Chooses a reachable address of a host, for blocking clients such as the command line.
  *
- * Place: io, over net/net.h. Never on a thread that runs a loop. */
+ * Place: io, over net/net.h. reach_find must not be called on a thread that runs a loop. */
 #ifndef NAMES_REACH_H
 #define NAMES_REACH_H
 
@@ -21,5 +21,8 @@ struct reach {
  * error when none accepts. */
 ERR_CHECKED enum err reach_find(const char *host, uint16_t port, clk_ns timeout,
                                 struct reach *ret_reach, struct err_note *note);
+
+/* Whether this machine has the address; 0.0.0.0 and :: count. Does not block. */
+bool reach_is_local(const struct net_addr *addr);
 
 #endif

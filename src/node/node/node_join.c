@@ -164,6 +164,13 @@ enum err node_join(struct node *node, struct identity_want *want, uint64_t *ret_
     return ERR_OK;
 }
 
+void node_tell_address_again(struct node *node)
+{
+    const struct identity_want same = {.new_storage_id = node->identity.storage_id};
+    const struct peers_join_ask ask = ask_of(node, &same);
+    peers_tell_address(node->peers, &ask);
+}
+
 /* A JOIN names no cluster, and another cluster may have taken over the address: so look first. */
 static enum err tell_member(const struct node *node, const struct net_addr *addr,
                             struct err_note *note)
@@ -205,7 +212,7 @@ void node_tell_address(struct node *node, const struct node_peers *known)
     struct err_note note = {{0}};
     clk_ns until = loop_clock() + MOVED_PATIENCE;
     enum err err = node->identity.format >= LEVEL_THIRD ? ERR_OK : ERR_TIMEOUT;
-    for (uint32_t i = 0; err != ERR_OK && loop_clock() < until; i++) {
+    for (uint32_t i = 0; err != ERR_OK && (i < count || loop_clock() < until); i++) {
         (void)poll(NULL, 0, i > 0 && i % count == 0 ? JOIN_PAUSE_MS : 0);
         err = tell_member(node, &addrs[i % count], &note);
     }

@@ -30,6 +30,7 @@
 
 #define BOOK_EVERY  CLK_S(1)
 #define AWAIT_QUIET CLK_S(5)
+#define TELL_EVERY  CLK_S(3)
 
 enum {
     FILE_BYTES_MAX = 16 * 1024
@@ -44,6 +45,7 @@ struct node_peers_file {
     struct buf text;         /* the job's */
     struct buf book;         /* what the others are told */
     clk_ns book_at;
+    clk_ns tell_at;  /* 0: not set */
     clk_ns await_at; /* when it is said who is missing; 0: not set, CLK_NEVER: no more */
     struct err_note note;
     enum err err;
@@ -401,6 +403,23 @@ static void encode_book(struct node *node)
     encode(current.list, current.count, &file->book);
 }
 
+/* An older leader that rejects this node's dial learns its address only from the member table. */
+static void tell_while_moved(struct node *node, clk_ns now)
+{
+    struct node_peers_file *file = node->peers_file;
+    file->tell_at = file->tell_at == 0 ? now + TELL_EVERY : file->tell_at;
+    if (now < file->tell_at || node_level(node) >= LEVEL_THIRD) {
+        return;
+    }
+    file->tell_at = now + TELL_EVERY;
+    for (uint32_t i = 0; i < file->peers.count; i++) {
+        const struct node_peer_cfg *row = &file->peers.list[i];
+        if (row->id == node->cfg.id && strcmp(row->peer_addr, node->cfg.peer_addr) != 0) {
+            node_tell_address_again(node);
+        }
+    }
+}
+
 void node_peers_turn(struct node *node, clk_ns now)
 {
     struct node_peers_file *file = node->peers_file;
@@ -409,6 +428,7 @@ void node_peers_turn(struct node *node, clk_ns now)
         return;
     }
     file->book_at = now + BOOK_EVERY;
+    tell_while_moved(node, now);
     encode_book(node);
     raft_node_id ids[RAFT_PEERS_MAX];
     uint32_t count = peers_list(node->peers, ids);

@@ -565,6 +565,8 @@ void node_peers_free(struct node *node);
 
 /* A start on a directory that belongs to a cluster. known: who is where, as the table said last. */
 void node_tell_address(struct node *node, const struct node_peers *known);
+/* The same while the node runs, on the core thread; does not block. */
+void node_tell_address_again(struct node *node);
 
 /* node_commit.c */
 /* What the file says, index 0 for nothing; before the threads. */

@@ -128,6 +128,11 @@ struct peers *peers_alloc(struct loop *loop, const struct peers_cfg *cfg)
     return peers;
 }
 
+static void peers_on_accept(struct tcp_listener *listener, int fd)
+{
+    peers_accept(CONTAINER_OF(listener, struct peers, listener), listener, fd);
+}
+
 enum err peers_new(struct loop *loop, const struct peers_cfg *cfg, const struct peers_env *env,
                    struct peers **ret_peers, struct err_note *note)
 {
@@ -225,7 +230,7 @@ struct net_addr peers_listen_addr(const struct peers *peers)
 void peers_maybe_closed(struct peers *peers)
 {
     if (!peers->closing || !peers->listener_closed || !list_empty(&peers->conns) ||
-        peers->names != NULL || peers->close_reported) {
+        peers->names != NULL || peers->moved_count > 0 || peers->close_reported) {
         return;
     }
     peers->close_reported = true;
@@ -248,6 +253,7 @@ void peers_close(struct peers *peers, void (*on_closed)(void *self), void *self)
     loop_hook_remove(&peers->hook);
     loop_timer_cancel(peers->loop, &peers->tick);
     peers_search_stop(peers);
+    peers_move_end(peers);
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         for (int c = 0; c < PEERS_CHANNEL_COUNT; c++) {
             loop_timer_cancel(peers->loop, &peers->peers[i].links[c].redial);
@@ -264,6 +270,7 @@ void peers_free(struct peers *peers)
 {
     CHECK(peers == NULL || peers->close_reported);
     if (peers != NULL) {
+        peers_teller_free(peers->teller);
         tls_context_free(peers->tls);
     }
     mem_free(peers);

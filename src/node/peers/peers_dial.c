@@ -148,9 +148,8 @@ static void drop_oldest_stranger(struct peers *peers)
     CHECK_UNREACHABLE();
 }
 
-void peers_on_accept(struct tcp_listener *listener, int fd)
+void peers_accept(struct peers *peers, struct tcp_listener *listener, int fd)
 {
-    struct peers *peers = CONTAINER_OF(listener, struct peers, listener);
     if (peers->closing) {
         (void)close(fd);
         return;

@@ -267,6 +267,44 @@ void peers_join_ask(struct peers_conn *conn)
     peers_conn_flush(conn);
 }
 
+void peers_teller_free(struct peers_asker *teller)
+{
+    if (teller != NULL) {
+        buf_done(&teller->ask);
+        mem_free(teller->answer);
+        mem_free(teller->note);
+        mem_free(teller);
+    }
+}
+
+void peers_tell_address(struct peers *peers, const struct peers_join_ask *ask)
+{
+    const struct peers_peer *chosen = NULL;
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
+        const struct peers_peer *peer = &peers->peers[i];
+        if (peer->up && peer->verified && rnd_below(loop_rnd(peers->loop), ++count) == 0) {
+            chosen = peer;
+        }
+    }
+    if (chosen == NULL || (peers->teller != NULL && !peers->teller->ended)) {
+        return;
+    }
+    if (peers->teller == NULL) {
+        peers->teller = mem_alloc(sizeof(*peers->teller));
+        peers->teller->answer = mem_alloc(sizeof(*peers->teller->answer));
+        peers->teller->note = mem_alloc(sizeof(*peers->teller->note));
+        buf_init(&peers->teller->ask, PEERS_HELLO_BYTES_MAX);
+    }
+    buf_clear(&peers->teller->ask);
+    ask_encode(ask, &peers->teller->ask);
+    peers->teller->ended = false;
+    struct peers_conn *conn = peers_conn_new(peers);
+    conn->asker = peers->teller;
+    peers->stranger_count++;
+    peers_conn_dial(conn, &chosen->addr);
+}
+
 static void try_once(struct peers *peers, struct peers_asker *asker, const struct net_addr *addr)
 {
     struct peers_conn *conn = peers_conn_new(peers);

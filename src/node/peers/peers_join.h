@@ -80,6 +80,11 @@ struct peers_join_cfg {
 ERR_CHECKED enum err peers_join(const struct peers_join_cfg *cfg,
                                 struct peers_join_answer *ret_answer, struct err_note *note);
 
+/* A running member asks a connected peer to join once more, so that the member table gets its
+ * address. Does not block, and reports no result. Does nothing while the last request is pending,
+ * or when no peer is connected. */
+void peers_tell_address(struct peers *peers, const struct peers_join_ask *ask);
+
 /* What a member knows of its cluster. */
 struct peers_look {
     uint64_t cluster_id; /* 0: it is not founded yet */

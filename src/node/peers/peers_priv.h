@@ -67,6 +67,7 @@ enum peers_conn_state {
 };
 
 struct names;
+struct peers_moved;
 struct peers_peer;
 
 struct peers_link {
@@ -148,16 +149,19 @@ struct peers {
     uint32_t lanes;
     const volatile uint8_t *sides;
     struct tcp_listener listener;
+    struct peers_moved *moved; /* a second listener, or NULL */
+    uint32_t moved_count;      /* of those that are not closed yet */
     bool listener_closed;
     bool closing;
     bool close_reported;
     struct loop_hook hook;
     struct loop_timer tick;
     struct loop_timer search;
-    struct list seeds;       /* struct peers_seed */
-    struct names *names;     /* NULL: no name was looked up yet, or it is closed */
-    struct list conns;       /* all that are not freed */
-    struct tls_context *tls; /* NULL: the cluster has no secret */
+    struct peers_asker *teller; /* of peers_tell_address; owned, or NULL */
+    struct list seeds;          /* struct peers_seed */
+    struct names *names;        /* NULL: no name was looked up yet, or it is closed */
+    struct list conns;          /* all that are not freed */
+    struct tls_context *tls;    /* NULL: the cluster has no secret */
     uint32_t stranger_count;
     clk_ns log_window; /* of lines about strangers */
     uint32_t log_lines;
@@ -231,6 +235,8 @@ void peers_quote(struct bytes body, char *dest);
 void peers_refused(struct peers_conn *conn, struct bytes body);
 
 /* peers_join.c */
+/* Accepts NULL. */
+void peers_teller_free(struct peers_asker *teller);
 /* A JOIN came instead of a hello. */
 void peers_join_receive(struct peers_conn *conn, struct bytes body);
 /* The question, over a connection that has just been made. */
@@ -240,6 +246,11 @@ void peers_join_ask(struct peers_conn *conn);
 void peers_join_answered(struct peers_conn *conn, uint8_t kind, struct bytes body);
 void peers_join_refused(struct peers_conn *conn, const char *reason);
 void peers_join_lost(struct peers_conn *conn, const char *reason);
+
+/* peers_move.c */
+/* This node's name has this address. Listens there if the machine has lost the former one. */
+void peers_move_to(struct peers *peers, const struct net_addr *addr);
+void peers_move_end(struct peers *peers);
 
 /* peers_search.c */
 void peers_search_start(struct peers *peers);
@@ -255,7 +266,7 @@ void peers_dial_again(struct peers_link *link);
 /* Once a second: dials a peer with a lower id that has not connected. It may not know this node's
  * address. Versions before level 3 reject the connection, with a reason. */
 void peers_dial_lower(struct peers_peer *peer);
-void peers_on_accept(struct tcp_listener *listener, int fd);
+void peers_accept(struct peers *peers, struct tcp_listener *listener, int fd);
 /* The link has no connection any more. */
 void peers_link_lost(struct peers_link *link, const char *reason);
 

@@ -127,7 +127,9 @@ static void try_seed_at(const struct peers_seed *seed, const struct net_addr *ho
     struct peers *peers = seed->peers;
     struct net_addr addr = net_addr_with_port(host, seed->port);
     struct peers_peer *peer = seed->id != 0 ? peers_find(peers, seed->id) : NULL;
-    if (peer != NULL && is_missing(peer) && !may_dial(peers, &addr)) {
+    if (seed->id == peers->self && may_dial(peers, &addr)) {
+        peers_move_to(peers, &addr);
+    } else if (peer != NULL && is_missing(peer) && !may_dial(peers, &addr)) {
         peers_note_refusal(peer, "its name resolves to a non-loopback address, which requires a "
                                  "cluster secret: give --secret-file FILE");
     } else if (peer != NULL) {

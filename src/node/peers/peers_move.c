@@ -1,0 +1,63 @@
+/* A second listener, for a machine whose address changes while the node runs.
+ *
+ * Place: node/peers. A node that has lost its address can still dial its peers. If they have all
+ * lost theirs, nobody accepts. So a node listens where its own name in the seeds now points. The
+ * first listener stays, because its address may come back. */
+#include "peers/peers_priv.h"
+
+#include "log/log.h"
+#include "mem/mem.h"
+#include "names/reach.h"
+
+struct peers_moved {
+    struct tcp_listener listener;
+    struct peers *peers;
+};
+
+static void on_moved_accept(struct tcp_listener *listener, int fd)
+{
+    peers_accept(CONTAINER_OF(listener, struct peers_moved, listener)->peers, listener, fd);
+}
+
+static void on_moved_closed(struct tcp_listener *listener)
+{
+    struct peers_moved *moved = CONTAINER_OF(listener, struct peers_moved, listener);
+    struct peers *peers = moved->peers;
+    mem_free(moved);
+    peers->moved_count--;
+    peers_maybe_closed(peers);
+}
+
+void peers_move_end(struct peers *peers)
+{
+    if (peers->moved != NULL) {
+        tcp_listener_close(&peers->moved->listener, on_moved_closed);
+        peers->moved = NULL;
+    }
+}
+
+void peers_move_to(struct peers *peers, const struct net_addr *addr)
+{
+    const struct net_addr first = peers_listen_addr(peers);
+    const struct net_addr current =
+        peers->moved != NULL ? tcp_listener_addr(&peers->moved->listener) : first;
+    if (net_addr_is_loopback(addr) || reach_is_local(&first) || reach_is_local(&current)) {
+        return;
+    }
+    char former[NET_ADDR_TEXT_MAX];
+    char text[NET_ADDR_TEXT_MAX];
+    struct err_note unused = {{0}};
+    struct peers_moved *moved = mem_alloc(sizeof(*moved));
+    moved->peers = peers;
+    if (tcp_listen(&moved->listener, peers->loop, addr, false, on_moved_accept, &unused) !=
+        ERR_OK) {
+        mem_free(moved); /* the name still points elsewhere; the next lookup tries again */
+        return;
+    }
+    tcp_listener_use_reserve(&moved->listener);
+    peers_move_end(peers);
+    peers->moved = moved;
+    peers->moved_count++;
+    log_event(LOG_ADDRESS_REPLACED, "configured=%s addr=%s", net_addr_format(&first, former),
+              net_addr_format(addr, text));
+}
