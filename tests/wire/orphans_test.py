@@ -40,9 +40,13 @@ def check_running(*pids: int) -> None:
 
 def change_members(fleet: Fleet, verb: str) -> None:
     """Removes or adds node 3."""
-    wait_until("the leader has reported the roles", lambda: all(row["role"] == "voter" for row in fleet.nodes[0].members()[:2]))
+    def is_done() -> bool:
+        done = subprocess.run([PROGRAM, "members", verb, "3", "--addr", f"127.0.0.1:{fleet.nodes[0].http}"], capture_output=True, text=True, timeout=120)
+        check(done.returncode == 0 or "has not reported yet who votes" in done.stderr, done.stdout + done.stderr)
+        return done.returncode == 0
+
     fleet.wait_caught_up(fleet.nodes[0])
-    command("members", verb, 3, "--addr", f"127.0.0.1:{fleet.nodes[0].http}")
+    wait_until("the leader of the new cluster has reported its voters", is_done, pause_s=0.2)
 
 
 def monitor_of(node: FleetNode) -> int | None:
@@ -86,6 +90,36 @@ def a_new_server_stops_what_the_released_version_left() -> str | None:
             node.wait_status()
             wait_ended(*ended)
             check_running(*running)
+    return None
+
+
+def services_of_the_released_version_end_on_a_single_node() -> str | None:
+    old = released.program(released.SECOND)
+    if old is None:
+        return "the released version is not in the history"
+    with Fleet(old, size=1) as moved, Fleet(old, size=1) as upgraded:
+        (first,), (second,) = start_workers(moved), start_workers(upgraded)
+        node, = moved.nodes
+        node.kill()
+        home, node.directory, node.program = node.directory, moved.root / "unrelated", PROGRAM
+        node.start()
+        node.wait_status()
+        node.kill()
+        check_running(first)
+        home.rename(moved.root / "aside")
+        node.directory = home
+        node.start()
+        wait_ended(first)
+
+        node, = upgraded.nodes
+        node.kill()
+        node.program = PROGRAM
+        node.start()
+        monitor = wait_until("the node has a monitor", lambda: monitor_of(node))
+        check(node.stop() == 0, node.log()[-2000:])
+        check_running(second)
+        shutil.rmtree(node.directory)
+        wait_ended(second, monitor)
     return None
 
 
@@ -158,6 +192,7 @@ def a_node_that_starts_after_its_removal_stops_its_services() -> None:
 
 
 CASES = [services_end_when_the_directory_is_deleted_moved_or_replaced, a_new_server_stops_what_the_released_version_left,
+         services_of_the_released_version_end_on_a_single_node,
          a_restore_stops_the_services_that_it_replaces, a_recovery_stops_the_services_of_the_nodes_that_it_gives_up,
          a_removed_node_stops_its_services_until_it_is_added_again, the_services_of_a_stopped_node_end_when_it_is_removed,
          a_node_that_starts_after_its_removal_stops_its_services]

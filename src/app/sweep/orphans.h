@@ -15,6 +15,9 @@
  * the server drops root privileges. Does nothing while another server runs on the directory. */
 void orphans_stop(const struct node_cfg *cfg);
 
+/* Stops the shims that were started in this directory, which may be deleted. Does not wait. */
+void orphans_stop_in(int shims_dir);
+
 /* Records in a directory that is being restored which disk the node had in the backup. Errors of
  * disk_replace. */
 ERR_CHECKED enum err orphans_note_predecessor(struct disk *disk, const struct raft_config *members,

@@ -122,15 +122,25 @@ static bool is_listening(int dir, const char *name)
     return listens;
 }
 
-/* False also when the path names another directory than the one that was opened. */
-static bool has_shims(DIR *shims, const char *path)
+/* Whether the directory was deleted, moved or replaced. Other errors may be temporary. */
+static bool is_displaced(DIR *shims, const char *path)
 {
     struct stat opened;
     struct stat named;
-    if (fstat(dirfd(shims), &opened) != 0 || stat(path, &named) != 0 ||
-        opened.st_dev != named.st_dev || opened.st_ino != named.st_ino) {
-        return false;
+    if (stat(path, &named) != 0) {
+        return errno == ENOENT || errno == ENOTDIR;
     }
+    return fstat(dirfd(shims), &opened) == 0 &&
+           (opened.st_dev != named.st_dev || opened.st_ino != named.st_ino);
+}
+
+static bool has_server(DIR *shims)
+{
+    return process_lock_holder(dirfd(shims), "../flotilla.pid") != 0;
+}
+
+static bool has_shims(DIR *shims)
+{
     rewinddir(shims);
     const struct dirent *entry = readdir(shims);
     while (entry != NULL && !is_listening(dirfd(shims), entry->d_name)) {
@@ -140,24 +150,20 @@ static bool has_shims(DIR *shims, const char *path)
 }
 
 /* The lock keeps monitors from piling up: the first one stays, and covers later outages too. */
-static void watch_stopped_node(struct monitor *m)
+static void watch_stopped_node(struct monitor *m, DIR *shims, const char *path)
 {
-    char path[PATH_MAX];
-    (void)snprintf(path, sizeof(path), "%s/shims", m->data);
-    DIR *shims = opendir(path);
-    if (shims == NULL) {
-        return;
-    }
     const bool is_first = flock(dirfd(shims), LOCK_EX | LOCK_NB) == 0;
-    for (uint32_t step = 1; is_first && has_shims(shims, path); step++) {
-        if (step % STEPS_PER_QUESTION == 0 &&
-            process_lock_holder(dirfd(shims), "../flotilla.pid") == 0 &&
+    for (uint32_t step = 1; is_first && !is_displaced(shims, path) && has_shims(shims); step++) {
+        if (step % STEPS_PER_QUESTION == 0 && !has_server(shims) &&
             ask_cluster(m) == MONITOR_REMOVED) {
             sweep_services(MONITOR_NAME, &m->data, 1);
         }
         (void)poll(NULL, 0, STEP_MS);
     }
-    (void)closedir(shims);
+    /* For shims of version 8efb36d0, which do not check their directory. */
+    if (is_displaced(shims, path) && !has_server(shims)) {
+        orphans_stop_in(dirfd(shims));
+    }
 }
 
 void orphans_monitor_main(int argc, char **argv)
@@ -170,10 +176,16 @@ void orphans_monitor_main(int argc, char **argv)
     struct monitor *m = mem_alloc(sizeof(*m));
     m->data = argv[1];
     m->secret_file = argv[2];
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/shims", m->data);
+    DIR *shims = opendir(path); /* now: it may be deleted as soon as the server has ended */
     for (uint8_t byte = 0; read(MONITOR_FD, &byte, 1) == 1;) {
         byte = (uint8_t)ask_cluster(m);
         (void)send(MONITOR_FD, &byte, 1, MSG_NOSIGNAL);
     }
-    watch_stopped_node(m);
+    if (shims != NULL) {
+        watch_stopped_node(m, shims, path);
+        (void)closedir(shims);
+    }
     _exit(0);
 }

@@ -41,7 +41,7 @@ struct data_dir {
 };
 
 struct orphan_search {
-    const struct node_cfg *cfg;
+    const struct node_cfg *cfg; /* NULL: all shims of the directory `shims` are orphans */
     uid_t owner;
     char shims[PATH_MAX + 8]; /* DATA/shims without symbolic links */
     struct data_dir own;
@@ -112,6 +112,22 @@ static bool shares_a_peer(const struct node_cfg *cfg, const struct node_peers *b
     return shares;
 }
 
+/* Whether the directory was renamed after its last use (that changes only its ctime), by a node
+ * that had this node's address. */
+static bool was_moved_aside(const struct node_cfg *cfg, const struct data_dir *dir,
+                            const char *path)
+{
+    struct stat status;
+    bool had_address = false;
+    for (uint32_t i = 0; i < dir->book.count; i++) {
+        had_address = had_address || (dir->book.list[i].id == dir->identity.node_id &&
+                                      strcmp(dir->book.list[i].peer_addr, cfg->peer_addr) == 0);
+    }
+    return had_address && stat(path, &status) == 0 &&
+           (status.st_ctim.tv_sec != status.st_mtim.tv_sec ||
+            status.st_ctim.tv_nsec != status.st_mtim.tv_nsec);
+}
+
 /* Whether the shim's data directory is an earlier one of the node that is starting. */
 static bool is_of_predecessor(struct orphan_search *search, pid_t pid)
 {
@@ -128,10 +144,12 @@ static bool is_of_predecessor(struct orphan_search *search, pid_t pid)
                (other->cluster_id == own->cluster_id || other->storage_id == own->storage_id ||
                 other->storage_id == search->own.predecessor);
     }
-    /* An empty directory has no cluster ID yet, so the peers' addresses identify the cluster. */
+    /* An empty directory has no cluster ID yet, so addresses identify the node. */
+    const bool is_this_node =
+        was_moved_aside(search->cfg, &search->other, path) ||
+        (other->node_id == search->cfg->id && shares_a_peer(search->cfg, &search->other.book));
     (void)snprintf(path, sizeof(path), "/proc/%d/ns/net", (int)pid);
-    return other->node_id == search->cfg->id && is_same_file(path, "/proc/self/ns/net") &&
-           shares_a_peer(search->cfg, &search->other.book);
+    return is_this_node && is_same_file(path, "/proc/self/ns/net");
 }
 
 static bool is_orphan(struct orphan_search *search, pid_t pid, const char *name, const char *dir)
@@ -139,6 +157,9 @@ static bool is_orphan(struct orphan_search *search, pid_t pid, const char *name,
     char path[PROC_PATH_MAX];
     struct stat status;
     (void)snprintf(path, sizeof(path), "/proc/%d/cwd", (int)pid);
+    if (search->cfg == NULL) {
+        return is_same_file(path, search->shims);
+    }
     if (stat(path, &status) != 0 || status.st_uid != search->owner) {
         return false;
     }
@@ -146,8 +167,9 @@ static bool is_orphan(struct orphan_search *search, pid_t pid, const char *name,
         (void)snprintf(path, sizeof(path), "/proc/%d/cwd/%s.sock", (int)pid, name);
         return lstat(path, &status) != 0 && errno == ENOENT;
     }
-    const size_t len = strlen(search->shims);
-    if (strncmp(dir, search->shims, len) == 0 && strcmp(dir + len, DELETED) == 0) {
+    /* Also if it was renamed to DATA.old or the like before it was deleted. */
+    if (strncmp(dir, search->shims, strlen(search->shims) - strlen("/shims")) == 0 &&
+        strstr(dir, "/shims" DELETED) != NULL) {
         return true;
     }
     return is_of_predecessor(search, pid);
@@ -247,6 +269,19 @@ static void search_orphans(struct orphan_search *search)
         }
     }
     (void)closedir(proc);
+}
+
+void orphans_stop_in(int shims_dir)
+{
+    struct orphan_search *search = mem_alloc(sizeof(*search));
+    (void)snprintf(search->shims, sizeof(search->shims), "/proc/self/fd/%d", shims_dir);
+    buf_init(&search->found, ORPHANS_MAX * sizeof(int));
+    search_orphans(search);
+    for (size_t at = 0; at < search->found.len; at += sizeof(int)) {
+        (void)close((int)get_u32(search->found.data + at));
+    }
+    buf_done(&search->found);
+    mem_free(search);
 }
 
 void orphans_stop(const struct node_cfg *cfg)
