@@ -57,10 +57,11 @@ struct deployer {
     struct map services;
     struct hash_seed seed;
     struct list stale;
-    struct buf news; /* keys of releases and runs that have changed, as blobs */
+    struct buf news; /* keys of releases, runs and instances that have changed, as blobs */
     struct buf plan;
     clk_ms lost_ms;
     clk_ms silences[MEMBER_COUNT_MAX]; /* at the last tick: a look may be at one service alone */
+    struct rollout_presence presences[NODE_ID_MAX + 1]; /* by node ID */
     size_t member_count;
     struct rollout_member members[MEMBER_COUNT_MAX]; /* their names hold during a look */
 };
@@ -174,8 +175,25 @@ static void advise_of_service(void *self, const struct rollout_subject *subject,
 
 /* ---- what is said ---------------------------------------------------------------------------- */
 
+static void tell_of_move(const struct fleet_row *row)
+{
+    char id[FLEET_ID_MAX];
+    char old_id[FLEET_ID_MAX];
+    if (rollout_is_replacement(&row->instance)) {
+        const struct bytes name = fleet_instance_id(row->name, row->number, id);
+        const struct bytes old = fleet_instance_id(row->name, row->instance.task, old_id);
+        log_event(row->instance.wish == FLEET_GONE ? LOG_REBALANCE_FAILED : LOG_REBALANCE_STARTED,
+                  "service=%.*s instance=%.*s replacement=%.*s node=%u", BYTES_PRINT(row->name),
+                  BYTES_PRINT(old), BYTES_PRINT(name), row->instance.node);
+    }
+}
+
 static void tell_of_row(const struct fleet_row *row)
 {
+    if (row->kind == FLEET_INSTANCE) {
+        tell_of_move(row);
+        return;
+    }
     if (row->kind == FLEET_RUN) {
         log_event(LOG_JOB_RUN, "job=%.*s run=%u state=%s reason=%.*s", BYTES_PRINT(row->name),
                   row->number, FLEET_RUN_STATE_NAMES[row->run.state], BYTES_PRINT(row->run.reason));
@@ -242,11 +260,14 @@ static enum err note_fleet_member(void *context, const struct member *member)
 {
     struct deployer *deployer = context;
     if (!member_is_gone(member) && deployer->member_count < MEMBER_COUNT_MAX) {
-        deployer->members[deployer->member_count++] =
-            (struct rollout_member){.id = member->node,
-                                    .name = member->name,
-                                    .silent_ms = silence_of(deployer, member->node),
-                                    .leaving = member->state == MEMBER_LEFT};
+        const clk_ms silent_ms = silence_of(deployer, member->node);
+        struct rollout_presence *presence = &deployer->presences[member->node % (NODE_ID_MAX + 1)];
+        deployer->members[deployer->member_count++] = (struct rollout_member){
+            .id = member->node,
+            .name = member->name,
+            .silent_ms = silent_ms,
+            .leaving = member->state == MEMBER_LEFT,
+            .steady_ms = rollout_presence_note(presence, silent_ms, fleet_now_ms(deployer))};
     }
     return ERR_OK;
 }
@@ -279,6 +300,8 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
     deployer->member_count = 0;
     err = err == ERR_OK ? member_each_row(txn, note_fleet_member, deployer) : err;
     err = err == ERR_OK ? setting_u64(txn, SETTING_FLEET_LOST_MS, &deployer->lost_ms) : err;
+    uint64_t rebalances = 0;
+    err = err == ERR_OK ? setting_u64(txn, SETTING_FLEET_REBALANCE, &rebalances) : err;
     struct bytes *names = mem_alloc_array(deployer->services.count + 1, sizeof(*names));
     struct rollout_input input = {.txn = txn,
                                   .now_ms = fleet_now_ms(deployer),
@@ -290,7 +313,8 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
                                   .names = deployer->all_are_stale ? NULL : names,
                                   .self = deployer,
                                   .advise = advise_of_service,
-                                  .due = note_service_due};
+                                  .due = note_service_due,
+                                  .rebalances = rebalances != 0};
     while (!list_empty(&deployer->stale)) {
         struct tended *tended = CONTAINER_OF(deployer->stale.next, struct tended, stale);
         list_remove(&tended->stale);
@@ -385,6 +409,7 @@ static void look_at_fleet(struct loop_timer *timer)
         deployer->led = loop_now(deployer->duty.loop);
         deployer->led_ms = clk_meta_ms();
         deployer->all_are_stale = true;
+        memset(deployer->presences, 0, sizeof(deployer->presences));
     }
     if (deployer->is_proposing || (list_empty(&deployer->stale) && !deployer->all_are_stale)) {
         return;
@@ -440,8 +465,8 @@ static void on_fleet_change(struct duty *duty, const struct apply_change *change
         look_at_all_services(deployer, 0);
         return;
     }
-    if ((row.kind == FLEET_RELEASE || row.kind == FLEET_RUN) && !change->deleted &&
-        deployer->news.len + 1 + change->key.len <= NEWS_MAX) {
+    if ((row.kind == FLEET_RELEASE || row.kind == FLEET_RUN || row.kind == FLEET_INSTANCE) &&
+        !change->deleted && deployer->news.len + 1 + change->key.len <= NEWS_MAX) {
         struct writer w = writer_of(&deployer->news);
         write_blob(&w, change->key);
     }
