@@ -4,6 +4,7 @@
  * a user of the scheme digest (add_auth), or of SASL; or they show a certificate that a token
  * names. The user's name is of no matter. Access lists of nodes hold as ever, beside this. */
 #include "callers/callers.h"
+#include "catalog/instance_access.h"
 #include "clk/clk_now.h"
 #include "zookeeper/zk_priv.h"
 
@@ -80,6 +81,25 @@ static bool reads_path(const struct jute_request *request)
     }
 }
 
+struct write_check {
+    const struct access_holder *who;
+    struct tree_op op;
+};
+
+static enum err check_instance(void *context, struct table_txn *txn)
+{
+    const struct write_check *check = context;
+    return instance_access_check(txn, check->who, &check->op, NULL);
+}
+
+static bool may_write(const struct zk_conn *conn, const struct access_holder *who,
+                      const struct jute_request *request)
+{
+    struct write_check check = {who, zk_tree_op(conn->edge, request)};
+    return access_may(who, ACCESS_ZNODE, ACCESS_WRITE, request->path) &&
+           node_peek(conn->edge->node, 0, check_instance, &check) == ERR_OK;
+}
+
 bool zk_may(const struct zk_conn *conn, const struct jute_request *request)
 {
     const struct access_holder *who = caller(conn);
@@ -90,8 +110,8 @@ bool zk_may(const struct zk_conn *conn, const struct jute_request *request)
     }
     if (request->op == JUTE_MULTI) {
         while (jute_multi_next(&r, &part) == ERR_OK) {
-            enum access_level need = part.op == JUTE_CHECK ? ACCESS_READ : ACCESS_WRITE;
-            if (!access_may(who, ACCESS_ZNODE, need, part.path)) {
+            if (!(part.op == JUTE_CHECK ? access_may(who, ACCESS_ZNODE, ACCESS_READ, part.path)
+                                        : may_write(conn, who, &part))) {
                 return false;
             }
         }
@@ -101,7 +121,7 @@ bool zk_may(const struct zk_conn *conn, const struct jute_request *request)
         return access_may_all(who, ACCESS_ZNODE, ACCESS_READ, request->path);
     }
     if (zk_is_write(request->op)) {
-        return access_may(who, ACCESS_ZNODE, ACCESS_WRITE, request->path);
+        return may_write(conn, who, request);
     }
     return !reads_path(request) || access_may(who, ACCESS_ZNODE, ACCESS_READ, request->path);
 }

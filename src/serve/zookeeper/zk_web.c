@@ -7,6 +7,7 @@
 #include "clk/clk_now.h"
 #include "text/text.h"
 #include "web/web_access.h"
+#include "web/web_instances.h"
 #include "web/web_params.h"
 #include "web/web_read.h"
 #include "web/web_write.h"
@@ -324,13 +325,14 @@ static void on_tree_change(const struct web_ask *ask)
         (op.kind != TREE_OP_DELETE && op.data.len > 0 && web_refuse_data(ask))) {
         return;
     }
-    struct web_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
+    op.path = caller.path;
+    struct web_write *write =
+        web_refuse_instance(ask, &op) ? NULL : web_op_new(ask->door, ask->http, sizeof(*write));
     if (write == NULL) {
         return;
     }
     struct buf body;
     buf_init(&body, 2 * (size_t)TREE_DATA_MAX);
-    op.path = caller.path;
     write->done = web_answer_index;
     write->refused = on_tree_refused;
     enum err err = encode_tree_op(ask->door->web->node, &caller.client, &op, &body);
