@@ -187,6 +187,11 @@ test('wire_nats_streams', python, args: [files('nats_streams_test.py'), flotilla
 # flotilla queue, and moving in from nats-server.
 test('wire_queue', python, args: [files('queue_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 400)
+# Imports detect an incomplete view of their source.
+foreach source : ['consul', 'eureka', 'nats', 'zookeeper']
+  test('wire_import_' + source, python, args: [files('import_' + source + '_test.py'), flotilla_exe], env: wire_env,
+    suite: 'wire', protocol: 'tap', timeout: 400)
+endforeach
 # Queues, keys and the tree over HTTP.
 test('wire_stores', python, args: [files('stores_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
