@@ -253,3 +253,9 @@ test('wire_deploy', python, args: [files('deploy_test.py'), flotilla_exe], env: 
 # The console, in a real browser.
 test('wire_console', python, args: [files('console_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 900,
   priority: 2)
+# Consul API calls that name an ID which another host has too.
+test('wire_same_id', python, args: [files('same_id_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
+# Recovery from a queue that has filled the disk.
+test('wire_full_queue', python, args: [files('full_queue_test.py'), flotilla_exe, faultfs_lib], env: wire_env,
+  suite: 'wire', protocol: 'tap', timeout: 300)
