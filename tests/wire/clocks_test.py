@@ -276,7 +276,7 @@ def jwts_and_certificates_follow_the_majority() -> None:
         them.new_token("1h")
         them.call("PUT", "/v1/acl/auth-method", {"Name": "people", "Type": "jwt", "Config": {"JWTValidationPubKeys": [key.pem]}})
         them.call("PUT", "/v1/acl/binding-rule", {"AuthMethod": "people", "BindType": "service", "BindName": "shop"})
-        login = {"AuthMethod": "people", "BearerToken": key.sign("EdDSA", {"sub": "someone", "exp": int(time.time()) + HOUR})}
+        login = {"AuthMethod": "people", "BearerToken": key.sign("EdDSA", {"iat": int(time.time()), "exp": int(time.time()) + HOUR})}
 
         def are_valid() -> tuple[bool, bool]:
             try:

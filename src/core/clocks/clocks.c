@@ -61,6 +61,7 @@ static void sample_self(struct clocks *clocks, struct clocks_reading now)
     self->has_sample = true;
     self->is_confirmed = clocks->is_confirmed;
     self->cluster_base = clocks->cluster_base;
+    self->floor_base = clocks->estimate_floor_base;
     self->wall_base = now.wall_us - now.uptime_us;
 }
 
@@ -91,16 +92,19 @@ static void gather_confirmed(const struct clocks *clocks, struct bases *ret_base
 }
 
 /* Nobody has kept the time. The result is the latest time that a quorum of voters has reached, so
- * a minority of wrong clocks can make the downtime seem shorter, but never longer. */
+ * a minority of wrong clocks can make the downtime seem shorter, but never longer. It is
+ * not earlier than what any voter has saved. */
 static void confirm_by_quorum(struct clocks *clocks, struct clocks_reading now)
 {
     const size_t voters = count_voters(clocks);
     const size_t quorum = voters / 2 + 1;
     struct bases estimates = {0};
+    int64_t floor = INT64_MIN;
     for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
         const struct clocks_peer *node = &clocks->nodes[id];
         if (node->has_sample && node->is_voter) {
             add_base(&estimates, node->cluster_base, node->error_us, clocks->cluster_base);
+            floor = node->floor_base > floor ? node->floor_base : floor;
         }
     }
     if (!clocks->nodes[clocks->self].is_voter || estimates.count < quorum) {
@@ -114,7 +118,7 @@ static void confirm_by_quorum(struct clocks *clocks, struct clocks_reading now)
     }
     if (agree || estimates.count == voters ||
         now.uptime_us - clocks->quorum_since_us >= CLOCKS_PATIENCE_MS * US_PER_MS) {
-        move_estimate(clocks, reached);
+        move_estimate(clocks, floor - reached > APART_US ? floor : reached);
         clocks->is_confirmed = true;
     }
 }

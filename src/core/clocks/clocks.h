@@ -30,7 +30,7 @@
 enum {
     CLOCKS_NODES = 256, /* node ids are below this */
     CLOCKS_LEADS_MAX = 4096,
-    CLOCKS_MESSAGE_BYTES = 26,
+    CLOCKS_MESSAGE_BYTES = 34,
     CLOCKS_FILE_BYTES_MAX = 64 + 12 * CLOCKS_LEADS_MAX,
     CLOCKS_TICK_MS = 500,     /* how often to ask the peers and call clocks_update */
     CLOCKS_HURRY_MS = 50,     /* the same while the clocks are not usable */
@@ -51,8 +51,9 @@ struct clocks_peer {
     bool has_sample;
     bool is_confirmed;
     int64_t cluster_base;
-    int64_t wall_base; /* of its machine's own clock */
-    int64_t error_us;  /* of both bases */
+    int64_t floor_base; /* cluster time as it had saved it: true time is not earlier */
+    int64_t wall_base;  /* of its machine's own clock */
+    int64_t error_us;   /* of both bases */
 };
 
 struct clocks_lead {

@@ -2,7 +2,7 @@
  * are microseconds.
  *
  *   message = kind u8 | confirmed u8 | the requester's uptime i64 | cluster time i64 |
- *             the machine's wall clock i64 | later versions may append
+ *             the machine's wall clock i64 | the floor of cluster time i64 | later versions may append
  *
  * A request has only the kind and the uptime. docs/disk-format.md describes the file. */
 #include "clocks/clocks.h"
@@ -53,6 +53,7 @@ enum err clocks_receive(struct clocks *clocks, struct clocks_reading now, uint32
     const int64_t asked_us = read_time(&r, &is_valid);
     const int64_t cluster_us = read_time(&r, &is_valid);
     const int64_t wall_us = read_time(&r, &is_valid);
+    const int64_t floor_us = read_time(&r, &is_valid);
     if (!reader_ok(&r) || !is_valid || (kind != REQUEST && kind != RESPONSE)) {
         return ERR_BAD_INPUT;
     }
@@ -64,12 +65,14 @@ enum err clocks_receive(struct clocks *clocks, struct clocks_reading now, uint32
         put_u64(response + 2, (uint64_t)asked_us);
         put_u64(response + 10, (uint64_t)(now.uptime_us + clocks->cluster_base));
         put_u64(response + 18, (uint64_t)now.wall_us);
+        put_u64(response + 26, (uint64_t)(now.uptime_us + clocks->estimate_floor_base));
     } else if (round_trip_us >= 0 && round_trip_us <= ROUND_TRIP_MAX_US) {
         const int64_t read_at_us = asked_us + round_trip_us / 2;
         struct clocks_peer *peer = &clocks->nodes[from];
         peer->has_sample = true;
         peer->is_confirmed = is_confirmed;
         peer->cluster_base = cluster_us - read_at_us;
+        peer->floor_base = floor_us - read_at_us;
         peer->wall_base = wall_us - read_at_us;
         peer->error_us = round_trip_us / 2 + NOISE_US;
     }

@@ -17,6 +17,7 @@
 #define CLOCK_FILE   "clock"
 #define BOOT_ID_FILE "/proc/sys/kernel/random/boot_id"
 #define SAVE_EVERY   CLK_S(60)
+#define SAVE_AGAIN   CLK_S(2) /* after a failure */
 #define REPORT_AFTER CLK_S(1) /* when all clocks step, each node sees its own step first */
 
 enum {
@@ -89,6 +90,9 @@ static void on_clock_saved(struct job *job)
         log_event(LOG_CLOCK_FILE_FAILED, "detail=%s", self->save_note.text);
     }
     self->has_failed = self->save_err != ERR_OK;
+    if (self->has_failed) {
+        self->save_at = loop_clock() + SAVE_AGAIN;
+    }
 }
 
 static bool encode_clock_file(struct node_clock *self, struct clocks_reading now)

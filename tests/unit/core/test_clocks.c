@@ -283,6 +283,20 @@ static void a_clock_that_was_set_back_during_a_reboot_takes_no_time_back(void **
     assert_times(0, -DAY);
 }
 
+static void a_voter_without_its_file_takes_no_time_back(void **state)
+{
+    (void)state;
+    for (uint32_t id = 1; id <= MACHINES; id++) {
+        power_off(id);
+    }
+    buf_clear(&world->at[1].file);
+    world->at[1].skew_us = -40 * DAY;
+    start(1);
+    start(2);
+    run_for(5 * SECOND);
+    assert_times(0, 0);
+}
+
 static void a_paused_machine_catches_up_and_loses_its_false_leads(void **state)
 {
     (void)state;
@@ -378,6 +392,7 @@ int main(void)
         CLOCKS_TEST(one_node_that_kept_the_time_outweighs_two_that_rebooted),
         CLOCKS_TEST(a_restart_without_a_reboot_ignores_the_wall_clock),
         CLOCKS_TEST(a_clock_that_was_set_back_during_a_reboot_takes_no_time_back),
+        CLOCKS_TEST(a_voter_without_its_file_takes_no_time_back),
         CLOCKS_TEST(a_paused_machine_catches_up_and_loses_its_false_leads),
         CLOCKS_TEST(a_lead_grows_only_by_more_than_clocks_differ_and_is_saved),
         CLOCKS_TEST(peers_of_a_released_version_leave_a_node_to_its_own_clock),
