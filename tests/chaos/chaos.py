@@ -3,7 +3,7 @@
 
 chaos.py FLOTILLA TESTS [--minutes M] [--nodes 3|5] [--seed N]
 
-TESTS is where the tests were built: chaos/judge, chaos/fabric and lib/faultfs.so are there. Clients read, write and compare-and-set a few keys through the
+TESTS is where the tests were built: chaos/judge, chaos/fabric, lib/faultfs.so and lib/wall_clock.so are there. Clients read, write and compare-and-set a few keys through the
 Consul API of every node, and note when each operation began, ended and what it was told. Meanwhile one fault after the
 other is played, as the seed chooses; after each, a write must be acknowledged within a limit. At the end the judge reads
 the history, and all nodes must have the same keys and values. Exit status 77: no namespaces or TUN devices here. See README.md beside it.
@@ -12,7 +12,9 @@ the history, and all nodes must have the same keys and values. Exit status 77: n
 import argparse
 import base64
 import collections
+import contextlib
 import ctypes
+import datetime
 import errno
 import http.client
 import json
@@ -29,7 +31,9 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import faultfs  # noqa: E402
+import jute  # noqa: E402
 import rig  # noqa: E402
+import wall_clock  # noqa: E402
 
 CANNOT = 77
 CLIENTS_PER_NODE, READERS_PER_NODE, KEYS = 2, 2, 10
@@ -40,7 +44,8 @@ QUIET_S = (0.1, 0.8)
 FAULT_S = (0.3, 2.5)
 AIMED = 0.6  # how often a fault strikes who leads
 PROGRESS_LIMIT_S = 30.0
-PORTS = (8500, 8080, 8300)
+PORTS, ZOOKEEPER_PORT = (8500, 8080, 8300), 2181
+STEPS_S = (0, 0, 2 * wall_clock.HOUR, -2 * wall_clock.HOUR, 40 * wall_clock.DAY, -40 * wall_clock.DAY)
 HOST_BYTES = range(2, 40)  # a node's address is 127.1.0.BYTE
 CUT_PPM = 1000000
 CLONE_NEWNET = 0x40000000
@@ -87,17 +92,19 @@ class Fabric:
 
 
 class Node(rig.Node):
-    """A node in its namespace, on its bad disk."""
+    """A node in its namespace, on its bad disk, with its own wall clock."""
 
     def __init__(self, program, number, directory, peers, namespace, library):
         super().__init__(program, number, PORTS, directory, peers)
         self.host, self.namespace = address(number), namespace
         self.disk = faultfs.Disk(library, self.directory)
+        self.clock = wall_clock.WallClock(library.with_name("wall_clock.so"), self.directory.with_suffix(".clock"))
 
     def start(self):
         """What it wrote before is durable, unless power was lost."""
         self.disk.forget()
-        super().start(["nsenter", f"--net={self.namespace}", *self.disk.prefix()], loop="epoll")
+        super().start(["nsenter", f"--net={self.namespace}", *self.disk.prefix(), *self.clock.prefix(self.disk.library)],
+                      loop="epoll", zookeeper=f"{self.host}:{ZOOKEEPER_PORT}")
 
 
 def address(number):
@@ -269,6 +276,7 @@ class Nemesis:
         for node in self.nodes:
             node.kill()
             self.lost_writes += node.disk.lose_power(self.rnd)
+            wall_clock.reboot(node.directory)
         self.heal_disks()
         self.fabric.heal()
         order = sorted(self.nodes, key=lambda node: (node not in hanging) + (node not in hanging + behind))
@@ -507,6 +515,16 @@ class Nemesis:
         rotated = [node.host for node in nodes[1:] + nodes[:1]]
         self.readdress(nodes, self.rnd.choice((rotated, self.free_hosts(len(nodes)))))
 
+    def step_clocks(self) -> None:
+        """The wall clock of one node, of several or of all steps by hours or weeks, and stays there."""
+        step_s = self.rnd.choice(STEPS_S)
+        stepped = self.some() if self.rnd.random() < 0.7 else self.nodes
+        for node in stepped:
+            node.clock.set(step_s)
+        for node in stepped:  # a reboot before that could not tell the step from downtime
+            rig.wait_until("the node has saved the step", lambda node=node: (saved := wall_clock.saved_step_s(node.directory)) is not None
+                           and abs(saved - step_s) < wall_clock.HOUR / 2, PROGRESS_LIMIT_S)
+
     def faults(self):
         return FAULTS
 
@@ -522,7 +540,7 @@ FAULTS = (Nemesis.kill, Nemesis.power, Nemesis.power, Nemesis.power, Nemesis.sto
           Nemesis.depose, Nemesis.late_answers, Nemesis.lagging_heir, Nemesis.cut_one_way, Nemesis.cut_bridge,
           Nemesis.slow_links, Nemesis.stall_disk, Nemesis.fail_disk, Nemesis.full_disk,
           Nemesis.change_members, Nemesis.change_members, Nemesis.wipe,
-          Nemesis.move_one, Nemesis.swap_two, Nemesis.move_all)
+          Nemesis.move_one, Nemesis.swap_two, Nemesis.move_all, *[Nemesis.step_clocks] * 3)
 
 
 def remove_leftovers():
@@ -579,6 +597,24 @@ def settle(cluster, clients):
         raise rig.Failure(f"{failure}: " + "; ".join(str(one)[-800:] for one in seen)) from None
 
 
+def call_zookeeper(node: Node, *request: object) -> int:
+    """Returns the error code of one request."""
+    def call() -> jute.Reply | None:
+        with contextlib.closing(jute.Link(ZOOKEEPER_PORT, host=node.host)) as link:
+            return link.connect() and link.call(*request)
+
+    return rig.wait_until("a response from the ZooKeeper port", call, PROGRESS_LIMIT_S).error
+
+
+def check_time(cluster: rig.Cluster, elapsed_s: float) -> None:
+    """No step has expired the znode or advanced cluster time. Only the downtime of a reboot may be missing from it."""
+    rig.check(call_zookeeper(cluster.nodes[0], "get", "/hour", False) == 0, "the znode with a TTL of an hour has expired")
+    for node in cluster.nodes:
+        clock = node.wait_status()["clock"]
+        ahead_s = datetime.datetime.fromisoformat(clock["wall_time"]).timestamp() - clock["offset_ms"] / 1000 - time.time()
+        rig.check(-elapsed_s < ahead_s < 5, f"the cluster time of node {node.number} is {ahead_s:.0f} s off")
+
+
 def report(nemesis, history, fabric):
     print("operations: " + ", ".join(f"{count} {kind}" for kind, count in sorted(history.count.items())))
     print("faults: " + ", ".join(f"{count} {kind}" for kind, count in sorted(nemesis.counts.items())) +
@@ -598,6 +634,9 @@ def run(args):
         for node in cluster.nodes:
             node.start()
         cluster.wait_leader()
+        began = time.monotonic()
+        ttl_ms = int((wall_clock.HOUR + 60 * args.minutes) * 1000)
+        rig.check(call_zookeeper(cluster.nodes[0], "ttl", "/hour", b"", jute.OPEN, 5, ttl_ms) == 0, "the znode with a TTL is created")
         path, size = cluster.root / "history", len(cluster.nodes)
         history = History(path)
         clients = [Client(size * i + node.number, node, history, f"{args.seed} {i} {node.number}", i >= CLIENTS_PER_NODE)
@@ -612,6 +651,7 @@ def run(args):
             for client in clients:
                 client.thread.join()
         settle(cluster, clients)
+        check_time(cluster, time.monotonic() - began)
         history.file.close()
         report(nemesis, history, fabric)
         judge(args.tests, path)

@@ -40,7 +40,7 @@ if profile == 'release'
     args: [files('registry.py'), flotilla_exe, meson.current_build_dir() / '..', '--minutes', '0.4'])
   foreach name, nodes : {'chaos_three': '3', 'chaos_five': '5'}
     test(name, find_program('python3'), suite: 'chaos', timeout: 300,
-      depends: [judge_exe, fabric_exe, faultfs_lib], env: {'PYTHONDONTWRITEBYTECODE': '1'},
+      depends: [judge_exe, fabric_exe, faultfs_lib, wall_clock_lib], env: {'PYTHONDONTWRITEBYTECODE': '1'},
       args: [files('chaos.py'), flotilla_exe, meson.current_build_dir() / '..', '--minutes', '1', '--nodes', nodes])
   endforeach
 endif

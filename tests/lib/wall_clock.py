@@ -3,9 +3,10 @@
 import os
 import pathlib
 import struct
+import time
 
 HOUR, DAY = 3600, 86400
-BOOT_ID = slice(1, 9)  # in the file `clock`: docs/disk-format.md
+BOOT_ID, MACHINE_TIME = slice(1, 9), slice(17, 25)  # in the file `clock`: docs/disk-format.md
 
 
 class WallClock:
@@ -35,6 +36,12 @@ def crc32c(data: bytes) -> int:
         for _ in range(8):
             crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
     return crc ^ 0xFFFFFFFF
+
+
+def saved_step_s(directory: pathlib.Path) -> float | None:
+    """How far the wall clock in the node's file `clock` is from the true time now; None without the file."""
+    path = directory / "clock"
+    return struct.unpack("<q", path.read_bytes()[MACHINE_TIME])[0] / 1e6 - time.time() if path.exists() else None
 
 
 def reboot(directory: pathlib.Path) -> None:

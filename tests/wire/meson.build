@@ -251,7 +251,8 @@ endforeach
 # The commands of the fleet, and who may use them.
 test('wire_deploy', python, args: [files('deploy_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 # The console, in a real browser.
-test('wire_console', python, args: [files('console_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 900,
+test('wire_console', python, args: [files('console_test.py'), flotilla_exe], env: wire_env, depends: wall_clock_lib,
+  suite: 'wire', protocol: 'tap', timeout: 900,
   priority: 2)
 # Consul API calls that name an ID which another host has too.
 test('wire_same_id', python, args: [files('same_id_test.py'), flotilla_exe], env: wire_env, suite: 'wire',

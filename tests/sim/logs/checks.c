@@ -80,7 +80,7 @@ static enum err count_line(struct part_scan *scan, const struct part_line *line)
     const uint8_t *text = line->line.text.data;
     const uint32_t batch = (uint32_t)((text[0] - '0') * 100 + (text[1] - '0') * 10 + text[2] - '0');
     CHECK(batch < world.batch_count);
-    batch_text(batch, (uint32_t)(line->line.time - world.batches[batch].time), &reading->text);
+    batch_text(batch, (uint32_t)(line->line.time - world.batches[batch].date), &reading->text);
     if (!bytes_eq(line->line.text, buf_bytes(&reading->text))) {
         violated("a line of batch %u has changed", batch);
     }

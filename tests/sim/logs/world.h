@@ -48,6 +48,7 @@ struct batch {
     struct logs_put put;
     struct buf record;
     int64_t time;
+    int64_t date; /* of its first line */
     uint32_t lines;
     struct node *at; /* where it is under way; NULL: nowhere */
     uint32_t safe;   /* a bit for each node that has acknowledged it and cannot have lost it */

@@ -5,6 +5,7 @@ import re
 import time
 
 import nats_rig
+import wall_clock
 from console_rig import MARKUP
 from rig import ask, check, free_ports, wait_until
 
@@ -119,6 +120,21 @@ def without_a_majority_it_tells_who_is_missing(world, tab):
     world.must("PUT", "/v1/agent/service/deregister/overview-1")
 
 
+def a_wrong_clock_is_named(world, tab):
+    node = world.nodes[-1]
+    clock = wall_clock.WallClock(node.program.parent / "tests" / "lib" / "wall_clock.so", world.root / "clock")
+    clock.set(-2 * wall_clock.HOUR)
+    node.stop()
+    node.start(clock.prefix())
+    world.heal()
+    try:
+        tab.open("/ui/")
+        has_age(trouble(tab, f"The clock of n{node.number} is 2 h behind"))
+    finally:
+        clock.set(0)
+    tab.see_no("The clock of", within="main")
+
+
 def what_a_token_may_not_read_is_not_called_well(world, tab):
     tab.use_token(world.token('operator = "read"'))
     tab.open("/ui/")
@@ -129,5 +145,5 @@ def what_a_token_may_not_read_is_not_called_well(world, tab):
 
 CASES = [a_service_that_fails_is_told_live_with_what_changed, breakers_releases_dead_letters_and_rules_are_told,
          a_breaker_is_as_old_as_its_first_opening]
-HARMFUL = [without_a_majority_it_tells_who_is_missing]
+HARMFUL = [a_wrong_clock_is_named, without_a_majority_it_tells_who_is_missing]
 WITH_TOKENS = [what_a_token_may_not_read_is_not_called_well]
