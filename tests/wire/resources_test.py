@@ -187,7 +187,8 @@ def refusal_under(limits: Sequence[str]) -> str:
 def a_limit_that_is_too_low_is_named() -> None:
     limits = {"--nofile=64": "ulimit -n", f"--stack={400 * KIB}": "ulimit -s", f"--fsize={MIB}": "ulimit -f"}
     if not child.has_sanitizer(PROGRAM):
-        limits |= {f"--as={600 * MIB}": "ulimit -v", f"--data={100 * MIB}": "ulimit -d"}
+        limits |= {f"--as={600 * MIB}": "ulimit -v", f"--data={100 * MIB}": "ulimit -d",
+                   f"--stack={32 * KIB}": "ulimit -s"}
     for limit, name in limits.items():
         check(name in (said := refusal_under([limit])), f"{limit}: {said}")
 

@@ -2,10 +2,12 @@
 #include "cli/cli.h"
 #include "shim/spawner.h"
 #include "sweep/orphans.h"
+#include "wiring/rlimits.h"
 
 int main(int argc, char **argv)
 {
     spawner_main(argc, argv);
     orphans_monitor_main(argc, argv);
+    rlimits_require_stack();
     return cli_main(argc, argv);
 }

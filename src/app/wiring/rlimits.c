@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
@@ -58,13 +59,25 @@ static enum err check_minimums(enum rlimits_role role, struct err_note *note)
     return ERR_OK;
 }
 
-static void fix_stacks(void)
+void rlimits_require_stack(void)
 {
     struct rlimit stack;
-    if (getrlimit(RLIMIT_STACK, &stack) == 0 && stack.rlim_cur < THREAD_STACK_BYTES) {
-        stack.rlim_cur = stack.rlim_max < THREAD_STACK_BYTES ? stack.rlim_max : THREAD_STACK_BYTES;
-        (void)setrlimit(RLIMIT_STACK, &stack); /* check_minimums judges the result */
+    if (getrlimit(RLIMIT_STACK, &stack) != 0 || stack.rlim_cur >= THREAD_STACK_BYTES) {
+        return;
     }
+    stack.rlim_cur = stack.rlim_max < THREAD_STACK_BYTES ? stack.rlim_max : THREAD_STACK_BYTES;
+    (void)setrlimit(RLIMIT_STACK, &stack); /* a server checks the result in check_minimums */
+    if (stack.rlim_cur < 64 * KIB) {
+        /* Not fprintf: on an unbuffered stream it needs more stack than there may be. */
+        (void)fputs("flotilla: cannot start: the stack is limited to less than 64 KiB: raise "
+                    "ulimit -s, or LimitSTACK= in the unit\n",
+                    stderr);
+        _exit(1);
+    }
+}
+
+static void fix_thread_stacks(void)
+{
     pthread_attr_t attributes;
     check_resource(pthread_attr_init(&attributes), "set the stack size");
     check_resource(pthread_attr_setstacksize(&attributes, THREAD_STACK_BYTES),
@@ -139,7 +152,7 @@ enum err rlimits_prepare(enum rlimits_role role, struct err_note *note)
     (void)signal(SIGXFSZ, SIG_IGN); /* a write beyond ulimit -f fails with EFBIG instead */
     process_lift_files();
     (void)fd_shares_enforce(1);
-    fix_stacks();
+    fix_thread_stacks();
     enum err err = check_minimums(role, note);
     if (err == ERR_OK) {
         err = try_memory(role, heap + threads * THREAD_STACK_BYTES, note);

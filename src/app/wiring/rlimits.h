@@ -12,7 +12,11 @@ enum rlimits_role {
     RLIMITS_AGENT
 };
 
-/* Raises the soft limits that matter to the hard ones, makes the stack size of threads independent
+/* For the start of main(): exits with a message when the stack is too small to read a command line.
+ * Raises the soft limit first. */
+void rlimits_require_stack(void);
+
+/* Raises the limit of open files to the hard one, makes the stack size of threads independent
  * of ulimit -s, and tries out the threads and memory that the role needs. Call it before the first
  * thread. ERR_FULL: the note names the limit and what to do. */
 ERR_CHECKED enum err rlimits_prepare(enum rlimits_role role, struct err_note *note);
