@@ -55,6 +55,10 @@ test('wire_addresses', python, args: [files('addresses_test.py'), flotilla_exe],
 # A running node is replaced by another process.
 test('wire_isolation', python, args: [files('isolation_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 600)
+test('wire_access_instances', python, args: [files('access_instances_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 600)
+test('wire_tokens_commands', python, args: [files('tokens_commands_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 600)
 test('wire_spawner', python, args: [files('spawner_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 test('wire_upgrade', python, args: [files('upgrade_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
