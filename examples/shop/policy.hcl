@@ -1,12 +1,12 @@
 # What the shop's programs may do on a cluster with tokens, and no more.
 
-# storefront and stock register themselves; they find each other and prices.
+# storefront, stock and prices register themselves, and find each other.
 service "storefront" { policy = "write" }
 service "stock"      { policy = "write" }
-service "prices"     { policy = "read" }
+service "prices"     { policy = "write" }
 node_prefix ""       { policy = "read" }
 
-# prices does the same in ZooKeeper's tree.
+# prices uses ZooKeeper's tree for that, so it also needs these znodes.
 znode        "/services"             { policy = "write" }
 znode        "/services/prices"      { policy = "write" }
 znode_prefix "/services/prices/"     { policy = "write" }
