@@ -127,8 +127,15 @@ def services_of_the_released_version_keep_their_user_and_their_files() -> str | 
         state = pathlib.Path(environment(old)["STATE_DIRECTORY"])
         (state / "kept").write_text("data")
 
-        node.stop()
         node.program = sys.argv[1]
+        before, node.process = node.process, None
+        node.start(["setpriv", f"--reuid={OWNER.pw_uid}", f"--regid={OWNER.pw_gid}", "--clear-groups", "--pdeathsig=KILL"],
+                   take_over="true")  # as a reload does: the old spawner stays
+        check(before.wait(60) == 0, node.log()[-2000:])
+        fleet.wait_leader()
+        check("Restart the server once" in deploy(fleet, "old")[1], "deploy does not warn after a reload")
+
+        node.stop()
         node.start()
         fleet.wait_leader()
         check(fleet.wait_ready("old", 1)[0]["pid"] == old and not has_ended(old), "the instance was restarted")
