@@ -213,6 +213,12 @@ test('wire_resources', python, args: [files('resources_test.py'), flotilla_exe],
   protocol: 'tap', timeout: 300)
 # Deployed services are supervised and placed.
 test('wire_fleet', python, args: [files('fleet_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
+# They spread over nodes that join.
+test('wire_rebalance', python, args: [files('rebalance_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
+# They end with a node that is wiped, restored or removed. The first run may build the released version.
+test('wire_orphans', python, args: [files('orphans_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 1200)
+# They run on the oldest supported kernel.
+test('wire_old_kernel', python, args: [files('old_kernel_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 # What nodes keep by themselves: events, requests, metrics; rules.
 test('wire_numbers', python, args: [files('numbers_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 # Load scales deployed services, and judges their canaries.
