@@ -217,11 +217,17 @@ static void start_replacement(struct rollout_work *work, const struct place_move
     rollout_place(work, work->stable, &like, to);
 }
 
+/* An instance that has crashed before must have stayed up for a while. */
+static bool is_healthy(struct rollout_work *work, const struct rollout_item *item)
+{
+    return item->report.restarts == 0 ? rollout_is_up(item) : has_settled(work, item);
+}
+
 static bool is_at_rest(struct rollout_work *work, const struct rollout_side *side)
 {
     uint32_t count = 0;
     for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
-        if (is_wanted_server(item) && !(is_in_place(work, item) && has_settled(work, item))) {
+        if (is_wanted_server(item) && !(is_in_place(work, item) && is_healthy(work, item))) {
             return false;
         }
         count += is_wanted_server(item);
