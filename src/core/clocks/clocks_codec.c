@@ -2,7 +2,8 @@
  * are microseconds.
  *
  *   message = kind u8 | confirmed u8 | the requester's uptime i64 | cluster time i64 |
- *             the machine's wall clock i64 | the floor of cluster time i64 | later versions may append
+ *             the machine's wall clock i64 | the floor of cluster time i64 |
+ *             later versions may append
  *
  * A request has only the kind and the uptime. docs/disk-format.md describes the file. */
 #include "clocks/clocks.h"
