@@ -461,7 +461,7 @@ static enum err host_serve(struct host *host, bool moved, int argc, char **argv,
                            struct err_note *note)
 {
     struct config *config = &host->conf->config;
-    struct server_plan plan;
+    struct server_plan *plan = mem_alloc(sizeof(*plan));
     bool joins = host->cluster.joins[0] != '\0';
     config->join = joins && !moved ? host->cluster.joins : NULL;
     config->peers = !joins && !moved ? host->cluster.founders : NULL;
@@ -471,21 +471,22 @@ static enum err host_serve(struct host *host, bool moved, int argc, char **argv,
         config->dns.token_file = founding_path(host, "dns-token", token_file);
         err = agent_sync_write_file(token_file, bytes_of_str(host->conf->dns_token), note);
     }
-    err = err == ERR_OK ? agent_conf_server_plan(host->conf, &plan, note) : err;
+    err = err == ERR_OK ? agent_conf_server_plan(host->conf, plan, note) : err;
     config->dns.token_file = NULL;
     config->join = NULL;
     config->peers = NULL;
     if (err == ERR_OK) {
-        host->dns = plan.dns.addr;
+        host->dns = plan->dns.addr;
         host->serves_since = loop_clock();
-        plan.guest = &host->guest;
-        plan.again.command = "consul";
-        plan.again.word = "agent";
-        plan.again.take_over = "-take-over";
-        plan.again.argc = argc;
-        plan.again.argv = argv;
-        *ret_code = server_run(&plan);
+        plan->guest = &host->guest;
+        plan->again.command = "consul";
+        plan->again.word = "agent";
+        plan->again.take_over = "-take-over";
+        plan->again.argc = argc;
+        plan->again.argv = argv;
+        *ret_code = server_run(plan);
     }
+    mem_free(plan);
     return err;
 }
 

@@ -51,7 +51,7 @@ static enum err plan_one_peer(const struct config *config, struct bytes text, st
                                 peer);
         }
     }
-    struct node_peer_cfg *to = &cfg->peers[cfg->peer_count++];
+    struct node_founder *to = &cfg->peers[cfg->peer_count++];
     to->id = (raft_node_id)id;
     memcpy(to->peer_addr, peer, sizeof(to->peer_addr));
     return ERR_OK;

@@ -68,7 +68,12 @@ struct node_door {
 
 struct node_peer_cfg {
     raft_node_id id;
-    char peer_addr[NODE_HOST_PORT_MAX]; /* HOST:PORT of its peer port; in node_cfg also a name */
+    char peer_addr[NODE_ADDR_MAX]; /* IP:PORT of its peer port */
+};
+
+struct node_founder {
+    raft_node_id id;
+    char peer_addr[NODE_HOST_PORT_MAX]; /* IP:PORT or NAME:PORT */
 };
 
 struct node_cfg {
@@ -102,7 +107,7 @@ struct node_cfg {
     char advertised[NODE_HOST_PORT_MAX];
     char datacenter[NODE_NAME_MAX]; /* "dc1" */
     uint32_t peer_count;            /* initial members, this node included: 1, 3 or 5 */
-    struct node_peer_cfg peers[NODE_PEERS_MAX];
+    struct node_founder peers[NODE_PEERS_MAX];
     /* Members' peer ports: with an empty data directory the node joins their cluster, and the
      * initial members above are none (peer_count 0). */
     uint32_t join_count;

@@ -216,6 +216,13 @@ static bool addr_of(const struct node_peer_cfg *peer, struct peers_addr *ret_add
     return net_addr_parse(bytes_of_str(peer->peer_addr), &ret_addr->addr) == ERR_OK;
 }
 
+/* False: it is given by name. */
+static bool founder_addr_of(const struct node_founder *founder, struct peers_addr *ret_addr)
+{
+    *ret_addr = (struct peers_addr){.id = founder->id};
+    return net_addr_parse(bytes_of_str(founder->peer_addr), &ret_addr->addr) == ERR_OK;
+}
+
 enum err node_peer_listen(const struct node_cfg *cfg, struct net_addr *ret_addr)
 {
     enum err err = net_addr_parse(bytes_of_str(cfg->peer_addr), ret_addr);
@@ -260,7 +267,7 @@ static void add_seeds(struct node *node)
     const struct node_peers *stored = &node->peers_file->peers;
     struct peers_addr addr;
     for (uint32_t i = 0; i < cfg->peer_count; i++) {
-        if (!addr_of(&cfg->peers[i], &addr)) {
+        if (!founder_addr_of(&cfg->peers[i], &addr)) {
             peers_put(node->peers, &(struct peers_addr){.id = cfg->peers[i].id});
             peers_add_seed(node->peers, cfg->peers[i].id, bytes_of_str(cfg->peers[i].peer_addr));
         }
@@ -290,7 +297,7 @@ enum err node_peers_start(struct node *node, const struct peers_env *env, struct
     struct peers_addr addr;
     enum err err = node_peer_listen(&node->cfg, &cfg.listen);
     for (uint32_t i = 0; i < node->cfg.peer_count && err == ERR_OK; i++) {
-        if (node->cfg.peers[i].id != cfg.self && addr_of(&node->cfg.peers[i], &addr)) {
+        if (node->cfg.peers[i].id != cfg.self && founder_addr_of(&node->cfg.peers[i], &addr)) {
             cfg.peers[cfg.peer_count++] = addr;
         }
     }

@@ -134,6 +134,7 @@ static void look_again(struct gw_name *name, clk_ns pause)
 /* Pairs the addresses of the two families, so that each of them belongs to an endpoint. */
 static struct gw_place place_of(const struct names_found *found, size_t i)
 {
+    CHECK(found->count > 0);
     if (i >= found->count) {
         return (struct gw_place){found->others[i], found->addrs[i % found->count]};
     }
