@@ -5,6 +5,8 @@ Usage: resources_test.py FLOTILLA [CASE...]
 """
 
 import contextlib
+import http.client
+import json
 import pathlib
 import re
 import resource
@@ -67,7 +69,7 @@ def head(method: str, target: str, length: int, *fields: str) -> bytes:
 
 def idle_clients_of_one_listener_leave_descriptors_for_the_rest() -> None:
     with serving("--nofile=300:300") as (node, ports):
-        for name in ("gateway", "nats", "zookeeper", "eureka", "loki", "nats_monitor", "dns", "syslog", "peer"):
+        for name in ("gateway", *LISTENERS, "peer"):
             with contextlib.ExitStack() as stack:
                 for _ in range(320):
                     connect(stack, ports[name])
@@ -94,6 +96,26 @@ def storage_without_descriptors_names_the_cause() -> None:
         check(node.wait_end() == 1, node.log())
         check("Too many open files" in node.log().splitlines()[-1], node.log())
         check("disk is full" not in node.log() and "disk_full" not in node.log(), node.log())
+
+
+def a_health_check_without_descriptors_names_the_cause() -> None:
+    with serving() as (node, ports), contextlib.ExitStack() as stack:
+        conn = stack.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.http, timeout=60)))
+
+        def outputs() -> bytes:
+            conn.request("GET", "/v1/health/checks/web")
+            return conn.getresponse().read()
+
+        outputs()  # the connection is accepted
+        _, most = resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (3, most))
+        checks = [{"TCP": f"127.0.0.1:{ports['nats']}", "Interval": "1s"},
+                  {"HTTP": f"http://127.0.0.1:{ports['nats_monitor']}/varz", "Interval": "1s"}]
+        conn.request("PUT", "/v1/agent/service/register", json.dumps({"Name": "web", "Checks": checks}))
+        response = conn.getresponse()
+        check(response.status == 200, response.read().decode())
+        wait_until("both checks name the cause", lambda: outputs().count(b"Too many open files") == 2)
+        resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (most, most))
 
 
 def access_is_checked_before_the_body_is_sent() -> None:
@@ -207,6 +229,7 @@ def a_node_serves_under_limits_that_are_enough() -> None:
 
 CASES = [idle_clients_of_one_listener_leave_descriptors_for_the_rest,
          storage_without_descriptors_names_the_cause,
+         a_health_check_without_descriptors_names_the_cause,
          access_is_checked_before_the_body_is_sent,
          stalled_senders_are_evicted_and_others_are_served,
          more_large_messages_than_the_budget_holds_all_arrive,

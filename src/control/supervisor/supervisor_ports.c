@@ -2,6 +2,7 @@
 #include "supervisor/supervisor_ports.h"
 
 #include "mem/mem.h"
+#include "net/net_error.h"
 
 #include <errno.h>
 #include <stddef.h>
@@ -82,7 +83,7 @@ enum err ports_take(struct ports *ports, const struct net_addr *host, struct por
         }
         if (err != ERR_IN_USE) {
             return err_note_set(note, err, "port %u cannot be bound: %s", port.number,
-                                err_text(err));
+                                net_error_text(err));
         }
     }
     return err_note_set(note, err, "it waits for a free port from %u to %u (--fleet-ports)",

@@ -2,6 +2,7 @@
 #include "http/http_call.h"
 
 #include "http/http_priv.h"
+#include "net/net_error.h"
 
 enum {
     BODY_MAX_DEFAULT = 64 * 1024 * 1024
@@ -46,7 +47,7 @@ static enum err call_explain(const struct http_fetch *fetch, enum err err, struc
         return err_note_set(
             note, err, "%s: the connection ended without an answer: did the server stop?", addr);
     }
-    return err_note_set(note, err, "%s: %s", addr, err_text(err));
+    return err_note_set(note, err, "%s: %s", addr, net_error_text(err));
 }
 
 static void call_on_done(struct http_fetch *fetch, enum err err)

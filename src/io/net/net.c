@@ -4,6 +4,7 @@
 #include "net/net.h"
 
 #include "check/check.h"
+#include "net/net_error.h"
 
 #include <errno.h>
 #include <netinet/tcp.h>
@@ -14,6 +15,8 @@ enum {
     NET_BACKLOG = 4096,
     NET_UDP_BACKLOG_BYTES = 4 * 1024 * 1024 /* as far as net.core.rmem_max allows */
 };
+
+static _Thread_local int shortage_errno;
 
 enum err net_err_from_errno(int errno_value)
 {
@@ -32,6 +35,7 @@ enum err net_err_from_errno(int errno_value)
     case ENFILE:
     case ENOBUFS:
     case ENOMEM:
+        shortage_errno = errno_value;
         return ERR_FULL;
     case EADDRINUSE:
         return ERR_IN_USE;
@@ -51,6 +55,16 @@ enum err net_err_from_errno(int errno_value)
     }
 }
 
+const char *net_shortage(void)
+{
+    return shortage_errno != 0 ? strerrordesc_np(shortage_errno) : NULL;
+}
+
+const char *net_error_text(enum err code)
+{
+    return code == ERR_FULL && shortage_errno != 0 ? net_shortage() : err_text(code);
+}
+
 static void set_option(int fd, int level, int option, int value)
 {
     /* These options cannot fail on a fresh socket, and are not vital on any. */
@@ -68,6 +82,7 @@ enum err net_socket(const struct net_addr *addr, int *ret_fd)
     if (fd < 0) {
         return net_err_from_errno(errno);
     }
+    shortage_errno = 0;
     set_flag(fd, IPPROTO_TCP, TCP_NODELAY);
     *ret_fd = fd;
     return ERR_OK;

@@ -5,6 +5,7 @@
 #include "check/check.h"
 #include "map/map.h"
 #include "mem/mem.h"
+#include "net/net_error.h"
 #include "prober/prober_priv.h"
 #include "text/text.h"
 
@@ -364,7 +365,7 @@ const char *probe_error_text(enum err err)
 {
     return err == ERR_TIMEOUT     ? "no answer in time"
            : err == ERR_NOT_FOUND ? "the host's name has no address"
-                                  : err_text(err);
+                                  : net_error_text(err);
 }
 
 void probe_unreached(struct probe *probe, enum err err, const char *refusal)

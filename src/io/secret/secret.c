@@ -97,10 +97,10 @@ void secret_derive(const struct secret *secret, const char *label, uint8_t *ret_
     CHECK(size > 0 && size <= 64);
     /* The machine's openssl.cnf has no say in it. */
     int ready = OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL);
-    CHECK(ready == 1);
+    check_allocated(ready == 1);
     EVP_KDF *kdf = EVP_KDF_fetch(NULL, "HKDF", NULL);
     EVP_KDF_CTX *ctx = EVP_KDF_CTX_new(kdf);
-    CHECK(ctx != NULL); /* the library has it, or is broken */
+    check_allocated(ctx != NULL);
     struct secret key = *secret;
     char digest[] = "SHA256";
     struct bytes info = bytes_of_str(label);

@@ -23,7 +23,7 @@ void tls_allow_certificates(SSL_CTX *ctx)
 {
     int ok = SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION) == 1 &&
              SSL_CTX_set_cipher_list(ctx, CIPHERS_1_2) == 1 && SSL_CTX_set_num_tickets(ctx, 0) == 1;
-    CHECK(ok); /* the library can all this, or is not OpenSSL 3 */
+    check_allocated(ok); /* OpenSSL 3 supports all of this */
     (void)SSL_CTX_set_options(ctx,
                               SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION | SSL_OP_NO_RENEGOTIATION);
     (void)SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);

@@ -89,7 +89,7 @@ static void allow(SSL_CTX *ctx)
                                                : "TLS_CHACHA20_POLY1305_SHA256:"
                                                  "TLS_AES_128_GCM_SHA256") == 1 &&
              SSL_CTX_set_num_tickets(ctx, 0) == 1;
-    CHECK(ok); /* the library can all this, or is not OpenSSL 3 */
+    check_allocated(ok); /* OpenSSL 3 supports all of this */
     (void)SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION);
     (void)SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_psk_use_session_callback(ctx, on_offer);
@@ -102,7 +102,7 @@ BIO_METHOD *tls_bio_method(int type)
     bool ok = method != NULL && BIO_meth_set_read(method, tls_bio_read) == 1 &&
               BIO_meth_set_write(method, tls_bio_write) == 1 &&
               BIO_meth_set_ctrl(method, tls_bio_ctrl) == 1;
-    CHECK(ok);
+    check_allocated(ok);
     return method;
 }
 
@@ -120,7 +120,7 @@ struct tls_context *tls_context_make(enum tls_kind kind)
     context->records_per_key = RECORDS_PER_KEY;
     /* The machine's openssl.cnf has no say in what is allowed here. */
     int rc = OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL);
-    CHECK(rc == 1);
+    check_allocated(rc == 1);
     context->ssl_ctx = kind == TLS_TRUSTS ? NULL : tls_handshakes_new();
     context->bio_method = tls_bio_method(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK);
     return context;

@@ -4,6 +4,7 @@
 #include "http/http_client.h"
 #include "mem/mem.h"
 #include "names/names.h"
+#include "net/net_error.h"
 #include "registry/registry.h"
 #include "text/text.h"
 
@@ -148,7 +149,7 @@ static void on_visited(struct http_fetch *fetch, enum err err)
     struct err_note note = {{0}};
     if (err != ERR_OK) {
         (void)err_note_set(&note, err, "%s",
-                           fetch->refusal[0] != '\0' ? fetch->refusal : err_text(err));
+                           fetch->refusal[0] != '\0' ? fetch->refusal : net_error_text(err));
     } else if (fetch->status / 100 != 2) {
         err = err_note_set(&note, ERR_DENIED, "the server answers with status %u", fetch->status);
     }

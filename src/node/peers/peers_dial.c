@@ -6,6 +6,7 @@
 #include "check/check.h"
 #include "crc/crc32c.h"
 #include "log/log.h"
+#include "net/net_error.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -18,7 +19,7 @@ static void on_peer_connect(struct tcp_conn *tcp, enum err err)
         return;
     }
     if (err != ERR_OK) {
-        peers_conn_drop(conn, err_text(err));
+        peers_conn_drop(conn, net_error_text(err));
         return;
     }
     peers_conn_start(conn);

@@ -130,7 +130,7 @@ void gw_gzip_begin(struct gw_exchange *ex, const struct http1_head *head, const 
     gzip->streamed = head->framing != HTTP1_FRAMING_LENGTH;
     int rc = deflateInit2(&gzip->stream, LEVEL, Z_DEFLATED, WINDOW_BITS + GZIP, MEMORY_LEVEL,
                           Z_DEFAULT_STRATEGY);
-    CHECK(rc == Z_OK);
+    check_allocated(rc == Z_OK);
     ex->gzip = gzip;
     ex->edge->gzips++;
     ex->chunked_answer = true;

@@ -11,6 +11,7 @@
 #include "http/http_client.h"
 #include "log/log.h"
 #include "names/names.h"
+#include "net/net_error.h"
 #include "rnd/rnd.h"
 #include "json/json_in.h"
 
@@ -250,7 +251,7 @@ static void on_batch_answered(struct http_fetch *fetch, enum err err)
     if (peer->all->on_closed != NULL) {
         check_peers_closed(peer->all);
     } else if (err != ERR_OK) {
-        end_batch(peer, fetch->refusal[0] != '\0' ? fetch->refusal : err_text(err));
+        end_batch(peer, fetch->refusal[0] != '\0' ? fetch->refusal : net_error_text(err));
     } else if (fetch->status != 200 || !take_responses(peer, fetch->answer)) {
         (void)snprintf(trouble, sizeof(trouble), "status %u, and no answer to a batch",
                        fetch->status);

@@ -271,7 +271,7 @@ static enum err begin_deflating(struct making *making)
     *zip = (z_stream){.zalloc = zip_memory, .zfree = zip_free};
     int status =
         deflateInit2(zip, Z_BEST_SPEED, Z_DEFLATED, GZIP_WINDOW, GZIP_MEMORY, Z_DEFAULT_STRATEGY);
-    CHECK(status == Z_OK);
+    check_allocated(status == Z_OK);
     body->is_deflated = true;
     making->plain = body->text;
     buf_init(&body->text, deflateBound(zip, making->plain.len));
