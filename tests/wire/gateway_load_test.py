@@ -42,12 +42,17 @@ def long_lived_responses_on_one_http2_connection_leave_room_for_requests() -> No
     run_scenario("long_lived_http2", STREAMS)
 
 
+def silent_event_streams_end_when_their_clients_close() -> None:
+    run_scenario("closed_clients", 2)
+
+
 def waiting_uploads_do_not_block_their_http2_connection() -> None:
     run_scenario("waiting_uploads", 100, limit={"in_flight": 2, "wait": "60s"}, try_timeout="60s")
 
 
 CASES = [long_lived_responses_over_http1_leave_room_for_requests,
          long_lived_responses_on_one_http2_connection_leave_room_for_requests,
+         silent_event_streams_end_when_their_clients_close,
          waiting_uploads_do_not_block_their_http2_connection]
 
 if __name__ == "__main__":

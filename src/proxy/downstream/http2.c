@@ -170,7 +170,7 @@ static nghttp2_session *open_session(struct gw_http2 *http2)
     nghttp2_mem mem = {.malloc = give, .free = take, .calloc = give_many, .realloc = give_other};
     int rc = nghttp2_session_callbacks_new(&callbacks);
     rc = rc == 0 ? nghttp2_option_new(&option) : rc;
-    CHECK(rc == 0);
+    check_allocated(rc == 0);
     nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
@@ -181,7 +181,7 @@ static nghttp2_session *open_session(struct gw_http2 *http2)
     rc = nghttp2_session_server_new3(&session, callbacks, http2, option, &mem);
     nghttp2_option_del(option);
     nghttp2_session_callbacks_del(callbacks);
-    CHECK(rc == 0);
+    check_allocated(rc == 0);
     return session;
 }
 
@@ -203,7 +203,7 @@ struct gw_http2 *gw_http2_new(struct gw_client *client)
     rc = rc == 0
              ? nghttp2_session_set_local_window_size(http2->session, NGHTTP2_FLAG_NONE, 0, WINDOW)
              : rc;
-    CHECK(rc == 0);
+    check_allocated(rc == 0);
     return http2;
 }
 
@@ -271,6 +271,7 @@ void gw_http2_end(struct gw_http2 *http2)
     http2->leaving = true;
     LIST_FOREACH (link, &http2->streams) {
         struct gw_stream *stream = CONTAINER_OF(link, struct gw_stream, link);
+        stream->request.ended = true;
         if (!stream->whole) {
             gw_stream_break(stream, GATEWAY_REASON_CLIENT_CLOSED);
         }

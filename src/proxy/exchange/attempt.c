@@ -21,6 +21,7 @@
 #include "exchange/tunnel.h"
 #include "flow/head.h"
 #include "flow/out.h"
+#include "net/net_error.h"
 #include "report/metrics.h"
 #include "service/endpoint.h"
 #include "service/meter.h"
@@ -163,18 +164,23 @@ void gw_on_connected(struct gw_exchange *ex, enum err err)
         send_head(ex);
         return;
     }
+    if (err == ERR_FULL) {
+        gw_exchange_fail(ex, GATEWAY_REASON_OVERLOAD,
+                         net_shortage() != NULL
+                             ? net_shortage()
+                             : "the gateway has used up its file descriptors; raise ulimit -n");
+        return;
+    }
     const char *refusal = refusal_of(ex->upstream);
-    if (err != ERR_FULL && refusal == NULL && other->len > 0 && ex->elsewhere == 0) {
+    if (refusal == NULL && other->len > 0 && ex->elsewhere == 0) {
         ex->elsewhere = (uint8_t)other->sa.any.sa_family;
         gw_exchange_drop_upstream(ex);
         open_connection(ex);
         return;
     }
-    gw_exchange_fail(ex,
-                     err == ERR_TIMEOUT ? GATEWAY_REASON_CONNECT_TIMEOUT
-                     : err == ERR_FULL  ? GATEWAY_REASON_OVERLOAD
-                                        : GATEWAY_REASON_CONNECT_FAILED,
-                     refusal);
+    gw_exchange_fail(
+        ex, err == ERR_TIMEOUT ? GATEWAY_REASON_CONNECT_TIMEOUT : GATEWAY_REASON_CONNECT_FAILED,
+        refusal);
 }
 
 /* --- another one --- */
@@ -428,7 +434,8 @@ static void answer_timed_out(struct gw_exchange *ex)
 {
     struct gw_downstream *client = ex->downstream;
     if (gw_downstream_unsent(client) == 0) {
-        break_off(ex, GATEWAY_REASON_UPSTREAM_STALLED);
+        break_off(ex, gw_long_lived_is_abandoned(ex) ? GATEWAY_REASON_CLIENT_CLOSED
+                                                     : GATEWAY_REASON_UPSTREAM_STALLED);
         return;
     }
     gw_exchange_abort(ex, GATEWAY_REASON_CLIENT_STALLED);

@@ -3,6 +3,7 @@
  * Place: proxy/exchange. */
 #include "exchange/long_lived.h"
 
+#include "downstream/downstream.h"
 #include "edge/state.h"
 #include "exchange/exchange.h"
 #include "service/policy.h"
@@ -10,6 +11,9 @@
 #include "upstream/upstream.h"
 
 #define IDLE_DEFAULT CLK_S(30)
+/* A client that has closed its connection looks like one that has only finished sending. The second
+ * kind still gets an event stream that does not pause for this long. */
+#define ABANDONED_IDLE CLK_S(2)
 /* Under a limit that the user has lowered, a response still counts for this long after its head:
  * the instance is usually still working on it. */
 #define STRICT_GRACE CLK_S(1)
@@ -40,8 +44,16 @@ bool gw_is_event_stream(const struct http1_head *head, const uint8_t *data)
     return false;
 }
 
+bool gw_long_lived_is_abandoned(const struct gw_exchange *ex)
+{
+    return ex->downstream->ended && (ex->event_stream || ex->idle_timeout > IDLE_DEFAULT);
+}
+
 clk_ns gw_idle_timeout(const struct gw_exchange *ex)
 {
+    if (gw_long_lived_is_abandoned(ex)) {
+        return ex->event_stream ? ABANDONED_IDLE : IDLE_DEFAULT;
+    }
     if (ex->idle_timeout != 0) {
         return ex->idle_timeout;
     }

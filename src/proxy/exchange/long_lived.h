@@ -14,6 +14,8 @@ struct http1_head;
 
 /* Whether the response head announces a stream of events, which may be silent for a long time. */
 bool gw_is_event_stream(const struct http1_head *head, const uint8_t *data);
+/* Whether the response could stay silent for long, and its client has sent FIN. */
+bool gw_long_lived_is_abandoned(const struct gw_exchange *ex);
 /* How long the response may be silent; CLK_NEVER: without limit. */
 clk_ns gw_idle_timeout(const struct gw_exchange *ex);
 /* When an unfinished response stops counting as a request; CLK_NEVER: it already has. */

@@ -5,6 +5,7 @@ const assert = require('assert');
 const { once } = require('events');
 const http = require('http');
 const http2 = require('http2');
+const net = require('net');
 
 const [gatewayPort, instancePort, scenario, countText] = process.argv.slice(2);
 const gateway = `http://127.0.0.1:${gatewayPort}`;
@@ -49,8 +50,8 @@ const overHttp2 = (session, path, upload, headers) => new Promise((resolve, reje
   body.on('response', head => resolve({ status: head[':status'], body })).on('error', reject).end(upload);
 });
 
-async function connectHttp2() {
-  const session = http2.connect(gateway, { maxSessionMemory: 500 });
+async function connectHttp2(options) {
+  const session = http2.connect(gateway, { maxSessionMemory: 500, ...options });
   await once(session, 'remoteSettings');
   return session;
 }
@@ -79,6 +80,17 @@ const SCENARIOS = {
   async long_lived_http2() {
     const session = await connectHttp2();
     await checkLongLived(i => overHttp2(session, PATHS[i % 3]), () => overHttp2(session, '/'));
+  },
+
+  // Each client sends only FIN, and the instance sends nothing that could provoke a reset.
+  async closed_clients() {
+    const socket = net.connect(gatewayPort, '127.0.0.1');
+    const session = (await connectHttp2({ createConnection: () => socket })).on('error', () => {});
+    const [first, second] = [await overHttp1('/events'), await overHttp2(session, '/events')];
+    await Promise.all([first, second].map(({ body }) => once(body.on('error', () => {}), 'data')));
+    first.body.socket.end();
+    socket.end();
+    await Promise.all(open.map(response => once(response, 'close')));
   },
 
   // The uploads wait in the queue or for an instance that does not read, until another one has passed them.
