@@ -6,6 +6,7 @@
 #include "sweep/orphans.h"
 
 #include "disk/identity.h"
+#include "file/file.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "node/node_book.h"
@@ -24,7 +25,7 @@
 #include <unistd.h>
 
 #define PREDECESSOR_FILE "predecessor" /* storage id u64; removed by the first start */
-#define SHIM_TITLE       "flotilla-shim "
+#define SHIM_NAME        "flotilla-shim"
 #define DELETED          " (deleted)"
 
 enum {
@@ -175,6 +176,19 @@ static bool is_orphan(struct orphan_search *search, pid_t pid, const char *name,
     return is_of_predecessor(search, pid);
 }
 
+/* Unlike cmdline, comm can be read without waiting for a process that hangs in the kernel. */
+static bool is_named_shim(pid_t pid)
+{
+    char path[PROC_PATH_MAX];
+    struct buf name;
+    (void)snprintf(path, sizeof(path), "/proc/%d/comm", (int)pid);
+    buf_init(&name, PATH_MAX);
+    const bool is_named =
+        file_read(path, &name, NULL) == ERR_OK && bytes_eq_str(buf_bytes(&name), SHIM_NAME "\n");
+    buf_done(&name);
+    return is_named;
+}
+
 /* False: the process is no shim, or belongs to a user that this one may not inspect. */
 static bool read_shim(pid_t pid, char ret_name[SHIM_NAME_MAX + 1], char ret_dir[PATH_MAX])
 {
@@ -185,7 +199,7 @@ static bool read_shim(pid_t pid, char ret_name[SHIM_NAME_MAX + 1], char ret_dir[
         return false;
     }
     _Static_assert(SHIM_NAME_MAX == 80, "the width in the format");
-    const bool is_shim = fscanf(title, SHIM_TITLE "%80[a-z0-9.-]", ret_name) == 1;
+    const bool is_shim = fscanf(title, SHIM_NAME " %80[a-z0-9.-]", ret_name) == 1;
     (void)fclose(title);
     (void)snprintf(path, sizeof(path), "/proc/%d/cwd", (int)pid);
     const ssize_t len = is_shim ? readlink(path, ret_dir, PATH_MAX - 1) : -1;
@@ -197,7 +211,7 @@ static void stop_if_orphan(struct orphan_search *search, pid_t pid)
 {
     char name[SHIM_NAME_MAX + 1];
     char dir[PATH_MAX];
-    if (!read_shim(pid, name, dir)) {
+    if (!is_named_shim(pid) || !read_shim(pid, name, dir)) {
         return;
     }
     /* Opened before the checks: if the pid is reused during them, no signal is delivered. */
