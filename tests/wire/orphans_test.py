@@ -15,6 +15,7 @@ from fleet_rig import Fleet, FleetNode, has_ended  # noqa: E402
 from rig import ask, check, run_cases, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
+NOBODY = 65534
 
 
 def command(*arguments: object) -> None:
@@ -167,7 +168,14 @@ def a_removed_node_stops_its_services_until_it_is_added_again() -> None:
 
 
 def the_services_of_a_stopped_node_end_when_it_is_removed() -> None:
-    with Fleet(PROGRAM) as fleet:
+    fleet = Fleet(PROGRAM)
+    fleet.start_at_once = False
+    with fleet:
+        if os.geteuid() == 0:  # as in the package: the shims are root, the monitor is not
+            fleet.root.chmod(0o755)
+            fleet.nodes[2].directory.mkdir(0o700)
+            os.chown(fleet.nodes[2].directory, NOBODY, NOBODY)
+        fleet.start()
         *kept, lost = start_workers(fleet)
         monitor = wait_until("the node has a monitor", lambda: monitor_of(fleet.nodes[2]))
         check(fleet.nodes[2].stop() == 0, fleet.nodes[2].log()[-2000:])

@@ -83,8 +83,10 @@ static void end_shims_process(uint32_t pid, int signal)
 {
     struct pollfd end = {.fd = pidfd_open((pid_t)pid, 0), .events = POLLIN};
     if (end.fd >= 0) {
-        (void)pidfd_send_signal(end.fd, signal, NULL, 0);
-        (void)poll(&end, 1, SWEEP_PATIENCE_S * 1000);
+        /* Only root may signal root's shims; they exit once they are forgotten. */
+        if (pidfd_send_signal(end.fd, signal, NULL, 0) == 0) {
+            (void)poll(&end, 1, SWEEP_PATIENCE_S * 1000);
+        }
         (void)close(end.fd);
     }
 }
