@@ -70,8 +70,11 @@ def following(port: int, stream: str) -> Iterator[tuple[subprocess.Popen, Callab
 
 
 @contextlib.contextmanager
-def relay(edit: Callable[[str, dict], None]) -> Iterator[int]:
-    """A port in front of nats-server. edit(subject, response) may change each response."""
+def relay(edit: Callable[[str, dict], None], denied: tuple[str, ...] = ()) -> Iterator[int]:
+    """A port in front of nats-server. edit(subject, response) may change each response.
+
+    A request whose subject starts with one of `denied` gets nats-server's error for a missing permission.
+    """
     listener = socket.create_server(("127.0.0.1", rig.free_ports(1)[0]))
 
     def serve() -> None:
@@ -82,6 +85,9 @@ def relay(edit: Callable[[str, dict], None]) -> Iterator[int]:
                     for verb, *words in (line.decode().split() for line in lines):
                         if verb == "PING":
                             client.sendall(b"PONG\r\n")
+                        elif verb == "PUB" and words[0].startswith(denied):
+                            lines.read(int(words[2]) + 2)
+                            client.sendall(f"-ERR 'Permissions Violation for Publish to \"{words[0]}\"'\r\n".encode())
                         elif verb == "PUB":
                             response = json.loads(link.request(words[0], lines.read(int(words[2]) + 2)[:-2]).data)
                             edit(words[0], response)
@@ -95,7 +101,7 @@ def relay(edit: Callable[[str, dict], None]) -> Iterator[int]:
 
 
 def hide(response: dict, key: str, name: str) -> None:
-    if key in response and "total" in response:
+    if "total" in response and any(isinstance(one, dict) for one in response.get(key) or ()):
         response[key] = [one for one in response[key] if one.get("name", one["config"].get("name")) != name]
         response["total"] = len(response[key])
 
@@ -120,12 +126,34 @@ def messages_above_a_lowered_max_msg_size_are_copied() -> None:
         check((info["state"]["messages"], info["config"]["max_msg_size"], info["config"]["sealed"]) == (3, 100, sealed), info)
 
 
+def messages_beyond_a_later_max_msgs_per_subject_fail_every_run() -> None:
+    """nats-server 2.9 keeps the stored messages when the limit is added."""
+    create(THEIRS, "capped", "1", "2", "3")
+    api(THEIRS, "STREAM.UPDATE.capped", {"name": "capped", "subjects": ["capped.>"], "storage": "memory", "max_msgs_per_subject": 1})
+    for _ in range(2):
+        errors = run_import(PORT, "capped", code=1)
+        check("2 of its messages" in errors and "raise max_msgs_per_subject" in errors, errors)
+    api(THEIRS, "STREAM.DELETE.capped")
+
+
 def a_list_of_streams_that_is_shorter_than_the_count_fails() -> None:
     create(THEIRS, "unlisted")
     count = api(THEIRS, "INFO")["streams"]
-    with relay(lambda _, response: hide(response, "streams", "unlisted")) as port:
-        errors = run_import(port, code=1)
-    check(f"counts {count} streams but lists only {count - 1}" in errors, errors)
+    for denied in ((), ("$JS.API.INFO",)):
+        with relay(lambda _, response: hide(response, "streams", "unlisted"), denied) as port:
+            errors = run_import(port, code=1)
+        check(f"counts {count} streams but lists only {count - 1}" in errors, errors)
+
+
+def a_login_that_may_only_copy_gets_warnings() -> None:
+    create(THEIRS, "limited", "1", consumers=("worker",))
+    with relay(lambda *_: None, ("$JS.API.INFO", "$JS.API.STREAM.NAMES", "$JS.API.CONSUMER.INFO")) as port:
+        errors = run_import(port)
+        check("the check of the number of streams is left out" in errors and copy_of("limited", "messages") == 1, errors)
+        with following(port, "limited") as (_, log):
+            api(THEIRS, "CONSUMER.DELETE.limited.worker")
+            rig.wait_until("the deletion is reported", lambda: "the deletion of consumer limited.worker is left out" in log())
+    check(copy_of("limited", "consumer_count") == 1, "the copy of the consumer stays")
 
 
 def a_consumer_that_is_missing_from_a_list_is_reported_and_kept() -> None:
@@ -154,8 +182,9 @@ def a_source_that_lost_its_data_deletes_nothing() -> None:
 
 
 CASES = [all_pages_of_a_clusters_consumers_are_copied, messages_above_a_lowered_max_msg_size_are_copied,
-         a_list_of_streams_that_is_shorter_than_the_count_fails, a_consumer_that_is_missing_from_a_list_is_reported_and_kept,
-         a_source_that_lost_its_data_deletes_nothing]
+         messages_beyond_a_later_max_msgs_per_subject_fail_every_run,
+         a_list_of_streams_that_is_shorter_than_the_count_fails, a_login_that_may_only_copy_gets_warnings,
+         a_consumer_that_is_missing_from_a_list_is_reported_and_kept, a_source_that_lost_its_data_deletes_nothing]
 
 with nats_rig.Real() as REAL, nats_rig.Cluster(PROGRAM, size=1) as CLUSTER:
     REAL.wait_ready()

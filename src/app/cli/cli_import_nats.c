@@ -65,15 +65,38 @@ static uint64_t nats_state(const json_t *info, const char *key)
     return client_number(json_object_get(info, "state"), key);
 }
 
+/* A login may be limited to the requests that copying needs. Then the count is 0. */
+static enum err nats_count_streams(struct nats_import *self, uint64_t *ret_count,
+                                   struct err_note *note)
+{
+    static const char *const COUNTS[][2] = {{"INFO", "streams"}, {"STREAM.NAMES", "total"}};
+    for (; self->denied_counts < sizeof(COUNTS) / sizeof(COUNTS[0]); self->denied_counts++) {
+        const struct courier_call call = {COUNTS[self->denied_counts][0], NULL, NULL};
+        json_t *info = NULL;
+        enum err err = courier_api(self->theirs, call, NULL, &info, note);
+        *ret_count = client_number(info, COUNTS[self->denied_counts][1]);
+        json_decref(info);
+        if (err != ERR_DENIED) {
+            return err;
+        }
+    }
+    *ret_count = 0;
+    nats_import_tell(self, "the check of the number of", "streams", false,
+                     "allow the login to publish to $JS.API.INFO or $JS.API.STREAM.NAMES");
+    return ERR_OK;
+}
+
 /* The source's own count of a stream's consumers, or, with NULL, of the account's streams. */
-static enum err nats_count(const struct nats_import *self, const char *stream, uint64_t *ret_count,
+static enum err nats_count(struct nats_import *self, const char *stream, uint64_t *ret_count,
                            struct err_note *note)
 {
-    const struct courier_call call = {stream != NULL ? "STREAM.INFO" : "INFO", stream, NULL};
+    if (stream == NULL) {
+        return nats_count_streams(self, ret_count, note);
+    }
+    const struct courier_call call = {"STREAM.INFO", stream, NULL};
     json_t *info = NULL;
     enum err err = courier_api(self->theirs, call, NULL, &info, note);
-    *ret_count =
-        stream != NULL ? nats_state(info, "consumer_count") : client_number(info, "streams");
+    *ret_count = nats_state(info, "consumer_count");
     json_decref(info);
     return err;
 }
@@ -337,11 +360,19 @@ static enum err nats_each_consumer(struct consumers *self, const json_t *list,
 
 /* A list may lack a consumer that exists, as when a deletion shifts its pages. So the source must
  * confirm that this consumer is not found. */
-static enum err nats_drop_consumer(struct consumers *self, const char *name, struct err_note *note)
+static enum err nats_drop_consumer(struct consumers *self, const char *name, const char *key,
+                                   struct err_note *note)
 {
     struct nats_import *import = self->import;
     struct courier_call call = {"CONSUMER.INFO", self->stream, name};
     enum err err = courier_api(import->theirs, call, NULL, NULL, note);
+    if (err == ERR_DENIED) {
+        nats_import_tell(import, "the deletion of consumer", key, false,
+                         "the login may not publish to $JS.API.CONSUMER.INFO to confirm it; "
+                         "delete the copy yourself");
+        (void)json_object_del(import->configs, key);
+        return ERR_OK;
+    }
     if (err != ERR_NOT_FOUND) {
         return err;
     }
@@ -368,7 +399,7 @@ static enum err nats_drop_consumers(struct consumers *self, const json_t *there,
             nats_is_at_work(json_object_iter_value(at))) {
             continue;
         }
-        err = nats_drop_consumer(self, name, note);
+        err = nats_drop_consumer(self, name, key, note);
     }
     return err;
 }

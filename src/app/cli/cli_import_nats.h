@@ -15,10 +15,11 @@ struct nats_import {
     struct cli_import import;
     struct courier *theirs;
     struct courier *ours;
-    json_t *configs; /* by "STREAM" and "STREAM.CONSUMER": what this run has set here */
-    json_t *sources; /* by "STREAM": its creation time at the source; false: it was replaced */
-    json_t *told;    /* lines that were said, as keys */
-    bool has_listed; /* the streams, on standard output */
+    json_t *configs;      /* by "STREAM" and "STREAM.CONSUMER": what this run has set here */
+    json_t *sources;      /* by "STREAM": its creation time at the source; false: it was replaced */
+    json_t *told;         /* lines that were said, as keys */
+    bool has_listed;      /* the streams, on standard output */
+    size_t denied_counts; /* how many of the requests that count streams the login may not make */
 };
 
 /* Says, once in a run, that "kind name" is left out. is_loss: the exit code shows it. */
