@@ -208,6 +208,53 @@ def filtered_stale_and_truncated_lists_are_reported_and_delete_nothing() -> None
         move.run(code=1, says="not Consul's")
 
 
+def omitting(target: str, text: str) -> Callable:
+    """An edit that removes the entries that contain the text from one list."""
+    return lambda path, _, body: ((200, json.dumps([one for one in json.loads(body) if text not in json.dumps(one)]).encode())
+                                  if path == target else None)
+
+
+def a_missing_instance_or_check_fails_the_import() -> None:
+    with moving() as move:
+        move.old.do("PUT", "/v1/catalog/register", {"Node": "db2", "Address": "192.0.2.8", "Service": {"Service": "db"},
+                                                    "Check": {"Name": "disk"}})
+        move.edit = omitting("/v1/catalog/nodes", "db1")
+        move.run(code=1, says="service db1/db exists but is missing")
+        move.edit = omitting("/v1/health/state/any", "disk")
+        move.run(code=1, says="check db2/disk exists but is missing")
+
+
+def acl_objects_and_queries_stay_until_the_source_confirms_their_deletion() -> None:
+    with moving() as move:
+        policy = move.old.do("PUT", "/v1/acl/policy", {"Name": "kept", "Rules": READ["key"]})
+        token = move.old.do("PUT", "/v1/acl/token", {"Description": "kept"})
+        move.old.remember(token)
+        query = move.old.do("POST", "/v1/query", {"Name": "kept", "Service": {"Service": "db"}})
+        lists = {"/v1/acl/policies": "policy kept", "/v1/acl/tokens": f"token {token['AccessorID']}", "/v1/query": 'query "kept"'}
+
+        def copies() -> list[str]:
+            return [target for target in lists if '"kept"' in json.dumps(move.new.get(target))]
+
+        with move.following() as keeps_copy:
+            for target, name in lists.items():
+                move.edit = omitting(target, '"kept"')
+                keeps_copy(f"{name} exists but is missing from {target}")
+            check(copies() == list(lists), copies())
+            move.edit = lambda *_: None
+            del move.old.secrets[token["AccessorID"]]
+            for target in (f"acl/policy/{policy['ID']}", f"acl/token/{token['AccessorID']}", f"query/{query['ID']}"):
+                move.old.do("DELETE", f"/v1/{target}")
+            rig.wait_until("deleted objects are removed", lambda: not copies())
+
+
+def other_namespaces_are_reported() -> None:
+    with moving() as move:
+        move.edit = lambda path, *_: (200, b'[{"Name": "default"}]') if path == "/v1/namespaces" else None
+        move.run()
+        move.edit = lambda path, *_: (200, b'[{"Name": "default"}, {"Name": "team"}]') if path == "/v1/namespaces" else None
+        move.run(code=1, says="namespace team is left out")
+
+
 def a_source_that_lost_its_data_deletes_nothing() -> None:
     """First the indexes go back. Then another cluster takes the address, with higher indexes."""
     def with_index(offset: int) -> Callable:
@@ -265,7 +312,8 @@ def a_node_that_is_replaced_by_another_copy_is_reported() -> None:
 
 CASES = [a_token_that_cannot_read_everything_fails_the_import, the_default_policy_and_the_anonymous_token_count,
          keys_stay_while_the_token_cannot_see_them, filtered_stale_and_truncated_lists_are_reported_and_delete_nothing,
-         a_source_that_lost_its_data_deletes_nothing, keys_that_are_not_utf8_keep_their_bytes,
+         a_missing_instance_or_check_fails_the_import, acl_objects_and_queries_stay_until_the_source_confirms_their_deletion,
+         other_namespaces_are_reported, a_source_that_lost_its_data_deletes_nothing, keys_that_are_not_utf8_keep_their_bytes,
          a_policy_with_identity_rules_is_copied, a_node_that_is_replaced_by_another_copy_is_reported]
 
 if __name__ == "__main__":

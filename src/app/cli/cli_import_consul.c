@@ -27,7 +27,7 @@ struct consul_import {
     struct migration copied;
     struct migration told;
     size_t there[MIGRATION_AREAS];
-    bool has_looked; /* for sessions */
+    bool has_looked; /* for sessions and namespaces */
     char marks[MIGRATION_AREAS][MIGRATION_MARK_MAX];
     struct err_note gaps[MIGRATION_AREAS]; /* as last reported */
 };
@@ -114,6 +114,7 @@ static enum err import_living(struct cli_import *import, struct err_note *note)
     }
     if (err == ERR_OK && !self->has_looked) {
         err = migration_count_sessions(&self->live.side, &sessions, note);
+        err = err == ERR_OK ? migration_report_scopes(&self->live.side, &self->report, note) : err;
         self->has_looked = err == ERR_OK;
         import_tell_sessions(self, sessions);
     }
@@ -131,6 +132,10 @@ static enum err import_living(struct cli_import *import, struct err_note *note)
         err = migration_read(&self->live, (enum migration_area)area, &wanted, note);
         if (self->live.has_gone_back) {
             import_start_over(self);
+        }
+        if (err == ERR_OK) {
+            err = migration_confirm_deletions(&self->live, (enum migration_area)area, &wanted,
+                                              &self->copied, note);
         }
         err = err == ERR_OK
                   ? import_area(self, (enum migration_area)area, &wanted, &self->live.gap, note)

@@ -364,7 +364,7 @@ static enum err migration_on_got(struct migration_batch *batch, struct bytes abo
     json_t *json = json_null();
     /* Consul has no tokens. Elsewhere it is a proxy's word, and does not mean that all has gone. */
     bool is_off = reply->status == 401 && bytes_has_prefix(about, BYTES_LITERAL("/v1/acl/"));
-    if (reply->status != 200 && reply->status != 404 && !is_off) {
+    if (reply->status != 200 && reply->status != 404 && !is_off && !getting->is_optional) {
         return migration_refused(reply, batch->note);
     }
     /* Likewise a 404 without an index is no empty list. */

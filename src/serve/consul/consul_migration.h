@@ -127,6 +127,18 @@ ERR_CHECKED enum err migration_mark(struct migration_source *source, enum migrat
  * refuses; ERR_BAD_INPUT: it is none of Consul's kind; others as http_call; all with a note. */
 ERR_CHECKED enum err migration_read(struct migration_source *source, enum migration_area area,
                                     struct migration *migration, struct err_note *note);
+/* Call after migration_read. Sets source->gap if the source still returns an ACL object or a query
+ * that is in `copied` but was not `listed`. Errors as migration_read. */
+ERR_CHECKED enum err migration_confirm_deletions(struct migration_source *source,
+                                                 enum migration_area area,
+                                                 const struct migration *listed,
+                                                 const struct migration *copied,
+                                                 struct err_note *note);
+/* Reports the namespaces and partitions of Consul Enterprise that the token does not belong to.
+ * Errors as migration_read. */
+ERR_CHECKED enum err migration_report_scopes(const struct http_call *side,
+                                             struct migration_report *report,
+                                             struct err_note *note);
 /* Reports each key, node, service and check of the area that is in `copied` but that the side does
  * not list. Errors as migration_read. */
 ERR_CHECKED enum err migration_verify(const struct http_call *side, enum migration_area area,

@@ -77,6 +77,7 @@ struct migration_getting {
     char *mark;                      /* NULL: not wanted */
     struct migration_source *source; /* learns what the headers say; NULL: nobody does */
     bool of_lists;                   /* each path is one of the source's whole lists */
+    bool is_optional;                /* a rejected request counts as not found */
 };
 
 struct migration_getting *migration_getting_new(const struct http_call *side,

@@ -281,6 +281,42 @@ enum err migration_count_sessions(const struct http_call *side, size_t *ret_coun
     return err;
 }
 
+enum err migration_report_scopes(const struct http_call *side, struct migration_report *report,
+                                 struct err_note *note)
+{
+    static const struct {
+        const char *list;
+        const char *field; /* of a token */
+        const char *what;
+    } SCOPES[] = {{"/v1/namespaces", "Namespace", "namespace"},
+                  {"/v1/partitions", "Partition", "partition"}};
+
+    const size_t count = sizeof(SCOPES) / sizeof(SCOPES[0]);
+    struct migration_getting *getting = migration_getting_new(side, note);
+    json_t *answers = NULL;
+    getting->is_optional = true;
+    for (size_t i = 0; i < count; i++) {
+        migration_getting_add(getting, SCOPES[i].list, BYTES_LITERAL(""), NULL);
+    }
+    migration_getting_add(getting, "/v1/acl/token/self", BYTES_LITERAL(""), NULL);
+    enum err err = migration_getting_end(getting, &answers);
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        const json_t *list = json_array_get(answers, i);
+        const char *own = migration_text(json_array_get(answers, count), SCOPES[i].field);
+        for (size_t k = 0; k < json_array_size(list); k++) {
+            const char *name = migration_text(json_array_get(list, k), "Name");
+            if (strcmp(name, own[0] != '\0' ? own : "default") != 0) {
+                report->left_out(report, SCOPES[i].what, bytes_of_str(name),
+                                 BYTES_LITERAL("an import reads only the namespace and partition "
+                                               "of CONSUL_HTTP_TOKEN; import the others separately "
+                                               "with their own tokens"));
+            }
+        }
+    }
+    json_decref(answers);
+    return err;
+}
+
 /* ---- counting -------------------------------------------------------------------------------- */
 
 /* The endpoints that count an area independently of its lists. Consul has none for the others. */
@@ -303,12 +339,9 @@ static enum err source_count(struct migration_source *source, enum migration_are
     return err;
 }
 
-/* The same count of what was read. */
-static size_t count_read(const struct migration *migration, enum migration_area area)
+/* The names of its services as keys; owned by the caller. */
+static json_t *service_names(const struct migration *migration)
 {
-    if (area != MIGRATION_CATALOG) {
-        return migration_count(migration, area);
-    }
     json_t *instances = migration->of[MIGRATION_SERVICE];
     json_t *names = json_object();
     for (void *at = json_object_iter(instances); at != NULL;
@@ -316,7 +349,15 @@ static size_t count_read(const struct migration *migration, enum migration_area 
         const json_t *service = json_object_get(json_object_iter_value(at), "Service");
         (void)json_object_set_new(names, migration_text(service, "Service"), json_true());
     }
-    size_t count = json_object_size(names);
+    return names;
+}
+
+/* The same count of what was read. */
+static size_t count_read(const struct migration *migration, enum migration_area area)
+{
+    json_t *names = service_names(migration);
+    size_t count =
+        area == MIGRATION_CATALOG ? json_object_size(names) : migration_count(migration, area);
     json_decref(names);
     return count;
 }
@@ -350,15 +391,157 @@ static enum err source_read_counted(struct migration_source *source, enum migrat
     return err;
 }
 
+/* Adds the instances and checks that the source shows when it is asked service by service. */
+static enum err source_read_by_service(struct migration_source *source,
+                                       const struct migration *listed, struct migration *shown,
+                                       struct err_note *note)
+{
+    struct migration_getting *getting = migration_getting_new(&source->side, note);
+    json_t *names = service_names(listed);
+    json_t *answers = NULL;
+    getting->is_optional = true;
+    for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
+        migration_getting_add(getting, "/v1/health/service/",
+                              bytes_of_str(json_object_iter_key(at)), NULL);
+    }
+    enum err err = migration_getting_end(getting, &answers);
+    for (size_t i = 0; i < json_array_size(answers); i++) {
+        const json_t *instances = json_array_get(answers, i);
+        for (size_t k = 0; k < json_array_size(instances); k++) {
+            const json_t *instance = json_array_get(instances, k);
+            const json_t *service = json_object_get(instance, "Service");
+            if (json_is_object(service)) {
+                migration_add(shown, MIGRATION_SERVICE, service, json_object_get(instance, "Node"));
+                source_add_things(json_object_get(instance, "Checks"), MIGRATION_CHECK, shown);
+            }
+        }
+    }
+    json_decref(answers);
+    json_decref(names);
+    return err;
+}
+
+/* Removes from `shown` what is `listed`. Sets the gap if `before` has one of the others. */
+static void source_keep_unlisted(struct migration_source *source, struct migration *shown,
+                                 const struct migration *listed, const struct migration *before)
+{
+    for (size_t kind = 0; kind < MIGRATION_KINDS; kind++) {
+        json_t *things = shown->of[kind];
+        for (void *at = json_object_iter(things), *next = NULL; at != NULL; at = next) {
+            const char *name = json_object_iter_key(at);
+            size_t len = json_object_iter_key_len(at);
+            next = json_object_iter_next(things, at);
+            if (json_object_getn(listed->of[kind], name, len) != NULL) {
+                (void)json_object_deln(things, name, len);
+            } else if (json_object_getn(before->of[kind], name, len) != NULL) {
+                migration_note_gap(&source->gap,
+                                   "%s %.80s exists but is missing from %s; check for a proxy "
+                                   "that truncates responses, and import again",
+                                   migration_kind_name((enum migration_kind)kind), name,
+                                   MIGRATION_READINGS[kind].list);
+            }
+        }
+    }
+}
+
+/* The count of services misses a lost instance or check. One that is not listed may be new, so it
+ * is a difference only if the source shows it both before and after a list. */
+static enum err source_read_compared(struct migration_source *source, enum migration_area area,
+                                     struct migration *migration, struct err_note *note)
+{
+    struct migration unlisted;
+    enum err err = ERR_OK;
+    migration_init(&unlisted);
+    for (int attempt = 0; attempt < READ_ATTEMPTS; attempt++) {
+        struct migration shown;
+        migration_init(&shown);
+        err = source_read_counted(source, area, migration, note);
+        err = err == ERR_OK ? source_read_by_service(source, migration, &shown, note) : err;
+        source_keep_unlisted(source, &shown, migration, &unlisted);
+        migration_done(&unlisted);
+        unlisted = shown;
+        if (err != ERR_OK || migration_count(&unlisted, area) == 0 || source->gap.text[0] != '\0') {
+            break;
+        }
+    }
+    migration_done(&unlisted);
+    return err;
+}
+
 /* The token's rules may change while the lists are read, so they are checked on both sides. */
 enum err migration_read(struct migration_source *source, enum migration_area area,
                         struct migration *migration, struct err_note *note)
 {
     source->gap.text[0] = '\0';
     enum err err = migration_check_token(source, area, note);
-    err = err == ERR_OK ? source_read_counted(source, area, migration, note) : err;
+    err = err == ERR_OK ? source_read_compared(source, area, migration, note) : err;
     err = err == ERR_OK ? migration_check_token(source, area, note) : err;
     return err == ERR_OK ? source_check_servers(source, note) : err;
+}
+
+/* ---- deletions ------------------------------------------------------------------------------- */
+
+/* How one object of a kind that has no count is requested. */
+static const struct {
+    const char *path;
+    const char *field;
+} LOOKUPS[MIGRATION_KINDS] = {[MIGRATION_POLICY] = {"/v1/acl/policy/", "ID"},
+                              [MIGRATION_ROLE] = {"/v1/acl/role/", "ID"},
+                              [MIGRATION_METHOD] = {"/v1/acl/auth-method/", "Name"},
+                              [MIGRATION_BINDING] = {"/v1/acl/binding-rule/", "ID"},
+                              [MIGRATION_TOKEN] = {"/v1/acl/token/", "AccessorID"},
+                              [MIGRATION_QUERY] = {"/v1/query/", "Name"}};
+
+/* Adds those of `copies` that the source returns. Consul answers 403 for a deleted policy or token,
+ * and only "explain" finds a query by its name. */
+static enum err source_look_up(struct migration_source *source, enum migration_kind kind,
+                               json_t *copies, struct migration *shown, struct err_note *note)
+{
+    struct migration_getting *getting = migration_getting_new(&source->side, note);
+    json_t *answers = NULL;
+    getting->is_optional = true;
+    for (void *at = json_object_iter(copies); at != NULL; at = json_object_iter_next(copies, at)) {
+        const char *id = migration_text(json_object_iter_value(at), LOOKUPS[kind].field);
+        if (id[0] != '\0') {
+            migration_getting_add(getting, LOOKUPS[kind].path, bytes_of_str(id),
+                                  kind == MIGRATION_QUERY ? "/explain" : NULL);
+        }
+    }
+    enum err err = migration_getting_end(getting, &answers);
+    for (size_t i = 0; i < json_array_size(answers); i++) {
+        const json_t *answer = json_array_get(answers, i);
+        const json_t *thing = kind == MIGRATION_QUERY ? json_object_get(answer, "Query") : answer;
+        if (json_is_object(thing)) {
+            migration_add(shown, kind, thing, NULL);
+        }
+    }
+    json_decref(answers);
+    return err;
+}
+
+enum err migration_confirm_deletions(struct migration_source *source, enum migration_area area,
+                                     const struct migration *listed, const struct migration *copied,
+                                     struct err_note *note)
+{
+    if (area < MIGRATION_ACCESS) {
+        return ERR_OK;
+    }
+    struct migration shown;
+    enum err err = ERR_OK;
+    migration_init(&shown);
+    for (size_t kind = MIGRATION_FIRST[area];
+         kind < MIGRATION_FIRST[area + 1] && err == ERR_OK && source->gap.text[0] == '\0'; kind++) {
+        json_t *unlisted = json_copy(copied->of[kind]);
+        for (void *at = json_object_iter(listed->of[kind]); at != NULL;
+             at = json_object_iter_next(listed->of[kind], at)) {
+            (void)json_object_del(unlisted, json_object_iter_key(at));
+        }
+        err = source_look_up(source, (enum migration_kind)kind, unlisted, &shown, note);
+        json_decref(unlisted);
+    }
+    source_keep_unlisted(source, &shown, listed, copied);
+    migration_done(&shown);
+    return err;
 }
 
 /* ---- the result ------------------------------------------------------------------------------ */

@@ -169,7 +169,7 @@ enum err migration_check_token(struct migration_source *source, enum migration_a
     json_t *token = NULL;
     /* The ACL lists are shown whole or rejected. */
     enum err err = area == MIGRATION_ACCESS ? ERR_OK : token_read_self(&source->side, &token, note);
-    if (err != ERR_OK || !json_is_object(token)) {
+    if (err != ERR_OK || json_object_size(token) == 0) {
         json_decref(token);
         return err;
     }
