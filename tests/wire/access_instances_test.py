@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Appearing as an instance of a service requires write access to it, by every protocol. access_instances_test.py FLOTILLA."""
 
+import base64
 import json
 import pathlib
 import sys
@@ -73,6 +74,28 @@ def znodes_over_http_need_it_too() -> None:
     expect(200, ask("shop", "PUT", "/v1/flotilla/config/shares/config/"))
 
 
+def shared_keys_need_it_too() -> None:
+    for prefix in ("services/", "dubbo/"):
+        expect(200, ask("root", "PUT", f"/v1/flotilla/config/shares/{prefix}?keep=zookeeper"))
+    for service, status in (("shop", 200), ("billing", 403)):
+        key, url = f"services/{service}/key", urllib.parse.quote(provider(f"application={service}&pid=1"))
+        expect(200, ask("root", "PUT", f"/v1/kv/{key}", DOCUMENT))
+        expect(200, ask("shop", "PUT", f"/v1/kv/services/{service}/timeout", b"5s"))
+        values = {"values": {"key": DOCUMENT.decode() + " "}}
+        for method, target, body in (("PUT", f"/v1/kv/{key}2", DOCUMENT), ("PUT", f"/v1/kv{url}", b""),
+                                     ("PUT", f"/v1/kv{url}2/below", b""),
+                                     ("PUT", f"/v1/flotilla/config/values/services/{service}/", values),
+                                     ("PUT", f"/v1/flotilla/config/releases/services/{service}/", {**values, "label": "canary"}),
+                                     ("DELETE", f"/v1/kv/{key}", None), ("DELETE", f"/v1/kv/services/{service}?recurse", None)):
+            expect(status, ask("shop", method, target, body))
+        operation = {"Verb": "set", "Key": f"{key}3", "Value": base64.b64encode(DOCUMENT).decode()}
+        expect(200 if status == 200 else 409, ask("shop", "PUT", "/v1/txn", [{"KV": operation}]))
+        expect(200, ask("root", "DELETE", f"/v1/kv/{key}3" if status == 200 else f"/v1/kv/{key}"))
+        expect(status, ask("shop", "PUT", f"/v1/flotilla/config/rollback/services/{service}/"))
+    expect(200, ask("shop", "PUT", "/v1/kv/dubbo/config/dubbo/dubbo.properties", b"a=1"))
+    expect(200, ask("shop", "DELETE", "/v1/kv/dubbo/config?recurse"))
+
+
 def eurekas_virtual_addresses_need_access() -> None:
     for vips, allowed in (({"vipAddress": "SHOP", "secureVipAddress": "shop"}, True), ({"vipAddress": "billing"}, False),
                           ({"vipAddress": "shop, billing"}, False), ({"secureVipAddress": "billing"}, False)):
@@ -107,4 +130,5 @@ if __name__ == "__main__":
         expect(200, ask("root", "PUT", "/v1/acl/policy", {"Name": "shop", "Rules": RULES}))
         TOKENS["shop"] = ask("root", "PUT", "/v1/acl/token", {"Policies": [{"Name": "shop"}]}).json()["SecretID"]
         sys.exit(run_cases([znodes_need_access_to_their_service, znodes_over_http_need_it_too, eurekas_virtual_addresses_need_access,
-                            consuls_catalog_and_transactions_need_access, a_deployment_cannot_take_a_denied_or_registered_name]))
+                            consuls_catalog_and_transactions_need_access, a_deployment_cannot_take_a_denied_or_registered_name,
+                            shared_keys_need_it_too]))

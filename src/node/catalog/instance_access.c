@@ -3,6 +3,7 @@
 
 #include "catalog/instance.h"
 #include "setting/setting.h"
+#include "share/share.h"
 
 /* Stands for the counter that the tree appends to a sequential znode's name. */
 #define SEQUENCE BYTES_LITERAL("0000000000")
@@ -106,6 +107,92 @@ enum err instance_access_check_below(struct table_txn *txn, const struct access_
                                "Permission denied: znodes below %.*s are instances of services, so "
                                "the token needs 'service:write' on all services",
                                BYTES_PRINT(roots[i]));
+        }
+    }
+    return err;
+}
+
+/* ---- keys that are also znodes --------------------------------------------------------------- */
+
+/* Writing the key also creates the znodes above it, and a Dubbo provider needs no data. */
+static enum err check_shared_key(struct table_txn *txn, const struct access_holder *who,
+                                 struct bytes key, struct bytes value, struct err_note *note)
+{
+    uint8_t path[1 + KV_KEY_MAX] = {'/'};
+    memcpy(path + 1, key.data, key.len);
+    struct tree_op op = {.kind = TREE_OP_SET, .path = bytes_of(path, 1 + key.len), .data = value};
+    enum err err = instance_access_check(txn, who, &op, note);
+    for (size_t len = 1; len < key.len && err == ERR_OK; len++) {
+        if (key.data[len] == '/') {
+            op = (struct tree_op){.kind = TREE_OP_CREATE, .path = bytes_of(path, 1 + len)};
+            err = instance_access_check(txn, who, &op, note);
+        }
+    }
+    return err;
+}
+
+enum err instance_access_check_key(struct table_txn *txn, const struct access_holder *who,
+                                   struct bytes key, struct bytes value, struct err_note *note)
+{
+    struct bytes list = {NULL, 0};
+    struct bytes shared;
+    enum err err = key.len <= KV_KEY_MAX ? share_prefixes(txn, &list) : ERR_OK;
+    for (struct reader r = reader_of(list); err == ERR_OK && share_next_name(&r, &shared);) {
+        if (bytes_has_prefix(key, shared)) {
+            return check_shared_key(txn, who, key, value, note);
+        }
+    }
+    return err;
+}
+
+enum err instance_access_check_items(struct table_txn *txn, const struct access_holder *who,
+                                     struct bytes items, struct err_note *note)
+{
+    struct share_item item;
+    enum err err = ERR_OK;
+    for (struct reader r = reader_of(items); err == ERR_OK && share_item_next(&r, &item);) {
+        err = instance_access_check_key(txn, who, item.key, item.value.data, note);
+    }
+    return err;
+}
+
+struct removal_check {
+    struct table_txn *txn;
+    const struct access_holder *who;
+    struct err_note *note;
+};
+
+static enum err check_removed_key(void *context, struct bytes key, const struct kv_record *record)
+{
+    const struct removal_check *check = context;
+    return instance_access_check_key(check->txn, check->who, key, record->value, check->note);
+}
+
+/* Narrows the prefix to the keys that also begin with the other one. False: there are none. */
+static bool narrow_prefix(struct bytes *prefix, struct bytes other)
+{
+    if (bytes_has_prefix(other, *prefix)) {
+        *prefix = other;
+    }
+    return bytes_has_prefix(*prefix, other);
+}
+
+enum err instance_access_check_keys_below(struct table_txn *txn, const struct access_holder *who,
+                                          struct bytes prefix, struct err_note *note)
+{
+    struct removal_check check = {txn, who, note};
+    struct bytes roots[2];
+    struct bytes list = {NULL, 0};
+    struct bytes shared;
+    enum err err = read_roots(txn, &roots[0], &roots[1]);
+    err = err == ERR_OK ? share_prefixes(txn, &list) : err;
+    for (struct reader r = reader_of(list); err == ERR_OK && share_next_name(&r, &shared);) {
+        for (size_t i = 0; i < 2 && err == ERR_OK; i++) {
+            struct bytes both = prefix;
+            if (roots[i].len > 0 && narrow_prefix(&both, shared) &&
+                narrow_prefix(&both, bytes_from(roots[i], 1))) {
+                err = kv_scan(txn, both, check_removed_key, &check);
+            }
         }
     }
     return err;

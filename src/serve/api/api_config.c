@@ -10,6 +10,7 @@
 #include "api/api_config.h"
 #include "clk/clk_now.h"
 #include "text/text.h"
+#include "web/web_instances.h"
 #include "web/web_json.h"
 #include "json/json_in.h"
 
@@ -298,6 +299,8 @@ static void propose_values(const struct web_ask *ask, uint16_t kind)
     }
     err = err == ERR_OK ? read_values(ask->rest, values, &items, &note) : err;
     release.items = buf_bytes(&items);
+    const struct web_change change = {.kind = WEB_CHANGE_ITEMS, .value = release.items};
+    err = err == ERR_OK ? web_check_instances(ask, &change, &note) : err;
     if (err != ERR_OK) {
         web_refuse(ask->door, ask->http, err, "%s", note.text);
     } else if (kind == SHARE_CMD_RELEASE) {

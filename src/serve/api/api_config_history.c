@@ -7,6 +7,7 @@
  * A rollback is one change. Of more keys than a step takes it does a step and says how many are
  * left: the same request with its version goes on. */
 #include "api/api_config.h"
+#include "catalog/instance_access.h"
 #include "clk/clk_now.h"
 #include "mem/mem.h"
 #include "text/text.h"
@@ -311,6 +312,12 @@ static enum err plan_back(struct api_config_look *look, struct table_txn *txn,
         err = err_note_set(&look->look.note, ERR_TOO_LARGE,
                            "its first steps would push that version out of the history: go back "
                            "under a longer prefix, or restore a backup");
+    }
+    if (err == ERR_OK && web_asks(&look->look.ask)) {
+        const struct access_holder *who = web_caller(look->look.ask.http);
+        err = who == NULL
+                  ? ERR_DENIED
+                  : instance_access_check_items(txn, who, buf_bytes(&back.items), &look->look.note);
     }
     json_out_field_u64(&look->out, "to", version);
     write_folded(&look->out, past);

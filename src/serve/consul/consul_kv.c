@@ -9,6 +9,7 @@
 #include "lock/lock.h"
 #include "releases/releases.h"
 #include "text/text.h"
+#include "web/web_instances.h"
 
 enum {
     COMMAND_MAX = KV_VALUE_MAX + KV_KEY_MAX + 256
@@ -566,6 +567,16 @@ static void delete (const struct web_ask *ask)
     buf_done(&body);
 }
 
+static bool refuse_key_change(const struct web_ask *ask, bool tree)
+{
+    const struct web_change change = {.kind = tree ? WEB_CHANGE_KEYS_BELOW : WEB_CHANGE_KEY,
+                                      .name = ask->rest,
+                                      .value = ask->http->body};
+    return (tree ? web_refuse_access_below(ask, ACCESS_KEY, ACCESS_WRITE, ask->rest)
+                 : web_refuse_access(ask, ACCESS_KEY, ACCESS_WRITE, ask->rest)) ||
+           web_refuse_instances(ask, &change);
+}
+
 void consul_kv(const struct web_ask *ask)
 {
     if (ask->rest.len > KV_KEY_MAX) {
@@ -584,8 +595,7 @@ void consul_kv(const struct web_ask *ask)
         ask->http->method == HTTP1_METHOD_DELETE && http_query_has(ask->http->query, "recurse");
     if (ask->rest.len == 0 && !tree) {
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Missing key name");
-    } else if (tree ? web_refuse_access_below(ask, ACCESS_KEY, ACCESS_WRITE, ask->rest)
-                    : web_refuse_access(ask, ACCESS_KEY, ACCESS_WRITE, ask->rest)) {
+    } else if (refuse_key_change(ask, tree)) {
         return;
     } else if (ask->http->method == HTTP1_METHOD_PUT) {
         put(ask);

@@ -2,6 +2,7 @@
  *
  * Source: Consul's HTTP API, "Transactions". */
 #include "consul/consul_txn.h"
+#include "web/web_instances.h"
 
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 
@@ -213,10 +214,15 @@ static bool may_do_op(const struct consul_ops *ops, struct table_txn *catalog,
     if (op->what != TXN_KEY) {
         return consul_ops_may(ops, catalog, op, &need);
     }
-    bool only_looks = op->verb == TXN_CHECK_INDEX || op->verb == TXN_CHECK_SESSION;
-    return op->verb == TXN_DELETE_TREE
-               ? web_may_all(ops->ask, ACCESS_KEY, ACCESS_WRITE, op->key)
-               : web_may(ops->ask, ACCESS_KEY, only_looks ? ACCESS_READ : ACCESS_WRITE, op->key);
+    if (op->verb == TXN_CHECK_INDEX || op->verb == TXN_CHECK_SESSION) {
+        return web_may(ops->ask, ACCESS_KEY, ACCESS_READ, op->key);
+    }
+    const bool tree = op->verb == TXN_DELETE_TREE;
+    const struct web_change change = {
+        .kind = tree ? WEB_CHANGE_KEYS_BELOW : WEB_CHANGE_KEY, .name = op->key, .value = op->value};
+    return (tree ? web_may_all(ops->ask, ACCESS_KEY, ACCESS_WRITE, op->key)
+                 : web_may(ops->ask, ACCESS_KEY, ACCESS_WRITE, op->key)) &&
+           web_check_instances(ops->ask, &change, NULL) == ERR_OK;
 }
 
 /* The log would take an instance of the soft map for one that is not there. ERR_NOT_FOUND. */

@@ -5,42 +5,60 @@
 #include "web/web.h"
 #include "web/web_access.h"
 
-struct znode_check {
+struct change_check {
     const struct access_holder *who;
-    const struct tree_op *op; /* NULL: any below the prefix */
-    struct bytes prefix;
-    struct err_note note;
+    const struct web_change *change;
+    struct err_note *note;
 };
 
-static enum err check_znodes(void *context, struct table_txn *txn)
+static enum err check_change(void *context, struct table_txn *txn)
 {
-    struct znode_check *check = context;
-    return check->op != NULL
-               ? instance_access_check(txn, check->who, check->op, &check->note)
-               : instance_access_check_below(txn, check->who, check->prefix, &check->note);
+    const struct change_check *check = context;
+    const struct web_change *change = check->change;
+    switch (change->kind) {
+    case WEB_CHANGE_ZNODE:
+        return instance_access_check(txn, check->who, change->op, check->note);
+    case WEB_CHANGE_ZNODES_BELOW:
+        return instance_access_check_below(txn, check->who, change->name, check->note);
+    case WEB_CHANGE_KEY:
+        return instance_access_check_key(txn, check->who, change->name, change->value, check->note);
+    case WEB_CHANGE_KEYS_BELOW:
+        return instance_access_check_keys_below(txn, check->who, change->name, check->note);
+    case WEB_CHANGE_ITEMS:
+        return instance_access_check_items(txn, check->who, change->value, check->note);
+    }
+    return ERR_DENIED;
 }
 
-static bool refuse_znodes(const struct web_ask *ask, const struct tree_op *op, struct bytes prefix)
+enum err web_check_instances(const struct web_ask *ask, const struct web_change *change,
+                             struct err_note *note)
 {
     if (!web_asks(ask)) {
-        return false;
+        return ERR_OK;
     }
-    struct znode_check check = {.who = web_caller(ask->http), .op = op, .prefix = prefix};
-    enum err err =
-        check.who != NULL ? node_peek(ask->door->web->edge, 0, check_znodes, &check) : ERR_DENIED;
+    struct change_check check = {web_caller(ask->http), change, note};
+    return check.who != NULL ? node_peek(ask->door->web->edge, 0, check_change, &check)
+                             : ERR_DENIED;
+}
+
+bool web_refuse_instances(const struct web_ask *ask, const struct web_change *change)
+{
+    struct err_note note = {{0}};
+    enum err err = web_check_instances(ask, change, &note);
     if (err != ERR_OK) {
         web_refuse(ask->door, ask->http, err, "%s",
-                   check.note.text[0] != '\0' ? check.note.text : err_text(err));
+                   note.text[0] != '\0' ? note.text : err_text(err));
     }
     return err != ERR_OK;
 }
 
 bool web_refuse_instance(const struct web_ask *ask, const struct tree_op *op)
 {
-    return refuse_znodes(ask, op, bytes_of(NULL, 0));
+    return web_refuse_instances(ask, &(struct web_change){.kind = WEB_CHANGE_ZNODE, .op = op});
 }
 
 bool web_refuse_instances_below(const struct web_ask *ask, struct bytes prefix)
 {
-    return refuse_znodes(ask, NULL, prefix);
+    return web_refuse_instances(
+        ask, &(struct web_change){.kind = WEB_CHANGE_ZNODES_BELOW, .name = prefix});
 }
