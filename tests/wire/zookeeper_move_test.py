@@ -343,6 +343,16 @@ def a_running_ensemble_is_copied_with_all_that_its_clients_have_seen():
     holder.wait()
 
 
+def a_real_zookeeper_does_not_get_our_token() -> None:
+    """The scheme "auth" lists every password that the session has sent."""
+    (ROOT / "token").write_text("our-secret\n")
+    for at, is_sent in ((REAL, False), (OURS, True)):
+        zk("create", "/seen", "--acl", "auth::cdrwa", "--token-file", ROOT / "token", at=at, auth="me:pass")
+        users = zk("acl", "/seen", at=at).stdout
+        zk("rm", "/seen", at=at)
+        check("digest:me:" in users and ("digest:any:" in users) == is_sent, f"{at}: {users}")
+
+
 def what_was_deleted_there_is_told_and_can_be_deleted_here():
     again = ["zookeeper", "import", "--from", REAL, "--addr", f"127.0.0.1:{NODES[0].http}", "--auth", "super:test", "--path", "/part"]
     zk("create", "/part/a/b", "--parents", at=REAL)
@@ -455,7 +465,8 @@ if __name__ == "__main__":
             access_lists_are_shown_and_hold, a_password_need_not_be_in_the_command_line, a_watch_goes_on_after_its_server_is_gone, an_ephemeral_node_is_there_while_the_command_runs,
             a_running_ensemble_is_copied_with_all_that_its_clients_have_seen, a_node_that_is_too_large_is_listed_and_the_others_are_copied,
             what_was_deleted_there_is_told_and_can_be_deleted_here,
-            a_cluster_is_not_copied_onto_itself, rows_that_no_tree_has_are_refused, our_tree_is_copied_back, sigterm_ends_a_node_in_order])
+            a_cluster_is_not_copied_onto_itself, rows_that_no_tree_has_are_refused, our_tree_is_copied_back,
+            a_real_zookeeper_does_not_get_our_token, sigterm_ends_a_node_in_order])
         for one in NODES:
             one.process.kill()
             one.process.wait()

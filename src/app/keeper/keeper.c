@@ -108,10 +108,33 @@ static enum err prove_one(struct keeper *k, const char *auth, struct err_note *n
 }
 
 /* A node uses the last password that is a token's secret, so a token in `auth` takes precedence. */
-static enum err prove(struct keeper *k, struct err_note *note)
+static enum err prove(struct keeper *k, bool is_flotilla, struct err_note *note)
 {
-    enum err err = prove_one(k, k->cfg.token, note);
+    enum err err = prove_one(k, is_flotilla ? k->cfg.token : NULL, note);
     return err == ERR_OK ? prove_one(k, k->cfg.auth, note) : err;
+}
+
+static bool contains(struct bytes text, const char *words)
+{
+    return text.len > 0 && memmem(text.data, text.len, words, strlen(words)) != NULL;
+}
+
+/* Reads the server's version with `srvr`, which no ZooKeeper can turn off, on a connection of its
+ * own. A server that does not respond to it counts as another program. ERR_CANCELED; ERR_CLOSED: it
+ * does not serve clients now. */
+static enum err identify_server(struct keeper *k, clk_ns deadline, bool *ret_is_flotilla)
+{
+    enum err err = dialer_dial(k->dialer, &k->cfg.servers.at[k->server], deadline);
+    err = err == ERR_OK ? buf_append(dialer_out(k->dialer), BYTES_LITERAL("srvr")) : err;
+    while (err == ERR_OK && !contains(dialer_unread(k->dialer), "\n")) {
+        err = dialer_wait(k->dialer, deadline);
+    }
+    const struct bytes response = dialer_unread(k->dialer);
+    *ret_is_flotilla = contains(response, "-flotilla,");
+    if (contains(response, "not currently serving")) {
+        return ERR_CLOSED;
+    }
+    return err == ERR_CANCELED ? err : ERR_OK;
 }
 
 static enum err attempt(struct keeper *k, clk_ns deadline, struct err_note *note)
@@ -120,8 +143,13 @@ static enum err attempt(struct keeper *k, clk_ns deadline, struct err_note *note
     const struct net_addr *to = &k->cfg.servers.at[k->server];
     clk_ns longest = k->cfg.servers.count > 1 ? loop_clock() + ATTEMPT_LONGEST : deadline;
     longest = longest < deadline ? longest : deadline;
-    enum err err = dialer_dial(k->dialer, to, longest);
     (void)net_addr_format(to, text);
+    bool is_flotilla = false;
+    enum err err = k->cfg.token != NULL ? identify_server(k, longest, &is_flotilla) : ERR_OK;
+    if (err == ERR_CLOSED) {
+        return err_note_set(note, err, "%s: it does not serve clients now", text);
+    }
+    err = err == ERR_OK ? dialer_dial(k->dialer, to, longest) : err;
     if (err != ERR_OK) {
         return err_note_set(note, err, "connect to %s: %s", text, err_text(err));
     }
@@ -133,7 +161,7 @@ static enum err attempt(struct keeper *k, clk_ns deadline, struct err_note *note
                             : err == ERR_BAD_INPUT ? "it does not speak ZooKeeper's protocol"
                                                    : err_text(err));
     }
-    return prove(k, note);
+    return prove(k, is_flotilla, note);
 }
 
 /* Round after round, while a server is there that could serve soon; patient: or may be there. */

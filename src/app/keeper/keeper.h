@@ -33,7 +33,7 @@ ERR_CHECKED enum err keeper_servers_parse(const char *text, struct keeper_server
 struct keeper_cfg {
     struct keeper_servers servers;
     const char *auth;  /* "USER:PASSWORD" of the scheme digest; NULL: nobody; borrowed for ever */
-    const char *token; /* the same, with a token's secret as the password */
+    const char *token; /* the same, with a token as the password; sent only to Flotilla */
     clk_ns patience;   /* for a connection, and for an answer */
 };
 
