@@ -14,6 +14,7 @@ from rig import check, run_cases, wait_until  # noqa: E402
 
 OWNER = pwd.getpwnam("daemon")
 PASSWORD = "correct-horse-battery"
+USES_SECRET = 'env: {DB: "secret:old/db"}\n'
 
 
 def flotilla(node: FleetNode, *words: str, stdin: str = "") -> str:
@@ -123,7 +124,8 @@ def services_of_the_released_version_keep_their_user_and_their_files() -> str | 
         node = give_away(fleet)
         node.program = program
         fleet.start()
-        old, _ = deploy(fleet, "old")
+        flotilla(node, "secret", "set", "old/db", stdin="first-password")
+        old, _ = deploy(fleet, "old", USES_SECRET)
         state = pathlib.Path(environment(old)["STATE_DIRECTORY"])
         (state / "kept").write_text("data")
 
@@ -133,7 +135,7 @@ def services_of_the_released_version_keep_their_user_and_their_files() -> str | 
                    take_over="true")  # as a reload does: the old spawner stays
         check(before.wait(60) == 0, node.log()[-2000:])
         fleet.wait_leader()
-        check("Restart the server once" in deploy(fleet, "old")[1], "deploy does not warn after a reload")
+        check("Restart the server once" in deploy(fleet, "old", USES_SECRET)[1], "deploy does not warn after a reload")
 
         node.stop()
         node.start()
@@ -149,6 +151,10 @@ def services_of_the_released_version_keep_their_user_and_their_files() -> str | 
         check(not environment(again)["STATE_DIRECTORY"].startswith("/var/tmp/"), "its directory is a temporary one")
         wait_until("the old directory goes", lambda: not state.exists())
         check("releases from before isolation" in deploy(fleet, "new")[1], "deploy does not warn")
+
+        flotilla(node, "secret", "set", "old/db", stdin=PASSWORD)
+        rotated = fleet.wait_ready("old", 1, lambda instance: instance["pid"] != again)[0]["pid"]
+        check(environment(rotated)["DB"] == PASSWORD and ids(rotated, "Uid") == {OWNER.pw_uid}, "a new secret changes the user")
 
         changed, _ = deploy(fleet, "old", "env: {CHANGED: yes}\n")
         check(ids(changed, "Uid") != {OWNER.pw_uid}, "a new release is not isolated")

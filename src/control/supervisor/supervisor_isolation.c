@@ -2,7 +2,8 @@
  *
  * A release that has run as the node's user may depend on files of that user. So when a node can
  * isolate for the first time, it lists the releases that exist, and these keep the node's user.
- * Every later release is isolated; if it fails for that reason, its rollout is rolled back.
+ * So does a release with the same file and artifact: a rollback, or a new version of a secret.
+ * Every other release is isolated; if it fails for that reason, its rollout is rolled back.
  *
  * DATA/shared-user-releases: made_ms of each such release, as u64. */
 #include "file/file.h"
@@ -39,7 +40,7 @@ static enum err list_releases(void *context, struct table_txn *txn)
     return fleet_each(txn, FLEET_RELEASE, bytes_of(NULL, 0), list_release, context);
 }
 
-/* Blocks for one sync, once in the life of a data directory. */
+/* Blocks for one sync. The list rarely changes. */
 static void save_list(struct supervisor *s)
 {
     char draft[PATH_MAX];
@@ -82,26 +83,45 @@ static bool is_listed(const struct supervisor *s, clk_ms made_ms)
     return false;
 }
 
+struct same_release_search {
+    const struct supervisor *supervisor;
+    struct fleet_release wanted;
+    bool is_found;
+};
+
+static enum err find_same_release(void *context, const struct fleet_row *row)
+{
+    struct same_release_search *search = context;
+    search->is_found =
+        search->is_found || (bytes_eq(row->release.manifest, search->wanted.manifest) &&
+                             bytes_eq(row->release.artifact, search->wanted.artifact) &&
+                             is_listed(search->supervisor, row->release.made_ms));
+    return ERR_OK;
+}
+
 bool supervised_gets_own_user(const struct supervised *it, struct table_txn *txn)
 {
     struct supervisor *s = it->supervisor;
     if (spawner_isolation_gap(s->beside.spawner) != NULL) {
         return false;
     }
+    const struct bytes name = bytes_of_str(it->key.name);
+    struct same_release_search search = {.supervisor = s};
+    struct fleet_row row;
+    enum err err = fleet_get(txn, FLEET_RELEASE, name, it->memo.release, &row);
+    if (err == ERR_OK) {
+        search.wanted = row.release;
+        err = fleet_each(txn, FLEET_RELEASE, name, find_same_release, &search);
+    }
+    /* It is listed as well, because the release that it repeats is not kept forever. */
+    if (err == ERR_OK && search.is_found && !is_listed(s, row.release.made_ms) &&
+        list_release(&s->shared_releases, &row) == ERR_OK) {
+        s->is_list_saved = false;
+    }
     if (!s->is_list_saved) {
         save_list(s);
     }
-    /* A rollback runs as the release that it returns to. */
-    struct fleet_row row;
-    for (uint32_t number = it->memo.release;
-         number != 0 &&
-         fleet_get(txn, FLEET_RELEASE, bytes_of_str(it->key.name), number, &row) == ERR_OK;
-         number = row.release.again < number ? row.release.again : 0) {
-        if (is_listed(s, row.release.made_ms)) {
-            return false;
-        }
-    }
-    return true;
+    return !search.is_found;
 }
 
 const char *supervisor_isolation_gap(const struct supervisor *s)
