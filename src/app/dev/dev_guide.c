@@ -324,7 +324,8 @@ static bool show_need_of_tokens(const struct dev *dev)
     json_decref(status);
     if (needs) {
         (void)printf("This cluster requires tokens: set FLOTILLA_TOKEN for commands.%s\n\n",
-                     dev->options.demo ? " The demo is not set up again, because it has no token."
+                     dev->options.demo ? "\n--demo is skipped: the demo runs only without tokens. "
+                                         "Use another --data directory for it."
                                        : "");
     }
     return needs;
