@@ -185,12 +185,25 @@ def the_sandbox_holds_services_and_lets_them_work():
              "touch /etc/flotilla/a /var/backups/flotilla/a; ls /home/ann; true")
     job = f"run: '{probe}'\ndir: empty\nfiles: {{WORD: 'secret:word'}}\njob: {{count: 1}}\n"
     (WORK / "empty").mkdir()
-    says(deploy("own", job, "job run"), "| flotilla", "| writes", "/etc/flotilla/a': Read-only", "backups/flotilla/a': Read-only", "ann': Permission")
+    says(deploy("own", job, "job run"), "| flotilla-own", "| writes", "/etc/flotilla/a': Read-only", "ann': Permission")
+    says(deploy("trusted", job + "user: flotilla\n", "job run"), "| flotilla\n", "| writes", "backups/flotilla/a': Read-only")
     says(deploy("guest", job + "user: guest\n", "job run"), "| guest", "| writes")
     deploy("alone", "run: touch $STATE_DIRECTORY/a; setsid sleep 7777 & sleep 7778\nlisten: none\nuser: guest\nexclusive: true\n"
            "files: {WORD: 'secret:word'}\nlimit: {memory: 32MiB, pids: 20, cpu_max: 0.5}\nrollout: {healthy: 0s, watch: off}\n")
     pid = wait("its process", lambda: sh("pgrep -u guest -f '^sleep 7777'", code=None).strip())
     check(os.readlink(f"/proc/{pid}/ns/pid") != os.readlink("/proc/1/ns/pid"), "an exclusive one has its own process numbers")
+
+
+def a_default_service_reads_no_secret_of_the_node_or_of_another_service() -> None:
+    said = deploy("billing", "run: exec sleep 7779\nlisten: none\nenv: {A: 'secret:word'}\nfiles: {B: 'secret:word'}\n"
+                  "rollout: {healthy: 0s, watch: off}\n")
+    pid = wait("its process", lambda: sh("pgrep -f '^sleep 7779'", code=None).strip())
+    theirs = dict(item.split("=", 1) for item in pathlib.Path(f"/proc/{pid}/environ").read_text().split("\0") if item)
+    check(theirs["STATE_DIRECTORY"].startswith("/var/lib/flotilla-services/"), said)
+    private = ["/etc/flotilla/secret", "/var/lib/flotilla/fleet.key", theirs["B"], f"/proc/{pid}/environ"]
+    check(all(pathlib.Path(path).read_bytes() for path in private), "root reads them")
+    probe = f"for path in {' '.join(private)}; do cat $path >/dev/null 2>&1 && echo reads $path || echo denied $path; done"
+    says(deploy("reader", f"run: '{probe}'\ndir: empty\njob: {{count: 1}}\n", "job run"), *(f"| denied {path}" for path in private))
 
 
 def limits_are_those_of_cgroups():
@@ -223,7 +236,8 @@ def the_timer_makes_a_backup_that_restores_also_with_tokens():
 
 
 def check_all_has_ended():
-    left = sh("ps -e -o user:20,args | grep -E '^(flotilla|guest) |^root +[^ ]*flotilla'; ls -d /var/tmp/flotilla* /var/lib/flotilla-services/flotilla* /dev/shm/flotilla* 2>/dev/null",
+    left = sh("ps -e -o user:20,args | grep -E '^(flotilla|guest|[0-9]{10}) |^root +[^ ]*flotilla'; "
+              "ls -d /var/tmp/flotilla* /var/lib/flotilla-services/flotilla* /dev/shm/flotilla* 2>/dev/null",
               code=None)
     check(not left, left)
 
@@ -295,6 +309,7 @@ CASES = [
     the_readmes_ten_minutes_go_as_told,
     services_outlive_a_restart_and_a_crash_of_the_server,
     the_sandbox_holds_services_and_lets_them_work,
+    a_default_service_reads_no_secret_of_the_node_or_of_another_service,
     limits_are_those_of_cgroups,
     the_timer_makes_a_backup_that_restores_also_with_tokens,
     a_removal_stops_all,
@@ -309,6 +324,7 @@ KERNEL_CASES = [
     an_admins_first_deploy_says_how_it_works,
     services_outlive_a_restart_and_a_crash_of_the_server,
     the_sandbox_holds_services_and_lets_them_work,
+    a_default_service_reads_no_secret_of_the_node_or_of_another_service,
     limits_are_those_of_cgroups,
     a_removal_stops_all,
 ]

@@ -255,6 +255,9 @@ def the_command_replaces_a_server_by_the_program_it_is():
             before, pid = pid, int((directory / "flotilla.pid").read_text())
             check(done.stdout == f"process {pid} has taken over from {before}\n", done.stdout)
             check(os.readlink(f"/proc/{pid}/exe") == str(program), "it is that program")
+            if program == copy:  # the second upgrade is of a node that requires tokens
+                wait_until("tokens are on", lambda: rig.ask(http, "PUT", "/v1/acl/bootstrap").status == 200)
+        check(rig.ask(http, "GET", "/v1/kv/key").status == 403, "the new process requires no token")
         check(server.wait(20) == 0, "the first one has ended")
     finally:
         os.kill(pid, 15)
