@@ -20,10 +20,13 @@
 #define UNUSED "aside.unused"
 
 /* What a node has beside its log and its locks: docs/architecture.md, "Data directory". */
-static const char *const NODE_FILES[] = {
-    "claims",   "state", "state.ahead", "snapshots",    "blocks", "logs", "artifacts",
-    "releases", "shims", "fleet.key",   "peers",        "commit", "soft", "changes",
-    "founding", "doors", "dns-token",   "upgrade.sock", "clock"};
+static const char *const NODE_FILES[] = {"claims",    "state",       "state.ahead",
+                                         "snapshots", "blocks",      "logs",
+                                         "artifacts", "releases",    "shims",
+                                         "fleet.key", "peers",       "commit",
+                                         "soft",      "changes",     "founding",
+                                         "doors",     "dns-token",   "upgrade.sock",
+                                         "clock",     "predecessor", "shared-user-releases"};
 
 static bool lies_in(int dir, const char *name)
 {
