@@ -57,20 +57,26 @@ static enum err place_of(const char *path, struct place *ret_place)
     return err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }
 
+/* The time of a group's last entry. */
+static enum err find_time(void *context, enum table_id table, struct bytes key, struct bytes value)
+{
+    struct table_applied applied;
+    if (table == TABLE_META && table_applied_row(key, value, &applied)) {
+        *(clk_ms *)context = applied.time_ms;
+    }
+    return ERR_OK;
+}
+
 /* Of the strong map: the time of its last entry, and the highest term that a data group had. */
 static enum err find_row(void *context, enum table_id table, struct bytes key, struct bytes value)
 {
     struct recover_backup *backup = context;
-    struct table_applied applied;
     struct group group;
-    if (table == TABLE_META && table_applied_row(key, value, &applied)) {
-        backup->time_ms = applied.time_ms;
-    }
     if (table == TABLE_GROUPS && group_row(key, value, &group) &&
         group.seen.term > backup->groups_term) {
         backup->groups_term = group.seen.term;
     }
-    return ERR_OK;
+    return find_time(&backup->time_ms, table, key, value);
 }
 
 /* A backup that was read from end to end. */
@@ -98,10 +104,15 @@ static enum err verify(const struct place *place, struct whole *whole, struct er
     }
     if (err == ERR_OK) {
         whole->infos = mem_alloc_array(whole->parts.count, sizeof(*whole->infos));
+        whole->backup.groups = mem_alloc_array(whole->parts.count, sizeof(*whole->backup.groups));
     }
     for (uint32_t i = 0; err == ERR_OK && i < whole->parts.count; i++) {
         const struct payloads_backup_part part = {dir, place->base, &whole->parts.list[i]};
-        err = payloads_backup_read(&part, i == 0 ? &rows : NULL, NULL, &whole->infos[i], note);
+        if (i > 0) {
+            rows = (struct snapshot_rows){.row = find_time,
+                                          .context = &whole->backup.groups[i - 1].time_ms};
+        }
+        err = payloads_backup_read(&part, &rows, NULL, &whole->infos[i], note);
         bool meta = err == ERR_OK && whole->infos[i].group == META_GROUP;
         if (err == ERR_OK && (!meta || whole->infos[i].meta.index == 0) && i == 0) {
             err =
@@ -382,12 +393,12 @@ static enum err copy_all(const struct place *place, const char *data, struct who
     enum err err = ERR_OK;
     backup->meta = whole->infos[0].meta;
     backup->group_count = whole->parts.count - 1;
-    backup->groups = mem_alloc_array(whole->parts.count, sizeof(*backup->groups));
     for (uint32_t i = 0; i < whole->parts.count && err == ERR_OK; i++) {
         const struct snapshot_info *info = &whole->infos[i];
         err = copy(place, data, &whole->parts.list[i], info, note);
         if (i > 0) {
-            backup->groups[i - 1] = (struct recover_part){info->group, info->meta};
+            backup->groups[i - 1].group = info->group;
+            backup->groups[i - 1].meta = info->meta;
         }
     }
     return err;

@@ -417,8 +417,8 @@ static enum err append_alone(struct writing *writing, struct loop *loop,
         err = encode_command(self, group->last + 2, &command);
     }
     if (err == ERR_OK) {
-        clk_ms now = loop_wall_ms(loop);
-        clk_ms time_ms = now > group->last_time_ms ? now : group->last_time_ms;
+        /* Only a running node knows cluster time; this machine's clock could expire data. */
+        clk_ms time_ms = group->last_time_ms;
         struct wal_entry entries[] = {{.index = group->last + 1,
                                        .term = hard.term,
                                        .kind = RAFT_ENTRY_CONFIG,
@@ -606,7 +606,7 @@ static enum err found_group(struct writing *writing, struct loop *loop,
         .wal_seq = ++writing->appended, .group = part->group, .snapshot = &part->meta};
     struct recover_group group = {.group = part->group,
                                   .last = part->meta.index,
-                                  .last_time_ms = backup->time_ms,
+                                  .last_time_ms = part->time_ms,
                                   .term = late ? backup->groups_term : part->meta.term};
     enum err err = wal_append(writing->wal, loop_now(loop), &mark);
     return err == ERR_OK ? append_alone(writing, loop, identity, &group) : err;

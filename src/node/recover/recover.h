@@ -95,6 +95,7 @@ ERR_CHECKED enum err recover_is_empty(struct disk *disk, struct err_note *note);
 struct recover_part {
     raft_group_id group;
     struct raft_snapshot_meta meta;
+    clk_ms time_ms; /* of its last entry; group 1 may be ahead of it */
 };
 
 /* What a new cluster is made of: verified snapshot files of group 1 and of data groups, which lie
