@@ -9,8 +9,10 @@ import datetime
 import json
 import pathlib
 import re
+import shutil
 import socket
 import ssl
+import struct
 import subprocess
 import sys
 import time
@@ -318,10 +320,108 @@ def schedules_follow_the_date_and_rollouts_do_not() -> None:
         check(fleet.wait("web", "it is shown", lambda service: service)["candidate"] == 2, "a step has ended the canary's hour")
 
 
+def a_wrong_clock_during_recover_or_restore_expires_nothing() -> None:
+    with machines(3) as them:
+        node, backup = them.nodes[0], them.cluster.root / "backup.snap"
+        wrong = wall_clock.WallClock(LIBRARY, them.cluster.root / "clock_of_command")
+        wrong.set(40 * DAY)
+
+        def run(*words: object) -> None:
+            done = subprocess.run([*wrong.prefix(), PROGRAM, *map(str, words)], capture_output=True, text=True, check=False)
+            check(done.returncode == 0, done.stdout + done.stderr)
+
+        def check_kept(after: str) -> None:
+            them.start(node)
+            with them.link() as link:
+                publish(link, "week", after)
+                check(api(link, "STREAM.INFO.week")["state"]["first_seq"] == 1, f"the message has expired after {after}")
+
+        with them.link() as link:
+            create_stream(link, "week", max_age=7 * DAY * NS, num_replicas=3)
+            publish(link, "week", "first")
+        run("snapshot", "save", backup, "--addr", f"127.0.0.1:{node.http}")
+        them.cluster.kill_all()
+        run("recover", "--data", node.directory, "--i-accept-data-loss")
+        check_kept("recover")
+        node.kill()
+        shutil.rmtree(node.directory)
+        run("snapshot", "restore", backup, "--data", node.directory, "--id", 1)
+        check_kept("restore")
+
+
+def a_restore_does_not_give_streams_the_future_time_of_group_1() -> str | None:
+    if (old := released.program(released.SECOND)) is None:
+        return "the history lacks the released version"
+    with machines(1, program=old) as them:
+        node, backup = them.nodes[0], them.cluster.root / "backup.snap"
+        them.clocks[node].set(40 * DAY)
+        them.call("PUT", "/v1/kv/ahead", "40 days")
+        node.kill()
+        them.clocks[node].set(0)
+        node.program = PROGRAM
+        them.start(node)
+        with them.link() as link:
+            create_stream(link, "week", max_age=7 * DAY * NS)
+            publish(link, "week", "first")
+        subprocess.run([PROGRAM, "snapshot", "save", backup, "--addr", f"127.0.0.1:{node.http}"], capture_output=True, check=True)
+        node.kill()
+        shutil.rmtree(node.directory)
+        subprocess.run([PROGRAM, "snapshot", "restore", backup, "--data", node.directory, "--id", "1"], capture_output=True, check=True)
+        them.start(node)
+        with them.link() as link:
+            publish(link, "week", "second")
+            check(messages(link, "week") == 2, "the message has expired")
+    return None
+
+
+def an_imported_znode_keeps_its_dates_after_a_step() -> None:
+    with machines(1, step_s=40 * DAY) as them:
+        them.step_all(0)
+        now_ms = time.time_ns() // 10**6
+        # TREE_CMD_AGAIN: /lease, a znode with a TTL of one hour that was made just now
+        body = b"\x01\x06/lease" + struct.pack("<BBQQQQIIQB", 1, 3, 1, 1, now_ms, now_ms, 0, 0, HOUR * 1000, 0)
+        answer = rig.ask(them.nodes[0].http, "PUT", "/v1/flotilla/znodes", struct.pack("<HB", 0x0904, len(body)) + body)
+        check(answer.status == 200 and not answer.json()["refused"], answer.text())
+        node, listed = them.call("GET", "/v1/flotilla/tree?path=/lease"), them.call("GET", "/v1/flotilla/znodes")
+        dates = node["ctime_ms"], node["mtime_ms"], listed["ctimes_ms"][listed["paths"].index("/lease")]
+        check(dates == (now_ms,) * 3, f"{now_ms} has become {dates}")
+
+
+def canary_analysis_and_command_timeouts_survive_a_step_back() -> None:
+    fleet = fleet_rig.Fleet(PROGRAM, 1)
+    fleet.start_at_once = False
+    with fleet:
+        them = Machines(fleet)
+        node, trigger = them.nodes[0], fleet.root / "fail"
+        them.start(node)
+        fleet.wait_settled()
+        fleet.deploy("till", listen="none", run="exec sleep 1000")
+        fleet.wait("till", "it is stable", lambda service: service["release"]["ended"])
+        fleet.deploy("till", listen="none", rollout={"steps": ["50% for 1h"], "healthy": "0s"},
+                     run=f"until [ -e {trigger} ]; do sleep 0.1; done; echo ERROR out of cups; exec sleep 1000")
+        fleet.wait("till", "its canary is held", lambda service: service.get("until"))
+        them.step_all(-2 * HOUR)
+        trigger.touch()
+        fleet.wait("till", "the canary's error is found", lambda service: "out of cups" in service["release"]["reason"])
+
+        fleet.deploy("solo", run=f"mkdir {fleet.root}/only_once && {fleet_rig.RUN}")
+        fleet.wait_ready("solo", 1)
+        clock = wall_clock.WallClock(LIBRARY, fleet.root / "clock_of_command")
+        words = ["scale", "solo", "2", "--timeout", "2", "--addr", f"127.0.0.1:{node.http}"]
+        with subprocess.Popen([*clock.prefix(), PROGRAM, *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as scale:
+            try:
+                wait_until("the command gives up", lambda: clock.set(clock.step_s - 1) or scale.poll() is not None, pause_s=0.1)
+            finally:
+                scale.kill()
+            check("something is in the way" in (output := scale.stdout.read()), output)
+
+
 CASES = [one_wrong_clock_expires_nothing_and_is_reported, steps_of_all_clocks_change_dates_but_not_durations,
          downtime_counts_as_the_majority_measures_it, a_step_while_the_server_is_stopped_is_no_downtime,
          times_that_the_released_version_stored_in_the_future_recover, jwts_and_certificates_follow_the_majority,
-         schedules_follow_the_date_and_rollouts_do_not]
+         schedules_follow_the_date_and_rollouts_do_not, a_wrong_clock_during_recover_or_restore_expires_nothing,
+         a_restore_does_not_give_streams_the_future_time_of_group_1, an_imported_znode_keeps_its_dates_after_a_step,
+         canary_analysis_and_command_timeouts_survive_a_step_back]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[3:] or case.__name__ in sys.argv[3:]]))

@@ -89,7 +89,7 @@ struct patience {
 static bool is_out_of_patience(struct patience *p, const struct cli_work *work, bool hindered,
                                unsigned left)
 {
-    const clk_ms now_ms = loop_wall_clock();
+    const clk_ms now_ms = loop_clock() / CLK_MS(1);
     p->hindered_ms = !hindered                               ? 0
                      : p->hindered_ms == 0 || left < p->left ? now_ms
                                                              : p->hindered_ms;

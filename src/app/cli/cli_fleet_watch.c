@@ -140,12 +140,12 @@ int cli_watch_next(struct cli_watch *watch, const char *target, unsigned wait_ms
                    (unsigned long long)client_number(watch->now, "index"), wait_ms);
     cli_pause_ms(watch->now != NULL ? WATCH_PAUSE_MS : 0);
     int code = ask_watched(watch, asked, wait_ms, &answer);
-    const clk_ms until_ms = loop_wall_clock() + WATCH_PATIENCE * watch->client.timeout_s * 1000;
+    const clk_ns until = loop_clock() + CLK_S(WATCH_PATIENCE * watch->client.timeout_s);
     if (code == CLIENT_UNREACHABLE) {
         (void)client_fail(&watch->client, code, "%s cannot tell now: trying all nodes",
                           watch->client.addr_text);
     }
-    while (code == CLIENT_UNREACHABLE && loop_wall_clock() < until_ms) {
+    while (code == CLIENT_UNREACHABLE && loop_clock() < until) {
         cli_pause_ms(WATCH_RETRY_MS);
         turn_to_next_node(watch);
         code = ask_watched(watch, target, 0, &answer);

@@ -181,6 +181,9 @@ void advice_lines_tick(struct advised *advised)
                               BYTES_PRINT(LABEL_SERVICE), BYTES_PRINT(advised->name),
                               BYTES_PRINT(releases), of_templates ? "" : ONLY_ERRORS);
     CHECK(err == ERR_OK);
+    if (lines->since > now + (int64_t)LINES_LATE) { /* the date has stepped back */
+        lines->since = now - (int64_t)LINES_FIRST;
+    }
     const int64_t start = of_stable ? now - (int64_t)LINES_BACK : lines->since;
     advice_query_start(&lines->query,
                        (struct search){.kind = of_templates ? SEARCH_TEMPLATES : SEARCH_QUERY,

@@ -267,6 +267,9 @@ struct tree_again {
 };
 
 ERR_CHECKED enum err tree_again_encode(const struct tree_again *again, struct buf *to);
+/* Appends such a body with its times converted. ERR_BAD_INPUT: it is malformed. ERR_FULL. */
+ERR_CHECKED enum err tree_again_retime(struct bytes body, clk_ms (*convert)(clk_ms time_ms),
+                                       struct buf *to);
 /* How many children such a node ever had, so that sequential names go on, and when they changed
  * last; only needed when that is not as if they had been made by TREE_CMD_AGAIN alone. */
 ERR_CHECKED enum err tree_children_again_encode(struct bytes path, const struct tree_stat *stat,

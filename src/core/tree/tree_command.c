@@ -283,6 +283,23 @@ enum err tree_again_encode(const struct tree_again *again, struct buf *to)
     return again_encode(again->path, &row, to);
 }
 
+enum err tree_again_retime(struct bytes body, clk_ms (*convert)(clk_ms time_ms), struct buf *to)
+{
+    struct reader r = reader_of(body);
+    struct node_row row;
+    (void)read_u8(&r);
+    (void)read_blob(&r, reader_left(&r));
+    const size_t head = body.len - reader_left(&r);
+    if (!reader_ok(&r) || node_row_decode(bytes_from(body, head), &row) != ERR_OK) {
+        return ERR_BAD_INPUT;
+    }
+    row.ctime_ms = convert(row.ctime_ms);
+    row.mtime_ms = convert(row.mtime_ms);
+    struct writer w = writer_of(to);
+    write_raw(&w, bytes_of(body.data, head));
+    return w.err == ERR_OK ? node_row_encode(&row, to) : w.err;
+}
+
 static enum err children_encode(struct bytes path, const struct children_row *row, struct buf *to)
 {
     struct writer w = writer_of(to);

@@ -8,6 +8,7 @@
  * all under way at once. Only commands that make nodes, and that no ZooKeeper client can send, are
  * taken, and deletions. All of it may be sent again. */
 #include "api/api_priv.h"
+#include "clk/clk_now.h"
 #include "level/level.h"
 #include "machine/machine.h"
 #include "tree/tree.h"
@@ -137,6 +138,26 @@ static void cancel(struct web_op *op)
     }
 }
 
+static clk_ms meta_time_of(clk_ms date_ms)
+{
+    return clk_shift(date_ms, -clk_meta_offset_ms());
+}
+
+/* A node comes with dates, and the tree measures its TTL in the time of group 1. A malformed row is
+ * proposed unchanged, and the tree rejects it. */
+static enum err propose_row(struct put *put, struct row row, struct node_proposal *proposal)
+{
+    struct buf shifted;
+    buf_init(&shifted, ROW_MAX);
+    if (row.kind == TREE_CMD_AGAIN &&
+        tree_again_retime(row.body, meta_time_of, &shifted) == ERR_OK) {
+        row.body = buf_bytes(&shifted);
+    }
+    enum err err = node_propose(put->op.door->web->edge, &put->call, row.kind, row.body, proposal);
+    buf_done(&shifted);
+    return err;
+}
+
 /* Rows behind one that was not taken are not sent: their parents could be missing. */
 static void propose_all(struct put *put)
 {
@@ -146,8 +167,7 @@ static void propose_all(struct put *put)
         struct put_row *to = &put->rows[i];
         to->put = put;
         to->proposal.done = on_proposed;
-        enum err err =
-            node_propose(put->op.door->web->edge, &put->call, row.kind, row.body, &to->proposal);
+        enum err err = propose_row(put, row, &to->proposal);
         to->waiting = err == ERR_OK;
         put->waiting += to->waiting;
         if (err == ERR_UNSUPPORTED) {
@@ -177,7 +197,7 @@ static enum err write_ctime(void *context, struct bytes path)
     struct tree_node node;
     enum err err = tree_get(ctimes->txn, path, &node);
     if (err == ERR_OK) {
-        json_out_u64(ctimes->out, node.stat.ctime_ms);
+        json_out_u64(ctimes->out, clk_meta_date(node.stat.ctime_ms));
     }
     return err;
 }
