@@ -374,6 +374,25 @@ def a_restore_does_not_give_streams_the_future_time_of_group_1() -> str | None:
     return None
 
 
+def a_backup_keeps_its_ages_after_the_date_was_corrected() -> None:
+    with machines(1, step_s=-40 * DAY) as them:
+        node, backup = them.nodes[0], them.cluster.root / "backup.snap"
+        them.step_all(0)
+        wait_until("the leader records the offset", lambda: any(b"clock_offset_ms" in file.read_bytes() for file in node.directory.glob("wal-0*")),
+                   pause_s=0.3)
+        with them.link() as link:
+            create_stream(link, "week", max_age=7 * DAY * NS)
+            publish(link, "week", "first")
+        subprocess.run([PROGRAM, "snapshot", "save", backup, "--addr", f"127.0.0.1:{node.http}"], capture_output=True, check=True)
+        node.kill()
+        shutil.rmtree(node.directory)
+        subprocess.run([PROGRAM, "snapshot", "restore", backup, "--data", node.directory, "--id", "1"], capture_output=True, check=True)
+        them.start(node)
+        with them.link() as link:
+            check_dates(link, "week", 0)
+            check(messages(link, "week") == 2, "the message has expired")
+
+
 def an_imported_znode_keeps_its_dates_after_a_step() -> None:
     with machines(1, step_s=40 * DAY) as them:
         them.step_all(0)
@@ -421,7 +440,7 @@ CASES = [one_wrong_clock_expires_nothing_and_is_reported, steps_of_all_clocks_ch
          times_that_the_released_version_stored_in_the_future_recover, jwts_and_certificates_follow_the_majority,
          schedules_follow_the_date_and_rollouts_do_not, a_wrong_clock_during_recover_or_restore_expires_nothing,
          a_restore_does_not_give_streams_the_future_time_of_group_1, an_imported_znode_keeps_its_dates_after_a_step,
-         canary_analysis_and_command_timeouts_survive_a_step_back]
+         canary_analysis_and_command_timeouts_survive_a_step_back, a_backup_keeps_its_ages_after_the_date_was_corrected]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[3:] or case.__name__ in sys.argv[3:]]))

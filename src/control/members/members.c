@@ -206,6 +206,7 @@ static void on_timer(struct loop_timer *timer)
     bool stood_still = now - members->ticked_at >= STOOD_STILL;
     members->ticked_at = now;
     members_level_tick(members);
+    members_clock_tick(members);
     bool told = members->known && members->put_level == node_level(members->node);
     if (!told && !members->putting && now >= members->put_at) {
         put_self(members);
@@ -270,6 +271,9 @@ static void on_edge_stop(void *self)
     }
     if (members->reporting) {
         node_propose_cancel(members->edge, &members->report);
+    }
+    if (members->records_offset) {
+        node_propose_cancel(members->edge, &members->offset);
     }
     if (members->raising) {
         node_propose_cancel(members->edge, &members->raise);

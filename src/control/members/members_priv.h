@@ -4,6 +4,7 @@
  *   members_plan.c     the leader makes Raft's configuration follow the table, and reports in it
  *   members_checks.c   the leader gives every check an owner
  *   members_level.c    the leader raises the cluster's level
+ *   members_clock.c    the leader records the offset of the clocks
  *   members_restore.c  the leader clears away what restores leave
  *   members_tidy.c     and what commands leave
  *   members_room.c     who is short of room on the disk, and whether all refuse data for that
@@ -76,6 +77,8 @@ struct members {
     /* members_level.c */
     struct node_proposal raise;
     bool raising;
+    struct node_proposal offset;
+    bool records_offset;
     struct level_known all_know;
     clk_ns led_since; /* a young node: since when it knows of a leader; 0: it does not */
 
@@ -126,6 +129,9 @@ ERR_CHECKED enum err members_reassign_encode(const struct members *members, stru
 
 /* members_level.c: every LOOK_EVERY */
 void members_level_tick(struct members *members);
+
+/* members_clock.c */
+void members_clock_tick(struct members *members);
 
 /* members_restore.c: the same for restores */
 void members_restore_look(struct members *members, const struct node_snapshot *snapshot);

@@ -222,6 +222,14 @@ void clocks_init(struct clocks *clocks, uint32_t self, uint64_t boot_id, struct 
     sample_self(clocks, now);
 }
 
+void clocks_assume_offset(struct clocks *clocks, int64_t offset_ms)
+{
+    CHECK(!clocks->is_confirmed);
+    clocks->estimate_shift_us = -offset_ms * US_PER_MS;
+    clocks->cluster_base = clocks->wall_base + clocks->estimate_shift_us;
+    clocks->offset_ms = offset_ms;
+}
+
 void clocks_update(struct clocks *clocks, struct clocks_reading now)
 {
     const bool was_confirmed = clocks->is_confirmed;

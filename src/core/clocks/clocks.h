@@ -27,6 +27,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+struct table_txn;
+
 enum {
     CLOCKS_NODES = 256, /* node ids are below this */
     CLOCKS_LEADS_MAX = 4096,
@@ -85,6 +87,8 @@ struct clocks {
 
 /* Starts from the machine's wall clock. */
 void clocks_init(struct clocks *clocks, uint32_t self, uint64_t boot_id, struct clocks_reading now);
+/* For a node without a saved file: cluster time is estimated as the wall clock minus the offset. */
+void clocks_assume_offset(struct clocks *clocks, int64_t offset_ms);
 /* Combines the machine's clocks with the peers' newest samples. */
 void clocks_update(struct clocks *clocks, struct clocks_reading now);
 /* Forgets the samples of a peer whose connection has ended. */
@@ -121,5 +125,12 @@ ERR_CHECKED enum err clocks_save(const struct clocks *clocks, struct clocks_read
 /* Continues from a saved file, directly after clocks_init. ERR_CORRUPT: nothing was changed. */
 ERR_CHECKED enum err clocks_load(struct clocks *clocks, struct clocks_reading now,
                                  struct bytes file);
+
+/* ---- the offset in the replicated state (clocks_row.c) --------------------------------------- */
+
+/* The body of a SETTING_CMD_PUT. ERR_FULL (buffer). */
+ERR_CHECKED enum err clocks_row_encode(int64_t offset_ms, struct buf *to);
+/* Sets the int64_t at ret_offset_ms; 0 if no offset is recorded. ERR_CORRUPT, ERR_IO. */
+ERR_CHECKED enum err clocks_row_read(void *ret_offset_ms, struct table_txn *txn);
 
 #endif

@@ -44,6 +44,7 @@ struct node_clock {
     struct loop_timer timer;
     int64_t reported_offset_ms;
 
+    bool is_from_file;
     struct job job;
     bool is_saving;
     bool has_failed; /* to save; reported once */
@@ -140,6 +141,7 @@ static void load_clock_file(struct node_clock *self, struct clocks_reading now)
     if (err == ERR_OK && clocks_load(&self->clocks, now, buf_bytes(&self->file)) != ERR_OK) {
         err = err_note_set(&note, ERR_CORRUPT, "the file " CLOCK_FILE " is corrupt");
     }
+    self->is_from_file = err == ERR_OK;
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         log_event(LOG_CLOCK_FILE_FAILED, "detail=%s", note.text);
     }
@@ -305,9 +307,18 @@ void node_clock_open(struct node *node)
 
 void node_clock_start(struct node *node)
 {
+    struct node_clock *self = node->clock;
+    int64_t offset_ms = 0;
+    if (!self->is_from_file &&
+        store_look(node->store, META_GROUP, clocks_row_read, &offset_ms) == ERR_OK) {
+        mutex_lock(&self->lock);
+        clocks_assume_offset(&self->clocks, offset_ms);
+        mutex_unlock(&self->lock);
+        self->reported_offset_ms = offset_ms;
+    }
     engine_each_group(node->engine, note_applied_time, node);
-    update_clocks(node->clock, read_machine());
-    loop_timer_set(node->core.loop, &node->clock->timer, loop_now(node->core.loop), on_clock_tick);
+    update_clocks(self, read_machine());
+    loop_timer_set(node->core.loop, &self->timer, loop_now(node->core.loop), on_clock_tick);
 }
 
 void node_clock_close(struct node *node)
