@@ -4,6 +4,7 @@
 #include "file/file.h"
 #include "level/level.h"
 #include "manifest/manifest_show.h"
+#include "mem/mem.h"
 #include "upload/upload.h"
 
 #include <limits.h>
@@ -256,26 +257,28 @@ static int release_service(const struct deploying *d, const char *name)
 int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool only_jobs,
                           char ret_name[CLI_FLEET_WORDS_MAX])
 {
-    struct deploying d = {.work = work};
-    buf_init(&d.text, SERVICE_FILE_MAX);
-    arena_init(&d.arena, MANIFEST_ARENA_BYTES, SERVICE_TREE_MAX);
-    int code = load_service_file(&d, path);
-    if (code == CLIENT_OK && only_jobs && !d.manifest.job.given) {
+    struct deploying *d = mem_alloc(sizeof(*d));
+    d->work = work;
+    buf_init(&d->text, SERVICE_FILE_MAX);
+    arena_init(&d->arena, MANIFEST_ARENA_BYTES, SERVICE_TREE_MAX);
+    int code = load_service_file(d, path);
+    if (code == CLIENT_OK && only_jobs && !d->manifest.job.given) {
         code =
             cli_usage(work->call, "%s is a service; a job's file has \"job: {}\" at least", path);
     }
-    if (code == CLIENT_OK && d.manifest.dir.len == 0) {
-        warn_of_unsent(&d);
+    if (code == CLIENT_OK && d->manifest.dir.len == 0) {
+        warn_of_unsent(d);
     }
     if (code == CLIENT_OK) {
-        (void)snprintf(ret_name, CLI_FLEET_WORDS_MAX, "%.*s", BYTES_PRINT(d.manifest.name));
-        code = work->options.check ? check_service(&d) : release_service(&d, ret_name);
-        if (code == CLIENT_OK && d.manifest.user.len == 0) {
-            warn_of_missing_isolation(&d);
+        (void)snprintf(ret_name, CLI_FLEET_WORDS_MAX, "%.*s", BYTES_PRINT(d->manifest.name));
+        code = work->options.check ? check_service(d) : release_service(d, ret_name);
+        if (code == CLIENT_OK && d->manifest.user.len == 0) {
+            warn_of_missing_isolation(d);
         }
     }
-    arena_done(&d.arena);
-    buf_done(&d.text);
+    arena_done(&d->arena);
+    buf_done(&d->text);
+    mem_free(d);
     return code;
 }
 

@@ -2,6 +2,7 @@
  * /v1/flotilla/gateway. The server reads the file; here it is only sent. */
 #include "cli/cli_fleet.h"
 #include "grid/grid.h"
+#include "mem/mem.h"
 #include "text/text.h"
 #include "json/json_out.h"
 
@@ -291,7 +292,6 @@ static int version_wanted(const struct cli_work *work, char suffix[SUFFIX_MAX])
 static int run_file(const struct cli_call *call, const char *prefix, const char *done)
 {
     struct cli_work work;
-    char target[CLIENT_TARGET_MAX];
     json_t *answer = NULL;
     int code = cli_begin(call, 0, 0, &work);
     if (work.ended) {
@@ -302,6 +302,7 @@ static int run_file(const struct cli_call *call, const char *prefix, const char 
     }
     const char *note = work.options.note != NULL ? work.options.note : work.options.file;
     char suffix[SUFFIX_MAX];
+    char *target = mem_alloc(CLIENT_TARGET_MAX);
     code = version_wanted(&work, suffix);
     if (code == CLIENT_OK) {
         code = cli_target(&work, prefix, note, suffix, target);
@@ -309,6 +310,7 @@ static int run_file(const struct cli_call *call, const char *prefix, const char 
     if (code == CLIENT_OK) {
         code = send_file(&work, target, &answer);
     }
+    mem_free(target);
     if (code != CLIENT_OK) {
         return code;
     }

@@ -7,6 +7,7 @@
  * agrees with the source's counts (docs/adr/0064-imports-check-their-source.md). */
 #include "cli/cli_zk.h"
 #include "keeper/keeper_kinds.h"
+#include "mem/mem.h"
 #include "text/text.h"
 #include "tree/tree.h"
 
@@ -354,11 +355,11 @@ static int compare_trees(struct import *self)
     int code = CLIENT_OK;
     buf_init(&from, CLIENT_TARGET_MAX - 64);
     cli_zk_list_sort(&self->seen);
+    char *target = mem_alloc(CLIENT_TARGET_MAX);
     do {
-        char target[CLIENT_TARGET_MAX];
         struct http_reply reply = {0};
         json_t *answer = NULL;
-        (void)snprintf(target, sizeof(target), "/v1/flotilla/znodes?from=%.*s",
+        (void)snprintf(target, CLIENT_TARGET_MAX, "/v1/flotilla/znodes?from=%.*s",
                        BYTES_PRINT(buf_bytes(&from)));
         code = client_ask(&self->client, HTTP1_METHOD_GET, bytes_of_str(target),
                           (struct bytes){NULL, 0}, &reply);
@@ -371,6 +372,7 @@ static int compare_trees(struct import *self)
         json_decref(answer);
         http_reply_done(&reply);
     } while (code == CLIENT_OK && from.len > 0);
+    mem_free(target);
     buf_done(&from);
     return code;
 }
