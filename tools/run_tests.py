@@ -30,7 +30,7 @@ import touched
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 CORES = len(os.sched_getaffinity(0))
-STEP_LIMIT_S = 900
+STEP_LIMIT_S = 1800
 REASON_MAX = 300
 # ./test --changed ends what still runs after this time, but gives its tests at least TESTING_S: a build may take longer.
 CHANGED_S, TESTING_S = 110, 60
@@ -445,6 +445,20 @@ def plan(args):
     return rows
 
 
+def build_released() -> Case:
+    """Builds the released versions before the wire tests need them: beside those, a build would use up their time limits."""
+    sys.path.insert(0, str(ROOT / "tests" / "lib"))
+    import released
+    import rig
+    started, trouble = time.monotonic(), ""
+    try:
+        for version in released.COMMITS:
+            released.program(version)
+    except (rig.Failure, subprocess.SubprocessError) as failure:
+        trouble = str(failure)
+    return Case("build/released", "failed" if trouble else "passed", time.monotonic() - started, trouble)
+
+
 def run_planned(args):
     """Every test of the suites that are asked for; returns their cases."""
     cases, built = [], {}
@@ -462,6 +476,8 @@ def run_planned(args):
             build_ahead(*following)
         # Gates read the sources: they have something to say even when these do not compile.
         for suite in suites:
+            if suite == "wire" and build.profile == "dev":
+                cases.append(build_released())
             if built[build.folder].outcome == "passed" or suite == "gate":
                 cases += run_suite(build, suite, args.seed)
     return cases + check_skips(cases, {suite for _, suites in rows for suite in suites})

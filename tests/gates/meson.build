@@ -6,7 +6,7 @@ foreach gate : ['layers', 'style', 'format', 'docs', 'pages']
   test('gate_' + gate + '_refuses', python, args: [gates_test, gate], suite: 'gate', protocol: 'tap', timeout: 180)
 endforeach
 test('gate_lint', python, args: [files('../../tools/check_lint.py'), '--passed', meson.current_build_dir() / 'lint'], suite: 'gate',
-  timeout: 600)
+  timeout: 1200)
 test('gate_lint_refuses', python, args: [gates_test, 'lint'], suite: 'gate', protocol: 'tap', timeout: 180)
 test('gate_lint_console', python, args: [files('test_console_lint.py'), meson.current_build_dir() / 'eslint'], suite: 'gate',
   env: {'PYTHONDONTWRITEBYTECODE': '1'}, protocol: 'tap', timeout: 600)
