@@ -306,7 +306,7 @@ static enum err plan_loopback_door(const struct config *config, const char *flag
                                    const char *safer, struct net_addr *ret_addr,
                                    struct err_note *note)
 {
-    enum err err = config_plan_address(flag, text, ret_addr, note);
+    enum err err = config_plan_listener(config, flag, text, ret_addr, note);
     if (err != ERR_OK || config->insecure_clients || net_addr_is_loopback(ret_addr)) {
         return err;
     }
@@ -326,7 +326,7 @@ enum err config_plan_api(const struct config *config, const char *flag, const ch
                          struct net_addr *ret_addr, struct err_note *note)
 {
     return config->secret_file != NULL
-               ? config_plan_address(flag, text, ret_addr, note)
+               ? config_plan_listener(config, flag, text, ret_addr, note)
                : plan_loopback_door(config, flag, text,
                                     "or --secret-file (flotilla invite makes it) and tokens, ",
                                     ret_addr, note);

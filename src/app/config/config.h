@@ -114,8 +114,9 @@ struct config {
     const char *peer_listen; /* NULL: what peers says of id, else 127.0.0.1:8300 */
     bool peer_everywhere;    /* with a secret: on all addresses; peer_listen is what others dial */
     const char *seeds;       /* no flag: as in node_cfg */
-    bool starts_server;      /* no flag: config_plan may wait for the node's own name, and log */
-    const char *secret_file; /* NULL: none */
+    struct net_addr lost_addr; /* no flag: the configured peer address, if it had to be replaced */
+    bool starts_server;        /* no flag: config_plan may wait for the node's own name, and log */
+    const char *secret_file;   /* NULL: none */
     bool insecure_clients;
     bool enable_script_checks;
     const char *loop;

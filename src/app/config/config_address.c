@@ -300,11 +300,42 @@ static enum err resolve_own_name(const struct config *config, const char *host, 
     return err;
 }
 
+static bool is_on_lost_host(const struct config *config, const struct net_addr *addr)
+{
+    const struct net_addr lost = net_addr_with_port(&config->lost_addr, net_addr_port(addr));
+    return config->lost_addr.len > 0 && net_addr_eq(&lost, addr);
+}
+
+/* Other missing addresses stay errors: they may be of a network that the peers are not on. */
+enum err config_plan_listener(const struct config *config, const char *flag, const char *text,
+                              struct net_addr *ret_addr, struct err_note *note)
+{
+    struct net_addr peer;
+    enum err err = config_plan_address(flag, text, ret_addr, note);
+    if (err == ERR_OK && is_on_lost_host(config, ret_addr) &&
+        net_addr_parse(bytes_of_str(config->peer_listen), &peer) == ERR_OK) {
+        *ret_addr = net_addr_with_port(&peer, net_addr_port(ret_addr));
+    }
+    return err;
+}
+
+static void note_lost_address(struct config *config, const struct net_addr *lost)
+{
+    struct net_addr advertised;
+    config->lost_addr = *lost;
+    if (config->advertise != NULL &&
+        net_addr_make(bytes_of_str(config->advertise), 1, &advertised) == ERR_OK &&
+        is_on_lost_host(config, &advertised)) {
+        config->advertise = NULL;
+    }
+}
+
 enum err config_settle_self(struct config *config, char own[NODE_HOST_PORT_MAX],
                             struct err_note *note)
 {
     char host[NODE_HOST_PORT_MAX];
     struct err_note why = {{0}};
+    struct net_addr given;
     struct net_addr addr;
     uint16_t port = 0;
     if (config->id == CONFIG_ID_UNSET && config->peers != NULL) {
@@ -320,9 +351,11 @@ enum err config_settle_self(struct config *config, char own[NODE_HOST_PORT_MAX],
                                 "--%s: %s: give this machine's name or address", flag, why.text);
         }
     } else if (text == NULL || config->peer_everywhere ||
-               net_addr_parse(bytes_of_str(text), &addr) != ERR_OK || reach_is_local(&addr) ||
-               !replace_address(config, text, net_addr_port(&addr), &addr)) {
+               net_addr_parse(bytes_of_str(text), &given) != ERR_OK || reach_is_local(&given) ||
+               !replace_address(config, text, net_addr_port(&given), &addr)) {
         return ERR_OK;
+    } else {
+        note_lost_address(config, &given);
     }
     config->peer_listen = net_addr_format(&addr, own);
     return config_plan_node_address(config, flag, own, &addr, note);

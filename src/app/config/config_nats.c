@@ -99,7 +99,8 @@ static enum err plan_nats_websocket(const struct config *config, struct nats_cfg
     cfg->websocket_tls = given->websocket_tls;
     cfg->origins = given->origins;
     return cfg->verifies
-               ? config_plan_address("nats-websocket", given->websocket, &cfg->websocket, note)
+               ? config_plan_listener(config, "nats-websocket", given->websocket, &cfg->websocket,
+                                      note)
                : config_plan_api(config, "nats-websocket", given->websocket, &cfg->websocket, note);
 }
 
@@ -131,7 +132,7 @@ enum err config_plan_nats(const struct config *config, struct server_plan *plan,
         err = plan_nats_tls(config, cfg, note);
     }
     if (err == ERR_OK) { /* who shows a certificate has credentials */
-        err = cfg->verifies ? config_plan_address("nats", text, &cfg->addr, note)
+        err = cfg->verifies ? config_plan_listener(config, "nats", text, &cfg->addr, note)
                             : config_plan_api(config, "nats", text, &cfg->addr, note);
     }
     /* A monitoring port that nobody has named goes with a door that nobody has named. */

@@ -9,6 +9,10 @@ ERR_CHECKED enum err config_check_numbers(const struct config *config, struct er
 /* Likewise all below. Any address to listen on. */
 ERR_CHECKED enum err config_plan_address(const char *flag, const char *text,
                                          struct net_addr *ret_addr, struct err_note *note);
+/* The address of a listener. One on the host of config->lost_addr follows the peer address. */
+ERR_CHECKED enum err config_plan_listener(const struct config *config, const char *flag,
+                                          const char *text, struct net_addr *ret_addr,
+                                          struct err_note *note);
 /* HOST:PORT that clients are told of a node whose peers dial it at `peer`. */
 ERR_CHECKED enum err config_plan_advertised(const char *flag, const char *text,
                                             const struct net_addr *peer,

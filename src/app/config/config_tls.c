@@ -12,7 +12,7 @@ enum err config_plan_tls_door(const struct config *config, const char *flag, con
                             flag);
     }
     return clients == NULL ? config_plan_door(config, flag, text, ret_addr, note)
-                           : config_plan_address(flag, text, ret_addr, note);
+                           : config_plan_listener(config, flag, text, ret_addr, note);
 }
 
 enum err config_plan_tls_api(const struct config *config, const char *flag, const char *text,
