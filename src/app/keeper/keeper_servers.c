@@ -1,5 +1,6 @@
 /* The list of an ensemble's servers. */
 #include "keeper/keeper.h"
+#include "names/reach.h"
 #include "text/text.h"
 
 enum {
@@ -27,6 +28,10 @@ static enum err add(struct keeper_servers *servers, struct bytes text, struct er
     struct net_addr *to = &servers->at[servers->count];
     if (net_addr_make(bytes_of_str(host), port, to) != ERR_OK) {
         err = net_resolve(host, port, to, room, &found, note);
+    } else if (net_addr_other(bytes_of_str(host), port).len > 0) {
+        struct reach reach = {.count = 0}; /* localhost: one server, on either family */
+        err = reach_find(host, port, CLK_S(1), &reach, note);
+        *to = reach.addrs[0];
     }
     servers->count += err == ERR_OK ? found : 0;
     return err;
