@@ -160,6 +160,20 @@ def nodes_move_and_swap_without_any_change_of_settings() -> None:
         heals(nodes)
 
 
+def listeners_on_the_peer_address_move_with_it() -> None:
+    with machines(1) as (node,):
+        node.launch("server", "--data", node.directory, "--secret-file", node.secret, "--insecure-clients", "--edges",
+                    "1", "--peer-listen", "10.0.0.1:8300", "--http", "10.0.0.1:8500", "--nats", "10.0.0.1:4222",
+                    "--advertise", "10.0.0.1")
+        heals([node])
+        for host in ("10.0.0.11", "10.0.0.21"):
+            restart_at([node], [host])
+            heals([node])
+            check(connect_urls(node) <= {f"{host}:4222"}, "NATS listens at the new address")
+            catalog = [row["Address"] for row in node.get_json("/v1/catalog/nodes")]
+            check(catalog == [host], f"the catalog follows: {catalog}")
+
+
 def running_nodes_reconnect_after_their_addresses_have_changed() -> None:
     with machines(3) as nodes:
         found(nodes, NAMED)
@@ -323,6 +337,10 @@ class Page(http.server.BaseHTTPRequestHandler):
         self.send_header("Content-Length", "0")
         self.end_headers()
 
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.do_GET()
+
     def log_message(self, *_: object) -> None:
         pass
 
@@ -338,7 +356,10 @@ def every_address_of_a_name_is_tried() -> None:
         node.place("fd00::1")
         run(*node.enter, "ip", "neigh", "add", SILENT, "lladdr", "02:00:00:00:00:99", "dev", "eth0")
         DNS.names.update({"many.test": [SILENT, HERE, "fd00::2", HERE_V6], "pair.test": [SILENT, HERE_V6],
-                          "api.test": [SILENT, HERE, "10.0.0.101"]})
+                          "api.test": [SILENT, HERE, "10.0.0.101"],
+                          "crowd.test": [HERE_V6, *(f"fd00::a{i}" for i in range(6))]})
+        for address in DNS.names["crowd.test"][1:]:  # these refuse
+            run("ip", "address", "add", f"{address}/64", "dev", "br0", "nodad")
         node.server("--peer-listen", "[fd00::1]:8300", "--gateway", ":8080", "--scrape-every", "1s")
         heals([node])
 
@@ -351,23 +372,39 @@ def every_address_of_a_name_is_tried() -> None:
             put("/v1/agent/service/register", {"Name": kind, "Check": definition})
         put("/v1/agent/service/register", {"Name": "scraped", "Address": "many.test", "Port": 9000,
                                            "Meta": {"metrics_path": "/scraped"}})
-        put("/v1/flotilla/gateway", {"services": {"app": {"at": "pair.test:9000"}},
-                                     "routes": [{"match": "/*", "to": "app"}]})
+        put("/v1/flotilla/gateway", {"services": {"app": {"at": "pair.test:9000"}, "crowd": {"at": "crowd.test:9000"}},
+                                     "routes": [{"match": "/crowd", "to": "crowd"}, {"match": "/*", "to": "app"}]})
+        put("/v1/flotilla/rules/any", {"query": "up", "every": "200ms", "webhook": "http://many.test:9000/hook"})
         run(PROGRAM, "kv", "put", "k", "v", "--addr", "api.test:8500")
         for kind in ("HTTP", "TCP"):
             wait_until(f"the {kind} check passes", lambda k=kind: node.get_json(f"/v1/health/service/{k}?passing"))
         wait_until("the gateway reaches it", lambda: rig.ask(node.gateway, "GET", "/", host=node.host).status == 200)
         wait_until("it is scraped", lambda: "/scraped" in Page.asked, LIMIT_S)
+        wait_until("the webhook is called", lambda: "/hook" in Page.asked, LIMIT_S)
+        statuses = [rig.ask(node.gateway, "POST", "/crowd", "body", host=node.host).status for _ in range(10)]
+        check(statuses == [200] * 10, f"more dead addresses than retries fail no request: {statuses}")
         pages.shutdown()
+
+
+def commands_find_localhost_on_ipv6() -> None:
+    with machines(1) as (node,):
+        node.launch("server", "--data", node.directory, "--edges", "1", "--http", "[::1]:8500", "--zookeeper",
+                    "[::1]:2181", "--nats", "[::1]:4222")
+        wait_until("it is ready", lambda: subprocess.run([*node.enter, PROGRAM, "kv", "put", "k", "v", "--addr",
+                                                          "localhost:8500"], capture_output=True).returncode == 0,
+                   LIMIT_S, 0.1)
+        run(*node.enter, PROGRAM, "zk", "ls", "/", "--zookeeper", "localhost:2181")
+        run(*node.enter, PROGRAM, "queue", "ls", "--nats", "localhost:4222", "--addr", "localhost:8500")
 
 
 CASES: list[Callable[[], str | None]] = [
     named_peers_heal_after_every_address_has_changed, nodes_move_and_swap_without_any_change_of_settings,
-    running_nodes_reconnect_after_their_addresses_have_changed,
+    listeners_on_the_peer_address_move_with_it, running_nodes_reconnect_after_their_addresses_have_changed,
     a_member_starts_while_no_name_resolves, names_that_resolve_later_and_to_several_addresses_are_found,
     another_cluster_at_an_old_address_is_left_alone, consul_servers_and_agents_follow_retry_join,
     a_released_leader_learns_the_address_of_a_node_that_it_rejects,
-    nats_servers_follow_their_routes, zookeeper_servers_follow_their_names, every_address_of_a_name_is_tried]
+    nats_servers_follow_their_routes, zookeeper_servers_follow_their_names, every_address_of_a_name_is_tried,
+    commands_find_localhost_on_ipv6]
 
 
 def build_network(files: pathlib.Path) -> None:

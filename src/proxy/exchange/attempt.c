@@ -288,10 +288,16 @@ static void failed_before_answer(struct gw_exchange *ex, enum gateway_reason rea
         return;
     }
     bool again = unsent || closed || reason == GATEWAY_REASON_RESPONSE_TIMEOUT;
-    if (!again || !may_repeat(ex, unsent)) {
-        gw_exchange_refuse(ex, reason, detail);
-    } else if (take_retry(ex)) {
+    bool may_retry = again && may_repeat(ex, unsent);
+    bool may_detour =
+        unsent && detail == NULL && can_repeat(ex, true) && gw_endpoint_has_next_address(ex);
+    if (may_retry && !(may_detour && ex->detours > 0) && take_retry(ex)) {
         repeat_later(ex, ++ex->retries_taken);
+    } else if (may_detour) {
+        ex->takes_detour = true; /* no server has seen the request, so this is not a retry */
+        repeat_later(ex, 1);
+    } else if (!may_retry) {
+        gw_exchange_refuse(ex, reason, detail);
     } else {
         gw_exchange_refuse(ex, GATEWAY_REASON_RETRIES_SPENT, gateway_reason_text(reason));
     }

@@ -103,9 +103,11 @@ struct gw_exchange {
     uint8_t attempts;      /* so far */
     uint8_t retries_taken; /* of the service's budget */
     uint8_t knocks;        /* connections that instances of a deployed service have refused */
+    uint8_t detours;       /* attempts at further addresses of a host name, beyond the retries */
     uint8_t stalls;        /* GW_QUEUED: wait periods in a row in which the service did nothing */
     uint8_t interim;       /* 1xx heads so far */
     uint8_t elsewhere;     /* this attempt goes to the other address, of this family; 0: no */
+    bool takes_detour;     /* the next attempt goes to the next address of the same host name */
     bool retries_spent;    /* another attempt was due, and none was left */
     bool fallen;           /* to the route's fallback */
     bool entered;          /* counts among the requests under way */

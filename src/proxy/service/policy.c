@@ -502,6 +502,32 @@ static struct balance_node *find_by_side(struct gw_exchange *ex, struct balance_
     return node;
 }
 
+/* The next address of the same instance, in a circle. NULL: the request has tried them all. */
+static struct gw_endpoint *find_next_address(const struct gw_exchange *ex)
+{
+    const struct gw_service *service = ex->service;
+    const struct gw_endpoint *failed = ex->endpoint;
+    const struct choice choice = {.service = service, .excluded = failed, .panic = true};
+    struct gw_endpoint *next = NULL;
+    size_t others = 0;
+    if (failed == NULL || failed->gone || failed->host.len == 0) {
+        return NULL;
+    }
+    for (size_t i = 1; i < service->count; i++) {
+        struct balance_node *node = service->endpoints[(failed->at + i) % service->count];
+        if (bytes_eq(endpoint_of(node)->id, failed->id) && may_get(&choice, node)) {
+            next = next != NULL ? next : endpoint_of(node);
+            others++;
+        }
+    }
+    return ex->detours < others ? next : NULL;
+}
+
+bool gw_endpoint_has_next_address(const struct gw_exchange *ex)
+{
+    return find_next_address(ex) != NULL;
+}
+
 static struct gw_endpoint *find_endpoint(struct gw_exchange *ex)
 {
     struct gw_service *service = ex->service;
@@ -530,7 +556,13 @@ static struct gw_endpoint *find_endpoint(struct gw_exchange *ex)
 enum gateway_reason gw_endpoint_choose(struct gw_exchange *ex)
 {
     const struct gw_service *service = ex->service;
-    struct gw_endpoint *endpoint = find_endpoint(ex);
+    struct gw_endpoint *endpoint = ex->takes_detour ? find_next_address(ex) : NULL;
+    ex->takes_detour = false;
+    if (endpoint != NULL) {
+        ex->detours++;
+    } else {
+        endpoint = find_endpoint(ex);
+    }
     if (endpoint == NULL) {
         return service->up == 0                  ? GATEWAY_REASON_NO_ENDPOINT
                : service->ejected == service->up ? GATEWAY_REASON_BREAKER_OPEN

@@ -44,6 +44,8 @@ void gw_service_release(struct gw_exchange *ex);
 /* Chooses an instance and lets the exchange hold it, instead of the one that it held; that one is
  * chosen again only when there is no other. GATEWAY_REASON_NONE: done; else why there is none. */
 enum gateway_reason gw_endpoint_choose(struct gw_exchange *ex);
+/* Whether the instance's host name has another address that the request has not tried in turn. */
+bool gw_endpoint_has_next_address(const struct gw_exchange *ex);
 /* What became of the attempt; retry_after as for the service. */
 void gw_endpoint_result(struct gw_exchange *ex, enum breaker_result result, clk_ns retry_after);
 /* The exchange lets go of its instance; without a result none is counted. */
