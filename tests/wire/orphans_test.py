@@ -185,6 +185,18 @@ def the_services_of_a_stopped_node_end_when_it_is_removed() -> None:
         check_running(*kept)
 
 
+def the_monitor_of_a_new_server_replaces_the_old_one() -> None:
+    """The old one has the program and the secret file of its own server."""
+    with Fleet(PROGRAM, size=1) as fleet:
+        node, (worker,) = fleet.nodes[0], start_workers(fleet)
+        old = wait_until("the node has a monitor", lambda: monitor_of(node))
+        node.kill()
+        node.start()
+        wait_ended(old)
+        wait_until("the node has a new monitor", lambda: monitor_of(node))
+        check_running(worker)
+
+
 def a_node_that_starts_after_its_removal_stops_its_services() -> None:
     with Fleet(PROGRAM) as fleet:
         *kept, lost = start_workers(fleet)
@@ -203,7 +215,7 @@ CASES = [services_end_when_the_directory_is_deleted_moved_or_replaced, a_new_ser
          services_of_the_released_version_end_on_a_single_node,
          a_restore_stops_the_services_that_it_replaces, a_recovery_stops_the_services_of_the_nodes_that_it_gives_up,
          a_removed_node_stops_its_services_until_it_is_added_again, the_services_of_a_stopped_node_end_when_it_is_removed,
-         a_node_that_starts_after_its_removal_stops_its_services]
+         the_monitor_of_a_new_server_replaces_the_old_one, a_node_that_starts_after_its_removal_stops_its_services]
 
 if __name__ == "__main__":
     sys.exit(run_cases([case for case in CASES if case.__name__ in sys.argv[2:] or len(sys.argv) == 2]))

@@ -2,7 +2,7 @@
  *
  * While the server runs, the monitor only responds to it. After the server has ended, the monitor
  * asks the cluster every few seconds, and stops the node's services once the node is no longer a
- * member. It exits when no shim is left. */
+ * member. It exits when no shim is left, or when the next server has started its own monitor. */
 #include "sweep/orphans.h"
 
 #include "disk/identity.h"
@@ -149,11 +149,20 @@ static bool has_shims(DIR *shims)
     return entry != NULL;
 }
 
-/* The lock keeps monitors from piling up: the first one stays, and covers later outages too. */
+/* A monitor holds a shared lock while its server runs. That monitor takes over, because it has the
+ * current program and secret file. Of two monitors that try the lock at once, one stays. */
+static bool is_replaced(DIR *shims)
+{
+    const bool is_locked = flock(dirfd(shims), LOCK_EX | LOCK_NB) != 0;
+    (void)flock(dirfd(shims), LOCK_UN);
+    return is_locked;
+}
+
 static void watch_stopped_node(struct monitor *m, DIR *shims, const char *path)
 {
-    const bool is_first = flock(dirfd(shims), LOCK_EX | LOCK_NB) == 0;
-    for (uint32_t step = 1; is_first && !is_displaced(shims, path) && has_shims(shims); step++) {
+    (void)flock(dirfd(shims), LOCK_UN);
+    for (uint32_t step = 1; !is_replaced(shims) && !is_displaced(shims, path) && has_shims(shims);
+         step++) {
         if (step % STEPS_PER_QUESTION == 0 && !has_server(shims) &&
             ask_cluster(m) == MONITOR_REMOVED) {
             sweep_services(MONITOR_NAME, &m->data, 1);
@@ -179,6 +188,9 @@ void orphans_monitor_main(int argc, char **argv)
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/shims", m->data);
     DIR *shims = opendir(path); /* now: it may be deleted as soon as the server has ended */
+    if (shims != NULL) {
+        (void)flock(dirfd(shims), LOCK_SH);
+    }
     for (uint8_t byte = 0; read(MONITOR_FD, &byte, 1) == 1;) {
         byte = (uint8_t)ask_cluster(m);
         (void)send(MONITOR_FD, &byte, 1, MSG_NOSIGNAL);
