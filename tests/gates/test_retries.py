@@ -93,6 +93,8 @@ def a_rejected_request_is_repeated_only_for_an_observed_cause() -> None:
     rig.check(seen == ("", ["# RETRY case: the node had no leader: a write: 503 no_leader"]), seen)
     seen = outcome(rejected_once("500 io"))
     rig.check(seen == ("a write: 500 io (no election or stall was observed)", []), seen)
+    seen = outcome(lambda: rig.until_accepted("a write", mock.Mock(side_effect=(TimeoutError, "")), str))
+    rig.check(seen == ("a write: no response in time (no election or stall was observed)", []), seen)
 
 
 def a_process_that_waits_for_a_cpu_is_a_stall() -> None:

@@ -123,11 +123,16 @@ def wait_until(what, condition, limit_s=30.0, pause_s=0.02):
 
 def until_accepted(what, request, rejection, limit_s=60.0):
     """The response to request(), which must be safe to repeat. rejection(response) is the text of a temporary error, or empty.
+    A timeout is such an error, too.
 
     A request that had to be repeated counts as one retry, and is a Failure unless the error says that there is no leader, or
     an election or a stall was observed. That is judged last, because a node may reject a request before it logs the election."""
     def accepted():
-        response = request()
+        try:
+            response = request()
+        except TimeoutError:
+            errors.append("no response in time")
+            return False
         if text := " ".join(rejection(response).split()):
             errors.append(text)
         return not text and [response]

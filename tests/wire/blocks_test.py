@@ -31,13 +31,24 @@ def save(node, path):
     run("snapshot", "save", path, "--addr", f"127.0.0.1:{node.http}")
 
 
+def api_once(node: rig.Node, suffix: str, data: bytes | dict = b"") -> dict:
+    with nats_rig.Link(node.nats) as link:
+        return link.api(suffix, data)
+
+
+def unavailable(response: dict) -> str:
+    """For until_accepted: the text of a 503, which is empty if it came as a status."""
+    return f"503 {response}" if not response or response.get("error", {}).get("code") == 503 else ""
+
+
 def api(node, suffix, data=b""):
-    """Asked until the answer is no 503."""
-    def answered():
-        with nats_rig.Link(node.nats) as link:
-            answer = link.api(suffix, data)
-        return answer if answer and answer.get("error", {}).get("code") != 503 else None
-    return rig.wait_until(f"an answer to {suffix}", answered, rig.START_LIMIT_S)
+    return rig.until_accepted(suffix, lambda: api_once(node, suffix, data), unavailable, rig.START_LIMIT_S)
+
+
+def wait_streams(node: rig.Node, names: str) -> None:
+    """After a start or a restore, the data groups of these streams have to elect their leaders."""
+    rig.wait_until("the streams are available", lambda: not any(unavailable(api_once(node, f"STREAM.INFO.{name}")) for name in names),
+                   rig.START_LIMIT_S)
 
 
 def publish(node, stream, kept, word, count, size=300):
@@ -46,8 +57,9 @@ def publish(node, stream, kept, word, count, size=300):
     with nats_rig.Link(node.nats) as link:
         for seq in range(last + 1, last + 1 + count):
             kept[seq] = f"{word} {seq} ".encode().ljust(size, b".")
-            rig.wait_until("a publish", lambda seq=seq: json.loads(
-                link.request(stream, kept[seq], {"Nats-Msg-Id": f"{word}{seq}"}).data or "{}").get("seq") == seq)
+            ack = rig.until_accepted("a publish", lambda seq=seq: json.loads(
+                link.request(stream, kept[seq], {"Nats-Msg-Id": f"{word}{seq}"}).data or "{}"), unavailable)
+            check(ack.get("seq") == seq, f"message {seq} is acknowledged with {ack}")
 
 
 def has_exactly(node, stream, kept):
@@ -113,6 +125,7 @@ def one_node_loses_nothing_with_its_power_and_refuses_publishes_before_its_disk_
         node.kill()
         disk.lose_power(LoseAll())
         node.start(disk.prefix())
+        wait_streams(node, "s")
         has_exactly(node, "s", kept)
 
         disk.leave(int(metric(node, "flotilla_disk_reserve_bytes") * 1.12) >> 20)
@@ -123,6 +136,7 @@ def one_node_loses_nothing_with_its_power_and_refuses_publishes_before_its_disk_
         check(node.put("key", "rows have room yet"), "a write of a key")
         check(api(node, "STREAM.MSG.DELETE.s", {"seq": 1}).get("success") and kept.pop(1), "a delete")
         disk.heal()
+        rig.wait_until("it accepts publishes again", lambda: "messages_accepted node=1" in node.log())
         publish(node, "s", kept, "again", 1)
         has_exactly(node, "s", kept)
         what_a_backup_has_yet_to_read_is_kept(node, kept)
@@ -153,6 +167,7 @@ def backups_have_the_messages_and_a_restore_shows_no_stale_one():
 
         run("snapshot", "restore", path, "--addr", f"127.0.0.1:{third.http}")
         backed_up = dict(kept)
+        wait_streams(third, "st")
         publish(third, "s", kept, "new", 5)
         has_exactly(third, "s", kept)
         has_exactly(third, "t", other)
@@ -172,12 +187,14 @@ def backups_have_the_messages_and_a_restore_shows_no_stale_one():
         cluster.kill_all()
         run("recover", "--data", third.directory, "--i-accept-data-loss")
         third.start()
+        wait_streams(third, "s")
         has_exactly(third, "s", kept)
         third.kill()
 
         shutil.rmtree(first.directory)
         run("snapshot", "restore", path, "--data", first.directory, "--id", 1)
         first.start()
+        wait_streams(first, "st")
         publish(first, "s", backed_up, "anew", 1)
         has_exactly(first, "s", backed_up)
         has_exactly(first, "t", other)

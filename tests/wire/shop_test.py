@@ -65,7 +65,9 @@ def end_all():
 
 def get(path, port=HTTP):
     headers = {"X-Consul-Token": TOKEN["FLOTILLA_TOKEN"]} if TOKEN else {}
-    return wait_until(path, lambda: (answer := rig.ask(port, "GET", path, headers=headers)).status == 200 and answer, pause_s=0.2)
+    answer = rig.until_accepted(path, lambda: rig.ask(port, "GET", path, headers=headers), rig.server_error)
+    check(answer.status == 200, f"{path}: {answer.status} {answer.text()}")
+    return answer
 
 
 def processes():
@@ -104,7 +106,7 @@ def it_starts_and_its_services_find_each_other_across_the_protocols():
 
 def an_order_that_is_sent_again_is_the_same_and_a_wrong_one_is_refused():
     def order(body):
-        return wait_until("an answer", lambda: (answer := rig.ask(GATEWAY, "PUT", "/shop/orders/mine", body)).status < 500 and answer, pause_s=0.2)
+        return rig.until_accepted("an order", lambda: rig.ask(GATEWAY, "PUT", "/shop/orders/mine", body), rig.server_error)
 
     check([order(body).status for body in ("{", "null", '{"item": "kettle"}')] == [400, 400, 409], "refusals")
     check(order('{"item": "cup"}').json()["number"] == order('{"item": "cup"}').json()["number"], "it is stored twice")
@@ -147,10 +149,10 @@ def every_acknowledged_order_is_billed_once_and_the_logs_have_the_same_revenue()
     def read(*words):
         """A node that is late with its lines, or an election, makes a command fail."""
         def once():
-            done = subprocess.run([PROGRAM, *words, "--limit", "5000", *ADDR], capture_output=True, text=True, timeout=LIMIT_S, env=environment())
-            return done.returncode == 0 and done
+            return subprocess.run([PROGRAM, *words, "--limit", "5000", *ADDR], capture_output=True, text=True, timeout=LIMIT_S, env=environment())
 
-        return wait_until(f"flotilla {words} succeeds", once, LIMIT_S, 0.5).stdout.splitlines()
+        return rig.until_accepted(f"flotilla {words}", once, lambda done: f"exit code {done.returncode}: {done.stderr}" if done.returncode else "",
+                                  LIMIT_S).stdout.splitlines()
 
     def lines(service, text):
         return [line for line in read("logs", service, "--grep", text) if text in line]
@@ -173,7 +175,8 @@ def the_books_find_a_line_and_a_bill_too_many():
 
     line = [str(time.time_ns()), 'msg="order paid" number=1 euros=1']
     push = json.dumps({"streams": [{"stream": {"service_name": "till"}, "values": [line]}]})
-    wait_until("the push", lambda: rig.ask(HTTP, "POST", "/loki/api/v1/push", push, {"Content-Type": "application/json"}).status == 204)
+    answer = rig.until_accepted("a push", lambda: rig.ask(HTTP, "POST", "/loki/api/v1/push", push, {"Content-Type": "application/json"}), rig.server_error)
+    check(answer.status == 204, f"the push: {answer.status} {answer.text()}")
     wait_until("the line is found", lambda: "euros, the logs" in complaint(), LIMIT_S)
     run(PROGRAM, "queue", "publish", "bills.new", '{"order": "mine", "cents": 1}', "--id", "again", *ADDR)
     wait_until("the bill is found", lambda: "order mine has 2 bills" in complaint(), LIMIT_S)

@@ -217,9 +217,9 @@ def users_of_a_nats_file_are_not_gone_round():
                                   f"--flotilla=http=127.0.0.1:{node.http}", f"--flotilla=peer-listen=127.0.0.1:{node.peer}"]
         node.start()
         try:
-            node.wait_status()
+            wait_until("the node has started", lambda: rig.ask(node.http, "GET", "/v1/flotilla/queues").status != 503)
             for method, path in [("GET", "queues"), ("POST", "queues/A/purge")]:
-                answer = wait_until("a leader", lambda: (got := rig.ask(node.http, method, f"/v1/flotilla/{path}")).status != 503 and got)
+                answer = rig.until_accepted(path, functools.partial(rig.ask, node.http, method, f"/v1/flotilla/{path}"), rig.server_error)
                 equal((answer.status, answer.json()["reason"]), (403, "token_needed"))
         finally:
             node.kill()
