@@ -184,6 +184,21 @@ def running_nodes_reconnect_after_their_addresses_have_changed() -> None:
         check(all(node.stop() == 0 for node in nodes), "all stop cleanly")
 
 
+def running_nodes_without_names_reconnect() -> None:
+    def are_connected(node: Machine) -> bool:
+        rows = (node.status() or {}).get("members", [])
+        return len(rows) == 3 and all(row.get("connected", True) for row in rows) and node.put("k", "v", timeout_s=2)
+
+    with machines(3) as nodes:
+        found(nodes, NUMBERED)
+        for node, host in zip(nodes, ["10.0.0.2", "10.0.0.1", "10.0.0.13"]):  # two swap, one goes elsewhere
+            node.place(host)
+        for node in nodes:
+            wait_until(f"{node.name} listens again", lambda n=node: "address_replaced" in n.log(), LIMIT_S)
+        for node in nodes:
+            wait_until(f"{node.name} is connected to both", lambda n=node: are_connected(n), LIMIT_S)
+
+
 def a_member_starts_while_no_name_resolves() -> None:
     with machines(3) as nodes:
         found(nodes, NAMED)
@@ -400,6 +415,7 @@ def commands_find_localhost_on_ipv6() -> None:
 CASES: list[Callable[[], str | None]] = [
     named_peers_heal_after_every_address_has_changed, nodes_move_and_swap_without_any_change_of_settings,
     listeners_on_the_peer_address_move_with_it, running_nodes_reconnect_after_their_addresses_have_changed,
+    running_nodes_without_names_reconnect,
     a_member_starts_while_no_name_resolves, names_that_resolve_later_and_to_several_addresses_are_found,
     another_cluster_at_an_old_address_is_left_alone, consul_servers_and_agents_follow_retry_join,
     a_released_leader_learns_the_address_of_a_node_that_it_rejects,

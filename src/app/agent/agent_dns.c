@@ -8,6 +8,7 @@
 #include "agent_sync/relay.h"
 #include "dnsmsg/dnsmsg.h"
 #include "log/log.h"
+#include "names/reach.h"
 
 #include <unistd.h>
 
@@ -264,7 +265,7 @@ enum err agent_dns_open(struct agent *agent, struct err_note *note)
     const struct net_addr *addr = &agent->settings->dns.addr;
     char text[NET_ADDR_TEXT_MAX];
     enum err err =
-        net_prefixes_parse(BYTES_LITERAL(CONFIG_PRIVATE_NETWORKS), &agent->dns.private_networks);
+        net_prefixes_parse(BYTES_LITERAL(REACH_PRIVATE_NETWORKS), &agent->dns.private_networks);
     list_init(&agent->dns.askers);
     if (err != ERR_OK || addr->len == 0) {
         return err;

@@ -7,6 +7,7 @@
 #include "agent_conf/agent_conf_priv.h"
 
 #include "file/file.h"
+#include "names/reach.h"
 #include "text/text.h"
 
 #include <ifaddrs.h>
@@ -178,7 +179,7 @@ static bool pick_source(struct picking *picking)
     bool known = strcmp(name, "GetAllInterfaces") == 0;
     pick_all(picking);
     if (is_private || pick_is_called(name, "GetPublic", true)) {
-        known = pick_by(picking, false, CONFIG_PRIVATE_NETWORKS, is_private) &&
+        known = pick_by(picking, false, REACH_PRIVATE_NETWORKS, is_private) &&
                 pick_by(picking, false, NEAR_NETWORKS, false);
         pick_prefer_default_route(picking);
     } else if (pick_is_called(name, "GetInterface", false)) {

@@ -1,7 +1,6 @@
 /* The peer address and id of this node; see config_address.h. */
 #include "config/config_address.h"
 
-#include "check/check.h"
 #include "config/config_priv.h"
 #include "disk/identity.h"
 #include "log/log.h"
@@ -48,20 +47,6 @@ uint32_t config_member_id(const char *data)
 
 /* ---- this machine ---------------------------------------------------------------------------- */
 
-static bool is_private_address(const struct net_addr *addr)
-{
-    struct net_prefixes networks;
-    enum err err = net_prefixes_parse(BYTES_LITERAL(CONFIG_PRIVATE_NETWORKS), &networks);
-    CHECK(err == ERR_OK);
-    return net_addr_is_loopback(addr) || net_prefixes_have(&networks, addr);
-}
-
-/* A VPN that is not up yet must not move the node to the public interface. */
-static bool may_replace(const struct net_addr *former, const struct net_addr *addr)
-{
-    return former->len == 0 || !is_private_address(former) || is_private_address(addr);
-}
-
 enum err config_local_address(const char *host, uint16_t port, struct net_addr *ret_addr,
                               struct err_note *note)
 {
@@ -103,7 +88,7 @@ static bool find_interface(const struct net_addr *former, struct net_addr *ret_a
         struct net_addr addr = {.len = family == AF_INET ? sizeof(addr.sa.v4) : sizeof(addr.sa.v6)};
         memcpy(&addr.sa, at->ifa_addr, addr.len);
         found = (family == AF_INET || !IN6_IS_ADDR_LINKLOCAL(&addr.sa.v6.sin6_addr)) &&
-                may_replace(former, &addr);
+                reach_may_replace(former, &addr);
         *ret_addr = found ? addr : *ret_addr;
     }
     freeifaddrs(all);
@@ -140,7 +125,7 @@ static bool route_to_stored(const struct node_peers *stored, const struct net_ad
     for (uint32_t i = 0; i < stored->count; i++) {
         struct net_addr addr;
         if (net_addr_parse(bytes_of_str(stored->list[i].peer_addr), &addr) == ERR_OK &&
-            net_addr_toward(&addr, ret_addr) == ERR_OK && may_replace(former, ret_addr)) {
+            net_addr_toward(&addr, ret_addr) == ERR_OK && reach_may_replace(former, ret_addr)) {
             return true;
         }
     }
@@ -162,7 +147,7 @@ bool config_member_address(const char *data, const char *others, uint16_t port,
     }
     bool has_former = reach_is_local(&former);
     bool found = id != 0 && !(has_former && !net_addr_is_loopback(&former)) &&
-                 route_to_others(others, &addr) && may_replace(&former, &addr);
+                 route_to_others(others, &addr) && reach_may_replace(&former, &addr);
     if (!found && id != 0) {
         addr = former;
         found =

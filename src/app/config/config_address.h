@@ -9,9 +9,6 @@
 
 #include "net/net.h"
 
-/* RFC 1918, 6598, 4193. */
-#define CONFIG_PRIVATE_NETWORKS "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10,fc00::/7"
-
 /* The node's id if the data directory belongs to a cluster; else 0. data may be NULL. */
 uint32_t config_member_id(const char *data);
 

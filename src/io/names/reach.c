@@ -4,6 +4,8 @@
  * taken 250 ms, and the earlier attempts continue. */
 #include "names/reach.h"
 
+#include "check/check.h"
+
 #include <errno.h>
 #include <poll.h>
 #include <unistd.h>
@@ -82,6 +84,19 @@ bool reach_is_local(const struct net_addr *addr)
     }
     (void)close(fd);
     return true;
+}
+
+static bool is_private_address(const struct net_addr *addr)
+{
+    struct net_prefixes networks;
+    enum err err = net_prefixes_parse(BYTES_LITERAL(REACH_PRIVATE_NETWORKS), &networks);
+    CHECK(err == ERR_OK);
+    return net_addr_is_loopback(addr) || net_prefixes_have(&networks, addr);
+}
+
+bool reach_may_replace(const struct net_addr *former, const struct net_addr *addr)
+{
+    return former->len == 0 || !is_private_address(former) || is_private_address(addr);
 }
 
 enum err reach_find(const char *host, uint16_t port, clk_ns timeout, struct reach *ret_reach,

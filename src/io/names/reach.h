@@ -7,6 +7,9 @@
 #include "clk/clk.h"
 #include "net/net.h"
 
+/* RFC 1918, 6598, 4193. */
+#define REACH_PRIVATE_NETWORKS "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10,fc00::/7"
+
 enum {
     REACH_ADDRS_MAX = 16
 };
@@ -24,5 +27,8 @@ ERR_CHECKED enum err reach_find(const char *host, uint16_t port, clk_ns timeout,
 
 /* Whether this machine has the address; 0.0.0.0 and :: count. Does not block. */
 bool reach_is_local(const struct net_addr *addr);
+/* Whether a node that has lost the address `former` (may be empty) may use `addr`. A VPN that is
+ * down must not move the node from a private address to a public one. */
+bool reach_may_replace(const struct net_addr *former, const struct net_addr *addr);
 
 #endif

@@ -398,10 +398,13 @@ static void encode_book(struct node *node)
 {
     struct node_peers_file *file = node->peers_file;
     struct node_peers current = file->peers;
+    const struct net_addr moved = peers_moved_addr(node->peers);
     for (uint32_t i = 0; i < current.count; i++) {
         struct node_peer_cfg *peer = &current.list[i];
         struct peers_status seen;
-        if (peer->id == node->cfg.id) {
+        if (peer->id == node->cfg.id && moved.len > 0) {
+            (void)net_addr_format(&moved, peer->peer_addr);
+        } else if (peer->id == node->cfg.id) {
             memcpy(peer->peer_addr, node->cfg.peer_addr, sizeof(node->cfg.peer_addr));
         } else if (peers_status_get(node->peers, peer->id, &seen) == ERR_OK && seen.connected) {
             (void)net_addr_format(&seen.addr, peer->peer_addr);

@@ -197,6 +197,8 @@ void peers_close(struct peers *peers, void (*on_closed)(void *self), void *self)
 void peers_free(struct peers *peers);
 /* Where this node listens, port filled in. */
 struct net_addr peers_listen_addr(const struct peers *peers);
+/* Where it listens since the machine has lost that address; empty: it has not. */
+struct net_addr peers_moved_addr(const struct peers *peers);
 
 /* Queues a frame made of one body; copied. False: not up, or its queue is full. All frames of one
  * loop turn leave in one write. The body is at most frame_bytes_max. */

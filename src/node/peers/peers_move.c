@@ -1,8 +1,9 @@
 /* A second listener, for a machine whose address changes while the node runs.
  *
  * Place: node/peers. A node that has lost its address can still dial its peers. If they have all
- * lost theirs, nobody accepts. So a node listens where its own name in the seeds now points. The
- * first listener stays, because its address may come back. */
+ * lost theirs, nobody accepts. So a node listens where its own name in the seeds now points or,
+ * without a name, on the route to its peers. The first listener stays, because its address may
+ * come back. */
 #include "peers/peers_priv.h"
 
 #include "log/log.h"
@@ -60,4 +61,29 @@ void peers_move_to(struct peers *peers, const struct net_addr *addr)
     peers->moved_count++;
     log_event(LOG_ADDRESS_REPLACED, "configured=%s addr=%s", net_addr_format(&first, former),
               net_addr_format(addr, text));
+}
+
+void peers_move_by_route(struct peers *peers)
+{
+    const struct net_addr first = peers_listen_addr(peers);
+    if (peers->tls == NULL || reach_is_local(&first)) {
+        return;
+    }
+    for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
+        const struct peers_peer *peer = &peers->peers[i];
+        struct net_addr addr;
+        if (peer->addr.len > 0 && net_addr_toward(&peer->addr, &addr) == ERR_OK &&
+            reach_may_replace(&first, &addr)) {
+            addr = net_addr_with_port(&addr, net_addr_port(&first));
+            peers_move_to(peers, &addr);
+        }
+    }
+}
+
+struct net_addr peers_moved_addr(const struct peers *peers)
+{
+    const struct net_addr first = peers_listen_addr(peers);
+    return peers->moved != NULL && !reach_is_local(&first)
+               ? tcp_listener_addr(&peers->moved->listener)
+               : (struct net_addr){.len = 0};
 }

@@ -250,6 +250,8 @@ void peers_join_lost(struct peers_conn *conn, const char *reason);
 /* peers_move.c */
 /* This node's name has this address. Listens there if the machine has lost the former one. */
 void peers_move_to(struct peers *peers, const struct net_addr *addr);
+/* Likewise without a name: at the machine's address on the route to a peer. */
+void peers_move_by_route(struct peers *peers);
 void peers_move_end(struct peers *peers);
 
 /* peers_search.c */

@@ -47,7 +47,8 @@ static bool needs_no_probe(const struct peers *peers, const struct net_addr *add
 
 static void probe_address(struct peers *peers, const struct net_addr *addr)
 {
-    const struct net_addr own = peers_listen_addr(peers);
+    const struct net_addr moved = peers_moved_addr(peers);
+    const struct net_addr own = moved.len > 0 ? moved : peers_listen_addr(peers);
     if (!may_dial(peers, addr) || net_addr_eq(addr, &own) || needs_no_probe(peers, addr) ||
         peers->stranger_count >= PEERS_STRANGERS_MAX / 2) {
         return;
@@ -199,10 +200,18 @@ static void on_search(struct loop_timer *timer)
     if (!any_missing) {
         return;
     }
+    bool has_name = false;
     LIST_FOREACH (link, &peers->seeds) {
-        try_seed(CONTAINER_OF(link, struct peers_seed, link));
+        struct peers_seed *seed = CONTAINER_OF(link, struct peers_seed, link);
+        has_name = has_name || (seed->id == peers->self && !seed->failed);
+        try_seed(seed);
     }
-    /* Also the former addresses of connected peers: two nodes may have swapped. */
+    if (!has_name) {
+        peers_move_by_route(peers);
+    }
+    /* Also the former addresses of this node and of connected peers: two may have swapped. */
+    const struct net_addr first = peers_listen_addr(peers);
+    probe_address(peers, &first);
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         probe_address(peers, &peers->peers[i].configured);
         probe_address(peers, &peers->peers[i].stored);
