@@ -315,6 +315,28 @@ enum err node_read(struct node_edge *edge, const struct node_call *call,
     return ERR_OK;
 }
 
+struct peek {
+    struct node_reading reading;
+    node_peek_fn *fn;
+    void *context;
+    enum err err;
+};
+
+static void on_peek(struct node_reading *reading, enum err err,
+                    const struct node_snapshot *snapshot)
+{
+    struct peek *peek = CONTAINER_OF(reading, struct peek, reading);
+    peek->err = err == ERR_OK ? peek->fn(peek->context, snapshot->txn) : err;
+}
+
+enum err node_peek(struct node_edge *edge, raft_group_id group, node_peek_fn *fn, void *context)
+{
+    struct peek peek = {.reading = {.done = on_peek}, .fn = fn, .context = context};
+    (void)group;
+    show(edge->node, &peek.reading);
+    return peek.err;
+}
+
 void node_read_cancel(struct node_edge *edge, struct node_reading *reading)
 {
     (void)edge;

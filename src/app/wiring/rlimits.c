@@ -28,7 +28,7 @@ enum {
 };
 
 static const struct {
-    int resource;
+    unsigned resource;
     bool is_for_agents;
     rlim_t least;
     rlim_t unit; /* of ulimit */

@@ -30,7 +30,7 @@ void check_note_started(void)
     has_started = true;
 }
 
-static const char *limit_text(int resource, rlim_t unit, char dest[24])
+static const char *limit_text(unsigned resource, rlim_t unit, char dest[24])
 {
     struct rlimit limit;
     if (getrlimit(resource, &limit) != 0 || limit.rlim_cur == RLIM_INFINITY) {
