@@ -181,6 +181,9 @@ static bool is_uneven(struct rollout_work *work, const struct manifest *manifest
         const struct rollout_machine *machine = &round->machines[i];
         round->nodes[i] =
             (struct place_node){.offer = &machine->offer, .closed = rollout_why_closed(machine)};
+        if (machine->is_quiet && !machine->is_lost) { /* no event says when it is heard */
+            rollout_is_past(work, work->now_ms + BUSY_AGAIN_MS);
+        }
     }
     for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
         if (is_wanted_server(item)) {

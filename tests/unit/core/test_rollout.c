@@ -685,6 +685,17 @@ static void instances_move_to_new_nodes_one_at_a_time(void **state)
     assert_int_equal(s.most, 4);
 }
 
+/* A change of the members restarts the leader's term of office, and nothing else may follow it. */
+static void a_leader_that_has_not_heard_the_new_nodes_yet_looks_again(void **state)
+{
+    (void)state;
+    deploy_on_one_node("scale.min=3");
+    add_two_nodes();
+    s.led_ms = s.cut_ms[1] = s.cut_ms[2] = s.w->time_ms - 1;
+    assert_false(plan());
+    assert_in_range(s.due_ms, s.w->time_ms, s.w->time_ms + 5000);
+}
+
 static void single_instances_and_releases_in_progress_are_not_moved(void **state)
 {
     (void)state;
@@ -870,6 +881,7 @@ int main(void)
         STORY(who_gives_up_is_placed_elsewhere_later_and_later),
         STORY(when_most_give_up_one_goes_ahead),
         STORY(instances_move_to_new_nodes_one_at_a_time),
+        STORY(a_leader_that_has_not_heard_the_new_nodes_yet_looks_again),
         STORY(single_instances_and_releases_in_progress_are_not_moved),
         STORY(a_move_needs_labels_capacity_and_a_node_that_is_not_drained),
         STORY(a_failed_move_is_repeated_later_and_later),
