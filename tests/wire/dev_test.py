@@ -5,6 +5,7 @@ dev_test.py FLOTILLA: prints TAP. Standard library only.
 """
 
 import contextlib
+import glob
 import http.client
 import json
 import os
@@ -44,7 +45,8 @@ def start_of(name, count):
 
 def is_gone(pid, shim, state):
     """Its cgroups are called as its directory is."""
-    groups = [group for depth in range(1, 6) for group in pathlib.Path("/sys/fs/cgroup").glob("*/" * (depth - 1) + state.name)]
+    # Unlike pathlib's, this glob passes over the cgroups that other tests remove meanwhile.
+    groups = [group for depth in range(5) for group in glob.glob("/sys/fs/cgroup/" + "*/" * depth + state.name)]
     return has_ended(pid) and has_ended(shim) and not state.exists() and not groups
 
 

@@ -94,7 +94,7 @@ def storage_without_descriptors_names_the_cause() -> None:
                 conn.sendall(head("PUT", "/v1/kv/a", 500 * KIB) + b"x" * (500 * KIB))
                 read_until(conn, b"true")
         check(node.wait_end() == 1, node.log())
-        check("Too many open files" in node.log().splitlines()[-1], node.log())
+        check(re.search(r"^flotilla server: .*Too many open files$", node.log(), re.M), node.log())
         check("disk is full" not in node.log() and "disk_full" not in node.log(), node.log())
 
 

@@ -329,7 +329,7 @@
       "A replacement did not become healthy. The old instance stays; the move is retried later.")  \
     X(LOG_ORPHAN_STOPPED, "orphan_stopped", WARN,                                                  \
       "The server stops an instance that an earlier data directory of this node left running.")    \
-    X(LOG_REMOVED_NODE_STOPS, "removed_node_stops_instances", WARN,                                \
+    X(LOG_REMOVED_NODE_STOPS_INSTANCES, "removed_node_stops_instances", WARN,                      \
       "This node is no longer a member of the cluster, and stops its instances.")                  \
     X(LOG_SIGNAL_UNREADABLE, "signal_unreadable", WARN,                                            \
       "A queue or a query that a service is scaled or judged by cannot be read. Said once.")       \
