@@ -37,7 +37,7 @@ help:
 	@echo 'make sim-mutants   bugs put in on purpose must be found by the simulator'
 	@echo 'make explore    every order of everything that can happen, within bounds'
 	@echo 'make explore-mutants   bugs put in on purpose must be found by the exploration'
-	@echo 'make chaos      real nodes are harmed for MINUTES=10, and the leader is killed KILLS=20 times'
+	@echo 'make chaos      real nodes are harmed for MINUTES=10, with clock steps and address changes, and the leader is killed KILLS=20 times'
 	@echo 'make chaos-gateway   gateways under load while instances flap, nodes die and routes change, for MINUTES=10'
 	@echo 'make chaos-registry    2,000 instances of Eureka beat for MINUTES=10 while nodes are parted and killed'
 	@echo 'make chaos-zookeeper   kazoo clients lock and count for MINUTES=10 while nodes are killed and paused'
