@@ -96,7 +96,14 @@ static const char *probe_fault(const struct manifest *m, const struct manifest_p
     if (probe->host.len > 0 && probe->get.len == 0) {
         return "a probe's \"host\" is the Host header of its request, so it needs \"get\"";
     }
+    if (probe->service.len > 0 && !probe->grpc) {
+        return "a probe's \"service\" names a gRPC service, so it needs \"grpc: true\"";
+    }
     bool portless = m->listen == MANIFEST_LISTEN_NONE || m->job.given;
+    bool has_other = probe->get.len + probe->run.len + probe->exec.count > 0 || probe->notify;
+    if (probe->grpc && (portless || has_other)) {
+        return "a probe with \"grpc\" needs a port, and cannot have get, run, exec or notify";
+    }
     return portless && probe->get.len > 0 ? "a probe with get needs a port, and this has none"
                                           : NULL;
 }
@@ -160,6 +167,9 @@ static const char *manifest_fault(const struct manifest *m)
     }
     if (portless && m->gateway.given) {
         return "\"gateway\" is not allowed in a job or with \"listen: none\"";
+    }
+    if (portless && m->protocol != MANIFEST_HTTP1) {
+        return "\"protocol\" is not allowed in a job or with \"listen: none\"";
     }
     if (m->job.timezone.len > 0 && m->job.schedule.len == 0) {
         return "job.timezone applies only to job.schedule: add a schedule, or set TZ in \"env\"";

@@ -44,6 +44,12 @@ enum manifest_listen {
     MANIFEST_LISTEN_NONE     /* a background worker: has no port and is not in the registry */
 };
 
+/* The HTTP version that the service speaks on $PORT. */
+enum manifest_protocol {
+    MANIFEST_HTTP1,
+    MANIFEST_H2
+};
+
 enum manifest_when {
     MANIFEST_ALWAYS,
     MANIFEST_ON_FAILURE,
@@ -76,15 +82,17 @@ struct manifest_place {
     uint32_t per_node;         /* maximum instances of one release per node; 0 for no limit */
 };
 
-/* A health probe. At most one of `get`, `run`, `exec` and `notify` is set. If none is set, the
- * probe passes when $PORT accepts a connection or, for a service without a port, when the process
- * is running. */
+/* A health probe. At most one of `get`, `grpc`, `run`, `exec` and `notify` is set. If none is set,
+ * the probe passes when $PORT accepts a connection or, for a service without a port, when the
+ * process is running. */
 struct manifest_probe {
     bool given;
     struct bytes get;       /* HTTP path to request; status 2xx or 3xx passes */
     struct bytes run;       /* command to run as the instance's user; exit code 0 passes */
     struct shape_list exec; /* like `run`, but a program and its arguments, without a shell */
     struct bytes host;      /* Host header of the `get` request; empty for the default */
+    bool grpc;              /* call grpc.health.v1.Health/Check; SERVING passes */
+    struct bytes service;   /* the gRPC service to check; empty for the whole server */
     bool notify;            /* wait for READY=1 from sd_notify(3); only for the `ready` probe */
     clk_ns every;
     clk_ns timeout;
@@ -270,6 +278,7 @@ struct manifest {
     struct shape_list aliases;  /* additional DNS names */
     struct bytes release;       /* command that runs once before a rollout, such as a migration */
     struct manifest_gateway gateway;
+    uint8_t protocol; /* enum manifest_protocol */
     /* rules of job.timezone (timezone.h), filled in by the node that receives the service file */
     struct bytes timezone_rules;
 };

@@ -149,6 +149,7 @@ static const char *const LISTEN_NAMES[] = {"port", "inherit", "none", NULL};
 static const char *const WHEN_NAMES[] = {"always", "on-failure", "never", NULL};
 static const char *const SIGNAL_NAMES[] = {"SIGTERM", "SIGINT",  "SIGQUIT", "SIGHUP",
                                            "SIGUSR1", "SIGUSR2", NULL};
+static const char *const PROTOCOL_NAMES[] = {"http1", "h2", NULL};
 static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", NULL};
 
 /* Defines a schema field that is named after its struct member. `part` is the suffix of the
@@ -195,6 +196,8 @@ static const struct shape_field PROBE_FIELDS[] = {
     {FIELD(_probe, fails, 6, COUNT), .least = 1, .most = 1000},
     {THIRD(_probe, host, 7, TEXT), .fault = probe_host_fault},
     {WORDS(_probe, exec, 8)},
+    {THIRD(_probe, grpc, 9, FLAG)},
+    {THIRD(_probe, service, 10, TEXT), .most = WORD_MAX, .fault = zero_fault},
 };
 static const struct shape PROBE = SHAPE_OF(PROBE_FIELDS);
 
@@ -364,6 +367,7 @@ static const struct shape_field FIELDS[] = {
     {LIST(, aliases, 33, manifest_alias_fault)},
     {COMMAND(, release, 34), .level = LEVEL_THIRD},
     {THIRD(, gateway, 60, PART), .part = &GATEWAY, .given = offsetof(struct manifest, gateway.given)},
+    {THIRD(, protocol, 70, CHOICE), .names = PROTOCOL_NAMES},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,
      .fault = timezone_fault},
 };

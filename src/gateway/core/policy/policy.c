@@ -66,6 +66,8 @@ static const char *address_was_fault(struct bytes address)
     return fault == NULL && text_host_of(address).len >= HOST_WAS_MAX ? "too long" : fault;
 }
 
+static const char *const PROTOCOL_NAMES[] = {"http1", "h2", NULL};
+
 /* clang-format off */
 static const struct shape_field HASH_FIELDS[] = {
     {.name = "by", .number = 1, .kind = SHAPE_CHOICE, .names = BALANCE_KEY_NAMES,
@@ -184,6 +186,8 @@ static const struct shape_field FIELDS[] = {
      .at = offsetof(struct policy, body_rate)},
     {.name = "tls", .number = 22, .level = 2, .kind = SHAPE_PART, .part = &TLS,
      .at = offsetof(struct policy, tls), .given = offsetof(struct policy, tls.given)},
+    {.name = "protocol", .number = 37, .level = 3, .kind = SHAPE_CHOICE, .names = PROTOCOL_NAMES,
+     .at = offsetof(struct policy, protocol)},
 };
 
 /* clang-format on */

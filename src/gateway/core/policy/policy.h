@@ -37,6 +37,12 @@ struct tls_cfg {
     uint64_t digest; /* hash of the settings used to verify an instance's certificate */
 };
 
+/* The HTTP version in which the gateway sends requests to a service's instances. */
+enum policy_protocol {
+    POLICY_HTTP1,
+    POLICY_H2
+};
+
 struct policy {
     struct balance_cfg balance;
     struct breaker_cfg breaker;
@@ -61,6 +67,7 @@ struct policy {
     /* Fixed addresses such as "10.0.0.7:8080", used instead of the registry's instances. */
     struct shape_list at;
     struct tls_cfg tls;
+    uint8_t protocol; /* enum policy_protocol */
 };
 
 extern const struct shape POLICY_SHAPE;
