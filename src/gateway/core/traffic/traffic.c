@@ -1,7 +1,7 @@
 /* Traffic: commands.
  *
- * Place: core; see traffic.h. Bodies, after their version u8: 1, but 2 when a change or a row again
- * has a setting that came with level 2 of the cluster:
+ * Place: core; see traffic.h. A body begins with its version u8, which is the lowest feature level
+ * that supports all of its settings. Then follow:
  *   change:    if version u64 | note blob | {table u8 | key blob | 0, or 1 and fields blob} ...
  *   rollback:  version u64
  *   order:     service blob | instance blob | order u8
@@ -39,8 +39,8 @@ enum err traffic_change_put(enum table_id table, struct bytes key, struct bytes 
 {
     struct writer w = writer_of(to);
     CHECK(to->len > 0); /* begun */
-    if (traffic_newer(table, fields, TRAFFIC_BODY_FIRST) != NULL) {
-        to->data[0] = TRAFFIC_BODY_NEWEST;
+    while (to->data[0] < TRAFFIC_BODY_NEWEST && traffic_newer(table, fields, to->data[0]) != NULL) {
+        to->data[0]++;
     }
     write_u8(&w, (uint8_t)table);
     write_blob(&w, key);
@@ -231,12 +231,14 @@ static enum err apply_change(struct apply *a, struct reader *r, uint8_t version)
 enum err traffic_again_encode(enum table_id table, struct bytes key, struct bytes row,
                               struct buf *to)
 {
-    bool first = traffic_stored_ok(table, key, row, TRAFFIC_BODY_FIRST);
-    if (!first && !traffic_stored_ok(table, key, row, TRAFFIC_BODY_NEWEST)) {
-        return ERR_CORRUPT;
+    uint8_t version = TRAFFIC_BODY_FIRST;
+    while (!traffic_stored_ok(table, key, row, version)) {
+        if (++version > TRAFFIC_BODY_NEWEST) {
+            return ERR_CORRUPT;
+        }
     }
     struct writer w = writer_of(to);
-    write_u8(&w, first ? TRAFFIC_BODY_FIRST : TRAFFIC_BODY_NEWEST);
+    write_u8(&w, version);
     write_u8(&w, (uint8_t)table);
     write_blob(&w, key);
     write_blob(&w, row);
@@ -266,8 +268,8 @@ enum err traffic_apply(struct apply *a, uint16_t kind, struct bytes body)
     struct reader r = reader_of(body);
     uint8_t version = read_u8(&r);
     bool grows = kind == TRAFFIC_CMD_CHANGE || kind == TRAFFIC_CMD_AGAIN;
-    if (reader_ok(&r) && version != TRAFFIC_BODY_FIRST &&
-        (!grows || version != TRAFFIC_BODY_NEWEST)) {
+    uint8_t newest = grows ? TRAFFIC_BODY_NEWEST : TRAFFIC_BODY_FIRST;
+    if (reader_ok(&r) && (version < TRAFFIC_BODY_FIRST || version > newest)) {
         return ERR_UNSUPPORTED;
     }
     switch (kind) {
