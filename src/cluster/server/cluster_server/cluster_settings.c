@@ -107,7 +107,7 @@ enum err planner_listen(struct planner *p, const char *flag, const char *text,
                         enum planner_guard guard, struct net_addr *ret_addr)
 {
     TRY(config_plan_listener(&p->given, flag, text, ret_addr, p->note));
-    if (guard == PLANNER_CERTIFICATES ||
+    if (guard == PLANNER_CERTIFICATES || guard == PLANNER_PUBLIC ||
         (guard == PLANNER_TOKENS && p->given.secret_file != NULL) || p->given.insecure_clients ||
         net_addr_is_loopback(ret_addr)) {
         return ERR_OK;

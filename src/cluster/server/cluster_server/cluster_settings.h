@@ -120,7 +120,8 @@ enum planner_guard {
     /* Tokens: any address if there is a cluster secret. Until tokens exist, remote clients must
      * prove that they have the secret. */
     PLANNER_TOKENS,
-    PLANNER_CERTIFICATES /* client certificates: any address */
+    PLANNER_CERTIFICATES, /* client certificates: any address */
+    PLANNER_PUBLIC        /* meant for anonymous clients, by the operator's choice: any address */
 };
 
 /* Fails with the formatted message. */

@@ -391,7 +391,7 @@ static void know(struct gw_client *client, const struct net_addr *addr)
 {
     const struct gateway_edge *edge = client->edge;
     client->peer.trusted = net_prefixes_have(&edge->trusted, addr);
-    bool local = net_addr_is_loopback(addr) && !client->peer.trusted &&
+    bool local = net_addr_is_loopback(addr) && !client->is_public && !client->peer.trusted &&
                  !net_prefixes_have(&edge->tls_proxies, addr);
     (void)net_ip_format(addr, client->peer.ip);
     client->peer.inside = local || net_prefixes_have(&edge->callers, addr);
@@ -652,7 +652,7 @@ void gw_client_wake(struct gw_client *client)
     }
 }
 
-void gw_client_open(struct gateway_edge *edge, int fd, bool by_tls)
+void gw_client_open(struct gateway_edge *edge, int fd, bool by_tls, bool is_public)
 {
     size_t max = edge->limits.clients_max;
     struct gw_client *client =
@@ -662,6 +662,7 @@ void gw_client_open(struct gateway_edge *edge, int fd, bool by_tls)
         return;
     }
     *client = (struct gw_client){.edge = edge,
+                                 .is_public = is_public,
                                  .peer = {.busy = edge->client_count >= max, .by_tls = by_tls},
                                  .request = {.protocol = &HTTP1,
                                              .edge = edge,

@@ -54,11 +54,12 @@ struct gw_client {
     size_t unsent_seen;
     struct buf ahead; /* received bytes that are not yet processed */
     uint8_t state;    /* enum gw_client_state */
+    bool is_public;   /* accepted by a public listener, where loopback is not local */
     bool feeding;
     bool asked; /* an HTTP/1 request has begun on this connection */
 };
 
-void gw_client_open(struct gateway_edge *edge, int fd, bool by_tls);
+void gw_client_open(struct gateway_edge *edge, int fd, bool by_tls, bool is_public);
 void gw_client_close_idle(struct gw_client *client);
 /* Aborts the requests in progress and closes the connection. */
 void gw_client_stop(struct gw_client *client);

@@ -61,6 +61,7 @@ struct gateway_edge *gateway_edge_new(const struct gateway_edge_cfg *cfg)
     edge->tls_proxies = cfg->tls_proxies;
     edge->trusted = cfg->trusted;
     edge->callers = cfg->callers;
+    edge->is_public = cfg->is_public;
     edge->naming_path = cfg->naming_path;
     edge->trust = cfg->trust;
     edge->edges = cfg->edges > 0 ? cfg->edges : 1;
@@ -96,7 +97,7 @@ void gateway_edge_free(struct gateway_edge *edge)
         return;
     }
     CHECK(edge->client_count == 0 && edge->upstream_count == 0 && !edge->listener_open);
-    CHECK(!edge->secure_open);
+    CHECK(!edge->secure_open && !edge->public_open);
     CHECK(edge->outs == 0 && edge->held == 0);
     CHECK(edge->resolver == NULL);
     gw_services_free(edge);
@@ -116,12 +117,33 @@ void gateway_edge_free(struct gateway_edge *edge)
 
 static void edge_on_accept(struct tcp_listener *listener, int fd)
 {
-    gw_client_open(CONTAINER_OF(listener, struct gateway_edge, listener), fd, false);
+    gw_client_open(CONTAINER_OF(listener, struct gateway_edge, listener), fd, false, false);
+}
+
+static void edge_on_accept_public(struct tcp_listener *listener, int fd)
+{
+    gw_client_open(CONTAINER_OF(listener, struct gateway_edge, public_listener), fd, false, true);
 }
 
 static void edge_on_accept_tls(struct tcp_listener *listener, int fd)
 {
-    gw_client_open(CONTAINER_OF(listener, struct gateway_edge, secure), fd, true);
+    struct gateway_edge *edge = CONTAINER_OF(listener, struct gateway_edge, secure);
+    gw_client_open(edge, fd, true, edge->is_public);
+}
+
+static bool is_listening(const struct gateway_edge *edge)
+{
+    return edge->listener_open || edge->public_open || edge->secure_open;
+}
+
+/* Records the result of opening a listener. The first listener starts the metrics. */
+static enum err note_opened(struct gateway_edge *edge, enum err err, bool *ret_open)
+{
+    if (err == ERR_OK && !is_listening(edge)) {
+        gw_metrics_start(edge);
+    }
+    *ret_open = err == ERR_OK;
+    return err;
 }
 
 enum err gateway_edge_listen(struct gateway_edge *edge, const struct net_addr *addr,
@@ -129,11 +151,16 @@ enum err gateway_edge_listen(struct gateway_edge *edge, const struct net_addr *a
 {
     CHECK(!edge->listener_open && !edge->stopping);
     enum err err = tcp_listen(&edge->listener, edge->loop, addr, reuse_port, edge_on_accept, note);
-    edge->listener_open = err == ERR_OK;
-    if (edge->listener_open) {
-        gw_metrics_start(edge);
-    }
-    return err;
+    return note_opened(edge, err, &edge->listener_open);
+}
+
+enum err gateway_edge_listen_public(struct gateway_edge *edge, const struct net_addr *addr,
+                                    struct err_note *note)
+{
+    CHECK(!edge->public_open && !edge->stopping);
+    enum err err =
+        tcp_listen(&edge->public_listener, edge->loop, addr, true, edge_on_accept_public, note);
+    return note_opened(edge, err, &edge->public_open);
 }
 
 enum err gateway_edge_listen_tls(struct gateway_edge *edge, const struct net_addr *addr,
@@ -143,11 +170,7 @@ enum err gateway_edge_listen_tls(struct gateway_edge *edge, const struct net_add
     edge->tls = tls;
     enum err err =
         tcp_listen(&edge->secure, edge->loop, addr, reuse_port, edge_on_accept_tls, note);
-    edge->secure_open = err == ERR_OK;
-    if (edge->secure_open && !edge->listener_open) {
-        gw_metrics_start(edge);
-    }
-    return err;
+    return note_opened(edge, err, &edge->secure_open);
 }
 
 struct net_addr gateway_edge_addr(const struct gateway_edge *edge)
@@ -171,7 +194,7 @@ static void edge_end(struct loop_call *call)
 
 void gw_edge_check_end(struct gateway_edge *edge)
 {
-    if (!edge->stopping || edge->listener_open || edge->secure_open || edge->client_count > 0) {
+    if (!edge->stopping || is_listening(edge) || edge->client_count > 0) {
         return;
     }
     gw_upstream_close_all_idle(edge); /* a patient stop has kept them for its last requests */
@@ -184,6 +207,13 @@ static void edge_on_listener_closed(struct tcp_listener *listener)
 {
     struct gateway_edge *edge = CONTAINER_OF(listener, struct gateway_edge, listener);
     edge->listener_open = false;
+    gw_edge_check_end(edge);
+}
+
+static void edge_on_public_closed(struct tcp_listener *listener)
+{
+    struct gateway_edge *edge = CONTAINER_OF(listener, struct gateway_edge, public_listener);
+    edge->public_open = false;
     gw_edge_check_end(edge);
 }
 
@@ -223,6 +253,9 @@ void gateway_edge_retire(struct gateway_edge *edge, clk_ns patience, void (*on_s
     if (edge->listener_open) {
         tcp_listener_yield(&edge->listener, edge_on_listener_closed);
     }
+    if (edge->public_open) {
+        tcp_listener_yield(&edge->public_listener, edge_on_public_closed);
+    }
     if (edge->secure_open) {
         tcp_listener_yield(&edge->secure, edge_on_secure_closed);
     }
@@ -238,6 +271,9 @@ void gateway_edge_stop(struct gateway_edge *edge, void (*on_stopped)(void *self)
     gw_upstream_close_all_idle(edge);
     if (edge->listener_open) {
         tcp_listener_close(&edge->listener, edge_on_listener_closed);
+    }
+    if (edge->public_open) {
+        tcp_listener_close(&edge->public_listener, edge_on_public_closed);
     }
     if (edge->secure_open) {
         tcp_listener_close(&edge->secure, edge_on_secure_closed);

@@ -73,6 +73,7 @@ struct gateway_edge_cfg {
      * count as local clients. */
     struct net_prefixes trusted;
     struct net_prefixes callers; /* clients that may address services by name, besides loopback */
+    bool is_public; /* the TLS listener treats loopback clients like the public listener does */
     /* Path prefix of the form "/.KEY/". Clients that may address services by name can put the
      * service name after this prefix. Borrowed; empty disables the feature. */
     struct bytes naming_path;
@@ -95,8 +96,11 @@ void gateway_edge_free(struct gateway_edge *edge);
  * the address. Returns the errors of tcp_listen. */
 ERR_CHECKED enum err gateway_edge_listen(struct gateway_edge *edge, const struct net_addr *addr,
                                          bool reuse_port, struct err_note *note);
-/* Opens the TLS listener. If there is also a plain listener, call gateway_edge_listen first. `tls`
- * is borrowed until gateway_edge_free. */
+/* Opens a second plain listener, which several edge threads may share. Its loopback clients cannot
+ * address services by name, because they may be tunnels that carry outside requests. */
+ERR_CHECKED enum err gateway_edge_listen_public(struct gateway_edge *edge,
+                                                const struct net_addr *addr, struct err_note *note);
+/* Opens the TLS listener. `tls` is borrowed until gateway_edge_free. */
 ERR_CHECKED enum err gateway_edge_listen_tls(struct gateway_edge *edge, const struct net_addr *addr,
                                              struct tls_context *tls, bool reuse_port,
                                              struct err_note *note);

@@ -117,11 +117,14 @@ struct gateway_edge {
     struct loop_timer drain;
     struct loop_call end;
     struct tcp_listener listener;
+    struct tcp_listener public_listener;
     struct tcp_listener secure;
     struct tls_context *tls;   /* TLS context for clients of the `secure` listener */
     struct tls_context *trust; /* TLS context for upstream connections */
     bool listener_open;
+    bool public_open;
     bool secure_open;
+    bool is_public; /* see gateway_edge_cfg */
     bool stopping;
     bool learning; /* the tables are still incomplete after startup */
     bool patient;  /* stopping, but idle clients may stay for a while */

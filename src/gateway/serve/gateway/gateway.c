@@ -57,6 +57,7 @@ static void start_edge(void *self)
         .tls_proxies = gateway->cfg.tls_proxies,
         .trusted = gateway->cfg.trusted,
         .callers = gateway->cfg.callers,
+        .is_public = gateway->cfg.is_public,
         .naming_path = gateway->cfg.naming_path,
         .trust =
             gateway->cfg.trust == NULL ? NULL : gateway->cfg.trust[node_edge_number(mount->edge)],
@@ -95,6 +96,10 @@ static void listen_edge(void *self)
     struct gateway *gateway = mount->gateway;
     if (gateway->cfg.addr.len > 0) {
         mount->err = gateway_edge_listen(mount->proxy, &gateway->cfg.addr, true, &mount->note);
+    }
+    if (mount->err == ERR_OK && gateway->cfg.public_addr.len > 0) {
+        mount->err =
+            gateway_edge_listen_public(mount->proxy, &gateway->cfg.public_addr, &mount->note);
     }
     if (mount->err == ERR_OK && gateway->cfg.secure.len > 0) {
         mount->err = gateway_edge_listen_tls(mount->proxy, &gateway->cfg.secure,

@@ -19,7 +19,9 @@ struct gateway_cfg {
     /* The listen address. Port 0 selects any free port (see gateway_addr); len 0 means no
      * listener. */
     struct net_addr addr;
-    struct net_addr secure; /* TLS listen address; len is 0 if disabled */
+    struct net_addr public_addr; /* see gateway_edge_listen_public; len is 0 if disabled */
+    bool is_public;              /* see gateway_edge_cfg */
+    struct net_addr secure;      /* TLS listen address; len is 0 if disabled */
     /* TLS contexts for `secure`, indexed by edge thread number. Borrowed until gateway_free. */
     struct tls_context *const *tls;
     /* TLS contexts for connections to services, indexed and borrowed like `tls`; NULL if no service

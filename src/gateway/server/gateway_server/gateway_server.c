@@ -7,6 +7,8 @@
 #include <stdio.h>
 
 #define GATEWAY_DEFAULT "127.0.0.1:8080"
+#define PUBLIC_HTTP     ":80"
+#define PUBLIC_HTTPS    ":443"
 #define AT(field)       offsetof(struct gateway_settings, field)
 #define PLAN(field)     offsetof(struct gateway_plan, field)
 
@@ -15,6 +17,26 @@
 static void set_defaults(void *settings)
 {
     *(struct gateway_settings *)settings = (struct gateway_settings){.access_log = "off"};
+}
+
+/* With --public there are two plain listeners: one for local callers and one for everybody. An
+ * explicit --gateway replaces the first if it is a loopback address, and the second otherwise. On
+ * the default port, one listener serves both. */
+static enum err plan_public(struct gateway_plan *plan, struct planner *p)
+{
+    struct gateway_cfg *cfg = &plan->cfg;
+    struct net_addr local;
+    cfg->is_public = true;
+    if (net_addr_is_loopback(&cfg->addr)) {
+        return planner_listen(p, "public", PUBLIC_HTTP, PLANNER_PUBLIC, &cfg->public_addr);
+    }
+    TRY(planner_listen(p, "gateway", GATEWAY_DEFAULT, PLANNER_UNGUARDED, &local));
+    if (!net_addr_is_any(&cfg->addr) || net_addr_port(&cfg->addr) != net_addr_port(&local)) {
+        cfg->public_addr = cfg->addr;
+        cfg->addr = local;
+        plan->unnamed = true;
+    }
+    return ERR_OK;
 }
 
 static enum err check_gateway(const void *settings, void *dest, struct planner *p)
@@ -27,19 +49,27 @@ static enum err check_gateway(const void *settings, void *dest, struct planner *
     TRY(planner_prefixes(p, "gateway-trusted-proxies", given->trusted_proxies, &plan->cfg.trusted));
     TRY(planner_prefixes(p, "gateway-tls-proxies", given->tls_proxies, &plan->cfg.tls_proxies));
     TRY(planner_prefixes(p, "gateway-callers", given->callers, &plan->cfg.callers));
-    return planner_listen(p, "gateway", given->addr != NULL ? given->addr : GATEWAY_DEFAULT,
-                          PLANNER_UNGUARDED, &plan->cfg.addr);
+    TRY(planner_listen(p, "gateway", given->addr != NULL ? given->addr : GATEWAY_DEFAULT,
+                       given->is_public ? PLANNER_PUBLIC : PLANNER_UNGUARDED, &plan->cfg.addr));
+    return given->is_public ? plan_public(plan, p) : ERR_OK;
 }
 
 static enum err check_tls(const void *settings, void *plan, struct planner *p)
 {
     const struct gateway_settings *given = settings;
-    if (given->tls != NULL) {
-        p->cluster->gateway_files = p->cluster->tls;
-        p->cluster->gateway_files.clients = given->tls_clients;
+    bool has_default = given->is_public && p->given.tls_certificate != NULL;
+    const char *addr = given->tls == NULL && has_default ? PUBLIC_HTTPS : given->tls;
+    if (addr == NULL) {
+        return ERR_OK;
     }
-    return planner_listen_tls(p, "gateway-tls", given->tls, given->tls_clients,
-                              &((struct gateway_plan *)plan)->cfg.secure);
+    p->cluster->gateway_files = p->cluster->tls;
+    p->cluster->gateway_files.clients = given->tls_clients;
+    TRY(planner_need_certificate(p, "gateway-tls"));
+    enum planner_guard guard = given->is_public             ? PLANNER_PUBLIC
+                               : given->tls_clients != NULL ? PLANNER_CERTIFICATES
+                                                            : PLANNER_UNGUARDED;
+    return planner_listen(p, "gateway-tls", addr, guard,
+                          &((struct gateway_plan *)plan)->cfg.secure);
 }
 
 /* ---- components ------------------------------------------------------------------------------ */
@@ -65,6 +95,7 @@ static enum err start_gateway(void *state, struct err_note *note)
     self->cfg.naming_path = make_naming_path(self);
     TRY(gateway_start(self->cluster->node, &self->cfg, &self->gateway, note));
     listeners_log("gateway", &self->cfg.addr);
+    listeners_log("public", &self->cfg.public_addr);
     listeners_log("gateway-tls", &self->cfg.secure);
     return ERR_OK;
 }
@@ -106,8 +137,9 @@ static void mount_api(const struct frontend_edge *at)
 
 /* clang-format off */
 static const struct flag FLAGS[] = {
+    {"public", FLAG_SWITCH, NULL, "Serve the gateway's routes to everybody, on ports 80 and 443 of all addresses", AT(is_public)},
     {"gateway", FLAG_TEXT, "HOST:PORT", "Gateway listener address (default 127.0.0.1:8080)", AT(addr)},
-    {"gateway-tls", FLAG_TEXT, "HOST:PORT", "Gateway TLS listener address (default: none)", AT(tls)},
+    {"gateway-tls", FLAG_TEXT, "HOST:PORT", "Gateway TLS listener address (default: none, or :443 with --public)", AT(tls)},
     {"gateway-tls-clients", FLAG_TEXT, "FILE", "CA certificates (PEM); --gateway-tls then requires a client certificate signed by one of them (default: none)", AT(tls_clients)},
     {"gateway-proxies", FLAG_LIST, "ADDR[/BITS],...", "Load balancers whose connections must begin with a PROXY protocol header (default: none)", AT(proxies)},
     {"gateway-trusted-proxies", FLAG_LIST, "ADDR[/BITS],...", "Proxies whose X-Forwarded-*, Forwarded and X-Real-IP headers are trusted (default: none)", AT(trusted_proxies)},
@@ -128,6 +160,7 @@ static const struct settings_section SECTIONS[] = {
 static const struct listener LISTENERS[] = {
     {10, "gateway-tls", PLAN(cfg.secure), .traits = LISTENER_TLS},
     {40, "gateway", PLAN(cfg.addr), LISTENER_PER_EDGE, PLAN(unnamed), .published = offsetof(struct node_cfg, gateway_addr)},
+    {45, "public", PLAN(cfg.public_addr), .traits = LISTENER_PER_EDGE},
 };
 
 static const struct component COMPONENTS[] = {

@@ -7,6 +7,7 @@
 
 /* The gateway's settings as the user gave them. Strings are NULL if not set. */
 struct gateway_settings {
+    bool is_public;
     const char *addr;        /* listen address; NULL for the default port */
     const char *tls;         /* TLS listen address */
     const char *tls_clients; /* CA file for client certificates */
