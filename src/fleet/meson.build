@@ -19,7 +19,6 @@ modules = [
   'io/container',
   'io/layers',
   'io/network',
-  'io/secret_box',
   'io/shim',
   'io/volume',
   'io/zoneinfo',

@@ -2,6 +2,7 @@
 modules = [
   'core/balance',
   'core/breaker',
+  'core/certificate',
   'core/counts',
   'core/deployment_source',
   'core/gateway_machine',
@@ -20,6 +21,7 @@ modules = [
   'proxy/proxy_state',
   'proxy/routing',
   'proxy/upstream',
+  'control/certificate_keys',
   'serve/gateway',
   'serve/gateway_api',
   'cli/gateway_cli',

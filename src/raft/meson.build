@@ -10,6 +10,7 @@ modules = [
   'core/terms',
   'io/disk',
   'io/secret',
+  'io/secret_box',
   'io/store',
   'io/wal',
   'node/engine',

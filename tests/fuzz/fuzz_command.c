@@ -7,6 +7,7 @@
  * the running digest is that of the rows. */
 #include "access/access.h"
 #include "app_machine/app_machine.h"
+#include "certificate/certificate.h"
 #include "check/check.h"
 #include "coordinate/coordinate.h"
 #include "fleet/fleet.h"
@@ -132,6 +133,11 @@ static const uint16_t KINDS[] = {
     SECRET_STORE_CMD_REMOVE,
     SECRET_STORE_CMD_ANEW,
     SECRET_STORE_CMD_AGAIN,
+    CERTIFICATE_CMD_PUT,
+    CERTIFICATE_CMD_TRY,
+    CERTIFICATE_CMD_REMOVE,
+    CERTIFICATE_CMD_REKEY,
+    CERTIFICATE_CMD_AGAIN,
 };
 
 enum {

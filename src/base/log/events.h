@@ -409,6 +409,18 @@
     X(LOG_ROUTES_UNREADABLE, "routes_unreadable", ERROR,                                           \
       "The gateway could not read its configuration from the state store and continues with the "  \
       "previous configuration.")                                                                   \
+    X(LOG_CERTIFICATE_ISSUED, "certificate_issued", INFO,                                          \
+      "The ACME server issued a certificate, and the leader stored it for all nodes.")             \
+    X(LOG_CERTIFICATE_FAILED, "certificate_failed", WARN,                                          \
+      "An ACME order failed and will be retried. The current certificate stays in use. Check "     \
+      "that the host name resolves to the cluster and that port 80 is reachable.")                 \
+    X(LOG_CERTIFICATE_CHANGED, "certificate_changed", INFO,                                        \
+      "An operator set or removed a certificate of the gateway.")                                  \
+    X(LOG_CERTIFICATE_EXPIRING, "certificate_expiring", WARN,                                      \
+      "A certificate of the gateway has expired or expires soon. Replace it, or see "              \
+      "`flotilla certificate ls` for the reason why its renewal fails.")                           \
+    X(LOG_CERTIFICATE_UNUSABLE, "certificate_unusable", ERROR,                                     \
+      "This node cannot load a stored certificate. The detail gives the cause.")                   \
     X(LOG_ROUTE_REFUSED, "route_refused", ERROR,                                                   \
       "This version rejects a stored route or the stored options of a service. The rest of the "   \
       "configuration is in effect.")                                                               \

@@ -331,6 +331,12 @@
     X(METRIC_GW_ROUTE_DURATION, HIST, "flotilla_gateway_route_duration_us",                        \
       "route",                                                                                     \
       "Time from the first byte of a request to the last byte of its response, by route.")         \
+    X(METRIC_GW_CERTIFICATE_EXPIRY, GAUGE, "flotilla_gateway_certificate_expiry_seconds",          \
+      "name",                                                                                      \
+      "Expiry time of a stored certificate, in seconds since the Unix epoch.")                     \
+    X(METRIC_GW_CERTIFICATE_FAILURES, GAUGE, "flotilla_gateway_certificate_failures",              \
+      "name",                                                                                      \
+      "Consecutive failed ACME orders. `flotilla certificate ls` shows the last error.")           \
     G("log ingestion")                                                                             \
     X(METRIC_LOGS_LINES, COUNTER, "flotilla_logs_lines_total",                                     \
       "",                                                                                          \

@@ -102,7 +102,9 @@ static void reload_secret(void *state)
         return;
     }
     node_set_secret(self->node, &ring);
-    self->on_secret(self->on_secret_self, &ring);
+    for (uint32_t i = 0; i < self->on_secret_count; i++) {
+        self->on_secret[i].take(self->on_secret[i].self, &ring);
+    }
     log_event(LOG_SECRET_RELOADED, "secrets=%u", ring.count);
     secret_forget(&ring);
 }

@@ -20,11 +20,16 @@ struct cluster_server {
     void *on_fatal_self;
     sem_t done; /* see cluster_server_wait */
 
-    /* Cluster secrets, held from the node's start until the component that sets `on_secret` has
-     * started. `on_secret` receives the secrets again after each reload. */
+    /* Cluster secrets, held from the node's start until the last component that adds itself to
+     * `on_secret` has started. Those components receive the secrets again after each reload. */
     struct secret_ring ring;
-    void (*on_secret)(void *self, const struct secret_ring *ring);
-    void *on_secret_self;
+
+    struct cluster_secret_user {
+        void (*take)(void *self, const struct secret_ring *ring);
+        void *self;
+    } on_secret[2];
+
+    uint32_t on_secret_count;
 
     struct node *node;
     struct certificates certificates;

@@ -12,6 +12,8 @@
 #include "mutex/mutex.h"
 #include "secret_box/secret_box.h"
 
+#include <assert.h>
+
 #define SECRET_MANAGER_FOREIGN                                                                     \
     "it is encrypted with a different cluster secret: add that secret as line 2 of the secret "    \
     "file on all nodes and send SIGHUP, or set the value again"
@@ -26,6 +28,10 @@ enum {
     /* a re-encryption command takes no more versions once it has this many bytes */
     ANEW_BYTES = 128 * 1024
 };
+
+static_assert((int)SECRET_STORE_VALUE_MAX == (int)SECRET_BOX_VALUE_MAX &&
+                  SECRET_STORE_BOXES_MAX >= 2 * SECRET_BOX_VALUE_MAX + SECRET_BOX_OVERHEAD,
+              "a row holds the boxes of the largest value");
 
 struct secret_manager {
     struct controller controller;
@@ -50,19 +56,16 @@ static const struct node_call SECRET_MANAGER_CALL = {
 
 /* ---- encryption and decryption --------------------------------------------------------------- */
 
-static void wipe_value(struct buf *value)
+static struct secret_box_name box_name_of(struct secret_store_name name)
 {
-    if (value->data != NULL) {
-        explicit_bzero(value->data, value->cap);
-    }
-    buf_done(value);
+    return (struct secret_box_name){name.path, name.version};
 }
 
 static enum err open_sealed(struct secret_manager *secrets, const struct secret_store *sealed,
                             struct buf *to)
 {
     mutex_lock(&secrets->lock);
-    enum err err = secret_box_open(&secrets->keys, sealed, to);
+    enum err err = secret_box_open(&secrets->keys, box_name_of(sealed->name), sealed->boxes, to);
     mutex_unlock(&secrets->lock);
     return err;
 }
@@ -71,7 +74,7 @@ static enum err close_value(struct secret_manager *secrets, struct secret_store_
                             struct bytes value, struct buf *to)
 {
     mutex_lock(&secrets->lock);
-    enum err err = secret_box_close(&secrets->keys, name, value, to);
+    enum err err = secret_box_close(&secrets->keys, box_name_of(name), value, to);
     mutex_unlock(&secrets->lock);
     return err;
 }
@@ -133,7 +136,7 @@ enum err secret_manager_put_encode(struct secret_manager *secrets, struct table_
     buf_init(&scratch, SECRET_STORE_BOXES_MAX);
     const bool is_same = err == ERR_OK && open_sealed(secrets, &sealed, &scratch) == ERR_OK &&
                          bytes_eq(buf_bytes(&scratch), value);
-    wipe_value(&scratch);
+    secret_box_wipe(&scratch);
     if (!is_same) {
         sealed.name.version++;
         err = close_value(secrets, sealed.name, value, &scratch);
@@ -198,7 +201,7 @@ static enum err seal_anew(void *context, const struct secret_store *sealed)
     } else {
         secrets->unopened++;
     }
-    wipe_value(&value);
+    secret_box_wipe(&value);
     buf_done(&boxes);
     return err;
 }

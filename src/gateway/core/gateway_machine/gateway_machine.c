@@ -2,6 +2,7 @@
  * subsystem. */
 #include "gateway_machine/gateway_machine.h"
 
+#include "certificate/certificate.h"
 #include "machine_hooks/machine_hooks.h"
 #include "restore/restore_rows.h"
 #include "traffic/traffic.h"
@@ -11,11 +12,20 @@ static const struct machine_kind TRAFFIC[] = {
     {TRAFFIC_CMD_ROLLBACK, 1, "traffic_rollback", traffic_apply, NULL},
     {TRAFFIC_CMD_ORDER, 1, "traffic_order", traffic_apply, NULL},
     {TRAFFIC_CMD_AGAIN, 1, "traffic_again", traffic_apply, traffic_apply},
+    {CERTIFICATE_CMD_PUT, 3, "certificate_put", certificate_apply, NULL},
+    {CERTIFICATE_CMD_TRY, 3, "certificate_try", certificate_apply, NULL},
+    {CERTIFICATE_CMD_REMOVE, 3, "certificate_remove", certificate_apply, NULL},
+    {CERTIFICATE_CMD_REKEY, 3, "certificate_rekey", certificate_apply, NULL},
+    {CERTIFICATE_CMD_AGAIN, 3, "certificate_again", certificate_apply, certificate_apply},
 };
 
 static enum err encode_gateway_row(struct restore_rows *rows, enum table_id table, struct bytes key,
                                    struct bytes value, uint16_t *ret_kind)
 {
+    if (table == TABLE_CERTIFICATES) {
+        *ret_kind = CERTIFICATE_CMD_AGAIN;
+        return certificate_again_encode(key, value, &rows->body);
+    }
     if (table != TABLE_ROUTES && table != TABLE_POLICIES && table != TABLE_TRAFFIC &&
         table != TABLE_ORDERS) {
         return ERR_OK;

@@ -208,6 +208,7 @@ const char *table_name(enum table_id table)
         [TABLE_TERMS] = "terms",
         [TABLE_FLEET] = "fleet",
         [TABLE_SEALED] = "sealed",
+        [TABLE_CERTIFICATES] = "certificates",
     };
     return (size_t)table < sizeof(names) / sizeof(names[0]) ? names[table] : NULL;
 }

@@ -75,10 +75,11 @@ enum table_id {
     TABLE_TERMS = 35,        /* the last index of each Raft term; see terms.h */
     TABLE_FLEET = 36,        /* releases, instances and their placement; see the fleet module */
     TABLE_SEALED = 37,       /* encrypted secrets of services */
+    TABLE_CERTIFICATES = 38, /* name -> a TLS certificate of the gateway, or the ACME account */
 };
 
 enum {
-    TABLE_LAST = TABLE_SEALED,
+    TABLE_LAST = TABLE_CERTIFICATES,
     TABLE_SIDE_BIT = 0x80,      /* set in the stored number of a table on side 1 */
     TABLE_KEY_MAX = UINT16_MAX, /* maximum length of a full key, in bytes */
     TABLE_KEY_ORDERED = 474,    /* leading bytes of a long key that determine its sort order */

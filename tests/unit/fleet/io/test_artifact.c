@@ -299,45 +299,39 @@ static void boxes_open_by_a_key_of_their_ring_and_under_their_name_alone(void **
     const struct secret_ring second = {1, {{{2}}}};
     struct secret_box_keys keys = {0};
     struct secret_box_keys other = {0};
-    struct secret_store sealed = {.name = {BYTES_LITERAL("shop/db"), 3}};
+    const struct secret_box_name name = {BYTES_LITERAL("shop/db"), 3};
     struct buf boxes;
     struct buf value;
-    buf_init(&boxes, SECRET_STORE_BOXES_MAX);
-    buf_init(&value, SECRET_STORE_VALUE_MAX);
-    assert_int_equal(secret_box_close(&keys, sealed.name, BYTES_LITERAL("hush"), &boxes),
-                     ERR_DENIED);
+    buf_init(&boxes, 1024);
+    buf_init(&value, SECRET_BOX_VALUE_MAX);
+    assert_int_equal(secret_box_close(&keys, name, BYTES_LITERAL("hush"), &boxes), ERR_DENIED);
     secret_box_keys_take(&keys, &first);
     secret_box_keys_take(&other, &second);
-    OK(secret_box_close(&keys, sealed.name, BYTES_LITERAL("hush"), &boxes));
-    sealed.boxes = buf_bytes(&boxes);
+    OK(secret_box_close(&keys, name, BYTES_LITERAL("hush"), &boxes));
     assert_null(memmem(boxes.data, boxes.len, "hush", 4));
-    assert_int_equal(secret_box_fit(&keys, sealed.boxes), SECRET_BOX_CURRENT);
-    assert_int_equal(secret_box_fit(&other, sealed.boxes), SECRET_BOX_FOREIGN);
-    assert_int_equal(secret_box_open(&other, &sealed, &value), ERR_DENIED);
+    assert_int_equal(secret_box_fit(&keys, buf_bytes(&boxes)), SECRET_BOX_CURRENT);
+    assert_int_equal(secret_box_fit(&other, buf_bytes(&boxes)), SECRET_BOX_FOREIGN);
+    assert_int_equal(secret_box_open(&other, name, buf_bytes(&boxes), &value), ERR_DENIED);
     for (size_t i = 0; i < boxes.len; i++) {
         boxes.data[i] ^= 1;
-        assert_int_not_equal(secret_box_open(&keys, &sealed, &value), ERR_OK);
+        assert_int_not_equal(secret_box_open(&keys, name, buf_bytes(&boxes), &value), ERR_OK);
         boxes.data[i] ^= 1;
     }
     assert_int_equal(
-        secret_box_open(&keys, &(struct secret_store){.name = {sealed.name.path, 4}, sealed.boxes},
-                        &value),
+        secret_box_open(&keys, (struct secret_box_name){name.path, 4}, buf_bytes(&boxes), &value),
         ERR_CORRUPT);
-    assert_int_equal(
-        secret_box_open(&keys,
-                        &(struct secret_store){.name = {BYTES_LITERAL("shop/dc"), 3}, sealed.boxes},
-                        &value),
-        ERR_CORRUPT);
+    assert_int_equal(secret_box_open(&keys, (struct secret_box_name){BYTES_LITERAL("shop/dc"), 3},
+                                     buf_bytes(&boxes), &value),
+                     ERR_CORRUPT);
 
     secret_box_keys_take(&keys, &second); /* all steps at once */
-    assert_int_equal(secret_box_fit(&keys, sealed.boxes), SECRET_BOX_OUTDATED);
-    OK(secret_box_open(&keys, &sealed, &value));
+    assert_int_equal(secret_box_fit(&keys, buf_bytes(&boxes)), SECRET_BOX_OUTDATED);
+    OK(secret_box_open(&keys, name, buf_bytes(&boxes), &value));
     secret_box_keys_take(&keys, &both);
     buf_clear(&boxes);
-    OK(secret_box_close(&keys, sealed.name, buf_bytes(&value), &boxes));
-    sealed.boxes = buf_bytes(&boxes);
-    assert_int_equal(secret_box_fit(&other, sealed.boxes), SECRET_BOX_OUTDATED);
-    OK(secret_box_open(&other, &sealed, &value));
+    OK(secret_box_close(&keys, name, buf_bytes(&value), &boxes));
+    assert_int_equal(secret_box_fit(&other, buf_bytes(&boxes)), SECRET_BOX_OUTDATED);
+    OK(secret_box_open(&other, name, buf_bytes(&boxes), &value));
     assert_true(bytes_eq_str(buf_bytes(&value), "hushhush"));
     buf_done(&boxes);
     buf_done(&value);

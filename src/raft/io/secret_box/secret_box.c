@@ -1,6 +1,8 @@
 /* Encrypts and decrypts stored secrets with AES-256-GCM. See secret_box.h for the format. */
 #include "secret_box/secret_box.h"
 
+#include "check/check.h"
+
 #include <assert.h>
 #include <openssl/evp.h>
 #include <openssl/rand.h>
@@ -12,8 +14,8 @@ enum {
     SECRET_BOX_AROUND = SECRET_BOX_VALUE_AT + SECRET_BOX_TAG_BYTES
 };
 
-static_assert(1 + SECRET_RING_MAX * (SECRET_STORE_VALUE_MAX + SECRET_BOX_AROUND) <=
-                  SECRET_STORE_BOXES_MAX,
+static_assert(1 + SECRET_RING_MAX * (SECRET_BOX_VALUE_MAX + SECRET_BOX_AROUND) <=
+                  2 * SECRET_BOX_VALUE_MAX + SECRET_BOX_OVERHEAD,
               "fits");
 
 /* Returns the index of the key with this ID, or `keys->count` if there is no such key. */
@@ -46,7 +48,7 @@ void secret_box_keys_take(struct secret_box_keys *keys, const struct secret_ring
 /* Returns a new cipher context that has already processed the associated data, which is the version
  * and path in `name`. */
 static EVP_CIPHER_CTX *secret_box_cipher(const struct secret_box_key *key, const uint8_t *box,
-                                         struct secret_store_name name, bool closes)
+                                         struct secret_box_name name, bool closes)
 {
     EVP_CIPHER_CTX *cipher = EVP_CIPHER_CTX_new();
     uint8_t version[sizeof(uint32_t)];
@@ -62,10 +64,10 @@ static EVP_CIPHER_CTX *secret_box_cipher(const struct secret_box_key *key, const
     return cipher;
 }
 
-enum err secret_box_close(const struct secret_box_keys *keys, struct secret_store_name name,
+enum err secret_box_close(const struct secret_box_keys *keys, struct secret_box_name name,
                           struct bytes value, struct buf *to)
 {
-    CHECK(value.len <= SECRET_STORE_VALUE_MAX);
+    CHECK(value.len <= SECRET_BOX_VALUE_MAX);
     if (keys->sealing == 0) {
         return ERR_DENIED;
     }
@@ -91,6 +93,14 @@ enum err secret_box_close(const struct secret_box_keys *keys, struct secret_stor
     return w.err;
 }
 
+void secret_box_wipe(struct buf *value)
+{
+    if (value->data != NULL) {
+        explicit_bzero(value->data, value->cap);
+    }
+    buf_done(value);
+}
+
 /* Returns the box (one encrypted copy of the value) at index `place`. Returns empty if the index is
  * past the end or `boxes` is malformed. */
 static struct bytes secret_box_box_at(struct bytes boxes, uint32_t place)
@@ -98,13 +108,13 @@ static struct bytes secret_box_box_at(struct bytes boxes, uint32_t place)
     const uint32_t count = boxes.len > 0 ? boxes.data[0] : 0;
     const size_t size = count > 0 ? (boxes.len - 1) / count : 0;
     return place < count && size >= SECRET_BOX_AROUND &&
-                   size <= SECRET_BOX_AROUND + SECRET_STORE_VALUE_MAX
+                   size <= SECRET_BOX_AROUND + SECRET_BOX_VALUE_MAX
                ? bytes_of(boxes.data + 1 + place * size, size)
                : bytes_of(NULL, 0);
 }
 
 static enum err secret_box_box_open(const struct secret_box_key *key, struct bytes box,
-                                    struct secret_store_name name, struct buf *to)
+                                    struct secret_box_name name, struct buf *to)
 {
     const size_t size = box.len - SECRET_BOX_AROUND;
     uint8_t tag[SECRET_BOX_TAG_BYTES];
@@ -124,15 +134,14 @@ static enum err secret_box_box_open(const struct secret_box_key *key, struct byt
     return opened ? ERR_OK : ERR_CORRUPT;
 }
 
-enum err secret_box_open(const struct secret_box_keys *keys, const struct secret_store *sealed,
-                         struct buf *to)
+enum err secret_box_open(const struct secret_box_keys *keys, struct secret_box_name name,
+                         struct bytes boxes, struct buf *to)
 {
-    struct bytes box = secret_box_box_at(sealed->boxes, 0);
+    struct bytes box = secret_box_box_at(boxes, 0);
     enum err err = box.len == 0 ? ERR_CORRUPT : ERR_DENIED;
-    for (uint32_t i = 1; box.len > 0 && err != ERR_OK;
-         box = secret_box_box_at(sealed->boxes, i++)) {
+    for (uint32_t i = 1; box.len > 0 && err != ERR_OK; box = secret_box_box_at(boxes, i++)) {
         const uint32_t at = secret_box_key_find(keys, box.data);
-        err = at < keys->count ? secret_box_box_open(&keys->at[at], box, sealed->name, to) : err;
+        err = at < keys->count ? secret_box_box_open(&keys->at[at], box, name, to) : err;
     }
     return err;
 }

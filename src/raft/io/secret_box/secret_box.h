@@ -11,12 +11,20 @@
 #ifndef SECRET_BOX_SECRET_BOX_H
 #define SECRET_BOX_SECRET_BOX_H
 
+#include "bytes/bytes.h"
 #include "secret/secret.h"
-#include "secret_store/secret_store.h"
 
 enum {
     SECRET_BOX_ID_BYTES = 8,
+    SECRET_BOX_VALUE_MAX = 64 * 1024,
+    SECRET_BOX_OVERHEAD = 256, /* boxes have at most this many bytes more than two values */
     SECRET_BOX_KEYS_MAX = 3 * SECRET_RING_MAX
+};
+
+/* The name under which a value is encrypted. */
+struct secret_box_name {
+    struct bytes path;
+    uint32_t version;
 };
 
 struct secret_box_key {
@@ -38,15 +46,18 @@ struct secret_box_keys {
 
 void secret_box_keys_take(struct secret_box_keys *keys, const struct secret_ring *ring);
 
-/* Encrypts `value`, at most SECRET_STORE_VALUE_MAX bytes, with each current key, and appends the
+/* Encrypts `value`, at most SECRET_BOX_VALUE_MAX bytes, with each current key, and appends the
  * encrypted copies (boxes) to `to`. Errors: ERR_DENIED if there is no key, ERR_FULL. */
 ERR_CHECKED enum err secret_box_close(const struct secret_box_keys *keys,
-                                      struct secret_store_name name, struct bytes value,
+                                      struct secret_box_name name, struct bytes value,
                                       struct buf *to);
 /* Decrypts a stored secret and appends its value to `to`. Errors: ERR_DENIED if it was not
  * encrypted with any of `keys`, ERR_CORRUPT, ERR_FULL. */
 ERR_CHECKED enum err secret_box_open(const struct secret_box_keys *keys,
-                                     const struct secret_store *sealed, struct buf *to);
+                                     struct secret_box_name name, struct bytes boxes,
+                                     struct buf *to);
+/* Overwrites and frees a buffer that holds a decrypted value. */
+void secret_box_wipe(struct buf *value);
 
 enum secret_box_fit {
     SECRET_BOX_FOREIGN, /* not encrypted with any known key, so secret_box_open would fail */

@@ -1,0 +1,229 @@
+/* Holds the encryption keys for the private keys of certificates and, on the leader, keeps all rows
+ * encrypted with the current cluster secrets. */
+#include "certificate_keys/certificate_keys.h"
+
+#include "controller/controller.h"
+#include "mem/mem.h"
+#include "mutex/mutex.h"
+#include "secret_box/secret_box.h"
+
+#define CERTIFICATE_KEYS_FOREIGN                                                                   \
+    "its private key is encrypted with a different cluster secret: add that secret as line 2 of "  \
+    "the secret file on all nodes and send SIGHUP, or replace the certificate"
+#define CERTIFICATE_KEYS_OUTDATED                                                                  \
+    "its private key will be re-encrypted when the leader reaches this step of the rotation: "     \
+    "wait before you start the next step"
+#define REKEY_SOON  CLK_MS(50)
+#define REKEY_AGAIN CLK_MS(500)
+
+enum {
+    /* A command takes no more rows once it has this many bytes. Its own changes start the pass that
+     * takes the remaining rows. */
+    REKEY_BYTES = 128 * 1024
+};
+
+struct certificate_keys {
+    struct controller controller;
+    pthread_mutex_t lock; /* guards `keys` */
+    struct secret_box_keys keys;
+    struct loop_timer timer;
+    struct node_reading reading;
+    bool reads;
+    bool is_wanted; /* something has changed since the last pass began */
+    struct buf command;
+};
+
+static const struct node_call REKEY_CALL = {
+    .principal = {(const uint8_t *)"system:certificates", 19}};
+
+/* ---- encryption and decryption --------------------------------------------------------------- */
+
+/* The secrets of services count their versions from 1, so their boxes cannot be mistaken for these. */
+static struct secret_box_name box_name(struct bytes name)
+{
+    return (struct secret_box_name){name, 0};
+}
+
+enum err certificate_keys_seal(struct certificate_keys *keys, struct bytes name, struct bytes pem,
+                               struct buf *to)
+{
+    mutex_lock(&keys->lock);
+    const enum err err = secret_box_close(&keys->keys, box_name(name), pem, to);
+    mutex_unlock(&keys->lock);
+    return err;
+}
+
+enum err certificate_keys_open(struct certificate_keys *keys, const struct certificate *row,
+                               struct buf *to)
+{
+    mutex_lock(&keys->lock);
+    const enum err err = secret_box_open(&keys->keys, box_name(row->name), row->key, to);
+    mutex_unlock(&keys->lock);
+    return err;
+}
+
+const char *certificate_keys_fault(struct certificate_keys *keys, const struct certificate *row)
+{
+    mutex_lock(&keys->lock);
+    const enum secret_box_fit fit = secret_box_fit(&keys->keys, row->key);
+    const bool has_secret = keys->keys.count > 0;
+    mutex_unlock(&keys->lock);
+    if (row->key.len == 0 || fit == SECRET_BOX_CURRENT) {
+        return NULL;
+    }
+    return fit == SECRET_BOX_OUTDATED ? CERTIFICATE_KEYS_OUTDATED
+           : has_secret               ? CERTIFICATE_KEYS_FOREIGN
+                                      : CERTIFICATE_KEYS_NO_SECRET;
+}
+
+/* ---- re-encryption --------------------------------------------------------------------------- */
+
+static void begin_rekey(struct loop_timer *timer);
+
+static void rekey_in(struct certificate_keys *keys, clk_ns delay)
+{
+    keys->is_wanted = true;
+    if (!keys->reads && !keys->controller.is_proposing && !loop_timer_is_set(&keys->timer)) {
+        loop_timer_after(keys->controller.loop, &keys->timer, delay, begin_rekey);
+    }
+}
+
+static void want_rekey(void *self)
+{
+    rekey_in(self, REKEY_SOON);
+}
+
+static void end_rekey(struct certificate_keys *keys, enum err err)
+{
+    if (err != ERR_OK || keys->is_wanted) {
+        rekey_in(keys, err != ERR_OK ? REKEY_AGAIN : REKEY_SOON);
+    }
+}
+
+static enum err rekey_row(void *context, const struct certificate *row)
+{
+    struct certificate_keys *keys = context;
+    struct buf pem;
+    struct buf boxes;
+    if (keys->command.len >= REKEY_BYTES || certificate_keys_fault(keys, row) == NULL) {
+        return ERR_OK;
+    }
+    buf_init(&pem, CERTIFICATE_KEY_MAX);
+    buf_init(&boxes, CERTIFICATE_BOXES_MAX);
+    enum err err = ERR_OK;
+    if (certificate_keys_open(keys, row, &pem) == ERR_OK) {
+        err = certificate_keys_seal(keys, row->name, buf_bytes(&pem), &boxes);
+        err =
+            err == ERR_OK ? certificate_rekey_encode(row, buf_bytes(&boxes), &keys->command) : err;
+    }
+    secret_box_wipe(&pem);
+    buf_done(&boxes);
+    return err;
+}
+
+static enum err rekey_rows(struct certificate_keys *keys, struct table_txn *txn)
+{
+    struct certificate account = {0};
+    TRY(err_ignore(certificate_get(txn, CERTIFICATE_ACCOUNT, &account), ERR_NOT_FOUND));
+    TRY(rekey_row(keys, &account));
+    return certificate_each(txn, rekey_row, keys);
+}
+
+static void on_rekeyed(struct controller *controller, enum err err,
+                       const struct node_result *result)
+{
+    (void)result;
+    end_rekey(CONTAINER_OF(controller, struct certificate_keys, controller), err);
+}
+
+static void on_certificate_rows(struct node_reading *reading, enum err err,
+                                const struct node_snapshot *snapshot)
+{
+    struct certificate_keys *keys = CONTAINER_OF(reading, struct certificate_keys, reading);
+    keys->reads = false;
+    err = err == ERR_OK ? rekey_rows(keys, snapshot->txn) : err;
+    if (err == ERR_OK && keys->command.len > 0) {
+        err = controller_propose(&keys->controller, &REKEY_CALL, CERTIFICATE_CMD_REKEY,
+                                 buf_bytes(&keys->command), on_rekeyed);
+    }
+    buf_done(&keys->command);
+    if (!keys->controller.is_proposing) {
+        end_rekey(keys, err);
+    }
+}
+
+/* The read must be consistent, because a new leader may not have applied all entries yet. */
+static void begin_rekey(struct loop_timer *timer)
+{
+    struct certificate_keys *keys = CONTAINER_OF(timer, struct certificate_keys, timer);
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(keys->controller.edge, status);
+    const bool leads = status->meta.leader == status->self;
+    mem_free(status);
+    keys->is_wanted = false;
+    keys->reads = leads;
+    if (leads &&
+        node_read(keys->controller.edge, &REKEY_CALL, NODE_CONSISTENT, &keys->reading) != ERR_OK) {
+        keys->reads = false;
+        rekey_in(keys, REKEY_AGAIN);
+    }
+}
+
+void certificate_keys_set_ring(struct certificate_keys *keys, const struct secret_ring *ring)
+{
+    mutex_lock(&keys->lock);
+    secret_box_keys_take(&keys->keys, ring);
+    mutex_unlock(&keys->lock);
+    NODE_EDGE_MUST_POST(keys->controller.edge, want_rekey, keys);
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+static void on_certificate_change(struct controller *controller, const struct apply_change *change)
+{
+    (void)change;
+    want_rekey(CONTAINER_OF(controller, struct certificate_keys, controller));
+}
+
+static void on_keys_upset(struct controller *controller, enum node_event event)
+{
+    (void)event;
+    want_rekey(CONTAINER_OF(controller, struct certificate_keys, controller));
+}
+
+static void open_keys(struct controller *controller)
+{
+    controller_watch(controller, 0, TABLE_CERTIFICATES, bytes_of(NULL, 0), on_certificate_change);
+    want_rekey(CONTAINER_OF(controller, struct certificate_keys, controller));
+}
+
+static void close_keys(struct controller *controller)
+{
+    struct certificate_keys *keys = CONTAINER_OF(controller, struct certificate_keys, controller);
+    loop_timer_cancel(controller->loop, &keys->timer);
+    if (keys->reads) {
+        node_read_cancel(controller->edge, &keys->reading);
+    }
+    explicit_bzero(&keys->keys, sizeof(keys->keys));
+    controller_end(controller);
+}
+
+enum err certificate_keys_start(struct node *node, const struct secret_ring *ring,
+                                struct certificate_keys **ret_keys)
+{
+    static const struct controller_kind kind = {open_keys, on_keys_upset, close_keys};
+    struct certificate_keys *keys = mem_alloc(sizeof(*keys));
+    *keys = (struct certificate_keys){.lock = PTHREAD_MUTEX_INITIALIZER,
+                                      .reading.done = on_certificate_rows};
+    secret_box_keys_take(&keys->keys, ring);
+    buf_init(&keys->command, REKEY_BYTES + CERTIFICATE_COMMAND_MAX);
+    const enum err err = controller_start(&keys->controller, node, &kind);
+    *ret_keys = err == ERR_OK ? keys : NULL;
+    return err;
+}
+
+void certificate_keys_stop(struct certificate_keys *keys, void (*on_stopped)(void *self),
+                           void *self)
+{
+    controller_stop(&keys->controller, on_stopped, self);
+}

@@ -1,0 +1,1 @@
+control_sources += files('certificate_keys.c')

@@ -1,0 +1,368 @@
+/* Reads and writes the rows of certificates, and applies the commands that change them.
+ *
+ * Command bodies, after version u8 = 1 (`fields` is a row's value without its version byte):
+ *   CERTIFICATE_CMD_PUT:     name blob | fields | replaced thumbprint blob
+ *   CERTIFICATE_CMD_TRY:     name blob | renewal state, as in `fields` | expected_ms varint
+ *   CERTIFICATE_CMD_REMOVE:  name blob | origin u8
+ *   CERTIFICATE_CMD_REKEY:   {name blob | first bytes of the old key, as a blob | key blob} ...
+ *   CERTIFICATE_CMD_AGAIN:   name blob | fields */
+#include "certificate/certificate.h"
+
+#define CERTIFICATE_MALFORMED "the command about a certificate is malformed"
+#define CERTIFICATE_IS_MANUAL "an operator has set this certificate"
+
+enum {
+    CERTIFICATE_ROW_VERSION = 1,
+    CERTIFICATE_LABEL_MAX = 63, /* RFC 1035 section 2.3.4 */
+    /* Length of the ciphertext prefix that is compared to detect a change. It includes a nonce. */
+    CERTIFICATE_WITNESS = 32
+};
+
+/* ---- names ----------------------------------------------------------------------------------- */
+
+bool certificate_name_is_valid(struct bytes name)
+{
+    size_t label = 0;
+    bool valid = name.len <= CERTIFICATE_NAME_MAX;
+    for (size_t i = bytes_has_prefix(name, BYTES_LITERAL("*.")) ? 2 : 0; valid && i < name.len;
+         i++) {
+        const uint8_t c = name.data[i];
+        valid = (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-' || c == '_' ||
+                (c == '.' && label > 0);
+        label = c == '.' ? 0 : label + 1;
+        valid = valid && label <= CERTIFICATE_LABEL_MAX;
+    }
+    return valid && label > 0;
+}
+
+struct bytes certificate_wildcard_of(struct bytes host, uint8_t dest[CERTIFICATE_NAME_MAX])
+{
+    const size_t dot = bytes_find(host, '.');
+    if (dot == 0 || dot == host.len || host.len > CERTIFICATE_NAME_MAX) {
+        return bytes_of(NULL, 0);
+    }
+    dest[0] = '*';
+    bytes_copy(dest + 1, bytes_from(host, dot));
+    return bytes_of(dest, 1 + host.len - dot);
+}
+
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+static struct bytes at_most(struct bytes text, size_t len)
+{
+    return bytes_of(text.data, text.len < len ? text.len : len);
+}
+
+static void write_renewal(struct writer *w, const struct certificate *row)
+{
+    write_varint(w, row->next_try_ms);
+    write_varint(w, row->failures);
+    write_blob(w, at_most(row->reason, CERTIFICATE_REASON_MAX));
+    write_blob(w, at_most(row->error, CERTIFICATE_ERROR_MAX));
+}
+
+static void read_renewal(struct reader *r, struct certificate *row)
+{
+    row->next_try_ms = read_varint(r);
+    const uint64_t failures = read_varint(r);
+    row->failures = failures < UINT32_MAX ? (uint32_t)failures : UINT32_MAX;
+    row->reason = read_blob(r, CERTIFICATE_REASON_MAX);
+    row->error = read_blob(r, CERTIFICATE_ERROR_MAX);
+}
+
+static void write_certificate(struct writer *w, const struct certificate *row)
+{
+    write_u8(w, row->origin);
+    write_blob(w, row->chain);
+    write_blob(w, row->key);
+    write_blob(w, row->directory);
+    write_varint(w, row->not_before_ms);
+    write_varint(w, row->not_after_ms);
+    write_renewal(w, row);
+}
+
+/* Returns false if the fields are malformed or do not suit the name. */
+static bool read_certificate(struct reader *r, struct bytes name, struct certificate *row)
+{
+    row->name = name;
+    row->origin = read_u8(r);
+    row->chain = read_blob(r, CERTIFICATE_CHAIN_MAX);
+    row->key = read_blob(r, CERTIFICATE_BOXES_MAX);
+    row->directory = read_blob(r, CERTIFICATE_DIRECTORY_MAX);
+    row->not_before_ms = read_varint(r);
+    row->not_after_ms = read_varint(r);
+    read_renewal(r, row);
+    const bool is_named = bytes_eq(name, CERTIFICATE_ACCOUNT)
+                              ? row->chain.len == CERTIFICATE_THUMBPRINT_BYTES
+                              : certificate_name_is_valid(name);
+    return reader_ok(r) && is_named && (row->chain.len > 0) == (row->key.len > 0) &&
+           (row->origin == CERTIFICATE_ACME ||
+            (row->origin == CERTIFICATE_MANUAL && row->chain.len > 0));
+}
+
+static enum err decode_certificate(struct bytes name, struct bytes value,
+                                   struct certificate *ret_row)
+{
+    struct certificate row;
+    struct reader r = reader_of(value);
+    if (read_u8(&r) != CERTIFICATE_ROW_VERSION || !read_certificate(&r, name, &row) ||
+        !apply_body_whole(&r)) {
+        return ERR_CORRUPT;
+    }
+    *ret_row = row;
+    return ERR_OK;
+}
+
+enum err certificate_get(struct table_txn *txn, struct bytes name, struct certificate *ret_row)
+{
+    struct bytes value;
+    TRY(table_get(txn, TABLE_CERTIFICATES, name, &value));
+    return decode_certificate(name, value, ret_row);
+}
+
+struct certificate_walk {
+    certificate_visit_fn *visit;
+    void *context;
+};
+
+static enum err visit_certificate(void *context, struct bytes name, struct bytes value)
+{
+    const struct certificate_walk *walk = context;
+    struct certificate row;
+    TRY(decode_certificate(name, value, &row));
+    return bytes_eq(name, CERTIFICATE_ACCOUNT) ? ERR_OK : walk->visit(walk->context, &row);
+}
+
+enum err certificate_each(struct table_txn *txn, certificate_visit_fn *visit, void *context)
+{
+    struct certificate_walk walk = {visit, context};
+    return table_each(txn, TABLE_CERTIFICATES, bytes_of(NULL, 0), visit_certificate, &walk);
+}
+
+/* Like certificate_get, but gives an empty ACME row if there is none. */
+static enum err get_or_empty(struct table_txn *txn, struct bytes name, struct certificate *ret_row,
+                             bool *ret_exists)
+{
+    *ret_row = (struct certificate){.name = name};
+    const enum err err = certificate_get(txn, name, ret_row);
+    *ret_exists = err == ERR_OK;
+    return err_ignore(err, ERR_NOT_FOUND);
+}
+
+enum err certificate_is_manual(struct table_txn *txn, struct bytes host, bool *ret_manual)
+{
+    uint8_t room[CERTIFICATE_NAME_MAX];
+    struct certificate row;
+    bool exists = false;
+    const struct bytes wildcard = certificate_wildcard_of(host, room);
+    TRY(get_or_empty(txn, host, &row, &exists));
+    if (row.origin != CERTIFICATE_MANUAL && wildcard.len > 0) {
+        TRY(get_or_empty(txn, wildcard, &row, &exists));
+    }
+    *ret_manual = row.origin == CERTIFICATE_MANUAL;
+    return ERR_OK;
+}
+
+static enum err count_certificate(void *context, const struct certificate *row)
+{
+    (void)row;
+    ++*(uint32_t *)context;
+    return ERR_OK;
+}
+
+static enum err store_certificate(struct apply *a, const struct certificate *row, bool exists)
+{
+    uint32_t count = 0;
+    if (!exists && !bytes_eq(row->name, CERTIFICATE_ACCOUNT)) {
+        TRY(certificate_each(a->txn, count_certificate, &count));
+    }
+    if (count >= CERTIFICATE_ROWS_MAX) {
+        return apply_refuse(a, ERR_FULL,
+                            "a cluster has at most 2048 certificates: remove some with flotilla "
+                            "certificate rm");
+    }
+    struct writer w = writer_from_start(a->record);
+    write_u8(&w, CERTIFICATE_ROW_VERSION);
+    write_certificate(&w, row);
+    TRY(w.err);
+    return apply_put(a, TABLE_CERTIFICATES, row->name, buf_bytes(a->record));
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+static struct writer begin_about(struct bytes name, struct buf *to)
+{
+    struct writer w = apply_body_begin(to);
+    write_blob(&w, name);
+    return w;
+}
+
+enum err certificate_put_encode(const struct certificate *row, struct bytes replaces,
+                                struct buf *to)
+{
+    struct writer w = begin_about(row->name, to);
+    write_certificate(&w, row);
+    write_blob(&w, replaces);
+    return w.err;
+}
+
+static enum err apply_certificate_put(struct apply *a, struct reader *r)
+{
+    struct certificate row;
+    struct certificate old;
+    bool exists = false;
+    const bool is_valid = read_certificate(r, read_blob(r, CERTIFICATE_NAME_MAX), &row);
+    const struct bytes replaces = read_blob(r, CERTIFICATE_THUMBPRINT_BYTES);
+    if (!is_valid || !apply_body_whole(r)) {
+        return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
+    }
+    TRY(get_or_empty(a->txn, row.name, &old, &exists));
+    if (old.origin == CERTIFICATE_MANUAL && row.origin != CERTIFICATE_MANUAL) {
+        return apply_refuse(a, ERR_CONFLICT, CERTIFICATE_IS_MANUAL);
+    }
+    if (bytes_eq(row.name, CERTIFICATE_ACCOUNT) && !bytes_eq(old.chain, replaces)) {
+        return apply_refuse(a, ERR_CONFLICT, "the ACME account has changed in the meantime");
+    }
+    return store_certificate(a, &row, exists);
+}
+
+enum err certificate_try_encode(const struct certificate *row, clk_ms expected_ms, struct buf *to)
+{
+    struct writer w = begin_about(row->name, to);
+    write_renewal(&w, row);
+    write_varint(&w, expected_ms);
+    return w.err;
+}
+
+static enum err apply_certificate_try(struct apply *a, struct reader *r)
+{
+    struct certificate row;
+    bool exists = false;
+    const struct bytes name = read_blob(r, CERTIFICATE_NAME_MAX);
+    if (!certificate_name_is_valid(name)) {
+        return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_NAME_RULE);
+    }
+    TRY(get_or_empty(a->txn, name, &row, &exists));
+    const clk_ms stored_ms = row.next_try_ms;
+    read_renewal(r, &row);
+    const clk_ms expected_ms = read_varint(r);
+    if (!apply_body_whole(r)) {
+        return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
+    }
+    if (row.origin == CERTIFICATE_MANUAL) {
+        return apply_refuse(a, ERR_CONFLICT, CERTIFICATE_IS_MANUAL);
+    }
+    if (stored_ms != expected_ms) {
+        return apply_refuse(a, ERR_CONFLICT, "the renewal state has changed in the meantime");
+    }
+    return store_certificate(a, &row, exists);
+}
+
+enum err certificate_remove_encode(struct bytes name, enum certificate_origin by, struct buf *to)
+{
+    struct writer w = begin_about(name, to);
+    write_u8(&w, (uint8_t)by);
+    return w.err;
+}
+
+static enum err apply_certificate_remove(struct apply *a, struct reader *r)
+{
+    struct certificate row;
+    bool exists = false;
+    const struct bytes name = read_blob(r, CERTIFICATE_NAME_MAX);
+    const uint8_t by = read_u8(r);
+    if (!apply_body_whole(r) || !certificate_name_is_valid(name) || by > CERTIFICATE_MANUAL) {
+        return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
+    }
+    TRY(get_or_empty(a->txn, name, &row, &exists));
+    if (!exists) {
+        return apply_refuse_about(a, ERR_NOT_FOUND, "there is no such certificate", name);
+    }
+    if (row.origin == CERTIFICATE_MANUAL && by != CERTIFICATE_MANUAL) {
+        return apply_refuse(a, ERR_CONFLICT, CERTIFICATE_IS_MANUAL);
+    }
+    return apply_delete(a, TABLE_CERTIFICATES, name);
+}
+
+enum err certificate_rekey_encode(const struct certificate *read, struct bytes key, struct buf *to)
+{
+    struct writer w = to->len == 0 ? apply_body_begin(to) : writer_of(to);
+    write_blob(&w, read->name);
+    write_blob(&w, at_most(read->key, CERTIFICATE_WITNESS));
+    write_blob(&w, key);
+    return w.err;
+}
+
+struct certificate_rekey {
+    struct bytes name;
+    struct bytes witness;
+    struct bytes key;
+};
+
+static bool read_rekey(struct reader *r, struct certificate_rekey *item)
+{
+    item->name = read_blob(r, CERTIFICATE_NAME_MAX);
+    item->witness = read_blob(r, CERTIFICATE_WITNESS);
+    item->key = read_blob(r, CERTIFICATE_BOXES_MAX);
+    return reader_ok(r) && item->name.len > 0 && item->witness.len > 0 && item->key.len > 0;
+}
+
+static enum err apply_certificate_rekey(struct apply *a, struct reader *r)
+{
+    struct certificate_rekey item;
+    struct reader ahead = *r;
+    do {
+        if (!read_rekey(&ahead, &item)) {
+            return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
+        }
+    } while (reader_left(&ahead) > 0);
+    while (read_rekey(r, &item)) {
+        struct certificate row;
+        bool exists = false;
+        TRY(get_or_empty(a->txn, item.name, &row, &exists));
+        if (bytes_eq(at_most(row.key, CERTIFICATE_WITNESS), item.witness)) {
+            row.key = item.key;
+            TRY(store_certificate(a, &row, exists));
+        }
+    }
+    return ERR_OK;
+}
+
+enum err certificate_again_encode(struct bytes name, struct bytes value, struct buf *to)
+{
+    struct certificate row;
+    TRY(decode_certificate(name, value, &row));
+    struct writer w = begin_about(name, to);
+    write_certificate(&w, &row);
+    return w.err;
+}
+
+static enum err apply_certificate_again(struct apply *a, struct reader *r)
+{
+    struct certificate row;
+    if (!read_certificate(r, read_blob(r, CERTIFICATE_NAME_MAX), &row) || !apply_body_whole(r)) {
+        return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
+    }
+    /* The cluster that wrote the backup has enforced the limit on rows. */
+    return store_certificate(a, &row, true);
+}
+
+enum err certificate_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    struct reader r;
+    TRY(apply_body_open(body, &r));
+    switch (kind) {
+    case CERTIFICATE_CMD_PUT:
+        return apply_certificate_put(a, &r);
+    case CERTIFICATE_CMD_TRY:
+        return apply_certificate_try(a, &r);
+    case CERTIFICATE_CMD_REMOVE:
+        return apply_certificate_remove(a, &r);
+    case CERTIFICATE_CMD_REKEY:
+        return apply_certificate_rekey(a, &r);
+    case CERTIFICATE_CMD_AGAIN:
+        return apply_certificate_again(a, &r);
+    default:
+        return ERR_UNSUPPORTED;
+    }
+}

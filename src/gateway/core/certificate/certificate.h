@@ -1,0 +1,120 @@
+/* Stores the gateway's TLS certificates and the ACME account in the replicated state (ADR 0075).
+ *
+ * Private keys are ciphertext that this module cannot decrypt; see certificate_keys.h.
+ *
+ * Rows of TABLE_CERTIFICATES:
+ *   key:    a host name in lower case, "*." and a domain, or CERTIFICATE_ACCOUNT
+ *   value:  version u8 = 1 | origin u8 | chain blob | key blob | directory blob |
+ *           not_before_ms, not_after_ms, next_try_ms, failures varint | reason blob | error blob
+ *
+ * Invariants:
+ *   1. A row has both a chain and a key, or neither.
+ *   2. Only an operator replaces or removes a certificate that an operator has set.
+ *   3. A failed renewal leaves the chain and the key in place. */
+#ifndef CERTIFICATE_CERTIFICATE_H
+#define CERTIFICATE_CERTIFICATE_H
+
+#include "apply/apply.h"
+
+/* Command kinds. */
+enum {
+    CERTIFICATE_CMD_PUT = 0x0405,
+    CERTIFICATE_CMD_TRY = 0x0406,
+    CERTIFICATE_CMD_REMOVE = 0x0407,
+    CERTIFICATE_CMD_REKEY = 0x0408,
+    CERTIFICATE_CMD_AGAIN = 0x0409
+};
+
+enum {
+    CERTIFICATE_ROWS_MAX = 2048, /* not counting the account */
+    CERTIFICATE_NAME_MAX = 253,
+    CERTIFICATE_CHAIN_MAX = 32 * 1024,
+    CERTIFICATE_KEY_MAX = 8 * 1024, /* a private key in PEM format, before encryption */
+    CERTIFICATE_BOXES_MAX = 2 * CERTIFICATE_KEY_MAX + 256, /* the same key after encryption */
+    CERTIFICATE_DIRECTORY_MAX = 1024,
+    CERTIFICATE_REASON_MAX = 32,
+    CERTIFICATE_ERROR_MAX = 512,
+    CERTIFICATE_THUMBPRINT_BYTES = 43, /* SHA-256 in base64url (RFC 7638) */
+    CERTIFICATE_COMMAND_MAX = CERTIFICATE_CHAIN_MAX + CERTIFICATE_BOXES_MAX + 4096
+};
+
+/* The name of the row that holds the ACME account. Its `chain` is the thumbprint of its key. */
+#define CERTIFICATE_ACCOUNT BYTES_LITERAL("#account")
+
+#define CERTIFICATE_NAME_RULE                                                                      \
+    "a certificate's name must be a host name in lower case, such as shop.example.com or "         \
+    "*.example.com"
+
+enum certificate_origin {
+    CERTIFICATE_ACME,
+    CERTIFICATE_MANUAL
+};
+
+/* One row. The slices are borrowed; after a read, they point into the transaction. Times are
+ * milliseconds since the Unix epoch. */
+struct certificate {
+    struct bytes name;
+    uint8_t origin;         /* enum certificate_origin */
+    struct bytes chain;     /* PEM, leaf first; empty until the first order succeeds */
+    struct bytes key;       /* the encrypted private key (certificate_keys_seal) */
+    struct bytes directory; /* URL of the ACME directory that issued the chain */
+    clk_ms not_before_ms;
+    clk_ms not_after_ms;
+    /* Renewal state; zero for a manual certificate. */
+    clk_ms next_try_ms;
+    uint32_t failures;   /* consecutive failed orders */
+    struct bytes reason; /* reason code of the last failure */
+    struct bytes error;  /* message of the last failure */
+};
+
+/* True for a host name in lower case, with or without a leading "*.". */
+bool certificate_name_is_valid(struct bytes name);
+/* Writes the wildcard name that covers `host` to `dest`: "*.b.c" for "a.b.c". Returns an empty
+ * slice if there is none. */
+struct bytes certificate_wildcard_of(struct bytes host, uint8_t dest[CERTIFICATE_NAME_MAX]);
+
+/* Reads the row `name`, which may be CERTIFICATE_ACCOUNT. Errors: ERR_NOT_FOUND, ERR_CORRUPT,
+ * ERR_IO. */
+ERR_CHECKED enum err certificate_get(struct table_txn *txn, struct bytes name,
+                                     struct certificate *ret_row);
+/* Any result other than ERR_OK ends the iteration and is returned to the caller. */
+typedef enum err certificate_visit_fn(void *context, const struct certificate *row);
+/* Calls `visit` for each row except the account's, ordered by name. */
+ERR_CHECKED enum err certificate_each(struct table_txn *txn, certificate_visit_fn *visit,
+                                      void *context);
+/* Reports whether an operator has set a certificate for `host` or for its wildcard. */
+ERR_CHECKED enum err certificate_is_manual(struct table_txn *txn, struct bytes host,
+                                           bool *ret_manual);
+
+/* ---- commands; encoders return ERR_FULL if the buffer is full -------------------------------- */
+
+/* Encodes a PUT, which replaces the whole row. It is rejected with ERR_CONFLICT if an ACME
+ * certificate would replace a manual one, or with ERR_FULL or ERR_BAD_INPUT.
+ *
+ * For the account, the command is also rejected with ERR_CONFLICT unless the stored thumbprint is
+ * `replaces` (empty if there is no account). For other rows `replaces` is empty. */
+ERR_CHECKED enum err certificate_put_encode(const struct certificate *row, struct bytes replaces,
+                                            struct buf *to);
+/* Encodes a TRY, which sets `next_try_ms`, `failures`, `reason` and `error` of the row `row->name`,
+ * and creates the row if necessary. Long texts are truncated. The command is rejected with
+ * ERR_CONFLICT if the row is manual or its `next_try_ms` is not `expected_ms` (0 if there is no
+ * row), or with ERR_FULL or ERR_BAD_INPUT. */
+ERR_CHECKED enum err certificate_try_encode(const struct certificate *row, clk_ms expected_ms,
+                                            struct buf *to);
+/* Encodes a REMOVE on behalf of `by`. It is rejected with ERR_NOT_FOUND, or with ERR_CONFLICT if
+ * `by` is CERTIFICATE_ACME and the row is manual. */
+ERR_CHECKED enum err certificate_remove_encode(struct bytes name, enum certificate_origin by,
+                                               struct buf *to);
+/* Adds one row to a REKEY, or starts that command if the buffer is empty. The command replaces the
+ * row's encrypted key with `key`, provided that the stored key is still the one in `read`. */
+ERR_CHECKED enum err certificate_rekey_encode(const struct certificate *read, struct bytes key,
+                                              struct buf *to);
+/* Encodes the command that recreates a row when a backup is restored. Returns ERR_CORRUPT if no
+ * command could have written the row. */
+ERR_CHECKED enum err certificate_again_encode(struct bytes name, struct bytes value,
+                                              struct buf *to);
+
+/* Applies a command, and reports each row that it writes or deletes as a change. */
+ERR_CHECKED enum err certificate_apply(struct apply *a, uint16_t kind, struct bytes body);
+
+#endif
