@@ -2,6 +2,7 @@
 #include "supervisor/supervisor.h"
 
 #include "mem/mem.h"
+#include "prober/prober.h"
 #include "process/process.h"
 #include "shim/exec.h"
 #include "supervisor/supervisor_network.h"
@@ -59,6 +60,7 @@ static void open_supervisor(struct controller *controller)
     choose_instances_host(s);
     ports_init(&s->ports, controller->loop, s->cfg.port_first, s->cfg.port_last);
     http_client_init(&s->client, controller->loop, &limits);
+    s->prober = prober_new(controller->loop, NULL);
     controller_watch(controller, 0, TABLE_FLEET, bytes_of(NULL, 0), supervisor_rows_changed);
     controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, bytes_of(NULL, 0),
                      supervisor_listing_changed);
@@ -78,14 +80,15 @@ void supervisor_closed(struct supervisor *s)
     }
 }
 
-static void on_probes_closed(struct http_client *client)
-{
-    supervisor_closed(CONTAINER_OF(client, struct supervisor, client));
-}
-
-static void on_shims_closed(void *self)
+static void on_part_closed(void *self)
 {
     supervisor_closed(self);
+}
+
+static void on_probes_closed(struct http_client *client)
+{
+    struct supervisor *s = CONTAINER_OF(client, struct supervisor, client);
+    prober_close(s->prober, on_part_closed, s);
 }
 
 static void close_when_unasked(struct loop_timer *timer)
@@ -122,7 +125,7 @@ static void close_supervisor(struct controller *controller)
     supervisor_network_close(s);
     ports_done(&s->ports);
     if (s->shims != NULL) {
-        shims_close(s->shims, on_shims_closed);
+        shims_close(s->shims, on_part_closed);
     }
     close_when_unasked(&s->tending);
 }

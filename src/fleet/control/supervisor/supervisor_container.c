@@ -155,7 +155,7 @@ enum err supervised_container_describe(struct supervised *it, struct arena *aren
 
 static bool asks_nothing(const struct manifest_probe *probe)
 {
-    return probe->get.len == 0 && probe->run.len == 0;
+    return probe->get.len == 0 && probe->run.len == 0 && !probe->grpc;
 }
 
 enum err supervised_container_set_probes(struct supervised *it)

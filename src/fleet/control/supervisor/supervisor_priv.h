@@ -239,6 +239,7 @@ struct supervisor {
     struct supervisor_volumes *volumes; /* NULL once the supervisor is closing */
 
     struct http_client client;
+    struct prober *prober; /* runs the gRPC probes */
     uint32_t askings;
     uint32_t starting;
 

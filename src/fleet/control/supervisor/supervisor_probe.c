@@ -5,6 +5,7 @@
  * these probes start immediately. */
 #include "loop/tcp.h"
 #include "mem/mem.h"
+#include "prober/prober.h"
 #include "route/route.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
@@ -22,7 +23,7 @@ enum {
     PROBE_SAYS_MAX = 512
 };
 
-/* A TCP or HTTP request of a probe. The request may outlive the probe. */
+/* A TCP, HTTP or gRPC request of a probe. The request may outlive the probe. */
 struct supervised_asking {
     struct supervisor *supervisor;
     struct supervised_probe *probe; /* NULL if the probe was cancelled */
@@ -32,7 +33,9 @@ struct supervised_asking {
     struct loop_timer timer;
     struct tcp_conn conn;
     struct http_fetch fetch;
-    char path[]; /* followed by a zero byte and the Host header's value */
+    struct probe *call; /* the gRPC health check */
+    struct bytes said;  /* its output, while the verdict is handled */
+    char path[];        /* followed by a zero byte and the Host header's value */
 };
 
 static enum lifecycle_probe which_probe(const struct supervised_probe *probe)
@@ -65,7 +68,7 @@ void supervised_probed(struct supervised *it, enum lifecycle_probe probe, bool p
     supervised_probes_tend(it);
 }
 
-/* ---- TCP and HTTP probes --------------------------------------------------------------------- */
+/* ---- TCP, HTTP and gRPC probes --------------------------------------------------------------- */
 
 /* True for the statuses with which Django, Rails and web servers reject an unknown Host. */
 static bool is_host_suspect(unsigned status)
@@ -77,7 +80,9 @@ static void word_asking(const struct supervised_asking *asking, char dest[PROBE_
 {
     char addr[NET_ADDR_TEXT_MAX];
     (void)net_addr_format(&asking->addr, addr);
-    if (asking->result == ERR_REFUSED) {
+    if (asking->kind == LIFECYCLE_ASK_GRPC) {
+        (void)snprintf(dest, PROBE_SAYS_MAX, "%.*s", BYTES_PRINT(asking->said));
+    } else if (asking->result == ERR_REFUSED) {
         (void)snprintf(dest, PROBE_SAYS_MAX, "nothing is listening on %s ($HOST:$PORT)", addr);
     } else if (asking->kind == LIFECYCLE_ASK_GET && asking->result == ERR_OK &&
                is_host_suspect(asking->fetch.status)) {
@@ -166,6 +171,30 @@ static void on_probe_late(struct loop_timer *timer)
     close_asking(CONTAINER_OF(timer, struct supervised_asking, timer), ERR_TIMEOUT);
 }
 
+static void on_health_verdict(void *self, enum registry_status status, struct bytes output)
+{
+    struct supervised_asking *asking = self;
+    probe_stop(asking->call);
+    asking->said = output;
+    end_asking(asking, status == REGISTRY_PASSING);
+}
+
+/* Runs one gRPC health check. A check without an interval starts at once. */
+static void call_health_service(struct supervised_asking *asking,
+                                const struct manifest_probe *given)
+{
+    char addr[NET_ADDR_TEXT_MAX];
+    char target[PROBE_SAYS_MAX];
+    (void)snprintf(target, sizeof(target), "%s%s%.*s", net_addr_format(&asking->addr, addr),
+                   given->service.len > 0 ? "/" : "", BYTES_PRINT(given->service));
+    const struct registry_check check = {
+        .type = REGISTRY_CHECK_GRPC,
+        .status = REGISTRY_CRITICAL,
+        .def = {.target = bytes_of_str(target), .timeout_ms = given->timeout / CLK_MS(1)}};
+    const struct probe_cfg cfg = {.check = &check, .on_verdict = on_health_verdict, .self = asking};
+    asking->call = probe_start(asking->supervisor->prober, &cfg);
+}
+
 /* Returns the Host header of a probe: its own `host`, or else the first host without a wildcard in
  * the service's routes. If the result is empty, the instance's address is sent. */
 static struct bytes host_of_probe(const struct manifest *m, const struct manifest_probe *given)
@@ -192,6 +221,10 @@ static void ask_over_network(struct supervised_probe *probe, const struct manife
     asking->addr = net_addr_with_port(&s->probed, probe->of->ports[0].number);
     probe->asking = asking;
     s->askings++;
+    if (kind == LIFECYCLE_ASK_GRPC) {
+        call_health_service(asking, given);
+        return;
+    }
     if (kind != LIFECYCLE_ASK_GET) {
         loop_timer_after(s->controller.loop, &asking->timer, given->timeout, on_probe_late);
         tcp_connect(&asking->conn, s->controller.loop, &asking->addr, CLK_NEVER,
@@ -245,6 +278,9 @@ static void cancel_instances_probe(struct supervised_probe *probe)
     asking->probe = NULL;
     if (asking->kind == LIFECYCLE_ASK_GET) {
         http_fetch_cancel(&asking->fetch);
+    } else if (asking->kind == LIFECYCLE_ASK_GRPC) {
+        probe_stop(asking->call);
+        end_asking(asking, false);
     } else {
         close_asking(asking, ERR_CANCELED);
     }

@@ -155,6 +155,9 @@ enum lifecycle_asking lifecycle_asking(const struct lifecycle *life, enum lifecy
     if (given->notify) {
         return LIFECYCLE_ASK_NOTICE;
     }
+    if (given->grpc) {
+        return LIFECYCLE_ASK_GRPC;
+    }
     if (given->get.len > 0 || given->run.len > 0) {
         return given->get.len > 0 ? LIFECYCLE_ASK_GET : LIFECYCLE_ASK_RUN;
     }

@@ -123,6 +123,7 @@ enum lifecycle_asking {
      * connection after the probe has closed its side. */
     LIFECYCLE_ASK_ACCEPT,
     LIFECYCLE_ASK_GET,
+    LIFECYCLE_ASK_GRPC, /* passes when the gRPC health service reports SERVING */
     LIFECYCLE_ASK_RUN
 };
 

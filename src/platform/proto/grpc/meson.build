@@ -1,1 +1,1 @@
-proto_sources += files('grpc_health.c')
+proto_sources += files('grpc_call.c', 'grpc_health.c')
