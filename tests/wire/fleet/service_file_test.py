@@ -78,8 +78,9 @@ def init_detects_each_kind_of_project() -> None:
         ({"Cargo.toml": '[package]\nname = "till" # x\n[lib]\nname = "other"'}, "target/release/till", "cargo build"),
         ({"Cargo.toml": "[package]\nname='till'\n[[bin]]\nname='tilld'"}, "target/release/tilld", "Rust"),
         ({"Procfile": "# web: no\nworker: w\nweb: say 'a: b' #c", "package.json": START}, "say 'a: b' #c", "Procfile"),
-        ({"index.html": ""}, "python3 -m http.server --bind $HOST $PORT", "static site"),
         ({}, "./start.sh", "template")])
+    site = project({"index.html": ""})
+    check("static site" in run(site, "init").stdout and effective(site)["static"]["spa"] is False, effective(site))
     worker = project({"Procfile": "release: migrate\nworker: work"})
     run(worker, "init")
     check((effective(worker)["run"], effective(worker)["listen"]) == ("work", "none"), effective(worker))

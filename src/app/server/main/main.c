@@ -1,7 +1,8 @@
-/* The program: but for its spawner and monitor, all is in the table of commands (cli/cli.h). */
+/* Starts the spawner, the monitor, a static site's file server, or a command (cli/cli.h). */
 #include "cli/cli.h"
 #include "main/commit.h"
 #include "shim/spawner.h"
+#include "static_server/static_server.h"
 #include "sweep/orphans.h"
 #include "wiring/rlimits.h"
 
@@ -9,6 +10,7 @@ int main(int argc, char **argv)
 {
     spawner_main(argc, argv);
     orphans_monitor_main(argc, argv);
+    static_server_main(argc, argv);
     rlimits_require_stack();
     cli_commit = MAIN_COMMIT;
     return cli_main(argc, argv);

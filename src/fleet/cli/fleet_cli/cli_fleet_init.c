@@ -43,17 +43,19 @@ static void write_init_process(struct writer *w, const struct cli_project *proje
     if (project->kind == NULL) {
         CLI_WRITE(w, "# Replace this with the command that starts your service.\n");
     }
-    if (!project->is_worker) {
-        CLI_WRITE(w, "# The service must listen on $HOST:$PORT.\n");
+    if (project->is_static) {
+        CLI_WRITE(w, "# For a single-page application, set spa to true.\nstatic: {spa: false}\n");
+    } else {
+        CLI_WRITE(w, "%s", project->is_worker ? "" : "# The service must listen on $HOST:$PORT.\n");
+        write_init_field(w, "run", project->run);
     }
-    write_init_field(w, "run", project->run);
     CLI_WRITE(w, "# This directory is uploaded. Instances run in a read-only copy.\ndir: .\n");
     if (project->ignore != NULL) {
         CLI_WRITE(w, "ignore: %s\n", project->ignore);
     }
     if (project->dockerfile != NULL) {
-        CLI_WRITE(w,
-                  "# To run a container instead, replace run, dir and ignore with:\n# build: .\n");
+        CLI_WRITE(w, "# To run a container instead, replace %s, dir and ignore with:\n# build: .\n",
+                  project->is_static ? "static" : "run");
     }
 }
 
@@ -127,8 +129,9 @@ static void print_next_steps(const struct cli_project *project, const char *show
                      project->dockerfile, shown, project->name, step++);
     } else if (project->kind != NULL) {
         (void)printf("Detected %s. Created %s for the service \"%s\".\n\nNext steps:\n"
-                     "  %d. Check the \"run\" command in the file\n",
-                     project->kind, shown, project->name, step++);
+                     "  %d. Check the %s in the file\n",
+                     project->kind, shown, project->name, step++,
+                     project->is_static ? "\"static\" settings" : "\"run\" command");
     } else {
         (void)printf("No known project type was detected. Created %s from a template.\n\n"
                      "Next steps:\n  %d. Set \"run\" to the command that starts your service\n",

@@ -264,8 +264,8 @@ static bool detect_static_site(struct cli_project *p)
         return false;
     }
     p->kind = "a static site";
-    p->ignore = "['.env*', flotilla.yaml]"; /* every uploaded file is served */
-    SET_TEXT(p->run, "python3 -m http.server --bind $HOST $PORT");
+    p->ignore = "['.env*', flotilla.yaml]";
+    p->is_static = true;
     return true;
 }
 

@@ -19,6 +19,7 @@ struct cli_project {
     char prepare[CLI_PROJECT_TEXT_MAX]; /* what the user must do before deploying; may be empty */
     const char *ignore;                 /* a YAML list of patterns, or NULL */
     const char *dockerfile;             /* name of the project's Dockerfile, or NULL */
+    bool is_static;                     /* the files are served, and `run` is empty */
     bool is_worker;                     /* the process does not listen on a port */
 };
 

@@ -16,7 +16,10 @@ enum {
  * not shown separately. */
 static const char *const KEYS[][2] = {
     {"name", "Service name (a-z, 0-9 and -), also used in the registry, DNS and logs (required)"},
-    {"run", "Command that starts the service, run with /bin/sh -c (required without an image)"},
+    {"run", "Command that starts the service, run with /bin/sh -c (required without image or static)"},
+    {"static.spa", "Serve index.html for unknown pages. Any key under static, or static: true, serves the files of dir instead of running a command"},
+    {"static.base", "URL path at which the site is served, such as /docs"},
+    {"static.immutable", "Directories whose file names contain a hash, such as /assets; browsers cache these files for a year"},
     {"image", "Container image: a name in a registry, docker-archive:FILE or oci:DIRECTORY:TAG"},
     {"image_blobs", "Digests of the image's configuration and layers; flotilla deploy sets this key"},
     {"build.context", "Directory from which buildah, podman or docker builds the image"},

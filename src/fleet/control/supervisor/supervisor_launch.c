@@ -5,6 +5,7 @@
 #include "secret_manager/secret_manager.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
+#include "supervisor/supervisor_static.h"
 #include "supervisor/supervisor_volume.h"
 
 #include <fcntl.h>
@@ -72,7 +73,8 @@ void supervised_equip(struct supervised *it)
         }
         return;
     }
-    if (!supervised_image_equip(it) || !supervised_volumes_equip(it)) {
+    if (!supervised_image_equip(it) || !supervised_static_equip(it) ||
+        !supervised_volumes_equip(it)) {
         return;
     }
     const size_t count = count_instances_ports(it);
@@ -100,6 +102,7 @@ void supervised_unequip(struct supervised *it)
 {
     artifact_sync_unwant(&it->want);
     supervised_image_release(it);
+    supervised_static_release(it);
     mem_free(it->dir);
     supervised_network_release(it);
     for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
@@ -462,7 +465,9 @@ void supervised_launch(struct supervised *it)
     err = err == ERR_OK ? open_inherited_sockets(launch) : err;
     if (err == ERR_OK) {
         struct shim_spec spec = spec_of_launch(launch);
-        err = supervised_volumes_find(it, &launch->volumes, &spec, &note);
+        err = supervised_static_describe(it, &launch->texts, launch->sockets, &spec, &note);
+        launch->socket_count = spec.socket_count;
+        err = err == ERR_OK ? supervised_volumes_find(it, &launch->volumes, &spec, &note) : err;
         err = err == ERR_OK ? supervised_container_describe(it, &launch->texts, &spec, &note) : err;
         err = err == ERR_OK ? supervised_spawn(it, &spec, &note) : err;
     }

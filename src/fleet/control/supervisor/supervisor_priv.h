@@ -138,6 +138,7 @@ struct supervised {
      * files */
     char *dir;
     struct supervised_image *image; /* NULL until a container's image is needed */
+    struct supervised_static *site; /* NULL until a static site's earlier releases are needed */
     struct port ports[MANIFEST_PORTS_MAX];
     struct port held[SUPERVISED_MAPPED_MAX]; /* the host ports of `memo.mapped` */
     uint64_t awaited_plan; /* the network plan that must be in effect before the start; 0 if none */

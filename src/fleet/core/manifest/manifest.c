@@ -6,6 +6,7 @@
 
 #include "manifest/manifest_container.h"
 #include "manifest/manifest_network.h"
+#include "manifest/manifest_static.h"
 #include "manifest/manifest_volume.h"
 #include "text/text.h"
 
@@ -156,7 +157,8 @@ static const char *manifest_fault(const struct manifest *m)
         return MANIFEST_UNSOUND;
     }
     bool portless = m->listen == MANIFEST_LISTEN_NONE || m->job.given;
-    if (m->name.len == 0 || (text_trim(m->run).len == 0 && !manifest_is_container(m))) {
+    const bool needs_run = !manifest_is_container(m) && !m->site.given;
+    if (m->name.len == 0 || (text_trim(m->run).len == 0 && needs_run)) {
         return "a service needs a name, and run: the command that starts it";
     }
     if (portless && (m->route.count > 0 || m->ports.count > 0 || m->test.smoke.len > 0)) {
@@ -183,7 +185,8 @@ static const char *manifest_fault(const struct manifest *m)
     if (m->lease < 2 * m->stop.grace) {
         return "the lease is at least twice stop.grace, which begins before the lease ends";
     }
-    const char *fault = probe_fault(m, &m->health.ready);
+    const char *fault = manifest_static_fault(m);
+    fault = fault != NULL ? fault : probe_fault(m, &m->health.ready);
     fault = fault != NULL ? fault : probe_fault(m, &m->health.live);
     fault = fault != NULL ? fault : scale_fault(m);
     fault = fault != NULL ? fault : manifest_container_fault(m);
@@ -206,6 +209,9 @@ static void complete_manifest(struct manifest *m)
     /* Otherwise the default of 15 s per attempt would end the request before a longer timeout. */
     m->gateway.try_timeout =
         m->gateway.try_timeout != 0 ? m->gateway.try_timeout : m->gateway.timeout;
+    if (m->site.given && m->rollout.steps.at == DEFAULT_STEPS) {
+        m->rollout.steps.count = 0;
+    }
     m->stop.has_signal = m->stop.signal != UINT8_MAX;
     m->stop.signal = m->stop.has_signal ? m->stop.signal : MANIFEST_TERM;
     if (m->lease == 0) {

@@ -234,6 +234,14 @@ struct manifest_container {
     struct shape_list mounts;  /* read-only mounts of files in `dir`, as "PATH:/TARGET" */
 };
 
+/* Settings of a static site, which Flotilla's own file server serves. */
+struct manifest_static {
+    bool given;
+    bool spa;                    /* unknown pages are served from /index.html */
+    struct bytes base;           /* the URL path at which the site is served; empty for "/" */
+    struct shape_list immutable; /* directories in which a file's content never changes */
+};
+
 /* A decoded service file. Its slices and lists are borrowed from the row and the arena that were
  * passed to manifest_load. */
 struct manifest {
@@ -278,7 +286,8 @@ struct manifest {
     struct shape_list aliases;  /* additional DNS names */
     struct bytes release;       /* command that runs once before a rollout, such as a migration */
     struct manifest_gateway gateway;
-    uint8_t protocol; /* enum manifest_protocol */
+    struct manifest_static site; /* the key `static` */
+    uint8_t protocol;            /* enum manifest_protocol */
     /* rules of job.timezone (timezone.h), filled in by the node that receives the service file */
     struct bytes timezone_rules;
 };

@@ -8,6 +8,7 @@
 #include "level/level.h"
 #include "manifest/manifest_container.h"
 #include "manifest/manifest_network.h"
+#include "manifest/manifest_static.h"
 #include "manifest/manifest_volume.h"
 #include "route/route.h"
 #include "timezone/timezone.h"
@@ -324,6 +325,15 @@ static const struct shape_field GATEWAY_FIELDS[] = {
 };
 static const struct shape GATEWAY = SHAPE_OF(GATEWAY_FIELDS);
 
+static const struct shape_field STATIC_FIELDS[] = {
+    {FIELD(_static, spa, 1, FLAG)},
+    {FIELD(_static, base, 2, TEXT), .most = MANIFEST_STATIC_PATH_MAX,
+     .fault = manifest_static_path_fault},
+    {FIELD(_static, immutable, 3, TEXTS), .items = MANIFEST_IMMUTABLE_MAX,
+     .most = MANIFEST_STATIC_PATH_MAX, .fault = manifest_static_path_fault},
+};
+static const struct shape STATIC = SHAPE_OF(STATIC_FIELDS);
+
 static const struct shape_field FIELDS[] = {
     {FIELD(, name, 1, TEXT), .fault = manifest_name_fault},
     {COMMAND(, run, 2)},
@@ -366,6 +376,8 @@ static const struct shape_field FIELDS[] = {
     {LIST(, publish, 32, manifest_publish_fault)},
     {LIST(, aliases, 33, manifest_alias_fault)},
     {COMMAND(, release, 34), .level = LEVEL_THIRD},
+    {.name = "static", .number = 50, .kind = SHAPE_PART, .at = offsetof(struct manifest, site),
+     .level = LEVEL_THIRD, .part = &STATIC, .given = offsetof(struct manifest, site.given)},
     {THIRD(, gateway, 60, PART), .part = &GATEWAY, .given = offsetof(struct manifest, gateway.given)},
     {THIRD(, protocol, 70, CHOICE), .names = PROTOCOL_NAMES},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,

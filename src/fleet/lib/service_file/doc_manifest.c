@@ -18,7 +18,7 @@ static const char *const MESSAGES[][2] = {
     {"scale.on.query goes", "scale.on.query and scale.on.each (the target value per instance) must be set together"},
     {"with listen: none there", "a service with \"listen: none\" cannot scale on requests: use scale.on.cpu, queue or query"},
     {"with listen: none and", "a service with \"listen: none\" needs scale.on.queue or scale.on.query to scale up from zero"},
-    {"a service needs a name", "\"name\" and \"run\" (the command that starts the service) are required, or \"image\" instead of \"run\""},
+    {"a service needs a name", "\"name\" and \"run\" (the command that starts the service) are required, or \"image\" or \"static\" instead of \"run\""},
     {"a job, or a service", "route, ports and test.smoke are not allowed in a job or with \"listen: none\""},
     {"a job is not scaled", "scale and exclusive are not allowed in a job: use job.count to set the number of tasks"},
     {"a job has count", "job.count and job.each_node cannot be used together"},

@@ -1,0 +1,1 @@
+lib_sources += files('static_site.c')

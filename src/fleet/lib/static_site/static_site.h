@@ -1,0 +1,45 @@
+/* Interprets requests for a static site: file names, content types, ranges and validators.
+ *
+ * Source: RFC 9110 sections 12.5.3 (Accept-Encoding), 13.1 (preconditions) and 14 (ranges). */
+#ifndef STATIC_SITE_STATIC_SITE_H
+#define STATIC_SITE_STATIC_SITE_H
+
+#include "bytes/bytes.h"
+
+/* Appends the decoded form of a request's `path` to `to`. The result starts with a slash, and has
+ * no empty segment before its last. Errors: ERR_BAD_INPUT for a malformed path, ERR_DENIED if a
+ * segment other than ".well-known" starts with a dot, ERR_FULL. */
+ERR_CHECKED enum err static_site_decode(struct bytes path, struct buf *to);
+/* Returns what follows the last slash. */
+struct bytes static_site_name(struct bytes path);
+/* True if `path` is `directory` or is below it. `*ret_rest` is then empty or starts with a slash. */
+bool static_site_is_below(struct bytes path, struct bytes directory, struct bytes *ret_rest);
+/* Returns the content type for the path's extension, or NULL if the extension is unknown. */
+const char *static_site_type(struct bytes path);
+
+/* Whether a file's name contains a hash of its content. */
+enum static_site_hash {
+    STATIC_SITE_UNHASHED,
+    STATIC_SITE_MAYBE_HASHED, /* index-BxK3_a9Z.js, but also my-DataGrid.js */
+    STATIC_SITE_HASHED        /* main.3f2a9c1b.js */
+};
+
+enum static_site_hash static_site_hash_of(struct bytes path);
+
+/* True if the value of an Accept-Encoding header lists `coding` with a weight above 0. */
+bool static_site_accepts(struct bytes header, struct bytes coding);
+/* True if the value of an If-None-Match header matches `etag`, by weak comparison. */
+bool static_site_matches(struct bytes header, struct bytes etag);
+
+/* The part of a file to send. */
+struct static_site_range {
+    uint16_t status; /* 200 for the whole file, 206 for a part, or 416 */
+    uint64_t first;
+    uint64_t len;
+};
+
+/* Applies the value of a Range header to a file of `size` bytes. Selects the whole file if the
+ * value is empty, is malformed or has several ranges. */
+struct static_site_range static_site_range_of(struct bytes header, uint64_t size);
+
+#endif
