@@ -13,6 +13,8 @@ enum {
     HOST_WAS_MAX = 46, /* at level 1: of a numeric address */
 };
 
+const char *const POLICY_BUFFER_NAMES[] = {"auto", "always", "never", NULL};
+
 static const char *name_fault(struct bytes name)
 {
     for (size_t i = 0; i < name.len; i++) {
@@ -188,6 +190,8 @@ static const struct shape_field FIELDS[] = {
      .at = offsetof(struct policy, tls), .given = offsetof(struct policy, tls.given)},
     {.name = "protocol", .number = 37, .level = 3, .kind = SHAPE_CHOICE, .names = PROTOCOL_NAMES,
      .at = offsetof(struct policy, protocol)},
+    {.name = "buffer", .number = 42, .level = 3, .kind = SHAPE_CHOICE,
+     .names = POLICY_BUFFER_NAMES, .at = offsetof(struct policy, buffer)},
 };
 
 /* clang-format on */
@@ -213,7 +217,12 @@ enum err policy_load(struct bytes fields, struct arena *arena, struct policy *po
                      const char **ret_reason)
 {
     struct policy loaded = *policy;
+    loaded.try_timeout = 0; /* no row has these two values, so they show what this row sets */
+    loaded.retry.max = UINT32_MAX;
     enum err err = shape_load(&POLICY_SHAPE, fields, arena, &loaded);
+    loaded.retries_timeouts |= loaded.try_timeout != 0 || loaded.retry.max != UINT32_MAX;
+    loaded.try_timeout = loaded.try_timeout != 0 ? loaded.try_timeout : policy->try_timeout;
+    loaded.retry.max = loaded.retry.max != UINT32_MAX ? loaded.retry.max : policy->retry.max;
     bool named =
         loaded.balance.key == BALANCE_KEY_HEADER || loaded.balance.key == BALANCE_KEY_COOKIE;
     if (err != ERR_OK) {

@@ -43,6 +43,15 @@ enum policy_protocol {
     POLICY_H2
 };
 
+/* Whether the gateway buffers a request body of unknown length to send a Content-Length. */
+enum policy_buffer {
+    POLICY_BUFFER_AUTO, /* if the body is small and arrives quickly */
+    POLICY_BUFFER_ALWAYS,
+    POLICY_BUFFER_NEVER
+};
+
+extern const char *const POLICY_BUFFER_NAMES[];
+
 struct policy {
     struct balance_cfg balance;
     struct breaker_cfg breaker;
@@ -67,6 +76,10 @@ struct policy {
     /* Fixed addresses such as "10.0.0.7:8080", used instead of the registry's instances. */
     struct shape_list at;
     struct tls_cfg tls;
+    uint8_t buffer; /* enum policy_buffer */
+    /* An attempt that times out may be retried. The instance may still be working on the request,
+     * so this is true only if `try_timeout` or `retries.max` is set explicitly. */
+    bool retries_timeouts;
     uint8_t protocol; /* enum policy_protocol */
 };
 

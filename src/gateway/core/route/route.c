@@ -115,6 +115,7 @@ enum err route_load(struct bytes fields, struct arena *arena, struct route *ret_
         .redirect.code = 302,
         .rate.per = CLK_S(1),
         .retries = ROUTE_RETRIES_OF_SERVICE,
+        .buffer = ROUTE_BUFFER_OF_SERVICE,
     };
     enum err err = shape_load(&ROUTE_SHAPE, fields, arena, &route);
     const char *fault = err == ERR_OK ? fault_of(&route) : "the route is malformed";

@@ -35,6 +35,7 @@ enum {
 };
 
 #define ROUTE_RETRIES_OF_SERVICE UINT32_MAX
+#define ROUTE_BUFFER_OF_SERVICE  UINT8_MAX
 
 /* NULL-terminated list of method names ("GET", "HEAD", ...): the methods of RFC 9110 section 9.3,
  * and PATCH. */
@@ -142,6 +143,7 @@ struct route {
     clk_ns tunnel_timeout; /* Idle timeout of a WebSocket; 0 and CLK_NEVER as for `timeout`. */
     uint32_t retries;      /* ROUTE_RETRIES_OF_SERVICE to use the service's setting */
     struct route_fallback fallback;
+    uint8_t buffer; /* enum policy_buffer, or ROUTE_BUFFER_OF_SERVICE */
 };
 
 extern const struct shape ROUTE_SHAPE;

@@ -2,6 +2,7 @@
  *
  * Place: core; see route.h. The names are those of files and answers, the numbers those of rows:
  * they never change their meaning. */
+#include "policy/policy.h"
 #include "route/route_priv.h"
 
 const char *const ROUTE_METHOD_NAMES[] = {"GET",     "HEAD",    "POST",  "PUT",   "DELETE",
@@ -262,6 +263,8 @@ static const struct shape_field FIELDS[] = {
      .at = offsetof(struct route, idle_timeout)},
     {.name = "tunnel_timeout", .number = 21, .level = 2, .kind = SHAPE_TIME, .least = 1,
      .at = offsetof(struct route, tunnel_timeout)},
+    {.name = "buffer", .number = 36, .level = 3, .kind = SHAPE_CHOICE,
+     .names = POLICY_BUFFER_NAMES, .at = offsetof(struct route, buffer)},
 };
 
 /* clang-format on */

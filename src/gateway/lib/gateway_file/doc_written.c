@@ -305,6 +305,14 @@ static void write_share(struct writing *w, struct doc *value)
     }
 }
 
+static void write_buffer(struct writing *w, struct doc *value)
+{
+    bool on = false;
+    if (is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+        set_text(w, value, on ? BYTES_LITERAL("always") : BYTES_LITERAL("never"));
+    }
+}
+
 static void write_slow_start(struct writing *w, struct doc *value)
 {
     if (is_text(value) && (text_is_off(value->text) || bytes_eq_str(value->text, "none"))) {
@@ -584,7 +592,7 @@ enum err doc_written_route(struct doc *route, struct arena *tree)
         {"match", write_match},         {"to", write_to},         {"redirect", write_redirect},
         {"retries", write_off_as_zero}, {"rate", write_rate},     {"cors", write_cors},
         {"fallback", write_fallback},   {"methods", write_names}, {"request", write_changes},
-        {"response", write_changes},
+        {"response", write_changes},    {"buffer", write_buffer},
     };
     return write_all(route, tree, ways, COUNT_OF(ways));
 }
@@ -603,6 +611,7 @@ enum err doc_written_service(struct doc *service, struct arena *tree)
         {"log", write_share},
         {"trace", write_share},
         {"slow_start", write_slow_start},
+        {"buffer", write_buffer},
     };
     struct writing w = {.tree = tree};
     struct doc *upstreams = value_of(service, "upstreams");

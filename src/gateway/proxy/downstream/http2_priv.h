@@ -33,6 +33,7 @@ struct gw_stream_head {
     struct buf fields;  /* the other headers, as HTTP/1 lines */
     bool has_length;
     bool bad;
+    uint8_t reason; /* enum http1_reason: why the pseudo-headers are rejected */
 };
 
 struct gw_stream {

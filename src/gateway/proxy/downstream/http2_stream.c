@@ -405,9 +405,16 @@ void gw_stream_field(struct gw_stream *stream, struct bytes name, struct bytes v
     } else if (bytes_eq_str(name, ":authority")) {
         put(stream, &head->authority, value);
     } else if (id == HTTP1_HEADER_HOST) {
-        /* RFC 9113 section 8.3.1: :authority takes precedence over Host. */
+        /* RFC 9113 section 8.3.1: a request whose Host differs from :authority is malformed. */
         if (head->authority.len == 0) {
             put(stream, &head->authority, value);
+        } else if (!bytes_eq_nocase(buf_bytes(&head->authority), value)) {
+            head->reason = HTTP1_REASON_HOST_MISMATCH;
+        }
+    } else if (bytes_eq_str(name, ":scheme")) {
+        if (!bytes_eq_nocase(value, BYTES_LITERAL("http")) &&
+            !bytes_eq_nocase(value, BYTES_LITERAL("https"))) {
+            head->reason = HTTP1_REASON_SCHEME_UNSUPPORTED;
         }
     } else if (id == HTTP1_HEADER_COOKIE) {
         /* RFC 9113 section 8.2.3: cookies are joined into a single field for HTTP/1. */
@@ -465,12 +472,15 @@ void gw_stream_begin(struct gw_stream *stream)
     struct buf text;
     buf_init(&text, 2 * HTTP1_HEAD_MAX);
     enum err err = write_head(stream, &text);
+    enum http1_reason reason = (enum http1_reason)stream->head->reason;
     free_head(stream);
     http1_head_init_request(head, &edge->limits.http1);
-    if (err == ERR_OK && http1_head_parse(head, text.data, text.len) == ERR_OK) {
+    if (reason != HTTP1_REASON_NONE) {
+        gw_on_bad_request(&stream->request, GATEWAY_REASON_MALFORMED, reason);
+    } else if (err == ERR_OK && http1_head_parse(head, text.data, text.len) == ERR_OK) {
         gw_on_request(&stream->request, head, text.data);
     } else {
-        enum http1_reason reason = (enum http1_reason)head->reason;
+        reason = (enum http1_reason)head->reason;
         gw_on_bad_request(&stream->request, GATEWAY_REASON_MALFORMED,
                           reason != HTTP1_REASON_NONE ? reason : HTTP1_REASON_FIELDS_TOO_LARGE);
     }

@@ -9,6 +9,7 @@
 
 #include "check/check.h"
 #include "exchange/body.h"
+#include "exchange/buffer.h"
 #include "exchange/interim.h"
 #include "exchange/keep.h"
 #include "exchange/long_lived.h"
@@ -105,6 +106,10 @@ static void attempt(struct gw_exchange *ex, bool fresh)
 
 void gw_exchange_enter(struct gw_exchange *ex)
 {
+    if (ex->buffer_due) {
+        gw_buffer_begin(ex);
+        return;
+    }
     if (ex->service->deployed.is) {
         gw_meter_come(ex);
         ex->held_until = 0; /* it may have waited for another service */
@@ -287,7 +292,8 @@ static void failed_before_answer(struct gw_exchange *ex, enum gateway_reason rea
     if ((unsent || closed) && outlives_instance(ex, reason, unsent)) {
         return;
     }
-    bool again = unsent || closed || reason == GATEWAY_REASON_RESPONSE_TIMEOUT;
+    bool again =
+        unsent || closed || (reason == GATEWAY_REASON_RESPONSE_TIMEOUT && ex->retries_timeouts);
     bool may_retry = again && may_repeat(ex, unsent);
     bool may_detour =
         unsent && detail == NULL && can_repeat(ex, true) && gw_endpoint_has_next_address(ex);
@@ -414,6 +420,10 @@ clk_ns gw_exchange_deadline(const struct gw_exchange *ex)
     switch ((enum gw_phase)ex->phase) {
     case GW_ROUTING:
         break;
+    case GW_BUFFERING:
+        return ex->buffering == POLICY_BUFFER_AUTO
+                   ? ex->go_on_at
+                   : earlier(after(ex->progress, ex->body_timeout), last_moment(ex));
     case GW_QUEUED:
         return earlier(ex->progress + ex->service->limits.queue_time, last_moment(ex));
     case GW_HELD:
@@ -477,6 +487,9 @@ void gw_on_time(struct gw_exchange *ex)
     }
     switch ((enum gw_phase)ex->phase) {
     case GW_ROUTING:
+        break;
+    case GW_BUFFERING:
+        gw_buffer_timed_out(ex);
         break;
     case GW_QUEUED:
         if (loop_now(ex->edge->loop) >= last_moment(ex) || !gw_long_lived_extend_wait(ex)) {

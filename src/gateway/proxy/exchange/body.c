@@ -4,6 +4,7 @@
 #include "exchange/body.h"
 
 #include "exchange/attempt.h"
+#include "exchange/buffer.h"
 #include "exchange/interim.h"
 #include "exchange/keep.h"
 #include "exchange/tunnel.h"
@@ -33,14 +34,14 @@ bool gw_body_fits(struct gw_exchange *ex, const struct http1_head *head)
 bool gw_wants_body(const struct gw_exchange *ex)
 {
     if (ex->downstream->body.done || ex->phase < GW_WAITING) {
-        return false;
+        return ex->phase == GW_BUFFERING;
     }
     size_t unsent = conn_unsent(&ex->upstream->net);
     return ex->send_failed || unsent <= GW_COPY_MAX ||
            (unsent <= GW_UNSENT_HIGH && gw_hold_fits(ex->edge, GW_HOLD_LARGE, 0));
 }
 
-static void reject_body(struct gw_exchange *ex)
+void gw_body_reject(struct gw_exchange *ex)
 {
     ex->keep_alive = false;
     gw_exchange_fail(ex, GATEWAY_REASON_OVERLOAD,
@@ -52,17 +53,17 @@ bool gw_on_body_ahead(struct gw_exchange *ex, struct buf *ahead, struct bytes da
     enum err err = ex->phase >= GW_CONNECTING ? gw_hold_relayed(ex->edge, ahead, data)
                                               : gw_hold(ex->edge, ahead, data);
     if (err != ERR_OK) {
-        reject_body(ex);
+        gw_body_reject(ex);
     }
     return err == ERR_OK;
 }
 
-/* Counts received body bytes, and restarts the body timeout only if they arrive at `body_rate` or
- * faster. Otherwise clients that send one byte a second could hold an instance's connections
+/* Without `body_rate`, clients that send one byte a second could hold an instance's connections
  * forever. A client that is already receiving its response may send slowly. */
-static void note_body(struct gw_exchange *ex, size_t used)
+void gw_body_note(struct gw_exchange *ex, size_t used)
 {
     uint64_t enough = ex->traffic->policy.body_rate * (ex->body_timeout / CLK_MS(1)) / 1000;
+    ex->bytes_in += used;
     ex->body_fresh += used;
     if (ex->phase == GW_ANSWERING || ex->downstream->body.done || ex->body_fresh >= enough) {
         ex->progress = loop_now(ex->edge->loop);
@@ -77,9 +78,12 @@ bool gw_exchange_awaits_body(const struct gw_exchange *ex)
 
 size_t gw_on_body(struct gw_exchange *ex, struct bytes data, struct conn *from)
 {
+    if (ex->phase == GW_BUFFERING) {
+        return gw_buffer_take(ex, data);
+    }
     bool adds_up = data.len > GW_COPY_MAX || conn_unsent(&ex->upstream->net) > 0;
     if (adds_up && !gw_hold_fits(ex->edge, GW_HOLD_RELAYED, data.len)) {
-        reject_body(ex);
+        gw_body_reject(ex);
         return data.len;
     }
     struct gw_flow flow = {.edge = ex->edge,
@@ -96,8 +100,7 @@ size_t gw_on_body(struct gw_exchange *ex, struct bytes data, struct conn *from)
     enum err err = gw_relay(&flow, &ex->downstream->body, ex->chunked_request, data, from, &used);
     ex->copy_cut = flow.copy_cut;
     if (err == ERR_OK) {
-        ex->bytes_in += used;
-        note_body(ex, used);
+        gw_body_note(ex, used);
         gw_keep_add(ex, bytes_of(data.data, used));
         if (ex->send_failed) {
             gw_flow_drop(&flow);

@@ -8,6 +8,7 @@
 #include "check/check.h"
 #include "exchange/attempt.h"
 #include "exchange/body.h"
+#include "exchange/buffer.h"
 #include "exchange/fallback.h"
 #include "exchange/keep.h"
 #include "exchange/tunnel.h"
@@ -242,6 +243,9 @@ void gw_on_request(struct gw_downstream *downstream, const struct http1_head *he
         gw_exchange_refuse(ex, GATEWAY_REASON_OVERLOAD, NULL);
     } else {
         gw_stick_note(ex, head, data);
+        if (ex->chunked_request) {
+            gw_buffer_decide(ex, head, data);
+        }
         gw_exchange_enter(ex);
     }
 }

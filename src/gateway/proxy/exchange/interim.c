@@ -23,7 +23,7 @@ static bool waits_for_word(const struct gw_exchange *ex)
            !ex->body_taken && !gw_downstream_has_more(ex->downstream);
 }
 
-static void say_continue(struct gw_exchange *ex)
+void gw_interim_continue(struct gw_exchange *ex)
 {
     struct gw_flow flow = gw_downstream_flow(ex->downstream);
     ex->continued = GW_CONTINUED_BY_US;
@@ -42,7 +42,7 @@ void gw_interim_settle(struct gw_exchange *ex)
 {
     if (waits_for_word(ex) &&
         (ex->endpoint->never_continues || loop_now(ex->edge->loop) >= gw_interim_deadline(ex))) {
-        say_continue(ex);
+        gw_interim_continue(ex);
     }
 }
 

@@ -9,6 +9,8 @@ struct gw_exchange;
 
 /* Forwards a 1xx response head to the client. */
 void gw_interim_pass(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data);
+/* Sends 100 (Continue) to the client. */
+void gw_interim_continue(struct gw_exchange *ex);
 /* Sends 100 (Continue) if the client is waiting for it and the instance is not expected to send
  * it. */
 void gw_interim_settle(struct gw_exchange *ex);

@@ -3,7 +3,8 @@
  * Place: proxy/exchange, beside body.c. What an idempotent request has sent of its body is
  * kept as it came, up to 64 KiB, until the answer begins; another attempt reads it again from the
  * first byte. A longer one is not kept, nor any when the edge holds too much already: then there is
- * no other attempt. */
+ * no other attempt. A body that buffer.c has read ahead is kept until its first attempt, whatever
+ * its size and method. */
 #include "exchange/keep.h"
 
 #include "check/check.h"
@@ -26,13 +27,34 @@ struct gw_kept {
     bool lost; /* some of it was not kept */
 };
 
+void gw_keep_open(struct gw_exchange *ex, size_t max)
+{
+    ex->kept = mem_alloc(sizeof(*ex->kept));
+    ex->kept->start = ex->downstream->body;
+    buf_init(&ex->kept->bytes, max);
+}
+
+enum err gw_keep_store(struct gw_exchange *ex, struct bytes data)
+{
+    return gw_hold(ex->edge, &ex->kept->bytes, data);
+}
+
+size_t gw_keep_len(const struct gw_exchange *ex)
+{
+    return ex->kept->bytes.len;
+}
+
+static void lose(struct gw_exchange *ex)
+{
+    gw_let_go(ex->edge, &ex->kept->bytes);
+    ex->kept->lost = true;
+}
+
 void gw_keep_begin(struct gw_exchange *ex)
 {
     if (ex->kept == NULL && !ex->body_taken && !ex->answer_begun && ex->idempotent &&
         ex->retries_max > 0) {
-        ex->kept = mem_alloc(sizeof(*ex->kept));
-        ex->kept->start = ex->downstream->body;
-        buf_init(&ex->kept->bytes, KEEP_MAX);
+        gw_keep_open(ex, KEEP_MAX);
     }
 }
 
@@ -42,9 +64,8 @@ void gw_keep_add(struct gw_exchange *ex, struct bytes data)
     if (kept == NULL || kept->lost) {
         return;
     }
-    if (gw_hold(ex->edge, &kept->bytes, data) != ERR_OK) {
-        gw_let_go(ex->edge, &kept->bytes);
-        kept->lost = true;
+    if (kept->bytes.len + data.len > KEEP_MAX || gw_keep_store(ex, data) != ERR_OK) {
+        lose(ex);
     }
 }
 
@@ -70,6 +91,8 @@ void gw_keep_replay(struct gw_exchange *ex)
     }
     CHECK(gw_keep_has_all(ex));
     struct gw_flow flow = {.edge = ex->edge,
+                           .is_request_body = true,
+                           .copy = ex->copied,
                            .to = &ex->upstream->net,
                            .owner = ex->upstream,
                            .trailers = &client->partial,
@@ -78,12 +101,23 @@ void gw_keep_replay(struct gw_exchange *ex)
     gw_partial_free(ex->edge, client->partial);
     client->partial = NULL;
     client->body = ex->kept->start;
+    client->body.keep_trailers = ex->chunked_request;
+    if (ex->copied != NULL) {
+        buf_clear(ex->copied);
+    }
     enum err err = gw_relay(&flow, &client->body, ex->chunked_request, buf_bytes(&ex->kept->bytes),
                             NULL, &used);
+    ex->copy_cut = flow.copy_cut;
+    if (!ex->idempotent || ex->kept->bytes.len > KEEP_MAX) {
+        lose(ex);
+    }
     if (err == ERR_OK) {
         gw_flow_end(&flow);
+    } else if (err == ERR_BAD_INPUT) { /* trailers are checked more strictly when they are kept */
+        gw_flow_drop(&flow);
+        gw_exchange_refuse_malformed(ex, (enum http1_reason)client->body.reason);
     } else {
-        gw_flow_drop(&flow); /* the same bytes were good the first time: there are no buffers */
+        gw_flow_drop(&flow);
         gw_exchange_fail(ex, GATEWAY_REASON_OVERLOAD, NULL);
     }
 }

@@ -1,2 +1,2 @@
-proxy_sources += files('answer.c', 'attempt.c', 'body.c', 'exchange.c', 'fallback.c', 'interim.c', 'keep.c',
-  'long_lived.c', 'tunnel.c')
+proxy_sources += files('answer.c', 'attempt.c', 'body.c', 'buffer.c', 'exchange.c', 'fallback.c', 'interim.c',
+  'keep.c', 'long_lived.c', 'tunnel.c')

@@ -17,8 +17,9 @@ enum {
  * take the memory that running uploads need, and neither kind can take the memory of small
  * requests. */
 enum gw_hold_use {
-    GW_HOLD_LARGE = 6,   /* a buffer of more than 8 KiB */
-    GW_HOLD_RELAYED = 7, /* a request body on its way to an instance */
+    GW_HOLD_OPTIONAL = 4, /* a buffered request body that can be streamed instead */
+    GW_HOLD_LARGE = 6,    /* a buffer of more than 8 KiB */
+    GW_HOLD_RELAYED = 7,  /* a request body on its way to an instance */
     GW_HOLD_SMALL = 8
 };
 

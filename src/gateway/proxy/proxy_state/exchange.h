@@ -6,7 +6,9 @@
  *   ROUTING --> CONNECTING --> WAITING --response head--> ANSWERING --> freed
  *      |           ^   |          |
  *      +-> QUEUED -+   +----------+--> PAUSING --> CONNECTING   another attempt
- *      +-> HELD ---+                      +--> HELD             the last instance is gone */
+ *      +-> HELD ---+                      +--> HELD             the last instance is gone
+ *
+ * A request with a body of unknown length may go from ROUTING to BUFFERING and back. */
 #ifndef PROXY_STATE_EXCHANGE_H
 #define PROXY_STATE_EXCHANGE_H
 
@@ -63,9 +65,10 @@ struct gw_release_cookie {
 
 enum gw_phase {
     GW_ROUTING,
-    GW_QUEUED,  /* waiting for capacity at a busy service */
-    GW_HELD,    /* waiting for the first instance of a deployed service */
-    GW_PAUSING, /* backing off before another attempt */
+    GW_BUFFERING, /* reading a request body of unknown length before an instance is chosen */
+    GW_QUEUED,    /* waiting for capacity at a busy service */
+    GW_HELD,      /* waiting for the first instance of a deployed service */
+    GW_PAUSING,   /* backing off before another attempt */
     GW_CONNECTING,
     GW_WAITING,
     GW_ANSWERING
@@ -112,7 +115,7 @@ struct gw_exchange {
     clk_ns since;    /* when the request's first byte arrived */
     clk_ns progress; /* time of the last progress; timeouts count from here */
     /* When a retry is due: the end of the backoff in GW_PAUSING, or the time for Retry-After if the
-     * request was rate-limited. */
+     * request was rate-limited. In GW_BUFFERING, when `buffer: auto` starts to stream. */
     clk_ns go_on_at;
     /* Deadline for waiting in GW_HELD; it is not extended if the request is held again. 0 if never
      * held. */
@@ -153,13 +156,16 @@ struct gw_exchange {
     /* Address family of the endpoint's alternative address if this attempt connects to that
      * address; otherwise 0. */
     uint8_t elsewhere;
-    bool takes_detour;  /* the next attempt goes to the next address of the same host name */
-    bool retries_spent; /* a retry was needed, but the retry budget was exhausted */
-    bool fallen;        /* the request was passed to the route's fallback service */
-    bool entered;       /* counts toward the service's limit of requests in flight */
-    bool long_lived;    /* the response is still open but no longer counts toward that limit */
-    bool event_stream;  /* see gw_is_event_stream */
-    bool keep_alive;    /* the client connection may be reused afterwards */
+    uint8_t buffering;     /* enum policy_buffer; set for chunked requests only */
+    bool buffer_due;       /* the body is to be buffered before the request enters its service */
+    bool retries_timeouts; /* see policy.retries_timeouts */
+    bool takes_detour;     /* the next attempt goes to the next address of the same host name */
+    bool retries_spent;    /* a retry was needed, but the retry budget was exhausted */
+    bool fallen;           /* the request was passed to the route's fallback service */
+    bool entered;          /* counts toward the service's limit of requests in flight */
+    bool long_lived;       /* the response is still open but no longer counts toward that limit */
+    bool event_stream;     /* see gw_is_event_stream */
+    bool keep_alive;       /* the client connection may be reused afterwards */
     bool http10;
     bool inside;    /* the client may address services by name */
     bool by_tls;    /* the client used HTTPS */

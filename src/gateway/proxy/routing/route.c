@@ -241,6 +241,7 @@ void gw_route_to(struct gw_exchange *ex, struct gw_service *service,
     ex->body_timeout =
         policy->body_timeout != 0 ? policy->body_timeout : ex->edge->limits.body_timeout;
     ex->retries_max = policy->retry.max;
+    ex->retries_timeouts = policy->retries_timeouts;
     if (service->deployed.says.has_timeouts) {
         gw_deployed_set_timeouts(ex);
     }
@@ -253,6 +254,8 @@ void gw_route_to(struct gw_exchange *ex, struct gw_service *service,
             route->tunnel_timeout != 0 ? route->tunnel_timeout : ex->tunnel_timeout;
         ex->retries_max =
             route->retries != ROUTE_RETRIES_OF_SERVICE ? route->retries : ex->retries_max;
+        ex->retries_timeouts |=
+            route->try_timeout != 0 || route->retries != ROUTE_RETRIES_OF_SERVICE;
     }
 }
 

@@ -237,6 +237,7 @@ void gw_deployed_set_timeouts(struct gw_exchange *ex)
     const struct gateway_timeouts *of = ex->service->deployed.says.timeouts;
     take_longer(&ex->timeout, of[0].timeout, of[1].timeout);
     take_longer(&ex->try_timeout, of[0].try_timeout, of[1].try_timeout);
+    ex->retries_timeouts |= of[0].try_timeout != 0 || of[1].try_timeout != 0;
     take_longer(&ex->idle_timeout, of[0].idle_timeout, of[1].idle_timeout);
     take_longer(&ex->tunnel_timeout, of[0].tunnel_timeout, of[1].tunnel_timeout);
     take_longer(&ex->body_timeout, of[0].body_timeout, of[1].body_timeout);

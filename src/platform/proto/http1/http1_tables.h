@@ -153,7 +153,9 @@
     X(PATH_ESCAPE_INVALID, "path_escape_invalid", 400, "a percent escape is malformed")            \
     X(PATH_NUL, "path_nul", 400, "the path contains %00")                                          \
     X(PATH_OVERLONG, "path_overlong", 400, "the path contains an overlong UTF-8 form")             \
-    X(PATH_TRAVERSAL, "path_traversal", 400, "the path climbs above its root or hides dot segments")
+    X(PATH_TRAVERSAL, "path_traversal", 400, "the path climbs above its root or hides dot segments") \
+    X(HOST_MISMATCH, "host_mismatch", 400, "the Host field differs from :authority")               \
+    X(SCHEME_UNSUPPORTED, "scheme_unsupported", 400, ":scheme must be http or https")
 /* clang-format on */
 
 #endif
