@@ -37,7 +37,7 @@ struct trip {
     struct resolver_ask lookup;
     struct net_addr addrs[RESOLVER_TRIED_MAX];
     bool fetches;
-    struct http_field fields[3];
+    struct http_field fields[4];
     struct http_fetch fetch;
 };
 
@@ -148,6 +148,9 @@ static void on_visited(struct http_fetch *fetch, enum err err)
 {
     struct trip *trip = CONTAINER_OF(fetch, struct trip, fetch);
     struct err_note note = {{0}};
+    if (err == ERR_OK && trip->visit != NULL) {
+        trip->visit->response = fetch;
+    }
     if (err != ERR_OK) {
         (void)err_note_set(&note, err, "%s",
                            fetch->refusal[0] != '\0' ? fetch->refusal : net_error_text(err));
@@ -159,12 +162,13 @@ static void on_visited(struct http_fetch *fetch, enum err err)
 
 static void fetch_visited(struct trip *trip, size_t addr_count)
 {
-    const struct bytes json = BYTES_LITERAL("application/json");
+    const struct bytes agent = BYTES_LITERAL("flotilla");
     const struct url_fetch_request *request = &trip->request;
     size_t count = 0;
+    trip->fields[count++] = (struct http_field){BYTES_LITERAL("User-Agent"), agent};
     trip->fields[count++] = (struct http_field){BYTES_LITERAL("Accept"), request->accept};
     if (request->body.len > 0) {
-        trip->fields[count++] = (struct http_field){BYTES_LITERAL("Content-Type"), json};
+        trip->fields[count++] = (struct http_field){BYTES_LITERAL("Content-Type"), request->type};
     }
     if (request->bearer.len > 0) {
         trip->fields[count++] =
@@ -228,6 +232,7 @@ static bool copy_request(struct trip *trip, const struct url_fetch_request *requ
         {request->bearer.len > 0 ? "Bearer " : "", request->bearer, &trip->request.bearer},
         {"", request->accept, &trip->request.accept},
         {"", request->body, &trip->request.body},
+        {request->type.len > 0 ? "" : "application/json", request->type, &trip->request.type},
         {bytes_has_prefix(url.path, BYTES_LITERAL("/")) ? "" : "/", url.path, &trip->target},
     };
     struct writer w = writer_of(&trip->texts);
@@ -248,6 +253,7 @@ static bool copy_request(struct trip *trip, const struct url_fetch_request *requ
 void url_fetch_start(struct url_fetcher *visitor, struct url_fetch *visit,
                      const struct url_fetch_request *request)
 {
+    visit->response = NULL;
     if (visitor->under_way >= URL_FETCHES_MAX) {
         visit->done(visit, ERR_FULL, bytes_of(NULL, 0), &(struct err_note){""});
         return;

@@ -1,4 +1,4 @@
-/* Fetches a URL from another server asynchronously, with a GET or with a POST of a JSON document.
+/* Fetches a URL from another server asynchronously, with a GET or with a POST.
  *
  * The module combines the DNS resolver with the HTTP client. A `struct url_fetcher` belongs to one
  * loop.
@@ -18,6 +18,7 @@ enum {
     URL_FETCH_REQUEST_MAX = 1024 * 1024 /* total bytes of all strings in one request */
 };
 
+struct http_fetch;
 struct url_fetcher;
 
 struct url_fetch_request {
@@ -25,7 +26,8 @@ struct url_fetch_request {
     struct bytes authorities; /* trusted CA certificates (PEM); empty for the system's CAs */
     struct bytes bearer;      /* bearer token for the Authorization header; empty for none */
     struct bytes accept;      /* value of the Accept header */
-    struct bytes body;        /* JSON to send with POST; if empty, the request is a GET */
+    struct bytes body;        /* sent with POST; if empty, the request is a GET */
+    struct bytes type;        /* Content-Type of `body`; empty for application/json */
     size_t answer_max;        /* maximum size of the response body, in bytes */
     clk_ns timeout;
 };
@@ -37,6 +39,8 @@ struct url_fetch {
     void (*done)(struct url_fetch *visit, enum err err, struct bytes answer, struct err_note *note);
     /* the internal copy of the request; valid only inside done() with ERR_OK */
     const struct url_fetch_request *request;
+    /* the response, whatever its status, or NULL if there was none; valid only inside done() */
+    const struct http_fetch *response;
     /* Private. */
     struct trip *trip;
 };
