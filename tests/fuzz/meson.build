@@ -15,6 +15,7 @@ fuzz_targets = [
   ['filter', 'consul', [io_dep], 'filter'],
   ['pipeline', 'logs', [io_dep], 'pipeline'],
   ['logql', 'logs', [io_dep], 'logql'],
+  ['acme', 'gateway', [io_dep], 'acme'],
   ['jwt', 'format', [io_dep], 'jwt'],
   ['restore', 'cluster', [core_dep], 'restore'],
   ['wal', 'raft', [io_dep, mem_disk_dep], 'wal'],

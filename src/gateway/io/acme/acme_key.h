@@ -1,0 +1,61 @@
+/* The cryptography of an ACME client, by OpenSSL: P-256 keys, signed requests (JWS), certificate
+ * signing requests, and the check of an issued chain. No function takes more than a few
+ * milliseconds. Functions that append to a buffer return ERR_FULL if the result does not fit, and
+ * ERR_IO if OpenSSL fails.
+ *
+ * Sources: RFC 8555 section 6.2, RFC 7515, RFC 7518 section 3.4, RFC 7638, RFC 2986. */
+#ifndef ACME_ACME_KEY_H
+#define ACME_ACME_KEY_H
+
+#include "bytes/bytes.h"
+#include "clk/clk.h"
+
+enum {
+    ACME_KEY_PEM_MAX = 1024,
+    ACME_THUMBPRINT_LEN = 43,
+    ACME_CHAIN_LENGTH_MAX = 8 /* certificates */
+};
+
+struct acme_key;
+
+/* Generates a private key, which the caller owns. */
+ERR_CHECKED enum err acme_key_new(struct acme_key **ret_key);
+/* Reads the output of acme_key_write. Returns ERR_BAD_INPUT for anything but a P-256 key. */
+ERR_CHECKED enum err acme_key_read(struct bytes pem, struct acme_key **ret_key);
+/* Returns a copy that the caller owns, or NULL if `key` is NULL or OpenSSL fails. */
+struct acme_key *acme_key_copy(const struct acme_key *key);
+/* Frees the key. Accepts NULL. */
+void acme_key_free(struct acme_key *key);
+/* Appends the private key as PEM (PKCS #8). The caller must erase the text after use. */
+ERR_CHECKED enum err acme_key_write(const struct acme_key *key, struct buf *to);
+/* Returns the key's JWK thumbprint in base64url, borrowed from the key. */
+struct bytes acme_key_thumbprint(const struct acme_key *key);
+
+struct acme_message {
+    const char *url;
+    const char *nonce;
+    const char *account;  /* the account's URL; if empty, the public key is sent instead */
+    struct bytes payload; /* JSON; empty to read the resource (POST-as-GET) */
+};
+
+/* Appends the message as a flattened JWS, signed with ES256. */
+ERR_CHECKED enum err acme_key_sign(const struct acme_key *key, const struct acme_message *message,
+                                   struct buf *to);
+/* Appends a certificate signing request for `host` and this key, in base64url. */
+ERR_CHECKED enum err acme_key_request(const struct acme_key *key, const char *host, struct buf *to);
+
+/* A certificate's validity period, in wall time. */
+struct acme_validity {
+    clk_ms not_before_ms;
+    clk_ms not_after_ms;
+};
+
+/* Checks that the PEM text `chain` begins with a certificate for this key and `host`, and that each
+ * certificate is signed by the next. Appends the certificates to `to` without any other text.
+ * Returns ERR_BAD_INPUT with a note otherwise. */
+ERR_CHECKED enum err acme_key_check_chain(const struct acme_key *key, const char *host,
+                                          struct bytes chain, struct buf *to,
+                                          struct acme_validity *ret_validity,
+                                          struct err_note *note);
+
+#endif

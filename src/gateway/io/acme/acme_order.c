@@ -1,0 +1,375 @@
+/* Runs the steps of an ACME order. Section numbers refer to RFC 8555. */
+#include "acme/acme_order.h"
+
+#include "json_in/json_in.h"
+#include "text/text.h"
+#include "text/url.h"
+#include "url_fetch/url_fetch.h"
+#include "json/json_out.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#define PROBLEM_PREFIX "urn:ietf:params:acme:error:"
+
+enum {
+    DEPTH_MAX = 8,
+    PAYLOAD_MAX = 4096,
+    BAD_NONCES_MAX = 10,
+    /* Gives the other nodes time to load a new account or route before the CA contacts them. */
+    CHALLENGE_DELAY_MS = 200,
+    POLL_FIRST_MS = 50,
+    POLL_DOUBLINGS_MAX = 7,
+    RETRY_AFTER_MAX_S = 7 * 24 * 3600,
+    CLOCK_SKEW_MS = 3600 * 1000,
+    STATUS_TOO_MANY_REQUESTS = 429
+};
+
+static const char *const STEP_NAMES[] = {
+    [ACME_DIRECTORY] = "directory", [ACME_ACCOUNT] = "account",
+    [ACME_NEW_ORDER] = "new order", [ACME_AUTHORIZATION] = "authorization",
+    [ACME_CHALLENGE] = "challenge", [ACME_ORDER] = "order",
+    [ACME_FINALIZE] = "finalize",   [ACME_CERTIFICATE] = "certificate",
+};
+
+/* ---- failing --------------------------------------------------------------------------------- */
+
+__attribute__((format(printf, 3, 4))) static void fail(struct acme_order *order, const char *reason,
+                                                       const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(order->error.text, sizeof(order->error.text), format, args);
+    va_end(args);
+    text_hide_controls((uint8_t *)order->error.text, strlen(order->error.text));
+    order->reason = reason;
+    order->step = ACME_FAILED;
+}
+
+static void fail_response(struct acme_order *order, const char *fault)
+{
+    fail(order, "acme_bad_response",
+         "the CA's %s response %s; check that certificates.directory is an ACME directory",
+         STEP_NAMES[order->step], fault);
+}
+
+/* Returns a string member of a JSON object, or "". jansson rejects strings with zero bytes. */
+static const char *member(const json_t *object, const char *name)
+{
+    const char *text = json_string_value(json_object_get(object, name));
+    return text != NULL ? text : "";
+}
+
+static bool member_is(const json_t *object, const char *name, const char *value)
+{
+    return strcmp(member(object, name), value) == 0;
+}
+
+/* Fails with the CA's problem document (section 6.7), which may be NULL. */
+static void fail_problem(struct acme_order *order, uint16_t status, const json_t *problem)
+{
+    const char *type = member(problem, "type");
+    bool is_limited = status == STATUS_TOO_MANY_REQUESTS ||
+                      member_is(problem, "type", PROBLEM_PREFIX "rateLimited");
+    if (bytes_has_prefix(bytes_of_str(type), BYTES_LITERAL(PROBLEM_PREFIX))) {
+        type += strlen(PROBLEM_PREFIX);
+    }
+    const char *detail = member(problem, "detail");
+    fail(order,
+         is_limited          ? "acme_rate_limited"
+         : status / 100 == 5 ? "acme_server_error"
+                             : "acme_rejected",
+         "the CA's %s response is %u%s%.40s%s%s", STEP_NAMES[order->step], status,
+         type[0] != '\0' ? " " : "", type, detail[0] != '\0' ? ": " : "", detail);
+}
+
+void acme_order_abort(struct acme_order *order, enum err err, const char *cause)
+{
+    order->delay_ms = 0;
+    if (err == ERR_TOO_LARGE) {
+        fail_response(order, "is too large");
+        return;
+    }
+    fail(order, "acme_unreachable",
+         "the %s request to the CA failed: %s; check the network, certificates.directory and "
+         "certificates.ca_pem",
+         STEP_NAMES[order->step], cause);
+}
+
+/* ---- header values --------------------------------------------------------------------------- */
+
+/* Parses a date such as "Sun, 06 Nov 1994 08:49:37 GMT". Returns 0 if it is malformed. */
+static clk_ms http_date_ms(struct bytes date)
+{
+    static const char months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
+    const char *at = (const char *)date.data;
+    char utc[32];
+    clk_ms ms = 0;
+    for (size_t i = 0; date.len == strlen("Sun, 06 Nov 1994 08:49:37 GMT") && i < 12; i++) {
+        if (memcmp(at + 8, months + 3 * i, 3) == 0) {
+            (void)snprintf(utc, sizeof(utc), "%.4s-%02zu-%.2sT%.8sZ", at + 12, i + 1, at + 5,
+                           at + 17);
+            return text_parse_utc(bytes_of_str(utc), &ms) == ERR_OK ? ms : 0;
+        }
+    }
+    return 0;
+}
+
+/* Retry-After is a number of seconds or a date (RFC 9110 section 10.2.3). */
+static clk_ms retry_after_ms(const struct acme_response *response)
+{
+    uint64_t seconds = 0;
+    if (text_parse_u64(response->retry_after, &seconds) != ERR_OK) {
+        clk_ms date_ms = max_u64(http_date_ms(response->retry_after), response->wall_ms);
+        seconds = (date_ms - response->wall_ms + 999) / 1000;
+    }
+    return min_u64(seconds, RETRY_AFTER_MAX_S) * 1000;
+}
+
+/* Copies a URL that the CA has sent. Fails the order and returns false if it is unusable. */
+static bool take_url(struct acme_order *order, struct bytes url, char dest[ACME_URL_MAX])
+{
+    struct text_url directory = {.tls = true};
+    struct text_url parts;
+    (void)text_url_split(bytes_of_str(order->cfg.directory), &directory);
+    if (url_fetch_takes(url) && text_url_split(url, &parts) && (parts.tls || !directory.tls) &&
+        bytes_to_cstr(url, dest, ACME_URL_MAX) == ERR_OK) {
+        return true;
+    }
+    fail_response(order, "lacks a valid https URL");
+    return false;
+}
+
+/* ---- responses ------------------------------------------------------------------------------- */
+
+static void go_to(struct acme_order *order, enum acme_step step, const char *url)
+{
+    if (take_url(order, bytes_of_str(url), order->url)) {
+        order->step = step;
+        order->delay_ms = 0;
+    }
+}
+
+/* Goes to `step` after the CA's Retry-After, or after a delay that grows from 50 ms to 6.4 s. */
+static void poll_at(struct acme_order *order, enum acme_step step, const char *url)
+{
+    clk_ms delay_ms = max_u64(order->delay_ms,
+                              (clk_ms)POLL_FIRST_MS << min_u64(order->polls++, POLL_DOUBLINGS_MAX));
+    order->waited_ms += delay_ms;
+    if (order->waited_ms > ACME_WAITING_MAX_MS) {
+        fail(order, "acme_timeout", "the CA did not finish the %s within %d minutes",
+             STEP_NAMES[step], ACME_WAITING_MAX_MS / 60000);
+        return;
+    }
+    go_to(order, step, url);
+    order->delay_ms = delay_ms;
+}
+
+static void on_directory(struct acme_order *order, const json_t *body)
+{
+    if (take_url(order, bytes_of_str(member(body, "newNonce")), order->session.new_nonce) &&
+        take_url(order, bytes_of_str(member(body, "newOrder")), order->session.new_order)) {
+        go_to(order, ACME_ACCOUNT, member(body, "newAccount"));
+    }
+}
+
+/* Handles an order object (section 7.1.6), which three of the steps return. */
+static void on_order(struct acme_order *order, uint16_t status, const json_t *body)
+{
+    bool is_pending = member_is(body, "status", "pending");
+    bool is_ready = member_is(body, "status", "ready");
+    if (is_pending && order->step == ACME_NEW_ORDER) {
+        const json_t *first = json_array_get(json_object_get(body, "authorizations"), 0);
+        if (take_url(order, json_in_text(first), order->authorization_url)) {
+            go_to(order, ACME_AUTHORIZATION, order->authorization_url);
+        }
+    } else if (is_ready && !order->finalized) {
+        order->finalized = true;
+        order->polls = 0;
+        go_to(order, ACME_FINALIZE, member(body, "finalize"));
+    } else if (is_pending || is_ready || member_is(body, "status", "processing")) {
+        poll_at(order, ACME_ORDER, order->order_url);
+    } else if (member_is(body, "status", "valid")) {
+        go_to(order, ACME_CERTIFICATE, member(body, "certificate"));
+    } else if (member_is(body, "status", "invalid")) {
+        fail_problem(order, status, json_object_get(body, "error"));
+    } else {
+        fail_response(order, "has no known status");
+    }
+}
+
+static void on_authorization(struct acme_order *order, const json_t *body)
+{
+    const json_t *challenge = NULL;
+    JSON_IN_FOREACH (offered, json_object_get(body, "challenges")) {
+        challenge = member_is(offered, "type", "http-01") ? offered : challenge;
+    }
+    if (member_is(body, "status", "valid")) {
+        go_to(order, ACME_ORDER, order->order_url);
+    } else if (member_is(body, "status", "")) {
+        fail_response(order, "has no status");
+    } else if (!member_is(body, "status", "pending")) {
+        const char *detail = member(json_object_get(challenge, "error"), "detail");
+        fail(order, "acme_challenge_failed",
+             "validation failed; check that the host's DNS records lead to port 80 of the gateway: "
+             "%s",
+             detail[0] != '\0' ? detail : member(body, "status"));
+    } else if (challenge == NULL) {
+        fail(order, "acme_rejected",
+             "the CA offers no HTTP-01 challenge for this host; use flotilla certificate set");
+    } else if (order->challenged || !member_is(challenge, "status", "pending")) {
+        poll_at(order, ACME_AUTHORIZATION, order->authorization_url);
+    } else {
+        order->challenged = true;
+        order->waited_ms += CHALLENGE_DELAY_MS;
+        go_to(order, ACME_CHALLENGE, member(challenge, "url"));
+        order->delay_ms = order->step == ACME_CHALLENGE ? CHALLENGE_DELAY_MS : order->delay_ms;
+    }
+}
+
+static void on_certificate(struct acme_order *order, const struct acme_response *response)
+{
+    struct err_note note = {{0}};
+    const struct acme_validity *valid = &order->validity;
+    if (acme_key_check_chain(order->cfg.key, order->cfg.host, response->body, &order->chain,
+                             &order->validity, &note) != ERR_OK) {
+        fail(order, "acme_bad_certificate", "%s", note.text);
+    } else if (valid->not_after_ms <= max_u64(response->wall_ms, valid->not_before_ms) ||
+               valid->not_before_ms > response->wall_ms + CLOCK_SKEW_MS) {
+        fail(order, "acme_bad_certificate",
+             "the issued certificate has expired or is not valid yet; check the nodes' clocks");
+    } else {
+        order->step = ACME_ISSUED;
+    }
+}
+
+static void on_success(struct acme_order *order, const struct acme_response *response,
+                       const json_t *body)
+{
+    if (order->step == ACME_CERTIFICATE) {
+        on_certificate(order, response);
+    } else if (!json_is_object(body)) {
+        fail_response(order, "is not a JSON object");
+    } else if (order->step == ACME_DIRECTORY) {
+        on_directory(order, body);
+    } else if (order->step == ACME_ACCOUNT) {
+        if (take_url(order, response->location, order->session.account)) {
+            go_to(order, ACME_NEW_ORDER, order->session.new_order);
+        }
+    } else if (order->step == ACME_AUTHORIZATION) {
+        on_authorization(order, body);
+    } else if (order->step == ACME_CHALLENGE) {
+        poll_at(order, ACME_AUTHORIZATION, order->authorization_url);
+    } else if (order->step != ACME_NEW_ORDER ||
+               take_url(order, response->location, order->order_url)) {
+        on_order(order, response->status, body);
+    }
+}
+
+static bool needs_nonce(const struct acme_order *order)
+{
+    return order->step != ACME_DIRECTORY && order->nonce[0] == '\0';
+}
+
+void acme_order_respond(struct acme_order *order, const struct acme_response *response)
+{
+    CHECK(order->step < ACME_ISSUED);
+    struct err_note unused;
+    json_t *body = NULL;
+    bool was_for_nonce = needs_nonce(order);
+    if (bytes_to_cstr(response->nonce, order->nonce, sizeof(order->nonce)) != ERR_OK) {
+        order->nonce[0] = '\0';
+    }
+    if (response->body.len == 0 ||
+        json_in_parse(response->body, DEPTH_MAX, &body, &unused) != ERR_OK) {
+        body = NULL;
+    }
+    order->delay_ms = retry_after_ms(response);
+    if (response->status / 100 == 2 && !was_for_nonce) {
+        on_success(order, response, body);
+    } else if (response->status / 100 == 2 && needs_nonce(order)) {
+        fail_response(order, "cannot be requested, because the CA sent no nonce");
+    } else if (response->status / 100 == 2 || (member_is(body, "type", PROBLEM_PREFIX "badNonce") &&
+                                               ++order->bad_nonces <= BAD_NONCES_MAX)) {
+        order->delay_ms = 0; /* the step is sent with this response's nonce (section 6.5) */
+    } else {
+        fail_problem(order, response->status, body);
+    }
+    json_decref(body);
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+/* Appends the current step's payload, which is empty for the steps that only read. */
+static enum err write_payload(const struct acme_order *order, struct buf *to)
+{
+    char contact[ACME_URL_MAX];
+    struct json_out out;
+    json_out_init(&out, to, false);
+    if (order->step == ACME_ACCOUNT) { /* for a known key, the CA returns its account (7.3.1) */
+        json_out_object(&out);
+        json_out_field_bool(&out, "termsOfServiceAgreed", true);
+        if (order->cfg.email[0] != '\0') {
+            (void)snprintf(contact, sizeof(contact), "mailto:%s", order->cfg.email);
+            json_out_field_array(&out, "contact");
+            json_out_str(&out, contact);
+            json_out_array_end(&out);
+        }
+        json_out_object_end(&out);
+        return out.err;
+    }
+    if (order->step == ACME_NEW_ORDER) {
+        TRY(buf_printf(to, "{\"identifiers\":[{\"type\":\"dns\",\"value\":"));
+        json_out_str(&out, order->cfg.host);
+        TRY(out.err);
+        return buf_printf(to, "}]}");
+    }
+    if (order->step == ACME_FINALIZE) {
+        TRY(buf_printf(to, "{\"csr\":\""));
+        TRY(acme_key_request(order->cfg.key, order->cfg.host, to));
+        return buf_printf(to, "\"}");
+    }
+    return order->step == ACME_CHALLENGE ? buf_printf(to, "{}") : ERR_OK;
+}
+
+const char *acme_order_request(struct acme_order *order, struct buf *body)
+{
+    if (order->step < ACME_ISSUED && ++order->requests > ACME_REQUESTS_MAX) {
+        fail(order, "acme_timeout", "the CA did not finish the order within %d requests",
+             ACME_REQUESTS_MAX);
+    }
+    if (order->step >= ACME_ISSUED) {
+        return NULL;
+    }
+    if (order->step == ACME_DIRECTORY || needs_nonce(order)) {
+        return order->step == ACME_DIRECTORY ? order->cfg.directory : order->session.new_nonce;
+    }
+    struct buf payload;
+    buf_init(&payload, PAYLOAD_MAX);
+    enum err err = write_payload(order, &payload);
+    const struct acme_message message = {order->url, order->nonce, order->session.account,
+                                         buf_bytes(&payload)};
+    err = err == ERR_OK ? acme_key_sign(order->cfg.account_key, &message, body) : err;
+    buf_done(&payload);
+    if (err != ERR_OK) {
+        fail(order, "acme_internal", "cannot sign the %s request: %s", STEP_NAMES[order->step],
+             err_text(err));
+    }
+    return err == ERR_OK ? order->url : NULL;
+}
+
+void acme_order_init(struct acme_order *order, const struct acme_order_cfg *cfg,
+                     const struct acme_session *session)
+{
+    *order = (struct acme_order){.step = ACME_DIRECTORY, .cfg = *cfg};
+    buf_init(&order->chain, cfg->chain_max);
+    if (session->account[0] != '\0') {
+        order->session = *session;
+        go_to(order, ACME_NEW_ORDER, session->new_order);
+    }
+}
+
+void acme_order_done(struct acme_order *order)
+{
+    buf_done(&order->chain);
+}

@@ -1,0 +1,1 @@
+io_sources += files('acme_key.c', 'acme_order.c')

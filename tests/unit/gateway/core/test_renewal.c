@@ -1,0 +1,101 @@
+/* Tests the schedule of certificate orders (core/renewal). */
+#include "renewal/renewal.h"
+#include "test.h"
+
+#define HOUR  UINT64_C(3600000)
+#define DAY   (24 * HOUR)
+#define START (20000 * DAY)
+
+static struct certificate issued(clk_ms lifetime_ms, clk_ms wall_ms)
+{
+    struct certificate row = {
+        .chain = BYTES_LITERAL("pem"), .not_before_ms = START, .not_after_ms = START + lifetime_ms};
+    row.next_try_ms = renewal_time_ms(&row, (struct renewal_clocks){START, wall_ms});
+    return row;
+}
+
+static void only_names_that_a_ca_can_validate_are_ordered(void **state)
+{
+    (void)state;
+    static const char *const never[] = {"",        "10.0.0.1",  "*.shop.com",  "a_b.shop.com",
+                                        "-a.shop", "localhost", "a.localhost", "a-.shop.com"};
+    static const char *const private[] = {"web", "shop.internal", "shop.test", "a.home.arpa"};
+    for (size_t i = 0; i < COUNT_OF(never); i++) {
+        assert_false(renewal_can_issue(bytes_of_str(never[i]), false));
+    }
+    for (size_t i = 0; i < COUNT_OF(private); i++) {
+        assert_true(renewal_can_issue(bytes_of_str(private[i]), false));
+        assert_false(renewal_can_issue(bytes_of_str(private[i]), true));
+    }
+    assert_true(renewal_can_issue(BYTES_LITERAL("1.test.xn--p1ai"), true));
+}
+
+static void a_failing_host_is_tried_five_times_in_its_first_hour(void **state)
+{
+    (void)state;
+    uint32_t tries = 0;
+    for (clk_ms at = 0; at <= HOUR; at += renewal_backoff_ms(tries)) {
+        tries++;
+    }
+    assert_int_equal(tries, 5);
+    assert_int_equal(renewal_backoff_ms(UINT32_MAX), 6 * HOUR);
+}
+
+static void renewal_is_at_two_thirds_of_a_long_lifetime_and_half_of_a_short_one(void **state)
+{
+    (void)state;
+    assert_int_equal(issued(90 * DAY, START).next_try_ms, START + 60 * DAY);
+    assert_int_equal(issued(45 * DAY, START + HOUR).next_try_ms, START + 30 * DAY - HOUR);
+    assert_int_equal(issued(160 * HOUR, START).next_try_ms, START + 80 * HOUR);
+}
+
+static void a_wrong_wall_clock_causes_no_loop_and_no_late_renewal(void **state)
+{
+    (void)state;
+    assert_int_equal(issued(90 * DAY, START + 70 * DAY).next_try_ms, START + 10 * DAY);
+    assert_int_equal(issued(90 * DAY, START - 365 * DAY).next_try_ms, START + 60 * DAY);
+}
+
+static void an_unusable_certificate_is_replaced_at_once_but_with_backoff(void **state)
+{
+    (void)state;
+    struct certificate row = issued(90 * DAY, START);
+    assert_int_equal(renewal_due_ms(&row, true, START + DAY), START + 60 * DAY);
+    assert_int_equal(renewal_due_ms(&row, false, 0), 0);
+    row.failures = 1;
+    assert_int_equal(renewal_due_ms(&row, false, 0), row.next_try_ms);
+}
+
+static void new_settings_end_a_backoff_but_not_a_retry_after(void **state)
+{
+    (void)state;
+    struct certificate row = {.failures = 4, .next_try_ms = START + renewal_backoff_ms(4)};
+    assert_int_equal(renewal_due_ms(&row, false, START), row.next_try_ms);
+    assert_int_equal(renewal_due_ms(&row, false, START + 1), 0);
+    row.next_try_ms = START + DAY;
+    assert_int_equal(renewal_due_ms(&row, false, START + HOUR), START + DAY);
+}
+
+static void one_wrong_clock_removes_no_valid_certificate(void **state)
+{
+    (void)state;
+    const struct certificate row = issued(90 * DAY, START);
+    const clk_ms late = START + 1000 * DAY;
+    assert_true(renewal_removal_ms(&row, (struct renewal_clocks){START, late}) >= row.not_after_ms);
+    assert_true(renewal_removal_ms(&row, (struct renewal_clocks){late, START}) > late);
+    assert_true(renewal_removal_ms(&row, (struct renewal_clocks){late, late}) <= late);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_names_that_a_ca_can_validate_are_ordered),
+        cmocka_unit_test(a_failing_host_is_tried_five_times_in_its_first_hour),
+        cmocka_unit_test(renewal_is_at_two_thirds_of_a_long_lifetime_and_half_of_a_short_one),
+        cmocka_unit_test(a_wrong_wall_clock_causes_no_loop_and_no_late_renewal),
+        cmocka_unit_test(an_unusable_certificate_is_replaced_at_once_but_with_backoff),
+        cmocka_unit_test(new_settings_end_a_backoff_but_not_a_retry_after),
+        cmocka_unit_test(one_wrong_clock_removes_no_valid_certificate),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
