@@ -78,7 +78,7 @@ static bool read_item(const struct shape_field *field, struct reader *r,
     struct shape_item item = {.name = read_blob(r, reader_left(r))};
     uint64_t most = field->kind == SHAPE_MAP ? UINT16_MAX : most_of(field);
     bool ok = text_ok(item.name, field->form, most, field->fault);
-    if (field->kind == SHAPE_MAP && field->of == SHAPE_TEXT) {
+    if (field->kind == SHAPE_MAP && (field->of == SHAPE_TEXT || field->of == SHAPE_PART)) {
         item.text = read_blob(r, reader_left(r));
         ok = ok && text_ok(item.text, SHAPE_AS_IS, most_of(field), field->text_fault);
     } else if (field->kind == SHAPE_MAP) {

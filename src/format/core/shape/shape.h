@@ -9,6 +9,7 @@
  *   {number u8 | length u16 | value} ...
  *   TEXT: its bytes | numbers, FLAG, TIME (in ms), CHOICE, SET: varint | TEXTS: blobs
  *   MAP: {name blob | text blob, or varint} ... | PART: the fields of the nested struct
+ * In a MAP of PARTs each text is a row of the field's `part`, which the owner loads and validates.
  * Loading a row leaves the fields that it does not set unchanged, so one row can be loaded over
  * another. */
 #ifndef SHAPE_SHAPE_H
@@ -75,7 +76,7 @@ struct shape_field {
     const char *renamed;
     uint8_t number; /* field number in stored rows; ascending in the table and never reused */
     uint8_t kind;   /* enum shape_kind */
-    uint8_t of;     /* for a MAP, the kind of its values: TEXT, COUNT or SHARE */
+    uint8_t of;     /* for a MAP, the kind of its values: TEXT, COUNT, SHARE or PART */
     uint8_t form;   /* enum shape_case, applied to strings or to the keys of a MAP */
     /* minimum cluster feature level at which a row may have this field; 0 for any level */
     uint8_t level;

@@ -22,7 +22,7 @@ static void store_items(const struct shape_field *field, const struct shape_list
 {
     for (uint32_t i = 0; i < list->count; i++) {
         write_blob(w, list->at[i].name);
-        if (field->kind == SHAPE_MAP && field->of == SHAPE_TEXT) {
+        if (field->kind == SHAPE_MAP && (field->of == SHAPE_TEXT || field->of == SHAPE_PART)) {
             write_blob(w, list->at[i].text);
         } else if (field->kind == SHAPE_MAP) {
             write_varint(w, list->at[i].number);

@@ -220,6 +220,10 @@ static void show_map(const struct shape_field *field, struct reader *r, struct j
         json_out_key_bytes(out, read_blob(r, reader_left(r)));
         if (field->of == SHAPE_TEXT) {
             json_out_bytes(out, read_blob(r, reader_left(r)));
+        } else if (field->of == SHAPE_PART) {
+            json_out_object(out);
+            shape_show(field->part, read_blob(r, reader_left(r)), out);
+            json_out_object_end(out);
         } else {
             shape_show_number(field, field->of, read_varint(r), out);
         }

@@ -322,12 +322,28 @@ static enum err put_lone_name(const struct shape_field *field, const struct doc 
     return err == ERR_OK ? w.err : err;
 }
 
+/* Appends the row of a nested object as a blob. */
+static enum err put_part_blob(const struct shape_field *field, const struct doc *node,
+                              struct buf *to, struct err_note *note)
+{
+    struct buf row;
+    struct writer w = writer_of(to);
+    buf_init(&row, SHAPE_BYTES_MAX);
+    w.err = doc_row(field->part, node, NULL, &row, note);
+    write_blob(&w, buf_bytes(&row));
+    buf_done(&row);
+    return w.err;
+}
+
 static enum err put_pair(const struct shape_field *field, const struct doc *value, struct buf *to,
                          struct err_note *note)
 {
     enum err err = put_blob(value->name, field->form, field->fault, 0, to, note);
     if (err != ERR_OK) {
         return err;
+    }
+    if (field->of == SHAPE_PART) {
+        return put_part_blob(field, value, to, note);
     }
     struct doc text = *value; /* "Origin: null" is a header */
     text.text = value->null.len > 0 ? value->null : value->text;

@@ -4,7 +4,9 @@
  * they never change their meaning. */
 #include "policy/policy.h"
 
+#include "auth_policy/auth_set.h"
 #include "map/map.h"
+#include "route/route.h"
 #include "text/text.h"
 
 enum {
@@ -12,8 +14,6 @@ enum {
     HOST_MAX = 254,    /* with its zero; RFC 1035 section 2.3.4 */
     HOST_WAS_MAX = 46, /* at level 1: of a numeric address */
 };
-
-const char *const POLICY_BUFFER_NAMES[] = {"auto", "always", "never", NULL};
 
 static const char *name_fault(struct bytes name)
 {
@@ -188,10 +188,13 @@ static const struct shape_field FIELDS[] = {
      .at = offsetof(struct policy, body_rate)},
     {.name = "tls", .number = 22, .level = 2, .kind = SHAPE_PART, .part = &TLS,
      .at = offsetof(struct policy, tls), .given = offsetof(struct policy, tls.given)},
+    {.name = "auth", .number = 29, .level = 3, .kind = SHAPE_MAP, .of = SHAPE_PART,
+     .part = &AUTH_POLICY_SHAPE, .items = AUTH_POLICIES_MAX, .form = SHAPE_LOWER,
+     .fault = route_id_fault, .at = offsetof(struct policy, auth)},
     {.name = "protocol", .number = 37, .level = 3, .kind = SHAPE_CHOICE, .names = PROTOCOL_NAMES,
      .at = offsetof(struct policy, protocol)},
     {.name = "buffer", .number = 42, .level = 3, .kind = SHAPE_CHOICE,
-     .names = POLICY_BUFFER_NAMES, .at = offsetof(struct policy, buffer)},
+     .names = ROUTE_BUFFER_NAMES, .at = offsetof(struct policy, buffer)},
 };
 
 /* clang-format on */
@@ -220,6 +223,10 @@ enum err policy_load(struct bytes fields, struct arena *arena, struct policy *po
     loaded.try_timeout = 0; /* no row has these two values, so they show what this row sets */
     loaded.retry.max = UINT32_MAX;
     enum err err = shape_load(&POLICY_SHAPE, fields, arena, &loaded);
+    if (err == ERR_OK && loaded.auth.at != policy->auth.at) {
+        struct auth_set checked;
+        TRY(auth_set_build(&loaded.auth, arena, &checked, ret_reason));
+    }
     loaded.retries_timeouts |= loaded.try_timeout != 0 || loaded.retry.max != UINT32_MAX;
     loaded.try_timeout = loaded.try_timeout != 0 ? loaded.try_timeout : policy->try_timeout;
     loaded.retry.max = loaded.retry.max != UINT32_MAX ? loaded.retry.max : policy->retry.max;

@@ -50,8 +50,6 @@ enum policy_buffer {
     POLICY_BUFFER_NEVER
 };
 
-extern const char *const POLICY_BUFFER_NAMES[];
-
 struct policy {
     struct balance_cfg balance;
     struct breaker_cfg breaker;
@@ -76,6 +74,8 @@ struct policy {
     /* Fixed addresses such as "10.0.0.7:8080", used instead of the registry's instances. */
     struct shape_list at;
     struct tls_cfg tls;
+    /* Authentication policies (auth_policy.h) by name; used only in the policy for all services. */
+    struct shape_list auth;
     uint8_t buffer; /* enum policy_buffer */
     /* An attempt that times out may be retried. The instance may still be working on the request,
      * so this is true only if `try_timeout` or `retries.max` is set explicitly. */

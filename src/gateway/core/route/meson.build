@@ -1,1 +1,1 @@
-core_sources += files('route.c', 'route_path.c', 'route_shape.c')
+core_sources += files('route.c', 'route_network.c', 'route_path.c', 'route_shape.c')

@@ -98,6 +98,10 @@ static const char *fault_of(const struct route *route)
     if ((route->rate.by == LIMIT_BY_HEADER) != (route->rate.header.len > 0)) {
         return "\"header\" is required for a rate limit by header, and is not allowed otherwise";
     }
+    /* This rule also keeps the choice out of clusters whose level does not have "auth". */
+    if (route->rate.by == LIMIT_BY_SUBJECT && route->auth.len == 0) {
+        return "a rate limit by subject requires \"auth\"";
+    }
     if (fallback->given && (fallback->service.len > 0) == (fallback->status > 0)) {
         return "a fallback must have either a service or a status, but not both";
     }

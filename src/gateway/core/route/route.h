@@ -40,6 +40,8 @@ enum {
 /* NULL-terminated list of method names ("GET", "HEAD", ...): the methods of RFC 9110 section 9.3,
  * and PATCH. */
 extern const char *const ROUTE_METHOD_NAMES[];
+/* NULL-terminated list of the names of enum policy_buffer, which routes and policies share. */
+extern const char *const ROUTE_BUFFER_NAMES[];
 
 /* How to change a request's path. At most one field is set. */
 struct route_path {
@@ -122,6 +124,10 @@ struct route {
      * service. */
     struct bytes breaker;
     struct route_redirect redirect;
+
+    /* Access control. */
+    struct bytes auth;       /* name of the authentication policy; empty for none */
+    struct shape_list allow; /* networks that clients must be in; empty allows every address */
 
     /* Modification and mirroring of requests and responses. */
     struct route_rewrite rewrite;

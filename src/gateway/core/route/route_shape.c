@@ -2,11 +2,13 @@
  *
  * Place: core; see route.h. The names are those of files and answers, the numbers those of rows:
  * they never change their meaning. */
-#include "policy/policy.h"
+#include "route/route_network.h"
 #include "route/route_priv.h"
 
 const char *const ROUTE_METHOD_NAMES[] = {"GET",     "HEAD",    "POST",  "PUT",   "DELETE",
                                           "CONNECT", "OPTIONS", "TRACE", "PATCH", NULL};
+
+const char *const ROUTE_BUFFER_NAMES[] = {"auto", "always", "never", NULL};
 
 static const char *const SCHEME_NAMES[] = {"same", "http", "https", NULL};
 
@@ -263,8 +265,12 @@ static const struct shape_field FIELDS[] = {
      .at = offsetof(struct route, idle_timeout)},
     {.name = "tunnel_timeout", .number = 21, .level = 2, .kind = SHAPE_TIME, .least = 1,
      .at = offsetof(struct route, tunnel_timeout)},
+    {.name = "auth", .number = 28, .level = 3, .kind = SHAPE_TEXT, .form = SHAPE_LOWER,
+     .fault = route_id_fault, .at = offsetof(struct route, auth)},
+    {.name = "allow", .number = 29, .level = 3, .kind = SHAPE_TEXTS, .items = ROUTE_NETWORKS_MAX,
+     .fault = route_network_fault, .at = offsetof(struct route, allow)},
     {.name = "buffer", .number = 36, .level = 3, .kind = SHAPE_CHOICE,
-     .names = POLICY_BUFFER_NAMES, .at = offsetof(struct route, buffer)},
+     .names = ROUTE_BUFFER_NAMES, .at = offsetof(struct route, buffer)},
 };
 
 /* clang-format on */

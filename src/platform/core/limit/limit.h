@@ -79,10 +79,11 @@ void bulkhead_give_up(struct bulkhead *bulkhead, struct bulkhead_wait *wait);
 enum limit_by {
     LIMIT_BY_CLIENT, /* the client's address */
     LIMIT_BY_HEADER, /* a header's value; requests without it share one limit */
-    LIMIT_BY_ROUTE   /* all requests of the route together */
+    LIMIT_BY_ROUTE,  /* all requests of the route together */
+    LIMIT_BY_SUBJECT /* the authenticated client */
 };
 
-/* The names of the enum limit_by values ("client", "header", "route"), terminated by NULL. */
+/* The names of the enum limit_by values, such as "client", terminated by NULL. */
 extern const char *const LIMIT_BY_NAMES[];
 
 /* The configurable rate limit of a route. */

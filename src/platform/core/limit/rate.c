@@ -15,7 +15,7 @@ enum {
     PARTS_MAX = 256  /* of a rate: no edge has less */
 };
 
-const char *const LIMIT_BY_NAMES[] = {"client", "header", "route", NULL};
+const char *const LIMIT_BY_NAMES[] = {"client", "header", "route", "subject", NULL};
 
 /* --- places --- */
 

@@ -1,0 +1,46 @@
+/* Compiles all authentication policies of a configuration for the proxy's data path.
+ *
+ * A set is part of a traffic table. It is immutable once its secrets have been opened. */
+#ifndef AUTH_POLICY_AUTH_SET_H
+#define AUTH_POLICY_AUTH_SET_H
+
+#include "auth_policy/auth_policy.h"
+
+struct auth_set {
+    struct auth_policy *policies;
+    uint32_t count;
+    /* The headers that only the gateway may set: the built-in ones, then those of the policies. */
+    struct bytes *reserved;
+    uint32_t reserved_count;
+    uint64_t reserved_lengths;   /* bit (n % 64) is set if one of these names has n bytes */
+    struct auth_opened *secrets; /* private: the decrypted values */
+};
+
+/* Builds a set in `arena` from policy names and their rows. Returns ERR_BAD_INPUT with a static
+ * message in `*ret_reason`, or ERR_FULL if the arena is full. */
+ERR_CHECKED enum err auth_set_build(const struct shape_list *rows, struct arena *arena,
+                                    struct auth_set *ret_set, const char **ret_reason);
+/* Returns the policy called `name`, or NULL. */
+const struct auth_policy *auth_set_find(const struct auth_set *set, struct bytes name);
+
+/* Returns the value of the secret that `reference` names, or an empty slice if the secret cannot be
+ * read. The value must stay valid until the next call. */
+typedef struct bytes auth_open_fn(void *context, const struct auth_policy *policy,
+                                  struct bytes reference);
+/* Copies the secrets that the policies refer to into the set's arena, without a final line break.
+ * An API key or a password whose secret is unreadable becomes empty, and matches nothing. */
+void auth_set_open(struct auth_set *set, struct arena *arena, auth_open_fn *open, void *context);
+/* Overwrites the copied secrets. Call it before the arena is freed. */
+void auth_set_wipe(struct auth_set *set);
+
+/* The slow path of auth_set_reserves. */
+bool auth_set_lists(const struct auth_set *set, struct bytes name);
+
+/* True if a client must not send the header `name`. Case is ignored, and every punctuation mark
+ * matches a hyphen, because CGI and PHP give such names the same variable. */
+static inline bool auth_set_reserves(const struct auth_set *set, struct bytes name)
+{
+    return (set->reserved_lengths >> (name.len % 64) & 1) != 0 && auth_set_lists(set, name);
+}
+
+#endif

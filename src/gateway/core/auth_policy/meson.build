@@ -1,0 +1,1 @@
+core_sources += files('auth_policy.c', 'auth_set.c')
