@@ -37,9 +37,10 @@ struct fleet_reader {
     struct table_txn *txn;
 };
 
-/* Reads the timeouts of a release from its manifest, and returns its rollout.sticky. */
+/* Reads the timeouts of a release from its manifest, and returns its rollout.sticky. Sets
+ * `*is_static` if the release is a static site. */
 static bool read_release_settings(struct table_txn *txn, struct bytes name, uint32_t number,
-                                  struct gateway_timeouts *ret_timeouts)
+                                  struct gateway_timeouts *ret_timeouts, bool *is_static)
 {
     struct fleet_row row;
     struct arena arena;
@@ -54,6 +55,7 @@ static bool read_release_settings(struct table_txn *txn, struct bytes name, uint
         *ret_timeouts = (struct gateway_timeouts){m.gateway.timeout, m.gateway.try_timeout,
                                                   m.gateway.idle_timeout, m.gateway.tunnel_timeout,
                                                   m.gateway.body_timeout};
+        *is_static = *is_static || m.site.given;
     }
     arena_done(&arena);
     return is_loaded && m.rollout.sticky;
@@ -71,10 +73,11 @@ static enum err take_deployment(void *context, const struct fleet_row *row)
                                             .hold = CLK_MS(of->hold_ms)};
     struct gateway_timeouts *timeouts = deployment.timeouts;
     (void)read_release_settings(reader->txn, row->name,
-                                of->stable != 0 ? of->stable : of->candidate, &timeouts[0]);
+                                of->stable != 0 ? of->stable : of->candidate, &timeouts[0],
+                                &deployment.is_static);
     timeouts[1] = timeouts[0];
-    deployment.is_sticky =
-        read_release_settings(reader->txn, row->name, of->candidate, &timeouts[1]);
+    deployment.is_sticky = read_release_settings(reader->txn, row->name, of->candidate,
+                                                 &timeouts[1], &deployment.is_static);
     deployment.has_timeouts = memcmp(timeouts, unset, sizeof(unset)) != 0;
     gateway_edge_set_deployment(reader->fleet->follower->proxy, row->name, &deployment);
     return ERR_OK;

@@ -18,6 +18,7 @@
  *   scale: 3, restart: never            {min: 3}, {when: never}
  *   health: /ready, test: make check    {ready: {get: /ready}}, {gate: make check}
  *   steps: none, watch: off             [], 0s
+ *   static: true                        {spa: false}
  *   env: [A=1, B=2]                     {A: 1, B: 2}
  *
  * A feature that is switched off entirely is removed from the tree. Otherwise "mirror: off" would
@@ -555,7 +556,8 @@ static void write_redirect(struct writing *w, struct doc *value)
 
 static bool is_left_out(const struct doc *value)
 {
-    static const char *const names[] = {"cors", "fallback", "mirror", "rate", "redirect", "sticky"};
+    static const char *const names[] = {"cors",     "fallback", "mirror", "rate",
+                                        "redirect", "sticky",   "static"};
     for (size_t i = 0; i < COUNT_OF(names); i++) {
         if (value->name != NULL && text_same_name(value->name->text, bytes_of_str(names[i]))) {
             return is_text(value) &&
@@ -679,6 +681,15 @@ static void write_build(struct writing *w, struct doc *value)
     }
 }
 
+static void write_static(struct writing *w, struct doc *value)
+{
+    bool on = false;
+    if (is_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
+        begin_list(value, DOC_MAP);
+        add_named(w, value, "spa", BYTES_LITERAL("false"));
+    }
+}
+
 static void write_scale(struct writing *w, struct doc *value)
 {
     if (is_text(value)) {
@@ -707,6 +718,7 @@ enum err doc_written_manifest(struct doc *file, struct arena *tree)
         {"ports", split_all},     {"tags", split_all},        {"ignore", split_all},
         {"health", write_health}, {"restart", write_restart}, {"test", write_test},
         {"scale", write_scale},   {"rollout", write_rollout}, {"build", write_build},
+        {"static", write_static},
     };
     return write_all(file, tree, ways, COUNT_OF(ways));
 }

@@ -361,6 +361,16 @@ static enum breaker_result result_of(const struct breaker_cfg *cfg, uint16_t sta
                                                     : BREAKER_OK;
 }
 
+/* During a rollout, a static site's page may need a file that only one release has (ADR 0079). */
+static bool turns_to_other_release(struct gw_exchange *ex)
+{
+    if (ex->other_release != 0 || !can_repeat(ex, false)) {
+        return false;
+    }
+    ex->other_release = gw_deployed_other_release(ex);
+    return ex->other_release != 0;
+}
+
 bool gw_exchange_judge(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
 {
     const struct policy *policy = policy_of(ex);
@@ -380,6 +390,10 @@ bool gw_exchange_judge(struct gw_exchange *ex, const struct http1_head *head, co
         balance_note_failure(load, took, now);
     } else {
         balance_note(load, took, now);
+    }
+    if (status == 404 && turns_to_other_release(ex)) {
+        ex->retries_max++; /* this attempt does not count against the limit of retries */
+        return true;
     }
     if (gone && may_repeat(ex, false)) {
         if (take_retry(ex)) {

@@ -109,6 +109,8 @@ struct gw_exchange {
     /* For a page load during a rollout, the browser's cookie. Its `affinity` is GW_AFFINITY_NONE if
      * the cookie is new. */
     struct gw_release_cookie page;
+    /* The release to ask because another release of a static site has responded with 404; or 0. */
+    uint32_t other_release;
     struct breaker_pass service_pass;
     struct breaker_pass endpoint_pass;
     struct bulkhead_wait wait;

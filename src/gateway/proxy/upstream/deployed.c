@@ -225,6 +225,20 @@ bool gw_deployed_is_on_trial(const struct gw_exchange *ex)
     return false;
 }
 
+uint32_t gw_deployed_other_release(const struct gw_exchange *ex)
+{
+    const struct gw_service *service = ex->service;
+    uint32_t newest = 0;
+    for (size_t i = 0; service->deployed.says.is_static && i < service->count; i++) {
+        const struct gw_endpoint *endpoint = endpoint_at(service, i);
+        if (endpoint->counts_up && !endpoint->counts_ejected &&
+            endpoint->release != ex->endpoint->release && endpoint->release > newest) {
+            newest = endpoint->release;
+        }
+    }
+    return newest;
+}
+
 /* ---- timeouts -------------------------------------------------------------------------------- */
 
 static void take_longer(clk_ns *timeout, clk_ns stable, clk_ns candidate)

@@ -53,6 +53,9 @@ struct gw_side gw_deployed_turn(const struct gw_exchange *ex);
 uint32_t gw_deployed_browser_share(const struct gw_service *service);
 /* Returns the bucket, 0 to 999, for a new browser. Consecutive buckets are spread evenly. */
 uint16_t gw_deployed_next_bucket(struct gw_service *service);
+/* Returns the newest release with a healthy instance, other than that of the current attempt.
+ * Returns 0 if there is none, or if the service is not a static site. */
+uint32_t gw_deployed_other_release(const struct gw_exchange *ex);
 /* Replaces the exchange's timeouts with those that its service's releases set. */
 void gw_deployed_set_timeouts(struct gw_exchange *ex);
 /* Returns whether the attempt went to the candidate release while another release has a healthy

@@ -527,6 +527,21 @@ bool gw_endpoint_has_next_address(const struct gw_exchange *ex)
     return find_next_address(ex) != NULL;
 }
 
+/* Returns an instance of the release that may have a missing file, regardless of its share. */
+static struct gw_endpoint *find_of_other_release(const struct gw_exchange *ex)
+{
+    const struct gw_service *service = ex->service;
+    const struct choice choice = {.service = service, .excluded = ex->endpoint};
+    const size_t start = ex->endpoint != NULL ? ex->endpoint->at : 0;
+    for (size_t i = 0; i < service->count; i++) {
+        struct balance_node *node = service->endpoints[(start + i) % service->count];
+        if (endpoint_of(node)->release == ex->other_release && may_get(&choice, node)) {
+            return endpoint_of(node);
+        }
+    }
+    return NULL;
+}
+
 static struct gw_endpoint *find_endpoint(struct gw_exchange *ex)
 {
     struct gw_service *service = ex->service;
@@ -560,7 +575,8 @@ enum gateway_reason gw_endpoint_choose(struct gw_exchange *ex)
     if (endpoint != NULL) {
         ex->detours++;
     } else {
-        endpoint = find_endpoint(ex);
+        endpoint = ex->other_release != 0 ? find_of_other_release(ex) : NULL;
+        endpoint = endpoint != NULL ? endpoint : find_endpoint(ex);
     }
     if (endpoint == NULL) {
         return service->up == 0                  ? GATEWAY_REASON_NO_ENDPOINT
