@@ -424,6 +424,13 @@
     X(LOG_ROUTE_REFUSED, "route_refused", ERROR,                                                   \
       "This version rejects a stored route or the stored options of a service. The rest of the "   \
       "configuration is in effect.")                                                               \
+    X(LOG_TCP_PORT, "tcp_port", INFO, "The gateway has opened or closed a service's TCP port.")    \
+    X(LOG_TCP_PORT_FAILED, "tcp_port_failed", WARN,                                                \
+      "The gateway cannot open a service's TCP port. If `--gateway-tcp` allows the port, the "     \
+      "gateway tries again every second.")                                                         \
+    X(LOG_AUTH_UNAVAILABLE, "auth_unavailable", WARN,                                              \
+      "An authentication policy cannot fetch its issuer's keys or read one of its secrets. Keys "  \
+      "that were fetched earlier stay in use.")                                                    \
     X(LOG_ACCESS_LOG_FAILED, "access_log_failed", WARN,                                            \
       "The gateway's access log could not be reopened. Entries are still written to the old "      \
       "file.")                                                                                     \
