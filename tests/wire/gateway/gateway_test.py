@@ -57,7 +57,7 @@ def curl_is_told_to_continue_and_sends_everything():
             check(text == b"ok" and b"HTTP/1.1 100 Continue" in said, said)
             (request,), _ = origin.take()
             head, content = request.split(b"\r\n\r\n", 1)
-            check(b"\r\nExpect: 100-continue" in head, head)
+            check((b"\r\nExpect: 100-continue" in head) != bool(extra), head)  # the gateway itself asks for a body that it buffers
             check(extra or content == body, "the body has changed")
 
 

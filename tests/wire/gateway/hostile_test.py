@@ -90,7 +90,7 @@ def run_corpus(check_one, classes):
         origin = Origin()
         gateway.serve("web", origin.port)
         # A breaker would soon leave such a service alone.
-        gateway.configure("{services: {web: {breaker: {off: true}}}, routes: [{match: /known, redirect: {host: here}}]}")
+        gateway.configure("{services: {web: {breaker: {off: true}, buffer: never}}, routes: [{match: /known, redirect: {host: here}}]}")
         rig.wait_until("the file holds", lambda: rig.ask(gateway.port, "GET", "/known").status == 302)
         origin.take()
         count = 0

@@ -416,6 +416,7 @@ static void malformed_trailers_are_refused(void **state)
 {
     (void)state;
     rig_open(1);
+    rig_traffic("routes: [{match: /*, to: web, buffer: never}]");
     struct peer *client = rig_client();
     peer_say(client, "POST /x HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
                      "0\r\nA: b\r\n folded\r\n\r\nGET /smuggled HTTP/1.1\r\nHost: h\r\n\r\n");

@@ -346,8 +346,7 @@ static void bodies_over_the_routes_limit_are_refused(void **state)
                  "6\r\nabcdef\r\n5\r\nabcde\r\n0\r\n\r\n");
     peer_wait(client, "HTTP/1.1 413 ");
     peer_wait_end(client);
-    peer_wait_end(conn);
-    assert_false(peer_has(conn, "\r\n0\r\n"));
+    assert_false(peer_has(conn, "abcdef"));
     rig_close();
 }
 
@@ -541,7 +540,7 @@ static void a_mirror_gets_what_the_instance_got(void **state)
     struct peer *client =
         ask("POST /api/x?q HTTP/1.1\r\nHost: h\r\nX-A: b\r\nTransfer-Encoding: chunked\r\n\r\n"
             "3\r\nabc\r\n3;x\r\ndef\r\n0\r\n\r\n");
-    peer_say(origin_request(0, 0, "\r\n0\r\n\r\n"), OK_ANSWER);
+    peer_say(origin_request(0, 0, "\r\n\r\nabcdef"), OK_ANSWER);
     peer_wait(client, "ok");
     struct peer *copy = origin_request(2, 0, "\r\n\r\nabcdef");
     assert_ptr_equal(strstr(copy->text, "POST /x?q HTTP/1.1\r\nHost: h\r\n"), copy->text);

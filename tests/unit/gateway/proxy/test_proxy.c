@@ -82,6 +82,7 @@ static void messages_may_come_byte_by_byte(void **state)
     static const char answer[] = "HTTP/1.1 200 OK\r\nDate: D\r\nTransfer-Encoding: chunked\r\n\r\n"
                                  "2\r\nxy\r\n1\r\nz\r\n0\r\n\r\n";
     rig_open(1);
+    rig_traffic("routes: [{match: /*, to: web, buffer: never}]");
     struct peer *client = rig_client();
     for (size_t i = 0; request[i] != '\0'; i++) {
         peer_send(client, request + i, 1);
@@ -261,7 +262,9 @@ static void an_http_1_0_client_may_keep_its_connection(void **state)
 static void a_client_that_waits_for_100_waits_for_the_instances_word(void **state)
 {
     (void)state;
-    rig_open(1);
+    struct gateway_limits limits = GATEWAY_LIMITS_DEFAULT;
+    limits.continue_timeout = CLK_S(3600);
+    rig_open_with(&limits, 1);
     struct peer *client = rig_client();
     peer_say(client, ASKS_TO_GO_ON);
     struct peer *conn = origin_request(0, 0, "\r\n\r\n");
@@ -327,7 +330,9 @@ static void who_waits_for_100_costs_nothing(void **state)
 static void an_instance_that_says_nothing_is_to_blame_not_who_waits_for_100(void **state)
 {
     (void)state;
-    rig_open(1);
+    struct gateway_limits limits = GATEWAY_LIMITS_DEFAULT;
+    limits.continue_timeout = CLK_S(3600);
+    rig_open_with(&limits, 1);
     rig_traffic("defaults: {timeout: 500ms}\nroutes: [{match: /*, to: web}]\n");
     struct peer *client = rig_client();
     peer_say(client, ASKS_TO_GO_ON);

@@ -315,6 +315,7 @@ static void a_malformed_body_is_cut_off_on_both_sides(void **state)
     };
 
     rig_open(1);
+    rig_traffic("routes: [{match: /*, to: web, buffer: never}]");
     for (size_t i = 0; i < sizeof(corpus) / sizeof(corpus[0]); i++) {
         struct peer *client = rig_client();
         peer_say(client,
