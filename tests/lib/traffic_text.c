@@ -2,6 +2,7 @@
 #include "traffic_text.h"
 
 #include "gateway_file/doc_traffic.h"
+#include "level/level.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -34,7 +35,7 @@ enum err traffic_text_apply(struct table_txn *txn, uint64_t index, const char *t
     buf_init(&body, BODY_MAX);
     buf_init(&record, BODY_MAX);
     traffic_plan_init(&plan);
-    enum err err = doc_traffic(bytes_of_str(text), 2, &plan, note);
+    enum err err = doc_traffic(bytes_of_str(text), LEVEL_NEWEST, &plan, note);
     if (err == ERR_OK) {
         err = traffic_change_begin(0, BYTES_LITERAL("a text"), &body);
     }
