@@ -229,6 +229,10 @@ static enum err encode_listing(const struct supervised *it, struct buf *to)
                                            text_u64(it->ports[i + 1].number, number)};
         err = registry_pair_add(&instance.meta, &port, &meta);
     }
+    if (err == ERR_OK && it->manifest.protocol != MANIFEST_HTTP1) {
+        const struct registry_pair protocol = {DEPLOYMENT_META_PROTOCOL, BYTES_LITERAL("h2")};
+        err = registry_pair_add(&instance.meta, &protocol, &meta);
+    }
     if (err == ERR_OK && it->memo.mapped_count > 0) {
         char text[NETWORK_PORTS_TEXT_MAX];
         const struct registry_pair ports = {BYTES_LITERAL(NETWORK_META_PORTS),

@@ -145,6 +145,9 @@ static const struct cli_names NAMES[] = {
 #define NEXT_UPSTREAM_CLOSED INSTANCE
 #define NEXT_UPSTREAM_BAD_RESPONSE INSTANCE
 #define NEXT_RESPONSE_TIMEOUT "find the slow instances with flotilla top; flotilla gateway prints the timeouts"
+#define NEXT_DEADLINE_EXCEEDED "find the slow instances with flotilla top, or raise the client's deadline"
+#define NEXT_UPSTREAM_CANCELLED INSTANCE
+#define NEXT_GRPC_NEEDS_H2 "add protocol: h2 to the service file, or to the service in the gateway file"
 #define NEXT_OVERLOAD "retry, possibly on another node; flotilla top shows the load"
 #define NEXT_HEADER_TIMEOUT THE_CLIENT
 #define NEXT_BODY_TIMEOUT THE_CLIENT

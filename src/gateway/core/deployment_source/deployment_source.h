@@ -12,6 +12,9 @@ struct node_edge;
 
 /* The metadata key under which an instance's registry entry holds its release number. */
 #define DEPLOYMENT_META_RELEASE BYTES_LITERAL("flotilla-release")
+/* The metadata key that is present, with the value "h2", if an instance speaks HTTP/2. It belongs
+ * to the instance, so a rollout can change the protocol. */
+#define DEPLOYMENT_META_PROTOCOL BYTES_LITERAL("flotilla-protocol")
 
 /* One edge thread's proxy, as the gateway presents it to the source. */
 struct deployment_follower {

@@ -68,7 +68,8 @@ static const char *address_was_fault(struct bytes address)
     return fault == NULL && text_host_of(address).len >= HOST_WAS_MAX ? "too long" : fault;
 }
 
-static const char *const PROTOCOL_NAMES[] = {"http1", "h2", NULL};
+/* "grpc" is an alias of "h2". */
+static const char *const PROTOCOL_NAMES[] = {"http1", "h2", "grpc", NULL};
 
 /* clang-format off */
 static const struct shape_field HASH_FIELDS[] = {
@@ -228,6 +229,8 @@ enum err policy_load(struct bytes fields, struct arena *arena, struct policy *po
         TRY(auth_set_build(&loaded.auth, arena, &checked, ret_reason));
     }
     loaded.retries_timeouts |= loaded.try_timeout != 0 || loaded.retry.max != UINT32_MAX;
+    loaded.has_try_timeout |= loaded.try_timeout != 0;
+    loaded.protocol = loaded.protocol != POLICY_HTTP1 ? POLICY_H2 : POLICY_HTTP1;
     loaded.try_timeout = loaded.try_timeout != 0 ? loaded.try_timeout : policy->try_timeout;
     loaded.retry.max = loaded.retry.max != UINT32_MAX ? loaded.retry.max : policy->retry.max;
     bool named =

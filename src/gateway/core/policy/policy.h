@@ -80,7 +80,8 @@ struct policy {
     /* An attempt that times out may be retried. The instance may still be working on the request,
      * so this is true only if `try_timeout` or `retries.max` is set explicitly. */
     bool retries_timeouts;
-    uint8_t protocol; /* enum policy_protocol */
+    bool has_try_timeout; /* `try_timeout` is set explicitly */
+    uint8_t protocol;     /* enum policy_protocol */
 };
 
 extern const struct shape POLICY_SHAPE;

@@ -138,6 +138,10 @@ static void put_what(struct gateway_edge *edge, struct pen *pen, const struct gw
     put_text(edge, pen, ex->path, LOGGED_PATH_MAX);
     PEN_PUT(pen, "\",\"status\":");
     put_number(pen, ex->status);
+    if (ex->has_grpc_status) {
+        PEN_PUT(pen, ",\"grpc_status\":");
+        put_number(pen, ex->grpc_status);
+    }
     PEN_PUT(pen, ",\"reason\":\"");
     pen_put(pen, bytes_of_str(ex->reason != NULL ? ex->reason : ""));
 }
@@ -194,7 +198,7 @@ static struct gw_page *page_of(struct gateway_edge *edge)
 /* Failures always are; of the others the share that the service's policy says. */
 static bool is_logged(const struct gw_exchange *ex)
 {
-    bool failed = ex->reason != NULL || ex->status >= 500;
+    bool failed = ex->reason != NULL || gw_exchange_outcome(ex) >= 500;
     uint32_t share = ex->traffic != NULL ? ex->traffic->policy.logged : 1000;
     return failed || share == 1000 || rnd_below(loop_rnd(ex->edge->loop), 1000) < share;
 }

@@ -30,32 +30,6 @@ bool gw_http2_begins(struct bytes data)
     return bytes_has_prefix(data, BYTES_LITERAL("PRI * HTTP/2.0\r\n"));
 }
 
-/* --- memory --- */
-
-static void *give(size_t size, void *self)
-{
-    (void)self;
-    return mem_alloc(size > 0 ? size : 1);
-}
-
-static void *give_many(size_t count, size_t size, void *self)
-{
-    (void)self;
-    return mem_alloc_array(count, size);
-}
-
-static void *give_other(void *old, size_t size, void *self)
-{
-    (void)self;
-    return mem_resize(old, size > 0 ? size : 1);
-}
-
-static void take(void *memory, void *self)
-{
-    (void)self;
-    mem_free(memory);
-}
-
 /* ---- nghttp2 frame callbacks ----------------------------------------------------------------- */
 
 static struct gw_stream *find(nghttp2_session *session, int32_t id)
@@ -168,24 +142,14 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, v
 static nghttp2_session *open_session(struct gw_http2 *http2)
 {
     nghttp2_session_callbacks *callbacks = NULL;
-    nghttp2_option *option = NULL;
-    nghttp2_session *session = NULL;
-    nghttp2_mem mem = {.malloc = give, .free = take, .calloc = give_many, .realloc = give_other};
-    int rc = nghttp2_session_callbacks_new(&callbacks);
-    rc = rc == 0 ? nghttp2_option_new(&option) : rc;
-    check_allocated(rc == 0);
+    check_allocated(nghttp2_session_callbacks_new(&callbacks) == 0);
     nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_close);
     nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_frame_sent);
-    nghttp2_option_set_no_auto_window_update(option, 1);
-    rc = nghttp2_session_server_new3(&session, callbacks, http2, option, &mem);
-    nghttp2_option_del(option);
-    nghttp2_session_callbacks_del(callbacks);
-    check_allocated(rc == 0);
-    return session;
+    return gw_h2_session_new(http2->edge, true, callbacks, http2);
 }
 
 struct gw_http2 *gw_http2_new(struct gw_client *client)
@@ -215,6 +179,7 @@ void gw_http2_free(struct gw_http2 *http2, enum gateway_reason why)
     LIST_FOREACH_SAFE (link, after, &http2->streams) {
         gw_stream_free(CONTAINER_OF(link, struct gw_stream, link), why);
     }
+    gw_stream_free_spare_head(http2);
     nghttp2_session_del(http2->session);
     mem_free(http2);
 }
@@ -223,6 +188,7 @@ void gw_http2_feed(struct gw_http2 *http2, struct bytes data)
 {
     http2->failed =
         http2->failed || nghttp2_session_mem_recv(http2->session, data.data, data.len) < 0;
+    gw_stream_free_spare_head(http2);
 }
 
 /* Keeps REQUESTS_MAX streams available beside the long-lived responses. The limit rises in steps,
@@ -249,7 +215,8 @@ bool gw_http2_work(struct gw_http2 *http2)
     uint32_t long_lived = 0;
     LIST_FOREACH_ENTRY_SAFE (struct gw_stream, stream, &http2->streams, link) {
         gw_stream_work(stream);
-        long_lived += stream->request.exchange != NULL && stream->request.exchange->long_lived;
+        const struct gw_exchange *ex = stream->request.exchange;
+        long_lived += ex != NULL && ex->long_lived;
     }
     raise_stream_limit(http2, long_lived);
     if (gw_buffers_are_scarce(http2->edge) && conn_unsent(&client->net) > GW_COPY_MAX) {

@@ -9,8 +9,7 @@
 #include "list/list.h"
 #include "loop/loop.h"
 #include "proxy_io/downstream.h"
-
-#include <nghttp2/nghttp2.h>
+#include "proxy_io/h2.h"
 
 struct gw_http2 {
     struct gw_client *client;
@@ -18,8 +17,10 @@ struct gw_http2 {
     nghttp2_session *session;
     struct list streams;
     struct http1_head head; /* scratch space for parsing outgoing response heads */
-    uint32_t mistakes;      /* client errors that caused a stream reset */
-    uint32_t streams_max;   /* the concurrent stream limit last advertised */
+    /* kept with its buffers for the next request that the same read contains, or NULL */
+    struct gw_stream_head *spare_head;
+    uint32_t mistakes;    /* client errors that caused a stream reset */
+    uint32_t streams_max; /* the concurrent stream limit last advertised */
     bool leaving;
     bool failed; /* the session had a fatal error and can send nothing more */
 };
@@ -32,6 +33,8 @@ struct gw_stream_head {
     struct buf cookies; /* all cookies joined into one field, as in HTTP/1 */
     struct buf fields;  /* the other headers, as HTTP/1 lines */
     bool has_length;
+    bool takes_trailers;
+    bool takes_encoding; /* the request has Accept-Encoding */
     bool bad;
     uint8_t reason; /* enum http1_reason: why the pseudo-headers are rejected */
 };
@@ -47,8 +50,9 @@ struct gw_stream {
     struct buf ahead;            /* buffered request body, with HTTP/1 framing */
     size_t owed;                 /* bytes to add to the stream's window once `ahead` is empty */
     bool head_only;
-    bool chunked; /* the request body gets chunked framing */
-    bool whole;   /* the client has sent the whole request */
+    bool chunked;     /* the request body gets chunked framing */
+    bool in_trailers; /* the request's trailers have begun */
+    bool whole;       /* the client has sent the whole request */
     /* Queue of response buffers. The response keeps its HTTP/1 framing until it is sent. */
     struct gw_out *first;
     struct gw_out *last;
@@ -60,10 +64,11 @@ struct gw_stream {
     clk_ns asked;        /* when gw_protocol.is_taken was last called */
     uint64_t taken_told; /* value of `taken` last reported through gw_on_taken */
     struct http1_body answer;
-    bool answering; /* the response head has been submitted */
-    bool waiting;   /* the session waits for more of the response body */
-    bool complete;  /* the exchange has ended */
-    bool cut;       /* the response is unusable, so the stream will be reset */
+    struct buf trailers; /* the response's trailer section, if it was queued in pieces */
+    bool answering;      /* the response head has been submitted */
+    bool waiting;        /* the session waits for more of the response body */
+    bool complete;       /* the exchange has ended */
+    bool cut;            /* the response is unusable, so the stream will be reset */
     bool reset;
     bool late;    /* the stream has timed out */
     clk_ns moved; /* when the client last read response data, or the response was completed */
@@ -77,6 +82,7 @@ void gw_stream_break(struct gw_stream *stream, enum gateway_reason why);
 /* Aborts the stream's exchange, if it still has one, and frees the stream. Call when the nghttp2
  * session has dropped the stream or is about to. */
 void gw_stream_free(struct gw_stream *stream, enum gateway_reason why);
+void gw_stream_free_spare_head(struct gw_http2 *http2);
 void gw_stream_field(struct gw_stream *stream, struct bytes name, struct bytes value);
 /* Starts the exchange. Call when the request head is complete. */
 void gw_stream_begin(struct gw_stream *stream);

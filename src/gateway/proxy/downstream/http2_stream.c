@@ -2,19 +2,24 @@
  *
  * Exchanges use HTTP/1 on both sides. The request head is therefore rewritten as HTTP/1 and goes
  * through the same strict parser, and the request body gets HTTP/1 framing. The response is
- * converted back to HTTP/2 when it is sent. Trailers are dropped.
+ * converted back to HTTP/2 when it is sent. Trailers pass in both directions, as those of a chunked
+ * body.
  *
  * Source: RFC 9113 section 8. */
 #include "check/check.h"
 #include "downstream/client.h"
 #include "downstream/http2_priv.h"
+#include "grpc/grpc_call.h"
 #include "http1/http1_write.h"
-#include "mem/mem.h"
 #include "proxy_io/head.h"
 #include "proxy_io/hold.h"
 #include "proxy_state/events.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
+
+enum {
+    LINES_EXTRA = 128 /* enough for the method and the fixed text of a request head */
+};
 
 /* ---- timeouts -------------------------------------------------------------------------------- */
 
@@ -26,9 +31,11 @@ static clk_ns deadline_of(const struct gw_stream *stream)
     if (stream->late) {
         return CLK_NEVER; /* already timed out; the connection decides how the stream ends */
     }
+    clk_ns patience =
+        stream->request.grpc ? edge->limits.tunnel_timeout : edge->limits.body_timeout;
     return stream->head != NULL               ? stream->request.since + edge->header_timeout
            : stream->request.exchange != NULL ? gw_exchange_deadline(stream->request.exchange)
-                                              : stream->moved + edge->limits.body_timeout;
+                                              : stream->moved + patience;
 }
 
 /* Returns whether the response has made progress since the last call. Progress of the whole
@@ -90,9 +97,29 @@ static struct gw_stream *stream_of(struct gw_downstream *request)
     return CONTAINER_OF(request, struct gw_stream, request);
 }
 
+/* Copies a small buffer into the last queued buffer, if it fits. Otherwise a stream of small
+ * messages that the client does not read would take one buffer for each message. */
+static bool merge_out(struct gw_out *last, struct gw_out *out)
+{
+    if (last == NULL || out->pieces.count != 1 || out->pieces.total > last->cap - last->len ||
+        last->pieces.count == GW_IOV_MAX) {
+        return false;
+    }
+    memcpy(last->data + last->len, out->iov[0].iov_base, out->pieces.total);
+    http1_pieces_add(&last->pieces, bytes_of(last->data + last->len, out->pieces.total));
+    last->len += out->pieces.total;
+    gw_out_sent(out);
+    return true;
+}
+
 static void take_out(void *owner, struct gw_out *out)
 {
     struct gw_stream *stream = owner;
+    stream->unsent += out->pieces.total;
+    gw_client_wake(stream->http2->client);
+    if (merge_out(stream->last, out)) {
+        return;
+    }
     out->next = NULL;
     if (stream->last != NULL) {
         stream->last->next = out;
@@ -100,8 +127,6 @@ static void take_out(void *owner, struct gw_out *out)
         stream->first = out;
     }
     stream->last = out;
-    stream->unsent += out->pieces.total;
-    gw_client_wake(stream->http2->client);
 }
 
 static void drop_first(struct gw_stream *stream)
@@ -139,6 +164,25 @@ static void advance(struct gw_stream *stream, size_t len)
     }
 }
 
+/* Reads the queued trailer section, and ends the body if the section is complete. */
+static bool send_trailers(struct gw_stream *stream, uint32_t *flags)
+{
+    bool good = true;
+    while (good && stream->first != NULL && (*flags & NGHTTP2_DATA_FLAG_EOF) == 0) {
+        const struct bytes piece = next_piece(stream);
+        struct bytes section = piece;
+        if (stream->trailers.len > 0 || !gw_h2_trailers_are_whole(piece)) {
+            good = gw_hold(stream->http2->edge, &stream->trailers, piece) == ERR_OK;
+            section = buf_bytes(&stream->trailers);
+        }
+        if (good && gw_h2_trailers_are_whole(section)) {
+            good = gw_h2_end_body(stream->http2->session, stream->id, section, flags);
+        }
+        advance(stream, piece.len);
+    }
+    return good;
+}
+
 static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *dest, size_t room,
                            uint32_t *flags, nghttp2_data_source *source, void *self)
 {
@@ -148,7 +192,7 @@ static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *dest, 
     struct gw_stream *stream = source->ptr;
     size_t len = 0;
     struct bytes piece = next_piece(stream);
-    while (len < room && piece.len > 0 && !stream->answer.done) {
+    while (len < room && piece.len > 0 && !stream->answer.done && !stream->answer.at_trailers) {
         size_t used = 0;
         struct bytes content;
         piece.len = piece.len < room - len ? piece.len : room - len;
@@ -162,7 +206,10 @@ static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *dest, 
         advance(stream, used);
         piece = next_piece(stream);
     }
-    if (stream->answer.done) {
+    if (stream->answer.at_trailers && !send_trailers(stream, flags)) {
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    }
+    if (stream->answer.done || (*flags & NGHTTP2_DATA_FLAG_EOF) != 0) {
         *flags |= NGHTTP2_DATA_FLAG_EOF;
     } else if (len == 0 && stream->complete) {
         /* the response is truncated, so reset the stream */
@@ -174,33 +221,6 @@ static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *dest, 
     return (ssize_t)len;
 }
 
-/* Returns whether the header may be forwarded over HTTP/2. Connection-specific headers exist only
- * in HTTP/1 (RFC 9113 section 8.2.2). */
-static bool is_passed(const struct http1_field *field)
-{
-    return field->id != HTTP1_HEADER_CONNECTION && field->id != HTTP1_HEADER_TRANSFER_ENCODING &&
-           field->id != HTTP1_HEADER_UPGRADE && field->id != HTTP1_HEADER_TRAILER;
-}
-
-static nghttp2_nv pair(struct bytes name, struct bytes value)
-{
-    /* The casts are safe: nghttp2 copies the name and value, although its struct members are not
-     * const. */
-    return (nghttp2_nv){.name = (uint8_t *)(uintptr_t)name.data,
-                        .value = (uint8_t *)(uintptr_t)value.data,
-                        .namelen = name.len,
-                        .valuelen = value.len};
-}
-
-/* Parser limits that admit every response head that an exchange forwards, including the headers
- * that the gateway adds. */
-static const struct http1_limits own_heads = {.body_max_bytes = UINT64_MAX,
-                                              .start_line_max = HTTP1_START_LINE_MAX,
-                                              .field_block_max = HTTP1_OWN_BLOCK_MAX,
-                                              .field_count_max = HTTP1_OWN_COUNT_MAX,
-                                              .trailer_block_max = HTTP1_TRAILER_BLOCK_MAX,
-                                              .underscore = HTTP1_UNDERSCORE_KEEP};
-
 /* Parses an HTTP/1 response head and submits it as HTTP/2 headers. Returns false if submitting
  * fails or the head is invalid, although an exchange never forwards an invalid head. */
 static bool send_head(struct gw_stream *stream, struct bytes data)
@@ -208,19 +228,13 @@ static bool send_head(struct gw_stream *stream, struct bytes data)
     nghttp2_session *session = stream->http2->session;
     struct http1_head *head = &stream->http2->head;
     const struct http1_asked asked = {.head = stream->head_only};
-    http1_head_init_response(head, &own_heads, asked);
+    http1_head_init_response(head, &GW_OWN_HEADS, asked);
     if (http1_head_parse(head, data.data, data.len) != ERR_OK) {
         return false;
     }
     nghttp2_nv pairs[HTTP1_OWN_COUNT_MAX + 1];
-    size_t count = 0;
-    pairs[count++] = pair(BYTES_LITERAL(":status"), bytes_of(data.data + 9, 3));
-    for (size_t i = 0; i < head->field_count; i++) {
-        if (is_passed(&head->fields[i])) {
-            pairs[count++] = pair(http1_span_bytes(head->fields[i].name, data.data),
-                                  http1_span_bytes(head->fields[i].value, data.data));
-        }
-    }
+    pairs[0] = gw_h2_pair(BYTES_LITERAL(":status"), bytes_of(data.data + 9, 3));
+    size_t count = 1 + gw_h2_pairs(head, data.data, pairs + 1);
     int rc = 0;
     if (head->interim) {
         rc = nghttp2_submit_headers(session, NGHTTP2_FLAG_NONE, stream->id, NULL, pairs, count,
@@ -228,6 +242,9 @@ static bool send_head(struct gw_stream *stream, struct bytes data)
     } else {
         const nghttp2_data_provider body = {.source.ptr = stream, .read_callback = read_answer};
         http1_body_init(&stream->answer, head, &HTTP1_LIMITS_DEFAULT);
+        if (head->framing == HTTP1_FRAMING_CHUNKED) {
+            http1_body_keep_trailers(&stream->answer);
+        }
         stream->answering = true;
         rc = nghttp2_submit_response(session, stream->id, pairs, count,
                                      stream->answer.done ? NULL : &body);
@@ -357,29 +374,19 @@ void gw_stream_body(struct gw_stream *stream, struct bytes data)
 void gw_stream_body_end(struct gw_stream *stream)
 {
     if (stream->chunked && stream->request.exchange != NULL) {
-        (void)gw_on_body_ahead(stream->request.exchange, &stream->ahead, HTTP1_LAST_CHUNK);
+        (void)gw_on_body_ahead(stream->request.exchange, &stream->ahead,
+                               stream->in_trailers ? HTTP1_CRLF : HTTP1_LAST_CHUNK);
         feed(stream);
     }
 }
 
 /* ---- the request's head ---------------------------------------------------------------------- */
 
-/* Returns whether `text` is free of CR, LF and NUL, as RFC 9113 section 8.2.1 requires of header
- * values. nghttp2 checks header names. */
-static bool is_line(struct bytes text)
-{
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.data[i] == '\r' || text.data[i] == '\n' || text.data[i] == 0) {
-            return false;
-        }
-    }
-    return true;
-}
-
+/* nghttp2 has rejected names and values with CR, LF or NUL (RFC 9113 section 8.2.1). */
 static void put(struct gw_stream *stream, struct buf *to, struct bytes text)
 {
     struct gw_stream_head *head = stream->head;
-    head->bad = head->bad || !is_line(text) || gw_hold(stream->http2->edge, to, text) != ERR_OK;
+    head->bad = head->bad || gw_hold(stream->http2->edge, to, text) != ERR_OK;
 }
 
 static void put_line(struct gw_stream *stream, struct bytes name, struct bytes value)
@@ -388,14 +395,41 @@ static void put_line(struct gw_stream *stream, struct bytes name, struct bytes v
     put(stream, &head->fields, name);
     put(stream, &head->fields, BYTES_LITERAL(": "));
     put(stream, &head->fields, value);
-    head->bad = head->bad || gw_hold(stream->http2->edge, &head->fields, HTTP1_CRLF) != ERR_OK;
+    put(stream, &head->fields, HTTP1_CRLF);
+}
+
+/* Appends a trailer to the request body. A body with a Content-Length cannot carry trailers. */
+static void put_trailer(struct gw_stream *stream, struct bytes name, struct bytes value)
+{
+    const struct bytes parts[] = {bytes_of("0\r\n", stream->in_trailers ? 0 : 3), name,
+                                  BYTES_LITERAL(": "), value, HTTP1_CRLF};
+    stream->in_trailers = true;
+    for (size_t i = 0; i < COUNT_OF(parts) && stream->chunked && stream->request.exchange != NULL;
+         i++) {
+        (void)gw_on_body_ahead(stream->request.exchange, &stream->ahead, parts[i]);
+    }
+}
+
+/* True if `name` is a well-known header spelled with underscores, which a CGI-like application
+ * cannot tell from the real header. */
+static bool is_lookalike(struct bytes name)
+{
+    uint8_t plain[32];
+    if (name.len > sizeof(plain) || bytes_find(name, '_') == name.len) {
+        return false;
+    }
+    for (size_t i = 0; i < name.len; i++) {
+        plain[i] = name.data[i] == '_' ? '-' : name.data[i];
+    }
+    return http1_header_of(bytes_of(plain, name.len)) != HTTP1_HEADER_OTHER;
 }
 
 void gw_stream_field(struct gw_stream *stream, struct bytes name, struct bytes value)
 {
     struct gw_stream_head *head = stream->head;
     if (head == NULL) {
-        return; /* trailers are dropped */
+        put_trailer(stream, name, value);
+        return;
     }
     enum http1_header id = http1_header_of(name);
     if (bytes_eq_str(name, ":method")) {
@@ -421,7 +455,11 @@ void gw_stream_field(struct gw_stream *stream, struct bytes name, struct bytes v
         put(stream, &head->cookies,
             head->cookies.len > 0 ? BYTES_LITERAL("; ") : BYTES_LITERAL(""));
         put(stream, &head->cookies, value);
-    } else if (name.data[0] != ':' && id != HTTP1_HEADER_TE) {
+    } else if (id == HTTP1_HEADER_TE) {
+        head->takes_trailers = true; /* nghttp2 allows no other value */
+    } else if (name.data[0] != ':' && (id != HTTP1_HEADER_OTHER || !is_lookalike(name))) {
+        head->takes_encoding = head->takes_encoding || id == HTTP1_HEADER_ACCEPT_ENCODING;
+        stream->request.grpc |= id == HTTP1_HEADER_CONTENT_TYPE && grpc_is_content_type(value);
         head->has_length = head->has_length || id == HTTP1_HEADER_CONTENT_LENGTH;
         put_line(stream, name, value);
     }
@@ -437,6 +475,11 @@ static enum err write_head(struct gw_stream *stream, struct buf *to)
     if (head->cookies.len > 0) {
         put_line(stream, BYTES_LITERAL("Cookie"), buf_bytes(&head->cookies));
     }
+    /* A response with trailers is never compressed, and Firefox offers both in every request. */
+    if (stream->request.grpc || (head->takes_trailers && !head->takes_encoding)) {
+        put(stream, &head->fields, BYTES_LITERAL("te: trailers\r\n"));
+    }
+    TRY(buf_reserve(to, head->path.len + head->authority.len + head->fields.len + LINES_EXTRA));
     struct writer w = writer_of(to);
     /* CONNECT has no path. */
     http1_write_request_line(&w, method,
@@ -450,17 +493,48 @@ static enum err write_head(struct gw_stream *stream, struct buf *to)
     return head->bad ? ERR_FULL : err;
 }
 
-static void free_head(struct gw_stream *stream)
+static struct gw_stream_head *new_head(struct gw_http2 *http2)
 {
-    struct gateway_edge *edge = stream->http2->edge;
-    struct gw_stream_head *head = stream->head;
+    struct gw_stream_head *head = http2->spare_head;
+    http2->spare_head = NULL;
+    if (head == NULL) {
+        head = gw_h2_alloc(http2->edge, sizeof(*head));
+        buf_init(&head->method, HTTP1_START_LINE_MAX);
+        buf_init(&head->path, HTTP1_START_LINE_MAX);
+        buf_init(&head->authority, HTTP1_START_LINE_MAX);
+        buf_init(&head->cookies, HTTP1_FIELD_BLOCK_MAX);
+        buf_init(&head->fields, HTTP1_FIELD_BLOCK_MAX);
+    }
+    *head = (struct gw_stream_head){.method = head->method,
+                                    .path = head->path,
+                                    .authority = head->authority,
+                                    .cookies = head->cookies,
+                                    .fields = head->fields};
+    head->method.len = head->path.len = head->authority.len = 0;
+    head->cookies.len = head->fields.len = 0;
+    return head;
+}
+
+void gw_stream_free_spare_head(struct gw_http2 *http2)
+{
+    struct gateway_edge *edge = http2->edge;
+    struct gw_stream_head *head = http2->spare_head;
     if (head != NULL) {
         gw_let_go(edge, &head->method);
         gw_let_go(edge, &head->path);
         gw_let_go(edge, &head->authority);
         gw_let_go(edge, &head->cookies);
         gw_let_go(edge, &head->fields);
-        mem_free(head);
+        gw_h2_free(edge, head);
+        http2->spare_head = NULL;
+    }
+}
+
+static void free_head(struct gw_stream *stream)
+{
+    if (stream->head != NULL) {
+        gw_stream_free_spare_head(stream->http2);
+        stream->http2->spare_head = stream->head;
         stream->head = NULL;
     }
 }
@@ -474,7 +548,7 @@ void gw_stream_begin(struct gw_stream *stream)
     enum err err = write_head(stream, &text);
     enum http1_reason reason = (enum http1_reason)stream->head->reason;
     free_head(stream);
-    http1_head_init_request(head, &edge->limits.http1);
+    http1_head_init_request(head, stream->request.grpc ? &edge->grpc_limits : &edge->limits.http1);
     if (reason != HTTP1_REASON_NONE) {
         gw_on_bad_request(&stream->request, GATEWAY_REASON_MALFORMED, reason);
     } else if (err == ERR_OK && http1_head_parse(head, text.data, text.len) == ERR_OK) {
@@ -496,7 +570,7 @@ struct gw_stream *gw_stream_new(struct gw_http2 *http2, int32_t id)
     if (edge->stream_count >= edge->limits.clients_max) {
         return NULL;
     }
-    struct gw_stream *stream = mem_alloc(sizeof(*stream));
+    struct gw_stream *stream = gw_h2_alloc(edge, sizeof(*stream));
     stream->request = (struct gw_downstream){.protocol = &HTTP2,
                                              .edge = edge,
                                              .peer = &client->peer,
@@ -504,16 +578,11 @@ struct gw_stream *gw_stream_new(struct gw_http2 *http2, int32_t id)
     stream->http2 = http2;
     stream->id = id;
     stream->request.since = loop_now(edge->loop);
-    stream->head = mem_alloc(sizeof(*stream->head));
-    buf_init(&stream->head->method, HTTP1_START_LINE_MAX);
-    buf_init(&stream->head->path, HTTP1_START_LINE_MAX);
-    buf_init(&stream->head->authority, HTTP1_START_LINE_MAX);
-    buf_init(&stream->head->cookies, HTTP1_FIELD_BLOCK_MAX);
-    buf_init(&stream->head->fields, HTTP1_FIELD_BLOCK_MAX);
+    stream->head = new_head(http2);
+    buf_init(&stream->trailers, 2 * HTTP1_TRAILER_BLOCK_MAX);
     buf_init(&stream->ahead, GW_AHEAD_MAX);
     list_push_back(&http2->streams, &stream->link);
     edge->stream_count++;
-    settle(stream);
     return stream;
 }
 
@@ -537,12 +606,13 @@ void gw_stream_free(struct gw_stream *stream, enum gateway_reason why)
     loop_timer_cancel(edge->loop, &stream->timer);
     free_head(stream);
     gw_let_go(edge, &stream->ahead);
+    gw_let_go(edge, &stream->trailers);
     gw_partial_free(edge, stream->request.partial);
     list_remove(&stream->link);
     client->since = loop_now(edge->loop);
     client->request.keepalive_timeout = stream->request.keepalive_timeout;
     edge->stream_count--;
-    mem_free(stream);
+    gw_h2_free(edge, stream);
 }
 
 void gw_stream_work(struct gw_stream *stream)

@@ -8,6 +8,7 @@
 #include "exchange/answer.h"
 
 #include "exchange/attempt.h"
+#include "exchange/grpc.h"
 #include "exchange/interim.h"
 #include "exchange/long_lived.h"
 #include "exchange/tunnel.h"
@@ -28,8 +29,11 @@ void gw_exchange_answered(struct gw_exchange *ex, bool extra)
     struct gw_downstream *client = ex->downstream;
     struct gw_upstream *upstream = ex->upstream;
     bool reusable = ex->answer_keep_alive && !extra && !ex->send_failed && client->body.done &&
-                    conn_unsent(&upstream->net) == 0;
+                    gw_upstream_unsent(upstream) == 0;
     bool keep_alive = ex->keep_alive;
+    if (ex->verdict_due) {
+        gw_exchange_judge_call(ex, gw_grpc_verdict(ex, ex->status));
+    }
     ex->upstream = NULL;
     gw_upstream_release(upstream, reusable);
     gw_exchange_free(ex);
@@ -52,13 +56,13 @@ static void take_head(struct gw_exchange *ex, struct gw_flow *flow, const struct
 {
     const struct http1_head *head = found->head;
     struct gw_downstream *client = ex->downstream;
-    http1_body_init(&ex->answer, head, &ex->edge->limits.http1);
+    http1_body_init(&ex->answer, head, ex->grpc ? &ex->edge->grpc_limits : &ex->edge->limits.http1);
     bool unbounded = head->framing == HTTP1_FRAMING_CHUNKED || head->framing == HTTP1_FRAMING_CLOSE;
     ex->status = head->status;
     ex->answered = loop_now(ex->edge->loop);
     gw_interim_learn(ex);
     ex->chunked_answer = unbounded && !ex->http10;
-    ex->event_stream = unbounded && gw_is_event_stream(head, found->data);
+    ex->event_stream = unbounded && (ex->grpc || gw_is_event_stream(head, found->data));
     gw_gzip_begin(ex, head, found->data);
     if (ex->te_trailers && ex->chunked_answer && head->framing == HTTP1_FRAMING_CHUNKED) {
         http1_body_keep_trailers(&ex->answer);
@@ -143,7 +147,7 @@ static void await_rest(struct gw_exchange *ex, bool first)
     }
     if (unsent > (gw_buffers_are_scarce(ex->edge) ? 0 : GW_UNSENT_HIGH)) {
         gw_upstream_pause(ex->upstream);
-    } else {
+    } else if (!ex->multiplexed) {
         conn_recv_awaits_more(&ex->upstream->net);
     }
     bool patient = ex->tunnel || gw_idle_timeout(ex) > ex->body_timeout;
@@ -165,7 +169,9 @@ void gw_on_answer(struct gw_exchange *ex, struct bytes data)
         err = read_heads(ex, &flow, data, &used, &detail);
     }
     if (err == ERR_INCOMPLETE) {
-        conn_recv_awaits_more(&upstream->net);
+        if (!ex->multiplexed) {
+            conn_recv_awaits_more(&upstream->net);
+        }
         return;
     }
     if (err == ERR_CONFLICT) {
@@ -177,7 +183,7 @@ void gw_on_answer(struct gw_exchange *ex, struct bytes data)
     if (err == ERR_OK && !ex->answer.done) {
         size_t step = 0;
         err = gw_relay(&flow, &ex->answer, ex->chunked_answer, bytes_from(data, used),
-                       &upstream->net, &step);
+                       gw_upstream_conn(upstream), &step);
         used += step;
         if (err == ERR_BAD_INPUT) {
             detail = http1_reason_text((enum http1_reason)ex->answer.reason);

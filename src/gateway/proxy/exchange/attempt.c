@@ -10,6 +10,7 @@
 #include "check/check.h"
 #include "exchange/body.h"
 #include "exchange/buffer.h"
+#include "exchange/grpc.h"
 #include "exchange/interim.h"
 #include "exchange/keep.h"
 #include "exchange/long_lived.h"
@@ -42,8 +43,25 @@ static const struct policy *policy_of(const struct gw_exchange *ex)
 
 /* --- sending --- */
 
+static void open_stream(struct gw_exchange *ex)
+{
+    if (!gw_multiplex_send_head(ex->upstream)) {
+        gw_exchange_refuse_malformed(ex, HTTP1_REASON_FIELDS_TOO_LARGE);
+        return;
+    }
+    ex->phase = GW_WAITING;
+    ex->progress = loop_now(ex->edge->loop);
+    ex->go_on_at = ex->progress + GW_GRPC_LONG_LIVED_AFTER;
+    gw_downstream_wake(ex->downstream);
+    gw_keep_replay(ex);
+}
+
 static void send_head(struct gw_exchange *ex)
 {
+    if (ex->multiplexed) {
+        open_stream(ex);
+        return;
+    }
     struct gw_out *out = ex->request;
     if (out->sending) {
         /* It still belongs to the connection of the attempt before. */
@@ -75,6 +93,12 @@ static void open_connection(struct gw_exchange *ex)
     }
 }
 
+/* A WebSocket needs an HTTP/1.1 connection of its own. */
+static bool is_multiplexed(const struct gw_exchange *ex)
+{
+    return (policy_of(ex)->protocol != POLICY_HTTP1 || ex->endpoint->speaks_h2) && !ex->upgrade;
+}
+
 /* fresh: on a connection of its own, because a pooled one has just failed. */
 static void attempt(struct gw_exchange *ex, bool fresh)
 {
@@ -87,6 +111,11 @@ static void attempt(struct gw_exchange *ex, bool fresh)
     }
     if (reason != GATEWAY_REASON_NONE) {
         gw_exchange_refuse(ex, reason, NULL);
+        return;
+    }
+    ex->multiplexed = is_multiplexed(ex);
+    if (ex->grpc && !ex->multiplexed) {
+        gw_exchange_refuse(ex, GATEWAY_REASON_GRPC_NEEDS_H2, NULL);
         return;
     }
     ex->attempts++;
@@ -318,8 +347,13 @@ static void break_off(struct gw_exchange *ex, enum gateway_reason reason)
     bool by_instance = reason == GATEWAY_REASON_UPSTREAM_BROKEN ||
                        reason == GATEWAY_REASON_UPSTREAM_STALLED ||
                        reason == GATEWAY_REASON_UPSTREAM_BAD_RESPONSE;
-    if (by_instance && ex->meter != NULL && !ex->tunnel && !ex->endpoint->gone) {
+    if (by_instance && ex->verdict_due && !ex->endpoint->gone) {
+        gw_exchange_judge_call(ex, 502);
+    } else if (by_instance && ex->meter != NULL && !ex->tunnel && !ex->endpoint->gone) {
         gw_meter_blame(ex->service, ex->endpoint->release);
+    }
+    if (ex->grpc && ex->chunked_answer && !ex->answer.at_trailers) {
+        shows = gw_grpc_put_failure(ex, reason);
     }
     gw_exchange_abort(ex, reason);
     if (shows) {
@@ -331,6 +365,11 @@ static void break_off(struct gw_exchange *ex, enum gateway_reason reason)
 
 void gw_exchange_fail(struct gw_exchange *ex, enum gateway_reason reason, const char *detail)
 {
+    if (ex->grpc && gw_grpc_is_expired(ex)) {
+        gw_grpc_note_expiry(ex);
+        reason = GATEWAY_REASON_DEADLINE_EXCEEDED;
+        detail = NULL;
+    }
     gw_exchange_drop_upstream(ex);
     if (ex->answer_begun) {
         break_off(ex, reason);
@@ -339,6 +378,22 @@ void gw_exchange_fail(struct gw_exchange *ex, enum gateway_reason reason, const 
     gw_partial_free(ex->edge, ex->partial);
     ex->partial = NULL;
     failed_before_answer(ex, reason, detail);
+}
+
+void gw_on_broken(struct gw_exchange *ex, enum gateway_reason reason, const char *detail)
+{
+    gw_exchange_fail(ex, reason, detail);
+}
+
+/* The instance has done nothing with the request, so sending it again does not count as a retry. */
+void gw_on_unprocessed(struct gw_exchange *ex)
+{
+    if (ex->knocks < KNOCKS_MAX && can_repeat(ex, true)) {
+        gw_exchange_drop_upstream(ex);
+        repeat_later(ex, ++ex->knocks);
+    } else {
+        gw_exchange_fail(ex, GATEWAY_REASON_UPSTREAM_CLOSED, "the instance refused the stream");
+    }
 }
 
 /* --- answers --- */
@@ -371,17 +426,15 @@ static bool turns_to_other_release(struct gw_exchange *ex)
     return ex->other_release != 0;
 }
 
-bool gw_exchange_judge(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
+/* Reports an attempt to the instance's metrics, breaker and load. */
+static void judge_instance(struct gw_exchange *ex, uint16_t status, clk_ns pause)
 {
-    const struct policy *policy = policy_of(ex);
     struct balance_node *load = &ex->endpoint->load;
     clk_ns now = loop_now(ex->edge->loop);
     clk_ns took = now - ex->progress;
-    uint16_t status = head->status;
-    bool gone = status >= 502 && status <= 504;
-    bool bad = gone || status == 500; /* whether its breaker counts it or not */
-    enum breaker_result result = result_of(&policy->breaker, status, took);
-    clk_ns pause = status == 503 ? asked_pause(head, data) : 0;
+    /* whether its breaker counts it or not */
+    bool bad = status == 500 || (status >= 502 && status <= 504);
+    enum breaker_result result = result_of(&policy_of(ex)->breaker, status, took);
     gw_metrics_attempt(ex, bad ? BREAKER_FAILED : result);
     gw_endpoint_result(ex, result, pause);
     if (status == 429 || pause > 0) {
@@ -391,23 +444,49 @@ bool gw_exchange_judge(struct gw_exchange *ex, const struct http1_head *head, co
     } else {
         balance_note(load, took, now);
     }
+}
+
+bool gw_exchange_judge(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
+{
+    clk_ns took = loop_now(ex->edge->loop) - ex->progress;
+    uint16_t status = ex->grpc ? gw_grpc_verdict(ex, head->status) : head->status;
+    if (status == 0) {
+        ex->verdict_due = true;
+        ex->head_took = took;
+        gw_keep_done(ex);
+        return false;
+    }
+    clk_ns pause = status == 503 ? asked_pause(head, data) : 0;
+    judge_instance(ex, status, pause);
     if (status == 404 && turns_to_other_release(ex)) {
         ex->retries_max++; /* this attempt does not count against the limit of retries */
         return true;
     }
-    if (gone && may_repeat(ex, false)) {
+    if (status >= 502 && status <= 504 && may_repeat(ex, gw_grpc_is_declined(ex, head))) {
         if (take_retry(ex)) {
             return true;
         }
-        ex->retries_spent = policy->retry.spent_is_503;
+        ex->retries_spent = policy_of(ex)->retry.spent_is_503;
     }
     gw_service_result(ex, result_of(gw_judge_cfg(ex), status, took), pause);
     gw_keep_done(ex);
     return ex->retries_spent;
 }
 
+void gw_exchange_judge_call(struct gw_exchange *ex, uint16_t status)
+{
+    ex->verdict_due = false;
+    if (status != 0) {
+        /* The length of a stream says nothing about the instance's speed. */
+        ex->progress = loop_now(ex->edge->loop) - ex->head_took;
+        judge_instance(ex, status, 0);
+        gw_service_result(ex, result_of(gw_judge_cfg(ex), status, ex->head_took), 0);
+    }
+}
+
 void gw_exchange_repeat(struct gw_exchange *ex)
 {
+    ex->has_grpc_status = false;
     gw_exchange_drop_upstream(ex);
     gw_partial_free(ex->edge, ex->partial);
     ex->partial = NULL;
@@ -423,10 +502,10 @@ void gw_exchange_repeat(struct gw_exchange *ex)
 /* Whether somebody is to take something; else the instance is to say more. */
 static bool is_sending(const struct gw_exchange *ex)
 {
-    return gw_downstream_unsent(ex->downstream) > 0 || conn_unsent(&ex->upstream->net) > 0;
+    return gw_downstream_unsent(ex->downstream) > 0 || gw_upstream_unsent(ex->upstream) > 0;
 }
 
-clk_ns gw_exchange_deadline(const struct gw_exchange *ex)
+static clk_ns phase_deadline(const struct gw_exchange *ex)
 {
     if (ex->tunnel) {
         return gw_tunnel_deadline(ex);
@@ -460,6 +539,11 @@ clk_ns gw_exchange_deadline(const struct gw_exchange *ex)
     return CLK_NEVER;
 }
 
+clk_ns gw_exchange_deadline(const struct gw_exchange *ex)
+{
+    return ex->grpc ? earlier(phase_deadline(ex), gw_grpc_due(ex)) : phase_deadline(ex);
+}
+
 static void answer_timed_out(struct gw_exchange *ex)
 {
     struct gw_downstream *client = ex->downstream;
@@ -478,7 +562,7 @@ static bool is_moving(struct gw_exchange *ex)
     clk_ns now = loop_now(ex->edge->loop);
     bool answering = ex->phase == GW_ANSWERING;
     if ((answering && gw_downstream_is_taken(ex->downstream)) ||
-        (ex->upstream != NULL && !gw_exchange_awaits_body(ex) &&
+        (ex->upstream != NULL && !ex->multiplexed && !gw_exchange_awaits_body(ex) &&
          (answering || now < last_moment(ex)) && conn_is_taken(&ex->upstream->net))) {
         ex->progress = now;
         return true;
@@ -488,6 +572,14 @@ static bool is_moving(struct gw_exchange *ex)
 
 void gw_on_time(struct gw_exchange *ex)
 {
+    if (ex->grpc && loop_now(ex->edge->loop) >= gw_grpc_due(ex)) {
+        if (gw_grpc_is_expired(ex)) {
+            gw_exchange_fail(ex, GATEWAY_REASON_DEADLINE_EXCEEDED, NULL);
+        } else {
+            gw_long_lived_begin(ex);
+        }
+        return;
+    }
     if (ex->phase == GW_ANSWERING && loop_now(ex->edge->loop) >= gw_long_lived_due(ex)) {
         gw_long_lived_begin(ex);
         return;

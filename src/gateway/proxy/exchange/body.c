@@ -25,7 +25,7 @@ bool gw_body_fits(struct gw_exchange *ex, const struct http1_head *head)
     }
     /* After the head is parsed, these limits affect only chunked bodies. They can live in the
      * exchange, because no chunk is read after the exchange has ended. */
-    ex->body_limits = ex->edge->limits.http1;
+    ex->body_limits = *ex->downstream->body.limits;
     ex->body_limits.body_max_bytes = rule->route.body_max;
     ex->downstream->body.limits = &ex->body_limits;
     return head->content_length <= rule->route.body_max;
@@ -36,7 +36,7 @@ bool gw_wants_body(const struct gw_exchange *ex)
     if (ex->downstream->body.done || ex->phase < GW_WAITING) {
         return ex->phase == GW_BUFFERING;
     }
-    size_t unsent = conn_unsent(&ex->upstream->net);
+    size_t unsent = gw_upstream_unsent(ex->upstream);
     return ex->send_failed || unsent <= GW_COPY_MAX ||
            (unsent <= GW_UNSENT_HIGH && gw_hold_fits(ex->edge, GW_HOLD_LARGE, 0));
 }
@@ -59,13 +59,15 @@ bool gw_on_body_ahead(struct gw_exchange *ex, struct buf *ahead, struct bytes da
 }
 
 /* Without `body_rate`, clients that send one byte a second could hold an instance's connections
- * forever. A client that is already receiving its response may send slowly. */
+ * forever. A client that is already receiving its response may send slowly, and so may a gRPC
+ * client. */
 void gw_body_note(struct gw_exchange *ex, size_t used)
 {
     uint64_t enough = ex->traffic->policy.body_rate * (ex->body_timeout / CLK_MS(1)) / 1000;
     ex->bytes_in += used;
     ex->body_fresh += used;
-    if (ex->phase == GW_ANSWERING || ex->downstream->body.done || ex->body_fresh >= enough) {
+    if (ex->phase == GW_ANSWERING || ex->grpc || ex->downstream->body.done ||
+        ex->body_fresh >= enough) {
         ex->progress = loop_now(ex->edge->loop);
         ex->body_fresh = 0;
     }
@@ -81,7 +83,7 @@ size_t gw_on_body(struct gw_exchange *ex, struct bytes data, struct conn *from)
     if (ex->phase == GW_BUFFERING) {
         return gw_buffer_take(ex, data);
     }
-    bool adds_up = data.len > GW_COPY_MAX || conn_unsent(&ex->upstream->net) > 0;
+    bool adds_up = data.len > GW_COPY_MAX || gw_upstream_unsent(ex->upstream) > 0;
     if (adds_up && !gw_hold_fits(ex->edge, GW_HOLD_RELAYED, data.len)) {
         gw_body_reject(ex);
         return data.len;
@@ -90,6 +92,7 @@ size_t gw_on_body(struct gw_exchange *ex, struct bytes data, struct conn *from)
                            .is_request_body = true,
                            .to = &ex->upstream->net,
                            .owner = ex->upstream,
+                           .take = ex->multiplexed ? gw_multiplex_send_body : NULL,
                            .trailers = &ex->downstream->partial,
                            .copy = ex->copied,
                            .copy_cut = ex->copy_cut,
@@ -133,7 +136,7 @@ void gw_on_sent(struct gw_exchange *ex, const struct gw_out *out, enum err err)
         ex->body_fresh = 0;
     }
     if (!ex->downstream->body.done && gw_wants_body(ex) &&
-        (ex->send_failed || conn_unsent(&ex->upstream->net) <= GW_UNSENT_LOW)) {
+        (ex->send_failed || gw_upstream_unsent(ex->upstream) <= GW_UNSENT_LOW)) {
         gw_downstream_wake(ex->downstream);
     }
     if (ex->tunnel) {

@@ -10,6 +10,7 @@
 #include "exchange/body.h"
 #include "exchange/buffer.h"
 #include "exchange/fallback.h"
+#include "exchange/grpc.h"
 #include "exchange/keep.h"
 #include "exchange/tunnel.h"
 #include "mem/mem.h"
@@ -44,6 +45,7 @@ static struct gw_exchange *exchange_new(struct gw_downstream *downstream)
     *ex = (struct gw_exchange){.edge = edge,
                                .downstream = downstream,
                                .since = downstream->since,
+                               .grpc = downstream->grpc,
                                .ip = bytes_of_str(downstream->peer->ip),
                                .inside = downstream->peer->inside};
     ex->progress = loop_now(edge->loop);
@@ -210,13 +212,17 @@ static void note_head(struct gw_exchange *ex, const struct http1_head *head, con
     ex->method = http1_span_bytes(head->method_name, data);
     ex->host = http1_span_bytes(head->host, data);
     ex->path = http1_span_bytes(head->target, data);
+    if (ex->grpc) {
+        gw_grpc_note(ex, head, data);
+    }
 }
 
 void gw_on_request(struct gw_downstream *downstream, const struct http1_head *head,
                    const uint8_t *data)
 {
     struct gw_exchange *ex = exchange_new(downstream);
-    http1_body_init(&downstream->body, head, &ex->edge->limits.http1);
+    http1_body_init(&downstream->body, head,
+                    ex->grpc ? &ex->edge->grpc_limits : &ex->edge->limits.http1);
     if (head->framing == HTTP1_FRAMING_CHUNKED) {
         http1_body_keep_trailers(&downstream->body);
     }

@@ -50,9 +50,15 @@ static void lose(struct gw_exchange *ex)
     ex->kept->lost = true;
 }
 
+/* An HTTP/2 instance can refuse any request without processing it. */
+static bool may_be_repeated(const struct gw_exchange *ex)
+{
+    return ex->idempotent || ex->multiplexed;
+}
+
 void gw_keep_begin(struct gw_exchange *ex)
 {
-    if (ex->kept == NULL && !ex->body_taken && !ex->answer_begun && ex->idempotent &&
+    if (ex->kept == NULL && !ex->body_taken && !ex->answer_begun && may_be_repeated(ex) &&
         ex->retries_max > 0) {
         gw_keep_open(ex, KEEP_MAX);
     }
@@ -71,7 +77,7 @@ void gw_keep_add(struct gw_exchange *ex, struct bytes data)
 
 bool gw_keep_has_all(const struct gw_exchange *ex)
 {
-    return !ex->body_taken || (ex->kept != NULL && !ex->kept->lost);
+    return !ex->long_lived && (!ex->body_taken || (ex->kept != NULL && !ex->kept->lost));
 }
 
 void gw_keep_done(struct gw_exchange *ex)
@@ -95,6 +101,7 @@ void gw_keep_replay(struct gw_exchange *ex)
                            .copy = ex->copied,
                            .to = &ex->upstream->net,
                            .owner = ex->upstream,
+                           .take = ex->multiplexed ? gw_multiplex_send_body : NULL,
                            .trailers = &client->partial,
                            .on_sent = gw_upstream_on_sent};
     size_t used = 0;
@@ -108,7 +115,7 @@ void gw_keep_replay(struct gw_exchange *ex)
     enum err err = gw_relay(&flow, &client->body, ex->chunked_request, buf_bytes(&ex->kept->bytes),
                             NULL, &used);
     ex->copy_cut = flow.copy_cut;
-    if (!ex->idempotent || ex->kept->bytes.len > KEEP_MAX) {
+    if (!may_be_repeated(ex) || ex->kept->bytes.len > KEEP_MAX) {
         lose(ex);
     }
     if (err == ERR_OK) {

@@ -16,7 +16,8 @@ void gw_keep_add(struct gw_exchange *ex, struct bytes data);
 void gw_keep_open(struct gw_exchange *ex, size_t max);
 ERR_CHECKED enum err gw_keep_store(struct gw_exchange *ex, struct bytes data);
 size_t gw_keep_len(const struct gw_exchange *ex);
-/* Returns whether every body byte read so far is still available for a retry. */
+/* Returns whether every body byte read so far is still available for a retry. A long-lived
+ * request is never retried. */
 bool gw_keep_has_all(const struct gw_exchange *ex);
 /* Sends the kept body to the instance of a new attempt. May end the exchange. */
 void gw_keep_replay(struct gw_exchange *ex);

@@ -8,6 +8,7 @@
 #include "check/check.h"
 #include "http1/http1_write.h"
 #include "log/log.h"
+#include "proxy_headers/grpc_refusal.h"
 #include "proxy_headers/ids.h"
 #include "proxy_headers/reply.h"
 #include "proxy_io/downstream.h"
@@ -104,10 +105,14 @@ void gw_refuse(struct gw_exchange *ex, const struct gw_refusal *refusal)
         err = write_fields(&fields, refusal);
     }
     CHECK(err == ERR_OK); /* all parts are bounded far below the buffers */
-    gw_reply(ex, &(struct gw_reply){.status = refusal->status,
-                                    .type = BYTES_LITERAL("application/problem+json"),
-                                    .fields = buf_bytes(&fields),
-                                    .body = buf_bytes(&body)});
+    if (ex->grpc) {
+        gw_grpc_refuse(ex, refusal, buf_bytes(&fields));
+    } else {
+        gw_reply(ex, &(struct gw_reply){.status = refusal->status,
+                                        .type = BYTES_LITERAL("application/problem+json"),
+                                        .fields = buf_bytes(&fields),
+                                        .body = buf_bytes(&body)});
+    }
     buf_done(&body);
     buf_done(&fields);
 }

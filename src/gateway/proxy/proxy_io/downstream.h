@@ -57,6 +57,7 @@ struct gw_downstream {
     struct http1_body body;       /* parser state of the request body */
     clk_ns since;                 /* when the request's first byte arrived */
     clk_ns keepalive_timeout;     /* from the policy of the last request's service */
+    bool grpc;                    /* the request is a gRPC call */
     bool ended;                   /* the client has finished sending */
     bool recv_stopped;            /* receiving is paused (back-pressure) */
 };

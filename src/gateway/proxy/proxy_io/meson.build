@@ -1,1 +1,1 @@
-proxy_sources += files('gzip.c', 'head.c', 'hold.c', 'out.c', 'pen.c')
+proxy_sources += files('gzip.c', 'h2.c', 'head.c', 'hold.c', 'out.c', 'pen.c')

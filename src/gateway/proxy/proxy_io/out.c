@@ -251,7 +251,7 @@ static enum err relay_trailers(struct gw_flow *flow, struct http1_body *body, st
 {
     struct gateway_edge *edge = flow->edge;
     if (*flow->trailers == NULL) {
-        http1_head_init_trailers(&edge->head, &edge->limits.http1);
+        http1_head_init_trailers(&edge->head, body->limits);
     }
     struct gw_found found;
     enum err err = gw_head_next(edge, flow->trailers, bytes_from(data, *used), &found);

@@ -8,6 +8,7 @@
 #include "downstream/client.h"
 #include "http1/http1_write.h"
 #include "mem/mem.h"
+#include "proxy_io/h2.h"
 #include "proxy_io/out.h"
 #include "proxy_metrics/metrics.h"
 #include "proxy_state/exchange.h"
@@ -70,6 +71,8 @@ struct gateway_edge *gateway_edge_new(const struct gateway_edge_cfg *cfg)
     list_init(&edge->clients);
     list_init(&edge->upstreams);
     list_init(&edge->idle);
+    list_init(&edge->multiplexes);
+    gw_h2_init(edge);
     list_init(&edge->end.link);
     list_init(&edge->telling);
     list_init(&edge->hearing);
@@ -112,6 +115,7 @@ void gateway_edge_free(struct gateway_edge *edge)
     pool_done(&edge->upstream_pool);
     pool_done(&edge->out_pool);
     pool_done(&edge->small_pool);
+    gw_h2_done(edge);
     mem_free(edge);
 }
 

@@ -65,7 +65,8 @@ static struct gw_tally *tally_of(struct gw_service *service)
 void gw_metrics_count(struct gw_exchange *ex)
 {
     struct gw_metrics *m = &ex->edge->metrics;
-    unsigned class = ex->status < 600 ? ex->status / 100 : 0;
+    unsigned status = gw_exchange_outcome(ex);
+    unsigned class = status < 600 ? status / 100 : 0;
     uint64_t us = (loop_now(ex->edge->loop) - ex->since) / 1000;
     metric_add(&m->requests, 1);
     metric_add(&m->bytes_in, ex->bytes_in);

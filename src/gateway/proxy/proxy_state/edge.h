@@ -132,6 +132,7 @@ struct gateway_endpoint_def {
     uint16_t port;     /* the port to use with `host` */
     bool down;         /* health checks fail: the instance stays known but gets no requests */
     uint32_t weight;   /* for BALANCE_WEIGHTED; 0 means 1 */
+    bool speaks_h2;    /* the instance gets HTTP/2, whatever the policy says */
     uint32_t release;  /* release number if the service is deployed; otherwise 0 */
 };
 

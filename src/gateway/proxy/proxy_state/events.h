@@ -60,11 +60,15 @@ void gw_on_time(struct gw_exchange *ex);
 
 /* Handles the result of connecting to the upstream. */
 void gw_on_connected(struct gw_exchange *ex, enum err err);
-/* Handles the completion of a send to the upstream. */
+/* Handles the completion of a send to the upstream. `out` is NULL for an HTTP/2 stream. */
 void gw_on_sent(struct gw_exchange *ex, const struct gw_out *out, enum err err);
 /* Processes response bytes. `data` is borrowed from the upstream connection. */
 void gw_on_answer(struct gw_exchange *ex, struct bytes data);
 /* Handles the end or failure of the upstream connection. */
 void gw_on_answer_end(struct gw_exchange *ex, enum err err);
+/* Handles the failure of an HTTP/2 stream or connection. `detail` may be NULL. */
+void gw_on_broken(struct gw_exchange *ex, enum gateway_reason reason, const char *detail);
+/* Handles an HTTP/2 stream that the instance has certainly not processed. */
+void gw_on_unprocessed(struct gw_exchange *ex);
 
 #endif

@@ -13,6 +13,7 @@
 #define PROXY_STATE_EXCHANGE_H
 
 #include "breaker/breaker.h"
+#include "grpc/grpc_call.h"
 #include "http1/http1_body.h"
 #include "limit/limit.h"
 #include "net/net.h"
@@ -101,6 +102,8 @@ struct gw_exchange {
     clk_ns idle_timeout; /* 0 if not configured; see gw_idle_timeout */
     clk_ns tunnel_timeout;
     clk_ns body_timeout;
+    clk_ns deadline;  /* when a gRPC call's grpc-timeout is over; 0 if it has none */
+    clk_ns head_took; /* if `verdict_due`: how long the instance took to send its response head */
     uint32_t retries_max;
     uint32_t long_lived_seen; /* GW_QUEUED: value of gw_service.long_lived at the time `progress` */
     struct gw_kept *kept;     /* copy of the request body for retries, or NULL */
@@ -117,7 +120,8 @@ struct gw_exchange {
     clk_ns since;    /* when the request's first byte arrived */
     clk_ns progress; /* time of the last progress; timeouts count from here */
     /* When a retry is due: the end of the backoff in GW_PAUSING, or the time for Retry-After if the
-     * request was rate-limited. In GW_BUFFERING, when `buffer: auto` starts to stream. */
+     * request was rate-limited. In GW_BUFFERING, when `buffer: auto` starts to stream. For a gRPC
+     * call in GW_WAITING: when it becomes long-lived. */
     clk_ns go_on_at;
     /* Deadline for waiting in GW_HELD; it is not extended if the request is held again. 0 if never
      * held. */
@@ -161,13 +165,18 @@ struct gw_exchange {
     uint8_t buffering;     /* enum policy_buffer; set for chunked requests only */
     bool buffer_due;       /* the body is to be buffered before the request enters its service */
     bool retries_timeouts; /* see policy.retries_timeouts */
-    bool takes_detour;     /* the next attempt goes to the next address of the same host name */
-    bool retries_spent;    /* a retry was needed, but the retry budget was exhausted */
-    bool fallen;           /* the request was passed to the route's fallback service */
-    bool entered;          /* counts toward the service's limit of requests in flight */
-    bool long_lived;       /* the response is still open but no longer counts toward that limit */
-    bool event_stream;     /* see gw_is_event_stream */
-    bool keep_alive;       /* the client connection may be reused afterwards */
+    uint8_t grpc_status;   /* enum grpc_status, if `has_grpc_status` */
+    bool has_grpc_status;
+    bool grpc;          /* the request is a gRPC call */
+    bool multiplexed;   /* this attempt uses HTTP/2 */
+    bool verdict_due;   /* the breakers get this attempt's result when the call ends */
+    bool takes_detour;  /* the next attempt goes to the next address of the same host name */
+    bool retries_spent; /* a retry was needed, but the retry budget was exhausted */
+    bool fallen;        /* the request was passed to the route's fallback service */
+    bool entered;       /* counts toward the service's limit of requests in flight */
+    bool long_lived;    /* the response is still open but no longer counts toward that limit */
+    bool event_stream;  /* see gw_is_event_stream */
+    bool keep_alive;    /* the client connection may be reused afterwards */
     bool http10;
     bool inside;    /* the client may address services by name */
     bool by_tls;    /* the client used HTTPS */
@@ -201,5 +210,12 @@ struct gw_exchange {
     char id_text[32];   /* storage for a generated request ID, trace ID, or both */
     char told_ip[NET_IP_TEXT_MAX]; /* client address as reported by a trusted proxy */
 };
+
+/* Returns the HTTP status that describes the result. A gRPC call has status 200 even if it has
+ * failed. */
+static inline uint16_t gw_exchange_outcome(const struct gw_exchange *ex)
+{
+    return ex->has_grpc_status ? grpc_status_to_http(ex->grpc_status) : ex->status;
+}
 
 #endif

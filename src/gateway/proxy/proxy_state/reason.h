@@ -40,6 +40,10 @@
     X(UPSTREAM_BAD_RESPONSE, "upstream_bad_response", 502,                                         \
       "the instance's response is not valid HTTP/1.1")                                             \
     X(RESPONSE_TIMEOUT, "response_timeout", 504, "the instance did not respond in time")           \
+    X(DEADLINE_EXCEEDED, "deadline_exceeded", 504, "the deadline of the gRPC call has passed")     \
+    X(UPSTREAM_CANCELLED, "upstream_cancelled", 502, "the instance cancelled the gRPC call")       \
+    X(GRPC_NEEDS_H2, "grpc_needs_h2", 501,                                                         \
+      "the service is not configured for gRPC; set \"protocol: h2\" for it")                       \
     X(OVERLOAD, "overload", 503, "the gateway is at one of its limits; try again later")           \
     X(HEADER_TIMEOUT, "header_timeout", 408, "the request headers did not arrive in time")         \
     X(BODY_TIMEOUT, "body_timeout", 408, "the request body did not arrive in time")                \

@@ -93,6 +93,7 @@ struct gateway_edge {
     struct list clients;
     struct list upstreams;
     struct list idle;
+    struct list multiplexes; /* HTTP/2 connections to instances */
     size_t client_count;
     size_t stream_count; /* open HTTP/2 streams */
     size_t upstream_count;
@@ -102,6 +103,9 @@ struct gateway_edge {
     struct pool upstream_pool;
     struct pool out_pool;
     struct pool small_pool;
+    struct pool h2_blocks[4]; /* memory for HTTP/2 sessions, by size; see proxy_io/h2.c */
+    /* `limits.http1` for gRPC calls, whose metadata keys may contain underscores */
+    struct http1_limits grpc_limits;
     size_t outs;
     size_t outs_peak;
     size_t held;        /* buffered bytes; see gw_hold */

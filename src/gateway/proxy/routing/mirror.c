@@ -3,7 +3,7 @@
  * Place: proxy/exchange, over io/http. A copy is sent when its request is over, with all that the
  * instance got; its answer is dropped, whatever it is. Nothing waits for it, and it takes nothing
  * from the request: bodies over BODY_MAX and more than COPIES_MAX copies under way are left out,
- * and counted. */
+ * and counted. Copies are sent in HTTP/1.1, so gRPC calls and HTTP/2 services are left out too. */
 #include "routing/mirror.h"
 
 #include "mem/mem.h"
@@ -115,7 +115,8 @@ static bool send_copy(struct gw_exchange *ex, const struct traffic_service *to)
     struct gateway_edge *edge = ex->edge;
     const struct gw_service *service = gw_service_find(edge, to->name);
     const struct gw_endpoint *endpoint = service != NULL ? choose(ex, service) : NULL;
-    if (endpoint == NULL || edge->copy_count >= COPIES_MAX) {
+    if (endpoint == NULL || edge->copy_count >= COPIES_MAX || ex->grpc || endpoint->speaks_h2 ||
+        to->policy.protocol != POLICY_HTTP1) {
         return false;
     }
     const struct gw_out *head = ex->request;

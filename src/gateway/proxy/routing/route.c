@@ -241,6 +241,12 @@ void gw_route_to(struct gw_exchange *ex, struct gw_service *service,
     ex->body_timeout =
         policy->body_timeout != 0 ? policy->body_timeout : ex->edge->limits.body_timeout;
     ex->retries_max = policy->retry.max;
+    if (ex->grpc) {
+        /* Any call may be a stream, which is silent for as long as it has nothing to say. */
+        ex->try_timeout = policy->has_try_timeout ? ex->try_timeout : ex->tunnel_timeout;
+        ex->idle_timeout = policy->idle_timeout != 0 ? ex->idle_timeout : ex->tunnel_timeout;
+        ex->body_timeout = policy->body_timeout != 0 ? ex->body_timeout : ex->tunnel_timeout;
+    }
     ex->retries_timeouts = policy->retries_timeouts;
     if (service->deployed.says.has_timeouts) {
         gw_deployed_set_timeouts(ex);

@@ -21,7 +21,10 @@ struct gw_endpoint {
      * toward limits. */
     uint32_t streams;
     uint32_t idle_count;
-    bool gone; /* removed from its service's list */
+    uint32_t streams_max;    /* the instance's last known limit of streams per connection, or 0 */
+    struct list multiplexes; /* HTTP/2 connections that accept new streams */
+    bool speaks_h2;          /* see gateway_endpoint_def */
+    bool gone;               /* removed from its service's list */
     /* the instance reads request bodies without first sending 100 (Continue) */
     bool never_continues;
     bool down;           /* the instance's health checks fail */

@@ -1,2 +1,2 @@
-proxy_sources += files('breaker.c', 'deployed.c', 'endpoint.c', 'held.c', 'meter.c', 'names.c', 'policy.c', 'service.c',
-  'upstream.c')
+proxy_sources += files('breaker.c', 'deployed.c', 'endpoint.c', 'held.c', 'meter.c', 'multiplex.c',
+  'multiplex_stream.c', 'names.c', 'policy.c', 'service.c', 'upstream.c')

@@ -137,6 +137,7 @@ void gw_service_place(struct gw_service *service, struct list *own,
         list_push_back(own, &endpoint->sibling);
         gw_endpoint_set_down(endpoint, defs[i].down);
         endpoint->load.weight = defs[i].weight > 0 ? defs[i].weight : 1;
+        endpoint->speaks_h2 = defs[i].speaks_h2;
         gw_endpoint_set_release(endpoint, defs[i].release);
         gw_service_obey_one(service, endpoint);
     }

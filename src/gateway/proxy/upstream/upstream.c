@@ -25,7 +25,7 @@
 
 static void upstream_on_recv(struct conn *net, enum err err, struct bytes data);
 
-static void count_upstreams(struct gateway_edge *edge)
+void gw_upstream_count(struct gateway_edge *edge)
 {
     metric_gauge_set(&edge->metrics.upstreams, (int64_t)edge->upstream_count);
     metric_gauge_set(&edge->metrics.upstreams_idle, (int64_t)edge->idle_count);
@@ -41,7 +41,7 @@ static void upstream_on_closed(struct conn *net)
     gw_endpoint_unref(upstream->endpoint);
     pool_put(&edge->upstream_pool, upstream);
     edge->upstream_count--;
-    count_upstreams(edge);
+    gw_upstream_count(edge);
     gw_edge_check_end(edge);
 }
 
@@ -102,12 +102,13 @@ static void upstream_on_connect(struct conn *net, enum err err)
     gw_on_connected(ex, err);
 }
 
-static uint64_t tls_digest(const struct policy *policy)
+uint64_t gw_upstream_tls_digest(const struct policy *policy)
 {
     return policy_speaks_tls(policy) ? policy->tls.digest | 1 : 0;
 }
 
-static struct tls *upstream_session(const struct gw_endpoint *endpoint, const struct tls_cfg *cfg)
+struct tls *gw_upstream_session(const struct gw_endpoint *endpoint, const struct tls_cfg *cfg,
+                                struct bytes protocols)
 {
     char ip[NET_IP_TEXT_MAX];
     struct tls *tls = NULL;
@@ -120,12 +121,16 @@ static struct tls *upstream_session(const struct gw_endpoint *endpoint, const st
         CHECK(err == ERR_OK); /* an address can always be asked for */
     }
     tls_believe(tls, cfg->authorities);
-    tls_offer(tls, BYTES_LITERAL("\x08http/1.1"));
+    tls_offer(tls, protocols);
     return tls;
 }
 
 void gw_upstream_connect(struct gw_endpoint *endpoint, struct gw_exchange *exchange)
 {
+    if (exchange->multiplexed) {
+        gw_multiplex_connect(endpoint, exchange);
+        return;
+    }
     struct gateway_edge *edge = endpoint->edge;
     struct gw_upstream *upstream = pool_get(&edge->upstream_pool);
     CHECK(upstream != NULL);
@@ -137,11 +142,14 @@ void gw_upstream_connect(struct gw_endpoint *endpoint, struct gw_exchange *excha
     endpoint->open_count++;
     edge->upstream_count++;
     metric_add(&edge->metrics.connects, 1);
-    count_upstreams(edge);
+    gw_upstream_count(edge);
     exchange->upstream = upstream;
     const struct policy *policy = &exchange->traffic->policy;
-    upstream->tls_digest = tls_digest(policy);
-    struct tls *tls = upstream->tls_digest == 0 ? NULL : upstream_session(endpoint, &policy->tls);
+    upstream->tls_digest = gw_upstream_tls_digest(policy);
+    struct tls *tls =
+        upstream->tls_digest == 0
+            ? NULL
+            : gw_upstream_session(endpoint, &policy->tls, BYTES_LITERAL("\x08http/1.1"));
     tcp_charge_next_connect(edge->loop, fd_share_upstream());
     conn_connect(&upstream->net, edge->loop,
                  exchange->elsewhere != 0 ? &endpoint->other : &endpoint->addr, tls,
@@ -150,11 +158,14 @@ void gw_upstream_connect(struct gw_endpoint *endpoint, struct gw_exchange *excha
 
 struct gw_upstream *gw_upstream_take(struct gw_endpoint *endpoint, struct gw_exchange *exchange)
 {
+    if (exchange->multiplexed) {
+        return gw_multiplex_take(endpoint, exchange);
+    }
     if (list_empty(&endpoint->idle)) {
         return NULL;
     }
     struct gw_upstream *upstream = CONTAINER_OF(endpoint->idle.next, struct gw_upstream, in_pool);
-    if (upstream->tls_digest != tls_digest(&exchange->traffic->policy)) {
+    if (upstream->tls_digest != gw_upstream_tls_digest(&exchange->traffic->policy)) {
         gw_upstream_close_idle(endpoint); /* the policy has changed */
         return NULL;
     }
@@ -168,6 +179,10 @@ struct gw_upstream *gw_upstream_take(struct gw_endpoint *endpoint, struct gw_exc
 
 void gw_upstream_release(struct gw_upstream *upstream, bool reusable)
 {
+    if (upstream->is_stream) {
+        gw_multiplex_release(upstream);
+        return;
+    }
     struct gateway_edge *edge = upstream->edge;
     struct gw_endpoint *endpoint = upstream->endpoint;
     upstream->exchange = NULL;
@@ -193,27 +208,35 @@ void gw_upstream_set_long_lived(struct gw_upstream *upstream)
 {
     CHECK(!upstream->long_lived);
     upstream->long_lived = true;
-    upstream->endpoint->open_count--;
+    if (!upstream->is_stream) {
+        upstream->endpoint->open_count--;
+    }
 }
 
 void gw_upstream_pause(struct gw_upstream *upstream)
 {
-    if (!upstream->recv_stopped) {
-        upstream->recv_stopped = true;
+    if (!upstream->recv_stopped && !upstream->is_stream) {
         conn_recv_stop(&upstream->net);
     }
+    upstream->recv_stopped = true;
 }
 
 void gw_upstream_resume(struct gw_upstream *upstream)
 {
-    if (upstream->recv_stopped) {
-        upstream->recv_stopped = false;
+    if (!upstream->recv_stopped) {
+        return;
+    }
+    upstream->recv_stopped = false;
+    if (upstream->is_stream) {
+        gw_multiplex_resume(upstream);
+    } else {
         conn_recv_start(&upstream->net, upstream_on_recv);
     }
 }
 
 void gw_upstream_close_idle(struct gw_endpoint *endpoint)
 {
+    gw_multiplex_close_idle(endpoint);
     LIST_FOREACH_SAFE (link, after, &endpoint->idle) {
         upstream_close(CONTAINER_OF(link, struct gw_upstream, in_pool));
     }
@@ -221,6 +244,7 @@ void gw_upstream_close_idle(struct gw_endpoint *endpoint)
 
 void gw_upstream_close_all_idle(struct gateway_edge *edge)
 {
+    gw_multiplex_close_all_idle(edge);
     LIST_FOREACH_SAFE (link, after, &edge->idle) {
         upstream_close(CONTAINER_OF(link, struct gw_upstream, by_age));
     }
@@ -249,7 +273,7 @@ void gw_upstream_sweep(struct loop_timer *timer)
             upstream_close(upstream);
         }
     }
-    count_upstreams(edge);
+    gw_upstream_count(edge);
     if (!list_empty(&edge->idle)) {
         loop_timer_set(edge->loop, timer, now + SWEEP_INTERVAL, gw_upstream_sweep);
     }

@@ -1,15 +1,19 @@
 /* Manages connections to endpoints. Each connection serves one exchange or is idle in its
- * endpoint's pool. */
+ * endpoint's pool. An exchange that uses HTTP/2 has a stream in place of a connection; see
+ * multiplex.h. */
 #ifndef UPSTREAM_UPSTREAM_H
 #define UPSTREAM_UPSTREAM_H
 
 #include "conn/conn.h"
 #include "loop/loop.h"
 #include "proxy_io/out.h"
+#include "upstream/multiplex.h"
 
 struct gateway_edge;
 struct gw_endpoint;
 struct gw_exchange;
+struct policy;
+struct tls_cfg;
 
 struct gw_upstream {
     struct conn net;
@@ -23,6 +27,7 @@ struct gw_upstream {
     uint64_t tls_digest; /* digest of the TLS policy used to connect; 0 for plaintext */
     bool recv_stopped;
     bool closing;
+    bool is_stream;  /* an HTTP/2 stream, which has no `net` of its own */
     bool long_lived; /* not counted in endpoint->open_count */
 };
 
@@ -43,5 +48,25 @@ void gw_upstream_close_idle(struct gw_endpoint *endpoint);
 void gw_upstream_close_all_idle(struct gateway_edge *edge);
 void gw_upstream_sweep(struct loop_timer *timer);
 gw_sent_fn gw_upstream_on_sent;
+
+/* Updates the gauges of open and idle connections. */
+void gw_upstream_count(struct gateway_edge *edge);
+/* Returns a digest of the policy's TLS settings, or 0 for plaintext. */
+uint64_t gw_upstream_tls_digest(const struct policy *policy);
+/* Creates the TLS session for a connection to the endpoint. `protocols` is as in tls_offer. */
+struct tls *gw_upstream_session(const struct gw_endpoint *endpoint, const struct tls_cfg *cfg,
+                                struct bytes protocols);
+
+/* Returns the number of request bytes that are queued for the instance. */
+static inline size_t gw_upstream_unsent(const struct gw_upstream *upstream)
+{
+    return upstream->is_stream ? gw_multiplex_unsent(upstream) : conn_unsent(&upstream->net);
+}
+
+/* Returns the connection that lends the response bytes, or NULL for a stream. */
+static inline struct conn *gw_upstream_conn(struct gw_upstream *upstream)
+{
+    return upstream->is_stream ? NULL : &upstream->net;
+}
 
 #endif

@@ -68,6 +68,17 @@ static uint32_t release_of(const struct registry_instance *instance)
     return 0;
 }
 
+static bool speaks_h2(const struct registry_instance *instance)
+{
+    struct registry_pair pair;
+    for (struct registry_list meta = instance->meta; registry_pair_next(&meta, &pair);) {
+        if (bytes_eq(pair.key, DEPLOYMENT_META_PROTOCOL)) {
+            return bytes_eq_str(pair.value, "h2");
+        }
+    }
+    return false;
+}
+
 static enum err collect(void *context, const struct registry_instance *instance,
                         enum registry_status status)
 {
@@ -85,6 +96,7 @@ static enum err collect(void *context, const struct registry_instance *instance,
                                        .apart = catalog_apart(instance),
                                        .down = down,
                                        .weight = instance->weight_passing,
+                                       .speaks_h2 = speaks_h2(instance),
                                        .release = release_of(instance)};
     locate(&def, address, instance->port);
     collector_add(c, &def);

@@ -38,6 +38,8 @@ uint16_t grpc_status_to_http(enum grpc_status status)
 enum grpc_status grpc_status_of_http(uint16_t status)
 {
     switch (status) {
+    case 400:
+        return GRPC_INVALID_ARGUMENT;
     case 401:
         return GRPC_UNAUTHENTICATED;
     case 403:

@@ -1,0 +1,47 @@
+/* Declares what HTTP/2 connections to clients and to instances share: their memory, the options of
+ * their nghttp2 sessions, and the conversion of HTTP/1 fields and trailers. */
+#ifndef PROXY_IO_H2_H
+#define PROXY_IO_H2_H
+
+#include "http1/http1_head.h"
+
+#include <nghttp2/nghttp2.h>
+
+struct gateway_edge;
+
+/* Parser limits that admit every head that an exchange writes, including the fields that the
+ * gateway adds. */
+extern const struct http1_limits GW_OWN_HEADS;
+
+void gw_h2_init(struct gateway_edge *edge);
+void gw_h2_done(struct gateway_edge *edge);
+/* Allocates zeroed memory from the edge thread's free lists. Release it with gw_h2_free. */
+void *gw_h2_alloc(struct gateway_edge *edge, size_t size);
+void gw_h2_free(struct gateway_edge *edge, void *memory);
+
+/* Creates a session whose flow-control windows the caller opens. Frees `callbacks`, and passes
+ * `self` to each of them. */
+nghttp2_session *gw_h2_session_new(struct gateway_edge *edge, bool is_server,
+                                   nghttp2_session_callbacks *callbacks, void *self);
+
+static inline nghttp2_nv gw_h2_pair(struct bytes name, struct bytes value)
+{
+    /* The casts are safe: nghttp2 copies the name and value, although its struct members are not
+     * const. */
+    return (nghttp2_nv){.name = (uint8_t *)(uintptr_t)name.data,
+                        .value = (uint8_t *)(uintptr_t)value.data,
+                        .namelen = name.len,
+                        .valuelen = value.len};
+}
+
+/* Converts the fields of a head, and returns their number. Leaves out Host and the fields that
+ * exist only in HTTP/1 (RFC 9113 section 8.2.2). `pairs` needs room for HTTP1_OWN_COUNT_MAX. */
+size_t gw_h2_pairs(const struct http1_head *head, const uint8_t *data, nghttp2_nv *pairs);
+
+/* True if `section` is a complete HTTP/1 trailer section, with the empty line at its end. */
+bool gw_h2_trailers_are_whole(struct bytes section);
+/* Ends a stream's body; call from its data source. Submits the fields of the complete trailer
+ * `section`, if it has any, and sets `*flags`. Returns false if submitting fails. */
+bool gw_h2_end_body(nghttp2_session *session, int32_t id, struct bytes section, uint32_t *flags);
+
+#endif

@@ -1,0 +1,390 @@
+/* Presents one HTTP/2 stream to an instance as the HTTP/1 connection that an exchange expects.
+ *
+ * The request head that the exchange has built is converted to HTTP/2 fields, and its body loses
+ * its HTTP/1 framing. The response is written in HTTP/1 format and goes through the same strict
+ * parser as any other. All frames of a stream that arrive together reach the exchange in one call.
+ *
+ * Only a stream's own window applies back-pressure: it opens when the exchange has taken the bytes.
+ * The connection's window opens on receipt, so a slow client never blocks another stream.
+ *
+ * Sources: RFC 9113 section 8; "gRPC over HTTP2" of the gRPC project. */
+#include "grpc/grpc_call.h"
+#include "proxy_io/hold.h"
+#include "proxy_io/pen.h"
+#include "proxy_state/events.h"
+#include "proxy_state/exchange.h"
+#include "proxy_state/state.h"
+#include "text/text.h"
+#include "upstream/endpoint.h"
+#include "upstream/multiplex_priv.h"
+
+enum {
+    PSEUDO_FIELDS = 4,
+    IDLE_BUFFER_MAX = 2048 /* a stream frees a larger buffer whenever the buffer is empty */
+};
+
+static struct gw_multiplex_stream *find(nghttp2_session *session, int32_t id)
+{
+    return nghttp2_session_get_stream_user_data(session, id);
+}
+
+static void make_due(struct gw_multiplex_stream *stream)
+{
+    if (!list_linked(&stream->due)) {
+        list_push_back(&stream->of->due, &stream->due);
+    }
+}
+
+static void put(struct gw_multiplex_stream *stream, struct buf *to, struct bytes data)
+{
+    if (!stream->is_overloaded && gw_hold_relayed(stream->of->edge, to, data) != ERR_OK) {
+        stream->is_overloaded = true;
+        make_due(stream);
+    }
+}
+
+static void empty(struct gw_multiplex_stream *stream, struct buf *buffer)
+{
+    buf_clear(buffer);
+    if (buffer->cap > IDLE_BUFFER_MAX) {
+        gw_let_go(stream->of->edge, buffer);
+    }
+}
+
+/* ---- the request ----------------------------------------------------------------------------- */
+
+size_t gw_multiplex_unsent(const struct gw_upstream *upstream)
+{
+    const struct gw_multiplex_stream *stream =
+        CONTAINER_OF_CONST(upstream, struct gw_multiplex_stream, upstream);
+    return stream->request.len - stream->sent - stream->trailer_len;
+}
+
+static ssize_t read_request(nghttp2_session *session, int32_t id, uint8_t *dest, size_t room,
+                            uint32_t *flags, nghttp2_data_source *source, void *self)
+{
+    (void)source;
+    (void)self;
+    struct gw_multiplex_stream *stream = find(session, id);
+    if (stream == NULL || stream->is_overloaded) {
+        return NGHTTP2_ERR_DEFERRED; /* until the stream is reset */
+    }
+    const size_t unsent = gw_multiplex_unsent(&stream->upstream);
+    const size_t len = min_u64(unsent, room);
+    if (len == 0 && !stream->is_request_whole) {
+        stream->is_deferred = true;
+        return NGHTTP2_ERR_DEFERRED;
+    }
+    bytes_copy(dest, bytes_of(bytes_from(buf_bytes(&stream->request), stream->sent).data, len));
+    stream->sent += len;
+    if (len == unsent && stream->is_request_whole &&
+        !gw_h2_end_body(session, id, bytes_from(buf_bytes(&stream->request), stream->sent),
+                        flags)) {
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    }
+    if (stream->sent == stream->request.len) {
+        empty(stream, &stream->request);
+        stream->sent = 0;
+    }
+    gw_on_sent(stream->upstream.exchange, NULL, ERR_OK);
+    return (ssize_t)len;
+}
+
+static void take_body(struct gw_multiplex_stream *stream, struct bytes data)
+{
+    struct http1_body *framing = &stream->framing;
+    while (data.len > 0 && !framing->done && !framing->at_trailers) {
+        size_t used = 0;
+        struct bytes content = {NULL, 0};
+        CHECK_OK(http1_body_feed(framing, data, &used, &content)); /* gw_relay has framed it */
+        put(stream, &stream->request, content);
+        data = bytes_from(data, used);
+    }
+    if (framing->at_trailers) {
+        put(stream, &stream->request, data);
+        stream->trailer_len += stream->is_overloaded ? 0 : data.len;
+    }
+    const struct bytes all = buf_bytes(&stream->request);
+    stream->is_request_whole =
+        framing->done || gw_h2_trailers_are_whole(bytes_from(all, all.len - stream->trailer_len));
+}
+
+void gw_multiplex_send_body(void *owner, struct gw_out *out)
+{
+    struct gw_multiplex_stream *stream = gw_multiplex_stream_of(owner);
+    if (stream->sent > stream->request.len / 2) {
+        buf_consume(&stream->request, stream->sent);
+        stream->sent = 0;
+    }
+    for (size_t i = 0; i < out->pieces.count; i++) {
+        take_body(stream, bytes_of(out->iov[i].iov_base, out->iov[i].iov_len));
+    }
+    gw_out_sent(out);
+    if (stream->is_deferred) {
+        stream->is_deferred = false;
+        (void)nghttp2_session_resume_data(stream->of->session, stream->id);
+    }
+    gw_multiplex_wake(stream->of);
+}
+
+/* Replaces grpc-timeout with the time that is left, if the call has waited in the gateway. */
+static void shorten_timeout(const struct gw_exchange *ex, nghttp2_nv *pairs, size_t count,
+                            char text[GRPC_TIMEOUT_MAX])
+{
+    const clk_ns now = loop_now(ex->edge->loop);
+    if (ex->deadline == 0 || now == ex->since) {
+        return;
+    }
+    const struct bytes name = BYTES_LITERAL("grpc-timeout");
+    const uint64_t left_us = ex->deadline > now ? (ex->deadline - now) / CLK_US(1) : 0;
+    for (size_t i = 0; i < count; i++) {
+        if (bytes_eq(bytes_of(pairs[i].name, pairs[i].namelen), name)) {
+            pairs[i] = gw_h2_pair(name, grpc_timeout_write(left_us + 1, text));
+        }
+    }
+}
+
+bool gw_multiplex_send_head(struct gw_upstream *upstream)
+{
+    static const nghttp2_data_provider body = {.read_callback = read_request};
+    struct gw_multiplex_stream *stream = gw_multiplex_stream_of(upstream);
+    struct gw_multiplex *mux = stream->of;
+    const struct gw_exchange *ex = upstream->exchange;
+    const uint8_t *data = ex->request->data;
+    struct http1_head head;
+    http1_head_init_request(&head, &GW_OWN_HEADS);
+    if (http1_head_parse(&head, data, ex->request->len) != ERR_OK) {
+        return false;
+    }
+    nghttp2_nv pairs[PSEUDO_FIELDS + HTTP1_OWN_COUNT_MAX];
+    pairs[0] = gw_h2_pair(BYTES_LITERAL(":method"), http1_span_bytes(head.method_name, data));
+    pairs[1] = gw_h2_pair(BYTES_LITERAL(":scheme"),
+                          mux->tls_digest != 0 ? BYTES_LITERAL("https") : BYTES_LITERAL("http"));
+    pairs[2] = gw_h2_pair(BYTES_LITERAL(":path"), http1_span_bytes(head.target, data));
+    pairs[3] = gw_h2_pair(BYTES_LITERAL(":authority"), http1_span_bytes(head.host, data));
+    const size_t count = PSEUDO_FIELDS + gw_h2_pairs(&head, data, pairs + PSEUDO_FIELDS);
+    char timeout[GRPC_TIMEOUT_MAX];
+    shorten_timeout(ex, pairs, count, timeout);
+    http1_body_init(&stream->framing, &head, &HTTP1_LIMITS_DEFAULT);
+    if (head.framing == HTTP1_FRAMING_CHUNKED) {
+        http1_body_keep_trailers(&stream->framing);
+    }
+    const int32_t id = nghttp2_submit_request(mux->session, NULL, pairs, count,
+                                              stream->framing.done ? NULL : &body, stream);
+    stream->id = id > 0 ? id : 0;
+    gw_multiplex_wake(mux);
+    return id > 0;
+}
+
+static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, void *self)
+{
+    (void)self;
+    struct gw_multiplex_stream *stream =
+        frame->hd.type == NGHTTP2_HEADERS ? find(session, frame->hd.stream_id) : NULL;
+    if (stream != NULL) {
+        stream->is_sent = true;
+    }
+    return 0;
+}
+
+/* ---- the response ---------------------------------------------------------------------------- */
+
+static void say(struct gw_multiplex_stream *stream, struct bytes text)
+{
+    put(stream, &stream->response, text);
+}
+
+static void say_line(struct gw_multiplex_stream *stream, struct bytes name, struct bytes value)
+{
+    say(stream, name);
+    say(stream, BYTES_LITERAL(": "));
+    say(stream, value);
+    say(stream, HTTP1_CRLF);
+}
+
+static void say_status(struct gw_multiplex_stream *stream, struct bytes digits)
+{
+    uint64_t status = 0;
+    stream->status = text_parse_u64(digits, &status) == ERR_OK ? (uint16_t)status : 0;
+    stream->has_length = false;
+    say(stream, BYTES_LITERAL("HTTP/1.1 "));
+    say(stream, digits);
+    say(stream, BYTES_LITERAL(" "));
+    say(stream, http1_status_phrase(stream->status));
+    say(stream, HTTP1_CRLF);
+}
+
+static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *self)
+{
+    (void)self;
+    struct gw_multiplex_stream *stream = find(session, frame->hd.stream_id);
+    if (stream != NULL && stream->is_chunked) {
+        say(stream, BYTES_LITERAL("0\r\n"));
+    }
+    return 0;
+}
+
+/* nghttp2 has checked the field's characters, and that :status comes first. */
+static int on_header(nghttp2_session *session, const nghttp2_frame *frame, nghttp2_rcbuf *name_ref,
+                     nghttp2_rcbuf *value_ref, uint8_t flags, void *self)
+{
+    (void)flags;
+    (void)self;
+    struct gw_multiplex_stream *stream = find(session, frame->hd.stream_id);
+    if (stream == NULL || (stream->has_head && !stream->is_chunked)) {
+        return 0;
+    }
+    const nghttp2_vec raw[] = {nghttp2_rcbuf_get_buf(name_ref), nghttp2_rcbuf_get_buf(value_ref)};
+    const struct bytes name = bytes_of(raw[0].base, raw[0].len);
+    const struct bytes value = bytes_of(raw[1].base, raw[1].len);
+    if (bytes_eq(name, BYTES_LITERAL(":status"))) {
+        say_status(stream, value);
+        return 0;
+    }
+    if (bytes_eq(name, BYTES_LITERAL("content-length"))) {
+        stream->has_length = text_parse_u64(value, &stream->content_length) == ERR_OK;
+        return 0;
+    }
+    if (bytes_eq(name, BYTES_LITERAL("grpc-status"))) {
+        stream->has_grpc_status = true;
+        stream->grpc_status = (uint8_t)grpc_status_read(value);
+    }
+    stream->has_trailers = stream->has_trailers || bytes_eq(name, BYTES_LITERAL("trailer"));
+    say_line(stream, name, value);
+    return 0;
+}
+
+/* Ends a final response head with its framing. In HTTP/1 only a chunked body can have trailers, so
+ * a response that is expected to have them loses its Content-Length. */
+static void say_framing(struct gw_multiplex_stream *stream, bool ends)
+{
+    const struct gw_exchange *ex = stream->upstream.exchange;
+    const bool is_bodiless = ex->head_only || stream->status == 204 || stream->status == 304;
+    const bool wants_trailers = ex->te_trailers && (ex->grpc || stream->has_trailers);
+    char digits[TEXT_U64_MAX];
+    stream->has_head = true;
+    stream->is_chunked = !ends && !is_bodiless && (wants_trailers || !stream->has_length);
+    if (stream->is_chunked) {
+        say(stream, BYTES_LITERAL("transfer-encoding: chunked\r\n"));
+    } else if (stream->has_length || !is_bodiless) {
+        say_line(stream, BYTES_LITERAL("content-length"), text_u64(stream->content_length, digits));
+    }
+    say(stream, HTTP1_CRLF);
+}
+
+void gw_multiplex_stream_frame(struct gw_multiplex *mux, const nghttp2_frame *frame)
+{
+    struct gw_multiplex_stream *stream = find(mux->session, frame->hd.stream_id);
+    if (stream == NULL) {
+        return;
+    }
+    const bool is_headers = frame->hd.type == NGHTTP2_HEADERS;
+    stream->is_ended = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
+    if (!stream->has_head && stream->status >= 200) {
+        say_framing(stream, stream->is_ended);
+    } else if (!stream->has_head || (stream->is_chunked && is_headers)) {
+        say(stream, HTTP1_CRLF); /* ends an interim head, or the trailers */
+    } else if (stream->is_chunked && stream->is_ended) {
+        say(stream, HTTP1_LAST_CHUNK);
+    }
+    make_due(stream);
+}
+
+static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data,
+                   size_t len, void *self)
+{
+    (void)flags;
+    (void)self;
+    struct gw_multiplex_stream *stream = find(session, id);
+    if (stream != NULL && len > 0) {
+        uint8_t line[HTTP1_CHUNK_HEAD_MAX];
+        say(stream, bytes_of(line, stream->is_chunked ? http1_chunk_head(len, line) : 0));
+        say(stream, bytes_of(data, len));
+        say(stream, bytes_of("\r\n", stream->is_chunked ? 2 : 0));
+        stream->owed += len;
+    }
+    return nghttp2_session_consume_connection(session, len);
+}
+
+static int on_close(nghttp2_session *session, int32_t id, uint32_t error, void *self)
+{
+    (void)self;
+    struct gw_multiplex_stream *stream = find(session, id);
+    if (stream != NULL) {
+        stream->is_closed = true;
+        stream->reset = error;
+        make_due(stream);
+    }
+    return 0;
+}
+
+void gw_multiplex_stream_callbacks(nghttp2_session_callbacks *callbacks)
+{
+    nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
+    nghttp2_session_callbacks_set_on_header_callback2(callbacks, on_header);
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
+    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_close);
+    nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_frame_sent);
+}
+
+/* ---- passing the response to the exchange ---------------------------------------------------- */
+
+static void pass_response(struct gw_multiplex_stream *stream)
+{
+    struct gw_multiplex *mux = stream->of;
+    struct gw_exchange *ex = stream->upstream.exchange;
+    if (ex->grpc && stream->is_ended && (stream->has_grpc_status || stream->status == 200)) {
+        ex->has_grpc_status = true;
+        ex->grpc_status = stream->has_grpc_status ? stream->grpc_status : GRPC_UNKNOWN;
+    }
+    mux->delivering = stream;
+    gw_on_answer(ex, buf_bytes(&stream->response));
+    mux->delivering = NULL;
+    empty(stream, &stream->response);
+}
+
+/* Reports a stream that was closed before its response was complete. */
+static void pass_failure(struct gw_multiplex_stream *stream)
+{
+    struct gw_exchange *ex = stream->upstream.exchange;
+    if (stream->status == 0 && (!stream->is_sent || stream->reset == NGHTTP2_REFUSED_STREAM)) {
+        gw_on_unprocessed(ex); /* RFC 9113 section 8.7 */
+    } else if (stream->reset == NGHTTP2_CANCEL && ex->grpc) {
+        gw_on_broken(ex, GATEWAY_REASON_UPSTREAM_CANCELLED, NULL);
+    } else if (stream->reset == NGHTTP2_PROTOCOL_ERROR) {
+        gw_on_broken(ex, GATEWAY_REASON_UPSTREAM_BAD_RESPONSE,
+                     "the stream to the instance ended with an HTTP/2 protocol error");
+    } else {
+        gw_on_answer_end(ex, ERR_IO);
+    }
+}
+
+void gw_multiplex_stream_deliver(struct gw_multiplex_stream *stream)
+{
+    struct gw_upstream *upstream = &stream->upstream;
+    if (stream->is_overloaded) {
+        gw_on_broken(upstream->exchange, GATEWAY_REASON_OVERLOAD, NULL);
+        return;
+    }
+    /* What is left of a closed stream is at most one window, and is passed on despite a pause. */
+    if (stream->response.len > 0 && (!upstream->recv_stopped || stream->is_closed)) {
+        pass_response(stream);
+    }
+    if (upstream->exchange == NULL) {
+        return;
+    }
+    if (stream->is_closed) {
+        pass_failure(stream);
+    } else if (stream->owed > 0 && !upstream->recv_stopped) {
+        (void)nghttp2_session_consume_stream(stream->of->session, stream->id, stream->owed);
+        stream->owed = 0;
+        gw_multiplex_wake(stream->of);
+    }
+}
+
+void gw_multiplex_resume(struct gw_upstream *upstream)
+{
+    struct gw_multiplex_stream *stream = gw_multiplex_stream_of(upstream);
+    make_due(stream);
+    gw_multiplex_wake(stream->of);
+}
