@@ -71,6 +71,33 @@ static const char *address_was_fault(struct bytes address)
 /* "grpc" is an alias of "h2". */
 static const char *const PROTOCOL_NAMES[] = {"http1", "h2", "grpc", NULL};
 
+static bool is_printable(struct bytes text)
+{
+    bool ok = true;
+    for (size_t i = 0; i < text.len && ok; i++) {
+        ok = text.data[i] > ' ' && text.data[i] < 0x7f;
+    }
+    return ok;
+}
+
+static const char *email_fault(struct bytes email)
+{
+    const size_t at = bytes_find(email, '@');
+    return is_printable(email) && at > 0 && at + 1 < email.len
+               ? NULL
+               : "expected an email address such as ops@example.com";
+}
+
+static const char *directory_fault(struct bytes url)
+{
+    const struct bytes scheme = BYTES_LITERAL("https://");
+    return is_printable(url) && bytes_has_prefix(url, scheme) && url.len > scheme.len
+               ? NULL
+               : "expected the URL of an ACME directory, such as https://ca.example/directory";
+}
+
+const char *const POLICY_GATEWAY_WIDE[POLICY_GATEWAY_WIDE_MAX + 1] = {"certificates"};
+
 /* clang-format off */
 static const struct shape_field HASH_FIELDS[] = {
     {.name = "by", .number = 1, .kind = SHAPE_CHOICE, .names = BALANCE_KEY_NAMES,
@@ -145,6 +172,20 @@ static const struct shape_field TLS_FIELDS[] = {
 };
 static const struct shape TLS = SHAPE_OF(TLS_FIELDS);
 
+static const struct shape_field CERTIFICATES_FIELDS[] = {
+    {.name = "email", .number = 1, .kind = SHAPE_TEXT, .most = 254, .fault = email_fault,
+     .at = offsetof(struct certificates_cfg, email)},
+    {.name = "directory", .number = 2, .kind = SHAPE_TEXT, .most = 1024, .fault = directory_fault,
+     .at = offsetof(struct certificates_cfg, directory)},
+    {.name = "ca_pem", .number = 3, .kind = SHAPE_TEXT, .most = POLICY_AUTHORITIES_MAX,
+     .fault = authorities_fault, .at = offsetof(struct certificates_cfg, ca_pem)},
+    {.name = "hsts", .number = 4, .kind = SHAPE_TIME, .least = 1000,
+     .most = UINT64_C(730) * 86400000, .at = offsetof(struct certificates_cfg, hsts)},
+    {.name = "redirect", .number = 5, .kind = SHAPE_FLAG,
+     .at = offsetof(struct certificates_cfg, redirect)},
+};
+static const struct shape CERTIFICATES = SHAPE_OF(CERTIFICATES_FIELDS);
+
 static const struct shape_field FIELDS[] = {
     {.name = "at", .renamed = "upstreams", .number = 1, .level = 2, .kind = SHAPE_TEXTS,
      .items = POLICY_AT_MAX, .fault = address_fault, .was_fault = address_was_fault,
@@ -189,6 +230,8 @@ static const struct shape_field FIELDS[] = {
      .at = offsetof(struct policy, body_rate)},
     {.name = "tls", .number = 22, .level = 2, .kind = SHAPE_PART, .part = &TLS,
      .at = offsetof(struct policy, tls), .given = offsetof(struct policy, tls.given)},
+    {.name = "certificates", .number = 26, .level = 3, .kind = SHAPE_PART, .part = &CERTIFICATES,
+     .at = offsetof(struct policy, certificates)},
     {.name = "auth", .number = 29, .level = 3, .kind = SHAPE_MAP, .of = SHAPE_PART,
      .part = &AUTH_POLICY_SHAPE, .items = AUTH_POLICIES_MAX, .form = SHAPE_LOWER,
      .fault = route_id_fault, .at = offsetof(struct policy, auth)},
@@ -214,7 +257,26 @@ struct policy policy_default(void)
         .connect_timeout = CLK_MS(1500), /* a lost SYN is sent again after 1 s (RFC 6298, 2.1) */
         .body_rate = 100,
         .logged = 1000,
+        .certificates.redirect = true,
     };
+}
+
+struct bytes policy_acme_directory(const struct policy *policy)
+{
+    const struct certificates_cfg *cfg = &policy->certificates;
+    return cfg->directory.len == 0 && cfg->email.len > 0
+               ? BYTES_LITERAL("https://acme-v02.api.letsencrypt.org/directory")
+               : cfg->directory;
+}
+
+bool policy_is_gateway_wide(struct bytes name)
+{
+    for (const char *const *known = POLICY_GATEWAY_WIDE; *known != NULL; known++) {
+        if (text_same_name(name, bytes_of_str(*known))) {
+            return true;
+        }
+    }
+    return false;
 }
 
 enum err policy_load(struct bytes fields, struct arena *arena, struct policy *policy,

@@ -50,6 +50,15 @@ enum policy_buffer {
     POLICY_BUFFER_NEVER
 };
 
+/* How the gateway obtains certificates and uses HTTPS. Set only in the policy for all services. */
+struct certificates_cfg {
+    struct bytes email;     /* contact address of the ACME account */
+    struct bytes directory; /* URL of the ACME directory; see policy_acme_directory */
+    struct bytes ca_pem;    /* CA certificates of the ACME server; empty for the node's CAs */
+    clk_ns hsts;            /* max-age of Strict-Transport-Security; 0 for no such header */
+    bool redirect;          /* redirect HTTP to HTTPS for hosts that have a certificate */
+};
+
 struct policy {
     struct balance_cfg balance;
     struct breaker_cfg breaker;
@@ -74,6 +83,7 @@ struct policy {
     /* Fixed addresses such as "10.0.0.7:8080", used instead of the registry's instances. */
     struct shape_list at;
     struct tls_cfg tls;
+    struct certificates_cfg certificates;
     /* Authentication policies (auth_policy.h) by name; used only in the policy for all services. */
     struct shape_list auth;
     uint8_t buffer; /* enum policy_buffer */
@@ -90,6 +100,19 @@ static inline bool policy_speaks_tls(const struct policy *policy)
 {
     return policy->tls.given && !policy->tls.off;
 }
+
+/* Returns the URL of the ACME directory, which is Let's Encrypt if only `email` is set. Returns an
+ * empty slice if the gateway does not order certificates. */
+struct bytes policy_acme_directory(const struct policy *policy);
+
+enum {
+    POLICY_GATEWAY_WIDE_MAX = 4
+};
+
+/* The names of the settings of the whole gateway; NULL-terminated. Files have these settings at the
+ * top level, and the policy for all services stores them. */
+extern const char *const POLICY_GATEWAY_WIDE[POLICY_GATEWAY_WIDE_MAX + 1];
+bool policy_is_gateway_wide(struct bytes name);
 
 /* Returns a policy with the default settings. */
 struct policy policy_default(void);

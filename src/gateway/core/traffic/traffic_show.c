@@ -101,7 +101,8 @@ static void put_name(struct lines *lines, struct bytes name)
     lines->err = lines->err == ERR_OK ? out.err : lines->err;
 }
 
-/* A line per field; first: what the first line begins with. */
+/* Writes one line for each field. Without an indent it writes only the settings of the whole
+ * gateway, and otherwise only the other settings. */
 static void put_fields(struct lines *lines, enum table_id table, struct bytes fields,
                        struct bytes indent)
 {
@@ -110,6 +111,10 @@ static void put_fields(struct lines *lines, enum table_id table, struct bytes fi
     struct reader r = reader_of(fields);
     while (shape_next(shape_of(table), &r, &field, &value) && lines->err == ERR_OK) {
         struct json_out out;
+        if ((table == TABLE_POLICIES && policy_is_gateway_wide(bytes_of_str(field->name))) !=
+            (indent.len == 0)) {
+            continue;
+        }
         put(lines, indent);
         put(lines, bytes_of_str(field->name));
         put(lines, BYTES_LITERAL(": "));
@@ -187,9 +192,13 @@ enum err traffic_show_yaml(struct table_txn *txn, struct buf *to)
     put(&lines, BYTES_LITERAL("\n"));
     err = traffic_get(txn, TABLE_POLICIES, POLICY_OF_ALL, &all);
     if (err == ERR_OK && all.fields.len > 0) {
-        put(&lines, BYTES_LITERAL("defaults:\n"));
+        const struct bytes heading = BYTES_LITERAL("defaults:\n");
+        put_fields(&lines, TABLE_POLICIES, all.fields, BYTES_LITERAL(""));
+        put(&lines, heading);
+        const size_t begun = to->len;
         put_fault(&lines, TABLE_POLICIES, &all, BYTES_LITERAL("  "));
         put_fields(&lines, TABLE_POLICIES, all.fields, BYTES_LITERAL("  "));
+        to->len -= lines.err == ERR_OK && to->len == begun ? heading.len : 0;
     }
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
         err = traffic_each(txn, TABLE_POLICIES, put_service, &lines);

@@ -208,6 +208,13 @@ static enum err read_policy(struct reading *reading, struct doc *node, struct by
     if (fault != NULL) {
         return refuse(at, reading->note, fault);
     }
+    const bool is_service = !bytes_eq(key, POLICY_OF_ALL) && node->kind == DOC_MAP;
+    for (const struct doc *in = is_service ? node->first : NULL; in != NULL; in = in->next) {
+        if (policy_is_gateway_wide(in->name->text)) {
+            return refuse(in->name, reading->note,
+                          "this setting applies to the whole gateway: move it to the top level");
+        }
+    }
     buf_clear(&reading->fields);
     enum err err = doc_written_service(node, reading->tree);
     if (err == ERR_OK) {
@@ -282,13 +289,52 @@ static enum err read_routes(struct reading *reading, struct doc *routes)
 
 /* ---- the whole ------------------------------------------------------------------------------- */
 
+/* Copies the settings of the whole gateway from the top level into "defaults", whose row stores
+ * them. Creates "defaults" if the file has none. */
+static enum err gather_gateway_wide(struct reading *reading, struct doc *root)
+{
+    struct doc *defaults = NULL;
+    for (struct doc *at = root->first; at != NULL; at = at->next) {
+        defaults = text_same_name(at->name->text, BYTES_LITERAL("defaults")) ? at : defaults;
+    }
+    for (struct doc *at = root->first; at != NULL; at = at->next) {
+        if (!policy_is_gateway_wide(at->name->text)) {
+            continue;
+        }
+        struct doc *made = arena_alloc(reading->tree, 2 * sizeof(*made));
+        if (made == NULL) {
+            return ERR_TOO_LARGE;
+        }
+        made[0] = *at;
+        if (defaults == NULL) {
+            made[1] = *at->name;
+            made[1].text = BYTES_LITERAL("defaults");
+            *at = (struct doc){DOC_MAP, at->line, at->column, .name = &made[1], .next = at->next};
+            defaults = at;
+        }
+        if (defaults->kind == DOC_LIST || defaults->text.len > 0) {
+            return refuse(defaults, reading->note, "\"defaults\" must be a mapping of options");
+        }
+        made[0].next = defaults->first;
+        defaults->kind = DOC_MAP;
+        defaults->first = &made[0];
+        defaults->count++;
+    }
+    return ERR_OK;
+}
+
 static enum err read_parts(struct reading *reading, struct doc *root)
 {
-    static const char *const names[] = {"defaults", "services", "routes"};
+    const char *names[3 + POLICY_GATEWAY_WIDE_MAX] = {"defaults", "services", "routes"};
+    size_t count = 3;
+    for (const char *const *wide = POLICY_GATEWAY_WIDE; *wide != NULL; wide++) {
+        names[count++] = *wide;
+    }
 
     static enum err (*const read[])(struct reading * reading, struct doc * part) = {
         read_defaults, read_services, read_routes};
-    enum err err = doc_check_names(root, names, 3, reading->note);
+    enum err err = doc_check_names(root, names, count, reading->note);
+    err = err == ERR_OK ? gather_gateway_wide(reading, root) : err;
     for (size_t i = 0; i < 3; i++) {
         for (struct doc *at = root->first; at != NULL && err == ERR_OK; at = at->next) {
             bool is_it = text_same_name(at->name->text, bytes_of_str(names[i]));

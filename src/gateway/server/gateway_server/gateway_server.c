@@ -74,6 +74,23 @@ static enum err check_tls(const void *settings, void *plan, struct planner *p)
 
 /* ---- components ------------------------------------------------------------------------------ */
 
+static void on_secret(void *self, const struct secret_ring *ring)
+{
+    certificate_keys_set_ring(((struct gateway_server *)self)->certificate_keys, ring);
+}
+
+static enum err start_certificate_keys(void *state, struct err_note *note)
+{
+    struct gateway_server *self = state;
+    struct cluster_server *cluster = self->cluster;
+    (void)note;
+    TRY(certificate_keys_start(cluster->node, &cluster->ring, &self->certificate_keys));
+    cluster->on_secret[cluster->on_secret_count++] = (struct cluster_secret_user){on_secret, self};
+    return ERR_OK;
+}
+
+COMPONENT_STOP(gateway_server, certificate_keys)
+
 /* Builds the path prefix for addressing services by name. It is derived from the storage ID and so
  * stays the same across restarts, because service instances outlive the server process. */
 static struct bytes make_naming_path(struct gateway_server *self)
@@ -164,6 +181,7 @@ static const struct listener LISTENERS[] = {
 };
 
 static const struct component COMPONENTS[] = {
+    {185, "certificate keys", COMPONENT_BASE, start_certificate_keys, .stop = stop_certificate_keys},
     {340, "gateway", COMPONENT_FRONTEND, start_gateway, stop_gateway, release_gateway,
      .prepare_stop = await_held, .let_go = let_go_gateway},
 };

@@ -2,6 +2,7 @@
 #ifndef GATEWAY_SERVER_GATEWAY_SERVER_H
 #define GATEWAY_SERVER_GATEWAY_SERVER_H
 
+#include "certificate_keys/certificate_keys.h"
 #include "cluster_server/cluster_server.h"
 #include "gateway/gateway.h"
 
@@ -30,6 +31,7 @@ struct gateway_server {
     struct cluster_server *cluster;
     struct gateway_cfg cfg; /* the plan's, with the access log's destinations */
 
+    struct certificate_keys *certificate_keys;
     struct gateway *gateway;
     char naming_path[24]; /* "/.KEY/", the path prefix for addressing services by name */
     clk_ns patience;      /* how long to wait for clients when stopping; 0 for no wait */
