@@ -56,6 +56,7 @@ static const char *const KEYS[][2] = {
     {"ports", "Names of additional ports: admin sets $PORT_ADMIN"},
     {"tags", "Tags in the service registry"},
     {"route", "Hosts and paths that the gateway routes to the service: /api/*, shop.example.com"},
+    {"auth", "Authentication policy for the route, defined under auth in the gateway file"},
     {"exclusive", "Never run two instances at the same time"},
     {"lease", "How long an exclusive instance keeps running without quorum"},
     {"limit.cpu", "Cores reserved for placement; also the CPU weight"},

@@ -109,13 +109,20 @@ enum err secret_manager_open(struct secret_manager *secrets, struct table_txn *t
 {
     struct secret_store_name name = {.version = 0};
     struct secret_store sealed;
-    if (secret_store_name_parse(text, &name) && name.version == 0) {
+    const bool is_name = secret_store_name_parse(text, &name);
+    if (is_name && name.version == 0 && release != NULL) {
         name.version = secret_store_pinned(release->secrets, name.path);
     }
-    enum err err = name.version == 0 ? ERR_NOT_FOUND : secret_store_get(txn, name, &sealed);
+    enum err err = !is_name || (name.version == 0 && release != NULL)
+                       ? ERR_NOT_FOUND
+                       : secret_store_get(txn, name, &sealed);
     err = err == ERR_OK ? open_sealed(secrets, &sealed, to) : err;
     if (err == ERR_OK) {
         return ERR_OK;
+    }
+    if (err == ERR_NOT_FOUND && release == NULL) {
+        return err_note_set(note, err, "%.*s does not exist: run flotilla secret set",
+                            BYTES_PRINT(text));
     }
     return err_note_set(note, err, "secret %.*s#%u: %s", BYTES_PRINT(name.path), name.version,
                         err == ERR_NOT_FOUND

@@ -34,6 +34,7 @@ void secret_manager_set_ring(struct secret_manager *secrets, const struct secret
 
 /* Decrypts the secret that `text` refers to, and appends its value (at most SECRET_STORE_VALUE_MAX
  * bytes) to `to`. `text` comes from the release's manifest: "secret:shop/db" or "secret:shop/db#3".
+ * If `release` is NULL, a reference without a version means the newest version.
  * The caller must wipe the value with explicit_bzero.
  *
  * On failure, `note` gives the cause and the remedy. Errors: ERR_NOT_FOUND, ERR_DENIED (this node

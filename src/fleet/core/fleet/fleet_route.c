@@ -3,13 +3,15 @@
  *
  * The route comes from the newest release that has passed its canary steps. A `route:` setting
  * therefore takes effect together with the program that serves it, and is rolled back with that
- * program. */
+ * program. The exception is a newly added `auth:`, which applies as soon as its release exists,
+ * because the canary may already rely on it. */
 #include "fleet/fleet_priv.h"
 #include "traffic/traffic.h"
 
 struct route_source {
     struct bytes manifest;
     bool promoted;
+    struct bytes newest; /* the manifest of the newest release that has not ended */
 };
 
 static enum err note_route_source(void *context, const struct fleet_row *row)
@@ -18,9 +20,27 @@ static enum err note_route_source(void *context, const struct fleet_row *row)
     const uint32_t phase = row->release.phase;
     const bool promoted = phase >= FLEET_PROMOTING && phase <= FLEET_STABLE;
     if (promoted || (!source->promoted && !fleet_phase_is_end(phase))) {
-        *source = (struct route_source){row->release.manifest, promoted};
+        source->manifest = row->release.manifest;
+        source->promoted = promoted;
+    }
+    if (!fleet_phase_is_end(phase)) {
+        source->newest = row->release.manifest;
     }
     return ERR_OK;
+}
+
+/* Returns the `auth` of a manifest, borrowed from its row. */
+static struct bytes auth_of(struct bytes row)
+{
+    const struct shape_field *field = NULL;
+    struct bytes value;
+    struct reader r = reader_of(row);
+    while (shape_next(&MANIFEST_SHAPE, &r, &field, &value)) {
+        if (field->at == offsetof(struct manifest, auth)) {
+            return value;
+        }
+    }
+    return (struct bytes){NULL, 0};
 }
 
 enum err fleet_route_follow(struct apply *a, struct bytes name)
@@ -38,8 +58,10 @@ enum err fleet_route_follow(struct apply *a, struct bytes name)
     arena_init(&arena, MANIFEST_ARENA_BYTES, MANIFEST_ARENA_BYTES);
     if (manifest_load(source.manifest, &arena, &manifest, &reason) != ERR_OK) {
         manifest.route.count = 0;
+        manifest.auth.len = 0;
     }
-    err = traffic_set_fleets(a, name, &manifest.route);
+    err = traffic_set_fleets(a, name, &manifest.route,
+                             manifest.auth.len > 0 ? manifest.auth : auth_of(source.newest));
     arena_done(&arena);
     return err;
 }

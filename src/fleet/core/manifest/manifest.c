@@ -167,6 +167,10 @@ static const char *manifest_fault(const struct manifest *m)
     if (m->job.given && (m->exclusive || m->scale.min != 1 || m->scale.max != 1)) {
         return "a job is not scaled, nor exclusive: job.count says how many tasks a run has";
     }
+    if (m->auth.len > 0 && m->route.count == 0) {
+        return "\"auth\" applies only to \"route\": add a route, or set \"auth\" on the gateway's "
+               "routes";
+    }
     if (portless && m->gateway.given) {
         return "\"gateway\" is not allowed in a job or with \"listen: none\"";
     }

@@ -261,6 +261,7 @@ struct manifest {
     struct shape_list ports; /* names of additional ports: "admin" becomes $PORT_ADMIN */
     struct shape_list tags;
     struct shape_list route; /* gateway route patterns, with the syntax of a route's `match` */
+    struct bytes auth;       /* the gateway's authentication policy for `route`; empty for none */
     bool exclusive;          /* true if two instances must never run at the same time */
     /* how long an exclusive instance keeps running without confirmation from a quorum */
     clk_ns lease;

@@ -380,6 +380,7 @@ static const struct shape_field FIELDS[] = {
      .level = LEVEL_THIRD, .part = &STATIC, .given = offsetof(struct manifest, site.given)},
     {THIRD(, gateway, 60, PART), .part = &GATEWAY, .given = offsetof(struct manifest, gateway.given)},
     {THIRD(, protocol, 70, CHOICE), .names = PROTOCOL_NAMES},
+    {THIRD(, auth, 80, TEXT), .form = SHAPE_LOWER, .fault = route_id_fault},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,
      .fault = timezone_fault},
 };

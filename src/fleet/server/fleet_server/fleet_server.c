@@ -160,12 +160,19 @@ static void on_secret(void *self, const struct secret_ring *ring)
     secret_manager_set_ring(((struct fleet_server *)self)->secret_manager, ring);
 }
 
+static enum err open_for_gateway(void *self, struct table_txn *txn, struct bytes reference,
+                                 struct buf *to, struct err_note *note)
+{
+    return secret_manager_open(self, txn, NULL, reference, to, note);
+}
+
 static enum err start_secret_manager(void *state, struct err_note *note)
 {
     struct fleet_server *self = state;
     struct cluster_server *cluster = self->cluster;
     (void)note;
     enum err err = secret_manager_start(cluster->node, &cluster->ring, &self->secret_manager);
+    self->gateway->cfg.secrets = (struct secret_source){self->secret_manager, open_for_gateway};
     secret_forget(&cluster->ring);
     cluster->on_secret[cluster->on_secret_count++] = (struct cluster_secret_user){on_secret, self};
     return err;

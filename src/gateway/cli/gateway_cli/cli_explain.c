@@ -198,9 +198,10 @@ static void tell_limits(const json_t *answer)
                      (unsigned long long)client_number(rate, "limit"),
                      (double)client_number(rate, "per_ms") / 1000);
         (void)printf("%s%s; excess requests are rejected with %s.\n",
-                     header[0] != '\0'           ? " for each value of "
-                     : strcmp(by, "client") == 0 ? " per client"
-                                                 : " in total",
+                     header[0] != '\0'            ? " for each value of "
+                     : strcmp(by, "client") == 0  ? " per client"
+                     : strcmp(by, "subject") == 0 ? " per subject"
+                                                  : " in total",
                      header, client_text(rate, "reason"));
     }
     if (body != NULL) {
@@ -256,6 +257,7 @@ static bool tell(const json_t *answer)
         (void)printf("Redirected with status %llu.\n",
                      (unsigned long long)client_number(answer, "redirect"));
     }
+    cli_print_route_auth(answer);
     tell_limits(answer);
     bool refused = !tell_services(answer);
     const json_t *fallback = json_object_get(answer, "fallback");

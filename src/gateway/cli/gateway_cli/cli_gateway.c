@@ -339,6 +339,7 @@ static int run_file(const struct cli_call *call, const char *prefix, const char 
                      (unsigned long long)client_number(answer, "version"));
     }
     warn_of_taken(&work, answer);
+    cli_warn_of_auth(&work, answer);
     warn_of_idle(&work, changes);
     json_decref(answer);
     return code;

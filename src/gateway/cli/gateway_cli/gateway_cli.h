@@ -37,6 +37,10 @@ const char *cli_breaker_text(const char *state);
 /* True if the route has method, header or query conditions, and so matches only some requests to
  * its hosts and paths. */
 bool cli_has_conditions(const json_t *route);
+/* Prints the access control of the route in a response of /v1/flotilla/explain. */
+void cli_print_route_auth(const json_t *explained);
+/* Prints the "auth_warnings" in the response to a configuration file. */
+void cli_warn_of_auth(const struct cli_work *work, const json_t *answer);
 /* Warns if `service` is not registered or, unless `instance` is "", if it has no such instance. A
  * route or breaker override may be created before its service exists, but a mistyped name is more
  * likely. `what` is the noun for the message: "override" or "route". */

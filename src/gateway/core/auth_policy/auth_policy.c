@@ -192,6 +192,11 @@ const struct shape_list *auth_policy_headers(const struct auth_policy *policy)
     return policy->kind == AUTH_JWT ? &policy->jwt.headers : &policy->forward.headers;
 }
 
+bool auth_policy_lacks_secret(const struct auth_policy *policy)
+{
+    return policy->jwt.secret.len > 0 && policy->hmac_key.len < AUTH_HMAC_KEY_MIN;
+}
+
 static const char *jwt_fault(const struct auth_jwt *jwt)
 {
     if (jwt->secret.len > 0) {

@@ -13,6 +13,7 @@ enum {
     AUTH_HEADERS_MAX = 16,      /* headers that one policy sets */
     AUTH_CREDENTIALS_MAX = 256, /* API keys or users of one policy */
     AUTH_SUBJECT_MAX = 256,     /* bytes of a subject */
+    AUTH_HMAC_KEY_MIN = 32,     /* RFC 7518 section 3.2, for HS256 */
     AUTH_BCRYPT_LEN = 60
 };
 
@@ -85,6 +86,8 @@ ERR_CHECKED enum err auth_policy_load(struct bytes fields, struct arena *arena,
 const char *auth_kind_name(enum auth_kind kind);
 /* Returns the headers that the policy sets, besides the subject's. */
 const struct shape_list *auth_policy_headers(const struct auth_policy *policy);
+/* True if the policy verifies tokens with a secret that is unreadable or too short. */
+bool auth_policy_lacks_secret(const struct auth_policy *policy);
 /* True if `text` is a bcrypt hash with a cost of 4 to 14. */
 bool auth_is_bcrypt(struct bytes text);
 

@@ -154,15 +154,20 @@ struct route {
 
 extern const struct shape ROUTE_SHAPE;
 
+static inline bool route_is_guarded(const struct route *route)
+{
+    return route->auth.len + route->allow.count > 0;
+}
+
 /* Decodes and fully validates a route from `fields`, a row in the ROUTE_SHAPE format. Returns
  * ERR_BAD_INPUT with a static message in `*ret_reason`, or ERR_FULL if the arena is full. The
  * caller must set `id`, `created` and `changed`. */
 ERR_CHECKED enum err route_load(struct bytes fields, struct arena *arena, struct route *ret_route,
                                 const char **ret_reason);
-/* Appends the encoded fields of a simple route that sends requests matching `match` to `service`.
- * Returns ERR_FULL if the buffer is full. */
+/* Appends the encoded fields of a simple route that sends requests matching `match` to `service`,
+ * with the authentication policy `auth` unless that is empty. Returns ERR_FULL if the buffer is full. */
 ERR_CHECKED enum err route_plain(const struct shape_list *match, struct bytes service,
-                                 struct buf *to);
+                                 struct bytes auth, struct buf *to);
 /* Decodes only the match conditions of a row that route_load rejects, as far as this Flotilla
  * version can read them; no other field of the route is set. Returns ERR_BAD_INPUT if even the
  * conditions are invalid, or ERR_FULL if the arena is full. */

@@ -220,6 +220,10 @@ static const struct shape_field FALLBACK_FIELDS[] = {
 };
 static const struct shape FALLBACK = SHAPE_OF(FALLBACK_FIELDS);
 
+#define AUTH_FIELD                                                                                 \
+    {.name = "auth", .number = 28, .level = 3, .kind = SHAPE_TEXT, .form = SHAPE_LOWER,            \
+     .fault = route_id_fault, .at = offsetof(struct route, auth)}
+
 static const struct shape_field FIELDS[] = {
     {.name = "match", .number = 1, .kind = SHAPE_TEXTS, .items = ROUTE_MATCH_MAX,
      .form = SHAPE_LOWER_HOST, .fault = route_match_fault, .at = offsetof(struct route, match)},
@@ -265,8 +269,7 @@ static const struct shape_field FIELDS[] = {
      .at = offsetof(struct route, idle_timeout)},
     {.name = "tunnel_timeout", .number = 21, .level = 2, .kind = SHAPE_TIME, .least = 1,
      .at = offsetof(struct route, tunnel_timeout)},
-    {.name = "auth", .number = 28, .level = 3, .kind = SHAPE_TEXT, .form = SHAPE_LOWER,
-     .fault = route_id_fault, .at = offsetof(struct route, auth)},
+    AUTH_FIELD,
     {.name = "allow", .number = 29, .level = 3, .kind = SHAPE_TEXTS, .items = ROUTE_NETWORKS_MAX,
      .fault = route_network_fault, .at = offsetof(struct route, allow)},
     {.name = "buffer", .number = 36, .level = 3, .kind = SHAPE_CHOICE,
@@ -277,10 +280,11 @@ static const struct shape_field FIELDS[] = {
 
 const struct shape ROUTE_SHAPE = SHAPE_OF(FIELDS);
 
-enum err route_plain(const struct shape_list *match, struct bytes service, struct buf *to)
+enum err route_plain(const struct shape_list *match, struct bytes service, struct bytes auth,
+                     struct buf *to)
 {
-    const struct shape_field fields[] = {FIELDS[0], FIELDS[4]}; /* match, to */
+    const struct shape_field fields[] = {FIELDS[0], FIELDS[4], AUTH_FIELD}; /* match, to, auth */
     const struct shape_item only = {.name = service, .number = 1};
-    const struct route route = {.match = *match, .to = {&only, 1}};
+    const struct route route = {.match = *match, .to = {&only, 1}, .auth = auth};
     return shape_store(&(const struct shape)SHAPE_OF(fields), &route, to);
 }

@@ -46,7 +46,8 @@ static enum err change_fleet_route(struct apply *a, struct bytes key, struct byt
     return w.err == ERR_OK ? traffic_put_fleets(a, key, buf_bytes(a->record)) : w.err;
 }
 
-enum err traffic_set_fleets(struct apply *a, struct bytes service, const struct shape_list *match)
+enum err traffic_set_fleets(struct apply *a, struct bytes service, const struct shape_list *match,
+                            struct bytes auth)
 {
     struct buf key;
     struct buf fields;
@@ -55,7 +56,7 @@ enum err traffic_set_fleets(struct apply *a, struct bytes service, const struct 
     struct writer w = writer_of(&key);
     write_raw(&w, TRAFFIC_FLEET);
     write_raw(&w, service);
-    if (match->count > 0 && (route_plain(match, service, &fields) != ERR_OK ||
+    if (match->count > 0 && (route_plain(match, service, auth, &fields) != ERR_OK ||
                              traffic_row_fault(TABLE_ROUTES, buf_bytes(&key), buf_bytes(&fields),
                                                TRAFFIC_BODY_NEWEST) != NULL)) {
         buf_clear(&fields);

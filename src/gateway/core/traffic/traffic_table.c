@@ -38,6 +38,7 @@ struct traffic_table {
     uint64_t version;
     bool has_given;
     struct policy policy; /* of all */
+    struct auth_set auth;
     const struct traffic_refused *refused;
 };
 
@@ -118,6 +119,13 @@ static enum err add_policy(void *context, const struct traffic_row *row)
     return err;
 }
 
+/* policy_load has validated the policies, and the arena has space for every configuration. */
+static void compile_auth(struct traffic_table *table)
+{
+    const char *reason = NULL;
+    CHECK_OK(auth_set_build(&table->policy.auth, &table->arena, &table->auth, &reason));
+}
+
 static enum err load_policies(struct traffic_table *table, struct table_txn *txn)
 {
     struct traffic_row row;
@@ -126,6 +134,7 @@ static enum err load_policies(struct traffic_table *table, struct table_txn *txn
         err = load_policy(table, &row, &table->policy);
     }
     table->others.policy = table->policy;
+    compile_auth(table);
     return err == ERR_OK || err == ERR_NOT_FOUND
                ? traffic_each(txn, TABLE_POLICIES, add_policy, table)
                : err;
@@ -170,6 +179,7 @@ static void link_rule(struct traffic_table *table, struct traffic_rule *rule)
     rule->to = shares_of(table, &route->to, true);
     rule->mirror = shares_of(table, &route->mirror, false);
     rule->places = places;
+    rule->auth = auth_set_find(&table->auth, route->auth);
     if (route->fallback.service.len > 0) {
         rule->fallback = service_of(table, route->fallback.service);
     }
@@ -245,6 +255,7 @@ static struct traffic_table *new_for(const struct traffic_state *state)
     table->rules = mem_alloc_array(state->routes, sizeof(*table->rules));
     table->policy = policy_default();
     table->others.policy = table->policy;
+    compile_auth(table);
     return table;
 }
 
@@ -278,11 +289,17 @@ enum err traffic_table_build(struct table_txn *txn, struct traffic_table **ret_t
     return ERR_OK;
 }
 
+void traffic_table_open_secrets(struct traffic_table *table, auth_open_fn *open, void *context)
+{
+    auth_set_open(&table->auth, &table->arena, open, context);
+}
+
 void traffic_table_free(struct traffic_table *table)
 {
     if (table == NULL) {
         return;
     }
+    auth_set_wipe(&table->auth);
     traffic_index_done(&table->index);
     map_done(&table->names);
     mem_free(table->rules);
@@ -324,6 +341,11 @@ const struct traffic_service *traffic_table_find(const struct traffic_table *tab
 bool traffic_table_has_given(const struct traffic_table *table)
 {
     return table->has_given;
+}
+
+const struct auth_set *traffic_table_auth(const struct traffic_table *table)
+{
+    return &table->auth;
 }
 
 const struct traffic_refused *traffic_table_refused(const struct traffic_table *table)

@@ -14,6 +14,7 @@
 #ifndef TRAFFIC_TRAFFIC_TABLE_H
 #define TRAFFIC_TRAFFIC_TABLE_H
 
+#include "auth_policy/auth_set.h"
 #include "policy/policy.h"
 #include "route/route.h"
 #include "traffic/traffic.h"
@@ -54,6 +55,9 @@ struct traffic_rule {
     /* service whose breaker applies; NULL for the destination service */
     const struct traffic_service *breaker;
     const struct route_place *places; /* array of route.match.count items */
+    /* The policy that `route.auth` names. If that is not defined, this is NULL and the gateway
+     * rejects the route's requests. */
+    const struct auth_policy *auth;
     /* The reason why this Flotilla version rejects the route, or NULL if the route is valid. For a
      * rejected route only the ID and the match conditions are set. */
     const char *fault;
@@ -75,6 +79,8 @@ struct traffic_table *traffic_table_new(void);
 /* Builds a table from the stored configuration. The caller frees it with traffic_table_free. Can
  * return ERR_CORRUPT or ERR_IO. */
 ERR_CHECKED enum err traffic_table_build(struct table_txn *txn, struct traffic_table **ret_table);
+/* Reads the secrets of the table's authentication policies. Call it before the table is shared. */
+void traffic_table_open_secrets(struct traffic_table *table, auth_open_fn *open, void *context);
 /* Frees the table. Accepts NULL. */
 void traffic_table_free(struct traffic_table *table);
 
@@ -94,6 +100,7 @@ const struct traffic_service *traffic_table_find(const struct traffic_table *tab
 /* True if any service exists without needing registration, because it has fixed addresses or a
  * route names its circuit breaker. */
 bool traffic_table_has_given(const struct traffic_table *table);
+const struct auth_set *traffic_table_auth(const struct traffic_table *table);
 /* Returns the list of rejected routes and policies, or NULL if there are none. */
 const struct traffic_refused *traffic_table_refused(const struct traffic_table *table);
 uint32_t traffic_table_rules(const struct traffic_table *table);

@@ -224,6 +224,7 @@ static enum err start_edges(struct gateway *gateway, struct err_note *note)
     gateway->traffic.controller_thread = node_duties(gateway->node);
     gateway->traffic.mounts = gateway->mounts;
     gateway->traffic.count = gateway->count;
+    gateway->traffic.secrets = gateway->cfg.secrets;
     err = node_edge_post(gateway->traffic.controller_thread, follow_traffic, gateway);
     CHECK(err == ERR_OK);
     wait_for(gateway, 1);

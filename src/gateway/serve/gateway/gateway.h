@@ -9,6 +9,7 @@
 
 #include "access_log/log_file.h"
 #include "deployment_source/deployment_source.h"
+#include "deployment_source/secret_source.h"
 #include "proxy_state/edge.h"
 
 struct gateway;
@@ -35,6 +36,7 @@ struct gateway_cfg {
     struct net_prefixes trusted;     /* proxies that are trusted to report their clients' details */
     struct net_prefixes callers; /* networks, besides loopback, that may address services by name */
     struct deployment_source deployments; /* used until gateway_let_go or `on_stopped` */
+    struct secret_source secrets; /* for authentication policies; used as long as `deployments` */
     /* Path prefix for addressing services by name; see gateway_edge_cfg. Borrowed until
      * gateway_free. */
     struct bytes naming_path;

@@ -12,6 +12,8 @@
 #include "node/node.h"
 #include "web/web.h"
 
+struct json_out;
+struct traffic_rule;
 struct web_ask;
 
 struct gateway_mount {
@@ -53,6 +55,12 @@ void gateway_mount_door(struct gateway_mount *mount, struct web *web);
 /* Handles POST /v1/flotilla/explain: reports how the gateway would handle a request, whose request
  * line and headers are given in the body. */
 void gateway_explain(const struct web_ask *ask);
+/* Writes the fields that describe a route's access control. Returns false if the route rejects every
+ * request, because its policy is unusable. */
+bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule);
+/* Reads the secrets of a new table's authentication policies, and logs the unreadable ones. */
+void gateway_auth_open(struct traffic_table *table, const struct secret_source *source,
+                       struct table_txn *txn);
 /* Handles GET /v1/flotilla/top. */
 void gateway_top(const struct web_ask *ask);
 
@@ -68,6 +76,8 @@ struct gateway_traffic {
     struct gateway_mount *mounts;
     uint32_t count;
     struct node_watch watches[3];
+    struct node_watch secrets_watch;
+    struct secret_source secrets;
     struct node_listener listener;
     struct node_look look;
     struct loop_call start;

@@ -63,6 +63,9 @@ static void build(struct node_look *look, struct table_txn *txn)
 {
     struct gateway_traffic *traffic = CONTAINER_OF(look, struct gateway_traffic, look);
     traffic->err = traffic_table_build(txn, &traffic->built);
+    if (traffic->err == ERR_OK) {
+        gateway_auth_open(traffic->built, &traffic->secrets, txn);
+    }
 }
 
 static void start(struct loop_call *call)
@@ -187,6 +190,12 @@ static void on_orders(struct node_watch *watch, const struct apply_change *chang
     changed(CONTAINER_OF(watch, struct gateway_traffic, watches[2]));
 }
 
+static void on_secrets(struct node_watch *watch, const struct apply_change *change)
+{
+    (void)change;
+    changed(CONTAINER_OF(watch, struct gateway_traffic, secrets_watch));
+}
+
 static void on_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
@@ -210,6 +219,11 @@ enum err gateway_traffic_follow(struct gateway_traffic *traffic)
     for (size_t i = 0; i < 3 && err == ERR_OK; i++) {
         err = node_watch_add(edge, &traffic->watches[i], tables[i], (struct bytes){NULL, 0}, true);
     }
+    if (err == ERR_OK) {
+        traffic->secrets_watch.changed = on_secrets;
+        err = node_watch_add(edge, &traffic->secrets_watch, TABLE_SEALED, (struct bytes){NULL, 0},
+                             true);
+    }
     node_listen(edge, &traffic->listener);
     changed(traffic);
     catch_up(traffic);
@@ -225,6 +239,7 @@ void gateway_traffic_leave(struct gateway_traffic *traffic)
     for (size_t i = 0; i < 3; i++) {
         node_watch_remove(edge, &traffic->watches[i]);
     }
+    node_watch_remove(edge, &traffic->secrets_watch);
     node_unlisten(edge, &traffic->listener);
     node_look_stop(&traffic->look);
     traffic_table_free(traffic->built);

@@ -1,4 +1,4 @@
 serve_sources += files(
-  'gateway.c', 'gateway_tables.c', 'gateway_traffic.c', 'gateway_talk.c', 'gateway_door.c', 'gateway_breakers.c',
+  'gateway.c', 'gateway_auth.c', 'gateway_tables.c', 'gateway_traffic.c', 'gateway_talk.c', 'gateway_door.c', 'gateway_breakers.c',
   'gateway_explain.c', 'gateway_top.c',
 )

@@ -214,6 +214,7 @@ static enum err compare(struct api_look *look, struct table_txn *txn)
     if (err == ERR_OK && since > 0 && since < put->version) {
         err = show_all_taken(&plan, txn, since, &put->out);
     }
+    err = err == ERR_OK ? api_gateway_guards(&plan, txn, &put->out) : err;
     traffic_plan_done(&plan);
     return err;
 }

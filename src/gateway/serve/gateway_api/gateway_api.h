@@ -5,6 +5,8 @@
 
 #include "api/api_read.h"
 
+struct traffic_plan;
+
 /* Adds the routes to the API on `web`. */
 void gateway_api_mount(struct web *web);
 
@@ -14,5 +16,10 @@ void api_route(const struct web_ask *ask);
 void api_gateway(const struct web_ask *ask);
 void api_gateway_versions(const struct web_ask *ask);
 void api_gateway_version(const struct web_ask *ask);
+
+/* Writes the field "auth_warnings" for the configuration that `plan` and the deployed services
+ * make together. */
+ERR_CHECKED enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *txn,
+                                        struct json_out *out);
 
 #endif

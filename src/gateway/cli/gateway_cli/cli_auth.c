@@ -1,0 +1,50 @@
+/* Prints what `route explain`, `apply` and `diff` report about authentication. */
+#include "gateway_cli/gateway_cli.h"
+
+#include <stdio.h>
+
+static void tell_networks(const json_t *of)
+{
+    const json_t *networks = json_object_get(of, "allow");
+    for (size_t i = 0; i < json_array_size(networks); i++) {
+        (void)printf("%s%s", i == 0 ? "Allowed addresses: " : ", ",
+                     json_string_value(json_array_get(networks, i)));
+    }
+    if (json_array_size(networks) > 0) {
+        (void)printf("; other clients are rejected with address_denied.\n");
+    }
+}
+
+void cli_print_route_auth(const json_t *explained)
+{
+    const json_t *auth = json_object_get(explained, "auth");
+    tell_networks(explained);
+    if (auth != NULL) {
+        (void)printf("Authentication: policy %s (%s).\n", client_text(auth, "policy"),
+                     client_text(auth, "kind"));
+        tell_networks(auth);
+    }
+}
+
+void cli_warn_of_auth(const struct cli_work *work, const json_t *answer)
+{
+    const json_t *warnings = json_object_get(answer, "auth_warnings");
+    for (size_t i = 0; i < json_array_size(warnings); i++) {
+        const json_t *warning = json_array_get(warnings, i);
+        const char *policy = client_text(warning, "undefined_policy");
+        (void)fprintf(stderr, "%s: warning: route %s ", work->call->title,
+                      client_text(warning, "route"));
+        if (policy[0] != '\0') {
+            (void)fprintf(stderr,
+                          "rejects all requests, because the file does not define its "
+                          "authentication policy \"%s\". Add the policy under \"auth\".\n",
+                          policy);
+        } else {
+            (void)fprintf(stderr,
+                          "reaches service %s without \"auth\" or \"allow\", but route %s guards "
+                          "that service. Make sure that the open route exposes no protected "
+                          "path.\n",
+                          client_text(warning, "service"), client_text(warning, "guarded_by"));
+        }
+    }
+}

@@ -1,0 +1,78 @@
+/* Connects authentication policies to the node: opens their secrets for a new traffic table, and
+ * describes them for `route explain`. */
+#include "gateway/gateway_mount.h"
+#include "log/log.h"
+#include "traffic/traffic_table.h"
+#include "json/json_out.h"
+
+#include <openssl/crypto.h>
+
+struct opener {
+    const struct secret_source *source;
+    struct table_txn *txn;
+    struct buf value;
+};
+
+static void forget_value(struct opener *opener)
+{
+    if (opener->value.len > 0) {
+        OPENSSL_cleanse(opener->value.data, opener->value.len);
+    }
+    buf_clear(&opener->value);
+}
+
+static struct bytes open_secret(void *context, const struct auth_policy *policy,
+                                struct bytes reference)
+{
+    struct opener *opener = context;
+    const struct secret_source *source = opener->source;
+    struct err_note note = {"this node stores no secrets"};
+    forget_value(opener);
+    if (source->open == NULL ||
+        source->open(source->self, opener->txn, reference, &opener->value, &note) != ERR_OK) {
+        log_event(LOG_AUTH_UNAVAILABLE, "policy=%.*s error=%s", BYTES_PRINT(policy->name),
+                  note.text);
+        forget_value(opener);
+    }
+    return buf_bytes(&opener->value);
+}
+
+void gateway_auth_open(struct traffic_table *table, const struct secret_source *source,
+                       struct table_txn *txn)
+{
+    struct opener opener = {.source = source, .txn = txn};
+    buf_init(&opener.value, SECRET_SOURCE_VALUE_MAX);
+    traffic_table_open_secrets(table, open_secret, &opener);
+    forget_value(&opener);
+    buf_done(&opener.value);
+}
+
+static void show_networks(struct json_out *out, const struct shape_list *networks)
+{
+    if (networks->count > 0) {
+        json_out_key(out, "allow");
+        json_out_array(out);
+        for (uint32_t i = 0; i < networks->count; i++) {
+            json_out_bytes(out, networks->at[i].name);
+        }
+        json_out_array_end(out);
+    }
+}
+
+bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule)
+{
+    const struct auth_policy *policy = rule->auth;
+    show_networks(out, &rule->route.allow);
+    if (rule->route.auth.len == 0) {
+        return true;
+    }
+    json_out_key(out, "auth");
+    json_out_object(out);
+    json_out_field_bytes(out, "policy", rule->route.auth);
+    json_out_field_str(out, "kind", policy != NULL ? auth_kind_name(policy->kind) : "undefined");
+    if (policy != NULL) {
+        show_networks(out, &policy->allow);
+    }
+    json_out_object_end(out);
+    return policy != NULL && !auth_policy_lacks_secret(policy);
+}
