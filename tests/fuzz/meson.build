@@ -29,6 +29,7 @@ fuzz_targets = [
   ['eureka', 'discovery', [serve_dep], 'eureka'],
   ['jetstream', 'queue', [serve_dep], 'jetstream'],
   ['archive', 'format', [io_dep], 'archive'],
+  ['static_site', 'fleet', [io_dep], 'static_site'],
   ['artifact', 'fleet', [io_dep], 'artifact'],
   ['consul_state', 'consul', [serve_dep], 'consul_state'],
   ['news', 'cluster', [control_dep], 'news'],
@@ -50,7 +51,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2, 'logql': 1}
+fuzz_seconds = {'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets

@@ -9,4 +9,5 @@ rows = {
   'wire_hostile': {'tags': ['smoke']},
   'wire_http2': {'tags': ['smoke']},
   'wire_observe': {},
+  'wire_static': {'timeout': 600},
 }
