@@ -78,7 +78,7 @@ export default function (page, isShown) {
   const asked = () => page.query('url') && { method: page.query('method') || 'GET', url: page.query('url'), headers: headers.split('\n').filter(line => line.trim()) };
   const source = page.watch(() => isShown() && asked(), {
     topics: ['routes', 'services', 'breakers'],
-    read: (what, { signal }) => request('POST', '/v1/flotilla/explain', { body: headOf(what), signal }),
+    read: (what, { signal }) => request('POST', `/v1/flotilla/explain${/^https:/i.test(what.url) ? '?https' : ''}`, { body: headOf(what), signal }),
   });
   const onsubmit = event => {
     event.preventDefault();

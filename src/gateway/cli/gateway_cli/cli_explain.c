@@ -280,10 +280,12 @@ int cli_route_explain(const struct cli_call *call)
     if (work.ended) {
         return code;
     }
+    bool by_tls = strncasecmp(work.words.at[1], "https://", 8) == 0;
+    const char *target = by_tls ? "/v1/flotilla/explain?https" : "/v1/flotilla/explain";
     buf_init(&head, HEAD_MAX);
     code = write_head(&work, &head) == ERR_OK
-               ? client_ask_json(&work.client, HTTP1_METHOD_POST,
-                                 BYTES_LITERAL("/v1/flotilla/explain"), buf_bytes(&head), &answer)
+               ? client_ask_json(&work.client, HTTP1_METHOD_POST, bytes_of_str(target),
+                                 buf_bytes(&head), &answer)
                : cli_usage(call,
                            "the request is too long: the method, URL and headers can have at most "
                            "%d KiB in total",

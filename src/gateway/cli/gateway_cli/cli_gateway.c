@@ -179,6 +179,17 @@ static void warn_of_taken(const struct cli_work *work, const json_t *answer)
     }
 }
 
+static void warn_of_schemes(const struct cli_work *work, const json_t *answer)
+{
+    const json_t *ids = json_object_get(answer, "drops_scheme");
+    for (size_t i = 0; i < json_array_size(ids); i++) {
+        (void)fprintf(stderr,
+                      "%s: route %s matches both HTTP and HTTPS, because a scheme in \"match\" is "
+                      "ignored; add \"scheme: http\" or \"scheme: https\" to match only one\n",
+                      work->call->title, json_string_value(json_array_get(ids, i)));
+    }
+}
+
 /* Adds the services that have instances, or addresses of their own. */
 static void note_known(const json_t *services, json_t *given, json_t *known)
 {
@@ -339,6 +350,7 @@ static int run_file(const struct cli_call *call, const char *prefix, const char 
                      (unsigned long long)client_number(answer, "version"));
     }
     warn_of_taken(&work, answer);
+    warn_of_schemes(&work, answer);
     cli_warn_of_auth(&work, answer);
     warn_of_idle(&work, changes);
     json_decref(answer);

@@ -87,7 +87,10 @@ static enum err print_match(const struct gateway_cli_options *options, struct by
     path.len -= path.len > 0 && path.data[path.len - 1] == '/' ? 1 : 0;
     host.len = bytes_eq_str(host, "*") ? 0 : host.len;
     buf_clear(to);
-    return buf_printf(to, "%.*s%.*s/*", BYTES_PRINT(host), BYTES_PRINT(path));
+    const char *last = strrchr(options->path, '/');
+    bool has_suffix = last != NULL && last[1] == '*' && last[2] != '\0';
+    return buf_printf(to, "%.*s%.*s%s", BYTES_PRINT(host), BYTES_PRINT(path),
+                      has_suffix ? "" : "/*");
 }
 
 /* "orders", or "orders=90,orders-v2=10" with weights. */
@@ -193,7 +196,7 @@ static bool covers(const json_t *route, const json_t *other)
 bool cli_has_conditions(const json_t *route)
 {
     return json_object_get(route, "methods") != NULL || json_object_get(route, "headers") != NULL ||
-           json_object_get(route, "query") != NULL;
+           json_object_get(route, "query") != NULL || json_object_get(route, "scheme") != NULL;
 }
 
 /* The route that gets these requests now, whoever made it and however it is called. */

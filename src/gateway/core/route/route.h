@@ -7,13 +7,16 @@
  * `match` has 1 to 16 patterns of the form HOST/PATH. HOST is a name, a wildcard such as
  * "*.example.com" (one or more labels before the suffix, but not the suffix alone), or empty for
  * every host. PATH is exact, or is a prefix if it ends in a slash and a star. The prefix "/api"
- * matches "/api" itself and everything below it, such as "/api/x", but never "/apix".
+ * matches "/api" itself and everything below it, such as "/api/x", but never "/apix". From feature
+ * level 3, a star in place of an earlier segment matches one segment, and the final star may be
+ * followed by a suffix such as ".js", which matches at any depth.
  *
  * If several routes match a request, precedence follows Kubernetes Gateway API v1
  * (HTTPRouteSpec.hostnames and HTTPRouteRule.matches):
  *   1. an exact host, then the longest wildcard, then a route for every host;
- *   2. an exact path, then the longest prefix;
- *   3. a route that restricts methods;
+ *   2. the more specific path: at the first segment that differs, literal text, then a star for
+ *      one segment, then the longest suffix, then a final star;
+ *   3. a route that restricts the scheme, then a route that restricts methods;
  *   4. the most header conditions, then the most query parameter conditions;
  *   5. the oldest route, then the smallest ID.
  * The order of routes in a file never matters. */
@@ -112,6 +115,7 @@ struct route {
 
     /* Conditions that a request must meet. */
     struct shape_list match;
+    uint8_t scheme;            /* enum route_scheme; ROUTE_SCHEME_SAME matches both schemes */
     uint32_t methods;          /* bit i stands for ROUTE_METHOD_NAMES[i]; 0 matches all methods */
     struct shape_list headers; /* required headers with their values; "*" matches any value */
     /* required query parameters with their values; "*" matches any value */
@@ -149,7 +153,8 @@ struct route {
     clk_ns tunnel_timeout; /* Idle timeout of a WebSocket; 0 and CLK_NEVER as for `timeout`. */
     uint32_t retries;      /* ROUTE_RETRIES_OF_SERVICE to use the service's setting */
     struct route_fallback fallback;
-    uint8_t buffer; /* enum policy_buffer, or ROUTE_BUFFER_OF_SERVICE */
+    struct shape_list error_pages; /* see route_error_page.h */
+    uint8_t buffer;                /* enum policy_buffer, or ROUTE_BUFFER_OF_SERVICE */
 };
 
 extern const struct shape ROUTE_SHAPE;
@@ -178,6 +183,8 @@ ERR_CHECKED enum err route_load_match(struct bytes fields, struct arena *arena,
 shape_fault_fn route_id_fault;
 shape_fault_fn route_service_fault;
 shape_fault_fn route_match_fault;
+/* The validator of `match` below feature level 3, which allows only the final star of a prefix. */
+shape_fault_fn route_match_was_fault;
 /* Derives an ID for a route that has none from its first `match` pattern: "shop.example/api/..."
  * gives "shop.example-api". Returns "all" if the pattern yields no characters. The result points
  * into `id` or is a static string. */
@@ -186,14 +193,28 @@ struct bytes route_id_made(struct bytes match, uint8_t id[ROUTE_ID_MAX]);
 /* One `match` pattern, split into host and path. */
 struct route_place {
     struct bytes host; /* "shop.example" or "*.example"; empty matches every host */
-    /* The exact path if `exact` is set; otherwise the prefix without its trailing "/", where ""
-     * matches every path. */
+    /* The exact path if `exact` is set; otherwise the segments before the first star, without a
+     * trailing "/". */
     struct bytes path;
+    struct bytes pattern; /* the rest, from the slash before the first star; empty if `exact` */
     bool exact;
 };
 
 /* Splits a `match` pattern into host and path. The pattern must be valid. */
 struct route_place route_place_of(struct bytes match);
+
+/* True if the place is more than an exact path or a prefix. */
+static inline bool route_place_has_pattern(const struct route_place *place)
+{
+    return place->pattern.len > 2;
+}
+
+/* True if a place's `pattern` matches `path`, the part of a request's path after the place's own
+ * `path`. That part must be empty or begin with a slash. */
+bool route_pattern_fits(struct bytes pattern, struct bytes path);
+/* Compares two patterns that follow the same `path`. The result is positive if `a` is more
+ * specific, negative if `b` is, and 0 if neither is. */
+int route_pattern_cmp(struct bytes a, struct bytes b);
 /* Normalizes a path in the same way as request paths (RFC 3986, section 6.2.2): decodes the escapes
  * of unreserved characters, and writes other escapes in upper case. The result is stored in `dest`,
  * which must hold `path.len` bytes. */

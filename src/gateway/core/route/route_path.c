@@ -103,9 +103,12 @@ struct route_place route_place_of(struct bytes match)
     size_t slash = bytes_find(match, '/');
     struct route_place place = {.host = bytes_of(match.data, slash),
                                 .path = bytes_from(match, slash)};
-    size_t len = place.path.len;
-    place.exact = len < 2 || place.path.data[len - 1] != '*' || place.path.data[len - 2] != '/';
-    place.path.len -= place.exact ? 0 : 2;
+    size_t star = bytes_find(place.path, '*');
+    place.exact = star == place.path.len || place.path.data[star - 1] != '/';
+    if (!place.exact) {
+        place.pattern = bytes_from(place.path, star - 1);
+        place.path.len = star - 1;
+    }
     return place;
 }
 
@@ -120,12 +123,22 @@ const char *route_match_fault(struct bytes match)
         return "a host must be NAME or *.NAME, without a port; to match any host, start with the "
                "path";
     }
-    if (!place.exact && place.path.len == 0) {
+    if (place.exact || route_place_has_pattern(&place)) {
+        return route_pattern_fault(bytes_from(match, place.host.len));
+    }
+    if (place.path.len == 0) {
         return NULL;
     }
-    return !place.exact && place.path.data[place.path.len - 1] == '/'
+    return place.path.data[place.path.len - 1] == '/'
                ? "a path must not contain empty, \".\" or \"..\" segments"
                : route_path_fault(place.path);
+}
+
+const char *route_match_was_fault(struct bytes match)
+{
+    struct route_place place = route_place_of(match);
+    return route_place_has_pattern(&place) ? "only a prefix may contain \"*\""
+                                           : route_match_fault(match);
 }
 
 /* Where one beginning takes the place of another; false: the path is as it was, or whole new. */

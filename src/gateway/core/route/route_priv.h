@@ -6,6 +6,8 @@
 #include "route/route.h"
 
 shape_fault_fn route_path_fault;
+/* Validates a path that begins with a slash and may contain stars. */
+shape_fault_fn route_pattern_fault;
 
 /* Returns `path` without a trailing "/", which has no meaning in a prefix. */
 struct bytes route_without_slash(struct bytes path);

@@ -2,6 +2,7 @@
  *
  * Place: core; see route.h. The names are those of files and answers, the numbers those of rows:
  * they never change their meaning. */
+#include "route/route_error_page.h"
 #include "route/route_network.h"
 #include "route/route_priv.h"
 
@@ -11,6 +12,7 @@ const char *const ROUTE_METHOD_NAMES[] = {"GET",     "HEAD",    "POST",  "PUT", 
 const char *const ROUTE_BUFFER_NAMES[] = {"auto", "always", "never", NULL};
 
 static const char *const SCHEME_NAMES[] = {"same", "http", "https", NULL};
+static const char *const MATCHED_SCHEME_NAMES[] = {"any", "http", "https", NULL};
 
 /* ---- texts ----------------------------------------------------------------------------------- */
 
@@ -225,8 +227,9 @@ static const struct shape FALLBACK = SHAPE_OF(FALLBACK_FIELDS);
      .fault = route_id_fault, .at = offsetof(struct route, auth)}
 
 static const struct shape_field FIELDS[] = {
-    {.name = "match", .number = 1, .kind = SHAPE_TEXTS, .items = ROUTE_MATCH_MAX,
-     .form = SHAPE_LOWER_HOST, .fault = route_match_fault, .at = offsetof(struct route, match)},
+    {.name = "match", .number = 1, .level = 3, .kind = SHAPE_TEXTS, .items = ROUTE_MATCH_MAX,
+     .form = SHAPE_LOWER_HOST, .fault = route_match_fault, .was_fault = route_match_was_fault,
+     .at = offsetof(struct route, match)},
     {.name = "methods", .number = 2, .kind = SHAPE_SET, .names = ROUTE_METHOD_NAMES,
      .at = offsetof(struct route, methods)},
     {.name = "headers", .number = 3, .kind = SHAPE_MAP, .of = SHAPE_TEXT, .items = ROUTE_ITEMS_MAX,
@@ -270,6 +273,9 @@ static const struct shape_field FIELDS[] = {
     {.name = "tunnel_timeout", .number = 21, .level = 2, .kind = SHAPE_TIME, .least = 1,
      .at = offsetof(struct route, tunnel_timeout)},
     AUTH_FIELD,
+    {.name = "scheme", .number = 22, .level = 3, .kind = SHAPE_CHOICE,
+     .names = MATCHED_SCHEME_NAMES, .at = offsetof(struct route, scheme)},
+    ROUTE_ERROR_PAGES_FIELD(struct route, 23),
     {.name = "allow", .number = 29, .level = 3, .kind = SHAPE_TEXTS, .items = ROUTE_NETWORKS_MAX,
      .fault = route_network_fault, .at = offsetof(struct route, allow)},
     {.name = "buffer", .number = 36, .level = 3, .kind = SHAPE_CHOICE,

@@ -49,7 +49,7 @@ struct host {
 struct candidate {
     struct traffic_match match;
     struct candidate *after;
-    bool plain; /* without conditions */
+    bool plain; /* without conditions or a pattern */
 };
 
 struct spot {
@@ -202,7 +202,8 @@ void traffic_index_add(struct traffic_index *index, const struct traffic_rule *r
     const struct place wanted = {.host = host, .path = at->path, .exact = at->exact};
     const struct candidate candidate = {
         .match = {rule, at},
-        .plain = route->methods == 0 && route->headers.count == 0 && route->query.count == 0,
+        .plain = route->methods == 0 && route->headers.count == 0 && route->query.count == 0 &&
+                 route->scheme == ROUTE_SCHEME_SAME && !route_place_has_pattern(at),
     };
     add_candidate(index, &wanted, &candidate);
 }
@@ -257,7 +258,8 @@ static bool match_spot(const struct spot *spot, const struct traffic_ask *ask,
     struct bytes what;
     for (const struct candidate *at = spot != NULL ? &spot->first : NULL; at != NULL;
          at = at->after) {
-        if (at->plain || traffic_conditions(at->match.rule, ask, &what) == TRAFFIC_FITS) {
+        if (at->plain || (traffic_path_fits(at->match.place, ask->path) &&
+                          traffic_conditions(at->match.rule, ask, &what) == TRAFFIC_FITS)) {
             *ret_match = at->match;
             return true;
         }

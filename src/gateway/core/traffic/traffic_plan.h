@@ -24,6 +24,8 @@ struct traffic_planned {
     struct bytes key;
     struct bytes fields;
     uint32_t line; /* line number in the configuration file */
+    /* a route without `scheme` whose `match` was written with a scheme, which is ignored */
+    bool drops_scheme;
 };
 
 void traffic_plan_init(struct traffic_plan *plan);

@@ -54,6 +54,9 @@ enum traffic_misfit traffic_conditions(const struct traffic_rule *rule,
                                        const struct traffic_ask *ask, struct bytes *ret_what)
 {
     const struct route *route = &rule->route;
+    if (route->scheme == (ask->by_tls ? ROUTE_SCHEME_HTTP : ROUTE_SCHEME_HTTPS)) {
+        return TRAFFIC_OTHER_SCHEME;
+    }
     if (route->methods != 0 && (route->methods & ask->method) == 0) {
         return TRAFFIC_OTHER_METHOD;
     }
@@ -89,11 +92,13 @@ static bool host_fits(struct bytes pattern, struct bytes host)
            bytes_eq_nocase(bytes_from(pattern, 1), bytes_from(host, host.len - suffix));
 }
 
-static bool path_fits(const struct route_place *place, struct bytes path)
+bool traffic_path_fits(const struct route_place *place, struct bytes path)
 {
     bool below = bytes_has_prefix(path, place->path) &&
                  (path.len == place->path.len || path.data[place->path.len] == '/');
-    return place->exact ? bytes_eq(place->path, path) : below;
+    return place->exact
+               ? bytes_eq(place->path, path)
+               : below && route_pattern_fits(place->pattern, bytes_from(path, place->path.len));
 }
 
 /* Exact hosts before wildcards before every host, and of wildcards the longest. */
@@ -112,10 +117,16 @@ bool traffic_match_before(const struct traffic_match *a, const struct traffic_ma
 {
     const struct route *x = &a->rule->route;
     const struct route *y = &b->rule->route;
+    const int pattern = route_pattern_cmp(a->place->pattern, b->place->pattern);
     const uint64_t more[][2] = {
-        {host_rank(a->place), host_rank(b->place)}, {path_rank(a->place), path_rank(b->place)},
-        {x->methods != 0, y->methods != 0},         {x->headers.count, y->headers.count},
-        {x->query.count, y->query.count},           {y->created, x->created}, /* the older one */
+        {host_rank(a->place), host_rank(b->place)},
+        {path_rank(a->place), path_rank(b->place)},
+        {(pattern > 0), (pattern < 0)},
+        {x->scheme != ROUTE_SCHEME_SAME, y->scheme != ROUTE_SCHEME_SAME},
+        {x->methods != 0, y->methods != 0},
+        {x->headers.count, y->headers.count},
+        {x->query.count, y->query.count},
+        {y->created, x->created}, /* the older one */
     };
     for (size_t i = 0; i < sizeof(more) / sizeof(more[0]); i++) {
         if (more[i][0] != more[i][1]) {
@@ -137,7 +148,7 @@ enum traffic_misfit traffic_rule_look(const struct traffic_rule *rule,
             continue;
         }
         misfit = TRAFFIC_OTHER_PATH;
-        if (path_fits(match.place, ask->path) &&
+        if (traffic_path_fits(match.place, ask->path) &&
             (best.place == NULL || traffic_match_before(&match, &best))) {
             best = match;
         }

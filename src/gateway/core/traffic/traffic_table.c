@@ -37,6 +37,7 @@ struct traffic_table {
     uint32_t rules_max;
     uint64_t version;
     bool has_given;
+    bool has_error_pages;
     struct policy policy; /* of all */
     struct auth_set auth;
     const struct traffic_refused *refused;
@@ -179,6 +180,7 @@ static void link_rule(struct traffic_table *table, struct traffic_rule *rule)
     rule->to = shares_of(table, &route->to, true);
     rule->mirror = shares_of(table, &route->mirror, false);
     rule->places = places;
+    table->has_error_pages = table->has_error_pages || route->error_pages.count > 0;
     rule->auth = auth_set_find(&table->auth, route->auth);
     if (route->fallback.service.len > 0) {
         rule->fallback = service_of(table, route->fallback.service);
@@ -193,6 +195,7 @@ static void link_rule(struct traffic_table *table, struct traffic_rule *rule)
     for (uint32_t i = 0; i < route->match.count; i++) {
         places[i] = route_place_of(route->match.at[i].name);
         places[i].path = normal(table, places[i].path);
+        places[i].pattern = normal(table, places[i].pattern);
         traffic_index_add(&table->index, rule, i);
     }
 }
@@ -346,6 +349,11 @@ bool traffic_table_has_given(const struct traffic_table *table)
 const struct auth_set *traffic_table_auth(const struct traffic_table *table)
 {
     return &table->auth;
+}
+
+bool traffic_table_has_error_pages(const struct traffic_table *table)
+{
+    return table->has_error_pages;
 }
 
 const struct traffic_refused *traffic_table_refused(const struct traffic_table *table)

@@ -10,7 +10,8 @@
  * policy for all services, because a policy affects the quality of service and not access control.
  *
  * A match costs one hash lookup per host label if there are wildcard hosts, and one per path depth
- * that the host's routes use. The cost does not depend on the number of routes. */
+ * that the host's routes use. Routes with the same host and the same path before the first star
+ * are tried in turn; apart from that, the cost does not depend on the number of routes. */
 #ifndef TRAFFIC_TRAFFIC_TABLE_H
 #define TRAFFIC_TRAFFIC_TABLE_H
 
@@ -101,6 +102,8 @@ const struct traffic_service *traffic_table_find(const struct traffic_table *tab
  * route names its circuit breaker. */
 bool traffic_table_has_given(const struct traffic_table *table);
 const struct auth_set *traffic_table_auth(const struct traffic_table *table);
+/* True if any route or policy has custom error pages. */
+bool traffic_table_has_error_pages(const struct traffic_table *table);
 /* Returns the list of rejected routes and policies, or NULL if there are none. */
 const struct traffic_refused *traffic_table_refused(const struct traffic_table *table);
 uint32_t traffic_table_rules(const struct traffic_table *table);
@@ -114,6 +117,7 @@ struct traffic_ask {
     struct bytes host;  /* without the port; case and a trailing dot are ignored */
     struct bytes path;  /* absolute and normalized */
     struct bytes query; /* the query string as the client sent it */
+    bool by_tls;        /* the scheme is https */
     uint32_t method;    /* the method's bit, from route_method() */
     /* Callback that gets a request header's value; called only when a route has a condition on that
      * header. Returns false if the header is absent. The value {NULL, 0} means that the header will
@@ -137,6 +141,7 @@ enum traffic_misfit {
     TRAFFIC_FITS,
     TRAFFIC_OTHER_HOST,
     TRAFFIC_OTHER_PATH,
+    TRAFFIC_OTHER_SCHEME,
     TRAFFIC_OTHER_METHOD,
     TRAFFIC_OTHER_HEADER,
     TRAFFIC_OTHER_QUERY

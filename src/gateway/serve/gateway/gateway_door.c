@@ -2,7 +2,8 @@
  * that its requests meet.
  *
  *   GET, PUT /v1/flotilla/breakers: gateway_breakers.c
- *   POST /v1/flotilla/explain   body: the head of a request; what would happen to it, and why
+ *   POST /v1/flotilla/explain   body: the head of a request; what would happen to it, and why;
+ *                               ?https: the request arrives over TLS
  *   GET  /v1/flotilla/top       what goes through, of all edges; ?brief: only how much
  *
  * Place: serve/gateway. */

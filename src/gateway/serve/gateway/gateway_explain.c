@@ -27,6 +27,7 @@ static const char *const MISFITS[] = {
     [TRAFFIC_FITS] = NULL,
     [TRAFFIC_OTHER_HOST] = "host",
     [TRAFFIC_OTHER_PATH] = "path",
+    [TRAFFIC_OTHER_SCHEME] = "scheme",
     [TRAFFIC_OTHER_METHOD] = "method",
     [TRAFFIC_OTHER_HEADER] = "header",
     [TRAFFIC_OTHER_QUERY] = "query",

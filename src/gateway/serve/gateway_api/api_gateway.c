@@ -5,6 +5,7 @@
  *                          not in it goes. ?dry-run: only the changes. ?note=TEXT: for the history.
  *                          ?if-version=N: only if it is the newest. "takes_back": what was changed
  *                          after the version that the file's first line names, and is not in it
+ *                          "drops_scheme": the routes whose `match` has an ignored scheme
  *   GET gateway/versions   {"version", "versions": [..]}, the newest last
  *   PUT gateway/version    {"to": N}: everything as it was in that version */
 #include "api/api_look.h"
@@ -167,6 +168,25 @@ static enum err show_all_taken(const struct traffic_plan *plan, struct table_txn
     return err;
 }
 
+static void show_dropped_schemes(const struct traffic_plan *plan, struct json_out *out)
+{
+    size_t count = 0;
+    for (const struct traffic_planned *at = plan->first; at != NULL && count < ROWS_SHOWN;
+         at = at->next) {
+        if (!at->drops_scheme) {
+            continue;
+        }
+        if (count++ == 0) {
+            json_out_key(out, "drops_scheme");
+            json_out_array(out);
+        }
+        json_out_bytes(out, at->key);
+    }
+    if (count > 0) {
+        json_out_array_end(out);
+    }
+}
+
 static enum err check_version(const struct file_put *put, struct err_note *note)
 {
     uint64_t wanted = 0;
@@ -210,6 +230,7 @@ static enum err compare(struct api_look *look, struct table_txn *txn)
         err = traffic_plan_compare(&plan, txn, note_difference, put);
     }
     json_out_array_end(&put->out);
+    show_dropped_schemes(&plan, &put->out);
     uint64_t since = version_of(buf_bytes(&put->text));
     if (err == ERR_OK && since > 0 && since < put->version) {
         err = show_all_taken(&plan, txn, since, &put->out);

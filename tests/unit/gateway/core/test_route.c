@@ -19,13 +19,13 @@ static bool match_ok(const char *text)
 static void places_are_a_host_and_a_path(void **state)
 {
     (void)state;
-    static const char *const good[] = {"/*",      "/",         "/a",      "/a/",
-                                       "a/*",     "a.b-c/d",   "*.a.b/*", "10.0.0.1/",
-                                       "a/b/c/*", "_x.y/%20~", "a/.b/..c"};
-    static const char *const bad[] = {"",      "a",      "*/*",   "a:80/", "A/",   "a./*", ".a/*",
-                                      "a..b/", "*a/",    "*./",   "*.*/",  "a.*/", "//",   "a//b",
-                                      "/a//*", "/./a",   "/a/..", "/a?b",  "/a#b", "/a b", "/a*",
-                                      "/*/a",  "/a/*/*", "/\x7f", "/a//"};
+    static const char *const good[] = {
+        "/*",      "/",         "/a",       "/a/",  "a/*",    "a.b-c/d", "*.a.b/*",    "10.0.0.1/",
+        "a/b/c/*", "_x.y/%20~", "a/.b/..c", "/*/a", "/a/*/*", "/*.js",   "a/*/b/*.js", "/*/"};
+    static const char *const bad[] = {
+        "",     "a",     "*/*", "a:80/", "A/",    "a./*",  ".a/*",  "a..b/", "*a/",   "*./",
+        "*.*/", "a.*/",  "//",  "a//b",  "/a//*", "/./a",  "/a/..", "/a?b",  "/a#b",  "/a b",
+        "/a*",  "/*a/b", "/**", "/*.*",  "/*/a*", "/*//a", "/*/..", "/*a b", "/\x7f", "/a//"};
     for (size_t i = 0; i < sizeof(good) / sizeof(good[0]); i++) {
         assert_true(match_ok(good[i]));
     }

@@ -397,6 +397,31 @@ static void what_came_later_needs_a_body_of_its_level(void **state)
     }
 }
 
+/* A node at level 2 rejects these rows, so every replica must reject them in a body of level 2. */
+static void a_path_pattern_needs_a_body_of_the_third_level(void **state)
+{
+    struct world *w = *state;
+    static const char *const places[] = {"/*", "/a/*", "/*.js", "/a/*/b"};
+    struct buf fields;
+    buf_init(&fields, SHAPE_BYTES_MAX);
+    for (size_t i = 0; i < COUNT_OF(places); i++) {
+        const struct shape_item place = {.name = str(places[i])};
+        const uint8_t level = i < 2 ? 1 : 3;
+        buf_clear(&fields);
+        assert_int_equal(route_plain(&(struct shape_list){&place, 1}, str("web"), &fields), ERR_OK);
+        for (uint8_t version = 2; version <= 3; version++) {
+            assert_int_equal(traffic_change_begin(0, str(""), &w->body), ERR_OK);
+            assert_int_equal(
+                traffic_change_put(TABLE_ROUTES, str("r"), buf_bytes(&fields), &w->body), ERR_OK);
+            assert_int_equal(w->body.data[0], level);
+            w->body.data[0] = version;
+            assert_int_equal(world_run(w, TRAFFIC_CMD_CHANGE),
+                             version < level ? ERR_BAD_INPUT : ERR_OK);
+        }
+    }
+    buf_done(&fields);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -411,6 +436,7 @@ int main(void)
         WORLD_TEST(an_order_can_be_changed_when_no_other_has_room),
         WORLD_TEST(places_are_compared_in_normal_form),
         WORLD_TEST(what_came_later_needs_a_body_of_its_level),
+        WORLD_TEST(a_path_pattern_needs_a_body_of_the_third_level),
         WORLD_TEST(commands_and_rows_keep_their_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

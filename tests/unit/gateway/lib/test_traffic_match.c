@@ -120,6 +120,49 @@ static void conditions_decide_among_equal_places(void **state)
     traffic_table_free(table);
 }
 
+static void the_first_segment_that_differs_decides_among_patterns(void **state)
+{
+    (void)state;
+    struct traffic_table *table =
+        traffic_text_table("routes:\n"
+                           "- {id: all, match: /*, to: s}\n"
+                           "- {id: js, match: /*.js, to: s}\n"
+                           "- {id: min, match: /*.min.js, to: s}\n"
+                           "- {id: admin, match: /admin/*, to: s}\n"
+                           "- {id: admin-css, match: /admin/*.css, to: s}\n"
+                           "- {id: below, match: /u/*/orders/*, to: s}\n"
+                           "- {id: orders, match: /u/*/orders, to: s}\n"
+                           "- {id: any, match: /u/*/*/x, to: s}\n"
+                           "- {id: me, match: /u/me/*, to: s}\n"
+                           "- {id: img, match: /*/%7eimg/*, to: s}\n");
+    static const char *const rows[][2] = {
+        {"GET h/a.js", "js"},
+        {"GET h/a/b/c.js?d", "js"},
+        {"GET h/a.js/", "all"},
+        {"GET h/a.json", "all"},
+        {"GET h/a.JS", "all"},
+        {"GET h/", "all"},
+        {"GET h/a.min.js", "min"},
+        {"GET h/admin/a.js", "admin"},
+        {"GET h/admin/a.css", "admin-css"},
+        {"GET h/admin.css", "all"},
+        {"GET h/u/7/orders", "orders"},
+        {"GET h/u/7/orders/", "below"},
+        {"GET h/u/7/orders/x", "below"},
+        {"GET h/u/7/other/x", "any"},
+        {"GET h/u//orders", "all"},
+        {"GET h/u/7/8/orders", "all"},
+        {"GET h/u/7/orders2", "all"},
+        {"GET h/u", "all"},
+        {"GET h/u/me/orders", "me"},
+        {"GET h/a/~img/b.js", "img"},
+    };
+    for (size_t i = 0; i < COUNT_OF(rows); i++) {
+        assert_string_equal(match(table, rows[i][0]), rows[i][1]);
+    }
+    traffic_table_free(table);
+}
+
 /* ---- against the naive way ------------------------------------------------------------------- */
 
 static const char *pick(struct rnd *rnd, const char *const *list, size_t count)
@@ -130,8 +173,10 @@ static const char *pick(struct rnd *rnd, const char *const *list, size_t count)
 #define PICK(rnd, list) pick((rnd), (list), sizeof(list) / sizeof((list)[0]))
 
 static const char *const HOSTS[] = {"", "", "a", "b.a", "c.b.a", "'*.a", "'*.b.a"};
-static const char *const PATHS[] = {"/*", "/", "/x", "/x/*", "/x/y/*", "/x/y", "/x/y/z/*", "/y/"};
-static const char *const METHODS[] = {"", "", "methods: GET, ", "methods: [GET, POST], "};
+static const char *const PATHS[] = {"/*",  "/",    "/x",     "/x/*", "/x/y/*", "/x/y",  "/x/y/z/*",
+                                    "/y/", "/*/y", "/*/y/*", "/*z",  "/x/*zz", "/x/*/z"};
+static const char *const METHODS[] = {
+    "", "", "methods: GET, ", "methods: [GET, POST], ", "scheme: http, ", "scheme: https, "};
 static const char *const HEADERS[] = {"", "", "headers: {x-a: '1'}, ",
                                       "headers: {x-a: '*', x-b: '2'}, "};
 static const char *const QUERIES[] = {"", "", "query: {q: '1'}, ", "query: {q: '*', r: ''}, "};
@@ -177,6 +222,7 @@ static void ask_both(const struct traffic_table *table, struct rnd *rnd)
                                     .path = str(PICK(rnd, paths)),
                                     .query = str(PICK(rnd, queries)),
                                     .method = route_method(str(PICK(rnd, methods))),
+                                    .by_tls = rnd_below(rnd, 2) == 0,
                                     .header = find_header,
                                     .context = &headers};
     struct traffic_match found;
@@ -235,6 +281,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(hosts_and_paths_go_from_exact_to_general),
         cmocka_unit_test(conditions_decide_among_equal_places),
+        cmocka_unit_test(the_first_segment_that_differs_decides_among_patterns),
         cmocka_unit_test(the_index_finds_what_looking_at_all_routes_finds),
         cmocka_unit_test(weights_share_the_requests),
     };

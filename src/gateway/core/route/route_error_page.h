@@ -1,0 +1,30 @@
+/* Custom error pages: HTML documents that replace the JSON body of the gateway's own errors.
+ *
+ * Routes and policies have the same setting, a map from a status ("404") or a class of statuses
+ * ("5xx") to a page. */
+#ifndef ROUTE_ROUTE_ERROR_PAGE_H
+#define ROUTE_ROUTE_ERROR_PAGE_H
+
+#include "shape/shape.h"
+
+enum {
+    ROUTE_ERROR_PAGES_MAX = 16,
+    ROUTE_ERROR_PAGE_BYTES_MAX = 16 * 1024
+};
+
+/* The shape field for the member `error_pages` of `type`. */
+#define ROUTE_ERROR_PAGES_FIELD(type, its_number)                                                  \
+    {                                                                                              \
+        .name = "error_pages", .number = (its_number), .level = 3, .kind = SHAPE_MAP,              \
+        .of = SHAPE_TEXT, .form = SHAPE_LOWER, .items = ROUTE_ERROR_PAGES_MAX,                     \
+        .most = ROUTE_ERROR_PAGE_BYTES_MAX, .fault = route_error_status_fault,                     \
+        .text_fault = route_error_page_fault, .at = offsetof(type, error_pages)                    \
+    }
+
+shape_fault_fn route_error_status_fault;
+shape_fault_fn route_error_page_fault;
+
+/* Returns the page for `status`, or else the page for its class, or else an empty slice. */
+struct bytes route_error_page(const struct shape_list *pages, uint16_t status);
+
+#endif
