@@ -139,6 +139,7 @@ static const struct cli_names NAMES[] = {
                       "service's gateway limit"
 #define NEXT_RATE_LIMITED "retry after the time in Retry-After; flotilla gateway prints the "      \
                           "route's rate limit"
+#define NEXT_ADDRESS_DENIED "flotilla gateway prints the allow list; the access log shows the client's address"
 #define NEXT_RETRIES_SPENT FAILING
 #define NEXT_CONNECT_FAILED INSTANCE
 #define NEXT_CONNECT_TIMEOUT INSTANCE

@@ -7,6 +7,7 @@
 #include "auth_policy/auth_set.h"
 #include "map/map.h"
 #include "route/route.h"
+#include "route/route_network.h"
 #include "text/text.h"
 
 enum {
@@ -186,6 +187,18 @@ static const struct shape_field CERTIFICATES_FIELDS[] = {
 };
 static const struct shape CERTIFICATES = SHAPE_OF(CERTIFICATES_FIELDS);
 
+static const struct shape_field TCP_FIELDS[] = {
+    {.name = "port", .number = 1, .kind = SHAPE_COUNT, .least = 1, .most = 65535,
+     .at = offsetof(struct tcp_cfg, port)},
+    {.name = "allow", .number = 2, .kind = SHAPE_TEXTS, .items = ROUTE_NETWORKS_MAX,
+     .fault = route_network_fault, .at = offsetof(struct tcp_cfg, allow)},
+    {.name = "max_connections", .number = 3, .kind = SHAPE_COUNT, .least = 1, .most = 16384,
+     .at = offsetof(struct tcp_cfg, max_connections)},
+    {.name = "idle_timeout", .number = 4, .kind = SHAPE_TIME, .least = 1,
+     .at = offsetof(struct tcp_cfg, idle_timeout)},
+};
+static const struct shape TCP = SHAPE_OF(TCP_FIELDS);
+
 static const struct shape_field FIELDS[] = {
     {.name = "at", .renamed = "upstreams", .number = 1, .level = 2, .kind = SHAPE_TEXTS,
      .items = POLICY_AT_MAX, .fault = address_fault, .was_fault = address_was_fault,
@@ -237,6 +250,8 @@ static const struct shape_field FIELDS[] = {
      .fault = route_id_fault, .at = offsetof(struct policy, auth)},
     {.name = "protocol", .number = 37, .level = 3, .kind = SHAPE_CHOICE, .names = PROTOCOL_NAMES,
      .at = offsetof(struct policy, protocol)},
+    {.name = "tcp", .number = 40, .level = 3, .kind = SHAPE_PART, .part = &TCP,
+     .at = offsetof(struct policy, tcp), .given = offsetof(struct policy, tcp.given)},
     {.name = "buffer", .number = 42, .level = 3, .kind = SHAPE_CHOICE,
      .names = ROUTE_BUFFER_NAMES, .at = offsetof(struct policy, buffer)},
 };
@@ -257,6 +272,7 @@ struct policy policy_default(void)
         .connect_timeout = CLK_MS(1500), /* a lost SYN is sent again after 1 s (RFC 6298, 2.1) */
         .body_rate = 100,
         .logged = 1000,
+        .tcp.max_connections = 4096,
         .certificates.redirect = true,
     };
 }

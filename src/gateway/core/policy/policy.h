@@ -18,6 +18,7 @@
 #include "shape/shape.h"
 
 enum {
+    POLICY_TCP_PORTS_MAX = 16,          /* maximum services with a TCP port */
     POLICY_AUTHORITIES_MAX = 16 * 1024, /* maximum bytes of CA certificates; enough for about ten */
     POLICY_AT_MAX = 256                 /* maximum fixed addresses of a service */
 };
@@ -59,6 +60,15 @@ struct certificates_cfg {
     bool redirect;          /* redirect HTTP to HTTPS for hosts that have a certificate */
 };
 
+/* The TCP port that the gateway routes to a service. */
+struct tcp_cfg {
+    bool given;
+    uint32_t port;            /* 0 if the service has no port */
+    uint32_t max_connections; /* per node */
+    clk_ns idle_timeout;      /* 0 to use the service's `tunnel_timeout` */
+    struct shape_list allow;  /* networks of the allowed clients; empty allows all */
+};
+
 struct policy {
     struct balance_cfg balance;
     struct breaker_cfg breaker;
@@ -83,6 +93,7 @@ struct policy {
     /* Fixed addresses such as "10.0.0.7:8080", used instead of the registry's instances. */
     struct shape_list at;
     struct tls_cfg tls;
+    struct tcp_cfg tcp;
     struct certificates_cfg certificates;
     /* Authentication policies (auth_policy.h) by name; used only in the policy for all services. */
     struct shape_list auth;

@@ -2,6 +2,7 @@
 #include "gateway_file/doc_traffic.h"
 
 #include "doc/doc_row.h"
+#include "gateway_file/doc_ports.h"
 #include "gateway_file/doc_written.h"
 #include "http1/http1_path.h"
 #include "policy/policy.h"
@@ -360,6 +361,9 @@ enum err doc_traffic(struct bytes text, uint32_t level, struct traffic_plan *pla
     }
     if (err == ERR_OK) {
         err = read_parts(&reading, root);
+    }
+    if (err == ERR_OK) {
+        err = doc_check_ports(plan, note);
     }
     buf_done(&reading.fields);
     arena_done(&tree);

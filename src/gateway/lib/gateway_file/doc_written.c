@@ -599,20 +599,21 @@ enum err doc_written_route(struct doc *route, struct arena *tree)
     return write_all(route, tree, ways, COUNT_OF(ways));
 }
 
+static void write_tcp(struct writing *w, struct doc *value)
+{
+    if (is_text(value)) {
+        wrap(w, value, "port");
+    }
+    write_names(w, value_of(value, "allow"));
+}
+
 enum err doc_written_service(struct doc *service, struct arena *tree)
 {
     static const struct way ways[] = {
-        {"upstreams", write_upstreams},
-        {"at", write_upstreams},
-        {"breaker", write_breaker},
-        {"retries", write_retries},
-        {"limit", write_limit},
-        {"hash", write_hash},
-        {"sticky", write_sticky},
-        {"tls", write_tls},
-        {"log", write_share},
-        {"trace", write_share},
-        {"slow_start", write_slow_start},
+        {"upstreams", write_upstreams}, {"at", write_upstreams}, {"breaker", write_breaker},
+        {"retries", write_retries},     {"limit", write_limit},  {"hash", write_hash},
+        {"sticky", write_sticky},       {"tls", write_tls},      {"tcp", write_tcp},
+        {"log", write_share},           {"trace", write_share},  {"slow_start", write_slow_start},
         {"buffer", write_buffer},
     };
     struct writing w = {.tree = tree};

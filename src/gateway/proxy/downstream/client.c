@@ -9,6 +9,7 @@
 #include "check/check.h"
 #include "downstream/http2.h"
 #include "exchange/interim.h"
+#include "exchange/tcp.h"
 #include "exchange/tunnel.h"
 #include "mem/mem.h"
 #include "net/proxy.h"
@@ -438,7 +439,9 @@ static size_t read_preface(struct gw_client *client, struct bytes data)
     client->request.partial = NULL;
     gw_partial_free(client->edge, partial);
     client_enter(client, GW_HEAD);
-    if (client->peer.by_tls) {
+    if (client->tcp_port != 0) {
+        gw_on_tcp(begin_request(client), client->tcp_port);
+    } else if (client->peer.by_tls) {
         conn_secure(&client->net, client_session(client->edge), bytes_from(data, len - before));
         return data.len;
     }
@@ -652,14 +655,15 @@ void gw_client_wake(struct gw_client *client)
     }
 }
 
-void gw_client_open(struct gateway_edge *edge, int fd, bool by_tls, bool is_public)
+/* Returns NULL if the connection was closed because there are too many. */
+static struct gw_client *client_new(struct gateway_edge *edge, int fd, bool by_tls, bool is_public)
 {
     size_t max = edge->limits.clients_max;
     struct gw_client *client =
         edge->client_count < max + GW_OVER_CLIENTS ? pool_get(&edge->client_pool) : NULL;
     if (client == NULL) {
         (void)close(fd);
-        return;
+        return NULL;
     }
     *client = (struct gw_client){.edge = edge,
                                  .is_public = is_public,
@@ -686,4 +690,23 @@ void gw_client_open(struct gateway_edge *edge, int fd, bool by_tls, bool is_publ
     client_enter(client, has_preface ? GW_PREFACE : GW_HEAD);
     conn_recv_start(&client->net, client_on_recv);
     client_arm(client);
+    return client;
+}
+
+void gw_client_open(struct gateway_edge *edge, int fd, bool by_tls, bool is_public)
+{
+    (void)client_new(edge, fd, by_tls, is_public);
+}
+
+void gw_client_open_tcp(struct gateway_edge *edge, int fd, uint16_t port)
+{
+    struct gw_client *client = client_new(edge, fd, false, true);
+    if (client == NULL) {
+        return;
+    }
+    client->tcp_port = port;
+    if (client->state != GW_PREFACE) {
+        gw_on_tcp(begin_request(client), port);
+        client_settle(client);
+    }
 }

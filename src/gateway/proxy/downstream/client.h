@@ -52,14 +52,17 @@ struct gw_client {
     clk_ns write_since;
     clk_ns taken; /* when the client was last seen reading; see gw_client_has_taken */
     size_t unsent_seen;
-    struct buf ahead; /* received bytes that are not yet processed */
-    uint8_t state;    /* enum gw_client_state */
-    bool is_public;   /* accepted by a public listener, where loopback is not local */
+    struct buf ahead;  /* received bytes that are not yet processed */
+    uint8_t state;     /* enum gw_client_state */
+    bool is_public;    /* accepted by a public listener, where loopback is not local */
+    uint16_t tcp_port; /* the TCP port that accepted the connection; 0 for HTTP */
     bool feeding;
     bool asked; /* an HTTP/1 request has begun on this connection */
 };
 
 void gw_client_open(struct gateway_edge *edge, int fd, bool by_tls, bool is_public);
+/* Takes over a connection to a TCP port, whose bytes are relayed without being parsed. */
+void gw_client_open_tcp(struct gateway_edge *edge, int fd, uint16_t port);
 void gw_client_close_idle(struct gw_client *client);
 /* Aborts the requests in progress and closes the connection. */
 void gw_client_stop(struct gw_client *client);

@@ -14,6 +14,7 @@
 #include "exchange/interim.h"
 #include "exchange/keep.h"
 #include "exchange/long_lived.h"
+#include "exchange/tcp.h"
 #include "exchange/tunnel.h"
 #include "net/net_error.h"
 #include "proxy_io/downstream.h"
@@ -125,7 +126,7 @@ static void attempt(struct gw_exchange *ex, bool fresh)
     ex->send_failed = false;
     ex->phase = GW_CONNECTING;
     ex->progress = loop_now(ex->edge->loop);
-    ex->reused = !fresh && gw_upstream_take(ex->endpoint, ex) != NULL;
+    ex->reused = !fresh && !ex->tcp && gw_upstream_take(ex->endpoint, ex) != NULL;
     if (ex->reused) {
         send_head(ex);
     } else {
@@ -195,7 +196,7 @@ void gw_on_connected(struct gw_exchange *ex, enum err err)
         if (other->len > 0 && ex->elsewhere == other->sa.any.sa_family) {
             gw_endpoint_turn(ex->endpoint); /* unless another request has done it */
         }
-        send_head(ex);
+        (ex->tcp ? gw_tcp_connected : send_head)(ex);
         return;
     }
     if (err == ERR_FULL) {
@@ -343,7 +344,9 @@ static void failed_before_answer(struct gw_exchange *ex, enum gateway_reason rea
 static void break_off(struct gw_exchange *ex, enum gateway_reason reason)
 {
     struct gw_downstream *client = ex->downstream;
-    bool shows = !ex->close_marks_end && !ex->tunnel;
+    /* A reset would discard the last bytes of a TCP service, which often explain the error. */
+    bool shows =
+        ex->tcp ? reason == GATEWAY_REASON_UPSTREAM_BROKEN : !ex->close_marks_end && !ex->tunnel;
     bool by_instance = reason == GATEWAY_REASON_UPSTREAM_BROKEN ||
                        reason == GATEWAY_REASON_UPSTREAM_STALLED ||
                        reason == GATEWAY_REASON_UPSTREAM_BAD_RESPONSE;

@@ -12,6 +12,7 @@
 #include "exchange/fallback.h"
 #include "exchange/grpc.h"
 #include "exchange/keep.h"
+#include "exchange/tcp.h"
 #include "exchange/tunnel.h"
 #include "mem/mem.h"
 #include "proxy_headers/forwarded.h"
@@ -64,6 +65,9 @@ void gw_exchange_free(struct gw_exchange *ex)
     ex->downstream->keepalive_timeout =
         ex->traffic != NULL ? gw_keepalive_of(edge, &ex->traffic->policy) : edge->keepalive_timeout;
     gw_keep_done(ex);
+    if (ex->port != NULL) {
+        gw_tcp_end(ex);
+    }
     gw_endpoint_leave(ex);
     if (ex->service != NULL) {
         gw_service_leave(ex);
@@ -141,6 +145,10 @@ void gw_exchange_refuse(struct gw_exchange *ex, enum gateway_reason reason, cons
     if (gw_reason_is_upstreams(reason)) {
         gw_service_result(ex, BREAKER_UNREACHED, 0);
     }
+    if (ex->tcp) {
+        gw_tcp_refuse(ex, reason);
+        return;
+    }
     if (gw_fall_to_service(ex, reason)) {
         return;
     }
@@ -215,6 +223,11 @@ static void note_head(struct gw_exchange *ex, const struct http1_head *head, con
     if (ex->grpc) {
         gw_grpc_note(ex, head, data);
     }
+}
+
+void gw_on_tcp(struct gw_downstream *downstream, uint16_t number)
+{
+    gw_tcp_begin(exchange_new(downstream), number);
 }
 
 void gw_on_request(struct gw_downstream *downstream, const struct http1_head *head,

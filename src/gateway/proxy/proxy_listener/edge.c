@@ -10,6 +10,7 @@
 #include "mem/mem.h"
 #include "proxy_io/h2.h"
 #include "proxy_io/out.h"
+#include "proxy_listener/tcp_ports.h"
 #include "proxy_metrics/metrics.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
@@ -69,6 +70,7 @@ struct gateway_edge *gateway_edge_new(const struct gateway_edge_cfg *cfg)
     edge->learning = cfg->learning;
     edge->seed = (struct hash_seed){rnd_u64(loop_rnd(cfg->loop)), rnd_u64(loop_rnd(cfg->loop))};
     list_init(&edge->clients);
+    list_init(&edge->ports);
     list_init(&edge->upstreams);
     list_init(&edge->idle);
     list_init(&edge->multiplexes);
@@ -103,6 +105,7 @@ void gateway_edge_free(struct gateway_edge *edge)
     CHECK(!edge->secure_open && !edge->public_open);
     CHECK(edge->outs == 0 && edge->held == 0);
     CHECK(edge->resolver == NULL);
+    gw_ports_free(edge);
     gw_services_free(edge);
     map_done(&edge->released);
     map_done(&edge->names);
@@ -137,7 +140,7 @@ static void edge_on_accept_tls(struct tcp_listener *listener, int fd)
 
 static bool is_listening(const struct gateway_edge *edge)
 {
-    return edge->listener_open || edge->public_open || edge->secure_open;
+    return edge->listener_open || edge->public_open || edge->secure_open || edge->ports_open > 0;
 }
 
 /* Records the result of opening a listener. The first listener starts the metrics. */
@@ -254,6 +257,7 @@ void gateway_edge_retire(struct gateway_edge *edge, clk_ns patience, void (*on_s
 {
     begin_stop(edge, patience, on_stopped, self);
     edge->patient = true;
+    gw_ports_stop(edge, true);
     if (edge->listener_open) {
         tcp_listener_yield(&edge->listener, edge_on_listener_closed);
     }
@@ -269,6 +273,7 @@ void gateway_edge_retire(struct gateway_edge *edge, clk_ns patience, void (*on_s
 void gateway_edge_stop(struct gateway_edge *edge, void (*on_stopped)(void *self), void *self)
 {
     begin_stop(edge, edge->limits.drain_timeout, on_stopped, self);
+    gw_ports_stop(edge, false);
     LIST_FOREACH_SAFE (link, after, &edge->clients) {
         gw_client_close_idle(CONTAINER_OF(link, struct gw_client, link));
     }

@@ -1,1 +1,1 @@
-proxy_sources += files('edge.c')
+proxy_sources += files('edge.c', 'tcp_ports.c')

@@ -28,6 +28,7 @@ struct gw_kept;
 struct gw_meter;
 struct gw_out;
 struct gw_partial;
+struct gw_port;
 struct gw_service;
 struct gw_table;
 struct gw_upstream;
@@ -96,6 +97,7 @@ struct gw_exchange {
     /* Per-release counters in which the request counts as in flight. NULL if the service is not
      * deployed. */
     struct gw_meter *meter;
+    struct gw_port *port; /* the TCP port whose limit counts this connection, or NULL */
     struct http1_body answer;
     clk_ns timeout; /* from the route or the policy; CLK_NEVER for no timeout */
     clk_ns try_timeout;
@@ -191,6 +193,7 @@ struct gw_exchange {
     bool takes_gzip;      /* the client accepts gzip, and the route enables it */
     bool gzip_varies;     /* the response depends on Accept-Encoding */
     bool gzip_said;       /* the response head announces gzip encoding */
+    bool tcp;             /* a connection to a TCP port, not an HTTP request */
     bool upgrade;         /* the client requests a WebSocket */
     bool tunnel;          /* the WebSocket is established */
     bool chunked_request; /* the body is sent to the upstream in chunks */

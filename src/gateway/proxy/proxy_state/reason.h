@@ -31,6 +31,7 @@
     X(OVERFLOW, "overflow", 503,                                                                   \
       "the service is at its limit of concurrent requests; try again later")                       \
     X(RATE_LIMITED, "rate_limited", 429, "the route's rate limit is exceeded; try again later")    \
+    X(ADDRESS_DENIED, "address_denied", 403, "the client's address is not in the allow list")      \
     X(RETRIES_SPENT, "retries_spent", 503,                                                         \
       "the attempt failed, and the retry budget of the service is exhausted")                      \
     X(CONNECT_FAILED, "connect_failed", 502, "the instance does not accept connections")           \

@@ -25,6 +25,7 @@
 #include "proxy_state/reason.h"
 #include "proxy_state/upcalls.h"
 
+struct gateway_ports;
 struct gateway_series;
 struct gw_page;
 struct gw_rate_ear;
@@ -123,6 +124,10 @@ struct gateway_edge {
     struct tcp_listener listener;
     struct tcp_listener public_listener;
     struct tcp_listener secure;
+    struct gateway_ports *node_ports; /* NULL until gateway_edge_listen_tcp */
+    struct list ports;                /* struct gw_port */
+    size_t ports_open;                /* TCP ports whose sockets are open or closing */
+    struct loop_timer ports_retry;
     struct tls_context *tls;   /* TLS context for clients of the `secure` listener */
     struct tls_context *trust; /* TLS context for upstream connections */
     bool listener_open;

@@ -146,10 +146,9 @@ void gw_upstream_connect(struct gw_endpoint *endpoint, struct gw_exchange *excha
     exchange->upstream = upstream;
     const struct policy *policy = &exchange->traffic->policy;
     upstream->tls_digest = gw_upstream_tls_digest(policy);
+    struct bytes protocols = exchange->tcp ? BYTES_LITERAL("") : BYTES_LITERAL("\x08http/1.1");
     struct tls *tls =
-        upstream->tls_digest == 0
-            ? NULL
-            : gw_upstream_session(endpoint, &policy->tls, BYTES_LITERAL("\x08http/1.1"));
+        upstream->tls_digest == 0 ? NULL : gw_upstream_session(endpoint, &policy->tls, protocols);
     tcp_charge_next_connect(edge->loop, fd_share_upstream());
     conn_connect(&upstream->net, edge->loop,
                  exchange->elsewhere != 0 ? &endpoint->other : &endpoint->addr, tls,
