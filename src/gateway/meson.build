@@ -25,6 +25,7 @@ modules = [
   'proxy/routing',
   'proxy/upstream',
   'control/certificate_keys',
+  'control/certificate_orders',
   'serve/gateway',
   'serve/gateway_api',
   'cli/gateway_cli',

@@ -90,6 +90,8 @@ static enum err start_certificate_keys(void *state, struct err_note *note)
 }
 
 COMPONENT_STOP(gateway_server, certificate_keys)
+COMPONENT_START_STOP(gateway_server, certificate_orders, self->certificate_keys,
+                     &self->certificate_orders)
 
 /* Builds the path prefix for addressing services by name. It is derived from the storage ID and so
  * stays the same across restarts, because service instances outlive the server process. */
@@ -184,6 +186,7 @@ static const struct component COMPONENTS[] = {
     {185, "certificate keys", COMPONENT_BASE, start_certificate_keys, .stop = stop_certificate_keys},
     {340, "gateway", COMPONENT_FRONTEND, start_gateway, stop_gateway, release_gateway,
      .prepare_stop = await_held, .let_go = let_go_gateway},
+    {575, "certificate orders", COMPONENT_CONTROLLER, start_certificate_orders, .stop = stop_certificate_orders},
 };
 
 static const struct frontend FRONTENDS[] = {

@@ -3,6 +3,7 @@
 #define GATEWAY_SERVER_GATEWAY_SERVER_H
 
 #include "certificate_keys/certificate_keys.h"
+#include "certificate_orders/certificate_orders.h"
 #include "cluster_server/cluster_server.h"
 #include "gateway/gateway.h"
 
@@ -32,6 +33,7 @@ struct gateway_server {
     struct gateway_cfg cfg; /* the plan's, with the access log's destinations */
 
     struct certificate_keys *certificate_keys;
+    struct certificate_orders *certificate_orders;
     struct gateway *gateway;
     char naming_path[24]; /* "/.KEY/", the path prefix for addressing services by name */
     clk_ns patience;      /* how long to wait for clients when stopping; 0 for no wait */

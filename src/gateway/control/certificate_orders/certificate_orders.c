@@ -1,0 +1,213 @@
+/* Scans for due certificates after each change and when the next one is due, and acts on the
+ * result. */
+#include "certificate_orders/certificate_orders_priv.h"
+
+#include "clk/clk_now.h"
+#include "log/log.h"
+#include "node/node_ext.h"
+
+enum {
+    SOON_MS = 50, /* batches many changes into one scan */
+    RETRY_MS = 1000,
+    LATEST_MS = 10 * 60 * 1000, /* the machine may be suspended while the timer runs */
+    ARENA_CHUNK = 4096,
+    ARENA_MAX = 1024 * 1024
+};
+
+static void begin_scan(struct loop_timer *timer);
+
+static void scan_in(struct certificate_orders *orders, clk_ms ms)
+{
+    if (!orders->is_soon) {
+        orders->is_soon = ms <= SOON_MS;
+        loop_timer_after(orders->controller.loop, &orders->timer,
+                         CLK_MS(min_u64(max_u64(ms, SOON_MS), LATEST_MS)), begin_scan);
+    }
+}
+
+void orders_scan_soon(struct certificate_orders *orders)
+{
+    scan_in(orders, SOON_MS);
+}
+
+/* ---- the account and obsolete rows ----------------------------------------------------------- */
+
+static void on_proposed(struct controller *controller, enum err err,
+                        const struct node_result *result)
+{
+    bool applied = err == ERR_OK && result->verdict.err == ERR_OK;
+    scan_in(CONTAINER_OF(controller, struct certificate_orders, controller),
+            applied ? SOON_MS : RETRY_MS);
+}
+
+static void propose_command(struct certificate_orders *orders, uint16_t kind, struct bytes command)
+{
+    if (!orders->controller.is_proposing &&
+        controller_propose(&orders->controller, ORDERS_CALLER, kind, command, on_proposed) !=
+            ERR_OK) {
+        scan_in(orders, RETRY_MS);
+    }
+}
+
+/* Encodes the command that stores a new account key. The CA registers it with the first order. */
+static enum err encode_account(const struct orders_scan *scan, struct buf *command)
+{
+    struct acme_key *key = NULL;
+    struct buf sealed;
+    TRY(acme_key_new(&key));
+    buf_init(&sealed, CERTIFICATE_BOXES_MAX);
+    enum err err = orders_seal(scan->keys, CERTIFICATE_ACCOUNT, key, &sealed);
+    const struct certificate row = {
+        .name = CERTIFICATE_ACCOUNT, .chain = acme_key_thumbprint(key), .key = buf_bytes(&sealed)};
+    err = err == ERR_OK ? certificate_put_encode(&row, scan->settings.thumbprint, command) : err;
+    buf_done(&sealed);
+    acme_key_free(key);
+    return err;
+}
+
+/* ---- scanning -------------------------------------------------------------------------------- */
+
+static void act_on_scan(struct certificate_orders *orders)
+{
+    const struct orders_scan *scan = &orders->scan;
+    struct buf command;
+    buf_init(&command, CERTIFICATE_COMMAND_MAX);
+    /* If no account key can be made, the attempts begin anyway and record the cause. */
+    if (scan->due_count > 0 && scan->account_key == NULL &&
+        encode_account(scan, &command) == ERR_OK) {
+        propose_command(orders, CERTIFICATE_CMD_PUT, buf_bytes(&command));
+    } else {
+        for (size_t i = 0; i < scan->due_count; i++) {
+            orders_attempt_begin(orders, &scan->due[i]);
+        }
+        if (scan->obsolete.len > 0) {
+            CHECK_OK(certificate_remove_encode(scan->obsolete, CERTIFICATE_ACME, &command));
+            propose_command(orders, CERTIFICATE_CMD_REMOVE, buf_bytes(&command));
+        }
+    }
+    buf_done(&command);
+    if (scan->excess.len > 0 && !orders->is_full) {
+        log_event(LOG_CERTIFICATE_FAILED, "host=%.*s reason=too_many_certificates limit=%d",
+                  BYTES_PRINT(scan->excess), CERTIFICATE_ROWS_MAX);
+    }
+    orders->is_full = scan->excess.len > 0;
+}
+
+static void on_scanned(struct node_look *look, enum err err)
+{
+    struct certificate_orders *orders = CONTAINER_OF(look, struct certificate_orders, scan.look);
+    const struct orders_scan *scan = &orders->scan;
+    orders->is_scanning = false;
+    if (orders->is_outdated) {
+        orders_scan_soon(orders);
+    }
+    if (err == ERR_OK && scan->settings_changed) {
+        orders_attempts_cancel(orders, false);
+        orders->session.account[0] = '\0';
+    }
+    if (err != ERR_OK || scan->err != ERR_OK) {
+        scan_in(orders, RETRY_MS);
+        return;
+    }
+    if (scan->next_ms != UINT64_MAX) {
+        scan_in(orders, scan->next_ms - min_u64(scan->next_ms, clk_cluster_ms()));
+    }
+    if (node_is_leader(orders->controller.node)) {
+        act_on_scan(orders);
+    }
+}
+
+/* True from the election on. node_is_leader follows a moment later, without a further event. */
+static bool is_elected(const struct controller *controller)
+{
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(controller->edge, status);
+    bool elected = status->meta.role == RAFT_LEADER;
+    mem_free(status);
+    return elected;
+}
+
+static void begin_scan(struct loop_timer *timer)
+{
+    struct certificate_orders *orders = CONTAINER_OF(timer, struct certificate_orders, timer);
+    orders->is_soon = false;
+    orders->is_outdated = orders->is_scanning;
+    if (orders->is_scanning || !is_elected(&orders->controller)) {
+        return;
+    }
+    if (!node_is_leader(orders->controller.node)) {
+        orders_scan_soon(orders);
+        return;
+    }
+    if (orders->has_followed) { /* another leader has dealt with any change of the settings */
+        orders->scan.settings_hash = 0;
+        orders->scan.settings_ms = 0;
+        orders->has_followed = false;
+    }
+    orders->is_scanning = true;
+    node_look_start(orders->controller.edge, &orders->scan.look);
+}
+
+static void on_change(struct controller *controller, const struct apply_change *change)
+{
+    (void)change;
+    if (node_is_leader(controller->node)) {
+        orders_scan_soon(CONTAINER_OF(controller, struct certificate_orders, controller));
+    }
+}
+
+static void on_upset(struct controller *controller, enum node_event event)
+{
+    struct certificate_orders *orders =
+        CONTAINER_OF(controller, struct certificate_orders, controller);
+    if (event == NODE_EVENT_LEADER && !node_is_leader(controller->node)) {
+        orders_attempts_cancel(orders, false);
+        orders->has_followed = true;
+    }
+    orders_scan_soon(orders);
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+static void open_orders(struct controller *controller)
+{
+    controller_watch(controller, 0, TABLE_ROUTES, bytes_of(NULL, 0), on_change);
+    controller_watch(controller, 0, TABLE_POLICIES, BYTES_LITERAL("*"), on_change);
+    controller_watch(controller, 0, TABLE_CERTIFICATES, bytes_of(NULL, 0), on_change);
+    orders_scan_soon(CONTAINER_OF(controller, struct certificate_orders, controller));
+}
+
+static void close_orders(struct controller *controller)
+{
+    struct certificate_orders *orders =
+        CONTAINER_OF(controller, struct certificate_orders, controller);
+    loop_timer_cancel(controller->loop, &orders->timer);
+    node_look_stop(&orders->scan.look);
+    orders_attempts_cancel(orders, true);
+    acme_key_free(orders->scan.account_key);
+    arena_done(&orders->scan.arena);
+    if (orders->fetcher != NULL) {
+        url_fetcher_close(orders->fetcher, controller_end, controller);
+    } else {
+        controller_end(controller);
+    }
+}
+
+enum err certificate_orders_start(struct node *node, struct certificate_keys *keys,
+                                  struct certificate_orders **ret_orders)
+{
+    static const struct controller_kind kind = {open_orders, on_upset, close_orders};
+    struct certificate_orders *orders = mem_alloc(sizeof(*orders));
+    orders->scan.look = (struct node_look){.look = orders_scan_run, .done = on_scanned};
+    orders->scan.keys = keys;
+    arena_init(&orders->scan.arena, ARENA_CHUNK, ARENA_MAX);
+    TRY(controller_start(&orders->controller, node, &kind));
+    *ret_orders = orders;
+    return ERR_OK;
+}
+
+void certificate_orders_stop(struct certificate_orders *orders, void (*on_stopped)(void *self),
+                             void *self)
+{
+    controller_stop(&orders->controller, on_stopped, self);
+}

@@ -1,0 +1,82 @@
+/* Declares what the controller, its scan and its attempts share. */
+#ifndef CERTIFICATE_ORDERS_CERTIFICATE_ORDERS_PRIV_H
+#define CERTIFICATE_ORDERS_CERTIFICATE_ORDERS_PRIV_H
+
+#include "acme/acme_order.h"
+#include "certificate_orders/certificate_orders.h"
+#include "controller/controller.h"
+#include "mem/mem.h"
+#include "renewal/renewal.h"
+#include "url_fetch/url_fetch.h"
+
+#define ORDERS_CALLER (&(const struct node_call){.principal = BYTES_LITERAL("system:certificates")})
+
+enum {
+    ORDERS_AT_ONCE = 4,
+    ORDERS_DUE_MAX = 2 * ORDERS_AT_ONCE /* the hosts of running attempts may be among them */
+};
+
+/* The `certificates` section and the account. `directory` and `email` are zero-terminated. */
+struct orders_settings {
+    struct bytes directory;
+    struct bytes email;
+    struct bytes ca_pem;
+    struct bytes thumbprint; /* empty if there is no account */
+};
+
+/* One scan of the routes and certificates. It belongs to a worker thread while the scan runs. */
+struct orders_scan {
+    struct node_look look;
+    struct certificate_keys *keys;
+    /* Kept from one scan to the next. */
+    uint64_t settings_hash;
+    clk_ms settings_ms; /* cluster time at which a scan last found changed settings */
+    /* The results, valid until the next scan begins. Slices point into `arena`. */
+    struct arena arena;
+    enum err err;
+    struct renewal_clocks now;
+    struct orders_settings settings;
+    bool settings_changed;
+    struct acme_key *account_key; /* NULL if there is none, or if it cannot be decrypted */
+    /* The hosts that have been due the longest, in that order, without chains and keys. */
+    struct certificate due[ORDERS_DUE_MAX];
+    size_t due_count;
+    struct bytes obsolete; /* the name of a row to remove, or empty */
+    struct bytes excess;   /* a host that gets no row because the table is full, or empty */
+    clk_ms next_ms;        /* cluster time at which more work is due; UINT64_MAX for never */
+};
+
+struct orders_attempt;
+
+struct certificate_orders {
+    struct controller controller;
+    struct url_fetcher *fetcher; /* NULL until the first attempt */
+    struct acme_session session;
+    struct orders_attempt *attempts[ORDERS_AT_ONCE]; /* NULL for a free slot */
+    struct loop_timer timer;
+    bool is_soon; /* the timer is set for a scan after a change */
+    bool is_scanning;
+    bool is_outdated;  /* something has changed since the running scan began */
+    bool is_full;      /* the last scan found a host in `excess` */
+    bool has_followed; /* this node has been a follower since the last scan began */
+    struct orders_scan scan;
+};
+
+/* certificate_orders.c */
+/* Schedules a scan. */
+void orders_scan_soon(struct certificate_orders *orders);
+
+/* certificate_orders_scan.c */
+/* Implements node_look.look for a struct orders_scan. */
+void orders_scan_run(struct node_look *look, struct table_txn *txn);
+
+/* certificate_orders_attempt.c */
+/* Encrypts `key` for the row `name`, and appends it. Errors are those of certificate_keys_seal. */
+ERR_CHECKED enum err orders_seal(struct certificate_keys *keys, struct bytes name,
+                                 const struct acme_key *key, struct buf *to);
+/* Begins an attempt for a row of the finished scan, unless its host has one or no slot is free. */
+void orders_attempt_begin(struct certificate_orders *orders, const struct certificate *row);
+/* Cancels the attempts. Unless `all` is set, those that are committing their result continue. */
+void orders_attempts_cancel(struct certificate_orders *orders, bool all);
+
+#endif

@@ -1,0 +1,1 @@
+control_sources += files('certificate_orders.c', 'certificate_orders_attempt.c', 'certificate_orders_scan.c')
