@@ -18,7 +18,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet bench-containers nats-stories witness-nats witness-logcli witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet bench-containers nats-stories witness-nats witness-logcli witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -64,6 +64,8 @@ help:
 	@echo 'make witness-dns   dig beside Consul; dig, glibc and systemd-resolved while the leader is killed'
 	@echo 'make witness-agent   the command line of Consul at flotilla consul agent, an import, 200 agents'
 	@echo 'make witness-dubbo   providers of Dubbo for Node.js are called, and seen from Consul and Eureka'
+	@echo 'make witness-oidc   the gateway verifies tokens of oidc-provider, through an outage and a key rotation'
+	@echo 'make bench-auth   CPU time of a request with a known token, on a protected and on an open route'
 	@echo 'make witness-login witness-logql   the command line of Consul logs in here and at Consul; its auth methods are imported'
 	@echo 'make witness-logql CHECKOUTS="../loki ../prometheus"   their scripted evaluations are run against our query engine'
 	@echo 'make bench-consul   the API of Consul beside Consul: queries, 10,000 watchers, memory'
@@ -218,6 +220,16 @@ witness-dubbo: $(MESON_BUILD)
 	npm_config_nodedir=/usr npm install --no-audit --no-fund --prefix build/dubbo \
 	    apache-dubbo-registry@0.0.2 apache-dubbo-service@0.0.1 apache-dubbo-consumer@4.0.0
 	NODE_PATH=build/dubbo/node_modules python3 tests/witness/dubbo_witness.py build/flotilla
+
+witness-oidc: $(MESON_BUILD)
+	ninja -C build flotilla
+	npm install --no-audit --no-fund --ignore-scripts --prefix build/oidc oidc-provider@8.8.1
+	NODE_PATH=build/oidc/node_modules python3 tests/witness/oidc_witness.py build/flotilla
+
+bench-auth: $(MESON_BUILD)
+	tools/bootstrap --bench
+	ninja -C build flotilla
+	bench/auth build/flotilla
 
 witness-login: $(MESON_BUILD) $(CONSUL)
 	ninja -C build flotilla

@@ -16,6 +16,7 @@ fuzz_targets = [
   ['pipeline', 'logs', [io_dep], 'pipeline'],
   ['logql', 'logs', [io_dep], 'logql'],
   ['acme', 'gateway', [io_dep], 'acme'],
+  ['auth', 'gateway', [core_dep], 'auth'],
   ['jwt', 'format', [io_dep], 'jwt'],
   ['restore', 'cluster', [core_dep], 'restore'],
   ['wal', 'raft', [io_dep, mem_disk_dep], 'wal'],
