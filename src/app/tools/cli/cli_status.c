@@ -7,6 +7,7 @@
 #include "cli/cli_priv.h"
 #include "cluster_cli/cluster_cli.h"
 #include "fleet_cli/fleet_cli.h"
+#include "gateway_cli/gateway_cli.h"
 #include "grid/grid.h"
 #include "logs_cli/logs_cli.h"
 #include "mem/mem.h"
@@ -627,6 +628,7 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     if (err == ERR_OK) {
         err = add_gateways(&work->client, rows, &text);
     }
+    err = err == ERR_OK ? cli_certificates_add_status(&work->client, &text) : err;
     err = err == ERR_OK ? add_console(&work->client, &text) : err;
     if (err == ERR_OK) {
         err = grid_print(&grid, &text);

@@ -34,12 +34,19 @@ enum {
 static const struct {
     const char *kinds; /* prefix of the command names */
     const char *use;
-} USES[] = {{"kv_", "keys"},          {"txn_", "keys"},
-            {"service_", "services"}, {"check_", "checks"},
-            {"traffic_", "routes"},   {"tree_", "ZooKeeper data"},
-            {"stream_", "queues"},    {"fleet_", "deployed services"},
-            {"sealed_", "secrets"},   {"access_", "tokens"},
-            {"setting_", "settings"}, {"member_join", "other members"}};
+} USES[] = {{"kv_", "keys"},
+            {"txn_", "keys"},
+            {"service_", "services"},
+            {"check_", "checks"},
+            {"traffic_", "routes"},
+            {"tree_", "ZooKeeper data"},
+            {"stream_", "queues"},
+            {"fleet_", "deployed services"},
+            {"sealed_", "secrets"},
+            {"access_", "tokens"},
+            {"certificate_", "certificates"},
+            {"setting_", "settings"},
+            {"member_join", "other members"}};
 
 /* Returns the more certain of two results. Data that was found takes precedence over UNREADABLE,
  * because only found data counts while a server is running. */

@@ -132,7 +132,7 @@ static enum err open_certificates(void *state, struct err_note *note)
     const struct cluster_plan *plan = self->plan;
     self->certificates = (struct certificates){
         .files = plan->serves_tls ? &plan->tls : NULL,
-        .gateway_files = plan->gateway_files.certificate != NULL ? &plan->gateway_files : NULL,
+        .gateway_files = plan->gateway_serves_tls ? &plan->gateway_files : NULL,
         .trust = {.authorities = plan->tls_servers},
         .node = self->node};
     return certificates_open(&self->certificates, note);
@@ -143,7 +143,7 @@ static void reload_certificates(void *state)
     struct cluster_server *self = state;
     const struct cluster_plan *plan = self->plan;
     struct err_note note = {{0}};
-    if (!plan->serves_tls && plan->tls_servers == NULL) {
+    if (!plan->serves_tls && plan->tls_servers == NULL && plan->gateway_files.clients == NULL) {
         return;
     }
     if (certificates_read(&self->certificates, &note) == ERR_OK) {

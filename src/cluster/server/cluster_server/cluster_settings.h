@@ -96,6 +96,7 @@ struct cluster_plan {
     struct tls_files tls; /* certificate files for client ports */
     /* the files of `tls` with the gateway's own client CAs; zeroed without --gateway-tls */
     struct tls_files gateway_files;
+    bool gateway_serves_tls; /* with or without certificate files */
     const char *tls_servers; /* CA file, or NULL for the system's CAs */
     enum log_level log_level;
     bool take_over; /* replace the server that is running on the data directory, if any */

@@ -28,6 +28,11 @@ static const struct flag FLAGS_APPLY[] = {
     {"note", FLAG_TEXT, "TEXT", "Note to record in the history (default: the file name)", AT(note)},
     {"if-version", FLAG_TEXT, "N", "Apply only if N is the current version", AT(if_version)},
     CLI_FLAGS_COMMON};
+static const struct flag FLAGS_CERTIFICATE_SET[] = {
+    {"cert", FLAG_TEXT, "FILE", "Certificate, followed by its intermediates, in PEM format (required)", AT(cert)},
+    {"key", FLAG_TEXT, "FILE", "Private key in PEM format (default: read from the --cert file)", AT(key)},
+    CLI_FLAGS_COMMON};
+static const struct flag FLAGS_CONFIRMED[] = {CLI_FLAG_YES, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_EXPLAIN[] = {
     {"H", FLAG_TEXTS, "'NAME: VALUE'", "Request header; can be repeated",
      AT(headers)},
@@ -78,6 +83,20 @@ static const struct cli_command COMMANDS[] = {
     {"breaker auto", "SERVICE [INSTANCE]", "Remove a manual override from a circuit breaker", "",
      "  flotilla breaker auto orders\n",
      FLAGS_OF(FLAGS_COMMON), .run = cli_breaker_auto},
+    {"certificate ls", "", "List the gateway's certificates with their expiry and renewal state", "",
+     "  flotilla certificate ls\n",
+     FLAGS_OF(FLAGS_READ), CLI_ACTION(cli_certificate_ls, 0, 0)},
+    {"certificate set", "[NAME] --cert FILE", "Store a certificate for the gateways of all nodes",
+     "Without NAME, the certificate is stored for each of its DNS names, including wildcards. It is\n"
+     "used for new connections at once. Flotilla does not renew it, and orders no certificate for the\n"
+     "hosts that it covers. The private key is encrypted with the cluster secret.\n",
+     "  flotilla certificate set --cert fullchain.pem --key privkey.pem\n"
+     "  flotilla certificate set '*.example.com' --cert fullchain.pem --key privkey.pem\n",
+     FLAGS_OF(FLAGS_CERTIFICATE_SET), CLI_ACTION(cli_certificate_set, 0, 1)},
+    {"certificate rm", "NAME", "Remove a certificate from all nodes",
+     "If ACME is enabled and a route names the host, Flotilla orders a new certificate at once.\n",
+     "  flotilla certificate rm shop.example.com\n",
+     FLAGS_OF(FLAGS_CONFIRMED), CLI_ACTION(cli_certificate_rm, 1, 1)},
     {"gateway apply", "-f FILE", "Apply a gateway configuration file to the whole cluster",
      "The file replaces the whole configuration: routes and service settings that it does not list are\n"
      "removed. The command prints the changes. If the file has an error, nothing is applied. See\n"

@@ -22,6 +22,8 @@ struct gateway_cli_options {
     const char *file;
     const char *note;
     const char *if_version;
+    const char *cert;
+    const char *key;
     struct flag_texts headers;
     bool once;
 };
@@ -58,6 +60,13 @@ int cli_gateway_rollback(const struct cli_work *work);
  * so it asks for confirmation on a terminal. The caller has already parsed the command line into
  * `work`. */
 int cli_gateway_rollback_confirmed(const struct cli_work *work);
+
+/* Appends the lines about certificates in `flotilla status`. Appends nothing if there are no
+ * certificates or the caller may not list them. */
+ERR_CHECKED enum err cli_certificates_add_status(const struct client *client, struct buf *to);
+int cli_certificate_ls(const struct cli_work *work);
+int cli_certificate_set(const struct cli_work *work);
+int cli_certificate_rm(const struct cli_work *work);
 
 int cli_top(const struct cli_call *call);
 int cli_route_add(const struct cli_call *call);

@@ -8,8 +8,9 @@
  *   CERTIFICATE_CMD_AGAIN:   name blob | fields */
 #include "certificate/certificate.h"
 
-#define CERTIFICATE_MALFORMED "the command about a certificate is malformed"
-#define CERTIFICATE_IS_MANUAL "an operator has set this certificate"
+#define CERTIFICATE_WARNING_MS (UINT64_C(30) * 86400000)
+#define CERTIFICATE_MALFORMED  "the command about a certificate is malformed"
+#define CERTIFICATE_IS_MANUAL  "an operator has set this certificate"
 
 enum {
     CERTIFICATE_ROW_VERSION = 1,
@@ -47,6 +48,20 @@ struct bytes certificate_wildcard_of(struct bytes host, uint8_t dest[CERTIFICATE
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
+
+enum certificate_state certificate_state(const struct certificate *row, clk_ms now_ms)
+{
+    if (row->chain.len == 0) {
+        return CERTIFICATE_PENDING;
+    }
+    if (now_ms >= row->not_after_ms) {
+        return CERTIFICATE_EXPIRED;
+    }
+    const clk_ms left_ms = row->not_after_ms - now_ms;
+    const clk_ms lifetime_ms = row->not_after_ms - row->not_before_ms;
+    return left_ms < lifetime_ms / 4 && left_ms < CERTIFICATE_WARNING_MS ? CERTIFICATE_EXPIRING
+                                                                         : CERTIFICATE_VALID;
+}
 
 static struct bytes at_most(struct bytes text, size_t len)
 {

@@ -61,11 +61,26 @@ struct certificate {
     clk_ms not_before_ms;
     clk_ms not_after_ms;
     /* Renewal state; zero for a manual certificate. */
-    clk_ms next_try_ms;
+    clk_ms next_try_ms;  /* in cluster time (clk_cluster_ms) */
     uint32_t failures;   /* consecutive failed orders */
     struct bytes reason; /* reason code of the last failure */
     struct bytes error;  /* message of the last failure */
 };
+
+enum certificate_state {
+    CERTIFICATE_PENDING, /* no order has succeeded yet */
+    CERTIFICATE_VALID,
+    CERTIFICATE_EXPIRING, /* less than a quarter of the lifetime, and less than 30 days, is left */
+    CERTIFICATE_EXPIRED
+};
+
+enum certificate_state certificate_state(const struct certificate *row, clk_ms now_ms);
+
+/* Returns the number of failures to report. `failures` also counts an order that is in progress. */
+static inline uint32_t certificate_failures(const struct certificate *row)
+{
+    return row->reason.len > 0 ? row->failures : 0;
+}
 
 /* True for a host name in lower case, with or without a leading "*.". */
 bool certificate_name_is_valid(struct bytes name);

@@ -23,7 +23,7 @@
 
 enum {
     /* More than all that the gateway adds to a head beside what it copies. */
-    ANSWER_EXTRA = 768 + GW_REQUEST_ID_MAX
+    ANSWER_EXTRA = 832 + GW_REQUEST_ID_MAX
 };
 
 static void put_connection(const struct gw_exchange *ex, struct pen *pen)
@@ -35,6 +35,31 @@ static void put_connection(const struct gw_exchange *ex, struct pen *pen)
     } else if (ex->http10) {
         PEN_PUT(pen, "Connection: keep-alive\r\n");
     }
+}
+
+/* RFC 6797 section 7.2: the header must not be sent over plain HTTP. */
+static bool wants_hsts(const struct gw_exchange *ex)
+{
+    return ex->by_tls && ex->edge->hsts_s != 0;
+}
+
+static void put_hsts(const struct gw_exchange *ex, struct pen *pen)
+{
+    char age[TEXT_U64_MAX];
+    pen_line(pen, BYTES_LITERAL("Strict-Transport-Security: max-age="),
+             text_u64(ex->edge->hsts_s, age));
+}
+
+/* True if the instance or the route decides on Strict-Transport-Security. */
+static bool has_own_hsts(const struct route_fields *changes, const struct http1_head *head,
+                         const uint8_t *data)
+{
+    const struct bytes name = BYTES_LITERAL("Strict-Transport-Security");
+    bool has = pen_is_changed(changes, name);
+    for (uint32_t i = 0; !has && i < head->field_count; i++) {
+        has = bytes_eq_nocase(http1_span_bytes(head->fields[i].name, data), name);
+    }
+    return has;
 }
 
 static void put_status(struct pen *pen, uint16_t status, struct bytes phrase)
@@ -101,6 +126,9 @@ void gw_answer_build(struct gw_exchange *ex, struct gw_flow *flow, const struct 
     put_upgrade(&pen, head, data);
     gw_gzip_put_fields(ex, &pen, head, data);
     pen_changes(&pen, changes);
+    if (wants_hsts(ex) && !has_own_hsts(changes, head, data)) {
+        put_hsts(ex, &pen);
+    }
     gw_cors_put(ex, &pen);
     gw_stick_put(ex, &pen);
     if (ex->chunked_answer) {
@@ -157,6 +185,9 @@ static void put_reply(const struct gw_exchange *ex, struct gw_flow *flow,
         pen_line(&pen, BYTES_LITERAL("Content-Length: "), text_u64(reply->body.len, length));
     }
     pen_put(&pen, reply->fields);
+    if (wants_hsts(ex)) {
+        put_hsts(ex, &pen);
+    }
     gw_cors_put(ex, &pen);
     pen_line(&pen, BYTES_LITERAL("X-Request-Id: "), ex->request_id);
     put_connection(ex, &pen);

@@ -85,6 +85,7 @@ struct gateway_edge {
     struct gw_table *table;
     clk_ns keepalive_timeout; /* idle timeout of a client that has sent no request yet */
     clk_ns header_timeout;
+    uint32_t hsts_s; /* max-age of Strict-Transport-Security; 0 for no such header */
     struct map services;
     struct map released;  /* every struct gw_endpoint that has had a release, even if removed */
     struct list counting; /* each struct gw_service that has per-release counters */

@@ -41,9 +41,9 @@ static void write_place(struct writer *w, const struct route_redirect *redirect,
     }
 }
 
-void gw_redirect(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
+void gw_redirect(struct gw_exchange *ex, const struct route_redirect *redirect,
+                 const struct http1_head *head, const uint8_t *data)
 {
-    const struct route_redirect *redirect = &ex->match.rule->route.redirect;
     struct bytes path = head->target_form == HTTP1_TARGET_ASTERISK ? BYTES_LITERAL("/") : ex->path;
     struct route_target target = route_new_path(&redirect->path, ex->match.place, path);
     struct buf fields;

@@ -16,6 +16,7 @@
 #include "proxy_state/edge.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
+#include "routing/https.h"
 #include "routing/mirror.h"
 #include "routing/redirect.h"
 #include "traffic/traffic_table.h"
@@ -29,6 +30,7 @@ void gateway_table_unref(struct gateway_table *table)
 {
     if (table != NULL && atomic_fetch_sub_explicit(&table->refs, 1, memory_order_acq_rel) == 1) {
         traffic_table_free(table->traffic);
+        gateway_hosts_free(table->hosts);
         mem_free(table);
     }
 }
@@ -65,6 +67,7 @@ void gateway_edge_set_table(struct gateway_edge *edge, struct gateway_table *sha
     struct gw_table *table = mem_alloc(sizeof(*table) + services * sizeof(struct gw_service *));
     table->shared = shared;
     table->traffic = shared->traffic;
+    table->hosts = shared->hosts;
     table->routes =
         mem_alloc_array(traffic_table_rules(shared->traffic), sizeof(struct gw_tally *));
     table->refs = 1;
@@ -72,6 +75,7 @@ void gateway_edge_set_table(struct gateway_edge *edge, struct gateway_table *sha
     edge->table = table;
     const struct policy *all = &traffic_table_others(table->traffic)->policy;
     edge->keepalive_timeout = gw_keepalive_of(edge, all);
+    edge->hsts_s = (uint32_t)(all->certificates.hsts / CLK_S(1));
     edge->header_timeout =
         all->header_timeout != 0 ? all->header_timeout : edge->limits.header_timeout;
     MAP_FOREACH (node, &edge->services) {
@@ -292,6 +296,10 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
     const struct gw_decision decision = gw_decide(ex->edge, &asked, ex->inside);
     ex->table = ex->edge->table;
     ex->table->refs++;
+    if (ex->table->hosts != NULL &&
+        gw_https_answers(ex, decision.by == GW_BY_ROUTE ? decision.match.rule : NULL, head, data)) {
+        return false;
+    }
     if (decision.by == GW_BY_ROUTE) {
         ex->match = decision.match;
         if (decision.match.rule->fault != NULL) {
@@ -307,7 +315,7 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
             gw_mirror_note(ex);
             return enter_rule(ex);
         }
-        gw_redirect(ex, head, data);
+        gw_redirect(ex, &decision.match.rule->route.redirect, head, data);
         return false;
     }
     if (decision.by == GW_BY_NOTHING) {

@@ -20,6 +20,7 @@ struct gw_table {
     uint32_t refs; /* held by the edge thread and by exchanges */
     struct gateway_table *shared;
     const struct traffic_table *traffic;
+    const struct gateway_hosts *hosts; /* may be NULL */
     /* Metrics per route, indexed by rule number. An entry is NULL until the route's first request
      * has ended. */
     struct gw_tally **routes;

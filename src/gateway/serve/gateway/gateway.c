@@ -8,6 +8,7 @@
 #include "gateway/gateway_mount.h"
 #include "mem/mem.h"
 #include "proxy_series/series.h"
+#include "routing/https.h"
 #include "web/web.h"
 
 #include <semaphore.h>
@@ -102,6 +103,8 @@ static void listen_edge(void *self)
             gateway_edge_listen_public(mount->proxy, &gateway->cfg.public_addr, &mount->note);
     }
     if (mount->err == ERR_OK && gateway->cfg.secure.len > 0) {
+        tls_context_find_with(gateway->cfg.tls[node_edge_number(mount->edge)],
+                              gateway_edge_identity, mount->proxy);
         mount->err = gateway_edge_listen_tls(mount->proxy, &gateway->cfg.secure,
                                              gateway->cfg.tls[node_edge_number(mount->edge)], true,
                                              &mount->note);
@@ -251,6 +254,7 @@ static void add_metrics(struct gateway *gateway, struct metrics_set *set)
         gateway_edge_add_metrics(gateway->mounts[i].proxy, set);
     }
     gateway_series_add_metrics(gateway->series, set);
+    metrics_add_source(set, &gateway->traffic.certificates.source);
     if (gateway->log != NULL) {
         gateway_log_add_metrics(gateway->log, set);
     }
@@ -269,6 +273,8 @@ enum err gateway_start(struct node *node, const struct gateway_cfg *cfg,
     gateway->log = cfg->log_fd >= 0 || cfg->log_reader.read != NULL
                        ? gateway_log_new(cfg->log_fd, cfg->log_reader)
                        : NULL;
+    gateway_certificates_init(&gateway->traffic.certificates, cfg->keys,
+                              cfg->secure.len > 0 ? net_addr_port(&cfg->secure) : 0);
     int rc = sem_init(&gateway->answers, 0, 0);
     CHECK(rc == 0);
     enum err err = cfg->addr.len > 0 ? net_settle(&gateway->cfg.addr, note) : ERR_OK;
@@ -360,6 +366,7 @@ void gateway_free(struct gateway *gateway)
     for (uint32_t i = 0; i < gateway->count; i++) {
         gateway_edge_free(gateway->mounts[i].proxy);
     }
+    gateway_certificates_keep(&gateway->traffic.certificates, NULL);
     gateway_series_free(gateway->series);
     gateway_log_free(gateway->log);
     (void)sem_destroy(&gateway->answers);

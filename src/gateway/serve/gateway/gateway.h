@@ -12,6 +12,7 @@
 #include "deployment_source/secret_source.h"
 #include "proxy_state/edge.h"
 
+struct certificate_keys;
 struct gateway;
 struct node;
 struct web;
@@ -25,6 +26,8 @@ struct gateway_cfg {
     struct net_addr secure;      /* TLS listen address; len is 0 if disabled */
     /* TLS contexts for `secure`, indexed by edge thread number. Borrowed until gateway_free. */
     struct tls_context *const *tls;
+    /* Decrypts the keys of stored certificates. Used until gateway_let_go or `on_stopped`. */
+    struct certificate_keys *keys;
     /* TLS contexts for connections to services, indexed and borrowed like `tls`; NULL if no service
      * uses TLS. */
     struct tls_context *const *trust;

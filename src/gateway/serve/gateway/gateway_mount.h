@@ -7,6 +7,7 @@
 
 #include "catalog_watch/catalog_watch.h"
 #include "gateway/gateway.h"
+#include "gateway/gateway_certificates.h"
 #include "loop/loop.h"
 #include "news/news.h"
 #include "node/node.h"
@@ -75,14 +76,17 @@ struct gateway_traffic {
     struct node_edge *controller_thread; /* the controller thread, on which this controller runs */
     struct gateway_mount *mounts;
     uint32_t count;
-    struct node_watch watches[3];
+    struct node_watch watches[4];
     struct node_watch secrets_watch;
     struct secret_source secrets;
     struct node_listener listener;
     struct node_look look;
     struct loop_call start;
     struct traffic_table *built;
-    enum err err; /* result of building the table */
+    struct gateway_hosts *built_hosts;
+    struct gateway_certificates certificates;
+    struct loop_timer again; /* see `again_in` in struct gateway_certificates */
+    enum err err;            /* result of building the table */
     bool building;
     bool changed;          /* true if the configuration has changed since the last build began */
     uint64_t told_version; /* last version whose rejected routes and policies were logged */

@@ -8,6 +8,7 @@
 #include "log/log.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
+#include "routing/https.h"
 #include "traffic/traffic_table.h"
 
 #include <string.h>
@@ -47,8 +48,11 @@ static void deliver(void *self)
 
 static void deliver_to_all(struct gateway_traffic *traffic)
 {
-    struct gateway_table *table = gateway_table_new(traffic->built, traffic->count);
+    struct gateway_table *table = gateway_table_new(traffic->built, traffic->count + 1);
+    table->hosts = traffic->built_hosts;
     traffic->built = NULL;
+    traffic->built_hosts = NULL;
+    gateway_certificates_keep(&traffic->certificates, table);
     for (uint32_t i = 0; i < traffic->count; i++) {
         struct delivery *delivery = mem_alloc(sizeof(*delivery));
         *delivery = (struct delivery){&traffic->mounts[i], table, traffic->complete};
@@ -63,6 +67,14 @@ static void build(struct node_look *look, struct table_txn *txn)
 {
     struct gateway_traffic *traffic = CONTAINER_OF(look, struct gateway_traffic, look);
     traffic->err = traffic_table_build(txn, &traffic->built);
+    if (traffic->err == ERR_OK) {
+        traffic->err = gateway_certificates_build(&traffic->certificates, txn, traffic->built,
+                                                  &traffic->built_hosts);
+    }
+    if (traffic->err != ERR_OK) {
+        traffic_table_free(traffic->built);
+        traffic->built = NULL;
+    }
     if (traffic->err == ERR_OK) {
         gateway_auth_open(traffic->built, &traffic->secrets, txn);
     }
@@ -108,6 +120,17 @@ static void tell_refused(struct gateway_traffic *traffic)
     traffic->told_version = version;
 }
 
+static void changed(struct gateway_traffic *traffic)
+{
+    traffic->changed = true;
+    start_later(traffic);
+}
+
+static void on_again(struct loop_timer *timer)
+{
+    changed(CONTAINER_OF(timer, struct gateway_traffic, again));
+}
+
 static void built(struct node_look *look, enum err err)
 {
     struct gateway_traffic *traffic = CONTAINER_OF(look, struct gateway_traffic, look);
@@ -119,6 +142,10 @@ static void built(struct node_look *look, enum err err)
     } else {
         log_event(LOG_ROUTES_UNREADABLE, "error=%s", err_name(err));
     }
+    if (traffic->certificates.again_in != 0) {
+        loop_timer_after(node_edge_loop(traffic->controller_thread), &traffic->again,
+                         traffic->certificates.again_in, on_again);
+    }
     if (!traffic->told_first) {
         traffic->told_first = true;
         traffic->on_first(traffic->on_first_self);
@@ -126,12 +153,6 @@ static void built(struct node_look *look, enum err err)
     if (traffic->changed) {
         start_later(traffic);
     }
-}
-
-static void changed(struct gateway_traffic *traffic)
-{
-    traffic->changed = true;
-    start_later(traffic);
 }
 
 /* ---- the beginning --------------------------------------------------------------------------- */
@@ -196,6 +217,12 @@ static void on_secrets(struct node_watch *watch, const struct apply_change *chan
     changed(CONTAINER_OF(watch, struct gateway_traffic, secrets_watch));
 }
 
+static void on_certificates(struct node_watch *watch, const struct apply_change *change)
+{
+    (void)change;
+    changed(CONTAINER_OF(watch, struct gateway_traffic, watches[3]));
+}
+
 static void on_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
@@ -205,7 +232,8 @@ static void on_event(struct node_listener *listener, enum node_event event)
 
 enum err gateway_traffic_follow(struct gateway_traffic *traffic)
 {
-    static const enum table_id tables[] = {TABLE_ROUTES, TABLE_POLICIES, TABLE_ORDERS};
+    static const enum table_id tables[] = {TABLE_ROUTES, TABLE_POLICIES, TABLE_ORDERS,
+                                           TABLE_CERTIFICATES};
     struct node_edge *edge = traffic->controller_thread;
     enum err err = ERR_OK;
     list_init(&traffic->start.link);
@@ -213,10 +241,11 @@ enum err gateway_traffic_follow(struct gateway_traffic *traffic)
     traffic->watches[0].changed = on_routes;
     traffic->watches[1].changed = on_policies;
     traffic->watches[2].changed = on_orders;
+    traffic->watches[3].changed = on_certificates;
     traffic->listener.event = on_event;
     traffic->look.look = build;
     traffic->look.done = built;
-    for (size_t i = 0; i < 3 && err == ERR_OK; i++) {
+    for (size_t i = 0; i < COUNT_OF(traffic->watches) && err == ERR_OK; i++) {
         err = node_watch_add(edge, &traffic->watches[i], tables[i], (struct bytes){NULL, 0}, true);
     }
     if (err == ERR_OK) {
@@ -235,12 +264,14 @@ void gateway_traffic_leave(struct gateway_traffic *traffic)
     struct node_edge *edge = traffic->controller_thread;
     loop_call_cancel(&traffic->start);
     loop_timer_cancel(node_edge_loop(edge), &traffic->once_more);
+    loop_timer_cancel(node_edge_loop(edge), &traffic->again);
     node_read_cancel(edge, &traffic->catching_up);
-    for (size_t i = 0; i < 3; i++) {
+    for (size_t i = 0; i < COUNT_OF(traffic->watches); i++) {
         node_watch_remove(edge, &traffic->watches[i]);
     }
     node_watch_remove(edge, &traffic->secrets_watch);
     node_unlisten(edge, &traffic->listener);
     node_look_stop(&traffic->look);
+    gateway_hosts_free(traffic->built_hosts);
     traffic_table_free(traffic->built);
 }

@@ -7,8 +7,10 @@
 
 struct traffic_plan;
 
+struct certificate_keys;
+
 /* Adds the routes to the API on `web`. */
-void gateway_api_mount(struct web *web);
+void gateway_api_mount(struct web *web, struct certificate_keys *keys);
 
 /* The handlers of the routes. */
 void api_routes(const struct web_ask *ask);
@@ -21,5 +23,7 @@ void api_gateway_version(const struct web_ask *ask);
  * make together. */
 ERR_CHECKED enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *txn,
                                         struct json_out *out);
+void api_certificates(const struct web_ask *ask);
+void api_certificate(const struct web_ask *ask);
 
 #endif

@@ -57,14 +57,16 @@ static enum err check_gateway(const void *settings, void *dest, struct planner *
 static enum err check_tls(const void *settings, void *plan, struct planner *p)
 {
     const struct gateway_settings *given = settings;
-    bool has_default = given->is_public && p->given.tls_certificate != NULL;
-    const char *addr = given->tls == NULL && has_default ? PUBLIC_HTTPS : given->tls;
+    const char *addr = given->tls == NULL && given->is_public ? PUBLIC_HTTPS : given->tls;
     if (addr == NULL) {
         return ERR_OK;
     }
     p->cluster->gateway_files = p->cluster->tls;
     p->cluster->gateway_files.clients = given->tls_clients;
-    TRY(planner_need_certificate(p, "gateway-tls"));
+    p->cluster->gateway_serves_tls = true;
+    if (p->given.tls_certificate != NULL || p->given.tls_key != NULL) {
+        TRY(planner_need_certificate(p, "gateway-tls"));
+    }
     enum planner_guard guard = given->is_public             ? PLANNER_PUBLIC
                                : given->tls_clients != NULL ? PLANNER_CERTIFICATES
                                                             : PLANNER_UNGUARDED;
@@ -110,6 +112,7 @@ static enum err start_gateway(void *state, struct err_note *note)
 {
     struct gateway_server *self = state;
     self->cfg.tls = self->cluster->certificates.gateway;
+    self->cfg.keys = self->certificate_keys;
     self->cfg.trust = self->cluster->certificates.believed;
     self->cfg.naming_path = make_naming_path(self);
     TRY(gateway_start(self->cluster->node, &self->cfg, &self->gateway, note));
@@ -149,7 +152,7 @@ static void mount_gateway(const struct frontend_edge *at)
 
 static void mount_api(const struct frontend_edge *at)
 {
-    gateway_api_mount(at->web);
+    gateway_api_mount(at->web, ((struct gateway_server *)at->self)->certificate_keys);
 }
 
 /* ---- tables ---------------------------------------------------------------------------------- */

@@ -2,6 +2,8 @@
  * See tls.h. */
 #include "tls/tls_priv.h"
 
+#include "clk/clk_now.h"
+
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
@@ -51,25 +53,38 @@ static int choose_protocol(SSL *ssl, const unsigned char **ret_name, unsigned ch
     return SSL_TLSEXT_ERR_OK;
 }
 
-/* The first certificate for the name that the client asks for. */
+/* Returns the handshake settings of the first file that covers `name`, or NULL. */
+static SSL_CTX *file_covering(const struct tls_context *context, const char *name)
+{
+    for (uint32_t i = 0; i <= context->named_count; i++) {
+        SSL_CTX *ctx = i == 0 ? context->ssl_ctx : context->named[i - 1];
+        X509 *certificate = SSL_CTX_get0_certificate(ctx);
+        if (certificate != NULL && X509_check_host(certificate, name, 0, 0, NULL) == 1) {
+            return ctx;
+        }
+    }
+    return NULL;
+}
+
+/* Chooses the certificate for the name that the client requests. */
 static int choose_certificate(SSL *ssl, int *ret_alert, void *self)
 {
     const struct tls *tls = SSL_get_app_data(ssl);
     const struct tls_context *context = tls->context;
     const char *name = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
-    (void)ret_alert;
+    const struct tls_identity *found = name != NULL && context->find != NULL
+                                           ? context->find(context->find_self, bytes_of_str(name))
+                                           : NULL;
+    const bool is_valid = found != NULL && tls_identity_not_after(found) > clk_wall_ms();
+    SSL_CTX *file = name != NULL && !is_valid ? file_covering(context, name) : NULL;
     (void)self;
-    if (name == NULL ||
-        X509_check_host(SSL_CTX_get0_certificate(context->ssl_ctx), name, 0, 0, NULL) == 1) {
-        return SSL_TLSEXT_ERR_OK;
+    if (file != NULL && file != context->ssl_ctx) {
+        (void)SSL_set_SSL_CTX(ssl, file);
     }
-    for (uint32_t i = 0; i < context->named_count; i++) {
-        if (X509_check_host(SSL_CTX_get0_certificate(context->named[i]), name, 0, 0, NULL) == 1) {
-            (void)SSL_set_SSL_CTX(ssl, context->named[i]);
-            break;
-        }
-    }
-    return SSL_TLSEXT_ERR_OK;
+    const bool has_one = file == NULL && found != NULL ? tls_identity_present(found, ssl)
+                                                       : SSL_get_certificate(ssl) != NULL;
+    *ret_alert = SSL_AD_UNRECOGNIZED_NAME;
+    return has_one ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
 }
 
 /* ---- files ----------------------------------------------------------------------------------- */
@@ -161,6 +176,15 @@ static bool next_path(struct bytes *list, char path[PATH_LEN_MAX])
     return true;
 }
 
+static enum err prepare_server(SSL_CTX *ctx, const struct tls_files *files, struct err_note *note)
+{
+    tls_allow_certificates(ctx);
+    SSL_CTX_set_alpn_select_cb(ctx, choose_protocol, NULL);
+    TRY(load_clients(ctx, files->clients, note));
+    tls_allow_tickets(ctx);
+    return ERR_OK;
+}
+
 static enum err load_all(struct tls_context *context, const struct tls_files *files,
                          struct err_note *note)
 {
@@ -183,16 +207,8 @@ static enum err load_all(struct tls_context *context, const struct tls_files *fi
             check_allocated(ctx != NULL);
             context->named[context->named_count++] = ctx;
         }
-        tls_allow_certificates(ctx);
-        SSL_CTX_set_alpn_select_cb(ctx, choose_protocol, NULL);
-        enum err err = tls_load_certificate(ctx, certificate, key, note);
-        if (err == ERR_OK) {
-            err = load_clients(ctx, files->clients, note);
-        }
-        if (err != ERR_OK) {
-            return err;
-        }
-        tls_allow_tickets(ctx);
+        TRY(tls_load_certificate(ctx, certificate, key, note));
+        TRY(prepare_server(ctx, files, note));
         ctx = NULL;
     }
     return keys.data == NULL ? ERR_OK
@@ -207,7 +223,8 @@ enum err tls_context_open(const struct tls_files *files, struct tls_context **re
 {
     struct tls_context *context = tls_context_make(TLS_SERVES);
     ERR_clear_error();
-    enum err err = load_all(context, files, note);
+    enum err err = files->certificate != NULL ? load_all(context, files, note)
+                                              : prepare_server(context->ssl_ctx, files, note);
     if (err != ERR_OK) {
         tls_context_free(context);
         return err;

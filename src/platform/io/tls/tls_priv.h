@@ -5,7 +5,7 @@
 #ifndef TLS_TLS_PRIV_H
 #define TLS_TLS_PRIV_H
 
-#include "tls/tls.h"
+#include "tls/tls_identity.h"
 
 #include <openssl/bio.h>
 #include <openssl/ssl.h>
@@ -32,6 +32,8 @@ struct tls_context {
     /* one SSL_CTX for each additional server certificate, selected by SNI */
     SSL_CTX *named[TLS_CERTIFICATES_MAX - 1];
     uint32_t named_count;
+    tls_identity_find_fn *find; /* may be NULL */
+    void *find_self;
     BIO_METHOD *bio_method;
     struct tls_keys keys;
     uint64_t records_per_key;
@@ -84,6 +86,9 @@ enum err tls_refuse_file(struct err_note *note, const char *file);
 /* Loads a certificate chain and its private key from files into `ctx`. */
 ERR_CHECKED enum err tls_load_certificate(SSL_CTX *ctx, const char *certificate, const char *key,
                                           struct err_note *note);
+
+/* Makes a server session present `identity`. Implemented in tls_identity.c. */
+bool tls_identity_present(const struct tls_identity *identity, SSL *ssl);
 
 /* Makes the session trust the system's CA certificates. Returns false if they are still being
  * loaded. Implemented in tls_trust.c. */

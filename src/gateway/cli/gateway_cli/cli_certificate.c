@@ -1,0 +1,188 @@
+/* Implements `flotilla certificate ls`, `set` and `rm`, and the certificates' lines in `flotilla
+ * status`. */
+#include "certificate/certificate.h"
+#include "file/file.h"
+#include "gateway_cli/gateway_cli.h"
+#include "grid/grid.h"
+#include "json_in/json_in.h"
+#include "secret_box/secret_box.h"
+#include "tls/tls_identity.h"
+
+#include <ctype.h>
+#include <stdio.h>
+
+#define CERTIFICATES "/v1/flotilla/certificates"
+
+enum {
+    STATUS_PROBLEMS_MAX = 5
+};
+
+/* ---- listing --------------------------------------------------------------------------------- */
+
+static void add_date(struct grid *grid, const json_t *row, const char *key)
+{
+    const char *date = client_text(row, key);
+    grid_cell(grid, "%.19s%s", date, date[0] != '\0' ? "Z" : "-");
+}
+
+static int print_certificates(const struct cli_work *work, const json_t *rows)
+{
+    static const char *const HEADINGS[] = {"NAME",       "ORIGIN",   "STATE", "EXPIRES",
+                                           "NEXT ORDER", "FAILURES", "ERROR"};
+    struct grid grid;
+    grid_init(&grid, COUNT_OF(HEADINGS), HEADINGS);
+    JSON_IN_FOREACH (row, rows) {
+        const char *reason = client_text(row, "reason");
+        grid_cell(&grid, "%s", client_text(row, "name"));
+        grid_cell(&grid, "%s", client_text(row, "origin"));
+        grid_cell(&grid, "%s", client_text(row, "state"));
+        add_date(&grid, row, "not_after");
+        add_date(&grid, row, "next_try");
+        grid_cell(&grid, "%llu", (unsigned long long)client_number(row, "failures"));
+        grid_cell(&grid, "%s%s%s", reason, reason[0] != '\0' ? ": " : "",
+                  client_text(row, "error"));
+    }
+    return cli_print_grid(work, &grid);
+}
+
+int cli_certificate_ls(const struct cli_work *work)
+{
+    return cli_show(work, work->options.stale ? CERTIFICATES "?stale" : CERTIFICATES,
+                    "certificates", print_certificates);
+}
+
+static enum err add_summary(const json_t *rows, struct buf *to)
+{
+    const json_t *first = NULL;
+    size_t problems = 0;
+    JSON_IN_FOREACH (row, rows) {
+        const char *state = client_text(row, "state");
+        const char *date = client_text(row, "not_after");
+        const bool has_error = json_object_get(row, "error") != NULL;
+        if (date[0] != '\0' &&
+            (first == NULL || strcmp(date, client_text(first, "not_after")) < 0)) {
+            first = row;
+        }
+        if ((has_error || strncmp(state, "expir", 5) == 0) && ++problems <= STATUS_PROBLEMS_MAX) {
+            TRY(buf_printf(to, "certificate %s is %s%s: see flotilla certificate ls\n",
+                           client_text(row, "name"), state, has_error ? " and has an error" : ""));
+        }
+    }
+    TRY(buf_printf(to, "certificates: %zu", json_array_size(rows)));
+    if (problems > 0) {
+        TRY(buf_printf(to, ", %zu with problems", problems));
+    }
+    if (first != NULL) {
+        TRY(buf_printf(to, ", first expiry %.10s (%s)", client_text(first, "not_after"),
+                       client_text(first, "name")));
+    }
+    return buf_append(to, BYTES_LITERAL("\n"));
+}
+
+enum err cli_certificates_add_status(const struct client *client, struct buf *to)
+{
+    struct http_reply reply;
+    struct err_note note = {{0}};
+    json_t *answer = NULL;
+    enum err err = ERR_OK;
+    if (client_try(client, HTTP1_METHOD_GET, BYTES_LITERAL(CERTIFICATES "?stale"),
+                   bytes_of(NULL, 0), &reply, &note) != ERR_OK) {
+        return ERR_OK;
+    }
+    if (reply.status == 200 && client_parse(buf_bytes(&reply.body), &answer) == ERR_OK) {
+        const json_t *rows = json_object_get(answer, "certificates");
+        err = json_array_size(rows) > 0 ? add_summary(rows, to) : ERR_OK;
+    }
+    json_decref(answer);
+    http_reply_done(&reply);
+    return err;
+}
+
+/* ---- setting and removing -------------------------------------------------------------------- */
+
+/* Builds the request target for a name, and writes the name in lower case to `name`. */
+static int certificate_target(const struct cli_work *work, struct bytes given,
+                              char name[CERTIFICATE_NAME_MAX + 1], char *target)
+{
+    const bool fits = bytes_to_cstr(given, name, CERTIFICATE_NAME_MAX + 1) == ERR_OK;
+    for (size_t i = 0; fits && i < given.len; i++) {
+        name[i] = (char)tolower((unsigned char)name[i]);
+    }
+    return fits && certificate_name_is_valid(bytes_of(name, given.len))
+               ? cli_target(work, CERTIFICATES "/", name, "", target)
+               : cli_usage(work->call, CERTIFICATE_NAME_RULE);
+}
+
+static int append_pem_file(const struct cli_work *work, const char *path, struct buf *pem)
+{
+    struct err_note note = {{0}};
+    enum err err = file_read(path, pem, &note);
+    err = err == ERR_OK ? buf_append(pem, BYTES_LITERAL("\n")) : err;
+    return err == ERR_OK ? CLIENT_OK
+                         : client_fail(&work->client, CLIENT_FAILED, "%s: %s", path,
+                                       note.text[0] != '\0' ? note.text : err_text(err));
+}
+
+static int set_for_name(const struct cli_work *work, struct bytes given, struct bytes pem)
+{
+    char name[CERTIFICATE_NAME_MAX + 1];
+    char target[CLIENT_TARGET_MAX];
+    CLIENT_TRY(certificate_target(work, given, name, target));
+    CLIENT_TRY(client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target), pem));
+    if (!work->options.json) {
+        (void)printf("Set the certificate for %s\n", name);
+    }
+    return CLIENT_OK;
+}
+
+static int set_for_own_names(const struct cli_work *work, struct bytes pem)
+{
+    struct tls_identity *identity = NULL;
+    struct err_note note = {{0}};
+    if (tls_identity_parse(pem, pem, &identity, &note) != ERR_OK) {
+        return client_fail(&work->client, CLIENT_FAILED, "%s", note.text);
+    }
+    int code = tls_identity_name(identity, 0).len > 0
+                   ? CLIENT_OK
+                   : client_fail(&work->client, CLIENT_FAILED,
+                                 "the certificate has no DNS name among its subject alternative "
+                                 "names: issue it again with the host's name");
+    for (size_t i = 0; code == CLIENT_OK && tls_identity_name(identity, i).len > 0; i++) {
+        code = set_for_name(work, tls_identity_name(identity, i), pem);
+    }
+    tls_identity_free(identity);
+    return code;
+}
+
+int cli_certificate_set(const struct cli_work *work)
+{
+    const struct gateway_cli_options *options = gateway_options(work);
+    struct buf pem;
+    if (options->cert == NULL) {
+        return cli_usage(work->call, "--cert FILE is required");
+    }
+    buf_init(&pem, CERTIFICATE_COMMAND_MAX);
+    int code = append_pem_file(work, options->cert, &pem);
+    if (code == CLIENT_OK && options->key != NULL) {
+        code = append_pem_file(work, options->key, &pem);
+    }
+    if (code == CLIENT_OK) {
+        code = work->words.count > 0
+                   ? set_for_name(work, bytes_of_str(work->words.at[0]), buf_bytes(&pem))
+                   : set_for_own_names(work, buf_bytes(&pem));
+    }
+    secret_box_wipe(&pem);
+    return code;
+}
+
+int cli_certificate_rm(const struct cli_work *work)
+{
+    char name[CERTIFICATE_NAME_MAX + 1];
+    char target[CLIENT_TARGET_MAX];
+    CLIENT_TRY(certificate_target(work, bytes_of_str(work->words.at[0]), name, target));
+    CLIENT_TRY(cli_confirm(work, "Remove the certificate for %s from all nodes?", name));
+    CLIENT_TRY(
+        client_do(&work->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));
+    cli_report_removal(work, "Removed the certificate for %s", name);
+    return CLIENT_OK;
+}

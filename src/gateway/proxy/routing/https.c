@@ -1,0 +1,182 @@
+/* Chooses certificates by host name, responds to HTTP-01 challenges (RFC 8555 section 8.3), and
+ * redirects HTTP to HTTPS. */
+#include "routing/https.h"
+
+#include "clk/clk_now.h"
+#include "mem/mem.h"
+#include "proxy_headers/reply.h"
+#include "proxy_io/downstream.h"
+#include "proxy_state/exchange.h"
+#include "proxy_state/state.h"
+#include "routing/redirect.h"
+#include "routing/route.h"
+#include "traffic/traffic_table.h"
+
+#define CHALLENGE_PATH BYTES_LITERAL("/.well-known/acme-challenge/")
+
+enum {
+    CHALLENGE_TOKEN_MAX = 256,
+    HTTPS_PORT = 443
+};
+
+/* ---- hosts ----------------------------------------------------------------------------------- */
+
+/* Only operators add names, so the seed need not be secret. */
+static uint64_t host_hash(struct bytes name)
+{
+    return hash_bytes((struct hash_seed){0}, name);
+}
+
+static bool is_host_named(const struct map_node *node, const void *name)
+{
+    return bytes_eq_str(*(const struct bytes *)name,
+                        CONTAINER_OF_CONST(node, struct gateway_host, by_name)->name);
+}
+
+struct gateway_host *gateway_hosts_find(const struct gateway_hosts *hosts, struct bytes name)
+{
+    struct map_node *node =
+        hosts != NULL ? map_find(&hosts->map, host_hash(name), is_host_named, &name) : NULL;
+    return node != NULL ? CONTAINER_OF(node, struct gateway_host, by_name) : NULL;
+}
+
+struct gateway_host *gateway_hosts_add(struct gateway_hosts *hosts, struct bytes name)
+{
+    struct gateway_host *host = gateway_hosts_find(hosts, name);
+    if (host == NULL) {
+        host = mem_alloc(sizeof(*host) + name.len + 1);
+        bytes_copy(host->name, name);
+        map_insert(&hosts->map, &host->by_name, host_hash(name));
+    }
+    return host;
+}
+
+void gateway_hosts_free(struct gateway_hosts *hosts)
+{
+    if (hosts == NULL) {
+        return;
+    }
+    for (struct map_node *node = map_next(&hosts->map, NULL); node != NULL;) {
+        struct gateway_host *host = CONTAINER_OF(node, struct gateway_host, by_name);
+        node = map_next(&hosts->map, node);
+        tls_identity_free(host->identity);
+        mem_free(host);
+    }
+    map_done(&hosts->map);
+    mem_free(hosts);
+}
+
+/* Converts a client's host name to lower case and drops a final dot. Returns an empty slice if the
+ * name is too long. */
+static struct bytes normal_host(struct bytes name, uint8_t dest[CERTIFICATE_NAME_MAX])
+{
+    name.len -= name.len > 0 && name.data[name.len - 1] == '.' ? 1 : 0;
+    name.len = name.len <= CERTIFICATE_NAME_MAX ? name.len : 0;
+    for (size_t i = 0; i < name.len; i++) {
+        const uint8_t c = name.data[i];
+        dest[i] = c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c;
+    }
+    return bytes_of(dest, name.len);
+}
+
+/* An unexpired certificate is better than an expired one, and then a manual one is better, because
+ * ACME does not renew the certificate of a host that a manual one covers. */
+static int rank_of(const struct gateway_host *host, clk_ms now_ms)
+{
+    if (host == NULL || host->identity == NULL) {
+        return 0;
+    }
+    return 1 + (host->not_after_ms > now_ms ? 2 : 0) + (host->is_manual ? 1 : 0);
+}
+
+static const struct tls_identity *identity_of(const struct gateway_hosts *hosts, struct bytes name)
+{
+    uint8_t room[CERTIFICATE_NAME_MAX];
+    const clk_ms now_ms = clk_wall_ms();
+    const struct gateway_host *exact = gateway_hosts_find(hosts, name);
+    const struct gateway_host *wide =
+        gateway_hosts_find(hosts, certificate_wildcard_of(name, room));
+    const struct gateway_host *best = rank_of(wide, now_ms) > rank_of(exact, now_ms) ? wide : exact;
+    return best != NULL ? best->identity : NULL;
+}
+
+const struct tls_identity *gateway_edge_identity(void *edge, struct bytes name)
+{
+    uint8_t room[CERTIFICATE_NAME_MAX];
+    return identity_of(((struct gateway_edge *)edge)->table->hosts, normal_host(name, room));
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+/* The response repeats the token, so only base64url is accepted. */
+static bool is_challenge_token(struct bytes token)
+{
+    bool valid = token.len > 0 && token.len <= CHALLENGE_TOKEN_MAX;
+    for (size_t i = 0; valid && i < token.len; i++) {
+        const uint8_t c = token.data[i];
+        valid = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
+                c == '-' || c == '_';
+    }
+    return valid;
+}
+
+static bool answer_challenge(struct gw_exchange *ex, struct bytes name)
+{
+    const struct gateway_hosts *hosts = ex->table->hosts;
+    const struct gateway_host *host = gateway_hosts_find(hosts, name);
+    const struct bytes token = bytes_from(ex->path, CHALLENGE_PATH.len);
+    uint8_t body[CHALLENGE_TOKEN_MAX + 1 + sizeof(hosts->thumbprint)];
+    if (host == NULL || !host->is_ordered || !is_challenge_token(token)) {
+        return false;
+    }
+    bytes_copy(body, token);
+    body[token.len] = '.';
+    memcpy(body + token.len + 1, hosts->thumbprint, sizeof(hosts->thumbprint));
+    gw_reply(ex,
+             &(struct gw_reply){.status = 200,
+                                .type = BYTES_LITERAL("text/plain"),
+                                .body = bytes_of(body, token.len + 1 + sizeof(hosts->thumbprint))});
+    return true;
+}
+
+/* True if a proxy in front may have received the request over HTTPS, so that a redirect could loop.
+ * The header is believed from any client: a false claim only spares that client the redirect. */
+static bool may_be_terminated(const struct gw_exchange *ex, const struct http1_head *head,
+                              const uint8_t *data)
+{
+    const struct bytes proto = http1_head_value(head, data, HTTP1_HEADER_X_FORWARDED_PROTO);
+    const struct bytes forwarded = http1_head_value(head, data, HTTP1_HEADER_FORWARDED);
+    if (proto.len > 0) {
+        return !bytes_eq_nocase(proto, BYTES_LITERAL("http"));
+    }
+    return ex->downstream->peer->ends_tls ||
+           (forwarded.len > 0 && memmem(forwarded.data, forwarded.len, "proto=https", 11) != NULL);
+}
+
+bool gw_https_answers(struct gw_exchange *ex, const struct traffic_rule *rule,
+                      const struct http1_head *head, const uint8_t *data)
+{
+    uint8_t room[CERTIFICATE_NAME_MAX];
+    const struct gateway_hosts *hosts = ex->table->hosts;
+    const bool is_challenge =
+        head->method == HTTP1_METHOD_GET && bytes_has_prefix(ex->path, CHALLENGE_PATH);
+    const bool may_redirect = !ex->by_tls && !ex->inside && hosts->https_port != 0 &&
+                              (rule == NULL || rule->route.scheme != ROUTE_SCHEME_HTTP);
+    if (!is_challenge && !may_redirect) {
+        return false;
+    }
+    const struct bytes asked = http1_span_bytes(head->host_name, data);
+    const struct bytes name = normal_host(asked, room);
+    if (is_challenge && answer_challenge(ex, name)) {
+        return true;
+    }
+    if (!may_redirect || identity_of(hosts, name) == NULL || may_be_terminated(ex, head, data)) {
+        return false;
+    }
+    /* A client that used port 80 may have come through address translation, and expects port 443. */
+    const bool has_port = ex->host.len > asked.len && hosts->https_port != HTTPS_PORT;
+    const struct route_redirect to_https = {
+        .scheme = ROUTE_SCHEME_HTTPS, .port = has_port ? hosts->https_port : 0, .code = 308};
+    gw_redirect(ex, &to_https, head, data);
+    return true;
+}

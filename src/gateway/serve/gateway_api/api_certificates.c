@@ -1,0 +1,194 @@
+/* Implements the API endpoints for the gateway's certificates. No response contains a private key.
+ *
+ *   GET    /v1/flotilla/certificates        names, validity and renewal state
+ *   PUT    /v1/flotilla/certificates/NAME   the body is a chain and its private key, in PEM format
+ *   DELETE /v1/flotilla/certificates/NAME */
+#include "certificate_keys/certificate_keys.h"
+#include "clk/clk_now.h"
+#include "gateway_api/gateway_api.h"
+#include "log/log.h"
+#include "secret_box/secret_box.h"
+#include "text/text.h"
+#include "tls/tls_identity.h"
+
+static const char *const STATE_NAMES[] = {[CERTIFICATE_PENDING] = "pending",
+                                          [CERTIFICATE_VALID] = "valid",
+                                          [CERTIFICATE_EXPIRING] = "expiring",
+                                          [CERTIFICATE_EXPIRED] = "expired"};
+
+/* ---- listing --------------------------------------------------------------------------------- */
+
+struct certificate_listing {
+    struct certificate_keys *keys;
+    struct json_out *out;
+};
+
+static void write_date(struct json_out *out, const char *key, clk_ms date_ms)
+{
+    char date[25];
+    if (date_ms != 0) {
+        text_utc(date_ms, date);
+        json_out_field_str(out, key, date);
+    }
+}
+
+static enum err list_certificate(void *context, const struct certificate *row)
+{
+    const struct certificate_listing *listing = context;
+    struct json_out *out = listing->out;
+    const char *fault = certificate_keys_fault(listing->keys, row);
+    json_out_object(out);
+    json_out_field_bytes(out, "name", row->name);
+    json_out_field_str(out, "origin", row->origin == CERTIFICATE_MANUAL ? "manual" : "acme");
+    json_out_field_str(out, "state", STATE_NAMES[certificate_state(row, clk_wall_ms())]);
+    write_date(out, "not_before", row->not_before_ms);
+    write_date(out, "not_after", row->not_after_ms);
+    write_date(out, "next_try", clk_shift(row->next_try_ms, clk_cluster_offset_ms()));
+    json_out_field_u64(out, "failures", certificate_failures(row));
+    if (row->directory.len > 0) {
+        json_out_field_bytes(out, "directory", row->directory);
+    }
+    if (row->reason.len > 0) {
+        json_out_field_bytes(out, "reason", row->reason);
+        json_out_field_bytes(out, "error", row->error);
+    } else if (fault != NULL) {
+        json_out_field_str(out, "error", fault);
+    }
+    json_out_object_end(out);
+    return ERR_OK;
+}
+
+static enum err render_certificates(struct api_read *read, struct json_out *out,
+                                    const struct node_snapshot *snapshot, uint64_t index)
+{
+    struct certificate_listing listing = {api_context(&read->ask), out};
+    (void)index;
+    json_out_object(out);
+    json_out_field_array(out, "certificates");
+    const enum err err = certificate_each(snapshot->txn, list_certificate, &listing);
+    json_out_array_end(out);
+    json_out_object_end(out);
+    return err;
+}
+
+void api_certificates(const struct web_ask *ask)
+{
+    api_read_render(ask, render_certificates);
+}
+
+/* ---- setting and removing -------------------------------------------------------------------- */
+
+static enum err check_identity(const struct tls_identity *identity, struct bytes name,
+                               struct err_note *note)
+{
+    uint8_t room[CERTIFICATE_NAME_MAX];
+    char date[25];
+    const struct bytes wildcard = certificate_wildcard_of(name, room);
+    const clk_ms now_ms = clk_wall_ms();
+    bool covers = false;
+    struct bytes has;
+    for (size_t i = 0; !covers && (has = tls_identity_name(identity, i)).len > 0; i++) {
+        covers = bytes_eq_nocase(has, name) || bytes_eq_nocase(has, wildcard);
+    }
+    if (!covers) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "the certificate is not valid for %.*s: check its subject alternative "
+                            "names",
+                            BYTES_PRINT(name));
+    }
+    if (tls_identity_not_after(identity) <= now_ms) {
+        text_utc(tls_identity_not_after(identity), date);
+        return err_note_set(note, ERR_BAD_INPUT, "the certificate expired at %s: renew it", date);
+    }
+    if (tls_identity_not_before(identity) > now_ms + 60 * 1000) {
+        text_utc(tls_identity_not_before(identity), date);
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "the certificate is not valid before %s: set it after that time", date);
+    }
+    return tls_identity_check(identity, note);
+}
+
+static enum err encode_identity(const struct web_ask *ask, const struct tls_identity *identity,
+                                struct buf *command, struct err_note *note)
+{
+    struct buf chain;
+    struct buf pem;
+    struct buf boxes;
+    buf_init(&chain, CERTIFICATE_CHAIN_MAX);
+    buf_init(&pem, CERTIFICATE_KEY_MAX);
+    buf_init(&boxes, CERTIFICATE_BOXES_MAX);
+    enum err err = ERR_OK;
+    if (tls_identity_write(identity, &chain, &pem) != ERR_OK) {
+        err = err_note_set(note, ERR_TOO_LARGE,
+                           "a chain may have at most 32 KiB, and a private key at most 8 KiB");
+    } else if (certificate_keys_seal(api_context(ask), ask->rest, buf_bytes(&pem), &boxes) !=
+               ERR_OK) {
+        err = err_note_set(note, ERR_CONFLICT, CERTIFICATE_KEYS_NO_SECRET);
+    } else {
+        const struct certificate row = {.name = ask->rest,
+                                        .origin = CERTIFICATE_MANUAL,
+                                        .chain = buf_bytes(&chain),
+                                        .key = buf_bytes(&boxes),
+                                        .not_before_ms = tls_identity_not_before(identity),
+                                        .not_after_ms = tls_identity_not_after(identity)};
+        err = certificate_put_encode(&row, bytes_of(NULL, 0), command);
+    }
+    buf_done(&chain);
+    secret_box_wipe(&pem);
+    buf_done(&boxes);
+    return err;
+}
+
+static enum err encode_set(const struct web_ask *ask, struct buf *command, struct err_note *note)
+{
+    struct tls_identity *identity = NULL;
+    if (ask->http->body.len > CERTIFICATE_COMMAND_MAX) {
+        return err_note_set(note, ERR_TOO_LARGE, "the body must be one chain and its private key");
+    }
+    TRY(tls_identity_parse(ask->http->body, ask->http->body, &identity, note));
+    enum err err = check_identity(identity, ask->rest, note);
+    err = err == ERR_OK ? encode_identity(ask, identity, command, note) : err;
+    tls_identity_free(identity);
+    return err;
+}
+
+/* Allocated by web_op_new. */
+struct certificate_write {
+    struct web_write write; /* must be the first member */
+    struct bytes name;
+};
+
+static void on_certificate_written(struct web_write *write, const struct node_result *result)
+{
+    const struct node_call call = web_call(write->op.request);
+    log_event(LOG_CERTIFICATE_CHANGED, "change=%s name=%.*s who=%.*s",
+              write->op.request->method == HTTP1_METHOD_DELETE ? "removed" : "set",
+              BYTES_PRINT(CONTAINER_OF(write, struct certificate_write, write)->name),
+              BYTES_PRINT(call.principal));
+    web_answer_index(write, result);
+}
+
+void api_certificate(const struct web_ask *ask)
+{
+    const bool removes = ask->http->method == HTTP1_METHOD_DELETE;
+    struct err_note note = {{0}};
+    struct buf command;
+    if (!certificate_name_is_valid(ask->rest)) {
+        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, CERTIFICATE_NAME_RULE);
+        return;
+    }
+    buf_init(&command, CERTIFICATE_COMMAND_MAX);
+    const enum err err = removes
+                             ? certificate_remove_encode(ask->rest, CERTIFICATE_MANUAL, &command)
+                             : encode_set(ask, &command, &note);
+    struct certificate_write *put = NULL;
+    if (note.text[0] != '\0') {
+        web_refuse(ask->frontend, ask->http, err, "%s", note.text);
+    } else if ((put = web_op_new(ask->frontend, ask->http, sizeof(*put))) != NULL) {
+        put->name = ask->rest;
+        put->write.done = on_certificate_written;
+        web_write_start(&put->write, err, removes ? CERTIFICATE_CMD_REMOVE : CERTIFICATE_CMD_PUT,
+                        buf_bytes(&command));
+    }
+    buf_done(&command);
+}
