@@ -18,7 +18,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet bench-containers nats-stories witness-nats witness-logcli witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet bench-containers nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -60,6 +60,8 @@ help:
 	@echo 'make witness-logcli   the command line of Loki asks a node'
 	@echo 'make witness-moving   the steps of docs/migration, beside Consul, ZooKeeper, nats-server and nginx'
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
+	@echo 'make bench-grpc  unary gRPC calls per CPU second, beside nginx and HAProxy'
+	@echo 'make witness-grpc   grpcurl and @grpc/grpc-js call through the gateway'
 	@echo 'make bench-dns   DNS answers per CPU second, beside Consul'
 	@echo 'make witness-dns   dig beside Consul; dig, glibc and systemd-resolved while the leader is killed'
 	@echo 'make witness-agent   the command line of Consul at flotilla consul agent, an import, 200 agents'
@@ -201,6 +203,17 @@ witness-agent: $(MESON_BUILD) $(CONSUL)
 test-shop: $(MESON_BUILD)
 	ninja -C build flotilla
 	tests/wire/app/shop_test.py build/flotilla --all
+
+bench-grpc: $(MESON_BUILD)
+	tools/bootstrap --test --bench
+	ninja -C build flotilla
+	bench/grpc build/flotilla
+
+witness-grpc: $(MESON_BUILD)
+	ninja -C build flotilla
+	micromamba create -y -q -p build/grpcurl -c conda-forge grpcurl
+	npm install --no-audit --no-fund --ignore-scripts --prefix build/grpc-js @grpc/grpc-js@1.14
+	tests/witness/grpc_witness.py build/flotilla build/grpcurl/bin/grpcurl build/grpc-js/node_modules
 
 build/logcli/bin/logcli:
 	micromamba create -y -q -p build/logcli -c conda-forge loki-logcli

@@ -1,7 +1,8 @@
 /* Fuzz target of gRPC's health answers. The input is read as a message, and as the fields of one.
  * Behind fields that were taken an unknown one changes nothing, a status wins, and half of one is
- * refused; so is a message that is cut. */
+ * refused; so is a message that is cut. The input is also read as the header fields of a call. */
 #include "check/check.h"
+#include "grpc/grpc_call.h"
 #include "grpc/grpc_health.h"
 #include "mem/mem.h"
 
@@ -26,9 +27,23 @@ static uint64_t status_of(struct bytes fields, struct bytes more, size_t missing
     return status;
 }
 
+/* A timeout that is written again is never shorter. */
+static void check_fields(struct bytes value)
+{
+    char text[GRPC_TIMEOUT_MAX];
+    uint64_t us = 0;
+    uint64_t again = 0;
+    if (grpc_timeout_read(value, &us)) {
+        CHECK(grpc_timeout_read(grpc_timeout_write(us, text), &again) && again >= us);
+    }
+    CHECK(grpc_status_to_http(grpc_status_read(value)) >= 200);
+    (void)grpc_is_content_type(value);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct bytes fields = bytes_of(data, size);
+    check_fields(fields);
     uint64_t status = 0;
     if (grpc_health_read(fields, &status) == ERR_OK) {
         CHECK(status_of(bytes_from(fields, GRPC_MESSAGE_HEAD), BYTES_LITERAL(""), 0) == status);

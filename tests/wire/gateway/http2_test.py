@@ -49,7 +49,7 @@ def requests_reach_instances_as_those_of_http1():
         (request,), _ = origin.take()
         with http2.Client(gateway.port, whole=False) as client:
             equal(client.answer(client.ask(http2.request(fields=crumbs))), (200, b"ok"))
-        check(b"\r\nCookie: a=1; b=2\r\n" in request and b"\r\nTE:" not in request, request)
+        check(b"\r\nCookie: a=1; b=2\r\n" in request and b"\r\nTE: trailers\r\n" in request, request)
 
 
 def bodies_pass_both_ways():

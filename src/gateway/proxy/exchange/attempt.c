@@ -355,7 +355,10 @@ static void break_off(struct gw_exchange *ex, enum gateway_reason reason)
     } else if (by_instance && ex->meter != NULL && !ex->tunnel && !ex->endpoint->gone) {
         gw_meter_blame(ex->service, ex->endpoint->release);
     }
-    if (ex->grpc && ex->chunked_answer && !ex->answer.at_trailers) {
+    /* After these two failures the response may end inside a chunk, where trailers cannot go. */
+    bool is_torn =
+        reason == GATEWAY_REASON_UPSTREAM_BAD_RESPONSE || reason == GATEWAY_REASON_OVERLOAD;
+    if (ex->grpc && ex->chunked_answer && !ex->answer.at_trailers && !is_torn) {
         shows = gw_grpc_put_failure(ex, reason);
     }
     gw_exchange_abort(ex, reason);

@@ -20,6 +20,8 @@
 #include "proxy_io/hold.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
+#include "upstream/endpoint.h"
+#include "upstream/service.h"
 
 #include <stdio.h>
 
@@ -42,6 +44,17 @@ static size_t framed_max(const struct gw_exchange *ex)
     return content_max(ex) + content_max(ex) / 4;
 }
 
+/* The instances of a deployed service name their own protocol, and differ only during a rollout. */
+static bool speaks_h2(const struct gw_exchange *ex)
+{
+    const struct gw_service *service = ex->service;
+    bool all = service->count > 0;
+    for (size_t i = 0; all && i < service->count; i++) {
+        all = CONTAINER_OF_CONST(service->endpoints[i], struct gw_endpoint, load)->speaks_h2;
+    }
+    return all || ex->traffic->policy.protocol == POLICY_H2;
+}
+
 void gw_buffer_decide(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
 {
     const struct traffic_rule *rule = ex->match.rule;
@@ -50,8 +63,7 @@ void gw_buffer_decide(struct gw_exchange *ex, const struct http1_head *head, con
                        : ex->traffic->policy.buffer;
     struct bytes type = http1_head_value(head, data, HTTP1_HEADER_CONTENT_TYPE);
     bool has_trailers = head->first[HTTP1_HEADER_TRAILER] != HTTP1_NO_FIELD;
-    bool streams = ex->traffic->policy.protocol == POLICY_H2 ||
-                   bytes_has_prefix(type, BYTES_LITERAL("application/grpc")) ||
+    bool streams = speaks_h2(ex) || bytes_has_prefix(type, BYTES_LITERAL("application/grpc")) ||
                    (has_trailers && mode == POLICY_BUFFER_AUTO);
     ex->buffering = streams ? POLICY_BUFFER_NEVER : mode;
     ex->buffer_due = ex->buffering != POLICY_BUFFER_NEVER;

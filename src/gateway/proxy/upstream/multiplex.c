@@ -26,11 +26,12 @@
 #define SWEEP_EVERY CLK_S(1)
 
 enum {
-    STREAMS_MAX = 256,         /* per connection, unless the instance allows fewer */
-    STREAM_ID_MAX = 1 << 30,   /* a connection is retired well before it runs out of IDs */
-    WINDOW = 16 * 1024 * 1024, /* flow-control window of the connection; each stream has 64 KiB */
-    BUFFER_MAX = 1024 * 1024,  /* a full window in 1-byte chunks, and a head */
-    BUFFER_KEPT_MAX = 2048     /* larger buffers are not kept for the next request */
+    STREAMS_MAX = 256,          /* per connection, unless the instance allows fewer */
+    STREAM_ID_MAX = 1 << 30,    /* a connection is retired well before it runs out of IDs */
+    WINDOW = 16 * 1024 * 1024,  /* flow-control window of the connection; each stream has 64 KiB */
+    RESPONSE_MAX = 1024 * 1024, /* a full window in 1-byte chunks, and a head */
+    REQUEST_MAX = 32 * 1024 * 1024, /* a body that the exchange has buffered arrives at once */
+    BUFFER_KEPT_MAX = 2048          /* larger buffers are not kept for the next request */
 };
 
 #define NOT_HTTP2 "the instance does not speak HTTP/2; check the service's \"protocol\" and \"tls\""
@@ -325,8 +326,8 @@ static struct gw_upstream *add_stream(struct gw_multiplex *mux, struct gw_exchan
     } else {
         stream = stream_at(list_pop_front(&mux->spare));
     }
-    const struct buf request = {stream->request.data, 0, stream->request.cap, BUFFER_MAX};
-    const struct buf response = {stream->response.data, 0, stream->response.cap, BUFFER_MAX};
+    const struct buf request = {stream->request.data, 0, stream->request.cap, REQUEST_MAX};
+    const struct buf response = {stream->response.data, 0, stream->response.cap, RESPONSE_MAX};
     *stream = (struct gw_multiplex_stream){
         .upstream = {.edge = mux->edge, .exchange = exchange, .is_stream = true},
         .of = mux,
