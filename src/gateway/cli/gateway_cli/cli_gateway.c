@@ -353,6 +353,7 @@ static int run_file(const struct cli_call *call, const char *prefix, const char 
     warn_of_schemes(&work, answer);
     cli_warn_of_auth(&work, answer);
     warn_of_idle(&work, changes);
+    cli_warn_of_ports(&work, answer);
     json_decref(answer);
     return code;
 }

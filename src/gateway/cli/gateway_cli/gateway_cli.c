@@ -110,6 +110,11 @@ static const struct cli_command COMMANDS[] = {
     {"gateway history", "", "List the versions of the gateway configuration", "",
      "  flotilla gateway history\n",
      FLAGS_OF(FLAGS_COMMON), .run = cli_history, .aliases = "history"},
+    {"gateway ports", "", "List the TCP ports of services on all nodes",
+     "Shows whether each node has opened a port, and otherwise why not. A node opens only the ports\n"
+     "that its --gateway-tcp allows. See docs/guides/tcp.md.\n",
+     "  flotilla gateway ports\n",
+     FLAGS_OF(FLAGS_COMMON), CLI_ACTION(cli_gateway_ports, 0, 0)},
     {"gateway rollback", "[VERSION]", "Roll back the gateway configuration of the whole cluster",
      "Without VERSION, restores the version before the current one. The command prints the changes.\n"
      "A rollback creates a new version, so a second rollback undoes the first.\n",

@@ -54,6 +54,11 @@ const char *cli_service_guess(const char *service, json_t *services, char dest[G
 /* Prints an array of configuration changes, in the form that the API returns for an applied
  * file. */
 void cli_print_gateway_changes(const json_t *changes);
+/* Runs `flotilla gateway ports`. */
+int cli_gateway_ports(const struct cli_work *work);
+/* Warns about TCP ports that nodes have not opened, if the changes in the API's response `applied`
+ * set a port. */
+void cli_warn_of_ports(const struct cli_work *work, const json_t *applied);
 /* Runs `flotilla gateway rollback [VERSION]`. */
 int cli_gateway_rollback(const struct cli_work *work);
 /* Runs `flotilla rollback [VERSION]`. That spelling is easily mistaken for a rollback of a service,

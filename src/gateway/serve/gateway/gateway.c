@@ -32,6 +32,7 @@ struct gateway {
     struct gateway_mount mounts[NODE_EDGES_MAX];
     struct gateway_traffic traffic;
     bool follows; /* the routes, by `traffic`; the duties' */
+    struct gateway_ports ports;
     struct gateway_log *log;
     struct gateway_series *series;
 };
@@ -108,6 +109,9 @@ static void listen_edge(void *self)
         mount->err = gateway_edge_listen_tls(mount->proxy, &gateway->cfg.secure,
                                              gateway->cfg.tls[node_edge_number(mount->edge)], true,
                                              &mount->note);
+    }
+    if (mount->err == ERR_OK) {
+        gateway_edge_listen_tcp(mount->proxy, &gateway->ports);
     }
     (void)sem_post(&gateway->answers);
 }
@@ -266,6 +270,8 @@ enum err gateway_start(struct node *node, const struct gateway_cfg *cfg,
     struct gateway *gateway = mem_alloc_sparse(sizeof(*gateway));
     gateway->node = node;
     gateway->cfg = *cfg;
+    gateway->ports = (struct gateway_ports){.allowed = cfg->tcp, .lock = PTHREAD_MUTEX_INITIALIZER};
+    list_init(&gateway->ports.all);
     gateway->limits = cfg->limits != NULL ? *cfg->limits : GATEWAY_LIMITS_DEFAULT;
     gateway->count = node_edge_count(node);
     CHECK(gateway->count > 0 && gateway->count <= NODE_EDGES_MAX);

@@ -11,6 +11,7 @@
 #include "deployment_source/deployment_source.h"
 #include "deployment_source/secret_source.h"
 #include "proxy_state/edge.h"
+#include "proxy_state/ports.h"
 
 struct certificate_keys;
 struct gateway;
@@ -31,6 +32,7 @@ struct gateway_cfg {
     /* TLS contexts for connections to services, indexed and borrowed like `tls`; NULL if no service
      * uses TLS. */
     struct tls_context *const *trust;
+    struct gateway_port_ranges tcp; /* the ports that may be routed to services */
     int log_fd; /* access log file, borrowed until gateway_free; -1 for no log */
     struct gateway_log_reader log_reader;
     const struct gateway_limits *limits; /* copied; NULL for the default limits */

@@ -4,6 +4,7 @@
  *   GET, PUT /v1/flotilla/breakers: gateway_breakers.c
  *   POST /v1/flotilla/explain   body: the head of a request; what would happen to it, and why;
  *                               ?https: the request arrives over TLS
+ *   GET  /v1/flotilla/ports     the TCP ports of this node
  *   GET  /v1/flotilla/top       what goes through, of all edges; ?brief: only how much
  *
  * Place: serve/gateway. */
@@ -13,6 +14,7 @@
 static const struct web_route routes[] = {
     {"/v1/flotilla/breakers", WEB_GET | WEB_PUT, ACCESS_GATEWAY, WEB_BY_METHOD, gateway_breakers},
     {"/v1/flotilla/explain", WEB_POST, ACCESS_GATEWAY, WEB_READS, gateway_explain},
+    {"/v1/flotilla/ports", WEB_GET, ACCESS_GATEWAY, WEB_READS, gateway_list_ports},
     {"/v1/flotilla/top", WEB_GET, ACCESS_GATEWAY, WEB_READS, gateway_top},
 };
 

@@ -35,6 +35,7 @@ static void deliver(void *self)
     } else {
         bool given = traffic_table_has_given(delivery->table->traffic);
         gateway_edge_set_table(mount->proxy, delivery->table);
+        gateway_edge_update_ports(mount->proxy);
         bool caught_up = delivery->complete && !mount->caught_up;
         mount->caught_up = delivery->complete;
         if (given || mount->given || caught_up) {

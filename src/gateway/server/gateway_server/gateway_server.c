@@ -2,6 +2,7 @@
 #include "gateway_server/gateway_server.h"
 
 #include "gateway_api/gateway_api.h"
+#include "gateway_server/gateway_tcp.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -72,6 +73,12 @@ static enum err check_tls(const void *settings, void *plan, struct planner *p)
                                                             : PLANNER_UNGUARDED;
     return planner_listen(p, "gateway-tls", addr, guard,
                           &((struct gateway_plan *)plan)->cfg.secure);
+}
+
+static enum err check_tcp(const void *settings, void *plan, struct planner *p)
+{
+    return gateway_plan_tcp(p, ((const struct gateway_settings *)settings)->tcp,
+                            &((struct gateway_plan *)plan)->cfg.tcp);
 }
 
 /* ---- components ------------------------------------------------------------------------------ */
@@ -163,6 +170,7 @@ static const struct flag FLAGS[] = {
     {"gateway", FLAG_TEXT, "HOST:PORT", "Gateway listener address (default 127.0.0.1:8080)", AT(addr)},
     {"gateway-tls", FLAG_TEXT, "HOST:PORT", "Gateway TLS listener address (default: none, or :443 with --public)", AT(tls)},
     {"gateway-tls-clients", FLAG_TEXT, "FILE", "CA certificates (PEM); --gateway-tls then requires a client certificate signed by one of them (default: none)", AT(tls_clients)},
+    {"gateway-tcp", FLAG_LIST, "HOST:PORTS", "Address and ports that the gateway file may route to TCP services, such as 0.0.0.0:5432,7000-7099 (default: none)", AT(tcp)},
     {"gateway-proxies", FLAG_LIST, "ADDR[/BITS],...", "Load balancers whose connections must begin with a PROXY protocol header (default: none)", AT(proxies)},
     {"gateway-trusted-proxies", FLAG_LIST, "ADDR[/BITS],...", "Proxies whose X-Forwarded-*, Forwarded and X-Real-IP headers are trusted (default: none)", AT(trusted_proxies)},
     {"gateway-tls-proxies", FLAG_LIST, "ADDR[/BITS],...", "TLS-terminating proxies whose X-Forwarded-Proto header is trusted (default: none)", AT(tls_proxies)},
@@ -176,7 +184,7 @@ static const struct flag LOG_FLAGS[] = {
 static const struct settings_section SECTIONS[] = {
     {200, check_gateway, FLAG_TABLE(FLAGS)},
     {410, .check = check_tls},
-    {920, .flags = FLAG_TABLE(LOG_FLAGS)},
+    {920, check_tcp, FLAG_TABLE(LOG_FLAGS)},
 };
 
 static const struct listener LISTENERS[] = {

@@ -18,6 +18,7 @@ struct gateway_settings {
     /* networks of proxies that are trusted to report client addresses */
     const char *trusted_proxies;
     const char *callers;    /* networks, besides loopback, that may address services by name */
+    const char *tcp;        /* address and ports that may be routed to services */
     const char *access_log; /* "off" or a path */
 };
 

@@ -1,1 +1,1 @@
-app_sources += files('gateway_server.c')
+app_sources += files('gateway_server.c', 'gateway_tcp.c')
