@@ -95,6 +95,7 @@ gateway
 gateway diff -f gateway.yaml => nothing was applied
 gateway apply -f gateway.yaml
 gateway history
+gateway ports
 gateway rollback
 gateway apply -f gateway.yaml
 rollback

@@ -10,5 +10,6 @@ rows = {
   'wire_hostile': {'tags': ['smoke']},
   'wire_http2': {'tags': ['smoke']},
   'wire_observe': {},
+  'wire_tcp': {},
   'wire_static': {'timeout': 600},
 }

@@ -448,6 +448,18 @@ static void what_came_later_waits_for_the_clusters_level(void **state)
     }
 }
 
+static void a_tcp_port_is_rejected_while_older_nodes_are_members(void **state)
+{
+    (void)state;
+    struct traffic_plan plan;
+    struct err_note note = {{0}};
+    traffic_plan_init(&plan);
+    assert_int_equal(doc_traffic(BYTES_LITERAL("services: {db: {tcp: 5432}}"), 2, &plan, &note),
+                     ERR_BAD_INPUT);
+    assert_non_null(strstr(note.text, "\"tcp\" requires feature version 3"));
+    traffic_plan_done(&plan);
+}
+
 /* ---- service files --------------------------------------------------------------------------- */
 
 #define SERVICE "name: a\nrun: b\n"
@@ -539,6 +551,7 @@ int main(void)
         cmocka_unit_test(what_means_the_same_is_the_same),
         cmocka_unit_test(a_misspelled_key_is_corrected_to_its_standard_name),
         cmocka_unit_test(what_came_later_waits_for_the_clusters_level),
+        cmocka_unit_test(a_tcp_port_is_rejected_while_older_nodes_are_members),
         cmocka_unit_test(what_is_shown_is_what_was_read),
         cmocka_unit_test(what_is_refused_is_shown_with_its_reason),
         cmocka_unit_test(knobs_reach_the_data_path),
