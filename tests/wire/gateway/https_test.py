@@ -1,0 +1,281 @@
+#!/usr/bin/env python3
+"""Stored certificates on three nodes: SNI, redirects, HSTS, restarts, backups and the rotation of the cluster secret.
+
+https_test.py FLOTILLA [CASE...]: prints TAP. The clients are Python's ssl module and curl.
+"""
+
+import http.client
+import json
+import pathlib
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import certificates  # noqa: E402
+import rig  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+from upstream import Instance  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1]).resolve()
+OUTSIDE, TERMINATOR = "127.0.0.2", "127.0.0.3"  # proxies are not local callers, although they use loopback
+ROUTES = "routes: [{match: /*, to: web}, {match: shop.example/plain/*, scheme: http, to: web}]\n"
+
+
+def run(*words, text=None, expected=0, local=False):
+    where = [] if local else ["--addr", f"127.0.0.1:{next(node for node in NODES if node.runs()).http}"]
+    done = subprocess.run([PROGRAM, *words, *where], input=text, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=120)
+    check(done.returncode == expected, f"{words}: {done.returncode}\n{done.stdout}")
+    return done.stdout
+
+
+def start(node, **more):
+    """Only node 1 has a certificate file. Its key is RSA, unlike the keys of the stored certificates."""
+    files = {"tls_certificate": FILE["pem"], "tls_key": FILE["key"]} if node.number == 1 else {}
+    node.start(**{"secret_file": SECRET, "gateway_tls": f"127.0.0.1:{TLS_PORTS[node.number - 1]}", "edges": 2,
+                  "gateway_trusted_proxies": OUTSIDE, "gateway_tls_proxies": TERMINATOR, **files, **more})
+
+
+def issue(label, *names):
+    return certificates.certificate(CLUSTER.root, label, CA, ",".join(f"DNS:{name}" for name in names))
+
+
+def store(label, *names):
+    files = issue(label, *names)
+    run("certificate", "set", "--cert", files["pem"], "--key", files["key"])
+    for node in NODES:
+        wait_until(f"node {node.number} presents {label}", lambda n=node: all(shown(n, names[0].replace("*", "a")) == label for _ in range(8)))
+
+
+def connect(node, host, context=None):
+    plain = socket.create_connection(("127.0.0.1", TLS_PORTS[node.number - 1]), timeout=60)
+    return (context or CLIENT).wrap_socket(plain, server_hostname=host)
+
+
+def shown(node, host, context=None):
+    """The common name of the verified certificate, or the reason why the handshake failed."""
+    try:
+        with connect(node, host, context) as connection:
+            return connection.getpeercert()["subject"][-1][0][1]
+    except ssl.SSLError as error:
+        return error.reason
+
+
+def secure(node, host, context=None):
+    connection = http.client.HTTPConnection(host)
+    with connect(node, host, context) as connection.sock:
+        connection.request("GET", "/")
+        return connection.getresponse()
+
+
+def plain(path, host="shop.example", source=OUTSIDE, **headers):
+    return rig.ask(NODES[1].gateway, "GET", path, headers={"Host": host, **headers}, source=source)
+
+
+def listed():
+    return {row["name"]: row for row in json.loads(run("certificate", "ls", "--json"))}
+
+
+def every_node_chooses_the_certificate_by_name():
+    store("wide", "*.apps.example", "apps.example")
+    store("exact", "one.apps.example")
+    old = certificates.client(CA)
+    old.maximum_version = ssl.TLSVersion.TLSv1_2
+    for node in NODES:
+        for context in (CLIENT, old):
+            seen = [shown(node, host, context) for host in ("one.apps.example", "TWO.apps.example", "apps.example")]
+            check(seen == ["exact", "wide", "wide"], f"node {node.number}: {seen}")
+    check(shown(NODES[0], "file.example") == "file", "the certificate file is still used")
+    check(shown(NODES[1], "a.b.apps.example") == "TLSV1_UNRECOGNIZED_NAME", "a wildcard covers one label")
+    done = subprocess.run(["curl", "-sS", "--noproxy", "*", "--cacert", CA["pem"], "--resolve", f"apps.example:{TLS_PORTS[1]}:127.0.0.1", "-o", "/dev/null",
+                           "-w", "%{http_code} %{http_version}", f"https://apps.example:{TLS_PORTS[1]}/"], capture_output=True, text=True)
+    check(done.stdout == "200 2", f"{done}")
+    run("certificate", "rm", "one.apps.example")
+    wait_until("the wildcard takes over", lambda: shown(NODES[2], "one.apps.example") == "wide")
+    check("no such certificate" in run("certificate", "rm", "one.apps.example", expected=1), "it is gone")
+
+
+def a_replacement_fails_no_handshake():
+    store("round0", "shop.example")
+    seen, stop = [], threading.Event()
+
+    def shake():
+        while not stop.wait(0.005):
+            seen.extend(shown(node, "shop.example") for node in NODES)
+
+    client = threading.Thread(target=shake)
+    client.start()
+    try:
+        for number in (1, 2, 3):
+            store(f"round{number}", "shop.example")
+        check(client.is_alive(), "a connection failed")
+    finally:
+        stop.set()
+        client.join()
+    check(seen and all(name.startswith("round") for name in seen), f"{set(seen)}")
+
+
+def unusable_certificates_are_rejected_with_the_cause():
+    one, other = issue("one", "bad.example"), issue("other", "bad.example")
+    cut, expired = CLUSTER.root / "cut.pem", CLUSTER.root / "expired.pem"
+    cut.write_text(one["pem"].read_text() + other["pem"].read_text()[:200])
+    subprocess.run(["openssl", "x509", "-in", one["pem"], "-key", one["key"], "-days", "-1", "-out", expired], check=True)
+    for name, chain, key, words in (("bad.example", one["pem"], other["key"], "does not match"),
+                                    ("bad.example", one["pem"], one["pem"], "no private key"),
+                                    ("bad.example", one["key"], one["key"], "no certificate"),
+                                    ("bad.example", cut, one["key"], "malformed"),
+                                    ("bad.example", expired, one["key"], "expired at"),
+                                    ("*.example", one["pem"], one["key"], "not valid for *.example")):
+        said = run("certificate", "set", name, "--cert", chain, "--key", key, expected=1)
+        check(words in said, said)
+    check(rig.ask(NODES[0].http, "DELETE", "/v1/flotilla/certificates/%23account").status == 400, "the account is not a certificate")
+    check("bad.example" not in listed(), "nothing was stored")
+
+
+def outside_requests_are_redirected_without_loops():
+    store("shop", "shop.example")
+    answer = plain("/a%20b?c=d")
+    check((answer.status, answer.headers["Location"]) == (308, "https://shop.example/a%20b?c=d"), f"{answer.status} {answer.headers}")
+    check(plain("/", "shop.example:8080").headers["Location"] == f"https://shop.example:{TLS_PORTS[1]}/", "the TLS listener's port")
+    check(plain("/", source=TERMINATOR, **{"X-Forwarded-Proto": "http"}).status == 308, "the proxy's client used HTTP")
+    for why, answer in {"no certificate": plain("/", "other.example"), "a local caller": plain("/", source=None),
+                        "scheme: http": plain("/plain/x"), "a TLS proxy": plain("/", **{"X-Forwarded-Proto": "https"}),
+                        "a TLS proxy without the header": plain("/", source=TERMINATOR),
+                        "a chain of proxies": plain("/", **{"X-Forwarded-Proto": "https, http"}),
+                        "another ACME client": plain("/.well-known/acme-challenge/abc", "other.example")}.items():
+        check(answer.status == 200 and answer.json()["instance"] == "web-1", f"{why}: {answer.status}")
+
+
+def hsts_and_the_redirect_are_settings():
+    store("shop", "shop.example")
+    name = "Strict-Transport-Security"
+    check(secure(NODES[1], "shop.example").headers[name] is None, "HSTS is off by default")
+    run("gateway", "apply", "-f", "-", text="certificates: {hsts: 365d, redirect: false}\n" + ROUTES)
+    wait_until("the redirect ends", lambda: plain("/").status == 200)
+    wait_until("HSTS begins", lambda: secure(NODES[1], "shop.example").headers.get_all(name) == ["max-age=31536000"])
+    check(name not in plain("/").headers, "no HSTS over HTTP")
+    WEB.headers[name] = "max-age=5"
+    check(secure(NODES[1], "shop.example").headers.get_all(name) == ["max-age=5"], "the service's own header wins")
+    WEB.headers.clear()
+    printed = run("gateway")
+    check("\ncertificates: {" in printed and "defaults" not in printed, printed)
+    check("No changes" in run("gateway", "diff", "-f", "-", text=printed), "the printed file is read back")
+    for text, words in (("services: {web: {certificates: {hsts: 1d}}}", "top level"), ("certificates: {email: ops}", "email address")):
+        check(words in run("gateway", "diff", "-f", "-", text=text, expected=1), text)
+    run("gateway", "apply", "-f", "-", text=ROUTES)
+
+
+def expiry_shows_in_the_status_the_metrics_and_the_log():
+    files, now = issue("brief", "brief.example"), time.time()
+    (CLUSTER.root / "index").write_text("")
+    (CLUSTER.root / "ca.conf").write_text("[ca]\ndefault_ca = c\n[c]\ndatabase = index\nnew_certs_dir = .\nrand_serial = yes\n"
+                                          "default_md = sha256\npolicy = p\ncopy_extensions = copy\n[p]\ncommonName = supplied\n")
+    begin, end = (time.strftime("%Y%m%d%H%M%SZ", time.gmtime(now + days * 86400)) for days in (-85, 5))
+    for words in (["req", "-new", "-key", files["key"], "-subj", "/CN=brief", "-addext", "subjectAltName=DNS:brief.example", "-out", "csr"],
+                  ["ca", "-batch", "-config", "ca.conf", "-cert", CA["pem"], "-keyfile", CA["key"], "-startdate", begin, "-enddate", end,
+                   "-in", "csr", "-out", files["pem"]]):
+        subprocess.run(["openssl", *words], cwd=CLUSTER.root, check=True, capture_output=True)
+    run("certificate", "set", "--cert", files["pem"], "--key", files["key"])
+    store("shop", "shop.example")
+    expiry = int(ssl.cert_time_to_seconds(connect(NODES[0], "shop.example").getpeercert()["notAfter"]))
+    check(f'flotilla_gateway_certificate_expiry_seconds{{name="shop.example"}} {expiry}\n' in rig.ask(NODES[0].http, "GET", "/metrics").text(), "the metric")
+    status = run("status")
+    check("certificate brief.example is expiring" in status and "certificate shop.example" not in status, status)
+    check(NODES[0].log().count("certificate_expiring") == 1, "the event is logged once")
+
+
+def a_killed_node_serves_again_without_a_quorum():
+    store("last", "shop.example")
+    CLUSTER.kill_all()
+    start(NODES[1])
+    first = wait_until("the listener opens", lambda: shown(NODES[1], "shop.example"), 120)
+    start(NODES[0])
+    start(NODES[2])
+    CLUSTER.wait_settled()
+    check(first == "last", f"the first handshake: {first}")
+
+
+def an_upgrade_fails_no_handshake():
+    store("kept", "shop.example")
+    node = NODES[2]
+    old, node.process = node.process, None
+    start(node, take_over="true")
+    seen = set()
+    wait_until("the old process ends", lambda: seen.add(shown(node, "shop.example")) or old.poll() is not None, 120)
+    check(seen | {shown(node, "shop.example")} == {"kept"}, f"{seen}")
+    CLUSTER.wait_settled()
+
+
+def a_backup_restores_certificates_and_holds_no_plain_key():
+    store("saved", "saved.example")
+    backup = CLUSTER.root / "backup.snap"
+    run("snapshot", "save", backup)
+    check(b"BEGIN CERTIFICATE" in backup.read_bytes() and b"PRIVATE KEY" not in backup.read_bytes(), "the key is encrypted")
+    run("certificate", "rm", "saved.example")
+    wait_until("it is removed", lambda: shown(NODES[1], "saved.example") != "saved")
+    run("snapshot", "restore", backup)
+    wait_until("it is back", lambda: shown(NODES[1], "saved.example") == "saved")
+
+
+def keys_survive_a_rotation_of_the_cluster_secret():
+    store("rotated", "shop.example")
+    for count, step in enumerate(("add", "switch", "drop"), 1):
+        run("secret", "rotate", SECRET, step, local=True)
+        for node in NODES:
+            node.process.send_signal(signal.SIGHUP)
+            wait_until("the secret is reloaded", lambda n=node, c=count: n.log().count("secret_reloaded") == c)
+        wait_until("all keys are re-encrypted", lambda: not any("error" in row for row in listed().values()))
+    CLUSTER.wait_caught_up(NODES[2])
+    check(NODES[2].stop() == 0, "a clean stop")
+    start(NODES[2])
+    check(wait_until("the listener opens", lambda: shown(NODES[2], "shop.example"), 120) == "rotated", "the new secret decrypts the key")
+
+
+def client_certificates_are_still_required():
+    store("guarded", "shop.example")
+    node = NODES[2]
+    check(node.stop() == 0, "a clean stop")
+    start(node, gateway_tls_clients=CA["pem"])
+    member = certificates.client(CA, issue("member", "member.example"))
+    wait_until("a client with a certificate is served", lambda: secure(node, "shop.example", member).status == 200, 120)
+    try:
+        status = secure(node, "shop.example").status
+    except OSError:
+        status = None
+    check(status is None, f"a client without a certificate got {status}")
+
+
+CASES = [
+    every_node_chooses_the_certificate_by_name,
+    a_replacement_fails_no_handshake,
+    unusable_certificates_are_rejected_with_the_cause,
+    outside_requests_are_redirected_without_loops,
+    hsts_and_the_redirect_are_settings,
+    expiry_shows_in_the_status_the_metrics_and_the_log,
+    a_killed_node_serves_again_without_a_quorum,
+    an_upgrade_fails_no_handshake,
+    a_backup_restores_certificates_and_holds_no_plain_key,
+    keys_survive_a_rotation_of_the_cluster_secret,
+    client_certificates_are_still_required,
+]
+
+if __name__ == "__main__":
+    with rig.Cluster(PROGRAM, start=False) as CLUSTER:
+        NODES, TLS_PORTS, SECRET = CLUSTER.nodes, rig.free_ports(3), CLUSTER.root / "secret"
+        CA = certificates.certificate(CLUSTER.root, "ca")
+        CLIENT = certificates.client(CA)
+        FILE = {"pem": CLUSTER.root / "file.pem", "key": CLUSTER.root / "file.key"}
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=file", "-addext", "subjectAltName=DNS:file.example",
+                        "-CA", CA["pem"], "-CAkey", CA["key"], "-keyout", FILE["key"], "-out", FILE["pem"]], check=True, stderr=subprocess.DEVNULL)
+        run("secret", "new", SECRET, local=True)
+        for each in NODES:
+            start(each)
+        CLUSTER.wait_settled()
+        WEB = Instance("web", "web-1")
+        run("gateway", "apply", "-f", "-", text=(ROUTES := f"services: {{web: {{upstreams: '127.0.0.1:{WEB.port}'}}}}\n" + ROUTES))
+        result = rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:]] or CASES)
+    sys.exit(result)
