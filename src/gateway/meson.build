@@ -14,6 +14,7 @@ modules = [
   'lib/gateway_file',
   'io/acme',
   'proxy/access_log',
+  'proxy/auth',
   'proxy/downstream',
   'proxy/exchange',
   'proxy/proxy_headers',

@@ -177,6 +177,15 @@ static const struct cli_names NAMES[] = {
 #define NEXT_HEADER_TIMEOUT THE_CLIENT
 #define NEXT_BODY_TIMEOUT THE_CLIENT
 #define NEXT_CONNECT_UNSUPPORTED "send the request directly instead of using CONNECT"
+#define NEXT_CREDENTIALS_MISSING "send the credentials that the WWW-Authenticate header asks for"
+#define NEXT_CREDENTIALS_INVALID "check the credentials; the event auth_unavailable reports unreadable secrets"
+#define NEXT_TOKEN_MALFORMED "send a signed JWT; some issuers return opaque tokens by default"
+#define NEXT_TOKEN_EXPIRED "if new tokens are rejected too, compare the clocks of issuer and cluster"
+#define NEXT_TOKEN_INVALID "read the detail in the response, which names the failed check"
+#define NEXT_SCOPE_MISSING "request a token with the scopes that flotilla gateway prints"
+#define NEXT_AUTH_DENIED "read the logs of the forward auth service"
+#define NEXT_AUTH_UNAVAILABLE "check the issuer or the forward auth service, and the event auth_unavailable"
+#define NEXT_AUTH_MISCONFIGURED "define the policy under auth in the gateway file, and store its secret"
 #define NEXT_CLIENT_CLOSED THE_CLIENT
 #define NEXT_CLIENT_STALLED THE_CLIENT
 #define NEXT_UPSTREAM_BROKEN INSTANCE

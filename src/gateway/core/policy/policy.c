@@ -97,7 +97,7 @@ static const char *directory_fault(struct bytes url)
                : "expected the URL of an ACME directory, such as https://ca.example/directory";
 }
 
-const char *const POLICY_GATEWAY_WIDE[POLICY_GATEWAY_WIDE_MAX + 1] = {"certificates"};
+const char *const POLICY_GATEWAY_WIDE[POLICY_GATEWAY_WIDE_MAX + 1] = {"auth", "certificates"};
 
 /* clang-format off */
 static const struct shape_field HASH_FIELDS[] = {

@@ -2,6 +2,7 @@
 #include "gateway_file/doc_traffic.h"
 
 #include "doc/doc_row.h"
+#include "gateway_file/doc_auth.h"
 #include "gateway_file/doc_ports.h"
 #include "gateway_file/doc_written.h"
 #include "http1/http1_path.h"
@@ -150,6 +151,7 @@ static enum err read_object(enum table_id table, const struct doc *node, uint32_
     const char *reason = NULL;
     size_t begin = to->len;
     bool is_route = table == TABLE_ROUTES;
+    TRY(is_route ? doc_check_allow(node, note) : doc_check_auth(node, note));
     enum err err =
         doc_row(is_route ? &ROUTE_SHAPE : &POLICY_SHAPE, node, is_route ? "id" : NULL, to, note);
     if (err == ERR_FULL) {

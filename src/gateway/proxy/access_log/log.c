@@ -7,6 +7,7 @@
 #include "access_log/log_file.h"
 #include "check/check.h"
 #include "mem/mem.h"
+#include "proxy_headers/identity.h"
 #include "proxy_headers/ids.h"
 #include "proxy_io/pen.h"
 #include "proxy_state/exchange.h"
@@ -22,12 +23,12 @@ enum {
     METHOD_MAX = 32,
     HOST_MAX = 255,
     LOGGED_PATH_MAX = 256,
-    LINE_MAX_BYTES = 8192
+    LINE_MAX_BYTES = 10240
 };
 
 /* All texts, six times escaped ("\\u0001"), and the rest of a line. */
 _Static_assert(6 * (GW_REQUEST_ID_MAX + METHOD_MAX + HOST_MAX + LOGGED_PATH_MAX + ROUTE_ID_MAX +
-                    GW_SERVICE_NAME_MAX) +
+                    GW_SERVICE_NAME_MAX + AUTH_SUBJECT_MAX) +
                        1024 <=
                    LINE_MAX_BYTES,
                "a line always fits");
@@ -148,6 +149,11 @@ static void put_what(struct gateway_edge *edge, struct pen *pen, const struct gw
 
 static void put_who(struct gateway_edge *edge, struct pen *pen, const struct gw_exchange *ex)
 {
+    const struct bytes subject = gw_identity_subject(ex);
+    if (subject.len > 0) {
+        PEN_PUT(pen, "\",\"subject\":\"");
+        put_text(edge, pen, subject, AUTH_SUBJECT_MAX);
+    }
     PEN_PUT(pen, "\",\"route\":\"");
     if (ex->match.rule != NULL) {
         put_text(edge, pen, ex->match.rule->route.id, ROUTE_ID_MAX);

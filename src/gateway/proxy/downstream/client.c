@@ -13,6 +13,7 @@
 #include "exchange/tunnel.h"
 #include "mem/mem.h"
 #include "net/proxy.h"
+#include "proxy_headers/identity.h"
 #include "proxy_io/head.h"
 #include "proxy_io/hold.h"
 #include "proxy_io/out.h"
@@ -51,6 +52,7 @@ static void client_on_closed(struct conn *net)
     CHECK(client->request.exchange == NULL && client->request.partial == NULL);
     gw_let_go(edge, &client->ahead);
     list_remove(&client->link);
+    gw_identity_unref(client->peer.certificate);
     pool_put(&edge->client_pool, client);
     edge->client_count--;
     metric_gauge_set(&edge->metrics.clients, (int64_t)edge->client_count);
@@ -581,6 +583,10 @@ static void client_on_recv(struct conn *net, enum err err, struct bytes data)
     if (err != ERR_OK) {
         client_gone(client);
         return;
+    }
+    if (client->peer.by_tls && !client->peer.identified && conn_tls(net) != NULL) {
+        client->peer.identified = true;
+        client->peer.certificate = gw_identity_of_session(conn_tls(net));
     }
     if (data.len == 0) {
         client_on_end(client);

@@ -5,6 +5,7 @@
 #include "proxy_state/exchange.h"
 
 #include "access_log/log.h"
+#include "auth/auth.h"
 #include "check/check.h"
 #include "exchange/attempt.h"
 #include "exchange/body.h"
@@ -61,6 +62,9 @@ void gw_exchange_free(struct gw_exchange *ex)
     gw_mirror_send(ex);
     gw_metrics_count(ex);
     gw_log_exchange(ex);
+    if (ex->identity != NULL || ex->awaited != NULL || ex->auth_wait != NULL) {
+        gw_auth_leave(ex);
+    }
     ex->downstream->exchange = NULL;
     ex->downstream->keepalive_timeout =
         ex->traffic != NULL ? gw_keepalive_of(edge, &ex->traffic->policy) : edge->keepalive_timeout;
@@ -230,6 +234,37 @@ void gw_on_tcp(struct gw_downstream *downstream, uint16_t number)
     gw_tcp_begin(exchange_new(downstream), number);
 }
 
+static void route_and_enter(struct gw_exchange *ex, const struct http1_head *head,
+                            const uint8_t *data)
+{
+    if (!gw_route(ex, head, data) || !gw_rate_allows(ex, head, data)) {
+        return;
+    }
+    if (!gw_body_fits(ex, head)) {
+        gw_exchange_refuse_malformed(ex, HTTP1_REASON_BODY_TOO_LARGE);
+    } else if (gw_service_is_shut(ex)) {
+        gw_exchange_refuse(ex, GATEWAY_REASON_BREAKER_OPEN, NULL);
+    } else if (gw_request_build(ex, head, data) != ERR_OK) {
+        gw_exchange_refuse(ex, GATEWAY_REASON_OVERLOAD, NULL);
+    } else {
+        gw_stick_note(ex, head, data);
+        if (ex->chunked_request) {
+            gw_buffer_decide(ex, head, data);
+        }
+        gw_exchange_enter(ex);
+    }
+}
+
+void gw_exchange_route_again(struct gw_exchange *ex, const struct http1_head *head,
+                             const uint8_t *data)
+{
+    gw_table_unref(ex->table);
+    ex->table = NULL;
+    ex->match = (struct traffic_match){NULL, NULL};
+    ex->origin = (struct bytes){NULL, 0};
+    route_and_enter(ex, head, data);
+}
+
 void gw_on_request(struct gw_downstream *downstream, const struct http1_head *head,
                    const uint8_t *data)
 {
@@ -250,21 +285,7 @@ void gw_on_request(struct gw_downstream *downstream, const struct http1_head *he
         gw_exchange_refuse_malformed(ex, reason);
     } else if (gw_hops_end(ex, head, data)) {
         return;
-    } else if (!gw_route(ex, head, data)) {
-        return;
-    } else if (!gw_rate_allows(ex, head, data)) {
-        return;
-    } else if (!gw_body_fits(ex, head)) {
-        gw_exchange_refuse_malformed(ex, HTTP1_REASON_BODY_TOO_LARGE);
-    } else if (gw_service_is_shut(ex)) {
-        gw_exchange_refuse(ex, GATEWAY_REASON_BREAKER_OPEN, NULL);
-    } else if (gw_request_build(ex, head, data) != ERR_OK) {
-        gw_exchange_refuse(ex, GATEWAY_REASON_OVERLOAD, NULL);
     } else {
-        gw_stick_note(ex, head, data);
-        if (ex->chunked_request) {
-            gw_buffer_decide(ex, head, data);
-        }
-        gw_exchange_enter(ex);
+        route_and_enter(ex, head, data);
     }
 }

@@ -70,12 +70,16 @@ static enum err write_body(struct buf *to, const struct gw_exchange *ex,
     return out.err != ERR_OK ? out.err : buf_append(to, BYTES_LITERAL("\n"));
 }
 
-static enum err write_fields(struct buf *to, const struct gw_refusal *refusal)
+static enum err write_fields(struct buf *to, const struct gw_exchange *ex,
+                             const struct gw_refusal *refusal)
 {
     struct writer w = writer_of(to);
     http1_write_field(&w, BYTES_LITERAL("X-Flotilla-Reason"), bytes_of_str(refusal->code));
     if (refusal->breaker) {
         http1_write_field(&w, BYTES_LITERAL("X-Breaker"), BYTES_LITERAL("open"));
+    }
+    if (ex->challenge.len > 0) {
+        http1_write_field(&w, BYTES_LITERAL("WWW-Authenticate"), ex->challenge);
     }
     if (refusal->retry_after_s > 0) {
         http1_write_header_u64(&w, HTTP1_HEADER_RETRY_AFTER, refusal->retry_after_s);
@@ -102,7 +106,7 @@ void gw_refuse(struct gw_exchange *ex, const struct gw_refusal *refusal)
     }
     enum err err = write_body(&body, ex, refusal);
     if (err == ERR_OK) {
-        err = write_fields(&fields, refusal);
+        err = write_fields(&fields, ex, refusal);
     }
     CHECK(err == ERR_OK); /* all parts are bounded far below the buffers */
     if (ex->grpc) {

@@ -11,6 +11,7 @@
 #include "http1/http1_write.h"
 #include "proxy_headers/forwarded.h"
 #include "proxy_headers/hops.h"
+#include "proxy_headers/identity.h"
 #include "proxy_headers/ids.h"
 #include "proxy_io/out.h"
 #include "proxy_io/pen.h"
@@ -44,6 +45,7 @@ static void request_drops(const struct gw_exchange *ex, const struct http1_head 
 
     http1_hop_fields(head, data, drop);
     gw_forwarded_drop(ex, head, drop);
+    gw_identity_drop(ex, head, data, drop);
     for (size_t i = 0; i < sizeof(replaced) / sizeof(replaced[0]); i++) {
         http1_field_set_add_name(drop, head, replaced[i]);
     }
@@ -168,7 +170,7 @@ enum err gw_request_build(struct gw_exchange *ex, const struct http1_head *head,
      * to three times its length. */
     size_t bound = head->head_len + REQUEST_EXTRA + ex->none_match.len + 3 * ex->path.len +
                    2 * ((size_t)head->host.len + ex->named_host.len + head->query.len) +
-                   pen_changes_max(changes) + route->rewrite.path.full.len +
+                   pen_changes_max(changes) + gw_identity_max(ex) + route->rewrite.path.full.len +
                    route->rewrite.path.prefix.len + route->rewrite.host.len;
     struct gw_out *out = gw_out_get(ex->edge, bound);
     if (out == NULL) {
@@ -191,6 +193,7 @@ enum err gw_request_build(struct gw_exchange *ex, const struct http1_head *head,
     pen_fields(&pen, head, data, &drop);
     gw_forwarded_put(ex, &pen, head, data, changes);
     put_own(ex, &pen, head, changes);
+    gw_identity_put(ex, &pen, changes);
     put_framing(ex, &pen, head, data);
     pen_changes(&pen, changes);
     pen_put(&pen, HTTP1_CRLF);

@@ -14,15 +14,18 @@
 struct gateway_edge;
 struct gw_downstream;
 struct gw_exchange;
+struct gw_identity;
 struct gw_partial;
 
 /* Properties of the peer of a client connection, shared by all requests on that connection. */
 struct gw_peer {
-    bool busy;     /* the connection exceeds `clients_max` */
-    bool inside;   /* the peer may address services by name */
-    bool ends_tls; /* the peer is a proxy whose X-Forwarded-Proto is trusted */
-    bool trusted;  /* the peer is a proxy that is trusted to report client addresses */
-    bool by_tls;   /* the connection uses TLS */
+    bool busy;       /* the connection exceeds `clients_max` */
+    bool inside;     /* the peer may address services by name */
+    bool ends_tls;   /* the peer is a proxy whose X-Forwarded-Proto is trusted */
+    bool trusted;    /* the peer is a proxy that is trusted to report client addresses */
+    bool by_tls;     /* the connection uses TLS */
+    bool identified; /* `certificate` has been looked up */
+    struct gw_identity *certificate; /* the verified client certificate, or NULL */
     char ip[NET_IP_TEXT_MAX];
 };
 

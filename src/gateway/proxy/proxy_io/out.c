@@ -7,6 +7,7 @@
  * Source: RFC 9112 section 7.1 (chunks). */
 #include "proxy_io/out.h"
 
+#include "auth_policy/auth_set.h"
 #include "check/check.h"
 #include "http1/http1_write.h"
 #include "mem/mem.h"
@@ -238,7 +239,14 @@ static void put_trailers(struct gw_flow *flow, const struct gw_found *found)
     struct iovec list[HTTP1_FIELD_PIECES_MAX];
     struct http1_pieces fields;
     http1_pieces_init(&fields, list, HTTP1_FIELD_PIECES_MAX);
-    http1_pieces_add_fields(&fields, found->head, found->data, NULL);
+    struct http1_field_set forged = {{0, 0}};
+    for (size_t i = 0; i < found->head->field_count && flow->is_request_body; i++) {
+        const struct bytes name = http1_span_bytes(found->head->fields[i].name, found->data);
+        if (auth_set_reserves(flow->edge->auth_set, name)) {
+            http1_field_set_add(&forged, i);
+        }
+    }
+    http1_pieces_add_fields(&fields, found->head, found->data, &forged);
     gw_flow_put(flow, BYTES_LITERAL("0\r\n"));
     for (size_t i = 0; i < fields.count; i++) {
         gw_flow_put(flow, bytes_of(list[i].iov_base, list[i].iov_len));

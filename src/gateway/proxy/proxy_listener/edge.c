@@ -4,6 +4,7 @@
 #include "proxy_state/edge.h"
 
 #include "access_log/log.h"
+#include "auth/auth.h"
 #include "check/check.h"
 #include "downstream/client.h"
 #include "http1/http1_write.h"
@@ -104,7 +105,7 @@ void gateway_edge_free(struct gateway_edge *edge)
     CHECK(edge->client_count == 0 && edge->upstream_count == 0 && !edge->listener_open);
     CHECK(!edge->secure_open && !edge->public_open);
     CHECK(edge->outs == 0 && edge->held == 0);
-    CHECK(edge->resolver == NULL);
+    CHECK(edge->resolver == NULL && edge->auth == NULL);
     gw_ports_free(edge);
     gw_services_free(edge);
     map_done(&edge->released);
@@ -205,7 +206,9 @@ void gw_edge_check_end(struct gateway_edge *edge)
         return;
     }
     gw_upstream_close_all_idle(edge); /* a patient stop has kept them for its last requests */
-    if (edge->upstream_count == 0 && !edge->copier_open && edge->resolver == NULL) {
+    gw_auth_close(edge);
+    if (edge->upstream_count == 0 && !edge->copier_open && edge->resolver == NULL &&
+        edge->auth == NULL) {
         loop_defer(edge->loop, &edge->end, edge_end);
     }
 }

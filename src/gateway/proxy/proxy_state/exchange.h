@@ -21,9 +21,11 @@
 #include "traffic/traffic_table.h"
 
 struct gateway_edge;
+struct gw_auth_wait;
 struct gw_downstream;
 struct gw_endpoint;
 struct gw_gzip;
+struct gw_identity;
 struct gw_kept;
 struct gw_meter;
 struct gw_out;
@@ -97,7 +99,11 @@ struct gw_exchange {
     /* Per-release counters in which the request counts as in flight. NULL if the service is not
      * deployed. */
     struct gw_meter *meter;
-    struct gw_port *port; /* the TCP port whose limit counts this connection, or NULL */
+    struct gw_port *port;           /* the TCP port whose limit counts this connection, or NULL */
+    struct gw_identity *identity;   /* what the route's policy has verified; holds a reference */
+    struct gw_identity *awaited;    /* the result of a wait, until the request is routed again */
+    struct gw_auth_wait *auth_wait; /* NULL unless GW_ROUTING waits for authentication */
+    struct bytes challenge;         /* the value of WWW-Authenticate during a rejection, or empty */
     struct http1_body answer;
     clk_ns timeout; /* from the route or the policy; CLK_NEVER for no timeout */
     clk_ns try_timeout;
@@ -172,6 +178,8 @@ struct gw_exchange {
     bool grpc;          /* the request is a gRPC call */
     bool multiplexed;   /* this attempt uses HTTP/2 */
     bool verdict_due;   /* the breakers get this attempt's result when the call ends */
+    bool awaited_keys;  /* the request has waited for the keys of a token's issuer */
+    bool rate_taken;    /* the request has been counted against the route's rate limit */
     bool takes_detour;  /* the next attempt goes to the next address of the same host name */
     bool retries_spent; /* a retry was needed, but the retry budget was exhausted */
     bool fallen;        /* the request was passed to the route's fallback service */

@@ -50,6 +50,24 @@
     X(BODY_TIMEOUT, "body_timeout", 408, "the request body did not arrive in time")                \
     X(CONNECT_UNSUPPORTED, "connect_unsupported", 501,                                             \
       "the gateway does not support CONNECT tunnels")                                              \
+    X(CREDENTIALS_MISSING, "credentials_missing", 401,                                             \
+      "this route requires credentials, and the request has none")                                 \
+    X(CREDENTIALS_INVALID, "credentials_invalid", 401,                                             \
+      "the API key, or the user name or password, is wrong")                                       \
+    X(TOKEN_MALFORMED, "token_malformed", 401,                                                     \
+      "the bearer token is not a JWT")                                                             \
+    X(TOKEN_EXPIRED, "token_expired", 401,                                                         \
+      "the token has expired; get a new token")                                                    \
+    X(TOKEN_INVALID, "token_invalid", 401,                                                         \
+      "the token's signature or claims are not valid for this route")                              \
+    X(SCOPE_MISSING, "scope_missing", 403,                                                         \
+      "the token lacks a scope that this route requires")                                          \
+    X(AUTH_DENIED, "auth_denied", 403,                                                             \
+      "the authentication service denied the request")                                             \
+    X(AUTH_UNAVAILABLE, "auth_unavailable", 503,                                                   \
+      "the credentials cannot be verified now; try again later")                                   \
+    X(AUTH_MISCONFIGURED, "auth_misconfigured", 503,                                               \
+      "the route's authentication policy is not defined, or its secret is unusable")               \
     X(CLIENT_CLOSED, "client_closed", 0,                                                           \
       "the client disconnected before the response was complete")                                  \
     X(CLIENT_STALLED, "client_stalled", 0, "the client did not read the response in time")         \

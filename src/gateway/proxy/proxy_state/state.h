@@ -26,7 +26,9 @@
 #include "proxy_state/upcalls.h"
 
 struct gateway_ports;
+struct auth_set;
 struct gateway_series;
+struct gw_auth;
 struct gw_page;
 struct gw_rate_ear;
 struct gw_table;
@@ -83,7 +85,9 @@ struct gateway_edge {
     struct http1_head head; /* scratch space for heads that arrive in one piece, as most do */
     uint8_t path[HTTP1_START_LINE_MAX]; /* scratch space for normalizing a request's path */
     struct gw_table *table;
-    clk_ns keepalive_timeout; /* idle timeout of a client that has sent no request yet */
+    const struct auth_set *auth_set; /* the authentication policies of `table` */
+    struct gw_auth *auth;            /* NULL until there is a policy */
+    clk_ns keepalive_timeout;        /* idle timeout of a client that has sent no request yet */
     clk_ns header_timeout;
     uint32_t hsts_s; /* max-age of Strict-Transport-Security; 0 for no such header */
     struct map services;

@@ -7,6 +7,7 @@
  *   exchange        the life of one request: attempts, retries, fallback, bodies, tunnels
  *   access_log, proxy_metrics
  *   routing         route matching, rate limits, redirects, session affinity, mirrors
+ *   auth            allow lists and authentication
  *   proxy_headers   the request and response heads, CORS, error responses
  *   upstream        services, load balancing, circuit breakers, connection pools
  *   proxy_io        send buffers, body relay, gzip, the memory budget
@@ -27,6 +28,7 @@ struct gateway_edge;
 struct gateway_word;
 struct gw_exchange;
 struct gw_service;
+struct http1_head;
 struct pen;
 
 /* ---- defined in the exchange module ---------------------------------------------------------- */
@@ -51,6 +53,10 @@ void gw_exchange_free(struct gw_exchange *ex);
 /* Passes a request that is not (or no longer) waiting for a first instance through its service's
  * circuit breaker and limits. The request is sent, queued or rejected. */
 void gw_exchange_admit(struct gw_exchange *ex);
+/* Routes a request again that has waited for authentication. `data` is borrowed until the call
+ * returns. */
+void gw_exchange_route_again(struct gw_exchange *ex, const struct http1_head *head,
+                             const uint8_t *data);
 /* Resumes a queued request when its service has capacity for it. */
 void gw_exchange_go_on(struct gw_exchange *ex);
 

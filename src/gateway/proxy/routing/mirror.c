@@ -12,8 +12,7 @@
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
 #include "traffic/traffic_table.h"
-#include "upstream/endpoint.h"
-#include "upstream/service.h"
+#include "upstream/side_call.h"
 
 enum {
     BODY_MAX = 64 * 1024,
@@ -96,27 +95,12 @@ static bool take_apart(struct gw_copy *copy, size_t head_len)
     return true;
 }
 
-/* Any that passes its checks: who only looks on has no breaker. */
-static const struct gw_endpoint *choose(struct gw_exchange *ex, const struct gw_service *service)
-{
-    size_t first = service->count > 0 ? rnd_below(loop_rnd(ex->edge->loop), service->count) : 0;
-    for (size_t i = 0; i < service->count; i++) {
-        const struct gw_endpoint *endpoint = CONTAINER_OF_CONST(
-            service->endpoints[(first + i) % service->count], struct gw_endpoint, load);
-        if (!endpoint->down) {
-            return endpoint;
-        }
-    }
-    return NULL;
-}
-
 static bool send_copy(struct gw_exchange *ex, const struct traffic_service *to)
 {
     struct gateway_edge *edge = ex->edge;
-    const struct gw_service *service = gw_service_find(edge, to->name);
-    const struct gw_endpoint *endpoint = service != NULL ? choose(ex, service) : NULL;
-    if (endpoint == NULL || edge->copy_count >= COPIES_MAX || ex->grpc || endpoint->speaks_h2 ||
-        to->policy.protocol != POLICY_HTTP1) {
+    struct http_fetch fetch = {
+        .timeout = COPY_TIMEOUT, .body_max = BODY_MAX, .cut_body = true, .on_done = on_done};
+    if (edge->copy_count >= COPIES_MAX || ex->grpc || !gw_side_call_aim(edge, to->name, &fetch)) {
         return false;
     }
     const struct gw_out *head = ex->request;
@@ -126,20 +110,8 @@ static bool send_copy(struct gw_exchange *ex, const struct traffic_service *to)
         memcpy(copy->bytes + head->len, ex->copied->data, ex->copied->len);
     }
     copy->edge = edge;
-    const struct tls_cfg *tls = &to->policy.tls;
-    bool by_tls = policy_speaks_tls(&to->policy);
-    copy->fetch = (struct http_fetch){.addr = endpoint->addr,
-                                      .fresh = by_tls,
-                                      .tls = by_tls ? edge->trust : NULL,
-                                      .server_name = tls->name.len > 0 ? tls->name
-                                                                       : gw_endpoint_name(endpoint),
-                                      .unverified = tls->any,
-                                      .authorities = tls->authorities,
-                                      .body = bytes_of(copy->bytes + head->len, ex->copied->len),
-                                      .timeout = COPY_TIMEOUT,
-                                      .body_max = BODY_MAX,
-                                      .cut_body = true,
-                                      .on_done = on_done};
+    copy->fetch = fetch;
+    copy->fetch.body = bytes_of(copy->bytes + head->len, ex->copied->len);
     if (!take_apart(copy, head->len)) {
         mem_free(copy);
         return false;

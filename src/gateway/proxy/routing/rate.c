@@ -5,6 +5,7 @@
 #include "routing/rate.h"
 
 #include "mem/mem.h"
+#include "proxy_headers/identity.h"
 #include "proxy_state/edge.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
@@ -41,6 +42,9 @@ static struct bytes subject_of(const struct gw_exchange *ex, const struct http1_
     struct bytes value = {NULL, 0};
     if (rate->by == LIMIT_BY_CLIENT) {
         value = ex->ip;
+    } else if (rate->by == LIMIT_BY_SUBJECT) {
+        value = gw_identity_subject(ex);
+        value = value.len > 0 ? value : ex->ip;
     } else if (rate->by == LIMIT_BY_HEADER) {
         const struct gw_asked asked = {head, data, ex->path, false};
         const struct traffic_ask ask = gw_traffic_ask(&asked);
@@ -53,7 +57,7 @@ bool gw_rate_allows(struct gw_exchange *ex, const struct http1_head *head, const
 {
     static const struct hash_seed same_everywhere = {0, 0};
     struct gateway_edge *edge = ex->edge;
-    if (ex->match.rule == NULL || ex->match.rule->route.rate.limit == 0) {
+    if (ex->match.rule == NULL || ex->match.rule->route.rate.limit == 0 || ex->rate_taken) {
         return true;
     }
     const struct route *route = &ex->match.rule->route;
@@ -61,6 +65,7 @@ bool gw_rate_allows(struct gw_exchange *ex, const struct http1_head *head, const
                             hash_bytes(same_everywhere, subject_of(ex, head, data)));
     clk_ns wait = 0;
     if (limit_take(table_of(edge), &route->rate, key, loop_now(edge->loop), &wait)) {
+        ex->rate_taken = true;
         gw_tell(edge, false);
         return true;
     }

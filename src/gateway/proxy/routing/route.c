@@ -9,6 +9,7 @@
  * own only: whoever comes from outside reaches what routes lead to, and nothing else. */
 #include "routing/route.h"
 
+#include "auth/auth.h"
 #include "mem/mem.h"
 #include "proxy_headers/cors.h"
 #include "proxy_io/gzip.h"
@@ -18,6 +19,7 @@
 #include "proxy_state/state.h"
 #include "routing/https.h"
 #include "routing/mirror.h"
+#include "routing/rate.h"
 #include "routing/redirect.h"
 #include "traffic/traffic_table.h"
 #include "upstream/service.h"
@@ -73,6 +75,7 @@ void gateway_edge_set_table(struct gateway_edge *edge, struct gateway_table *sha
     table->refs = 1;
     gw_table_unref(edge->table);
     edge->table = table;
+    edge->auth_set = traffic_table_auth(table->traffic);
     const struct policy *all = &traffic_table_others(table->traffic)->policy;
     edge->keepalive_timeout = gw_keepalive_of(edge, all);
     edge->hsts_s = (uint32_t)(all->certificates.hsts / CLK_S(1));
@@ -81,6 +84,7 @@ void gateway_edge_set_table(struct gateway_edge *edge, struct gateway_table *sha
     MAP_FOREACH (node, &edge->services) {
         gw_service_link(CONTAINER_OF(node, struct gw_service, by_name));
     }
+    gw_auth_follow(edge);
 }
 
 const struct traffic_table *gateway_edge_traffic(const struct gateway_edge *edge)
@@ -290,6 +294,13 @@ static bool enter_rule(struct gw_exchange *ex)
     return true;
 }
 
+/* A rate limit per client address comes before authentication, so that it also slows guessing. */
+static bool passes_guard(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
+{
+    return (ex->match.rule->route.rate.by != LIMIT_BY_CLIENT || gw_rate_allows(ex, head, data)) &&
+           gw_auth_verifies(ex, head, data);
+}
+
 bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
 {
     const struct gw_asked asked = {head, data, ex->path, false};
@@ -306,9 +317,13 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
             gw_exchange_refuse(ex, GATEWAY_REASON_ROUTE_REFUSED, NULL);
             return false;
         }
+        const bool is_guarded = route_is_guarded(&decision.match.rule->route);
+        if (is_guarded && !gw_auth_admits_address(ex)) {
+            return false;
+        }
         gw_cors_note(ex, head, data);
         gw_gzip_note(ex, head, data);
-        if (gw_cors_preflight(ex, head, data)) {
+        if (gw_cors_preflight(ex, head, data) || (is_guarded && !passes_guard(ex, head, data))) {
             return false;
         }
         if (!decision.match.rule->route.redirect.given) {

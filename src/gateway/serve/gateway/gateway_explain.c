@@ -265,6 +265,9 @@ static void show_rule(struct json_out *out, struct gateway_edge *edge,
     if (route->redirect.given) {
         json_out_field_u64(out, "redirect", route->redirect.code);
     }
+    if (!gateway_auth_explain(out, match->rule)) {
+        show_refusal(out, edge, GATEWAY_REASON_AUTH_MISCONFIGURED, NULL);
+    }
     show_limits(out, route);
     show_fallback(out, &route->fallback);
     show_mirrors(out, &route->mirror);

@@ -1,0 +1,223 @@
+/* Applies the allow lists and the authentication policy of a route to a request.
+ *
+ * Sources: RFC 9110 section 11, RFC 6750 (Bearer), RFC 7617 (Basic). */
+#include "auth/auth_priv.h"
+#include "route/route_network.h"
+#include "text/text.h"
+#include "url_fetch/url_fetch.h"
+
+enum {
+    CHALLENGE_MAX = 256
+};
+
+/* ---- shared by the methods ------------------------------------------------------------------- */
+
+static enum err write_challenge(const struct auth_policy *policy, enum gateway_reason reason,
+                                struct buf *to)
+{
+    bool is_bearer = policy->kind == AUTH_JWT ||
+                     (policy->kind == AUTH_KEY &&
+                      bytes_eq_nocase(policy->key.header, BYTES_LITERAL("Authorization")));
+    const char *scheme = is_bearer ? "Bearer" : policy->kind == AUTH_BASIC ? "Basic" : "ApiKey";
+    const char *more = policy->kind == AUTH_BASIC                     ? ", charset=\"UTF-8\""
+                       : reason == GATEWAY_REASON_CREDENTIALS_MISSING ? ""
+                       : reason == GATEWAY_REASON_SCOPE_MISSING ? ", error=\"insufficient_scope\""
+                                                                : ", error=\"invalid_token\"";
+    return buf_printf(to, "%s realm=\"%.*s\"%s", scheme, BYTES_PRINT(policy->name), more);
+}
+
+void gw_auth_refuse(struct gw_exchange *ex, enum gateway_reason reason, const char *detail)
+{
+    struct buf challenge;
+    buf_init(&challenge, CHALLENGE_MAX);
+    if (gateway_reason_status(reason) == 401 || reason == GATEWAY_REASON_SCOPE_MISSING) {
+        CHECK_OK(write_challenge(ex->match.rule->auth, reason, &challenge)); /* names are short */
+    }
+    ex->challenge = buf_bytes(&challenge);
+    gw_exchange_refuse(ex, reason, detail);
+    buf_done(&challenge);
+}
+
+bool gw_auth_is_same(struct bytes a, struct bytes b)
+{
+    uint64_t differs = 0;
+    size_t i = 0;
+    if (a.len != b.len) {
+        return false;
+    }
+    for (; i + sizeof(differs) <= a.len; i += sizeof(differs)) {
+        differs |= get_u64(a.data + i) ^ get_u64(b.data + i);
+    }
+    for (; i < a.len; i++) {
+        differs |= a.data[i] ^ b.data[i];
+    }
+    return differs == 0;
+}
+
+struct gw_identity *gw_auth_identity(const struct auth_policy *policy, struct bytes subject,
+                                     struct writer *lines)
+{
+    if (subject.len > AUTH_SUBJECT_MAX || !gw_auth_is_plain(subject)) {
+        return NULL;
+    }
+    if (subject.len > 0) {
+        http1_write_field(lines, BYTES_LITERAL(AUTH_SUBJECT_HEADER), subject);
+    }
+    return lines->err == ERR_OK ? gw_identity_new(policy->digest, subject, buf_bytes(lines->to))
+                                : NULL;
+}
+
+bool gw_auth_is_plain(struct bytes text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] < ' ' || text.data[i] == 0x7f) {
+            return false;
+        }
+    }
+    return text_trim(text).len == text.len;
+}
+
+/* ---- a request ------------------------------------------------------------------------------- */
+
+static bool is_allowed(const struct shape_list *networks, struct bytes ip)
+{
+    return networks->count == 0 || route_networks_have(networks, ip);
+}
+
+bool gw_auth_admits_address(struct gw_exchange *ex)
+{
+    const struct traffic_rule *rule = ex->match.rule;
+    if (is_allowed(&rule->route.allow, ex->ip) &&
+        (rule->auth == NULL || is_allowed(&rule->auth->allow, ex->ip))) {
+        return true;
+    }
+    gw_exchange_refuse(ex, GATEWAY_REASON_ADDRESS_DENIED, NULL);
+    return false;
+}
+
+/* Returns what follows the authentication scheme, or nothing if `value` has another scheme. */
+static struct bytes after_scheme(struct bytes value, struct bytes scheme)
+{
+    bool has = value.len > scheme.len && bytes_eq_nocase(bytes_of(value.data, scheme.len), scheme);
+    return has ? text_trim(bytes_from(value, scheme.len)) : (struct bytes){NULL, 0};
+}
+
+/* Sets `ask->credential`. Returns false if its header is repeated: the service might read another
+ * value than the one that was verified. */
+static bool read_credential(struct gw_auth_ask *ask)
+{
+    const struct auth_policy *policy = ask->policy;
+    const struct http1_head *head = ask->head;
+    if (policy->kind == AUTH_KEY &&
+        !bytes_eq_nocase(policy->key.header, BYTES_LITERAL("Authorization"))) {
+        ask->credential = http1_head_find(head, ask->data, policy->key.header);
+        return true; /* every header with this name is removed */
+    }
+    const struct http1_field *field = http1_head_field(head, HTTP1_HEADER_AUTHORIZATION);
+    if (field != NULL) {
+        ask->credential = after_scheme(http1_span_bytes(field->value, ask->data),
+                                       policy->kind == AUTH_BASIC ? BYTES_LITERAL("Basic ")
+                                                                  : BYTES_LITERAL("Bearer "));
+    }
+    return field == NULL || field->next == HTTP1_NO_FIELD;
+}
+
+static struct gw_identity *verify(struct gw_auth_ask *ask)
+{
+    const enum auth_kind kind = ask->policy->kind;
+    if (kind == AUTH_FORWARD) {
+        gw_forward_ask(ask);
+        return NULL;
+    }
+    if (!read_credential(ask)) {
+        gw_auth_refuse(ask->ex, GATEWAY_REASON_CREDENTIALS_INVALID,
+                       "the request has several Authorization headers; send only one");
+        return NULL;
+    }
+    if (ask->credential.len == 0) {
+        gw_auth_refuse(ask->ex, GATEWAY_REASON_CREDENTIALS_MISSING, NULL);
+        return NULL;
+    }
+    struct gw_identity *known = gw_verdicts_find(ask);
+    return known != NULL      ? known
+           : kind == AUTH_JWT ? gw_token_verify(ask)
+           : kind == AUTH_KEY ? gw_key_verify(ask)
+                              : gw_password_verify(ask);
+}
+
+bool gw_auth_verifies(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
+{
+    const struct traffic_rule *rule = ex->match.rule;
+    struct gw_auth_ask ask = {.ex = ex, .policy = rule->auth, .head = head, .data = data};
+    if (rule->auth == NULL && rule->route.auth.len > 0) {
+        gw_exchange_refuse(ex, GATEWAY_REASON_AUTH_MISCONFIGURED,
+                           "the route's authentication policy is not defined; add it under "
+                           "\"auth\" in the gateway's file");
+        return false;
+    }
+    if (rule->auth == NULL || rule->auth->kind == AUTH_NONE) {
+        return true;
+    }
+    /* A request that has waited brings its identity, unless the policy has changed meanwhile. */
+    struct gw_identity *identity = ex->awaited;
+    ex->awaited = NULL;
+    if (identity == NULL || identity->policy != rule->auth->digest) {
+        gw_identity_unref(identity);
+        identity = verify(&ask);
+    }
+    if (identity != NULL) {
+        ex->identity = identity;
+    }
+    return identity != NULL;
+}
+
+/* ---- the edge thread ------------------------------------------------------------------------- */
+
+void gw_auth_follow(struct gateway_edge *edge)
+{
+    if (edge->auth == NULL && edge->auth_set->count > 0) {
+        edge->auth = mem_alloc(sizeof(*edge->auth));
+        edge->auth->edge = edge;
+        edge->auth->fetcher = url_fetcher_new(edge->loop);
+        list_init(&edge->auth->issuers);
+        http_client_init(&edge->auth->client, edge->loop, &HTTP_CLIENT_LIMITS_DEFAULT);
+    }
+    if (edge->auth != NULL) {
+        gw_issuers_follow(edge->auth);
+    }
+}
+
+static void on_fetcher_closed(void *self)
+{
+    struct gw_auth *auth = self;
+    struct gateway_edge *edge = auth->edge;
+    mem_free(auth);
+    edge->auth = NULL;
+    gw_edge_check_end(edge);
+}
+
+static void on_client_closed(struct http_client *client)
+{
+    struct gw_auth *auth = CONTAINER_OF(client, struct gw_auth, client);
+    url_fetcher_close(auth->fetcher, on_fetcher_closed, auth);
+}
+
+void gw_auth_go_on_closing(struct gw_auth *auth)
+{
+    if (auth->closing && auth->calls == 0) {
+        http_client_close(&auth->client, on_client_closed);
+    }
+}
+
+void gw_auth_close(struct gateway_edge *edge)
+{
+    struct gw_auth *auth = edge->auth;
+    if (auth == NULL || auth->closing) {
+        return;
+    }
+    auth->closing = true;
+    gw_issuers_follow(auth);
+    gw_passwords_free(auth->passwords);
+    gw_verdicts_clear(&auth->verdicts);
+    gw_auth_go_on_closing(auth);
+}

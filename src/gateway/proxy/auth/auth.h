@@ -1,0 +1,31 @@
+/* Authenticates the requests of guarded routes (ADR 0077).
+ *
+ * Invariants:
+ *   1. A request passes only with an identity that the current version of its route's policy has
+ *      verified. Every doubt is a rejection.
+ *   2. The edge thread never blocks. A request that needs an issuer's keys, bcrypt or a forward
+ *      auth service waits with its body unread, and is then routed again from the start. */
+#ifndef AUTH_AUTH_H
+#define AUTH_AUTH_H
+
+#include "http1/http1_head.h"
+
+struct gateway_edge;
+struct gw_exchange;
+
+/* Applies the allow lists of the request's route and of its policy. Returns false if the request
+ * was rejected. */
+bool gw_auth_admits_address(struct gw_exchange *ex);
+/* Applies the route's policy, and sets `ex->identity`. Returns false if the request was rejected or
+ * is waiting. */
+bool gw_auth_verifies(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data);
+/* Releases the identity of an exchange that ends, and cancels its wait. */
+void gw_auth_leave(struct gw_exchange *ex);
+
+/* Starts and stops fetching the keys of issuers to match `edge->auth_set`. */
+void gw_auth_follow(struct gateway_edge *edge);
+/* Closes the edge thread's authentication state after its last client has gone. `edge->auth`
+ * becomes NULL when that is complete, and gw_edge_check_end is called. */
+void gw_auth_close(struct gateway_edge *edge);
+
+#endif

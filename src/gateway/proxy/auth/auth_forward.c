@@ -1,0 +1,222 @@
+/* Asks another service whether a request may pass, as Traefik's ForwardAuth and Caddy's
+ * forward_auth do.
+ *
+ * The service gets a GET without a body, with the client's headers. Status 2xx lets the request
+ * pass. Any other response goes to the client, and no response is a rejection. */
+#include "auth/auth_priv.h"
+#include "proxy_headers/reply.h"
+#include "proxy_io/pen.h"
+#include "text/text.h"
+#include "upstream/side_call.h"
+
+enum {
+    OWN_FIELDS = 5,
+    BODY_MAX = 64 * 1024,
+    ATTEMPTS_MAX = 3 /* while instances refuse connections */
+};
+
+/* A request to the service. It outlives a client that disconnects. */
+struct gw_auth_call {
+    struct http_fetch fetch;
+    struct gw_auth *auth;
+    struct gw_auth_wait *wait; /* NULL once canceled */
+    uint32_t attempts;
+    struct http_field fields[HTTP1_OWN_COUNT_MAX + OWN_FIELDS];
+    uint8_t text[]; /* all that the fetch borrows */
+};
+
+static bool begins_with(struct bytes name, const char *prefix)
+{
+    const size_t len = strlen(prefix);
+    return name.len >= len && text_same_name(bytes_of(name.data, len), bytes_of_str(prefix));
+}
+
+/* ---- the response ---------------------------------------------------------------------------- */
+
+/* Copies every header called `name` from the response. */
+static void copy_fields(struct writer *w, const struct http_fetch *fetch, struct bytes name)
+{
+    for (size_t i = 0; i < fetch->head->field_count; i++) {
+        const struct http1_field *field = &fetch->head->fields[i];
+        if (bytes_eq_nocase(http1_span_bytes(field->name, fetch->head_data), name)) {
+            http1_write_field(w, name, http1_span_bytes(field->value, fetch->head_data));
+        }
+    }
+}
+
+static void pass(struct gw_auth_wait *wait, const struct http_fetch *fetch, struct writer *w)
+{
+    const struct auth_forward *forward = &wait->ask.policy->forward;
+    for (uint32_t i = 0; i < forward->headers.count; i++) {
+        copy_fields(w, fetch, forward->headers.at[i].name);
+    }
+    struct gw_exchange *ex = wait->ask.ex;
+    ex->awaited = gw_auth_identity(wait->ask.policy, http_fetch_header(fetch, forward->subject), w);
+    if (ex->awaited != NULL) {
+        gw_auth_wait_resume(wait);
+    } else {
+        gw_auth_refuse(ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
+                       "the subject or the headers from the authentication service are too long");
+    }
+}
+
+static void deny(struct gw_exchange *ex, const struct http_fetch *fetch, struct writer *w)
+{
+    static const char *const copied[] = {"Location",    "Set-Cookie",    "WWW-Authenticate",
+                                         "Retry-After", "Cache-Control", "Content-Type"};
+    const enum gateway_reason reason = GATEWAY_REASON_AUTH_DENIED;
+    for (size_t i = 0; i < COUNT_OF(copied); i++) {
+        copy_fields(w, fetch, bytes_of_str(copied[i]));
+    }
+    http1_write_field(w, BYTES_LITERAL("X-Flotilla-Reason"),
+                      bytes_of_str(gateway_reason_name(reason)));
+    if (w->err != ERR_OK || fetch->status < 300 || fetch->status == 304 || fetch->status > 599) {
+        gw_auth_refuse(ex, reason, NULL);
+        return;
+    }
+    metric_add(&ex->edge->metrics.reasons[reason], 1);
+    ex->reason = gateway_reason_name(reason);
+    gw_reply(ex, &(struct gw_reply){
+                     .status = fetch->status, .fields = buf_bytes(w->to), .body = fetch->answer});
+}
+
+static void conclude(struct gw_auth_wait *wait, const struct http_fetch *fetch, enum err err)
+{
+    struct buf lines;
+    buf_init(&lines, GW_IDENTITY_MAX);
+    struct writer w = writer_of(&lines);
+    wait->call = NULL;
+    if (err != ERR_OK) {
+        gw_auth_refuse(wait->ask.ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
+                       err == ERR_TIMEOUT
+                           ? "the authentication service did not respond in time; try again later"
+                           : "the request to the authentication service failed; try again later");
+    } else if (fetch->status / 100 == 2) {
+        pass(wait, fetch, &w);
+    } else if (wait->ask.ex->grpc) {
+        gw_exchange_refuse(wait->ask.ex,
+                           fetch->status == 401   ? GATEWAY_REASON_CREDENTIALS_INVALID
+                           : fetch->status >= 500 ? GATEWAY_REASON_AUTH_UNAVAILABLE
+                                                  : GATEWAY_REASON_AUTH_DENIED,
+                           gateway_reason_text(GATEWAY_REASON_AUTH_DENIED));
+    } else {
+        deny(wait->ask.ex, fetch, &w);
+    }
+    buf_done(&lines);
+}
+
+/* ---- the request ----------------------------------------------------------------------------- */
+
+static void start_call(struct gw_auth_wait *wait, uint32_t attempts);
+
+static void on_done(struct http_fetch *fetch, enum err err)
+{
+    struct gw_auth_call *call = CONTAINER_OF(fetch, struct gw_auth_call, fetch);
+    struct gw_auth *auth = call->auth;
+    if (call->wait != NULL && err == ERR_REFUSED && call->attempts < ATTEMPTS_MAX) {
+        start_call(call->wait, call->attempts);
+    } else if (call->wait != NULL) {
+        conclude(call->wait, fetch, err);
+    }
+    mem_free(call);
+    auth->calls--;
+    gw_auth_go_on_closing(auth);
+}
+
+void gw_forward_cancel(struct gw_auth_call *call)
+{
+    call->wait = NULL;
+    http_fetch_cancel(&call->fetch);
+}
+
+/* True for a header that describes the body, or from which the service might take the URL, the
+ * method or the client's address. The names are prefixes. */
+static bool is_withheld(struct bytes name)
+{
+    static const char *const prefixes[] = {"Content-",    "Expect",    "Accept-Encoding",
+                                           "If-",         "Range",     "X-Forwarded-",
+                                           "X-Original-", "Forwarded", "X-Real-IP"};
+    for (size_t i = 0; i < COUNT_OF(prefixes); i++) {
+        if (begins_with(name, prefixes[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_field(struct gw_auth_call *call, struct pen *pen, struct bytes name,
+                      struct bytes value)
+{
+    struct http_field *field = &call->fields[call->fetch.field_count++];
+    field->name = pen_keep(pen, name);
+    field->value = pen_keep(pen, value);
+}
+
+static void add_fields(struct gw_auth_call *call, struct pen *pen, const struct gw_auth_ask *ask)
+{
+    const struct gw_exchange *ex = ask->ex;
+    const struct http1_head *head = ask->head;
+    struct http1_field_set drop;
+    http1_hop_fields(head, ask->data, &drop);
+    http1_field_set_add_name(&drop, head, HTTP1_HEADER_HOST);
+    gw_identity_drop(ex, head, ask->data, &drop);
+    for (size_t i = 0; i < head->field_count; i++) {
+        const struct bytes name = http1_span_bytes(head->fields[i].name, ask->data);
+        if (!http1_field_set_has(&drop, i) && !is_withheld(name)) {
+            add_field(call, pen, name, http1_span_bytes(head->fields[i].value, ask->data));
+        }
+    }
+    add_field(call, pen, BYTES_LITERAL("X-Forwarded-For"), ex->ip);
+    add_field(call, pen, BYTES_LITERAL("X-Forwarded-Method"), ex->method);
+    add_field(call, pen, BYTES_LITERAL("X-Forwarded-Proto"),
+              ex->by_tls ? BYTES_LITERAL("https") : BYTES_LITERAL("http"));
+    add_field(call, pen, BYTES_LITERAL("X-Forwarded-Host"), ex->named_host);
+    add_field(call, pen, BYTES_LITERAL("X-Forwarded-Uri"), ex->path);
+    if (head->has_query) {
+        PEN_PUT(pen, "?");
+        pen_put(pen, http1_span_bytes(head->query, ask->data));
+        call->fields[call->fetch.field_count - 1].value.len += 1 + (size_t)head->query.len;
+    }
+}
+
+static void start_call(struct gw_auth_wait *wait, uint32_t attempts)
+{
+    const struct gw_auth_ask *ask = &wait->ask;
+    const struct auth_forward *forward = &ask->policy->forward;
+    struct gw_exchange *ex = ask->ex;
+    /* The wait's bytes have the head and the path; hosts may be needed twice more. */
+    const size_t len = wait->bytes.len + ex->host.len + ex->named_host.len + forward->path.len +
+                       NET_IP_TEXT_MAX + 32 * (size_t)OWN_FIELDS;
+    struct gw_auth_call *call = mem_alloc(sizeof(*call) + len);
+    struct pen pen = {call->text, call->text + len};
+    wait->call = NULL;
+    call->fetch = (struct http_fetch){.method = HTTP1_METHOD_GET,
+                                      .fields = call->fields,
+                                      .timeout = forward->timeout,
+                                      .body_max = BODY_MAX,
+                                      .cut_body = true,
+                                      .on_done = on_done};
+    if (!gw_side_call_aim(ex->edge, forward->service, &call->fetch)) {
+        mem_free(call);
+        gw_auth_refuse(ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
+                       "the authentication service has no healthy instance that speaks HTTP/1.1");
+        return;
+    }
+    call->fetch.target = pen_keep(&pen, forward->path);
+    call->fetch.host = pen_keep(&pen, ex->host);
+    add_fields(call, &pen, ask);
+    call->auth = ex->edge->auth;
+    call->wait = wait;
+    call->attempts = attempts + 1;
+    call->auth->calls++;
+    wait->call = call;
+    http_fetch_start(&call->auth->client, &call->fetch);
+}
+
+void gw_forward_ask(const struct gw_auth_ask *ask)
+{
+    struct gw_auth_wait *wait = gw_auth_wait_begin(ask);
+    if (wait != NULL) {
+        start_call(wait, 0);
+    }
+}

@@ -1,0 +1,264 @@
+/* Fetches and keeps the public keys of token issuers, on each edge thread.
+ *
+ * Keys are fetched when a policy appears, every few minutes, and when a token names an unknown key.
+ * A failed fetch never removes keys, so tokens stay verifiable while their issuer is down.
+ *
+ * Sources: RFC 7517 section 5; OpenID Connect Discovery 1.0 section 4. */
+#include "auth/auth_priv.h"
+#include "json_in/json_in.h"
+#include "log/log.h"
+#include "proxy_io/pen.h"
+#include "url_fetch/url_fetch.h"
+
+#define REFRESH_EVERY CLK_S(300)
+#define RETRY_AFTER   CLK_S(5)
+#define PAUSE_LEAST   CLK_S(1) /* between two fetches, however many unknown keys clients name */
+#define FETCH_TIMEOUT CLK_S(5)
+
+enum {
+    DOCUMENT_MAX = 256 * 1024,
+    DOCUMENT_DEPTH_MAX = 16
+};
+
+struct gw_issuer {
+    struct list link;
+    struct gw_auth *auth;
+    struct list waiting; /* struct gw_auth_wait */
+    struct url_fetch fetch;
+    struct loop_timer timer;
+    json_t *keys;
+    clk_ns ended; /* when the last fetch ended */
+    bool fetching;
+    bool failed; /* the last fetch */
+    bool used;   /* by a policy of the newest table */
+    /* Copies of the policy's settings, in `text`. */
+    struct bytes policy;
+    struct bytes name;
+    struct bytes jwks;
+    struct bytes authorities;
+    uint8_t text[];
+};
+
+static void resume_all(struct gw_issuer *issuer)
+{
+    struct list due;
+    list_init(&due);
+    LIST_DRAIN (struct gw_auth_wait, wait, &issuer->waiting, link) {
+        list_push_back(&due, &wait->link);
+    }
+    LIST_DRAIN (struct gw_auth_wait, wait, &due, link) {
+        gw_auth_wait_resume(wait);
+    }
+}
+
+/* ---- fetching -------------------------------------------------------------------------------- */
+
+static void on_timer(struct loop_timer *timer);
+
+/* `fault` is NULL after a success. */
+static void end_fetch(struct gw_issuer *issuer, const char *fault)
+{
+    struct loop *loop = issuer->auth->edge->loop;
+    if (fault != NULL && !issuer->failed) {
+        log_event(LOG_AUTH_UNAVAILABLE, "policy=%.*s issuer=%.*s error=%s",
+                  BYTES_PRINT(issuer->policy), BYTES_PRINT(issuer->name), fault);
+    }
+    issuer->fetching = false;
+    issuer->failed = fault != NULL;
+    issuer->ended = loop_now(loop);
+    loop_timer_set(loop, &issuer->timer,
+                   issuer->ended + (issuer->failed ? RETRY_AFTER : REFRESH_EVERY), on_timer);
+    resume_all(issuer);
+}
+
+static void start_fetch(struct gw_issuer *issuer, struct bytes url)
+{
+    issuer->fetching = true;
+    url_fetch_start(issuer->auth->fetcher, &issuer->fetch,
+                    &(struct url_fetch_request){.url = url,
+                                                .authorities = issuer->authorities,
+                                                .accept = BYTES_LITERAL("application/json, */*"),
+                                                .answer_max = DOCUMENT_MAX,
+                                                .timeout = FETCH_TIMEOUT});
+}
+
+/* Returns the fetched JSON document, or NULL after ending the fetch. */
+static json_t *document_of(struct gw_issuer *issuer, enum err err, struct bytes answer,
+                           const struct err_note *note)
+{
+    struct err_note unused;
+    json_t *document = NULL;
+    if (err != ERR_OK) {
+        end_fetch(issuer, note->text[0] != '\0' ? note->text : err_name(err));
+    } else if (json_in_parse(answer, DOCUMENT_DEPTH_MAX, &document, &unused) != ERR_OK) {
+        end_fetch(issuer, "the response is not JSON");
+    }
+    return document;
+}
+
+static void on_keys(struct url_fetch *fetch, enum err err, struct bytes answer,
+                    struct err_note *note)
+{
+    struct gw_issuer *issuer = CONTAINER_OF(fetch, struct gw_issuer, fetch);
+    json_t *document = document_of(issuer, err, answer, note);
+    json_t *keys = json_object_get(document, "keys");
+    if (json_array_size(keys) > 0) {
+        if (issuer->keys != NULL && !json_equal(keys, issuer->keys)) {
+            gw_verdicts_clear(&issuer->auth->verdicts); /* a key may have been withdrawn */
+        }
+        json_decref(issuer->keys);
+        issuer->keys = json_incref(keys);
+        end_fetch(issuer, NULL);
+    } else if (document != NULL) {
+        end_fetch(issuer, "the key set has no keys");
+    }
+    json_decref(document);
+}
+
+static void on_discovered(struct url_fetch *fetch, enum err err, struct bytes answer,
+                          struct err_note *note)
+{
+    const struct bytes https = BYTES_LITERAL("https://");
+    struct gw_issuer *issuer = CONTAINER_OF(fetch, struct gw_issuer, fetch);
+    json_t *document = document_of(issuer, err, answer, note);
+    const struct bytes url = json_in_text(json_object_get(document, "jwks_uri"));
+    if (document == NULL) {
+        return;
+    }
+    if (!bytes_eq(json_in_text(json_object_get(document, "issuer")), issuer->name)) {
+        end_fetch(issuer, "the discovery document names another issuer; the names must be equal");
+    } else if (!url_fetch_takes(url) ||
+               (bytes_has_prefix(issuer->name, https) && !bytes_has_prefix(url, https))) {
+        end_fetch(issuer, "the discovery document has no usable jwks_uri; set \"jwks\"");
+    } else {
+        issuer->fetch.done = on_keys;
+        start_fetch(issuer, url);
+    }
+    json_decref(document);
+}
+
+static void on_timer(struct loop_timer *timer)
+{
+    struct gw_issuer *issuer = CONTAINER_OF(timer, struct gw_issuer, timer);
+    if (issuer->jwks.len > 0) {
+        issuer->fetch.done = on_keys;
+        start_fetch(issuer, issuer->jwks);
+        return;
+    }
+    struct bytes base = issuer->name;
+    struct buf url;
+    base.len -= base.data[base.len - 1] == '/' ? 1 : 0;
+    buf_init(&url, URL_FETCH_URL_MAX); /* twice the longest issuer */
+    CHECK_OK(buf_printf(&url, "%.*s/.well-known/openid-configuration", BYTES_PRINT(base)));
+    issuer->fetch.done = on_discovered;
+    start_fetch(issuer, buf_bytes(&url));
+    buf_done(&url);
+}
+
+/* ---- following the configuration ------------------------------------------------------------- */
+
+static struct gw_issuer *find_issuer(struct gw_auth *auth, const struct auth_jwt *rules)
+{
+    LIST_FOREACH_ENTRY (struct gw_issuer, issuer, &auth->issuers, link) {
+        if (bytes_eq(issuer->name, rules->issuer) && bytes_eq(issuer->jwks, rules->jwks) &&
+            bytes_eq(issuer->authorities, rules->authorities)) {
+            return issuer;
+        }
+    }
+    return NULL;
+}
+
+static struct gw_issuer *add_issuer(struct gw_auth *auth, const struct auth_policy *policy)
+{
+    const struct auth_jwt *rules = &policy->jwt;
+    size_t len = policy->name.len + rules->issuer.len + rules->jwks.len + rules->authorities.len;
+    struct gw_issuer *issuer = mem_alloc(sizeof(*issuer) + len);
+    struct pen pen = {issuer->text, issuer->text + len};
+    issuer->auth = auth;
+    issuer->policy = pen_keep(&pen, policy->name);
+    issuer->name = pen_keep(&pen, rules->issuer);
+    issuer->jwks = pen_keep(&pen, rules->jwks);
+    issuer->authorities = pen_keep(&pen, rules->authorities);
+    list_init(&issuer->waiting);
+    list_push_back(&auth->issuers, &issuer->link);
+    loop_timer_set(auth->edge->loop, &issuer->timer, loop_now(auth->edge->loop), on_timer);
+    return issuer;
+}
+
+static void remove_issuer(struct gw_issuer *issuer)
+{
+    list_remove(&issuer->link);
+    loop_timer_cancel(issuer->auth->edge->loop, &issuer->timer);
+    if (issuer->fetching) {
+        url_fetch_cancel(&issuer->fetch);
+    }
+    gw_verdicts_clear(&issuer->auth->verdicts); /* nothing would notice a withdrawn key now */
+    LIST_FOREACH_ENTRY (struct gw_auth_wait, wait, &issuer->waiting, link) {
+        wait->ask.ex->awaited_keys = false;
+    }
+    resume_all(issuer);
+    json_decref(issuer->keys);
+    mem_free(issuer);
+}
+
+void gw_issuers_follow(struct gw_auth *auth)
+{
+    const struct auth_set *set = auth->edge->auth_set;
+    for (uint32_t i = 0; i < set->count && !auth->closing; i++) {
+        const struct auth_policy *policy = &set->policies[i];
+        if (policy->kind == AUTH_JWT && policy->jwt.secret.len == 0) {
+            struct gw_issuer *issuer = find_issuer(auth, &policy->jwt);
+            (issuer != NULL ? issuer : add_issuer(auth, policy))->used = true;
+        }
+    }
+    LIST_FOREACH_ENTRY_SAFE (struct gw_issuer, issuer, &auth->issuers, link) {
+        if (issuer->used) {
+            issuer->used = false;
+        } else {
+            remove_issuer(issuer);
+        }
+    }
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+/* A request is authenticated in the newest table, so its issuer exists. */
+static struct gw_issuer *issuer_of(const struct gw_auth_ask *ask)
+{
+    struct gw_issuer *issuer = find_issuer(ask->ex->edge->auth, &ask->policy->jwt);
+    CHECK(issuer != NULL);
+    return issuer;
+}
+
+const json_t *gw_issuer_keys(const struct gw_auth_ask *ask)
+{
+    return issuer_of(ask)->keys;
+}
+
+void gw_issuer_lacks_key(const struct gw_auth_ask *ask)
+{
+    struct gw_exchange *ex = ask->ex;
+    struct gw_issuer *issuer = issuer_of(ask);
+    struct loop *loop = ex->edge->loop;
+    const clk_ns earliest = issuer->ended > 0 ? issuer->ended + PAUSE_LEAST : 0;
+    if (issuer->keys != NULL && !issuer->failed && ex->awaited_keys) {
+        gw_auth_refuse(ex, GATEWAY_REASON_TOKEN_INVALID,
+                       "the issuer has no key for the token's key ID (kid) and algorithm");
+        return;
+    }
+    if (ex->awaited_keys) {
+        gw_auth_refuse(ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
+                       "the issuer's keys cannot be fetched; try again later. The node's event "
+                       "auth_unavailable has the cause");
+        return;
+    }
+    struct gw_auth_wait *wait = gw_auth_wait_begin(ask);
+    if (wait == NULL) {
+        return;
+    }
+    ex->awaited_keys = true;
+    list_push_back(&issuer->waiting, &wait->link);
+    if (!issuer->fetching) {
+        loop_timer_set(loop, &issuer->timer, max_u64(earliest, loop_now(loop)), on_timer);
+    }
+}

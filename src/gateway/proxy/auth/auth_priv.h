@@ -1,0 +1,106 @@
+/* Declares the authentication state of one edge thread, and the parts of the auth module. */
+#ifndef AUTH_AUTH_PRIV_H
+#define AUTH_AUTH_PRIV_H
+
+#include "auth/auth.h"
+#include "proxy_headers/identity.h"
+#include "proxy_state/exchange.h"
+#include "proxy_state/state.h"
+
+enum {
+    GW_AUTH_WAITS_MAX = 4096 /* waiting requests per edge thread */
+};
+
+/* A bounded cache from credentials to the identities that they prove. */
+struct gw_verdicts {
+    struct gw_verdict **slots; /* allocated on first use */
+    size_t bytes;
+    size_t hand; /* the next slot to evict */
+};
+
+/* Exists once the configuration has had a policy. */
+struct gw_auth {
+    struct gateway_edge *edge;
+    struct gw_verdicts verdicts;
+    struct list issuers;
+    struct url_fetcher *fetcher;    /* for the issuers */
+    struct http_client client;      /* for forward auth */
+    struct gw_passwords *passwords; /* NULL until the first bcrypt check */
+    size_t waits;
+    size_t calls; /* forward auth requests in progress, including canceled ones */
+    bool closing;
+};
+
+/* A request that is being authenticated. */
+struct gw_auth_ask {
+    struct gw_exchange *ex;
+    const struct auth_policy *policy;
+    const struct http1_head *head;
+    const uint8_t *data;
+    struct bytes credential; /* without its scheme; empty for forward auth */
+};
+
+/* A waiting request, with a copy of its head. */
+struct gw_auth_wait {
+    struct list link;       /* in the queue of an issuer or of bcrypt */
+    struct gw_auth_ask ask; /* points into this struct and into the exchange's table */
+    struct http1_head head;
+    struct buf bytes;
+    struct gw_auth_call *call; /* the forward auth request in progress, or NULL */
+};
+
+/* ---- auth.c ---------------------------------------------------------------------------------- */
+
+/* Rejects the request, with a challenge if the status needs one. `detail` may be NULL. */
+void gw_auth_refuse(struct gw_exchange *ex, enum gateway_reason reason, const char *detail);
+/* Compares in a time that depends only on the lengths. */
+bool gw_auth_is_same(struct bytes a, struct bytes b);
+/* True if `text` can be a header value as it is. */
+bool gw_auth_is_plain(struct bytes text);
+/* Continues gw_auth_close, if it has begun and no forward auth request is in progress. */
+void gw_auth_go_on_closing(struct gw_auth *auth);
+/* Creates the identity of a verified client. `lines` has the policy's headers, and is extended by
+ * the subject's. Returns NULL if the subject is not a valid header value, or a limit is hit. */
+struct gw_identity *gw_auth_identity(const struct auth_policy *policy, struct bytes subject,
+                                     struct writer *lines);
+
+/* ---- auth_wait.c ----------------------------------------------------------------------------- */
+
+/* Makes the request wait. Returns NULL if the request was rejected because too many are waiting. */
+struct gw_auth_wait *gw_auth_wait_begin(const struct gw_auth_ask *ask);
+/* Ends the wait, and routes the request again. */
+void gw_auth_wait_resume(struct gw_auth_wait *wait);
+
+/* ---- auth_verdicts.c ------------------------------------------------------------------------- */
+
+/* Returns a new reference to the identity that the request's credential proves, or NULL. */
+struct gw_identity *gw_verdicts_find(const struct gw_auth_ask *ask);
+/* Remembers until the date `until_ms` that the credential proves `identity`. */
+void gw_verdicts_add(const struct gw_auth_ask *ask, struct gw_identity *identity, clk_ms until_ms);
+void gw_verdicts_clear(struct gw_verdicts *verdicts);
+
+/* ---- the methods ----------------------------------------------------------------------------- */
+
+/* Each of these returns the verified identity, or NULL if the request was rejected or waits. */
+struct gw_identity *gw_token_verify(const struct gw_auth_ask *ask);
+struct gw_identity *gw_key_verify(const struct gw_auth_ask *ask);
+struct gw_identity *gw_password_verify(const struct gw_auth_ask *ask);
+/* Asks the forward auth service. The request is rejected or waits. */
+void gw_forward_ask(const struct gw_auth_ask *ask);
+
+void gw_forward_cancel(struct gw_auth_call *call);
+/* Accepts NULL. */
+void gw_passwords_free(struct gw_passwords *passwords);
+
+/* ---- auth_issuer.c --------------------------------------------------------------------------- */
+
+struct json_t;
+
+/* Returns the keys of the policy's issuer as a JSON array, or NULL if there are none yet. */
+const struct json_t *gw_issuer_keys(const struct gw_auth_ask *ask);
+/* Handles a token whose key is unknown: the request waits for fresh keys once, or is rejected. */
+void gw_issuer_lacks_key(const struct gw_auth_ask *ask);
+/* Makes the issuers match the policies of the newest table, or removes all if `auth` is closing. */
+void gw_issuers_follow(struct gw_auth *auth);
+
+#endif

@@ -1,0 +1,215 @@
+/* Verifies a bearer JWT, and turns its claims into an identity.
+ *
+ * A policy has either a shared secret or a key set, and that alone decides whether HMAC is allowed.
+ *
+ * Sources: RFC 7519, RFC 7518 section 3.2, RFC 8725, RFC 9068 section 4. */
+#include "auth/auth_priv.h"
+#include "json_in/json_in.h"
+#include "jwt/jwt.h"
+#include "text/text.h"
+
+#include <openssl/hmac.h>
+
+/* The end of the year 9999. Later expiry dates are treated like this one. */
+#define LATEST_MS 253402300800000.0
+
+static struct bytes text_of(const json_t *object, const char *name)
+{
+    return json_in_text(json_object_get(object, name));
+}
+
+/* ---- signatures ------------------------------------------------------------------------------ */
+
+static bool has_mac(const struct jwt *jwt, struct bytes key)
+{
+    const struct bytes name = text_of(jwt->header, "alg");
+    const EVP_MD *digest = bytes_eq_str(name, "HS256")   ? EVP_sha256()
+                           : bytes_eq_str(name, "HS384") ? EVP_sha384()
+                           : bytes_eq_str(name, "HS512") ? EVP_sha512()
+                                                         : NULL;
+    uint8_t mac[EVP_MAX_MD_SIZE];
+    unsigned len = 0;
+    return digest != NULL &&
+           HMAC(digest, key.data, (int)key.len, jwt->signed_text.data, jwt->signed_text.len, mac,
+                &len) != NULL &&
+           gw_auth_is_same(bytes_of(mac, len), buf_bytes(&jwt->signature));
+}
+
+/* Returns false if the request was rejected or waits for keys. */
+static bool check_signature(const struct gw_auth_ask *ask, const struct jwt *jwt)
+{
+    const struct auth_policy *policy = ask->policy;
+    const char *fault = "the token's signature is wrong";
+    uint32_t tried = 0;
+    if (policy->jwt.secret.len > 0) {
+        if (has_mac(jwt, policy->hmac_key)) {
+            return true;
+        }
+    } else if (!jwt_knows_algorithm(text_of(jwt->header, "alg"))) {
+        fault = "the token's algorithm (alg) is not a supported public-key signature";
+    } else if (jwt_is_signed(jwt, gw_issuer_keys(ask), &tried)) {
+        return true;
+    } else if (tried == 0) {
+        gw_issuer_lacks_key(ask);
+        return false;
+    }
+    gw_auth_refuse(ask->ex, GATEWAY_REASON_TOKEN_INVALID, fault);
+    return false;
+}
+
+/* ---- claims ---------------------------------------------------------------------------------- */
+
+/* True if `claim`, a string or a list of strings, is or contains `wanted`. */
+static bool names(const json_t *claim, struct bytes wanted)
+{
+    JSON_IN_FOREACH (item, claim) {
+        if (bytes_eq(json_in_text(item), wanted)) {
+            return true;
+        }
+    }
+    return bytes_eq(json_in_text(claim), wanted);
+}
+
+/* RFC 7519 section 4.1.3: a token with an audience is only for a recipient that it names. */
+static bool has_audience(const json_t *claim, const struct shape_list *accepted)
+{
+    for (uint32_t i = 0; i < accepted->count; i++) {
+        if (names(claim, accepted->at[i].name)) {
+            return true;
+        }
+    }
+    return accepted->count == 0 && claim == NULL;
+}
+
+/* Scopes are a list, or a string in which spaces separate them. */
+static bool has_scope(const json_t *claim, struct bytes wanted)
+{
+    for (struct bytes rest = json_in_text(claim); rest.len > 0;) {
+        size_t end = bytes_find(rest, ' ');
+        if (bytes_eq(bytes_of(rest.data, end), wanted)) {
+            return true;
+        }
+        rest = bytes_from(rest, end < rest.len ? end + 1 : end);
+    }
+    return names(claim, wanted);
+}
+
+static bool has_scopes(const json_t *claims, const struct shape_list *wanted)
+{
+    for (uint32_t i = 0; i < wanted->count; i++) {
+        if (!has_scope(json_object_get(claims, "scope"), wanted->at[i].name) &&
+            !has_scope(json_object_get(claims, "scp"), wanted->at[i].name)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Returns the date in the claim `name` in milliseconds, or 0 if it is not a positive number. */
+static clk_ms date_of(const json_t *claims, const char *name)
+{
+    const double ms = json_number_value(json_object_get(claims, name)) * 1000;
+    return ms > 0 ? (clk_ms)(ms < LATEST_MS ? ms : LATEST_MS) : 0;
+}
+
+/* Returns why the claims are invalid, apart from their expiry and scopes, or NULL. */
+static const char *claims_fault(const json_t *claims, const struct auth_jwt *rules, clk_ms now_ms)
+{
+    const json_t *begins = json_object_get(claims, "nbf");
+    if (rules->issuer.len > 0 && !bytes_eq(text_of(claims, "iss"), rules->issuer)) {
+        return "the token is from another issuer (iss)";
+    }
+    if (!has_audience(json_object_get(claims, "aud"), &rules->audience)) {
+        return "the token is for another audience (aud)";
+    }
+    if (!json_is_number(json_object_get(claims, "exp"))) {
+        return "the token has no expiry time (exp)";
+    }
+    return (begins != NULL && !json_is_number(begins)) ||
+                   date_of(claims, "nbf") > now_ms + rules->leeway / CLK_MS(1)
+               ? "the token is not valid yet (nbf)"
+               : NULL;
+}
+
+/* Writes the header line for a claim. Claims may contain line breaks, so every value other than a
+ * plain string is written as JSON. */
+static void write_claim(struct writer *w, struct bytes header, const json_t *claim)
+{
+    write_raw(w, header);
+    write_raw(w, BYTES_LITERAL(": "));
+    const size_t begin = w->to->len;
+    if (json_is_string(claim) && gw_auth_is_plain(json_in_text(claim))) {
+        write_raw(w, json_in_text(claim));
+    } else if (w->err == ERR_OK) {
+        w->err = json_in_write(claim, w->to);
+    }
+    if (w->err == ERR_OK && !gw_auth_is_plain(bytes_from(buf_bytes(w->to), begin))) {
+        w->err = ERR_BAD_INPUT;
+    }
+    write_raw(w, HTTP1_CRLF);
+}
+
+static struct gw_identity *identity_of(const struct jwt *jwt, const struct auth_policy *policy)
+{
+    const struct shape_list *headers = &policy->jwt.headers;
+    const json_t *named = jwt_claim(jwt, policy->jwt.subject);
+    struct bytes subject = json_in_text(named);
+    char digits[TEXT_U64_MAX];
+    struct buf lines;
+    buf_init(&lines, GW_IDENTITY_MAX);
+    struct writer w = writer_of(&lines);
+    if (json_is_integer(named) && json_integer_value(named) >= 0) {
+        subject = text_u64((uint64_t)json_integer_value(named), digits);
+    }
+    for (uint32_t i = 0; i < headers->count; i++) {
+        const json_t *claim = jwt_claim(jwt, headers->at[i].text);
+        if (claim != NULL && !json_is_null(claim)) {
+            write_claim(&w, headers->at[i].name, claim);
+        }
+    }
+    struct gw_identity *identity = gw_auth_identity(policy, subject, &w);
+    buf_done(&lines);
+    return identity;
+}
+
+static struct gw_identity *judge_claims(const struct gw_auth_ask *ask, const struct jwt *jwt)
+{
+    const struct auth_jwt *rules = &ask->policy->jwt;
+    const clk_ms now_ms = loop_wall_ms(ask->ex->edge->loop);
+    const clk_ms until_ms = date_of(jwt->claims, "exp") + rules->leeway / CLK_MS(1);
+    const char *fault = claims_fault(jwt->claims, rules, now_ms);
+    struct gw_identity *identity = NULL;
+    if (fault != NULL) {
+        gw_auth_refuse(ask->ex, GATEWAY_REASON_TOKEN_INVALID, fault);
+    } else if (now_ms >= until_ms) {
+        gw_auth_refuse(ask->ex, GATEWAY_REASON_TOKEN_EXPIRED, NULL);
+    } else if (!has_scopes(jwt->claims, &rules->scopes)) {
+        gw_auth_refuse(ask->ex, GATEWAY_REASON_SCOPE_MISSING, NULL);
+    } else if ((identity = identity_of(jwt, ask->policy)) == NULL) {
+        gw_auth_refuse(ask->ex, GATEWAY_REASON_TOKEN_INVALID,
+                       "the token's subject or claims are too long or unfit for a header");
+    } else {
+        gw_verdicts_add(ask, identity, until_ms);
+    }
+    return identity;
+}
+
+struct gw_identity *gw_token_verify(const struct gw_auth_ask *ask)
+{
+    if (auth_policy_lacks_secret(ask->policy)) {
+        gw_auth_refuse(ask->ex, GATEWAY_REASON_AUTH_MISCONFIGURED,
+                       "the policy's secret is missing, unreadable or shorter than 32 bytes; "
+                       "store it with \"flotilla secret set\"");
+        return NULL;
+    }
+    struct jwt jwt;
+    struct err_note note = {{0}};
+    struct gw_identity *identity = NULL;
+    if (jwt_read(ask->credential, &jwt, &note) != ERR_OK) {
+        gw_auth_refuse(ask->ex, GATEWAY_REASON_TOKEN_MALFORMED, note.text);
+    } else if (check_signature(ask, &jwt)) {
+        identity = judge_claims(ask, &jwt);
+    }
+    jwt_done(&jwt);
+    return identity;
+}

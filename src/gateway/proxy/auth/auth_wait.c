@@ -1,0 +1,90 @@
+/* Keeps a request while its authentication waits for another server or thread.
+ *
+ * The received head is only borrowed, so the wait has a copy, which counts against the node's
+ * memory budget. A wait has no deadline: whatever it waits for has a timeout or a bounded queue. */
+#include "auth/auth_priv.h"
+#include "proxy_io/downstream.h"
+#include "proxy_io/hold.h"
+
+#include <openssl/crypto.h>
+
+static void free_wait(struct gateway_edge *edge, struct gw_auth_wait *wait)
+{
+    if (wait->bytes.len > 0) {
+        OPENSSL_cleanse(wait->bytes.data, wait->bytes.len);
+    }
+    gw_let_go(edge, &wait->bytes);
+    mem_free(wait);
+}
+
+/* Makes a text that points into the received head point into the copy. */
+static void move_text(struct bytes *text, const struct gw_auth_ask *from, const uint8_t *copy)
+{
+    const uintptr_t offset = (uintptr_t)text->data - (uintptr_t)from->data;
+    if (offset <= from->head->head_len) {
+        text->data = copy + offset;
+    }
+}
+
+struct gw_auth_wait *gw_auth_wait_begin(const struct gw_auth_ask *ask)
+{
+    struct gw_exchange *ex = ask->ex;
+    struct gateway_edge *edge = ex->edge;
+    const size_t head_len = ask->head->head_len;
+    struct gw_auth_wait *wait = mem_alloc(sizeof(*wait));
+    buf_init(&wait->bytes, head_len + ex->path.len);
+    if (edge->auth->waits >= GW_AUTH_WAITS_MAX ||
+        gw_hold(edge, &wait->bytes, bytes_of(ask->data, head_len)) != ERR_OK ||
+        gw_hold(edge, &wait->bytes, ex->path) != ERR_OK) {
+        free_wait(edge, wait);
+        gw_exchange_refuse(ex, GATEWAY_REASON_OVERLOAD,
+                           "too many requests are waiting for authentication; try again later");
+        return NULL;
+    }
+    list_init(&wait->link);
+    wait->head = *ask->head;
+    wait->ask =
+        (struct gw_auth_ask){ex, ask->policy, &wait->head, wait->bytes.data, ask->credential};
+    struct bytes *texts[] = {&ex->method,     &ex->host,     &ex->named_host,
+                             &ex->request_id, &ex->trace_id, &wait->ask.credential};
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        move_text(texts[i], ask, wait->bytes.data);
+    }
+    ex->path = bytes_from(buf_bytes(&wait->bytes), head_len);
+    ex->none_match = (struct bytes){NULL, 0};
+    ex->auth_wait = wait;
+    edge->auth->waits++;
+    return wait;
+}
+
+static void end_wait(struct gw_auth_wait *wait)
+{
+    struct gw_exchange *ex = wait->ask.ex;
+    list_remove(&wait->link);
+    ex->auth_wait = NULL;
+    ex->edge->auth->waits--;
+}
+
+void gw_auth_wait_resume(struct gw_auth_wait *wait)
+{
+    struct gw_exchange *ex = wait->ask.ex;
+    struct gateway_edge *edge = ex->edge;
+    end_wait(wait);
+    gw_downstream_wake(ex->downstream);
+    gw_exchange_route_again(ex, &wait->head, wait->bytes.data);
+    free_wait(edge, wait);
+}
+
+void gw_auth_leave(struct gw_exchange *ex)
+{
+    struct gw_auth_wait *wait = ex->auth_wait;
+    gw_identity_unref(ex->identity);
+    gw_identity_unref(ex->awaited);
+    if (wait != NULL) {
+        if (wait->call != NULL) {
+            gw_forward_cancel(wait->call);
+        }
+        end_wait(wait);
+        free_wait(ex->edge, wait);
+    }
+}

@@ -1,0 +1,45 @@
+/* Tells an instance who the client is, in headers that the client cannot forge. */
+#ifndef PROXY_HEADERS_IDENTITY_H
+#define PROXY_HEADERS_IDENTITY_H
+
+#include "http1/http1_hop.h"
+
+struct gw_exchange;
+struct pen;
+struct route_fields;
+struct tls;
+
+enum {
+    GW_IDENTITY_MAX = 16 * 1024 /* bytes of an identity's header lines */
+};
+
+/* A verified client. It is immutable and reference-counted, and belongs to one edge thread. */
+struct gw_identity {
+    uint32_t refs;
+    uint64_t policy; /* digest of the policy that verified the client; 0 for a certificate */
+    struct bytes subject;
+    struct bytes lines; /* header lines, each ending in CRLF */
+    uint8_t text[];
+};
+
+/* Copies the texts into a new identity with one reference. */
+struct gw_identity *gw_identity_new(uint64_t policy, struct bytes subject, struct bytes lines);
+/* Accepts NULL. */
+void gw_identity_unref(struct gw_identity *identity);
+/* Returns the identity in the client certificate of a session, or NULL if there is none. */
+struct gw_identity *gw_identity_of_session(const struct tls *tls);
+
+/* Returns the subject that the route's policy verified, or else that of the client certificate. It
+ * is empty if there is neither. */
+struct bytes gw_identity_subject(const struct gw_exchange *ex);
+/* Adds to `drop` every header of the client that could pass for a verified identity, whether or not
+ * the gateway has a value for it. */
+void gw_identity_drop(const struct gw_exchange *ex, const struct http1_head *head,
+                      const uint8_t *data, struct http1_field_set *drop);
+/* Returns the most bytes that gw_identity_put writes. */
+size_t gw_identity_max(const struct gw_exchange *ex);
+/* Writes the identity headers, except those that the route's `changes` remove or replace. */
+void gw_identity_put(const struct gw_exchange *ex, struct pen *pen,
+                     const struct route_fields *changes);
+
+#endif
