@@ -7,6 +7,7 @@
 #include "auth_policy/auth_set.h"
 #include "map/map.h"
 #include "route/route.h"
+#include "route/route_error_page.h"
 #include "route/route_network.h"
 #include "text/text.h"
 
@@ -243,6 +244,7 @@ static const struct shape_field FIELDS[] = {
      .at = offsetof(struct policy, body_rate)},
     {.name = "tls", .number = 22, .level = 2, .kind = SHAPE_PART, .part = &TLS,
      .at = offsetof(struct policy, tls), .given = offsetof(struct policy, tls.given)},
+    ROUTE_ERROR_PAGES_FIELD(struct policy, 23),
     {.name = "certificates", .number = 26, .level = 3, .kind = SHAPE_PART, .part = &CERTIFICATES,
      .at = offsetof(struct policy, certificates)},
     {.name = "auth", .number = 29, .level = 3, .kind = SHAPE_MAP, .of = SHAPE_PART,

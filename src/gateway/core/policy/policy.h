@@ -93,6 +93,7 @@ struct policy {
     /* Fixed addresses such as "10.0.0.7:8080", used instead of the registry's instances. */
     struct shape_list at;
     struct tls_cfg tls;
+    struct shape_list error_pages; /* see route_error_page.h */
     struct tcp_cfg tcp;
     struct certificates_cfg certificates;
     /* Authentication policies (auth_policy.h) by name; used only in the policy for all services. */

@@ -101,6 +101,7 @@ static enum err load_policy(struct traffic_table *table, const struct traffic_ro
 {
     const char *reason = NULL;
     enum err err = policy_load(keep(table, row->fields), &table->arena, policy, &reason);
+    table->has_error_pages = table->has_error_pages || policy->error_pages.count > 0;
     if (err == ERR_BAD_INPUT) {
         refuse(table, &(struct traffic_refused){TABLE_POLICIES, row->key, reason, false, NULL});
         return ERR_OK; /* *policy is as it was */

@@ -23,6 +23,7 @@ struct reading {
     struct err_note *note;
     uint32_t level;
     struct buf fields;
+    bool drops_scheme; /* of the route being read; see struct traffic_planned */
 };
 
 static enum err refuse(const struct doc *at, struct err_note *note, const char *text)
@@ -41,8 +42,9 @@ static enum err check_level(enum table_id table, const struct doc *node, struct 
     }
     (void)err_note_set(
         note, ERR_BAD_INPUT,
-        "\"%s\" requires feature version %u, but the cluster is at %u: see \"flotilla status\"",
-        shape_standard_name(newer), newer->level, level);
+        "%s\"%s\" requires feature version %u, but the cluster is at %u: see \"flotilla status\"",
+        newer->was_fault != NULL ? "this value of " : "", shape_standard_name(newer), newer->level,
+        level);
     return doc_refuse(node, note);
 }
 
@@ -59,8 +61,7 @@ static const char *path_never(struct bytes path)
         return NULL; /* the route's own rules have judged it */
     }
     if (bytes_find(path, '{') < path.len) {
-        return "\"{\" placeholders are not supported: end the path before the placeholder with "
-               "\"/*\"";
+        return "\"{\" placeholders are not supported: write \"*\" in place of the segment";
     }
     if (http1_path_normalise(path, 0, as_asked, sizeof(as_asked), &len, &reason) != ERR_OK) {
         return http1_reason_text(reason);
@@ -92,7 +93,9 @@ enum err doc_check_places(const struct shape_list *places, const struct doc *mat
 {
     const struct doc *at = match->kind == DOC_LIST ? match->first : match;
     for (uint32_t i = 0; i < places->count && at != NULL; i++, at = at->next) {
-        const char *why = path_never(route_place_of(places->at[i].name).path);
+        const struct route_place place = route_place_of(places->at[i].name);
+        const char *why = path_never(place.path);
+        why = why != NULL ? why : path_never(place.pattern);
         if (why != NULL) {
             (void)err_note_set(note, ERR_BAD_INPUT, "no request can match this: %s", why);
             return doc_refuse(at, note);
@@ -184,8 +187,12 @@ static enum err plan_row(struct reading *reading, enum table_id table, const str
                          struct bytes key)
 {
     uint32_t line = 0;
-    const struct traffic_planned row = {
-        .table = table, .key = key, .fields = buf_bytes(&reading->fields), .line = node->line};
+    const struct traffic_planned row = {.table = table,
+                                        .key = key,
+                                        .fields = buf_bytes(&reading->fields),
+                                        .line = node->line,
+                                        .drops_scheme =
+                                            table == TABLE_ROUTES && reading->drops_scheme};
     enum err err = traffic_plan_add(reading->plan, &row, &line);
     if (err != ERR_EXISTS) {
         return err == ERR_FULL ? ERR_TOO_LARGE : err;
@@ -266,6 +273,7 @@ static enum err read_route(struct reading *reading, struct doc *node)
 {
     uint8_t made[ROUTE_ID_MAX];
     buf_clear(&reading->fields);
+    reading->drops_scheme = doc_written_drops_scheme(node);
     enum err err = doc_written_route(node, reading->tree);
     if (err == ERR_OK) {
         err = read_object(TABLE_ROUTES, node, reading->level, &reading->fields, reading->note);

@@ -413,6 +413,24 @@ static void write_match(struct writing *w, struct doc *value)
     each_text(w, value, write_place);
 }
 
+static bool has_url(const struct doc *value)
+{
+    return is_text(value) && memmem(value->text.data, value->text.len, "://", 3) != NULL;
+}
+
+bool doc_written_drops_scheme(const struct doc *route)
+{
+    const struct doc *match = value_of(route, "match");
+    if (match == NULL || value_of(route, "scheme") != NULL) {
+        return false;
+    }
+    bool found = has_url(match);
+    for (const struct doc *at = match->first; at != NULL && !found; at = at->next) {
+        found = has_url(at);
+    }
+    return found;
+}
+
 /* Rewrites a weight such as "90%" to "90", since only the ratio between weights matters. */
 static void write_weight(struct writing *w, struct doc *value)
 {

@@ -16,6 +16,7 @@
 #include "exchange/tcp.h"
 #include "exchange/tunnel.h"
 #include "mem/mem.h"
+#include "proxy_headers/error_page.h"
 #include "proxy_headers/forwarded.h"
 #include "proxy_headers/hops.h"
 #include "proxy_headers/ids.h"
@@ -221,6 +222,7 @@ static void note_head(struct gw_exchange *ex, const struct http1_head *head, con
     ex->expect_continue = head->expect_continue;
     ex->upgrade = gw_tunnel_is_asked_for(head);
     ex->te_trailers = head->te_trailers && !ex->http10;
+    ex->takes_html = ex->edge->table->has_error_pages && gw_error_page_is_wanted(head, data);
     ex->method = http1_span_bytes(head->method_name, data);
     ex->host = http1_span_bytes(head->host, data);
     ex->path = http1_span_bytes(head->target, data);

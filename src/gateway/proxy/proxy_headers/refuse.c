@@ -8,6 +8,7 @@
 #include "check/check.h"
 #include "http1/http1_write.h"
 #include "log/log.h"
+#include "proxy_headers/error_page.h"
 #include "proxy_headers/grpc_refusal.h"
 #include "proxy_headers/ids.h"
 #include "proxy_headers/reply.h"
@@ -108,14 +109,20 @@ void gw_refuse(struct gw_exchange *ex, const struct gw_refusal *refusal)
     if (err == ERR_OK) {
         err = write_fields(&fields, ex, refusal);
     }
+    const struct bytes page = gw_error_page(ex, refusal->status);
+    if (err == ERR_OK && page.len > 0) {
+        err = buf_append(&fields, BYTES_LITERAL("Vary: Accept\r\n"));
+    }
+    const bool is_html = page.len > 0 && ex->takes_html;
     CHECK(err == ERR_OK); /* all parts are bounded far below the buffers */
     if (ex->grpc) {
         gw_grpc_refuse(ex, refusal, buf_bytes(&fields));
     } else {
         gw_reply(ex, &(struct gw_reply){.status = refusal->status,
-                                        .type = BYTES_LITERAL("application/problem+json"),
+                                        .type = is_html ? BYTES_LITERAL("text/html; charset=utf-8")
+                                                        : BYTES_LITERAL("application/problem+json"),
                                         .fields = buf_bytes(&fields),
-                                        .body = buf_bytes(&body)});
+                                        .body = is_html ? page : buf_bytes(&body)});
     }
     buf_done(&body);
     buf_done(&fields);

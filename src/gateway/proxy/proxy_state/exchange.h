@@ -44,6 +44,7 @@ struct gw_asked {
     /* For a CORS preflight: assume that the real request has the headers that preflights do not
      * announce, such as Cookie. */
     bool guess;
+    bool by_tls; /* the client used HTTPS */
 };
 
 /* Records whether the client has been sent 100 (Continue), and by which party. */
@@ -198,6 +199,7 @@ struct gw_exchange {
     uint8_t mirrors;      /* bit mask of the route's mirrors that get a copy */
     bool copy_cut;        /* the body was too large to copy for mirrors */
     bool te_trailers;     /* the client accepts trailers */
+    bool takes_html;      /* the client accepts a custom error page; set only if there are any */
     bool takes_gzip;      /* the client accepts gzip, and the route enables it */
     bool gzip_varies;     /* the response depends on Accept-Encoding */
     bool gzip_said;       /* the response head announces gzip encoding */

@@ -46,7 +46,7 @@ static struct bytes subject_of(const struct gw_exchange *ex, const struct http1_
         value = gw_identity_subject(ex);
         value = value.len > 0 ? value : ex->ip;
     } else if (rate->by == LIMIT_BY_HEADER) {
-        const struct gw_asked asked = {head, data, ex->path, false};
+        const struct gw_asked asked = {head, data, ex->path, false, ex->by_tls};
         const struct traffic_ask ask = gw_traffic_ask(&asked);
         (void)ask.header(ask.context, rate->header, &value);
     }

@@ -72,6 +72,7 @@ void gateway_edge_set_table(struct gateway_edge *edge, struct gateway_table *sha
     table->hosts = shared->hosts;
     table->routes =
         mem_alloc_array(traffic_table_rules(shared->traffic), sizeof(struct gw_tally *));
+    table->has_error_pages = traffic_table_has_error_pages(shared->traffic);
     table->refs = 1;
     gw_table_unref(edge->table);
     edge->table = table;
@@ -170,6 +171,7 @@ struct traffic_ask gw_traffic_ask(const struct gw_asked *asked)
         .path = rooted ? asked->path : BYTES_LITERAL("/"),
         .query = head->has_query ? http1_span_bytes(head->query, data) : (struct bytes){NULL, 0},
         .method = route_method(method.len > 0 ? method : http1_span_bytes(head->method_name, data)),
+        .by_tls = asked->by_tls,
         .header = find_header,
         .context = asked,
     };
@@ -187,7 +189,7 @@ static bool find_route(const struct gateway_edge *edge, const struct gw_asked *a
         gw_cors_asked_method(asked->head, asked->data).len == 0) {
         return fits;
     }
-    const struct gw_asked guess = {asked->head, asked->data, asked->path, true};
+    const struct gw_asked guess = {asked->head, asked->data, asked->path, true, asked->by_tls};
     struct traffic_match other;
     ask.context = &guess;
     if (traffic_table_match(table, &ask, &other) && other.rule->route.cors.given) {
@@ -303,7 +305,7 @@ static bool passes_guard(struct gw_exchange *ex, const struct http1_head *head, 
 
 bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
 {
-    const struct gw_asked asked = {head, data, ex->path, false};
+    const struct gw_asked asked = {head, data, ex->path, false, ex->by_tls};
     const struct gw_decision decision = gw_decide(ex->edge, &asked, ex->inside);
     ex->table = ex->edge->table;
     ex->table->refs++;

@@ -18,6 +18,7 @@ struct traffic_table;
  * services. */
 struct gw_table {
     uint32_t refs; /* held by the edge thread and by exchanges */
+    bool has_error_pages;
     struct gateway_table *shared;
     const struct traffic_table *traffic;
     const struct gateway_hosts *hosts; /* may be NULL */

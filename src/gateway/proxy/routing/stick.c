@@ -51,7 +51,7 @@ static struct bytes find_cookie(struct bytes list, struct bytes name)
 static struct bytes header_of(const struct gw_exchange *ex, const struct http1_head *head,
                               const uint8_t *data, struct bytes name)
 {
-    const struct gw_asked asked = {head, data, ex->path, false};
+    const struct gw_asked asked = {head, data, ex->path, false, ex->by_tls};
     const struct traffic_ask ask = gw_traffic_ask(&asked);
     struct bytes value = {NULL, 0};
     (void)ask.header(ask.context, name, &value);

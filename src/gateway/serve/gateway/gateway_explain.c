@@ -353,6 +353,7 @@ void gateway_explain(const struct web_ask *ask)
         refuse_malformed(ask, reason);
         return;
     }
-    const struct gw_asked asked = {head, text.data, bytes_of(path, len), false};
+    const struct gw_asked asked = {head, text.data, bytes_of(path, len), false,
+                                   web_flag(ask, "https")};
     answer(ask, edge, &asked);
 }

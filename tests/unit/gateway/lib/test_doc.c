@@ -112,8 +112,8 @@ static const char *const wrong_files[][2] = {
     {"routes: [{match: /a%zz, to: a}]",
      "line 1, column 18: no request can match this: a percent escape is malformed"},
     {"routes: [{match: '/users/{id}', to: a}]",
-     "line 1, column 18: no request can match this: \"{\" placeholders are not supported: end the "
-     "path before the placeholder with \"/*\""},
+     "line 1, column 18: no request can match this: \"{\" placeholders are not supported: write "
+     "\"*\" in place of the segment"},
     {"routes: [{match: /*, to: a, headers: {x_a: b}}]",
      "line 1, column 10: no request can match this: headers with \"_\" in their names are dropped "
      "before routing"},
@@ -425,9 +425,9 @@ static void what_came_later_waits_for_the_clusters_level(void **state)
 {
     (void)state;
     static const char *const files[][2] = {
-        {"services: {web: {breaker: {codes: 500}}}", "codes"},
+        {"services: {web: {breaker: {codes: 500}}}", "\"codes\""},
         {"services: {web: {at: [a:1, my-loadbalancer-1234567890.eu-central-1.elb.example:80]}}",
-         "upstreams"},
+         "this value of \"upstreams\""},
     };
     for (uint32_t i = 0; i < 4; i++) {
         uint32_t level = 1 + i % 2;
@@ -437,7 +437,7 @@ static void what_came_later_waits_for_the_clusters_level(void **state)
         traffic_plan_init(&plan);
         if (level == 1) {
             (void)snprintf(wanted, sizeof(wanted),
-                           "line 1, column 17: \"%s\" requires feature version 2, but the cluster "
+                           "line 1, column 17: %s requires feature version 2, but the cluster "
                            "is at 1: see \"flotilla status\"",
                            files[i / 2][1]);
         }
