@@ -39,7 +39,7 @@ esac
 # For the page's commands. Who types them tries again during an election.
 STAND_INS = """
 ssh() { { echo "${1#root@}"; shift; echo "$*"; cat; } > /var/lib/asking; mv /var/lib/asking /var/lib/ask; grep . /var/lib/answer; }
-curl() { command curl --retry 5 "$@"; }
+curl() { command curl --retry 5 --retry-all-errors "$@"; }
 flotilla() { command flotilla "$@" || { [ "$1" = status ] && timeout 60 sh -c 'until flotilla status; do sleep 0.2; done'; }; }
 """
 # Presses Ctrl-C at the question.
@@ -202,6 +202,14 @@ def the_page_leads_to_three_machines_with_tokens_and_tls():
     check({"peers_reached", "clocks_agree", "versions_same", "secret_fine", "certificate_fine", "tokens_on", "ports_fine"} <= set(found), found)
 
 
+def the_page_ends_with_a_site_that_another_machine_reaches():
+    check("Welcome to the shop." in follow("5."), "the page's request succeeds")
+    for one in world[:3]:
+        line = f"curl -s -H 'Host: shop.example.com' http://{one.address}/"
+        wait_until(f"{one.address} serves the site", lambda line=line: world[3].sh(line, None) == "Welcome to the shop.\n", 60, 0.2)
+    check("no_route" in world[3].sh("curl -s -H 'Host: site' http://10.0.0.1/"), "service names do not work from outside")
+
+
 def a_used_node_is_kept_and_a_join_that_was_cut_short_goes_on():
     last = world[3]
     last.sh("""curl -fsS -H 'Content-Type: application/json' -d "{\\"streams\\": [{\\"stream\\": {\\"app\\": \\"a\\"},"""
@@ -247,8 +255,8 @@ def the_doctor_works_without_root_and_without_a_server():
 
 
 CASES = [a_node_that_has_not_invited_is_not_joined, the_first_node_invites_and_keeps_its_data_and_services, what_does_not_fit_changes_nothing,
-         the_page_leads_to_three_machines_with_tokens_and_tls, a_used_node_is_kept_and_a_join_that_was_cut_short_goes_on,
-         the_doctor_works_without_root_and_without_a_server]
+         the_page_leads_to_three_machines_with_tokens_and_tls, the_page_ends_with_a_site_that_another_machine_reaches,
+         a_used_node_is_kept_and_a_join_that_was_cut_short_goes_on, the_doctor_works_without_root_and_without_a_server]
 
 
 if __name__ == "__main__":

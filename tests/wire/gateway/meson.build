@@ -11,6 +11,8 @@ rows = {
   'wire_hostile': {'tags': ['smoke']},
   'wire_http2': {'tags': ['smoke']},
   'wire_observe': {},
+  'wire_public': {},
+  'wire_routes': {},
   'wire_tcp': {},
   'wire_static': {'timeout': 600},
 }
