@@ -1,6 +1,6 @@
 # Unit tests of gateway. tests/unit/meson.build describes the table.
 rows = [
-  {'layer': 'core', 'names': ['balance', 'breaker', 'route', 'traffic'], 'with': core_rigs, 'timeout': 180},
+  {'layer': 'core', 'names': ['balance', 'breaker', 'certificate', 'route', 'traffic'], 'with': core_rigs, 'timeout': 180},
   {'layer': 'core', 'names': ['breaker_news'], 'with': core_rigs, 'timeout': 180, 'priority': 1},
   {'layer': 'core', 'names': ['renewal']},
   {'layer': 'io', 'names': ['acme']},

@@ -10,6 +10,7 @@ rows = {
   'wire_grpc': {},
   'wire_hostile': {'tags': ['smoke']},
   'wire_http2': {'tags': ['smoke']},
+  'wire_https': {},
   'wire_observe': {},
   'wire_public': {},
   'wire_routes': {},
