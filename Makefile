@@ -18,7 +18,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet bench-containers nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -62,6 +62,7 @@ help:
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
 	@echo 'make bench-grpc  unary gRPC calls per CPU second, beside nginx and HAProxy'
 	@echo 'make witness-grpc   grpcurl and @grpc/grpc-js call through the gateway'
+	@echo 'make bench-https   time to the first HTTPS response on three nodes, beside Caddy on one'
 	@echo 'make bench-dns   DNS answers per CPU second, beside Consul'
 	@echo 'make witness-dns   dig beside Consul; dig, glibc and systemd-resolved while the leader is killed'
 	@echo 'make witness-agent   the command line of Consul at flotilla consul agent, an import, 200 agents'
@@ -273,6 +274,11 @@ bench-logs: $(MESON_BUILD)
 bench-fleet: $(MESON_BUILD)
 	ninja -C build flotilla bench/fleet_service
 	bench/fleet
+
+bench-https: $(MESON_BUILD)
+	tools/bootstrap --bench --test
+	ninja -C build flotilla
+	bench/https build/flotilla
 
 bench-containers: $(MESON_BUILD)
 	tools/bootstrap --bench

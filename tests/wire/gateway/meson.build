@@ -1,5 +1,6 @@
 # Wire tests of gateway. tests/wire/meson.build describes the table.
 rows = {
+  'wire_acme': {'timeout': 600},
   'wire_auth': {},
   'wire_bodies': {},
   'wire_breaker': {},

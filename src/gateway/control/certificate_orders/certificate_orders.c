@@ -1,7 +1,8 @@
 /* Scans for due certificates after each change and when the next one is due, and acts on the
  * result. */
-#include "certificate_orders/certificate_orders_priv.h"
+#include "certificate_orders/certificate_orders.h"
 
+#include "certificate_orders/certificate_orders_priv.h"
 #include "clk/clk_now.h"
 #include "log/log.h"
 #include "node/node_ext.h"

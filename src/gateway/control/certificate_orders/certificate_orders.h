@@ -5,7 +5,8 @@
  *
  * Invariants:
  *   1. Only the leader begins an order, and only after it has committed the time of the next try by
- *      compare-and-set. A new leader therefore continues the backoff, and a stale one orders nothing.
+ *      compare-and-set. A new leader therefore continues the backoff, and a stale one orders
+ *      nothing.
  *   2. A failure never removes or changes a stored certificate.
  *   3. Private keys enter the log only in encrypted form. */
 #ifndef CERTIFICATE_ORDERS_CERTIFICATE_ORDERS_H

@@ -86,7 +86,8 @@ struct acme_response {
     clk_ms wall_ms; /* the time of arrival */
 };
 
-/* Begins an order. With a complete `session` from an earlier order, it skips the first two steps. */
+/* Begins an order. With a complete `session` from an earlier order, it skips the first two
+ * steps. */
 void acme_order_init(struct acme_order *order, const struct acme_order_cfg *cfg,
                      const struct acme_session *session);
 void acme_order_done(struct acme_order *order);

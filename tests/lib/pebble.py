@@ -1,0 +1,87 @@
+"""Runs pebble, Let's Encrypt's test CA, on the bridge of a machines.Machines network, which has no route to the internet."""
+
+import http.client
+import json
+import os
+import pathlib
+import socket
+import ssl
+import subprocess
+
+import machines
+import rig
+
+ADDRESS = "10.0.0.254"
+PORT, MANAGEMENT_PORT = 14000, 15000
+
+
+class Pebble:
+    """Use it in a `with` statement. `hosts` maps each name that the CA can resolve to an address."""
+
+    def __init__(self, root: str, hosts: dict[str, str], lifetime_s: int = 86400):
+        self.home = pathlib.Path(root) / "pebble"
+        self.home.mkdir()
+        self.certificate, self.key, self.log = self.home / "cert.pem", self.home / "key.pem", self.home / "log"
+        self.directory = f"https://{ADDRESS}:{PORT}/dir"
+        machines.run("ip", "addr", "add", f"{ADDRESS}/24", "dev", "br0")
+        machines.run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=pebble",
+                     "-addext", f"subjectAltName=IP:{ADDRESS}", "-keyout", self.key, "-out", self.certificate)
+        self.trust = ssl.create_default_context(cafile=self.certificate)
+        (self.home / "hosts").write_text("".join(f"{address} {name}\n" for name, address in hosts.items()))
+        (self.home / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+        (self.home / "config.json").write_text(json.dumps({"pebble": {
+            "listenAddress": f"{ADDRESS}:{PORT}", "managementListenAddress": f"{ADDRESS}:{MANAGEMENT_PORT}", "httpPort": 80, "tlsPort": 443,
+            "certificate": str(self.certificate), "privateKey": str(self.key), "certificateValidityPeriod": lifetime_s}}))
+
+    def __enter__(self):
+        script = "mount --bind hosts /etc/hosts && mount --bind resolv.conf /etc/resolv.conf && exec pebble -config config.json"
+        with open(self.log, "wb") as log:
+            self.process = subprocess.Popen(["unshare", "-m", "sh", "-c", script], cwd=self.home, stdout=log, stderr=log,
+                                            env={**os.environ, "PEBBLE_VA_NOSLEEP": "1"}, preexec_fn=rig.die_with_parent)
+        self.clients = ssl.create_default_context(cadata=rig.wait_until("pebble listens", self.root_pem, 120))
+        return self
+
+    def __exit__(self, *exception):
+        self.process.kill()
+        self.process.wait()
+
+    def ask(self, method: str, path: str, body: bytes | None = None, headers=(), port: int = PORT) -> rig.Answer:
+        connection = http.client.HTTPSConnection(ADDRESS, port, context=self.trust, timeout=60)
+        try:
+            connection.request(method, path, body, dict(headers))
+            response = connection.getresponse()
+            return rig.Answer(response.status, dict(response.getheaders()), response.read())
+        finally:
+            connection.close()
+
+    def root_pem(self) -> str | None:
+        try:
+            self.ask("GET", "/dir")
+            return self.ask("GET", "/roots/0", port=MANAGEMENT_PORT).body.decode()
+        except OSError:
+            return None
+
+    def issued(self) -> int:
+        return self.log.read_text().count("Issued certificate serial")
+
+    def configure(self, machine: machines.Machine, hosts: list[str], directory: str | None = None) -> None:
+        """Applies a gateway file with this CA and a route for each host. Retries until the cluster accepts the file."""
+        file = machine.home / "gateway.json"
+        section = {"email": "ops@shop.example", "directory": directory or self.directory, "ca_pem": self.certificate.read_text()}
+        routes = [{"match": f"{host}/*", "redirect": "https://www.shop.example"} for host in hosts]
+        file.write_text(json.dumps({"certificates": section, "routes": routes}))
+        command = ["nsenter", "-t", str(machine.holder.pid), "-n", machines.PROGRAM, "gateway", "apply", "-f", file]
+
+        def is_applied() -> bool:
+            return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True).returncode == 0
+
+        rig.wait_until("the gateway file is applied", is_applied, 120, 0.05)
+
+    def visit(self, address: str, host: str) -> str | None:
+        """Requests https://HOST/ at `address`, trusting only this CA. Returns the certificate's serial, or None without a response."""
+        try:
+            with socket.create_connection((address, 443), 60) as plain, self.clients.wrap_socket(plain, server_hostname=host) as secure:
+                secure.sendall(f"GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode())
+                return secure.getpeercert()["serialNumber"] if secure.recv(9) == b"HTTP/1.1 " else None
+        except OSError:
+            return None
