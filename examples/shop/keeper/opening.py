@@ -3,6 +3,8 @@
 import contextlib
 import ctypes
 import os
+import pathlib
+import secrets
 import shutil
 import signal
 import socket
@@ -12,15 +14,20 @@ import time
 
 from backend.service import ask, done
 from keeper.cluster import ADDR_DEFAULT, SHOP, Cluster, Refusal, as_typed, find_program, wait_until
+from web.build import build
 
-SERVICES = {"storefront": ("storefront/flotilla.yaml", "Node.js, Consul client; serves the web page"),
+SERVICES = {"web": ("web/flotilla.yaml", "the web page, as a static site"),
+            "account": ("account/flotilla.yaml", "an API for which the gateway verifies JWTs"),
+            "delivery": ("delivery/flotilla.yaml", "a gRPC service"),
+            "storefront": ("storefront/flotilla.yaml", "Node.js, Consul client; the API behind the page"),
             "stock": ("backend/stock.yaml", "Python, Eureka client"),
             "prices": ("backend/prices.yaml", "Python, ZooKeeper client (kazoo)"),
             "checkout": ("backend/checkout.yaml", "publishes orders to the queue; canary releases, autoscaling"),
             "billing": ("backend/billing.yaml", "consumes orders, writes bills and the till logs"),
             "customers": ("backend/customers.yaml", "load generator, three orders per second")}
+PUBLIC = ("web", "account", "delivery")  # these services have routes of their own, and need no ACL token
 STREAMS = ("ORDERS", "ORDERS-dead", "BILLS")
-ROUTE = {"id": "shop", "match": "/shop/*", "to": "storefront"}
+ROUTE = {"id": "shop", "match": ["/shop/catalog", "/shop/calls", "/shop/login", "/shop/orders/*"], "to": "storefront"}
 CHECKOUT = {"balance": "round-robin", "slow_start": "off", "try_timeout": "2s", "breaker": {"consecutive": 3, "open": "5s", "open_max": "5s"}}
 RULE = "shop-unbilled"
 UNBILLED = 'sum(count_over_time({service_name="billing"} |= "order not billed" [1m])) > 0'
@@ -30,6 +37,10 @@ OPEN = "/v1/kv/shop/open"
 KEYS = ("shop/mood/", "shop/payments/")
 POLICY = "tea-shop"
 SECRET = "tea-shop/token"
+JWT_SECRET = "tea-shop/jwt"
+AUTH = "tea-shop"  # the authentication policy that account/flotilla.yaml names
+SITE = "shop.localhost"  # browsers and curl resolve this name to the local machine
+PORT_HTTPS = 443  # above the port base
 SHOW_TOKEN = "has ACLs enabled. Provide a management token, such as the bootstrap token: export FLOTILLA_TOKEN=$(cat root.token)"
 OWN_CLUSTER = "Omit --addr to run the shop on its own three-node cluster"
 PORT_BASES = range(8000, 20000, 1000)
@@ -37,11 +48,14 @@ PR_SET_PDEATHSIG = 1
 
 
 def check_packages():
-    has_kazoo = os.path.exists("/usr/bin/python3") and subprocess.run(
-        ["/usr/bin/python3", "-c", "import kazoo"], capture_output=True, check=False).returncode == 0
-    missing = [name for name, has in (("nodejs", shutil.which("node")), ("python3-kazoo", has_kazoo)) if not has]
+    def has_module(name):
+        return os.path.exists("/usr/bin/python3") and subprocess.run(
+            ["/usr/bin/python3", "-c", f"import {name}"], capture_output=True, check=False).returncode == 0
+
+    missing = [name for name, has in (("nodejs", shutil.which("node")), ("openssl", shutil.which("openssl")),
+                                      ("python3-kazoo", has_module("kazoo")), ("python3-grpcio", has_module("grpc"))) if not has]
     if missing:
-        raise Refusal(f"the shop needs {' and '.join(missing)}:\n\n  sudo apt install {' '.join(missing)}\n")
+        raise Refusal(f"the shop needs {', '.join(missing)}:\n\n  sudo apt install {' '.join(missing)}\n")
 
 
 @contextlib.contextmanager
@@ -72,7 +86,7 @@ def free_port_base():
     """By the ports of the API, the gateway and the peers; with 8000 those of the other protocols are the well-known ones."""
     for base in PORT_BASES:
         others = (2181, 8761, 4222) if base == 8000 else (base + 181, base + 261, base + 122)
-        if all(is_free(port + 10 * node) for port in (base + 500, base + 80, base + 300, *others) for node in range(3)):
+        if all(is_free(port + 10 * node) for port in (base + 500, base + 80, base + PORT_HTTPS, base + 300, *others) for node in range(3)):
             return base
     raise Refusal("cannot find free ports. Choose a port range with --port-base")
 
@@ -82,7 +96,7 @@ def own_nodes(port_base):
     """`flotilla dev` ends its services and deletes its data when it is told to stop, which it also is when this process is killed."""
     cluster = Cluster(f"127.0.0.1:{port_base + 500}")
     with tempfile.TemporaryFile() as out:
-        dev = cluster.begin("dev", "--nodes", 3, "--port-base", port_base, stdout=out,
+        dev = cluster.begin("dev", "--nodes", 3, "--https", "--port-base", port_base, stdout=out,
                             preexec_fn=lambda: ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM))
 
         def said():
@@ -96,6 +110,19 @@ def own_nodes(port_base):
             yield cluster, said
 
 
+def add_certificate(cluster):
+    """Stores a self-signed certificate, because no public CA issues one for this machine. Returns it as PEM."""
+    with tempfile.TemporaryDirectory() as directory:
+        certificate, key = pathlib.Path(directory, "certificate.pem"), pathlib.Path(directory, "key.pem")
+        made = subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "365",
+                               "-subj", f"/CN={SITE}", "-addext", f"subjectAltName=DNS:{SITE}", "-out", certificate, "-keyout", key],
+                              capture_output=True, text=True, check=False)
+        if made.returncode != 0:
+            raise Refusal(f"openssl cannot create a certificate:\n{made.stderr.rstrip()}")
+        wait_until("the certificate to be stored", lambda: cluster.succeeds("certificate", "set", "--cert", certificate, "--key", key))
+        return certificate.read_text()
+
+
 # ---- its token ----
 
 def has_tokens(cluster):
@@ -106,8 +133,8 @@ def has_policy(cluster):
     return any(policy["Name"] == POLICY for policy in cluster.get("/v1/acl/policies"))
 
 
-def has_secret(cluster):
-    return any(secret["path"] == SECRET for secret in cluster.get("/v1/fleet/secrets")["secrets"])
+def has_secret(cluster, path=SECRET):
+    return any(secret["path"] == path for secret in cluster.get("/v1/fleet/secrets")["secrets"])
 
 
 def make_token(cluster):
@@ -125,13 +152,33 @@ def remove_token(cluster):
         if [policy["Name"] for policy in token.get("Policies") or []] == [POLICY]:
             cluster.call("DELETE", f"/v1/acl/token/{token['AccessorID']}")
     wait_until("the policy to be deleted", lambda: not has_policy(cluster) or cluster.succeeds("access", "policy", "rm", POLICY))
-    wait_until("the secret to be deleted", lambda: not has_secret(cluster) or cluster.succeeds("secret", "remove", SECRET))
+    remove_secret(cluster, SECRET)
+
+
+def remove_secret(cluster, path):
+    wait_until("the secret to be deleted", lambda: not has_secret(cluster, path) or cluster.succeeds("secret", "remove", path))
+
+
+def make_jwt_key(cluster):
+    """A node without a cluster secret cannot store the key. The shop then runs without accounts."""
+    def attempt():
+        code, said = cluster.run("secret", "set", JWT_SECRET, text=secrets.token_hex(32))
+        if code != 0 and "cluster secret" not in said:
+            raise OSError(said.strip())
+        return [code]
+
+    if wait_until("the key for JWTs to be stored", attempt) != [0]:
+        print("The service account is left out: its key needs a cluster secret, which `flotilla invite` creates.")
 
 
 def service_file(cluster, name):
-    """With one more line where there are tokens. Customers only go through the gateway, and need none."""
+    """Returns the service's file, with a line for each secret that it needs and that the cluster has."""
     file = (SHOP / SERVICES[name][0]).read_text()
-    return file + f'files: {{SHOP_TOKEN_FILE: "secret:{SECRET}"}}\n' if name != "customers" and has_secret(cluster) else file
+    if name == "storefront" and has_secret(cluster, JWT_SECRET):
+        file += f'env: {{JWT_KEY: "secret:{JWT_SECRET}"}}\n'
+    if name not in (*PUBLIC, "customers") and has_secret(cluster):
+        file += f'files: {{SHOP_TOKEN_FILE: "secret:{SECRET}"}}\n'
+    return file
 
 
 # ---- opening ----
@@ -161,7 +208,8 @@ def check_cluster(cluster):
     taken += [f"rule {RULE}" for rule in cluster.get("/v1/flotilla/rules")["rules"] if rule["name"] == RULE]
     taken += [f"keys under {folder}" for folder in KEYS if cluster.get(f"/v1/kv/{folder}?keys")]
     taken += [f"policy {POLICY}"] if has_tokens(cluster) and has_policy(cluster) else []
-    taken += [f"secret {SECRET}"] if has_secret(cluster) else []
+    taken += [f"secret {path}" for path in (SECRET, JWT_SECRET) if has_secret(cluster, path)]
+    taken += [f"authentication policy {AUTH}"] if AUTH in gateway.get("auth", {}) else []
     taken += ["a different value for zookeeper.mirror.plain"] if mirror_root(cluster) not in ("", ROOT) else []
     if taken:
         raise Refusal(f"that cluster already has {', '.join(taken)}. {OWN_CLUSTER}")
@@ -175,6 +223,9 @@ def set_gateway(cluster, is_open):
         file = cluster.get("/v1/flotilla/gateway")
         file["routes"] = [route for route in file["routes"] if route["id"] != ROUTE["id"]]
         file["services"].pop("checkout", None)
+        file.get("auth", {}).pop(AUTH, None)
+        if is_open and has_secret(cluster, JWT_SECRET):
+            file.setdefault("auth", {})[AUTH] = {"jwt": {"secret": f"secret:{JWT_SECRET}"}}
         if is_open:
             file["routes"].append(ROUTE)
             file["services"]["checkout"] = CHECKOUT
@@ -192,14 +243,15 @@ def streams(cluster):
     return {stream["config"]["name"]: stream["state"] for stream in cluster.read("queue", "ls")}
 
 
-def deploy(cluster, names):
-    """Side by side. Each passes its test gate first."""
+def deploy(cluster, names, edition=1):
+    """Deploys the services in parallel. Each passes its test gate first. A new edition changes the services in PUBLIC."""
     commands = {}
-    with undone_by(lambda: [(command.kill(), command.wait()) for command in commands.values()]):
+    with tempfile.TemporaryDirectory() as built, undone_by(lambda: [(command.kill(), command.wait()) for command in commands.values()]):
+        build(pathlib.Path(built, "dist"), edition)
         for name in names:
-            commands[name] = cluster.begin("deploy", "-", stdin=subprocess.PIPE, cwd=(SHOP / SERVICES[name][0]).parent)
+            commands[name] = cluster.begin("deploy", "-", stdin=subprocess.PIPE, cwd=built if name == "web" else (SHOP / SERVICES[name][0]).parent)
             with commands[name].stdin as file:
-                file.write(service_file(cluster, name))
+                file.write(service_file(cluster, name).replace('EDITION: "1"', f'EDITION: "{edition}"'))
         for name, command in commands.items():
             said = command.stdout.read()
             if command.wait() != 0:
@@ -207,27 +259,32 @@ def deploy(cluster, names):
             print(f"  {name:<10}  tested, {cluster.service(name)['ready']} ready   {SERVICES[name][1]}")
 
 
-def open_shop(cluster, is_own):
-    began = time.monotonic()
-    wait_until("the cluster to accept deployments", lambda: cluster.get("/v1/flotilla/level")["level"] >= 2)
-    cluster.call("PUT", OPEN, {"own_nodes": is_own, "sets_mirror": not mirror_root(cluster), "makes_root": not zk(cluster, "stat", ROOT)})
+def open_shop(cluster, port_base=None):
+    """port_base: that of the shop's own cluster, or None for an existing cluster."""
+    began, is_own = time.monotonic(), port_base is not None
+    wait_until("feature version 3 (see flotilla members level)", lambda: cluster.get("/v1/flotilla/level")["level"] >= 3)
+    https = {"address": f"127.0.0.1:{port_base + PORT_HTTPS}", "certificate": add_certificate(cluster)} if is_own else None
+    cluster.call("PUT", OPEN, {"own_nodes": is_own, "https": https, "sets_mirror": not mirror_root(cluster),
+                               "makes_root": not zk(cluster, "stat", ROOT)})
     if has_tokens(cluster):
         make_token(cluster)
+    make_jwt_key(cluster)
     cluster.call("PUT", MIRROR, {"value": ROOT})
     cluster.call("PUT", f"/v1/flotilla/rules/{RULE}", {"query": UNBILLED, "every": "2s"})
     set_gateway(cluster, is_open=True)
     print("\nDeploying the services. Each must pass its test gate first:\n")
-    deploy(cluster, [name for name in SERVICES if name != "customers"])
+    deploy(cluster, [name for name in SERVICES if name != "customers" and (name != "account" or has_secret(cluster, JWT_SECRET))])
     gateway = cluster.gateway()
     wait_until("the services to discover each other", lambda: ask(gateway, "GET", "/shop/calls")[0] == 200)
     deploy(cluster, ["customers"])
     wait_until("the first bill", lambda: streams(cluster).get("BILLS", {}).get("messages"))
     shop = (f"{cluster.sudo()} " if "SUDO_USER" in os.environ else "") + as_typed(SHOP / "shop")
     there = "" if cluster.addr == ADDR_DEFAULT else f" --addr {cluster.addr}"
+    secure = f"\n  with HTTPS    https://{SITE}:{port_base + PORT_HTTPS}/shop/   (self-signed certificate)" if is_own else ""
     print(f"""
 The shop is open after {time.monotonic() - began:.1f} s, and has written its first bill.
 
-  the shop      http://{gateway}/shop
+  the shop      http://{gateway}/shop/{secure}
   the console   http://{cluster.addr}/ui
 
 In another terminal{", with the same FLOTILLA_TOKEN" if has_tokens(cluster) else ""}:
@@ -236,7 +293,7 @@ In another terminal{", with the same FLOTILLA_TOKEN" if has_tokens(cluster) else
   {shop} books{there}
   {shop} break bad-release{there}
 
-Other scenarios: good-release, failing, slow, poison, rush{", leader, partition" if is_own else ""}.
+Other scenarios: good-release, canaries, failing, slow, poison, rush{", leader, partition" if is_own else ""}.
 Press Ctrl-C to stop the shop and remove it.""")
 
 
@@ -244,15 +301,16 @@ def start(addr, port_base):
     find_program()
     check_packages()
     if addr is None:
-        with own_nodes(port_base or free_port_base()) as (cluster, check_nodes):
-            open_shop(cluster, is_own=True)
+        port_base = port_base or free_port_base()
+        with own_nodes(port_base) as (cluster, check_nodes):
+            open_shop(cluster, port_base)
             while check_nodes() and cluster.status_of(OPEN) != 404:
                 time.sleep(1)
         return
     cluster = Cluster(addr)
     check_cluster(cluster)
     with undone_by(lambda: close_shop(cluster)):
-        open_shop(cluster, is_own=False)
+        open_shop(cluster)
         while cluster.status_of(OPEN) != 404:
             time.sleep(1)
 
@@ -277,6 +335,7 @@ def close_shop(cluster):
     wait_until("the services to be removed", lambda: not [cluster.succeeds("remove", name, "--detach") for name in SERVICES if cluster.service(name)])
     wait_until("the streams to be deleted", lambda: not [cluster.succeeds("queue", "rm", name) for name in streams(cluster) if name in STREAMS])
     set_gateway(cluster, is_open=False)
+    remove_secret(cluster, JWT_SECRET)
     cluster.call("DELETE", f"/v1/flotilla/rules/{RULE}")
     if opened["sets_mirror"]:
         cluster.call("DELETE", MIRROR)

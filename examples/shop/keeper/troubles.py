@@ -3,14 +3,15 @@
 import json
 import os
 import signal
+import subprocess
 import time
 import urllib.parse
 import uuid
 
 from backend.service import ask
 from keeper import books
-from keeper.cluster import Cluster, Refusal, wait_until
-from keeper.opening import RULE, SERVICES, service_file, undone_by
+from keeper.cluster import SHOP, Cluster, Refusal, wait_until
+from keeper.opening import OPEN, PUBLIC, RULE, SERVICES, deploy, service_file, undone_by
 
 WAYS = {}
 
@@ -73,6 +74,33 @@ def good_release(cluster, _):
     if ended["phase"] != "stable":
         raise Refusal(f"expected a stable release, but the release is {ended['phase']}. Check flotilla why checkout")
     return f"Release {ended['number']} is stable, and all bills are {percent}% lower."
+
+
+@way
+def canaries(cluster, _):
+    """Release the static site, the JWT-protected API and the gRPC service by canary, under load. No request may fail."""
+    cluster.check_may_deploy()
+    watch(cluster, "releases", "ps")
+    names = [name for name in PUBLIC if cluster.service(name)]
+    edition = max(cluster.service(name)["release"]["number"] for name in names) + 1
+    https = cluster.get(f"{OPEN}?raw")["https"] or {"address": cluster.gateway(), "certificate": ""}
+    visitors = subprocess.Popen(["/usr/bin/python3", "-B", SHOP / "keeper/visitors.py", https["address"], *names], stdin=subprocess.PIPE,
+                                stdout=subprocess.PIPE, text=True, env={**os.environ, "SHOP_CERTIFICATE": https["certificate"]},
+                                start_new_session=True)
+    with undone_by(lambda: (visitors.kill(), visitors.wait())):
+        if not visitors.stdout.readline():
+            raise Refusal("the visitors did not start. They need the package python3-grpcio")
+        print(f"  Deploying edition {edition} while visitors use {'HTTPS' if https['certificate'] else 'HTTP'} at {https['address']}.")
+        deploy(cluster, names, edition)
+        wait_until("the old instances to stop", lambda: all(one["alive"] == one["count"] for one in map(cluster.service, names)))
+        results = json.loads(visitors.communicate()[0])
+    print()
+    for name, result in results.items():
+        visits, new = sum(result["editions"].values()), result["editions"].get(str(edition), 0)
+        print(f"  {name:<10}  {visits - new} visits to the old edition, {new} to the new edition, {len(result['failures'])} failed")
+        if result["failures"] or not new:
+            raise Refusal(f"{name}: {[*result['failures'], 'no visit reached the new edition'][0]}. Check flotilla why {name}")
+    return f"Edition {edition} is stable, and no request failed."
 
 
 def spoil_instance(cluster, hold, mood):

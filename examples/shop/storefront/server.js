@@ -1,14 +1,13 @@
-// The storefront: the shop's page, and what that asks for. It finds stock and prices by Consul, and hands orders to checkout.
+// The storefront is the API behind the shop's page. It finds stock and prices by Consul, and hands orders to checkout.
 'use strict';
 
-const fs = require('node:fs');
+const crypto = require('node:crypto');
 const http = require('node:http');
 const { ask } = require('./ask');
 const { catalog } = require('./catalog');
 const consul = require('./consul');
 
-const { CHECKOUT_URL, HOST, INSTANCE } = process.env;
-const PAGE = fs.readFileSync(`${__dirname}/index.html`);
+const { CHECKOUT_URL, HOST, INSTANCE, JWT_KEY } = process.env;
 const BASKET_MAX = 1000;
 const stock = consul.follow('stock');
 const prices = consul.follow('prices');
@@ -44,15 +43,24 @@ async function order(name, { item, pay }) {
   return taken.status === 200 ? json(200, JSON.parse(taken.text)) : json(500, { error: `checkout: ${taken.text.trim()}` });
 }
 
+// Issues a JWT for an hour. A real shop would check a password here, or use an identity provider.
+function logIn({ name }) {
+  if (!JWT_KEY) return json(404, { error: 'accounts need a cluster that can store secrets' });
+  if (typeof name !== 'string' || !/^\w{1,64}$/.test(name)) return json(400, { error: 'the body must have a name, such as {"name": "ada"}' });
+  const encode = (part) => Buffer.from(JSON.stringify(part)).toString('base64url');
+  const signed = `${encode({ alg: 'HS256', typ: 'JWT' })}.${encode({ sub: name, exp: Math.floor(Date.now() / 1000) + 3600 })}`;
+  return json(200, { token: `${signed}.${crypto.createHmac('sha256', JWT_KEY).update(signed).digest('base64url')}` });
+}
+
 async function answerTo(request) {
   const path = request.url.split('?')[0];
   const name = path.match(/^\/shop\/orders\/([\w-]{1,64})$/)?.[1];
   if (name && request.method === 'PUT') return order(name, await readBasket(request));
-  if (path === '/shop' || path === '/shop/') return [200, 'text/html', PAGE];
+  if (path === '/shop/login' && request.method === 'POST') return logIn(await readBasket(request));
   if (path === '/shop/catalog') return json(200, await forSale());
   if (path === '/shop/calls') return json(200, await whoCallsWhom());
   if (path === '/name') return [200, 'text/plain', INSTANCE];
-  return json(404, { error: 'not found; the endpoints are /shop, /shop/catalog, /shop/calls and PUT /shop/orders/NAME' });
+  return json(404, { error: 'not found; the endpoints are /shop/catalog, /shop/calls, POST /shop/login and PUT /shop/orders/NAME' });
 }
 
 const server = http.createServer(async (request, answer) => {

@@ -18,6 +18,7 @@ import tempfile
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import browser  # noqa: E402
 import rig  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
@@ -95,8 +96,8 @@ def what_is_wrong_is_told_with_what_to_do():
 
 def it_starts_and_its_services_find_each_other_across_the_protocols():
     said = begin(sys.executable, SOURCE / "shop", "start", "--port-base", str(BASE))[1].read_text()
-    check(f"http://127.0.0.1:{HTTP}/ui" in said and f"http://127.0.0.1:{GATEWAY}/shop" in said and said.count("tested") == 6, said)
-    check("<title>The tea shop" in get("/shop", GATEWAY).text(), "the page")
+    check(f"http://127.0.0.1:{HTTP}/ui" in said and f"http://127.0.0.1:{GATEWAY}/shop" in said and said.count("tested") == 9, said)
+    check("<title>The tea shop" in get("/shop/", GATEWAY).text() and rig.ask(GATEWAY, "GET", "/shop").status == 301, "the page")
     calls = [re.sub(r"-\d+", "", line) for line in get("/shop/calls", GATEWAY).json()]
     check(calls == ["storefront asked Consul and called stock and prices", "stock asked Eureka and called storefront and prices",
                     "prices asked ZooKeeper and called storefront and stock"], calls)
@@ -110,6 +111,23 @@ def an_order_that_is_sent_again_is_the_same_and_a_wrong_one_is_refused():
 
     check([order(body).status for body in ("{", "null", '{"item": "kettle"}')] == [400, 400, 409], "refusals")
     check(order('{"item": "cup"}').json()["number"] == order('{"item": "cup"}').json()["number"], "it is stored twice")
+
+
+def a_browser_logs_in_and_buys_on_the_static_page():
+    if browser.PROGRAM is None:
+        return "Chromium is not installed"
+    with browser.Browser(f"http://127.0.0.1:{GATEWAY}") as page:
+        page.open("/shop")
+        page.click("Log in as a guest")
+        page.see("Logged in as guest", "Edition 1", "asked Consul")
+        page.click("Buy tea")
+        page.see("accepted by checkout")
+    return None
+
+
+def the_page_the_jwt_api_and_the_grpc_service_are_released_by_canary_over_https_with_no_failed_request():
+    broken_by("canaries", f"HTTPS at 127.0.0.1:{BASE + 443}", "no request failed",
+              *(rf"{name} +[1-9]\d* visits to the old edition, [1-9]\d* to the new edition, 0 failed" for name in ("web", "account", "delivery")))
 
 
 def a_bad_release_is_rolled_back():
@@ -215,7 +233,7 @@ def installed_it_visits_a_node_with_tokens_and_leaves_it_as_it_was():
     visit, out = begin(installed / "shop", "start", *ADDR, FLOTILLA="")
     check("already running on that cluster" in shop("start", *ADDR, code=1), "a second one")
     check("requires the shop's own cluster" in shop("break", "leader", *ADDR, code=1), "a node that is not its own")
-    for way in ["poison", "failing", "bad-release"] if "--all" in sys.argv else ["poison"]:
+    for way in ["poison", "failing", "bad-release", "canaries"] if "--all" in sys.argv else ["poison"]:
         broken_by(way)
     pids = processes()
     visit.send_signal(signal.SIGINT)
@@ -231,7 +249,8 @@ with tempfile.TemporaryDirectory(prefix="flotilla-shop-") as TEMPORARY:
     try:
         STATUS = rig.run_cases([
             what_is_wrong_is_told_with_what_to_do, it_starts_and_its_services_find_each_other_across_the_protocols,
-            an_order_that_is_sent_again_is_the_same_and_a_wrong_one_is_refused, a_bad_release_is_rolled_back,
+            an_order_that_is_sent_again_is_the_same_and_a_wrong_one_is_refused, a_browser_logs_in_and_buys_on_the_static_page,
+            the_page_the_jwt_api_and_the_grpc_service_are_released_by_canary_over_https_with_no_failed_request, a_bad_release_is_rolled_back,
             a_failing_instance_is_left_alone_and_comes_back, a_poison_order_is_a_dead_letter_until_it_is_replayed,
             orders_go_on_when_the_leader_is_killed, *(SLOW if "--all" in sys.argv else []),
             every_acknowledged_order_is_billed_once_and_the_logs_have_the_same_revenue, the_books_find_a_line_and_a_bill_too_many,

@@ -36,6 +36,7 @@ enum {
     PORT_SYSLOG_KNOWN = 5514, /* likewise */
     PORT_HTTP = 500,
     PORT_GATEWAY = 80,
+    PORT_GATEWAY_TLS = 443,
     PORT_PEER = 300,
     PORT_STEP = 10, /* from node to node */
     ORDERS_MAX = 8,
@@ -56,6 +57,9 @@ static const struct flag FLAGS[] = {
      offsetof(struct dev_options, demo)},
     {"exit-after", FLAG_SECONDS, "SECONDS", "Exit after this time; with --demo, run the tour first",
      offsetof(struct dev_options, exit_after_s)},
+    {"https", FLAG_SWITCH, NULL,
+     "Also serve routes over HTTPS, at port 8443 (N+443); see flotilla certificate set",
+     offsetof(struct dev_options, https)},
     {"no-secret", FLAG_SWITCH, NULL, "Disable TLS between the nodes",
      offsetof(struct dev_options, no_secret)},
     {"no-restart", FLAG_SWITCH, NULL, "Do not restart a node that exits",
@@ -203,6 +207,7 @@ static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *
     unsigned base = (unsigned)dev->options.port_base + PORT_STEP * number;
     (void)snprintf(place->http, sizeof(place->http), "127.0.0.1:%u", base + PORT_HTTP);
     (void)snprintf(place->gateway, sizeof(place->gateway), "127.0.0.1:%u", base + PORT_GATEWAY);
+    (void)snprintf(place->gateway_tls, sizeof(place->gateway_tls), "127.0.0.1:%u", base + PORT_GATEWAY_TLS);
     (void)snprintf(place->zookeeper, sizeof(place->zookeeper), "127.0.0.1:%u",
                    dev->options.port_base == PORT_BASE ? PORT_ZOOKEEPER_KNOWN + PORT_STEP * number
                                                        : base + PORT_ZOOKEEPER);
@@ -211,6 +216,9 @@ static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *
     enum err err = check_port(place->http, false, "HTTP API", number, note);
     if (err == ERR_OK) {
         err = check_port(place->gateway, false, "gateway", number, note);
+    }
+    if (err == ERR_OK && dev->options.https) {
+        err = check_port(place->gateway_tls, false, "HTTPS gateway", number, note);
     }
     if (err == ERR_OK) {
         err = check_port(place->zookeeper, false, "ZooKeeper port", number, note);

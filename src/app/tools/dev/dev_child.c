@@ -87,6 +87,9 @@ enum err dev_child_node(struct dev *dev, uint32_t number, struct err_note *note)
     add(child, "--syslog=%s", place->syslog);
     add(child, "--peer-listen=%s", place->peer);
     add(child, "--peers=%s", peers);
+    if (dev->options.https) {
+        add(child, "--gateway-tls=%s", place->gateway_tls);
+    }
     if (dev->secret_file[0] != '\0') {
         add(child, "--secret-file=%s", dev->secret_file);
     }

@@ -34,6 +34,7 @@ struct dev;
 struct dev_place {
     char http[DEV_ADDR_MAX];
     char gateway[DEV_ADDR_MAX];
+    char gateway_tls[DEV_ADDR_MAX];
     char zookeeper[DEV_ADDR_MAX];
     char eureka[DEV_ADDR_MAX];       /* address, or "off" */
     char dns[DEV_ADDR_MAX];          /* address, or "off" */

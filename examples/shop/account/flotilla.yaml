@@ -1,0 +1,9 @@
+# The gateway verifies a JWT before a request reaches this service. The policy is in the gateway's configuration.
+name: account
+run: exec node server.js
+dir: .
+route: /shop/account
+auth: tea-shop
+env: {EDITION: "1"}
+test: node --check server.js
+rollout: {steps: [25% for 3s, 50% for 3s], hold_max: 8s, healthy: 1s, watch: 2s}

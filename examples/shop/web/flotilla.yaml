@@ -1,0 +1,8 @@
+# A static site, served by Flotilla itself. Run `./build.py dist` before you deploy it by hand.
+name: web
+static: {spa: true, base: /shop, immutable: /assets}
+dir: dist
+route: /shop/*
+test: test -s index.html
+scale: 2
+rollout: {steps: [25% for 3s, 50% for 3s], hold_max: 8s, healthy: 1s, watch: 2s}
