@@ -207,7 +207,8 @@ static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *
     unsigned base = (unsigned)dev->options.port_base + PORT_STEP * number;
     (void)snprintf(place->http, sizeof(place->http), "127.0.0.1:%u", base + PORT_HTTP);
     (void)snprintf(place->gateway, sizeof(place->gateway), "127.0.0.1:%u", base + PORT_GATEWAY);
-    (void)snprintf(place->gateway_tls, sizeof(place->gateway_tls), "127.0.0.1:%u", base + PORT_GATEWAY_TLS);
+    (void)snprintf(place->gateway_tls, sizeof(place->gateway_tls), "127.0.0.1:%u",
+                   base + PORT_GATEWAY_TLS);
     (void)snprintf(place->zookeeper, sizeof(place->zookeeper), "127.0.0.1:%u",
                    dev->options.port_base == PORT_BASE ? PORT_ZOOKEEPER_KNOWN + PORT_STEP * number
                                                        : base + PORT_ZOOKEEPER);

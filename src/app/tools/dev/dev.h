@@ -16,7 +16,7 @@ struct dev_options {
     bool demo;
     struct flag_words files; /* service files to deploy */
     uint64_t exit_after_s;   /* 0 to run until a signal arrives */
-    bool https; /* the gateways also listen for HTTPS, at offset 443 */
+    bool https;              /* the gateways also listen for HTTPS, at offset 443 */
     bool no_restart;
     bool no_secret; /* leave connections between nodes unencrypted */
     /* Base for all ports. The offsets are: HTTP 500, gateway 80, peers 300, ZooKeeper 181, Eureka

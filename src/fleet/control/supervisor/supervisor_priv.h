@@ -9,6 +9,7 @@
  *   supervisor_image.c     the configuration and the layers of a container's image
  *   supervisor_isolation.c which instances get their service's own user
  *   supervisor_volume.c    volumes
+ *   supervisor_static.c    the command that serves a static site
  *   supervisor_network.c   the ports of containers, and the stable ports for `needs`
  *   supervisor_plan.c      computes the network plan (netplan/netplan.h) from the tables
  *   supervisor_router.c    keeps the router (network/router.h) supplied with the plan

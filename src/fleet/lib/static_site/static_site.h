@@ -12,7 +12,8 @@
 ERR_CHECKED enum err static_site_decode(struct bytes path, struct buf *to);
 /* Returns what follows the last slash. */
 struct bytes static_site_name(struct bytes path);
-/* True if `path` is `directory` or is below it. `*ret_rest` is then empty or starts with a slash. */
+/* True if `path` is `directory` or is below it. `*ret_rest` is then empty or starts with a
+ * slash. */
 bool static_site_is_below(struct bytes path, struct bytes directory, struct bytes *ret_rest);
 /* Returns the content type for the path's extension, or NULL if the extension is unknown. */
 const char *static_site_type(struct bytes path);

@@ -38,7 +38,8 @@ static const struct node_call REKEY_CALL = {
 
 /* ---- encryption and decryption --------------------------------------------------------------- */
 
-/* The secrets of services count their versions from 1, so their boxes cannot be mistaken for these. */
+/* The secrets of services count their versions from 1, so their boxes cannot be mistaken for
+ * these. */
 static struct secret_box_name box_name(struct bytes name)
 {
     return (struct secret_box_name){name, 0};

@@ -170,7 +170,8 @@ static inline bool route_is_guarded(const struct route *route)
 ERR_CHECKED enum err route_load(struct bytes fields, struct arena *arena, struct route *ret_route,
                                 const char **ret_reason);
 /* Appends the encoded fields of a simple route that sends requests matching `match` to `service`,
- * with the authentication policy `auth` unless that is empty. Returns ERR_FULL if the buffer is full. */
+ * with the authentication policy `auth` unless that is empty. Returns ERR_FULL if the buffer is
+ * full. */
 ERR_CHECKED enum err route_plain(const struct shape_list *match, struct bytes service,
                                  struct bytes auth, struct buf *to);
 /* Decodes only the match conditions of a row that route_load rejects, as far as this Flotilla

@@ -1,7 +1,8 @@
 /* The index that the route matcher uses: hosts, and the path patterns of each host.
  *
  * Private to the traffic module. If several routes have the same host and the same path before the
- * first star, they share one index entry ("spot"), which lists their rules in order of precedence. */
+ * first star, they share one index entry ("spot"), which lists their rules in order of
+ * precedence. */
 #ifndef TRAFFIC_TRAFFIC_MATCH_H
 #define TRAFFIC_TRAFFIC_MATCH_H
 
@@ -27,8 +28,9 @@ bool traffic_index_match(const struct traffic_index *index, const struct traffic
 
 /* True if the path of `place` matches a request's path. */
 bool traffic_path_fits(const struct route_place *place, struct bytes path);
-/* Checks the rule's scheme, method, header and query conditions against the request. Returns TRAFFIC_FITS
- * or the kind of mismatch; `*ret_what` names a header or parameter that does not match. */
+/* Checks the rule's scheme, method, header and query conditions against the request. Returns
+ * TRAFFIC_FITS or the kind of mismatch; `*ret_what` names a header or parameter that does not
+ * match. */
 enum traffic_misfit traffic_conditions(const struct traffic_rule *rule,
                                        const struct traffic_ask *ask, struct bytes *ret_what);
 

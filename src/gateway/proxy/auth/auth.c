@@ -1,6 +1,8 @@
 /* Applies the allow lists and the authentication policy of a route to a request.
  *
  * Sources: RFC 9110 section 11, RFC 6750 (Bearer), RFC 7617 (Basic). */
+#include "auth/auth.h"
+
 #include "auth/auth_priv.h"
 #include "route/route_network.h"
 #include "text/text.h"

@@ -173,7 +173,8 @@ bool gw_https_answers(struct gw_exchange *ex, const struct traffic_rule *rule,
     if (!may_redirect || identity_of(hosts, name) == NULL || may_be_terminated(ex, head, data)) {
         return false;
     }
-    /* A client that used port 80 may have come through address translation, and expects port 443. */
+    /* A client that used port 80 may have come through address translation, and expects port
+     * 443. */
     const bool has_port = ex->host.len > asked.len && hosts->https_port != HTTPS_PORT;
     const struct route_redirect to_https = {
         .scheme = ROUTE_SCHEME_HTTPS, .port = has_port ? hosts->https_port : 0, .code = 308};

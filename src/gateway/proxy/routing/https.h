@@ -1,5 +1,5 @@
-/* Applies the cluster's certificates to clients: chooses the certificate of a handshake, responds to
- * ACME challenges, and redirects HTTP to HTTPS.
+/* Applies the cluster's certificates to clients: chooses the certificate of a handshake, responds
+ * to ACME challenges, and redirects HTTP to HTTPS.
  *
  * A struct gateway_hosts is built with each routing table and shared like it. It is immutable once
  * an edge thread has it, so nothing here takes a lock or needs a quorum. */

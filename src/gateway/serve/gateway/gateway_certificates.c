@@ -14,7 +14,8 @@
 
 #include <stdio.h>
 
-/* A key becomes readable without a change of its row when the node gets the right cluster secret. */
+/* A key becomes readable without a change of its row when the node gets the right cluster
+ * secret. */
 #define RETRY_UNUSABLE CLK_S(5)
 #define CHECK_EXPIRY   CLK_S(3600)
 

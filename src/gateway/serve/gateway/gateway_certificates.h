@@ -32,7 +32,8 @@ ERR_CHECKED enum err gateway_certificates_build(struct gateway_certificates *all
                                                 struct table_txn *txn,
                                                 const struct traffic_table *traffic,
                                                 struct gateway_hosts **ret_hosts);
-/* Takes over one reference to the newest table, and drops the previous one. Pass NULL at the end. */
+/* Takes over one reference to the newest table, and drops the previous one. Pass NULL at the
+ * end. */
 void gateway_certificates_keep(struct gateway_certificates *all, struct gateway_table *table);
 
 #endif

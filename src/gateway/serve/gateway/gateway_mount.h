@@ -56,8 +56,8 @@ void gateway_mount_door(struct gateway_mount *mount, struct web *web);
 /* Handles POST /v1/flotilla/explain: reports how the gateway would handle a request, whose request
  * line and headers are given in the body. */
 void gateway_explain(const struct web_ask *ask);
-/* Writes the fields that describe a route's access control. Returns false if the route rejects every
- * request, because its policy is unusable. */
+/* Writes the fields that describe a route's access control. Returns false if the route rejects
+ * every request, because its policy is unusable. */
 bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule);
 /* Reads the secrets of a new table's authentication policies, and logs the unreadable ones. */
 void gateway_auth_open(struct traffic_table *table, const struct secret_source *source,

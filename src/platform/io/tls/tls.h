@@ -62,8 +62,8 @@ struct tls_context *tls_context_new(const struct tls_keys *keys, uint64_t record
 struct tls_files {
     /* The server's certificate, followed by its intermediate certificates. May be a comma-separated
      * list of files. A client then gets the first certificate that matches the name it requests
-     * (SNI, RFC 6066), or the first in the list if none matches. If NULL, the context presents only the
-     * identities that it finds (tls_identity.h). */
+     * (SNI, RFC 6066), or the first in the list if none matches. If NULL, the context presents only
+     * the identities that it finds (tls_identity.h). */
     const char *certificate;
     const char *key; /* the private key, without a password; one file for each certificate file */
     /* CA certificates; clients must present a certificate issued by one of these CAs. If NULL, no
