@@ -36,6 +36,7 @@ from rig import check, wait_until
 
 PROGRAM = sys.argv[1] if len(sys.argv) > 1 else "build/flotilla"
 LIMIT_S = 60
+INTERNAL_ERROR, REFUSED_STREAM, CANCEL = 2, 7, 8  # error codes of HTTP/2
 RUN = f"exec {PYTHON} -B {grpc_service.__file__}"
 
 
@@ -147,7 +148,7 @@ def an_error_stays_one_frame_and_is_logged_and_counted():
 
 def the_gateways_own_errors_are_grpc_statuses():
     closed, = rig.free_ports(1)
-    with Proxied([closed], route={"rate": "1/h"}) as gateway:
+    with Proxied([closed], route={"rate": "1/h", "fallback": {"status": 200, "body": "later"}}) as gateway:
         equal(rejection(outcome(lambda: gateway.channel.unary_unary("/other/Call")(b""))), (StatusCode.UNIMPLEMENTED, "no_route"))
         equal(rejection(unary(gateway.channel, "One")), (StatusCode.UNAVAILABLE, "connect_failed"))
         equal(rejection(unary(gateway.channel, "One")), (StatusCode.RESOURCE_EXHAUSTED, "rate_limited"))
@@ -221,8 +222,26 @@ def a_client_that_does_not_read_stops_its_stream_and_no_other():
         wait_until("the stream continues", lambda: client.frame() and service.flooded > 3000, LIMIT_S, 0)
 
 
-def calls_are_balanced_and_unavailable_is_retried_until_the_instance_is_ejected():
-    with Service("a") as a, Service("b") as b, Proxied([a.port, b.port], balance="round-robin") as gateway:
+def a_call_that_its_client_cancels_at_the_deadline_counts_as_expired():
+    with Service() as service, Proxied([service.port]) as gateway, http2.Client(gateway.port) as client:
+        fields = [(b"content-type", b"application/grpc"), (b"grpc-timeout", b"4m")]
+        number = client.next  # both frames leave in one write, so the cancellation precedes the gateway's timer
+        client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+        client.ask(http2.request(b"POST", b"/test.Echo/Hang", fields=fields), False)
+        client.send(http2.RESET, 0, number, struct.pack(">I", CANCEL))
+        client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
+        gateway.wait_logged(status=0, grpc_status=4, reason="deadline_exceeded")
+
+
+def unavailable_is_not_retried_by_default():
+    with Service("a") as a, Service("b") as b, Proxied([a.port, b.port], retries=2) as gateway:
+        a.fail = b.fail = StatusCode.UNAVAILABLE
+        equal(unary(gateway.channel, "Who"), (StatusCode.UNAVAILABLE, "out of order"))
+        equal(a.calls + b.calls, 1)
+
+
+def calls_are_balanced_and_a_route_retries_unavailable_until_the_instance_is_ejected():
+    with Service("a") as a, Service("b") as b, Proxied([a.port, b.port], {"retries": 1}, balance="round-robin") as gateway:
         names = collections.Counter(unary(gateway.channel, "Who") for _ in range(40))
         check(set(names) == {b"a", b"b"} and len(a.peers) == len(b.peers) == 1, (names, a.peers, b.peers))
         b.fail, b.calls = StatusCode.UNAVAILABLE, 0
@@ -231,7 +250,7 @@ def calls_are_balanced_and_unavailable_is_retried_until_the_instance_is_ejected(
 
 
 def refusing_server(listener, refusals):
-    """Meets each request with the next of these frames, and then with an empty response."""
+    """Meets each request with the next of these: "goaway", an error code for a reset, or None for an empty response."""
     while True:
         try:
             connection, _ = listener.accept()
@@ -245,19 +264,31 @@ def refusing_server(listener, refusals):
             for kind, flags, number, _ in iter(peer.frame, None):
                 if kind == http2.DATA and flags & http2.END_STREAM:
                     refusal = refusals.pop(0) if refusals else None
-                    if refusal == http2.RESET:
-                        peer.send(refusal, 0, number, struct.pack(">I", 7))
-                    elif refusal == http2.GOAWAY:
-                        peer.send(refusal, 0, 0, struct.pack(">II", max(number - 2, 0), 0))
+                    if refusal == "goaway":
+                        peer.send(http2.GOAWAY, 0, 0, struct.pack(">II", max(number - 2, 0), 0))
+                    elif refusal is not None:
+                        peer.send(http2.RESET, 0, number, struct.pack(">I", refusal))
                     else:
                         peer.send(http2.HEADERS, http2.END_HEADERS | http2.END_STREAM, number, b"\x88")
 
 
 def a_post_that_the_instance_has_not_processed_is_sent_again():
-    with socket.create_server(("127.0.0.1", 0)) as listener, Proxied([listener.getsockname()[1]]) as gateway:
-        threading.Thread(target=refusing_server, args=(listener, [http2.RESET, http2.GOAWAY]), daemon=True).start()
+    with socket.create_server(("127.0.0.1", 0)) as listener, Proxied([listener.getsockname()[1]], retries=0) as gateway:
+        threading.Thread(target=refusing_server, args=(listener, [REFUSED_STREAM, "goaway"]), daemon=True).start()
         equal(rig.ask(gateway.port, "POST", "/test.Echo/One", "body").status, 200)
         gateway.wait_logged(status=200, attempts=3)
+
+
+def a_reset_stream_opens_no_further_connection():
+    with socket.create_server(("127.0.0.1", 0)) as listener, Proxied([listener.getsockname()[1]]) as gateway:
+        threading.Thread(target=refusing_server, args=(listener, [None, INTERNAL_ERROR]), daemon=True).start()
+        with http2.Client(gateway.port) as client:
+            for reason in (b"", b"upstream_closed", b""):
+                number = client.ask(http2.request(b"PUT", b"/test.Echo/One"), False)
+                client.send(http2.DATA, http2.END_STREAM, number, b"body")
+                body = client.answer(number)[1]
+                check(reason in body if reason else body == b"", body)
+        equal(gateway.metric("flotilla_gateway_upstream_connects_total"), 1)
 
 
 def instances_are_reached_over_tls():
@@ -342,7 +373,9 @@ CASES = [all_four_kinds_of_call_pass_with_their_metadata, an_error_stays_one_fra
          the_gateways_own_errors_are_grpc_statuses, deadlines_and_cancellations_reach_the_instance_and_open_no_breaker,
          a_stream_whose_instance_stops_ends_as_unavailable, silent_streams_outnumber_the_default_limits,
          a_client_that_does_not_read_stops_its_stream_and_no_other,
-         calls_are_balanced_and_unavailable_is_retried_until_the_instance_is_ejected,
+         a_call_that_its_client_cancels_at_the_deadline_counts_as_expired, unavailable_is_not_retried_by_default,
+         calls_are_balanced_and_a_route_retries_unavailable_until_the_instance_is_ejected,
+         a_reset_stream_opens_no_further_connection,
          a_post_that_the_instance_has_not_processed_is_sent_again, instances_are_reached_over_tls,
          plain_requests_and_trailers_pass_to_an_http2_server,
          a_deployed_service_is_probed_rolled_out_without_loss_and_judged_by_its_status]

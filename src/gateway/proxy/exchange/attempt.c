@@ -468,7 +468,7 @@ bool gw_exchange_judge(struct gw_exchange *ex, const struct http1_head *head, co
         ex->retries_max++; /* this attempt does not count against the limit of retries */
         return true;
     }
-    if (status >= 502 && status <= 504 && may_repeat(ex, gw_grpc_is_declined(ex, head))) {
+    if (status >= 502 && status <= 504 && may_repeat(ex, gw_grpc_may_retry(ex, head, data))) {
         if (take_retry(ex)) {
             return true;
         }

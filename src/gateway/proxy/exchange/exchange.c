@@ -108,6 +108,9 @@ void gw_exchange_abort(struct gw_exchange *ex, enum gateway_reason reason)
 
 void gw_on_gone(struct gw_exchange *ex, enum gateway_reason why)
 {
+    if (ex->grpc && why == GATEWAY_REASON_CLIENT_CLOSED) {
+        why = gw_grpc_note_cancel(ex);
+    }
     gw_exchange_abort(ex, why);
 }
 

@@ -54,7 +54,7 @@ bool gw_fall_to_answer(struct gw_exchange *ex, const struct gw_refusal *refusal,
                        enum gateway_reason reason)
 {
     const struct route_fallback *fallback = fallback_for(ex, reason);
-    if (fallback == NULL || fallback->status == 0) {
+    if (fallback == NULL || fallback->status == 0 || ex->grpc) {
         return false;
     }
     ex->reason = refusal->code;

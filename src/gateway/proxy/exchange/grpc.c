@@ -49,10 +49,29 @@ void gw_grpc_note_expiry(struct gw_exchange *ex)
     }
 }
 
-bool gw_grpc_is_declined(const struct gw_exchange *ex, const struct http1_head *head)
+enum gateway_reason gw_grpc_note_cancel(struct gw_exchange *ex)
 {
-    return ex->has_grpc_status && ex->grpc_status == GRPC_UNAVAILABLE &&
-           head->framing == HTTP1_FRAMING_LENGTH && head->content_length == 0;
+    /* Clients round grpc-timeout up, so their timers fire a little before the deadline. */
+    const clk_ns slack = DEADLINE_SLACK + (ex->deadline - ex->since) / 16;
+    if (ex->deadline == 0 || loop_now(ex->edge->loop) + slack < ex->deadline) {
+        return GATEWAY_REASON_CLIENT_CLOSED;
+    }
+    gw_grpc_note_expiry(ex);
+    ex->has_grpc_status = true;
+    ex->grpc_status = GRPC_DEADLINE_EXCEEDED;
+    return GATEWAY_REASON_DEADLINE_EXCEEDED;
+}
+
+/* UNAVAILABLE does not promise that the call had no effect: a method may pass on that status from a
+ * call of its own. As in gRFC A6, a retry needs a setting for the methods in question. */
+bool gw_grpc_may_retry(const struct gw_exchange *ex, const struct http1_head *head,
+                       const uint8_t *data)
+{
+    const struct traffic_rule *rule = ex->match.rule;
+    return ex->has_grpc_status && ex->grpc_status == GRPC_UNAVAILABLE && rule != NULL &&
+           rule->route.retries != ROUTE_RETRIES_OF_SERVICE &&
+           head->framing == HTTP1_FRAMING_LENGTH && head->content_length == 0 &&
+           http1_head_find(head, data, BYTES_LITERAL("grpc-retry-pushback-ms")).data == NULL;
 }
 
 uint16_t gw_grpc_verdict(const struct gw_exchange *ex, uint16_t status)

@@ -23,8 +23,12 @@ clk_ns gw_grpc_due(const struct gw_exchange *ex);
 /* Counts an expired call against its release if the instance has not responded to it at all. No
  * breaker counts it, because the client has chosen the deadline. */
 void gw_grpc_note_expiry(struct gw_exchange *ex);
-/* True if the response is UNAVAILABLE and nothing else, which allows a retry. */
-bool gw_grpc_is_declined(const struct gw_exchange *ex, const struct http1_head *head);
+/* Returns the reason for a call that its client has cancelled. A cancellation at the call's
+ * deadline counts as an expiry. */
+enum gateway_reason gw_grpc_note_cancel(struct gw_exchange *ex);
+/* True if the response is a trailers-only UNAVAILABLE, and the call's route sets `retries`. */
+bool gw_grpc_may_retry(const struct gw_exchange *ex, const struct http1_head *head,
+                       const uint8_t *data);
 /* Returns the HTTP status by which the breakers judge the attempt, given the status of its response
  * head. Returns 0 if there is no result yet, or if the client's own deadline has ended the call. */
 uint16_t gw_grpc_verdict(const struct gw_exchange *ex, uint16_t status);

@@ -53,13 +53,12 @@ static void lose(struct gw_exchange *ex)
 /* An HTTP/2 instance can refuse any request without processing it. */
 static bool may_be_repeated(const struct gw_exchange *ex)
 {
-    return ex->idempotent || ex->multiplexed;
+    return (ex->idempotent && ex->retries_max > 0) || ex->multiplexed;
 }
 
 void gw_keep_begin(struct gw_exchange *ex)
 {
-    if (ex->kept == NULL && !ex->body_taken && !ex->answer_begun && may_be_repeated(ex) &&
-        ex->retries_max > 0) {
+    if (ex->kept == NULL && !ex->body_taken && !ex->answer_begun && may_be_repeated(ex)) {
         gw_keep_open(ex, KEEP_MAX);
     }
 }

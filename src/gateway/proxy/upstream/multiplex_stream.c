@@ -355,6 +355,8 @@ static void pass_failure(struct gw_multiplex_stream *stream)
         gw_on_broken(ex, GATEWAY_REASON_UPSTREAM_BAD_RESPONSE,
                      "the stream to the instance ended with an HTTP/2 protocol error");
     } else {
+        /* A reset on a working connection is no reason to open another connection. */
+        ex->reused = ex->reused && stream->of->is_closing;
         gw_on_answer_end(ex, ERR_IO);
     }
 }
