@@ -73,6 +73,14 @@ def patterns_match_segments_and_suffixes():
     check("must be a whole segment" in apply("routes: [{match: /a*b/c, to: app}]", 1), "the error shows the valid forms")
 
 
+def patterns_see_the_normalized_path_and_a_prefix_wins_over_a_suffix():
+    apply("routes: [{match: /*.js, to: app}, {match: /admin/*, to: app, allow: 192.0.2.0/24}]")
+    wait_until("the file is in effect", lambda: get("/admin/a.js").status == 403)
+    for path, status in (("/a%2Ejs", 200), ("/admin/../a.js", 200), ("/%61dmin/a.js", 403), ("/x/%2e%2e/admin/a.js", 403),
+                         ("/x/..%2Fadmin/a.js", 400), ("/a.js/x/..", 404), ("/a.JS", 404), ("/a?b.js", 404)):
+        check(get(path).status == status, f"{path}: {get(path).status}")
+
+
 def a_service_file_takes_patterns_and_a_bare_host():
     apply("")
     fleet.deploy("web", route=["whole.example", "part.example/*/img/*.png"])
@@ -84,7 +92,7 @@ def a_service_file_takes_patterns_and_a_bare_host():
 
 def browsers_get_the_nearest_error_page():
     large = f"<p>{'é' * 8000}</p>\n"
-    apply(f"""  down: {{error_pages: {{5xx: <p>service</p>}}}}
+    apply(f"""  down: {{error_pages: {{5xx: <p>service</p>, 403: <p>service</p>}}}}
 defaults:
   error_pages:
     404: |
@@ -94,12 +102,14 @@ defaults:
 routes:
 - {{match: /own, to: down, error_pages: {{5XX: <p>route</p>}}}}
 - {{match: /down, to: down, error_pages: {{502: <p>other</p>}}}}
+- {{match: /denied, to: down, allow: 192.0.2.0/24}}
 - {{match: /gone, to: gone}}
 - {{match: /missing, to: app}}
 """)
     wait_until("the default page is served", lambda: get("/none", Accept=BROWSER).text() == large)
     wait_until("also over HTTP/2", lambda: get_by_tls("/none", "--http2", "-H", "Accept: text/html") == large)
-    for path, status, page in (("/own", 503, "route"), ("/down", 503, "service"), ("/gone", 503, "default"), ("/../x", 400, "class")):
+    for path, status, page in (("/own", 503, "route"), ("/down", 503, "service"), ("/denied", 403, "service"),
+                               ("/gone", 503, "default"), ("/../<b>", 400, "class")):
         got = get(path, Accept=BROWSER)
         check((got.status, got.text()) == (status, f"<p>{page}</p>"), f"{path}: {got.status} {got.text()}")
         check(got.headers["Content-Type"] == "text/html; charset=utf-8" and "X-Flotilla-Reason" in got.headers, got.headers)
@@ -113,7 +123,8 @@ routes:
 
 
 CASES = [a_route_with_a_scheme_redirects_http_and_leaves_https_alone, a_scheme_in_match_is_ignored_with_a_warning,
-         patterns_match_segments_and_suffixes, a_service_file_takes_patterns_and_a_bare_host, browsers_get_the_nearest_error_page]
+         patterns_match_segments_and_suffixes, patterns_see_the_normalized_path_and_a_prefix_wins_over_a_suffix,
+         a_service_file_takes_patterns_and_a_bare_host, browsers_get_the_nearest_error_page]
 
 if __name__ == "__main__":
     origin, ports = Origin(echo), rig.Ports()

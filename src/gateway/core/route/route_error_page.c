@@ -15,7 +15,7 @@ const char *route_error_page_fault(struct bytes text)
 {
     return bytes_find(text, '<') < text.len
                ? NULL
-               : "an error page must be the HTML itself, not a file name or a URL";
+               : "an error page must be HTML, such as <h1>Not found</h1>, not a file name or a URL";
 }
 
 struct bytes route_error_page(const struct shape_list *pages, uint16_t status)

@@ -37,9 +37,14 @@ bool gw_error_page_is_wanted(const struct http1_head *head, const uint8_t *data)
 struct bytes gw_error_page(const struct gw_exchange *ex, uint16_t status)
 {
     const struct traffic_table *table = gateway_edge_traffic(ex->edge);
+    const struct traffic_rule *rule = ex->match.rule;
+    /* Authentication rejects a request before a service is chosen: use the route's first one. */
+    const bool is_early = ex->service_name.len == 0 && rule != NULL && rule->route.to.count > 0;
+    const struct traffic_service *service =
+        is_early ? rule->to[0].service : traffic_table_find(table, ex->service_name);
     const struct shape_list *const lists[] = {
-        ex->match.rule != NULL ? &ex->match.rule->route.error_pages : NULL,
-        &traffic_table_find(table, ex->service_name)->policy.error_pages,
+        rule != NULL ? &rule->route.error_pages : NULL,
+        &service->policy.error_pages,
         &traffic_table_others(table)->policy.error_pages,
     };
     struct bytes page = {NULL, 0};
