@@ -29,8 +29,9 @@ function settings(route) {
 /* The route that `flotilla route add` makes of these flags. */
 function routeOf({ host, path: prefix, service }) {
   if (!(prefix || '/').startsWith('/')) throw new Refusal(400, 'bad_input', 'The path must start with "/".');
-  const below = prefix.replace(/\/\*?$/, '');
-  const match = (host || '*').split(',').map(one => `${one === '*' ? '' : one}${below}/*`);
+  const hasSuffix = /\/\*[^/]+$/.test(prefix);
+  const pattern = hasSuffix ? prefix : `${prefix.replace(/\/\*?$/, '')}/*`;
+  const match = (host || '*').split(',').map(one => `${one === '*' ? '' : one}${pattern}`);
   if (!/[=,]/.test(service)) return { match, to: service };
   const weights = service.split(',').map(one => one.match(/^\s*([^=\s]+)\s*(?:=\s*(\d+)%?)?\s*$/));
   if (weights.includes(null)) throw new Refusal(400, 'bad_input', 'Enter weighted services as NAME=WEIGHT pairs, for example orders=90,orders-v2=10.');
@@ -43,7 +44,7 @@ function addAction(known) {
     fields: [
       { name: 'id', label: 'Name', required: true, placeholder: 'cart' },
       { name: 'host', label: 'Host', placeholder: '*', help: 'For example shop.example.com or *.example.com. Use * for all hosts.' },
-      { name: 'path', label: 'Path', placeholder: '/', help: 'The route matches this path and all paths below it.' },
+      { name: 'path', label: 'Path', placeholder: '/', help: 'The route matches this path and all paths below it. Use * for one segment, as in /users/*/orders, or /*.js for a suffix.' },
       { name: 'service', label: 'Service', required: true, help: 'To split traffic, list several services with weights: cart=90,cart-next=10.' },
     ],
     danger: ({ id }) => known().some(route => route.id === id) && `Route ${id} already exists. Adding it again replaces the route and all of its options.`,
@@ -55,7 +56,8 @@ function addAction(known) {
 
 function routeActions(route) {
   const { id } = route;
-  const url = placesOf(route)[0]?.replace(/^\*/, 'www').replace(/\*$/, '');
+  const place = placesOf(route)[0]?.replace(/^\*/, 'www').replace(/\*$/, '').replaceAll('*', 'x');
+  const url = route.scheme === 'https' ? `https://${place.replace(/^\//, 'www.example.com/')}` : place;
   return [
     h('a.button.small', { href: href('gateway', '', { tab: 'explain', method: [route.methods ?? []].flat()[0], url }), 'aria-label': `Explain route ${id}` }, 'Explain'),
     id.startsWith(FLEET) ? h('a.button.small', { href: href('releases', id.slice(FLEET.length)) }, 'View deployment') : actionButton('Remove', {
