@@ -58,7 +58,7 @@ help:
 	@echo 'make nats-stories   STORIES=200 random stories of each kind are told to nats-server and to three nodes, and their answers compared'
 	@echo 'make witness-nats   programs of the Go client of NATS, also while leaders are killed'
 	@echo 'make witness-logcli   the command line of Loki asks a node'
-	@echo 'make witness-moving   the steps of docs/migration, beside Consul, ZooKeeper, nats-server and nginx'
+	@echo 'make witness-moving   the steps of docs/migration, beside Consul, ZooKeeper, nats-server, nginx, Caddy and Traefik'
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
 	@echo 'make bench-grpc  unary gRPC calls per CPU second, beside nginx and HAProxy'
 	@echo 'make witness-grpc   grpcurl and @grpc/grpc-js call through the gateway'
@@ -223,10 +223,13 @@ witness-logcli: $(MESON_BUILD) build/logcli/bin/logcli
 	ninja -C build flotilla
 	python3 tests/witness/logcli_witness.py build/flotilla build/logcli/bin/logcli
 
-witness-moving: $(MESON_BUILD) $(CONSUL) build/logcli/bin/logcli
+build/traefik/bin/traefik:
+	micromamba create -y -q -p build/traefik -c conda-forge traefik
+
+witness-moving: $(MESON_BUILD) $(CONSUL) build/logcli/bin/logcli build/traefik/bin/traefik
 	tools/bootstrap --test --witness
 	ninja -C build flotilla
-	PATH="$(abspath $(dir $(CONSUL))):$(CURDIR)/build/logcli/bin:$$PATH" python3 tests/witness/moving_witness.py build/flotilla
+	PATH="$(abspath $(dir $(CONSUL))):$(CURDIR)/build/logcli/bin:$(CURDIR)/build/traefik/bin:$$PATH" python3 tests/witness/moving_witness.py build/flotilla
 
 # Its registry compiles ZooKeeper's C client, against the headers of the installed Node.js.
 witness-dubbo: $(MESON_BUILD)

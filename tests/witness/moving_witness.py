@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """Runs the steps of docs/migration as they stand there, beside the program that each page leaves.
 
-moving_witness.py FLOTILLA [PAGE...]: prints TAP. Needs root; consul, logcli and nginx are looked for in PATH.
+moving_witness.py FLOTILLA [PAGE...]: prints TAP. Needs root; the other programs are looked for in PATH.
 Without PAGE, it runs every page that has steps.
 
 In a block of the kind `console` a command follows "$ " and goes on in indented lines; then comes what it prints, where "..." is any text.
-A block with a name behind its kind is a file. Each page has a network of its own, so the ports are the usual ones; `old` is 127.0.0.2.
+A block with a name behind its kind is a file. Each page has a network of its own, so the ports are the usual ones; `old` is 127.0.0.2,
+and `new` is 10.0.0.3. Caddy and Traefik order their certificates from a pebble in that network.
 """
 
 import json
@@ -20,12 +21,15 @@ import time
 import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+import certificates  # noqa: E402
 import manual  # noqa: E402
 import rig  # noqa: E402
 import zookeeper_real  # noqa: E402
 
 PAGES = pathlib.Path(__file__).resolve().parents[2] / "docs/migration"
-OLD = "127.0.0.2"
+OLD, NEW = "127.0.0.2", "10.0.0.3"
+ACME = "https://127.0.0.1:14000/dir"
+PAGES_WITH_HTTPS = ("caddy", "traefik")
 
 
 def shell(command):
@@ -46,6 +50,36 @@ def send(method, url, body):
 def start_stand_in():
     doors = f"--http {OLD}:8500 --eureka {OLD}:8761 --loki {OLD}:3100 --gateway {OLD}:8080 --peer-listen {OLD}:8300"
     start(f"flotilla server --data old {doors} --zookeeper off --dns off --nats off --syslog off", f"flotilla kv put up 1 --addr {OLD}:8500")
+
+
+def start_backends(*ports):
+    pathlib.Path("menu.txt").write_text("tea\n")
+    for port in ports:
+        start(f"python3 -m http.server {port} --bind 127.0.0.1", f"curl -f http://127.0.0.1:{port}/menu.txt")
+
+
+def start_pebble():
+    """Starts an ACME server that skips the challenges, and makes curl trust its certificates."""
+    certificates.certificate(pathlib.Path(), "pebble")
+    settings = {"listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000", "certificate": "pebble.pem", "privateKey": "pebble.key"}
+    pathlib.Path("pebble.json").write_text(json.dumps({"pebble": settings}))
+    start("PEBBLE_VA_ALWAYS_VALID=1 PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config pebble.json",
+          "curl -f --cacert pebble.pem -o root.pem https://127.0.0.1:15000/roots/0")
+    os.environ["CURL_CA_BUNDLE"] = os.path.abspath("root.pem")
+
+
+def serves_https(*names):
+    return " && ".join(f"curl --connect-to ::old: https://{name}.example.com/" for name in names)
+
+
+def old_caddy():
+    start_backends(9001, 9002, 9003)
+    start_pebble()
+    pathlib.Path("dist").mkdir()
+    pathlib.Path("dist/index.html").write_text("<h1>Shop</h1>\n")
+    issuer = f"cert_issuer acme {{\ndir {ACME}\ntest_dir {ACME}\ntrusted_roots pebble.pem\n}}"
+    pathlib.Path("local.conf").write_text(f"{{\nadmin off\ndefault_bind {OLD}\n{issuer}\n}}\nimport Caddyfile\n")
+    start("XDG_DATA_HOME=$PWD XDG_CONFIG_HOME=$PWD caddy run --adapter caddyfile --config local.conf", serves_https("shop", "admin", "www"))
 
 
 def old_consul():
@@ -83,12 +117,19 @@ def old_nats():
 
 
 def old_nginx():
-    pathlib.Path("menu.txt").write_text("tea\n")
-    for port in (9001, 9002):
-        start(f"python3 -m http.server {port} --bind 127.0.0.1", f"curl -f http://127.0.0.1:{port}/menu.txt")
+    start_backends(9001, 9002)
     temporary = " ".join(f"{kind}_temp_path .;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     pathlib.Path("nginx.conf").write_text(f"user root; daemon off; pid nginx.pid; events {{}} http {{ access_log off; {temporary} include site.conf; }}")
     start("nginx -p . -e stderr -c nginx.conf", "curl http://old/")
+
+
+def old_traefik():
+    start_backends(9001, 9002, 9003)
+    start_pebble()
+    settings, storage = pathlib.Path("traefik.yml").read_text(), "      storage: acme.json\n"
+    rig.check(storage in settings, "the resolver can be pointed at pebble")
+    pathlib.Path("local.yml").write_text(settings.replace(storage, f"{storage}      caServer: {ACME}\n") + "global: {checkNewVersion: false}\n")
+    start("LEGO_CA_CERTIFICATES=pebble.pem traefik --configFile local.yml", serves_https("shop", "admin"))
 
 
 def old_zookeeper():
@@ -115,13 +156,18 @@ def run_step(command, expected):
 
 def run_page(name):
     """Inside of the page's namespaces and directory."""
-    pathlib.Path("hosts").write_text(f"127.0.0.1 localhost {socket.gethostname()}\n{OLD} old\n")
-    subprocess.run("ip link set lo up && mount --bind hosts /etc/hosts", shell=True, check=True)
+    pathlib.Path("hosts").write_text(f"127.0.0.1 localhost {socket.gethostname()}\n{OLD} old\n{NEW} new\n")
+    subprocess.run(f"ip link set lo up && ip addr add {NEW} dev lo && mount --bind hosts /etc/hosts", shell=True, check=True)
     page = f"{PAGES}/{name}.md"
     for _, file, text in manual.blocks(page):
         if file:
             pathlib.Path(file).write_text(text)
-    start("flotilla server --data new", "flotilla kv ls")
+    public = ""
+    if name in PAGES_WITH_HTTPS:
+        os.chmod(".", 0o755)  # deployed services run as other users
+        subprocess.run(["flotilla", "secret", "new", "secret"], check=True)
+        public = f"--secret-file secret --public --gateway {NEW}:80 --gateway-tls {NEW}:443"
+    start(f"flotilla server --data new {public}", "flotilla kv ls")
     globals()[f"old_{name}"]()
     steps = manual.steps(page)
     rig.check(steps, "the page has steps")
