@@ -64,18 +64,23 @@ class Pebble:
     def issued(self) -> int:
         return self.log.read_text().count("Issued certificate serial")
 
-    def configure(self, machine: machines.Machine, hosts: list[str], directory: str | None = None) -> None:
-        """Applies a gateway file with this CA and a route for each host. Retries until the cluster accepts the file."""
+    def write_gateway_file(self, machine: machines.Machine, hosts: list[str], directory: str | None = None) -> pathlib.Path:
+        """Writes a gateway file with this CA and a route for each host."""
         file = machine.home / "gateway.json"
         section = {"email": "ops@shop.example", "directory": directory or self.directory, "ca_pem": self.certificate.read_text()}
         routes = [{"match": f"{host}/*", "redirect": "https://www.shop.example"} for host in hosts]
         file.write_text(json.dumps({"certificates": section, "routes": routes}))
-        command = ["nsenter", "-t", str(machine.holder.pid), "-n", machines.PROGRAM, "gateway", "apply", "-f", file]
+        return file
 
-        def is_applied() -> bool:
-            return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True).returncode == 0
+    def configure(self, machine: machines.Machine, hosts: list[str], directory: str | None = None) -> str:
+        """Applies such a file, and returns the command's output. Retries until the cluster accepts the file."""
+        file = self.write_gateway_file(machine, hosts, directory)
 
-        rig.wait_until("the gateway file is applied", is_applied, 120, 0.05)
+        def applied() -> str | bool:
+            said = machine.on(machines.PROGRAM, "gateway", "apply", "-f", file, expected=None)
+            return "The gateway configuration is" in said and said
+
+        return rig.wait_until("the gateway file is applied", applied, 120, 0.05)
 
     def visit(self, address: str, host: str) -> str | None:
         """Requests https://HOST/ at `address`, trusting only this CA. Returns the certificate's serial, or None without a response."""

@@ -8,7 +8,8 @@
 #include "node/node_ext.h"
 
 enum {
-    SOON_MS = 50, /* batches many changes into one scan */
+    SOON_MS = 2, /* scans never overlap, so the changes during one scan share the next */
+    ELECTED_MS = 20,
     RETRY_MS = 1000,
     LATEST_MS = 10 * 60 * 1000, /* the machine may be suspended while the timer runs */
     ARENA_CHUNK = 4096,
@@ -29,6 +30,11 @@ static void scan_in(struct certificate_orders *orders, clk_ms ms)
 void orders_scan_soon(struct certificate_orders *orders)
 {
     scan_in(orders, SOON_MS);
+}
+
+void orders_scan_later(struct certificate_orders *orders)
+{
+    scan_in(orders, RETRY_MS);
 }
 
 /* ---- the account and obsolete rows ----------------------------------------------------------- */
@@ -137,7 +143,7 @@ static void begin_scan(struct loop_timer *timer)
         return;
     }
     if (!node_is_leader(orders->controller.node)) {
-        orders_scan_soon(orders);
+        scan_in(orders, ELECTED_MS);
         return;
     }
     if (orders->has_followed) { /* another leader has dealt with any change of the settings */

@@ -10,9 +10,12 @@
 
 #define REQUEST_TIMEOUT CLK_S(30)
 #define COMMIT_PAUSE    CLK_S(1)
+#define SPREAD_MIN      CLK_MS(50)
+#define SPREAD_MAX      CLK_S(2)
 
 enum {
     REQUEST_BODY_MAX = 32 * 1024,
+    SPREAD_COMMITS = 4,
     /* An issued certificate counts toward the CA's limits, so its commit outlasts an election. */
     COMMIT_TRIES_MAX = 30
 };
@@ -26,6 +29,8 @@ struct orders_attempt {
     struct buf ca_pem;
     uint32_t failures;  /* including this attempt, until it succeeds */
     clk_ms next_try_ms; /* as committed before the order */
+    clk_ns began_at;
+    clk_ns challenge_at; /* the earliest time at which to ask the CA for validation */
     struct acme_key *account_key;
     struct acme_key *key;
     struct buf sealed_key;
@@ -59,12 +64,6 @@ static void free_attempt(struct orders_attempt *attempt)
     buf_done(&attempt->sealed_key);
     buf_done(&attempt->command);
     mem_free(attempt);
-}
-
-static void end_attempt(struct orders_attempt *attempt)
-{
-    orders_scan_soon(attempt->orders);
-    free_attempt(attempt);
 }
 
 void orders_attempts_cancel(struct certificate_orders *orders, bool all)
@@ -112,7 +111,8 @@ static void on_result_committed(struct node_proposal *proposal, enum err err,
         log_event(LOG_CERTIFICATE_FAILED, "host=%s reason=certificate_not_stored error=%s",
                   attempt->host, err_text(err));
     }
-    end_attempt(attempt);
+    orders_scan_soon(attempt->orders);
+    free_attempt(attempt);
 }
 
 static void commit_result(struct loop_timer *timer)
@@ -214,8 +214,11 @@ static void on_response(struct url_fetch *fetch, enum err err, struct bytes answ
         orders->session = order->session;
         orders_scan_soon(orders); /* other hosts have waited for the account */
     }
-    loop_timer_after(orders->controller.loop, &attempt->timer,
-                     order->step < ACME_ISSUED ? CLK_MS(order->delay_ms) : 0, send_request);
+    struct loop *loop = orders->controller.loop;
+    const clk_ns due = loop_now(loop) + (order->step < ACME_ISSUED ? CLK_MS(order->delay_ms) : 0);
+    loop_timer_set(loop, &attempt->timer,
+                   order->step == ACME_CHALLENGE ? max_u64(due, attempt->challenge_at) : due,
+                   send_request);
 }
 
 enum err orders_seal(struct certificate_keys *keys, struct bytes name, const struct acme_key *key,
@@ -231,6 +234,15 @@ enum err orders_seal(struct certificate_keys *keys, struct bytes name, const str
     return err;
 }
 
+/* The CA may contact any node, so all nodes need time to load the route and the account. Both were
+ * committed before the try. The duration of that commit shows how slow the nodes are at present. */
+static clk_ns challenge_time(const struct orders_attempt *attempt)
+{
+    const clk_ns now = loop_now(attempt->orders->controller.loop);
+    const clk_ns spread = SPREAD_COMMITS * (now - attempt->began_at);
+    return now + min_u64(max_u64(spread, SPREAD_MIN), SPREAD_MAX);
+}
+
 /* The key is encrypted before the order, so that no certificate is issued that cannot be stored. */
 static void on_try_committed(struct node_proposal *proposal, enum err err,
                              const struct node_result *result)
@@ -239,9 +251,11 @@ static void on_try_committed(struct node_proposal *proposal, enum err err,
     struct certificate_orders *orders = attempt->orders;
     attempt->is_proposing = false;
     if (err != ERR_OK || result->duplicate || result->verdict.err != ERR_OK) {
-        end_attempt(attempt);
+        orders_scan_later(orders);
+        free_attempt(attempt);
         return;
     }
+    attempt->challenge_at = challenge_time(attempt);
     err = acme_key_new(&attempt->key);
     if (err == ERR_OK) {
         err = orders_seal(orders->scan.keys, bytes_of_str(attempt->host), attempt->key,
@@ -291,6 +305,7 @@ void orders_attempt_begin(struct certificate_orders *orders, const struct certif
     struct orders_attempt *attempt = mem_alloc(sizeof(*attempt));
     attempt->orders = orders;
     attempt->slot = slot;
+    attempt->began_at = loop_now(orders->controller.loop);
     attempt->failures = claim.failures;
     attempt->next_try_ms = claim.next_try_ms;
     attempt->account_key = acme_key_copy(orders->scan.account_key);

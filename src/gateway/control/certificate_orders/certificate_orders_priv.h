@@ -65,6 +65,8 @@ struct certificate_orders {
 /* certificate_orders.c */
 /* Schedules a scan. */
 void orders_scan_soon(struct certificate_orders *orders);
+/* Schedules a scan after a pause, to repeat a command that has failed. */
+void orders_scan_later(struct certificate_orders *orders);
 
 /* certificate_orders_scan.c */
 /* Implements node_look.look for a struct orders_scan. */

@@ -16,10 +16,6 @@ enum {
     DEPTH_MAX = 8,
     PAYLOAD_MAX = 4096,
     BAD_NONCES_MAX = 10,
-    /* Gives the other nodes time to load a new account or route before the CA contacts them. */
-    CHALLENGE_DELAY_MS = 200,
-    POLL_FIRST_MS = 50,
-    POLL_DOUBLINGS_MAX = 7,
     RETRY_AFTER_MAX_S = 7 * 24 * 3600,
     CLOCK_SKEW_MS = 3600 * 1000,
     STATUS_TOO_MANY_REQUESTS = 429
@@ -150,11 +146,13 @@ static void go_to(struct acme_order *order, enum acme_step step, const char *url
     }
 }
 
-/* Goes to `step` after the CA's Retry-After, or after a delay that grows from 50 ms to 6.4 s. */
+/* Goes to `step` after the CA's Retry-After, or after a growing delay. A CA on the local network
+ * finishes within the first delays, and a public CA gets six requests in 3.6 s. */
 static void poll_at(struct acme_order *order, enum acme_step step, const char *url)
 {
-    clk_ms delay_ms = max_u64(order->delay_ms,
-                              (clk_ms)POLL_FIRST_MS << min_u64(order->polls++, POLL_DOUBLINGS_MAX));
+    static const clk_ms DELAYS_MS[] = {10, 30, 90, 270, 800, 2400, 6400};
+    clk_ms delay_ms =
+        max_u64(order->delay_ms, DELAYS_MS[min_u64(order->polls++, COUNT_OF(DELAYS_MS) - 1)]);
     order->waited_ms += delay_ms;
     if (order->waited_ms > ACME_WAITING_MAX_MS) {
         fail(order, "acme_timeout", "the CA did not finish the %s within %d minutes",
@@ -221,9 +219,7 @@ static void on_authorization(struct acme_order *order, const json_t *body)
         poll_at(order, ACME_AUTHORIZATION, order->authorization_url);
     } else {
         order->challenged = true;
-        order->waited_ms += CHALLENGE_DELAY_MS;
         go_to(order, ACME_CHALLENGE, member(challenge, "url"));
-        order->delay_ms = order->step == ACME_CHALLENGE ? CHALLENGE_DELAY_MS : order->delay_ms;
     }
 }
 
