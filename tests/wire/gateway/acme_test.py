@@ -9,6 +9,7 @@ import collections
 import http.server
 import json
 import pathlib
+import re
 import shutil
 import signal
 import ssl
@@ -16,6 +17,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import certificates  # noqa: E402
 import machines  # noqa: E402
 import pebble  # noqa: E402
 from machines import PROGRAM, Machine, Machines  # noqa: E402
@@ -188,8 +190,30 @@ def a_failing_ca_gives_reasons_and_its_limit_outlasts_the_leader():
                 check(server.returncode == 0, f"exit status {server.returncode}")
 
 
+def hosts_that_get_no_certificate_are_reported_and_keep_their_challenges():
+    with Machines(1) as cluster, pebble.Pebble(cluster.root, {"shop.example": cluster.all[0].address}) as ca:
+        only = cluster.all[0]
+        only.start("--public")
+        said = ca.configure(only, ["shop.example", "*.any.example", "10.0.0.1", "app.localhost"])
+        served(ca, [only], "shop.example")
+        for text in (said, only.on(PROGRAM, "certificate", "ls")):
+            check(re.findall(r"no certificate is ordered for (\S+),", text) in (["*.any.example", "10.0.0.1"], ["10.0.0.1", "*.any.example"]), text)
+        for host, status in (("shop.example", 200), ("10.0.0.1", 302)):
+            answer = only.ask("GET", "/.well-known/acme-challenge/abc", port=80, headers=[f"Host: {host}"])
+            check(answer.status == status, f"{host}: {answer.status}")
+        check("ordered for a_b.example" in only.on(PROGRAM, "route", "add", "--host", "a_b.example", "--service", "web"), "route add warns")
+        file = only.home / "app.yaml"
+        file.write_text("name: app\nrun: sleep 600\nroute: https://*.app.example\nplace: {require: [node=none]}\n")
+        said = only.on(PROGRAM, "deploy", file, "--detach")
+        check("ordered for *.app.example" in said and 'the scheme in "route" is ignored' in said and "any.example" not in said, said)
+        own = certificates.certificate(only.home, "own", others="DNS:*.any.example")
+        only.on(PROGRAM, "certificate", "set", "--cert", own["pem"], "--key", own["key"])
+        check("ordered for *.any.example" not in only.on(PROGRAM, "certificate", "ls"), "a stored certificate ends the warning")
+
+
 if __name__ == "__main__":
     if shutil.which("pebble") is None:
         sys.exit("pebble is not installed; run tools/bootstrap --test")
     sys.exit(machines.run_cases([a_renewal_survives_the_death_of_the_leader_without_a_failed_handshake,
-                                 a_failing_ca_gives_reasons_and_its_limit_outlasts_the_leader]))
+                                 a_failing_ca_gives_reasons_and_its_limit_outlasts_the_leader,
+                                 hosts_that_get_no_certificate_are_reported_and_keep_their_challenges]))

@@ -150,6 +150,13 @@ def outside_requests_are_redirected_without_loops():
         check(answer.status == 200 and answer.json()["instance"] == "web-1", f"{why}: {answer.status}")
 
 
+def route_explain_shows_the_redirect():
+    store("shop", "shop.example")
+    for url, is_redirected in (("http://shop.example/", True), ("https://shop.example/", False), ("shop.example/plain/x", False), ("other.example/", False)):
+        said = run("route", "explain", "GET", url)
+        check(("redirected to HTTPS" in said) == is_redirected, f"{url}: {said}")
+
+
 def hsts_and_the_redirect_are_settings():
     store("shop", "shop.example")
     name = "Strict-Transport-Security"
@@ -254,6 +261,7 @@ CASES = [
     a_replacement_fails_no_handshake,
     unusable_certificates_are_rejected_with_the_cause,
     outside_requests_are_redirected_without_loops,
+    route_explain_shows_the_redirect,
     hsts_and_the_redirect_are_settings,
     expiry_shows_in_the_status_the_metrics_and_the_log,
     a_killed_node_serves_again_without_a_quorum,

@@ -21,6 +21,7 @@ struct deploy_service {
     struct manifest manifest;
     const bool *after;              /* by index in the file: this service waits for that service */
     bool is_plain;                  /* the file's own text describes the service to a node */
+    bool drops_scheme;              /* `route` has a URL scheme, which is ignored */
     bool is_chosen;                 /* false if --only leaves the service out */
     char query[CLI_FLEET_PATH_MAX]; /* "&artifact=HASH" once `dir` is uploaded */
     /* The command's state for this service. With several services, messages begin with its name. */
@@ -63,7 +64,8 @@ int cli_deploy_image(const struct deploying *d, struct deploy_service *s);
 
 /* Warns about settings that are valid but probably do not do what the user expects. */
 void cli_deploy_warn_of_file(const struct deploying *d, const struct deploy_service *s);
-/* Warns if another route already matches the same host and path as the service. */
+/* Warns if another route already matches the same host and path as the service, or if a host can
+ * get no certificate. */
 void cli_deploy_warn_of_routes(const struct deploy_service *s);
 /* Warns about nodes that do not isolate instances, with one warning per distinct reason. */
 void cli_deploy_warn_of_isolation(const struct client *client);

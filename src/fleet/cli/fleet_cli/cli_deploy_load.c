@@ -154,6 +154,7 @@ static void set_up_service(const struct deploying *d, const struct doc_service *
     s->manifest = read->manifest;
     s->after = read->after;
     s->is_plain = read->is_plain;
+    s->drops_scheme = read->drops_scheme;
     s->is_chosen = fleet_options(d->work)->only == NULL;
     s->options = *fleet_options(d->work);
     s->work = *d->work;

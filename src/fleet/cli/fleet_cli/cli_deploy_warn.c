@@ -90,6 +90,9 @@ void cli_deploy_warn_of_routes(const struct deploy_service *s)
         }
     }
     json_decref(answer);
+    if (places->count > 0) {
+        cli_warn_of_certificates(client, json_object_get(s->json, "route"));
+    }
 }
 
 /* Warns if the `run` command refers to a local file. Without the `dir` key, that file is not
@@ -206,4 +209,10 @@ void cli_deploy_warn_of_file(const struct deploying *d, const struct deploy_serv
         warn_of_reference(s, key, client_text(env, key));
     }
     warn_of_unknown_needs(d, s);
+    if (s->drops_scheme) {
+        (void)client_fail(&s->work.client, CLIENT_OK,
+                          "warning: the scheme in \"route\" is ignored, so the route matches both "
+                          "HTTP and HTTPS; remove it, and set \"certificates\" in the gateway file "
+                          "to redirect HTTP to HTTPS");
+    }
 }

@@ -108,7 +108,7 @@ static enum err read_one_service(const struct doc *services, struct doc *map, st
 {
     const struct doc *after = NULL;
     const uint32_t keys = map->count;
-    *service = (struct doc_service){.env_files = NULL};
+    *service = (struct doc_service){.drops_scheme = doc_written_drops_scheme(map, "route")};
     TRY(take_strings(map, "env_file", &service->env_files, note));
     TRY(take_strings(map, "after", &after, note));
     service->is_plain = services == NULL && map->count == keys;

@@ -16,6 +16,7 @@ struct doc_service {
     struct manifest manifest;
     const struct doc *env_files;  /* first path of `env_file`, linked by `next`; NULL if none */
     bool is_plain;                /* the file has none of the keys that only the CLI knows */
+    bool drops_scheme;            /* `route` has a URL scheme, which is ignored */
     bool after[DOC_SERVICES_MAX]; /* by index in the file: this service waits for that service */
 };
 

@@ -1,11 +1,13 @@
-/* Implements `flotilla certificate ls`, `set` and `rm`, and the certificates' lines in `flotilla
- * status`. */
+/* Implements `flotilla certificate ls`, `set` and `rm`, the certificates' lines in `flotilla
+ * status`, and the warning about hosts that get no certificate. */
 #include "certificate/certificate.h"
 #include "file/file.h"
 #include "gateway_cli/gateway_cli.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
+#include "renewal/renewal.h"
 #include "secret_box/secret_box.h"
+#include "text/text.h"
 #include "tls/tls_identity.h"
 
 #include <ctype.h>
@@ -14,8 +16,100 @@
 #define CERTIFICATES "/v1/flotilla/certificates"
 
 enum {
-    STATUS_PROBLEMS_MAX = 5
+    STATUS_PROBLEMS_MAX = 5,
+    WARNINGS_MAX = 5
 };
+
+/* Returns the JSON response to a GET, or NULL without printing an error. The caller owns it. */
+static json_t *try_get(const struct client *client, const char *target)
+{
+    struct http_reply reply;
+    struct err_note note = {{0}};
+    json_t *answer = NULL;
+    if (client_try(client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0), &reply,
+                   &note) != ERR_OK) {
+        return NULL;
+    }
+    if (reply.status == 200 && client_parse(buf_bytes(&reply.body), &answer) != ERR_OK) {
+        answer = NULL;
+    }
+    http_reply_done(&reply);
+    return answer;
+}
+
+/* ---- hosts without a certificate ------------------------------------------------------------- */
+
+struct host_check {
+    const struct client *client;
+    bool is_public_ca;
+    json_t *settled; /* the keys are the stored names and the hosts that were reported */
+    size_t warnings;
+};
+
+static bool is_settled(const struct host_check *check, struct bytes name)
+{
+    return name.len > 0 &&
+           json_object_getn(check->settled, (const char *)name.data, name.len) != NULL;
+}
+
+static void check_host(struct host_check *check, const json_t *pattern)
+{
+    uint8_t room[CERTIFICATE_NAME_MAX];
+    const struct bytes match = json_in_text(pattern);
+    const struct bytes host = bytes_of(match.data, bytes_find(match, '/'));
+    if (host.len == 0 || bytes_eq_str(host, "*") || text_is_localhost(host) ||
+        renewal_can_issue(host, check->is_public_ca) || is_settled(check, host) ||
+        is_settled(check, certificate_wildcard_of(host, room)) ||
+        check->warnings++ >= WARNINGS_MAX) {
+        return;
+    }
+    (void)json_object_setn(check->settled, (const char *)host.data, host.len, json_true());
+    (void)client_fail(
+        check->client, CLIENT_OK, "warning: no certificate is ordered for %.*s, because %s",
+        BYTES_PRINT(host),
+        host.data[0] == '*'
+            ? "a wildcard needs DNS validation; list its hosts in the route, or run "
+              "flotilla certificate set"
+        : renewal_can_issue(host, false)
+            ? "Let's Encrypt accepts only public domains; run flotilla certificate set"
+            : "it is an IP address or not a valid DNS name; route a DNS name for HTTPS");
+}
+
+static void check_hosts(struct host_check *check, const json_t *match)
+{
+    check_host(check, match);
+    JSON_IN_FOREACH (pattern, match) {
+        check_host(check, pattern);
+    }
+}
+
+void cli_warn_of_certificates(const struct client *client, const json_t *match)
+{
+    json_t *gateway = try_get(client, "/v1/flotilla/gateway?stale");
+    const json_t *section = json_object_get(json_object_get(gateway, "defaults"), "certificates");
+    const struct bytes directory = bytes_of_str(client_text(section, "directory"));
+    if (directory.len == 0 && client_text(section, "email")[0] == '\0') {
+        json_decref(gateway);
+        return;
+    }
+    struct host_check check = {client, directory.len == 0 || renewal_is_public_ca(directory),
+                               json_object(), 0};
+    json_t *stored = try_get(client, CERTIFICATES "?stale");
+    json_t *all = match == NULL ? try_get(client, "/v1/flotilla/routes?stale") : NULL;
+    JSON_IN_FOREACH (row, json_object_get(stored, "certificates")) {
+        (void)json_object_set(check.settled, client_text(row, "name"), json_true());
+    }
+    check_hosts(&check, match);
+    JSON_IN_FOREACH (route, json_object_get(all, "routes")) {
+        if (strcmp(client_text(route, "scheme"), "http") != 0) {
+            check_hosts(&check, json_object_get(route, "match"));
+        }
+    }
+    json_decref(all);
+    json_decref(stored);
+    json_decref(check.settled);
+    json_decref(gateway);
+}
 
 /* ---- listing --------------------------------------------------------------------------------- */
 
@@ -42,6 +136,7 @@ static int print_certificates(const struct cli_work *work, const json_t *rows)
         grid_cell(&grid, "%s%s%s", reason, reason[0] != '\0' ? ": " : "",
                   client_text(row, "error"));
     }
+    cli_warn_of_certificates(&work->client, NULL);
     return cli_print_grid(work, &grid);
 }
 
@@ -81,20 +176,10 @@ static enum err add_summary(const json_t *rows, struct buf *to)
 
 enum err cli_certificates_add_status(const struct client *client, struct buf *to)
 {
-    struct http_reply reply;
-    struct err_note note = {{0}};
-    json_t *answer = NULL;
-    enum err err = ERR_OK;
-    if (client_try(client, HTTP1_METHOD_GET, BYTES_LITERAL(CERTIFICATES "?stale"),
-                   bytes_of(NULL, 0), &reply, &note) != ERR_OK) {
-        return ERR_OK;
-    }
-    if (reply.status == 200 && client_parse(buf_bytes(&reply.body), &answer) == ERR_OK) {
-        const json_t *rows = json_object_get(answer, "certificates");
-        err = json_array_size(rows) > 0 ? add_summary(rows, to) : ERR_OK;
-    }
+    json_t *answer = try_get(client, CERTIFICATES "?stale");
+    const json_t *rows = json_object_get(answer, "certificates");
+    const enum err err = json_array_size(rows) > 0 ? add_summary(rows, to) : ERR_OK;
     json_decref(answer);
-    http_reply_done(&reply);
     return err;
 }
 

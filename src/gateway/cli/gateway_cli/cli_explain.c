@@ -239,6 +239,10 @@ static bool tell(const json_t *answer)
     (void)printf("%s %s%s (configuration version %llu)\n", client_text(answer, "method"),
                  client_text(answer, "host"), client_text(answer, "path"),
                  (unsigned long long)client_number(answer, "version"));
+    if (json_is_true(json_object_get(answer, "https_redirect"))) {
+        (void)printf(
+            "Remote clients are redirected to HTTPS with status 308. For a local client:\n");
+    }
     tell_routes(answer);
     if (json_is_string(json_object_get(answer, "route"))) {
         const char *path = client_text(answer, "new_path");

@@ -353,6 +353,9 @@ static int run_file(const struct cli_call *call, const char *prefix, const char 
     warn_of_schemes(&work, answer);
     cli_warn_of_auth(&work, answer);
     warn_of_idle(&work, changes);
+    if (json_array_size(changes) > 0 && strstr(prefix, "dry-run") == NULL) {
+        cli_warn_of_certificates(&work.client, NULL);
+    }
     cli_warn_of_ports(&work, answer);
     json_decref(answer);
     return code;

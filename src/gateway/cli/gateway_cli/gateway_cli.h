@@ -69,6 +69,9 @@ int cli_gateway_rollback_confirmed(const struct cli_work *work);
 /* Appends the lines about certificates in `flotilla status`. Appends nothing if there are no
  * certificates or the caller may not list them. */
 ERR_CHECKED enum err cli_certificates_add_status(const struct client *client, struct buf *to);
+/* If ACME is enabled, warns of the hosts for which no certificate is stored or can be ordered.
+ * `match` is a pattern or an array of patterns, or NULL for those of all routes. */
+void cli_warn_of_certificates(const struct client *client, const json_t *match);
 int cli_certificate_ls(const struct cli_work *work);
 int cli_certificate_set(const struct cli_work *work);
 int cli_certificate_rm(const struct cli_work *work);

@@ -107,8 +107,7 @@ static size_t host_count(const struct pass *pass)
 
 static enum err collect_hosts(struct pass *pass, const struct traffic_table *table)
 {
-    bool is_public_ca =
-        strstr((const char *)pass->scan->settings.directory.data, ".letsencrypt.org/") != NULL;
+    bool is_public_ca = renewal_is_public_ca(pass->scan->settings.directory);
     for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
         const struct traffic_rule *rule = traffic_table_rule(table, i);
         for (size_t j = 0; j < rule->route.match.count; j++) {

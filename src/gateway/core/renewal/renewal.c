@@ -24,6 +24,16 @@ static bool is_reserved(struct bytes top_label)
     return false;
 }
 
+bool renewal_is_public_ca(struct bytes directory)
+{
+    for (size_t i = 0; i < directory.len; i++) {
+        if (bytes_has_prefix(bytes_from(directory, i), BYTES_LITERAL(".letsencrypt.org/"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool renewal_can_issue(struct bytes host, bool is_public_ca)
 {
     if (!certificate_name_is_valid(host) || text_is_localhost(host) ||

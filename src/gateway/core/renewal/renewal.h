@@ -17,6 +17,8 @@ struct renewal_clocks {
     clk_ms wall_ms;
 };
 
+/* True if `directory` is the URL of one of Let's Encrypt's ACME directories. */
+bool renewal_is_public_ca(struct bytes directory);
 /* True if a CA can issue a certificate for `host`. No CA does so for an IP address, a wildcard or
  * localhost. A public CA also rejects single labels and reserved domains such as .internal. */
 bool renewal_can_issue(struct bytes host, bool is_public_ca);

@@ -273,7 +273,7 @@ static enum err read_route(struct reading *reading, struct doc *node)
 {
     uint8_t made[ROUTE_ID_MAX];
     buf_clear(&reading->fields);
-    reading->drops_scheme = doc_written_drops_scheme(node);
+    reading->drops_scheme = doc_written_drops_scheme(node, "match");
     enum err err = doc_written_route(node, reading->tree);
     if (err == ERR_OK) {
         err = read_object(TABLE_ROUTES, node, reading->level, &reading->fields, reading->note);

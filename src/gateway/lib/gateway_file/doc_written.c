@@ -418,9 +418,9 @@ static bool has_url(const struct doc *value)
     return is_text(value) && memmem(value->text.data, value->text.len, "://", 3) != NULL;
 }
 
-bool doc_written_drops_scheme(const struct doc *route)
+bool doc_written_drops_scheme(const struct doc *route, const char *key)
 {
-    const struct doc *match = value_of(route, "match");
+    const struct doc *match = value_of(route, key);
     if (match == NULL || value_of(route, "scheme") != NULL) {
         return false;
     }

@@ -16,7 +16,8 @@ ERR_CHECKED enum err doc_written_parse(struct bytes text, struct arena *tree, st
 ERR_CHECKED enum err doc_written_route(struct doc *route, struct arena *tree);
 ERR_CHECKED enum err doc_written_service(struct doc *service, struct arena *tree);
 ERR_CHECKED enum err doc_written_manifest(struct doc *file, struct arena *tree);
-/* True if a route, before it is normalized, has a URL scheme in `match` but no key `scheme`. */
-bool doc_written_drops_scheme(const struct doc *route);
+/* True if a route or a service file, before it is normalized, has a URL scheme in the patterns
+ * under `key`, but no key `scheme`. */
+bool doc_written_drops_scheme(const struct doc *route, const char *key);
 
 #endif

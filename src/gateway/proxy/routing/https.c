@@ -120,15 +120,23 @@ static bool is_challenge_token(struct bytes token)
     return valid;
 }
 
-static bool answer_challenge(struct gw_exchange *ex, struct bytes name)
+static bool is_own_challenge(const struct gateway_hosts *hosts, const struct gw_asked *asked)
 {
-    const struct gateway_hosts *hosts = ex->table->hosts;
-    const struct gateway_host *host = gateway_hosts_find(hosts, name);
-    const struct bytes token = bytes_from(ex->path, CHALLENGE_PATH.len);
-    uint8_t body[CHALLENGE_TOKEN_MAX + 1 + sizeof(hosts->thumbprint)];
-    if (host == NULL || !host->is_ordered || !is_challenge_token(token)) {
+    uint8_t room[CERTIFICATE_NAME_MAX];
+    if (asked->head->method != HTTP1_METHOD_GET || !bytes_has_prefix(asked->path, CHALLENGE_PATH)) {
         return false;
     }
+    const struct gateway_host *host = gateway_hosts_find(
+        hosts, normal_host(http1_span_bytes(asked->head->host_name, asked->data), room));
+    return host != NULL && host->is_ordered &&
+           is_challenge_token(bytes_from(asked->path, CHALLENGE_PATH.len));
+}
+
+static void answer_challenge(struct gw_exchange *ex)
+{
+    const struct gateway_hosts *hosts = ex->table->hosts;
+    const struct bytes token = bytes_from(ex->path, CHALLENGE_PATH.len);
+    uint8_t body[CHALLENGE_TOKEN_MAX + 1 + sizeof(hosts->thumbprint)];
     bytes_copy(body, token);
     body[token.len] = '.';
     memcpy(body + token.len + 1, hosts->thumbprint, sizeof(hosts->thumbprint));
@@ -136,46 +144,57 @@ static bool answer_challenge(struct gw_exchange *ex, struct bytes name)
              &(struct gw_reply){.status = 200,
                                 .type = BYTES_LITERAL("text/plain"),
                                 .body = bytes_of(body, token.len + 1 + sizeof(hosts->thumbprint))});
-    return true;
 }
 
 /* True if a proxy in front may have received the request over HTTPS, so that a redirect could loop.
  * The header is believed from any client: a false claim only spares that client the redirect. */
-static bool may_be_terminated(const struct gw_exchange *ex, const struct http1_head *head,
-                              const uint8_t *data)
+static bool may_be_terminated(const struct gw_asked *asked, bool from_tls_proxy)
 {
-    const struct bytes proto = http1_head_value(head, data, HTTP1_HEADER_X_FORWARDED_PROTO);
-    const struct bytes forwarded = http1_head_value(head, data, HTTP1_HEADER_FORWARDED);
+    const struct bytes proto =
+        http1_head_value(asked->head, asked->data, HTTP1_HEADER_X_FORWARDED_PROTO);
+    const struct bytes forwarded =
+        http1_head_value(asked->head, asked->data, HTTP1_HEADER_FORWARDED);
     if (proto.len > 0) {
         return !bytes_eq_nocase(proto, BYTES_LITERAL("http"));
     }
-    return ex->downstream->peer->ends_tls ||
+    return from_tls_proxy ||
            (forwarded.len > 0 && memmem(forwarded.data, forwarded.len, "proto=https", 11) != NULL);
+}
+
+static bool has_https(const struct gateway_hosts *hosts, const struct traffic_rule *rule,
+                      const struct gw_asked *asked)
+{
+    uint8_t room[CERTIFICATE_NAME_MAX];
+    const struct bytes name = http1_span_bytes(asked->head->host_name, asked->data);
+    return !asked->by_tls && hosts->https_port != 0 &&
+           (rule == NULL || rule->route.scheme != ROUTE_SCHEME_HTTP) &&
+           identity_of(hosts, normal_host(name, room)) != NULL;
+}
+
+bool gw_https_would_redirect(const struct gateway_hosts *hosts, const struct traffic_rule *rule,
+                             const struct gw_asked *asked)
+{
+    return hosts != NULL && !is_own_challenge(hosts, asked) && has_https(hosts, rule, asked) &&
+           !may_be_terminated(asked, false);
 }
 
 bool gw_https_answers(struct gw_exchange *ex, const struct traffic_rule *rule,
                       const struct http1_head *head, const uint8_t *data)
 {
-    uint8_t room[CERTIFICATE_NAME_MAX];
     const struct gateway_hosts *hosts = ex->table->hosts;
-    const bool is_challenge =
-        head->method == HTTP1_METHOD_GET && bytes_has_prefix(ex->path, CHALLENGE_PATH);
-    const bool may_redirect = !ex->by_tls && !ex->inside && hosts->https_port != 0 &&
-                              (rule == NULL || rule->route.scheme != ROUTE_SCHEME_HTTP);
-    if (!is_challenge && !may_redirect) {
-        return false;
-    }
-    const struct bytes asked = http1_span_bytes(head->host_name, data);
-    const struct bytes name = normal_host(asked, room);
-    if (is_challenge && answer_challenge(ex, name)) {
+    const struct gw_asked asked = {head, data, ex->path, false, ex->by_tls};
+    if (is_own_challenge(hosts, &asked)) {
+        answer_challenge(ex);
         return true;
     }
-    if (!may_redirect || identity_of(hosts, name) == NULL || may_be_terminated(ex, head, data)) {
+    if (ex->inside || !has_https(hosts, rule, &asked) ||
+        may_be_terminated(&asked, ex->downstream->peer->ends_tls)) {
         return false;
     }
     /* A client that used port 80 may have come through address translation, and expects port
      * 443. */
-    const bool has_port = ex->host.len > asked.len && hosts->https_port != HTTPS_PORT;
+    const bool has_port = ex->host.len > http1_span_bytes(head->host_name, data).len &&
+                          hosts->https_port != HTTPS_PORT;
     const struct route_redirect to_https = {
         .scheme = ROUTE_SCHEME_HTTPS, .port = has_port ? hosts->https_port : 0, .code = 308};
     gw_redirect(ex, &to_https, head, data);

@@ -11,6 +11,7 @@
 #include "map/map.h"
 #include "tls/tls_identity.h"
 
+struct gw_asked;
 struct gw_exchange;
 struct traffic_rule;
 
@@ -43,6 +44,10 @@ void gateway_hosts_free(struct gateway_hosts *hosts);
 /* Chooses the certificate for a handshake. `edge` is the struct gateway_edge. */
 tls_identity_find_fn gateway_edge_identity;
 
+/* True if the request would be redirected to HTTPS when it comes directly from a remote client.
+ * `hosts` and `rule`, the request's route, may be NULL. */
+bool gw_https_would_redirect(const struct gateway_hosts *hosts, const struct traffic_rule *rule,
+                             const struct gw_asked *asked);
 /* Responds to an ACME challenge or redirects to HTTPS, and returns true if it did either. `rule` is
  * the request's route, or NULL. Call it only if the request's table has hosts. */
 bool gw_https_answers(struct gw_exchange *ex, const struct traffic_rule *rule,

@@ -7,6 +7,7 @@
 #include "log/log.h"
 #include "mem/mem.h"
 #include "mutex/mutex.h"
+#include "renewal/renewal.h"
 #include "routing/https.h"
 #include "secret_box/secret_box.h"
 #include "text/text.h"
@@ -82,15 +83,15 @@ static bool is_manual_in(const struct gateway_hosts *hosts, struct bytes name)
 
 /* Marks the hosts whose challenges the gateway responds to. The challenges of other hosts go to the
  * routes, where another ACME client may be waiting for them. */
-static void mark_ordered(struct gateway_hosts *hosts, const struct traffic_table *traffic)
+static void mark_ordered(struct gateway_hosts *hosts, const struct traffic_table *traffic,
+                         bool is_public_ca)
 {
     uint8_t room[CERTIFICATE_NAME_MAX];
     for (uint32_t i = 0; i < traffic_table_rules(traffic); i++) {
         const struct traffic_rule *rule = traffic_table_rule(traffic, i);
         for (uint32_t j = 0; j < rule->route.match.count; j++) {
             const struct bytes name = rule->places[j].host;
-            if (certificate_name_is_valid(name) && name.data[0] != '*' &&
-                !is_manual_in(hosts, name) &&
+            if (renewal_can_issue(name, is_public_ca) && !is_manual_in(hosts, name) &&
                 !is_manual_in(hosts, certificate_wildcard_of(name, room))) {
                 gateway_hosts_add(hosts, name)->is_ordered = true;
             }
@@ -112,7 +113,7 @@ enum err gateway_certificates_build(struct gateway_certificates *all, struct tab
     const enum err err = certificate_each(txn, add_certificate, &build);
     if (account.chain.len > 0 && policy_acme_directory(policy).len > 0) {
         bytes_copy(hosts->thumbprint, account.chain);
-        mark_ordered(hosts, traffic);
+        mark_ordered(hosts, traffic, renewal_is_public_ca(policy_acme_directory(policy)));
     }
     if (err != ERR_OK || hosts->map.count == 0) {
         gateway_hosts_free(hosts);

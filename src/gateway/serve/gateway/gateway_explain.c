@@ -9,6 +9,7 @@
 #include "proxy_state/exchange.h"
 #include "proxy_state/reason.h"
 #include "proxy_state/state.h"
+#include "routing/https.h"
 #include "routing/route.h"
 #include "traffic/traffic_table.h"
 #include "upstream/endpoint.h"
@@ -289,6 +290,10 @@ static void show_decision(struct json_out *out, struct gateway_edge *edge,
     static const char *const ways[] = {"nothing", "x-service", "host", "path", "route"};
     const struct gw_decision decision = gw_decide(edge, asked, true);
     json_out_field_str(out, "by", ways[decision.by]);
+    if (gw_https_would_redirect(edge->table->hosts,
+                                decision.by == GW_BY_ROUTE ? decision.match.rule : NULL, asked)) {
+        json_out_field_bool(out, "https_redirect", true);
+    }
     if (decision.by == GW_BY_ROUTE) {
         show_rule(out, edge, &decision.match, asked->path);
     } else if (decision.by == GW_BY_NOTHING) {

@@ -28,6 +28,8 @@ static void only_names_that_a_ca_can_validate_are_ordered(void **state)
         assert_false(renewal_can_issue(bytes_of_str(private[i]), true));
     }
     assert_true(renewal_can_issue(BYTES_LITERAL("1.test.xn--p1ai"), true));
+    assert_true(renewal_is_public_ca(BYTES_LITERAL("https://acme-v02.api.letsencrypt.org/dir")));
+    assert_false(renewal_is_public_ca(BYTES_LITERAL("https://ca.internal/acme")));
 }
 
 static void a_failing_host_is_tried_five_times_in_its_first_hour(void **state)
