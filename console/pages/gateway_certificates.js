@@ -1,4 +1,5 @@
 /* The gateway's stored certificates, with their expiry and renewal state. */
+import { h } from '../lib/dom.js';
 import { localTime } from '../lib/format.js';
 import { badge, card, empty, show } from '../lib/parts.js';
 import { table } from '../lib/table.js';
@@ -17,7 +18,7 @@ export default function (page, isShown) {
       { name: 'State', cell: row => badge(TONES[row.state], row.state) },
       { name: 'Expires', cell: row => date(row.not_after), sort: row => row.not_after ?? '' },
       { name: 'Next order', cell: row => date(row.next_try) },
-      { name: 'Error', cell: row => row.error ?? '' },
+      { name: 'Error', class: 'rest', cell: row => [row.reason && [h('code.reason', row.reason), ' '], row.error] },
     ],
   })));
 }

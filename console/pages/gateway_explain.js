@@ -24,6 +24,7 @@ function verdict(answer) {
   const refusals = [answer, ...services].filter(one => one.refused);
   const instead = typeof fallback === 'string' ? `service ${fallback}` : `status ${fallback}`;
   return [
+    answer.https_redirect && notice('warn', 'Remote clients are redirected to HTTPS with status 308. The following applies to local clients.'),
     refusals.map(refusedBy),
     fault && notice('bad', `Route ${answer.route} cannot be used: ${fault}`),
     fallback && services.some(one => one.refused) && notice('warn', `The route’s fallback would be used instead: ${instead}.`),

@@ -8,7 +8,7 @@ import { ago, badge, card, command, empty, heading, href, show, stat } from '../
 import { table } from '../lib/table.js';
 import { CHANGE_COLUMNS, changesOf } from './overview_changes.js';
 import { readEvents } from './overview_events.js';
-import { ofBreakers, ofCluster, ofFleet, ofQueues, ofRules, ofServices } from './overview_troubles.js';
+import { ofBreakers, ofCertificates, ofCluster, ofFleet, ofQueues, ofRules, ofServices } from './overview_troubles.js';
 
 const HOURS = { 1: 'Last hour', 24: 'Last 24 hours', 168: 'Last 7 days' };
 const RULES_LOOKERS = 3; /* so many nodes, those with the lowest ids, look at the rules */
@@ -73,7 +73,7 @@ function attention(page, parts) {
   const isPartial = page.status.data?.asks_for_tokens; /* lists leave out what a token may not read */
   const isEmpty = !isPartial && parts.find(([name]) => name === 'Services')[1].data?.totals.services === 0;
   const well = h('.empty', badge('ok', 'No problems detected'),
-    h('p', `Checked: nodes, disks, services, circuit breakers, deployments, queues and alerting rules${isPartial ? ' that your token can read' : ''}.`),
+    h('p', `Checked: nodes, disks, services, circuit breakers, certificates, deployments, queues and alerting rules${isPartial ? ' that your token can read' : ''}.`),
     isEmpty && [h('p', 'No services yet. To deploy a service, run this in its directory:'), command(['deploy'])]);
   const failed = Map.groupBy(unread.filter(([, source]) => source.error), ([, { error }]) => (error.status === 403 ? 'your token does not have read permission' : error.message));
   return card({ title: 'Needs attention', actions: troubles.length > 0 && h('span.muted', count(troubles.length)) },
@@ -87,6 +87,7 @@ export default function (page) {
   const statusOf = watchStatuses(page, 3000);
   const services = page.watch('/v1/flotilla/summary?state=failing,degraded', { topics: ['services'] });
   const breakers = page.watch('/v1/flotilla/breakers', { topics: ['breakers'] });
+  const certificates = page.watch('/v1/flotilla/certificates?stale', { every: 10_000 });
   const fleet = page.watch('/v1/fleet/services?stale', { topics: ['fleet'] });
   const queues = page.watch('/v1/flotilla/queues', { topics: ['queues'], every: 3000, read: readStreams });
   const rules = page.watch(() => rulesUrl(page.status.data), { topics: ['rules'], every: 10_000, keep: true });
@@ -95,7 +96,7 @@ export default function (page) {
   const events = page.watch(hours, { every: 10_000, keep: true, read: readEvents });
   const parts = [
     ['Nodes', page.status, () => ofCluster(page.status, statusOf)], ['Services', services, ofServices],
-    ['Circuit breakers', breakers, (data, time) => ofBreakers(data, time, events.data)],
+    ['Circuit breakers', breakers, (data, time) => ofBreakers(data, time, events.data)], ['Certificates', certificates, ofCertificates],
     ['Deployments', fleet, ofFleet], ['Queues', queues, ofQueues], ['Alerting rules', rules, ofRules],
   ];
   const range = () => h('select', { 'aria-label': 'Time range', value: hours(), onchange: event => page.setQuery({ hours: event.target.value }) },

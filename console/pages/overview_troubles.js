@@ -80,6 +80,18 @@ export function ofBreakers({ breakers }, time, events) {
   });
 }
 
+function ofCertificate({ name, origin, state, not_after: end, failures, error }) {
+  const say = trouble('Certificate', href('gateway', '', { tab: 'certificates', q: name }));
+  const why = error ?? (origin === 'manual' ? 'Flotilla does not renew this certificate. Replace it with "flotilla certificate set".'
+    : 'Flotilla renews a certificate only while ACME is enabled and a route names its host.');
+  if (state === 'expired') return say('bad', `The certificate for ${name} has expired`, why, end);
+  if (state === 'expiring') return say('warn', `The certificate for ${name} expires in ${duration(Math.max(Date.parse(end) - Date.now(), 0))}`, why);
+  if (state === 'pending') return error && say('bad', `${name} has no certificate after ${plural(failures, 'failed order')}`, why);
+  return error && say('warn', `The certificate for ${name} ${failures > 0 ? 'could not be renewed' : 'has an error'}`, why);
+}
+
+export const ofCertificates = ({ certificates }) => certificates.map(ofCertificate);
+
 function ofDeployed(service) {
   const { name, state, problem, release, run, ready, count: wanted } = service;
   const say = trouble('Deployment', href('releases', name));

@@ -17,6 +17,7 @@ import tempfile
 from collections.abc import Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import certificates  # noqa: E402
 import rig  # noqa: E402
 from rig import check, run_cases, wait_until  # noqa: E402
 
@@ -96,6 +97,9 @@ gateway diff -f gateway.yaml => nothing was applied
 gateway apply -f gateway.yaml
 gateway history
 gateway ports
+certificate set --cert shop.pem --key shop.key
+certificate ls
+certificate rm shop.example
 gateway rollback
 gateway apply -f gateway.yaml
 rollback
@@ -218,6 +222,7 @@ def write_files() -> None:
     write_service("changed.yaml", env={"CHANGED": "yes"})
     write_service("task.yaml", name="task", run="true", job={})
     (DIR / "value").write_text("value")
+    certificates.certificate(DIR, "shop", others="DNS:shop.example")
     subprocess.run(["tar", "-cf", "volume.tar", "value"], cwd=DIR, check=True)
     (DIR / "keys.json").write_text('[{"key": "imported", "flags": 0, "value": "MQ=="}]')
     (DIR / "gateway.yaml").write_text("routes: [{id: other, match: /other/*, to: other}]")
@@ -265,6 +270,18 @@ def every_command_takes_the_token_from_the_environment_or_a_file() -> None:
         run("zk", "create", "/own", "--acl", "auth::cdrwa", FLOTILLA_TOKEN=token(), FLOTILLA_ZOOKEEPER_AUTH="me:password")
 
 
+def certificates_need_the_gateway_permission() -> None:
+    root = {"FLOTILLA_TOKEN": token()}
+    pem = (DIR / "shop.pem").read_text() + (DIR / "shop.key").read_text()
+    with dev(BASE):
+        for rules, expected in (('operator = "write"', [403, 403, 403]), ('gateway = "read"', [403, 200, 403]), ('gateway = "write"', [200, 200, 200])):
+            run("access", "policy", "put", "certificates", rules, **root)
+            headers = {"X-Consul-Token": json.loads(run("access", "token", "add", "--policy", "certificates", "--json", **root))["SecretID"]}
+            answers = [rig.ask(BASE + HTTP, method, f"/v1/flotilla/certificates{name}", body, headers)
+                       for method, name, body in (("PUT", "/shop.example", pem), ("GET", "", None), ("DELETE", "/shop.example", None))]
+            check([answer.status for answer in answers] == expected, f"{rules}: {[answer.text() for answer in answers]}")
+
+
 def on_terminal(*words: str) -> str:
     ours, theirs = pty.openpty()
     with subprocess.Popen([PROGRAM, *words], cwd=DIR, env={**ENVIRONMENT, "FLOTILLA_TOKEN": token(), "NO_COLOR": "1"},
@@ -307,5 +324,5 @@ if __name__ == "__main__":
         DIR = pathlib.Path(directory)
         write_files()
         sys.exit(run_cases([every_command_is_listed, dev_comes_up_again_after_access_init,
-                            every_command_takes_the_token_from_the_environment_or_a_file,
+                            every_command_takes_the_token_from_the_environment_or_a_file, certificates_need_the_gateway_permission,
                             control_characters_are_escaped_on_a_terminal_and_raw_in_a_pipe]))

@@ -93,6 +93,26 @@ def a_breaker_is_as_old_as_its_first_opening(world, tab):
     world.must("PUT", "/v1/agent/service/deregister/overview-ill")
 
 
+def failing_and_expiring_certificates_are_reported(world, tab):
+    """The nodes have no cluster secret, so an order fails before it contacts the CA, and stored certificates must be made up."""
+    before = world.must("GET", "/v1/flotilla/gateway?yaml").text()
+    world.must("PUT", "/v1/flotilla/gateway", {"certificates": {"directory": f"https://127.0.0.1:{free_ports(1)[0]}/dir"},
+                                               "routes": [{"match": "new.example", "redirect": "https://old.example"}]})
+    try:
+        tab.open("/ui/")
+        trouble(tab, "new.example has no certificate", "--secret-file")
+        tab.click("new.example has no certificate")
+        tab.see_row("certificates", "new.example", "pending", "no_cluster_secret")
+    finally:
+        world.must("PUT", "/v1/flotilla/gateway", before)
+    end = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 5.5 * 86400))
+    rows = [{"name": "a", "not_after": end, **row} for row in (
+        {"state": "valid"}, {"state": "pending"}, {"state": "valid", "failures": 2, "error": "503"}, {"state": "expiring"}, {"state": "expired"})]
+    got = tab.js(f"import('/ui/pages/overview_troubles.js').then(all => all.ofCertificates({json.dumps({'certificates': rows})}).filter(Boolean))")
+    check([(one["tone"], one["what"].removeprefix("The certificate for a ")[:12]) for one in got]
+          == [("warn", "could not be"), ("warn", "expires in 5"), ("bad", "has expired")], got)
+
+
 def without_a_majority_it_tells_who_is_missing(world, tab):
     def is_dated():
         """A node that has just started dates nothing."""
@@ -138,12 +158,12 @@ def a_wrong_clock_is_named(world, tab):
 def what_a_token_may_not_read_is_not_called_well(world, tab):
     tab.use_token(world.token('operator = "read"'))
     tab.open("/ui/")
-    tab.see("Circuit breakers, Deployments, Queues, Alerting rules: your token does not have read permission")
+    tab.see("Circuit breakers, Certificates, Deployments, Queues, Alerting rules: your token does not have read permission")
     tab.see_row("changes")
     check("Checked: nodes" not in tab.text(), tab.text())
 
 
 CASES = [a_service_that_fails_is_told_live_with_what_changed, breakers_releases_dead_letters_and_rules_are_told,
-         a_breaker_is_as_old_as_its_first_opening]
+         a_breaker_is_as_old_as_its_first_opening, failing_and_expiring_certificates_are_reported]
 HARMFUL = [a_wrong_clock_is_named, without_a_majority_it_tells_who_is_missing]
 WITH_TOKENS = [what_a_token_may_not_read_is_not_called_well]
