@@ -1,6 +1,7 @@
 /* Tests of core/route: what hosts and paths may be, and new paths. */
 #include "route/route.h"
 
+#include "policy/policy.h"
 #include "test.h"
 #include "json/json_out.h"
 
@@ -146,6 +147,26 @@ static void an_answer_s_path_is_what_clients_call_it(void **state)
     }
 }
 
+static void check_ascending(const struct shape *shape)
+{
+    for (size_t i = 0; i < shape->count; i++) {
+        const struct shape_field *field = &shape->fields[i];
+        if (i > 0 && field->number <= field[-1].number) {
+            fail_msg("an object with both %s and %s cannot be read", field[-1].name, field->name);
+        }
+        if (field->part != NULL) {
+            check_ascending(field->part);
+        }
+    }
+}
+
+static void the_fields_of_routes_and_policies_are_in_stored_order(void **state)
+{
+    (void)state;
+    check_ascending(&ROUTE_SHAPE);
+    check_ascending(&POLICY_SHAPE);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -154,6 +175,7 @@ int main(void)
         cmocka_unit_test(a_path_is_stripped_or_replaced),
         cmocka_unit_test(an_answer_s_path_is_what_clients_call_it),
         cmocka_unit_test(an_unknown_choice_is_shown_by_its_number),
+        cmocka_unit_test(the_fields_of_routes_and_policies_are_in_stored_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
