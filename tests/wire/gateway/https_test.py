@@ -136,6 +136,19 @@ def unusable_certificates_are_rejected_with_the_cause():
     check("bad.example" not in listed(), "nothing was stored")
 
 
+def pem_files_may_be_saved_or_pasted_in_other_ways():
+    middle = certificates.certificate(CLUSTER.root, "middle", CA)
+    for label, form in (("bom", lambda text: text.encode("utf-8-sig")), ("utf16", lambda text: text.replace("\n", "\r\n").encode("utf-16")),
+                        ("cr", lambda text: text.replace("\n", "\r").encode()), ("joined", lambda text: text.replace("-\n-", "--").encode()),
+                        ("indented", lambda text: text.replace("\n", "\n  ").encode())):
+        files = certificates.certificate(CLUSTER.root, label, middle, "DNS:saved.example")
+        files["pem"].write_bytes(form(files["pem"].read_text() + middle["pem"].read_text()))
+        files["key"].write_bytes(form(files["key"].read_text()))
+        run("certificate", "set", "--cert", files["pem"], "--key", files["key"])
+        wait_until(f"the {label} chain is complete", lambda label=label: shown(NODES[0], "saved.example") == label)
+    run("certificate", "rm", "saved.example", "--yes")
+
+
 def outside_requests_are_redirected_without_loops():
     store("shop", "shop.example")
     answer = plain("/a%20b?c=d")
@@ -260,6 +273,7 @@ CASES = [
     every_node_chooses_the_certificate_by_name,
     a_replacement_fails_no_handshake,
     unusable_certificates_are_rejected_with_the_cause,
+    pem_files_may_be_saved_or_pasted_in_other_ways,
     outside_requests_are_redirected_without_loops,
     route_explain_shows_the_redirect,
     hsts_and_the_redirect_are_settings,

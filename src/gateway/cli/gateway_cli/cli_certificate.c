@@ -201,8 +201,14 @@ static int certificate_target(const struct cli_work *work, struct bytes given,
 static int append_pem_file(const struct cli_work *work, const char *path, struct buf *pem)
 {
     struct err_note note = {{0}};
-    enum err err = file_read(path, pem, &note);
+    enum err err = file_read_text(path, pem, &note);
     err = err == ERR_OK ? buf_append(pem, BYTES_LITERAL("\n")) : err;
+    if (err == ERR_BAD_INPUT) {
+        return client_fail(&work->client, CLIENT_FAILED,
+                           "%s is not in PEM format: convert a DER or PKCS #12 file with "
+                           "\"openssl x509\", \"openssl pkey\" or \"openssl pkcs12\"",
+                           path);
+    }
     return err == ERR_OK ? CLIENT_OK
                          : client_fail(&work->client, CLIENT_FAILED, "%s: %s", path,
                                        note.text[0] != '\0' ? note.text : err_text(err));

@@ -50,9 +50,11 @@ static const char *path_fault(struct bytes text)
 
 static const char *authorities_fault(struct bytes text)
 {
-    return bytes_has_prefix(text_trim(text), BYTES_LITERAL("-----BEGIN CERTIFICATE-----"))
-               ? NULL
-               : "\"ca_pem\" must contain PEM certificates, not a file name";
+    /* CA bundles often begin with comments. */
+    while (text.len > 0 && !bytes_has_prefix(text, BYTES_LITERAL("-----BEGIN CERTIFICATE-----"))) {
+        text = bytes_from(text, 1);
+    }
+    return text.len > 0 ? NULL : "\"ca_pem\" must contain PEM certificates, not a file name";
 }
 
 static const char *header_name_fault(struct bytes name)

@@ -2,6 +2,7 @@
 #include "tls/tls_identity.h"
 
 #include "mem/mem.h"
+#include "text/text.h"
 #include "tls/tls_priv.h"
 
 #include <limits.h>
@@ -30,11 +31,38 @@ static int no_passphrase(char *dest, int size, int writes, void *self)
     return -1;
 }
 
+/* Returns the length of the first line of `text` with its line end. A boundary also ends a line if
+ * another boundary follows at once, as after concatenating files without a final newline. */
+static size_t line_len(struct bytes text)
+{
+    size_t len = 0;
+    while (len < text.len && text.data[len] != '\n' && text.data[len] != '\r') {
+        if (bytes_has_prefix(bytes_from(text, len), BYTES_LITERAL("----------BEGIN "))) {
+            return len + strlen("-----");
+        }
+        len++;
+    }
+    return len < text.len ? len + 1 : len;
+}
+
+/* OpenSSL silently skips a block that does not begin in the first column, which would drop an
+ * intermediate certificate. The BIO therefore holds the lines without indentation and byte order
+ * marks. Freeing the BIO wipes its memory. */
 static BIO *pem_reader(struct bytes text)
 {
+    const struct bytes mark = BYTES_LITERAL("\xef\xbb\xbf");
     CHECK(text.len <= INT_MAX);
-    BIO *bio = BIO_new_mem_buf(text.len > 0 ? (const void *)text.data : "", (int)text.len);
+    BIO *bio = BIO_new(BIO_s_mem());
     check_allocated(bio != NULL);
+    (void)BIO_set_mem_eof_return(bio, 0);
+    while (text.len > 0) {
+        text = bytes_from(text, bytes_has_prefix(text, mark) ? mark.len : 0);
+        const size_t len = line_len(text);
+        const struct bytes line = text_trim(bytes_of(text.data, len));
+        check_allocated(line.len == 0 || (BIO_write(bio, line.data, (int)line.len) > 0 &&
+                                          BIO_write(bio, "\n", 1) > 0));
+        text = bytes_from(text, len);
+    }
     return bio;
 }
 
