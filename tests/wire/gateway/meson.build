@@ -2,6 +2,8 @@
 rows = {
   'wire_acme': {'timeout': 600},
   'wire_auth': {},
+  'wire_auth_forgery': {},
+  'wire_auth_upgrade': {'tags': ['released'], 'timeout': 1200},
   'wire_bodies': {},
   'wire_breaker': {},
   'wire_gateway': {'tags': ['smoke']},

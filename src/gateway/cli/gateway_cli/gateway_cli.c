@@ -186,6 +186,7 @@ static const struct cli_names NAMES[] = {
 #define NEXT_AUTH_DENIED "read the logs of the forward auth service"
 #define NEXT_AUTH_UNAVAILABLE "check the issuer or the forward auth service, and the event auth_unavailable"
 #define NEXT_AUTH_MISCONFIGURED "define the policy under auth in the gateway file, and store its secret"
+#define NEXT_PATH_AMBIGUOUS "send the path without double slashes, semicolons and escaped delimiters"
 #define NEXT_CLIENT_CLOSED THE_CLIENT
 #define NEXT_CLIENT_STALLED THE_CLIENT
 #define NEXT_UPSTREAM_BROKEN INSTANCE

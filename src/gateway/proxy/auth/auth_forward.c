@@ -2,11 +2,11 @@
  * forward_auth do.
  *
  * The service gets a GET without a body, with the client's headers. Status 2xx lets the request
- * pass. Any other response goes to the client, and no response is a rejection. */
+ * pass, and its cookies go to the client. Any other response goes to the client as a whole, and no
+ * response is a rejection. */
 #include "auth/auth_priv.h"
 #include "proxy_headers/reply.h"
 #include "proxy_io/pen.h"
-#include "text/text.h"
 #include "upstream/side_call.h"
 
 enum {
@@ -28,7 +28,7 @@ struct gw_auth_call {
 static bool begins_with(struct bytes name, const char *prefix)
 {
     const size_t len = strlen(prefix);
-    return name.len >= len && text_same_name(bytes_of(name.data, len), bytes_of_str(prefix));
+    return name.len >= len && bytes_eq_nocase(bytes_of(name.data, len), bytes_of_str(prefix));
 }
 
 /* ---- the response ---------------------------------------------------------------------------- */
@@ -47,12 +47,16 @@ static void copy_fields(struct writer *w, const struct http_fetch *fetch, struct
 static void pass(struct gw_auth_wait *wait, const struct http_fetch *fetch, struct writer *w)
 {
     const struct auth_forward *forward = &wait->ask.policy->forward;
+    copy_fields(w, fetch, BYTES_LITERAL("Set-Cookie"));
+    const size_t cookies_len = w->to->len;
     for (uint32_t i = 0; i < forward->headers.count; i++) {
         copy_fields(w, fetch, forward->headers.at[i].name);
     }
     struct gw_exchange *ex = wait->ask.ex;
     ex->awaited = gw_auth_identity(wait->ask.policy, http_fetch_header(fetch, forward->subject), w);
     if (ex->awaited != NULL) {
+        ex->awaited->cookies = bytes_of(ex->awaited->lines.data, cookies_len);
+        ex->awaited->lines = bytes_from(ex->awaited->lines, cookies_len);
         gw_auth_wait_resume(wait);
     } else {
         gw_auth_refuse(ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
@@ -130,7 +134,8 @@ void gw_forward_cancel(struct gw_auth_call *call)
 }
 
 /* True for a header that describes the body, or from which the service might take the URL, the
- * method or the client's address. The names are prefixes. */
+ * method or the client's address. The names are prefixes. Only gRPC calls have names with
+ * underscores, which a WSGI service would read as other headers. */
 static bool is_withheld(struct bytes name)
 {
     static const char *const prefixes[] = {"Content-",    "Expect",    "Accept-Encoding",
@@ -141,7 +146,7 @@ static bool is_withheld(struct bytes name)
             return true;
         }
     }
-    return false;
+    return bytes_find(name, '_') < name.len;
 }
 
 static void add_field(struct gw_auth_call *call, struct pen *pen, struct bytes name,

@@ -1,8 +1,8 @@
 /* Tells an instance who the client is, in headers that the client cannot forge.
  *
  * A reserved header is removed on every route, because an open route may lead to the same service
- * as a guarded one. The parser has already dropped names with underscores, and the gateway's own
- * lines are written after the headers named in Connection have been removed.
+ * as a guarded one. The gateway's own lines are written after the headers named in Connection have
+ * been removed.
  *
  * Source: RFC 9440 (Client-Cert). */
 #include "proxy_headers/identity.h"

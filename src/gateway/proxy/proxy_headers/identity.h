@@ -18,7 +18,8 @@ struct gw_identity {
     uint32_t refs;
     uint64_t policy; /* digest of the policy that verified the client; 0 for a certificate */
     struct bytes subject;
-    struct bytes lines; /* header lines, each ending in CRLF */
+    struct bytes lines;   /* header lines, each ending in CRLF */
+    struct bytes cookies; /* Set-Cookie lines of a forward auth service, for the response */
     uint8_t text[];
 };
 

@@ -9,6 +9,7 @@
 #include "check/check.h"
 #include "http1/http1_write.h"
 #include "proxy_headers/cors.h"
+#include "proxy_headers/identity.h"
 #include "proxy_headers/ids.h"
 #include "proxy_headers/refuse.h"
 #include "proxy_headers/rewrite_location.h"
@@ -62,6 +63,12 @@ static bool has_own_hsts(const struct route_fields *changes, const struct http1_
     return has;
 }
 
+/* A forward auth service may have refreshed the client's session, so every response has these. */
+static struct bytes auth_cookies(const struct gw_exchange *ex)
+{
+    return ex->identity != NULL ? ex->identity->cookies : (struct bytes){NULL, 0};
+}
+
 static void put_status(struct pen *pen, uint16_t status, struct bytes phrase)
 {
     const uint8_t digits[4] = {(uint8_t)('0' + status / 100), (uint8_t)('0' + status / 10 % 10),
@@ -93,7 +100,7 @@ void gw_answer_build(struct gw_exchange *ex, struct gw_flow *flow, const struct 
     const struct route_fields *changes =
         rule != NULL ? pen_changes_of(&rule->route.response) : NULL;
     size_t bound = (size_t)head->head_len + ANSWER_EXTRA + pen_changes_max(changes) +
-                   gw_cors_max(ex) + gw_rewrite_location_max(ex, head);
+                   gw_cors_max(ex) + gw_rewrite_location_max(ex, head) + auth_cookies(ex).len;
     uint8_t *begin = gw_flow_reserve(flow, bound);
     if (begin == NULL) {
         return;
@@ -131,6 +138,7 @@ void gw_answer_build(struct gw_exchange *ex, struct gw_flow *flow, const struct 
     }
     gw_cors_put(ex, &pen);
     gw_stick_put(ex, &pen);
+    pen_put(&pen, auth_cookies(ex));
     if (ex->chunked_answer) {
         PEN_PUT(&pen, "Transfer-Encoding: chunked\r\n");
     }
@@ -185,6 +193,7 @@ static void put_reply(const struct gw_exchange *ex, struct gw_flow *flow,
         pen_line(&pen, BYTES_LITERAL("Content-Length: "), text_u64(reply->body.len, length));
     }
     pen_put(&pen, reply->fields);
+    pen_put(&pen, auth_cookies(ex));
     if (wants_hsts(ex)) {
         put_hsts(ex, &pen);
     }
@@ -205,7 +214,8 @@ void gw_reply(struct gw_exchange *ex, const struct gw_reply *reply)
     ex->status = reply->status;
     ex->keep_alive = ex->keep_alive && gw_exchange_can_drain(ex) && !ex->edge->stopping;
     struct gw_flow flow = gw_downstream_flow(client);
-    size_t most = reply->fields.len + reply->type.len + ANSWER_EXTRA + gw_cors_max(ex);
+    size_t most =
+        reply->fields.len + reply->type.len + ANSWER_EXTRA + gw_cors_max(ex) + auth_cookies(ex).len;
     if (most + reply->body.len <= GW_OUT_SMALL) {
         /* Refusals are small: for them there is room when there is none for anything else. */
         flow.out = gw_out_get(ex->edge, GW_OUT_SMALL);

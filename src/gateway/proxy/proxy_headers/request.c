@@ -17,6 +17,7 @@
 #include "proxy_io/pen.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
+#include "text/text.h"
 #include "traffic/traffic_table.h"
 
 enum {
@@ -48,6 +49,20 @@ static void request_drops(const struct gw_exchange *ex, const struct http1_head 
     gw_identity_drop(ex, head, data, drop);
     for (size_t i = 0; i < sizeof(replaced) / sizeof(replaced[0]); i++) {
         http1_field_set_add_name(drop, head, replaced[i]);
+    }
+}
+
+/* gRPC metadata keeps its underscores, and a WSGI application behind an HTTP/2 server reads
+ * x_tenant as X-Tenant. Drops such spellings of the headers in `names`. */
+static void drop_lookalikes(const struct shape_list *names, const struct http1_head *head,
+                            const uint8_t *data, struct http1_field_set *drop)
+{
+    for (uint32_t k = 0; k < names->count; k++) {
+        for (size_t i = 0; i < head->field_count; i++) {
+            if (text_same_name(http1_span_bytes(head->fields[i].name, data), names->at[k].name)) {
+                http1_field_set_add(drop, i);
+            }
+        }
     }
 }
 
@@ -187,6 +202,10 @@ enum err gw_request_build(struct gw_exchange *ex, const struct http1_head *head,
         http1_field_set_add_name(&drop, head, HTTP1_HEADER_TRACESTATE);
     }
     pen_drop_changed(changes, head, data, &drop);
+    if (changes != NULL && ex->grpc) {
+        drop_lookalikes(&changes->set, head, data, &drop);
+        drop_lookalikes(&changes->remove, head, data, &drop);
+    }
     if (gw_hops_put(&pen, head, data)) {
         http1_field_set_add_name(&drop, head, HTTP1_HEADER_MAX_FORWARDS);
     }

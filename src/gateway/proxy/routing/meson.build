@@ -1,1 +1,2 @@
-proxy_sources += files('https.c', 'mirror.c', 'rate.c', 'redirect.c', 'route.c', 'stick.c')
+proxy_sources += files('ambiguous.c', 'https.c', 'mirror.c', 'rate.c', 'redirect.c', 'route.c',
+                       'stick.c')

@@ -17,6 +17,7 @@
 #include "proxy_state/edge.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
+#include "routing/ambiguous.h"
 #include "routing/https.h"
 #include "routing/mirror.h"
 #include "routing/rate.h"
@@ -73,6 +74,9 @@ void gateway_edge_set_table(struct gateway_edge *edge, struct gateway_table *sha
     table->routes =
         mem_alloc_array(traffic_table_rules(shared->traffic), sizeof(struct gw_tally *));
     table->has_error_pages = traffic_table_has_error_pages(shared->traffic);
+    for (uint32_t i = 0; i < traffic_table_rules(shared->traffic); i++) {
+        table->has_guards |= route_is_guarded(&traffic_table_rule(shared->traffic, i)->route);
+    }
     table->refs = 1;
     gw_table_unref(edge->table);
     edge->table = table;
@@ -317,6 +321,10 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
         ex->match = decision.match;
         if (decision.match.rule->fault != NULL) {
             gw_exchange_refuse(ex, GATEWAY_REASON_ROUTE_REFUSED, NULL);
+            return false;
+        }
+        if (ex->table->has_guards && gw_path_is_ambiguous(ex, &asked)) {
+            gw_exchange_refuse(ex, GATEWAY_REASON_PATH_AMBIGUOUS, NULL);
             return false;
         }
         const bool is_guarded = route_is_guarded(&decision.match.rule->route);

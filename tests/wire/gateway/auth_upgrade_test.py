@@ -1,0 +1,76 @@
+#!/usr/bin/env python3
+"""A node of 8efb36d0 never serves a guarded route. Output is TAP.
+
+usage: auth_upgrade_test.py FLOTILLA
+
+The cases are the stages of one upgrade, so each depends on those before it.
+"""
+
+import pathlib
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from gateway_rig import Origin
+import released
+import rig
+from rig import check, wait_until
+
+NEW = pathlib.Path(sys.argv[1]).resolve()
+POLICY = "auth: {users: {key: {keys: {ci: 'sha256:%s'}}}}\n" % ("0" * 64)
+
+
+def cli(program, node, *words, given=None):
+    return subprocess.run([program, *words, "--addr", f"127.0.0.1:{node.http}"], input=given, capture_output=True, text=True, timeout=120)
+
+
+def file(guard, policy=""):
+    return f"{policy}services: {{app: {{at: '127.0.0.1:{origin.port}'}}}}\nroutes: [{{match: /*, to: app, {guard}}}]\n"
+
+
+def status_at(node):
+    try:
+        return rig.ask(node.gateway, "GET", "/", headers={"Host": "shop.example"}).status
+    except OSError:
+        return None
+
+
+def restart(node, program):
+    check(node.stop() == 0, node.log()[-2000:])
+    node.program = program
+    node.start()
+
+
+def guards_are_rejected_while_a_member_is_old():
+    new, old, _ = cluster.nodes
+    restart(new, NEW)
+    cluster.wait_leader()
+    for node, words in ((new, "requires feature version 3"), (old, "")):
+        for key, text in (("auth", file("auth: users", POLICY)), ("auth", file("auth: users")), ("allow", file("allow: 192.0.2.1"))):
+            wait_until(f"node {node.number} rejects {key}", lambda: (done := cli(NEW, node, "gateway", "apply", "-f", "-", given=text)).returncode == 1
+                       and f'"{key}"' in done.stderr and words in done.stderr)
+    wait_until("there is no route", lambda: status_at(new) == status_at(old) == 404)
+
+
+def the_old_cli_keeps_guards_and_the_old_server_does_not_start():
+    first, second, third = cluster.nodes
+    restart(second, NEW)
+    restart(third, NEW)
+    wait_until("the feature version is raised", lambda: cli(NEW, first, "members", "level", "--raise").returncode == 0)
+    wait_until("the file is accepted", lambda: cli(NEW, first, "gateway", "apply", "-f", "-", given=file("auth: users", POLICY)).returncode == 0)
+    wait_until("the route is guarded", lambda: status_at(first) == status_at(second) == 401)
+    done = cli(OLD, first, "diff", "-f", "-", given=cli(OLD, first, "gateway").stdout)
+    check("no changes" in done.stdout.lower() or "nothing" in done.stdout.lower(), done)
+    restart(second, OLD)
+    wait_until("the old server exits", lambda: status_at(second) == 200 or not second.runs())
+    check(not second.runs() and not origin.take()[0], "a request reached the service")
+
+
+if __name__ == "__main__":
+    OLD = released.program(released.SECOND)
+    if OLD is None:
+        sys.exit(rig.skip_all("the history does not have the released version"))
+    origin = Origin()
+    with rig.Cluster(OLD, 3) as cluster:
+        result = rig.run_cases([guards_are_rejected_while_a_member_is_old, the_old_cli_keeps_guards_and_the_old_server_does_not_start])
+    sys.exit(result)
