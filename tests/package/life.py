@@ -183,6 +183,19 @@ def services_outlive_a_restart_and_a_crash_of_the_server():
     sh("for step in add drop; do flotilla secret rotate /etc/flotilla/secret $step; done")
 
 
+def a_reload_opens_and_closes_the_public_ports():
+    private = CONFIG.read_text()
+    CONFIG.write_text(private + "public: true\n")
+    for command in ("systemctl reload flotilla", "systemctl restart flotilla"):
+        sh(command)
+        wait("the service is public", lambda: rig.ask(80, "GET", "/hello").status == 200)
+        says(sh("ss -Hltn"), ":443 ")
+    CONFIG.write_text(private)
+    sh("systemctl reload flotilla")
+    wait("the ports are closed", lambda: not sh("ss -Hltn 'sport = 80 or sport = 443'"))
+    wait_served()
+
+
 def the_sandbox_holds_services_and_lets_them_work():
     sh("echo opensesame | flotilla secret set word")
     probe = ("id -un; touch $STATE_DIRECTORY/a /tmp/a && rm /tmp/a && echo writes; wc -c <$WORD; "
@@ -342,6 +355,7 @@ CASES = [
     the_console_the_pages_and_the_demo_are_there,
     the_getting_started_guide_works_with_the_package,
     services_outlive_a_restart_and_a_crash_of_the_server,
+    a_reload_opens_and_closes_the_public_ports,
     the_sandbox_holds_services_and_lets_them_work,
     a_default_service_reads_no_secret_of_the_node_or_of_another_service,
     limits_are_those_of_cgroups,

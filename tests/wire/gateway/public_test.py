@@ -7,16 +7,19 @@ Usage: public_test.py PROGRAM [CASE...]
 import concurrent.futures
 import contextlib
 import http.client
+import json
 import os
 import pathlib
+import shutil
 import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import certificates  # noqa: E402
+import images  # noqa: E402
 import machines  # noqa: E402
 import rig  # noqa: E402
-from fleet_rig import signal_shims  # noqa: E402
+from fleet_rig import AT_ONCE, signal_shims  # noqa: E402
 from machines import PROGRAM, run  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
@@ -134,7 +137,31 @@ def explicit_addresses_replace_the_default_ports():
             check(one.ask("GET", "/", port=local, headers=["Host: private"]).body == b"private", address)
 
 
-CASES = [outside_clients_reach_only_routed_services, an_upgrade_keeps_the_public_ports_open, explicit_addresses_replace_the_default_ports]
+def containers_on_port_80_are_public_only_through_a_route():
+    if not all(map(shutil.which, ["runc", "catatonit", "bsdtar", "nft", "busybox"])):
+        return "containers need runc, catatonit, bsdtar, nft and busybox"
+    with machine() as one:
+        one.home.parent.chmod(0o755)
+        image = images.write(one.home / "image", [images.busybox()]).reference
+
+        def write(name, **keys):
+            (one.home / f"{name}.yaml").write_text(json.dumps({"name": name, "image": image, **keys}))
+            return one.home / f"{name}.yaml"
+
+        for name, route in (("front", {"route": "front.example"}), ("back", {})):
+            one.on(PROGRAM, "deploy", write(name, run=f"echo {name} >/tmp/index.html; exec httpd -f -p 80 -h /tmp", port=80, rollout=AT_ONCE,
+                                            stop={"grace": "1s", "drain": "0s"}, **route))
+        wait_until("the routed container is served", lambda: get(one, 443, headers={"Host": "front.example"}) == "front\n", 60)
+        check(get(one, 80, headers={"Host": "back"}) == "no_route", "a container without a route is private")
+        said = one.on(PROGRAM, "job", "run", write("caller", needs="back", job={}, run="wget -qO- http://back/ $BACK_URL/ | tr -d '\\n'; echo"))
+        check("backback" in said, said)
+        one.on(PROGRAM, "remove", "front")
+        one.on(PROGRAM, "remove", "back")
+    return None
+
+
+CASES = [outside_clients_reach_only_routed_services, an_upgrade_keeps_the_public_ports_open, explicit_addresses_replace_the_default_ports,
+         containers_on_port_80_are_public_only_through_a_route]
 
 if __name__ == "__main__":
     sys.exit(machines.run_cases(CASES) if os.geteuid() == 0 else rig.skip_all("the server must start as root"))
