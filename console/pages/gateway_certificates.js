@@ -5,7 +5,7 @@ import { badge, card, empty, show } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 
 const TONES = { valid: 'ok', pending: 'idle', expiring: 'warn', expired: 'bad' };
-const date = time => (time ? localTime(time).replace('T', ' ') : '–');
+const date = time => (time ? h('time', localTime(time).replace('T', ' ')) : '–');
 
 export default function (page, isShown) {
   const source = page.watch(() => (isShown() ? '/v1/flotilla/certificates?stale' : null), { every: 5000 });

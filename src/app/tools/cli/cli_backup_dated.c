@@ -110,7 +110,7 @@ static int delete_oldest(const struct shelf *shelf, const glob_t *before, const 
     }
     (void)printf("%llu %s in %s\n"
                  "Backups do not contain logs, AP instances, release archives, node configuration, "
-                 "certificates or the cluster secret.\n",
+                 "certificate files or the cluster secret.\n",
                  (unsigned long long)kept, kept == 1 ? "backup is" : "backups are", shelf->path);
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
