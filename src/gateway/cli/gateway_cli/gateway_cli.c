@@ -15,7 +15,7 @@ static const struct flag FLAGS_ROUTE_ADD[] = {
      AT(service)},
     {"host", FLAG_TEXT, "HOST,...", "Hosts to match: shop.example.com, '*.example.com' or '*' (default '*')",
      AT(host)},
-    {"path", FLAG_TEXT, "/PREFIX", "Path prefix, matched by whole segments (default /)", AT(path)},
+    {"path", FLAG_TEXT, "/PREFIX", "Path prefix, or a suffix such as /*.js (default /)", AT(path)},
     {"id", FLAG_TEXT, "ID", "Route name (default: derived from the host and path)", AT(id)},
     CLI_FLAGS_COMMON};
 static const struct flag FLAGS_FILE[] = {

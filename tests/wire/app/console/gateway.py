@@ -127,6 +127,18 @@ def a_route_is_added_removed_and_brought_back(world, tab):
     check(stored() == ours, "it is not back")
 
 
+def a_route_with_a_suffix_is_added_and_explained(world, tab):
+    tab.open("/ui/gateway?tab=routes&q=gw-scripts")
+    tab.click("Add a route")
+    for name, text in {"Name": "gw-scripts", "Host": "scripts.gw.test", "Path": "/*.js", "Service": "gw-shop"}.items():
+        tab.fill(name, text)
+    tab.confirm()
+    tab.see_row("routes", "scripts.gw.test/*.js")
+    tab.click("Explain route gw-scripts")
+    tab.see("The request would go to gw-shop")
+    world.must("DELETE", "/v1/flotilla/routes/gw-scripts")
+
+
 def a_node_that_does_not_answer_is_named(world, tab):
     tab.open("/ui/gateway")
     try:
@@ -138,5 +150,6 @@ def a_node_that_does_not_answer_is_named(world, tab):
 
 
 CASES = [rates_are_those_of_all_nodes, a_node_that_goes_or_starts_anew_makes_no_jump, a_breaker_is_opened_explained_and_let_go,
-         an_order_by_id_is_taken_back_where_the_address_is_shown, a_route_is_added_removed_and_brought_back]
+         an_order_by_id_is_taken_back_where_the_address_is_shown, a_route_is_added_removed_and_brought_back,
+         a_route_with_a_suffix_is_added_and_explained]
 HARMFUL = [a_node_that_does_not_answer_is_named]
