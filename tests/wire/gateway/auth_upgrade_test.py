@@ -60,7 +60,7 @@ def the_old_cli_keeps_guards_and_the_old_server_does_not_start():
     wait_until("the file is accepted", lambda: cli(NEW, first, "gateway", "apply", "-f", "-", given=file("auth: users", POLICY)).returncode == 0)
     wait_until("the route is guarded", lambda: status_at(first) == status_at(second) == 401)
     done = cli(OLD, first, "diff", "-f", "-", given=cli(OLD, first, "gateway").stdout)
-    check("no changes" in done.stdout.lower() or "nothing" in done.stdout.lower(), done)
+    check("No difference" in done.stdout, done)
     restart(second, OLD)
     wait_until("the old server exits", lambda: status_at(second) == 200 or not second.runs())
     check(not second.runs() and not origin.take()[0], "a request reached the service")
