@@ -165,10 +165,10 @@ static void an_authorization_that_stays_pending_times_out(void **state)
     struct rig *rig = *state;
     respond_to_new_order(rig, 201, PENDING);
     respond(rig, "https://ca/authz", 200, PENDING);
-    rig->retry_after = "100";
+    rig->retry_after = "120";
     respond(rig, "https://ca/challenge", 200, "{}");
     respond(rig, "https://ca/authz", 200, PENDING);
-    assert_int_equal(rig->order.delay_ms, 100000);
+    assert_int_equal(rig->order.delay_ms, 120000);
     respond(rig, "https://ca/authz", 200, PENDING);
     assert_string_equal(rig->order.reason, "acme_timeout");
 }
