@@ -218,7 +218,7 @@ static void a_server_may_listen_elsewhere_than_the_others_find_it(void **state)
 
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct zoo zoo;
-        struct server_plan plan;
+        static struct server_plan plan; /* too large for the stack frame */
         plan_first(&zoo, cases[i].lines, &plan);
         assert_string_equal(plan.cluster.node.peer_addr, cases[i].peer);
         assert_string_equal(plan.cluster.node.peers[0].peer_addr, cases[i].peer);

@@ -408,7 +408,9 @@ static void a_path_pattern_needs_a_body_of_the_third_level(void **state)
         const struct shape_item place = {.name = str(places[i])};
         const uint8_t level = i < 2 ? 1 : 3;
         buf_clear(&fields);
-        assert_int_equal(route_plain(&(struct shape_list){&place, 1}, str("web"), &fields), ERR_OK);
+        assert_int_equal(
+            route_plain(&(struct shape_list){&place, 1}, str("web"), (struct bytes){0}, &fields),
+            ERR_OK);
         for (uint8_t version = 2; version <= 3; version++) {
             assert_int_equal(traffic_change_begin(0, str(""), &w->body), ERR_OK);
             assert_int_equal(
