@@ -41,11 +41,13 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
 {
     struct gw_http2 *http2 = self;
     if (frame->hd.type != NGHTTP2_HEADERS || frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
+        http2->receiving = find(session, frame->hd.stream_id);
         return 0;
     }
     /* Accept no stream after GOAWAY, even if that frame is still queued: it promises the client
      * that later streams were not processed. */
     struct gw_stream *stream = http2->leaving ? NULL : gw_stream_new(http2, frame->hd.stream_id);
+    http2->receiving = stream;
     if (stream == NULL) { /* the client may retry, here or elsewhere */
         return nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
                                          NGHTTP2_REFUSED_STREAM);
@@ -57,9 +59,10 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
                      size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
                      void *self)
 {
+    (void)session;
+    (void)frame;
     (void)flags;
-    (void)self;
-    struct gw_stream *stream = find(session, frame->hd.stream_id);
+    struct gw_stream *stream = ((struct gw_http2 *)self)->receiving;
     if (stream != NULL) {
         gw_stream_field(stream, bytes_of(name, name_len), bytes_of(value, value_len));
     }
@@ -179,7 +182,7 @@ void gw_http2_free(struct gw_http2 *http2, enum gateway_reason why)
     LIST_FOREACH_SAFE (link, after, &http2->streams) {
         gw_stream_free(CONTAINER_OF(link, struct gw_stream, link), why);
     }
-    gw_stream_free_spare_head(http2);
+    gw_stream_free_spare_head(http2->edge);
     nghttp2_session_del(http2->session);
     mem_free(http2);
 }
@@ -188,7 +191,6 @@ void gw_http2_feed(struct gw_http2 *http2, struct bytes data)
 {
     http2->failed =
         http2->failed || nghttp2_session_mem_recv(http2->session, data.data, data.len) < 0;
-    gw_stream_free_spare_head(http2);
 }
 
 /* Keeps REQUESTS_MAX streams available beside the long-lived responses. The limit rises in steps,

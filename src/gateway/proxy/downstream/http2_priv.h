@@ -16,11 +16,9 @@ struct gw_http2 {
     struct gateway_edge *edge;
     nghttp2_session *session;
     struct list streams;
-    struct http1_head head; /* scratch space for parsing outgoing response heads */
-    /* kept with its buffers for the next request that the same read contains, or NULL */
-    struct gw_stream_head *spare_head;
-    uint32_t mistakes;    /* client errors that caused a stream reset */
-    uint32_t streams_max; /* the concurrent stream limit last advertised */
+    struct gw_stream *receiving; /* owner of the header block that arrives, or NULL */
+    uint32_t mistakes;           /* client errors that caused a stream reset */
+    uint32_t streams_max;        /* the concurrent stream limit last advertised */
     bool leaving;
     bool failed; /* the session had a fatal error and can send nothing more */
 };
@@ -32,6 +30,7 @@ struct gw_stream_head {
     struct buf authority;
     struct buf cookies; /* all cookies joined into one field, as in HTTP/1 */
     struct buf fields;  /* the other headers, as HTTP/1 lines */
+    struct buf text;    /* the complete head in HTTP/1 format */
     bool has_length;
     bool takes_trailers;
     bool takes_encoding; /* the request has Accept-Encoding */
@@ -82,7 +81,8 @@ void gw_stream_break(struct gw_stream *stream, enum gateway_reason why);
 /* Aborts the stream's exchange, if it still has one, and frees the stream. Call when the nghttp2
  * session has dropped the stream or is about to. */
 void gw_stream_free(struct gw_stream *stream, enum gateway_reason why);
-void gw_stream_free_spare_head(struct gw_http2 *http2);
+/* Frees the edge thread's spare head. Every connection calls this when it ends. */
+void gw_stream_free_spare_head(struct gateway_edge *edge);
 void gw_stream_field(struct gw_stream *stream, struct bytes name, struct bytes value);
 /* Starts the exchange. Call when the request head is complete. */
 void gw_stream_begin(struct gw_stream *stream);

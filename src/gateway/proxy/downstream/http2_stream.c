@@ -221,35 +221,36 @@ static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *dest, 
     return (ssize_t)len;
 }
 
-/* Parses an HTTP/1 response head and submits it as HTTP/2 headers. Returns false if submitting
- * fails or the head is invalid, although an exchange never forwards an invalid head. */
+/* Submits an HTTP/1 response head that the exchange has written as HTTP/2 headers. Returns false if
+ * submitting fails. */
 static bool send_head(struct gw_stream *stream, struct bytes data)
 {
     nghttp2_session *session = stream->http2->session;
-    struct http1_head *head = &stream->http2->head;
-    const struct http1_asked asked = {.head = stream->head_only};
-    http1_head_init_response(head, &GW_OWN_HEADS, asked);
-    if (http1_head_parse(head, data.data, data.len) != ERR_OK) {
+    const size_t line_len = bytes_find(data, '\n') + 1;
+    struct gw_h2_fields fields;
+    if (line_len > data.len || !gw_h2_read_fields(bytes_from(data, line_len), 1, &fields)) {
         return false;
     }
-    nghttp2_nv pairs[HTTP1_OWN_COUNT_MAX + 1];
-    pairs[0] = gw_h2_pair(BYTES_LITERAL(":status"), bytes_of(data.data + 9, 3));
-    size_t count = 1 + gw_h2_pairs(head, data.data, pairs + 1);
+    const struct bytes status = bytes_of(data.data + strlen("HTTP/1.1 "), 3);
+    fields.pairs[0] = gw_h2_pair(BYTES_LITERAL(":status"), status);
     int rc = 0;
-    if (head->interim) {
-        rc = nghttp2_submit_headers(session, NGHTTP2_FLAG_NONE, stream->id, NULL, pairs, count,
-                                    NULL);
+    if (status.data[0] == '1') {
+        rc = nghttp2_submit_headers(session, NGHTTP2_FLAG_NONE, stream->id, NULL, fields.pairs,
+                                    fields.count, NULL);
     } else {
         const nghttp2_data_provider body = {.source.ptr = stream, .read_callback = read_answer};
-        http1_body_init(&stream->answer, head, &HTTP1_LIMITS_DEFAULT);
-        if (head->framing == HTTP1_FRAMING_CHUNKED) {
+        const bool is_bodiless = stream->head_only || memcmp(status.data, "204", 3) == 0 ||
+                                 memcmp(status.data, "304", 3) == 0;
+        http1_body_init_framing(&stream->answer, is_bodiless ? HTTP1_FRAMING_NONE : fields.framing,
+                                fields.content_length, &HTTP1_LIMITS_DEFAULT);
+        if (fields.framing == HTTP1_FRAMING_CHUNKED) {
             http1_body_keep_trailers(&stream->answer);
         }
         stream->answering = true;
-        rc = nghttp2_submit_response(session, stream->id, pairs, count,
+        rc = nghttp2_submit_response(session, stream->id, fields.pairs, fields.count,
                                      stream->answer.done ? NULL : &body);
     }
-    advance(stream, head->head_len);
+    advance(stream, line_len + fields.len);
     return rc == 0;
 }
 
@@ -274,7 +275,11 @@ static void send_answer(struct gw_stream *stream)
 static struct gw_flow request_flow(struct gw_downstream *request)
 {
     struct gw_stream *stream = stream_of(request);
-    return (struct gw_flow){.edge = request->edge, .owner = stream, .take = take_out};
+    /* A stream queues at most one small buffer, because no limit of their own bounds them. */
+    return (struct gw_flow){.edge = request->edge,
+                            .owner = stream,
+                            .take = take_out,
+                            .starts_small = stream->first == NULL};
 }
 
 static void request_answered(struct gw_downstream *request, bool keep_alive)
@@ -339,7 +344,7 @@ static void feed(struct gw_stream *stream)
 {
     struct gateway_edge *edge = stream->http2->edge;
     struct buf *ahead = &stream->ahead;
-    if (ahead->cap == 0) {
+    if (ahead->cap == 0 && stream->owed == 0) {
         return;
     }
     while (ahead->len > 0 && stream->request.exchange != NULL &&
@@ -356,16 +361,27 @@ static void feed(struct gw_stream *stream)
     stream->owed = 0;
 }
 
-void gw_stream_body(struct gw_stream *stream, struct bytes data)
+/* Passes bytes of the body, with their HTTP/1 framing, to the exchange, or else buffers them. */
+static void pass_body(struct gw_stream *stream, struct bytes data)
 {
     struct gw_exchange *ex = stream->request.exchange;
+    if (ex != NULL && stream->ahead.len == 0 && gw_wants_body(ex)) {
+        data = bytes_from(data, gw_on_body(ex, data, NULL));
+    }
+    if (data.len > 0 && stream->request.exchange != NULL) {
+        (void)gw_on_body_ahead(stream->request.exchange, &stream->ahead, data);
+    }
+}
+
+void gw_stream_body(struct gw_stream *stream, struct bytes data)
+{
     uint8_t line[HTTP1_CHUNK_HEAD_MAX];
-    if (!stream->chunked) {
-        (void)gw_on_body_ahead(ex, &stream->ahead, data);
-    } else if (gw_on_body_ahead(ex, &stream->ahead,
-                                bytes_of(line, http1_chunk_head(data.len, line))) &&
-               gw_on_body_ahead(ex, &stream->ahead, data)) {
-        (void)gw_on_body_ahead(ex, &stream->ahead, HTTP1_CRLF);
+    if (stream->chunked) {
+        pass_body(stream, bytes_of(line, http1_chunk_head(data.len, line)));
+    }
+    pass_body(stream, data);
+    if (stream->chunked) {
+        pass_body(stream, HTTP1_CRLF);
     }
     stream->owed += data.len;
     feed(stream);
@@ -373,9 +389,8 @@ void gw_stream_body(struct gw_stream *stream, struct bytes data)
 
 void gw_stream_body_end(struct gw_stream *stream)
 {
-    if (stream->chunked && stream->request.exchange != NULL) {
-        (void)gw_on_body_ahead(stream->request.exchange, &stream->ahead,
-                               stream->in_trailers ? HTTP1_CRLF : HTTP1_LAST_CHUNK);
+    if (stream->chunked) {
+        pass_body(stream, stream->in_trailers ? HTTP1_CRLF : HTTP1_LAST_CHUNK);
         feed(stream);
     }
 }
@@ -392,10 +407,8 @@ static void put(struct gw_stream *stream, struct buf *to, struct bytes text)
 static void put_line(struct gw_stream *stream, struct bytes name, struct bytes value)
 {
     struct gw_stream_head *head = stream->head;
-    put(stream, &head->fields, name);
-    put(stream, &head->fields, BYTES_LITERAL(": "));
-    put(stream, &head->fields, value);
-    put(stream, &head->fields, HTTP1_CRLF);
+    head->bad = head->bad || gw_h2_write_field(stream->http2->edge, &head->fields, name, value,
+                                               GW_HOLD_LARGE) != ERR_OK;
 }
 
 /* Appends a trailer to the request body. A body with a Content-Length cannot carry trailers. */
@@ -424,6 +437,22 @@ static bool is_lookalike(struct bytes name)
     return http1_header_of(bytes_of(plain, name.len)) != HTTP1_HEADER_OTHER;
 }
 
+/* nghttp2 admits only the four pseudo-headers of a request, which differ in their first letter. */
+static void put_pseudo(struct gw_stream *stream, uint8_t initial, struct bytes value)
+{
+    struct gw_stream_head *head = stream->head;
+    if (initial != 's') {
+        put(stream,
+            initial == 'm'   ? &head->method
+            : initial == 'p' ? &head->path
+                             : &head->authority,
+            value);
+    } else if (!bytes_eq_nocase(value, BYTES_LITERAL("http")) &&
+               !bytes_eq_nocase(value, BYTES_LITERAL("https"))) {
+        head->reason = HTTP1_REASON_SCHEME_UNSUPPORTED;
+    }
+}
+
 void gw_stream_field(struct gw_stream *stream, struct bytes name, struct bytes value)
 {
     struct gw_stream_head *head = stream->head;
@@ -431,24 +460,17 @@ void gw_stream_field(struct gw_stream *stream, struct bytes name, struct bytes v
         put_trailer(stream, name, value);
         return;
     }
+    if (name.data[0] == ':') {
+        put_pseudo(stream, name.data[1], value);
+        return;
+    }
     enum http1_header id = http1_header_of(name);
-    if (bytes_eq_str(name, ":method")) {
-        put(stream, &head->method, value);
-    } else if (bytes_eq_str(name, ":path")) {
-        put(stream, &head->path, value);
-    } else if (bytes_eq_str(name, ":authority")) {
-        put(stream, &head->authority, value);
-    } else if (id == HTTP1_HEADER_HOST) {
+    if (id == HTTP1_HEADER_HOST) {
         /* RFC 9113 section 8.3.1: a request whose Host differs from :authority is malformed. */
         if (head->authority.len == 0) {
             put(stream, &head->authority, value);
         } else if (!bytes_eq_nocase(buf_bytes(&head->authority), value)) {
             head->reason = HTTP1_REASON_HOST_MISMATCH;
-        }
-    } else if (bytes_eq_str(name, ":scheme")) {
-        if (!bytes_eq_nocase(value, BYTES_LITERAL("http")) &&
-            !bytes_eq_nocase(value, BYTES_LITERAL("https"))) {
-            head->reason = HTTP1_REASON_SCHEME_UNSUPPORTED;
         }
     } else if (id == HTTP1_HEADER_COOKIE) {
         /* RFC 9113 section 8.2.3: cookies are joined into a single field for HTTP/1. */
@@ -457,7 +479,7 @@ void gw_stream_field(struct gw_stream *stream, struct bytes name, struct bytes v
         put(stream, &head->cookies, value);
     } else if (id == HTTP1_HEADER_TE) {
         head->takes_trailers = true; /* nghttp2 allows no other value */
-    } else if (name.data[0] != ':' && (id != HTTP1_HEADER_OTHER || !is_lookalike(name))) {
+    } else if (id != HTTP1_HEADER_OTHER || !is_lookalike(name)) {
         head->takes_encoding = head->takes_encoding || id == HTTP1_HEADER_ACCEPT_ENCODING;
         stream->request.grpc |= id == HTTP1_HEADER_CONTENT_TYPE && grpc_is_content_type(value);
         head->has_length = head->has_length || id == HTTP1_HEADER_CONTENT_LENGTH;
@@ -493,49 +515,50 @@ static enum err write_head(struct gw_stream *stream, struct buf *to)
     return head->bad ? ERR_FULL : err;
 }
 
-static struct gw_stream_head *new_head(struct gw_http2 *http2)
+static struct gw_stream_head *new_head(struct gateway_edge *edge)
 {
-    struct gw_stream_head *head = http2->spare_head;
-    http2->spare_head = NULL;
+    struct gw_stream_head *head = edge->h2_spare_head;
+    edge->h2_spare_head = NULL;
     if (head == NULL) {
-        head = gw_h2_alloc(http2->edge, sizeof(*head));
+        head = gw_h2_alloc(edge, sizeof(*head));
         buf_init(&head->method, HTTP1_START_LINE_MAX);
         buf_init(&head->path, HTTP1_START_LINE_MAX);
         buf_init(&head->authority, HTTP1_START_LINE_MAX);
         buf_init(&head->cookies, HTTP1_FIELD_BLOCK_MAX);
         buf_init(&head->fields, HTTP1_FIELD_BLOCK_MAX);
+        buf_init(&head->text, 2 * HTTP1_HEAD_MAX);
     }
     *head = (struct gw_stream_head){.method = head->method,
                                     .path = head->path,
                                     .authority = head->authority,
                                     .cookies = head->cookies,
-                                    .fields = head->fields};
+                                    .fields = head->fields,
+                                    .text = head->text};
     head->method.len = head->path.len = head->authority.len = 0;
-    head->cookies.len = head->fields.len = 0;
+    head->cookies.len = head->fields.len = head->text.len = 0;
     return head;
 }
 
-void gw_stream_free_spare_head(struct gw_http2 *http2)
+void gw_stream_free_spare_head(struct gateway_edge *edge)
 {
-    struct gateway_edge *edge = http2->edge;
-    struct gw_stream_head *head = http2->spare_head;
+    struct gw_stream_head *head = edge->h2_spare_head;
     if (head != NULL) {
         gw_let_go(edge, &head->method);
         gw_let_go(edge, &head->path);
         gw_let_go(edge, &head->authority);
         gw_let_go(edge, &head->cookies);
         gw_let_go(edge, &head->fields);
+        buf_done(&head->text);
         gw_h2_free(edge, head);
-        http2->spare_head = NULL;
+        edge->h2_spare_head = NULL;
     }
 }
 
-static void free_head(struct gw_stream *stream)
+static void make_spare(struct gateway_edge *edge, struct gw_stream_head *head)
 {
-    if (stream->head != NULL) {
-        gw_stream_free_spare_head(stream->http2);
-        stream->http2->spare_head = stream->head;
-        stream->head = NULL;
+    if (head != NULL) {
+        gw_stream_free_spare_head(edge);
+        edge->h2_spare_head = head;
     }
 }
 
@@ -543,22 +566,22 @@ void gw_stream_begin(struct gw_stream *stream)
 {
     struct gateway_edge *edge = stream->http2->edge;
     struct http1_head *head = &edge->head; /* shared scratch space, unused at this point */
-    struct buf text;
-    buf_init(&text, 2 * HTTP1_HEAD_MAX);
-    enum err err = write_head(stream, &text);
-    enum http1_reason reason = (enum http1_reason)stream->head->reason;
-    free_head(stream);
+    struct gw_stream_head *parts = stream->head;
+    struct buf *text = &parts->text;
+    enum err err = write_head(stream, text);
+    enum http1_reason reason = (enum http1_reason)parts->reason;
+    stream->head = NULL;
     http1_head_init_request(head, stream->request.grpc ? &edge->grpc_limits : &edge->limits.http1);
     if (reason != HTTP1_REASON_NONE) {
         gw_on_bad_request(&stream->request, GATEWAY_REASON_MALFORMED, reason);
-    } else if (err == ERR_OK && http1_head_parse(head, text.data, text.len) == ERR_OK) {
-        gw_on_request(&stream->request, head, text.data);
+    } else if (err == ERR_OK && http1_head_parse(head, text->data, text->len) == ERR_OK) {
+        gw_on_request(&stream->request, head, text->data);
     } else {
         reason = (enum http1_reason)head->reason;
         gw_on_bad_request(&stream->request, GATEWAY_REASON_MALFORMED,
                           reason != HTTP1_REASON_NONE ? reason : HTTP1_REASON_FIELDS_TOO_LARGE);
     }
-    buf_done(&text);
+    make_spare(edge, parts);
 }
 
 /* ---- stream lifecycle ------------------------------------------------------------------------ */
@@ -578,7 +601,7 @@ struct gw_stream *gw_stream_new(struct gw_http2 *http2, int32_t id)
     stream->http2 = http2;
     stream->id = id;
     stream->request.since = loop_now(edge->loop);
-    stream->head = new_head(http2);
+    stream->head = new_head(edge);
     buf_init(&stream->trailers, 2 * HTTP1_TRAILER_BLOCK_MAX);
     buf_init(&stream->ahead, GW_AHEAD_MAX);
     list_push_back(&http2->streams, &stream->link);
@@ -604,7 +627,10 @@ void gw_stream_free(struct gw_stream *stream, enum gateway_reason why)
         drop_first(stream);
     }
     loop_timer_cancel(edge->loop, &stream->timer);
-    free_head(stream);
+    if (stream->http2->receiving == stream) {
+        stream->http2->receiving = NULL;
+    }
+    make_spare(edge, stream->head);
     gw_let_go(edge, &stream->ahead);
     gw_let_go(edge, &stream->trailers);
     gw_partial_free(edge, stream->request.partial);

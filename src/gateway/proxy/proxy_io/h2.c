@@ -6,20 +6,15 @@
 #include "proxy_io/h2.h"
 
 #include "check/check.h"
+#include "proxy_io/pen.h"
 #include "proxy_state/state.h"
+#include "text/text.h"
 
 enum {
     BLOCK_MIN = 128,          /* size of the smallest class; each further class doubles it */
     BLOCK_HEADER = 16,        /* holds the requested size, and keeps the memory aligned */
     CACHED_BYTES = 256 * 1024 /* of free blocks per class */
 };
-
-const struct http1_limits GW_OWN_HEADS = {.body_max_bytes = UINT64_MAX,
-                                          .start_line_max = HTTP1_START_LINE_MAX,
-                                          .field_block_max = HTTP1_OWN_BLOCK_MAX,
-                                          .field_count_max = HTTP1_OWN_COUNT_MAX,
-                                          .trailer_block_max = HTTP1_TRAILER_BLOCK_MAX,
-                                          .underscore = HTTP1_UNDERSCORE_KEEP};
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
@@ -129,25 +124,83 @@ nghttp2_session *gw_h2_session_new(struct gateway_edge *edge, bool is_server,
 
 /* ---- fields ---------------------------------------------------------------------------------- */
 
-size_t gw_h2_pairs(const struct http1_head *head, const uint8_t *data, nghttp2_nv *pairs)
+static bool is_blank(uint8_t byte)
 {
-    size_t count = 0;
-    for (size_t i = 0; i < head->field_count; i++) {
-        const struct http1_field *field = &head->fields[i];
-        const uint8_t id = field->id;
-        if (id == HTTP1_HEADER_CONNECTION || id == HTTP1_HEADER_TRANSFER_ENCODING ||
-            id == HTTP1_HEADER_UPGRADE || id == HTTP1_HEADER_HOST) {
-            continue;
-        }
-        pairs[count] =
-            gw_h2_pair(http1_span_bytes(field->name, data), http1_span_bytes(field->value, data));
+    return byte == ' ' || byte == '\t';
+}
+
+static struct bytes trimmed(const uint8_t *begin, const uint8_t *end)
+{
+    while (begin < end && is_blank(*begin)) {
+        begin++;
+    }
+    while (begin < end && is_blank(end[-1])) {
+        end--;
+    }
+    return bytes_of(begin, (size_t)(end - begin));
+}
+
+/* Identifies the names that add_field looks for. Most other names differ in length or in their
+ * first letter, and need no lookup. */
+static enum http1_header special_of(struct bytes name)
+{
+    static const char initials[] = {
+        [4] = 'h', [7] = 'u', [10] = 'c', [11] = 't', [12] = 'x', [14] = 'c', [17] = 't'};
+    return name.len < sizeof(initials) && initials[name.len] == (name.data[0] | 0x20)
+               ? http1_header_of(name)
+               : HTTP1_HEADER_OTHER;
+}
+
+static void add_field(struct gw_h2_fields *fields, struct bytes name, struct bytes value)
+{
+    const enum http1_header id = special_of(name);
+    if (id == HTTP1_HEADER_HOST) {
+        fields->host = value;
+    } else if (id == HTTP1_HEADER_TRANSFER_ENCODING) {
+        fields->framing = HTTP1_FRAMING_CHUNKED;
+    } else if (id != HTTP1_HEADER_CONNECTION && id != HTTP1_HEADER_UPGRADE) {
+        nghttp2_nv *pair = &fields->pairs[fields->count++];
+        *pair = gw_h2_pair(name, value);
         /* A value that never repeats would only push useful entries out of the HPACK table. */
         if (id == HTTP1_HEADER_X_REQUEST_ID || id == HTTP1_HEADER_TRACEPARENT) {
-            pairs[count].flags = NGHTTP2_NV_FLAG_NO_INDEX;
+            pair->flags = NGHTTP2_NV_FLAG_NO_INDEX;
         }
-        count++;
     }
-    return count;
+    if (id == HTTP1_HEADER_CONTENT_LENGTH && fields->framing == HTTP1_FRAMING_NONE &&
+        text_parse_u64(value, &fields->content_length) == ERR_OK) {
+        fields->framing = HTTP1_FRAMING_LENGTH;
+    }
+}
+
+bool gw_h2_read_fields(struct bytes lines, size_t pseudo_count, struct gw_h2_fields *fields)
+{
+    const uint8_t *at = lines.data;
+    const uint8_t *end = lines.data + lines.len;
+    memset(fields, 0, offsetof(struct gw_h2_fields, pairs));
+    fields->count = pseudo_count;
+    while (end - at >= 2 && *at != '\r') {
+        const uint8_t *cr = memchr(at, '\r', (size_t)(end - at) - 1);
+        const uint8_t *colon = cr != NULL ? memchr(at, ':', (size_t)(cr - at)) : NULL;
+        if (colon == NULL || fields->count == COUNT_OF(fields->pairs)) {
+            return false;
+        }
+        add_field(fields, bytes_of(at, (size_t)(colon - at)), trimmed(colon + 1, cr));
+        at = cr + 2;
+    }
+    fields->len = (size_t)(at - lines.data) + 2;
+    return end - at >= 2;
+}
+
+enum err gw_h2_write_field(struct gateway_edge *edge, struct buf *to, struct bytes name,
+                           struct bytes value, enum gw_hold_use if_large)
+{
+    const size_t len = name.len + value.len + 4;
+    TRY(gw_hold_reserve(edge, to, len, if_large));
+    struct pen pen = {to->data + to->len, to->data + to->len + len};
+    pen_put(&pen, name);
+    pen_line(&pen, BYTES_LITERAL(": "), value);
+    to->len += len;
+    return ERR_OK;
 }
 
 bool gw_h2_trailers_are_whole(struct bytes section)
@@ -162,10 +215,8 @@ bool gw_h2_end_body(nghttp2_session *session, int32_t id, struct bytes section, 
     if (section.len <= 2) {
         return true;
     }
-    struct http1_head head;
-    nghttp2_nv pairs[HTTP1_OWN_COUNT_MAX];
-    http1_head_init_trailers(&head, &GW_OWN_HEADS);
+    struct gw_h2_fields fields;
     *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
-    return http1_head_parse(&head, section.data, section.len) == ERR_OK &&
-           nghttp2_submit_trailer(session, id, pairs, gw_h2_pairs(&head, section.data, pairs)) == 0;
+    return gw_h2_read_fields(section, 0, &fields) &&
+           nghttp2_submit_trailer(session, id, fields.pairs, fields.count) == 0;
 }

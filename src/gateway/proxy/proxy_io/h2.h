@@ -4,14 +4,25 @@
 #define PROXY_IO_H2_H
 
 #include "http1/http1_head.h"
+#include "proxy_io/hold.h"
 
 #include <nghttp2/nghttp2.h>
 
 struct gateway_edge;
 
-/* Parser limits that admit every head that an exchange writes, including the fields that the
- * gateway adds. */
-extern const struct http1_limits GW_OWN_HEADS;
+enum {
+    GW_H2_PSEUDO_MAX = 4
+};
+
+/* The fields of a head or trailer section that the gateway has written. */
+struct gw_h2_fields {
+    size_t count; /* of `pairs` */
+    size_t len;   /* bytes of the lines, with the empty line */
+    struct bytes host;
+    enum http1_framing framing; /* HTTP1_FRAMING_NONE if no field gives it */
+    uint64_t content_length;
+    nghttp2_nv pairs[GW_H2_PSEUDO_MAX + HTTP1_OWN_COUNT_MAX];
+};
 
 void gw_h2_init(struct gateway_edge *edge);
 void gw_h2_done(struct gateway_edge *edge);
@@ -34,9 +45,14 @@ static inline nghttp2_nv gw_h2_pair(struct bytes name, struct bytes value)
                         .valuelen = value.len};
 }
 
-/* Converts the fields of a head, and returns their number. Leaves out Host and the fields that
- * exist only in HTTP/1 (RFC 9113 section 8.2.2). `pairs` needs room for HTTP1_OWN_COUNT_MAX. */
-size_t gw_h2_pairs(const struct http1_head *head, const uint8_t *data, nghttp2_nv *pairs);
+/* Converts the HTTP/1 field lines at the start of `lines`, which the gateway has written from parsed
+ * input and does not validate again. The first `pseudo_count` pairs are left for the caller. Leaves
+ * out Host and the fields that exist only in HTTP/1 (RFC 9113 section 8.2.2). Returns false if the
+ * empty line is missing or there are too many fields. */
+bool gw_h2_read_fields(struct bytes lines, size_t pseudo_count, struct gw_h2_fields *fields);
+/* Appends a field to `to` as an HTTP/1 line, within the memory budget as gw_hold_reserve. */
+ERR_CHECKED enum err gw_h2_write_field(struct gateway_edge *edge, struct buf *to, struct bytes name,
+                                       struct bytes value, enum gw_hold_use if_large);
 
 /* True if `section` is a complete HTTP/1 trailer section, with the empty line at its end. */
 bool gw_h2_trailers_are_whole(struct bytes section);

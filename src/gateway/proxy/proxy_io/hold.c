@@ -53,20 +53,27 @@ void gw_hold_refund(struct gateway_edge *edge, size_t len)
     share_count(edge);
 }
 
+enum err gw_hold_reserve(struct gateway_edge *edge, struct buf *in, size_t len,
+                         enum gw_hold_use if_large)
+{
+    size_t before = in->cap;
+    if (in->len + len <= before) {
+        return ERR_OK; /* this memory is counted already */
+    }
+    bool is_large = in->len + len > SMALL_MAX;
+    if (!gw_hold_fits(edge, is_large ? if_large : GW_HOLD_SMALL, len)) {
+        return ERR_FULL;
+    }
+    enum err err = buf_reserve(in, len);
+    gw_hold_charge(edge, in->cap - before);
+    return err;
+}
+
 static enum err append(struct gateway_edge *edge, struct buf *in, struct bytes data,
                        enum gw_hold_use if_large)
 {
-    size_t before = in->cap;
-    if (in->len + data.len <= before) {
-        return buf_append(in, data); /* this memory is counted already */
-    }
-    bool is_large = in->len + data.len > SMALL_MAX;
-    if (!gw_hold_fits(edge, is_large ? if_large : GW_HOLD_SMALL, data.len)) {
-        return ERR_FULL;
-    }
-    enum err err = buf_append(in, data);
-    gw_hold_charge(edge, in->cap - before);
-    return err;
+    TRY(gw_hold_reserve(edge, in, data.len, if_large));
+    return buf_append(in, data);
 }
 
 enum err gw_hold(struct gateway_edge *edge, struct buf *in, struct bytes data)

@@ -30,6 +30,10 @@ bool gw_hold_fits(const struct gateway_edge *edge, enum gw_hold_use use, size_t 
 void gw_hold_charge(struct gateway_edge *edge, size_t len);
 void gw_hold_refund(struct gateway_edge *edge, size_t len);
 
+/* Makes room for `len` more bytes in `in` and charges the memory budget; `if_large` applies above
+ * 8 KiB. Returns ERR_FULL if the bytes do not fit. */
+ERR_CHECKED enum err gw_hold_reserve(struct gateway_edge *edge, struct buf *in, size_t len,
+                                     enum gw_hold_use if_large);
 /* Appends `data` to the buffer `in` and charges the memory budget. Returns ERR_FULL if the data
  * does not fit. */
 ERR_CHECKED enum err gw_hold(struct gateway_edge *edge, struct buf *in, struct bytes data);

@@ -92,7 +92,9 @@ static bool flow_open(struct gw_flow *flow, size_t cap)
 {
     if (flow->out == NULL && !flow->failed) {
         /* Much may follow what is put first. */
-        flow->out = gw_out_get(flow->edge, cap > GW_OUT_BYTES ? cap : GW_OUT_BYTES);
+        const size_t least = flow->starts_small ? GW_OUT_SMALL : GW_OUT_BYTES;
+        flow->starts_small = false;
+        flow->out = gw_out_get(flow->edge, cap > least ? cap : least);
         flow->failed = flow->out == NULL;
     }
     return !flow->failed;

@@ -61,6 +61,7 @@ struct gw_flow {
     struct buf *copy;             /* receives a copy of the body content, or NULL */
     /* the flow's buffers count against the budget of proxy_io/hold.h */
     bool is_request_body;
+    bool starts_small;  /* the first buffer may be of size GW_OUT_SMALL */
     bool copy_cut;      /* the content did not fit completely into `copy` */
     struct gw_out *out; /* the buffer being filled, or NULL */
     uint64_t bytes;     /* bytes written so far */

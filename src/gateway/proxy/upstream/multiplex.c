@@ -393,6 +393,9 @@ static void make_spare(struct gw_multiplex_stream *stream)
     if (list_linked(&stream->due)) {
         list_remove(&stream->due);
     }
+    if (mux->receiving == stream) {
+        mux->receiving = NULL;
+    }
     list_remove(&stream->upstream.link);
     list_push_back(&mux->spare, &stream->upstream.link);
     if (stream->request.cap > BUFFER_KEPT_MAX) {

@@ -21,6 +21,7 @@ struct gw_multiplex {
     struct list due;   /* streams with something to pass to their exchanges */
     struct list spare; /* freed streams, kept with their buffers for later requests */
     struct gw_multiplex_stream *delivering; /* its buffer is lent to the exchange */
+    struct gw_multiplex_stream *receiving;  /* owner of the header block that arrives, or NULL */
     struct loop_call work;
     struct loop_timer timer; /* limits the handshake, and then the idle time */
     struct net_addr addr;

@@ -19,7 +19,6 @@
 #include "upstream/multiplex_priv.h"
 
 enum {
-    PSEUDO_FIELDS = 4,
     IDLE_BUFFER_MAX = 2048 /* a stream frees a larger buffer whenever the buffer is empty */
 };
 
@@ -35,11 +34,18 @@ static void make_due(struct gw_multiplex_stream *stream)
     }
 }
 
-static void put(struct gw_multiplex_stream *stream, struct buf *to, struct bytes data)
+static void note_hold(struct gw_multiplex_stream *stream, enum err err)
 {
-    if (!stream->is_overloaded && gw_hold_relayed(stream->of->edge, to, data) != ERR_OK) {
+    if (err != ERR_OK) {
         stream->is_overloaded = true;
         make_due(stream);
+    }
+}
+
+static void put(struct gw_multiplex_stream *stream, struct buf *to, struct bytes data)
+{
+    if (!stream->is_overloaded) {
+        note_hold(stream, gw_hold_relayed(stream->of->edge, to, data));
     }
 }
 
@@ -150,26 +156,28 @@ bool gw_multiplex_send_head(struct gw_upstream *upstream)
     struct gw_multiplex_stream *stream = gw_multiplex_stream_of(upstream);
     struct gw_multiplex *mux = stream->of;
     const struct gw_exchange *ex = upstream->exchange;
-    const uint8_t *data = ex->request->data;
-    struct http1_head head;
-    http1_head_init_request(&head, &GW_OWN_HEADS);
-    if (http1_head_parse(&head, data, ex->request->len) != ERR_OK) {
+    const struct bytes head = bytes_of(ex->request->data, ex->request->len);
+    struct gw_h2_fields fields;
+    if (!gw_h2_read_fields(bytes_from(head, bytes_find(head, '\n') + 1), GW_H2_PSEUDO_MAX,
+                           &fields)) {
         return false;
     }
-    nghttp2_nv pairs[PSEUDO_FIELDS + HTTP1_OWN_COUNT_MAX];
-    pairs[0] = gw_h2_pair(BYTES_LITERAL(":method"), http1_span_bytes(head.method_name, data));
+    struct bytes target = bytes_from(head, ex->method.len + 1);
+    target.len = bytes_find(target, ' ');
+    nghttp2_nv *pairs = fields.pairs;
+    pairs[0] = gw_h2_pair(BYTES_LITERAL(":method"), ex->method);
     pairs[1] = gw_h2_pair(BYTES_LITERAL(":scheme"),
                           mux->tls_digest != 0 ? BYTES_LITERAL("https") : BYTES_LITERAL("http"));
-    pairs[2] = gw_h2_pair(BYTES_LITERAL(":path"), http1_span_bytes(head.target, data));
-    pairs[3] = gw_h2_pair(BYTES_LITERAL(":authority"), http1_span_bytes(head.host, data));
-    const size_t count = PSEUDO_FIELDS + gw_h2_pairs(&head, data, pairs + PSEUDO_FIELDS);
+    pairs[2] = gw_h2_pair(BYTES_LITERAL(":path"), target);
+    pairs[3] = gw_h2_pair(BYTES_LITERAL(":authority"), fields.host);
     char timeout[GRPC_TIMEOUT_MAX];
-    shorten_timeout(ex, pairs, count, timeout);
-    http1_body_init(&stream->framing, &head, &HTTP1_LIMITS_DEFAULT);
-    if (head.framing == HTTP1_FRAMING_CHUNKED) {
+    shorten_timeout(ex, pairs, fields.count, timeout);
+    http1_body_init_framing(&stream->framing, fields.framing, fields.content_length,
+                            &HTTP1_LIMITS_DEFAULT);
+    if (fields.framing == HTTP1_FRAMING_CHUNKED) {
         http1_body_keep_trailers(&stream->framing);
     }
-    const int32_t id = nghttp2_submit_request(mux->session, NULL, pairs, count,
+    const int32_t id = nghttp2_submit_request(mux->session, NULL, pairs, fields.count,
                                               stream->framing.done ? NULL : &body, stream);
     stream->id = id > 0 ? id : 0;
     gw_multiplex_wake(mux);
@@ -196,10 +204,8 @@ static void say(struct gw_multiplex_stream *stream, struct bytes text)
 
 static void say_line(struct gw_multiplex_stream *stream, struct bytes name, struct bytes value)
 {
-    say(stream, name);
-    say(stream, BYTES_LITERAL(": "));
-    say(stream, value);
-    say(stream, HTTP1_CRLF);
+    note_hold(stream,
+              gw_h2_write_field(stream->of->edge, &stream->response, name, value, GW_HOLD_RELAYED));
 }
 
 static void say_status(struct gw_multiplex_stream *stream, struct bytes digits)
@@ -207,6 +213,10 @@ static void say_status(struct gw_multiplex_stream *stream, struct bytes digits)
     uint64_t status = 0;
     stream->status = text_parse_u64(digits, &status) == ERR_OK ? (uint16_t)status : 0;
     stream->has_length = false;
+    if (stream->status == 200) {
+        say(stream, BYTES_LITERAL("HTTP/1.1 200 OK\r\n"));
+        return;
+    }
     say(stream, BYTES_LITERAL("HTTP/1.1 "));
     say(stream, digits);
     say(stream, BYTES_LITERAL(" "));
@@ -216,40 +226,48 @@ static void say_status(struct gw_multiplex_stream *stream, struct bytes digits)
 
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
-    (void)self;
+    struct gw_multiplex *mux = self;
     struct gw_multiplex_stream *stream = find(session, frame->hd.stream_id);
+    mux->receiving = stream;
     if (stream != NULL && stream->is_chunked) {
         say(stream, BYTES_LITERAL("0\r\n"));
     }
     return 0;
 }
 
+/* As bytes_eq, but the compiler can inline the comparison with a literal. */
+static inline bool is_named(struct bytes name, struct bytes literal)
+{
+    return name.len == literal.len && memcmp(name.data, literal.data, literal.len) == 0;
+}
+
 /* nghttp2 has checked the field's characters, and that :status comes first. */
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, nghttp2_rcbuf *name_ref,
                      nghttp2_rcbuf *value_ref, uint8_t flags, void *self)
 {
+    (void)session;
+    (void)frame;
     (void)flags;
-    (void)self;
-    struct gw_multiplex_stream *stream = find(session, frame->hd.stream_id);
+    struct gw_multiplex_stream *stream = ((struct gw_multiplex *)self)->receiving;
     if (stream == NULL || (stream->has_head && !stream->is_chunked)) {
         return 0;
     }
     const nghttp2_vec raw[] = {nghttp2_rcbuf_get_buf(name_ref), nghttp2_rcbuf_get_buf(value_ref)};
     const struct bytes name = bytes_of(raw[0].base, raw[0].len);
     const struct bytes value = bytes_of(raw[1].base, raw[1].len);
-    if (bytes_eq(name, BYTES_LITERAL(":status"))) {
+    if (name.data[0] == ':') {
         say_status(stream, value);
         return 0;
     }
-    if (bytes_eq(name, BYTES_LITERAL("content-length"))) {
+    if (is_named(name, BYTES_LITERAL("content-length"))) {
         stream->has_length = text_parse_u64(value, &stream->content_length) == ERR_OK;
         return 0;
     }
-    if (bytes_eq(name, BYTES_LITERAL("grpc-status"))) {
+    if (is_named(name, BYTES_LITERAL("grpc-status"))) {
         stream->has_grpc_status = true;
         stream->grpc_status = (uint8_t)grpc_status_read(value);
     }
-    stream->has_trailers = stream->has_trailers || bytes_eq(name, BYTES_LITERAL("trailer"));
+    stream->has_trailers = stream->has_trailers || is_named(name, BYTES_LITERAL("trailer"));
     say_line(stream, name, value);
     return 0;
 }
