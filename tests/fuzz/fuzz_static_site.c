@@ -31,6 +31,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         CHECK(range.status != 206 || range.len > 0);
     }
     (void)static_site_accepts(input, BYTES_LITERAL("br"));
-    (void)static_site_matches(input, BYTES_LITERAL("\"a\""));
+    (void)static_site_matches(input, BYTES_LITERAL("\"a\""), true);
     return 0;
 }

@@ -141,6 +141,9 @@ def all_instances_agree_on_etags():
     expect("files", "/digits.txt", 200, "0123456789", 'If-None-Match: "other"')
     expect("files", "/digits.txt", 206, "89", "Range: bytes=8-", f"If-Range: {etag}")
     expect("files", "/digits.txt", 200, "0123456789", "Range: bytes=8-", 'If-Range: "other"')
+    expect("files", "/digits.txt", 206, "89", "Range: bytes=8-", f'If-Match: "other", {etag}')
+    for other in ('"other"', f"W/{etag}"):
+        expect("files", "/digits.txt", 412, "", "Range: bytes=8-", f"If-Match: {other}")
 
 
 def one_range_is_served():
@@ -279,6 +282,21 @@ def files_of_a_release_that_was_not_static_stay_private():
     FLEET.remove("was")
 
 
+def a_restarted_node_still_needs_the_files_of_earlier_releases():
+    """A node deletes a directory that it has not needed for an hour, and restores a missing directory that it needs."""
+    with Fleet(PROGRAM, 1) as fleet:
+        node = fleet.nodes[0]
+        for version in ("v1", "v2"):
+            deploy(fleet, "site", write_site(fleet, "site", {**application(version), "index.html": "home"}))
+        pid = wait_other_process(fleet, None)
+        earlier, = node.directory.glob("releases/*/only-v1.txt")
+        node.kill()
+        earlier.parent.rename(earlier.parent.with_name("moved"))
+        node.start()
+        wait_until("the node unpacks the earlier release", earlier.exists, 60)
+        check(wait_other_process(fleet, None) == pid, "the file server was replaced")
+
+
 # ---- a node that was started as root ----
 
 def can_isolate():
@@ -360,8 +378,8 @@ CASES = [paths_lead_to_files_and_pages, types_and_cache_headers_follow_the_name,
          precompressed_files_go_to_clients_that_accept_them, a_site_below_a_base_path_has_its_own_error_page,
          clients_that_do_not_read_a_large_file_cost_no_memory, mistakes_in_the_service_file_are_explained,
          clients_without_cookies_lose_no_request_during_a_canary, an_open_page_loads_its_scripts_after_two_more_releases,
-         files_of_a_release_that_was_not_static_stay_private, a_site_runs_as_its_own_user_from_a_hidden_binary_that_is_replaced,
-         the_spawner_of_the_released_version_starts_a_site]
+         files_of_a_release_that_was_not_static_stay_private, a_restarted_node_still_needs_the_files_of_earlier_releases,
+         a_site_runs_as_its_own_user_from_a_hidden_binary_that_is_replaced, the_spawner_of_the_released_version_starts_a_site]
 
 if __name__ == "__main__":
     with Fleet(PROGRAM, 3) as FLEET:

@@ -2,6 +2,7 @@
  * lifecycle.h decides. */
 #include "mem/mem.h"
 #include "supervisor/supervisor_priv.h"
+#include "supervisor/supervisor_static.h"
 #include "text/text.h"
 
 /* time budget per loop iteration, after which the other controllers run */
@@ -173,6 +174,9 @@ static void tend_supervised(struct supervised *it)
     struct supervisor *s = it->supervisor;
     loop_timer_cancel(s->controller.loop, &it->timer);
     supervised_resume(it);
+    if (it->shim != NULL) {
+        supervised_static_keep(it);
+    }
     (void)supervised_container_set_probes(it); /* a failure is reported at the launch */
     supervised_probes_look(it);
     /* A removed node can neither deregister an instance nor learn when the gateways have drained

@@ -100,14 +100,19 @@ static void want_earlier(struct supervised *it)
     }
 }
 
+void supervised_static_keep(struct supervised *it)
+{
+    if (is_file_server(it) && it->site == NULL) {
+        want_earlier(it);
+    }
+}
+
 bool supervised_static_equip(struct supervised *it)
 {
     if (!is_file_server(it)) {
         return true;
     }
-    if (it->site == NULL) {
-        want_earlier(it);
-    }
+    supervised_static_keep(it);
     for (size_t i = 0; i < it->site->count; i++) {
         if (!it->site->earlier[i].is_settled && supervised_now(it) < it->site->deadline) {
             supervised_wake(it, it->site->deadline);

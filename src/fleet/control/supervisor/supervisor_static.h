@@ -4,7 +4,10 @@
 
 #include "supervisor/supervisor_priv.h"
 
-/* Requests the directories of earlier releases. Returns false while the instance waits for them. */
+/* Requests the directories of earlier releases, which keeps them on this node until
+ * supervised_static_release. A file server that has outlived the node's process needs this too. */
+void supervised_static_keep(struct supervised *it);
+/* Like supervised_static_keep, and returns false while the instance waits for the directories. */
 bool supervised_static_equip(struct supervised *it);
 void supervised_static_release(struct supervised *it);
 /* Sets the command of `spec`, allocated in `texts`, and adds the server's descriptors to `sockets`.

@@ -261,12 +261,17 @@ static void send_body(struct http_request *request, const struct http_answer *an
     http_respond_lent(request, answer, &mapping->loan);
 }
 
-/* Applies the request's preconditions and range. The status may also be 304. */
+/* Applies the request's preconditions and range. The status may also be 304 or 412. */
 static struct static_site_range select_range(const struct http_request *request, uint64_t size,
                                              struct bytes etag)
 {
     const struct bytes if_range = http_request_header(request, BYTES_LITERAL("If-Range"));
-    if (static_site_matches(http_request_header(request, BYTES_LITERAL("If-None-Match")), etag)) {
+    const struct bytes if_match = http_request_header(request, BYTES_LITERAL("If-Match"));
+    const struct bytes if_none = http_request_header(request, BYTES_LITERAL("If-None-Match"));
+    if (if_match.len > 0 && !static_site_matches(if_match, etag, false)) {
+        return (struct static_site_range){.status = 412};
+    }
+    if (static_site_matches(if_none, etag, true)) {
         return (struct static_site_range){.status = 304};
     }
     if (request->method == HTTP1_METHOD_HEAD || (if_range.len > 0 && !bytes_eq(if_range, etag))) {
@@ -315,7 +320,7 @@ static void send_file(const struct site *site, struct http_request *request,
         (void)snprintf(positions, sizeof(positions), "bytes */%" PRIu64, file->size);
         add_field(&answer, fields, "Content-Range", positions);
     }
-    if (range.status != 304 && range.status != 416) {
+    if (range.status != 304 && range.status != 412 && range.status != 416) {
         answer.content_type = bytes_of_str(type != NULL ? type : "application/octet-stream");
         add_field(&answer, fields, "X-Content-Type-Options", "nosniff");
         if (file->coding != NULL) {

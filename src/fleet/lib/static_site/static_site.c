@@ -177,10 +177,10 @@ bool static_site_accepts(struct bytes header, struct bytes coding)
     return false;
 }
 
-bool static_site_matches(struct bytes header, struct bytes etag)
+bool static_site_matches(struct bytes header, struct bytes etag, bool is_weak)
 {
     for (struct bytes item; header.len > 0 && text_next_item(&header, &item);) {
-        const size_t mark = bytes_has_prefix(item, BYTES_LITERAL("W/")) ? 2 : 0;
+        const size_t mark = is_weak && bytes_has_prefix(item, BYTES_LITERAL("W/")) ? 2 : 0;
         if (bytes_eq(bytes_from(item, mark), etag) || bytes_eq_str(item, "*")) {
             return true;
         }

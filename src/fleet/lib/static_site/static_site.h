@@ -29,8 +29,9 @@ enum static_site_hash static_site_hash_of(struct bytes path);
 
 /* True if the value of an Accept-Encoding header lists `coding` with a weight above 0. */
 bool static_site_accepts(struct bytes header, struct bytes coding);
-/* True if the value of an If-None-Match header matches `etag`, by weak comparison. */
-bool static_site_matches(struct bytes header, struct bytes etag);
+/* True if the value of an If-None-Match or If-Match header matches `etag`. The first header takes
+ * the weak comparison, which ignores the prefix W/. */
+bool static_site_matches(struct bytes header, struct bytes etag, bool is_weak);
 
 /* The part of a file to send. */
 struct static_site_range {
