@@ -173,6 +173,24 @@ def the_last_words_before_a_reset_arrive():
     logged("rude", "upstream_broken")
 
 
+def an_upload_that_is_cut_does_not_look_complete():
+    ends = []
+
+    def receive(conn):
+        conn.sendall(conn.recv(1))
+        try:
+            ends.append(read_all(conn))
+        except ConnectionResetError:
+            ends.append("reset")
+
+    apply(sink={"upstreams": Server("hello", receive).address, "tcp": PORT})
+    with connect() as conn:
+        conn.sendall(b"\n")
+        check([read_line(conn), read_line(conn)] == ["hello", ""], "the upload begins")
+        conn.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    check(wait_until("the client's reset ends the upload", lambda: ends) == ["reset"], ends)
+
+
 def the_gateway_can_use_tls_toward_the_instance():
     def report_protocol(conn):
         conn.sendall(f"{conn.selected_alpn_protocol()}\n".encode())
@@ -187,6 +205,7 @@ def the_gateway_can_use_tls_toward_the_instance():
     wait_until("the server greets", lambda: greeting() == "secret")
     with connect() as conn:
         check(read_all(conn) == b"secret\nNone\n", "no HTTP version is offered")
+    wait_until("the connections end with their TLS sessions", lambda: ports()[PORT]["connections"] == 0)
 
 
 def a_peer_that_does_not_read_stops_the_sender():
@@ -386,6 +405,7 @@ def an_upgrade_refuses_no_connection_and_a_stop_is_clean():
 CASES = [
     a_server_speaks_first_and_half_closes_pass_both_ways,
     the_last_words_before_a_reset_arrive,
+    an_upload_that_is_cut_does_not_look_complete,
     the_gateway_can_use_tls_toward_the_instance,
     a_peer_that_does_not_read_stops_the_sender,
     connections_are_balanced_and_avoid_an_instance_that_refuses,

@@ -10,6 +10,7 @@
  * Source: RFC 6455 sections 1.7, 4.1 and 7.1.1. */
 #include "exchange/tunnel.h"
 
+#include "conn/conn_shutdown.h"
 #include "exchange/answer.h"
 #include "exchange/long_lived.h"
 #include "proxy_io/downstream.h"
@@ -47,11 +48,19 @@ static bool is_over(const struct gw_exchange *ex)
     return ex->answer.done && (all_sent || ex->send_failed);
 }
 
+static void on_end_relayed(struct conn *net)
+{
+    struct gw_exchange *ex = CONTAINER_OF(net, struct gw_upstream, net)->exchange;
+    if (ex != NULL) {
+        gw_tunnel_check_end(ex);
+    }
+}
+
 void gw_tunnel_client_end(struct gw_exchange *ex)
 {
     ex->downstream->body.done = true;
     ex->progress = loop_now(ex->edge->loop);
-    conn_shutdown(&ex->upstream->net);
+    conn_shutdown_then(&ex->upstream->net, on_end_relayed);
     gw_tunnel_check_end(ex);
 }
 

@@ -13,6 +13,7 @@
 #include "check/check.h"
 #include "mem/mem.h"
 #include "net/fd_share.h"
+#include "proxy_io/downstream.h"
 #include "proxy_io/out.h"
 #include "proxy_state/events.h"
 #include "proxy_state/exchange.h"
@@ -176,6 +177,14 @@ struct gw_upstream *gw_upstream_take(struct gw_endpoint *endpoint, struct gw_exc
     return upstream;
 }
 
+/* True if the connection of a TCP port ends before all of the client's data has been relayed. The
+ * instance must then get a reset, because it would take a normal close for the end of the data. */
+static bool is_cut_short(const struct gw_upstream *upstream)
+{
+    const struct gw_exchange *ex = upstream->exchange;
+    return ex->tcp && ex->tunnel && (!ex->downstream->body.done || conn_unsent(&upstream->net) > 0);
+}
+
 void gw_upstream_release(struct gw_upstream *upstream, bool reusable)
 {
     if (upstream->is_stream) {
@@ -184,7 +193,13 @@ void gw_upstream_release(struct gw_upstream *upstream, bool reusable)
     }
     struct gateway_edge *edge = upstream->edge;
     struct gw_endpoint *endpoint = upstream->endpoint;
+    const bool resets = !reusable && is_cut_short(upstream);
     upstream->exchange = NULL;
+    if (resets) {
+        upstream->closing = true;
+        conn_abort(&upstream->net, upstream_on_closed);
+        return;
+    }
     if (!reusable || endpoint->gone || (edge->stopping && !edge->patient)) {
         upstream_close(upstream);
         return;

@@ -13,6 +13,7 @@
  *      by the deferred call `work`. */
 #include "conn/conn_priv.h"
 
+#include "conn/conn_shutdown.h"
 #include "mem/mem.h"
 
 #define AGAIN_TIME CLK_MS(5)
@@ -29,6 +30,7 @@ struct conn_sealed {
     struct list refused; /* sends submitted after sending had become impossible */
     size_t unsealed;     /* unencrypted bytes in `waiting` */
     size_t (*first_len)(struct bytes plain);
+    void (*on_said)(struct conn *conn); /* see conn_shutdown_then */
     struct buf held;
     struct loop_call work;
     struct loop_timer timer; /* handshake timeout, for outgoing connections */
@@ -94,6 +96,10 @@ static void parcel_on_sent(struct tcp_send_req *req, enum err err)
         fail_sends(sealed, err);
     }
     seal_all(sealed);
+    if (sealed->on_said != NULL && sealed->said_end && !conn_is_closing(sealed->conn) &&
+        conn_unsent(sealed->conn) == 0) {
+        sealed->on_said(sealed->conn);
+    }
 }
 
 /* ---- encrypting ------------------------------------------------------------------------------ */
@@ -461,6 +467,14 @@ void sealed_shutdown(struct conn *conn)
 {
     conn->sealed->shut = true;
     seal_all(conn->sealed);
+}
+
+void conn_shutdown_then(struct conn *conn, void (*on_said)(struct conn *conn))
+{
+    if (conn->sealed != NULL) {
+        conn->sealed->on_said = on_said;
+    }
+    conn_shutdown(conn);
 }
 
 const struct tls *sealed_tls(const struct conn *conn)
