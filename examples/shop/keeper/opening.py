@@ -209,7 +209,7 @@ def check_cluster(cluster):
     taken += [f"keys under {folder}" for folder in KEYS if cluster.get(f"/v1/kv/{folder}?keys")]
     taken += [f"policy {POLICY}"] if has_tokens(cluster) and has_policy(cluster) else []
     taken += [f"secret {path}" for path in (SECRET, JWT_SECRET) if has_secret(cluster, path)]
-    taken += [f"authentication policy {AUTH}"] if AUTH in gateway.get("auth", {}) else []
+    taken += [f"authentication policy {AUTH}"] if AUTH in gateway.get("defaults", {}).get("auth", {}) else []
     taken += ["a different value for zookeeper.mirror.plain"] if mirror_root(cluster) not in ("", ROOT) else []
     if taken:
         raise Refusal(f"that cluster already has {', '.join(taken)}. {OWN_CLUSTER}")
@@ -223,9 +223,11 @@ def set_gateway(cluster, is_open):
         file = cluster.get("/v1/flotilla/gateway")
         file["routes"] = [route for route in file["routes"] if route["id"] != ROUTE["id"]]
         file["services"].pop("checkout", None)
-        file.get("auth", {}).pop(AUTH, None)
+        defaults = file.pop("defaults", {})  # the API's JSON has the authentication policies here
+        policies = {name: policy for name, policy in defaults.pop("auth", {}).items() if name != AUTH}
         if is_open and has_secret(cluster, JWT_SECRET):
-            file.setdefault("auth", {})[AUTH] = {"jwt": {"secret": f"secret:{JWT_SECRET}"}}
+            policies[AUTH] = {"jwt": {"secret": f"secret:{JWT_SECRET}"}}
+        file.update({key: value for key, value in (("defaults", defaults), ("auth", policies)) if value})
         if is_open:
             file["routes"].append(ROUTE)
             file["services"]["checkout"] = CHECKOUT
