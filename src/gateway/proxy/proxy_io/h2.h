@@ -45,10 +45,10 @@ static inline nghttp2_nv gw_h2_pair(struct bytes name, struct bytes value)
                         .valuelen = value.len};
 }
 
-/* Converts the HTTP/1 field lines at the start of `lines`, which the gateway has written from parsed
- * input and does not validate again. The first `pseudo_count` pairs are left for the caller. Leaves
- * out Host and the fields that exist only in HTTP/1 (RFC 9113 section 8.2.2). Returns false if the
- * empty line is missing or there are too many fields. */
+/* Converts the HTTP/1 field lines at the start of `lines`. The gateway has written them from parsed
+ * input, so they are not validated again. The first `pseudo_count` pairs are left for the caller.
+ * Leaves out Host and the fields that exist only in HTTP/1 (RFC 9113 section 8.2.2). Returns false
+ * if the empty line is missing or there are too many fields. */
 bool gw_h2_read_fields(struct bytes lines, size_t pseudo_count, struct gw_h2_fields *fields);
 /* Appends a field to `to` as an HTTP/1 line, within the memory budget as gw_hold_reserve. */
 ERR_CHECKED enum err gw_h2_write_field(struct gateway_edge *edge, struct buf *to, struct bytes name,
