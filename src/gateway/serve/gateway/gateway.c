@@ -96,6 +96,8 @@ static void listen_edge(void *self)
 {
     struct gateway_mount *mount = self;
     struct gateway *gateway = mount->gateway;
+    /* In an upgrade, connections already wait on the sockets, and they need the instances. */
+    gateway_tables_read_now(mount);
     if (gateway->cfg.addr.len > 0) {
         mount->err = gateway_edge_listen(mount->proxy, &gateway->cfg.addr, true, &mount->note);
     }

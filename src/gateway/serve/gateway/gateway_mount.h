@@ -51,6 +51,8 @@ void gateway_talk_start(struct gateway_mount *mount);
 void gateway_talk_stop(struct gateway_mount *mount);
 /* Schedules a re-read of all services on the event loop. */
 void gateway_tables_read_all(struct gateway_mount *mount);
+/* Reads the services that are due at once, without waiting for the event loop. */
+void gateway_tables_read_now(struct gateway_mount *mount);
 
 void gateway_mount_door(struct gateway_mount *mount, struct web *web);
 /* Handles POST /v1/flotilla/explain: reports how the gateway would handle a request, whose request

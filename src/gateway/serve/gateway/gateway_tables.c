@@ -300,6 +300,18 @@ void gateway_tables_read_all(struct gateway_mount *mount)
     refresh_later(mount);
 }
 
+static enum err read_due(void *mount, struct table_txn *txn)
+{
+    return read_changes(mount, txn);
+}
+
+void gateway_tables_read_now(struct gateway_mount *mount)
+{
+    if (node_peek(mount->edge, CATALOG_GROUP, read_due, mount) != ERR_OK) {
+        gateway_tables_read_all(mount); /* that read reports the error if it persists */
+    }
+}
+
 static void on_seats_due(struct catalog_watch *seats)
 {
     refresh_later(CONTAINER_OF(seats, struct gateway_mount, catalog_watch));
