@@ -179,6 +179,10 @@ static void watch_stopped_node(struct monitor *m, DIR *shims, const char *path)
         }
         (void)poll(NULL, 0, STEP_MS);
     }
+    /* A recursive deletion removes the shims' sockets a moment before their directory. */
+    if (!has_shims(shims) && !is_displaced(shims, path)) {
+        (void)poll(NULL, 0, STEP_MS);
+    }
     /* Shims of version 8efb36d0 do not notice that their directory is gone, so stop them here. */
     if (is_displaced(shims, path) && !has_server(shims)) {
         orphans_stop_in(dirfd(shims));
@@ -198,8 +202,7 @@ void orphans_monitor_main(int argc, char **argv)
     m->secret_file = argv[2];
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/shims", m->data);
-    /* Open the directory now, since it may be deleted as soon as the server exits. */
-    DIR *shims = opendir(path);
+    DIR *shims = fdopendir(MONITOR_SHIMS_FD);
     if (shims != NULL) {
         (void)flock(dirfd(shims), LOCK_SH);
     }

@@ -6,12 +6,13 @@
  *
  * Arguments: MONITOR_NAME, the data directory, and the secret file or "". MONITOR_FD is a socket to
  * the server. The server sends any byte as a request, and receives an enum monitor_verdict as one
- * byte. */
+ * byte. MONITOR_SHIMS_FD is the directory DATA/shims, and is closed if that does not exist. */
 #ifndef SUPERVISOR_MONITOR_H
 #define SUPERVISOR_MONITOR_H
 
-#define MONITOR_NAME "flotilla-monitor"
-#define MONITOR_FD   3
+#define MONITOR_NAME     "flotilla-monitor"
+#define MONITOR_FD       3
+#define MONITOR_SHIMS_FD 4
 
 enum monitor_verdict {
     MONITOR_UNKNOWN, /* no node that has a leader responds */

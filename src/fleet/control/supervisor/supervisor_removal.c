@@ -14,6 +14,7 @@
 #include <limits.h>
 #include <signal.h>
 #include <spawn.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -27,7 +28,8 @@
 #define LEADERLESS_TIME CLK_S(5)
 
 /* Starts the monitor process. Returns 0 or an errno value. The monitor outlives the server, so it
- * inherits only its socket. */
+ * inherits only its socket and the directory of the shims. The server opens that directory, because
+ * it may be deleted before the monitor runs. */
 static int spawn_monitor(const struct node_cfg *cfg, int socket, pid_t *ret_pid)
 {
     char name[] = MONITOR_NAME;
@@ -38,13 +40,18 @@ static int spawn_monitor(const struct node_cfg *cfg, int socket, pid_t *ret_pid)
         (cfg->secret_file != NULL && realpath(cfg->secret_file, secret) == NULL)) {
         return errno;
     }
+    char shims_path[PATH_MAX + sizeof("/shims")];
+    (void)snprintf(shims_path, sizeof(shims_path), "%s/shims", data);
+    const int shims = open(shims_path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     posix_spawn_file_actions_t files;
     posix_spawnattr_t how;
     sigset_t none;
     (void)sigemptyset(&none);
     int rc = posix_spawn_file_actions_init(&files) | posix_spawnattr_init(&how) |
              posix_spawn_file_actions_adddup2(&files, socket, MONITOR_FD) |
-             posix_spawn_file_actions_addclosefrom_np(&files, MONITOR_FD + 1) |
+             (shims >= 0 ? posix_spawn_file_actions_adddup2(&files, shims, MONITOR_SHIMS_FD)
+                         : posix_spawn_file_actions_addclose(&files, MONITOR_SHIMS_FD)) |
+             posix_spawn_file_actions_addclosefrom_np(&files, MONITOR_SHIMS_FD + 1) |
              posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDWR, 0) |
              posix_spawn_file_actions_adddup2(&files, STDIN_FILENO, STDOUT_FILENO) |
              posix_spawn_file_actions_adddup2(&files, STDIN_FILENO, STDERR_FILENO) |
@@ -54,6 +61,9 @@ static int spawn_monitor(const struct node_cfg *cfg, int socket, pid_t *ret_pid)
     rc = rc != 0 ? ENOMEM : posix_spawn(ret_pid, "/proc/self/exe", &files, &how, argv, environ);
     (void)posix_spawn_file_actions_destroy(&files);
     (void)posix_spawnattr_destroy(&how);
+    if (shims >= 0) {
+        (void)close(shims);
+    }
     return rc;
 }
 
