@@ -248,6 +248,8 @@ class Node:
 
     host = "127.0.0.1"
 
+    limited_as: pathlib.Path | None = None  # the program whose memory limit applies, if the node's children will run another one
+
     def __init__(self, program, number, ports, directory, peers):
         self.program, self.number, self.directory = program, number, pathlib.Path(directory)
         self.http, self.gateway, self.peer = ports
@@ -270,7 +272,7 @@ class Node:
         check(not self.runs(), f"node {self.number} runs already")
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen([*prefix, *self.arguments(**changes)], stdin=subprocess.DEVNULL,
-                                            stdout=log, stderr=log, preexec_fn=bounded(self.program))
+                                            stdout=log, stderr=log, preexec_fn=bounded(self.limited_as or self.program))
 
     def runs(self):
         return self.process is not None and self.process.poll() is None

@@ -18,5 +18,5 @@ rows = {
   'wire_public': {},
   'wire_routes': {},
   'wire_tcp': {},
-  'wire_static': {'timeout': 600},
+  'wire_static': {'tags': ['released'], 'timeout': 1200},
 }

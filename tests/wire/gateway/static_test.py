@@ -321,6 +321,7 @@ def owned_node(program):
         fleet.nodes[0].directory.mkdir(mode=0o700)
         os.chown(fleet.nodes[0].directory, OWNER.pw_uid, OWNER.pw_gid)
         install(fleet, program)
+        fleet.nodes[0].limited_as = PROGRAM
         fleet.start()
         yield fleet
 
