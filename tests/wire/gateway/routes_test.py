@@ -4,10 +4,12 @@
 Usage: routes_test.py PROGRAM [CASE...]
 """
 
+import http.server
 import json
 import pathlib
 import subprocess
 import sys
+import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import certificates  # noqa: E402
@@ -122,7 +124,35 @@ routes:
         check(words in (said := apply(f"defaults: {{error_pages: {json.dumps(pages)}}}", 1)), said)
 
 
-CASES = [a_route_with_a_scheme_redirects_http_and_leaves_https_alone, a_scheme_in_match_is_ignored_with_a_warning,
+def apply_waits_until_a_new_cluster_has_its_feature_version() -> None:
+    levels, applied_at = [1, 1, 1, 3], []
+
+    class NewNode(http.server.BaseHTTPRequestHandler):
+        """Raises its feature version after three status requests."""
+
+        def do_GET(self) -> None:
+            level = levels.pop(0) if len(levels) > 1 else levels[0]
+            self.respond({"node": {"boot_count": 1}, "level": {"level": level, "newest": 3}})
+
+        def do_PUT(self) -> None:
+            self.rfile.read(int(self.headers["Content-Length"]))
+            applied_at.append(levels[0])
+            self.respond({"changes": []})
+
+        def respond(self, value: object) -> None:
+            body = json.dumps(value).encode()
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+    with http.server.HTTPServer(("127.0.0.1", 0), NewNode) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        done = subprocess.run([PROGRAM, "apply", "-f", "-", "--addr", f"127.0.0.1:{server.server_port}"], input="routes: []\n",
+                              capture_output=True, text=True, timeout=60)
+        server.shutdown()
+    check(done.returncode == 0 and applied_at == [3], f"{applied_at}: {done.stderr}")
+
+
+CASES = [apply_waits_until_a_new_cluster_has_its_feature_version,
+         a_route_with_a_scheme_redirects_http_and_leaves_https_alone, a_scheme_in_match_is_ignored_with_a_warning,
          patterns_match_segments_and_suffixes, patterns_see_the_normalized_path_and_a_prefix_wins_over_a_suffix,
          a_service_file_takes_patterns_and_a_bare_host, browsers_get_the_nearest_error_page]
 
