@@ -4,22 +4,34 @@ import { withQuery } from './lib/api.js';
 import { h, mount, redraw } from './lib/dom.js';
 import { tend, watch } from './lib/feed.js';
 import { clock } from './lib/format.js';
+import { language, setLanguage, t } from './lib/i18n.js';
 import { consoleAt } from './lib/nodes.js';
 import { badge, empty, heading, href, notice } from './lib/parts.js';
 import { signIn } from './lib/signin.js';
 
-/* Each is pages/NAME.js; its label, and its icon as a path in a square of 16. */
-const PAGES = {
-  overview: ['Overview', 'M1 8h3l2-5 4 10 2-5h3'],
-  services: ['Services', 'M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z'],
-  gateway: ['Gateway', 'M1 8h5l3-4h5M6 8l3 4h5M12 2l2 2-2 2M12 10l2 2-2 2'],
-  releases: ['Deployments', 'M8 1.5l6 3v7l-6 3-6-3v-7zM2 4.5l6 3 6-3M8 7.5v7'],
-  queues: ['Queues', 'M2 4v8M5.5 4v8M9 4v8M12 5.5L14.5 8 12 10.5'],
-  logs: ['Logs', 'M2 3h12M2 6.3h8M2 9.7h11M2 13h6'],
-  keys: ['Key/Value', 'M7.5 8.5L14 2M11.5 4.5l2 2M8 11a3 3 0 1 1-6 0 3 3 0 0 1 6 0'],
-  tree: ['ZooKeeper', 'M2 2h5v3H2zM4.5 5v7.5H9M4.5 8H9M9 6.5h5v3H9zM9 11h5v3H9z'],
-  cluster: ['Cluster', 'M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1'],
-};
+/* The navigation. Each page is pages/NAME.js, with its label and its icon as a path in a square of 16. */
+const SECTIONS = [
+  [null, {
+    overview: [t`Overview`, 'M1 8h3l2-5 4 10 2-5h3'],
+  }],
+  [t`Applications`, {
+    services: [t`Services`, 'M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z'],
+    gateway: [t`Gateway`, 'M1 8h5l3-4h5M6 8l3 4h5M12 2l2 2-2 2M12 10l2 2-2 2'],
+    releases: [t`Deployments`, 'M8 1.5l6 3v7l-6 3-6-3v-7zM2 4.5l6 3 6-3M8 7.5v7'],
+    queues: [t`Queues`, 'M2 4v8M5.5 4v8M9 4v8M12 5.5L14.5 8 12 10.5'],
+  }],
+  [t`Observability`, {
+    logs: [t`Logs`, 'M2 3h12M2 6.3h8M2 9.7h11M2 13h6'],
+  }],
+  [t`Storage`, {
+    keys: [t`Key/Value`, 'M7.5 8.5L14 2M11.5 4.5l2 2M8 11a3 3 0 1 1-6 0 3 3 0 0 1 6 0'],
+    tree: [t`ZooKeeper`, 'M2 2h5v3H2zM4.5 5v7.5H9M4.5 8H9M9 6.5h5v3H9zM9 11h5v3H9z'],
+  }],
+  [t`Administration`, {
+    cluster: [t`Cluster`, 'M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1'],
+  }],
+];
+const PAGES = Object.assign({}, ...SECTIONS.map(([, pages]) => pages));
 
 const status = watch('/v1/flotilla/status', { topics: ['cluster'], every: 2000, timeout: 5000 });
 const caller = signIn(status);
@@ -49,7 +61,7 @@ function setQuery(changes) {
 async function start(mine) {
   const { id, name, abort: { signal } } = mine;
   if (!Object.hasOwn(PAGES, id)) {
-    mine.view = () => [heading('Page not found'), empty(`The console has no page "${id}".`)];
+    mine.view = () => [heading(t`Page not found`), empty(t`The console has no page "${id}".`)];
     return;
   }
   const module = await import(`./pages/${id}.js`).catch(error => {
@@ -57,7 +69,7 @@ async function start(mine) {
   });
   if (signal.aborted) return;
   /* A browser remembers that a module has failed, until the document is loaded again. */
-  const lost = () => notice('bad', 'This page could not be loaded. ', h('button.small', { onclick: () => location.reload() }, 'Reload'));
+  const lost = () => notice('bad', t`This page could not be loaded.`, ' ', h('button.small', { onclick: () => location.reload() }, t`Reload`));
   mine.view = module?.default({
     name, signal, status, go, setQuery, hrefWith, redraw,
     query: key => query.get(key) ?? '',
@@ -99,26 +111,33 @@ function onKey(event) {
   search.focus();
 }
 
+const pageLink = ([id, [label, icon]]) => h('a', { href: href(id), 'aria-current': id === current.id && 'page' },
+  h('svg', { viewBox: '0 0 16 16', 'aria-hidden': true }, h('path', { d: icon })), label);
+
+function languageButton() {
+  const [tag, label] = language === 'en' ? ['zh-CN', '中文'] : ['en', 'English'];
+  return h('button.quiet.small', { type: 'button', lang: tag, onclick: () => setLanguage(tag) }, label);
+}
+
 function side() {
   const { data, error } = status;
-  const state = error?.status === 0 ? ['bad', 'no response'] : data && (data.leader ? ['ok', 'live'] : ['warn', 'no leader']);
+  const state = error?.status === 0 ? ['bad', t`no response`] : data && (data.leader ? ['ok', t`live`] : ['warn', t`no leader`]);
   return h('header.side',
     h('a.brand', { href: href('overview') }, h('img', { src: '/ui/icon.svg', alt: '', width: 24, height: 24 }), 'Flotilla'),
-    h('nav', { 'aria-label': 'Pages' }, Object.entries(PAGES).map(([id, [label, icon]]) =>
-      h('a', { href: href(id), 'aria-current': id === current.id && 'page' },
-        h('svg', { viewBox: '0 0 16 16', 'aria-hidden': true }, h('path', { d: icon })), label))),
-    h('.here', state && badge(...state), data && h('span.muted', data.node.name), caller.who()));
+    h('nav', { 'aria-label': t`Pages` }, SECTIONS.map(([title, pages]) => [title && h('span.section', title), Object.entries(pages).map(pageLink)])),
+    h('.here', state && badge(...state), data && h('span.muted', data.node.name), languageButton(), caller.who()));
 }
 
 /* The page tries on by itself; meanwhile another node can show the same. */
 function silence() {
   const { data, time } = status;
   const others = (data?.members ?? []).filter(member => member.id !== data.node.id && member.state !== 'left' && consoleAt(member));
+  const links = others.slice(0, 7).map((member, i) =>
+    [i > 0 && ', ', h('a', { href: consoleAt(member) }, `${member.name} (${new URL(consoleAt(member)).host})`)]);
   return notice('bad',
-    h('strong', data ? `${data.node.name} is not responding (last response at ${clock(time)}).` : 'This node is not responding.'),
-    ' The data shown is stale. Updates resume when the node is back.',
-    others.length > 0 && [' Open this page on another node: ', others.slice(0, 7).map((member, i) =>
-      [i > 0 && ', ', h('a', { href: consoleAt(member) }, `${member.name} (${new URL(consoleAt(member)).host})`)]), '.']);
+    h('strong', data ? t`${data.node.name} is not responding (last response at ${clock(time)}).` : t`This node is not responding.`),
+    ' ', t`The data shown is stale. Updates resume when the node is back.`,
+    others.length > 0 && [' ', t`Open this page on another node: ${links}.`]);
 }
 
 /* A fault of one page must not take the navigation with it. */
@@ -127,14 +146,14 @@ function pageView() {
     return current.view?.();
   } catch (error) {
     reportError(error);
-    return notice('bad', `This page could not display the response from the node: ${error.message}`);
+    return notice('bad', t`This page could not display the response from the node: ${error.message}`);
   }
 }
 
 function view() {
   tend();
   return [
-    h('a.skip', { href: '#main' }, 'Skip to content'),
+    h('a.skip', { href: '#main' }, t`Skip to content`),
     side(),
     h('main', { id: 'main', tabindex: -1 },
       status.error?.status === 0 && silence(),

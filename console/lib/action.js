@@ -3,6 +3,7 @@
 import { Refusal } from './api.js';
 import { h, redraw } from './dom.js';
 import { reloadAll } from './feed.js';
+import { t } from './i18n.js';
 import { command, notice, refusal } from './parts.js';
 
 const TOLD_MS = 6000;
@@ -49,14 +50,14 @@ async function submit(event, mine) {
   Object.assign(mine, { isRunning: true, error: null });
   try {
     const answer = await action.run(values, () => open === mine);
-    tell(valueOf(action.done, answer, values) ?? `Done: ${action.title}`);
+    tell(valueOf(action.done, answer, values) ?? t`Done: ${action.title}`);
     /* Who has gone on meanwhile is told, and stays where they are. */
     if (open === mine) action.after?.(answer, values);
     element.close();
   } catch (error) {
     if (!(error instanceof Refusal)) reportError(error);
     mine.error = error;
-    if (open !== mine) tell(`Failed: ${action.title}: ${error.message}`);
+    if (open !== mine) tell(t`Failed: ${action.title}: ${error.message}`);
   }
   mine.isRunning = false;
   reloadAll();
@@ -85,11 +86,11 @@ function dialog(mine) {
       action.about && h('div', valueOf(action.about, values)),
       action.fields?.map(one => field(one, values)),
       danger && notice('warn', danger),
-      action.command && h('div', h('p.muted.small', 'Equivalent command'), command(valueOf(action.command, values))),
+      action.command && h('div', h('p.muted.small', t`Equivalent command`), command(valueOf(action.command, values))),
       error && refusal(error),
       h('.row.end',
         h('button', { type: 'button', autofocus: isWary, onclick: event => event.target.closest('dialog').close() },
-          action.run ? 'Cancel' : 'Close'),
+          action.run ? t`Cancel` : t`Close`),
         action.run && h(danger ? 'button.danger' : 'button.primary', { type: 'submit', autofocus: !action.fields?.length && !danger, 'aria-disabled': isRunning },
           action.verb ?? action.title))));
 }

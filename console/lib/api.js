@@ -1,5 +1,6 @@
 /* Calls of the node's public API, with the token of this tab. Whatever goes wrong is thrown as a Refusal. */
 import { redraw } from './dom.js';
+import { t } from './i18n.js';
 
 const TOKEN = 'flotilla.token';
 
@@ -48,7 +49,7 @@ function refusalOf(response, text) {
 export async function request(method, url, options = {}) {
   const { query, json, signal, timeout = 15_000, secret = token(), as = 'json' } = options;
   /* Even escaped, they would be resolved, and the request be one for something else. */
-  if (/\/\.\.?(\/|$)/.test(url.split('?')[0])) throw new Refusal(400, 'bad_input', 'A browser cannot request an item named "." or "..". Use the command line instead.');
+  if (/\/\.\.?(\/|$)/.test(url.split('?')[0])) throw new Refusal(400, 'bad_input', t`A browser cannot request an item named "." or "..". Use the command line instead.`);
   let response, bytes;
   try {
     response = await fetch(withQuery(url, query), {
@@ -60,8 +61,8 @@ export async function request(method, url, options = {}) {
     });
     bytes = new Uint8Array(await response.arrayBuffer());
   } catch {
-    const doubt = method === 'GET' ? '' : '; check whether the change was applied before you retry';
-    throw new Refusal(0, 'unreachable', `${location.host} is not responding${doubt}`);
+    throw new Refusal(0, 'unreachable', method === 'GET' ? t`${location.host} is not responding`
+      : t`${location.host} is not responding; check whether the change was applied before you retry`);
   } finally {
     redraw();
   }

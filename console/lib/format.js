@@ -1,4 +1,5 @@
 /* Numbers, times and commands as people read them. Pure: strings from values. What is not known is a dash. */
+import { language, t, translate } from './i18n.js';
 
 const NONE = '–';
 const INVISIBLE = /(?![\t\n])[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\u2060\ufeff]/gu;
@@ -13,7 +14,8 @@ export const visible = text => text.replace(INVISIBLE, char => `\\u${hex(char, 4
 export const count = n => (isNumber(n) ? whole.format(n) : NONE);
 export const number = n => (isNumber(n) ? (Math.abs(n) < 1000 ? rough.format(n) : whole.format(Math.round(n))) : NONE);
 export const percent = share => (isNumber(share) ? `${number(share * 100)}%` : NONE);
-export const plural = (n, one, many = `${one}s`) => `${count(n)} ${n === 1 ? one : many}`;
+/* Chinese has no singular, so the dictionary holds only the plural: "{0} nodes". */
+export const plural = (n, one, many = `${one}s`) => translate(`{0} ${n === 1 && language === 'en' ? one : many}`, count(n));
 
 export function bytes(n) {
   if (!isNumber(n)) return NONE;
@@ -26,13 +28,13 @@ export function duration(ms) {
   if (!isNumber(ms)) return NONE;
   if (ms > 0 && ms < 1) return `${number(ms * 1000)} µs`;
   if (ms < 1000) return `${number(ms)} ms`;
-  if (ms < 10_000) return `${number(ms / 1000)} s`;
+  if (ms < 10_000) return t`${number(ms / 1000)} s`;
   const minutes = Math.floor(ms / 60_000);
-  if (minutes < 2) return `${Math.floor(ms / 1000)} s`;
-  if (minutes < 60) return `${minutes} min`;
+  if (minutes < 2) return t`${Math.floor(ms / 1000)} s`;
+  if (minutes < 60) return t`${minutes} min`;
   const hours = Math.floor(minutes / 60);
-  if (hours >= 48) return `${Math.floor(hours / 24)} d`;
-  return minutes % 60 ? `${hours} h ${minutes % 60} min` : `${hours} h`;
+  if (hours >= 48) return t`${Math.floor(hours / 24)} d`;
+  return minutes % 60 ? t`${hours} h ${minutes % 60} min` : t`${hours} h`;
 }
 
 /* A time is a text of RFC 3339 or milliseconds since 1970. */
@@ -40,7 +42,7 @@ export const millis = time => (time ? new Date(time).getTime() : NaN);
 
 export function age(time) {
   const seconds = Math.max(0, Math.floor((Date.now() - millis(time)) / 1000));
-  return seconds === 0 ? '0 s' : duration(seconds * 1000);
+  return seconds === 0 ? t`${0} s` : duration(seconds * 1000);
 }
 
 /* In the reader's zone: 2026-12-25T18:04:59. */

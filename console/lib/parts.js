@@ -2,6 +2,7 @@
 import { token, withQuery } from './api.js';
 import { h } from './dom.js';
 import { age, clock, millis, shell } from './format.js';
+import { t } from './i18n.js';
 
 /* href('services', 'cart', { tab: 'history' }) is /ui/services/cart?tab=history. A browser would resolve the names
  * "." and "..", even escaped: they travel in the query. */
@@ -17,16 +18,16 @@ export const badge = (tone, text) => h(`span.badge.${tone}`, text);
 export const tags = list => h('span.tags', list.map(text => h('span.tag', text)));
 
 /* "12 min ago", with the time itself for who points at it. */
-export function ago(time, suffix = ' ago') {
+export function ago(time, suffix) {
   if (Number.isNaN(millis(time))) return '–';
-  return h('time', { datetime: new Date(time).toISOString(), title: clock(time) }, age(time) + suffix);
+  return h('time', { datetime: new Date(time).toISOString(), title: clock(time) }, suffix === undefined ? t`${age(time)} ago` : age(time) + suffix);
 }
 
 /* The top of a page. Options: up, links to what it is part of; about, a line below; actions; badge. */
 export function heading(title, { up = [], about, actions, badge: state } = {}) {
   return h('header.heading',
     h('div',
-      up.length > 0 && h('nav.crumbs', { 'aria-label': 'Breadcrumbs' }, up.map(one => [one, h('span', ' / ')])),
+      up.length > 0 && h('nav.crumbs', { 'aria-label': t`Breadcrumbs` }, up.map(one => [one, h('span', ' / ')])),
       h('.row', h('h1', title), state),
       about && h('p.muted', about)),
     actions && h('.row', actions));
@@ -58,7 +59,7 @@ export function meter(share, text, tone = 'busy') {
 
 /* Links that set one parameter of the URL: tabs(page, 'tab', { '': 'Instances', history: 'History' }). */
 export function tabs(page, name, labels) {
-  return h('nav.tabs', { 'aria-label': 'Views' }, Object.entries(labels).map(([value, label]) =>
+  return h('nav.tabs', { 'aria-label': t`Views` }, Object.entries(labels).map(([value, label]) =>
     h('a', { href: page.hrefWith({ [name]: value }), 'aria-current': page.query(name) === value && 'true' }, label)));
 }
 
@@ -81,7 +82,7 @@ export function commandLine(words) {
 export function command(words) {
   const text = Array.isArray(words) ? commandLine(words) : words;
   return h('.command', h('code', text),
-    h('button.quiet.small', { type: 'button', onclick: copy, 'aria-label': 'Copy the command' }, 'Copy'));
+    h('button.quiet.small', { type: 'button', onclick: copy, 'aria-label': t`Copy the command` }, t`Copy`));
 }
 
 /* The line for what no command of ours does. more: further words, as they are. */
@@ -97,13 +98,13 @@ export const notice = (tone, ...body) => h(`.notice.${tone}`, { role: tone === '
 
 export function refusal(error) {
   const isDenied = error.status === 401 || error.status === 403;
-  return notice(isDenied ? 'idle' : 'bad', isDenied && h('strong', 'Permission denied: '), error.message, ' ',
+  return notice(isDenied ? 'idle' : 'bad', isDenied && h('strong', t`Permission denied: `), error.message, ' ',
     error.reason && h('code.reason', error.reason));
 }
 
 /* draw(source.data) once it is there; else that it is on its way, or why not. Old data stays, and is called so. */
 export function show(source, draw) {
   const { data, error, time } = source;
-  if (data === undefined) return [error ? refusal(error) : h('p.loading', { 'aria-busy': true }, 'Loading…')];
-  return [error && notice('warn', `Showing stale data from ${clock(time)}: ${error.message} `, h('code.reason', error.reason)), draw(data)];
+  if (data === undefined) return [error ? refusal(error) : h('p.loading', { 'aria-busy': true }, t`Loading…`)];
+  return [error && notice('warn', t`Showing stale data from ${clock(time)}: ${error.message}`, ' ', h('code.reason', error.reason)), draw(data)];
 }

@@ -4,6 +4,7 @@ import { actionButton } from './action.js';
 import { get, Refusal, setToken, token } from './api.js';
 import { h } from './dom.js';
 import { reloadAll, watch } from './feed.js';
+import { t } from './i18n.js';
 import { notice } from './parts.js';
 
 const SELF = '/v1/acl/token/self?stale';
@@ -14,7 +15,7 @@ function become(secret) {
 }
 
 async function tryToken(secret) {
-  const unknown = new Refusal(400, 'unknown_token', 'This cluster has no token with that secret. Check that the token has not expired and that you entered its secret, not its accessor ID.');
+  const unknown = new Refusal(400, 'unknown_token', t`This cluster has no token with that secret. Check that the token has not expired and that you entered its secret, not its accessor ID.`);
   if (!/^[!-~]+$/.test(secret)) throw unknown;
   await get(SELF, { secret }).catch(error => {
     throw error.reason === 'unknown_token' ? unknown : error;
@@ -22,13 +23,13 @@ async function tryToken(secret) {
   become(secret);
 }
 
-const signInButton = kind => actionButton('Sign in', {
-  title: 'Sign in',
-  about: ['Create a token with ', h('code', 'flotilla access token add'), '. The console keeps the token until you close this tab.'],
-  fields: [{ name: 'secret', label: 'Token secret', type: 'password', required: true }],
-  danger: !isSecureContext && 'This connection does not use TLS. Anyone who can capture its traffic can read the token.',
+const signInButton = kind => actionButton(t`Sign in`, {
+  title: t`Sign in`,
+  about: t`Create a token with ${h('code', 'flotilla access token add')}. The console keeps the token until you close this tab.`,
+  fields: [{ name: 'secret', label: t`Token secret`, type: 'password', required: true }],
+  danger: !isSecureContext && t`This connection does not use TLS. Anyone who can capture its traffic can read the token.`,
   run: ({ secret }) => tryToken(secret.trim()),
-  done: 'Signed in',
+  done: t`Signed in`,
 }, kind);
 
 /* status: the source. While the cluster asks for no tokens, both views are empty. */
@@ -43,12 +44,12 @@ export function signIn(status) {
   return {
     who: () => isAsked() && token() && h('.who',
       self.data && h('span', { title: self.data.AccessorID }, self.data.Description || self.data.AccessorID),
-      h('button.small', { type: 'button', onclick: () => become('') }, 'Sign out')),
+      h('button.small', { type: 'button', onclick: () => become('') }, t`Sign out`)),
     notice() {
       const say = (tone, text) => notice(tone, h('.row', h('span.grow', text), signInButton('primary small')));
       if (!isAsked()) return null;
-      if (!token()) return say('busy', 'ACLs are enabled. Until you sign in, you see only what the anonymous token can read.');
-      return self.error?.reason === 'unknown_token' && say('bad', 'Your token has expired or was deleted.');
+      if (!token()) return say('busy', t`ACLs are enabled. Until you sign in, you see only what the anonymous token can read.`);
+      return self.error?.reason === 'unknown_token' && say('bad', t`Your token has expired or was deleted.`);
     },
   };
 }

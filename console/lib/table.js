@@ -1,6 +1,7 @@
 /* A table that is filtered, sorted and cut into pages, all by the URL. However many rows there are, few are drawn. */
 import { h } from './dom.js';
 import { count } from './format.js';
+import { t, translate } from './i18n.js';
 import { empty } from './parts.js';
 
 const collator = new Intl.Collator('en', { numeric: true });
@@ -29,7 +30,8 @@ function head(column, order, setOrder) {
   const name = slug(column);
   const direction = { [name]: 'ascending', [`-${name}`]: 'descending' }[order];
   const [first, second] = column.numeric ? [`-${name}`, name] : [name, `-${name}`];
-  const label = column.unnamed ? h('span.unseen', column.name) : column.name;
+  const title = column.title ?? translate(column.name);
+  const label = column.unnamed ? h('span.unseen', title) : title;
   return h('th', { scope: 'col', class: classOf(column), 'aria-sort': direction },
     column.sort ? h('button', { type: 'button', onclick: () => setOrder(order === first ? second : first) }, label) : label);
 }
@@ -45,26 +47,28 @@ export function pager(number, size, total, turn) {
   const step = (label, to, isThere) =>
     h('button.small', { type: 'button', 'aria-disabled': !isThere, onclick: () => isThere && turn(to) }, label);
   return h('.pager',
-    h('span.muted', `${count((number - 1) * size + 1)}–${count(Math.min(number * size, total))} of ${count(total)}`),
-    step('Previous', number - 1, number > 1), step('Next', number + 1, number * size < total));
+    h('span.muted', t`${count((number - 1) * size + 1)}–${count(Math.min(number * size, total))} of ${count(total)}`),
+    step(t`Previous`, number - 1, number > 1), step(t`Next`, number + 1, number * size < total));
 }
 
 /* label: what the rows are ("services"); rows; key(row); empty: what stands there without rows;
  * columns: [{ name, cell(row), sort(row), numeric, wide (left out on narrow screens), unnamed, class,
- *   slug (names the column in the URL; by default its name in lower case) }];
+ *   slug (names the column in the URL; by default its name in lower case), title (shown as it is, in place of the name) }];
+ * label and name are English, and are translated here;
  * filter(row): the text that a search looks in; tools: more controls beside it; order: the first one, as "-age";
  * id: before the URL's q, sort and page, where a page has several tables; size: rows at a time. */
-export function table(page, { label, rows, key, columns: all, filter, tools, order: first = '', id, size = 50, ...rest }) {
+export function table(page, { rows, key, columns: all, filter, tools, order: first = '', id, size = 50, ...rest }) {
+  const label = translate(rest.label);
   const [Q, SORT, PAGE] = ['q', 'sort', 'page'].map(name => (id ? `${id}.${name}` : name));
   const columns = all.filter(Boolean);
   const order = page.query(SORT) || first;
   const found = sorted(filtered(rows, filter, page.query(Q)), columns, order);
   const number = Math.max(1, Math.min(parseInt(page.query(PAGE)) || 1, Math.ceil(found.length / size)));
-  const search = filter && (rows.length > 0 || page.query(Q) !== '') && filterField(page, `Filter ${label}`, Q, PAGE);
+  const search = filter && (rows.length > 0 || page.query(Q) !== '') && filterField(page, t`Filter ${label}`, Q, PAGE);
   return h('.table',
     (search || tools) && h('.tools', search, tools),
-    rows.length === 0 && (rest.empty ?? empty(`No ${label}.`)),
-    rows.length > 0 && found.length === 0 && empty(`No ${label} match the filter (${count(rows.length)} in total).`),
+    rows.length === 0 && (rest.empty ?? empty(t`No ${label}.`)),
+    rows.length > 0 && found.length === 0 && empty(t`No ${label} match the filter (${count(rows.length)} in total).`),
     found.length > 0 && h('.scroll', { tabindex: 0, role: 'group', 'aria-label': label },
       h('table', { 'aria-label': label },
         h('thead', h('tr', columns.map(column => head(column, order, to => page.setQuery({ [SORT]: to, [PAGE]: '' }))))),

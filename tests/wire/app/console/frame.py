@@ -10,7 +10,7 @@ import rig
 from rig import check
 
 SOURCES = pathlib.Path(__file__).resolve().parents[4] / "console"
-BUDGET_BYTES = 300_000
+BUDGET_BYTES = 450_000
 
 
 def open_frame(tab):
@@ -134,6 +134,38 @@ def a_tab_holds_one_long_poll_and_asks_nothing_while_hidden(world, tab):
     world.must("DELETE", "/v1/flotilla/settings/groups.patience_ms")
 
 
+def the_language_follows_the_browser_until_the_user_chooses(world, tab):
+    def prefer(languages):
+        tab.call("Emulation.setUserAgentOverride", userAgent="", acceptLanguage=languages)
+        tab.open("/ui/Services")
+
+    try:
+        prefer("de,en,zh")
+        tab.see("Page not found")
+        prefer("zh-TW,en")
+        tab.see("页面不存在", "控制台没有“Services”页面。")
+        check(tab.js("document.documentElement.lang") == "zh-CN", "the document does not declare its language")
+        tab.click("English")
+        tab.see("Page not found")
+        prefer("en")
+        tab.click("中文")
+        tab.see("页面不存在")
+    finally:
+        tab.js("localStorage.clear()")
+        prefer("en-US")
+
+
+def a_diff_shows_changed_lines_with_context(world, tab):
+    open_frame(tab)
+    before, after = ("\n".join(lines) for lines in ("abcdefghijklm", "abcdeXghijkm"))
+    lines = tab.js(f"""Promise.all([import('/ui/lib/dom.js'), import('/ui/lib/diff.js')]).then(([{{ render }}, {{ diffView }}]) => {{
+      const box = document.createElement('div');
+      render(box, diffView({json.dumps(before)}, {json.dumps(after)}));
+      return [...box.firstChild.children].map(line => line.textContent.replace(/ /g, ''));
+    }})""")
+    check(lines == "… c d e -f +X g h i j k -l m".split(), lines)
+
+
 def visit(tab, path, text):
     """As by a link, which costs less than a new document."""
     tab.js(f"history.pushState(null, '', {json.dumps(path)}); dispatchEvent(new PopStateEvent('popstate'))")
@@ -248,7 +280,8 @@ def a_token_signs_in_is_revoked_and_signs_out(world, tab):
 CASES = [files_are_served_as_written_and_within_the_budget, paths_that_are_no_page_are_refused, a_link_from_another_site_opens_it,
          the_browser_refuses_to_make_markup_of_text, updates_keep_focus_selection_and_typed_text, a_shell_reads_shown_words_as_they_were,
          a_dialog_ignores_a_held_key_and_moves_nobody_who_has_left, of_ten_thousand_rows_few_are_drawn,
-         a_tab_holds_one_long_poll_and_asks_nothing_while_hidden,
+         a_tab_holds_one_long_poll_and_asks_nothing_while_hidden, the_language_follows_the_browser_until_the_user_chooses,
+         a_diff_shows_changed_lines_with_context,
          every_page_fits_a_phone_and_is_reached_by_keyboard,
          every_page_has_names_and_contrast_in_light_and_dark, nobody_is_asked_to_sign_in_while_there_are_no_tokens]
 HARMFUL = [every_page_goes_on_while_the_leader_is_killed, when_its_node_dies_it_says_so_offers_the_others_and_recovers]

@@ -1,0 +1,3 @@
+/* Chinese text of the alert pages. */
+export default {
+};

@@ -1,0 +1,3 @@
+/* Chinese text of the overview, service and deployment pages. */
+export default {
+};

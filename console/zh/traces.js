@@ -1,0 +1,3 @@
+/* Chinese text of the trace and service map pages. */
+export default {
+};
