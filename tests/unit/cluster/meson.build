@@ -5,7 +5,7 @@ rows = [
   {'layer': 'node', 'names': ['node', 'lagging', 'start', 'feed', 'look'],
     'with': node_rigs, 'backends': node_backends, 'timeout': 600},
   {'layer': 'node', 'names': ['soft_queue']},
-  {'layer': 'control', 'names': ['controller', 'groups', 'news', 'gossip'],
+  {'layer': 'control', 'names': ['controller', 'groups', 'news', 'gossip', 'token_cache'],
     'with': node_rigs, 'backends': node_backends, 'timeout': 600},
   {'layer': 'serve', 'names': ['api_table', 'web']},
   {'layer': 'serve', 'names': ['web_ops'], 'with': no_discovery_stub, 'backends': node_backends, 'timeout': 180},

@@ -40,7 +40,9 @@ struct token_cache {
     uint64_t generation;
     struct node_watch watch;
     struct node_listener listener;
+    bool is_outdated; /* the rows changed after `table` was last compiled or attempted */
     struct loop_call refresh;
+    struct loop_hook turn_end;
     struct loop_timer again;
     struct node_reading looking;
     /* State for catching up with the leader. */
@@ -105,11 +107,11 @@ static bool take_snapshot(struct token_cache *c, const struct node_snapshot *sna
     return true;
 }
 
-static void refresh(struct loop_call *call);
+static void refresh(struct token_cache *c);
 
 static void on_again(struct loop_timer *timer)
 {
-    refresh(&CONTAINER_OF(timer, struct token_cache, again)->refresh);
+    refresh(CONTAINER_OF(timer, struct token_cache, again));
 }
 
 static void on_look(struct node_reading *reading, enum err err,
@@ -123,27 +125,48 @@ static void on_look(struct node_reading *reading, enum err err,
     }
 }
 
-static void refresh(struct loop_call *call)
+static void refresh(struct token_cache *c)
 {
-    struct token_cache *c = CONTAINER_OF(call, struct token_cache, refresh);
+    c->is_outdated = false;
     enum err err = node_read(c->edge, &who, NODE_STALE, &c->looking);
     if (err != ERR_OK && err != ERR_STOPPING) {
         on_look(&c->looking, err, NULL);
     }
 }
 
+static void on_deferred(struct loop_call *call)
+{
+    struct token_cache *c = CONTAINER_OF(call, struct token_cache, refresh);
+    if (c->is_outdated) {
+        refresh(c);
+    }
+}
+
+/* The edge delivers most changes in its own hook, after the deferred calls of that iteration. A
+ * deferred refresh alone would run after the next iteration's requests had been authorized. */
+static void on_turn_end(struct loop_hook *hook)
+{
+    on_deferred(&CONTAINER_OF(hook, struct token_cache, turn_end)->refresh);
+}
+
+static void mark_outdated(struct token_cache *c)
+{
+    c->is_outdated = true;
+    loop_defer(node_edge_loop(c->edge), &c->refresh, on_deferred);
+}
+
 static void on_change(struct node_watch *watch, const struct apply_change *change)
 {
     struct token_cache *c = CONTAINER_OF(watch, struct token_cache, watch);
     c->told = change->index;
-    loop_defer(node_edge_loop(c->edge), &c->refresh, refresh);
+    mark_outdated(c);
 }
 
 static void on_event(struct node_listener *listener, enum node_event event)
 {
     struct token_cache *c = CONTAINER_OF(listener, struct token_cache, listener);
     if (event == NODE_EVENT_LAGGED) {
-        loop_defer(node_edge_loop(c->edge), &c->refresh, refresh);
+        mark_outdated(c);
     }
 }
 
@@ -360,7 +383,8 @@ void token_cache_open(struct node_edge *edge)
     node_listen(edge, &c->listener);
     /* cannot hit the watch limit: the frontends are not open yet */
     CHECK_OK(node_watch_add(edge, &c->watch, TABLE_ACCESS, (struct bytes){NULL, 0}, true));
-    refresh(&c->refresh);
+    loop_hook_add(loop, &c->turn_end, on_turn_end);
+    refresh(c);
     loop_timer_set(loop, &c->next_attempt, loop_now(loop), on_next_attempt);
 }
 
@@ -374,6 +398,7 @@ void token_cache_close(struct node_edge *edge)
     CHECK(list_empty(&c->waits) && list_empty(&c->later));
     node_callers_set(edge, NULL);
     loop_call_cancel(&c->refresh);
+    loop_hook_remove(&c->turn_end);
     loop_timer_cancel(loop, &c->again);
     loop_timer_cancel(loop, &c->next_attempt);
     if (c->asks) {
