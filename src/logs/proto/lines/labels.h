@@ -15,6 +15,8 @@
 /* marks a stream of metric samples rather than log lines */
 #define LABEL_METRIC  BYTES_LITERAL("__name__")
 #define LABEL_SERVICE BYTES_LITERAL("service_name")
+/* marks a stream of spans (span.h) */
+#define LABEL_SPAN BYTES_LITERAL("__span__")
 
 struct label {
     struct bytes name;

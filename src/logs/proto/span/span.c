@@ -1,0 +1,88 @@
+/* Validates spans and writes them to batches. See span.h. */
+#include "span/span.h"
+
+#include "text/text.h"
+
+static const char *const KIND_NAMES[SPAN_KINDS] = {"",       "internal", "server",
+                                                   "client", "producer", "consumer"};
+static const char *const STATUS_NAMES[SPAN_STATUSES] = {"", "ok", "error"};
+
+static const struct err_note BAD_ID = {
+    "a span has an invalid ID: a trace ID has 16 bytes (32 hexadecimal digits), a span ID has 8 "
+    "bytes (16 digits), and neither may be all zeros"};
+static const struct err_note BAD_START = {"a span's start time is missing or out of range"};
+
+void span_stream(struct batch_writer *writer, struct bytes service, const struct label *process,
+                 size_t count)
+{
+    CHECK(count < BATCH_LABELS_MAX);
+    struct label labels[BATCH_LABELS_MAX + 1] = {
+        {LABEL_SPAN, BYTES_LITERAL("1")},
+        {LABEL_SERVICE, service.len > 0 ? service : BATCH_NO_SERVICE}};
+    for (size_t i = 0; i < count; i++) {
+        labels[2 + i] = process[i];
+    }
+    batch_stream_as_is(writer, labels, 2 + count);
+}
+
+struct bytes span_id_text(struct bytes id, uint8_t *dest)
+{
+    static const uint8_t digits[] = "0123456789abcdef";
+    for (size_t i = 0; i < id.len; i++) {
+        dest[2 * i] = digits[id.data[i] / 16];
+        dest[2 * i + 1] = digits[id.data[i] % 16];
+    }
+    return bytes_of(dest, 2 * id.len);
+}
+
+static bool is_zero_id(struct bytes id)
+{
+    for (size_t i = 0; i < id.len; i++) {
+        if (id.data[i] != 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool is_valid_id(struct bytes id, size_t size)
+{
+    return id.len == size && !is_zero_id(id);
+}
+
+/* Truncates a name to SPAN_NAME_MAX bytes, between two UTF-8 characters. */
+static struct bytes shortened_name(struct bytes name)
+{
+    if (name.len > SPAN_NAME_MAX) {
+        name.len = SPAN_NAME_MAX;
+        while (name.len > 0 && text_is_continuation(name.data[name.len])) {
+            name.len--;
+        }
+    }
+    return name;
+}
+
+void span_write(struct batch_writer *writer, const struct span *span)
+{
+    const struct bytes parent = is_zero_id(span->parent_id) ? BYTES_LITERAL("") : span->parent_id;
+    if (!is_valid_id(span->trace_id, SPAN_TRACE_ID_BYTES) ||
+        !is_valid_id(span->id, SPAN_ID_BYTES) || (parent.len > 0 && parent.len != SPAN_ID_BYTES)) {
+        batch_refuse(writer, 1, &BAD_ID);
+        return;
+    }
+    if (span->start_us == 0 || span->start_us > INT64_MAX / 1000) {
+        batch_refuse(writer, 1, &BAD_START);
+        return;
+    }
+    uint8_t ids[3][2 * SPAN_TRACE_ID_BYTES];
+    char digits[TEXT_U64_MAX];
+    /* The list is in the order of its names, which saves sorting it. */
+    struct label metadata[] = {{SPAN_DURATION, text_u64(span->duration_us, digits)},
+                               {SPAN_KIND, bytes_of_str(KIND_NAMES[span->kind])},
+                               {SPAN_NAME, shortened_name(span->name)},
+                               {SPAN_PARENT_ID, span_id_text(parent, ids[0])},
+                               {SPAN_ID, span_id_text(span->id, ids[1])},
+                               {SPAN_STATUS, bytes_of_str(STATUS_NAMES[span->status])},
+                               {SPAN_TRACE_ID, span_id_text(span->trace_id, ids[2])}};
+    batch_line(writer, (int64_t)span->start_us * 1000, span->text, metadata, COUNT_OF(metadata));
+}

@@ -1,0 +1,82 @@
+/* Defines how a span of a distributed trace is stored as a log line.
+ *
+ *   stream    LABEL_SPAN="1", LABEL_SERVICE, and a few attributes of the sending process
+ *   time      the start of the span, rounded down to a microsecond
+ *   metadata  trace_id, span_id   lower-case hexadecimal, 32 and 16 digits
+ *             parent_id           16 digits; absent for a root span
+ *             name                the operation; absent if empty
+ *             kind                internal, server, client, producer or consumer; or absent
+ *             status              ok or error; absent if the sender did not set it
+ *             duration_us         a decimal integer
+ *   text      a JSON object without white space, whose empty members are omitted:
+ *             {"attributes":{KEY:VALUE},"events":[{"time_us":N,"name":"","attributes":{}}],
+ *              "links":[{"trace_id":"","span_id":""}],"message":"","scope":""}
+ *
+ * "message" describes the status, and "scope" names the instrumentation library.
+ *
+ * A query sees spans only if its selector requires LABEL_SPAN, as SPAN_MATCHER does. Log senders
+ * cannot set that label. A span may be stored twice, and a Zipkin server span may have the ID of
+ * its client span. */
+#ifndef SPAN_SPAN_H
+#define SPAN_SPAN_H
+
+#include "lines/batch.h"
+
+#define SPAN_MATCHER "__span__=\"1\""
+
+#define SPAN_TRACE_ID  BYTES_LITERAL("trace_id")
+#define SPAN_ID        BYTES_LITERAL("span_id")
+#define SPAN_PARENT_ID BYTES_LITERAL("parent_id")
+#define SPAN_NAME      BYTES_LITERAL("name")
+#define SPAN_KIND      BYTES_LITERAL("kind")
+#define SPAN_STATUS    BYTES_LITERAL("status")
+#define SPAN_DURATION  BYTES_LITERAL("duration_us")
+
+enum {
+    SPAN_TRACE_ID_BYTES = 16,
+    SPAN_ID_BYTES = 8,
+    SPAN_NAME_MAX = 1024 /* longer names are truncated */
+};
+
+/* The values of these two enums are those of OTLP. */
+enum span_kind {
+    SPAN_UNSPECIFIED,
+    SPAN_INTERNAL,
+    SPAN_SERVER,
+    SPAN_CLIENT,
+    SPAN_PRODUCER,
+    SPAN_CONSUMER,
+    SPAN_KINDS
+};
+
+enum span_status {
+    SPAN_UNSET,
+    SPAN_OK,
+    SPAN_ERROR,
+    SPAN_STATUSES
+};
+
+/* A span as a decoder has read it. All bytes are borrowed. */
+struct span {
+    struct bytes trace_id; /* binary, like the other two IDs */
+    struct bytes id;
+    struct bytes parent_id; /* empty or all zeros for a root span */
+    struct bytes name;
+    enum span_kind kind;
+    enum span_status status;
+    uint64_t start_us; /* Unix time */
+    uint64_t duration_us;
+    struct bytes text; /* the JSON object described above */
+};
+
+/* Starts a stream of spans. `process` has further labels with valid names, fewer than
+ * BATCH_LABELS_MAX. An empty `service` becomes BATCH_NO_SERVICE. */
+void span_stream(struct batch_writer *writer, struct bytes service, const struct label *process,
+                 size_t count);
+/* Appends a span to the current stream. A span with an invalid ID or start time is counted as
+ * rejected. */
+void span_write(struct batch_writer *writer, const struct span *span);
+/* Formats a binary ID in lower-case hexadecimal. `dest` needs two bytes for each byte of `id`. */
+struct bytes span_id_text(struct bytes id, uint8_t *dest);
+
+#endif
