@@ -286,6 +286,25 @@
     X(LOG_ROUTES_CHANGED, "routes_changed", INFO,                                                  \
       "The gateway configuration has a new version. `flotilla gateway history` lists the "         \
       "versions.")                                                                                 \
+    X(LOG_DEPLOYED, "deployed", INFO,                                                              \
+      "A release was submitted. Listed by `flotilla changes`, but not logged.")                    \
+    X(LOG_ROLLBACK, "rollback", INFO,                                                              \
+      "A user rolled a service back to an earlier release. Listed, but not logged.")               \
+    X(LOG_DEPLOYMENT_CHANGED, "deployment_changed", INFO,                                          \
+      "A user stopped, started, restarted, scaled or removed a deployed service. Listed, but "     \
+      "not logged.")                                                                               \
+    X(LOG_KEY_WRITTEN, "key_written", INFO,                                                        \
+      "A key, or several keys with a prefix, were written. Listed, but not logged.")               \
+    X(LOG_KEY_DELETED, "key_deleted", INFO,                                                        \
+      "A key, or several keys with a prefix, were deleted. Listed, but not logged.")               \
+    X(LOG_ERRORS_HIGH, "errors_high", INFO,                                                        \
+      "A sustained share of a service's requests fails at a gateway. Listed, but not logged.")     \
+    X(LOG_ERRORS_ENDED, "errors_ended", INFO,                                                      \
+      "A service's requests no longer fail at any gateway. Listed, but not logged.")               \
+    X(LOG_LATENCY_HIGH, "latency_high", INFO,                                                      \
+      "A service responds much more slowly than before. Listed, but not logged.")                  \
+    X(LOG_LATENCY_ENDED, "latency_ended", INFO,                                                    \
+      "A service's latency is no longer unusual. Listed, but not logged.")                         \
     /* listeners, protocols and deployments */                                                     \
     X(LOG_DOOR_LISTENING, "door_listening", INFO,                                                  \
       "A listener is accepting clients at the given address.")                                     \

@@ -41,7 +41,12 @@ enum news_topic {
     NEWS_LEAVING = 5,
     /* A stream's limit recently rejected a publish. Sent by JetStream. The key is the stream, and
      * the value is the error description. */
-    NEWS_STREAM_FULL = 6
+    NEWS_STREAM_FULL = 6,
+    /* An alerting rule is firing. Sent by the nodes that evaluate it. The key is the rule's name,
+     * and there is no value. */
+    NEWS_ALERTS = 20,
+    /* A service has a high error rate or latency. Sent by the gateway; see anomaly.h. */
+    NEWS_ANOMALIES = 21
 };
 
 enum {
