@@ -35,6 +35,9 @@ static enum logql_eval_needs needs_of_window(const struct logql_expr *expr)
 
 static enum logql_pipeline_goal goal_of_window(const struct logql_expr *expr)
 {
+    if (expr->is_selector || expr->window == LOGQL_WINDOW_LAST_TIME) {
+        return LOGQL_PIPELINE_LATEST;
+    }
     if (expr->is_unwrapped || expr->dialect == LOGQL_OF_SAMPLES) {
         return LOGQL_PIPELINE_VALUE;
     }

@@ -5,6 +5,7 @@
  * regression reads the whole window.
  *
  * Sources: the manuals of Loki and Prometheus, and their test scripts for the extrapolation. */
+#include "lines/sample.h"
 #include "logql_eval/logql_eval_priv.h"
 
 #include <stdlib.h>
@@ -338,6 +339,14 @@ static double value_of_slices(struct track *track, const struct window_step *ste
     return window == LOGQL_WINDOW_AVG ? sum / all.count : window == LOGQL_WINDOW_PRESENT ? 1 : sum;
 }
 
+/* True if the last value in the window is a staleness marker. Only selectors without a range get
+ * markers. A marker is a NaN, so a number with the same timestamp counts as later. */
+static bool has_series_ended(struct track *track, const struct window_step *step)
+{
+    return step->needs == LOGQL_EVAL_LAST &&
+           sample_is_stale(merge_window(track, step->needs, track->low).value);
+}
+
 static struct window_step step_of_leaf(struct evaluation *evaluation,
                                        const struct leaf_tracks *tracks)
 {
@@ -383,7 +392,7 @@ void logql_eval_window(struct evaluation *evaluation, const struct logql_expr *e
             logql_eval_push(evaluation, track->set, quantile_of_window(track, step.parameter));
         } else if (step.needs == LOGQL_EVAL_POINTS) {
             push_points(evaluation, track, &step);
-        } else {
+        } else if (!has_series_ended(track, &step)) {
             logql_eval_push(evaluation, track->set, value_of_slices(track, &step));
         }
     }

@@ -2,6 +2,7 @@
  * encodes the output. */
 #include "logql_pipeline/logql_pipeline.h"
 
+#include "lines/sample.h"
 #include "logql_pipeline/logql_pipeline_priv.h"
 
 enum {
@@ -19,6 +20,7 @@ struct logql_pipeline {
     struct plan plan;
     enum logql_pipeline_goal goal;
     bool is_of_samples;
+    bool passes_markers; /* staleness markers pass as values */
     struct stream_test *selector;
     size_t selector_count;
     bool is_undecided; /* matching the selector was too expensive for some stream */
@@ -184,7 +186,8 @@ enum err logql_pipeline_new(const struct logql_log *log, enum logql_pipeline_goa
     fields_init(&plan->fields);
     plan->note = note;
     buf_init(&pipeline->out, 2 * (size_t)FIELDS_MADE_MAX);
-    pipeline->goal = goal;
+    pipeline->passes_markers = goal == LOGQL_PIPELINE_LATEST;
+    pipeline->goal = pipeline->passes_markers ? LOGQL_PIPELINE_VALUE : goal;
     pipeline->is_of_samples = log->dialect == LOGQL_OF_SAMPLES;
     pipeline->unwrapped = FIELD_NONE;
     plan_selector(pipeline, log->matchers);
@@ -363,7 +366,8 @@ static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
         return false;
     }
     if (pipeline->is_of_samples && pipeline->goal == LOGQL_PIPELINE_VALUE &&
-        !logql_read_number(line.text, LOGQL_NUMBER, &pipeline->value)) {
+        (!logql_read_sample(line.text, &pipeline->value) ||
+         (sample_is_stale(pipeline->value) && !pipeline->passes_markers))) {
         return false;
     }
     if (fields->err != ERR_OK || !run_steps(pipeline, 0, pipeline->plain_count) ||

@@ -17,7 +17,8 @@ enum logql_pipeline_goal {
     LOGQL_PIPELINE_LINES, /* the line's text and all labels */
     LOGQL_PIPELINE_COUNT, /* the series labels and the value 1 */
     LOGQL_PIPELINE_BYTES, /* the series labels and the length of the text */
-    LOGQL_PIPELINE_VALUE  /* the series labels and the unwrapped value or sample value */
+    LOGQL_PIPELINE_VALUE, /* the series labels and the unwrapped value or sample value */
+    LOGQL_PIPELINE_LATEST /* like LOGQL_PIPELINE_VALUE, but staleness markers pass too */
 };
 
 /* The result for one line. It points into the pipeline and into the input line, and is valid until

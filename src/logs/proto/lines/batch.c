@@ -2,6 +2,8 @@
 #include "lines/batch.h"
 
 #include "lines/lines_priv.h"
+#include "lines/sample.h"
+#include "text/real.h"
 
 enum {
     NAME_SHOWN_MAX = 64 /* maximum bytes of a label name in an error message */
@@ -171,6 +173,58 @@ void batch_stream_as_is(struct batch_writer *writer, struct label *labels, size_
     }
 }
 
+/* Returns what is wrong with the name of `labels[at]`, or NULL if the name is acceptable. */
+static const char *series_label_fault(const struct label *labels, size_t at)
+{
+    const struct bytes name = labels[at].name;
+    if (!label_name_is_valid(name)) {
+        return "is not a valid name: use letters, digits and underscores";
+    }
+    if (bytes_eq(name, BYTES_LITERAL("__error__"))) {
+        return "is reserved: rename it";
+    }
+    for (size_t i = 0; i < at; i++) {
+        if (bytes_eq(labels[i].name, name)) {
+            return "occurs twice in one series";
+        }
+    }
+    return NULL;
+}
+
+static enum err check_series(const struct label *labels, size_t count, struct err_note *why)
+{
+    if (count > BATCH_LABELS_MAX + 1) {
+        return err_note_set(why, ERR_TOO_LARGE, "a series has more than %d labels: drop some",
+                            BATCH_LABELS_MAX);
+    }
+    bool has_name = false;
+    for (size_t i = 0; i < count; i++) {
+        const struct bytes name = labels[i].name;
+        const char *fault = series_label_fault(labels, i);
+        if (fault != NULL) {
+            return err_note_set(why, ERR_BAD_INPUT, "the label \"%.*s\" %s",
+                                name.len < NAME_SHOWN_MAX ? (int)name.len : NAME_SHOWN_MAX,
+                                (const char *)name.data, fault);
+        }
+        has_name |= labels[i].value.len > 0 && bytes_eq(name, LABEL_METRIC);
+    }
+    return has_name ? ERR_OK : err_note_set(why, ERR_BAD_INPUT, "a series has no metric name");
+}
+
+void batch_series(struct batch_writer *writer, struct label *labels, size_t count)
+{
+    if (check_series(labels, count, &writer->stream_why) != ERR_OK) {
+        writer->is_open = false;
+    } else if (writer->err == ERR_OK) {
+        open_batch_stream(writer, labels, count);
+        if (!writer->is_open) {
+            (void)err_note_set(&writer->stream_why, ERR_TOO_LARGE,
+                               "the labels of a series exceed %d bytes: drop or shorten some",
+                               BATCH_LABELS_BYTES_MAX);
+        }
+    }
+}
+
 /* ---- lines ----------------------------------------------------------------------------------- */
 
 void batch_refuse(struct batch_writer *writer, uint32_t lines, const struct err_note *why)
@@ -258,6 +312,17 @@ void batch_line(struct batch_writer *writer, int64_t time, struct bytes text,
         refuse_batch_line(writer, time, text.len);
     } else {
         writer->err = ERR_TOO_LARGE;
+    }
+}
+
+void batch_sample(struct batch_writer *writer, int64_t time, double value)
+{
+    if (writer->has_binary_samples) {
+        uint8_t binary[SAMPLE_BYTES];
+        batch_line(writer, time, sample_encode(value, binary), NULL, 0);
+    } else if (!sample_is_stale(value)) {
+        char text[REAL_TEXT_MAX];
+        batch_line(writer, time, real_text(value, text), NULL, 0);
     }
 }
 

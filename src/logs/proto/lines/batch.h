@@ -9,7 +9,7 @@
  *   line   = time i64 | text blob | metadata blob
  *
  * The same label set may occur several times, and timestamps may be in any order. A metric sample
- * is stored as a line whose text is the value, in a stream that has LABEL_METRIC. */
+ * is stored as a line whose text is the value (sample.h), in a stream that has LABEL_METRIC. */
 #ifndef LINES_BATCH_H
 #define LINES_BATCH_H
 
@@ -50,6 +50,8 @@ struct batch_writer {
     /* Reason why the first rejected line was rejected. If no line was rejected, this may hold
      * advice for the sender. */
     struct err_note why;
+    /* true if the cluster's feature level allows the binary form of samples (sample.h) */
+    bool has_binary_samples;
     /* The fields below are private to the writer. */
     size_t stream_at; /* offset of the open stream in `to`; `lines_at` is the offset of its lines */
     size_t lines_at;
@@ -62,13 +64,20 @@ void batch_writer_init(struct batch_writer *writer, struct buf *to);
  * sanitized, and names that begin with two underscores are rejected. If LABEL_SERVICE is missing,
  * it is derived from common alternatives such as "service" or "app". May modify `labels`. */
 void batch_stream(struct batch_writer *writer, struct label *labels, size_t count);
-/* Starts a stream like batch_stream, but uses the labels unchanged. Intended for metric samples and
- * for rewriting an existing batch. The labels include LABEL_METRIC or LABEL_SERVICE, which does not
+/* Starts a stream like batch_stream, but uses the labels unchanged. Intended for rewriting an
+ * existing batch. The labels include LABEL_METRIC or LABEL_SERVICE, which does not
  * count against BATCH_LABELS_MAX. */
 void batch_stream_as_is(struct batch_writer *writer, struct label *labels, size_t count);
+/* Starts the stream of a metric series. Changing a label could merge two series, so the samples are
+ * rejected if LABEL_METRIC is missing, or if a name is invalid or occurs twice. May modify
+ * `labels`. If `count` exceeds BATCH_LABELS_MAX + 1, `labels` is not read. */
+void batch_series(struct batch_writer *writer, struct label *labels, size_t count);
 /* Appends a line to the current stream. Metadata names are sanitized. May modify `metadata`. */
 void batch_line(struct batch_writer *writer, int64_t time, struct bytes text,
                 struct label *metadata, size_t count);
+/* Appends a metric sample to the current stream. Without `has_binary_samples`, the value is written
+ * as decimal text, and a staleness marker is skipped. */
+void batch_sample(struct batch_writer *writer, int64_t time, double value);
 /* Counts lines that the caller has rejected for a reason of its own, given in `why`. */
 void batch_refuse(struct batch_writer *writer, uint32_t lines, const struct err_note *why);
 /* Returns the writer's error status. On error, `note` receives a message for the sender. */

@@ -153,5 +153,7 @@ ERR_CHECKED enum err logql_parse_selector(struct bytes text, enum logql_dialect 
 /* Parses all of `text` as a LOGQL_NUMBER ("1.5e3", "NaN", "+Inf"), LOGQL_DURATION ("1m30.5s") or
  * LOGQL_BYTES ("1.5 kB", "2KiB"). Returns false if the text is not a valid value of that unit. */
 bool logql_read_number(struct bytes text, enum logql_unit unit, double *ret_number);
+/* Reads the value of a stored metric sample, in either form of lines/sample.h. */
+bool logql_read_sample(struct bytes text, double *ret_value);
 
 #endif

@@ -2,6 +2,7 @@
  *
  * The formats are those that Go programs write and Loki accepts. The parsers in text.h are not used
  * because they differ: they have whole milliseconds, no signs, and a kilobyte of 1024 bytes. */
+#include "lines/sample.h"
 #include "logql/logql_priv.h"
 #include "text/real.h"
 #include "text/text.h"
@@ -207,4 +208,9 @@ bool logql_read_number(struct bytes text, enum logql_unit unit, double *ret_numb
     }
     *ret_number = logql_seconds(ns);
     return true;
+}
+
+bool logql_read_sample(struct bytes text, double *ret_value)
+{
+    return sample_decode(text, ret_value) || read_plain_number(text, ret_value);
 }

@@ -2,6 +2,7 @@
  * its limits. The scripts of Loki and Prometheus are run by tests/witness/logql_witness.py. */
 #include "heap_bytes.h"
 #include "lines/labels.h"
+#include "lines/sample.h"
 #include "logql_rig.h"
 #include "rnd/rnd.h"
 #include "test.h"
@@ -242,6 +243,27 @@ static void samples_give_what_promql_says(void **state)
     check(of_samples, COUNT(of_samples), rig);
     rig.grid = (struct logql_eval_grid){0, SECOND, SECOND};
     check(&(struct row){"c[1m]", "!or an instant query"}, 1, rig);
+}
+
+static void a_staleness_marker_ends_a_series_and_is_no_sample(void **state)
+{
+    static const struct row rows[] = {
+        {"m", "{__name__='m'} 20:3 50:0.1 60:0.1;"},
+        {"timestamp(m)", "{} 20:20 50:50 60:50;"},
+        {"absent(m)", "{} 30:1 40:1;"},
+        {"last_over_time(m[25s])", "{__name__='m'} 20:3 30:3 40:3 50:0.1 60:0.1;"},
+        {"count_over_time(m[1m])", "{} 20:2 30:2 40:2 50:3 60:3;"},
+        {"changes(m[1m])", "{} 20:1 30:1 40:1 50:2 60:2;"},
+    };
+    (void)state;
+    uint8_t binary[SAMPLE_BYTES];
+    load("m", "1 3");
+    add(set_of("m"), 30 * SECOND, sample_encode(sample_of_bits(SAMPLE_STALE_BITS), binary));
+    add(set_of("m"), 50 * SECOND, sample_encode(sample_of_bits(SAMPLE_STALE_BITS), binary));
+    add(set_of("m"), 50 * SECOND, sample_encode(0.1, binary));
+    check(rows, COUNT(rows),
+          (struct logql_rig){.dialect = LOGQL_OF_SAMPLES,
+                             .grid = {20 * SECOND, 60 * SECOND, 10 * SECOND}});
 }
 
 static void topk_finds_the_best_wherever_they_are(void **state)
@@ -651,6 +673,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(lines_give_what_logql_says, begin, end),
         cmocka_unit_test_setup_teardown(samples_give_what_promql_says, begin, end),
+        cmocka_unit_test_setup_teardown(a_staleness_marker_ends_a_series_and_is_no_sample, begin,
+                                        end),
         cmocka_unit_test_setup_teardown(topk_finds_the_best_wherever_they_are, begin, end),
         cmocka_unit_test_setup_teardown(a_huge_value_leaves_no_trace_behind_its_window, begin, end),
         cmocka_unit_test_setup_teardown(windows_slide_to_what_plain_loops_find, begin, end),
