@@ -65,9 +65,18 @@ static enum err read_behind_snappy(struct bytes body, struct batch_writer *to,
     return err;
 }
 
+static int64_t offset_of_seasons(struct bytes zone, int64_t time_s)
+{
+    (void)zone;
+    return time_s / 1000000 % 2 == 0 ? 3600 : 7200;
+}
+
 static void write_stream(struct bytes stream, size_t piece, struct batch_writer *to)
 {
-    const struct syslogmsg_arrival arrival = {NOW_NS, BYTES_LITERAL("::1")};
+    const struct syslogmsg_arrival arrival = {.time = NOW_NS,
+                                              .host = BYTES_LITERAL("::1"),
+                                              .offset_s =
+                                                  stream.len % 2 == 0 ? offset_of_seasons : NULL};
     struct syslogmsg_frames frames = {0};
     struct bytes rest = bytes_of(stream.data, 0);
     for (size_t left = stream.len; left > 0;) {

@@ -28,6 +28,7 @@ HOST = "127.0.0.1"
 PORT, TLS_PORT = rig.free_ports(2)
 RSYSLOGD = shutil.which("rsyslogd", path=f"{os.environ['PATH']}:/usr/sbin")
 TOKEN = {}
+os.environ["TZ"] = ZONE = "Asia/Shanghai"  # The senders use the zone of --syslog-timezone.
 
 
 def same(got, wanted):
@@ -36,7 +37,7 @@ def same(got, wanted):
 
 def start():
     NODE.start(syslog=f"{HOST}:{PORT}", syslog_tls=f"{HOST}:{TLS_PORT}", tls_certificate=SERVER["pem"], tls_key=SERVER["key"],
-               tls_clients=AUTHORITY["pem"])
+               tls_clients=AUTHORITY["pem"], syslog_timezone=ZONE)
     CLUSTER.wait_settled()
 
 
@@ -100,6 +101,14 @@ def a_wrong_clock_moves_no_line():
     before = time.time_ns() - 10 ** 9
     by_udp(b"<11>1 2003-10-11T22:14:15Z old clock - - - tick")
     check(arrived("clock", "tick", sent_at="2003-10-11T22:14:15Z", host="old", detected_level="error")["time"] > before, "its time is the arrival")
+
+
+def late_messages_keep_their_time() -> None:
+    sent = int(time.time()) - 3000
+    by_udp(time.strftime("<30>%b %e %H:%M:%S 3f2a9c81b7d0[912]: from Docker", time.gmtime(sent + 8 * 3600)).encode())
+    arrived("3f2a9c81b7d0", "from Docker", time=sent * 10 ** 9, host=HOST, procid="912", sent_at=None)
+    by_udp(time.strftime("<11>1 %Y-%m-%dT%H:%M:%SZ web1 late - - - with a zone", time.gmtime(sent)).encode())
+    arrived("late", "with a zone", time=sent * 10 ** 9, sent_at=None)
 
 
 def logger_and_python_are_understood():
@@ -215,7 +224,7 @@ def with_tokens_a_certificate_or_the_anonymous_rule_lets_send():
     same(rig.ask(NODE.http, "GET", "/loki/api/v1/labels").status, 403)
 
 
-CASES = [frames_are_mixed_cut_and_kept_in_order, a_wrong_clock_moves_no_line, logger_and_python_are_understood,
+CASES = [frames_are_mixed_cut_and_kept_in_order, a_wrong_clock_moves_no_line, late_messages_keep_their_time, logger_and_python_are_understood,
          a_flood_waits_and_what_was_read_outlasts_a_stop, each_datagram_is_taken_or_counted,
          rsyslog_forwards_in_all_its_ways_and_keeps_lines_through_a_restart,
          npm_senders_are_understood_before_and_after_a_restart, with_tokens_a_certificate_or_the_anonymous_rule_lets_send]

@@ -33,6 +33,11 @@ bool syslogmsg_next(struct syslogmsg_frames *frames, struct bytes *stream, bool 
 struct syslogmsg_arrival {
     int64_t time; /* Unix time in ns */
     struct bytes host;
+    int64_t oldest; /* earliest timestamp that the store accepts; Unix time in ns */
+    /* Returns local time minus UTC at `time_s` in the time zone `zone`, for timestamps that name no
+     * zone. NULL if the senders' zone is unknown. */
+    int64_t (*offset_s)(struct bytes zone, int64_t time_s);
+    struct bytes zone;
 };
 
 /* Converts a message of up to SYSLOGMSG_MAX bytes to one log line in the batch. The line is always

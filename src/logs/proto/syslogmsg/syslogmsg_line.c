@@ -9,16 +9,18 @@
 
 #include "text/text.h"
 
+#include <stdio.h>
+
 #define SYSLOG_SECOND INT64_C(1000000000)
-/* A message's timestamp is trusted only if it is at most this far before or after the arrival time.
- * A clock set to the wrong time zone is off by more. */
-#define BELIEVED_BEFORE (1500 * SYSLOG_SECOND)
-#define BELIEVED_AFTER  (10 * SYSLOG_SECOND)
+/* A timestamp this close to the arrival time is on time. A later timestamp is not trusted. */
+#define SYSLOG_MARGIN (10 * SYSLOG_SECOND)
 
 enum {
     PRIORITY_MAX = 191,
     SYSLOG_WORD_MAX = 255,
     SYSLOG_TAG_MAX = 48,
+    SYSLOG_DAY_S = 86400,
+    SYSLOG_STAMP_MAX = 64,
     ZONE_STEP_S = 900, /* every time zone offset is a multiple of this many seconds */
     /* maximum bytes of structured data names and values; larger data stays in the line's text */
     STRUCTURED_MAX = 6 * 1024,
@@ -122,27 +124,83 @@ static bool is_arrival_somewhere(struct bytes stamp, int64_t arrival)
     const uint8_t *clock = stamp.data + clock_offset(stamp);
     const int64_t seconds =
         ((clock[3] - '0') * 10 + clock[4] - '0') * 60 + (clock[6] - '0') * 10 + clock[7] - '0';
-    const int64_t margin = BELIEVED_AFTER / SYSLOG_SECOND;
+    const int64_t margin = SYSLOG_MARGIN / SYSLOG_SECOND;
     const int64_t late = (arrival / SYSLOG_SECOND - seconds + margin) % ZONE_STEP_S;
     return (late + ZONE_STEP_S) % ZONE_STEP_S <= 2 * margin;
 }
 
-/* Returns the time for the log line: the message's timestamp if it is complete and plausible,
- * otherwise `arrival`. Clears `*stamp` if it adds no information to the returned time. */
-static int64_t time_of_message(struct bytes *stamp, int64_t arrival)
+/* Returns a timestamp without a zone as if it were in UTC, or -1 if it is invalid. An RFC 3164
+ * timestamp has no year, so it gets the year of the last such month up to the day after arrival. */
+static int64_t local_time_of(struct bytes stamp, int64_t arrival)
 {
-    uint64_t said = 0;
-    if (text_parse_utc_ns(*stamp, &said) != ERR_OK) {
-        if (stamp->len > 0 && is_arrival_somewhere(*stamp, arrival)) {
-            stamp->len = 0;
+    static const char months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
+    char text[SYSLOG_STAMP_MAX];
+    if (begins_in_form(stamp, "0000-")) {
+        (void)snprintf(text, sizeof(text), "%.*sZ", BYTES_PRINT(stamp));
+    } else {
+        size_t month = 1;
+        while (month <= 12 && memcmp(stamp.data, months + 3 * (month - 1), 3) != 0) {
+            month++;
         }
-        return arrival;
+        char tomorrow[25];
+        uint64_t year = 0;
+        text_utc((uint64_t)(arrival / SYSLOG_SECOND + SYSLOG_DAY_S) * 1000, tomorrow);
+        CHECK_OK(text_parse_u64(bytes_of(tomorrow, 4), &year));
+        year -= (int)month > (tomorrow[5] - '0') * 10 + tomorrow[6] - '0';
+        const size_t clock = clock_offset(stamp);
+        const uint8_t tens = stamp.data[clock - 3];
+        (void)snprintf(text, sizeof(text), "%04d-%02zu-%c%cT%.*sZ", (int)year, month,
+                       tens == ' ' ? '0' : tens, stamp.data[clock - 2],
+                       BYTES_PRINT(bytes_from(stamp, clock)));
     }
-    if (said > (uint64_t)(arrival + BELIEVED_AFTER) || (int64_t)said < arrival - BELIEVED_BEFORE) {
-        return arrival;
+    uint64_t time = 0;
+    const bool is_valid = text_parse_utc_ns(bytes_of_str(text), &time) == ERR_OK;
+    return is_valid && time < INT64_MAX / 2 ? (int64_t)time : -1;
+}
+
+/* Returns the Unix time of a timestamp in the configured zone, or -1 if it is invalid or in the
+ * future. A local time occurs twice when daylight saving time ends; the later one that has passed
+ * is chosen. */
+static int64_t time_in_zone(struct bytes stamp, const struct syslogmsg_arrival *arrival)
+{
+    const int64_t local = local_time_of(stamp, arrival->time);
+    int64_t best = -1;
+    for (int64_t side = -1; local >= 0 && side <= 1; side += 2) {
+        const int64_t offset_s =
+            arrival->offset_s(arrival->zone, local / SYSLOG_SECOND + side * SYSLOG_DAY_S);
+        const int64_t time = local - offset_s * SYSLOG_SECOND;
+        if (time > best && time <= arrival->time + SYSLOG_MARGIN &&
+            arrival->offset_s(arrival->zone, time / SYSLOG_SECOND) == offset_s) {
+            best = time;
+        }
+    }
+    return best;
+}
+
+/* Returns the time for the log line: the message's timestamp if its zone is known and the store
+ * accepts it, otherwise the arrival time. Clears `*stamp` if it adds no information to the returned
+ * time. */
+static int64_t time_of_message(struct bytes *stamp, const struct syslogmsg_arrival *arrival)
+{
+    if (stamp->len == 0) {
+        return arrival->time;
+    }
+    uint64_t parsed = 0;
+    int64_t time = -1;
+    if (text_parse_utc_ns(*stamp, &parsed) == ERR_OK) {
+        time = parsed <= (uint64_t)(arrival->time + SYSLOG_MARGIN) ? (int64_t)parsed : -1;
+    } else if (arrival->offset_s != NULL) {
+        /* The arrival time of a punctual message is more precise than its whole seconds. */
+        time = time_in_zone(*stamp, arrival);
+        time = time >= arrival->time - SYSLOG_MARGIN ? arrival->time : time;
+    } else if (is_arrival_somewhere(*stamp, arrival->time)) {
+        time = arrival->time;
+    }
+    if (time < 0 || time < arrival->oldest) {
+        return arrival->time;
     }
     stamp->len = 0;
-    return (int64_t)said;
+    return time;
 }
 
 /* ---- RFC 5424 -------------------------------------------------------------------------------- */
@@ -240,15 +298,22 @@ static bool has_digit(struct bytes text)
     return text.len > 0;
 }
 
-/* Parses the tag "APP: " or "APP[PROCID]: ". APP becomes a stream label, so words that may be
- * unique IDs are not accepted: a router's message counter, or a word with a digit in a message that
- * has no timestamp or PROCID. */
+/* Parses the tag "APP: " or "APP[PROCID]: ". APP becomes a stream label, so without a PROCID, words
+ * that may be unique IDs are not accepted: a router's message counter, or a word with a digit in a
+ * message that has no timestamp. Docker's tag is a container ID, or may contain "IMAGE:VERSION",
+ * and always has a PROCID. */
 static bool take_tag(struct bytes *text, struct syslog_head *head)
 {
     struct bytes rest = *text;
     struct bytes procid = {0};
-    const struct bytes app = take_syslog_word(&rest, ':', '[');
-    if (app.len == 0 || app.len > SYSLOG_TAG_MAX || begins_in_form(app, "0") ||
+    struct bytes app = take_syslog_word(&rest, '[', '[');
+    const bool is_whole_word = head->stamp.len > 0 && begins_in_form(rest, "[0");
+    if (!is_whole_word) {
+        rest = *text;
+        app = take_syslog_word(&rest, ':', '[');
+    }
+    if (app.len == 0 ||
+        (!is_whole_word && (app.len > SYSLOG_TAG_MAX || begins_in_form(app, "0"))) ||
         bytes_find(app, '"') < app.len || bytes_find(app, '=') < app.len) {
         return false;
     }
@@ -309,7 +374,7 @@ void syslogmsg_write(struct bytes message, const struct syslogmsg_arrival *arriv
             take_3164_head(&text, &head);
         }
     }
-    const int64_t time = time_of_message(&head.stamp, arrival->time);
+    const int64_t time = time_of_message(&head.stamp, arrival);
     struct label labels[] = {
         {BYTES_LITERAL("app"), head.app.len > 0 ? head.app : BYTES_LITERAL("syslog")},
         {BYTES_LITERAL("facility"), head.facility},

@@ -3,14 +3,22 @@
 #include "syslog/syslog.h"
 
 #include "clk/clk_now.h"
+#include "file/file.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "mutex/mutex.h"
 #include "syslog/syslog_priv.h"
 #include "token_cache/token_cache_certificate.h"
 
+#include <stdio.h>
+
 #define SYSLOG_TELL_EVERY CLK_S(60)
 #define SYSLOG_STOP_TIME  CLK_S(2)
+
+enum {
+    SYSLOG_ZONE_PATH_MAX = 256,
+    SYSLOG_ZONE_FILE_MAX = 256 * 1024
+};
 
 /* clang-format off */
 static const struct {
@@ -231,10 +239,33 @@ static void add_syslog_metrics(struct syslog *frontend, struct metrics_set *set)
     metrics_add(set, &frontend->entries[SYSLOG_COUNTS]);
 }
 
+static enum err load_syslog_zone(struct syslog *frontend, const char *name, struct err_note *note)
+{
+    char path[SYSLOG_ZONE_PATH_MAX];
+    struct buf file;
+    struct buf rules = {frontend->zone, 0, sizeof(frontend->zone), sizeof(frontend->zone)};
+    (void)snprintf(path, sizeof(path), "/usr/share/zoneinfo/%s", name);
+    buf_init(&file, SYSLOG_ZONE_FILE_MAX);
+    enum err err = file_read(path, &file, note);
+    err = err == ERR_OK ? timezone_rules_of_file(buf_bytes(&file), &rules) : err;
+    buf_done(&file);
+    frontend->zone_len = rules.len;
+    return err == ERR_OK
+               ? ERR_OK
+               : err_note_set(note, ERR_BAD_INPUT,
+                              "--syslog-timezone: unknown time zone \"%s\": use an IANA name such "
+                              "as Europe/Berlin or UTC, and install the tzdata package",
+                              name);
+}
+
 enum err syslog_start(struct node *node, const struct syslog_cfg *cfg, struct syslog **ret_syslog,
                       struct err_note *note)
 {
     struct syslog *frontend = mem_alloc(sizeof(*frontend));
+    if (cfg->timezone[0] != '\0' && load_syslog_zone(frontend, cfg->timezone, note) != ERR_OK) {
+        mem_free(frontend);
+        return ERR_BAD_INPUT;
+    }
     CHECK(sem_init(&frontend->done, 0, 0) == 0);
     frontend->cfg = *cfg;
     frontend->edge = node_edge_at(node, 0);

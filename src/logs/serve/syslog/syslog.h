@@ -23,6 +23,9 @@ struct syslog_cfg {
     struct net_addr secure; /* address of the TLS listener; `len` 0 disables it */
     struct tls_context *const *tls; /* TLS contexts, indexed by edge thread number */
     struct ingest *ingest;
+    uint64_t retention_ms;
+    /* IANA name of the zone of timestamps that name none; empty if it is unknown */
+    const char *timezone;
 };
 
 /* Opens the listeners and registers the metrics. Call after token_cache_open, and before any thread

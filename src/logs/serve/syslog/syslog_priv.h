@@ -9,6 +9,7 @@
 #include "metrics/metrics.h"
 #include "syslog/syslog.h"
 #include "syslogmsg/syslogmsg.h"
+#include "timezone/timezone.h"
 #include "token_cache/token_cache.h"
 
 #include <semaphore.h>
@@ -46,6 +47,8 @@ struct syslog_listener {
 
 struct syslog {
     struct syslog_cfg cfg;
+    uint8_t zone[TIMEZONE_RULES_MAX]; /* the rules of `cfg.timezone` */
+    size_t zone_len;
     struct node_edge *edge;
     struct loop *loop;
     struct token_cache_wait tokens;

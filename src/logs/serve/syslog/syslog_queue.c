@@ -7,6 +7,8 @@
 
 #define SYSLOG_BUSY_PAUSE   CLK_MS(20)
 #define SYSLOG_FAILED_PAUSE CLK_S(1)
+/* A timestamp this close to the end of the retention period could expire before it is stored. */
+#define SYSLOG_EXPIRY_MARGIN_MS 60000
 
 enum {
     /* batch size limit: about the bytes that an edge thread encodes in a few milliseconds */
@@ -57,6 +59,11 @@ static void on_syslog_stored(struct ingest_push *push, enum err err)
     syslog_work_soon(frontend);
 }
 
+static int64_t offset_in_zone(struct bytes zone, int64_t time_s)
+{
+    return timezone_period_at(zone, time_s).offset_s;
+}
+
 static void push_syslog_queue(struct syslog *frontend)
 {
     const struct ingest_sender sender = {.name = BYTES_LITERAL("syslog"), .repeats = false};
@@ -66,8 +73,13 @@ static void push_syslog_queue(struct syslog *frontend)
         return;
     }
     struct reader from = reader_of(buf_bytes(&frontend->queue));
+    const int64_t oldest_ms =
+        (int64_t)loop_wall_ms(frontend->loop) - (int64_t)frontend->cfg.retention_ms;
+    struct syslogmsg_arrival arrival = {.oldest = (oldest_ms + SYSLOG_EXPIRY_MARGIN_MS) * 1000000,
+                                        .offset_s = frontend->zone_len > 0 ? offset_in_zone : NULL,
+                                        .zone = {frontend->zone, frontend->zone_len}};
     while (reader_left(&from) > 0 && writer->to->len < SYSLOG_BATCH_ENOUGH) {
-        struct syslogmsg_arrival arrival = {.time = (int64_t)read_u64(&from)};
+        arrival.time = (int64_t)read_u64(&from);
         arrival.host = read_blob(&from, NET_IP_TEXT_MAX);
         syslogmsg_write(read_blob(&from, SYSLOGMSG_MAX), &arrival, writer);
     }

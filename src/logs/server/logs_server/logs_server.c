@@ -12,6 +12,8 @@
 #include "tails/tails.h"
 #include "text/text.h"
 
+#include <stdio.h>
+
 #define LOKI_DEFAULT   "127.0.0.1:3100"
 #define SYSLOG_DEFAULT "127.0.0.1:5514"
 #define AT(field)      offsetof(struct logs_settings, field)
@@ -73,6 +75,10 @@ static enum err check_logs(const void *settings, void *dest, struct planner *p)
     plan->loki_unnamed = given->loki == NULL;
     plan->syslog_unnamed = given->syslog == NULL;
     TRY(plan_logs_limits(given, plan, p));
+    if (given->syslog_timezone != NULL) {
+        (void)snprintf(plan->syslog_timezone, sizeof(plan->syslog_timezone), "%s",
+                       given->syslog_timezone);
+    }
     if (!text_is_off(bytes_of_str(loki))) {
         TRY(planner_listen(p, "loki", loki, PLANNER_TOKENS, &plan->loki));
     }
@@ -137,7 +143,9 @@ static enum err start_syslog(void *state, struct err_note *note)
     const struct syslog_cfg cfg = {.addr = self->plan->syslog,
                                    .secure = self->plan->syslog_tls,
                                    .tls = self->cluster->certificates.shown,
-                                   .ingest = self->ingest};
+                                   .ingest = self->ingest,
+                                   .retention_ms = self->plan->store.retention_ms,
+                                   .timezone = self->plan->syslog_timezone};
     if (cfg.addr.len > 0 || cfg.secure.len > 0) {
         TRY(syslog_start(self->cluster->node, &cfg, &self->syslog, note));
     }
@@ -164,6 +172,7 @@ static const struct flag FLAGS[] = {
     {"loki-tls", FLAG_TEXT, "HOST:PORT", "TLS listener address for the same APIs as --loki (default: none)", AT(loki_tls)},
     {"syslog", FLAG_TEXT, "HOST:PORT", "Syslog listener address (UDP and TCP), or off (default 127.0.0.1:5514)", AT(syslog)},
     {"syslog-tls", FLAG_TEXT, "HOST:PORT", "Syslog TLS listener address (default: none)", AT(syslog_tls)},
+    {"syslog-timezone", FLAG_TEXT, "ZONE", "Time zone of syslog timestamps that name none, such as Europe/Berlin (default: use the time of arrival)", AT(syslog_timezone)},
     {"logs-retention", FLAG_SECONDS, "TIME", "Log retention period (default 30d)", AT(retention)},
     {"logs-disk", FLAG_MIB, "MIB", "Disk limit for logs on this node, oldest deleted first; 0 to use spare disk space (default 0)", AT(disk)},
     {"logs-requests", FLAG_TEXT, "on|off", "Store the gateway's access log in the log store (default on)", AT(requests)},

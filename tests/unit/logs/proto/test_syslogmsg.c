@@ -5,6 +5,7 @@
 
 #include <inttypes.h>
 
+#define DAY     (86400 * INT64_C(1000000000))
 #define ARRIVAL INT64_C(1798761600500000000) /* 2027-01-01T00:00:00.5Z */
 
 /* ---- frames ---------------------------------------------------------------------------------- */
@@ -71,7 +72,8 @@ static void a_long_message_is_cut_and_the_next_is_whole(void **state)
 /* ---- lines ----------------------------------------------------------------------------------- */
 
 /* Shown as "FACILITY.SEVERITY HOST APP MS|TEXT|METADATA", with the ms since the arrival. */
-static void expect_line(const char *message, const char *expected)
+static void expect_line_at(const struct syslogmsg_arrival *arrival, const char *message,
+                           const char *expected)
 {
     struct buf batch;
     struct buf shown;
@@ -79,8 +81,7 @@ static void expect_line(const char *message, const char *expected)
     buf_init(&batch, BATCH_BYTES_MAX);
     buf_init(&shown, BATCH_BYTES_MAX);
     batch_writer_init(&writer, &batch);
-    const struct syslogmsg_arrival arrival = {ARRIVAL, BYTES_LITERAL("peer")};
-    syslogmsg_write(bytes_of_str(message), &arrival, &writer);
+    syslogmsg_write(bytes_of_str(message), arrival, &writer);
     struct bytes streams = buf_bytes(&batch);
     struct bytes labels;
     struct bytes lines;
@@ -92,13 +93,20 @@ static void expect_line(const char *message, const char *expected)
                                 BYTES_PRINT(labels_get(labels, BYTES_LITERAL("severity"))),
                                 BYTES_PRINT(labels_get(labels, BYTES_LITERAL("host"))),
                                 BYTES_PRINT(labels_get(labels, LABEL_SERVICE)),
-                                (line.time - ARRIVAL) / 1000000, BYTES_PRINT(line.text)),
+                                (line.time - arrival->time) / 1000000, BYTES_PRINT(line.text)),
                      ERR_OK);
     assert_int_equal(labels_print(line.metadata, &shown), ERR_OK);
     assert_int_equal(buf_append(&shown, bytes_of("", 1)), ERR_OK);
     assert_string_equal(shown.data, expected);
     buf_done(&batch);
     buf_done(&shown);
+}
+
+static void expect_line(const char *message, const char *expected)
+{
+    const struct syslogmsg_arrival arrival = {
+        .time = ARRIVAL, .host = BYTES_LITERAL("peer"), .oldest = ARRIVAL - 30 * DAY};
+    expect_line_at(&arrival, message, expected);
 }
 
 static void rfc_5424_has_labels_and_metadata(void **state)
@@ -173,8 +181,9 @@ static void a_time_that_is_not_believed_is_kept_beside_that_of_the_arrival(void 
 {
     (void)state;
     expect_line("<14>1 2026-12-31T23:40:00.5Z h a - - - late", "user.info h a -1200000|late|{}");
-    expect_line("<14>1 2026-12-31T23:00:00Z h a - - - x",
-                "user.info h a 0|x|{sent_at=\"2026-12-31T23:00:00Z\"}");
+    expect_line("<14>1 2026-12-31T00:00:00Z h a - - - x", "user.info h a -86400500|x|{}");
+    expect_line("<14>1 2026-12-01T00:00:00Z h a - - - x",
+                "user.info h a 0|x|{sent_at=\"2026-12-01T00:00:00Z\"}");
     expect_line("<14>1 2027-01-01T00:01:00Z h a - - - x",
                 "user.info h a 0|x|{sent_at=\"2027-01-01T00:01:00Z\"}");
     expect_line("<14>1 2500-01-01T00:00:00Z h a - - - x",
@@ -182,6 +191,47 @@ static void a_time_that_is_not_believed_is_kept_beside_that_of_the_arrival(void 
     expect_line("<14>Dec 31 18:29:58 h a: another zone", "user.info h a 0|another zone|{}");
     expect_line("<14>1 2027-01-01T05:45:01 h a - - - no zone", "user.info h a 0|no zone|{}");
     expect_line("<14>Dec 31 23:55:00 h a: x", "user.info h a 0|x|{sent_at=\"Dec 31 23:55:00\"}");
+}
+
+static void a_docker_tag_is_not_a_host(void **state)
+{
+    (void)state;
+    expect_line("<30>Jan  1 00:00:00 3f2a9c81b7d0[912]: up",
+                "daemon.info peer 3f2a9c81b7d0 0|up|{procid=\"912\"}");
+    expect_line("<30>Jan  1 00:00:00 web1 3f2a9c81b7d0[912]: up",
+                "daemon.info web1 3f2a9c81b7d0 0|up|{procid=\"912\"}");
+    expect_line("<30>Jan  1 00:00:00 nginx:1.25/web[912]: up",
+                "daemon.info peer nginx:1.25/web 0|up|{procid=\"912\"}");
+}
+
+/* Berlin's summer time ends at 2026-10-25T01:00:00Z. */
+#define SUMMER_END_S INT64_C(1792890000)
+
+static int64_t offset_in_berlin(struct bytes zone, int64_t time_s)
+{
+    (void)zone;
+    return time_s < SUMMER_END_S ? 7200 : 3600;
+}
+
+static void a_late_message_keeps_its_time_in_the_configured_zone(void **state)
+{
+    (void)state;
+    struct syslogmsg_arrival at = {
+        .time = ARRIVAL, .oldest = ARRIVAL - 90 * DAY, .offset_s = offset_in_berlin};
+    expect_line_at(&at, "<14>Jan  1 00:59:58 h a: on time", "user.info h a 0|on time|{}");
+    expect_line_at(&at, "<14>Jan 1 00:45:00.25 h a: x", "user.info h a -900250|x|{}");
+    expect_line_at(&at, "<14>Dec 31 23:00:00 h a: last year",
+                   "user.info h a -7200500|last year|{}");
+    expect_line_at(&at, "<14>1 2027-01-01T00:00:00 h a - - - x", "user.info h a -3600500|x|{}");
+    expect_line_at(&at, "<14>Jan  1 01:01:00 h a: x",
+                   "user.info h a 0|x|{sent_at=\"Jan  1 01:01:00\"}");
+    expect_line_at(&at, "<14>Jun  1 00:00:00 h a: x",
+                   "user.info h a 0|x|{sent_at=\"Jun  1 00:00:00\"}");
+    expect_line_at(&at, "<14>Dez 31 00:00:00 h a: x",
+                   "user.info h a 0|x|{sent_at=\"Dez 31 00:00:00\"}");
+    at.time = (SUMMER_END_S + 1200) * 1000000000; /* 02:20, for the second time */
+    expect_line_at(&at, "<14>Oct 25 02:10:00 h a: winter", "user.info h a -600000|winter|{}");
+    expect_line_at(&at, "<14>Oct 25 02:50:00 h a: summer", "user.info h a -1800000|summer|{}");
 }
 
 int main(void)
@@ -195,6 +245,8 @@ int main(void)
         cmocka_unit_test(what_may_be_an_id_is_no_label),
         cmocka_unit_test(what_is_no_syslog_is_a_line),
         cmocka_unit_test(a_time_that_is_not_believed_is_kept_beside_that_of_the_arrival),
+        cmocka_unit_test(a_docker_tag_is_not_a_host),
+        cmocka_unit_test(a_late_message_keeps_its_time_in_the_configured_zone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
