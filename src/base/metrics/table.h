@@ -28,6 +28,18 @@
       "",                                                                                          \
       "Private memory of the process. Use this metric for monitoring: it grows with clients and "  \
       "watches, and is bounded.")                                                                  \
+    X(METRIC_MACHINE_CPU, COUNTER, "flotilla_node_cpu_seconds_total",                              \
+      "",                                                                                          \
+      "CPU time used by all processes of the machine. Its rate is the number of busy cores.")      \
+    X(METRIC_MACHINE_CORES, GAUGE, "flotilla_node_cpu_cores",                                      \
+      "",                                                                                          \
+      "Online cores of the machine.")                                                              \
+    X(METRIC_MACHINE_MEMORY_USED, GAUGE, "flotilla_node_memory_used_bytes",                        \
+      "",                                                                                          \
+      "Memory in use on the machine, without caches that the kernel can reclaim.")                 \
+    X(METRIC_MACHINE_MEMORY, GAUGE, "flotilla_node_memory_total_bytes",                            \
+      "",                                                                                          \
+      "Total memory of the machine.")                                                              \
     X(METRIC_LISTENER_OPEN, GAUGE, "flotilla_listener_connections",                                \
       "listener",                                                                                  \
       "Open connections by listener. `upstream` counts the gateway's connections to instances.")   \
@@ -88,6 +100,18 @@
       "",                                                                                          \
       "Services omitted from flotilla_service_instances, which is limited to 5000 services or "    \
       "the first 20000 instances.")                                                                \
+    G("deployed instances")                                                                        \
+    X(METRIC_INSTANCE_CPU, COUNTER, "flotilla_instance_cpu_seconds_total",                         \
+      "service, id, release",                                                                      \
+      "CPU time of all processes of an instance. Its rate is the number of cores in use. The "     \
+      "instance's node measures this and the next metrics every 5 s.")                             \
+    X(METRIC_INSTANCE_MEMORY, GAUGE, "flotilla_instance_memory_bytes",                             \
+      "service, id, release",                                                                      \
+      "Memory of all processes of an instance, without inactive page cache. On a node without "    \
+      "cgroups, it is the sum of their resident memory.")                                          \
+    X(METRIC_INSTANCE_RESTARTS, COUNTER, "flotilla_instance_restarts_total",                       \
+      "service, id, release",                                                                      \
+      "Restarts of an instance. If the value keeps growing, run flotilla why.")                    \
     G("AP store")                                                                                  \
     X(METRIC_SOFT_RECORDS, GAUGE, "flotilla_soft_records",                                         \
       "",                                                                                          \
@@ -543,6 +567,23 @@
     X(METRIC_QUEUE_LAST, COUNTER, "flotilla_queue_stream_stored_total",                            \
       "stream",                                                                                    \
       "Last sequence number of a stream. Its rate is the stream's message rate.")                  \
+    X(METRIC_CONSUMER_PENDING, GAUGE, "flotilla_queue_consumer_pending",                           \
+      "stream, consumer",                                                                          \
+      "Messages that a consumer has not received yet. The stream's leader reports this and the "   \
+      "other per-consumer metrics for durable consumers, at most 1024 for each I/O thread.")       \
+    X(METRIC_CONSUMER_ACK_PENDING, GAUGE, "flotilla_queue_consumer_ack_pending",                   \
+      "stream, consumer",                                                                          \
+      "Messages that a consumer has received and not yet acknowledged.")                           \
+    X(METRIC_CONSUMER_REDELIVERED, GAUGE, "flotilla_queue_consumer_redelivered",                   \
+      "stream, consumer",                                                                          \
+      "Unacknowledged messages of a consumer that were delivered more than once.")                 \
+    X(METRIC_CONSUMER_DELIVERIES, COUNTER, "flotilla_queue_consumer_deliveries_total",             \
+      "stream, consumer",                                                                          \
+      "Deliveries to a consumer, including redeliveries.")                                         \
+    X(METRIC_CONSUMER_LAG, GAUGE, "flotilla_queue_consumer_lag_seconds",                           \
+      "stream, consumer",                                                                          \
+      "Age of a consumer's oldest undelivered or unacknowledged message; 0 if there is none. If "  \
+      "the value keeps growing, the consumer is stuck or too slow.")                               \
     G("subject routing")                                                                           \
     X(METRIC_BROKER_FILTERS, GAUGE, "flotilla_broker_filters",                                     \
       "edge",                                                                                      \
