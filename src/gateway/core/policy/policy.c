@@ -274,6 +274,7 @@ struct policy policy_default(void)
         .connect_timeout = CLK_MS(1500), /* a lost SYN is sent again after 1 s (RFC 6298, 2.1) */
         .body_rate = 100,
         .logged = 1000,
+        .traced = POLICY_TRACED_BY_RATE,
         .tcp.max_connections = 4096,
         .certificates.redirect = true,
     };

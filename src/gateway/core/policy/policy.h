@@ -69,6 +69,9 @@ struct tcp_cfg {
     struct shape_list allow;  /* networks of the allowed clients; empty allows all */
 };
 
+/* The default of `policy.traced`: new traces are sampled up to a rate instead of by a share. */
+#define POLICY_TRACED_BY_RATE UINT32_MAX
+
 struct policy {
     struct balance_cfg balance;
     struct breaker_cfg breaker;
@@ -88,7 +91,8 @@ struct policy {
     uint32_t body_rate; /* minimum rate of a request body in bytes per second; 0 for no minimum */
     /* Share of requests written to the access log, in thousandths. Failures are always logged. */
     uint32_t logged;
-    /* Share of the traces started by the gateway that are sampled, in thousandths. */
+    /* Share of the traces started by the gateway that are sampled, in thousandths, or
+     * POLICY_TRACED_BY_RATE. */
     uint32_t traced;
     /* Fixed addresses such as "10.0.0.7:8080", used instead of the registry's instances. */
     struct shape_list at;

@@ -121,15 +121,29 @@ static void put_number(struct pen *pen, uint64_t value)
     pen_put(pen, text_u64(value, digits));
 }
 
+/* Writes the fields that make the line a span of its trace. */
+static void put_span(struct pen *pen, const struct gw_exchange *ex)
+{
+    PEN_PUT(pen, "\",\"trace_id\":\"");
+    pen_put(pen, ex->trace_id);
+    PEN_PUT(pen, "\",\"span_id\":\"");
+    pen_put(pen, bytes_of(ex->span_id, ex->trace_id.len > 0 ? sizeof(ex->span_id) : 0));
+    if (ex->trace_id.len > 0 && !ex->trace_is_ours) {
+        PEN_PUT(pen, "\",\"parent_id\":\"");
+        pen_put(pen, bytes_of(ex->parent_id, sizeof(ex->parent_id)));
+    }
+    pen_put(pen, ex->sampled ? BYTES_LITERAL("\",\"sampled\":true")
+                             : BYTES_LITERAL("\",\"sampled\":false"));
+}
+
 static void put_what(struct gateway_edge *edge, struct pen *pen, const struct gw_exchange *ex)
 {
     PEN_PUT(pen, "{\"time\":\"");
     pen_put(pen, log_stamp(edge));
     PEN_PUT(pen, "\",\"request_id\":\"");
     put_text(edge, pen, ex->request_id, GW_REQUEST_ID_MAX);
-    PEN_PUT(pen, "\",\"trace_id\":\"");
-    pen_put(pen, ex->trace_id);
-    PEN_PUT(pen, "\",\"client\":\"");
+    put_span(pen, ex);
+    PEN_PUT(pen, ",\"client\":\"");
     pen_put(pen, ex->ip);
     PEN_PUT(pen, "\",\"method\":\"");
     put_text(edge, pen, ex->method, METHOD_MAX);
@@ -201,12 +215,13 @@ static struct gw_page *page_of(struct gateway_edge *edge)
     return log->page;
 }
 
-/* Failures always are; of the others the share that the service's policy says. */
+/* Failures and sampled requests are always logged. Of the other requests, the service's policy
+ * sets the share. */
 static bool is_logged(const struct gw_exchange *ex)
 {
     bool failed = ex->reason != NULL || gw_exchange_outcome(ex) >= 500;
     uint32_t share = ex->traffic != NULL ? ex->traffic->policy.logged : 1000;
-    return failed || share == 1000 || rnd_below(loop_rnd(ex->edge->loop), 1000) < share;
+    return failed || ex->sampled || ex->lot < share;
 }
 
 void gw_log_exchange(const struct gw_exchange *ex)

@@ -12,6 +12,11 @@
 #include "proxy_io/pen.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
+#include "upstream/service.h"
+
+enum {
+    SAMPLED_PER_SECOND = 100 /* new traces of one service on one node, by default */
+};
 
 static bool is_request_id(struct bytes text)
 {
@@ -45,8 +50,15 @@ static void make_digits(struct gateway_edge *edge, void *dest)
     memcpy(dest, text, sizeof(text));
 }
 
+static void start_span(struct gw_exchange *ex)
+{
+    make_digits(ex->edge, ex->span_id);
+    ex->lot = (uint16_t)rnd_below(loop_rnd(ex->edge->loop), 1000);
+}
+
 void gw_ids_make(struct gw_exchange *ex)
 {
+    start_span(ex);
     make_digits(ex->edge, ex->id_text);
     make_digits(ex->edge, ex->id_text + 16);
     ex->request_id = bytes_of(ex->id_text, HTTP1_TRACE_ID_LEN);
@@ -67,6 +79,8 @@ void gw_ids_read(struct gw_exchange *ex, const struct http1_head *head, const ui
     bool named = is_request_id(id);
     if (!named || !traced) {
         gw_ids_make(ex);
+    } else {
+        start_span(ex);
     }
     if (named) {
         ex->request_id = id;
@@ -75,21 +89,46 @@ void gw_ids_read(struct gw_exchange *ex, const struct http1_head *head, const ui
         ex->trace_id = trace.id;
         ex->trace_is_ours = false;
         ex->sampled = trace.sampled;
+        memcpy(ex->parent_id, trace.parent.data, sizeof(ex->parent_id));
     }
+}
+
+/* Counts a new trace against this edge thread's part of the service's rate. Returns false if that
+ * part is used up for the current second. */
+static bool sampling_rate_allows(struct gw_service *service)
+{
+    const clk_ns now = loop_now(service->edge->loop);
+    if (now >= service->sampled_until) {
+        service->sampled_until = now + CLK_S(1);
+        service->sampled = 0;
+    }
+    if (service->sampled * service->edge->edges >= SAMPLED_PER_SECOND) {
+        return false;
+    }
+    service->sampled++;
+    return true;
+}
+
+/* A sampled request is always logged. The default therefore samples only requests that are logged
+ * anyway, so that it never adds to the share that `log` sets. */
+static bool samples_new_trace(const struct gw_exchange *ex)
+{
+    const struct policy *policy = &ex->traffic->policy;
+    if (policy->traced != POLICY_TRACED_BY_RATE) {
+        return ex->lot < policy->traced;
+    }
+    return ex->lot < policy->logged && ex->service != NULL && sampling_rate_allows(ex->service);
 }
 
 void gw_ids_put_trace(struct gw_exchange *ex, struct pen *pen)
 {
-    char parent[HTTP1_TRACE_PARENT_LEN];
     if (ex->trace_is_ours) {
-        uint32_t share = ex->traffic->policy.traced;
-        ex->sampled = share > 0 && rnd_below(loop_rnd(ex->edge->loop), 1000) < share;
+        ex->sampled = samples_new_trace(ex);
     }
-    make_digits(ex->edge, parent);
     PEN_PUT(pen, "traceparent: 00-");
     pen_put(pen, ex->trace_id);
     PEN_PUT(pen, "-");
-    pen_put(pen, bytes_of(parent, sizeof(parent)));
+    pen_put(pen, bytes_of(ex->span_id, sizeof(ex->span_id)));
     /* Section 3.2.2.5: flags that we do not know are not passed on. */
     pen_put(pen, ex->sampled ? BYTES_LITERAL("-01\r\n") : BYTES_LITERAL("-00\r\n"));
 }

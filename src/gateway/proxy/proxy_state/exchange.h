@@ -220,7 +220,10 @@ struct gw_exchange {
     bool got_bytes;     /* the upstream has sent bytes in this attempt */
     bool trace_is_ours; /* the request had no trace, so the gateway started one */
     bool sampled;       /* the trace's "sampled" flag */
-    char id_text[32];   /* storage for a generated request ID, trace ID, or both */
+    uint16_t lot; /* random, below 1000; the request is in each logged or sampled share above it */
+    char span_id[16];              /* the gateway's own span, in hexadecimal */
+    char parent_id[16];            /* the client's span; unset if `trace_is_ours` */
+    char id_text[32];              /* storage for a generated request ID, trace ID, or both */
     char told_ip[NET_IP_TEXT_MAX]; /* client address as reported by a trusted proxy */
 };
 

@@ -32,6 +32,8 @@ struct gw_service {
     uint32_t long_lived;     /* open responses that no longer count toward the concurrency limit */
     uint32_t queue_peak;     /* greatest queue length since the queue was last empty */
     clk_ns completed_at;     /* when an admitted request last ended */
+    clk_ns sampled_until;    /* end of the second that `sampled` counts */
+    uint32_t sampled;        /* new traces that were sampled in that second */
     struct gw_breaker breaker;
     struct retry_budget budget;
     struct bulkhead bulkhead;

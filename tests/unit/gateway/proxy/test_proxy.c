@@ -627,7 +627,7 @@ static void every_request_has_a_line_in_the_log(void **state)
     char address[NET_ADDR_TEXT_MAX];
     char expected[300];
     (void)snprintf(expected, sizeof(expected),
-                   "\",\"client\":\"127.0.0.1\",\"method\":\"GET\","
+                   "\",\"sampled\":true,\"client\":\"127.0.0.1\",\"method\":\"GET\","
                    "\"host\":\"h:1\",\"path\":\"/p\",\"status\":200,\"reason\":\"\","
                    "\"route\":\"all\",\"service\":\"web\",\"endpoint\":\"%s\",\"attempts\":1,"
                    "\"duration_us\":",

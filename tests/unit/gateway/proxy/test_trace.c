@@ -1,6 +1,7 @@
 /* Tests of the gateway's part in a trace (W3C Trace Context, level 1), and of the shares of what is
  * logged and sampled. */
 #include "gateway_rig.h"
+#include "proxy_state/state.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -49,7 +50,12 @@ static void a_valid_trace_goes_on_with_a_parent_of_ours(void **state)
     assert_memory_not_equal(value + PARENT_AT, PARENT, strlen(PARENT));
     assert_memory_equal(value + VALUE_LEN - 3, "-01\r\n", 5);
     assert_true(peer_has(origin_conn(0, 0), STATE));
-    assert_non_null(strstr(rig_log(), "\"trace_id\":\"" ID "\""));
+    char span[160];
+    (void)snprintf(span, sizeof(span),
+                   "\"trace_id\":\"" ID "\",\"span_id\":\"%.16s\",\"parent_id\":\"" PARENT
+                   "\",\"sampled\":true,",
+                   value + PARENT_AT);
+    assert_non_null(strstr(rig_log(), span));
     rig_close();
 }
 
@@ -81,7 +87,7 @@ static void what_is_not_valid_begins_a_new_trace(void **state)
         const char *value = got(text);
         assert_memory_equal(value, "00-", 3);
         assert_memory_not_equal(value + 3, ID, strlen(ID));
-        assert_memory_equal(value + VALUE_LEN - 3, "-00\r\n", 5);
+        assert_memory_equal(value + VALUE_LEN - 3, "-01\r\n", 5);
         assert_false(peer_has(origin_conn(0, 0), "rojo") || peer_has(origin_conn(0, 0), "x@y"));
         rig_close();
     }
@@ -125,6 +131,50 @@ static void new_traces_are_sampled_as_the_policy_says(void **state)
     rig_close();
 }
 
+static void a_share_of_zero_turns_sampling_off(void **state)
+{
+    (void)state;
+    open_world("defaults: {trace: 0%}\nroutes: [{match: /*, to: web}]");
+    assert_memory_equal(got("") + VALUE_LEN - 3, "-00\r\n", 5);
+    assert_non_null(strstr(rig_log(), "\"sampled\":false,"));
+    assert_null(strstr(rig_log(), "parent_id"));
+    rig_close();
+}
+
+static bool is_next_sampled(void)
+{
+    peer_clear(&rig.clients[0]);
+    if (rig.origins[0].count > 0) {
+        peer_clear(origin_conn(0, 0));
+    }
+    return memcmp(got("") + VALUE_LEN - 3, "-01", 3) == 0;
+}
+
+static void default_sampling_stops_at_its_rate_and_resumes(void **state)
+{
+    (void)state;
+    open_world("routes: [{match: /*, to: web}]");
+    rig.edge->edges = 50; /* leaves this thread 2 of the node's 100 traces per second */
+    size_t sampled = 0;
+    while (sampled < 1000 && is_next_sampled()) {
+        sampled++;
+    }
+    assert_in_range(sampled, 2, 999);
+    const clk_ns next_second = loop_now(rig.loop) + CLK_S(1);
+    RIG_UNTIL(loop_now(rig.loop) >= next_second);
+    assert_true(is_next_sampled());
+    rig_close();
+}
+
+static void a_sampled_request_is_logged_whatever_the_share(void **state)
+{
+    (void)state;
+    open_world("defaults: {log: 0%, trace: 100%}\nroutes: [{match: /*, to: web}]");
+    (void)got("");
+    assert_non_null(strstr(rig_log(), "\"sampled\":true,"));
+    rig_close();
+}
+
 static void failures_are_logged_whatever_the_share(void **state)
 {
     (void)state;
@@ -155,6 +205,9 @@ int main(void)
         cmocka_unit_test(a_request_without_ids_has_one_for_all),
         cmocka_unit_test(refusals_name_the_trace),
         cmocka_unit_test(new_traces_are_sampled_as_the_policy_says),
+        cmocka_unit_test(a_share_of_zero_turns_sampling_off),
+        cmocka_unit_test(default_sampling_stops_at_its_rate_and_resumes),
+        cmocka_unit_test(a_sampled_request_is_logged_whatever_the_share),
         cmocka_unit_test(failures_are_logged_whatever_the_share),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
