@@ -5,6 +5,7 @@ modules = [
   'proto/lokimsg',
   'proto/otlp',
   'proto/promtext',
+  'proto/promwrite',
   'proto/span',
   'proto/syslogmsg',
   'core/segment_placement',

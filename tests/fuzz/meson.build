@@ -8,6 +8,7 @@ fuzz_targets = [
   ['natsmsg', 'queue', [proto_dep], 'natsmsg'],
   ['websocket', 'platform', [proto_dep], 'websocket'],
   ['senders', 'logs', [io_dep], 'senders'],
+  ['metrics', 'logs', [io_dep], 'metrics'],
   ['proxy', 'platform', [io_dep], 'proxy'],
   ['command', 'raft', [core_dep], 'command'],
   ['soft', 'cluster', [core_dep], 'soft'],

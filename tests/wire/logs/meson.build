@@ -1,6 +1,7 @@
 # Wire tests of logs. tests/wire/meson.build describes the table.
 rows = {
   'wire_loki': {'tags': ['smoke']},
+  'wire_metrics': {'args': [flotilla_exe, wire_build / 'metrics']},
   'wire_metrics_export': {'tags': ['smoke']},
   'wire_senders': {'args': [flotilla_exe, wire_build / 'senders']},
 }

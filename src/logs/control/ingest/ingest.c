@@ -3,7 +3,9 @@
 #include "ingest/ingest.h"
 
 #include "clk/clk_now.h"
+#include "ingest/ingest_series.h"
 #include "ingest/ingest_values.h"
+#include "level/level.h"
 #include "map/map_hashed.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
@@ -57,6 +59,10 @@ struct ingest {
     void (*taken)(void *self, struct bytes record);
     void *taken_self;
 
+    /* Growing the table of series takes milliseconds, so it has a lock that only decoders take. */
+    pthread_mutex_t series_lock;
+    struct ingest_series series;
+
     pthread_mutex_t lock; /* guards all fields below */
     struct ingest_values values;
     size_t under_way; /* bytes in flight, over all senders */
@@ -90,6 +96,8 @@ enum err ingest_start(struct node *node, struct logstore_controller *logs,
     ingest->controller_thread = node_duties(node);
     ingest->logs = logs;
     ingest->values.seed = ingest->seed;
+    ingest->series.seed = ingest->seed;
+    CHECK(pthread_mutex_init(&ingest->series_lock, NULL) == 0);
     CHECK(pthread_mutex_init(&ingest->lock, NULL) == 0);
 
     const enum metric_id ids[COUNTERS] = {METRIC_LOGS_LINES, METRIC_LOGS_TAKEN_BYTES,
@@ -111,6 +119,8 @@ static void end_intake(struct ingest *ingest)
     void *self = ingest->on_stopped_self;
     map_done(&ingest->shares);
     ingest_values_done(&ingest->values);
+    ingest_series_done(&ingest->series);
+    (void)pthread_mutex_destroy(&ingest->series_lock);
     (void)pthread_mutex_destroy(&ingest->lock);
     mem_free(ingest);
     on_stopped(self);
@@ -220,6 +230,7 @@ enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
     CHECK_OK(buf_reserve(&run->record, SEGMENT_HEAD_BYTES));
     run->record.len = SEGMENT_HEAD_BYTES;
     batch_writer_init(&push->writer, &run->record);
+    push->writer.has_binary_samples = node_level(node_edge_node(edge)) >= LEVEL_THIRD;
     push->run = run;
     return ERR_OK;
 }
@@ -242,12 +253,18 @@ struct sieve {
     int64_t oldest; /* oldest acceptable timestamp, in ns since 1970 */
     int64_t newest;
     clk_ms now_ms;
+    clk_ms uptime_ms;
     struct ingest_verdict verdict; /* accepted and rejected labels of the current stream */
     struct arena names;            /* holds the renamed metadata names of the current line */
     size_t unread;                 /* bytes of the streams after the current stream */
     /* number of lines older than `oldest` that were still written to the record */
     uint32_t expired;
 };
+
+static bool is_series(struct bytes labels)
+{
+    return labels_get(labels, LABEL_METRIC).len > 0;
+}
 
 /* Counts a line as rejected because its timestamp is too old or too new. The error message starts
  * like Loki's (pkg/validation/validate.go). */
@@ -257,18 +274,21 @@ static void reject_line_time(const struct sieve *sieve, struct bytes labels, int
     struct err_note why = {""};
     if (writer->refused == 0) { /* Only the reason for the first rejection is kept. */
         const bool is_new = time > sieve->newest;
-        struct bytes service = labels_get(labels, LABEL_SERVICE);
+        const bool is_sample = is_series(labels);
+        const struct bytes label = is_sample ? LABEL_METRIC : LABEL_SERVICE;
+        struct bytes service = labels_get(labels, label);
         service.len = service.len < SERVICE_SHOWN_MAX ? service.len : SERVICE_SHOWN_MAX;
         char seen[25];
         char limit[25];
         text_utc((clk_ms)(time / NS_PER_MS), seen);
         text_utc((clk_ms)((is_new ? sieve->newest : sieve->oldest) / NS_PER_MS), limit);
-        (void)err_note_set(
-            &why, ERR_BAD_INPUT,
-            "entry for stream '{service_name=\"%.*s\"}' has timestamp too %s: %s, "
-            "%s acceptable timestamp is: %s; %s",
-            BYTES_PRINT(service), is_new ? "new" : "old", seen, is_new ? "newest" : "oldest", limit,
-            is_new ? "check the sender's clock" : "send nanoseconds, or raise --logs-retention");
+        (void)err_note_set(&why, ERR_BAD_INPUT,
+                           "entry for stream '{%.*s=\"%.*s\"}' has timestamp too %s: %s, "
+                           "%s acceptable timestamp is: %s; %s",
+                           BYTES_PRINT(label), BYTES_PRINT(service), is_new ? "new" : "old", seen,
+                           is_new ? "newest" : "oldest", limit,
+                           is_new || is_sample ? "check the sender's clock"
+                                               : "send nanoseconds, or raise --logs-retention");
     }
     batch_refuse(writer, 1, &why);
 }
@@ -284,6 +304,17 @@ static bool judge_stream(struct sieve *sieve, struct bytes labels)
     return sieve->verdict.refused_count > 0;
 }
 
+/* Checks a metric series against the limits on active series. `why` may be NULL. */
+static bool admits_series(const struct sieve *sieve, struct bytes labels, struct err_note *why)
+{
+    struct ingest *ingest = sieve->run->ingest;
+    mutex_lock(&ingest->series_lock);
+    const enum err err =
+        ingest_series_admit(&ingest->series, sieve->run->sender, labels, sieve->uptime_ms, why);
+    mutex_unlock(&ingest->series_lock);
+    return err == ERR_OK;
+}
+
 static bool passes_whole(struct sieve *sieve)
 {
     struct segment_record record;
@@ -293,7 +324,8 @@ static bool passes_whole(struct sieve *sieve)
     struct bytes lines;
     bool passes = record.oldest >= sieve->oldest && record.newest <= sieve->newest;
     while (passes && batch_next_stream(&rest, &labels, &lines)) {
-        passes = !judge_stream(sieve, labels);
+        passes =
+            is_series(labels) ? admits_series(sieve, labels, NULL) : !judge_stream(sieve, labels);
     }
     return passes;
 }
@@ -340,6 +372,26 @@ static void sift_line(struct sieve *sieve, struct bytes labels, struct line line
     arena_reset(&sieve->names);
 }
 
+/* Keeps all labels of a metric series and returns true, or rejects all of its samples. */
+static bool sift_series(struct sieve *sieve, struct bytes labels, struct bytes lines,
+                        struct batch_writer *to)
+{
+    struct err_note why = {""};
+    if (!admits_series(sieve, labels, to->refused == 0 ? &why : NULL)) {
+        for (struct line line; batch_next_line(&lines, &line);) {
+            batch_refuse(to, 1, &why);
+        }
+        return false;
+    }
+    struct ingest_verdict *verdict = &sieve->verdict;
+    verdict->kept_count = verdict->refused_count = 0;
+    for (struct label label; labels_next(&labels, &label);) {
+        CHECK(verdict->kept_count < COUNT_OF(verdict->kept));
+        verdict->kept[verdict->kept_count++] = label;
+    }
+    return true;
+}
+
 /* Filters one stream into the rewritten record. A line that is too old is reported as rejected but
  * stays in the record, where searches on this node do not show it. It stays because another node
  * may have a longer retention, and a search may use any copy of a batch with the same id. */
@@ -347,7 +399,11 @@ static void sift_stream(struct sieve *sieve, struct bytes labels, struct bytes l
                         struct batch_writer *to)
 {
     struct ingest_verdict *verdict = &sieve->verdict;
-    if (judge_stream(sieve, labels) && to->why.text[0] == '\0') {
+    if (is_series(labels)) {
+        if (!sift_series(sieve, labels, lines, to)) {
+            return;
+        }
+    } else if (judge_stream(sieve, labels) && to->why.text[0] == '\0') {
         to->why = verdict->why;
     }
     batch_stream_as_is(to, verdict->kept, verdict->kept_count);
@@ -411,7 +467,8 @@ static void sift_record(struct ingest_run *run)
         .run = run,
         .oldest = aged_ms > retention_ms ? (int64_t)(aged_ms - retention_ms) * NS_PER_MS : 0,
         .newest = (int64_t)(now_ms + FUTURE_MS) * NS_PER_MS,
-        .now_ms = now_ms};
+        .now_ms = now_ms,
+        .uptime_ms = (clk_ms)clk_uptime_us() / 1000};
     if (!passes_whole(&sieve)) {
         rewrite_record(&sieve);
     }

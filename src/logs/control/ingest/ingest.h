@@ -7,7 +7,8 @@
  * Guarantees:
  *   1. The amount of data in flight is bounded, and under contention a sender gets only its share.
  *      A sender that floods the node has to wait, while the other senders continue.
- *   2. A label has a bounded number of values at a time; further values become metadata.
+ *   2. A label has a bounded number of values at a time; further values become metadata. The
+ *      labels of a metric are never changed: series beyond a limit are rejected (ingest_series.h).
  *   3. An invalid line is rejected without affecting the other lines.
  *   4. The id of a push does not depend on the node or the time, so a resent push counts once. */
 #ifndef INGEST_INGEST_H

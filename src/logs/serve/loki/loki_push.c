@@ -1,4 +1,4 @@
-/* Handles a Loki or OTLP push request, from its first byte to the response.
+/* Handles a Loki, OTLP or remote write push, from its first byte to the response.
  *
  *   RECEIVES --body complete--> WAITS --dequeued--> IS_READ --decoded on a worker--> IS_STORED
  *
@@ -12,6 +12,7 @@
 #include "loop/inflow.h"
 #include "node/node_ext.h"
 #include "otlp/otlp.h"
+#include "promwrite/promwrite.h"
 #include "text/text.h"
 
 /* Time limit for receiving the whole body. Without it, a few slow clients could hold the entire
@@ -76,12 +77,17 @@ static void drop_push_body(struct push *push)
 }
 
 /* Rejects a push with an error response. The statuses for ERR_FULL and ERR_STOPPING make the sender
- * retry; other errors make it discard the log lines. */
+ * retry; other errors make it discard the log lines. By default Prometheus discards its samples
+ * after a 429 too, so it gets 503 instead. */
 static void refuse_push(struct push *push, enum err err, const char *why)
 {
     drop_push_body(push);
     web_op_end(&push->op);
-    web_refuse(push->op.frontend, push->op.request, err, "%s", why);
+    if (err == ERR_FULL && push->frontend->api == LOKI_API_PROMETHEUS) {
+        web_refuse_status(push->op.frontend, push->op.request, 503, err_name(err), "%s", why);
+    } else {
+        web_refuse(push->op.frontend, push->op.request, err, "%s", why);
+    }
 }
 
 /* Responds with 503 and Retry-After, whichever status `err` normally maps to. Used for errors that
@@ -119,17 +125,18 @@ static void on_push_stored(struct ingest_push *ingest, enum err err)
         return;
     }
     web_op_end(&push->op);
+    const char *items = push->frontend->api == LOKI_API_PROMETHEUS ? "samples" : "entries";
     if (push->frontend->api == LOKI_API_OTLP) {
         answer_otlp_push(push);
     } else if (writer->refused > 0 && writer->lines == 0) {
         web_refuse_status(push->op.frontend, push->op.request, 400, "push_refused",
-                          "none of the %u entries were stored: %s", writer->refused,
+                          "none of the %u %s were stored: %s", writer->refused, items,
                           writer->why.text);
     } else if (writer->refused > 0) {
-        web_refuse_status(
-            push->op.frontend, push->op.request, 400, "lines_refused",
-            "%u of %llu entries were rejected and the others were stored; first error: %s",
-            writer->refused, (unsigned long long)writer->refused + writer->lines, writer->why.text);
+        web_refuse_status(push->op.frontend, push->op.request, 400, "lines_refused",
+                          "%u of %llu %s were rejected and the others were stored; first error: %s",
+                          writer->refused, (unsigned long long)writer->refused + writer->lines,
+                          items, writer->why.text);
     } else if (writer->why.text[0] != '\0') {
         web_refuse_status(push->op.frontend, push->op.request, 400, "label_refused",
                           "all entries were stored, but %s", writer->why.text);
@@ -156,6 +163,12 @@ static enum err decode_push(struct push *push)
     if (push->frontend->api == LOKI_API_OTLP) {
         return otlp_read(push->is_json ? OTLP_JSON : OTLP_PROTOBUF, buf_bytes(&push->body),
                          push->now, to, &push->note);
+    }
+    if (push->frontend->api == LOKI_API_PROMETHEUS) {
+        TRY(push->is_packed ? ERR_OK
+                            : unpack_push(push, PACKING_SNAPPY,
+                                          "the body is not a snappy-compressed WriteRequest"));
+        return promwrite_read(buf_bytes(&push->body), to, &push->note);
     }
     if (push->is_json) {
         return lokimsg_read_json(buf_bytes(&push->body), to, &push->note);
@@ -310,10 +323,10 @@ static bool read_push_coding(struct push *push, struct bytes coding)
             return true;
         }
     }
-    /* Some Loki clients declare "snappy", although Loki's protobuf bodies are always
-     * snappy-compressed. */
+    /* The protobuf bodies of Loki and remote write are snappy-compressed, whether or not the client
+     * declares that. */
     return coding.len == 0 || bytes_eq_nocase(coding, BYTES_LITERAL("identity")) ||
-           (push->frontend->api == LOKI_API_LOKI &&
+           (push->frontend->api != LOKI_API_OTLP &&
             bytes_eq_nocase(coding, BYTES_LITERAL("snappy")));
 }
 

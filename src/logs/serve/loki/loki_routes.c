@@ -3,6 +3,7 @@
 #include "loki/loki_priv.h"
 #include "loop/inflow.h"
 #include "otlp/otlp.h"
+#include "promwrite/promwrite.h"
 #include "web_handlers/web_metrics.h"
 
 /* Grafana enables features based on these version numbers. */
@@ -39,9 +40,24 @@ static void answer_no_exemplars(const struct web_ask *ask)
     web_answer_text(ask, 200, "application/json", SUCCESS("[]"));
 }
 
+/* A sender of remote write 2.0 names its message in the Content-Type, and expects 415 from a
+ * receiver that supports only version 1.0. */
+static void take_remote_write(const struct web_ask *ask)
+{
+    const struct bytes type = http_request_header(ask->http, BYTES_LITERAL("Content-Type"));
+    const struct bytes newer = BYTES_LITERAL("io.prometheus.write.");
+    if (type.len > 0 && memmem(type.data, type.len, newer.data, newer.len) != NULL) {
+        web_refuse_status(ask->frontend, ask->http, 415, "unknown_encoding",
+                          PROMWRITE_ONLY_VERSION_1);
+    } else {
+        loki_push(ask);
+    }
+}
+
 /* clang-format off */
 #define READS(path, handle) {path, WEB_GET | WEB_POST, ACCESS_LOGS, WEB_READS, handle}
 #define PROMETHEUS_AT(root)                                                                        \
+    {root "/write", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, take_remote_write},                  \
     READS(root "/query", loki_query),                                                              \
     READS(root "/query_range", loki_query_range),                                                  \
     READS(root "/labels", loki_labels),                                                            \
@@ -92,6 +108,12 @@ static bool is_large_loki_push(const struct http_request *request)
     return is_large_post(request) && bytes_eq_str(request->path, "/loki/api/v1/push");
 }
 
+static bool is_large_remote_write(const struct http_request *request)
+{
+    return is_large_post(request) && (bytes_eq_str(request->path, "/api/v1/write") ||
+                                      bytes_eq_str(request->path, "/prometheus/api/v1/write"));
+}
+
 static const char *word_as_loki(struct http_request *request, uint16_t status, const char *text)
 {
     (void)status;
@@ -132,6 +154,7 @@ struct web_frontend loki_routes(enum loki_api api)
         [LOKI_API_OTLP] = {ROUTES(OTLP_ROUTES), .errors = WEB_ERRORS_JSON,
                            .wants_pieces = is_large_post, .word_refusal = word_as_otlp},
         [LOKI_API_PROMETHEUS] = {ROUTES(PROMETHEUS_ROUTES), .errors = WEB_ERRORS_JSON,
+                                 .wants_pieces = is_large_remote_write,
                                  .word_refusal = word_as_prometheus},
     };
     return FRONTENDS[api];

@@ -1,0 +1,52 @@
+/* Fuzz target of the decoders of pushed metrics; the first byte selects the decoder and the form of
+ * the samples. An accepted request is a batch of valid series whose values can all be read. */
+#include "logql/logql.h"
+#include "promwrite/promwrite.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+enum {
+    BYTES_MAX = 1 << 20
+};
+
+static void check_samples(const struct batch_writer *writer)
+{
+    struct bytes batch = buf_bytes(writer->to);
+    uint32_t count = 0;
+    for (struct bytes labels, lines; batch_next_stream(&batch, &labels, &lines);) {
+        CHECK(labels_get(labels, LABEL_METRIC).len > 0);
+        size_t label_count = 0;
+        for (struct label label; labels_next(&labels, &label); label_count++) {
+            CHECK(label_name_is_valid(label.name));
+        }
+        CHECK(label_count <= BATCH_LABELS_MAX + 1);
+        for (struct line line; batch_next_line(&lines, &line); count++) {
+            double value = 0;
+            CHECK(logql_read_sample(line.text, &value) && line.metadata.len == 0);
+        }
+        CHECK(lines.len == 0);
+    }
+    CHECK(batch.len == 0 && count == writer->lines);
+    CHECK(writer->refused == 0 || writer->why.text[0] != '\0');
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    if (size == 0) {
+        return 0;
+    }
+    struct buf batch;
+    struct batch_writer writer;
+    struct err_note note = {""};
+    buf_init(&batch, BYTES_MAX);
+    batch_writer_init(&writer, &batch);
+    writer.has_binary_samples = data[0] % 2 == 0;
+    const enum err err = promwrite_read(bytes_of(data + 1, size - 1), &writer, &note);
+    if (err == ERR_OK) {
+        check_samples(&writer);
+    } else {
+        CHECK((err == ERR_BAD_INPUT || err == ERR_TOO_LARGE) && note.text[0] != '\0');
+    }
+    buf_done(&batch);
+    return 0;
+}

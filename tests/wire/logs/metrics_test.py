@@ -1,0 +1,234 @@
+#!/usr/bin/env python3
+"""Metrics on three nodes, with Debian's Prometheus as a sender and as the reference for scraping.
+
+metrics_test.py FLOTILLA FOLDER [CASE...]: prints TAP. FOLDER is for npm's packages. The cases share one cluster; the last one turns tokens on.
+"""
+
+import contextlib
+import http.server
+import json
+import pathlib
+import shutil
+import struct
+import subprocess
+import sys
+import threading
+import time
+import urllib.parse
+from typing import Any, Callable, Iterator
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import rig  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+PROGRAM, FOLDER = pathlib.Path(sys.argv[1]).resolve(), pathlib.Path(sys.argv[2]).resolve()
+PROMETHEUS = shutil.which("prometheus")
+WRITE = "/prometheus/api/v1/write"
+PROTOBUF = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
+LIMIT_S = 90
+
+Labels = dict[str, str]
+Series = dict[tuple[tuple[str, str], ...], str]
+
+
+def same(got: object, wanted: object) -> None:
+    check(got == wanted, f"{str(got)[:2500]} is not {str(wanted)[:2500]}")
+
+
+def now_ms() -> int:
+    return time.time_ns() // 10 ** 6
+
+
+def result(port: int, query: str, root: str = "/prometheus", **params: object) -> list[Any]:
+    target = f"{root}/api/v1/query?" + urllib.parse.urlencode({"query": query, **params})
+    answer = rig.until_accepted(query, lambda: rig.ask(port, "GET", target), rig.server_error)
+    check(answer.status == 200, answer.text())
+    return answer.json()["data"]["result"]
+
+
+def series(port: int, query: str, root: str = "/prometheus", **params: object) -> Series:
+    """The value of each series. The two programs print some numbers differently."""
+    return {tuple(sorted(row["metric"].items())): repr(float(row["value"][1])) for row in result(port, query, root, **params)}
+
+
+def values(query: str, at: int = 2, **params: object) -> list[float]:
+    return sorted(map(float, series(CLUSTER.nodes[at].http, query, **params).values()))
+
+
+def agree(what: str, ours: Callable[[], object], theirs: Callable[[], object]) -> None:
+    with contextlib.suppress(rig.Failure):
+        wait_until(what, lambda: ours() == theirs(), LIMIT_S, 0.1)
+        return
+    same((what, ours()), (what, theirs()))
+
+
+def becomes(query: str, wanted: list[float], at: int = 2) -> None:
+    agree(query, lambda: values(query, at), lambda: wanted)
+
+
+def varint(number: int) -> bytes:
+    number %= 1 << 64
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def field(number: int, content: bytes) -> bytes:
+    return varint(number * 8 + 2) + varint(len(content)) + content
+
+
+def time_series(labels: Labels | list[tuple[str, str]], value: float, time_ms: int, more: bytes = b"") -> bytes:
+    pairs = labels.items() if isinstance(labels, dict) else labels
+    sample = b"\x09" + struct.pack("<d", value) + b"\x10" + varint(time_ms)
+    return field(1, b"".join(field(1, field(1, name.encode()) + field(2, text.encode())) for name, text in pairs) + field(2, sample) + more)
+
+
+def write(request: bytes, at: int = 0, headers: Labels | None = None, source: str | None = None) -> rig.Answer:
+    """Sends a WriteRequest as one snappy literal, and again after a 5xx, as Prometheus does."""
+    body = varint(len(request)) + b"\xfc" + struct.pack("<I", len(request) - 1) + request
+    return rig.until_accepted("the write", lambda: rig.ask(CLUSTER.nodes[at].http, "POST", WRITE, body, {**PROTOBUF, **(headers or {})},
+                                                           timeout_s=LIMIT_S, source=source), rig.server_error)
+
+
+class Target(http.server.ThreadingHTTPServer):
+    """Serves `pages`, which maps a path to a text, or to a status and a location."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            page = self.server.pages.get(self.path, (404, ""))
+            body = page.encode() if isinstance(page, str) else b""
+            self.send_response(200 if isinstance(page, str) else page[0])
+            self.send_header(*(("Content-Type", "text/plain; version=0.0.4") if isinstance(page, str) else ("Location", page[1])))
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    def __init__(self, pages: dict[str, str | tuple[int, str]]) -> None:
+        super().__init__(("127.0.0.1", 0), self.Handler)
+        self.pages, self.port = pages, self.server_address[1]
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def handle_error(self, *_: object) -> None:
+        """A scraper that is killed leaves its connections behind."""
+
+
+@contextlib.contextmanager
+def prometheus(name: str, targets: dict[str, Target], **config: object) -> Iterator[int]:
+    """Runs Prometheus with one job for each target, and yields its port."""
+    folder, port = CLUSTER.root / name, rig.free_ports(1)[0]
+    folder.mkdir(exist_ok=True)
+    jobs = [{"job_name": job, "static_configs": [{"targets": [f"127.0.0.1:{target.port}"]}]} for job, target in targets.items()]
+    (folder / "config.yml").write_text(json.dumps({"global": {"scrape_interval": "1s"}, "scrape_configs": jobs, **config}))
+    command = [PROMETHEUS, f"--config.file={folder}/config.yml", f"--storage.tsdb.path={folder}/data", f"--web.listen-address=127.0.0.1:{port}"]
+    with open(folder / "log", "wb") as log, subprocess.Popen(command, stderr=log, preexec_fn=rig.die_with_parent) as process:
+        try:
+            wait_until("Prometheus is ready", lambda: rig.ask(port, "GET", "/-/ready").status == 200, LIMIT_S, 0.1)
+            yield port
+        finally:
+            process.kill()
+
+
+def restart(at: int) -> None:
+    CLUSTER.nodes[at].start(scrape_every="500ms")
+    CLUSTER.wait_caught_up(CLUSTER.nodes[at])
+
+
+def prometheus_writes_every_sample_through_a_crash_and_ends_its_series() -> str | None:
+    if PROMETHEUS is None:
+        return "prometheus is not installed"
+    page = 'sent_ratio{path="C:\\\\shop",name="\u20ac"} 0.30000000000000004\nsent_odd{k="nan"} NaN\nsent_odd{k="inf"} -Inf\n'
+    target = Target({"/metrics": page + "sent_gone 1\n"})
+    remote = {"url": f"http://127.0.0.1:{CLUSTER.nodes[0].http}{WRITE}", "queue_config": {"batch_send_deadline": "200ms"}}
+    with prometheus("sender", {"sent": target}, remote_write=[remote]) as port:
+        becomes("sent_gone", [1])
+        CLUSTER.nodes[0].kill()
+        target.pages["/metrics"] = page
+        wait_until("Prometheus ends the series", lambda: not series(port, "sent_gone", ""), LIMIT_S, 0.1)
+        restart(0)
+        becomes("sent_gone", [])
+        ours, at = CLUSTER.nodes[2].http, result(CLUSTER.nodes[2].http, 'timestamp(up{job="sent"})')[0]["value"][1]
+        for query in ('{job="sent",__name__=~"sent.*|up"}', "count_over_time(sent_ratio[5m])", "sum_over_time(sent_gone[5m])"):
+            agree(query, lambda: series(ours, query, time=at), lambda: series(port, query, "", time=at))
+    return None
+
+
+def acknowledged_samples_survive_the_loss_of_each_node() -> None:
+    for at, node in enumerate(CLUSTER.nodes):
+        request = time_series({"__name__": "kept", "by": str(at)}, at + 0.1, now_ms())
+        same(write(request, at).status, 204)
+        node.kill()
+        becomes("kept", [each + 0.1 for each in range(at + 1)], (at + 1) % 3)
+        restart(at)
+        same(write(request, (at + 1) % 3).status, 204)
+    becomes("count_over_time(kept[10m])", [1, 1, 1])
+
+
+def a_bad_series_costs_only_itself() -> None:
+    now, name = now_ms(), {"__name__": "mixed"}
+    cases = [(time_series({"job": "x"}, 1, now), "no metric name"),
+             (time_series({**name, "a.b": "x"}, 1, now), "is not a valid name"),
+             (time_series([*name.items(), ("a", "1"), ("a", "2")], 1, now), "occurs twice"),
+             (time_series({**name, **{f"l{i}": "x" for i in range(31)}}, 1, now), "more than 30 labels"),
+             (time_series({**name, "a": "x" * 9000}, 1, now), "exceed 8192 bytes"),
+             (time_series(name, 1, 1 << 62), "timestamp too new"),
+             (time_series(name, 1, now // 1000), "timestamp too old"),
+             (time_series(name, 1, -1), "before 1970"),
+             (field(1, b"\xff"), "not a valid protobuf"),
+             (field(1, field(1, field(1, b"__name__") + field(2, b"h")) + field(4, b"")), "native histograms")]
+    for number, (bad, words) in enumerate(cases):
+        answer = write(bad + time_series({**name, "case": str(number)}, number, now))
+        check(answer.status == 400 and words in answer.text() and "1 of 2 samples" in answer.text(), f"{words}: {answer.status} {answer.text()}")
+    becomes("mixed", list(range(len(cases))))
+    same(write(field(3, b"")).status, 204)  # only metadata
+    same(write(b"\xff").status, 400)
+    same(write(field(5, b""), headers={"Content-Type": "application/x-protobuf;proto=io.prometheus.write.v2.Request"}).status, 415)
+    check("only remote write 1.0" in write(field(5, b"")).text(), "version 2 is accepted as an empty request")
+
+
+def series_beyond_the_limit_are_rejected_and_other_senders_go_on() -> None:
+    now = now_ms()
+    head, tail = time_series({"__name__": "flood", "job": "flood", "user": "######"}, 1, now).split(b"######")
+
+    def send(first: int, count: int, source: str = "127.0.0.2") -> rig.Answer:
+        return write(b"".join(b"%s%06d%s" % (head, user, tail) for user in range(first, first + count)), source=source)
+
+    for first in range(0, 250000, 25000):
+        same(send(first, 25000).status, 204)
+    answer = send(249999, 1001)
+    check(answer.status == 400 and "limit of 250000 active series for this job" in answer.text(), answer.text())
+    same(send(5, 1).status, 204)
+    same(send(300000, 1, "127.0.0.1").status, 204)
+    same(write(time_series({"__name__": "calm", "job": "calm"}, 1, now), source="127.0.0.2").status, 204)
+    same([dict(labels)["user"] for labels in series(CLUSTER.nodes[1].http, 'flood{user=~"249999|250999|300000|"}')], ["249999", "300000"])
+
+
+def pushing_needs_the_intake_permission() -> None:
+    saved = CLUSTER.root / "token"
+    port = CLUSTER.nodes[0].http
+    subprocess.run([PROGRAM, "access", "init", "--save", saved, f"--addr=127.0.0.1:{port}"], check=True, capture_output=True)
+
+    def acl(path: str, body: object) -> Any:
+        return rig.ask(port, "PUT", f"/v1/acl/{path}", json.dumps(body), {"X-Consul-Token": saved.read_text().strip()}).json()
+
+    def bearer(resource: str, level: str) -> Labels:
+        acl("policy", {"Name": resource, "Rules": f'{resource} = "{level}"'})
+        return {"Authorization": "Bearer " + acl("token", {"Policies": [{"Name": resource}]})["SecretID"]}
+
+    request = time_series({"__name__": "guarded"}, 1, now_ms())
+    reader, sender = bearer("logs", "read"), bearer("logs_intake", "write")
+    same([write(request, headers=headers).status for headers in (None, reader, sender)], [403, 403, 204])
+
+
+CASES = [prometheus_writes_every_sample_through_a_crash_and_ends_its_series,
+         acknowledged_samples_survive_the_loss_of_each_node,
+         a_bad_series_costs_only_itself,
+         series_beyond_the_limit_are_rejected_and_other_senders_go_on,
+         pushing_needs_the_intake_permission]
+
+if __name__ == "__main__":
+    with rig.Cluster(PROGRAM, start=False) as CLUSTER:
+        for each in CLUSTER.nodes:
+            each.start(scrape_every="500ms")
+        CLUSTER.wait_settled()
+        sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[3:] or not sys.argv[3:]]))
