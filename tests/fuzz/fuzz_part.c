@@ -7,6 +7,7 @@
  *   - a part that is verified is scanned without an error;
  *   - a segment is sealed, its part is sound, and both give the same lines. */
 #include "crc/crc32c.h"
+#include "lines/sample.h"
 #include "mem_disk.h"
 #include "part/part.h"
 #include "segment/segment.h"
@@ -22,7 +23,7 @@ enum {
     AT_DIRECTORY = 12,
     AT_DIRECTORY_CRC = 16,
     ENTRY_BYTES = 12,
-    CHUNKS = 12, /* of a part with one block */
+    CHUNKS = 18, /* of a part with one block and one sample section */
     FILE_MAX = 1 << 16
 };
 
@@ -55,6 +56,12 @@ static void write_segment(struct buf *to)
             batch_stream(&writer, &label, 1);
             label = (struct label){BYTES_LITERAL("trace"), bytes_of("abcd", (size_t)i)};
             batch_line(&writer, INT64_C(1000) * (9 - i + batch), bytes_of_str(texts[i]), &label, 1);
+        }
+        for (size_t i = 1; i < 4; i++) {
+            uint8_t sample[SAMPLE_BYTES];
+            batch_stream_as_is(&writer, &(struct label){LABEL_METRIC, bytes_of("m_up", i)}, 1);
+            batch_line(&writer, INT64_C(1000) * batch, sample_encode(batch / (double)i, sample),
+                       NULL, 0);
         }
         segment_record_finish(to->data + start, to->len - start, (struct bytes){0});
     }
@@ -181,8 +188,12 @@ static enum err scan_once(struct part_file file, unsigned hints, struct bytes ne
     const struct label label = {BYTES_LITERAL("trace"), needle};
     struct sum sum = {.scan = {.to = INT64_MAX,
                                .backward = (hints & 16) != 0,
-                               .hints = {&needle, hints & 1, &label, hints >> 1 & 1,
-                                         (hints & 4) != 0, (hints & 8) != 0},
+                               .hints = {.needles = &needle,
+                                         .needle_count = hints & 1,
+                                         .labels = &label,
+                                         .label_count = hints >> 1 & 1,
+                                         .no_text = (hints & 4) != 0,
+                                         .no_metadata = (hints & 8) != 0},
                                .stream = sum_stream,
                                .line = sum_line,
                                .template = sum_template}};

@@ -104,6 +104,12 @@ enum err tallies_scan(struct walk *walk)
         .scan = {.stream = tallies_scan_stream,
                  .template = walk->query->of_templates ? tallies_scan_count : NULL},
         .walk = walk};
+    const struct part_hints first = logql_pipeline_hints(walk->query->pipelines[0]);
+    self.scan.hints.no_samples = first.no_samples;
+    if (walk->query->pipeline_count == 1) {
+        self.scan.hints.stream_values = first.stream_values;
+        self.scan.hints.stream_value_count = first.stream_value_count;
+    }
     enum err err = walk_scan(walk, &self.scan, walk->query->times);
     struct writer to = writer_of(walk->to);
     MAP_FOREACH (node, &self.tallies.map) {

@@ -3,6 +3,8 @@ io_sources += files(
   'part_chunks.c',
   'part_filter.c',
   'part_read.c',
+  'part_samples_read.c',
+  'part_samples_write.c',
   'part_scan.c',
   'part_seal.c',
   'part_set.c',

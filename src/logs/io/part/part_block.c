@@ -69,22 +69,26 @@ static struct part_block block_of_times(const int64_t *times, uint32_t count)
     return block;
 }
 
+void part_write_times(const int64_t *times, uint32_t count, struct buf *column, struct buf *table)
+{
+    const struct part_block block = block_of_times(times, count);
+    struct writer deltas = writer_of(column);
+    int64_t before = block.oldest;
+    for (uint32_t i = 0; i < count; i++) {
+        write_varint(&deltas, zigzag_of((uint64_t)((times[i] - before) / block.unit_ns)));
+        before = times[i];
+    }
+    struct writer row = writer_of(table);
+    write_u64(&row, (uint64_t)block.oldest);
+    write_u64(&row, (uint64_t)block.newest);
+    write_u32(&row, block.lines);
+    write_u32(&row, block.unit_ns);
+    CHECK(deltas.err == ERR_OK && row.err == ERR_OK);
+}
+
 static void block_flush(struct part_blocks *blocks)
 {
-    const struct part_block block = block_of_times(blocks->times, blocks->lines);
-    struct writer times = writer_of(&blocks->columns[PART_TIMES]);
-    int64_t before = block.oldest;
-    for (uint32_t i = 0; i < block.lines; i++) {
-        write_varint(&times, zigzag_of((uint64_t)((blocks->times[i] - before) / block.unit_ns)));
-        before = blocks->times[i];
-    }
-    struct writer table = writer_of(&blocks->table);
-    write_u64(&table, (uint64_t)block.oldest);
-    write_u64(&table, (uint64_t)block.newest);
-    write_u32(&table, block.lines);
-    write_u32(&table, block.unit_ns);
-    CHECK(times.err == ERR_OK && table.err == ERR_OK);
-
+    part_write_times(blocks->times, blocks->lines, &blocks->columns[PART_TIMES], &blocks->table);
     part_keys_add_text(blocks->keys[PART_TOKENS], blocks->keys[PART_GRAMS],
                        buf_bytes(&blocks->columns[PART_TEXT]));
     for (enum part_filter kind = 0; kind < PART_FILTERS; kind++) {

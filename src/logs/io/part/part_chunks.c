@@ -9,7 +9,8 @@
 #define PART_MAGIC BYTES_LITERAL("FLOTPART")
 
 enum {
-    FORMAT = 1,
+    FORMAT_LINES = 1,
+    FORMAT_SAMPLES = 2, /* the same, with sample sections */
     LEVEL = 1,
     ENTRY_BYTES = 12,
     AT_HEAD_CRC = PART_HEAD_BYTES - 4,
@@ -97,7 +98,7 @@ enum err part_output_finish(struct part_output *output, const struct part_summar
 
     struct writer to = writer_of(&output->pending);
     write_raw(&to, PART_MAGIC);
-    write_u16(&to, FORMAT);
+    write_u16(&to, output->has_samples ? FORMAT_SAMPLES : FORMAT_LINES);
     write_u16(&to, (uint16_t)(directory.len / ENTRY_BYTES));
     write_u32(&to, (uint32_t)directory_at);
     write_u32(&to, crc32c(0, directory.data, directory.len));
@@ -143,12 +144,14 @@ static enum err input_read_head(struct part_input *input, const uint8_t *head, u
         return part_input_damaged(input, "the header");
     }
     const unsigned format = read_u16(&from);
-    if (format != FORMAT) {
-        return err_note_set(input->note, ERR_MISMATCH,
-                            "%s has format %u, but this binary reads format %d: upgrade Flotilla",
-                            input->file->name, format, FORMAT);
+    if (format != FORMAT_LINES && format != FORMAT_SAMPLES) {
+        return err_note_set(
+            input->note, ERR_MISMATCH,
+            "%s has format %u, but this binary reads formats up to %d: upgrade Flotilla",
+            input->file->name, format, FORMAT_SAMPLES);
     }
     struct part_summary *summary = &input->summary;
+    input->has_samples = format == FORMAT_SAMPLES;
     input->chunk_count = read_u16(&from);
     input->directory_at = read_u32(&from);
     input->directory_crc = read_u32(&from);

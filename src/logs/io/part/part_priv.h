@@ -3,13 +3,17 @@
  *
  * docs/internals/disk-format.md describes the byte layout, and ADR 0048 gives the reasons.
  *
- *   part    = header | { section } | ids | directory of all these chunks
+ *   part    = header | { section } | [ samples ] | ids | directory of all these chunks
  *   section = { the columns of a block } | for each kind { the filter of a block } |
  *             templates | streams | blocks
+ *   samples = { filter | series | times | batches | values } | a row for each of these sections
  *
  * A section holds only as many streams as fit in one table, so no buffer grows with the total
  * number of streams. The lines of a section are numbered in order of stream and time. Each stream
- * and each block covers a range of these numbers. */
+ * and each block covers a range of these numbers.
+ *
+ * Metric samples in the binary form (sample.h) are stored in sample sections. That form needs
+ * feature level 3, so a part with such sections never reaches a node that cannot read them. */
 #ifndef PART_PART_PRIV_H
 #define PART_PART_PRIV_H
 
@@ -40,6 +44,15 @@ enum part_table {
     PART_STREAMS,
     PART_BLOCKS,
     PART_TABLES
+};
+
+enum part_sample_chunk {
+    PART_SAMPLE_FILTER,
+    PART_SAMPLE_SERIES,
+    PART_SAMPLE_TIMES,
+    PART_SAMPLE_BATCHES,
+    PART_SAMPLE_VALUES,
+    PART_SAMPLE_CHUNKS
 };
 
 enum {
@@ -123,6 +136,7 @@ struct part_output {
     uint64_t offset;    /* file offset at which `pending` will be written */
     struct buf pending; /* buffered bytes that are not yet written */
     struct buf directory;
+    bool has_samples; /* the part has sample sections */
     ZSTD_CCtx *zstd;
 };
 
@@ -140,6 +154,7 @@ struct part_input {
     struct err_note *note;
     struct part_summary summary;
     uint32_t chunk_count;
+    bool has_samples; /* the part has sample sections */
     /* The fields below are private to part_chunks.c. */
     uint32_t directory_at;
     uint32_t directory_crc;
@@ -230,6 +245,8 @@ enum {
 /* Calls `walk->run` for each run of lines in the segment. Returns ERR_IO or the callback's error on
  * failure. */
 ERR_CHECKED enum err part_walk(struct part_walk *walk);
+/* Repeats a forward walk whose window holds the whole segment, without reading the file. */
+ERR_CHECKED enum err part_walk_again(struct part_walk *walk);
 
 /* ---- part_block.c: writing and reading the blocks of a section ------------------------------- */
 
@@ -250,6 +267,8 @@ struct part_block {
     uint32_t unit_ns; /* unit of the stored timestamp deltas, in ns */
 };
 
+/* Appends `count` timestamps to `column`, and the row that describes them to `table`. */
+void part_write_times(const int64_t *times, uint32_t count, struct buf *column, struct buf *table);
 /* Reads the next row of the block table. Returns false if the row is malformed. */
 bool part_block_read(struct reader *table, struct part_block *ret_block);
 
@@ -276,6 +295,7 @@ struct part_reader {
     struct buf tables[PART_TABLES];
     struct buf filter;
     struct buf ids;
+    struct buf sample_table;
     /* The fields below are used only to scan segments. */
     struct buf window;
     struct part_set batches;
@@ -302,5 +322,44 @@ bool part_labels_have_value(struct bytes labels, struct bytes value);
  * does not need. */
 ERR_CHECKED enum err part_read(struct part_reader *reader, struct disk_file *file,
                                struct part_scan *scan, bool with_filters, struct err_note *note);
+
+/* ---- part_samples_write.c, part_samples_read.c: the sample sections -------------------------- */
+
+enum {
+    /* A series' values are stored as integers with fewer decimal places than this, or else raw. */
+    PART_DIGITS_RAW = 10
+};
+
+static inline double part_power_of_ten(uint8_t digits)
+{
+    static const double powers[PART_DIGITS_RAW] = {1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9};
+    return powers[digits];
+}
+
+static inline double part_decimal(int64_t whole, uint8_t digits)
+{
+    return (double)whole / part_power_of_ten(digits);
+}
+
+/* True if the run belongs in a sample section: its stream is a metric, and all its lines are binary
+ * samples without metadata. */
+bool part_run_has_samples(const struct part_run *run);
+
+struct part_samples;
+/* Creates a writer for at most `sample_count` samples. Call after the last section of lines. */
+struct part_samples *part_samples_new(struct part_output *output, uint64_t sample_count);
+void part_samples_free(struct part_samples *samples);
+/* Adds a run for which part_run_has_samples is true. */
+void part_samples_add(struct part_samples *samples, const struct part_run *run);
+void part_samples_finish(struct part_samples *samples);
+
+/* Reads the table of sample sections of the open part, and finds their first chunk. Returns
+ * ERR_CORRUPT or ERR_IO on failure. */
+ERR_CHECKED enum err part_samples_locate(struct part_reader *reader, uint32_t *ret_first_chunk);
+/* Scans the sections that part_samples_locate has found, and returns errors like part_scan. Always
+ * sets `*ret_streams_wanted` to the count of stream numbers that it has used. */
+ERR_CHECKED enum err part_samples_read(struct part_reader *reader, struct part_scan *scan,
+                                       bool with_filters, uint32_t first_chunk,
+                                       uint32_t *ret_streams_wanted);
 
 #endif

@@ -384,6 +384,19 @@ static enum err read_section(struct reading *self)
     return err != ERR_OK ? err : part_advance(self->scan->progress, 0);
 }
 
+/* Scans the sample sections, and moves `first_chunk` to the end of the sections of lines. */
+static enum err read_samples(struct reading *self, bool with_filters)
+{
+    TRY(part_samples_locate(self->reader, &self->first_chunk));
+    if (self->scan->hints.no_samples) {
+        return ERR_OK;
+    }
+    const enum err err = part_samples_read(self->reader, self->scan, with_filters,
+                                           self->first_chunk, &self->streams_wanted);
+    self->is_damaged |= err == ERR_CORRUPT;
+    return err == ERR_CORRUPT ? ERR_OK : err;
+}
+
 enum err part_read(struct part_reader *reader, struct disk_file *file, struct part_scan *scan,
                    bool with_filters, struct err_note *note)
 {
@@ -400,7 +413,11 @@ enum err part_read(struct part_reader *reader, struct disk_file *file, struct pa
         return ERR_OK;
     }
     enum err err = part_input_directory(self.input);
-    for (self.first_chunk = self.input->chunk_count - 1; err == ERR_OK && self.first_chunk > 0;) {
+    self.first_chunk = self.input->chunk_count - 1;
+    if (err == ERR_OK && self.input->has_samples) {
+        err = read_samples(&self, with_filters);
+    }
+    while (err == ERR_OK && self.first_chunk > 0) {
         err = read_section(&self);
     }
     buf_recycle(&reader->ids, IDS_KEPT_BYTES);

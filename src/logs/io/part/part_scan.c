@@ -21,6 +21,7 @@ struct part_reader *part_reader_new(void)
     }
     buf_init(&reader->filter, PART_FILTER_BYTES_MAX);
     buf_init(&reader->ids, PART_IDS_BYTES_MAX);
+    buf_init(&reader->sample_table, PART_CHUNK_BYTES_MAX);
     buf_init(&reader->window, PART_WINDOW_BYTES);
     part_set_init(&reader->batches, UINT32_MAX, PART_IDS_BYTES_MAX);
     part_set_init(&reader->streams, PART_STREAMS_MAX, PART_LABELS_BYTES_MAX);
@@ -42,6 +43,7 @@ void part_reader_free(struct part_reader *reader)
     }
     buf_done(&reader->filter);
     buf_done(&reader->ids);
+    buf_done(&reader->sample_table);
     buf_done(&reader->window);
     part_set_done(&reader->batches);
     part_set_done(&reader->streams);

@@ -3,7 +3,8 @@
  *
  * The segment is held in memory. All other memory use is bounded, whatever the lines contain: runs
  * of lines are collected until the run list or the stream set is full, and are then written out.
- * Lines are sorted SORTED_MAX at a time. Readers rely only on the tables, never on the order. */
+ * Lines are sorted SORTED_MAX at a time. Readers rely only on the tables, never on the order.
+ * Metric samples are only counted at first, and written in a second walk. */
 #include "mem/mem.h"
 #include "part/part_priv.h"
 
@@ -47,6 +48,8 @@ struct sealing {
     struct part_templates templates;
     struct part_output output;
     struct part_blocks *blocks;
+    uint64_t sample_count;
+    struct part_samples *samples;
     struct buf template_table;
     struct buf stream_table;
     uint32_t run_count;
@@ -181,6 +184,10 @@ static enum err seal_gathered(struct sealing *self)
 static enum err seal_gather(struct part_walk *walk, const struct part_run *run)
 {
     struct sealing *self = (void *)walk;
+    if (part_run_has_samples(run)) {
+        self->sample_count += run->stream.lines;
+        return ERR_OK;
+    }
     uint32_t known = self->streams.count;
     uint32_t stream = 0;
     if (self->run_count == RUNS_MAX || !part_set_add(&self->streams, run->stream.labels, &stream)) {
@@ -200,6 +207,37 @@ static enum err seal_gather(struct part_walk *walk, const struct part_run *run)
     return ERR_OK;
 }
 
+static enum err seal_sample_run(struct part_walk *walk, const struct part_run *run)
+{
+    struct sealing *self = (void *)walk;
+    if (!part_run_has_samples(run)) {
+        return ERR_OK;
+    }
+    struct line line;
+    for (struct bytes rest = run->lines; batch_next_line(&rest, &line);) {
+        part_stream_count(&self->all, &line);
+    }
+    part_samples_add(self->samples, run);
+    return self->output.err != ERR_OK ? self->output.err
+                                      : part_advance(self->progress, run->stream.text_bytes);
+}
+
+/* Walks the segment again. It is still in memory, so the batches get the same numbers. */
+static enum err seal_samples(struct sealing *self)
+{
+    const uint64_t damaged_bytes = self->walk.damaged_bytes;
+    self->samples = part_samples_new(&self->output, self->sample_count);
+    self->walk.run = seal_sample_run;
+    part_set_clear(&self->ids);
+    const enum err err = part_walk_again(&self->walk);
+    if (err == ERR_OK) {
+        part_samples_finish(self->samples);
+    }
+    part_samples_free(self->samples);
+    self->walk.damaged_bytes = damaged_bytes;
+    return err;
+}
+
 static enum err seal_all(struct sealing *self, uint64_t size, struct part_summary *ret_summary)
 {
     /* Reserve the ID buffer in one step, because growing it gradually would leave old copies in
@@ -209,6 +247,7 @@ static enum err seal_all(struct sealing *self, uint64_t size, struct part_summar
     TRY(part_walk(&self->walk));
     TRY(seal_gathered(self));
     seal_section(self);
+    TRY(self->sample_count > 0 ? seal_samples(self) : ERR_OK);
     part_output_put(&self->output, buf_bytes(&self->ids.keys));
     const struct part_summary summary = {.segment_bytes = size,
                                          .oldest = self->all.lines > 0 ? self->all.oldest : 0,

@@ -191,3 +191,9 @@ enum err part_walk(struct part_walk *walk)
     return walk->times != NULL && walk->times->backward ? walk_backward(walk)
                                                         : walk_forward(walk, 0, walk->size);
 }
+
+enum err part_walk_again(struct part_walk *walk)
+{
+    CHECK(walk->window_at == 0 && walk->window->len == walk->size && walk->ids->count == 0);
+    return walk_forward(walk, 0, walk->size);
+}

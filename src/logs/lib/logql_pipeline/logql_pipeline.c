@@ -23,6 +23,8 @@ struct logql_pipeline {
     bool passes_markers; /* staleness markers pass as values */
     struct stream_test *selector;
     size_t selector_count;
+    struct bytes *stream_values; /* the values of the selector's equality matchers */
+    size_t stream_value_count;
     bool is_undecided; /* matching the selector was too expensive for some stream */
     struct step *steps;
     size_t step_count;
@@ -47,6 +49,7 @@ static void plan_selector(struct logql_pipeline *pipeline, const struct logql_ma
 {
     struct plan *plan = &pipeline->plan;
     pipeline->selector = plan_take(plan, count_of_matchers(matchers) * sizeof(struct stream_test));
+    pipeline->stream_values = plan_take(plan, count_of_matchers(matchers) * sizeof(struct bytes));
     bool needs_any = matchers == NULL;
     for (; matchers != NULL && plan->err == ERR_OK; matchers = matchers->next) {
         struct stream_test *each = &pipeline->selector[pipeline->selector_count++];
@@ -54,6 +57,9 @@ static void plan_selector(struct logql_pipeline *pipeline, const struct logql_ma
         each->test = text_test_of(plan, matchers->op, matchers->value);
         each->is_needed = !text_test_holds(&each->test, bytes_of(NULL, 0), &plan->fields);
         needs_any |= each->is_needed;
+        if (matchers->op == LOGQL_EQ && each->is_needed) {
+            pipeline->stream_values[pipeline->stream_value_count++] = matchers->value;
+        }
     }
     if (!needs_any) {
         plan_refuse(plan, "a selector needs a matcher that does not match the empty value, such as "
@@ -260,7 +266,10 @@ struct part_hints logql_pipeline_hints(const struct logql_pipeline *pipeline)
                                .labels = pipeline->plan.labels,
                                .label_count = pipeline->plan.label_count,
                                .no_text = pipeline->no_text,
-                               .no_metadata = pipeline->no_metadata};
+                               .no_metadata = pipeline->no_metadata,
+                               .no_samples = !pipeline->is_of_samples,
+                               .stream_values = pipeline->stream_values,
+                               .stream_value_count = pipeline->stream_value_count};
 }
 
 /* ---- processing a line ----------------------------------------------------------------------- */

@@ -14,6 +14,10 @@ struct part_hints {
     size_t label_count;
     bool no_text;     /* the query does not read the text, so its data pointer may be NULL */
     bool no_metadata; /* the query does not read the metadata, so it may be passed as empty */
+    bool no_samples;  /* the query matches no stream that has LABEL_METRIC */
+    /* values that occur, under any name, in the stream's labels */
+    const struct bytes *stream_values;
+    size_t stream_value_count;
 };
 
 #endif

@@ -1,4 +1,5 @@
 /* io/part: a segment, its part and a list of their lines show the same, whatever is asked. */
+#include "lines/sample.h"
 #include "map/map.h"
 #include "mem/mem.h"
 #include "mem_disk.h"
@@ -7,6 +8,7 @@
 #include "segment/segment.h"
 #include "test.h"
 
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -305,12 +307,12 @@ static uint64_t random_question(struct world *w, char kept[KEPT][TEXT_BYTES])
     char value[8];
     (void)snprintf(value, sizeof(value), "s%d", (int)rnd_range(rnd, 6, 8));
     const struct label label = {BYTES_LITERAL("trace"), bytes_of_str(value)};
-    seen->scan.hints = (struct part_hints){needles,
-                                           rnd_below(rnd, 3),
-                                           &label,
-                                           rnd_below(rnd, 5) == 0,
-                                           rnd_below(rnd, 4) == 0,
-                                           rnd_below(rnd, 4) == 0};
+    seen->scan.hints = (struct part_hints){.needles = needles,
+                                           .needle_count = rnd_below(rnd, 3),
+                                           .labels = &label,
+                                           .label_count = rnd_below(rnd, 5) == 0,
+                                           .no_text = rnd_below(rnd, 4) == 0,
+                                           .no_metadata = rnd_below(rnd, 4) == 0};
     if (rnd_below(rnd, 3) == 0) {
         seen->scan.from = T0 + (int64_t)rnd_below(rnd, 100) * 1000;
         seen->scan.to = seen->scan.from + (int64_t)rnd_below(rnd, 60) * 1000;
@@ -670,6 +672,97 @@ static void a_cancel_and_the_disk_end_the_work(void **state)
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, world_up, world_down)
 
+/* ---- metric samples -------------------------------------------------------------------------- */
+
+static void add_series(struct world *w, const char *prefix, int number)
+{
+    char name[32];
+    (void)snprintf(name, sizeof(name), "%s%06d", prefix, number);
+    batch_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, bytes_of_str(name)}, 1);
+}
+
+static void add_sample(struct world *w, int64_t time, double value)
+{
+    uint8_t text[SAMPLE_BYTES];
+    batch_line(&w->writer, time, sample_encode(value, text), NULL, 0);
+}
+
+static void samples_keep_every_bit_beside_lines(void **state)
+{
+    struct world *w = *state;
+    const double stale = sample_of_bits(SAMPLE_STALE_BITS);
+    const double values[] = {0,     -0.0,   1,    -7,     0.1,      1.0 / 3, 1e-9,
+                             1e300, 0x1p53, 9e15, 5e-324, INFINITY, NAN,     stale};
+    for (int batch = 0; batch < 3; batch++) {
+        begin_batch(w);
+        add_stream(w, "shop");
+        add_line(w, T0, "a log line", "");
+        add_series(w, "decimal_text", 0);
+        add_line(w, T0 + batch, "17", "");
+        for (int series = 0; series < 500; series++) {
+            add_series(w, "m", series);
+            add_sample(w, (int64_t)(rnd_u64(&w->rnd) >> 1),
+                       values[rnd_u64(&w->rnd) % COUNT_OF(values)]);
+        }
+        end_batch(w);
+    }
+    seal(w);
+    struct seen *seen = everything();
+    assert_int_equal(all_agree(w, seen, ERR_OK), 1506);
+    assert_int_equal(w->summary.lines, 1506);
+    seen->scan.to = INT64_MAX / 2;
+    assert_in_range(all_agree(w, seen, ERR_OK), 600, 900);
+    seen->scan.hints.no_samples = true;
+    assert_int_equal(scan_file(w, "part", seen), ERR_OK);
+    assert_int_equal(seen->stream_lines, 6);
+    mem_free(seen);
+}
+
+static void more_series_and_samples_than_the_tables_hold_are_kept(void **state)
+{
+    struct world *w = *state;
+    const int series_count = 256 * 1024 + 10;
+    const int sample_count = 512 * 1024 + 10;
+    begin_batch(w);
+    for (int i = 0; i < series_count; i++) {
+        add_series(w, "m", i);
+        add_sample(w, T0, i);
+    }
+    end_batch(w);
+    begin_batch(w);
+    add_series(w, "long", 0);
+    for (int i = 0; i < sample_count; i++) {
+        add_sample(w, T0 + i, i / 4.0);
+    }
+    end_batch(w);
+    seal(w);
+    struct seen *seen = everything();
+    assert_int_equal(all_agree(w, seen, ERR_OK), series_count + sample_count);
+    assert_in_range(mem_disk_content(w->disk, "part").len, 1, series_count + 3 * sample_count);
+    const struct bytes name = BYTES_LITERAL("m100000");
+    seen->only = name;
+    seen->scan.hints = (struct part_hints){.stream_values = &name, .stream_value_count = 1};
+    assert_int_equal(all_agree(w, seen, ERR_OK), 1);
+    assert_true(seen->scan.blocks_read < 5 && seen->scan.blocks_spared > 40);
+    mem_free(seen);
+}
+
+static void every_damaged_byte_of_a_sample_section_is_found(void **state)
+{
+    struct world *w = *state;
+    begin_batch(w);
+    add_series(w, "m", 1);
+    add_sample(w, T0, 2.5);
+    end_batch(w);
+    seal(w);
+    for (size_t at = 0; at < mem_disk_content(w->disk, "part").len; at++) {
+        assert_true(mem_disk_flip(w->disk, "part", at, at % 8));
+        assert_int_equal(verify(w), ERR_CORRUPT);
+        assert_true(mem_disk_flip(w->disk, "part", at, at % 8));
+    }
+    assert_int_equal(verify(w), ERR_OK);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -686,6 +779,9 @@ int main(void)
         CASE(every_damaged_byte_of_a_part_is_found),
         CASE(a_damaged_block_costs_only_its_lines),
         CASE(a_cancel_and_the_disk_end_the_work),
+        CASE(samples_keep_every_bit_beside_lines),
+        CASE(more_series_and_samples_than_the_tables_hold_are_kept),
+        CASE(every_damaged_byte_of_a_sample_section_is_found),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

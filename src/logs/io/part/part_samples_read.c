@@ -1,0 +1,242 @@
+/* Scans the sample sections of a part, and delivers each sample as a line; part_priv.h has the
+ * layout.
+ *
+ * A section is skipped by its time range or by its filter of label values. Batch numbers and values
+ * are read only if a series of the section is wanted. A corrupt section loses only its own
+ * samples. */
+#include "lines/sample.h"
+#include "mem/mem.h"
+#include "part/part_priv.h"
+
+#include "bytes/word.h"
+
+struct sample_reading {
+    struct part_reader *reader;
+    struct part_scan *scan;
+    bool with_filters;
+    bool has_ids;
+    uint32_t streams_wanted;
+    uint32_t delivered;
+    /* The fields below describe the current section. */
+    uint32_t first_chunk;
+    struct part_block block;
+    bool has_values;
+    int64_t times[PART_BLOCK_LINES_MAX];
+    uint32_t batches[PART_BLOCK_LINES_MAX];
+    double values[PART_BLOCK_LINES_MAX];
+    uint8_t labels[BATCH_LABELS_BYTES_MAX];
+};
+
+/* A row of a section's table of series. */
+struct series_row {
+    size_t shared; /* bytes of labels that are the same as in the previous row */
+    struct bytes rest;
+    uint32_t first; /* the number of its first sample within the section */
+    uint32_t count;
+    uint8_t digits;
+};
+
+_Static_assert((int)PART_SAMPLE_CHUNKS <= (int)PART_COLUMNS, "each chunk has a buffer");
+
+static enum err malformed(const struct sample_reading *self)
+{
+    (void)part_input_damaged(&self->reader->input, "a section of samples");
+    return ERR_CORRUPT;
+}
+
+static enum err open_chunk(struct sample_reading *self, enum part_sample_chunk kind,
+                           struct reader *ret_chunk)
+{
+    struct buf *chunk = &self->reader->columns[kind];
+    TRY(part_input_chunk(&self->reader->input, self->first_chunk + kind, chunk));
+    *ret_chunk = reader_of(buf_bytes(chunk));
+    return ERR_OK;
+}
+
+/* Replaces `row`, which is zeroed at first, with the next row. Returns false at the end of the
+ * table, and puts the reader into its error state if the row is malformed. */
+static bool next_row(const struct sample_reading *self, struct reader *from, struct series_row *row)
+{
+    if (reader_left(from) == 0) {
+        return false;
+    }
+    const uint64_t shared = read_varint(from);
+    const struct bytes rest = read_blob(from, BATCH_LABELS_BYTES_MAX);
+    const uint64_t count = read_varint(from);
+    const uint8_t digits = read_u8(from);
+    const uint32_t first = row->first + row->count;
+    if (shared > row->shared + row->rest.len || shared + rest.len > BATCH_LABELS_BYTES_MAX ||
+        count == 0 || count > self->block.lines - first || digits > PART_DIGITS_RAW) {
+        (void)reader_take(from, SIZE_MAX);
+    }
+    if (reader_ok(from)) {
+        *row = (struct series_row){shared, rest, first, (uint32_t)count, digits};
+    }
+    return reader_ok(from);
+}
+
+static enum err read_times(struct sample_reading *self)
+{
+    const struct part_block *block = &self->block;
+    struct reader from;
+    TRY(open_chunk(self, PART_SAMPLE_TIMES, &from));
+    uint64_t time = 0;
+    for (uint32_t i = 0; i < block->lines; i++) {
+        time += zigzag_undo(read_varint(&from)) * block->unit_ns;
+        if (time > (uint64_t)(block->newest - block->oldest)) {
+            return malformed(self);
+        }
+        self->times[i] = block->oldest + (int64_t)time;
+    }
+    return reader_ok(&from) ? ERR_OK : malformed(self);
+}
+
+static enum err read_batches(struct sample_reading *self)
+{
+    struct part_reader *reader = self->reader;
+    if (!self->has_ids) {
+        TRY(part_input_chunk(&reader->input, reader->input.chunk_count - 1, &reader->ids));
+        self->has_ids = true;
+    }
+    struct reader from;
+    TRY(open_chunk(self, PART_SAMPLE_BATCHES, &from));
+    uint64_t batch = 0;
+    for (uint32_t i = 0; i < self->block.lines; i++) {
+        batch += zigzag_undo(read_varint(&from));
+        if (batch >= reader->ids.len / BATCH_ID_BYTES) {
+            return malformed(self);
+        }
+        self->batches[i] = (uint32_t)batch;
+    }
+    return reader_ok(&from) ? ERR_OK : malformed(self);
+}
+
+static enum err read_values(struct sample_reading *self)
+{
+    struct reader from;
+    TRY(open_chunk(self, PART_SAMPLE_VALUES, &from));
+    struct reader rows = reader_of(buf_bytes(&self->reader->columns[PART_SAMPLE_SERIES]));
+    for (struct series_row row = {0}; next_row(self, &rows, &row);) {
+        uint64_t last = 0;
+        for (uint32_t i = row.first; i < row.first + row.count; i++) {
+            if (row.digits == PART_DIGITS_RAW) {
+                last ^= read_u64(&from);
+                self->values[i] = sample_of_bits(last);
+            } else {
+                last += zigzag_undo(read_varint(&from));
+                self->values[i] = part_decimal((int64_t)last, row.digits);
+            }
+        }
+    }
+    return reader_ok(&from) ? ERR_OK : malformed(self);
+}
+
+static enum err give_samples(struct sample_reading *self, const struct series_row *row,
+                             struct bytes labels)
+{
+    if (!self->has_values) {
+        TRY(read_batches(self));
+        TRY(read_values(self));
+        self->has_values = true;
+    }
+    struct part_line line = {.labels = labels, .stream = self->streams_wanted++};
+    uint8_t text[SAMPLE_BYTES];
+    for (uint32_t i = row->first; i < row->first + row->count; i++) {
+        line.line = (struct line){self->times[i], sample_encode(self->values[i], text), {0}};
+        line.batch = self->batches[i];
+        line.id = (const void *)(self->reader->ids.data + (size_t)line.batch * BATCH_ID_BYTES);
+        line.order = self->delivered++;
+        struct part_sieve sieve;
+        if (part_sieve_init(&sieve, self->scan, line.line.text) &&
+            part_sieve_passes(&sieve, &line)) {
+            TRY(self->scan->line(self->scan, &line));
+        }
+    }
+    return ERR_OK;
+}
+
+static enum err give_series(struct sample_reading *self)
+{
+    struct part_scan *scan = self->scan;
+    struct reader rows;
+    TRY(read_times(self));
+    TRY(open_chunk(self, PART_SAMPLE_SERIES, &rows));
+    struct series_row row = {0};
+    uint64_t wanted_bytes = 0;
+    while (next_row(self, &rows, &row)) {
+        bytes_copy(self->labels + row.shared, row.rest);
+        struct part_stream stream =
+            part_stream_of(bytes_of(self->labels, row.shared + row.rest.len));
+        for (uint32_t i = row.first; i < row.first + row.count; i++) {
+            part_stream_count(&stream,
+                              &(struct line){.time = self->times[i], .text.len = SAMPLE_BYTES});
+        }
+        if (part_overlaps(scan, stream.oldest, stream.newest) && scan->stream(scan, &stream) &&
+            scan->line != NULL) {
+            TRY(give_samples(self, &row, stream.labels));
+            wanted_bytes += stream.text_bytes;
+        }
+    }
+    TRY(part_advance(scan->progress, wanted_bytes));
+    return reader_ok(&rows) && row.first + row.count == self->block.lines ? ERR_OK
+                                                                          : malformed(self);
+}
+
+static enum err read_section(struct sample_reading *self)
+{
+    struct part_scan *scan = self->scan;
+    const struct part_hints *hints = &scan->hints;
+    bool is_wanted = part_overlaps(scan, self->block.oldest, self->block.newest);
+    enum err of_filter = ERR_OK;
+    if (is_wanted && (self->with_filters || hints->stream_value_count > 0)) {
+        struct reader from = {0};
+        of_filter = open_chunk(self, PART_SAMPLE_FILTER, &from);
+        const struct bytes filter = read_blob(&from, PART_FILTER_BYTES_MAX);
+        of_filter = of_filter == ERR_OK && !reader_ok(&from) ? malformed(self) : of_filter;
+        for (size_t i = 0; of_filter == ERR_OK && is_wanted && i < hints->stream_value_count; i++) {
+            is_wanted = part_filter_may_have_value(filter, hints->stream_values[i]);
+        }
+    }
+    *(is_wanted ? &scan->blocks_read : &scan->blocks_spared) += 1;
+    self->has_values = false;
+    TRY(is_wanted ? give_series(self) : ERR_OK);
+    return of_filter;
+}
+
+enum err part_samples_locate(struct part_reader *reader, uint32_t *ret_first_chunk)
+{
+    struct part_input *input = &reader->input;
+    struct buf *table = &reader->sample_table;
+    if (input->chunk_count < 2) {
+        return part_input_damaged(input, "the header");
+    }
+    TRY(part_input_chunk(input, input->chunk_count - 2, table));
+    const size_t chunks = table->len / PART_BLOCK_ENTRY_BYTES * PART_SAMPLE_CHUNKS;
+    if (chunks > input->chunk_count - 2) {
+        return part_input_damaged(input, "the table of sample sections");
+    }
+    *ret_first_chunk = input->chunk_count - 2 - (uint32_t)chunks;
+    return ERR_OK;
+}
+
+enum err part_samples_read(struct part_reader *reader, struct part_scan *scan, bool with_filters,
+                           uint32_t first_chunk, uint32_t *ret_streams_wanted)
+{
+    struct sample_reading *self = mem_resize(NULL, sizeof(*self));
+    memset(self, 0, offsetof(struct sample_reading, times));
+    self->reader = reader;
+    self->scan = scan;
+    self->with_filters = with_filters;
+    self->first_chunk = first_chunk;
+    struct reader table = reader_of(buf_bytes(&reader->sample_table));
+    enum err result = ERR_OK;
+    while (reader_left(&table) > 0 && (result == ERR_OK || result == ERR_CORRUPT)) {
+        const enum err err =
+            part_block_read(&table, &self->block) ? read_section(self) : malformed(self);
+        result = err != ERR_OK ? err : result;
+        self->first_chunk += PART_SAMPLE_CHUNKS;
+    }
+    *ret_streams_wanted = self->streams_wanted;
+    mem_free(self);
+    return result;
+}
