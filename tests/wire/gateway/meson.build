@@ -14,6 +14,7 @@ rows = {
   'wire_hostile': {'tags': ['smoke']},
   'wire_http2': {'tags': ['smoke']},
   'wire_https': {},
+  'wire_internet': {'timeout': 600},
   'wire_observe': {},
   'wire_public': {},
   'wire_routes': {},
