@@ -1,5 +1,6 @@
 /* Fuzz target: whatever peers tell, a frame is read or refused, and breakers that hear of it keep
  * to their rules. */
+#include "anomaly/anomaly.h"
 #include "breaker/breaker_news.h"
 #include "check/check.h"
 #include "news/news_frame.h"
@@ -11,6 +12,10 @@ static void hear(void *context, const struct news_fact *fact)
     struct breaker_others *others = context;
     struct breaker_said said;
     CHECK(fact->key.len <= NEWS_KEY_MAX && fact->value.len <= NEWS_VALUE_MAX);
+    struct anomaly_fact anomaly;
+    if (anomaly_decode(fact->key, fact->value, &anomaly)) {
+        CHECK(anomaly.kind < ANOMALY_KINDS && anomaly.service.len == fact->key.len - 1);
+    }
     if (breaker_said_decode(fact->value, &said) == ERR_OK) {
         uint8_t again[BREAKER_SAID_BYTES];
         breaker_said_encode(&said, again);

@@ -16,6 +16,7 @@ rows = {
   'wire_server': {'parts': 2, 'timeout': 400, 'priority': 1},
   'wire_shop': {'timeout': 600, 'priority': 1},
   'wire_stores': {},
+  'wire_timeline': {'timeout': 600},
   'wire_tokens_commands': {'timeout': 600},
   'wire_upgrade': {},
 }

@@ -50,6 +50,7 @@ static void on_first_snapshot(struct node_reading *reading, enum err err,
     c->looked = err == ERR_OK;
     if (c->looked) {
         c->tells_services = true;
+        atomic_store(&c->keys.after_index, snapshot->index);
         changes_note_start(c);
         changes_note_own_restart(c, snapshot->txn);
     } else {
@@ -78,6 +79,7 @@ static void look_again(struct loop_timer *timer)
     struct changes *c = CONTAINER_OF(timer, struct changes, timer);
     c->waiting = false;
     c->met = 0;
+    changes_collect_keys(c);
     c->tells_services =
         c->tells_services || (c->has_services && node_is_cut_off(c->controller.node));
     enum err err = node_peek(c->controller.edge, 0, look_at_state, c);
@@ -92,6 +94,15 @@ static void look_later(struct changes *c)
         c->waiting = true;
         loop_timer_set(c->controller.loop, &c->timer, c->rest_until, look_again);
     }
+}
+
+static void on_tick(struct loop_timer *timer)
+{
+    struct changes *c = CONTAINER_OF(timer, struct changes, tick);
+    changes_collect_keys(c);
+    changes_look_at_conditions(c);
+    tell_topics(c);
+    loop_timer_after(c->controller.loop, timer, CLK_S(1), on_tick);
 }
 
 /* ---- watching tables ------------------------------------------------------------------------- */
@@ -120,6 +131,13 @@ static void note(struct changes *c, const struct apply_change *change)
 static void on_change(struct controller *controller, const struct apply_change *change)
 {
     note(CONTAINER_OF(controller, struct changes, controller), change);
+}
+
+static void on_fleet(struct controller *controller, const struct apply_change *change)
+{
+    if (changes_is_deployment_row(change->key)) {
+        on_change(controller, change);
+    }
 }
 
 /* Notes which principal removed an instance. */
@@ -173,10 +191,12 @@ static void open_changes(struct controller *controller)
     controller_watch(controller, 0, TABLE_MEMBERS, all, on_change);
     controller_watch(controller, 0, TABLE_SETTINGS, all, on_change);
     controller_watch(controller, 0, TABLE_TRAFFIC, all, on_change);
+    controller_watch(controller, 0, TABLE_FLEET, all, on_fleet);
     node_changes_set(controller->edge, c);
     c->all_changed = true;
     look_again(&c->timer);
     loop_timer_set(loop, &c->first, loop_now(loop), ask_first);
+    loop_timer_after(loop, &c->tick, CLK_S(1), on_tick);
 }
 
 static void close_changes(struct controller *controller)
@@ -185,10 +205,15 @@ static void close_changes(struct controller *controller)
     node_changes_set(controller->edge, NULL);
     loop_timer_cancel(controller->loop, &c->timer);
     loop_timer_cancel(controller->loop, &c->first);
+    loop_timer_cancel(controller->loop, &c->tick);
+    changes_collect_keys(c);
+    (void)pthread_mutex_destroy(&c->keys.lock);
     if (c->asking) {
         node_read_cancel(controller->edge, &c->reading);
     }
     changes_forget(c);
+    changes_forget_deployments(c);
+    changes_forget_conditions(c);
     service_summary_free(c->service_summary);
     buf_done(&c->noted);
     changes_lines_close(&c->lines, controller_end, controller);
@@ -198,6 +223,9 @@ enum err changes_start(struct node *node, struct changes **ret_changes)
 {
     static const struct controller_kind kind = {open_changes, on_upset, close_changes};
     struct changes *c = mem_alloc_sparse(sizeof(*c));
+    CHECK(pthread_mutex_init(&c->keys.lock, NULL) == 0);
+    process_random(&c->keys.seed, sizeof(c->keys.seed));
+    atomic_init(&c->keys.after_index, UINT64_MAX);
     TRY(controller_start(&c->controller, node, &kind));
     *ret_changes = c;
     return ERR_OK;

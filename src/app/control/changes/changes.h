@@ -4,13 +4,15 @@
  * It runs on the controller thread. Every node applies every change, so any node can serve the
  * history. It records services whose last healthy instance fails; instances that are registered,
  * change, fail, recover, are overridden or held back, or are removed; and changes of consistency
- * modes, members, leaders, settings and the gateway configuration's version. Each entry is also
- * logged as an event (events.h).
+ * modes, members, leaders, settings and the gateway configuration's version. Those entries are
+ * also logged as events (events.h). Deployments, key writes, alerts, circuit breakers and anomalies
+ * are recorded without being logged.
  *
  * Invariants:
  *   1. Memory and file are limited to CHANGES_LINES entries of CHANGES_LINE_BYTES each. The newer
  *      half of the entries is always kept. From the older half, the oldest entry of the service
- *      with the most entries is evicted first.
+ *      with the most entries is evicted first. Key writes have CHANGES_KEY_LINES further entries,
+ *      so they evict nothing else; there the first path segment with the most entries gives way.
  *   2. A crash loses only the last moments of the file. The file is a diagnostic aid, and nothing
  *      depends on it.
  *   3. The state at startup is not reported as a change, except for the node's own restart. The
@@ -20,10 +22,13 @@
 #ifndef CHANGES_CHANGES_H
 #define CHANGES_CHANGES_H
 
+#include "access/access_rules.h"
 #include "node/node.h"
 
 enum {
     CHANGES_LINES = 2048,
+    CHANGES_KEY_LINES = 512,
+    CHANGES_SLOTS = CHANGES_LINES + CHANGES_KEY_LINES,
     CHANGES_LINE_BYTES = 512,
     /* instances tracked; changes of further instances are not recorded */
     CHANGES_INSTANCES_MAX = 200000
@@ -40,9 +45,20 @@ ERR_CHECKED enum err changes_start(struct node *node, struct changes **ret_chang
  * file writes have finished. */
 void changes_stop(struct changes *changes, void (*on_stopped)(void *self), void *self);
 
+/* Start and stop recording key writes. Call both on the thread of one edge that serves clients,
+ * while the history is open. */
+void changes_watch_keys(struct changes *changes, struct node_edge *edge);
+void changes_unwatch_keys(struct changes *changes, struct node_edge *edge);
+
 struct changes_wanted {
     clk_ms since_ms;      /* earliest wall-clock time to include */
     struct bytes service; /* include only this service; empty for all */
+    struct bytes event;   /* include only this event; empty for all */
+    bool is_brief;        /* omit the starts and stops of deployed instances */
+    /* Returns whether `reader` may read `name`, or all names that begin with it if `is_prefix`. */
+    bool (*may_read)(const void *reader, enum access_resource resource, struct bytes name,
+                     bool is_prefix);
+    const void *reader;
 };
 
 /* Appends the changes that match `wanted` to `to`, oldest first, as comma-separated JSON objects.

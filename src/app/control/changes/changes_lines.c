@@ -13,7 +13,7 @@
 
 enum {
     TIME_AT = 9, /* offset of the timestamp, after {"time":" */
-    TIME_LEN = 24,
+    TIME_LEN = CHANGES_TIME_LEN,
     NUMBER_AT = TIME_AT + TIME_LEN + 6, /* offset of the sequence number, after ","n": */
     TEXT_LAST = 20,  /* below this length limit, the service name is truncated too */
     TEXT_FIRST = 160 /* initial length limit for a value; halved until the entry fits */
@@ -21,18 +21,14 @@ enum {
 
 /* ---- slots ----------------------------------------------------------------------------------- */
 
-/* Returns the service name in a history entry, JSON-escaped and without quotes. Returns an empty
- * slice if the entry has no service. */
-static struct bytes service_in(const char *line)
+static uint16_t owner_of(const char *text, bool is_key)
 {
-    static const char key[] = "\",\"service\":\"";
-    const char *name = strstr(line, key);
-    size_t len = 0;
-    name = name == NULL ? "" : name + sizeof(key) - 1;
-    while (name[len] != '"' && name[len] != '\0') {
-        len += name[len] == '\\' && name[len + 1] != '\0' ? 2 : 1;
+    struct bytes name = changes_field(text, is_key ? "key" : "service");
+    if (is_key) {
+        name = changes_key_folder(name.len > 0 ? name : changes_field(text, "prefix"));
     }
-    return bytes_of(name, len);
+    return (uint16_t)(hash_bytes((struct hash_seed){0, 0}, name) % CHANGES_OWNERS +
+                      (is_key ? CHANGES_OWNERS : 0));
 }
 
 static void fill_place(struct changes_lines *lines, struct changes_line *line, uint64_t number,
@@ -44,30 +40,36 @@ static void fill_place(struct changes_lines *lines, struct changes_line *line, u
     }
     line->text = mem_dup_bytes(text);
     line->number = number;
-    line->owner =
-        (uint16_t)(hash_bytes((struct hash_seed){0, 0}, service_in(line->text)) % CHANGES_OWNERS);
+    line->owner = owner_of(line->text, line >= &lines->at[CHANGES_LINES]);
     lines->owned[line->owner]++;
     lines->next = number >= lines->next ? number + 1 : lines->next;
 }
 
-/* Returns a free slot, or else the slot of the entry to evict (see invariant 1 in changes.h). */
-static struct changes_line *choose_place(struct changes_lines *lines)
+/* Returns a free one of `count` slots, or else the slot of the entry to evict (see invariant 1 in
+ * changes.h). The newest `spared` entries are not evicted. */
+static size_t choose_place(const struct changes_lines *lines, const struct changes_line *slots,
+                           size_t count, uint64_t spared)
 {
-    struct changes_line *best = &lines->at[0];
+    size_t best = 0;
     uint16_t most = 0;
-    for (size_t i = 0; i < CHANGES_LINES; i++) {
-        struct changes_line *line = &lines->at[i];
+    for (size_t i = 0; i < count; i++) {
+        const struct changes_line *line = &slots[i];
         uint16_t owned = lines->owned[line->owner];
         if (line->text == NULL) {
-            return line;
+            return i;
         }
-        if (lines->next - line->number >= CHANGES_LINES / 2 &&
-            (owned > most || (owned == most && line->number < best->number))) {
-            best = line;
+        if (lines->next_serial - line->serial >= spared &&
+            (owned > most || (owned == most && line->number < slots[best].number))) {
+            best = i;
             most = owned;
         }
     }
     return best;
+}
+
+size_t changes_lines_key_slot(const struct changes_lines *lines)
+{
+    return choose_place(lines, &lines->at[CHANGES_LINES], CHANGES_KEY_LINES, 0);
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -96,12 +98,13 @@ static void read_place(struct changes_lines *lines, size_t at,
         text.len--;
     }
     fill_place(lines, &lines->at[at], number, text);
+    lines->at[at].serial = number;
 }
 
 static void read_file(struct changes_lines *lines)
 {
     ssize_t got = 0;
-    for (size_t first = 0; first < CHANGES_LINES; first += CHANGES_PIECE) {
+    for (size_t first = 0; first < CHANGES_SLOTS; first += CHANGES_PIECE) {
         got = pread(lines->fd, lines->piece, sizeof(lines->piece),
                     (off_t)(first * CHANGES_LINE_BYTES));
         for (size_t i = 0; got > 0 && i < (size_t)got / CHANGES_LINE_BYTES; i++) {
@@ -119,6 +122,7 @@ void changes_lines_open(struct changes_lines *lines, struct loop *loop, const ch
     if (lines->fd >= 0) {
         read_file(lines);
     }
+    lines->next_serial = lines->next;
 }
 
 static void finish(struct changes_lines *lines)
@@ -126,7 +130,7 @@ static void finish(struct changes_lines *lines)
     if (lines->fd >= 0) {
         (void)close(lines->fd);
     }
-    for (size_t i = 0; i < CHANGES_LINES; i++) {
+    for (size_t i = 0; i < CHANGES_SLOTS; i++) {
         mem_free(lines->at[i].text);
     }
     (void)pthread_mutex_destroy(&lines->lock);
@@ -165,7 +169,7 @@ static void save(struct changes_lines *lines)
     while (!lines->at[first].unsaved) {
         first++;
     }
-    while (count < CHANGES_PIECE && first + count < CHANGES_LINES &&
+    while (count < CHANGES_PIECE && first + count < CHANGES_SLOTS &&
            lines->at[first + count].unsaved) {
         write_place(lines->piece[count], lines->at[first + count].text);
         lines->at[first + count].unsaved = false;
@@ -224,7 +228,8 @@ static bool write_line(struct buf *to, uint64_t number, const struct changes_eve
     return out.err == ERR_OK;
 }
 
-void changes_lines_add(struct changes_lines *lines, const struct changes_event *event)
+static void put_line(struct changes_lines *lines, struct changes_line *line,
+                     const struct changes_event *event)
 {
     struct buf text;
     buf_init(&text, CHANGES_LINE_BYTES - 1);
@@ -233,7 +238,6 @@ void changes_lines_add(struct changes_lines *lines, const struct changes_event *
         CHECK(most > 0); /* every event fits once its values are empty */
         most /= 2;
     }
-    struct changes_line *line = choose_place(lines);
     lines->unsaved += line->unsaved ? 0 : 1;
     line->unsaved = true;
     mutex_lock(&lines->lock);
@@ -241,6 +245,20 @@ void changes_lines_add(struct changes_lines *lines, const struct changes_event *
     mutex_unlock(&lines->lock);
     buf_done(&text);
     save(lines);
+}
+
+void changes_lines_add(struct changes_lines *lines, const struct changes_event *event)
+{
+    struct changes_line *line =
+        &lines->at[choose_place(lines, lines->at, CHANGES_LINES, CHANGES_LINES / 2)];
+    line->serial = lines->next_serial++;
+    put_line(lines, line, event);
+}
+
+void changes_lines_put_key(struct changes_lines *lines, size_t slot,
+                           const struct changes_event *event)
+{
+    put_line(lines, &lines->at[CHANGES_LINES + slot], event);
 }
 
 struct found_line {
@@ -255,18 +273,21 @@ static int compare_found(const void *a, const void *b)
     return (one > other) - (one < other);
 }
 
-/* Appends the entries at or after time `since` to `to`, oldest first. `service` is a JSON-escaped
- * name as service_in returns it, or empty for all services. */
-static enum err append_lines(const struct changes_lines *lines, const char *since,
+/* Appends the entries that match `wanted` to `to`, oldest first. `service` is the wanted name as
+ * changes_field returns it. */
+static enum err append_lines(const struct changes_lines *lines, const struct changes_wanted *wanted,
                              struct bytes service, struct buf *to)
 {
-    struct found_line *found = mem_alloc_array(CHANGES_LINES, sizeof(*found));
+    char since[TIME_LEN + 1];
+    text_utc(wanted->since_ms, since);
+    struct found_line *found = mem_alloc_array(CHANGES_SLOTS, sizeof(*found));
     size_t count = 0;
     enum err err = ERR_OK;
-    for (size_t i = 0; i < CHANGES_LINES; i++) {
+    for (size_t i = 0; i < CHANGES_SLOTS; i++) {
         const char *text = lines->at[i].text;
         if (text != NULL && memcmp(text + TIME_AT, since, TIME_LEN) >= 0 &&
-            (service.len == 0 || bytes_eq_nocase(service_in(text), service))) {
+            (service.len == 0 || bytes_eq_nocase(changes_field(text, "service"), service)) &&
+            changes_is_wanted(wanted, text)) {
             found[count++] = (struct found_line){lines->at[i].number, text};
         }
     }
@@ -281,16 +302,14 @@ static enum err append_lines(const struct changes_lines *lines, const char *sinc
 enum err changes_lines_read(struct changes_lines *lines, const struct changes_wanted *wanted,
                             struct buf *to)
 {
-    char since[TIME_LEN + 1];
     struct buf quoted;
     struct json_out out;
-    text_utc(wanted->since_ms, since);
     buf_init(&quoted, (size_t)2 * CHANGES_LINE_BYTES);
     json_out_init(&out, &quoted, false);
     json_out_bytes(&out, wanted->service);
     mutex_lock(&lines->lock);
     enum err err = out.err == ERR_OK
-                       ? append_lines(lines, since, bytes_of(quoted.data + 1, quoted.len - 2), to)
+                       ? append_lines(lines, wanted, bytes_of(quoted.data + 1, quoted.len - 2), to)
                        : out.err;
     mutex_unlock(&lines->lock);
     buf_done(&quoted);

@@ -14,9 +14,12 @@
 #include "service_summary/service_summary.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 #define FIELD_COUNT(fields) (COUNT_OF(fields))
 #define FIELDS(fields)      fields, FIELD_COUNT(fields)
+/* Like FIELDS, but omits the last field if its value is empty. */
+#define FIELDS_KNOWN(fields) FIELDS(fields) - ((fields)[FIELD_COUNT(fields) - 1].value.len == 0)
 
 /* ---- history entries (changes_lines.c) ------------------------------------------------------- */
 
@@ -28,14 +31,17 @@ struct changes_event {
 };
 
 enum {
+    CHANGES_TIME_LEN = 24, /* length of a timestamp */
     CHANGES_OWNERS = 4096,
-    CHANGES_PIECE = 16 /* entries per file read or write; must divide CHANGES_LINES */
+    CHANGES_PIECE = 16 /* entries per file read or write; must divide CHANGES_SLOTS */
 };
 
 struct changes_line {
     char *text;      /* a JSON object; NULL if the slot is free */
     uint64_t number; /* sequence number, starting at 1; 0 if the slot is free */
-    uint16_t owner;  /* hash of the entry's service name, below CHANGES_OWNERS */
+    uint64_t serial; /* like `number`, but does not count key writes */
+    /* hash of the entry's service name or first path segment; an index into `owned` */
+    uint16_t owner;
     bool unsaved;
 };
 
@@ -43,11 +49,12 @@ struct changes_line {
  * CHANGES_LINE_BYTES: the JSON object, padding spaces and a line feed. A slot that was never used
  * is all zeros. */
 struct changes_lines {
-    pthread_mutex_t lock; /* the controller thread writes; any thread may read */
-    struct changes_line at[CHANGES_LINES];
-    uint16_t owned[CHANGES_OWNERS]; /* number of entries per service hash */
-    uint64_t next;                  /* sequence number of the next entry */
-    size_t unsaved;                 /* number of entries not yet written to the file */
+    pthread_mutex_t lock;                  /* the controller thread writes; any thread may read */
+    struct changes_line at[CHANGES_SLOTS]; /* the slots for key writes come last */
+    uint16_t owned[2 * CHANGES_OWNERS];    /* number of entries per owner; services come first */
+    uint64_t next;                         /* sequence number of the next entry */
+    uint64_t next_serial;
+    size_t unsaved; /* number of entries not yet written to the file */
     struct loop *loop;
     int fd; /* -1 if there is no file */
     bool saving;
@@ -65,8 +72,66 @@ void changes_lines_open(struct changes_lines *lines, struct loop *loop, const ch
 void changes_lines_close(struct changes_lines *lines, void (*closed)(void *self), void *self);
 /* Adds an event to the history. Values that are too long are truncated. */
 void changes_lines_add(struct changes_lines *lines, const struct changes_event *event);
+/* Returns the slot for a new key write, below CHANGES_KEY_LINES, which may hold an entry to
+ * evict. */
+size_t changes_lines_key_slot(const struct changes_lines *lines);
+/* Replaces the entry in a slot for key writes. The entry becomes the newest of the history. */
+void changes_lines_put_key(struct changes_lines *lines, size_t slot,
+                           const struct changes_event *event);
 ERR_CHECKED enum err changes_lines_read(struct changes_lines *lines,
                                         const struct changes_wanted *wanted, struct buf *to);
+
+/* Returns a string field of an entry, JSON-escaped and without quotes, or an empty slice if there
+ * is no such field (changes_filter.c). */
+struct bytes changes_field(const char *line, const char *name);
+/* Applies the filters of `wanted` other than time and service to an entry. */
+bool changes_is_wanted(const struct changes_wanted *wanted, const char *line);
+
+/* ---- key writes (changes_keys.c) ------------------------------------------------------------- */
+
+enum {
+    CHANGES_KEY_NAME_MAX = 160, /* a longer key is recorded as a prefix */
+    CHANGES_PENDING_MAX = 128
+};
+
+/* Writes, or deletions, of one key or prefix by one principal. */
+struct changes_run {
+    uint64_t id; /* hash of the name, the principal and the operation */
+    uint64_t count;
+    clk_ms first_ms;
+    clk_ms last_ms;
+};
+
+struct changes_write {
+    struct changes_run run;
+    uint64_t index;  /* log index of the last write */
+    uint64_t folder; /* hash of the name's first path segment */
+    bool deleted;
+    bool is_prefix;
+    char name[CHANGES_KEY_NAME_MAX + 1];
+    char who[64];
+};
+
+struct changes_keys {
+    struct hash_seed seed;
+    /* writes up to this log index happened before the node had caught up, and are not recorded */
+    _Atomic uint64_t after_index;
+    /* Used by the edge thread. */
+    struct node_watch watch;
+    struct loop *loop;
+    /* Guarded by `lock`. Two further rows count the writes and deletions beyond the limit. */
+    pthread_mutex_t lock;
+    size_t pending_count;
+    struct changes_write pending[CHANGES_PENDING_MAX + 2];
+    /* Used by the controller thread. */
+    struct changes_write collected[CHANGES_PENDING_MAX + 2];
+    struct changes_run runs[CHANGES_KEY_LINES]; /* by slot */
+};
+
+/* Returns the first path segment of a key with its slash, or an empty slice if it has no slash. */
+struct bytes changes_key_folder(struct bytes key);
+/* Moves the writes that the edge thread has seen into the history. */
+void changes_collect_keys(struct changes *changes);
 
 /* ---- the state at the last scan (changes_scan.c) --------------------------------------------- */
 
@@ -125,6 +190,8 @@ struct changes_member {
 struct changes {
     struct controller controller;
     struct changes_lines lines;
+    struct changes_keys keys;
+    struct loop_timer tick;  /* collects key writes and conditions once a second */
     uint64_t told_line;      /* value of `lines.next` when TOPIC_CHANGES was last notified */
     struct loop_timer timer; /* starts the next scan */
     bool waiting;            /* a scan is scheduled */
@@ -148,6 +215,8 @@ struct changes {
     struct service_summary *service_summary;
     struct map known_services;
     struct map known_instances;
+    struct map deployments; /* see changes_deployments.c */
+    struct map conditions;  /* see changes_conditions.c */
     /* principals of the changes; like `met_services`, used only during a scan */
     struct map authors;
     struct list met_services;
@@ -164,6 +233,9 @@ struct changes {
 /* Logs an event and adds it to the change history. */
 void changes_add(struct changes *changes, enum log_id event, const struct log_field *fields,
                  size_t count);
+/* Adds an event to the change history without logging it. */
+void changes_list(struct changes *changes, clk_ms time_ms, enum log_id event,
+                  const struct log_field *fields, size_t count);
 /* Adds the "node_started" entry to the history, unless it was already added. */
 void changes_note_start(struct changes *changes);
 void changes_add_who(const struct changes *changes, struct changes_who *who, struct bytes name);
@@ -187,5 +259,17 @@ void changes_note_own_restart(struct changes *changes, struct table_txn *txn);
  * struct changes. */
 ERR_CHECKED enum err changes_look_at_catalog(void *context, struct table_txn *txn);
 void changes_forget(struct changes *changes);
+
+/* True if a change to this key of TABLE_FLEET may lead to an entry (changes_deployments.c). */
+bool changes_is_deployment_row(struct bytes key);
+/* Scan the deployed service that a noted row belongs to, or all deployed services. */
+ERR_CHECKED enum err changes_look_at_deployment(struct changes *changes, struct table_txn *txn,
+                                                const struct changes_noted *noted);
+ERR_CHECKED enum err changes_look_at_deployments(struct changes *changes, struct table_txn *txn);
+void changes_forget_deployments(struct changes *changes);
+
+/* Records the conditions that have started or ended since the last call (changes_conditions.c). */
+void changes_look_at_conditions(struct changes *changes);
+void changes_forget_conditions(struct changes *changes);
 
 #endif

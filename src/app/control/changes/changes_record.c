@@ -17,10 +17,15 @@ void changes_note_start(struct changes *c)
 
 void changes_add(struct changes *c, enum log_id event, const struct log_field *fields, size_t count)
 {
-    changes_note_start(c);
     log_event_fields(event, fields, count);
-    changes_lines_add(&c->lines,
-                      &(struct changes_event){clk_meta_date(c->time_ms), event, fields, count});
+    changes_list(c, clk_meta_date(c->time_ms), event, fields, count);
+}
+
+void changes_list(struct changes *c, clk_ms time_ms, enum log_id event,
+                  const struct log_field *fields, size_t count)
+{
+    changes_note_start(c);
+    changes_lines_add(&c->lines, &(struct changes_event){time_ms, event, fields, count});
 }
 
 void changes_add_who(const struct changes *c, struct changes_who *who, struct bytes name)

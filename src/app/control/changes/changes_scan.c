@@ -7,9 +7,6 @@
 #include "text/text.h"
 #include "traffic/traffic.h"
 
-/* Like FIELDS, but omits the last field if its value is empty. */
-#define FIELDS_KNOWN(fields) FIELDS(fields) - ((fields)[FIELD_COUNT(fields) - 1].value.len == 0)
-
 static void changes_tell(struct changes *c, enum log_id event, const struct log_field *fields,
                          size_t count)
 {
@@ -118,9 +115,7 @@ static void look_at_leader(struct changes *c, struct table_txn *txn)
             {"term", text_u64(status->meta.term, term)},
         };
         if (c->looked) { /* add only a history entry; the core thread already logs this event */
-            const struct changes_event event = {loop_wall_ms(c->controller.loop),
-                                                LOG_LEADER_ELECTED, FIELDS(fields)};
-            changes_lines_add(&c->lines, &event);
+            changes_list(c, loop_wall_ms(c->controller.loop), LOG_LEADER_ELECTED, FIELDS(fields));
         }
         c->leader = leader;
     }
@@ -187,6 +182,7 @@ static enum err look_at_noted(struct changes *c, struct table_txn *txn)
     while (changes_next_noted(&notes, &one)) {
         TRY(one.table == TABLE_MODES      ? look_at_mode(c, txn, one.key, one.who)
             : one.table == TABLE_SETTINGS ? look_at_setting(c, txn, one.key, one.who)
+            : one.table == TABLE_FLEET    ? changes_look_at_deployment(c, txn, &one)
             : one.table == TABLE_MEMBERS  ? member_each_row(txn, look_at_member, c)
             : one.table == TABLE_TRAFFIC  ? traffic_versions(txn, look_at_version, c)
                                           : ERR_OK);
@@ -197,6 +193,7 @@ static enum err look_at_noted(struct changes *c, struct table_txn *txn)
 static enum err look_at_all(struct changes *c, struct table_txn *txn)
 {
     TRY(member_each_row(txn, look_at_member, c));
+    TRY(changes_look_at_deployments(c, txn));
     return traffic_versions(txn, look_at_version, c);
 }
 

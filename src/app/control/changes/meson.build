@@ -1,5 +1,9 @@
 control_sources += files(
   'changes.c',
+  'changes_conditions.c',
+  'changes_deployments.c',
+  'changes_filter.c',
+  'changes_keys.c',
   'changes_lines.c',
   'changes_scan.c',
   'changes_record.c',

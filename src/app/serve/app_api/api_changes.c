@@ -1,6 +1,8 @@
 /* Implements the API endpoint that lists recent changes.
  *
  *   GET changes?since=10m   {"changes": [...]}, oldest first; `since` is an age, by default 10m
+ *       &event=NAME         only this event
+ *       &brief              without the starts and stops of deployed instances
  *
  * Each change is an event with its fields (log/events.h), as this node observed it. The changes
  * module records them. */
@@ -8,10 +10,18 @@
 #include "changes/changes.h"
 #include "loop/loop.h"
 #include "text/text.h"
+#include "web/web_access.h"
 
 enum {
     SINCE_DEFAULT_MS = 10 * 60 * 1000
 };
+
+static bool may_read(const void *ask, enum access_resource resource, struct bytes name,
+                     bool is_prefix)
+{
+    return is_prefix ? web_may_all(ask, resource, ACCESS_READ, name)
+                     : web_may(ask, resource, ACCESS_READ, name);
+}
 
 void api_answer_changes(const struct web_ask *ask, struct bytes service, uint64_t since_ms)
 {
@@ -25,8 +35,13 @@ void api_answer_changes(const struct web_ask *ask, struct bytes service, uint64_
     struct buf *out = ask->http->out;
     buf_clear(out);
     struct buf changes;
-    buf_init(&changes, (size_t)CHANGES_LINES * (CHANGES_LINE_BYTES + 2));
-    const struct changes_wanted wanted = {since_ms < now ? now - since_ms : 0, service};
+    buf_init(&changes, (size_t)CHANGES_SLOTS * (CHANGES_LINE_BYTES + 2));
+    struct changes_wanted wanted = {.since_ms = since_ms < now ? now - since_ms : 0,
+                                    .service = service,
+                                    .is_brief = web_flag(ask, "brief"),
+                                    .may_read = may_read,
+                                    .reader = ask};
+    (void)web_param(ask, "event", &wanted.event);
     enum err err = changes_read(node, &wanted, &changes);
     if (err == ERR_OK) {
         err = buf_printf(out, "{\"changes\":[%.*s]}\n", BYTES_PRINT(buf_bytes(&changes)));

@@ -48,6 +48,20 @@ static void close_change_notify(const struct frontend_edge *at)
     change_notify_close(at->edge);
 }
 
+static void watch_keys(const struct frontend_edge *at)
+{
+    if (node_edge_number(at->edge) == 0) {
+        changes_watch_keys(((struct app_server *)at->self)->changes, at->edge);
+    }
+}
+
+static void unwatch_keys(const struct frontend_edge *at)
+{
+    if (node_edge_number(at->edge) == 0) {
+        changes_unwatch_keys(((struct app_server *)at->self)->changes, at->edge);
+    }
+}
+
 static void mount_api(const struct frontend_edge *at)
 {
     struct fleet_server *fleet = ((struct app_server *)at->self)->fleet;
@@ -72,6 +86,7 @@ static const struct component COMPONENTS[] = {
 
 static const struct frontend FRONTENDS[] = {
     {20, open_change_notify, .close = close_change_notify},
+    {23, watch_keys, .close = unwatch_keys},
     {140, mount_api, .state_size = sizeof(struct app_api)},
     {160, mount_console, .state_size = sizeof(struct web_frontend)},
 };

@@ -42,6 +42,8 @@ static const struct flag FLAGS_DOCTOR[] = {
 static const struct flag FLAGS_CHANGES[] = {
     {"since", FLAG_TEXT, "TIME", "How far back to look, such as 30s, 10m or 2h (default 10m)",
      offsetof(struct app_cli_options, since)},
+    {"all", FLAG_SWITCH, NULL, "Also list the starts and stops of deployed instances",
+     offsetof(struct app_cli_options, all)},
     CLI_FLAGS_COMMON};
 
 static const struct cli_command COMMANDS[] = {
@@ -79,10 +81,11 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla join 10.0.0.1 --secret-file secret\n"
      "  flotilla join 10.0.0.1:8300 --secret-file - --move-aside\n",
      FLAGS_OF(FLAGS_JOIN), .run = cli_join},
-    {"changes", "", "List recent changes to services, members, routes and settings",
-     "Lists changes to services, instances, members, leaders, routes and settings, as the queried node\n"
-     "observed them. Each node keeps the last 2048 changes, also across restarts. For changes that\n"
-     "happened while a node was down, query another node with --addr.\n",
+    {"changes", "", "List recent deployments, key writes, alerts and other changes",
+     "Lists deployments, rollbacks, key writes, route changes, alerts, error rates, circuit breakers,\n"
+     "and changes to instances, members and settings, as the queried node observed them. Each node keeps\n"
+     "the last 2048 changes and 512 key writes, also across restarts. For changes that happened while a\n"
+     "node was down, query another node with --addr.\n",
      "  flotilla changes\n"
      "  flotilla changes --since 2h --json\n",
      FLAGS_OF(FLAGS_CHANGES), CLI_ACTION(cli_changes, 0, 0)},

@@ -46,11 +46,12 @@ int cli_changes(const struct cli_work *work)
 {
     char target[TARGET_MAX];
     uint64_t since_ms = 0;
-    const char *since = ((const struct app_cli_options *)work->own)->since;
+    const struct app_cli_options *options = work->own;
+    const char *since = options->since;
     if (text_read_time_ms(bytes_of_str(since), &since_ms) != ERR_OK) {
         return cli_usage(work->call, "--since: \"%s\" is not a duration such as 10m or 2h", since);
     }
-    (void)snprintf(target, sizeof(target), "/v1/flotilla/changes?since=%llums",
-                   (unsigned long long)since_ms);
+    (void)snprintf(target, sizeof(target), "/v1/flotilla/changes?since=%llums%s",
+                   (unsigned long long)since_ms, options->all ? "" : "&brief");
     return cli_show(work, target, "changes", print_changes);
 }

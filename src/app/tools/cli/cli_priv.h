@@ -9,6 +9,7 @@
 struct app_cli_options {
     struct cli_options common;
     const char *since;
+    bool all;
 };
 
 /* The flag values of all commands that inspect a node's files. */

@@ -12,7 +12,7 @@
 #include "node/node.h"
 
 enum {
-    CONTROLLER_WATCHES_MAX = 7
+    CONTROLLER_WATCHES_MAX = 8
 };
 
 struct controller;

@@ -74,7 +74,8 @@ struct news_fact {
     uint32_t edge;
     struct bytes key; /* borrowed during the call */
     struct bytes value;
-    clk_ns age; /* time since news_put, not counting time in transit */
+    /* time since news_put, not counting time in transit; unknown for a controller thread's facts */
+    clk_ns age;
 };
 
 typedef void news_visit_fn(void *context, const struct news_fact *fact);

@@ -13,7 +13,9 @@ enum {
     NEWS_FRAMES_MAX = 100, /* frames accepted from one node per second */
     NEWS_FRAME_MAX = 1 + NODE_EDGES_MAX * (NEWS_BYTES_MAX + 16),
     /* bytes for the controller thread's facts, which are sent with those of the first edge */
-    NEWS_OWN_MAX = 64
+    NEWS_OWN_MAX = 4096,
+    /* the part of NEWS_OWN_MAX that alerts and anomalies leave for facts that controllers act on */
+    NEWS_OWN_RESERVED = 64
 };
 
 #define NEWS_PAUSE   CLK_MS(100) /* minimum interval between frames */

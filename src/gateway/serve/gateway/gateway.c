@@ -5,6 +5,7 @@
 #include "gateway/gateway.h"
 
 #include "access_log/log_file.h"
+#include "gateway/gateway_anomalies.h"
 #include "gateway/gateway_mount.h"
 #include "mem/mem.h"
 #include "proxy_series/series.h"
@@ -35,6 +36,7 @@ struct gateway {
     struct gateway_ports ports;
     struct gateway_log *log;
     struct gateway_series *series;
+    struct gateway_anomalies anomalies; /* watched while `follows` is set */
 };
 
 /* --- on the edges --- */
@@ -87,6 +89,8 @@ static void follow_traffic(void *self)
 {
     struct gateway *gateway = self;
     gateway->follows = true;
+    gateway_anomalies_start(&gateway->anomalies, gateway->traffic.controller_thread,
+                            gateway->series);
     gateway->traffic.on_first = give_answer;
     gateway->traffic.on_first_self = gateway;
     gateway->mounts[0].err = gateway_traffic_follow(&gateway->traffic);
@@ -153,6 +157,7 @@ static void leave_traffic(struct gateway *gateway)
 {
     if (gateway->follows) {
         gateway->follows = false;
+        gateway_anomalies_stop(&gateway->anomalies);
         gateway_traffic_leave(&gateway->traffic);
     }
 }

@@ -8,10 +8,12 @@
  *   GET  /v1/flotilla/top       what goes through, of all edges; ?brief: only how much
  *
  * Place: serve/gateway. */
+#include "gateway/gateway_anomalies.h"
 #include "gateway/gateway_mount.h"
 #include "web/web_route.h"
 
 static const struct web_route routes[] = {
+    {"/v1/flotilla/anomalies", WEB_GET, ACCESS_GATEWAY, WEB_READS, gateway_anomalies_list},
     {"/v1/flotilla/breakers", WEB_GET | WEB_PUT, ACCESS_GATEWAY, WEB_BY_METHOD, gateway_breakers},
     {"/v1/flotilla/explain", WEB_POST, ACCESS_GATEWAY, WEB_READS, gateway_explain},
     {"/v1/flotilla/ports", WEB_GET, ACCESS_GATEWAY, WEB_READS, gateway_list_ports},

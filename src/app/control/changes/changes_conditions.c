@@ -1,0 +1,141 @@
+/* Records the start and the end of conditions that nodes broadcast (news.h): firing alerts, open
+ * circuit breakers, and anomalies. A condition lasts as long as any node reports it. */
+#include "changes/changes_priv.h"
+
+#include "anomaly/anomaly.h"
+#include "breaker/breaker.h"
+#include "mem/mem.h"
+#include "news/news.h"
+#include "node/node_ext.h"
+#include "text/text.h"
+
+enum {
+    CONDITIONS_MAX = 1024 /* further conditions are recorded once others have ended */
+};
+
+struct condition {
+    struct map_node by_key;
+    enum news_topic topic;
+    bool is_reported; /* the current pass has found a fact for the condition */
+    size_t len;
+    uint8_t key[]; /* the fact's key */
+};
+
+struct condition_key {
+    enum news_topic topic;
+    struct bytes key;
+};
+
+static bool is_condition(const struct map_node *node, const void *key)
+{
+    const struct condition *one = CONTAINER_OF_CONST(node, struct condition, by_key);
+    const struct condition_key *wanted = key;
+    return one->topic == wanted->topic && bytes_eq(bytes_of(one->key, one->len), wanted->key);
+}
+
+/* Adds the entry for the start or the end of a condition. `since` is empty unless an anomaly
+ * starts. */
+static void record(struct changes *c, const struct condition *one, bool starts, struct bytes since)
+{
+    static const enum log_id ANOMALY_EVENTS[ANOMALY_KINDS][2] = {
+        [ANOMALY_ERRORS] = {LOG_ERRORS_ENDED, LOG_ERRORS_HIGH},
+        [ANOMALY_LATENCY] = {LOG_LATENCY_ENDED, LOG_LATENCY_HIGH},
+    };
+    const struct bytes key = bytes_of(one->key, one->len);
+    const clk_ms now_ms = loop_wall_ms(c->controller.loop);
+    if (one->topic == NEWS_ALERTS) {
+        const struct log_field fields[] = {{"rule", key}};
+        changes_list(c, now_ms, starts ? LOG_RULE_FIRING : LOG_RULE_RESOLVED, FIELDS(fields));
+    } else if (one->topic == NEWS_ANOMALIES) {
+        const struct log_field fields[] = {{"service", bytes_from(key, 1)}, {"since", since}};
+        changes_list(c, now_ms, ANOMALY_EVENTS[key.data[0]][starts], FIELDS_KNOWN(fields));
+    } else {
+        const size_t end = bytes_find(key, 0);
+        const struct log_field fields[] = {
+            {"service", bytes_of(key.data, end)},
+            {"state", bytes_of_str(starts ? "open" : "closed")},
+            {"instance", bytes_from(key, end < key.len ? end + 1 : end)},
+        };
+        changes_list(c, now_ms, LOG_BREAKER, FIELDS_KNOWN(fields));
+    }
+}
+
+static void note_reported(struct changes *c, enum news_topic topic, struct bytes key,
+                          struct bytes since)
+{
+    const struct condition_key wanted = {topic, key};
+    const uint64_t hash = hash_bytes(c->seed, key) + topic;
+    struct map_node *node = map_find(&c->conditions, hash, is_condition, &wanted);
+    if (node != NULL) {
+        CONTAINER_OF(node, struct condition, by_key)->is_reported = true;
+    } else if (c->conditions.count < CONDITIONS_MAX && key.len > 0) {
+        struct condition *one = mem_alloc(sizeof(*one) + key.len);
+        one->topic = topic;
+        one->is_reported = true;
+        one->len = key.len;
+        memcpy(one->key, key.data, key.len);
+        map_insert(&c->conditions, &one->by_key, hash);
+        record(c, one, true, since);
+    }
+}
+
+static void on_alert(void *context, const struct news_fact *fact)
+{
+    note_reported(context, NEWS_ALERTS, fact->key, bytes_of(NULL, 0));
+}
+
+static void on_breaker(void *context, const struct news_fact *fact)
+{
+    struct breaker_said said;
+    if (breaker_said_decode(fact->value, &said) == ERR_OK && said.state != BREAKER_CLOSED) {
+        note_reported(context, NEWS_BREAKERS, fact->key, bytes_of(NULL, 0));
+    }
+}
+
+static void on_anomaly(void *context, const struct news_fact *fact)
+{
+    struct changes *c = context;
+    struct anomaly_fact anomaly;
+    char since[CHANGES_TIME_LEN + 1];
+    if (anomaly_decode(fact->key, fact->value, &anomaly)) {
+        const clk_ms age_ms = (clk_ms)anomaly.report.duration_s * 1000;
+        text_utc(loop_wall_ms(c->controller.loop) - age_ms, since);
+        note_reported(c, NEWS_ANOMALIES, fact->key, bytes_of_str(since));
+    }
+}
+
+/* Removes the conditions that the last pass did not find, and records their end if `records`. */
+static void sweep(struct changes *c, bool records)
+{
+    struct map_node *next = map_next(&c->conditions, NULL);
+    while (next != NULL) {
+        struct condition *one = CONTAINER_OF(next, struct condition, by_key);
+        next = map_next(&c->conditions, next);
+        if (one->is_reported) {
+            one->is_reported = false;
+            continue;
+        }
+        if (records) {
+            record(c, one, false, bytes_of(NULL, 0));
+        }
+        map_remove(&c->conditions, &one->by_key);
+        mem_free(one);
+    }
+}
+
+void changes_look_at_conditions(struct changes *c)
+{
+    struct node_edge *edge = c->controller.edge;
+    if (node_news(edge) != NULL) {
+        news_each(edge, NEWS_ANOMALIES, on_anomaly, c);
+        news_each(edge, NEWS_BREAKERS, on_breaker, c);
+        news_each(edge, NEWS_ALERTS, on_alert, c);
+        sweep(c, true);
+    }
+}
+
+void changes_forget_conditions(struct changes *c)
+{
+    sweep(c, false);
+    map_done(&c->conditions);
+}

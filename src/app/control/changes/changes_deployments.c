@@ -1,0 +1,208 @@
+/* Records deployments in the change history: each release when it is submitted and when its rollout
+ * ends, and what users do to a deployed service. The autoscaler's decisions are not recorded. */
+#include "changes/changes_priv.h"
+
+#include "clk/clk_now.h"
+#include "fleet/fleet.h"
+#include "mem/mem.h"
+#include "text/text.h"
+
+/* A deployed service at the last scan. */
+struct deployment {
+    struct map_node by_name;
+    struct fleet_service row;
+    uint32_t ended; /* the rollouts of all releases up to this number have ended */
+    size_t len;
+    uint8_t name[];
+};
+
+static bool has_name(const struct map_node *node, const void *key)
+{
+    const struct deployment *one = CONTAINER_OF_CONST(node, struct deployment, by_name);
+    return bytes_eq(bytes_of(one->name, one->len), *(const struct bytes *)key);
+}
+
+static struct deployment *deployment_for(struct changes *c, struct bytes name)
+{
+    const uint64_t hash = hash_bytes(c->seed, name);
+    struct map_node *node = map_find(&c->deployments, hash, has_name, &name);
+    if (node != NULL) {
+        return CONTAINER_OF(node, struct deployment, by_name);
+    }
+    struct deployment *one = mem_alloc(sizeof(*one) + name.len);
+    one->len = name.len;
+    memcpy(one->name, name.data, name.len);
+    map_insert(&c->deployments, &one->by_name, hash);
+    return one;
+}
+
+static void drop(struct changes *c, struct deployment *one)
+{
+    map_remove(&c->deployments, &one->by_name);
+    mem_free(one);
+}
+
+/* ---- releases -------------------------------------------------------------------------------- */
+
+static void record_start(struct changes *c, const struct fleet_row *row)
+{
+    char number[TEXT_U64_MAX];
+    char target[TEXT_U64_MAX];
+    const bool is_rollback = row->release.again > 0;
+    const struct log_field fields[] = {
+        {"service", row->name},
+        {"release", text_u64(row->number, number)},
+        {"who", row->release.who},
+        {"to", is_rollback ? text_u64(row->release.again, target) : bytes_of(NULL, 0)},
+    };
+    changes_list(c, clk_meta_date(row->release.made_ms), is_rollback ? LOG_ROLLBACK : LOG_DEPLOYED,
+                 FIELDS_KNOWN(fields));
+}
+
+static void record_end(struct changes *c, const struct fleet_row *row)
+{
+    char number[TEXT_U64_MAX];
+    const struct fleet_release *release = &row->release;
+    const bool has_failed = release->phase == FLEET_FAILED || release->phase == FLEET_ROLLED_BACK;
+    /* Further lines of a reason quote the service's output. */
+    const struct bytes reason = bytes_of(release->reason.data, bytes_find(release->reason, '\n'));
+    const struct log_field fields[] = {
+        {"service", row->name},
+        {"release", text_u64(row->number, number)},
+        {"phase", bytes_of_str(FLEET_PHASE_NAMES[release->phase])},
+        {"reason", has_failed ? reason : bytes_of(NULL, 0)},
+    };
+    changes_list(c, clk_meta_date(release->phase_ms), has_failed ? LOG_RELEASE_FAILED : LOG_RELEASE,
+                 FIELDS_KNOWN(fields));
+}
+
+static enum err look_at_releases(struct changes *c, struct table_txn *txn, struct deployment *known,
+                                 uint32_t last)
+{
+    if (last - known->ended > FLEET_BACKLOG_MAX) {
+        known->ended = last - FLEET_BACKLOG_MAX;
+    }
+    for (uint32_t number = known->ended + 1; number <= last; number++) {
+        struct fleet_row row;
+        const enum err err =
+            fleet_get(txn, FLEET_RELEASE, bytes_of(known->name, known->len), number, &row);
+        if (err != ERR_OK && err != ERR_NOT_FOUND) {
+            return err;
+        }
+        const bool records = err == ERR_OK && c->looked;
+        if (records && number > known->row.last_release) {
+            record_start(c, &row);
+        }
+        if (number == known->ended + 1 &&
+            (err != ERR_OK || fleet_phase_is_end(row.release.phase))) {
+            known->ended = number;
+            if (records && row.release.phase != FLEET_RETIRED) {
+                record_end(c, &row);
+            }
+        }
+    }
+    return ERR_OK;
+}
+
+/* ---- services -------------------------------------------------------------------------------- */
+
+/* Names what a user has done to a service, or returns NULL if nothing but its releases changed. */
+static const char *action_between(const struct fleet_service *was, const struct fleet_service *is)
+{
+    if (is->removed) {
+        return was->removed ? NULL : "removed";
+    }
+    if (is->restarted != was->restarted) {
+        return "restarted";
+    }
+    if (is->stopped != was->stopped) {
+        return is->stopped ? "stopped" : "started";
+    }
+    return is->pinned != was->pinned || (is->pinned && is->count != was->count) ? "scaled" : NULL;
+}
+
+static void record_action(struct changes *c, const struct deployment *known,
+                          const struct fleet_service *is, struct bytes who)
+{
+    const char *action = action_between(&known->row, is);
+    if (action == NULL || !c->looked) {
+        return;
+    }
+    char digits[TEXT_U64_MAX];
+    const struct bytes count = is->pinned ? text_u64(is->count, digits) : BYTES_LITERAL("auto");
+    const struct log_field fields[] = {
+        {"service", bytes_of(known->name, known->len)},
+        {"action", bytes_of_str(action)},
+        {"who", who},
+        {"instances", strcmp(action, "scaled") == 0 ? count : bytes_of(NULL, 0)},
+    };
+    changes_list(c, clk_meta_date(c->time_ms), LOG_DEPLOYMENT_CHANGED, FIELDS_KNOWN(fields));
+}
+
+static enum err look_at_service(struct changes *c, struct table_txn *txn, struct deployment *known,
+                                struct bytes who)
+{
+    struct fleet_row row;
+    const enum err err = fleet_get(txn, FLEET_SERVICE, bytes_of(known->name, known->len), 0, &row);
+    if (err == ERR_NOT_FOUND) {
+        if (known->row.last_release > 0) {
+            record_action(c, known, &(struct fleet_service){.removed = true}, who);
+        }
+        drop(c, known);
+        return ERR_OK;
+    }
+    TRY(err);
+    if (row.service.last_release < known->row.last_release) { /* recreated or restored */
+        known->row = (struct fleet_service){.last_release = row.service.last_release - 1};
+        known->ended = known->row.last_release;
+    }
+    record_action(c, known, &row.service, who);
+    TRY(look_at_releases(c, txn, known, row.service.last_release));
+    known->row = row.service;
+    return ERR_OK;
+}
+
+bool changes_is_deployment_row(struct bytes key)
+{
+    return key.len > 0 && (key.data[0] == FLEET_SERVICE || key.data[0] == FLEET_RELEASE);
+}
+
+enum err changes_look_at_deployment(struct changes *c, struct table_txn *txn,
+                                    const struct changes_noted *noted)
+{
+    struct fleet_row row;
+    if (!fleet_key_decode(noted->key, &row)) {
+        return ERR_OK;
+    }
+    return look_at_service(c, txn, deployment_for(c, row.name),
+                           row.kind == FLEET_SERVICE ? noted->who : bytes_of(NULL, 0));
+}
+
+static enum err add_service(void *context, const struct fleet_row *row)
+{
+    (void)deployment_for(context, row->name);
+    return ERR_OK;
+}
+
+enum err changes_look_at_deployments(struct changes *c, struct table_txn *txn)
+{
+    TRY(fleet_each(txn, FLEET_SERVICE, bytes_of(NULL, 0), add_service, c));
+    struct map_node *next = map_next(&c->deployments, NULL);
+    while (next != NULL) {
+        struct deployment *one = CONTAINER_OF(next, struct deployment, by_name);
+        next = map_next(&c->deployments, next);
+        TRY(look_at_service(c, txn, one, bytes_of(NULL, 0)));
+    }
+    return ERR_OK;
+}
+
+void changes_forget_deployments(struct changes *c)
+{
+    struct map_node *next = map_next(&c->deployments, NULL);
+    while (next != NULL) {
+        struct deployment *one = CONTAINER_OF(next, struct deployment, by_name);
+        next = map_next(&c->deployments, next);
+        drop(c, one);
+    }
+    map_done(&c->deployments);
+}

@@ -1,0 +1,180 @@
+/* Records key writes in the change history: the key, the principal and the time, never the value.
+ *
+ *   apply --> edge thread 0: merges writes into `pending` --> controller thread: history entries
+ *
+ * An edge thread receives every change anyway, so watching there adds no work to the apply thread
+ * and wakes no other thread. The controller thread collects `pending` once a second, and before
+ * each scan.
+ *
+ * Invariants:
+ *   1. Between two collections, at most FOLDER_KEYS_MAX keys with the same first path segment are
+ *      kept by name. Further keys are counted under that segment, as a prefix.
+ *   2. A name that is not recorded in full is recorded as a prefix, which only a token that may
+ *      read all keys with that prefix can see. */
+#include "changes/changes_priv.h"
+
+#include "check/check.h"
+#include "mutex/mutex.h"
+#include "text/text.h"
+
+#include <stdlib.h>
+
+enum {
+    FOLDER_KEYS_MAX = 32,
+    /* repeated writes share one entry while they are at most this far apart */
+    COALESCE_MS = 60 * 1000
+};
+
+/* ---- edge thread ----------------------------------------------------------------------------- */
+
+/* Returns the longest prefix of `key` that an entry can hold unchanged and without JSON escapes. */
+static struct bytes recordable(struct bytes key)
+{
+    size_t len = 0;
+    while (len < key.len && key.data[len] != '"' && key.data[len] != '\\') {
+        const uint8_t first = key.data[len];
+        const size_t letter =
+            first >= ' ' && first <= '~' ? 1 : text_shown_len(bytes_from(key, len));
+        if (letter == 0 || len + letter > CHANGES_KEY_NAME_MAX) {
+            break;
+        }
+        len += letter;
+    }
+    return bytes_of(key.data, len);
+}
+
+struct bytes changes_key_folder(struct bytes key)
+{
+    const size_t slash = bytes_find(key, '/');
+    return bytes_of(key.data, slash < key.len ? slash + 1 : 0);
+}
+
+/* Returns the pending row for these writes, adding it if necessary. Returns NULL if a limit allows
+ * no further row; a row for the empty prefix is always allowed. */
+static struct changes_write *row_for(struct changes_keys *keys, const struct apply_change *change,
+                                     uint64_t folder)
+{
+    const uint64_t id = hash_bytes(keys->seed, change->key) ^
+                        hash_u64(hash_bytes(keys->seed, change->who) + (change->deleted ? 1 : 0) +
+                                 (change->below ? 2 : 0));
+    size_t siblings = 0;
+    for (size_t i = 0; i < keys->pending_count; i++) {
+        if (keys->pending[i].run.id == id) {
+            return &keys->pending[i];
+        }
+        siblings += keys->pending[i].folder == folder ? 1 : 0;
+    }
+    const bool is_last_resort = change->below && change->key.len == 0 && change->who.len == 0;
+    if (!is_last_resort && (keys->pending_count >= CHANGES_PENDING_MAX ||
+                            siblings >= (size_t)FOLDER_KEYS_MAX * (change->below ? 2 : 1))) {
+        return NULL;
+    }
+    struct changes_write *row = &keys->pending[keys->pending_count++];
+    const struct bytes who = text_truncate(change->who, sizeof(row->who) - 1);
+    *row = (struct changes_write){.run = {.id = id},
+                                  .folder = folder,
+                                  .deleted = change->deleted,
+                                  .is_prefix = change->below};
+    CHECK_OK(bytes_to_cstr(change->key, row->name, sizeof(row->name)));
+    CHECK_OK(bytes_to_cstr(recordable(who), row->who, sizeof(row->who)));
+    return row;
+}
+
+static void on_key(struct node_watch *watch, const struct apply_change *written)
+{
+    struct changes_keys *keys = CONTAINER_OF(watch, struct changes_keys, watch);
+    if (written->index <= atomic_load_explicit(&keys->after_index, memory_order_relaxed)) {
+        return;
+    }
+    struct apply_change change = *written;
+    change.key = recordable(written->key);
+    change.below = change.below || change.key.len < written->key.len;
+    const struct bytes folder = changes_key_folder(change.key);
+    const uint64_t folder_hash = hash_bytes(keys->seed, folder);
+    mutex_lock(&keys->lock);
+    struct changes_write *row = row_for(keys, &change, folder_hash);
+    if (row == NULL) {
+        change.key = folder;
+        change.below = true;
+        row = row_for(keys, &change, folder_hash);
+    }
+    if (row == NULL) {
+        change.key.len = change.who.len = 0;
+        row = row_for(keys, &change, folder_hash);
+    }
+    row->index = change.index;
+    row->run.last_ms = loop_wall_ms(keys->loop);
+    row->run.first_ms = row->run.count++ == 0 ? row->run.last_ms : row->run.first_ms;
+    mutex_unlock(&keys->lock);
+}
+
+void changes_watch_keys(struct changes *changes, struct node_edge *edge)
+{
+    changes->keys.loop = node_edge_loop(edge);
+    changes->keys.watch.changed = on_key;
+    CHECK_OK(node_watch_add(edge, &changes->keys.watch, TABLE_KV, bytes_of(NULL, 0), true));
+}
+
+void changes_unwatch_keys(struct changes *changes, struct node_edge *edge)
+{
+    node_watch_remove(edge, &changes->keys.watch);
+}
+
+/* ---- controller thread ----------------------------------------------------------------------- */
+
+/* Returns the slot of the entry that `run` continues, or else a slot for a new entry. Updates the
+ * slot's run. */
+static size_t extend_run(struct changes *c, const struct changes_run *run)
+{
+    for (size_t slot = 0; slot < CHANGES_KEY_LINES; slot++) {
+        struct changes_run *known = &c->keys.runs[slot];
+        if (known->id == run->id && run->first_ms - known->last_ms <= COALESCE_MS) {
+            known->count += run->count;
+            known->last_ms = run->last_ms;
+            return slot;
+        }
+    }
+    const size_t slot = changes_lines_key_slot(&c->lines);
+    c->keys.runs[slot] = *run;
+    return slot;
+}
+
+static void record(struct changes *c, const struct changes_write *row)
+{
+    const size_t slot = extend_run(c, &row->run);
+    const struct changes_run *run = &c->keys.runs[slot];
+    char count[TEXT_U64_MAX];
+    char first[CHANGES_TIME_LEN + 1];
+    text_utc(run->first_ms, first);
+    const struct log_field fields[] = {
+        {row->is_prefix ? "prefix" : "key", bytes_of_str(row->name)},
+        {"who", bytes_of_str(row->who)},
+        {"count", text_u64(run->count, count)},
+        {"first", bytes_of_str(first)},
+    };
+    const struct changes_event event = {run->last_ms,
+                                        row->deleted ? LOG_KEY_DELETED : LOG_KEY_WRITTEN, fields,
+                                        FIELD_COUNT(fields) - (run->count == 1 ? 2 : 0)};
+    changes_lines_put_key(&c->lines, slot, &event);
+}
+
+static int compare_writes(const void *a, const void *b)
+{
+    const uint64_t one = ((const struct changes_write *)a)->index;
+    const uint64_t other = ((const struct changes_write *)b)->index;
+    return (one > other) - (one < other);
+}
+
+void changes_collect_keys(struct changes *c)
+{
+    struct changes_keys *keys = &c->keys;
+    mutex_lock(&keys->lock);
+    const size_t count = keys->pending_count;
+    memcpy(keys->collected, keys->pending, count * sizeof(keys->pending[0]));
+    keys->pending_count = 0;
+    mutex_unlock(&keys->lock);
+    qsort(keys->collected, count, sizeof(keys->collected[0]), compare_writes);
+    for (size_t i = 0; i < count; i++) {
+        record(c, &keys->collected[i]);
+    }
+}

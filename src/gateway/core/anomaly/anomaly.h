@@ -1,0 +1,75 @@
+/* Detects a sustained error rate, or a jump in latency, in the requests that one gateway sends to
+ * one service. The caller adds one sample per second.
+ *
+ * A request is affected if it gets a 5xx response (ANOMALY_ERRORS), or takes longer than the
+ * service's latency threshold (ANOMALY_LATENCY). An anomaly begins when enough of the last
+ * ANOMALY_WINDOW_S seconds' requests are affected, in at least three different seconds, so a single
+ * burst is not an anomaly. It ends when the share falls below half of that limit, or after a minute
+ * without requests.
+ *
+ * The latency threshold is derived from the baseline, a histogram of earlier latencies. Samples
+ * enter the baseline only when they leave the window, and not during an anomaly, so an incident
+ * does not raise its own threshold. Design decision: docs/adr/0087. */
+#ifndef ANOMALY_ANOMALY_H
+#define ANOMALY_ANOMALY_H
+
+#include "bytes/bytes.h"
+
+enum anomaly_kind {
+    ANOMALY_ERRORS,
+    ANOMALY_LATENCY,
+    ANOMALY_KINDS
+};
+
+enum {
+    ANOMALY_WINDOW_S = 15,
+    /* Bucket 0 counts latencies below 16 us, and bucket i those from 8 << i to 16 << i us. */
+    ANOMALY_BUCKETS = 26,
+    ANOMALY_NAME_MAX = 254, /* longest service name in a report's key */
+    ANOMALY_REPORT_BYTES = 16
+};
+
+/* The requests that ended in one second. */
+struct anomaly_sample {
+    uint32_t errors;
+    uint32_t latencies[ANOMALY_BUCKETS]; /* their sum is the number of requests */
+};
+
+/* An anomaly in progress. */
+struct anomaly_report {
+    uint32_t duration_s; /* age of the first affected sample */
+    uint32_t requests;   /* in the last window that had any */
+    uint32_t affected;
+    uint32_t threshold_ms; /* 0 for ANOMALY_ERRORS */
+};
+
+/* The state for one service. A zeroed struct is a service without history. */
+struct anomaly_detector {
+    bool is_active[ANOMALY_KINDS];
+    struct anomaly_report reports[ANOMALY_KINDS]; /* valid while `is_active` */
+    /* private: */
+    struct anomaly_sample window[ANOMALY_WINDOW_S];
+    uint64_t baseline[ANOMALY_BUCKETS];
+    uint64_t seconds; /* number of samples added */
+    uint32_t idle_s;
+};
+
+void anomaly_add(struct anomaly_detector *detector, const struct anomaly_sample *sample);
+
+/* Reports are broadcast as facts (news.h):
+ *   key:    enum anomaly_kind u8 | service name
+ *   value:  the fields of struct anomaly_report, each as u32; readers ignore further bytes */
+struct bytes anomaly_key(enum anomaly_kind kind, struct bytes service,
+                         uint8_t dest[ANOMALY_NAME_MAX + 1]);
+struct bytes anomaly_value(const struct anomaly_report *report, uint8_t dest[ANOMALY_REPORT_BYTES]);
+
+struct anomaly_fact {
+    enum anomaly_kind kind;
+    struct bytes service; /* borrowed from the key */
+    struct anomaly_report report;
+};
+
+/* Returns false if the fact is malformed or of an unknown kind. */
+bool anomaly_decode(struct bytes key, struct bytes value, struct anomaly_fact *ret_fact);
+
+#endif
