@@ -19,5 +19,6 @@ rows = {
   'wire_service_file': {'tags': ['smoke']},
   'wire_shipping': {'timeout': 400},
   'wire_spawner': {'tags': ['smoke']},
+  'wire_usage': {},
   'wire_volume': {'timeout': 600},
 }

@@ -7,6 +7,7 @@
 #include "member/member.h"
 #include "metrics/metrics.h"
 #include "net/fd_share.h"
+#include "process/machine.h"
 #include "process/process.h"
 
 #include <stdio.h>
@@ -66,6 +67,16 @@ static void put_process(struct page *page)
     put_seconds(page, METRIC_NODE_CPU, usage.cpu_ms);
     put(page, METRIC_NODE_MEMORY, usage.resident_bytes);
     put(page, METRIC_NODE_MEMORY_OWN, usage.private_bytes);
+}
+
+static void put_machine(struct page *page)
+{
+    struct process_machine machine;
+    process_machine_get("/", &machine);
+    put_seconds(page, METRIC_MACHINE_CPU, machine.cpu_ms);
+    put(page, METRIC_MACHINE_CORES, machine.processors);
+    put(page, METRIC_MACHINE_MEMORY_USED, machine.memory_used_bytes);
+    put(page, METRIC_MACHINE_MEMORY, machine.memory_bytes);
 }
 
 static void put_pressure(struct page *page)
@@ -164,6 +175,7 @@ enum err metrics_export_print(struct node_edge *edge, struct buf *to)
     page.reading.done = on_snapshot;
     page.err = metrics_print(node_metrics(node_edge_node(edge)), page.out);
     put_process(&page);
+    put_machine(&page);
     put_pressure(&page);
     /* A stale read invokes its callback before node_read returns. */
     enum err err = node_read(edge, &call, NODE_STALE, &page.reading);

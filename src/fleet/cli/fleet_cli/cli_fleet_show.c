@@ -68,6 +68,19 @@ static void add_service_row(struct grid *grid, const json_t *service)
     }
 }
 
+/* Adds the cells CPU and MEMORY for an instance or a node. */
+static void add_usage_cells(struct grid *grid, const json_t *object)
+{
+    const json_t *usage = json_object_get(object, "usage");
+    if (usage == NULL) {
+        grid_cell(grid, "-");
+        grid_cell(grid, "-");
+        return;
+    }
+    grid_cell(grid, "%.2f", json_number_value(json_object_get(usage, "cpu")));
+    grid_cell(grid, "%.0fMiB", (double)client_number(usage, "memory") / (1 << 20));
+}
+
 static void add_instance_row(struct grid *grid, const json_t *instance)
 {
     char end[CLI_FLEET_WORDS_MAX];
@@ -85,14 +98,16 @@ static void add_instance_row(struct grid *grid, const json_t *instance)
     span_cell(grid, instance, "since");
     cli_field_cell(grid, instance, cli_fleet_count(instance, "pid") > 0 ? "pid" : "");
     cli_field_cell(grid, instance, "address");
+    add_usage_cells(grid, instance);
     cli_field_cell(grid, instance, "restarts");
     grid_cell(grid, "%s", cli_fleet_end(instance, end));
 }
 
 static int print_instances(const struct cli_work *work, const json_t *services)
 {
-    static const char *const HEADINGS[] = {"INSTANCE", "NODE",    "RELEASE",  "STATE",    "SINCE",
-                                           "PID",      "ADDRESS", "RESTARTS", "LAST EXIT"};
+    static const char *const HEADINGS[] = {"INSTANCE", "NODE",     "RELEASE",  "STATE",
+                                           "SINCE",    "PID",      "ADDRESS",  "CPU",
+                                           "MEMORY",   "RESTARTS", "LAST EXIT"};
     struct grid grid;
     size_t rows = 0;
     grid_init(&grid, COLUMNS_OF(HEADINGS));
@@ -115,8 +130,8 @@ static int print_instances(const struct cli_work *work, const json_t *services)
 
 static int print_fleet_nodes(const struct cli_work *work, const json_t *nodes)
 {
-    static const char *const HEADINGS[] = {"NODE",       "STATE", "INSTANCES",
-                                           "MEMORY MIB", "CORES", "LABELS"};
+    static const char *const HEADINGS[] = {"NODE",   "STATE",        "INSTANCES",      "CPU",
+                                           "MEMORY", "RESERVED MIB", "RESERVED CORES", "LABELS"};
     struct grid grid;
     grid_init(&grid, COLUMNS_OF(HEADINGS));
     JSON_IN_FOREACH (node, nodes) {
@@ -128,6 +143,7 @@ static int print_fleet_nodes(const struct cli_work *work, const json_t *nodes)
                                                         : client_text(node, "state"),
                   cli_fleet_has(node, "draining") ? ", drained" : "");
         cli_field_cell(&grid, taken, "instances");
+        add_usage_cells(&grid, node);
         grid_cell(&grid, "%llu of %llu", (unsigned long long)client_number(taken, "memory") >> 20,
                   (unsigned long long)client_number(offers, "memory") >> 20);
         grid_cell(&grid, "%g of %g", json_number_value(json_object_get(taken, "cpu")),

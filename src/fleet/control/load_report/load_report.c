@@ -81,6 +81,9 @@ static void on_gauges_message(struct lanes_handler *handler, struct lanes_at fro
     case LOAD_REPORT_UNUSED:
         load_report_drain_hear_unused(gauges, from.node, &r);
         break;
+    case LOAD_REPORT_USAGE:
+        load_report_usage_hear(gauges, from.node, &r);
+        break;
     default:
         break;
     }
@@ -124,6 +127,7 @@ static void close_gauges(struct controller *controller)
     lanes_handle(node_lanes(controller->edge), LANES_GAUGES, NULL);
     load_report_report_close(gauges);
     load_report_drain_close(gauges);
+    load_report_usage_close(gauges);
     end_when_idle(gauges);
 }
 
@@ -134,6 +138,7 @@ enum err load_report_start(struct node *node, struct load_report **ret_gauges)
     struct load_report *gauges = mem_alloc(sizeof(*gauges));
     gauges->handler.message = on_gauges_message;
     list_init(&gauges->over);
+    (void)pthread_mutex_init(&gauges->usage_lock, NULL);
     enum err err = controller_start(&gauges->controller, node, &kind);
     *ret_gauges = err == ERR_OK ? gauges : NULL;
     return err;

@@ -3,25 +3,38 @@
  *   load_report.c          starts and stops the module, and runs tours of the edge threads
  *   load_report_report.c   collects counts and sends them to the leader
  *   load_report_drain.c    finds out whether any gateway still uses an instance
+ *   load_report_usage.c    exchanges the CPU and memory use of nodes and instances
  *
  * Messages are sent between the controller threads of nodes. Numbers are varints and strings are
  * blobs:
  *   REPORT  span_us | {service | release | struct counts_load | attempts | errors |
  *                      number of non-empty buckets | {bucket | count} ...} ...
  *   ASK     {tag | id} ...
- *   UNUSED  tag ... */
+ *   UNUSED  tag ...
+ *   USAGE   struct machine_usage | struct instance_usage ... */
 #ifndef LOAD_REPORT_LOAD_REPORT_PRIV_H
 #define LOAD_REPORT_LOAD_REPORT_PRIV_H
 
 #include "controller/controller.h"
 #include "lanes/lanes.h"
 #include "load_report/load_report.h"
+#include "load_report/load_report_usage.h"
+
+#include <pthread.h>
 
 /* The first byte of a message. */
 enum load_report_message {
     LOAD_REPORT_REPORT = 1,
     LOAD_REPORT_ASK = 2,
-    LOAD_REPORT_UNUSED = 3
+    LOAD_REPORT_UNUSED = 3,
+    LOAD_REPORT_USAGE = 4
+};
+
+/* The last usage that one node has published. */
+struct node_usage {
+    int64_t until_us; /* clk_uptime_us at which it expires */
+    struct machine_usage machine;
+    struct buf instances; /* array of struct instance_usage, sorted by service and number */
 };
 
 /* A task that visits each edge thread in turn and then returns to the controller thread. The thread
@@ -64,6 +77,12 @@ struct load_report {
     uint64_t last_tag;
     struct loop_timer ask;
     clk_ns ask_pause;
+    /* State for usage. */
+    pthread_mutex_t usage_lock; /* guards `usage` */
+    struct node_usage usage[NODE_ID_MAX + 1];
+    struct metrics_source usage_metrics;
+    uint64_t machine_cpu_ms;
+    uint64_t machine_measured_ms;
 };
 
 void load_report_tour_start(struct load_report *gauges, struct load_report_tour *tour);
@@ -79,5 +98,8 @@ void load_report_report_close(struct load_report *gauges);
 void load_report_drain_hear_ask(struct load_report *gauges, raft_node_id from, struct reader *r);
 void load_report_drain_hear_unused(struct load_report *gauges, raft_node_id from, struct reader *r);
 void load_report_drain_close(struct load_report *gauges);
+
+void load_report_usage_hear(struct load_report *gauges, raft_node_id from, struct reader *r);
+void load_report_usage_close(struct load_report *gauges);
 
 #endif

@@ -154,6 +154,9 @@ struct supervised {
     clk_ns measured; /* `measured` of the shim's status when CPU usage was last sampled */
     clk_ns cpu;
     struct list metered;
+    clk_ns usage_measured; /* like `measured` and `cpu`, for the last published usage */
+    clk_ns usage_cpu;
+    uint64_t usage_rate; /* in thousandths of a core */
     struct load_report_drain drain;
     bool is_draining;
 
@@ -223,6 +226,7 @@ struct supervisor {
     struct list due;
     struct loop_timer tending;
     struct list metered;
+    uint64_t meter_rounds;
 
     struct supervisor_keys rows;
     enum lifecycle_trust trust;

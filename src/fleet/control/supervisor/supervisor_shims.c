@@ -7,7 +7,9 @@
  * Memo format: version u8 = 1 | the fields of struct supervised_memo as varints, the host as a
  * blob, has_own_user, may_be_worker and mapped_count as varints, and for each mapped port
  * {number u16 | outer u16 | is_udp u8}. More fields may follow. */
+#include "load_report/load_report_usage.h"
 #include "log/log.h"
+#include "mem/mem.h"
 #include "supervisor/supervisor_priv.h"
 
 #include <stdio.h>
@@ -202,9 +204,60 @@ void supervised_resume(struct supervised *it)
     }
 }
 
+/* Returns the usage that the instance's shim has measured last. The first CPU rate of a process is
+ * its average since it started. */
+static struct instance_usage usage_of_shim(struct supervised *it, const struct shim_status *status)
+{
+    const bool is_first = it->usage_measured < status->started && status->starts == 1;
+    const clk_ns since = is_first ? status->started : it->usage_measured;
+    const clk_ns before = is_first ? 0 : min_u64(it->usage_cpu, status->cpu);
+    if (since != 0 && status->measured > since + CLK_MS(1)) {
+        it->usage_rate =
+            (status->cpu - before) / CLK_US(1) / ((status->measured - since) / CLK_MS(1));
+    }
+    it->usage_measured = status->measured;
+    it->usage_cpu = status->cpu;
+    struct instance_usage usage = {.number = it->key.number,
+                                   .release = it->memo.release,
+                                   .restarts = it->memo.restarts + status->restarts,
+                                   .cpu_ms = status->cpu / CLK_MS(1),
+                                   .cpu = it->usage_rate,
+                                   .memory = status->memory};
+    memcpy(usage.service, it->key.name, sizeof(usage.service));
+    return usage;
+}
+
+/* Asks all shims for a measurement in one round, and publishes their responses in the next. */
+static void measure_usage(struct supervisor *s)
+{
+    const uint64_t round = s->meter_rounds++ % LOAD_REPORT_USAGE_ROUNDS;
+    if (round > 1) {
+        return;
+    }
+    struct instance_usage *all = mem_alloc_array(s->instances.count + 1, sizeof(*all));
+    size_t count = 0;
+    MAP_FOREACH (node, &s->instances) {
+        struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
+        const struct shim_status *status = it->shim != NULL ? shim_status(it->shim) : NULL;
+        if (status == NULL || status->state >= SHIM_ENDED) {
+            continue;
+        }
+        if (round == 0) {
+            shim_measure(it->shim);
+        } else if (status->measured != 0) {
+            all[count++] = usage_of_shim(it, status);
+        }
+    }
+    if (round == 1) {
+        load_report_usage_publish(s->beside.gauges, all, count);
+    }
+    mem_free(all);
+}
+
 void supervisor_measure(void *supervisor)
 {
     struct supervisor *s = supervisor;
+    measure_usage(s);
     LIST_FOREACH_ENTRY (struct supervised, it, &s->metered, metered) {
         if (!it->life.is_ready || it->life.wish != FLEET_SERVING) {
             it->measured = 0;

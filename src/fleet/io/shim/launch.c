@@ -39,6 +39,7 @@ enum {
     /* initial soft limit on open files; programs that use select(2) depend on this value */
     FILES_AT_FIRST = 1024,
     STAT_BYTES_MAX = 8192,
+    DESCENDANTS_BYTES_MAX = 64 * 1024, /* the PIDs of at least 8,000 processes, as text */
     /* field indexes in /proc/pid/stat, counted after the name: CPU times (fields 14 to 17) and RSS
      * (field 24) */
     STAT_TIMES = 11,
@@ -483,18 +484,61 @@ static void add_stat(struct bytes stat, clk_ns *cpu, uint64_t *memory)
     }
 }
 
-void launch_measure(pid_t group, clk_ns *cpu, uint64_t *memory)
+static void add_process(pid_t pid, clk_ns *cpu, uint64_t *memory)
 {
-    DIR *proc = group > 0 ? opendir("/proc") : NULL;
+    char path[32];
     struct buf stat;
     buf_init(&stat, STAT_BYTES_MAX);
-    for (pid_t pid = next_process(proc); pid > 0; pid = next_process(proc)) {
-        char path[32];
-        (void)snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
-        buf_clear(&stat);
-        if (getpgid(pid) == group && file_read(path, &stat, NULL) == ERR_OK && stat.len > 0) {
-            add_stat(buf_bytes(&stat), cpu, memory);
-        }
+    (void)snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
+    if (file_read(path, &stat, NULL) == ERR_OK && stat.len > 0) {
+        add_stat(buf_bytes(&stat), cpu, memory);
     }
     buf_done(&stat);
+}
+
+/* Appends the PIDs of the children of all threads of `pid` to `list`, each followed by a space.
+ * Children that do not fit are left out. */
+static void list_children(pid_t pid, struct buf *list)
+{
+    char path[64];
+    struct buf children;
+    buf_init(&children, list->max);
+    (void)snprintf(path, sizeof(path), "/proc/%d/task", (int)pid);
+    DIR *threads = opendir(path);
+    enum err err = ERR_OK;
+    for (pid_t thread = next_process(threads); thread > 0; thread = next_process(threads)) {
+        (void)snprintf(path, sizeof(path), "/proc/%d/task/%d/children", (int)pid, (int)thread);
+        buf_clear(&children);
+        if (err == ERR_OK && file_read(path, &children, NULL) == ERR_OK) {
+            err = buf_append(list, buf_bytes(&children));
+        }
+    }
+    buf_done(&children);
+}
+
+void launch_measure(pid_t group, clk_ns *cpu, uint64_t *memory)
+{
+    if (access("/proc/thread-self/children", R_OK) != 0) {
+        DIR *proc = group > 0 ? opendir("/proc") : NULL;
+        for (pid_t pid = next_process(proc); pid > 0; pid = next_process(proc)) {
+            if (getpgid(pid) == group) {
+                add_process(pid, cpu, memory);
+            }
+        }
+        return;
+    }
+    struct buf list;
+    buf_init(&list, DESCENDANTS_BYTES_MAX);
+    list_children(getpid(), &list);
+    for (size_t at = 0; at < list.len;) {
+        const struct bytes rest = bytes_from(buf_bytes(&list), at);
+        const struct bytes word = bytes_of(rest.data, bytes_find(rest, ' '));
+        uint64_t pid = 0;
+        at += word.len + 1;
+        if (text_parse_u64(word, &pid) == ERR_OK) {
+            add_process((pid_t)pid, cpu, memory);
+            list_children((pid_t)pid, &list);
+        }
+    }
+    buf_done(&list);
 }

@@ -278,8 +278,9 @@ void launch_dismiss(const struct launched *launched);
 /* Sends SIGKILL to all children of this process, except those for which `is_spared` returns true.
  * `is_spared` may be NULL. */
 void launch_kill_children(bool (*is_spared)(pid_t child));
-/* Adds the CPU time and current memory use of the live processes in process group `group` to `*cpu`
- * and `*memory`. */
+/* Adds the CPU time and resident memory of the shim's live descendants to `*cpu` and `*memory`. The
+ * shim is a subreaper, so daemons remain its descendants. If the kernel does not list children
+ * (CONFIG_PROC_CHILDREN), only the process group `group` is measured. */
 void launch_measure(pid_t group, clk_ns *cpu, uint64_t *memory);
 
 /* ---- keeper.c -------------------------------------------------------------------------------- */

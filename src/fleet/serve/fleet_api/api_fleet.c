@@ -100,6 +100,7 @@ static void look_at_fleet(struct web_read *read, const struct node_snapshot *sna
     (void)index;
     if (self != NULL) {
         self->show = find_fleet_page(ask, &self->page);
+        self->page.usage = ((const struct fleet_api *)api_context(ask))->usage;
         self->page.instances = web_flag(ask, "instances");
         self->page.may_deploy = web_may_deploy(ask);
         web_json_begin(ask, &self->out);

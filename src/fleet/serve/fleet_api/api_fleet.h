@@ -11,6 +11,7 @@
 struct api_fleet_page {
     struct table_txn *txn;
     struct json_out *out;
+    struct load_report *usage;
     struct bytes name; /* the service's name */
     uint32_t number;   /* the number of the release or job run */
     bool instances;    /* include the instances when listing services */

@@ -2,6 +2,7 @@
 #include "artifact/artifact.h"
 #include "clk/clk_now.h"
 #include "fleet_api/api_fleet.h"
+#include "load_report/load_report_usage.h"
 #include "manifest/manifest_show.h"
 #include "member/member.h"
 #include "text/text.h"
@@ -113,6 +114,18 @@ static void show_report(struct json_out *out, const struct fleet_instance *insta
     json_out_field_bytes(out, "text", report->text);
 }
 
+static void show_instance_usage(const struct api_fleet_page *page, const struct fleet_row *row)
+{
+    struct instance_usage usage;
+    if (load_report_usage_of_instance(page->usage, row->instance.node, row->name, row->number,
+                                      &usage)) {
+        json_out_field_object(page->out, "usage");
+        json_out_field_double(page->out, "cpu", (double)usage.cpu / 1000);
+        json_out_field_u64(page->out, "memory", usage.memory);
+        json_out_object_end(page->out);
+    }
+}
+
 /* Writes one instance as JSON if it belongs on the page. The page of a job run shows that run's
  * instances. Other pages show all instances except job tasks that are no longer alive. */
 static enum err show_fleet_instance(void *context, const struct fleet_row *row)
@@ -141,6 +154,9 @@ static enum err show_fleet_instance(void *context, const struct fleet_row *row)
     json_out_field_str(out, "wish", FLEET_WISH_NAMES[instance->wish]);
     json_out_field_bool(out, "alive", sight.alive);
     show_report(out, instance, &sight.report.report);
+    if (sight.alive) {
+        show_instance_usage(&s->page, row);
+    }
     json_out_object_end(out);
     return ERR_OK;
 }
@@ -489,6 +505,19 @@ static void show_room(struct json_out *out, const char *key, const struct fleet_
     json_out_object_end(out);
 }
 
+static void show_node_usage(const struct api_fleet_page *page, raft_node_id node)
+{
+    struct machine_usage usage;
+    if (load_report_usage_of_node(page->usage, node, &usage)) {
+        json_out_field_object(page->out, "usage");
+        json_out_field_double(page->out, "cpu", (double)usage.cpu / 1000);
+        json_out_field_u64(page->out, "cores", usage.cores);
+        json_out_field_u64(page->out, "memory", usage.memory);
+        json_out_field_u64(page->out, "memory_total", usage.memory_total);
+        json_out_object_end(page->out);
+    }
+}
+
 static void show_warning(struct json_out *out, struct bytes warning)
 {
     const struct bytes sign = BYTES_LITERAL(FLEET_NOT_ISOLATED);
@@ -522,6 +551,7 @@ static enum err show_fleet_node(void *context, const struct member *member)
         show_room(out, "offers", &row.node);
     }
     show_room(out, "taken", &all->taken[member->node]);
+    show_node_usage(&all->s.page, member->node);
     json_out_object_end(out);
     return ERR_OK;
 }

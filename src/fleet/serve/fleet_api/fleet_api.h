@@ -10,6 +10,7 @@
 struct fleet_api {
     struct artifact_sync *artifacts;
     struct secret_manager *secrets;
+    struct load_report *usage;
 
     /* This I/O thread's tunnel requests that wait for another node. Private to api_tunnel.c. */
     struct {

@@ -6,6 +6,7 @@
 #include "deployer/deployer.h"
 #include "fleet_api/fleet_api.h"
 #include "fleet_gateway/fleet_gateway.h"
+#include "load_report/load_report_usage.h"
 #include "secret_manager/secret_manager.h"
 #include "text/text.h"
 #include "tunnel/tunnel.h"
@@ -151,6 +152,7 @@ static enum err start_load_report(void *state, struct err_note *note)
     struct fleet_server *self = state;
     (void)note;
     TRY(load_report_start(self->cluster->node, &self->load_report));
+    load_report_usage_metrics(self->load_report, node_metrics(self->cluster->node));
     self->gateway->cfg.deployments = fleet_gateway_source(self->load_report);
     return ERR_OK;
 }
@@ -198,7 +200,9 @@ static void mount_api(const struct frontend_edge *at)
 {
     const struct fleet_server *self = at->self;
     struct fleet_api *api = at->state;
-    *api = (struct fleet_api){.artifacts = self->artifact_sync, .secrets = self->secret_manager};
+    *api = (struct fleet_api){.artifacts = self->artifact_sync,
+                              .secrets = self->secret_manager,
+                              .usage = self->load_report};
     fleet_api_mount(at->web, api);
 }
 

@@ -9,9 +9,11 @@ struct process_machine {
     struct utsname system;
     uint64_t uptime_s;
     uint64_t processors; /* number of online processors */
+    uint64_t cpu_ms;     /* time since boot for which the processors were busy, summed */
     uint64_t memory_bytes;
     uint64_t memory_free_bytes;
     uint64_t memory_available_bytes; /* free, or reclaimable without swapping */
+    uint64_t memory_used_bytes;      /* the rest of `memory_bytes` */
     uint64_t disk_bytes;
     uint64_t disk_free_bytes;
     uint64_t inodes;

@@ -5,6 +5,8 @@
 #include "process/machine.h"
 #include "text/text.h"
 
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/statvfs.h>
@@ -79,6 +81,26 @@ void process_usage_get(struct process_usage *ret_usage)
     }
 }
 
+/* Returns the busy time from the first line of /proc/stat, "cpu  user nice system idle iowait irq
+ * softirq ...". The rest of that file can be large, and is not read. */
+static uint64_t machine_cpu_ms(void)
+{
+    static const bool IS_BUSY[] = {true, true, true, false, false, true, true};
+    char line[256] = "";
+    uint64_t ticks = 0;
+    FILE *file = fopen("/proc/stat", "re");
+    if (file == NULL) {
+        return 0;
+    }
+    char *at = fgets(line, sizeof(line), file) != NULL ? strchr(line, ' ') : NULL;
+    (void)fclose(file);
+    for (size_t i = 0; at != NULL && i < COUNT_OF(IS_BUSY); i++) {
+        const uint64_t number = strtoull(at, &at, 10);
+        ticks += IS_BUSY[i] ? number : 0;
+    }
+    return ticks * 1000 / (uint64_t)sysconf(_SC_CLK_TCK);
+}
+
 void process_machine_get(const char *directory, struct process_machine *ret_machine)
 {
     struct buf text;
@@ -86,6 +108,7 @@ void process_machine_get(const char *directory, struct process_machine *ret_mach
     long processors = sysconf(_SC_NPROCESSORS_ONLN);
     *ret_machine =
         (struct process_machine){.uptime_s = clock_ms(CLOCK_BOOTTIME) / 1000,
+                                 .cpu_ms = machine_cpu_ms(),
                                  .processors = processors > 0 ? (uint64_t)processors : 0};
     (void)uname(&ret_machine->system);
     buf_init(&text, PROC_BYTES_MAX);
@@ -95,6 +118,9 @@ void process_machine_get(const char *directory, struct process_machine *ret_mach
         ret_machine->memory_available_bytes = kib_of(buf_bytes(&text), "MemAvailable:");
     }
     buf_done(&text);
+    ret_machine->memory_used_bytes =
+        ret_machine->memory_bytes -
+        min_u64(ret_machine->memory_available_bytes, ret_machine->memory_bytes);
     if (statvfs(directory, &disk) == 0) {
         ret_machine->disk_bytes = (uint64_t)disk.f_blocks * disk.f_frsize;
         ret_machine->disk_free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
