@@ -9,6 +9,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import signal
 import subprocess
 import sys
@@ -272,6 +273,40 @@ def a_new_stream_is_known_at_all_edges_of_a_node_that_has_more():
         check(all(link.next_answer().data for link in links), "no responders")
 
 
+def consumer_metrics(stream: str) -> list[tuple[int, str, str, int]]:
+    """(node, metric, consumer label, value) of the stream's consumers on all nodes."""
+    sample = re.compile(rf'^flotilla_queue_consumer_(\w+){{stream="{stream}",consumer="(.*)"}} (\d+)$', re.MULTILINE)
+    return [(node.number, name, consumer, int(value)) for node in CLUSTER.nodes
+            for name, consumer, value in sample.findall(rig.ask(node.http, "GET", "/metrics").text())]
+
+
+def only_the_leader_reports_the_metrics_of_a_durable_consumer() -> None:
+    def shows(lags: bool, **wanted: int) -> set[int] | None:
+        found = consumer_metrics("lag")
+        values = {name: value for _, name, consumer, value in found if consumer == r'a\"b'}
+        matches = len(found) == len(values) == 5 and (values.pop("lag_seconds") > 0) == lags and values == wanted
+        return {row[0] for row in found} if matches else None
+
+    home, others = create("lag", subjects=["lag.*"], num_replicas=3)
+    config = {"ack_policy": "explicit", "filter_subject": "lag.x", "ack_wait": 3600 * 10**9}
+    api(home, 'CONSUMER.DURABLE.CREATE.lag.a"b', {"stream_name": "lag", "config": {"durable_name": 'a"b', **config}})
+    api(home, "CONSUMER.CREATE.lag", {"stream_name": "lag", "config": {"inactive_threshold": 3600 * 10**9, **config}})
+    wait_until("an idle consumer is reported", lambda: shows(False, pending=0, ack_pending=0, redelivered=0, deliveries_total=0))
+    with Link(home.nats) as link:
+        for subject in ("lag.x", "lag.y", "lag.x", "lag.x"):
+            stored(link, subject)
+        wait_until("it lags", lambda: shows(True, pending=3, ack_pending=0, redelivered=0, deliveries_total=0))
+        link.request(link.request('$JS.API.CONSUMER.MSG.NEXT.lag.a"b', b"1").reply, b"-NAK")
+        link.request('$JS.API.CONSUMER.MSG.NEXT.lag.a"b', b"1")
+    busy = {"pending": 2, "ack_pending": 1, "redelivered": 1, "deliveries_total": 2}
+    leader = wait_until("the redelivery is counted", lambda: shows(True, **busy))
+    check(api(others[0], "STREAM.LEADER.STEPDOWN.lag").get("success"), "it does not step down")
+    wait_until("the new leader reports it", lambda: shows(True, **busy) not in (None, leader))
+    api(home, 'CONSUMER.DELETE.lag.a"b')
+    wait_until("its metrics end", lambda: not consumer_metrics("lag"))
+    api(home, "STREAM.DELETE.lag")
+
+
 def any_node_tells_of_all_streams():
     home, others = create("told", num_replicas=3)
     with Link(others[0].nats) as link:
@@ -339,6 +374,7 @@ def all_nodes_stop_cleanly():
 
 CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_themselves, stored_messages_are_republished_and_mapped,
          a_circle_of_streams_republishes_a_message_once_each, a_stream_that_is_made_anew_joins_its_dead_letters,
+         only_the_leader_reports_the_metrics_of_a_durable_consumer,
          any_node_tells_of_all_streams, new_subjects_are_taken_at_every_node, searches_over_many_subjects_go_on_to_their_end,
          what_is_acknowledged_outlives_the_leader_in_its_order,
          publishers_wait_for_slow_disks_and_full_ones_refuse, requests_that_wait_for_slow_disks_count_whole,

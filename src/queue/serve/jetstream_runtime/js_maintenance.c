@@ -10,7 +10,10 @@
 #include "log/log.h"
 
 enum {
-    SETTLED_AT_ONCE = 64
+    SETTLED_AT_ONCE = 64,
+    /* The pause after a refresh of the consumers' gauges is at least this multiple of its
+     * duration. */
+    CONSUMER_GAUGES_REST = 20
 };
 
 #define TEND_PAUSE    CLK_MS(25) /* minimum time between passes, however many entries are applied */
@@ -167,13 +170,21 @@ static enum err tend_group(void *context, struct table_txn *txn)
     if (err == ERR_OK && tend->has_news && now >= tend->gauges_at) {
         tend->has_news = false;
         tend->gauges_at = now + GAUGES_PAUSE;
+        tend->has_consumer_news = true;
         js_gauges_renew(home, txn);
+    }
+    if (err == ERR_OK && tend->has_consumer_news && now >= tend->consumer_gauges_at) {
+        const int64_t began_us = clk_uptime_us();
+        js_consumer_gauges_renew(home, txn);
+        const clk_ns took = CLK_US((uint64_t)(clk_uptime_us() - began_us));
+        tend->consumer_gauges_at = now + max_u64(GAUGES_PAUSE, CONSUMER_GAUGES_REST * took);
     }
     if (err == ERR_OK && now >= tend->search_at) {
         tend->search_at = CLK_NEVER;
         err = stream_each(txn, report_unlisted, &(struct unlisted_search){home, txn});
     }
     tend_by(home, tend->has_news ? tend->gauges_at : CLK_NEVER);
+    tend_by(home, tend->has_consumer_news ? tend->consumer_gauges_at : CLK_NEVER);
     tend_by(home, tend->search_at);
     return err;
 }
@@ -198,6 +209,14 @@ static void on_group_streams_changed(struct node_watch *watch, const struct appl
     tend_by(home, loop_now(home->edge->loop) + TEND_PAUSE);
 }
 
+static void on_group_consumers_changed(struct node_watch *watch, const struct apply_change *change)
+{
+    struct js_home *home = CONTAINER_OF(watch, struct js_home, tend.consumer_watch);
+    (void)change;
+    home->tend.has_consumer_news = true;
+    tend_by(home, max_u64(home->tend.consumer_gauges_at, loop_now(home->edge->loop) + TEND_PAUSE));
+}
+
 static void on_tend_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
@@ -214,7 +233,13 @@ static void on_tend_timer(struct loop_timer *timer)
         tend->is_watching = node_watch_add(edge->node_edge, &tend->watch, TABLE_STREAMS,
                                            bytes_of(NULL, 0), true) == ERR_OK;
     }
-    if (js_home_peek(home, tend_group, home) != ERR_OK || !tend->is_watching) {
+    if (!tend->is_watching_consumers) {
+        tend->is_watching_consumers =
+            node_watch_add(edge->node_edge, &tend->consumer_watch, TABLE_CONSUMERS,
+                           bytes_of(NULL, 0), true) == ERR_OK;
+    }
+    if (js_home_peek(home, tend_group, home) != ERR_OK || !tend->is_watching ||
+        !tend->is_watching_consumers) {
         tend->at = loop_now(edge->loop) + SETTLE_PAUSE;
         loop_timer_set(edge->loop, &tend->timer, tend->at, on_tend_timer);
     }
@@ -232,6 +257,8 @@ void js_maintenance_open(struct js_home *home)
     struct js_maintenance *tend = &home->tend;
     tend->watch.changed = on_group_streams_changed;
     tend->watch.group = home->group;
+    tend->consumer_watch.changed = on_group_consumers_changed;
+    tend->consumer_watch.group = home->group;
     tend->listener.event = on_tend_event;
     node_listen(home->edge->node_edge, &tend->listener);
     doubt_group(home);
@@ -242,6 +269,8 @@ void js_maintenance_close(struct js_home *home)
     struct js_edge *edge = home->edge;
     node_unlisten(edge->node_edge, &home->tend.listener);
     node_watch_remove(edge->node_edge, &home->tend.watch);
+    node_watch_remove(edge->node_edge, &home->tend.consumer_watch);
     loop_timer_cancel(edge->loop, &home->tend.timer);
     js_gauges_renew(home, NULL);
+    js_consumer_gauges_renew(home, NULL);
 }

@@ -13,14 +13,18 @@ struct js_home;
 
 struct js_maintenance {
     struct node_watch watch;
+    struct node_watch consumer_watch;
     struct node_listener listener;
     struct loop_timer timer;
     clk_ns at; /* when `timer` fires */
     bool is_watching;
-    bool is_unsettled; /* the group's streams may differ from the directory */
-    bool has_news;     /* the gauges need refreshing */
+    bool is_watching_consumers;
+    bool is_unsettled;      /* the group's streams may differ from the directory */
+    bool has_news;          /* the gauges need refreshing */
+    bool has_consumer_news; /* likewise the gauges of the consumers */
     clk_ns settle_at;
     clk_ns gauges_at;
+    clk_ns consumer_gauges_at;
     /* when to search for streams that are missing from the directory; CLK_NEVER once done */
     clk_ns search_at;
 };

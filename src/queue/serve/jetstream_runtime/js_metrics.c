@@ -1,6 +1,7 @@
-/* Registers JetStream's counters, and refreshes and prints its per-stream gauges. */
+/* Registers JetStream's counters, and refreshes and prints the gauges of streams and consumers. */
 #include "jetstream_runtime/js_metrics.h"
 
+#include "consumer/consumer.h"
 #include "jetstream_runtime/js_home.h"
 #include "mem/mem.h"
 #include "text/text.h"
@@ -9,7 +10,10 @@
 #include <stdio.h>
 
 enum {
-    GAUGED_STREAMS_MAX = 256 /* most streams with gauges per edge thread */
+    GAUGED_STREAMS_MAX = 256, /* most streams with gauges per edge thread */
+    GAUGED_CONSUMERS_MAX = 1024,
+    EXAMINED_CONSUMERS_MAX = 8192, /* per group and refresh, including ephemeral consumers */
+    CONSUMER_LABELS_MAX = 2 * (STREAM_NAME_MAX + CONSUMER_NAME_MAX) + 32
 };
 
 #define COUNT_AT(field) offsetof(struct js_counts, field)
@@ -46,10 +50,32 @@ struct stream_gauge {
     char label[2 * STREAM_NAME_MAX + 16];
 };
 
+struct consumer_numbers {
+    bool is_counted; /* false while a new gauge is being computed */
+    uint64_t pending;
+    uint64_t ack_pending;
+    uint64_t redelivered;
+    uint64_t deliveries;
+    uint64_t oldest_ns; /* date of the oldest unfinished message; 0 if there is none */
+};
+
+/* Only the edge thread changes a gauge. It takes the lock to change `numbers` or the map. */
+struct consumer_gauge {
+    struct map_node by_labels;
+    raft_group_id group;
+    uint64_t refresh; /* the last refresh that found the consumer */
+    uint64_t stream;
+    struct consumer_tally tally;
+    struct consumer_numbers numbers;
+    char labels[];
+};
+
 struct js_gauges {
     pthread_mutex_t lock;
     size_t count;
     struct stream_gauge *streams[GAUGED_STREAMS_MAX];
+    struct map consumers;
+    uint64_t refreshes;
     char label[16];
     struct metric_entry counters[QUEUE_COUNTER_COUNT];
 };
@@ -62,20 +88,22 @@ struct js_metrics {
 
 /* ---- refreshing gauges ----------------------------------------------------------------------- */
 
-/* Builds the gauge's stream="..." label. Stream names contain no backslash or newline, so only
- * quotes are escaped. Invalid UTF-8 becomes "?", because it would make the whole metrics page
- * invalid. */
-static void label_stream_gauge(struct stream_gauge *gauge, struct bytes name)
+/* Writes `prefix`, then `name` as a quoted label value and a zero byte. Returns the address of that
+ * byte. Names contain no newline. Invalid UTF-8 becomes "?", because it would make the whole
+ * metrics page invalid. */
+static char *write_label(char *dest, const char *prefix, struct bytes name)
 {
-    uint8_t *at = (uint8_t *)gauge->label;
-    (void)js_keep_bytes(&at, BYTES_LITERAL("stream=\""));
+    uint8_t *at = (uint8_t *)dest;
+    (void)js_keep_bytes(&at, bytes_of_str(prefix));
+    (void)js_keep_bytes(&at, BYTES_LITERAL("\""));
     while (name.len > 0) {
         size_t len = text_letter_len(name);
-        (void)js_keep_bytes(&at, bytes_of("\\", name.data[0] == '"' ? 1 : 0));
+        (void)js_keep_bytes(&at, bytes_of("\\", name.data[0] == '"' || name.data[0] == '\\'));
         (void)js_keep_bytes(&at, len > 0 ? bytes_of(name.data, len) : BYTES_LITERAL("?"));
         name = bytes_from(name, len > 0 ? len : 1);
     }
     (void)js_keep_bytes(&at, bytes_of("\"", 2));
+    return (char *)at - 1;
 }
 
 /* Returns a gauge for a stream with this many messages. If all gauges are in use, reuses the gauge
@@ -105,7 +133,7 @@ static enum err note_stream_gauge(void *context, const struct stream *state)
         gauge->bytes = state->bytes;
         gauge->last = state->last;
         gauge->first_ns = js_home_date_ns(home, state->first_ns);
-        label_stream_gauge(gauge, stream->name);
+        (void)write_label(gauge->label, "stream=", stream->name);
     }
     return ERR_OK;
 }
@@ -126,14 +154,141 @@ void js_gauges_renew(struct js_home *home, struct table_txn *txn)
     (void)pthread_mutex_unlock(&gauges->lock);
 }
 
+/* ---- refreshing the gauges of consumers ------------------------------------------------------ */
+
+struct consumer_refresh {
+    struct js_home *home;
+    struct table_txn *txn;
+    const struct js_stream *stream;
+    uint32_t examined;
+};
+
+static bool has_labels(const struct map_node *node, const void *labels)
+{
+    return strcmp(CONTAINER_OF_CONST(node, struct consumer_gauge, by_labels)->labels, labels) == 0;
+}
+
+/* Finds or adds the consumer's gauge. Returns NULL if the edge has no capacity for another. */
+static struct consumer_gauge *consumer_gauge_for(const struct consumer_refresh *refresh,
+                                                 struct bytes name)
+{
+    struct js_gauges *gauges = refresh->home->edge->gauges;
+    char labels[CONSUMER_LABELS_MAX];
+    char *end =
+        write_label(write_label(labels, "stream=", refresh->stream->name), ",consumer=", name);
+    const size_t len = (size_t)(end - labels);
+    const uint64_t hash = hash_bytes(refresh->home->edge->seed, bytes_of(labels, len));
+    struct map_node *node = map_find(&gauges->consumers, hash, has_labels, labels);
+    if (node != NULL || gauges->consumers.count == GAUGED_CONSUMERS_MAX) {
+        return node != NULL ? CONTAINER_OF(node, struct consumer_gauge, by_labels) : NULL;
+    }
+    struct consumer_gauge *gauge = mem_alloc(sizeof(*gauge) + len + 1);
+    memcpy(gauge->labels, labels, len);
+    (void)pthread_mutex_lock(&gauges->lock);
+    map_insert(&gauges->consumers, &gauge->by_labels, hash);
+    (void)pthread_mutex_unlock(&gauges->lock);
+    return gauge;
+}
+
+/* Computes the same numbers as the consumer's info in the JetStream API. */
+static enum err count_consumer(const struct consumer_refresh *refresh,
+                               const struct consumer *consumer, struct consumer_tally *tally,
+                               struct consumer_numbers *ret_numbers)
+{
+    struct consumer_outlook outlook = {.first = 0};
+    uint64_t coming = 0;
+    uint64_t oldest_ns = 0;
+    if (consumer->config.acks != CONSUMER_ACKS_NONE) {
+        TRY(consumer_look(refresh->txn, consumer, 0, &outlook));
+    }
+    TRY(consumer_count(refresh->txn, consumer, consumer->delivered.seq, tally, &coming));
+    if (coming + outlook.first > 0) {
+        const uint64_t after = outlook.first > 0 ? outlook.first - 1 : consumer->delivered.seq;
+        const enum err err = consumer_next_time(refresh->txn, consumer, after, &oldest_ns);
+        TRY(err == ERR_NOT_FOUND || err == ERR_INCOMPLETE ? ERR_OK : err);
+    }
+    *ret_numbers =
+        (struct consumer_numbers){.is_counted = true,
+                                  .pending = coming + outlook.held,
+                                  .ack_pending = outlook.ack_pending,
+                                  .redelivered = outlook.redelivered,
+                                  .deliveries = consumer->delivered.consumer_seq,
+                                  .oldest_ns = js_home_date_ns(refresh->home, oldest_ns)};
+    return ERR_OK;
+}
+
+/* A consumer that cannot be read loses its gauge, and the refresh continues. */
+static enum err refresh_consumer(void *context, struct bytes name)
+{
+    struct consumer_refresh *refresh = context;
+    struct js_gauges *gauges = refresh->home->edge->gauges;
+    struct consumer consumer;
+    struct consumer_numbers numbers;
+    if (++refresh->examined > EXAMINED_CONSUMERS_MAX) {
+        return ERR_FULL;
+    }
+    const bool is_durable =
+        consumer_get(refresh->txn, refresh->stream->id, name, &consumer) == ERR_OK &&
+        consumer.config.is_durable;
+    struct consumer_gauge *gauge = is_durable ? consumer_gauge_for(refresh, name) : NULL;
+    if (gauge == NULL) {
+        return ERR_OK;
+    }
+    gauge->group = refresh->home->group;
+    if (gauge->stream != consumer.stream) {
+        gauge->stream = consumer.stream;
+        gauge->tally = (struct consumer_tally){.id = 0};
+    }
+    if (count_consumer(refresh, &consumer, &gauge->tally, &numbers) == ERR_OK) {
+        gauge->refresh = gauges->refreshes;
+        (void)pthread_mutex_lock(&gauges->lock);
+        gauge->numbers = numbers;
+        (void)pthread_mutex_unlock(&gauges->lock);
+    }
+    return ERR_OK;
+}
+
+static enum err refresh_consumers_of(void *context, const struct stream *state)
+{
+    struct consumer_refresh *refresh = context;
+    refresh->stream = js_stream_of(refresh->home->edge, state->id);
+    return refresh->stream != NULL
+               ? consumer_each(refresh->txn, state->id, refresh_consumer, refresh)
+               : ERR_OK;
+}
+
+void js_consumer_gauges_renew(struct js_home *home, struct table_txn *txn)
+{
+    struct js_gauges *gauges = home->edge->gauges;
+    struct consumer_refresh refresh = {.home = home, .txn = txn};
+    gauges->refreshes++;
+    const enum err err = txn != NULL ? stream_each(txn, refresh_consumers_of, &refresh) : ERR_OK;
+    home->tend.has_consumer_news = err != ERR_OK && err != ERR_FULL;
+    (void)pthread_mutex_lock(&gauges->lock);
+    for (struct map_node *node = map_next(&gauges->consumers, NULL); node != NULL;) {
+        struct consumer_gauge *gauge = CONTAINER_OF(node, struct consumer_gauge, by_labels);
+        node = map_next(&gauges->consumers, node);
+        if (gauge->group == home->group && gauge->refresh != gauges->refreshes) {
+            map_remove(&gauges->consumers, &gauge->by_labels);
+            mem_free(gauge);
+        }
+    }
+    (void)pthread_mutex_unlock(&gauges->lock);
+}
+
 /* ---- printing -------------------------------------------------------------------------------- */
+
+static uint64_t seconds_since(uint64_t date_ns)
+{
+    const clk_ms then_ms = date_ns / CLK_MS(1);
+    const clk_ms now_ms = loop_wall_clock();
+    return then_ms > 0 && now_ms > then_ms ? (now_ms - then_ms) / 1000 : 0;
+}
 
 static uint64_t stream_gauge_value(const struct stream_gauge *gauge, enum metric_id id)
 {
-    clk_ms first_ms = gauge->first_ns / CLK_MS(1);
-    clk_ms now_ms = loop_wall_clock();
     if (id == METRIC_QUEUE_OLDEST) {
-        return gauge->messages > 0 && now_ms > first_ms ? (now_ms - first_ms) / 1000 : 0;
+        return gauge->messages > 0 ? seconds_since(gauge->first_ns) : 0;
     }
     if (id == METRIC_QUEUE_LAST) {
         return gauge->last;
@@ -141,34 +296,78 @@ static uint64_t stream_gauge_value(const struct stream_gauge *gauge, enum metric
     return id == METRIC_QUEUE_BYTES ? gauge->bytes : gauge->messages;
 }
 
-static enum err print_stream_gauge(struct js_metrics *metrics, enum metric_id id, struct buf *to)
+static uint64_t consumer_gauge_value(const struct consumer_numbers *numbers, enum metric_id id)
 {
-    const struct metric_entry entry = metric_of(id);
-    enum err err = ERR_OK;
-    bool has_head = false;
-    for (uint32_t edge = 0; edge < metrics->count; edge++) {
-        struct js_gauges *gauges = &metrics->gauges[edge];
-        (void)pthread_mutex_lock(&gauges->lock);
-        if (err == ERR_OK && gauges->count > 0 && !has_head) {
-            has_head = true;
-            err = metrics_print_head(&entry, to);
-        }
-        for (size_t i = 0; err == ERR_OK && i < gauges->count; i++) {
-            err = buf_printf(to, "%s{%s} %llu\n", entry.name, gauges->streams[i]->label,
-                             (unsigned long long)stream_gauge_value(gauges->streams[i], id));
-        }
-        (void)pthread_mutex_unlock(&gauges->lock);
-    }
-    return err;
+    return id == METRIC_CONSUMER_PENDING       ? numbers->pending
+           : id == METRIC_CONSUMER_ACK_PENDING ? numbers->ack_pending
+           : id == METRIC_CONSUMER_REDELIVERED ? numbers->redelivered
+           : id == METRIC_CONSUMER_DELIVERIES  ? numbers->deliveries
+                                               : seconds_since(numbers->oldest_ns);
 }
 
-static enum err print_stream_gauges(struct metrics_source *source, struct buf *to)
-{
-    static const enum metric_id ids[] = {METRIC_QUEUE_MESSAGES, METRIC_QUEUE_BYTES,
-                                         METRIC_QUEUE_OLDEST, METRIC_QUEUE_LAST};
+/* The output of one metric. Its head is printed before its first sample. */
+struct gauge_output {
+    enum metric_id id;
+    struct buf *to;
+    bool has_head;
+};
 
-    for (size_t i = 0; i < COUNT_OF(ids); i++) {
-        TRY(print_stream_gauge(CONTAINER_OF(source, struct js_metrics, source), ids[i], to));
+static enum err print_sample(struct gauge_output *output, const char *labels, uint64_t value)
+{
+    const struct metric_entry entry = metric_of(output->id);
+    TRY(output->has_head ? ERR_OK : metrics_print_head(&entry, output->to));
+    output->has_head = true;
+    return buf_printf(output->to, "%s{%s} %llu\n", entry.name, labels, (unsigned long long)value);
+}
+
+static enum err print_streams(const struct js_gauges *gauges, struct gauge_output *output)
+{
+    for (size_t i = 0; i < gauges->count; i++) {
+        const struct stream_gauge *gauge = gauges->streams[i];
+        TRY(print_sample(output, gauge->label, stream_gauge_value(gauge, output->id)));
+    }
+    return ERR_OK;
+}
+
+static enum err print_consumers(const struct js_gauges *gauges, struct gauge_output *output)
+{
+    MAP_FOREACH (node, &gauges->consumers) {
+        const struct consumer_gauge *gauge = CONTAINER_OF(node, struct consumer_gauge, by_labels);
+        if (gauge->numbers.is_counted) {
+            TRY(print_sample(output, gauge->labels,
+                             consumer_gauge_value(&gauge->numbers, output->id)));
+        }
+    }
+    return ERR_OK;
+}
+
+static enum err print_gauges(struct metrics_source *source, struct buf *to)
+{
+    static const struct {
+        enum metric_id id;
+        enum err (*print)(const struct js_gauges *gauges, struct gauge_output *output);
+    } GAUGES[] = {
+        {METRIC_QUEUE_MESSAGES, print_streams},
+        {METRIC_QUEUE_BYTES, print_streams},
+        {METRIC_QUEUE_OLDEST, print_streams},
+        {METRIC_QUEUE_LAST, print_streams},
+        {METRIC_CONSUMER_PENDING, print_consumers},
+        {METRIC_CONSUMER_ACK_PENDING, print_consumers},
+        {METRIC_CONSUMER_REDELIVERED, print_consumers},
+        {METRIC_CONSUMER_DELIVERIES, print_consumers},
+        {METRIC_CONSUMER_LAG, print_consumers},
+    };
+
+    struct js_metrics *metrics = CONTAINER_OF(source, struct js_metrics, source);
+    for (size_t i = 0; i < COUNT_OF(GAUGES); i++) {
+        struct gauge_output output = {.id = GAUGES[i].id, .to = to};
+        for (uint32_t edge = 0; edge < metrics->count; edge++) {
+            struct js_gauges *gauges = &metrics->gauges[edge];
+            (void)pthread_mutex_lock(&gauges->lock);
+            const enum err err = GAUGES[i].print(gauges, &output);
+            (void)pthread_mutex_unlock(&gauges->lock);
+            TRY(err);
+        }
     }
     return ERR_OK;
 }
@@ -206,7 +405,7 @@ struct js_metrics *js_metrics_new(struct js_edge *edges, uint32_t count, struct 
             metrics_add(set, &gauges->counters[i]);
         }
     }
-    metrics->source.print = print_stream_gauges;
+    metrics->source.print = print_gauges;
     metrics_add_source(set, &metrics->source);
     return metrics;
 }
@@ -214,7 +413,8 @@ struct js_metrics *js_metrics_new(struct js_edge *edges, uint32_t count, struct 
 void js_metrics_free(struct js_metrics *metrics)
 {
     for (uint32_t edge = 0; edge < metrics->count; edge++) {
-        CHECK(metrics->gauges[edge].count == 0);
+        CHECK(metrics->gauges[edge].count == 0 && metrics->gauges[edge].consumers.count == 0);
+        map_done(&metrics->gauges[edge].consumers);
         (void)pthread_mutex_destroy(&metrics->gauges[edge].lock);
     }
     mem_free(metrics);

@@ -1,8 +1,8 @@
 /* Exports JetStream's metrics in /metrics.
  *
  * Each edge thread has its own counters. A stream's gauges are copies that its home edge refreshes,
- * kept only for each edge's streams with the most messages. The thread that prints them takes the
- * edge's lock. */
+ * kept only for each edge's streams with the most messages. Consumers get gauges in the order in
+ * which they are found, up to a limit. The thread that prints them takes the edge's lock. */
 #ifndef JETSTREAM_RUNTIME_JS_METRICS_H
 #define JETSTREAM_RUNTIME_JS_METRICS_H
 
@@ -17,5 +17,7 @@ void js_metrics_free(struct js_metrics *metrics);
 /* Refreshes the gauges of the home's streams from `txn`. Pass NULL when the home closes, to remove
  * them. */
 void js_gauges_renew(struct js_home *home, struct table_txn *txn);
+/* Likewise for the durable consumers of these streams. */
+void js_consumer_gauges_renew(struct js_home *home, struct table_txn *txn);
 
 #endif
