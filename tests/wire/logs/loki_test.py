@@ -441,7 +441,8 @@ def the_command_follows_through_the_end_of_its_node():
         wait_until(f"it shows {wanted}", lambda: shown.read_text().count("\n") >= len(wanted), 90)
         same([line.split(" ", 3)[3] for line in shown.read_text().splitlines()], list(wanted))
 
-    push("followed", [(AT, "old 77ab"), (AT, "old 77ab")])
+    equal = otlp_of(AT, AT).replace(b"by otlp", b"old 77ab").replace(b'"otlp"', b'"followed"')  # OTLP does not merge equal records.
+    same(post(equal, path="/v1/logs").status, 200)
     with open(shown, "w") as out, open(said, "w") as errors, contextlib.ExitStack() as stack:
         follower = subprocess.Popen(command("followed", "-f", "--trace", "77ab", node=0), stdout=out, stderr=errors, preexec_fn=rig.die_with_parent)
         stack.callback(follower.wait)

@@ -1,5 +1,6 @@
 # Wire tests of logs. tests/wire/meson.build describes the table.
 rows = {
+  'wire_entries': {},
   'wire_loki': {'tags': ['smoke']},
   'wire_metrics': {'args': [flotilla_exe, wire_build / 'metrics']},
   'wire_metrics_export': {'tags': ['smoke']},

@@ -4,8 +4,10 @@
 
 #include "clk/clk_now.h"
 #include "ingest/ingest_series.h"
+#include "ingest/ingest_unique.h"
 #include "ingest/ingest_values.h"
 #include "level/level.h"
+#include "lines/batch_id.h"
 #include "map/map_hashed.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
@@ -43,6 +45,7 @@ struct ingest_run {
     struct buf record;
     uint64_t sender; /* hash of the sender's name */
     bool repeats;
+    bool merges;
     bool is_own;
     bool is_checked;
     size_t cost; /* bytes charged against the in-flight limit; 0 until the push is committed */
@@ -51,6 +54,7 @@ struct ingest_run {
 };
 
 struct ingest {
+    struct node *node;
     struct node_edge *controller_thread;
     struct logstore_controller *logs;
     struct hash_seed seed;
@@ -68,6 +72,7 @@ struct ingest {
     size_t under_way; /* bytes in flight, over all senders */
     struct map shares;
     uint64_t salts; /* number of salts used so far; a salt makes a batch's id unique */
+    uint64_t stamp; /* the last arrival stamp, before it is cut to 32 bits */
     void (*on_stopped)(void *self);
     void *on_stopped_self;
     struct metric_counter lines;
@@ -94,6 +99,7 @@ enum err ingest_start(struct node *node, struct logstore_controller *logs,
     struct ingest *ingest = mem_alloc(sizeof(*ingest));
     process_random(&ingest->seed, sizeof(ingest->seed));
     ingest->controller_thread = node_duties(node);
+    ingest->node = node;
     ingest->logs = logs;
     ingest->values.seed = ingest->seed;
     ingest->series.seed = ingest->seed;
@@ -225,6 +231,7 @@ enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
                                .push = push,
                                .sender = name,
                                .repeats = sender->repeats,
+                               .merges = sender->merges,
                                .is_own = sender->is_own};
     buf_init(&run->record, SEGMENT_RECORD_MAX);
     CHECK_OK(buf_reserve(&run->record, SEGMENT_HEAD_BYTES));
@@ -474,9 +481,28 @@ static void sift_record(struct ingest_run *run)
     }
 }
 
+/* Marks the record's id with the time of arrival. The stamps of one node increase, unless its clock
+ * steps back by more than a second. */
+static void stamp_record(struct ingest_run *run)
+{
+    struct ingest *ingest = run->ingest;
+    const uint64_t now = CLK_MS(clk_wall_ms()) >> BATCH_STAMP_SHIFT;
+    mutex_lock(&ingest->lock);
+    const bool is_same_moment =
+        now <= ingest->stamp && ingest->stamp - now < CLK_S(1) >> BATCH_STAMP_SHIFT;
+    const uint64_t stamp = ingest->stamp = is_same_moment ? ingest->stamp + 1 : now;
+    mutex_unlock(&ingest->lock);
+    segment_record_mark(run->record.data, run->merges, (uint32_t)stamp);
+}
+
 static void finish_record(struct ingest_run *run)
 {
     struct ingest *ingest = run->ingest;
+    if (run->merges) {
+        run->record.len = SEGMENT_HEAD_BYTES + ingest_unique(run->record.data + SEGMENT_HEAD_BYTES,
+                                                             run->record.len - SEGMENT_HEAD_BYTES,
+                                                             run->push->writer.lines, ingest->seed);
+    }
     uint64_t salt[3] = {ingest->seed.k0, ingest->seed.k1};
     if (!run->repeats) {
         mutex_lock(&ingest->lock);
@@ -485,6 +511,9 @@ static void finish_record(struct ingest_run *run)
     }
     segment_record_finish(run->record.data, run->record.len,
                           bytes_of(salt, run->repeats ? 0 : sizeof(salt)));
+    if (!run->is_own && node_level(ingest->node) >= LEVEL_THIRD) {
+        stamp_record(run);
+    }
 }
 
 void ingest_check(struct ingest_push *push)

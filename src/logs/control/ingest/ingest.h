@@ -10,7 +10,8 @@
  *   2. A label has a bounded number of values at a time; further values become metadata. The
  *      labels of a metric are never changed: series beyond a limit are rejected (ingest_series.h).
  *   3. An invalid line is rejected without affecting the other lines.
- *   4. The id of a push does not depend on the node or the time, so a resent push counts once. */
+ *   4. The hash in the id of a push does not depend on the node or the time, so a resent push
+ *      counts once. */
 #ifndef INGEST_INGEST_H
 #define INGEST_INGEST_H
 
@@ -44,6 +45,9 @@ struct ingest_sender {
     struct bytes name;
     /* true if the sender may resend a batch; batches with identical bytes then count as one */
     bool repeats;
+    /* true if entries with equal stream, timestamp, text and metadata count once, even in different
+     * batches; requires `repeats` */
+    bool merges;
     bool is_own; /* true if the sender is this node itself, whose lines are accepted unchecked */
 };
 

@@ -9,7 +9,8 @@
  * The body's format depends on the kind of result (search_lines.c, search_cells.c,
  * search_counts.c). If the query is rejected, the body is the reason.
  *
- * Invariant: a batch counts once, however many responses contain it. */
+ * Invariant: a batch counts once, however many responses contain it. Equal entries of batches that
+ * merge (see batch_id.h) count once in a log query, and in the second pass of a metric query. */
 #ifndef SEARCH_SEARCH_ANSWER_H
 #define SEARCH_SEARCH_ANSWER_H
 
@@ -85,5 +86,11 @@ ERR_CHECKED enum err gather_add(struct gather *gather, const struct gather_input
  * ERR_TOO_LARGE, with the reason in `note`, or ERR_CANCELED. */
 ERR_CHECKED enum err gather_finish(struct gather *gather, struct progress *progress,
                                    struct search_result *ret_result, struct err_note *note);
+/* After gather_finish, returns the time ranges in which a metric query may have counted an entry
+ * twice, in the format of struct merging and borrowed from `gather`. Returns false if the query has
+ * too many extents or overlaps to tell. */
+bool gather_overlaps(const struct gather *gather, struct bytes *ret_ranges);
+/* Returns those of such `ranges` that intersect `times`. */
+struct bytes overlaps_within(struct bytes ranges, struct times times);
 
 #endif

@@ -4,7 +4,8 @@
  *   body = { 0 | leaf u8                    restarts the numbering of batches and series
  *          | 1 | id | time of a line i64    the next batch
  *          | 2 | labels blob                the next series
- *          | 3 | batch, series, slice + 2 varints | cell }
+ *          | 3 | batch, series, slice + 2 varints | cell
+ *          | 4 | batch varint | stream u32 | from i64 | to - from varint      an extent }
  *
  * Cells are aggregated in a small hash table without chaining. On a collision the old cell is
  * written to the body, and a cell with the same key may appear again later. The cost per line is
@@ -12,17 +13,20 @@
 #include "search/search_shapes.h"
 
 #include "crc/crc32c.h"
+#include "lines/batch_id.h"
 
 enum cells_record {
     CELLS_LEAF,
     CELLS_BATCH,
     CELLS_SERIES,
-    CELLS_CELL
+    CELLS_CELL,
+    CELLS_EXTENT
 };
 
 enum {
     CELLS_OPEN_BITS = 11,
     CELLS_RECENT = 1024,
+    CELLS_EXTENTS = 256,
     /* memory limit for the table of series, or of batches, of one file */
     CELLS_TABLE_BYTES_MAX = 8 * 1024 * 1024
 };
@@ -34,6 +38,13 @@ struct open_cell {
     uint32_t series;
     int64_t slice;
     struct cell cell;
+};
+
+struct open_extent {
+    bool is_used;
+    uint32_t batch; /* batch and stream numbers as assigned by the file scan */
+    uint32_t stream;
+    struct extent extent;
 };
 
 struct cells_scan {
@@ -51,6 +62,7 @@ struct cells_scan {
     /* cache of series, indexed by a hash that is cheaper than the map's */
     const struct tally *recent[CELLS_RECENT];
     struct open_cell open[1 << CELLS_OPEN_BITS];
+    struct open_extent extents[CELLS_EXTENTS];
 };
 
 /* Completes the record being written. If the record did not fit, removes it and returns
@@ -116,6 +128,56 @@ static enum err cells_close(struct cells_scan *self, const struct open_cell *ope
     return cells_end_record(self);
 }
 
+static enum err cells_close_extent(struct cells_scan *self, const struct open_extent *open)
+{
+    if (!open->is_used) {
+        return ERR_OK;
+    }
+    const struct times times = open->extent.times;
+    write_u8(&self->to, CELLS_EXTENT);
+    write_varint(&self->to, get_u32(self->batches.data + open->batch * sizeof(uint32_t)) - 1);
+    write_u32(&self->to, open->extent.stream);
+    write_u64(&self->to, (uint64_t)times.from);
+    write_varint(&self->to, (uint64_t)(times.to - times.from));
+    return cells_end_record(self);
+}
+
+/* Includes the line in the extent of its batch and stream. */
+static enum err cells_extend(struct cells_scan *self, const struct part_line *line)
+{
+    const int64_t time = line->line.time;
+    struct open_extent *open = &self->extents[(line->batch + line->stream * 97) % CELLS_EXTENTS];
+    if (!open->is_used || open->batch != line->batch || open->stream != line->stream) {
+        TRY(cells_name_batch(self, line));
+        TRY(cells_close_extent(self, open));
+        const uint32_t stream = crc32c(0, line->labels.data, line->labels.len);
+        *open = (struct open_extent){true, line->batch, line->stream, {{time, time}, stream}};
+    }
+    struct times *times = &open->extent.times;
+    times->from = time < times->from ? time : times->from;
+    times->to = time > times->to ? time : times->to;
+    return ERR_OK;
+}
+
+/* Writes one entry as a batch of its own, whose id is the entry's fingerprint. */
+static enum err cells_write_entry(struct cells_scan *self, const struct part_line *line,
+                                  uint32_t series, int64_t slice, double value)
+{
+    struct cell cell = {0};
+    cell_add(&cell, line->line.time, value);
+    write_u8(&self->to, CELLS_BATCH);
+    write_u64(&self->to,
+              entry_fingerprint(self->walk->query->merging.seed, line->labels, &line->line));
+    write_u64(&self->to, 0);
+    write_u64(&self->to, (uint64_t)line->line.time);
+    write_u8(&self->to, CELLS_CELL);
+    write_varint(&self->to, self->batch_count++);
+    write_varint(&self->to, series);
+    write_varint(&self->to, (uint64_t)slice - (uint64_t)LOGQL_EVAL_ALONE);
+    cell_write(self->leaf, &cell, &self->to);
+    return cells_end_record(self);
+}
+
 static enum err cells_refuse(struct cells_scan *self, struct bytes series, struct bytes labels)
 {
     struct bytes error = labels_get(series, BYTES_LITERAL("__error__"));
@@ -152,6 +214,15 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
     if (series == NULL) {
         return ERR_FULL;
     }
+    const struct merging *merging = &self->walk->query->merging;
+    if (merging->is_on && batch_id_merges(line->id)) {
+        const struct times at = {line->line.time, line->line.time};
+        if (!merging->is_second_pass) {
+            TRY(cells_extend(self, line));
+        } else if (overlaps_within(merging->overlaps, at).len > 0) {
+            return cells_write_entry(self, line, series->number, slice, out.value);
+        }
+    }
     uint32_t mixed =
         line->batch * 0x9e3779b1u + series->number * 0x85ebca6bu + (uint32_t)slice * 0xc2b2ae35u;
     /* Values that need a cell of their own (LOGQL_EVAL_ALONE) all use slot 0. This keeps them in
@@ -175,6 +246,9 @@ static enum err cells_scan_leaf(struct walk *walk, size_t number, struct logql_p
     self->scan = (struct part_scan){.hints = logql_pipeline_hints(pipeline),
                                     .stream = cells_scan_stream,
                                     .line = cells_scan_line};
+    if (walk->query->merging.overlaps.len > 0) {
+        self->scan.hints.no_text = self->scan.hints.no_metadata = false;
+    }
     self->walk = walk;
     self->leaf = logql_eval_leaf(walk->query->evaluation, number);
     self->pipeline = pipeline;
@@ -189,6 +263,9 @@ static enum err cells_scan_leaf(struct walk *walk, size_t number, struct logql_p
     enum err err = walk_scan(walk, &self->scan, times_common(times, walk->query->times));
     for (size_t i = 0; self->batch_count > 0 && i < 1 << CELLS_OPEN_BITS; i++) {
         walk->is_cut |= cells_close(self, &self->open[i]) != ERR_OK;
+    }
+    for (size_t i = 0; self->batch_count > 0 && i < CELLS_EXTENTS; i++) {
+        walk->is_cut |= cells_close_extent(self, &self->extents[i]) != ERR_OK;
     }
     buf_done(&self->batches);
     tallies_done(&self->series);
@@ -277,20 +354,35 @@ static enum err cells_read_cell(struct cells_reading *self)
     return err == ERR_BAD_INPUT ? ERR_MISMATCH : err;
 }
 
+static enum err cells_read_extent(struct cells_reading *self)
+{
+    const uint64_t batch = read_varint(&self->from);
+    struct extent extent = {.stream = read_u32(&self->from) + self->leaf_number};
+    const uint64_t from = read_u64(&self->from);
+    extent.times = (struct times){(int64_t)from, (int64_t)(from + read_varint(&self->from))};
+    if (batch >= self->batches.len || times_are_empty(extent.times)) {
+        return ERR_MISMATCH;
+    }
+    if (self->batches.data[batch] != 0) {
+        overlaps_add(self->seen->overlaps, extent, self->seen->horizon);
+    }
+    return ERR_OK;
+}
+
 static enum err cells_read_body(struct seen *seen, const struct query *query, struct bytes body)
 {
-    static enum err (*const readers[])(struct cells_reading *) = {[CELLS_LEAF] = cells_read_leaf,
-                                                                  [CELLS_BATCH] = cells_read_batch,
-                                                                  [CELLS_SERIES] =
-                                                                      cells_read_series,
-                                                                  [CELLS_CELL] = cells_read_cell};
+    static enum err (*const readers[])(struct cells_reading *) = {
+        [CELLS_LEAF] = cells_read_leaf,     [CELLS_BATCH] = cells_read_batch,
+        [CELLS_SERIES] = cells_read_series, [CELLS_CELL] = cells_read_cell,
+        [CELLS_EXTENT] = cells_read_extent,
+    };
     struct cells_reading self = {.from = reader_of(body), .query = query, .seen = seen};
     buf_init(&self.series, CELLS_TABLE_BYTES_MAX);
     buf_init(&self.batches, CELLS_TABLE_BYTES_MAX);
     enum err err = ERR_OK;
     while (err == ERR_OK && reader_left(&self.from) > 0) {
         uint8_t record = read_u8(&self.from);
-        err = record <= CELLS_CELL ? readers[record](&self) : ERR_MISMATCH;
+        err = record < COUNT_OF(readers) ? readers[record](&self) : ERR_MISMATCH;
     }
     buf_done(&self.series);
     buf_done(&self.batches);

@@ -1,11 +1,13 @@
 /* Keeps the set of batches that a search has already counted, so that duplicates are skipped. See
  * search_shapes.h.
  *
- * The set is an open-addressing hash table that stores 96 bits of each batch id. Files are read
+ * The set is an open-addressing hash table that stores the hash in each batch id. Files are read
  * newest first, and a batch cannot be in a file whose lines are all older than one of the batch's
  * lines. Batches that cannot appear again are removed whenever the table fills. The table's size
  * therefore depends on how many files overlap in time, not on the time range of the query. */
 #include "search/search_shapes.h"
+
+#include "lines/batch_id.h"
 
 enum {
     SEEN_SLOTS_FIRST = 1024,
@@ -74,7 +76,8 @@ enum err seen_add(struct seen *seen, struct hash_seed seed, const struct batch_i
     if (seen->count >= seen->size / 4 * 3 && seen_make_room(seen, seed) != ERR_OK) {
         return ERR_FULL;
     }
-    const struct seen_slot wanted = {get_u64(id->bytes), get_u32(id->bytes + 8), seen_second(time)};
+    const struct seen_slot wanted = {get_u64(id->bytes), id->bytes[BATCH_HASH_BYTES - 1],
+                                     seen_second(time)};
     struct seen_slot *slot = seen_place(seen, seed, &wanted);
     if (slot->second != 0) {
         return ERR_EXISTS;

@@ -15,6 +15,7 @@ struct gather {
     struct best_lines lines;
     struct tallies tallies;
     struct seen seen;
+    struct overlaps overlaps;
     struct buf damaged; /* deferred responses from corrupt files: { is truncated u8 | body blob } */
     struct search_result result; /* accumulates the read statistics and `is_partial` */
 };
@@ -50,6 +51,7 @@ enum err gather_new(const struct question *question, struct hash_seed seed,
     gather->series_max =
         question->dialect == LOGQL_OF_LINES ? SERIES_OF_LINES_MAX : SERIES_OF_SAMPLES_MAX;
     gather->seen.kept = (struct times){INT64_MAX, 0};
+    gather->seen.overlaps = &gather->overlaps;
     buf_init(&gather->damaged, DAMAGED_BYTES_MAX);
     *ret_gather = gather;
     return ERR_OK;
@@ -63,6 +65,7 @@ void gather_free(struct gather *gather)
     best_lines_done(&gather->lines);
     tallies_done(&gather->tallies);
     seen_done(&gather->seen);
+    overlaps_done(&gather->overlaps);
     buf_done(&gather->damaged);
     query_free(gather->query);
     mem_free(gather);
@@ -83,7 +86,8 @@ size_t gather_memory(const struct gather *gather)
 {
     const struct evaluation *evaluation = gather->query->evaluation;
     return gather->lines.bytes + gather->tallies.bytes + seen_memory(&gather->seen) +
-           gather->damaged.len + (evaluation != NULL ? logql_eval_memory(evaluation) : 0);
+           overlaps_memory(&gather->overlaps) + gather->damaged.len +
+           (evaluation != NULL ? logql_eval_memory(evaluation) : 0);
 }
 
 static enum err gather_merge(struct gather *gather, struct bytes body, bool is_cut, bool is_again)
@@ -152,6 +156,7 @@ static enum err gather_evaluate(struct gather *gather, struct progress *progress
     struct search_result *result = &gather->result;
     seen_done(&gather->seen);
     gather->seen = (struct seen){0};
+    overlaps_finish(&gather->overlaps);
     enum err err = logql_eval_finish(gather->query->evaluation, progress, &result->series, note);
     if (err != ERR_OK) {
         return err == ERR_FULL ? ERR_TOO_LARGE : err;
@@ -183,4 +188,11 @@ enum err gather_finish(struct gather *gather, struct progress *progress,
     }
     *ret_result = gather->result;
     return ERR_OK;
+}
+
+bool gather_overlaps(const struct gather *gather, struct bytes *ret_ranges)
+{
+    const struct overlaps *overlaps = &gather->overlaps;
+    *ret_ranges = bytes_of(overlaps->ranges, overlaps->range_count * sizeof(*overlaps->ranges));
+    return !overlaps->is_full;
 }

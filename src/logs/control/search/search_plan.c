@@ -107,6 +107,7 @@ static size_t agenda_rank_unit(struct agenda *agenda, size_t first, const struct
     }
     for (size_t i = 0; i < count; i++) {
         steps[i].rank = rank;
+        steps[i].is_read = false;
         steps[i].state = i > 0 && steps[0].is_origin ? AGENDA_SPARE : AGENDA_DUE;
     }
     return count;
@@ -114,6 +115,7 @@ static size_t agenda_rank_unit(struct agenda *agenda, size_t first, const struct
 
 void agenda_sort(struct agenda *agenda, const struct query *query)
 {
+    agenda->first = 0;
     if (agenda->count == 0) {
         return;
     }

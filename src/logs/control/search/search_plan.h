@@ -56,7 +56,7 @@ void agenda_write_list(uint64_t storage_id, bool is_whole, const struct logs_uni
 /* Adds a step for each unit in the encoded `list` of node `holder`. Returns ERR_MISMATCH if the
  * list is malformed, and ERR_TOO_LARGE if the agenda would exceed AGENDA_STEPS_MAX. */
 ERR_CHECKED enum err agenda_add(struct agenda *agenda, uint8_t holder, struct bytes list);
-/* Sorts the steps into reading order. Call after the last agenda_add. */
+/* Sorts the steps into reading order. Call after the last agenda_add, and again to start over. */
 void agenda_sort(struct agenda *agenda, const struct query *query);
 /* Returns whether the time range of the step's unit overlaps `times`. */
 bool agenda_step_matters(const struct agenda_step *step, struct times times);

@@ -6,7 +6,9 @@
  *
  *   QUEUED -> PARSING -> LISTING -> SORTING -> READING -> FINISHING -> OVER
  *             a job      calls      a job      calls,     a job
- *                                              a job for each response */
+ *                                              a job for each response
+ *
+ * A metric query that may have counted an entry twice goes from FINISHING back to SORTING, once. */
 #ifndef SEARCH_SEARCH_PRIV_H
 #define SEARCH_SEARCH_PRIV_H
 
@@ -58,6 +60,14 @@ struct run_cut {
     raft_node_id waits_for; /* node whose response the search was waiting for at the timeout */
 };
 
+/* The first pass of a metric query, while or after its second pass runs. */
+struct run_pass {
+    struct gather *gather; /* NULL if there is no second pass */
+    struct search_result result;
+    struct bytes overlaps;
+    uint64_t answer_bytes;
+};
+
 struct run_ask;
 
 struct search_run {
@@ -82,8 +92,11 @@ struct search_run {
     struct list asks;
     struct agenda agenda;
     struct run_cut cut;
-    size_t memory; /* bytes used by the results merged so far */
-    enum err err;  /* error with which the search failed; ERR_OK otherwise */
+    uint64_t answer_bytes; /* total size of the responses merged in this pass */
+    struct run_pass first;
+    bool has_unmerged; /* true if the result may count equal entries more than once */
+    size_t memory;     /* bytes used by the results merged so far */
+    enum err err;      /* error with which the search failed; ERR_OK otherwise */
     struct err_note why;
     char *warnings;
     /* While a job is running, the worker thread owns the following fields (except `has_job`). In

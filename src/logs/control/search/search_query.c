@@ -2,6 +2,7 @@
 #include "search/search_query.h"
 
 enum {
+    QUESTION_IS_EXTENDED = 0x80,
     TREE_CHUNK_BYTES = 4096,
     TREE_BYTES_MAX = 4 * 1024 * 1024,
     EVALUATION_BYTES_MAX = 48 * 1024 * 1024
@@ -9,7 +10,7 @@ enum {
 
 void question_write(const struct question *question, struct writer *to)
 {
-    write_u8(to, (uint8_t)question->kind);
+    write_u8(to, (uint8_t)(question->kind | (question->merging.is_on ? QUESTION_IS_EXTENDED : 0)));
     write_u8(to, (uint8_t)question->dialect);
     write_u8(to, question->backward);
     write_u32(to, question->limit);
@@ -18,6 +19,12 @@ void question_write(const struct question *question, struct writer *to)
     write_u64(to, (uint64_t)question->grid.step);
     write_u64(to, (uint64_t)question->times.from);
     write_u64(to, (uint64_t)question->times.to);
+    if (question->merging.is_on) {
+        write_u64(to, question->merging.seed.k0);
+        write_u64(to, question->merging.seed.k1);
+        write_u8(to, question->merging.is_second_pass);
+        write_blob(to, question->merging.overlaps);
+    }
     for (size_t i = 0; i < question->text_count; i++) {
         write_blob(to, question->texts[i]);
     }
@@ -25,7 +32,8 @@ void question_write(const struct question *question, struct writer *to)
 
 bool question_read(struct reader *from, struct question *ret_question)
 {
-    uint8_t kind = read_u8(from);
+    const uint8_t first = read_u8(from);
+    uint8_t kind = first % QUESTION_IS_EXTENDED;
     uint8_t dialect = read_u8(from);
     if (kind > SEARCH_TEMPLATES || dialect > LOGQL_OF_SAMPLES) {
         return false;
@@ -38,6 +46,13 @@ bool question_read(struct reader *from, struct question *ret_question)
     question.grid.step = (int64_t)read_u64(from);
     question.times.from = (int64_t)read_u64(from);
     question.times.to = (int64_t)read_u64(from);
+    question.merging.is_on = first != kind;
+    if (question.merging.is_on) {
+        question.merging.seed.k0 = read_u64(from);
+        question.merging.seed.k1 = read_u64(from);
+        question.merging.is_second_pass = read_u8(from) != 0;
+        question.merging.overlaps = read_blob(from, QUESTION_OVERLAPS_BYTES_MAX);
+    }
     while (reader_left(from) > 0 && question.text_count < SEARCH_SELECTORS_MAX) {
         question.texts[question.text_count++] = read_blob(from, QUESTION_TEXTS_BYTES_MAX);
     }
@@ -114,6 +129,7 @@ enum err query_new(const struct question *question, struct hash_seed seed, struc
     struct query *query = mem_alloc(sizeof(*query));
     query->backward = true;
     query->seed = seed;
+    query->merging = question->merging;
     arena_init(&query->arena, TREE_CHUNK_BYTES, TREE_BYTES_MAX);
     enum err err = question->kind == SEARCH_QUERY ? query_of_text(query, question, note)
                                                   : query_of_selectors(query, question, note);

@@ -2,7 +2,9 @@
  * prepared_query is the parsed form. This code uses neither threads nor lanes.
  *
  *   question = kind u8 | dialect u8 | backward u8 | limit u32 | start, end, step, from, to i64 |
- *              { text blob } */
+ *              [ seed 16 | is second pass u8 | overlaps blob ] | { text blob }
+ *
+ * The fields in brackets are present from feature level 3, and then `kind` has its top bit set. */
 #ifndef SEARCH_SEARCH_QUERY_H
 #define SEARCH_SEARCH_QUERY_H
 
@@ -10,7 +12,8 @@
 
 enum {
     QUESTION_TEXTS_BYTES_MAX = 2 * LOGQL_TEXT_MAX,
-    QUESTION_BYTES_MAX = QUESTION_TEXTS_BYTES_MAX + 1024
+    QUESTION_OVERLAPS_BYTES_MAX = 128 * 1024,
+    QUESTION_BYTES_MAX = QUESTION_TEXTS_BYTES_MAX + QUESTION_OVERLAPS_BYTES_MAX + 1024
 };
 
 /* A time range that includes both `from` and `to`. It is empty if from > to. */
@@ -29,6 +32,16 @@ static inline bool times_are_empty(struct times times)
     return times.from > times.to;
 }
 
+/* How a search counts equal entries once (ADR 0082). */
+struct merging {
+    bool is_on;            /* false below feature level 3 */
+    struct hash_seed seed; /* for entry_fingerprint; the same on all nodes */
+    /* The first pass of a metric query reports extents. The second pass reports each entry in
+     * `overlaps`, a sorted array of disjoint struct times, on its own. */
+    bool is_second_pass;
+    struct bytes overlaps;
+};
+
 /* A search request as it is sent between nodes. The fields are as in struct search; `texts` are
  * borrowed. */
 struct question {
@@ -40,6 +53,7 @@ struct question {
     struct times times; /* lines outside this range are ignored, even if `grid` covers them */
     struct bytes texts[SEARCH_SELECTORS_MAX];
     size_t text_count;
+    struct merging merging;
 };
 
 void question_write(const struct question *question, struct writer *to);
@@ -61,6 +75,7 @@ struct query {
     uint32_t limit;
     struct times times; /* time range of the log lines that affect the result */
     struct hash_seed seed;
+    struct merging merging;
     struct arena arena;
     /* A query for lines has one pipeline, and a query for tallies has one per selector. A query for
      * time series has none here: its pipelines are made from the leaves of `evaluation`. */
@@ -70,8 +85,8 @@ struct query {
     struct evaluation *evaluation; /* set only for QUERY_SERIES */
 };
 
-/* Parses a search request. The caller owns the resulting query, which borrows nothing from
- * `question`. Returns ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`. */
+/* Parses a search request. The caller owns the resulting query, which borrows only the overlaps
+ * from `question`. Returns ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`. */
 ERR_CHECKED enum err query_new(const struct question *question, struct hash_seed seed,
                                struct query **ret_query, struct err_note *note);
 /* Frees `query`, which may be NULL. */

@@ -2,6 +2,7 @@
  * log files in order, a few per member at a time. Each request carries the time range that can
  * still affect the result. */
 #include "clk/clk_now.h"
+#include "level/level.h"
 #include "node/node_ext.h"
 #include "search/search_priv.h"
 
@@ -20,7 +21,9 @@ enum {
      * is the limit for all searches together. */
     RUN_SMALL_BYTES = 2 * 1024 * 1024,
     RUNS_CALM_BYTES = 24 * 1024 * 1024,
-    RUNS_BYTES_MAX = 64 * 1024 * 1024
+    RUNS_BYTES_MAX = 64 * 1024 * 1024,
+    /* limit on the additional responses of a second pass: more than a million entries */
+    RUN_SECOND_PASS_BYTES = 64 * 1024 * 1024
 };
 
 struct run_ask {
@@ -35,6 +38,7 @@ struct run_ask {
 
 static void run_go_on(struct search_run *run);
 static void run_on_answer(struct call *call, enum err err);
+static void run_start_job(struct search_run *run, enum run_stage stage);
 
 /* ---- requests to members --------------------------------------------------------------------- */
 
@@ -200,10 +204,15 @@ static void run_work(struct job *job)
     if (run->stage == RUN_PARSING) {
         run->job_err = gather_new(&run->question, run->seed, &run->gather, note);
     } else if (run->stage == RUN_SORTING) {
-        agenda_sort(&run->agenda, gather_query(run->gather));
+        if (run->gather == NULL) {
+            run->job_err = gather_new(&run->question, run->seed, &run->gather, note);
+        }
+        if (run->job_err == ERR_OK) {
+            agenda_sort(&run->agenda, gather_query(run->gather));
+        }
     } else if (run->stage == RUN_READING) {
         run->job_err = gather_add(run->gather, &run->input, note);
-    } else {
+    } else if (run->first.gather == NULL || run->cut.by == ERR_OK) {
         run->job_err = gather_finish(run->gather, &job->progress, &run->result, note);
     }
 }
@@ -213,13 +222,17 @@ static void run_has_gathered(struct search_run *run, enum err err)
     struct run_ask *ask = run->gathering;
     run->gathering = NULL;
     run->members.holders[ask->holder].has_damage |= err == ERR_CORRUPT;
+    run->answer_bytes += ask->call.answer.len;
+    const bool is_too_much = run->first.gather != NULL &&
+                             run->answer_bytes > run->first.answer_bytes + RUN_SECOND_PASS_BYTES;
     if (err == ERR_MISMATCH) {
         run_lose_holder(run, ask->holder, err);
-    } else if (err == ERR_FULL && run->cut.by == ERR_OK) {
-        run->cut.by = err;
+    } else if ((err == ERR_FULL || is_too_much) && run->cut.by == ERR_OK) {
+        run->cut.by = ERR_FULL;
     }
     run_ask_settle(ask, err == ERR_OK);
-    run->memory = gather_memory(run->gather);
+    run->memory = gather_memory(run->gather) +
+                  (run->first.gather != NULL ? gather_memory(run->first.gather) : 0);
     run->question.times = gather_times(run->gather);
     LIST_FOREACH_SAFE (link, after, &run->asks) {
         ask = CONTAINER_OF(link, struct run_ask, link);
@@ -253,6 +266,42 @@ static void run_ask_for_lists(struct search_run *run)
     }
 }
 
+/* Returns the overlaps that a request for this unit must carry. */
+static struct bytes run_overlaps_of(const struct search_run *run, const struct logs_unit *unit)
+{
+    const struct times times = {unit->oldest, unit->is_sealed ? unit->newest : INT64_MAX};
+    return overlaps_within(run->first.overlaps, times);
+}
+
+/* Starts the second pass of a metric query that needs one. If the second pass reaches a limit, the
+ * result of the first pass is used, with a warning. */
+static void run_after_pass(struct search_run *run)
+{
+    const bool is_whole = run->cut.by == ERR_OK && !run->result.is_partial;
+    if (run->first.gather != NULL) {
+        if (!is_whole) {
+            run->result = run->first.result;
+            run->cut.by = ERR_OK;
+            run->has_unmerged = true;
+        }
+        return;
+    }
+    struct bytes overlaps;
+    run->has_unmerged = !gather_overlaps(run->gather, &overlaps);
+    if (run->has_unmerged || overlaps.len == 0) {
+        return;
+    }
+    if (!is_whole || loop_now(run->searches->controller.loop) > run->began + run->time / 2) {
+        run->has_unmerged = true;
+        return;
+    }
+    run->first = (struct run_pass){run->gather, run->result, overlaps, run->answer_bytes};
+    run->gather = NULL;
+    run->answer_bytes = 0;
+    run->question.merging.is_second_pass = true;
+    run_start_job(run, RUN_SORTING);
+}
+
 static void run_has_worked(struct job *job)
 {
     struct search_run *run = CONTAINER_OF(job, struct search_run, job);
@@ -270,6 +319,8 @@ static void run_has_worked(struct job *job)
         run_ask_for_lists(run);
     } else if (run->stage == RUN_SORTING) {
         run->stage = RUN_READING;
+    } else if (run->stage == RUN_FINISHING && run->err == ERR_OK) {
+        run_after_pass(run);
     }
     run_go_on(run);
     runs_keep_the_limit(searches);
@@ -326,6 +377,11 @@ static void run_ask_for_units(struct search_run *run)
         if (step == NULL) {
             return;
         }
+        run->question.merging.overlaps = run_overlaps_of(run, &step->unit);
+        if (run->question.merging.overlaps.len > QUESTION_OVERLAPS_BYTES_MAX) {
+            run->cut.by = ERR_FULL;
+            return;
+        }
         struct run_ask *ask = run_ask_new(run, step->holder, step);
         if (!call_for_unit(&run->searches->calls, &ask->call, &step->unit, &run->question)) {
             run_lose_holder(run, step->holder, ERR_CLOSED);
@@ -348,10 +404,11 @@ static void run_gather_next(struct search_run *run)
 
 static void run_take_next_step(struct search_run *run)
 {
+    if (run->cut.by == ERR_OK && run->stage == RUN_READING) {
+        run_ask_for_units(run);
+    }
     if (run->cut.by != ERR_OK) {
         run_end_asks(run);
-    } else if (run->stage == RUN_READING) {
-        run_ask_for_units(run);
     }
     if (run->has_job) {
         return;
@@ -408,6 +465,8 @@ void run_begin(struct search_run *run)
     run->question.times =
         (struct times){now > retention ? (int64_t)CLK_MS(now - retention) : 0, INT64_MAX};
     run->seed = (struct hash_seed){rnd_u64(loop_rnd(loop)), rnd_u64(loop_rnd(loop))};
+    run->question.merging = (struct merging){
+        .is_on = node_level(run->searches->controller.node) >= LEVEL_THIRD, .seed = run->seed};
     run_start_job(run, RUN_PARSING);
     run_go_on(run);
 }
@@ -415,6 +474,7 @@ void run_begin(struct search_run *run)
 void run_free(struct search_run *run)
 {
     gather_free(run->gather);
+    gather_free(run->first.gather);
     agenda_done(&run->agenda);
     mem_free(run->texts);
     mem_free(run->warnings);

@@ -30,6 +30,9 @@ ERR_CHECKED enum err walk_scan(struct walk *walk, struct part_scan *scan, struct
  * error state. */
 struct bytes answer_read_labels(struct reader *from);
 
+/* Returns a hash of the stream, timestamp, text and metadata of an entry. */
+uint64_t entry_fingerprint(struct hash_seed seed, struct bytes labels, const struct line *line);
+
 /* ---- lines ----------------------------------------------------------------------------------- */
 
 struct best_line;
@@ -79,6 +82,28 @@ void tallies_done(struct tallies *tallies);
 
 /* ---- series ---------------------------------------------------------------------------------- */
 
+/* The time range of the entries that one batch has in one stream. */
+struct extent {
+    struct times times;
+    uint32_t stream; /* hash of the stream's labels and the query's leaf */
+};
+
+/* Collects extents, and finds the time ranges in which two extents of one stream overlap. */
+struct overlaps {
+    struct extent *extents;
+    size_t extent_count;
+    size_t extent_cap;
+    struct times *ranges; /* sorted and disjoint; complete after overlaps_finish */
+    size_t range_count;
+    bool is_full; /* true if a limit was reached, so that overlaps may be missing */
+};
+
+/* Adds an extent. No extent that is still to be added ends after `horizon`. */
+void overlaps_add(struct overlaps *self, struct extent extent, int64_t horizon);
+void overlaps_finish(struct overlaps *self);
+size_t overlaps_memory(const struct overlaps *self);
+void overlaps_done(struct overlaps *self);
+
 struct seen_slot;
 
 /* The set of batches that a search has already counted, limited to those that can still appear in
@@ -91,6 +116,7 @@ struct seen {
      * the range `kept`. */
     int64_t horizon;
     struct times kept;
+    struct overlaps *overlaps; /* receives the extents of the counted batches */
 };
 
 /* Adds a batch to the set. `time` is the timestamp of any line of the batch. Returns ERR_EXISTS if

@@ -8,7 +8,8 @@ enum {
     WARNING_BYTES_MAX = 384
 };
 
-static_assert(AGENDA_HOLDERS_MAX + 3 <= SEARCH_WARNINGS_MAX, "members, voters, time and memory");
+static_assert(AGENDA_HOLDERS_MAX + 4 <= SEARCH_WARNINGS_MAX,
+              "members, voters, merging, time and memory");
 
 /* Adds a warning to the result, marks the result as partial, and returns a buffer of
  * WARNING_BYTES_MAX bytes for the warning's text. */
@@ -69,6 +70,14 @@ void run_warn(struct search_run *run)
     run->result.is_cut = lacks_memory || run->cut.by == ERR_TIMEOUT;
     run->result.is_partial = false;
     run_warn_of_members(run);
+    if (run->has_unmerged) {
+        const bool was_partial = run->result.is_partial;
+        (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
+                       "the query has too many pushes to compare their entries, so an entry that "
+                       "was resent in a different push may count twice: use a shorter time range, "
+                       "or give each sender its own labels, such as instance");
+        run->result.is_partial = was_partial;
+    }
     if (run->cut.by == ERR_TIMEOUT) {
         (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
                        "the query reached its time limit while waiting for node %s, so the result "

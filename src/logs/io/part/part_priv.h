@@ -114,6 +114,7 @@ struct part_set {
     uint32_t *slots;
     uint32_t slot_count;
     struct hash_seed seed;
+    size_t ignored_bytes; /* this many bytes at the end of each key are stored but not compared */
 };
 
 void part_set_init(struct part_set *set, uint32_t count_max, size_t bytes_max);

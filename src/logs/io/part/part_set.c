@@ -22,7 +22,10 @@ void part_set_done(struct part_set *set)
     buf_done(&set->keys);
     mem_free(set->ends);
     mem_free(set->slots);
-    *set = (struct part_set){.keys = set->keys, .count_max = set->count_max, .seed = set->seed};
+    *set = (struct part_set){.keys = set->keys,
+                             .count_max = set->count_max,
+                             .seed = set->seed,
+                             .ignored_bytes = set->ignored_bytes};
 }
 
 void part_set_clear(struct part_set *set)
@@ -47,9 +50,14 @@ struct bytes part_set_key(const struct part_set *set, uint32_t number)
  * inserted. */
 static uint32_t *set_slot_of(const struct part_set *set, struct bytes key)
 {
-    for (uint64_t at = hash_bytes(set->seed, key);; at++) {
+    const struct bytes compared = bytes_of(key.data, key.len - set->ignored_bytes);
+    for (uint64_t at = hash_bytes(set->seed, compared);; at++) {
         uint32_t *slot = &set->slots[at & (set->slot_count - 1)];
-        if (*slot == 0 || bytes_eq(part_set_key(set, *slot - 1), key)) {
+        if (*slot == 0) {
+            return slot;
+        }
+        const struct bytes known = part_set_key(set, *slot - 1);
+        if (known.len == key.len && bytes_has_prefix(known, compared)) {
             return slot;
         }
     }

@@ -6,6 +6,7 @@
  * written. A batch that does not fit in the read window is read twice, the first time to verify its
  * checksum. */
 #include "crc/crc32c.h"
+#include "lines/batch_id.h"
 #include "part/part_priv.h"
 
 enum {
@@ -180,6 +181,7 @@ static enum err walk_backward(struct part_walk *walk)
 enum err part_walk(struct part_walk *walk)
 {
     CHECK(walk->window->max >= PART_WINDOW_BYTES && walk->ids->count == 0);
+    walk->ids->ignored_bytes = BATCH_ID_BYTES - BATCH_HASH_BYTES;
     buf_clear(walk->window);
     uint64_t there = 0;
     TRY(disk_size(walk->file, &there, walk->note));

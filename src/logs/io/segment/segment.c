@@ -2,6 +2,7 @@
 #include "segment/segment.h"
 
 #include "crc/crc32c.h"
+#include "lines/batch_id.h"
 
 #include <openssl/sha.h>
 
@@ -69,6 +70,12 @@ void segment_record_finish(uint8_t *record, size_t size, struct bytes salt)
     const struct bytes batch = bytes_from(bytes_of(record, size), SEGMENT_HEAD_BYTES);
     write_batch_id(salt.len > 0 ? salt : batch, record + AT_ID);
     segment_record_renew(record, size);
+}
+
+void segment_record_mark(uint8_t *record, bool merges, uint32_t stamp)
+{
+    batch_id_set_mark((struct batch_id *)(record + AT_ID), merges, stamp);
+    put_u32(record + AT_HEAD_CRC, segment_head_crc(record));
 }
 
 enum err segment_head_read(struct bytes from, struct segment_record *ret_record)

@@ -33,6 +33,8 @@ struct segment_record {
  * that is sent again counts only once. Otherwise the ID is the hash of `salt`, which must be unique
  * to this batch. */
 void segment_record_finish(uint8_t *record, size_t size, struct bytes salt);
+/* Adds the mark and the arrival stamp (see batch_id.h) to the ID of a finished record. */
+void segment_record_mark(uint8_t *record, bool merges, uint32_t stamp);
 /* Updates a record's header after its batch was rewritten, keeping the ID. The batch must have at
  * least one line. */
 void segment_record_renew(uint8_t *record, size_t size);

@@ -350,7 +350,9 @@ void loki_push(const struct web_ask *ask)
     push->is_json = loki_is_json(request);
     push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
     push->sender =
-        (struct ingest_sender){.name = web_registrar(request).principal, .repeats = true};
+        (struct ingest_sender){.name = web_registrar(request).principal,
+                               .repeats = true,
+                               .merges = bytes_eq_str(request->path, "/loki/api/v1/push")};
     push->held =
         &push->frontend
              ->held[crc32c(0, push->sender.name.data, push->sender.name.len) % LOKI_SENDERS];

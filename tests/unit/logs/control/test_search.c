@@ -2,6 +2,7 @@
 #include "search/search_members.h"
 #include "search/search_shapes.h"
 
+#include "lines/batch_id.h"
 #include "mem_disk.h"
 #include "search_model.h"
 #include "segment/segment.h"
@@ -306,6 +307,103 @@ static void each_batch_counts_once_whoever_holds_copies_and_retries(void **state
     }
 }
 
+/* Appends a batch that merges, with the lines of `batch` whose bits are set in `chosen`. */
+static void append_entries(const struct model_batch *batch, uint64_t chosen, uint32_t stamp,
+                           struct buf *records)
+{
+    static const uint8_t head[SEGMENT_HEAD_BYTES];
+    const size_t start = records->len;
+    assert_int_equal(buf_append(records, bytes_of(head, sizeof(head))), ERR_OK);
+    struct batch_writer writer;
+    batch_writer_init(&writer, records);
+    struct bytes rest = bytes_from(buf_bytes(&batch->record), SEGMENT_HEAD_BYTES);
+    struct bytes labels;
+    struct bytes lines;
+    while (batch_next_stream(&rest, &labels, &lines)) {
+        struct label app = {BYTES_LITERAL("app"), labels_get(labels, BYTES_LITERAL("app"))};
+        batch_stream(&writer, &app, 1);
+        for (struct line line; batch_next_line(&lines, &line); chosen >>= 1) {
+            if ((chosen & 1) != 0) {
+                batch_line(&writer, line.time, line.text, NULL, 0);
+            }
+        }
+    }
+    segment_record_finish(records->data + start, records->len - start, bytes_of(NULL, 0));
+    segment_record_mark(records->data + start, true, (uint32_t)(ZERO >> BATCH_STAMP_SHIFT) + stamp);
+}
+
+/* Stores each batch of the model in some unit, and later some of its lines again in another. */
+static void spread_resent_entries(struct world *w)
+{
+    struct rnd *rnd = &w->model.rnd;
+    struct buf units[HOLDERS];
+    for (size_t i = 0; i < HOLDERS; i++) {
+        buf_init(&units[i], SEGMENT_BYTES_MAX);
+    }
+    for (uint32_t i = 0; i < 3 * w->model.count; i++) {
+        struct model_batch *batch = &w->model.batches[i % w->model.count];
+        const bool is_first = i < w->model.count;
+        for (size_t k = 0; is_first && k < batch->count; k++) {
+            batch->lines[k].id = (struct batch_id){{(uint8_t)i}}; /* the model sorts by ID */
+        }
+        append_entries(batch, is_first ? UINT64_MAX : rnd_u64(rnd) | 1, i,
+                       &units[i < HOLDERS ? i : rnd_below(rnd, HOLDERS)]);
+    }
+    for (uint8_t i = 0; i < (uint8_t)HOLDERS; i++) {
+        struct held *held = hold(w, i, i, 1, buf_bytes(&units[i]));
+        if (rnd_below(rnd, 2) == 0) {
+            seal(w, held);
+        }
+        buf_done(&units[i]);
+    }
+}
+
+static void resent_entries_count_once_and_keep_their_order_of_arrival(void **state)
+{
+    struct world *w = *state;
+    for (int round = 0; round < 10 * MODEL_STREAMS; round++) {
+        world_clear(w);
+        model_init(&w->model, ZERO, 12);
+        spread_resent_entries(w);
+        const enum model_query query = (enum model_query)(round % MODEL_STREAMS);
+        struct question question = model_question(&w->model, query);
+        question.backward = false;
+        question.merging = (struct merging){.is_on = true, .seed = {7, 8}};
+        assert_int_equal(search_with(w, question, 3), ERR_OK);
+        struct gather *first = w->gather;
+        w->gather = NULL;
+        assert_true(gather_overlaps(first, &question.merging.overlaps));
+        question.merging.is_second_pass = true;
+        assert_int_equal(search_with(w, question, 3), ERR_OK);
+        char *expected = model_expected(&w->model, query, &question);
+        char *shown = model_shown(&w->model, &w->result);
+        assert_string_equal(shown, expected);
+        mem_free(expected);
+        mem_free(shown);
+        gather_free(first);
+    }
+}
+
+static void extents_overlap_only_within_a_stream_and_are_bounded(void **state)
+{
+    (void)state;
+    struct overlaps overlaps = {0};
+    for (int64_t time = 200000; time > 0; time -= 10) {
+        overlaps_add(&overlaps, (struct extent){{time, time + 9}, 1}, time + 100);
+        overlaps_add(&overlaps, (struct extent){{time, time + (time == 5000 ? 12 : 9)}, 2},
+                     time + 100);
+    }
+    assert_true(overlaps_memory(&overlaps) < (size_t)16 * 1024);
+    overlaps_finish(&overlaps);
+    assert_true(!overlaps.is_full && overlaps.range_count == 1);
+    assert_true(overlaps.ranges[0].from == 5010 && overlaps.ranges[0].to == 5012);
+    for (int64_t time = 0; !overlaps.is_full; time++) {
+        overlaps_add(&overlaps, (struct extent){{time, time}, 1}, INT64_MAX);
+    }
+    assert_true(overlaps_memory(&overlaps) < (size_t)13 * 1024 * 1024);
+    overlaps_done(&overlaps);
+}
+
 static void copies_and_units_that_cannot_matter_are_not_opened(void **state)
 {
     struct world *w = *state;
@@ -575,6 +673,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(each_batch_counts_once_whoever_holds_copies_and_retries),
+        CASE(resent_entries_count_once_and_keep_their_order_of_arrival),
+        CASE(extents_overlap_only_within_a_stream_and_are_bounded),
         CASE(copies_and_units_that_cannot_matter_are_not_opened),
         CASE(a_damaged_unit_adds_only_what_no_sound_one_has),
         CASE(a_batch_is_not_taken_from_a_damaged_answer_that_comes_first),

@@ -1,10 +1,11 @@
 """The page of logs: searches, the tail, plots and rules."""
 
+import json
 import time
 import urllib.parse
 
-from console_rig import MARKUP
-from rig import check
+from console_rig import MARKUP, World
+from rig import ask, check
 
 NOW = time.time_ns()
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
@@ -14,6 +15,16 @@ VIEWS = {"/ui/logs?service=lg-shop": "4 log entries", f"/ui/logs?query={urllib.p
 
 def push(world, service, values, node=None):
     world.push({"service_name": service}, [[str(at), *rest] for at, *rest in values], node)
+
+
+def push_equal(world: World, service: str, at: int, text: str, count: int) -> None:
+    """Uses OTLP, because equal entries of a Loki push count once."""
+    resource = {"attributes": [{"key": "service.name", "value": {"stringValue": service}}]}
+    records = [{"timeUnixNano": str(at), "body": {"stringValue": text}}] * count
+    body = json.dumps({"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": records}]}]})
+    headers = {"Content-Type": "application/json", "Authorization": f"Bearer {world.root_token or 'anonymous'}"}
+    answer = ask(world.node.http, "POST", "/otlp/v1/logs", body, headers)
+    check(answer.status == 200, answer.text())
 
 
 def seed(world):
@@ -61,7 +72,8 @@ def lines_are_found_by_text_level_and_trace(world, tab):
 
 def older_lines_come_once_also_among_equal_times(world, tab):
     texts = [f"n={n}" for n in range(150)] + ["same"] * 150 + [f"m={n}" for n in range(150)]
-    push(world, "lg-many", [(NOW - (150 if text == "same" else n), text) for n, text in enumerate(texts)])
+    push(world, "lg-many", [(NOW - n, text) for n, text in enumerate(texts) if text != "same"])
+    push_equal(world, "lg-many", NOW - 150, "same", 150)
     tab.open("/ui/logs?service=lg-many")
     tab.see("Latest 200 log entries")
     tab.click("Load older entries")
@@ -72,7 +84,8 @@ def older_lines_come_once_also_among_equal_times(world, tab):
 
 
 def a_tail_pauses_goes_on_and_stays_bounded(world, tab):
-    push(world, "lg-live", [(NOW, "twice"), (NOW, "twice", {}), (NOW + 1, "first")])
+    push_equal(world, "lg-live", NOW, "twice", 2)
+    push(world, "lg-live", [(NOW + 1, "first")])
     tab.open("/ui/logs?service=lg-live")
     tab.click("Follow")
     tab.see("live", within=".card header")

@@ -1,0 +1,150 @@
+/* Finds the time ranges in which a metric query may have counted an entry twice (ADR 0082). See
+ * search_shapes.h.
+ *
+ * Equal entries have the same stream and timestamp, so they can only lie where the extents of two
+ * batches of one stream overlap. The extents are sorted and compared whenever their number has
+ * doubled. As in search_dedup.c, those that no later file can overlap are then dropped. */
+#include "search/search_shapes.h"
+
+#include <stdlib.h>
+
+enum {
+    EXTENTS_FIRST = 256,
+    EXTENTS_MAX = 512 * 1024,
+    OVERLAPS_MAX = 128 * 1024
+};
+
+uint64_t entry_fingerprint(struct hash_seed seed, struct bytes labels, const struct line *line)
+{
+    seed.k0 ^= (uint64_t)line->time;
+    seed.k1 ^= hash_bytes(seed, labels);
+    seed.k1 ^= line->metadata.len > 0 ? hash_bytes(seed, line->metadata) : 0;
+    return hash_bytes(seed, line->text);
+}
+
+/* ---- lists of ranges ------------------------------------------------------------------------- */
+
+static struct times range_at(struct bytes ranges, size_t index)
+{
+    struct times range;
+    memcpy(&range, ranges.data + index * sizeof(range), sizeof(range));
+    return range;
+}
+
+/* Returns the index of the first range that ends at or after `time`. */
+static size_t ranges_place(struct bytes ranges, int64_t time)
+{
+    size_t low = 0;
+    size_t high = ranges.len / sizeof(struct times);
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (range_at(ranges, middle).to < time) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+struct bytes overlaps_within(struct bytes ranges, struct times times)
+{
+    const size_t first = ranges_place(ranges, times.from);
+    size_t end = first;
+    while (end < ranges.len / sizeof(times) && range_at(ranges, end).from <= times.to) {
+        end++;
+    }
+    return bytes_of(bytes_from(ranges, first * sizeof(times)).data, (end - first) * sizeof(times));
+}
+
+static int ranges_compare(const void *left, const void *right)
+{
+    const struct times *a = left;
+    const struct times *b = right;
+    return (a->from > b->from) - (a->from < b->from);
+}
+
+static void ranges_unite(struct overlaps *self)
+{
+    qsort(self->ranges, self->range_count, sizeof(*self->ranges), ranges_compare);
+    size_t kept = 0;
+    for (size_t i = 0; i < self->range_count; i++) {
+        const struct times next = self->ranges[i];
+        if (kept == 0 || next.from > self->ranges[kept - 1].to) {
+            self->ranges[kept++] = next;
+        } else if (next.to > self->ranges[kept - 1].to) {
+            self->ranges[kept - 1].to = next.to;
+        }
+    }
+    self->range_count = kept;
+    self->ranges = mem_resize(self->ranges, (kept + 1) * sizeof(*self->ranges));
+}
+
+/* ---- comparing extents ----------------------------------------------------------------------- */
+
+static int extents_compare(const void *left, const void *right)
+{
+    const struct extent *a = left;
+    const struct extent *b = right;
+    return a->stream != b->stream ? (a->stream > b->stream) - (a->stream < b->stream)
+                                  : ranges_compare(&a->times, &b->times);
+}
+
+/* Records the overlaps among the extents, and keeps the extents that start by `horizon`. */
+static void overlaps_sweep(struct overlaps *self, int64_t horizon)
+{
+    if (self->extent_count == 0) {
+        return;
+    }
+    qsort(self->extents, self->extent_count, sizeof(*self->extents), extents_compare);
+    self->ranges =
+        mem_resize(self->ranges, (self->range_count + self->extent_count) * sizeof(*self->ranges));
+    struct extent longest = {0}; /* the extent of the current stream that ends last */
+    size_t kept = 0;
+    for (size_t i = 0; i < self->extent_count; i++) {
+        const struct extent next = self->extents[i];
+        const bool continues = i > 0 && next.stream == longest.stream;
+        if (continues && next.times.from <= longest.times.to) {
+            self->ranges[self->range_count++] = times_common(next.times, longest.times);
+        }
+        longest = continues && next.times.to <= longest.times.to ? longest : next;
+        if (next.times.from <= horizon) {
+            self->extents[kept++] = next;
+        }
+    }
+    self->extent_count = kept;
+    ranges_unite(self);
+    self->is_full |= kept > (size_t)EXTENTS_MAX / 4 * 3 || self->range_count > OVERLAPS_MAX;
+}
+
+void overlaps_add(struct overlaps *self, struct extent extent, int64_t horizon)
+{
+    if (!self->is_full && self->extent_count == self->extent_cap) {
+        overlaps_sweep(self, horizon);
+        self->extent_cap =
+            min_u64(2 * self->extent_count + self->range_count + EXTENTS_FIRST, EXTENTS_MAX);
+        self->extents = mem_resize(self->extents, self->extent_cap * sizeof(*self->extents));
+    }
+    if (!self->is_full) {
+        self->extents[self->extent_count++] = extent;
+    }
+}
+
+void overlaps_finish(struct overlaps *self)
+{
+    overlaps_sweep(self, INT64_MIN);
+    mem_free(self->extents);
+    self->extents = NULL;
+    self->extent_cap = 0;
+}
+
+size_t overlaps_memory(const struct overlaps *self)
+{
+    return self->extent_cap * sizeof(*self->extents) + self->range_count * sizeof(*self->ranges);
+}
+
+void overlaps_done(struct overlaps *self)
+{
+    mem_free(self->extents);
+    mem_free(self->ranges);
+}
