@@ -4,12 +4,14 @@
  *   GET    routes/ID    a route as in the gateway's file (docs/guides/gateway.md), with the
  *   versions that
  *                       it was "created" and "changed" by
- *   PUT    routes/ID    such a route; JSON or YAML
+ *   PUT    routes/ID    such a route; JSON or YAML. ?if-version=N: only if N is the newest
+ *                       version of the configuration
  *   DELETE routes/ID */
 #include "api/api_look.h"
 #include "gateway_api/gateway_api.h"
 #include "gateway_file/doc_traffic.h"
 #include "shape/shape.h"
+#include "text/text.h"
 #include "traffic/traffic_show.h"
 #include "web/web_json.h"
 
@@ -142,18 +144,28 @@ static void propose(const struct web_ask *ask, enum err err, const struct buf *b
 }
 
 /* "route cart", for the history. */
-static enum err begin(const struct web_ask *ask, const char *what, struct buf *body)
+static enum err begin(const struct web_ask *ask, const char *what, uint64_t if_version,
+                      struct buf *body)
 {
     struct buf note;
     buf_init(&note, TRAFFIC_NOTE_MAX);
     enum err err = buf_printf(&note, "%s %.*s", what, BYTES_PRINT(ask->rest));
-    err = traffic_change_begin(0, err == ERR_OK ? buf_bytes(&note) : bytes_of_str(what), body);
+    err = traffic_change_begin(if_version, err == ERR_OK ? buf_bytes(&note) : bytes_of_str(what),
+                               body);
     buf_done(&note);
     return err;
 }
 
 static void put(const struct web_ask *ask)
 {
+    struct bytes given;
+    uint64_t if_version = 0;
+    if (web_param(ask, "if-version", &given) &&
+        (text_parse_u64(given, &if_version) != ERR_OK || if_version == 0)) {
+        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+                   "if-version must be a version number of at least 1");
+        return;
+    }
     struct err_note note = {0};
     struct buf fields;
     struct buf body;
@@ -164,7 +176,7 @@ static void put(const struct web_ask *ask)
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, "%s", note.text);
     } else {
-        err = begin(ask, "route", &body);
+        err = begin(ask, "route", if_version, &body);
         if (err == ERR_OK) {
             err = traffic_change_put(TABLE_ROUTES, ask->rest, buf_bytes(&fields), &body);
         }
@@ -178,7 +190,7 @@ static void remove_route(const struct web_ask *ask)
 {
     struct buf body;
     buf_init(&body, COMMAND_MAX);
-    enum err err = begin(ask, "remove route", &body);
+    enum err err = begin(ask, "remove route", 0, &body);
     if (err == ERR_OK) {
         err = traffic_change_remove(TABLE_ROUTES, ask->rest, &body);
     }
