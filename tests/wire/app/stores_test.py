@@ -188,6 +188,15 @@ def letters_go_back_once_as_they_were():
     equal([one["seq"] for one in peek("BACK-dead")], [4, 5])
 
 
+def a_stream_is_created_once():
+    config = {"name": "NEW", "subjects": ["new.>"], "max_msgs": 7}
+    for _ in range(2):
+        equal(done("POST", "queues/NEW", config)["config"]["max_msgs"], 7)
+    for name, body in [("NEW", {**config, "max_msgs": 8}), ("OTHER", config), ("OTHER", {**config, "name": "OTHER"}), ("OTHER", "{"), ("OTHER", "")]:
+        refused(400, "bad_input", "POST", f"queues/{name}", body)
+    refused(404, "not_found", "GET", "queues/OTHER")
+
+
 def bad_requests_of_queues_do_nothing():
     with nats() as link:
         make(link, "BAD", max_msgs=1, discard="new")
@@ -370,7 +379,7 @@ def queues_need_leave_to_publish_to_each_subject():
     with nats() as link:
         bury(link, "MAY", "ab")
     for method, path in [("GET", ""), ("GET", "/MAY"), ("GET", "/NONE"), ("GET", "/MAY/messages"), ("POST", "/MAY/messages?subject=MAY.a"), ("POST", "/MAY/replay?to=2"),
-                         ("POST", "/MAY/purge")]:
+                         ("POST", "/MAY/purge"), ("POST", "/NONE")]:
         for who in ("anonymous", listener):
             check("subject:write" in refused(403, "denied", method, f"queues{path}", token=who), "it says what is missing")
     for seen in (done("GET", "queues/MAY", token=lister), done("GET", "queues?from=MAY", token=lister)["streams"][0]):
@@ -411,7 +420,7 @@ def tokens_hold_in_the_tree_as_at_the_port():
 
 
 CASES = [the_list_tells_what_waits_and_since_when, messages_are_published_shown_in_bounds_and_purged, letters_go_back_once_as_they_were,
-         bad_requests_of_queues_do_nothing, users_of_a_nats_file_are_not_gone_round, keys_are_listed_by_folders_and_pages, an_odd_key_is_never_another_one,
+         a_stream_is_created_once, bad_requests_of_queues_do_nothing, users_of_a_nats_file_are_not_gone_round, keys_are_listed_by_folders_and_pages, an_odd_key_is_never_another_one,
          nodes_are_read_by_pages_and_changed_by_version, access_lists_hold_as_at_the_port,
          queues_need_leave_to_publish_to_each_subject, keys_that_a_token_may_not_read_are_not_named, tokens_hold_in_the_tree_as_at_the_port]
 

@@ -236,7 +236,7 @@ static void on_queue(const struct web_ask *ask)
         const char *path;
         void (*get)(const struct web_ask *ask, struct bytes stream);
         void (*post)(const struct web_ask *ask, struct bytes stream);
-    } parts[] = {{"", js_web_info, NULL},
+    } parts[] = {{"", js_web_info, js_web_create},
                  {"/messages", js_web_peek, js_web_publish},
                  {"/replay", NULL, js_web_replay},
                  {"/purge", NULL, js_web_purge}};

@@ -6,7 +6,7 @@
  * come from a survey (js_survey.h) and require the same permissions.
  *
  * js_web.c has the routing and the API requests. Lists of streams and consumers are in
- * js_web_list.c; peek, replay, publish and purge are in js_web_messages.c. */
+ * js_web_list.c; peek, replay, publish, purge and create are in js_web_messages.c. */
 #ifndef JETSTREAM_HTTP_JS_WEB_H
 #define JETSTREAM_HTTP_JS_WEB_H
 
@@ -74,6 +74,7 @@ void js_web_call_refuse(struct js_web_call *call, enum err err, struct bytes tex
 
 void js_web_list(const struct web_ask *ask);
 void js_web_info(const struct web_ask *ask, struct bytes stream);
+void js_web_create(const struct web_ask *ask, struct bytes stream);
 void js_web_peek(const struct web_ask *ask, struct bytes stream);
 void js_web_publish(const struct web_ask *ask, struct bytes stream);
 void js_web_replay(const struct web_ask *ask, struct bytes stream);

@@ -1,4 +1,5 @@
-/* Serves the HTTP queue API's requests to peek at, replay, publish and purge messages. */
+/* Serves the HTTP queue API's requests to peek at, replay, publish and purge messages, and to
+ * create streams. */
 #include "jetstream_http/js_web.h"
 #include "natsmsg/natsmsg_dead_letter.h"
 #include "natsmsg/natsmsg_header.h"
@@ -336,20 +337,31 @@ static bool is_plain_purge(const struct http_request *http)
     return is_plain;
 }
 
-void js_web_purge(const struct web_ask *ask, struct bytes stream)
+/* Sends the request's body to the JetStream API as a write, and returns the API's response. */
+static void forward_body(const struct web_ask *ask, const char *verb, struct bytes stream)
 {
     char subject[JS_WEB_SUBJECT_MAX];
+    struct js_web_call *call = js_web_call_new(ask, sizeof(*call));
+    if (call != NULL) {
+        const struct js_msg msg = {.subject = js_web_subject(verb, stream, subject),
+                                   .data = ask->http->body};
+        call->writes = true;
+        js_web_call_ask(call, &msg, pass_answer_on);
+    }
+}
+
+void js_web_purge(const struct web_ask *ask, struct bytes stream)
+{
     if (!is_plain_purge(ask->http)) {
         web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
                    "purge takes no query parameters; the body may contain \"filter\", and either "
                    "\"keep\" or \"seq\" (at least 2)");
         return;
     }
-    struct js_web_call *call = js_web_call_new(ask, sizeof(*call));
-    if (call != NULL) {
-        const struct js_msg msg = {.subject = js_web_subject("STREAM.PURGE", stream, subject),
-                                   .data = ask->http->body};
-        call->writes = true;
-        js_web_call_ask(call, &msg, pass_answer_on);
-    }
+    forward_body(ask, "STREAM.PURGE", stream);
+}
+
+void js_web_create(const struct web_ask *ask, struct bytes stream)
+{
+    forward_body(ask, "STREAM.CREATE", stream);
 }
