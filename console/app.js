@@ -5,7 +5,7 @@ import { h, mount, redraw } from './lib/dom.js';
 import { tend, watch } from './lib/feed.js';
 import { clock } from './lib/format.js';
 import { language, setLanguage, t } from './lib/i18n.js';
-import { consoleAt } from './lib/nodes.js';
+import { consoleAt, tunnelTo } from './lib/nodes.js';
 import { badge, empty, heading, href, notice } from './lib/parts.js';
 import { signIn } from './lib/signin.js';
 
@@ -22,13 +22,18 @@ const SECTIONS = [
   }],
   [t`Observability`, {
     logs: [t`Logs`, 'M2 3h12M2 6.3h8M2 9.7h11M2 13h6'],
+    dashboards: [t`Dashboards`, 'M2 2h12v12H2zM5 11V8M8 11V5M11 11V7'],
   }],
   [t`Storage`, {
     keys: [t`Key/Value`, 'M7.5 8.5L14 2M11.5 4.5l2 2M8 11a3 3 0 1 1-6 0 3 3 0 0 1 6 0'],
     tree: [t`ZooKeeper`, 'M2 2h5v3H2zM4.5 5v7.5H9M4.5 8H9M9 6.5h5v3H9zM9 11h5v3H9z'],
+    volumes: [t`Volumes`, 'M2.5 4c0-2.5 11-2.5 11 0s-11 2.5-11 0v8c0 2.5 11 2.5 11 0V4'],
   }],
   [t`Administration`, {
     cluster: [t`Cluster`, 'M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1'],
+    access: [t`Access control`, 'M8 1.5l5.5 2v4c0 3.5-2.5 5.8-5.5 7-3-1.2-5.5-3.5-5.5-7v-4z'],
+    secrets: [t`Secrets`, 'M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2'],
+    certificates: [t`Certificates`, 'M12 6a4 4 0 1 1-8 0 4 4 0 0 1 8 0M5.5 9.5v5L8 13l2.5 1.5v-5'],
   }],
 ];
 const PAGES = Object.assign({}, ...SECTIONS.map(([, pages]) => pages));
@@ -131,13 +136,15 @@ function side() {
 /* The page tries on by itself; meanwhile another node can show the same. */
 function silence() {
   const { data, time } = status;
-  const others = (data?.members ?? []).filter(member => member.id !== data.node.id && member.state !== 'left' && consoleAt(member));
-  const links = others.slice(0, 7).map((member, i) =>
-    [i > 0 && ', ', h('a', { href: consoleAt(member) }, `${member.name} (${new URL(consoleAt(member)).host})`)]);
+  const others = (data?.members ?? []).filter(member => member.id !== data.node.id && member.state !== 'left');
+  const links = others.filter(member => consoleAt(member, data)).slice(0, 7).map((member, i) =>
+    [i > 0 && ', ', h('a', { href: consoleAt(member, data) }, `${member.name} (${new URL(consoleAt(member, data)).host})`)]);
+  const tunnel = links.length === 0 && others.map(tunnelTo).find(Boolean);
   return notice('bad',
     h('strong', data ? t`${data.node.name} is not responding (last response at ${clock(time)}).` : t`This node is not responding.`),
     ' ', t`The data shown is stale. Updates resume when the node is back.`,
-    others.length > 0 && [' ', t`Open this page on another node: ${links}.`]);
+    links.length > 0 && [' ', t`Open this page on another node: ${links}.`],
+    tunnel && [' ', t`The other nodes accept only local connections. Forward the port of another node with ${h('code', tunnel)}.`]);
 }
 
 /* A fault of one page must not take the navigation with it. */

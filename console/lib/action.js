@@ -8,6 +8,9 @@ import { command, notice, refusal } from './parts.js';
 
 const TOLD_MS = 6000;
 
+/* The `danger` of an action that sends a secret; false on a secure connection. */
+export const PLAIN_HTTP = !isSecureContext && t`This connection does not use TLS. Anyone who can capture its traffic can read what you enter.`;
+
 let open = null; /* { action, values, error, isRunning } */
 let told = null;
 let serial = 0;
@@ -26,6 +29,7 @@ export function tell(text) {
 
 /* title; verb: on the button that does it; about: more to read; danger: a sentence on what cannot be undone;
  * fields: [{ name, label, value, help, type (an input's, or textarea), options: { value: label }, more attributes }];
+ *   the type checkboxes has `choices`, and an array as its value; preview(values): shown below the fields; wide: a large dialog;
  * command: words after "flotilla"; run(values, isOpen): a promise (none: only the command is shown);
  * done: what to tell then; after(answer, values).
  * about, danger and command may be functions of the values, done of the answer and the values. */
@@ -41,6 +45,12 @@ export function actionButton(label, action, kind = '') {
   const name = action.title.toLowerCase().includes(label.toLowerCase()) ? action.title : `${label}: ${action.title}`;
   return h('button', { type: 'button', class: kind, 'aria-label': name, onclick: () => act({ verb: label, ...action }) }, label);
 }
+
+/* For an action that requires permission to deploy. Without ACLs a browser never has it, so the dialog shows only the command. */
+export const forDeployers = (page, action) => (page.status.data?.asks_for_tokens ? action : {
+  ...action, run: null, danger: null, fields: action.fields?.filter(one => one.type !== 'textarea'),
+  about: notice('idle', t`Without ACLs, the console has no permission for this action. Run the command below on a node, or add --secret-file.`),
+});
 
 async function submit(event, mine) {
   event.preventDefault();
@@ -63,6 +73,12 @@ async function submit(event, mine) {
   reloadAll();
 }
 
+function checkboxes({ name, label, choices }, values) {
+  const toggle = (choice, isChecked) => { values[name] = choices.filter(one => (one === choice ? isChecked : values[name].includes(one))); };
+  return choices.length > 0 && h('fieldset', h('legend', label), h('.choices', choices.map(choice => h('label.field', h('span', choice),
+    h('input', { type: 'checkbox', checked: values[name].includes(choice), oninput: event => toggle(choice, event.target.checked) })))));
+}
+
 function field({ label, help, options, type = 'text', ...attributes }, values) {
   const { name } = attributes;
   const property = type === 'checkbox' ? 'checked' : 'value';
@@ -80,11 +96,12 @@ function dialog(mine) {
   const isWary = Boolean(danger) && !action.fields?.some(one => one.required && values[one.name] === '');
   const onkeydown = event => { if (event.repeat && event.key === 'Enter' && event.target.localName !== 'textarea') event.preventDefault(); };
   const onclose = () => { if (open === mine) open = null; };
-  return h('dialog', { key, 'aria-labelledby': 'action-title', mounted: element => element.showModal(), onclose, onkeydown },
+  return h('dialog', { key, class: action.wide && 'large', 'aria-labelledby': 'action-title', mounted: element => element.showModal(), onclose, onkeydown },
     h('form.stack', { onsubmit: event => submit(event, mine) },
       h('h2', { id: 'action-title' }, action.title),
       action.about && h('div', valueOf(action.about, values)),
-      action.fields?.map(one => field(one, values)),
+      action.fields?.map(one => (one.type === 'checkboxes' ? checkboxes : field)(one, values)),
+      action.preview && h('.preview', action.preview(values)),
       danger && notice('warn', danger),
       action.command && h('div', h('p.muted.small', t`Equivalent command`), command(valueOf(action.command, values))),
       error && refusal(error),

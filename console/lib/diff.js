@@ -53,3 +53,12 @@ export function diffView(before, after) {
   return h('pre.diff', { tabindex: 0, role: 'group', 'aria-label': t`Changes` }, rows.slice(0, SHOWN_LINES_MAX),
     rows.length > SHOWN_LINES_MAX && h('span.muted', t`${count(rows.length - SHOWN_LINES_MAX)} more lines are not shown.`));
 }
+
+/* For an editor: returns a function that shows how a text differs from `before`, and compares again only when the text changes. */
+export function changesFrom(before) {
+  let last = { text: before, view: null };
+  return text => {
+    if (text !== last.text) last = { text, view: text !== before && h('.stack.tight', h('h3', t`Changes`), diffView(before, text)) };
+    return last.view;
+  };
+}

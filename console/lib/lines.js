@@ -5,6 +5,7 @@
 import { get, token, withQuery } from './api.js';
 import { redraw } from './dom.js';
 import { count } from './format.js';
+import { t } from './i18n.js';
 
 export const ROWS_MAX = 1000;
 export const LOKI = '/loki/api/v1';
@@ -117,7 +118,7 @@ export class Lines {
     const flush = () => {
       if (this.#socket !== socket) return;
       this.#keep([...this.#fresh(linesOf(come.streams), socket).reverse(), ...this.rows]);
-      this.notes = [...come.warnings, ...(come.dropped > 0 ? [`${count(come.dropped)} log entries arrived too fast and were dropped from the live tail`] : [])];
+      this.notes = [...come.warnings, ...(come.dropped > 0 ? [t`${count(come.dropped)} log entries arrived too fast and were dropped from the live tail`] : [])];
       if (this.notes.length > 0 && !come.isWarned) {
         const wait = performance.now() - began > PATIENCE_MAX_MS ? REDIAL_MS : patience;
         this.#timer = setTimeout(() => this.#dial(Math.min(2 * wait, PATIENCE_MAX_MS)), wait);
@@ -139,7 +140,7 @@ export class Lines {
       if (this.#socket !== socket) return;
       this.#hangUp();
       this.tail = code === CLOSED_BY_POLICY ? 'refused' : 'lost';
-      if (this.tail === 'refused') this.notes = latest([...this.notes, `the node closed the live tail: ${reason}`]);
+      if (this.tail === 'refused') this.notes = latest([...this.notes, t`the node closed the live tail: ${reason}`]);
       else this.#timer = setTimeout(() => this.#dial(), REDIAL_MS);
       redraw();
     };

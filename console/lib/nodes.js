@@ -1,21 +1,35 @@
 /* The members, as the node that serves the page knows them and as each says of itself. */
 import { get } from './api.js';
+import { shell } from './format.js';
+
+const HOST = /^[\w[][\w.:\]-]*$/;
 
 const isLoopback = host => /^(127\.|localhost$|\[::1\]$)/.test(host);
 const hostOf = (address = '') => address.replace(/:\d+$/, '');
 
 export const nameOf = member => member.name || `node ${member.id}`;
 
-/* This page at another member; null where this browser cannot get there. Members tell only their port in the clear:
- * with TLS theirs is taken to be the same as ours. */
-export function consoleAt({ http_address: address, peer_address: peer }) {
-  const said = hostOf(address);
-  const host = ['0.0.0.0', '[::]'].includes(said) ? hostOf(peer) : said;
-  const isSecure = location.protocol === 'https:';
-  if (!/^[\w.:[\]-]+$/.test(host) || (!isSecure && isLoopback(host) && !isLoopback(location.hostname))) return null;
-  const origin = isSecure ? `https://${host}:${location.port || 443}` : `http://${host}${address.slice(said.length)}`;
-  const url = origin + location.pathname + location.search;
-  return URL.canParse(url) && new URL(url).origin !== location.origin ? url : null;
+/* Returns the URL of this page on another member, or null if this browser cannot reach that member. Members publish only their
+ * plain HTTP address, so with TLS the member is assumed to use the same port as this node. */
+export function consoleAt(member, status, here = location) {
+  const own = status.members.find(one => one.id === status.node.id);
+  const [bound, machine] = [hostOf(member.http_address), hostOf(member.peer_address)];
+  const isSameMachine = isLoopback(machine) || machine === hostOf(own?.peer_address);
+  const isSecure = here.protocol === 'https:';
+  const isLocalOnly = isLoopback(bound) && !isSecure;
+  if (isLocalOnly && !(isSameMachine && isLoopback(here.hostname))) return null;
+  const isUnspecific = ['0.0.0.0', '[::]'].includes(bound) || (isSecure && isLoopback(bound));
+  const host = !isUnspecific ? bound : isSameMachine ? here.hostname : machine;
+  const origin = isSecure ? `https://${host}:${here.port || 443}` : `http://${host}${member.http_address?.slice(bound.length)}`;
+  const url = origin + here.pathname + here.search;
+  return HOST.test(host) && URL.canParse(url) && new URL(url).origin !== here.origin ? url : null;
+}
+
+/* Returns the command that forwards the HTTP port of a member that listens only on another machine's loopback, or null. */
+export function tunnelTo({ http_address: address, peer_address: peer }) {
+  const machine = hostOf(peer);
+  if (!isLoopback(hostOf(address)) || isLoopback(machine) || !HOST.test(machine)) return null;
+  return shell(['ssh', '-L', `${address.split(':').at(-1)}:${address}`, machine.replace(/[[\]]/g, '')]);
 }
 
 /* { tone, word, since }. The member table is the leader's word, and stands still without one: then connections count. */

@@ -1,6 +1,6 @@
 /* Who the tab is. A token is tried before it is kept, and kept for this tab only. Becoming somebody else loads the
  * document anew, so that nothing stays of what the other one could see. */
-import { actionButton } from './action.js';
+import { actionButton, PLAIN_HTTP } from './action.js';
 import { get, Refusal, setToken, token } from './api.js';
 import { h } from './dom.js';
 import { reloadAll, watch } from './feed.js';
@@ -27,7 +27,7 @@ const signInButton = kind => actionButton(t`Sign in`, {
   title: t`Sign in`,
   about: t`Create a token with ${h('code', 'flotilla access token add')}. The console keeps the token until you close this tab.`,
   fields: [{ name: 'secret', label: t`Token secret`, type: 'password', required: true }],
-  danger: !isSecureContext && t`This connection does not use TLS. Anyone who can capture its traffic can read the token.`,
+  danger: PLAIN_HTTP,
   run: ({ secret }) => tryToken(secret.trim()),
   done: t`Signed in`,
 }, kind);

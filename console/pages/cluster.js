@@ -2,28 +2,38 @@
 import { actionButton } from '../lib/action.js';
 import { h } from '../lib/dom.js';
 import { bytes, count, duration, plural } from '../lib/format.js';
-import { consoleAt, healthOf, nameOf, watchStatuses } from '../lib/nodes.js';
-import { ago, badge, card, empty, facts, heading, link, notice, show, stat, tabs, tags } from '../lib/parts.js';
+import { t } from '../lib/i18n.js';
+import { consoleAt, healthOf, nameOf, tunnelTo, watchStatuses } from '../lib/nodes.js';
+import { ago, badge, card, command, empty, facts, heading, link, notice, show, stat, tabs, tags } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import * as actions from './cluster_actions.js';
+import servicesView from './cluster_services.js';
 
-const GROUP_TONES = { serving: 'ok', forming: 'busy', waiting: 'bad', lost: 'bad' };
+const GROUP_STATES = { serving: ['ok', t`serving`], forming: ['busy', t`forming`], waiting: ['bad', t`waiting::group`], lost: ['bad', t`lost`] };
+const HEALTH = { alive: t`alive`, unreachable: t`unreachable`, left: t`left` };
 
 function roleOf({ leader, role, wish }) {
-  if (leader) return 'leader';
-  if (role === 'voter') return wish === 'worker' ? 'voter (demotion pending)' : 'voter';
+  if (leader) return t`leader`;
+  if (role === 'voter') return wish === 'worker' ? t`voter (demotion pending)` : t`voter`;
   if (role === undefined || role === 'none') return '–';
-  return wish === 'voter' ? 'non-voter (promotion pending)' : 'non-voter';
+  return wish === 'voter' ? t`non-voter (promotion pending)` : t`non-voter`;
 }
 
 function stateOf(member, status, room) {
   const { tone, word } = healthOf(member, status);
-  return h('span.tags', badge(tone, word), room?.draining && badge('busy', 'draining'));
+  return h('span.tags', badge(tone, HEALTH[word]), room?.draining && badge('busy', t`draining`));
 }
 
 /* Entries that it has not applied: by its own word, or as far as the leader has told. */
 const lagOf = (member, own) => (own ? Math.max(own.lag, member.lag ?? 0) : undefined);
-const diskOf = own => (own?.disk?.short ? badge('bad', `${bytes(own.disk.free)} (low)`) : bytes(own?.disk?.free));
+const diskOf = own => (own?.disk?.short ? badge('bad', t`${bytes(own.disk.free)} (low)`) : bytes(own?.disk?.free));
+
+/* Links to the member's console if this browser can reach it. A loopback address is shown with its machine. */
+function addressOf(member, status) {
+  const there = member.id !== status.node.id && consoleAt(member, status);
+  if (there) return h('a', { href: there }, new URL(there).host);
+  return tunnelTo(member) ? t`${member.http_address} on ${member.peer_address.replace(/:\d+$/, '')}` : member.http_address;
+}
 
 function nodes(page, { statusOf, roomOf }) {
   return table(page, {
@@ -33,27 +43,29 @@ function nodes(page, { statusOf, roomOf }) {
       { name: 'Node', cell: member => link(nameOf(member), 'cluster', member.id), sort: nameOf },
       { name: 'State', cell: member => stateOf(member, page.status, roomOf(member)), sort: member => healthOf(member, page.status).word },
       { name: 'Duration', wide: true, cell: member => ago(healthOf(member, page.status).since, '') },
-      { name: 'Role', cell: member => (member.leader ? h('strong', 'leader') : roleOf(member)), sort: roleOf },
+      { name: 'Role', cell: member => (member.leader ? h('strong', t`leader`) : roleOf(member)), sort: roleOf },
       { name: 'Lag', numeric: true, wide: true, cell: member => count(lagOf(member, statusOf(member))) },
       { name: 'Disk free', numeric: true, cell: member => diskOf(statusOf(member)), sort: member => statusOf(member)?.disk?.free },
       { name: 'Memory', numeric: true, wide: true, cell: member => bytes(statusOf(member)?.memory?.resident) },
       { name: 'Instances', numeric: true, wide: true, cell: member => count(roomOf(member)?.taken?.instances) },
       { name: 'Version', wide: true, cell: member => member.version, sort: member => member.version },
-      { name: 'Address', wide: true, class: 'mono', cell: member => member.http_address },
+      { name: 'Address', wide: true, class: 'mono', cell: member => addressOf(member, page.status.data) },
     ],
   });
 }
 
+const stateOfGroup = ({ state }) => GROUP_STATES[state] ?? ['idle', state];
+
 function groups(page, data) {
   const { members, leader } = page.status.data;
   const named = id => nameOf(members.find(member => member.id === id) ?? { id });
-  const lead = action => action && actionButton('Set leader', action, 'small');
+  const lead = action => action && actionButton(t`Set leader`, action, 'small');
   return table(page, {
-    label: 'data groups', rows: data.groups, key: group => group.id, empty: empty('No data groups yet.', ['groups', 'add']),
+    label: 'data groups', rows: data.groups, key: group => group.id, empty: empty(t`No data groups yet.`, ['groups', 'add']),
     columns: [
       { name: 'Group', cell: group => group.id, sort: group => group.id },
       { name: 'State', sort: group => group.state, cell: group => h('span.tags',
-        leader ? badge(GROUP_TONES[group.state] ?? 'idle', group.state) : badge('idle', `last known: ${group.state}`), !group.settled && badge('busy', 'rebalancing')) },
+        leader ? badge(...stateOfGroup(group)) : badge('idle', t`last known: ${stateOfGroup(group)[1]}`), !group.settled && badge('busy', t`rebalancing`)) },
       { name: 'Leader', cell: group => (group.leader ? named(group.leader) : '–'), sort: group => group.leader },
       { name: 'Replicas', cell: group => tags(group.members.map(({ node, role }) => named(node) + (role === 'voter' ? '' : ` (${role})`))) },
       { name: 'Term', numeric: true, wide: true, cell: group => count(group.term) },
@@ -71,7 +83,7 @@ function settings(page, data) {
       { name: 'Value', numeric: true, cell: setting => (isSet(setting) ? h('strong', setting.value) : setting.value) },
       { name: 'Default', numeric: true, wide: true, class: 'muted', cell: setting => setting.default },
       { name: 'Actions', unnamed: true, class: 'actions', cell: setting =>
-        [isSet(setting) && actionButton('Reset', actions.reset(setting), 'small'), actionButton('Set', actions.set(setting), 'small')] },
+        [isSet(setting) && actionButton(t`Reset`, actions.reset(setting), 'small'), actionButton(t`Set`, actions.set(setting), 'small')] },
     ],
   });
 }
@@ -80,54 +92,58 @@ function summary(source) {
   const { leader, term, members, groups: { serving, count: all }, level, state } = source.data;
   const voters = members.filter(member => member.role === 'voter');
   const spare = voters.filter(member => healthOf(member, source).tone === 'ok').length - (Math.floor(voters.length / 2) + 1);
-  const margin = spare < 0 ? { tone: 'bad', note: 'no quorum' } : { tone: spare > 0 ? 'ok' : 'warn', note: `failure tolerance: ${spare}` };
+  const margin = spare < 0 ? { tone: 'bad', note: t`no quorum` } : { tone: spare > 0 ? 'ok' : 'warn', note: t`failure tolerance: ${spare}` };
   return h('.stats',
-    stat('Leader', leader?.name || 'none', leader ? { note: `term ${count(term)}` } : { tone: 'bad', note: 'writes are blocked' }),
-    stat('Voters', voters.length, margin),
-    stat('Data groups', all, leader ? { tone: serving === all ? 'ok' : 'warn', note: `${count(serving)} serving` } : { note: 'state unknown' }),
-    stat('State size', bytes(state.bytes), { tone: state.full && 'bad', note: state.full ? 'limit reached' : `limit: ${bytes(state.limit)}` }),
-    stat('Feature version', `v${level.level}`, { note: level.level < level.newest ? level.wait : 'latest' }));
+    stat(t`Leader`, leader?.name || t`none`, leader ? { note: t`term ${count(term)}` } : { tone: 'bad', note: t`writes are blocked` }),
+    stat(t`Voters`, voters.length, margin),
+    stat(t`Data groups`, all, leader ? { tone: serving === all ? 'ok' : 'warn', note: t`${count(serving)} serving` } : { note: t`state unknown` }),
+    stat(t`State size`, bytes(state.bytes), { tone: state.full && 'bad', note: state.full ? t`limit reached` : t`limit: ${bytes(state.limit)}` }),
+    stat(t`Feature version`, `v${level.level}`, { note: level.level < level.newest ? level.wait : t`latest` }));
 }
 
 function buttons(member, status, room) {
   return member.state !== 'left' && [
-    member.role === 'voter' && !member.leader && actionButton('Transfer leadership', actions.transfer(member, status)),
-    member.wish === 'voter' ? actionButton('Demote', actions.demote(member)) : actionButton('Promote', actions.promote(member)),
-    room?.offers && (room.draining ? actionButton('Undrain', actions.undrain(member)) : actionButton('Drain', actions.drain(member))),
-    actionButton('Remove', actions.remove(member)),
+    member.role === 'voter' && !member.leader && actionButton(t`Transfer leadership`, actions.transfer(member, status)),
+    member.wish === 'voter' ? actionButton(t`Demote`, actions.demote(member)) : actionButton(t`Promote`, actions.promote(member)),
+    room?.offers && (room.draining ? actionButton(t`Undrain`, actions.undrain(member)) : actionButton(t`Drain`, actions.drain(member))),
+    actionButton(t`Remove`, actions.remove(member)),
   ];
 }
 
 function ownWord({ indices, disk, state, wal, logs, memory, scrub, jobs, node }) {
   return [
-    card('Raft and storage', facts([
-      ['Commit index', count(indices.commit)], ['Applied index', count(indices.applied)], ['Snapshot index', count(indices.snapshot)],
-      ['Disk free', diskOf({ disk })], ['Disk reserve', bytes(disk?.reserve)], ['State size', bytes(state?.bytes)],
-      ['Write-ahead log', bytes(wal.bytes)], ['Log storage', bytes(logs?.bytes)], ['Memory', bytes(memory?.resident)],
-      ['Last integrity check', ago(scrub?.last_pass)], ['Corruptions found', count(scrub?.damages)],
-      ['Background jobs', jobs?.map(job => `${job.name} (${job.waits ? 'queued' : duration(job.ms)})`).join(', ')],
+    card(t`Raft and storage`, facts([
+      [t`Commit index`, count(indices.commit)], [t`Applied index`, count(indices.applied)], [t`Snapshot index`, count(indices.snapshot)],
+      [t`Disk free`, diskOf({ disk })], [t`Disk reserve`, bytes(disk?.reserve)], [t`State size`, bytes(state?.bytes)],
+      [t`Write-ahead log`, bytes(wal.bytes)], [t`Log storage`, bytes(logs?.bytes)], [t`Memory`, bytes(memory?.resident)],
+      [t`Last integrity check`, ago(scrub?.last_pass)], [t`Corruptions found`, count(scrub?.damages)],
+      [t`Background jobs`, jobs?.map(job => `${job.name} (${job.waits ? t`queued` : duration(job.ms)})`).join(', ')],
     ])),
-    card('Listeners', facts([['ZooKeeper', node.zookeeper], ['Eureka', node.eureka], ['NATS', node.nats], ['Loki', node.loki], ['Syslog', node.syslog],
-      ['I/O backend', node.backend]])),
+    card(t`Listeners`, facts([['ZooKeeper', node.zookeeper], ['Eureka', node.eureka], ['NATS', node.nats], ['Loki', node.loki], ['Syslog', node.syslog],
+      [t`I/O backend`, node.backend]])),
   ];
 }
 
-function oneNode(page, { statusOf, roomOf }) {
+const memberOf = page => page.status.data?.members.find(one => String(one.id) === page.name);
+
+function oneNode(page, { statusOf, roomOf }, services) {
   const status = page.status.data;
-  const member = status.members.find(one => String(one.id) === page.name);
-  const up = [link('Cluster', 'cluster')];
-  if (!member) return [heading(page.name, { up }), card(null, empty('The cluster has no member with this ID.', ['members', 'ls']))];
-  const [own, room, there] = [statusOf(member), roomOf(member), consoleAt(member)];
+  const member = memberOf(page);
+  const up = [link(t`Cluster`, 'cluster')];
+  if (!member) return [heading(page.name, { up }), card(null, empty(t`The cluster has no member with this ID.`, ['members', 'ls']))];
+  const [own, room] = [statusOf(member), roomOf(member)];
+  const tunnel = member.id !== status.node.id && !consoleAt(member, status) && tunnelTo(member);
   return [
     heading(nameOf(member), { up, badge: stateOf(member, page.status, room), actions: buttons(member, status, room) }),
     [status.members_wait, member.refused, room?.warning].map(text => text && notice('warn', text)),
-    card('Member', facts([
-      ['Role', roleOf(member)], ['ID', member.id], ['Time in state', ago(healthOf(member, page.status).since, '')],
-      ['Lag', count(lagOf(member, own))], ['Version', member.version], ['Boot count', member.boot_count],
-      ['API address', there ? h('a', { href: there }, member.http_address) : member.http_address], ['Gateway address', member.gateway_address],
-      ['Peer address', member.peer_address], ['Deployed', room?.offers && plural(room.taken.instances, 'instance')], ['Not schedulable', room?.refusal],
-    ])),
-    own ? ownWord(own) : card(null, empty('This node has not reported its status.')),
+    card(t`Member`, facts([
+      [t`Role`, roleOf(member)], ['ID', member.id], [t`Time in state`, ago(healthOf(member, page.status).since, '')],
+      [t`Lag`, count(lagOf(member, own))], [t`Version`, member.version], [t`Boot count`, member.boot_count],
+      [t`API address`, addressOf(member, status)], [t`Gateway address`, member.gateway_address],
+      [t`Peer address`, member.peer_address], [t`Deployed instances`, room?.offers && plural(room.taken.instances, 'instance')], [t`Not schedulable`, room?.refusal],
+    ]), tunnel && h('.stack.tight', h('p.muted', t`This node accepts only local connections. To open its console, forward its port:`), command(tunnel))),
+    services(),
+    own ? ownWord(own) : card(null, empty(t`This node has not reported its status.`)),
   ];
 }
 
@@ -141,13 +157,16 @@ export default function (page) {
     if (shown('groups')) return show(groupList, data => groups(page, data));
     return shown('settings') ? show(settingList, data => settings(page, data)) : nodes(page, known);
   };
-  if (page.name !== '') return () => show(page.status, () => oneNode(page, known));
+  if (page.name !== '') {
+    const services = servicesView(page, () => memberOf(page));
+    return () => show(page.status, () => oneNode(page, known, services));
+  }
   return () => [
-    heading('Cluster'),
+    heading(t`Cluster`),
     show(page.status, status => [
       summary(page.status),
       status.members_wait && notice('warn', status.members_wait),
-      tabs(page, 'show', { '': 'Nodes', groups: 'Data groups', settings: 'Settings' }),
+      tabs(page, 'show', { '': t`Nodes`, groups: t`Data groups`, settings: t`Settings` }),
       card(null, part()),
     ]),
   ];

@@ -2,12 +2,13 @@
 import { request } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { bytes, count, duration, percent, plural, words } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { badge, card, command, empty, link, notice, show } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { breakerBadge } from './gateway_breakers.js';
 
 const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS'];
-const WAYS = { 'x-service': 'the X-Service header names the service', host: 'the host name is a service name', path: 'the path names the service' };
+const WAYS = { 'x-service': t`the X-Service header names the service`, host: t`the host name is a service name`, path: t`the path names the service` };
 
 /* Without any host it is a request of HTTP/1.0, which may have none. */
 function headOf({ method, url, headers }) {
@@ -17,50 +18,53 @@ function headOf({ method, url, headers }) {
   return [`${method} ${target || '/'} HTTP/1.${host || isNamed ? 1 : 0}`, ...fields, '', ''].join('\r\n');
 }
 
-const refusedBy = ({ refused }) => refused && notice('bad', h('strong', `Rejected with ${refused.status}: `), refused.text, ' ', h('code.reason', refused.reason));
+const refusedBy = ({ refused }) => refused && notice('bad', h('strong', t`Rejected with ${refused.status}: `), refused.text, ' ', h('code.reason', refused.reason));
 
 function verdict(answer) {
   const { services = [], fallback, redirect, fault } = answer;
   const refusals = [answer, ...services].filter(one => one.refused);
-  const instead = typeof fallback === 'string' ? `service ${fallback}` : `status ${fallback}`;
+  const instead = typeof fallback === 'string' ? t`service ${fallback}` : t`status ${fallback}`;
   return [
-    answer.https_redirect && notice('warn', 'Remote clients are redirected to HTTPS with status 308. The following applies to local clients.'),
+    answer.https_redirect && notice('warn', t`Remote clients are redirected to HTTPS with status 308. The following applies to local clients.`),
     refusals.map(refusedBy),
-    fault && notice('bad', `Route ${answer.route} cannot be used: ${fault}`),
-    fallback && services.some(one => one.refused) && notice('warn', `The route’s fallback would be used instead: ${instead}.`),
-    refusals.length === 0 && notice('ok', redirect ? `The request would be redirected with status ${redirect}.` : `The request would go to ${services.map(one => one.name).join(' or ')}.`),
+    fault && notice('bad', t`Route ${answer.route} cannot be used: ${fault}`),
+    fallback && services.some(one => one.refused) && notice('warn', t`The route’s fallback would be used instead: ${instead}.`),
+    refusals.length === 0 && notice('ok', redirect ? t`The request would be redirected with status ${redirect}.` : t`The request would go to ${services.map(one => one.name).join(t` or `)}.`),
   ];
 }
 
 function routeSteps(answer) {
   const { routes = [], others, route, path, new_path: newPath, by, rate, body, mirrors = [] } = answer;
-  const whose = rate?.header ? `per value of ${rate.header}` : rate?.by === 'client' ? 'per client' : 'in total';
+  const whose = rate?.header ? t`per value of ${rate.header}` : rate?.by === 'client' ? t`per client` : t`in total`;
   const step = (tone, word, ...text) => h('p', badge(tone, word), ' ', text);
   return [
     routes.map(one => (one.fits
-      ? step('ok', 'match', link(one.id, 'gateway', '', { tab: 'routes', q: one.id }), ' ', h('code', one.match), one.id === route && ' (selected)')
-      : step('idle', 'no match', one.id, h('span.muted', ` requires a different ${one.because}${one.of ? `: ${one.of}` : ''}`)))),
-    others > 0 && h('p.muted', `Not shown: ${plural(others, 'route')} for other hosts or paths.`),
-    !route && h('p', WAYS[by] ? `No route is needed: ${WAYS[by]}.` : 'No route matches the request.'),
-    newPath && newPath !== path && h('p', 'The path is rewritten to ', h('code', newPath), '.'),
-    rate && h('p', `Rate limit: ${plural(rate.limit, 'request')} in ${duration(rate.per_ms)} ${whose}. Further requests are rejected with `, h('code', rate.reason), '.'),
-    body && h('p', `Body size limit: ${bytes(body.max)}. Larger requests are rejected with `, h('code', body.reason), '.'),
-    mirrors.map(one => h('p', `${percent(one.share / 1000)} of requests are mirrored to service ${one.name}.`)),
+      ? step('ok', t`match`, link(one.id, 'gateway', '', { tab: 'routes', q: one.id }), ' ', h('code', one.match), one.id === route && [' ', t`(selected)`])
+      : step('idle', t`no match`, one.id, ' ', h('span.muted', t`requires a different ${one.because}`, one.of && `: ${one.of}`)))),
+    others > 0 && h('p.muted', t`Not shown: ${plural(others, 'route')} for other hosts or paths.`),
+    !route && h('p', WAYS[by] ? t`No route is needed: ${WAYS[by]}.` : t`No route matches the request.`),
+    newPath && newPath !== path && h('p', t`The path is rewritten to ${h('code', newPath)}.`),
+    rate && h('p', t`Rate limit: ${plural(rate.limit, 'request')} in ${duration(rate.per_ms)} ${whose}. Further requests are rejected with ${h('code', rate.reason)}.`),
+    body && h('p', t`Body size limit: ${bytes(body.max)}. Larger requests are rejected with ${h('code', body.reason)}.`),
+    mirrors.map(one => h('p', t`${percent(one.share / 1000)} of requests are mirrored to service ${one.name}.`)),
   ];
 }
 
 function serviceCard(page, service, weights, index) {
   const { name, deployment = {}, weight } = service;
-  const title = ['Service ', link(name, 'services', name), weight < weights && `, ${percent(weight / weights)} of requests`];
-  if (!service.registered) return card({ title }, h('p', 'This service is not registered.'));
-  const checks = one => (service.fixed ? badge('idle', 'none') : one.passes_checks ? badge('ok', 'passing') : badge('bad', 'failing'));
+  const title = [t`Service ${link(name, 'services', name)}`, weight < weights && [', ', t`${percent(weight / weights)} of requests`]];
+  if (!service.registered) return card({ title }, h('p', t`This service is not registered.`));
+  const checks = one => (service.fixed ? badge('idle', t`none`) : one.passes_checks ? badge('ok', t`passing`) : badge('bad', t`failing`));
   return card({ title, actions: breakerBadge(service.breaker, service.order) },
-    h('p', `Requests in flight: ${count(service.in_flight)} (limit ${count(service.in_flight_max)})`, service.edges > 1 && ` on one of ${service.edges} I/O threads`, '. ',
-      service.breaker_of && service.breaker_of !== name && `This service shares the circuit breaker of ${service.breaker_of}. `,
-      deployment.weighted > 0 && `Release ${deployment.weighted} receives ${percent(deployment.share / 1000)} of requests. `,
-      deployment.holds && `No instance is running. Requests wait up to ${duration(deployment.hold_ms)} for an instance to start. `,
-      service.unusable > 0 && `Skipped ${plural(service.unusable, 'instance')} without a port or an address. `,
-      service.unresolved > 0 && `Skipped ${plural(service.unresolved, 'instance')} whose host name does not resolve. `),
+    h('p', [
+      service.edges > 1 ? t`Requests in flight: ${count(service.in_flight)} (limit ${count(service.in_flight_max)}) on one of ${service.edges} I/O threads.`
+        : t`Requests in flight: ${count(service.in_flight)} (limit ${count(service.in_flight_max)}).`,
+      service.breaker_of && service.breaker_of !== name && t`This service shares the circuit breaker of ${service.breaker_of}.`,
+      deployment.weighted > 0 && t`Release ${deployment.weighted} receives ${percent(deployment.share / 1000)} of requests.`,
+      deployment.holds && t`No instance is running. Requests wait up to ${duration(deployment.hold_ms)} for an instance to start.`,
+      service.unusable > 0 && t`Skipped ${plural(service.unusable, 'instance')} without a port or an address.`,
+      service.unresolved > 0 && t`Skipped ${plural(service.unresolved, 'instance')} whose host name does not resolve.`,
+    ].filter(Boolean).join(' ')),
     table(page, {
       id: `s${index}`, label: 'instances', rows: service.instances, key: one => `${one.id} ${one.address}`, size: 10,
       columns: [
@@ -94,7 +98,7 @@ export default function (page, isShown) {
     return [
       verdict(answer),
       h('.columns',
-        card(`Routes (configuration version ${answer.version})`, h('.stack.tight', routeSteps(answer))),
+        card(t`Routes (configuration version ${answer.version})`, h('.stack.tight', routeSteps(answer))),
         services.map((one, index) => serviceCard(page, one, weights, index))),
     ];
   };
@@ -103,12 +107,12 @@ export default function (page, isShown) {
     return [
       card(null, h('form.stack', { onsubmit },
         h('.row.bottom',
-          h('label.field', h('span', 'Method'), h('select', { name: 'method', value: what.method ?? 'GET' }, [...new Set([...METHODS, what.method ?? 'GET'])].map(method => h('option', method)))),
+          h('label.field', h('span', t`Method`), h('select', { name: 'method', value: what.method ?? 'GET' }, [...new Set([...METHODS, what.method ?? 'GET'])].map(method => h('option', method)))),
           h('label.field.grow', h('span', 'URL'), h('input', { name: 'url', required: true, value: page.query('url'), placeholder: 'shop.example.com/api/orders', spellcheck: 'false' })),
-          h('button.primary', 'Explain')),
-        h('label.field', h('span', 'Headers (one per line)'), h('textarea', { name: 'headers', rows: 2, value: headers, placeholder: 'X-Canary: yes', spellcheck: 'false' })),
+          h('button.primary', t`Explain`)),
+        h('label.field', h('span', t`Headers (one per line)`), h('textarea', { name: 'headers', rows: 2, value: headers, placeholder: 'X-Canary: yes', spellcheck: 'false' })),
         what && command(words(['route', 'explain', ...what.headers.flatMap(header => ['-H', header])], what.method, what.url)))),
-      what ? show(source, told) : empty('Enter a URL to see which route matches, which instances would receive the request, and what would reject it. The request is evaluated as if it came from this node’s machine, and is not sent.'),
+      what ? show(source, told) : empty(t`Enter a URL to see which route matches, which instances would receive the request, and what would reject it. The request is evaluated as if it came from this node’s machine, and is not sent.`),
     ];
   };
 }

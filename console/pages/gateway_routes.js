@@ -1,23 +1,26 @@
 /* The gateway's configuration: its routes, and the versions that it has had. */
-import { actionButton } from '../lib/action.js';
-import { del, path, put, Refusal } from '../lib/api.js';
+import { act, actionButton } from '../lib/action.js';
+import { del, get, path, put, Refusal, request } from '../lib/api.js';
+import { changesFrom } from '../lib/diff.js';
 import { h } from '../lib/dom.js';
-import { count, flag, percent, plural, words } from '../lib/format.js';
-import { ago, badge, card, empty, href, link, show, tags } from '../lib/parts.js';
+import { count, flag, percent, plural, quote, words } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
+import { ago, badge, card, curlLine, empty, href, link, show, tags } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 
 const FLEET = 'fleet:';
-const PLAIN = ['id', 'match', 'to', 'created', 'changed', 'refused']; /* what has a column */
+const NOT_OPTIONS = ['id', 'created', 'changed', 'refused'];
+const PLAIN = [...NOT_OPTIONS, 'match', 'to']; /* what has a column */
 
 const placesOf = route => [route.match ?? []].flat();
 const versionOf = route => (route.id.startsWith(FLEET) ? null : route.changed); /* a deployed service's is in none */
 const servicesOf = ({ to = {} }) => (typeof to === 'string' ? [[to, 1]] : Object.entries(to));
 
 function targets(route) {
-  if (route.refused) return [badge('bad', 'rejected'), ' ', route.refused];
+  if (route.refused) return [badge('bad', t`rejected`), ' ', route.refused];
   const services = servicesOf(route);
   const weights = services.reduce((sum, [, weight]) => sum + weight, 0);
-  if (services.length === 0) return 'redirect';
+  if (services.length === 0) return t`redirect`;
   return services.map(([name, weight]) => h('div', link(name, 'services', name), services.length > 1 && ` ${percent(weight / weights)}`));
 }
 
@@ -28,30 +31,53 @@ function settings(route) {
 
 /* The route that `flotilla route add` makes of these flags. */
 function routeOf({ host, path: prefix, service }) {
-  if (!(prefix || '/').startsWith('/')) throw new Refusal(400, 'bad_input', 'The path must start with "/".');
+  if (!(prefix || '/').startsWith('/')) throw new Refusal(400, 'bad_input', t`The path must start with "/".`);
   const hasSuffix = /\/\*[^/]+$/.test(prefix);
   const pattern = hasSuffix ? prefix : `${prefix.replace(/\/\*?$/, '')}/*`;
   const match = (host || '*').split(',').map(one => `${one === '*' ? '' : one}${pattern}`);
   if (!/[=,]/.test(service)) return { match, to: service };
   const weights = service.split(',').map(one => one.match(/^\s*([^=\s]+)\s*(?:=\s*(\d+)%?)?\s*$/));
-  if (weights.includes(null)) throw new Refusal(400, 'bad_input', 'Enter weighted services as NAME=WEIGHT pairs, for example orders=90,orders-v2=10.');
+  if (weights.includes(null)) throw new Refusal(400, 'bad_input', t`Enter weighted services as NAME=WEIGHT pairs, for example orders=90,orders-v2=10.`);
   return { match, to: Object.fromEntries(weights.map(([, name, weight = 1]) => [name, Number(weight)])) };
 }
 
 function addAction(known) {
   return {
-    title: 'Add a route', verb: 'Add',
+    title: t`Add a route`, verb: t`Add`,
     fields: [
-      { name: 'id', label: 'Name', required: true, placeholder: 'cart' },
-      { name: 'host', label: 'Host', placeholder: '*', help: 'For example shop.example.com or *.example.com. Use * for all hosts.' },
-      { name: 'path', label: 'Path', placeholder: '/', help: 'The route matches this path and all paths below it. Use * for one segment, as in /users/*/orders, or /*.js for a suffix.' },
-      { name: 'service', label: 'Service', required: true, help: 'To split traffic, list several services with weights: cart=90,cart-next=10.' },
+      { name: 'id', label: t`Name`, required: true, placeholder: 'cart' },
+      { name: 'host', label: t`Host`, placeholder: '*', help: t`For example shop.example.com or *.example.com. Use * for all hosts.` },
+      { name: 'path', label: t`Path`, placeholder: '/', help: t`The route matches this path and all paths below it. Use * for one segment, as in /users/*/orders, or /*.js for a suffix.` },
+      { name: 'service', label: t`Service`, required: true, help: t`To split traffic, list several services with weights: cart=90,cart-next=10.` },
     ],
-    danger: ({ id }) => known().some(route => route.id === id) && `Route ${id} already exists. Adding it again replaces the route and all of its options.`,
+    danger: ({ id }) => known().some(route => route.id === id) && t`Route ${id} already exists. Adding it again replaces the route and all of its options.`,
     command: values => ['route', 'add', ...['id', 'host', 'path', 'service'].flatMap(name => flag(name, values[name]))],
     run: async values => put(path`/v1/flotilla/routes/${values.id}`, routeOf(values)),
-    done: ({ version }, { id }) => `Added route ${id} (configuration version ${version})`,
+    done: ({ version }, { id }) => t`Added route ${id} (configuration version ${version})`,
   };
+}
+
+/* Changes to other routes do not conflict: the configuration's version is read again just before the write. */
+async function saveRoute(seen, text) {
+  const { version, routes: all } = await get('/v1/flotilla/routes');
+  if (all.find(route => route.id === seen.id)?.changed !== seen.changed) {
+    throw new Refusal(409, 'conflict', t`Nothing was saved: the route was changed or removed after you opened it.`);
+  }
+  return request('PUT', path`/v1/flotilla/routes/${seen.id}?if-version=${version}`, { body: text });
+}
+
+function editRoute(route) {
+  const { id } = route;
+  const before = JSON.stringify(Object.fromEntries(Object.entries(route).filter(([name]) => !NOT_OPTIONS.includes(name))), null, 2);
+  const changes = changesFrom(before);
+  act({
+    title: t`Edit route ${id}`, verb: t`Save`, wide: true,
+    fields: [{ name: 'text', label: t`Route`, type: 'textarea', rows: 14, required: true, value: before, help: t`Use the options of a route in the gateway file, as JSON or YAML.` }],
+    preview: ({ text }) => changes(text),
+    command: ({ text }) => curlLine('PUT', path`/v1/flotilla/routes/${id}`, ` --data-binary ${quote(text)}`),
+    run: ({ text }) => saveRoute(route, text),
+    done: ({ version }) => t`Saved route ${id} (configuration version ${version})`,
+  });
 }
 
 function routeActions(route) {
@@ -59,9 +85,10 @@ function routeActions(route) {
   const place = placesOf(route)[0]?.replace(/^\*/, 'www').replace(/\*$/, '').replaceAll('*', 'x');
   const url = route.scheme === 'https' ? `https://${place.replace(/^\//, 'www.example.com/')}` : place;
   return [
-    h('a.button.small', { href: href('gateway', '', { tab: 'explain', method: [route.methods ?? []].flat()[0], url }), 'aria-label': `Explain route ${id}` }, 'Explain'),
-    id.startsWith(FLEET) ? h('a.button.small', { href: href('releases', id.slice(FLEET.length)) }, 'View deployment') : actionButton('Remove', {
-      title: `Remove route ${id}`, danger: 'Requests for this route will match a broader route or get a 404 response. To restore the route, roll back to the previous version.',
+    h('a.button.small', { href: href('gateway', '', { tab: 'explain', method: [route.methods ?? []].flat()[0], url }), 'aria-label': t`Explain route ${id}` }, t`Explain`),
+    !id.startsWith(FLEET) && h('button.small', { type: 'button', 'aria-label': t`Edit route ${id}`, onclick: () => editRoute(route) }, t`Edit`),
+    id.startsWith(FLEET) ? h('a.button.small', { href: href('releases', id.slice(FLEET.length)) }, t`View deployment`) : actionButton(t`Remove`, {
+      title: t`Remove route ${id}`, danger: t`Requests for this route will match a broader route or get a 404 response. To restore the route, roll back to the previous version.`,
       command: words(['route', 'rm'], id), run: () => del(path`/v1/flotilla/routes/${id}`),
     }, 'small'),
   ];
@@ -69,11 +96,11 @@ function routeActions(route) {
 
 export function routes(page, isShown) {
   const source = page.watch(() => isShown() && '/v1/flotilla/routes?stale', { topics: ['routes', 'fleet'] });
-  const add = actionButton('Add a route', addAction(() => source.data?.routes ?? []), 'primary');
+  const add = actionButton(t`Add a route`, addAction(() => source.data?.routes ?? []), 'primary');
   return () => card(null, show(source, data => table(page, {
     label: 'routes', rows: data.routes, key: route => route.id, tools: [h('span.grow'), add],
     filter: route => [route.id, ...placesOf(route), ...servicesOf(route).map(([name]) => name)].join(' '),
-    empty: empty('No routes yet. The gateway responds with 404 until you add a route.', ['route', 'add', '--path', '/', '--service', 'NAME']),
+    empty: empty(t`No routes yet. The gateway responds with 404 until you add a route.`, ['route', 'add', '--path', '/', '--service', 'NAME']),
     columns: [
       { name: 'Route', cell: route => h('strong', route.id), sort: route => route.id },
       { name: 'Match', cell: route => placesOf(route).map(place => h('.mono', place)), sort: route => placesOf(route)[0] },
@@ -86,18 +113,18 @@ export function routes(page, isShown) {
 }
 
 function changesOf({ changed, rows }) {
-  const names = changed.map(one => [one.new && 'new', one.kind, one.id].filter(Boolean).join(' '));
-  return tags(rows > changed.length ? [...names, `${count(rows - changed.length)} more`] : names);
+  const names = changed.map(one => [one.new && t`new`, one.kind, one.id].filter(Boolean).join(' '));
+  return tags(rows > changed.length ? [...names, t`${count(rows - changed.length)} more`] : names);
 }
 
 function rollbackButton({ version }, all) {
   const later = all.filter(one => one.version > version);
-  return actionButton('Roll back', {
-    title: `Roll back to version ${version}`,
-    about: ['The rollback reverts these versions: ', later.slice(-5).map(one => h('div', `${one.version}: `, changesOf(one))), later.length > 5 && `and ${plural(later.length - 5, 'earlier version')}`],
-    danger: 'All gateways return to the routes and service settings of that version. The rollback creates a new version, so you can undo it.',
+  return actionButton(t`Roll back`, {
+    title: t`Roll back to version ${version}`,
+    about: [t`The rollback reverts these versions: `, later.slice(-5).map(one => h('div', `${one.version}: `, changesOf(one))), later.length > 5 && t`and ${plural(later.length - 5, 'earlier version')}`],
+    danger: t`All gateways return to the routes and service settings of that version. The rollback creates a new version, so you can undo it.`,
     command: ['gateway', 'rollback', version], run: () => put('/v1/flotilla/gateway/version', { to: version }),
-    done: answer => `Rolled back the gateway configuration to version ${version} (now version ${answer.version})`,
+    done: answer => t`Rolled back the gateway configuration to version ${version} (now version ${answer.version})`,
   }, 'small');
 }
 
@@ -106,14 +133,14 @@ export function versions(page, isShown) {
   return () => card(null, show(source, data => table(page, {
     label: 'versions', rows: data.versions, key: one => one.version, order: '-version', size: 25,
     filter: one => [one.who, one.note, ...one.changed.map(row => row.id)].join(' '),
-    empty: empty('The gateway has not been configured yet.', ['gateway', 'apply', 'gateway.yaml']),
+    empty: empty(t`The gateway has not been configured yet.`, ['gateway', 'apply', 'gateway.yaml']),
     columns: [
       { name: 'Version', cell: one => h('strong', one.version), sort: one => one.version },
       { name: 'Time', cell: one => ago(one.time) },
       { name: 'Author', slug: 'who', wide: true, cell: one => one.who, sort: one => one.who },
       { name: 'Note', wide: true, cell: one => one.note },
       { name: 'Changes', cell: changesOf },
-      { name: 'Actions', unnamed: true, class: 'actions', cell: one => (one.version === data.version ? badge('ok', 'current') : rollbackButton(one, data.versions)) },
+      { name: 'Actions', unnamed: true, class: 'actions', cell: one => (one.version === data.version ? badge('ok', t`current`) : rollbackButton(one, data.versions)) },
     ],
   })));
 }

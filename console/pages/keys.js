@@ -3,11 +3,13 @@ import { act, actionButton } from '../lib/action.js';
 import { del, get, Refusal, request } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { bytes, words } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { badge, card, command, empty, facts, heading, link, show } from '../lib/parts.js';
 import { filterField, table } from '../lib/table.js';
 import { history, releases } from './keys_history.js';
 import { folderHref, folderOf, inPath, keyHref, nameOf, ofText, ofUrl, textOf } from './keys_names.js';
-import { changedMeanwhile, curl, download, fromBase64, pager, payload, valueFields, valueOf, withValue } from './stores.js';
+import { changedMeanwhile, curl, download, fromBase64, pager, payload, valueOf, withValue } from './stores.js';
+import { valueEditor } from './stores_editor.js';
 
 const AT_A_TIME = 100;
 const LIVE = { topics: ['keys'] };
@@ -23,14 +25,14 @@ function putCommand(key, index, flags, values) {
 
 async function put(key, index, flags, values) {
   if (await request('PUT', putUrl(key, index, flags), { body: valueOf(values) })) return;
-  throw new Refusal(409, 'conflict', `Nothing was written: ${index === 0 ? 'the key already exists' : 'the key was changed or deleted after you opened it'}.`);
+  throw new Refusal(409, 'conflict', index === 0 ? t`Nothing was written: the key already exists.` : t`Nothing was written: the key was changed or deleted after you opened it.`);
 }
 
 function create(page, folder) {
   const keyOf = ({ name }) => folder + ofText(name);
-  return actionButton('New key', {
-    title: folder ? `New key in ${nameOf(folder)}` : 'New key', verb: 'Create',
-    fields: [{ name: 'name', label: 'Name', required: true, help: 'Use slashes to create folders.' }, ...valueFields('Value')],
+  return actionButton(t`New key`, {
+    title: folder ? t`New key in ${nameOf(folder)}` : t`New key`, verb: t`Create`,
+    ...valueEditor(t`Value`, null, null, [{ name: 'name', label: t`Name`, required: true, help: t`Use slashes to create folders.` }]),
     command: values => putCommand(keyOf(values), 0, '0', values),
     run: values => put(keyOf(values), 0, '0', values),
     after: (_, values) => page.go(keyHref(keyOf(values))),
@@ -40,25 +42,26 @@ function create(page, folder) {
 function edit(source, key) {
   let seen = source.data;
   act({
-    title: `Edit ${nameOf(key)}`, verb: 'Save', fields: valueFields('Value', seen.value),
+    title: t`Edit ${nameOf(key)}`, verb: t`Save`, ...valueEditor(t`Value`, nameOf(key), () => seen.value),
     about() {
       const now = source.data;
       return now?.key === key && now.modify_index > seen.modify_index && changedMeanwhile(now.value, () => { seen = now; });
     },
-    danger: seen.session && 'A session holds a lock on this key. The session keeps the lock and will see the new value.',
+    danger: seen.session && t`A session holds a lock on this key. The session keeps the lock and will see the new value.`,
     command: values => putCommand(key, seen.modify_index, seen.flags, values),
     run: values => put(key, seen.modify_index, seen.flags, values),
-    done: `Saved ${nameOf(key)}`,
+    done: t`Saved ${nameOf(key)}`,
   });
 }
 
 function remove(page, key, { modify_index: index, session }) {
   const url = `${kvUrl(key)}?cas=${index}`;
-  return actionButton('Delete', {
-    title: `Delete ${nameOf(key)}`, danger: `The key and its value will be deleted${session ? ', along with the lock that a session holds on the key' : ''}.`,
+  return actionButton(t`Delete`, {
+    title: t`Delete ${nameOf(key)}`,
+    danger: session ? t`The key and its value will be deleted, along with the lock that a session holds on the key.` : t`The key and its value will be deleted.`,
     command: textOf(key) === null ? curl('DELETE', url) : words(['kv', 'delete', '--index', index], textOf(key)),
     async run() {
-      if (!await del(url)) throw new Refusal(409, 'conflict', 'Nothing was deleted: the key was changed after you opened it. Review the new value and try again.');
+      if (!await del(url)) throw new Refusal(409, 'conflict', t`Nothing was deleted: the key was changed after you opened it. Review the new value and try again.`);
     },
     after: () => page.go(folderHref(folderOf(key))),
   });
@@ -66,9 +69,9 @@ function remove(page, key, { modify_index: index, session }) {
 
 function removeFolder(page, folder) {
   const url = `${kvUrl(folder)}?recurse`;
-  return actionButton('Delete folder', {
-    title: `Delete folder ${nameOf(folder)}`, verb: 'Delete all',
-    danger: `All keys that start with ${nameOf(folder)} will be deleted recursively, including keys that are not shown here.`,
+  return actionButton(t`Delete folder`, {
+    title: t`Delete folder ${nameOf(folder)}`, verb: t`Delete all`,
+    danger: t`All keys that start with ${nameOf(folder)} will be deleted recursively, including keys that are not shown here.`,
     command: textOf(folder) === null ? curl('DELETE', url) : words(['kv', 'delete', '--recurse'], textOf(folder)),
     run: () => del(url),
     after: () => page.go(folderHref(folderOf(folder.slice(0, -1)))),
@@ -77,28 +80,28 @@ function removeFolder(page, folder) {
 
 function crumbs(folder) {
   const parts = folder.split('/').slice(0, -1);
-  return [link('Key/Value', 'keys'), ...parts.map((part, i) =>
-    h('a', { href: folderHref(`${parts.slice(0, i + 1).join('/')}/`) }, nameOf(part) || '(no name)'))];
+  return [link(t`Key/Value`, 'keys'), ...parts.map((part, i) =>
+    h('a', { href: folderHref(`${parts.slice(0, i + 1).join('/')}/`) }, nameOf(part) || t`(no name)`))];
 }
 
 function nameCell(folder, { key, folder: isFolder }) {
-  return h('a.name', { href: isFolder ? folderHref(key) : keyHref(key) }, nameOf(key.slice(folder.length)) || '(folder key)');
+  return h('a.name', { href: isFolder ? folderHref(key) : keyHref(key) }, nameOf(key.slice(folder.length)) || t`(folder key)`);
 }
 
 function folderView(page, source, folder) {
-  const search = filterField(page, 'Filter by prefix', 'q', 'from');
+  const search = filterField(page, t`Filter by prefix`, 'q', 'from');
   const isWhole = !page.query('q') && !page.query('from');
   return [
-    heading(folder ? nameOf(folder) : 'Key/Value', {
+    heading(folder ? nameOf(folder) : t`Key/Value`, {
       up: folder ? crumbs(folder).slice(0, -1) : [],
       actions: [folder && isWhole && source.data?.keys.length > 0 && removeFolder(page, folder), create(page, folder)],
     }),
     card(null, h('.tools.flush', search), show(source, ({ keys, next, folder: of }) => [table(page, {
       label: 'keys', rows: keys, key: row => row.key, size: 2 * AT_A_TIME,
-      empty: isWhole ? empty('This folder has no keys that you can read.', words(['kv', 'put'], `${textOf(folder) ?? ''}greeting`, 'hello')) : empty('No keys match.'),
+      empty: isWhole ? empty(t`This folder has no keys that you can read.`, words(['kv', 'put'], `${textOf(folder) ?? ''}greeting`, 'hello')) : empty(t`No keys match.`),
       columns: [
-        { name: 'Name', cell: row => [nameCell(of, row), row.session && [' ', badge('busy', 'locked')]] },
-        { name: 'Size', numeric: true, cell: row => (row.folder ? h('span.muted', 'folder') : bytes(row.size)) },
+        { name: 'Name', cell: row => [nameCell(of, row), row.session && [' ', badge('busy', t`locked`)]] },
+        { name: 'Size', numeric: true, cell: row => (row.folder ? h('span.muted', t`folder`) : bytes(row.size)) },
         { name: 'Flags', numeric: true, wide: true, cell: row => row.flags },
         { name: 'Modify index', numeric: true, wide: true, cell: row => row.modify_index },
       ],
@@ -108,24 +111,24 @@ function folderView(page, source, folder) {
 
 function holder(source) {
   const [session] = source.data ?? [];
-  return session && [session.Name, session.Node && `on ${session.Node}`, session.TTL && `TTL ${session.TTL}`].filter(Boolean).join(', ');
+  return session && [session.Name, session.Node && t`on ${session.Node}`, session.TTL && `TTL ${session.TTL}`].filter(Boolean).join(', ');
 }
 
 function keyView(page, source, key, session) {
   const row = source.data;
   const name = nameOf(key);
-  const missing = source.error?.status === 404 && card(null, empty('Key not found.'));
+  const missing = source.error?.status === 404 && card(null, empty(t`Key not found.`));
   return [
     heading(name, {
-      up: crumbs(folderOf(key)), badge: row?.session && badge('busy', 'locked'),
-      actions: row && [remove(page, key, row), h('button.primary', { type: 'button', onclick: () => edit(source, key) }, 'Edit')],
+      up: crumbs(folderOf(key)), badge: row?.session && badge('busy', t`locked`),
+      actions: row && [remove(page, key, row), h('button.primary', { type: 'button', onclick: () => edit(source, key) }, t`Edit`)],
     }),
     missing || show(source, () => [
-      card({ title: 'Value', actions: h('button.small', { type: 'button', onclick: () => download(row.value, name) }, 'Download') }, payload(row.value)),
-      card('Details', facts([
-        ['Size', bytes(row.size)], ['Flags', row.flags], ['Modify index', row.modify_index], ['Create index', row.create_index],
-        ['Lock index', row.lock_index], row.session && ['Locked by session', [h('code', row.session), h('p', holder(session))]],
-        name !== key && ['URL-encoded name', h('code', key)],
+      card({ title: t`Value`, actions: h('button.small', { type: 'button', onclick: () => download(row.value, name) }, t`Download`) }, payload(row.value)),
+      card(t`Details`, facts([
+        [t`Size`, bytes(row.size)], [t`Flags`, row.flags], [t`Modify index`, row.modify_index], [t`Create index`, row.create_index],
+        [t`Lock index`, row.lock_index], row.session && [t`Locked by session`, [h('code', row.session), h('p', holder(session))]],
+        name !== key && [t`URL-encoded name`, h('code', key)],
       ]), command(textOf(key) === null ? curl('GET', `${kvUrl(key)}?raw`) : words(['kv', 'get'], textOf(key)))),
     ]),
   ];

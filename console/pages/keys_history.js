@@ -3,6 +3,7 @@ import { act, tell } from '../lib/action.js';
 import { get, path, put } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { count, plural, words } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { ago, card, empty, notice, show, tags } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { folderHref, nameOf, ofText, textOf } from './keys_names.js';
@@ -14,23 +15,23 @@ const KEYS_SHOWN = 10;
 /* Who reads here sees everybody's values. */
 export function releases(config, key) {
   return config.data?.releases.filter(({ prefix }) => key.startsWith(ofText(prefix))).map(({ prefix, label }) =>
-    notice('busy', `A configuration release is in progress: instances with the label ${label} read different values under ${prefix}. Run "flotilla config ls" for details.`));
+    notice('busy', t`A configuration release is in progress: instances with the label ${label} read different values under ${prefix}. Run "flotilla config ls" for details.`));
 }
 
 function value(given) {
-  if (given === null) return h('span.muted', 'not set');
+  if (given === null) return h('span.muted', t`not set`);
   return payload(typeof given === 'string' ? encode(given) : fromBase64(given.base64));
 }
 
-/* The API's changes go from `before` to `after`; columns: { heading: which of the two }. */
+/* The API's changes go from `before` to `after`; columns: { which of the two: heading }. */
 function difference(page, prefix, { changes, count: total }, columns) {
   return [table(page, {
-    label: 'differences', id: 'differences', rows: changes.slice(0, KEYS_SHOWN), key: row => row.key, empty: empty('No differences.'),
+    label: 'differences', id: 'differences', rows: changes.slice(0, KEYS_SHOWN), key: row => row.key, empty: empty(t`No differences.`),
     columns: [
       { name: 'Key', cell: row => h('span.name', row.key.slice(prefix.length)) },
-      ...Object.entries(columns).map(([name, side]) => ({ name, cell: row => value(row[side]) })),
+      ...Object.entries(columns).map(([side, title]) => ({ name: side, title, cell: row => value(row[side]) })),
     ],
-  }), total > KEYS_SHOWN && h('p.muted.small', `${count(total - KEYS_SHOWN)} more not shown. Run "flotilla config diff" to see all changes.`)];
+  }), total > KEYS_SHOWN && h('p.muted.small', t`${count(total - KEYS_SHOWN)} more not shown. Run "flotilla config diff" to see all changes.`)];
 }
 
 async function rollBack(prefix, version) {
@@ -41,27 +42,27 @@ async function askToGoBack(page, prefix, version) {
   try {
     const diff = await get(path`/v1/flotilla/config/diff/${prefix}`, { query: { from: version }, signal: page.signal });
     act({
-      title: `Roll back ${prefix} to version ${version}`, verb: 'Roll back', about: difference(page, prefix, diff, { Current: 'after', 'After rollback': 'before' }),
-      danger: `${plural(diff.count, 'key')} will change for all readers. Changes made before you confirm are also reverted. You can undo the rollback with another rollback.`,
+      title: t`Roll back ${prefix} to version ${version}`, verb: t`Roll back`, about: difference(page, prefix, diff, { after: t`Current`, before: t`After rollback` }),
+      danger: t`${plural(diff.count, 'key')} will change for all readers. Changes made before you confirm are also reverted. You can undo the rollback with another rollback.`,
       command: words(['config', 'rollback'], prefix, version),
       run: () => rollBack(prefix, version),
     });
   } catch (error) {
-    if (!page.signal.aborted) tell(`Failed: ${error.message}`);
+    if (!page.signal.aborted) tell(t`Failed: ${error.message}`);
   }
 }
 
 function versions(page, prefix, { versions: rows, oldest }) {
   const names = ({ changes, count: total }) =>
-    tags([...changes.slice(0, 3).map(({ key, what }) => `${key.slice(prefix.length)} ${what}`), ...(total > 3 ? [`and ${count(total - 3)} more`] : [])]);
+    tags([...changes.slice(0, 3).map(({ key, what }) => `${key.slice(prefix.length)} ${what}`), ...(total > 3 ? [t`and ${count(total - 3)} more`] : [])]);
   const back = ({ version }) => version > oldest && h('button.small',
-    { type: 'button', 'aria-label': `Roll back to before version ${version}`, onclick: () => askToGoBack(page, prefix, version - 1) }, 'Roll back');
+    { type: 'button', 'aria-label': t`Roll back to before version ${version}`, onclick: () => askToGoBack(page, prefix, version - 1) }, t`Roll back`);
   return table(page, {
-    label: 'versions', id: 'versions', rows, key: row => row.version, size: 10, empty: empty('No changes recorded for this folder.', words(['config', 'history'], prefix)),
+    label: 'versions', id: 'versions', rows, key: row => row.version, size: 10, empty: empty(t`No changes recorded for this folder.`, words(['config', 'history'], prefix)),
     columns: [
-      { name: 'Version', cell: ({ version }) => h('a', { href: page.hrefWith({ version }), 'aria-label': `Version ${version}` }, version) },
+      { name: 'Version', cell: ({ version }) => h('a', { href: page.hrefWith({ version }), 'aria-label': t`Version ${version}` }, version) },
       { name: 'Time', cell: row => ago(row.time) },
-      { name: 'Author', wide: true, cell: row => `${row.who} via ${row.by}` },
+      { name: 'Author', wide: true, cell: row => t`${row.who} via ${row.by}` },
       { name: 'Keys', cell: names },
       { name: 'Actions', unnamed: true, class: 'actions', cell: back },
     ],
@@ -78,12 +79,12 @@ export function history(page, config, folder) {
   return () => {
     if (prefix()) {
       return [
-        card('History', show(list, data => versions(page, prefix(), data))),
-        version() > 0 && card(`Version ${version()}`, show(diff, data => difference(page, prefix(), data, { Before: 'before', After: 'after' }))),
+        card(t`History`, show(list, data => versions(page, prefix(), data))),
+        version() > 0 && card(t`Version ${version()}`, show(diff, data => difference(page, prefix(), data, { before: t`Before`, after: t`After` }))),
       ];
     }
     const below = shares().filter(share => share.startsWith(folder()));
-    return below.length > 0 && h('p.muted', 'Folders that are shared with ZooKeeper and keep a history: ',
+    return below.length > 0 && h('p.muted', t`Folders that are shared with ZooKeeper and keep a history: `,
       below.map((share, i) => [i > 0 && ', ', h('a', { href: folderHref(share) }, nameOf(share))]));
   };
 }

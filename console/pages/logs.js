@@ -2,9 +2,10 @@
 import { get, Refusal } from '../lib/api.js';
 import { h, styles } from '../lib/dom.js';
 import { flag, millis, words } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { Lines, LOKI, nanos, QUERY_MS } from '../lib/lines.js';
 import { card, command, heading, link, show } from '../lib/parts.js';
-import { form, LEVELS, placeOf } from './logs_form.js';
+import { form, LEVELS, placeOf, spanOf } from './logs_form.js';
 import { follower, linesView } from './logs_lines.js';
 import { numbersView, stepsOf, volumeView } from './logs_numbers.js';
 import rulesView from './logs_rules.js';
@@ -12,15 +13,13 @@ import rulesView from './logs_rules.js';
 await styles('pages/logs.css');
 
 const FIRST_LINES = 200;
-const UNITS = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const EXAMPLES = {
-  'Log entries per second by service': 'sum by (service_name) (rate({service_name=~".+"} [1m]))',
-  'Failed requests': '{service_name="flotilla-gateway"} | json | status >= 500',
-  'Gateway responses by status class (PromQL)': 'sum by (class) (rate(flotilla_gateway_answers_total[1m]))',
+  [t`Log entries per second by service`]: 'sum by (service_name) (rate({service_name=~".+"} [1m]))',
+  [t`Failed requests`]: '{service_name="flotilla-gateway"} | json | status >= 500',
+  [t`Gateway responses by status class (PromQL)`]: 'sum by (class) (rate(flotilla_gateway_answers_total[1m]))',
 };
 
 const text = JSON.stringify; /* LogQL has the same escapes */
-const spanOf = since => parseInt(since) * UNITS[since.at(-1)];
 
 /* The fields of a search in LogQL. A trace's id is in a line's text or in its metadata: the stored lines' filters answer each
  * of the two, while a tail needs both in one query. */
@@ -99,11 +98,11 @@ export default function (page) {
     const to = (label, name, changes) => h('a', { href: page.hrefWith({ tab: name, q: '', sort: '', ...changes }), 'aria-current': tab() === name && 'true' }, label);
     follow(found.data instanceof Lines ? found.data : null);
     return [
-      heading('Logs'),
-      h('nav.tabs', { 'aria-label': 'Views' }, to('Search', '', { query: '' }), to('Query', 'query', { query: what.whole }), to('Alerting rules', 'rules')),
+      heading(t`Logs`),
+      h('nav.tabs', { 'aria-label': t`Views` }, to(t`Search`, '', { query: '' }), to(t`Query`, 'query', { query: what.whole }), to(t`Alerting rules`, 'rules')),
       tab() === 'rules' ? rules() : [
         card(null, form(page, what, { error, services: services.data?.data ?? [], again: () => found.reload() })),
-        !what.whole && card('Example queries', Object.entries(EXAMPLES).map(([label, query]) => h('p', link(label, 'logs', '', { query }), ' ', h('code.muted', query)))),
+        !what.whole && card(t`Example queries`, Object.entries(EXAMPLES).map(([label, query]) => h('p', link(label, 'logs', '', { query }), ' ', h('code.muted', query)))),
         what.whole && !error && show(found, data => results(what, data)),
       ],
     ];

@@ -1,13 +1,17 @@
 /* The form of a search or a query, which puts what is asked for into the URL; and a query's fault, at its place. */
 import { h } from '../lib/dom.js';
 import { localTime, millis } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { refusal } from '../lib/parts.js';
 
-const SPANS = { '5m': '5 minutes', '15m': '15 minutes', '1h': '1 hour', '6h': '6 hours', '24h': '24 hours', '7d': '7 days', '30d': '30 days' };
+const UNITS = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+export const SPANS = { '5m': t`5 minutes`, '15m': t`15 minutes`, '1h': t`1 hour`, '6h': t`6 hours`, '24h': t`24 hours`, '7d': t`7 days`, '30d': t`30 days` };
 export const LEVELS = {
-  '': ['Any'], info: ['Info and above', 'info|warn|error|critical|fatal'],
-  warn: ['Warn and above', 'warn|error|critical|fatal'], error: ['Error and above', 'error|critical|fatal'],
+  '': [t`Any`], info: [t`Info and above`, 'info|warn|error|critical|fatal'],
+  warn: [t`Warn and above`, 'warn|error|critical|fatal'], error: [t`Error and above`, 'error|critical|fatal'],
 };
+
+export const spanOf = since => parseInt(since) * UNITS[since.at(-1)];
 
 /* [line, column] of a query's fault; null: the sentence names none. */
 export const placeOf = error => error.message.match(/ at line (\d+), col (\d+)/)?.slice(1).map(Number) ?? null;
@@ -21,7 +25,7 @@ function fault(query, error) {
 const inField = ms => (ms ? localTime(ms).replace(/:00$/, '') : '');
 
 export const followButton = (page, isLive) =>
-  h('button.small', { type: 'button', onclick: () => page.setQuery({ live: isLive ? '' : 1, until: '' }) }, isLive ? 'Pause' : 'Follow');
+  h('button.small', { type: 'button', onclick: () => page.setQuery({ live: isLive ? '' : 1, until: '' }) }, isLive ? t`Pause` : t`Follow`);
 
 /* what: is asked for now; services: names to choose from; again(): for the same once more. */
 export function form(page, what, { error, services, again }) {
@@ -40,12 +44,12 @@ export function form(page, what, { error, services, again }) {
   const typed = (name, more) => h('input', { name, value: page.query(name), autocomplete: 'off', spellcheck: 'false', ...more });
 
   const searchFields = ({ service, level }) => [
-    field('Service', choice('service', service, [...new Set(['', ...[service, ...services].sort()])].map(name => [name, name || 'All'])), '.service'),
-    field('Text', typed('text', { type: 'search', placeholder: 'Text to search for' }), '.grow'),
-    field('Level', choice('level', level, Object.entries(LEVELS).map(([value, [label]]) => [value, label]))),
-    field('Trace ID', typed('trace', { size: 9 })),
+    field(t`Service`, choice('service', service, [...new Set(['', ...[service, ...services].sort()])].map(name => [name, name || t`All`])), '.service'),
+    field(t`Text`, typed('text', { type: 'search', placeholder: t`Text to search for` }), '.grow'),
+    field(t`Level`, choice('level', level, Object.entries(LEVELS).map(([value, [label]]) => [value, label]))),
+    field(t`Trace ID`, typed('trace', { size: 9 })),
   ];
-  const queryField = () => field('Query (LogQL or PromQL)', h('textarea', {
+  const queryField = () => field(t`Query (LogQL or PromQL)`, h('textarea', {
     name: 'query', rows: 2, value: page.query('query'), spellcheck: 'false', placeholder: '{service_name="orders"} |= "timeout"',
     'aria-invalid': Boolean(error), 'aria-describedby': error && 'fault',
     onkeydown: event => {
@@ -59,8 +63,8 @@ export function form(page, what, { error, services, again }) {
     error && fault(what.whole, error),
     h('.row.bottom',
       !what.isRaw && searchFields(what.fields),
-      field('Time range', choice('since', what.since, Object.entries({ ...SPANS, [what.since]: SPANS[what.since] ?? what.since }))),
-      field('Until', choice('end', what.until ? 'then' : '', [['', 'now'], ['then', 'custom time']])),
-      what.until > 0 && h('input', { type: 'datetime-local', step: 1, name: 'until', 'aria-label': 'End time', value: inField(what.until) }),
-      h('button.primary', what.isRaw ? 'Run' : 'Search')));
+      field(t`Time range`, choice('since', what.since, Object.entries({ ...SPANS, [what.since]: SPANS[what.since] ?? what.since }))),
+      field(t`Until`, choice('end', what.until ? 'then' : '', [['', t`now`], ['then', t`custom time`]])),
+      what.until > 0 && h('input', { type: 'datetime-local', step: 1, name: 'until', 'aria-label': t`End time`, value: inField(what.until) }),
+      h('button.primary', what.isRaw ? t`Run` : t`Search`)));
 }

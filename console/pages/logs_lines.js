@@ -2,6 +2,7 @@
 import { Refusal } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { clock, count, duration, plural } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { ROWS_MAX } from '../lib/lines.js';
 import { badge, card, empty, link, notice, refusal } from '../lib/parts.js';
 import { followButton } from './logs_form.js';
@@ -10,7 +11,7 @@ const OLDER_LINES = 200;
 const SHORT_MAX = 600; /* letters of a line that is not opened */
 const FIELDS_MAX = 200;
 const TONES = { warn: 'warn', error: 'bad', critical: 'bad', fatal: 'bad' };
-const TAILS = { dialling: ['busy', 'connecting'], live: ['ok', 'live'], lost: ['bad', 'disconnected'], refused: ['bad', 'closed'] };
+const TAILS = { dialling: ['busy', t`connecting`], live: ['ok', t`live::tail`], lost: ['bad', t`disconnected`], refused: ['bad', t`closed`] };
 
 function flat(value, name) {
   const isOpened = typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype && Object.keys(value).length > 0;
@@ -41,14 +42,14 @@ function opened(page, { labels, text, ms }, { whole, since }) {
   const fields = fieldsOf(text).slice(0, FIELDS_MAX);
   const trace = labels.trace_id ?? fields.find(([name]) => /^trace_?id$/i.test(name))?.[1];
   const service = labels.service_name;
-  const only = (name, value) => h('a', { href: page.hrefWith({ tab: 'query', query: `${whole}${whole.includes('#') ? '\n' : ' '}| ${name}=${JSON.stringify(value)}` }), title: 'Filter by this value' }, value);
+  const only = (name, value) => h('a', { href: page.hrefWith({ tab: 'query', query: `${whole}${whole.includes('#') ? '\n' : ' '}| ${name}=${JSON.stringify(value)}` }), title: t`Filter by this value` }, value);
   return h('.opened.stack.tight',
     h('pre', text),
-    h('.columns', pairs('Labels', Object.entries(labels).map(([name, value]) => [name, only(name, value)])), pairs('Fields', fields)),
+    h('.columns', pairs(t`Labels`, Object.entries(labels).map(([name, value]) => [name, only(name, value)])), pairs(t`Fields`, fields)),
     h('.row.links',
-      trace && link('Show logs for this trace', 'logs', '', { trace, since, until: page.query('until') }),
-      service && link('Show surrounding logs', 'logs', '', { service, until: new Date(ms + 2000).toISOString() }),
-      labels.release && link(`View deployment ${service}`, 'releases', service)));
+      trace && link(t`Show logs for this trace`, 'logs', '', { trace, since, until: page.query('until') }),
+      service && link(t`Show surrounding logs`, 'logs', '', { service, until: new Date(ms + 2000).toISOString() }),
+      labels.release && link(t`View deployment ${service}`, 'releases', service)));
 }
 
 function moveFocus(event) {
@@ -112,22 +113,23 @@ export function linesView(page, isLive) {
     const { isRunning, error } = older.lines === lines ? older : {};
     const isFull = lines.rows.length === ROWS_MAX;
     const goOn = () => page.go(page.hrefWith({ until: new Date(lines.rows.at(-1).ms).toISOString() }));
-    const sentence = isFull ? `This view shows at most ${count(ROWS_MAX)} entries.` : !lines.hasOlder && 'No older entries in this time range.';
+    const sentence = isFull ? t`This view shows at most ${count(ROWS_MAX)} entries.` : !lines.hasOlder && t`No older entries in this time range.`;
     const mayAsk = isFull || (lines.hasOlder && !isRunning);
     return [error && refusal(error), h('.pager.flush', h('span.muted', sentence),
-      h('button.small', { type: 'button', 'aria-disabled': !mayAsk, onclick: () => mayAsk && (isFull ? goOn() : fetchOlder(lines)) }, 'Load older entries'))];
+      h('button.small', { type: 'button', 'aria-disabled': !mayAsk, onclick: () => mayAsk && (isFull ? goOn() : fetchOlder(lines)) }, t`Load older entries`))];
   }
 
   function draw(lines, what, volume) {
     const { rows, notes, tail } = lines;
     const isAway = isLive() && page.status.error?.status === 0;
+    const entries = plural(rows.length, 'log entry', 'log entries');
     const first = rows.includes(stop) ? stop : rows[0];
     return [
-      (isAway || tail === 'lost') && notice('warn', 'The live tail is disconnected. The console is reconnecting and will load the entries that it missed. ', !isAway && 'If you use a proxy, it must support WebSockets.'),
-      notes.length > 0 && notice('warn', h('strong', 'Log entries may be missing'), notes.map(note => h('p', note))),
+      (isAway || tail === 'lost') && notice('warn', t`The live tail is disconnected. The console is reconnecting and will load the entries that it missed.`, ' ', !isAway && t`If you use a proxy, it must support WebSockets.`),
+      notes.length > 0 && notice('warn', h('strong', t`Log entries may be missing`), notes.map(note => h('p', note))),
       volume,
-      card({ title: `${lines.hasOlder ? 'Latest ' : ''}${plural(rows.length, 'log entry', 'log entries')}`, actions: [TAILS[tail] && badge(...TAILS[tail]), followButton(page, isLive())] },
-        rows.length === 0 && empty('No log entries match in this time range. Output of deployed services is collected automatically. Other applications can send logs through the Loki API, OTLP or syslog.', ['logs', '--since', '7d']),
+      card({ title: lines.hasOlder ? t`Latest ${entries}` : entries, actions: [TAILS[tail] && badge(...TAILS[tail]), followButton(page, isLive())] },
+        rows.length === 0 && empty(t`No log entries match in this time range. Output of deployed services is collected automatically. Other applications can send logs through the Loki API, OTLP or syslog.`, ['logs', '--since', '7d']),
         rows.length > 0 && [h('.lines.flush', { onkeydown: moveFocus }, rows.map(row => rowOf(row, what, row === first))), foot(lines)]),
     ];
   }

@@ -2,6 +2,7 @@
 import { get } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { count, duration, plural } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { LOKI, nanos, QUERY_MS } from '../lib/lines.js';
 import { card, empty, notice, show } from '../lib/parts.js';
 import { plot, SERIES_MAX } from '../lib/plot.js';
@@ -10,10 +11,10 @@ import { followButton } from './logs_form.js';
 
 const STEPS_S = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800, 3600, 7200, 21_600];
 const AGAIN_MS = 5000;
-const TONES = [['errors', 'bad', /^(error|critical|fatal)$/], ['warnings', 'warn', /^warn$/]];
+const TONES = [[t`errors`, 'bad', /^(error|critical|fatal)$/], [t`warnings`, 'warn', /^warn$/]];
 
 const precise = new Intl.NumberFormat('en', { maximumSignificantDigits: 6 });
-const valueOf = text => Number(text.replace('Inf', 'Infinity'));
+export const valueOf = text => Number(text.replace('Inf', 'Infinity'));
 
 /* At most so many round steps, of which the last is at the end: a later one would have a part of its range only. */
 export function stepsOf(from, end, most = 240) {
@@ -29,12 +30,12 @@ export function nameOf({ __name__: name = '', ...labels }) {
 }
 
 /* The highest first. */
-function seriesOf({ result }) {
+export function seriesOf({ result }, name = nameOf) {
   return result.map(({ metric, values }) => {
     const points = values.map(([seconds, value]) => [Math.round(seconds * 1000), valueOf(value)]);
     const numbers = points.map(([, value]) => value).filter(value => !Number.isNaN(value));
     const [least, most] = numbers.length > 0 ? [Math.min(...numbers), Math.max(...numbers)] : [NaN, NaN];
-    return { name: nameOf(metric), points, last: points.at(-1)[1], least, most, mean: numbers.reduce((a, b) => a + b, 0) / numbers.length };
+    return { name: name(metric), points, last: points.at(-1)[1], least, most, mean: numbers.reduce((a, b) => a + b, 0) / numbers.length };
   }).sort((a, b) => (b.most || 0) - (a.most || 0));
 }
 
@@ -48,7 +49,7 @@ function renewer(after) {
   };
 }
 
-const warnings = ({ warnings: list }) => list?.length > 0 && notice('warn', h('strong', 'Results may be incomplete'), list.map(note => h('p', note)));
+export const warnings = ({ warnings: list }) => list?.length > 0 && notice('warn', h('strong', t`Results may be incomplete`), list.map(note => h('p', note)));
 
 export function numbersView(page, isLive) {
   const draw = plot();
@@ -62,9 +63,9 @@ export function numbersView(page, isLive) {
     if (isLive()) renew(source);
     return [
       warnings(answer),
-      card({ title: `${plural(all.length, 'series', 'series')}, step ${duration(answer.steps.step)}`, actions: followButton(page, isLive()) },
-        all.length === 0 ? empty('No data in this time range.') : draw({ label: 'query results', series: drawn, ...answer.steps }),
-        fitting.length > SERIES_MAX && h('p.muted.small', `The chart shows the ${SERIES_MAX} series with the highest values. Use the filter below to select others.`)),
+      card({ title: t`${plural(all.length, 'series', 'series')}, step ${duration(answer.steps.step)}`, actions: followButton(page, isLive()) },
+        all.length === 0 ? empty(t`No data in this time range.`) : draw({ label: t`query results`, series: drawn, ...answer.steps }),
+        fitting.length > SERIES_MAX && h('p.muted.small', t`The chart shows the ${SERIES_MAX} series with the highest values. Use the filter below to select others.`)),
       all.length > 0 && card(null, table(page, {
         label: 'series', rows: all, key: one => one.name, filter: one => one.name, size: 20,
         columns: [
@@ -88,7 +89,7 @@ async function countLines({ query, start, end }, { signal }) {
     }
     return { name, tone, points: [...sums] };
   };
-  return { ...answer, steps, series: [of(`entries per ${duration(steps.step)}`, '', /^/), ...TONES.map(row => of(...row)).filter(one => one.points.some(([, value]) => value > 0))] };
+  return { ...answer, steps, series: [of(t`entries per ${duration(steps.step)}`, '', /^/), ...TONES.map(row => of(...row)).filter(one => one.points.some(([, value]) => value > 0))] };
 }
 
 /* wanted(): null, or the query of a search's lines with its `span` and `until`, in ms. */
@@ -102,7 +103,7 @@ export function volumeView(page, isLive, wanted) {
     if (isLive() && source.data) renew(source);
     return h('section.card.volume', show(source, data => [
       warnings(data),
-      draw({ label: 'log volume; press Enter to show entries up to the selected time', series: data.series, low: true, format: count, pick, ...data.steps }),
+      draw({ label: t`log volume; press Enter to show entries up to the selected time`, series: data.series, low: true, format: count, pick, ...data.steps }),
     ]));
   };
 }

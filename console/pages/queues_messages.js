@@ -3,6 +3,7 @@ import { actionButton, tell } from '../lib/action.js';
 import { get, path, post, Refusal } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { bytes, flag, plural, words } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { ago, badge, card, command, empty, show } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { download, fromBase64, glimpse, pager, payload } from './stores.js';
@@ -10,7 +11,7 @@ import { download, fromBase64, glimpse, pager, payload } from './stores.js';
 const AT_A_TIME = 20;
 const WHOLE = 7 * 1024 * 1024;
 const DEAD = 'Flotilla-Dead-';
-const REASONS = { max_deliver: 'max deliveries reached', terminated: 'terminated' };
+const REASONS = { max_deliver: t`max deliveries reached`, terminated: t`terminated` };
 
 const header = (letter, name) => letter.headers.find(([key]) => key === DEAD + name)?.[1];
 
@@ -47,9 +48,9 @@ async function save(stream, { seq }) {
   try {
     const { messages: [whole] } = await read({ stream, from: seq, to: seq, bytes: WHOLE });
     if (whole) download(whole.data, `${stream}-${seq}`);
-    else tell(`Message ${seq} no longer exists`);
+    else tell(t`Message ${seq} no longer exists`);
   } catch (error) {
-    tell(`Failed: ${error.message}`);
+    tell(t`Failed: ${error.message}`);
   }
 }
 
@@ -57,9 +58,9 @@ function contents(stream, message) {
   return h('details.message',
     h('summary', glimpse(message.data, message.size)),
     h('.stack',
-      h('dl', [['Subject', message.subject], ...message.headers].map(([name, value]) => h('div', h('dt', name, ': '), h('dd', value)))),
+      h('dl', [[t`Subject`, message.subject], ...message.headers].map(([name, value]) => h('div', h('dt', name, ': '), h('dd', value)))),
       payload(message.data, message.size),
-      h('div', h('button.small', { type: 'button', onclick: () => save(stream, message) }, `Download message ${message.seq}`))));
+      h('div', h('button.small', { type: 'button', onclick: () => save(stream, message) }, t`Download message ${message.seq}`))));
 }
 
 function finder(page, stream) {
@@ -69,10 +70,10 @@ function finder(page, stream) {
   };
   const newest = stream && Math.max(1, stream.state.last_seq - AT_A_TIME + 1);
   return h('form.tools.flush', { onsubmit },
-    h('input', { type: 'search', name: 'subject', value: page.query('subject'), placeholder: 'Subject, such as orders.eu.>', 'aria-label': 'Subject' }),
-    h('input', { type: 'number', name: 'from', min: 1, value: page.query('from'), placeholder: 'Start sequence', 'aria-label': 'Start sequence' }),
-    h('button', 'Show'),
-    newest > 1 && h('a.button', { href: page.hrefWith({ from: newest, subject: '' }) }, 'Newest'));
+    h('input', { type: 'search', name: 'subject', value: page.query('subject'), placeholder: t`Subject, such as orders.eu.>`, 'aria-label': t`Subject` }),
+    h('input', { type: 'number', name: 'from', min: 1, value: page.query('from'), placeholder: t`Start sequence`, 'aria-label': t`Start sequence` }),
+    h('button', t`Show`),
+    newest > 1 && h('a.button', { href: page.hrefWith({ from: newest, subject: '' }) }, t`Newest`));
 }
 
 export function messages(page, source, stream) {
@@ -80,7 +81,7 @@ export function messages(page, source, stream) {
   const from = page.query('from');
   const flags = ['--limit', AT_A_TIME, ...flag('subject', page.query('subject'))];
   return card(null, finder(page, stream), show(source, ({ messages: rows, next }) => [table(page, {
-    label: 'messages', rows, key: row => row.seq, empty: empty(from || page.query('subject') ? 'No messages match.' : 'No messages.'),
+    label: 'messages', rows, key: row => row.seq, empty: empty(from || page.query('subject') ? t`No messages match.` : t`No messages.`),
     columns: [
       { name: 'Sequence', cell: row => row.seq },
       { name: 'Stored', wide: true, cell: row => ago(row.time) },
@@ -102,7 +103,7 @@ async function replay(name, [first, to], progress, isOpen) {
   }
   if (refused.length > 0) {
     const [{ letter, error }] = refused;
-    throw new Refusal(409, 'refused', `Replayed ${progress.replayed}, rejected ${refused.length}. Dead letter ${letter} was not replayed: ${error}.`);
+    throw new Refusal(409, 'refused', t`Replayed ${progress.replayed}, rejected ${refused.length}. Dead letter ${letter} was not replayed: ${error}.`);
   }
   return progress.replayed;
 }
@@ -110,48 +111,48 @@ async function replay(name, [first, to], progress, isOpen) {
 function replayButton(label, title, name, range, line) {
   const progress = { replayed: 0 };
   return actionButton(label, {
-    title, verb: 'Replay', command: line,
-    about: () => [h('p', 'Each dead letter is published as a new message on its original subject, so all consumers of that subject receive it.'),
-      progress.replayed > 0 && h('p', { role: 'status' }, `Replayed so far: ${progress.replayed}. Click Cancel to stop.`)],
+    title, verb: t`Replay`, command: line,
+    about: () => [h('p', t`Each dead letter is published as a new message on its original subject, so all consumers of that subject receive it.`),
+      progress.replayed > 0 && h('p', { role: 'status' }, t`Replayed so far: ${progress.replayed}. Click Cancel to stop.`)],
     run: (_, isOpen) => replay(name, range, progress, isOpen),
-    done: replayed => `Replayed ${plural(replayed, 'dead letter')}`,
-  }, label === 'Replay' ? 'small' : '');
+    done: replayed => t`Replayed ${plural(replayed, 'dead letter')}`,
+  }, label === t`Replay` ? 'small' : '');
 }
 
 function forAll({ name, dead_letters: dead, last_letter: last }) {
   return dead > 0 && [
-    actionButton('Discard all', {
-      title: `Discard all dead letters of ${name}`, verb: 'Discard', danger: `${plural(dead, 'dead letter')} will be permanently deleted.`,
+    actionButton(t`Discard all`, {
+      title: t`Discard all dead letters of ${name}`, verb: t`Discard`, danger: t`${plural(dead, 'dead letter')} will be permanently deleted.`,
       command: words(['queue', 'purge', '--below', last + 1], `${name}-dead`),
       run: () => post(path`/v1/flotilla/queues/${`${name}-dead`}/purge`, { seq: last + 1 }),
-      done: ({ purged }) => `Discarded ${plural(purged, 'dead letter')}`,
+      done: ({ purged }) => t`Discarded ${plural(purged, 'dead letter')}`,
     }),
-    replayButton('Replay all', `Replay all dead letters of ${name}`, name, [1, last], words(['queue', 'replay'], name)),
+    replayButton(t`Replay all`, t`Replay all dead letters of ${name}`, name, [1, last], words(['queue', 'replay'], name)),
   ];
 }
 
 function why(letter) {
   const reason = header(letter, 'Reason');
   const deliveries = Number(header(letter, 'Deliveries'));
-  return [badge('bad', Object.hasOwn(REASONS, reason) ? REASONS[reason] : 'unknown'),
-    h('p.small', [header(letter, 'Detail'), deliveries > 0 && `after ${plural(deliveries, 'delivery', 'deliveries')}`].filter(Boolean).join(', '))];
+  return [badge('bad', Object.hasOwn(REASONS, reason) ? REASONS[reason] : t`unknown`),
+    h('p.small', [header(letter, 'Detail'), deliveries > 0 && t`after ${plural(deliveries, 'delivery', 'deliveries')}`].filter(Boolean).join(', '))];
 }
 
 export function letters(page, source, stream) {
   const { name } = page;
   if (stream && stream.dead_letters === undefined) {
-    return card(null, empty('Dead letters are not enabled for this stream. To enable them, set "dead_letter": "true" in a consumer’s metadata.'));
+    return card(null, empty(t`Dead letters are not enabled for this stream. To enable them, set "dead_letter": "true" in a consumer’s metadata.`));
   }
-  return card({ title: 'Messages that consumers failed to process', actions: stream && forAll(stream) }, show(source, ({ messages: rows, next }) => [table(page, {
-    label: 'dead letters', rows, key: row => row.seq, empty: empty('No dead letters.', words(['queue', 'dead'], name)),
+  return card({ title: t`Messages that consumers failed to process`, actions: stream && forAll(stream) }, show(source, ({ messages: rows, next }) => [table(page, {
+    label: 'dead letters', rows, key: row => row.seq, empty: empty(t`No dead letters.`, words(['queue', 'dead'], name)),
     columns: [
       { name: 'Sequence', wide: true, cell: row => row.seq },
-      { name: 'Failed', wide: true, cell: row => [ago(row.time), h('p.small.muted', `consumer: ${header(row, 'Consumer') ?? 'unknown'}`)] },
+      { name: 'Failed', wide: true, cell: row => [ago(row.time), h('p.small.muted', t`consumer: ${header(row, 'Consumer') ?? t`unknown`}`)] },
       { name: 'Reason', cell: why },
       { name: 'Subject', wide: true, cell: row => header(row, 'Subject') ?? row.subject },
       { name: 'Data', cell: row => contents(`${name}-dead`, row) },
       { name: 'Actions', unnamed: true, class: 'actions',
-        cell: ({ seq }) => replayButton('Replay', `Replay dead letter ${seq}`, name, [seq, seq], words(['queue', 'replay'], name, seq)) },
+        cell: ({ seq }) => replayButton(t`Replay`, t`Replay dead letter ${seq}`, name, [seq, seq], words(['queue', 'replay'], name, seq)) },
     ],
   }), pager(page, next)]));
 }

@@ -2,6 +2,7 @@
 import { Refusal } from '../lib/api.js';
 import { h, styles } from '../lib/dom.js';
 import { bytes as size, quote, words } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { commandLine, curlLine } from '../lib/parts.js';
 
 await styles('pages/stores.css');
@@ -32,18 +33,18 @@ function readable(bytes, isCut) {
 /* The beginning of a value, in one line. whole: its size, when these are not all of its bytes. */
 export function glimpse(bytes, whole = bytes.length) {
   const text = readable(bytes.subarray(0, 120), whole > 120);
-  if (whole === 0 || text === null) return h('span.muted', whole ? `binary, ${size(whole)}` : 'empty');
+  if (whole === 0 || text === null) return h('span.muted', whole ? t`binary, ${size(whole)}` : t`empty`);
   return h('code', text.replace(/\s+/g, ' '), whole > 120 && '…');
 }
 
 /* A value as text, or else in hex; of a large one its beginning. */
 export function payload(bytes, whole = bytes.length) {
-  if (whole === 0) return h('p.muted', 'The value is empty.');
+  if (whole === 0) return h('p.muted', t`The value is empty.`);
   const text = readable(bytes.subarray(0, TEXT_SHOWN), whole > Math.min(bytes.length, TEXT_SHOWN));
   const shown = Math.min(bytes.length, text === null ? HEX_SHOWN : TEXT_SHOWN);
-  const said = [text === null && 'Binary data, shown in hex.', shown < whole && `Showing the first ${size(shown)} of ${size(whole)}.`].filter(Boolean);
+  const said = [text === null && t`Binary data, shown in hex.`, shown < whole && t`Showing the first ${size(shown)} of ${size(whole)}.`].filter(Boolean);
   return h('.payload',
-    h('pre', { tabindex: 0, role: 'group', 'aria-label': 'Value' }, text ?? Array.from(bytes.subarray(0, shown), hex).join(' ')),
+    h('pre', { tabindex: 0, role: 'group', 'aria-label': t`Value` }, text ?? Array.from(bytes.subarray(0, shown), hex).join(' ')),
     said.length > 0 && h('p.muted.small', said.join(' ')));
 }
 
@@ -53,13 +54,18 @@ export function download(bytes, name) {
   setTimeout(() => URL.revokeObjectURL(href), 10_000);
 }
 
-/* The fields of an action that writes a value. A text area would drop carriage returns, so a value with one is edited as base64. */
-export function valueFields(label, bytes = new Uint8Array()) {
+/* Returns a value as text for a text area, or null. A text area would drop carriage returns. */
+export function plainText(bytes) {
   const text = readable(bytes);
-  const isPlain = text !== null && !text.includes('\r');
+  return text?.includes('\r') ? null : text;
+}
+
+/* The fields of an action that writes a value. A value that is not plain text is edited as base64. */
+export function valueFields(label, bytes = new Uint8Array()) {
+  const text = plainText(bytes);
   return [
-    { name: 'value', label, type: 'textarea', rows: 8, value: isPlain ? text : toBase64(bytes) },
-    { name: 'base64', label: 'Base64-encoded', type: 'checkbox', value: !isPlain },
+    { name: 'value', label, type: 'textarea', rows: 8, value: text ?? toBase64(bytes) },
+    { name: 'base64', label: t`Base64-encoded`, type: 'checkbox', value: text === null },
   ];
 }
 
@@ -67,7 +73,7 @@ export function valueOf({ value, base64 }) {
   try {
     return base64 ? fromBase64(value) : encode(value);
   } catch {
-    throw new Refusal(400, 'bad_input', 'Nothing was written: the value is not valid Base64. Correct the value, or clear the Base64-encoded checkbox.');
+    throw new Refusal(400, 'bad_input', t`Nothing was written: the value is not valid Base64. Correct the value, or clear the Base64-encoded checkbox.`);
   }
 }
 
@@ -92,13 +98,13 @@ export function curl(method, url, values, more = '') {
 /* In a dialog that edits: somebody else has written since it was opened. Saving fails until the user has seen that. */
 export function changedMeanwhile(bytes, accept) {
   return h('.stack',
-    h('p', { role: 'status' }, h('strong', 'The value was changed while you were editing.'), ' Your edits are preserved. The current value is:'),
+    h('p', { role: 'status' }, h('strong', t`The value was changed while you were editing.`), ' ', t`Your edits are preserved. The current value is:`),
     payload(bytes),
-    h('div', h('button.small', { type: 'button', onclick: accept }, 'Overwrite this value')));
+    h('div', h('button.small', { type: 'button', onclick: accept }, t`Overwrite this value`)));
 }
 
 /* For lists that the node gives a page at a time. */
 export function pager(page, next) {
   const step = (label, from) => h('a.button.small', { href: page.hrefWith({ from }) }, label);
-  return (next || page.query('from')) && h('.pager.flush', page.query('from') && step('First', ''), next && step('Next', next));
+  return (next || page.query('from')) && h('.pager.flush', page.query('from') && step(t`First`, ''), next && step(t`Next`, next));
 }

@@ -3,12 +3,14 @@ import { act, actionButton } from '../lib/action.js';
 import { get, Refusal, request, withQuery } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { bytes, count, duration } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { ago, badge, card, empty, facts, heading, href, link, notice, show } from '../lib/parts.js';
 import { filterField, table } from '../lib/table.js';
-import { changedMeanwhile, curl, download, encode, fromBase64, pager, payload, toBase64, valueFields, valueOf } from './stores.js';
+import { changedMeanwhile, curl, download, encode, fromBase64, pager, payload, toBase64, valueOf } from './stores.js';
+import { valueEditor } from './stores_editor.js';
 
 const AT_A_TIME = 100;
-const PERMS = { r: 'read', w: 'write', c: 'create', d: 'delete', a: 'admin' };
+const PERMS = { r: t`read`, w: t`write`, c: t`create`, d: t`delete`, a: t`admin` };
 
 let user = null; /* { name, proof } for access lists; in memory alone */
 
@@ -28,9 +30,9 @@ function change(method, url) {
 }
 
 function create(page, { path }) {
-  return actionButton('New child', {
-    title: `New child of ${path}`, verb: 'Create',
-    fields: [{ name: 'name', label: 'Name', required: true, help: 'Creates a persistent znode that anyone can read and modify.' }, ...valueFields('Data')],
+  return actionButton(t`New child`, {
+    title: t`New child of ${path}`, verb: t`Create`,
+    ...valueEditor(t`Data`, null, null, [{ name: 'name', label: t`Name`, required: true, help: t`Creates a persistent znode that anyone can read and modify.` }]),
     ...change('POST', ({ name }) => urlOf(below(path, name))),
     after: (_, { name }) => page.go(pathHref(below(path, name))),
   });
@@ -42,41 +44,41 @@ function edit(source) {
   const { command, run } = change('PUT', () => urlOf(path, { version: seen.version }));
   const newer = () => source.data?.path === path && source.data.data && source.data.mzxid !== seen.mzxid && source.data;
   act({
-    title: `Edit ${path}`, verb: 'Save', fields: valueFields('Data', seen.data), command,
+    title: t`Edit ${path}`, verb: t`Save`, ...valueEditor(t`Data`, path, () => seen.data), command,
     about: (_, now = newer()) => now && changedMeanwhile(now.data, () => { seen = now; }),
     run(values) {
       /* A node that was made anew may have the same version again. */
-      if (newer()) throw new Refusal(409, 'conflict', 'Nothing was written: the znode was changed after you opened it.');
+      if (newer()) throw new Refusal(409, 'conflict', t`Nothing was written: the znode was changed after you opened it.`);
       return run(values);
     },
-    done: `Saved ${path}`,
+    done: t`Saved ${path}`,
   });
 }
 
 function remove(page, { path, version, kind }) {
-  return actionButton('Delete', {
-    title: `Delete ${path}`,
-    danger: `The znode and its data will be deleted.${kind === 'ephemeral' ? ' The session that owns it stays open, so its client may assume that it still holds a lock.' : ''}`,
+  return actionButton(t`Delete`, {
+    title: t`Delete ${path}`,
+    danger: [t`The znode and its data will be deleted.`, kind === 'ephemeral' && [' ', t`The session that owns it stays open, so its client may assume that it still holds a lock.`]],
     ...change('DELETE', () => urlOf(path, { version })),
     after: () => page.go(pathHref(path.slice(0, path.lastIndexOf('/')) || '/')),
   });
 }
 
 function userButton() {
-  if (user) return h('button.quiet', { type: 'button', onclick: () => { user = null; } }, `Clear credentials (${user.name})`);
-  return actionButton('Authenticate', {
-    title: 'Authenticate with digest credentials',
-    about: 'You get the permissions that znode ACLs grant to this user. The credentials are discarded when you reload the page.',
-    fields: [{ name: 'name', label: 'User', required: true }, { name: 'password', label: 'Password', type: 'password' }],
+  if (user) return h('button.quiet', { type: 'button', onclick: () => { user = null; } }, t`Clear credentials (${user.name})`);
+  return actionButton(t`Authenticate`, {
+    title: t`Authenticate with digest credentials`,
+    about: t`You get the permissions that znode ACLs grant to this user. The credentials are discarded when you reload the page.`,
+    fields: [{ name: 'name', label: t`User`, required: true }, { name: 'password', label: t`Password`, type: 'password' }],
     run: ({ name, password }) => { user = { name, proof: toBase64(encode(`${name}:${password}`)) }; },
-    done: (_, { name }) => `Using the credentials of ${name}`,
+    done: (_, { name }) => t`Using the credentials of ${name}`,
   }, 'quiet');
 }
 
 function children(page, node) {
-  const search = filterField(page, 'Start at name', 'from', 'page');
-  return card(`Children (${count(node.child_count)})`, (node.child_count > 10 || page.query('from')) && h('.tools.flush', search), table(page, {
-    label: 'children', rows: node.children, key: row => row.name, size: AT_A_TIME, empty: empty(node.child_count > 0 ? 'No children at or after this name.' : 'No children.'),
+  const search = filterField(page, t`Start at name`, 'from', 'page');
+  return card(t`Children (${count(node.child_count)})`, (node.child_count > 10 || page.query('from')) && h('.tools.flush', search), table(page, {
+    label: 'children', rows: node.children, key: row => row.name, size: AT_A_TIME, empty: empty(node.child_count > 0 ? t`No children at or after this name.` : t`No children.`),
     columns: [
       { name: 'Name', cell: row => [h('a.name', { href: pathHref(below(node.path, row.name)) }, row.name), ' ', kindBadge(row.kind)] },
       { name: 'Children', numeric: true, cell: row => count(row.child_count) },
@@ -88,32 +90,32 @@ function children(page, node) {
 }
 
 function stat(node) {
-  const owner = node.mirrored ? ['the cluster (mirrored from the ', link('service registry', 'services'), ')'] : ['session ', h('code', node.owner)];
-  return card('Stat', facts([
-    node.owner && ['Ephemeral owner', owner], node.ttl_ms && ['Time to live', duration(node.ttl_ms)], ['Size', bytes(node.size)],
-    ['Created', ago(node.ctime_ms)], ['Modified', ago(node.mtime_ms)],
-    ['Data version', node.version], ['Child version', node.cversion], ['ACL version', node.aversion],
+  const owner = node.mirrored ? t`the cluster (mirrored from the ${link(t`service registry`, 'services')})` : t`session ${h('code', node.owner)}`;
+  return card(t`Stat`, facts([
+    node.owner && [t`Ephemeral owner`, owner], node.ttl_ms && [t`Time to live`, duration(node.ttl_ms)], [t`Size`, bytes(node.size)],
+    [t`Created`, ago(node.ctime_ms)], [t`Modified`, ago(node.mtime_ms)],
+    [t`Data version`, node.version], [t`Child version`, node.cversion], [t`ACL version`, node.aversion],
     ...['czxid', 'mzxid', 'pzxid'].map(name => [name, h('code', node[name])]),
   ]));
 }
 
 function access(page, { acl }) {
-  return card('ACL', !acl ? h('p.muted', 'You do not have permission to read this ACL.') : table(page, {
+  return card('ACL', !acl ? h('p.muted', t`You do not have permission to read this ACL.`) : table(page, {
     label: 'ACL entries', id: 'acl', rows: acl,
     columns: [
       { name: 'Identity', cell: ({ scheme, id }) => h('code.name', `${scheme}:${id}`) },
-      { name: 'Permissions', cell: ({ perms }) => [...perms].map(letter => PERMS[letter]).join(', ') || 'none' },
+      { name: 'Permissions', cell: ({ perms }) => [...perms].map(letter => PERMS[letter]).join(', ') || t`none` },
     ],
   }));
 }
 
 function contents(page, node) {
-  if (!node.children) return notice('idle', h('strong', 'Permission denied: '), 'the ACL of this znode does not allow you to read its data or children.');
-  const save = h('button.small', { type: 'button', onclick: () => download(node.data, node.path) }, 'Download');
+  if (!node.children) return notice('idle', h('strong', t`Permission denied: `), t`the ACL of this znode does not allow you to read its data or children.`);
+  const save = h('button.small', { type: 'button', onclick: () => download(node.data, node.path) }, t`Download`);
   return [
-    (node.size > 0 || node.child_count === 0) && card({ title: 'Data', actions: node.size > 0 && save }, payload(node.data)),
+    (node.size > 0 || node.child_count === 0) && card({ title: t`Data`, actions: node.size > 0 && save }, payload(node.data)),
     (node.child_count > 0 || page.query('from')) && children(page, node),
-    node.path === '/' && node.child_count <= 1 && card(null, empty('No znodes have been created yet. To import znodes from a ZooKeeper ensemble:', ['zookeeper', 'import', '--help'])),
+    node.path === '/' && node.child_count <= 1 && card(null, empty(t`No znodes have been created yet. To import znodes from a ZooKeeper ensemble:`, ['zookeeper', 'import', '--help'])),
   ];
 }
 
@@ -135,7 +137,7 @@ export default function (page) {
         actions: [userButton(), node && !node.mirrored && [
           node.path !== '/' && node.child_count === 0 && remove(page, node),
           node.kind !== 'ephemeral' && create(page, node),
-          node.data && h('button.primary', { type: 'button', onclick: () => edit(source) }, 'Edit'),
+          node.data && h('button.primary', { type: 'button', onclick: () => edit(source) }, t`Edit`),
         ]],
       }),
       show(here, () => [contents(page, node), h('.columns', stat(node), access(page, node))]),

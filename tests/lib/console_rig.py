@@ -20,9 +20,11 @@ class World(Fleet):
 
     def lay_out(self):
         super().lay_out()
+        secret = self.root / "cluster.secret"  # secrets and private keys are encrypted with it
+        subprocess.run([self.program, "secret", "new", secret], check=True, capture_output=True)
         for node in self.nodes:
             node.nats, node.zookeeper = rig.free_ports(2)
-            node.flags.update(nats=f"{node.host}:{node.nats}", zookeeper=f"{node.host}:{node.zookeeper}")
+            node.flags.update(nats=f"{node.host}:{node.nats}", zookeeper=f"{node.host}:{node.zookeeper}", secret_file=secret)
         self.node = self.nodes[0]
 
     def ask(self, method, path, body=None, node=None):

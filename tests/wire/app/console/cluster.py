@@ -24,6 +24,46 @@ def nodes_and_groups_are_shown(world, tab):
     tab.confirm()
 
 
+def a_node_lists_its_instances_and_their_checks(world, tab):
+    world.must("PUT", "/v1/agent/service/register", {"Name": "cluster-local", "Port": 9, "Check": {"Name": "pulse", "TTL": "1h", "Status": "passing"}}, world.nodes[1])
+    world.deploy("cluster-placed", place={"require": ["node=n2"]})
+    try:
+        tab.open("/ui/cluster/2")
+        tab.see_row("registered instances", "cluster-local", "passing")
+        tab.see_row("deployed instances", "cluster-placed", "ready")
+        world.must("PUT", "/v1/agent/check/fail/service:cluster-local?note=stuck", node=world.nodes[1])
+        tab.see_row("registered instances", "cluster-local", "critical", "pulse: stuck")
+        tab.click(f"{world.nodes[1].host}:{world.nodes[1].http}")
+        tab.see("n2", within=".here")
+        tab.open("/ui/cluster/3")
+        tab.see("Deployed instances")
+        tab.see_no("Loading…")
+        check("cluster-local" not in tab.text() and "cluster-placed" not in tab.text(), tab.text())
+    finally:
+        world.must("PUT", "/v1/agent/service/deregister/cluster-local", node=world.nodes[1])
+        world.remove("cluster-placed")
+
+
+def other_nodes_are_linked_only_where_the_browser_can_reach_them(world, tab):
+    cases = [  # the page's origin, the other node's HTTP and peer hosts, the link's origin
+        ("http://10.0.0.1:8500", "0.0.0.0", "10.0.0.2", "http://10.0.0.2:8501"),
+        ("http://10.0.0.1:8500", "10.1.0.2", "10.0.0.2", "http://10.1.0.2:8501"),
+        ("http://10.0.0.1:8500", "[::]", "[fd00::2]", "http://[fd00::2]:8501"),
+        ("http://lab.test:8500", "0.0.0.0", "127.0.0.1", "http://lab.test:8501"),
+        ("https://10.0.0.1:8443", "127.0.0.1", "10.0.0.2", "https://10.0.0.2:8443"),
+        ("http://localhost:8500", "127.0.0.1", "10.0.0.1", "http://127.0.0.1:8501"),
+        ("http://localhost:8500", "127.0.0.1", "10.0.0.2", "ssh -L 8501:127.0.0.1:8501 10.0.0.2"),
+        ("http://10.0.0.1:8500", "127.0.0.1", "10.0.0.1", "ssh -L 8501:127.0.0.1:8501 10.0.0.1"),
+    ]
+    tab.open("/ui/nothing")
+    got = tab.js(f"""import('/ui/lib/nodes.js').then(({{ consoleAt, tunnelTo }}) => {json.dumps(cases)}.map(([origin, http, peer]) => {{
+      const member = {{ id: 2, http_address: `${{http}}:8501`, peer_address: `${{peer}}:8300` }};
+      const status = {{ node: {{ id: 1 }}, members: [{{ id: 1, peer_address: '10.0.0.1:8300' }}, member] }};
+      return consoleAt(member, status, new URL(origin))?.slice(0, -1) ?? tunnelTo(member);
+    }}))""")
+    check(got == [case[-1] for case in cases], got)
+
+
 def a_setting_is_changed_by_keyboard_alone_and_by_its_command(world, tab):
     tab.open("/ui/cluster")
     tab.tab_to("Settings")
@@ -108,6 +148,7 @@ def a_token_drains(world, tab):
     tab.see_no("draining")
 
 
-CASES = [nodes_and_groups_are_shown, a_setting_is_changed_by_keyboard_alone_and_by_its_command]
+CASES = [nodes_and_groups_are_shown, a_setting_is_changed_by_keyboard_alone_and_by_its_command, a_node_lists_its_instances_and_their_checks,
+         other_nodes_are_linked_only_where_the_browser_can_reach_them]
 HARMFUL = [a_node_is_demoted_promoted_and_drained, the_leader_hands_over_at_its_own_console]
 WITH_TOKENS = [a_token_sees_nodes_but_not_the_settings, a_token_drains]

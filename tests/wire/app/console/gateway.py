@@ -139,6 +139,29 @@ def a_route_with_a_suffix_is_added_and_explained(world, tab):
     world.must("DELETE", "/v1/flotilla/routes/gw-scripts")
 
 
+def a_route_is_edited_without_overwriting_another_change(world, tab):
+    url, route = "/v1/flotilla/routes/gw-edited", {"match": "edited.gw.test/*", "to": "gw-old", "body_max": 2048}
+    old = world.must("PUT", url, route).json()["version"]
+    tab.open("/ui/gateway?tab=routes&q=gw-edited")
+    tab.click("Edit route gw-edited")
+    world.must("PUT", url, {**route, "to": "gw-theirs"})
+    tab.click("Save")
+    tab.see("the route was changed or removed", within="dialog")
+    tab.click("Cancel")
+    tab.see_row("routes", "gw-theirs")
+    tab.click("Edit route gw-edited")
+    text = tab.until("the text", lambda: tab.js("document.querySelector('dialog textarea')?.value"))
+    tab.fill("Route", text.replace("gw-theirs", "gw-shop"), within="dialog")
+    tab.see("gw-theirs", within=".diff del")
+    before = world.must("GET", url).json()
+    tab.confirm()
+    after = world.must("GET", url).json()
+    check(after == {**before, "to": {"gw-shop": 1}, "changed": after["changed"]}, after)
+    statuses = [world.ask("PUT", f"{url}?if-version={version}", route).status for version in (old, 0, "x")]
+    check(statuses == [409, 400, 400] and world.must("GET", url).json() == after, statuses)
+    world.must("DELETE", url)
+
+
 def a_node_that_does_not_answer_is_named(world, tab):
     tab.open("/ui/gateway")
     try:
@@ -151,5 +174,5 @@ def a_node_that_does_not_answer_is_named(world, tab):
 
 CASES = [rates_are_those_of_all_nodes, a_node_that_goes_or_starts_anew_makes_no_jump, a_breaker_is_opened_explained_and_let_go,
          an_order_by_id_is_taken_back_where_the_address_is_shown, a_route_is_added_removed_and_brought_back,
-         a_route_with_a_suffix_is_added_and_explained]
+         a_route_with_a_suffix_is_added_and_explained, a_route_is_edited_without_overwriting_another_change]
 HARMFUL = [a_node_that_does_not_answer_is_named]

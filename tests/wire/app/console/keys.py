@@ -74,6 +74,24 @@ def an_edit_keeps_what_is_typed_and_overwrites_nothing(world, tab):
     check(held(world, "edited") == (b"line\r\n", 0), "saving what was not touched has changed it")
 
 
+def the_editor_checks_the_syntax_and_shows_the_changes(world, tab):
+    put(world, "checked/limits", '[\n  "same",\n  500\n]')
+    tab.open("/ui/keys?key=checked/limits")
+    tab.click("Edit")
+    tab.fill("Value", '[\n  "same",\n  900,\n]')
+    tab.see("The value is not valid JSON", within="dialog")
+    tab.fill("Value", '[\n  "same",\n  900\n]')
+    tab.see("valid JSON", within="dialog .badge")
+    check([tab.text(f".diff {tag}").split() for tag in ("del", "ins")] == [["-", "500"], ["+", "900"]], tab.text(".diff"))
+    tab.open("/ui/keys?prefix=checked/")
+    tab.click("New key")
+    tab.fill("Name", "app.yaml")
+    tab.fill("Value", "a:\n\tb: 1")
+    tab.see("Line 2 is indented with a tab", within="dialog")
+    tab.confirm()
+    check(held(world, "checked/app.yaml") == (b"a:\n\tb: 1", 0), "a warning has prevented saving")
+
+
 def odd_keys_are_each_their_own(world, tab):
     odd = {b"a b": "a b", b"a%20b": "a%20b", b"a?b#c+": "a?b#c+", b"..": "..", b"\xff": "\\xff", b"\\xff": "\\\\xff"}
     for name in odd:
@@ -142,5 +160,5 @@ def a_reader_of_keys_is_told_why_it_cannot_write(world, tab):
 
 
 CASES = [folders_are_walked_by_keyboard_a_page_at_a_time, an_edit_keeps_what_is_typed_and_overwrites_nothing, odd_keys_are_each_their_own,
-         keys_are_made_and_a_folder_is_deleted_after_asking, shared_keys_have_a_history_and_go_back]
+         the_editor_checks_the_syntax_and_shows_the_changes, keys_are_made_and_a_folder_is_deleted_after_asking, shared_keys_have_a_history_and_go_back]
 WITH_TOKENS = [a_reader_of_keys_is_told_why_it_cannot_write]

@@ -134,5 +134,20 @@ def a_token_sees_the_parts_that_it_may(world, tab):
     tab.see("Permission denied", "MSG.GET.PARCELS-dead")
 
 
-CASES = [streams_show_what_waits_and_follow_it, payloads_are_text_or_hex_and_bounded, a_message_is_published_and_a_purge_asks, dead_letters_say_why_and_go_back]
+def a_stream_is_created_with_limits(world, tab):
+    tab.open("/ui/queues")
+    tab.click("New stream")
+    for name, text in {"Name": "REFUNDS", "Subjects": "PARCELS.>", "Retention": "workqueue", "Maximum age in hours": "1.5"}.items():
+        tab.fill(name, text, within="dialog")
+    tab.click("Create")
+    tab.see("overlap", within="dialog")
+    tab.fill("Subjects", "refunds.eu, refunds.us.>", within="dialog")
+    same = tab.command()
+    tab.confirm()
+    tab.see("refunds.us.>", "workqueue", "max age 1 h 30 min")
+    check('"config"' in world.shell(same), f"{same} creates another stream")
+
+
+CASES = [a_stream_is_created_with_limits,
+         streams_show_what_waits_and_follow_it, payloads_are_text_or_hex_and_bounded, a_message_is_published_and_a_purge_asks, dead_letters_say_why_and_go_back]
 WITH_TOKENS = [a_token_sees_the_parts_that_it_may]
