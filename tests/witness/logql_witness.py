@@ -24,6 +24,7 @@ UNITS = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 36
 STRING = r'"(?:[^"\\]|\\.)*"'
 SERIES = re.compile(rf'([A-Za-z_:][\w:]*)?(?:\{{((?:{STRING}|[^}}"])*)\}})?')
 NUMBER = r"[-+]?(?:[\d.]+(?:e[-+]?\d+)?|inf|nan)"
+STALE = struct.pack("<BQ", 0, 0x7ff0000000000002)  # a staleness marker, as lines/sample.h stores it
 # Loki's scripts pass by its distributor, which would detect levels. Metadata comes before detection here.
 LEVEL = ("detected_level", "of the witness")
 
@@ -37,10 +38,8 @@ REASONS = {
     ],
     PROMQL: [
         ("a function or an operator is left out", lambda e: re.search("function .* is not supp|found atan2", e.refusal)),
-        ("subqueries and @ are left out", lambda e: re.search("subqueries are not|modifier @ is not", e.refusal)),
         ("what Prometheus has behind feature flags is left out", lambda e: e.script in FLAGGED),
         ("native histograms are left out", lambda e: e.touches("{{") or e.means_converted_histograms()),
-        ("markers of staleness are left out", lambda e: e.touches("stale")),
         ("a string is no expression", lambda e: e.touches("expect string") or "quotes, found (" in e.refusal),
         ("the sum of an average must be a double", lambda e: e.query.startswith("avg_over_time") and e.touches("e+307")),
     ],
@@ -70,7 +69,9 @@ def values_of(text):
     values = []
     for word in re.sub(r"\{\{.*?\}\}", "?", text).split():
         found = re.fullmatch(rf"({NUMBER})(?:({NUMBER})?x(\d+))?", word, re.IGNORECASE)
-        if found:
+        if word == "stale":
+            values.append(STALE)
+        elif found:
             values.append(float(found[1]))
             for _ in range(int(found[3] or 0)):
                 values.append(values[-1] + float(found[2]) if found[2] else values[-1])
@@ -104,7 +105,7 @@ class Engine:
         self.send(b"c")
 
     def add(self, time, labels, metadata, text):
-        self.send(b"l" + struct.pack("<q", time) + encoded(labels) + encoded(metadata) + blob(text.encode()))
+        self.send(b"l" + struct.pack("<q", time) + encoded(labels) + encoded(metadata) + blob(text if text is STALE else text.encode()))
 
     def ask(self, dialect, is_backward, grid, query):
         """A refusal or "", and [(labels or None for a scalar, {ms: value})]."""
@@ -138,7 +139,7 @@ class Engine:
             self.loaded.append((labels.get("__name__", ""), row))
             for i, value in enumerate([] if rest.startswith("@") else values_of(rest)):
                 if value is not None:
-                    self.add(i * step, labels, {}, repr(value))
+                    self.add(i * step, labels, {}, value if value is STALE else repr(value))
 
 
 class Evaluation:

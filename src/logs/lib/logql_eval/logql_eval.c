@@ -78,6 +78,45 @@ static const struct logql_grouping *grouping_of_window(const struct logql_expr *
     return is_alike && !names_the_unwrapped(parent->grouping, &expr->log) ? parent->grouping : NULL;
 }
 
+/* Returns the times at which a range function's windows end, before its offset is applied. */
+static struct logql_eval_grid grid_of_window(const struct evaluation *evaluation,
+                                             const struct logql_expr *expr)
+{
+    const int64_t time = expr->pin == LOGQL_PIN_START ? evaluation->whole_grid.start
+                         : expr->pin == LOGQL_PIN_END ? evaluation->whole_grid.end
+                                                      : expr->pin_time;
+    return expr->pin == LOGQL_PIN_NONE ? evaluation->grid : (struct logql_eval_grid){time, time, 1};
+}
+
+static enum err plan_window(const struct evaluation *evaluation, const struct logql_expr *expr,
+                            const struct logql_expr *parent, struct leaf_tracks *ret_tracks,
+                            struct err_note *note)
+{
+    if (expr->window == LOGQL_WINDOW_RAW && evaluation->grid.start != evaluation->grid.end) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "a range needs a function like rate() around it, or an instant query");
+    }
+    const struct logql_eval_grid grid = grid_of_window(evaluation, expr);
+    struct logql_eval_leaf leaf = {.log = &expr->log,
+                                   .goal = goal_of_window(expr),
+                                   .grouping = grouping_of_window(expr, parent),
+                                   .range = expr->range,
+                                   .step = grid.step,
+                                   .steps = (grid.end - grid.start) / grid.step + 1,
+                                   .needs = needs_of_window(expr)};
+    int64_t last = grid.start + (leaf.steps - 1) * grid.step;
+    int64_t span = 0;
+    if (__builtin_sub_overflow(last, expr->offset, &leaf.to) ||
+        __builtin_add_overflow(last - grid.start, expr->range, &span) ||
+        __builtin_sub_overflow(leaf.to, span - 1, &leaf.from)) {
+        return err_note_set(
+            note, ERR_BAD_INPUT,
+            "a range or an offset is too large: use a shorter duration in [...] or after offset");
+    }
+    *ret_tracks = (struct leaf_tracks){.leaf = leaf, .expr = expr};
+    return ERR_OK;
+}
+
 static enum err plan_leaf(struct evaluation *evaluation, const struct logql_expr *expr,
                           const struct logql_expr *parent, struct err_note *note)
 {
@@ -85,35 +124,40 @@ static enum err plan_leaf(struct evaluation *evaluation, const struct logql_expr
         return err_note_set(note, ERR_TOO_LARGE, "a query can have at most %d selectors: split it",
                             LOGQL_EVAL_LEAVES_MAX);
     }
-    const struct logql_eval_grid *grid = &evaluation->grid;
-    if (expr->window == LOGQL_WINDOW_RAW && grid->start != grid->end) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "a range needs a function like rate() around it, or an instant query");
+    TRY(plan_window(evaluation, expr, parent, &evaluation->leaves[evaluation->leaf_count], note));
+    evaluation->leaf_count++;
+    return ERR_OK;
+}
+
+static enum err plan_expr(struct evaluation *evaluation, const struct logql_expr *expr,
+                          const struct logql_expr *parent, struct err_note *note);
+
+static enum err plan_subquery(struct evaluation *evaluation, const struct logql_expr *expr,
+                              struct err_note *note)
+{
+    const struct logql_eval_grid outer = evaluation->grid;
+    struct subquery subquery = {.grid = outer, .first_leaf = evaluation->leaf_count};
+    TRY(plan_window(evaluation, expr, NULL, &subquery.tracks, note));
+    TRY(logql_eval_subquery_grid(&subquery.tracks.leaf, expr->interval, &subquery.grid, note));
+    logql_eval_use_grid(evaluation, subquery.grid);
+    TRY(plan_expr(evaluation, expr->input, expr, note));
+    logql_eval_use_grid(evaluation, outer);
+    if (evaluation->subquery_count == LOGQL_EVAL_SUBQUERIES_MAX) {
+        return err_note_set(note, ERR_TOO_LARGE, "a query can have at most %d subqueries: split it",
+                            LOGQL_EVAL_SUBQUERIES_MAX);
     }
-    struct logql_eval_leaf leaf = {.log = &expr->log,
-                                   .goal = goal_of_window(expr),
-                                   .grouping = grouping_of_window(expr, parent),
-                                   .range = expr->range,
-                                   .step = grid->step,
-                                   .steps = evaluation->steps,
-                                   .needs = needs_of_window(expr)};
-    int64_t last = grid->start + (evaluation->steps - 1) * grid->step;
-    int64_t span = 0;
-    if (__builtin_sub_overflow(last, expr->offset, &leaf.to) ||
-        __builtin_add_overflow(last - grid->start, expr->range, &span) ||
-        __builtin_sub_overflow(leaf.to, span - 1, &leaf.from)) {
-        return err_note_set(
-            note, ERR_BAD_INPUT,
-            "a range or an offset is too large: use a shorter duration in [...] or after offset");
-    }
-    evaluation->leaves[evaluation->leaf_count++] = (struct leaf_tracks){.leaf = leaf, .expr = expr};
+    subquery.end_leaf = evaluation->leaf_count;
+    evaluation->subqueries[evaluation->subquery_count++] = subquery;
     return ERR_OK;
 }
 
 static enum err plan_expr(struct evaluation *evaluation, const struct logql_expr *expr,
                           const struct logql_expr *parent, struct err_note *note)
 {
-    if (expr->kind == LOGQL_WINDOW) {
+    const bool is_subquery = expr->kind == LOGQL_WINDOW && expr->input != NULL;
+    if (is_subquery) {
+        TRY(plan_subquery(evaluation, expr, note));
+    } else if (expr->kind == LOGQL_WINDOW) {
         TRY(plan_leaf(evaluation, expr, parent, note));
     } else if (expr->texts != NULL) {
         TRY(logql_eval_plan_relabel(evaluation, expr, note));
@@ -123,8 +167,8 @@ static enum err plan_expr(struct evaluation *evaluation, const struct logql_expr
     } else if (expr->kind == LOGQL_FOLD && expr->dialect == LOGQL_OF_SAMPLES && parent == NULL) {
         evaluation->is_sorted = expr->fold == LOGQL_FOLD_TOPK || expr->fold == LOGQL_FOLD_BOTTOMK;
     }
-    const struct logql_expr *children[] = {expr->input, expr->right, expr->parameters[0],
-                                           expr->parameters[1]};
+    const struct logql_expr *children[] = {is_subquery ? NULL : expr->input, expr->right,
+                                           expr->parameters[0], expr->parameters[1]};
     for (size_t i = 0; i < 4; i++) {
         TRY(children[i] != NULL ? plan_expr(evaluation, children[i], expr, note) : ERR_OK);
     }
@@ -150,8 +194,8 @@ enum err logql_eval_new(const struct logql_expr *expr, struct logql_eval_grid gr
     }
     struct evaluation *evaluation = mem_alloc(sizeof(*evaluation));
     evaluation->root = expr;
-    evaluation->grid = grid;
-    evaluation->steps = span / grid.step + 1;
+    evaluation->whole_grid = grid;
+    logql_eval_use_grid(evaluation, grid);
     evaluation->memory_max = memory_max;
     evaluation->seed = seed;
     arena_init(&evaluation->arena, CHUNK_BYTES, memory_max);
@@ -167,18 +211,26 @@ enum err logql_eval_new(const struct logql_expr *expr, struct logql_eval_grid gr
     return ERR_OK;
 }
 
+static void free_tracks(struct leaf_tracks *tracks)
+{
+    MAP_FOREACH (node, &tracks->by_set) {
+        struct track *track = CONTAINER_OF(node, struct track, node);
+        mem_free(track->pieces);
+        buf_done(track->pack != NULL ? &track->pack->bytes : NULL);
+    }
+    map_done(&tracks->by_set);
+}
+
 void logql_eval_free(struct evaluation *evaluation)
 {
     if (evaluation == NULL) {
         return;
     }
     for (size_t i = 0; i < evaluation->leaf_count; i++) {
-        MAP_FOREACH (node, &evaluation->leaves[i].by_set) {
-            struct track *track = CONTAINER_OF(node, struct track, node);
-            mem_free(track->pieces);
-            buf_done(track->pack != NULL ? &track->pack->bytes : NULL);
-        }
-        map_done(&evaluation->leaves[i].by_set);
+        free_tracks(&evaluation->leaves[i]);
+    }
+    for (size_t i = 0; i < evaluation->subquery_count; i++) {
+        free_tracks(&evaluation->subqueries[i].tracks);
     }
     for (size_t i = 0; i < evaluation->series_count; i++) {
         mem_free(evaluation->points[i]);
@@ -201,6 +253,18 @@ void logql_eval_free(struct evaluation *evaluation)
 const struct logql_eval_leaf *logql_eval_leaf(const struct evaluation *evaluation, size_t number)
 {
     return number < evaluation->leaf_count ? &evaluation->leaves[number].leaf : NULL;
+}
+
+const struct leaf_tracks *logql_eval_tracks_of(const struct evaluation *evaluation,
+                                               const struct logql_expr *expr)
+{
+    for (size_t i = 0;; i++) {
+        const struct leaf_tracks *tracks =
+            expr->input != NULL ? &evaluation->subqueries[i].tracks : &evaluation->leaves[i];
+        if (tracks->expr == expr) {
+            return tracks;
+        }
+    }
 }
 
 /* ---- memory and failure ---------------------------------------------------------------------- */
@@ -341,6 +405,17 @@ void logql_eval_check_unique(struct evaluation *evaluation, struct vector vector
     }
 }
 
+struct vector logql_eval_result_of(struct evaluation *evaluation, const struct logql_expr *expr)
+{
+    evaluation->top = 0;
+    logql_eval_vector(evaluation, expr);
+    struct vector vector = logql_eval_top(evaluation, 0);
+    logql_eval_check_unique(evaluation, vector,
+                            "two series in the result have the same labels; wrap them in sum "
+                            "by (...), or keep a label that distinguishes them");
+    return vector;
+}
+
 /* ---- the result ------------------------------------------------------------------------------ */
 
 static bool add_result_series(struct evaluation *evaluation, struct label_set *set)
@@ -389,7 +464,7 @@ static void add_result_point(struct evaluation *evaluation, struct label_set *se
 
 static void collect_raw_samples(struct evaluation *evaluation)
 {
-    const struct leaf_tracks *leaf = &evaluation->leaves[0];
+    const struct leaf_tracks *leaf = logql_eval_tracks_of(evaluation, evaluation->root);
     for (size_t i = 0; i < leaf->by_set.count && logql_eval_goes_on(evaluation); i++) {
         const struct track *track = leaf->tracks[i].track;
         for (size_t left = track->pack->count; left > 0; left--) {
@@ -401,12 +476,7 @@ static void collect_raw_samples(struct evaluation *evaluation)
 static void collect_steps(struct evaluation *evaluation)
 {
     for (; evaluation->step < evaluation->steps && evaluation->err == ERR_OK; evaluation->step++) {
-        evaluation->top = 0;
-        logql_eval_vector(evaluation, evaluation->root);
-        struct vector vector = logql_eval_top(evaluation, 0);
-        logql_eval_check_unique(evaluation, vector,
-                                "two series in the result have the same labels; wrap them in sum "
-                                "by (...), or keep a label that distinguishes them");
+        struct vector vector = logql_eval_result_of(evaluation, evaluation->root);
         for (size_t i = 0; i < vector.count; i++) {
             struct logql_eval_point point = {logql_eval_now(evaluation), vector.at[i].value};
             add_result_point(evaluation, vector.at[i].set, point,
@@ -432,6 +502,8 @@ enum err logql_eval_finish(struct evaluation *evaluation, struct progress *progr
     for (size_t i = 0; i < evaluation->leaf_count; i++) {
         logql_eval_prepare(evaluation, &evaluation->leaves[i]);
     }
+    evaluation->is_full = false;
+    logql_eval_subqueries(evaluation);
     (is_raw ? collect_raw_samples : collect_steps)(evaluation);
     if (evaluation->err != ERR_OK) {
         return err_note_set(note, evaluation->err, "%s", evaluation->note.text);

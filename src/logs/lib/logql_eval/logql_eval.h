@@ -19,7 +19,9 @@
 
 enum {
     LOGQL_EVAL_STEPS_MAX = 11000,
-    LOGQL_EVAL_LEAVES_MAX = 32
+    LOGQL_EVAL_LEAVES_MAX = 32,
+    LOGQL_EVAL_SUBQUERIES_MAX = 16,
+    LOGQL_EVAL_SUBQUERY_STEPS_MAX = 100000
 };
 
 struct evaluation;
@@ -94,7 +96,7 @@ struct logql_eval_result {
 };
 
 /* Creates an evaluation. `expr` must outlive it. On failure, sets `note` and returns ERR_BAD_INPUT,
- * or ERR_TOO_LARGE if there are too many steps or leaves. */
+ * or ERR_TOO_LARGE if there are too many steps, leaves or subqueries. */
 ERR_CHECKED enum err logql_eval_new(const struct logql_expr *expr, struct logql_eval_grid grid,
                                     size_t memory_max, struct hash_seed seed,
                                     struct evaluation **ret_evaluation, struct err_note *note);

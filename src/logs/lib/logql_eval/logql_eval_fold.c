@@ -3,6 +3,10 @@
 
 #include <stdlib.h>
 
+enum {
+    DECIMAL_TEXT_MAX = 400 /* any double without an exponent */
+};
+
 /* Reorders the stack items from `base` on so that the items of each group are adjacent. The order
  * within a group is preserved. */
 static struct vector gather_groups(struct evaluation *evaluation, size_t base)
@@ -164,6 +168,7 @@ static size_t fold_group(enum logql_fold fold, struct vector group, double param
         value = extreme_of_group(group, logql_eval_max);
         break;
     case LOGQL_FOLD_COUNT:
+    case LOGQL_FOLD_COUNT_VALUES:
         value = (double)group.count;
         break;
     case LOGQL_FOLD_GROUP:
@@ -186,6 +191,55 @@ static size_t fold_group(enum logql_fold fold, struct vector group, double param
     return 1;
 }
 
+/* Formats a value with the fewest digits and without an exponent, as count_values does in
+ * Prometheus. */
+static struct bytes decimal_text(double value, char dest[DECIMAL_TEXT_MAX])
+{
+    char room[REAL_TEXT_MAX];
+    const struct bytes text = real_text(value, room);
+    const size_t exponent_at = bytes_find(text, 'e');
+    if (exponent_at == text.len) {
+        return bytes_of(memcpy(dest, text.data, text.len), text.len);
+    }
+    const long exponent = strtol(room + exponent_at + 1, NULL, 10);
+    const size_t sign = value < 0;
+    size_t len = sign + (exponent < 0 ? (size_t)(1 - exponent) : 0);
+    memset(dest, '0', DECIMAL_TEXT_MAX);
+    dest[0] = sign > 0 ? '-' : '0';
+    dest[sign + 1] = exponent < 0 ? '.' : '0';
+    for (size_t i = sign; i < exponent_at; i++) {
+        if (room[i] != '.') {
+            dest[len++] = room[i];
+        }
+    }
+    return bytes_of(dest, exponent < 0 ? len : sign + (size_t)exponent + 1);
+}
+
+static void labels_of_both(struct evaluation *evaluation, const struct logql_expr *expr,
+                           struct bytes labels, struct bytes other)
+{
+    (void)expr;
+    for (struct label label; labels_next(&other, &label) || labels_next(&labels, &label);) {
+        logql_eval_add_label(evaluation, label.name, label.value);
+    }
+}
+
+/* Returns the group of an item for count_values: its usual group, with its value as a label. */
+static struct label_set *group_by_value(struct evaluation *evaluation,
+                                        const struct logql_expr *expr,
+                                        const struct vector_item *item)
+{
+    char text[DECIMAL_TEXT_MAX];
+    struct label label = {expr->texts->text, decimal_text(item->value, text)};
+    buf_clear(&evaluation->encoded);
+    logql_eval_check_labels(evaluation, labels_encode(&label, 1, &evaluation->encoded));
+    struct label_set *value = logql_eval_find_set(evaluation, buf_bytes(&evaluation->encoded));
+    value = value != NULL ? value : logql_eval_add_set(evaluation, buf_bytes(&evaluation->encoded));
+    struct label_set *group =
+        logql_eval_derive(evaluation, labels_of_both, NULL, item->group, value);
+    return expr->grouping->is_without ? logql_eval_group_of(evaluation, expr, group) : group;
+}
+
 void logql_eval_fold(struct evaluation *evaluation, const struct logql_expr *expr)
 {
     size_t base = evaluation->top;
@@ -198,6 +252,9 @@ void logql_eval_fold(struct evaluation *evaluation, const struct logql_expr *exp
     struct vector rest = logql_eval_top(evaluation, base);
     for (size_t i = 0; i < rest.count; i++) {
         rest.at[i].group = logql_eval_group_of(evaluation, expr, rest.at[i].set);
+        if (expr->fold == LOGQL_FOLD_COUNT_VALUES) {
+            rest.at[i].group = group_by_value(evaluation, expr, &rest.at[i]);
+        }
     }
     rest = gather_groups(evaluation, base);
     for (evaluation->top = base; rest.count > 0;) {

@@ -166,9 +166,12 @@ static bool is_set_of_labels(struct bytes labels)
     return labels.len == 0;
 }
 
+/* The leaves may use half of the memory. The results of subqueries, which are added once the stack
+ * exists, may use another quarter. */
 static bool may_put_bytes(const struct evaluation *evaluation, size_t bytes)
 {
-    return logql_eval_memory(evaluation) + bytes <= evaluation->memory_max / 2;
+    const size_t quarters = evaluation->stack == NULL ? 2 : 3;
+    return logql_eval_memory(evaluation) + bytes <= evaluation->memory_max / 4 * quarters;
 }
 
 static bool is_track_of(const struct map_node *node, const void *set)
@@ -247,12 +250,18 @@ enum err logql_eval_put(struct evaluation *evaluation, size_t leaf, struct bytes
                         int64_t slice, const struct cell *cell)
 {
     CHECK(evaluation->stack == NULL);
+    return leaf < evaluation->leaf_count
+               ? logql_eval_put_into(evaluation, &evaluation->leaves[leaf], series, slice, cell)
+               : ERR_BAD_INPUT;
+}
+
+enum err logql_eval_put_into(struct evaluation *evaluation, struct leaf_tracks *tracks,
+                             struct bytes series, int64_t slice, const struct cell *cell)
+{
     struct track_piece piece;
-    if (leaf >= evaluation->leaf_count ||
-        !piece_of_cell(&evaluation->leaves[leaf].leaf, slice, cell, &piece)) {
+    if (!piece_of_cell(&tracks->leaf, slice, cell, &piece)) {
         return ERR_BAD_INPUT;
     }
-    struct leaf_tracks *tracks = &evaluation->leaves[leaf];
     struct track *track = NULL;
     TRY(evaluation->is_full ? ERR_FULL : find_track(evaluation, tracks, series, &track));
     if (track->pack != NULL) {

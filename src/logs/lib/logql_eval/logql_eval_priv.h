@@ -145,12 +145,24 @@ struct leaf_tracks {
     struct listed_track *tracks; /* sorted by labels after the last logql_eval_put */
 };
 
+/* A subquery is evaluated on its own grid before the expression around it. Its results then serve
+ * as the samples of `tracks`, like those of a leaf. */
+struct subquery {
+    struct leaf_tracks tracks;
+    struct logql_eval_grid grid;
+    size_t first_leaf; /* the leaves in [first_leaf, end_leaf) are inside the subquery */
+    size_t end_leaf;
+};
+
 struct evaluation {
     const struct logql_expr *root;
-    struct logql_eval_grid grid;
+    struct logql_eval_grid whole_grid;
+    struct logql_eval_grid grid; /* of the query or subquery that is being planned or computed */
     int64_t steps;
     struct leaf_tracks leaves[LOGQL_EVAL_LEAVES_MAX];
     size_t leaf_count;
+    struct subquery subqueries[LOGQL_EVAL_SUBQUERIES_MAX]; /* inner subqueries come first */
+    size_t subquery_count;
 
     struct {
         const struct logql_expr *expr;
@@ -196,6 +208,13 @@ typedef void logql_eval_labels_fn(struct evaluation *evaluation, const struct lo
 static inline int64_t logql_eval_now(const struct evaluation *evaluation)
 {
     return evaluation->grid.start + evaluation->step * evaluation->grid.step;
+}
+
+static inline void logql_eval_use_grid(struct evaluation *evaluation, struct logql_eval_grid grid)
+{
+    evaluation->grid = grid;
+    evaluation->steps = (grid.end - grid.start) / grid.step + 1;
+    evaluation->step = 0;
 }
 
 /* True if a == b for doubles, so false if either is NaN. */
@@ -279,6 +298,11 @@ void logql_eval_vector(struct evaluation *evaluation, const struct logql_expr *e
 /* Evaluates a scalar expression at the current step. Returns 1, the default for an omitted
  * parameter, if `expr` is NULL. */
 double logql_eval_scalar(struct evaluation *evaluation, const struct logql_expr *expr);
+/* Evaluates `expr` at the current step on an empty stack, as the result of a query or subquery. */
+struct vector logql_eval_result_of(struct evaluation *evaluation, const struct logql_expr *expr);
+/* Returns the series of a range function: those of its leaf or of its subquery. */
+const struct leaf_tracks *logql_eval_tracks_of(const struct evaluation *evaluation,
+                                               const struct logql_expr *expr);
 /* Fails the evaluation with the message `sentence` if two items of the vector have the same label
  * set. */
 void logql_eval_check_unique(struct evaluation *evaluation, struct vector vector,
@@ -317,8 +341,8 @@ void logql_eval_absent(struct evaluation *evaluation, const struct logql_expr *e
 
 /* ---- logql_eval_relabel.c -------------------------------------------------------------------- */
 
-/* Validates a label_replace or label_join call, and compiles the regular expression of
- * label_replace. */
+/* Validates the destination label of label_replace, label_join or count_values, and compiles the
+ * regular expression of label_replace. */
 ERR_CHECKED enum err logql_eval_plan_relabel(struct evaluation *evaluation,
                                              const struct logql_expr *expr, struct err_note *note);
 void logql_eval_relabel(struct evaluation *evaluation, const struct logql_expr *expr,
@@ -337,6 +361,10 @@ void logql_eval_merge(enum logql_eval_needs needs, struct track_piece *to,
 /* Sorts the track's pieces, and merges pieces with the same key where the leaf allows it. */
 void logql_eval_tidy(const struct leaf_tracks *leaf, struct track *track);
 
+/* Like logql_eval_put, for a leaf or a subquery. */
+ERR_CHECKED enum err logql_eval_put_into(struct evaluation *evaluation, struct leaf_tracks *tracks,
+                                         struct bytes series, int64_t slice,
+                                         const struct cell *cell);
 /* Resizes the track's array to hold `room` pieces. The caller must check the memory limit first. */
 void logql_eval_set_room(struct evaluation *evaluation, struct track *track, size_t room);
 
@@ -356,6 +384,16 @@ struct logql_eval_point logql_eval_unpack(struct point_pack *pack);
  * logql_eval_put. */
 void logql_eval_prepare(struct evaluation *evaluation, struct leaf_tracks *leaf);
 void logql_eval_window(struct evaluation *evaluation, const struct logql_expr *expr);
+
+/* ---- logql_eval_subquery.c ------------------------------------------------------------------- */
+
+/* Computes the grid of a subquery whose results are needed for the windows of `leaf`. Returns
+ * ERR_TOO_LARGE and sets `note` if it has too many steps. */
+ERR_CHECKED enum err logql_eval_subquery_grid(const struct logql_eval_leaf *leaf, int64_t interval,
+                                              struct logql_eval_grid *ret_grid,
+                                              struct err_note *note);
+/* Evaluates all subqueries. Call this once, after the leaves are prepared. */
+void logql_eval_subqueries(struct evaluation *evaluation);
 
 /* ---- logql_eval_fold.c ----------------------------------------------------------------------- */
 

@@ -14,7 +14,7 @@ enum err logql_eval_plan_relabel(struct evaluation *evaluation, const struct log
         return err_note_set(note, ERR_BAD_INPUT,
                             "the destination label must have a non-empty UTF-8 name");
     }
-    if (expr->call != LOGQL_CALL_LABEL_REPLACE) {
+    if (expr->kind != LOGQL_CALL || expr->call != LOGQL_CALL_LABEL_REPLACE) {
         return ERR_OK;
     }
     if (evaluation->replace_count == LOGQL_EVAL_REPLACES_MAX) {

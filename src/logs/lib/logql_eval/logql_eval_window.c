@@ -15,6 +15,7 @@ struct window_step {
     const struct logql_expr *expr;
     enum logql_eval_needs needs;
     int64_t end;       /* last timestamp in the window */
+    double lead;       /* seconds from `end` to the time of the step */
     int64_t first_key; /* `first_key` and `last_key` bound the keys of the pieces in the window */
     int64_t last_key;
     int64_t next_start; /* first timestamp in the next step's window */
@@ -275,7 +276,7 @@ static double regress_points(const struct track *track, const struct window_step
         together += distance * (point->value - mean_value);
     }
     double slope = together / spread;
-    double ahead = logql_seconds(step->expr->offset) + step->parameter - mean_time;
+    double ahead = step->lead + step->parameter - mean_time;
     return step->expr->window == LOGQL_WINDOW_DERIV ? slope : mean_value + slope * ahead;
 }
 
@@ -351,26 +352,28 @@ static struct window_step step_of_leaf(struct evaluation *evaluation,
                                        const struct leaf_tracks *tracks)
 {
     const struct logql_eval_leaf *leaf = &tracks->leaf;
-    int64_t start = leaf->from + evaluation->step * leaf->step;
+    /* With the @ modifier, every step has the same window, so its points are kept. */
+    int64_t stride = tracks->expr->pin == LOGQL_PIN_NONE ? leaf->step : 0;
+    int64_t start = leaf->from + evaluation->step * stride;
     int64_t end = start + (leaf->range - 1);
+    double lead = stride > 0 ? logql_seconds(tracks->expr->offset)
+                             : logql_seconds(logql_eval_now(evaluation)) - logql_seconds(end);
     bool is_by_time = leaf->needs == LOGQL_EVAL_POINTS;
     bool is_last = evaluation->step + 1 == evaluation->steps;
     return (struct window_step){.expr = tracks->expr,
                                 .needs = leaf->needs,
                                 .end = end,
+                                .lead = lead,
                                 .first_key = is_by_time ? start : logql_eval_slice_of(leaf, start),
                                 .last_key = is_by_time ? end : logql_eval_slice_of(leaf, end),
-                                .next_start = is_last ? INT64_MAX : start + leaf->step,
+                                .next_start = is_last ? INT64_MAX : start + stride,
                                 .parameter =
                                     logql_eval_scalar(evaluation, tracks->expr->parameters[0])};
 }
 
 void logql_eval_window(struct evaluation *evaluation, const struct logql_expr *expr)
 {
-    const struct leaf_tracks *leaf = evaluation->leaves;
-    while (leaf->expr != expr) {
-        leaf++;
-    }
+    const struct leaf_tracks *leaf = logql_eval_tracks_of(evaluation, expr);
     const struct window_step step = step_of_leaf(evaluation, leaf);
     size_t base = evaluation->top;
     for (size_t i = 0; i < leaf->by_set.count; i++) {

@@ -10,8 +10,10 @@
 
 enum logql_kind {
     LOGQL_LITERAL, /* a constant; uses `number` */
-    LOGQL_WINDOW,  /* range function; uses `log`, `range`, `offset`, `grouping`, `parameters[0]` */
-    LOGQL_FOLD,    /* aggregation; uses `input`, `grouping`, `parameters[0]` */
+    /* range function; uses `range`, `offset`, `pin`, `grouping`, `parameters[0]`, and either `log`
+     * or, for a subquery, `input` and `interval` */
+    LOGQL_WINDOW,
+    LOGQL_FOLD, /* aggregation; uses `input`, `grouping`, `parameters[0]`, `texts` */
     /* binary operator; uses `input` (left side), `right`, `is_bool`, `grouping`, `many`,
      * `included` */
     LOGQL_BINARY,
@@ -55,6 +57,7 @@ enum logql_fold {
     LOGQL_FOLD_MIN,
     LOGQL_FOLD_MAX,
     LOGQL_FOLD_COUNT,
+    LOGQL_FOLD_COUNT_VALUES,
     LOGQL_FOLD_GROUP,
     LOGQL_FOLD_STDDEV,
     LOGQL_FOLD_STDVAR,
@@ -124,6 +127,14 @@ enum logql_many {
     LOGQL_MANY_RIGHT
 };
 
+/* The @ modifier, which replaces the time of the evaluation step with a fixed time. */
+enum logql_pin {
+    LOGQL_PIN_NONE,
+    LOGQL_PIN_TIME,
+    LOGQL_PIN_START, /* of the whole query, also inside a subquery */
+    LOGQL_PIN_END
+};
+
 struct logql_expr {
     enum logql_dialect dialect;
     enum logql_kind kind;
@@ -154,6 +165,9 @@ struct logql_expr {
     bool is_unwrapped; /* the log pipeline has an unwrap stage */
     int64_t range;     /* window length in ns, > 0 */
     int64_t offset;
+    int64_t interval; /* a subquery's step in ns, > 0 */
+    enum logql_pin pin;
+    int64_t pin_time; /* for LOGQL_PIN_TIME, in ns since 1970 */
 };
 
 static inline double logql_seconds(int64_t ns)

@@ -3,6 +3,8 @@
 #include "text/text.h"
 
 #define LOOK_BACK_NS (300 * INT64_C(1000000000))
+/* the default step of a subquery; Prometheus uses its default evaluation_interval */
+#define INTERVAL_NS (60 * INT64_C(1000000000))
 
 /* Flags that describe a query function: the dialects that have it, and how it may be used. */
 enum {
@@ -55,6 +57,7 @@ static const struct query_function {
     {"min", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_MIN},
     {"max", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_MAX},
     {"count", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_COUNT},
+    {"count_values", "tv", IN_SAMPLES, LOGQL_FOLD, LOGQL_FOLD_COUNT_VALUES},
     {"group", "v", IN_SAMPLES, LOGQL_FOLD, LOGQL_FOLD_GROUP},
     {"stddev", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_STDDEV},
     {"stdvar", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_STDVAR},
@@ -147,30 +150,94 @@ static int64_t parse_time_span(struct logql_parser *p)
     return ns;
 }
 
-/* Parses the rest of a range such as [5m], after the opening bracket. */
-static void parse_range_brackets(struct logql_parser *p, struct logql_expr *expr)
+static int64_t parse_range_length(struct logql_parser *p)
 {
     size_t at = p->at;
-    expr->range = parse_time_span(p);
-    if (expr->range == 0) {
+    int64_t ns = parse_time_span(p);
+    if (ns == 0) {
         LOGQL_FAIL(p, ERR_BAD_INPUT, at, "a range must be longer than 0");
     }
-    if (bytes_has_prefix(p->word, BYTES_LITERAL(":"))) {
-        LOGQL_FAIL(p, ERR_BAD_INPUT, p->at, "subqueries are not supported");
-    }
-    logql_expect(p, "]");
+    return ns;
 }
 
-static void parse_range_offset(struct logql_parser *p, struct logql_expr *expr)
+/* Parses the argument of the @ modifier: a Unix time in seconds, start() or end(). */
+static void parse_pin(struct logql_parser *p, struct logql_expr *expr)
 {
+    if (logql_sees(p, "start") || logql_sees(p, "end")) {
+        expr->pin = logql_sees(p, "start") ? LOGQL_PIN_START : LOGQL_PIN_END;
+        logql_advance(p);
+        logql_expect(p, "(");
+        logql_expect(p, ")");
+        return;
+    }
+    bool is_negative = !logql_takes(p, "+") && logql_takes(p, "-");
+    if (p->kind != LOGQL_WORD_NUMBER) {
+        logql_miss(p, "a Unix time in seconds, start() or end()");
+    }
+    int64_t ns = parse_time_span(p);
+    expr->pin = LOGQL_PIN_TIME;
+    expr->pin_time = is_negative ? -ns : ns;
+}
+
+/* Parses the modifiers `offset` and, in PromQL, @. They may come in either order. */
+static void parse_time_modifiers(struct logql_parser *p, struct logql_expr *expr)
+{
+    bool may_pin = p->dialect == LOGQL_OF_SAMPLES;
+    if (may_pin && logql_takes(p, "@")) {
+        parse_pin(p, expr);
+    }
     if (logql_takes(p, "offset")) {
         bool is_ahead = logql_takes(p, "-");
         int64_t ns = parse_time_span(p);
         expr->offset = is_ahead ? -ns : ns;
     }
-    if (logql_sees(p, "@")) {
-        LOGQL_FAIL(p, ERR_BAD_INPUT, p->at, "the modifier @ is not supported: use offset");
+    if (may_pin && expr->pin == LOGQL_PIN_NONE && logql_takes(p, "@")) {
+        parse_pin(p, expr);
     }
+}
+
+/* The colon of a subquery is scanned as the start of a name, such as ":1m". */
+static bool sees_colon(const struct logql_parser *p)
+{
+    return bytes_has_prefix(p->word, BYTES_LITERAL(":"));
+}
+
+/* True if the current token, a "[", starts a subquery rather than a range. */
+static bool sees_subquery(struct logql_parser *p)
+{
+    size_t at = p->at;
+    logql_advance(p);
+    logql_advance(p);
+    bool is_subquery = sees_colon(p);
+    logql_return(p, at);
+    return is_subquery;
+}
+
+/* Parses [range:step] and its modifiers. `input`, which starts at offset `at`, precedes them. */
+static struct logql_expr *parse_subquery(struct logql_parser *p, const struct logql_expr *input,
+                                         size_t at)
+{
+    struct logql_expr *expr = make_expr(p, LOGQL_WINDOW, LOGQL_WINDOW_RAW);
+    if (input->is_scalar) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "a subquery needs series, found a number: try vector()");
+    }
+    expr->input = adopt_expr(p, expr, input, at);
+    logql_expect(p, "[");
+    expr->range = parse_range_length(p);
+    if (!sees_colon(p)) {
+        LOGQL_FAIL(
+            p, ERR_BAD_INPUT, p->at,
+            "a range must directly follow a selector; for a subquery, write [5m:1m] or [5m:]");
+    }
+    logql_return(p, p->at + 1);
+    size_t step_at = p->at;
+    expr->interval = logql_sees(p, "]") ? INTERVAL_NS : parse_time_span(p);
+    if (expr->interval == 0) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, step_at, "the step of a subquery must be longer than 0");
+    }
+    logql_expect(p, "]");
+    parse_time_modifiers(p, expr);
+    return expr;
 }
 
 static const struct logql_matcher *parse_query_selector(struct logql_parser *p)
@@ -205,8 +272,9 @@ static void parse_range_of_lines(struct logql_parser *p, struct logql_expr *expr
     if (!logql_takes(p, "[")) {
         logql_miss(p, "a stage, or a range like [5m]");
     }
-    parse_range_brackets(p, expr);
-    parse_range_offset(p, expr);
+    expr->range = parse_range_length(p);
+    logql_expect(p, "]");
+    parse_time_modifiers(p, expr);
     if (expr->log.stages == NULL) {
         expr->is_unwrapped = logql_stages(p, &expr->log);
     }
@@ -219,14 +287,16 @@ static struct logql_expr *parse_samples_selector(struct logql_parser *p)
 {
     struct logql_expr *expr = make_expr(p, LOGQL_WINDOW, LOGQL_WINDOW_RAW);
     expr->log.matchers = parse_query_selector(p);
-    if (logql_takes(p, "[")) {
-        parse_range_brackets(p, expr);
+    if (logql_sees(p, "[") && !sees_subquery(p)) {
+        logql_advance(p);
+        expr->range = parse_range_length(p);
+        logql_expect(p, "]");
     } else {
         expr->window = LOGQL_WINDOW_LAST;
         expr->is_selector = true;
         expr->range = LOOK_BACK_NS;
     }
-    parse_range_offset(p, expr);
+    parse_time_modifiers(p, expr);
     return expr;
 }
 
@@ -235,11 +305,17 @@ static void parse_range_of_samples(struct logql_parser *p, struct logql_expr *ex
     size_t at = p->at;
     const struct logql_expr *range = parse_operations(p, 1);
     if (!is_raw_range(range)) {
-        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "expected a selector with a range, like requests[5m]");
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at,
+                   "expected a selector with a range, like requests[5m], or a subquery");
     }
     expr->log = range->log;
     expr->range = range->range;
     expr->offset = range->offset;
+    expr->pin = range->pin;
+    expr->pin_time = range->pin_time;
+    expr->input = range->input;
+    expr->interval = range->interval;
+    expr->depth = range->depth > expr->depth ? range->depth : expr->depth;
 }
 
 /* ---- functions ------------------------------------------------------------------------------- */
@@ -453,6 +529,7 @@ static struct logql_expr *parse_query_operand(struct logql_parser *p)
     if (expr != NULL) {
         return expr;
     }
+    size_t at = p->at;
     bool is_name = p->kind == LOGQL_WORD_NAME;
     if (logql_sees(p, "-") || logql_sees(p, "+")) {
         expr = parse_signed(p);
@@ -470,11 +547,8 @@ static struct logql_expr *parse_query_operand(struct logql_parser *p)
                           : "a selector like {app=\"web\"}, a function or a number");
         expr = make_expr(p, LOGQL_LITERAL, 0);
     }
-    if (p->dialect == LOGQL_OF_SAMPLES && logql_sees(p, "[")) {
-        LOGQL_FAIL(p, ERR_BAD_INPUT, p->at,
-                   "a range must directly follow a selector; subqueries are not supported");
-    }
-    return expr;
+    return p->dialect == LOGQL_OF_SAMPLES && logql_sees(p, "[") ? parse_subquery(p, expr, at)
+                                                                : expr;
 }
 
 static void parse_matching(struct logql_parser *p, struct logql_expr *expr)

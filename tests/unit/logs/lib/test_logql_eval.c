@@ -245,6 +245,70 @@ static void samples_give_what_promql_says(void **state)
     check(&(struct row){"c[1m]", "!or an instant query"}, 1, rig);
 }
 
+static void subqueries_and_fixed_times_give_what_promql_says(void **state)
+{
+    static const struct row rows[] = {
+        {"sum_over_time(c[15s:5s])", "{} 25:80 45:60;"},
+        {"count_over_time(c[1m:])", ""},
+        {"count_over_time(vector(1)[3s:10s])", ""},
+        {"count_over_time(vector(1)[2m:])", "{} 25:2 45:2;"},
+        {"max_over_time(rate(c[20s])[20s : 10s] offset 10s)", "{} 45:1;"},
+        {"last_over_time(min_over_time(c[20s:10s])[10s:10s])", "{} 25:20 45:10;"},
+        {"quantile_over_time(0.5, (c * 2)[30s:10s])", "{} 25:50 45:60;"},
+        {"changes(c[30s:5s]) + resets(c[30s:5s])", "{} 25:1 45:3;"},
+        {"absent_over_time(c{a='b'}[20s:10s])", "{} 25:1 45:1;"},
+        {"c @ 30", "{__name__='c'} 25:40 45:40;"},
+        {"c @ start() - c offset 10s @ end()", "{} 25:-10 45:-10;"},
+        {"timestamp(c @ 35 offset 10s)", "{} 25:20 45:20;"},
+        {"delta(c[30s] @ 30)", "{} 25:30 45:30;"},
+        {"predict_linear(c[30s] @ 30, 0)", "{} 25:35 45:55;"},
+        {"sum_over_time((c @ end())[20s:10s] @ -100)", "{} 25:20 45:20;"},
+        {"max_over_time(c[30d:1s])", "!at most 100000 steps"},
+        {"max_over_time(label_replace(g, 'i', '', 'i', '.*')[20s:10s])", "!the same labels"},
+        {"count_over_time(count_values('v', vector(time()))[1d:1s])", "!too many"},
+    };
+    (void)state;
+    load("c", "20 30 40 10");
+    load("g{i='1'}", "1");
+    load("g{i='2'}", "1");
+    struct logql_rig rig = {.dialect = LOGQL_OF_SAMPLES,
+                            .grid = {25 * SECOND, 45 * SECOND, 20 * SECOND}};
+    check(rows, COUNT(rows), rig);
+    rig.grid.start = rig.grid.end;
+    check(&(struct row){"(-c)[20s:10s]", "{} 30:-40 40:-10;"}, 1, rig);
+}
+
+static void subqueries_over_many_series_and_steps_are_rejected(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 200; i++) {
+        char selector[32];
+        (void)snprintf(selector, sizeof(selector), "m{i='%d'}", i);
+        load(selector, "1");
+    }
+    check(&(struct row){"max_over_time(sum(m + m + m)[1d:1s])", "!too many steps for so many"}, 1,
+          (struct logql_rig){.dialect = LOGQL_OF_SAMPLES, .grid = {20 * SECOND, 20 * SECOND, 0}});
+}
+
+static void count_values_makes_a_label_of_each_value(void **state)
+{
+    static const struct row rows[] = {
+        {"count_values('v', m)", "{v='-0.00000015'} 10:1;{v='2'} 10:2;{v='NaN'} 10:1;"},
+        {"count_values by (j) ('v', m > 0)", "{j='a', v='2'} 10:1;{j='b', v='2'} 10:1;"},
+        {"count_values('i', m > 0) without (j)", "{i='2'} 10:2;"},
+        {"count_values('v', vector(-1.5e21))", "{v='-1500000000000000000000'} 10:1;"},
+        {"count_values('v', vector(1e-5) * 1)", "{v='0.00001'} 10:1;"},
+        {"count_values('', m)", "!non-empty UTF-8 name"},
+    };
+    (void)state;
+    load("m{i='1', j='a'}", "2");
+    load("m{i='2', j='b'}", "2");
+    load("m{i='3', j='b'}", "-1.5e-7");
+    load("m{i='4', j='b'}", "NaN");
+    check(rows, COUNT(rows),
+          (struct logql_rig){.dialect = LOGQL_OF_SAMPLES, .grid = {10 * SECOND, 10 * SECOND, 0}});
+}
+
 static void a_staleness_marker_ends_a_series_and_is_no_sample(void **state)
 {
     static const struct row rows[] = {
@@ -673,6 +737,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(lines_give_what_logql_says, begin, end),
         cmocka_unit_test_setup_teardown(samples_give_what_promql_says, begin, end),
+        cmocka_unit_test_setup_teardown(subqueries_and_fixed_times_give_what_promql_says, begin,
+                                        end),
+        cmocka_unit_test_setup_teardown(subqueries_over_many_series_and_steps_are_rejected, begin,
+                                        end),
+        cmocka_unit_test_setup_teardown(count_values_makes_a_label_of_each_value, begin, end),
         cmocka_unit_test_setup_teardown(a_staleness_marker_ends_a_series_and_is_no_sample, begin,
                                         end),
         cmocka_unit_test_setup_teardown(topk_finds_the_best_wherever_they_are, begin, end),

@@ -243,9 +243,17 @@ static const struct row wrong_lines[] = {
 };
 
 static const struct row wrong_samples[] = {
-    {"rate(a[5m:1m])", "subqueries are not supported"},
-    {"max_over_time(rate(a[1m])[5m:])", "subqueries are not supported"},
-    {"a @ 100", "@ is not supported"},
+    {"max_over_time(rate(a[1m])[5m])", "for a subquery, write"},
+    {"rate(a[5m:0s])", "step of a subquery must be longer"},
+    {"rate(a[5m:x])", "a duration like 5m, found x"},
+    {"rate(a[5m][5m:])", "a range needs a function"},
+    {"rate(time()[5m:])", "a subquery needs series"},
+    {"a[5m:] + 1", "a range needs a function"},
+    {"a @ b", "start() or end(), found b"},
+    {"a @ 1 @ 2", "found @"},
+    {"a @ 1e30", "a duration"},
+    {"sum(a) @ 1", "found @"},
+    {"count_values(a, b)", "a string in quotes"},
     {"rate(a)", "a selector with a range"},
     {"a[5m] + 1", "col 1: a range needs a function"},
     {"sum(a[5m])", "a range needs a function"},
