@@ -8,6 +8,7 @@ modules = [
   'proto/promwrite',
   'proto/span',
   'proto/syslogmsg',
+  'proto/zipkin',
   'core/segment_placement',
   'lib/logql_eval',
   'lib/logql_pipeline',

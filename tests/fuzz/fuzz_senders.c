@@ -127,9 +127,9 @@ static enum err read_input(uint8_t kind, struct bytes body, struct batch_writer 
     case 3:
         return read_behind_snappy(body, to, note);
     case 4:
-        return otlp_read(OTLP_JSON, body, NOW_NS, to, note);
+        return otlp_read((struct otlp_format){OTLP_LOGS, OTLP_JSON}, body, NOW_NS, to, note);
     case 5:
-        return otlp_read(OTLP_PROTOBUF, body, NOW_NS, to, note);
+        return otlp_read((struct otlp_format){OTLP_LOGS, OTLP_PROTOBUF}, body, NOW_NS, to, note);
     case SAMPLES:
         return read_samples(body, to, note);
     default:

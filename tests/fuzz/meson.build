@@ -9,6 +9,8 @@ fuzz_targets = [
   ['websocket', 'platform', [proto_dep], 'websocket'],
   ['senders', 'logs', [io_dep], 'senders'],
   ['metrics', 'logs', [io_dep], 'metrics'],
+  ['spans', 'logs', [io_dep], 'spans'],
+  ['grpc_server', 'platform', [io_dep], 'grpc_server'],
   ['proxy', 'platform', [io_dep], 'proxy'],
   ['command', 'raft', [core_dep], 'command'],
   ['soft', 'cluster', [core_dep], 'soft'],
@@ -53,7 +55,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
+fuzz_seconds = {'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets

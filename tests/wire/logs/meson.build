@@ -5,4 +5,5 @@ rows = {
   'wire_metrics': {'args': [flotilla_exe, wire_build / 'metrics']},
   'wire_metrics_export': {'tags': ['smoke']},
   'wire_senders': {'args': [flotilla_exe, wire_build / 'senders']},
+  'wire_spans': {'args': [flotilla_exe, wire_build / 'telemetry']},
 }

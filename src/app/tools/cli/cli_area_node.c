@@ -15,7 +15,7 @@ static const struct cli_command COMMANDS[] = {
      "Each node is a separate process. DIR/nK/ holds the data of node K, its flotilla.pid, its\n"
      "flotilla.log and the gateway's access.log.\n"
      "Node K listens on these ports plus 10*(K-1): 8500 HTTP and Consul API, 8080 gateway, 2181\n"
-     "ZooKeeper, 8761 Eureka, 3100 Loki, 5514 syslog, 8300 peers.\n"
+     "ZooKeeper, 8761 Eureka, 3100 Loki, 5514 syslog, 4317 and 4318 OTLP, 9411 Zipkin, 8300 peers.\n"
      "Each FILE is deployed after startup, as with flotilla deploy. Services keep running when a node\n"
      "crashes, and always stop when flotilla dev exits. With --data they start again on the next run.\n"
      "Ctrl-C shuts everything down gracefully. A node that crashes is restarted.\n"

@@ -34,6 +34,12 @@ enum {
     PORT_LOKI_KNOWN = 3100, /* likewise */
     PORT_SYSLOG = 414,
     PORT_SYSLOG_KNOWN = 5514, /* likewise */
+    PORT_OTLP_HTTP = 318,
+    PORT_OTLP_HTTP_KNOWN = 4318, /* likewise */
+    PORT_OTLP_GRPC = 317,
+    PORT_OTLP_GRPC_KNOWN = 4317, /* likewise */
+    PORT_ZIPKIN = 315,
+    PORT_ZIPKIN_KNOWN = 9411, /* likewise */
     PORT_HTTP = 500,
     PORT_GATEWAY = 80,
     PORT_GATEWAY_TLS = 443,
@@ -66,9 +72,10 @@ static const struct flag FLAGS[] = {
      offsetof(struct dev_options, no_restart)},
     {"port-base", FLAG_NUMBER, "N",
      "Base for all ports: HTTP N+500, gateway N+80, peers N+300, ZooKeeper N+181, Eureka N+261, "
-     "DNS N+400, NATS N+122 and N+222, Loki N+103, syslog N+414, services N+1 to N+79 (default "
+     "DNS N+400, NATS N+122 and N+222, Loki N+103, syslog N+414, OTLP N+317 and N+318, "
+     "Zipkin N+315, services N+1 to N+79 (default "
      "8000, with ZooKeeper at 2181, Eureka at 8761, DNS at 8600, NATS at 4222, Loki at 3100, "
-     "syslog at 5514, services from 20000)",
+     "syslog at 5514, OTLP at 4317 and 4318, Zipkin at 9411, services from 20000)",
      offsetof(struct dev_options, port_base)},
     {"io-backend", FLAG_TEXT, "auto|uring|epoll", "I/O backend (default auto)",
      offsetof(struct dev_options, loop)},
@@ -239,6 +246,14 @@ static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *
                        "Loki port", number);
         choose_if_free(place->syslog, first == PORT_BASE ? PORT_SYSLOG_KNOWN : first + PORT_SYSLOG,
                        true, "syslog port", number);
+        choose_if_free(place->otlp_http,
+                       first == PORT_BASE ? PORT_OTLP_HTTP_KNOWN : first + PORT_OTLP_HTTP, false,
+                       "OTLP/HTTP port", number);
+        choose_if_free(place->otlp_grpc,
+                       first == PORT_BASE ? PORT_OTLP_GRPC_KNOWN : first + PORT_OTLP_GRPC, false,
+                       "OTLP/gRPC port", number);
+        choose_if_free(place->zipkin, first == PORT_BASE ? PORT_ZIPKIN_KNOWN : first + PORT_ZIPKIN,
+                       false, "Zipkin port", number);
         memcpy(place->nats_monitor, "off", sizeof("off"));
         if (strcmp(place->nats, "off") != 0) {
             choose_if_free(place->nats_monitor, first + PORT_NATS_MONITOR, false,

@@ -20,7 +20,8 @@ struct dev_options {
     bool no_restart;
     bool no_secret; /* leave connections between nodes unencrypted */
     /* Base for all ports. The offsets are: HTTP 500, gateway 80, peers 300, ZooKeeper 181, Eureka
-     * 261, DNS 400, NATS 122, NATS monitoring 222, Loki 103, syslog 414, services 1 to 79. */
+     * 261, DNS 400, NATS 122, NATS monitoring 222, Loki 103, syslog 414, OTLP 317 and 318, Zipkin
+     * 315, services 1 to 79. */
     uint64_t port_base;
     const char *loop;
     const char *log_level;

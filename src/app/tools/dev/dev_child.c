@@ -85,6 +85,9 @@ enum err dev_child_node(struct dev *dev, uint32_t number, struct err_note *note)
     add(child, "--nats-monitor=%s", place->nats_monitor);
     add(child, "--loki=%s", place->loki);
     add(child, "--syslog=%s", place->syslog);
+    add(child, "--otlp-http=%s", place->otlp_http);
+    add(child, "--otlp-grpc=%s", place->otlp_grpc);
+    add(child, "--zipkin=%s", place->zipkin);
     add(child, "--peer-listen=%s", place->peer);
     add(child, "--peers=%s", peers);
     if (dev->options.https) {

@@ -18,7 +18,7 @@
 enum {
     DEV_NODES_MAX = 5,
     DEV_SHOP_SERVICES = 3,
-    DEV_ARGS_MAX = 32,
+    DEV_ARGS_MAX = 36,
     DEV_PATH_MAX = 256,
     DEV_ADDR_MAX = 32,
     DEV_ID_MAX = 32,
@@ -42,6 +42,9 @@ struct dev_place {
     char nats_monitor[DEV_ADDR_MAX]; /* address, or "off" */
     char loki[DEV_ADDR_MAX];         /* address, or "off" */
     char syslog[DEV_ADDR_MAX];       /* address, or "off" */
+    char otlp_http[DEV_ADDR_MAX];    /* address, or "off" */
+    char otlp_grpc[DEV_ADDR_MAX];    /* address, or "off" */
+    char zipkin[DEV_ADDR_MAX];       /* address, or "off" */
     char peer[DEV_ADDR_MAX];
     char dir[DEV_PATH_MAX];
 };

@@ -132,7 +132,9 @@ void ingest_values_judge(struct ingest_values *values, struct bytes labels, clk_
     while (labels_next(&labels, &label)) {
         CHECK(ret_verdict->kept_count <= BATCH_LABELS_MAX &&
               ret_verdict->refused_count <= BATCH_LABELS_MAX);
-        const enum err err = of_service != ERR_OK ? ERR_FULL
+        /* Without their marker, spans would turn into log lines. */
+        const enum err err = bytes_eq(label.name, LABEL_SPAN) ? ERR_OK
+                             : of_service != ERR_OK           ? ERR_FULL
                              : bytes_eq(label.name, LABEL_SERVICE)
                                  ? ERR_OK
                                  : admit_value(values, scope, &label, INGEST_VALUES_MAX);

@@ -20,6 +20,7 @@ struct logql_pipeline {
     struct plan plan;
     enum logql_pipeline_goal goal;
     bool is_of_samples;
+    bool is_of_spans;    /* the selector requires LABEL_SPAN */
     bool passes_markers; /* staleness markers pass as values */
     struct stream_test *selector;
     size_t selector_count;
@@ -57,6 +58,7 @@ static void plan_selector(struct logql_pipeline *pipeline, const struct logql_ma
         each->test = text_test_of(plan, matchers->op, matchers->value);
         each->is_needed = !text_test_holds(&each->test, bytes_of(NULL, 0), &plan->fields);
         needs_any |= each->is_needed;
+        pipeline->is_of_spans |= each->is_needed && bytes_eq(each->name, LABEL_SPAN);
         if (matchers->op == LOGQL_EQ && each->is_needed) {
             pipeline->stream_values[pipeline->stream_value_count++] = matchers->value;
         }
@@ -230,7 +232,8 @@ void logql_pipeline_heed(struct logql_pipeline *pipeline, const struct progress 
 
 static bool selector_takes(struct logql_pipeline *pipeline, struct bytes labels)
 {
-    bool takes = (labels_get(labels, LABEL_METRIC).len > 0) == pipeline->is_of_samples;
+    bool takes = (labels_get(labels, LABEL_METRIC).len > 0) == pipeline->is_of_samples &&
+                 (pipeline->is_of_spans || labels_get(labels, LABEL_SPAN).len == 0);
     for (size_t i = 0; takes && i < pipeline->selector_count; i++) {
         const struct stream_test *each = &pipeline->selector[i];
         takes =

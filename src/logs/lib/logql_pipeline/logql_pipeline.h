@@ -54,8 +54,8 @@ void logql_pipeline_free(struct logql_pipeline *pipeline);
  * stay valid while lines and streams are passed in. */
 void logql_pipeline_heed(struct logql_pipeline *pipeline, const struct progress *progress);
 /* Sets `*ret_takes` to whether the selector matches a stream. Streams of metric samples match only
- * PromQL queries. Returns ERR_TOO_LARGE and sets `note` if a regular expression is too expensive,
- * or ERR_CANCELED. */
+ * PromQL queries, and streams of spans match only selectors that require LABEL_SPAN. Returns
+ * ERR_TOO_LARGE and sets `note` if a regular expression is too expensive, or ERR_CANCELED. */
 ERR_CHECKED enum err logql_pipeline_decide(struct logql_pipeline *pipeline, struct bytes labels,
                                            bool *ret_takes, struct err_note *note);
 /* Like logql_pipeline_decide, for callers that then read the stream's lines. If matching fails with

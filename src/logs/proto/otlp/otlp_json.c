@@ -16,7 +16,14 @@ enum otlp_type {
     AS_RESOURCE,
     AS_SCOPE_LOGS,
     AS_SCOPE,
-    AS_RECORD,
+    AS_TRACES_REQUEST,
+    AS_RESOURCE_SPANS,
+    AS_SCOPE_SPANS,
+    AS_SPAN,
+    AS_RECORD, /* the last type whose messages are skipped one by one; see translate_item */
+    AS_EVENT,
+    AS_LINK,
+    AS_STATUS,
     AS_PAIR,
     AS_VALUE,
     AS_ARRAY,
@@ -30,7 +37,7 @@ enum otlp_type {
 };
 
 enum {
-    OTLP_MEMBERS_MAX = 9,
+    OTLP_MEMBERS_MAX = 11,
     OTLP_LENGTH_BYTES =
         4 /* bytes reserved for a length that is not known yet; protobuf allows padded varints */
 };
@@ -64,6 +71,29 @@ static const struct otlp_member OTLP_MEMBERS[AS_TEXT][OTLP_MEMBERS_MAX + 1] = {
                    {"traceId", OTLP_RECORD_TRACE_ID, AS_ID, false},
                    {"spanId", OTLP_RECORD_SPAN_ID, AS_ID, false},
                    {"eventName", OTLP_RECORD_EVENT_NAME, AS_TEXT, false}},
+    [AS_TRACES_REQUEST] = {{"resourceSpans", OTLP_REQUEST_RESOURCES, AS_RESOURCE_SPANS, true}},
+    [AS_RESOURCE_SPANS] = {{"resource", OTLP_GROUP_HEAD, AS_RESOURCE, false},
+                           {"scopeSpans", OTLP_GROUP_ITEMS, AS_SCOPE_SPANS, true}},
+    [AS_SCOPE_SPANS] = {{"scope", OTLP_GROUP_HEAD, AS_SCOPE, false},
+                        {"spans", OTLP_GROUP_ITEMS, AS_SPAN, true}},
+    [AS_SPAN] = {{"traceId", OTLP_SPAN_TRACE_ID, AS_ID, false},
+                 {"spanId", OTLP_SPAN_ID, AS_ID, false},
+                 {"parentSpanId", OTLP_SPAN_PARENT_ID, AS_ID, false},
+                 {"name", OTLP_SPAN_NAME, AS_TEXT, false},
+                 {"kind", OTLP_SPAN_KIND, AS_COUNT, false},
+                 {"startTimeUnixNano", OTLP_SPAN_START, AS_COUNT, false},
+                 {"endTimeUnixNano", OTLP_SPAN_END, AS_COUNT, false},
+                 {"attributes", OTLP_SPAN_ATTRIBUTES, AS_PAIR, true},
+                 {"events", OTLP_SPAN_EVENTS, AS_EVENT, true},
+                 {"links", OTLP_SPAN_LINKS, AS_LINK, true},
+                 {"status", OTLP_SPAN_STATUS, AS_STATUS, false}},
+    [AS_EVENT] = {{"timeUnixNano", OTLP_EVENT_TIME, AS_COUNT, false},
+                  {"name", OTLP_EVENT_NAME, AS_TEXT, false},
+                  {"attributes", OTLP_EVENT_ATTRIBUTES, AS_PAIR, true}},
+    [AS_LINK] = {{"traceId", OTLP_SPAN_TRACE_ID, AS_ID, false},
+                 {"spanId", OTLP_SPAN_ID, AS_ID, false}},
+    [AS_STATUS] = {{"message", OTLP_STATUS_MESSAGE, AS_TEXT, false},
+                   {"code", OTLP_STATUS_CODE, AS_COUNT, false}},
     [AS_PAIR] = {{"key", OTLP_PAIR_KEY, AS_TEXT, false},
                  {"value", OTLP_PAIR_VALUE, AS_VALUE, false}},
     [AS_VALUE] = {{"stringValue", OTLP_VALUE_STRING, AS_TEXT, false},
@@ -77,6 +107,11 @@ static const struct otlp_member OTLP_MEMBERS[AS_TEXT][OTLP_MEMBERS_MAX + 1] = {
     [AS_MAP] = {{"values", OTLP_LIST_ITEMS, AS_PAIR, true}},
 };
 
+static const enum otlp_type REQUEST_TYPES[OTLP_SIGNALS] = {
+    [OTLP_LOGS] = AS_REQUEST,
+    [OTLP_TRACES] = AS_TRACES_REQUEST,
+};
+
 /* clang-format on */
 
 struct otlp_translation {
@@ -84,14 +119,15 @@ struct otlp_translation {
     struct writer out;
     const char *member; /* name of the most recently started field, for error messages */
     struct err_note *fault;
+    enum otlp_signal signal;
 };
 
 static void note_otlp_fault(const struct otlp_translation *work, struct err_note *note)
 {
     (void)err_note_set(note, ERR_BAD_INPUT,
-                       "at byte %zu, near %s, the body is not an ExportLogsServiceRequest in "
+                       "at byte %zu, near %s, the body is not an %s in "
                        "OTLP's JSON, where ids are hexadecimal and enums are numbers",
-                       work->scan.at, work->member);
+                       work->scan.at, work->member, OTLP_SIGNAL_ROWS[work->signal].request);
 }
 
 /* True if the JSON key matches the camelCase field `name`. Like the OpenTelemetry Collector, also
@@ -236,16 +272,16 @@ static void translate_message(struct otlp_translation *work, enum otlp_type type
     }
 }
 
-enum err otlp_from_json(struct bytes body, struct buf *to, struct err_note *fault,
-                        struct err_note *note)
+enum err otlp_from_json(enum otlp_signal signal, struct bytes body, struct buf *to,
+                        struct err_note *fault, struct err_note *note)
 {
     fault->text[0] = '\0';
     struct buf room;
     buf_init(&room, body.len + 1);
     CHECK_OK(buf_reserve(&room, body.len));
     struct otlp_translation work = {json_scan_of(body, room.data), writer_of(to), "its start",
-                                    fault};
-    translate_message(&work, AS_REQUEST);
+                                    fault, signal};
+    translate_message(&work, REQUEST_TYPES[signal]);
     buf_done(&room);
     if (!json_scan_end(&work.scan)) {
         note_otlp_fault(&work, note);

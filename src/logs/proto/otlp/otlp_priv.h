@@ -5,11 +5,13 @@
 
 #include "otlp/otlp.h"
 #include "protobuf/protobuf.h"
+#include "json/json_out.h"
 
 enum otlp_tag {
     OTLP_REQUEST_RESOURCES = PROTOBUF_BYTES(1),
     /* These tags serve two messages with the same layout: ResourceLogs (a resource and its
-     * ScopeLogs) and ScopeLogs (a scope and its records). */
+     * ScopeLogs) and ScopeLogs (a scope and its records). The other signals have that layout
+     * too. */
     OTLP_GROUP_HEAD = PROTOBUF_BYTES(1),
     OTLP_GROUP_ITEMS = PROTOBUF_BYTES(2),
     OTLP_RESOURCE_ATTRIBUTES = PROTOBUF_BYTES(1),
@@ -25,6 +27,22 @@ enum otlp_tag {
     OTLP_RECORD_SPAN_ID = PROTOBUF_BYTES(10),
     OTLP_RECORD_OBSERVED_TIME = PROTOBUF_FIXED64(11),
     OTLP_RECORD_EVENT_NAME = PROTOBUF_BYTES(12),
+    OTLP_SPAN_TRACE_ID = PROTOBUF_BYTES(1), /* a link has the same two ID fields */
+    OTLP_SPAN_ID = PROTOBUF_BYTES(2),
+    OTLP_SPAN_PARENT_ID = PROTOBUF_BYTES(4),
+    OTLP_SPAN_NAME = PROTOBUF_BYTES(5),
+    OTLP_SPAN_KIND = PROTOBUF_VARINT(6),
+    OTLP_SPAN_START = PROTOBUF_FIXED64(7),
+    OTLP_SPAN_END = PROTOBUF_FIXED64(8),
+    OTLP_SPAN_ATTRIBUTES = PROTOBUF_BYTES(9),
+    OTLP_SPAN_EVENTS = PROTOBUF_BYTES(11),
+    OTLP_SPAN_LINKS = PROTOBUF_BYTES(13),
+    OTLP_SPAN_STATUS = PROTOBUF_BYTES(15),
+    OTLP_EVENT_TIME = PROTOBUF_FIXED64(1),
+    OTLP_EVENT_NAME = PROTOBUF_BYTES(2),
+    OTLP_EVENT_ATTRIBUTES = PROTOBUF_BYTES(3),
+    OTLP_STATUS_MESSAGE = PROTOBUF_BYTES(2),
+    OTLP_STATUS_CODE = PROTOBUF_VARINT(3),
     OTLP_PAIR_KEY = PROTOBUF_BYTES(1),
     OTLP_PAIR_VALUE = PROTOBUF_BYTES(2),
     OTLP_VALUE_STRING = PROTOBUF_BYTES(1),
@@ -36,6 +54,21 @@ enum otlp_tag {
     OTLP_VALUE_BYTES = PROTOBUF_BYTES(7),
     OTLP_LIST_ITEMS = PROTOBUF_BYTES(1) /* the elements of an array or the entries of a map */
 };
+
+/* Decodes a protobuf request like otlp_read. `why_malformed` is the message for malformed input. */
+typedef enum err otlp_decoder(struct bytes body, int64_t now_ns,
+                              const struct err_note *why_malformed, struct batch_writer *to,
+                              struct err_note *note);
+otlp_decoder otlp_read_logs;
+otlp_decoder otlp_read_traces;
+
+struct otlp_signal_row {
+    const char *request;  /* the name of the request message */
+    const char *rejected; /* the JSON name of the count in a partial success */
+    otlp_decoder *read;
+};
+
+extern const struct otlp_signal_row OTLP_SIGNAL_ROWS[OTLP_SIGNALS];
 
 /* Scratch buffer and error flags used while decoding one request. */
 struct otlp_texts {
@@ -51,6 +84,8 @@ bool otlp_next(struct otlp_texts *texts, struct reader *message, struct protobuf
 struct bytes otlp_find(struct otlp_texts *texts, struct bytes message, enum otlp_tag tag);
 /* Returns the field that is set in an AnyValue message. The tag is 0 if the value is empty. */
 struct protobuf_field otlp_value(struct otlp_texts *texts, struct bytes any_value);
+/* Writes a value as JSON. Bytes become a base64 string. */
+void otlp_write_value(struct otlp_texts *texts, struct json_out *out, struct protobuf_field value);
 /* Converts a value to text: a string is unchanged, bytes become base64, and other types become
  * JSON. */
 struct bytes otlp_text(struct otlp_texts *texts, struct protobuf_field value);
@@ -61,7 +96,7 @@ struct bytes otlp_made(struct otlp_texts *texts, size_t start, enum err err);
 /* Translates a JSON request to the equivalent protobuf and appends it to `to`. A record, scope or
  * resource with the wrong structure becomes a malformed protobuf message, and `fault` describes the
  * first such item. Returns the same errors as otlp_read. */
-ERR_CHECKED enum err otlp_from_json(struct bytes body, struct buf *to, struct err_note *fault,
-                                    struct err_note *note);
+ERR_CHECKED enum err otlp_from_json(enum otlp_signal signal, struct bytes body, struct buf *to,
+                                    struct err_note *fault, struct err_note *note);
 
 #endif

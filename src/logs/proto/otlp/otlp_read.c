@@ -31,10 +31,6 @@ static const struct err_note OTLP_OVERSIZED = {
     "a record's body is too long, or it has too many attributes, including resource and scope "
     "attributes: the limits are 256 KiB for the body, and 128 attributes of 64 KiB in total"};
 
-static const struct err_note OTLP_MALFORMED = {
-    "the body is not a protobuf ExportLogsServiceRequest; JSON needs the header Content-Type: "
-    "application/json"};
-
 struct otlp_request {
     const struct err_note *why_malformed;
     bool has_malformed; /* a record, scope or resource was malformed */
@@ -264,9 +260,8 @@ static void read_otlp_resource(struct otlp_request *request, struct bytes group)
     read_otlp_items(request, group, OTLP_GROUP_ITEMS, read_otlp_scope);
 }
 
-static enum err read_otlp_request(struct bytes body, int64_t now_ns,
-                                  const struct err_note *why_malformed, struct batch_writer *to,
-                                  struct err_note *note)
+enum err otlp_read_logs(struct bytes body, int64_t now_ns, const struct err_note *why_malformed,
+                        struct batch_writer *to, struct err_note *note)
 {
     struct otlp_request request = {.why_malformed = why_malformed, .to = to, .now_ns = now_ns};
     buf_init(&request.texts.made, OTLP_MADE_MAX);
@@ -277,21 +272,4 @@ static enum err read_otlp_request(struct bytes body, int64_t now_ns,
         return err_note_set(note, ERR_BAD_INPUT, "%s", why_malformed->text);
     }
     return batch_outcome(to, note);
-}
-
-enum err otlp_read(enum otlp_encoding encoding, struct bytes body, int64_t now_ns,
-                   struct batch_writer *to, struct err_note *note)
-{
-    if (encoding == OTLP_PROTOBUF) {
-        return read_otlp_request(body, now_ns, &OTLP_MALFORMED, to, note);
-    }
-    struct buf same;
-    buf_init(&same, BATCH_BYTES_MAX);
-    struct err_note fault;
-    enum err err = otlp_from_json(body, &same, &fault, note);
-    if (err == ERR_OK) {
-        err = read_otlp_request(buf_bytes(&same), now_ns, &fault, to, note);
-    }
-    buf_done(&same);
-    return err;
 }

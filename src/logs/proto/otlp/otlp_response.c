@@ -17,13 +17,13 @@ static void write_number_and_text(struct writer *out, uint64_t number, const cha
     }
 }
 
-enum err otlp_write_answer(enum otlp_encoding encoding, uint32_t refused, const char *why,
+enum err otlp_write_answer(struct otlp_format format, uint32_t refused, const char *why,
                            struct buf *to)
 {
     if (why[0] == '\0') {
-        return encoding == OTLP_JSON ? buf_append(to, BYTES_LITERAL("{}")) : ERR_OK;
+        return format.encoding == OTLP_JSON ? buf_append(to, BYTES_LITERAL("{}")) : ERR_OK;
     }
-    if (encoding == OTLP_PROTOBUF) {
+    if (format.encoding == OTLP_PROTOBUF) {
         struct buf partial;
         buf_init(&partial, to->max);
         struct writer out = writer_of(&partial);
@@ -39,7 +39,8 @@ enum err otlp_write_answer(enum otlp_encoding encoding, uint32_t refused, const 
     json_out_init(&json, to, false);
     json_out_object(&json);
     json_out_field_object(&json, "partialSuccess");
-    json_out_field_bytes(&json, "rejectedLogRecords", text_u64(refused, digits));
+    json_out_field_bytes(&json, OTLP_SIGNAL_ROWS[format.signal].rejected,
+                         text_u64(refused, digits));
     json_out_field_str(&json, "errorMessage", why);
     json_out_object_end(&json);
     json_out_object_end(&json);

@@ -49,9 +49,6 @@ static void write_otlp_double(struct json_out *out, uint64_t bits)
     }
 }
 
-static void write_otlp_value(struct otlp_texts *texts, struct json_out *out,
-                             struct protobuf_field value);
-
 static void write_otlp_list(struct otlp_texts *texts, struct json_out *out,
                             struct protobuf_field list)
 {
@@ -70,13 +67,12 @@ static void write_otlp_list(struct otlp_texts *texts, struct json_out *out,
             json_out_key_bytes(out, otlp_find(texts, item.bytes, OTLP_PAIR_KEY));
             item.bytes = otlp_find(texts, item.bytes, OTLP_PAIR_VALUE);
         }
-        write_otlp_value(texts, out, otlp_value(texts, item.bytes));
+        otlp_write_value(texts, out, otlp_value(texts, item.bytes));
     }
     (is_map ? json_out_object_end : json_out_array_end)(out);
 }
 
-static void write_otlp_value(struct otlp_texts *texts, struct json_out *out,
-                             struct protobuf_field value)
+void otlp_write_value(struct otlp_texts *texts, struct json_out *out, struct protobuf_field value)
 {
     switch (value.tag) {
     case OTLP_VALUE_STRING:
@@ -114,6 +110,6 @@ struct bytes otlp_text(struct otlp_texts *texts, struct protobuf_field value)
     }
     struct json_out out;
     json_out_init(&out, &texts->made, false);
-    write_otlp_value(texts, &out, value);
+    otlp_write_value(texts, &out, value);
     return otlp_made(texts, start, out.err);
 }

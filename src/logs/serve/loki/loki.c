@@ -31,7 +31,7 @@ struct loki {
     struct loki_turns turns[NODE_EDGES_MAX];
     /* the frontends mounted on the node's HTTP port, per edge thread */
     struct loki_frontend beside[NODE_EDGES_MAX][LOKI_APIS];
-    struct loki_port *ports[PORT_EDGES_MAX];
+    struct loki_port *ports[PORT_EDGES_MAX + 1]; /* the last is for the receivers */
     uint32_t port_count;
 
     sem_t answered;
@@ -59,9 +59,8 @@ void loki_room_give(struct loki_room *room, size_t bytes)
     CHECK(before >= bytes);
 }
 
-static void mount_apis(struct loki *loki, struct web *web, struct loki_frontend doors[LOKI_APIS])
+static void init_apis(struct loki *loki, struct web *web, struct loki_frontend doors[LOKI_APIS])
 {
-    static const char *const PREFIXES[LOKI_APIS] = {"/loki/", "/otlp/", "/prometheus/"};
     for (enum loki_api api = LOKI_API_LOKI; api < LOKI_APIS; api++) {
         doors[api] = (struct loki_frontend){.frontend = loki_routes(api),
                                             .api = api,
@@ -70,6 +69,14 @@ static void mount_apis(struct loki *loki, struct web *web, struct loki_frontend 
                                             .held = loki->held,
                                             .answers = &loki->answers,
                                             .turns = &loki->turns[node_edge_number(web->edge)]};
+    }
+}
+
+static void mount_apis(struct loki *loki, struct web *web, struct loki_frontend doors[LOKI_APIS])
+{
+    static const char *const PREFIXES[LOKI_APIS] = {"/loki/", "/otlp/", "/prometheus/", "/zipkin/"};
+    init_apis(loki, web, doors);
+    for (enum loki_api api = LOKI_API_LOKI; api < LOKI_APIS; api++) {
         web_mount(web, bytes_of_str(PREFIXES[api]), &doors[api].frontend);
     }
 }
@@ -84,17 +91,47 @@ static void tell_loki_answered(void *self)
     (void)sem_post(&((struct loki *)self)->answered);
 }
 
+static void open_port_web(struct loki_port *port)
+{
+    struct web_config config = WEB_CONFIG_DEFAULT;
+    config.passwords = true;
+    web_open(&port->web, port->edge, &config);
+    http_server_grpc(&port->web.server, BYTES_LITERAL(LOKI_GRPC_PREFIX));
+}
+
+/* Mounts the paths that OpenTelemetry and Zipkin senders use by default. */
+static void mount_standard_paths(struct loki_port *port)
+{
+    web_mount(&port->web, BYTES_LITERAL("/v1/"), &port->doors[LOKI_API_OTLP].frontend);
+    web_mount(&port->web, BYTES_LITERAL(LOKI_GRPC_PREFIX), &port->doors[LOKI_API_OTLP].frontend);
+    web_mount(&port->web, BYTES_LITERAL("/api/v2/"), &port->doors[LOKI_API_ZIPKIN].frontend);
+}
+
+static void open_receivers(void *self)
+{
+    struct loki_port *port = self;
+    struct loki *loki = port->loki;
+    open_port_web(port);
+    init_apis(loki, &port->web, port->doors);
+    mount_standard_paths(port);
+    for (size_t i = 0; i < LOKI_RECEIVERS && loki->err == ERR_OK; i++) {
+        const struct net_addr *addr = &loki->cfg.receivers[i];
+        if (addr->len > 0) {
+            loki->err = http_server_listen(&port->web.server, addr, NULL, true, &loki->note);
+        }
+    }
+    tell_loki_answered(loki);
+}
+
 static void open_loki_port(void *self)
 {
     struct loki_port *port = self;
     struct loki *loki = port->loki;
     const struct loki_cfg *cfg = &loki->cfg;
-    struct web_config config = WEB_CONFIG_DEFAULT;
-    config.passwords = true;
-    web_open(&port->web, port->edge, &config);
+    open_port_web(port);
     mount_apis(loki, &port->web, port->doors);
+    mount_standard_paths(port);
     web_mount(&port->web, BYTES_LITERAL("/"), &port->doors[LOKI_API_LOKI].frontend);
-    web_mount(&port->web, BYTES_LITERAL("/v1/"), &port->doors[LOKI_API_OTLP].frontend);
     web_mount(&port->web, BYTES_LITERAL("/api/v1/"), &port->doors[LOKI_API_PROMETHEUS].frontend);
     if (cfg->addr.len > 0) {
         loki->err = http_server_listen(&port->web.server, &cfg->addr, NULL, true, &loki->note);
@@ -104,6 +141,27 @@ static void open_loki_port(void *self)
                                        cfg->tls[node_edge_number(port->edge)], true, &loki->note);
     }
     tell_loki_answered(loki);
+}
+
+/* Runs `open` for a new port on the edge's thread, and waits for it. */
+static void add_port(struct loki *loki, struct node_edge *edge, void (*open)(void *port))
+{
+    struct loki_port *port = mem_alloc_aligned(64, sizeof(*port));
+    port->loki = loki;
+    port->edge = edge;
+    loki->ports[loki->port_count++] = port;
+    NODE_EDGE_MUST_POST(edge, open, port);
+    semaphore_wait(&loki->answered);
+}
+
+static bool has_receivers(const struct loki_cfg *cfg)
+{
+    for (size_t i = 0; i < LOKI_RECEIVERS; i++) {
+        if (cfg->receivers[i].len > 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 enum err loki_start(struct node *node, const struct loki_cfg *cfg, struct loki **ret_loki,
@@ -119,12 +177,10 @@ enum err loki_start(struct node *node, const struct loki_cfg *cfg, struct loki *
     }
     uint32_t edges = cfg->addr.len > 0 || cfg->secure.len > 0 ? node_edge_count(node) : 0;
     for (uint32_t i = 0; i < edges && i < PORT_EDGES_MAX && loki->err == ERR_OK; i++) {
-        struct loki_port *port = mem_alloc_aligned(64, sizeof(*port));
-        port->loki = loki;
-        port->edge = node_edge_at(node, i);
-        loki->ports[loki->port_count++] = port;
-        NODE_EDGE_MUST_POST(port->edge, open_loki_port, port);
-        semaphore_wait(&loki->answered);
+        add_port(loki, node_edge_at(node, i), open_loki_port);
+    }
+    if (loki->err == ERR_OK && has_receivers(cfg)) {
+        add_port(loki, node_edge_at(node, node_edge_count(node) - 1), open_receivers);
     }
     enum err err = loki->err;
     if (err != ERR_OK) {

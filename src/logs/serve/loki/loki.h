@@ -1,5 +1,5 @@
-/* The Loki frontend: ingests logs through the Loki push protocol and OTLP, and serves log queries
- * through the Loki API and metric queries through the Prometheus API.
+/* The Loki frontend: ingests the Loki push protocol, OTLP, Zipkin and remote write, and serves log
+ * queries through the Loki API and metric queries through the Prometheus API.
  *
  * It is built on the web module and has its own listener. Its unambiguous paths are also served on
  * the node's HTTP port. Edge threads only move bytes: worker threads decompress and decode request
@@ -26,12 +26,22 @@ struct loki;
 struct searches;
 struct tails;
 
+/* The receivers are the standard ports of OpenTelemetry and Zipkin. They only accept data, and each
+ * of them accepts all three protocols. */
+enum loki_receiver {
+    LOKI_OTLP_HTTP,
+    LOKI_OTLP_GRPC,
+    LOKI_ZIPKIN,
+    LOKI_RECEIVERS
+};
+
 /* Configuration of the Loki frontend. The pointers are borrowed, and must stay valid until both the
  * frontend's listeners and the node's HTTP port are closed. */
 struct loki_cfg {
-    struct net_addr addr;           /* address of the plain HTTP listener; `len` 0 disables it */
-    struct net_addr secure;         /* address of the TLS listener; `len` 0 disables it */
-    struct tls_context *const *tls; /* TLS contexts, indexed by edge thread number */
+    struct net_addr addr;   /* address of the plain HTTP listener; `len` 0 disables it */
+    struct net_addr secure; /* address of the TLS listener; `len` 0 disables it */
+    struct net_addr receivers[LOKI_RECEIVERS]; /* `len` 0 disables a receiver */
+    struct tls_context *const *tls;            /* TLS contexts, indexed by edge thread number */
     struct ingest *ingest;
     struct searches *searches;
     struct tails *tails;
@@ -41,8 +51,8 @@ struct loki_cfg {
  * with the reason in `note`. */
 ERR_CHECKED enum err loki_start(struct node *node, const struct loki_cfg *cfg,
                                 struct loki **ret_loki, struct err_note *note);
-/* Serves /loki/, /otlp/ and /prometheus/ on the node's HTTP port. Call on the edge thread that runs
- * `web`. */
+/* Serves /loki/, /otlp/, /zipkin/ and /prometheus/ on the node's HTTP port. Call on the edge thread
+ * that runs `web`. */
 void loki_mount(struct loki *loki, struct web *web);
 /* Closes the frontend's own listeners and then calls `on_stopped`. May be called on any thread. */
 void loki_stop(struct loki *loki, void (*on_stopped)(void *self), void *self);

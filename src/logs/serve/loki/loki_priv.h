@@ -3,6 +3,7 @@
 #define LOKI_LOKI_PRIV_H
 
 #include "loki/loki.h"
+#include "otlp/otlp.h"
 #include "search/search.h"
 #include "web/web_route.h"
 #include "json/json_out.h"
@@ -10,6 +11,8 @@
 #include <stdatomic.h>
 
 #define LOKI_SECOND INT64_C(1000000000)
+/* the beginning of the paths of OTLP's gRPC methods */
+#define LOKI_GRPC_PREFIX "/opentelemetry.proto.collector."
 
 /* The API that a request belongs to, which determines the paths and the format of error
  * responses. */
@@ -17,6 +20,7 @@ enum loki_api {
     LOKI_API_LOKI,
     LOKI_API_OTLP,
     LOKI_API_PROMETHEUS,
+    LOKI_API_ZIPKIN,
     LOKI_APIS
 };
 
@@ -68,7 +72,9 @@ struct web_frontend loki_routes(enum loki_api api);
 
 /* ---- loki_push.c ----------------------------------------------------------------------------- */
 
+/* These two handle a push in the format of the frontend's API, and an OTLP export request. */
 void loki_push(const struct web_ask *ask);
+void loki_push_otlp(const struct web_ask *ask, enum otlp_signal signal);
 /* Returns whether the request's Content-Type is application/json. Any other push is treated as
  * protobuf. */
 bool loki_is_json(const struct http_request *request);

@@ -1,12 +1,14 @@
-/* Handles a Loki, OTLP or remote write push, from its first byte to the response.
+/* Handles a Loki, OTLP, Zipkin or remote write push, from its first byte to the response.
  *
  *   RECEIVES --body complete--> WAITS --dequeued--> IS_READ --decoded on a worker--> IS_STORED
  *
  * Once its body is complete, a push continues even if the client disconnects. */
 #include "crc/crc32c.h"
 #include "decompress/decompress.h"
+#include "grpc/grpc_message.h"
 #include "ingest/ingest.h"
 #include "jobs/jobs.h"
+#include "level/level.h"
 #include "loki/loki_priv.h"
 #include "lokimsg/lokimsg.h"
 #include "loop/inflow.h"
@@ -14,6 +16,7 @@
 #include "otlp/otlp.h"
 #include "promwrite/promwrite.h"
 #include "text/text.h"
+#include "zipkin/zipkin.h"
 
 /* Time limit for receiving the whole body. Without it, a few slow clients could hold the entire
  * memory budget. */
@@ -48,6 +51,8 @@ struct push {
 
     /* The worker thread owns the following fields while it decodes the push. */
     struct buf body;
+    enum otlp_signal signal; /* for OTLP */
+    bool is_grpc;
     bool is_json;
     bool is_packed;
     enum packing packing;
@@ -62,7 +67,12 @@ bool loki_is_json(const struct http_request *request)
 {
     struct bytes type = http_request_header(request, BYTES_LITERAL("Content-Type"));
     type.len = bytes_find(type, ';');
-    return bytes_eq_nocase(text_trim(type), BYTES_LITERAL("application/json"));
+    return !request->is_grpc && bytes_eq_nocase(text_trim(type), BYTES_LITERAL("application/json"));
+}
+
+static struct otlp_format otlp_format_of(const struct push *push)
+{
+    return (struct otlp_format){push->signal, push->is_json ? OTLP_JSON : OTLP_PROTOBUF};
 }
 
 /* ---- finishing a push ------------------------------------------------------------------------ */
@@ -107,8 +117,8 @@ static void answer_otlp_push(struct push *push)
 {
     const struct batch_writer *writer = &push->ingest.writer;
     struct http_request *request = push->op.request;
-    CHECK_OK(otlp_write_answer(push->is_json ? OTLP_JSON : OTLP_PROTOBUF, writer->refused,
-                               writer->why.text, request->out));
+    CHECK_OK(
+        otlp_write_answer(otlp_format_of(push), writer->refused, writer->why.text, request->out));
     const struct http_answer answer = {
         .status = 200,
         .content_type = bytes_of_str(push->is_json ? "application/json" : "application/x-protobuf"),
@@ -125,7 +135,10 @@ static void on_push_stored(struct ingest_push *ingest, enum err err)
         return;
     }
     web_op_end(&push->op);
-    const char *items = push->frontend->api == LOKI_API_PROMETHEUS ? "samples" : "entries";
+    const bool is_zipkin = push->frontend->api == LOKI_API_ZIPKIN;
+    const char *items = push->frontend->api == LOKI_API_PROMETHEUS ? "samples"
+                        : is_zipkin                                ? "spans"
+                                                                   : "entries";
     if (push->frontend->api == LOKI_API_OTLP) {
         answer_otlp_push(push);
     } else if (writer->refused > 0 && writer->lines == 0) {
@@ -141,7 +154,8 @@ static void on_push_stored(struct ingest_push *ingest, enum err err)
         web_refuse_status(push->op.frontend, push->op.request, 400, "label_refused",
                           "all entries were stored, but %s", writer->why.text);
     } else {
-        http_respond(push->op.request, &(const struct http_answer){.status = 204});
+        http_respond(push->op.request,
+                     &(const struct http_answer){.status = is_zipkin ? 202 : 204});
     }
 }
 
@@ -161,14 +175,16 @@ static enum err decode_push(struct push *push)
 {
     struct batch_writer *to = &push->ingest.writer;
     if (push->frontend->api == LOKI_API_OTLP) {
-        return otlp_read(push->is_json ? OTLP_JSON : OTLP_PROTOBUF, buf_bytes(&push->body),
-                         push->now, to, &push->note);
+        return otlp_read(otlp_format_of(push), buf_bytes(&push->body), push->now, to, &push->note);
     }
     if (push->frontend->api == LOKI_API_PROMETHEUS) {
         TRY(push->is_packed ? ERR_OK
                             : unpack_push(push, PACKING_SNAPPY,
                                           "the body is not a snappy-compressed WriteRequest"));
         return promwrite_read(buf_bytes(&push->body), to, &push->note);
+    }
+    if (push->frontend->api == LOKI_API_ZIPKIN) {
+        return zipkin_read(buf_bytes(&push->body), push->now, to, &push->note);
     }
     if (push->is_json) {
         return lokimsg_read_json(buf_bytes(&push->body), to, &push->note);
@@ -179,12 +195,28 @@ static enum err decode_push(struct push *push)
     return err == ERR_OK ? lokimsg_read_protobuf(buf_bytes(&push->body), to, &push->note) : err;
 }
 
+/* Removes gRPC's framing from the body. The framing says whether this message is compressed. */
+static enum err unframe_push(struct push *push)
+{
+    struct grpc_message message;
+    if (!grpc_message_read(buf_bytes(&push->body), &message) ||
+        (message.is_compressed && !push->is_packed)) {
+        return err_note_set(&push->note, ERR_BAD_INPUT,
+                            "the call must have exactly one message, which may be compressed only "
+                            "if grpc-encoding is set");
+    }
+    push->is_packed = message.is_compressed;
+    buf_consume(&push->body, GRPC_MESSAGE_HEAD);
+    return ERR_OK;
+}
+
 static void read_push(struct job *job)
 {
     struct push *push = CONTAINER_OF(job, struct push, job);
-    enum err err = push->is_packed ? unpack_push(push, push->packing,
-                                                 "the body does not match its Content-Encoding")
-                                   : ERR_OK;
+    enum err err = push->is_grpc ? unframe_push(push) : ERR_OK;
+    if (err == ERR_OK && push->is_packed) {
+        err = unpack_push(push, push->packing, "the body does not match its Content-Encoding");
+    }
     push->err = err == ERR_OK ? decode_push(push) : err;
     buf_done(&push->body);
     if (push->err == ERR_OK) {
@@ -330,7 +362,20 @@ static bool read_push_coding(struct push *push, struct bytes coding)
             bytes_eq_nocase(coding, BYTES_LITERAL("snappy")));
 }
 
-void loki_push(const struct web_ask *ask)
+/* Rejects a push of spans and returns true while a released version may still be in the cluster,
+ * because it would show the spans as log lines. */
+static bool refuses_spans(const struct web_ask *ask)
+{
+    if (node_level(ask->frontend->web->node) >= LEVEL_THIRD) {
+        return false;
+    }
+    web_refuse_status(ask->frontend, ask->http, 503, err_name(ERR_UNSUPPORTED),
+                      "traces need the cluster's feature version 3: upgrade all nodes, and see "
+                      "\"flotilla members level\"");
+    return true;
+}
+
+static void begin_push(const struct web_ask *ask, enum otlp_signal signal)
 {
     struct http_request *request = ask->http;
     struct push *push = web_op_new(ask->frontend, request, sizeof(*push));
@@ -338,9 +383,12 @@ void loki_push(const struct web_ask *ask)
         return;
     }
     push->frontend = loki_frontend_of(ask);
-    if (!read_push_coding(push, http_request_header(request, BYTES_LITERAL("Content-Encoding")))) {
-        web_refuse_status(ask->frontend, request, 415, "unknown_encoding",
-                          "Content-Encoding must be gzip, deflate, zstd or absent");
+    push->signal = signal;
+    push->is_grpc = request->is_grpc;
+    const char *coding = request->is_grpc ? "grpc-encoding" : "Content-Encoding";
+    if (!read_push_coding(push, http_request_header(request, bytes_of_str(coding)))) {
+        web_refuse_status(ask->frontend, request, request->is_grpc ? 501 : 415, "unknown_encoding",
+                          "%s must be gzip, deflate, zstd or absent", coding);
         return;
     }
     if (request->head->content_length > PUSH_BYTES_MAX) {
@@ -367,4 +415,18 @@ void loki_push(const struct web_ask *ask)
         loop_timer_after(loop, &push->pace, INFLOW_GRACE, on_push_pace);
     }
     on_push_piece(request, request->body);
+}
+
+void loki_push(const struct web_ask *ask)
+{
+    if (loki_frontend_of(ask)->api != LOKI_API_ZIPKIN || !refuses_spans(ask)) {
+        begin_push(ask, OTLP_LOGS);
+    }
+}
+
+void loki_push_otlp(const struct web_ask *ask, enum otlp_signal signal)
+{
+    if (signal != OTLP_TRACES || !refuses_spans(ask)) {
+        begin_push(ask, signal);
+    }
 }

@@ -1,5 +1,5 @@
-/* Defines the routes of the Loki, OTLP and Prometheus APIs, their constant responses, and the error
- * format of each API. */
+/* Defines the routes of the Loki, OTLP, Zipkin and Prometheus APIs, their constant responses, and
+ * the error format of each API. */
 #include "loki/loki_priv.h"
 #include "loop/inflow.h"
 #include "otlp/otlp.h"
@@ -54,7 +54,18 @@ static void take_remote_write(const struct web_ask *ask)
     }
 }
 
+static void take_otlp_logs(const struct web_ask *ask)
+{
+    loki_push_otlp(ask, OTLP_LOGS);
+}
+
+static void take_otlp_traces(const struct web_ask *ask)
+{
+    loki_push_otlp(ask, OTLP_TRACES);
+}
+
 /* clang-format off */
+#define TAKES(path, handle) {path, WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, handle}
 #define READS(path, handle) {path, WEB_GET | WEB_POST, ACCESS_LOGS, WEB_READS, handle}
 #define PROMETHEUS_AT(root)                                                                        \
     {root "/write", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, take_remote_write},                  \
@@ -83,8 +94,16 @@ static const struct web_route LOKI_ROUTES[] = {
     {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_answer_numbers},
 };
 static const struct web_route OTLP_ROUTES[] = {
-    {"/otlp/v1/logs", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, loki_push},
-    {"/v1/logs", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, loki_push},
+    TAKES("/otlp/v1/logs", take_otlp_logs),
+    TAKES("/v1/logs", take_otlp_logs),
+    TAKES(LOKI_GRPC_PREFIX "logs.v1.LogsService/Export", take_otlp_logs),
+    TAKES("/otlp/v1/traces", take_otlp_traces),
+    TAKES("/v1/traces", take_otlp_traces),
+    TAKES(LOKI_GRPC_PREFIX "trace.v1.TraceService/Export", take_otlp_traces),
+};
+static const struct web_route ZIPKIN_ROUTES[] = {
+    TAKES("/zipkin/api/v2/spans", loki_push),
+    TAKES("/api/v2/spans", loki_push),
 };
 static const struct web_route PROMETHEUS_ROUTES[] = {
     PROMETHEUS_AT("/api/v1"),
@@ -123,6 +142,9 @@ static const char *word_as_loki(struct http_request *request, uint16_t status, c
 
 static const char *word_as_otlp(struct http_request *request, uint16_t status, const char *text)
 {
+    if (request->is_grpc) {
+        return word_as_loki(request, status, text);
+    }
     bool is_json = loki_is_json(request);
     CHECK_OK(otlp_write_status(is_json ? OTLP_JSON : OTLP_PROTOBUF, status, text, request->out));
     return is_json ? "application/json" : "application/x-protobuf";
@@ -153,6 +175,8 @@ struct web_frontend loki_routes(enum loki_api api)
                            .wants_pieces = is_large_loki_push, .word_refusal = word_as_loki},
         [LOKI_API_OTLP] = {ROUTES(OTLP_ROUTES), .errors = WEB_ERRORS_JSON,
                            .wants_pieces = is_large_post, .word_refusal = word_as_otlp},
+        [LOKI_API_ZIPKIN] = {ROUTES(ZIPKIN_ROUTES), .errors = WEB_ERRORS_JSON,
+                             .wants_pieces = is_large_post, .word_refusal = word_as_loki},
         [LOKI_API_PROMETHEUS] = {ROUTES(PROMETHEUS_ROUTES), .errors = WEB_ERRORS_JSON,
                                  .wants_pieces = is_large_remote_write,
                                  .word_refusal = word_as_prometheus},

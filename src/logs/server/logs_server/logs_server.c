@@ -20,12 +20,20 @@
 #define PLAN(field)    offsetof(struct logs_plan, field)
 
 enum {
+    LOKI_DEFAULT_PORT = 3100,
     RETENTION_MAX_DAYS = 3650,
     SCRAPE_MIN_MS = 100,
     SCRAPE_MAX_MS = 240000, /* PromQL looks back for five minutes */
     DISK_MIN_MIB = 64,
     DISK_MAX_MIB = 1 << 30
 };
+
+static const struct {
+    const char *flag;
+    const char *usual;
+} RECEIVERS[LOKI_RECEIVERS] = {[LOKI_OTLP_HTTP] = {"otlp-http", "127.0.0.1:4318"},
+                               [LOKI_OTLP_GRPC] = {"otlp-grpc", "127.0.0.1:4317"},
+                               [LOKI_ZIPKIN] = {"zipkin", "127.0.0.1:9411"}};
 
 /* ---- settings -------------------------------------------------------------------------------- */
 
@@ -66,6 +74,23 @@ static enum err plan_logs_limits(const struct logs_settings *given, struct logs_
     return ERR_OK;
 }
 
+/* A node whose Loki listener is off or on another port probably shares its machine with other nodes
+ * or another telemetry system. Such a node opens only the receivers that its settings name. */
+static enum err plan_receivers(const struct logs_settings *given, struct logs_plan *plan,
+                               struct planner *p)
+{
+    const bool has_defaults = plan->loki.len > 0 && net_addr_port(&plan->loki) == LOKI_DEFAULT_PORT;
+    for (size_t i = 0; i < LOKI_RECEIVERS; i++) {
+        const char *usual = has_defaults ? RECEIVERS[i].usual : "off";
+        const char *addr = given->receivers[i] != NULL ? given->receivers[i] : usual;
+        plan->receivers_unnamed[i] = given->receivers[i] == NULL;
+        if (!text_is_off(bytes_of_str(addr))) {
+            TRY(planner_listen(p, RECEIVERS[i].flag, addr, PLANNER_TOKENS, &plan->receivers[i]));
+        }
+    }
+    return ERR_OK;
+}
+
 static enum err check_logs(const void *settings, void *dest, struct planner *p)
 {
     const struct logs_settings *given = settings;
@@ -85,6 +110,7 @@ static enum err check_logs(const void *settings, void *dest, struct planner *p)
     if (!text_is_off(bytes_of_str(syslog))) { /* syslog messages cannot carry a token */
         TRY(planner_listen(p, "syslog", syslog, PLANNER_UNGUARDED, &plan->syslog));
     }
+    TRY(plan_receivers(given, plan, p));
     TRY(planner_listen_tls_api(p, "loki-tls", given->loki_tls, &plan->loki_tls));
     return planner_listen_tls(p, "syslog-tls", given->syslog_tls, p->given.tls_clients,
                               &plan->syslog_tls);
@@ -125,15 +151,19 @@ static enum err start_scrape(void *state, struct err_note *note)
 static enum err start_loki(void *state, struct err_note *note)
 {
     struct logs_server *self = state;
-    const struct loki_cfg cfg = {.addr = self->plan->loki,
-                                 .secure = self->plan->loki_tls,
-                                 .tls = self->cluster->certificates.shown,
-                                 .ingest = self->ingest,
-                                 .searches = self->searches,
-                                 .tails = self->tails};
+    struct loki_cfg cfg = {.addr = self->plan->loki,
+                           .secure = self->plan->loki_tls,
+                           .tls = self->cluster->certificates.shown,
+                           .ingest = self->ingest,
+                           .searches = self->searches,
+                           .tails = self->tails};
+    memcpy(cfg.receivers, self->plan->receivers, sizeof(cfg.receivers));
     TRY(loki_start(self->cluster->node, &cfg, &self->loki, note));
     listeners_log("loki", &cfg.addr);
     listeners_log("loki-tls", &cfg.secure);
+    for (size_t i = 0; i < LOKI_RECEIVERS; i++) {
+        listeners_log(RECEIVERS[i].flag, &cfg.receivers[i]);
+    }
     return ERR_OK;
 }
 
@@ -170,6 +200,9 @@ static void mount_api(const struct frontend_edge *at)
 static const struct flag FLAGS[] = {
     {"loki", FLAG_TEXT, "HOST:PORT", "Listener address for Loki clients, OTLP and Prometheus queries, or off (default 127.0.0.1:3100)", AT(loki)},
     {"loki-tls", FLAG_TEXT, "HOST:PORT", "TLS listener address for the same APIs as --loki (default: none)", AT(loki_tls)},
+    {"otlp-http", FLAG_TEXT, "HOST:PORT", "Listener address for OTLP over HTTP, or off (default 127.0.0.1:4318 if --loki has port 3100)", AT(receivers[LOKI_OTLP_HTTP])},
+    {"otlp-grpc", FLAG_TEXT, "HOST:PORT", "Listener address for OTLP over gRPC, or off (default 127.0.0.1:4317 if --loki has port 3100)", AT(receivers[LOKI_OTLP_GRPC])},
+    {"zipkin", FLAG_TEXT, "HOST:PORT", "Listener address for Zipkin spans, or off (default 127.0.0.1:9411 if --loki has port 3100)", AT(receivers[LOKI_ZIPKIN])},
     {"syslog", FLAG_TEXT, "HOST:PORT", "Syslog listener address (UDP and TCP), or off (default 127.0.0.1:5514)", AT(syslog)},
     {"syslog-tls", FLAG_TEXT, "HOST:PORT", "Syslog TLS listener address (default: none)", AT(syslog_tls)},
     {"syslog-timezone", FLAG_TEXT, "ZONE", "Time zone of syslog timestamps that name none, such as Europe/Berlin (default: use the time of arrival)", AT(syslog_timezone)},
@@ -188,6 +221,9 @@ static const struct listener LISTENERS[] = {
     {90, "loki-tls", PLAN(loki_tls), .traits = LISTENER_API | LISTENER_TLS},
     {180, "syslog", PLAN(syslog), LISTENER_UDP | LISTENER_YIELDS, .unnamed = PLAN(syslog_unnamed)},
     {100, "syslog-tls", PLAN(syslog_tls), .traits = LISTENER_TLS},
+    {190, "otlp-http", PLAN(receivers[LOKI_OTLP_HTTP]), LISTENER_YIELDS, .unnamed = PLAN(receivers_unnamed[LOKI_OTLP_HTTP])},
+    {191, "otlp-grpc", PLAN(receivers[LOKI_OTLP_GRPC]), LISTENER_YIELDS, .unnamed = PLAN(receivers_unnamed[LOKI_OTLP_GRPC])},
+    {192, "zipkin", PLAN(receivers[LOKI_ZIPKIN]), LISTENER_YIELDS, .unnamed = PLAN(receivers_unnamed[LOKI_ZIPKIN])},
 };
 
 static const struct component COMPONENTS[] = {

@@ -5,18 +5,20 @@
 
 #include "cluster_server/cluster_server.h"
 #include "logstore_controller/logstore_controller.h"
+#include "loki/loki.h"
 
 /* Settings of log storage and of the Loki and syslog frontends, as the user gave them. */
 struct logs_settings {
-    const char *loki;            /* "off" or an address; NULL for the default port */
-    const char *loki_tls;        /* listen address; NULL if disabled */
-    const char *syslog;          /* "off" or an address; NULL for the default port */
-    const char *syslog_tls;      /* listen address; NULL if disabled */
-    const char *syslog_timezone; /* IANA name; NULL if unknown */
-    uint64_t retention;          /* seconds */
-    uint64_t disk;               /* MiB; 0 to use whatever the disk can spare */
-    const char *requests;        /* "on" or "off" */
-    uint64_t scrape_every;       /* scrape interval in ms; 0 disables scraping */
+    const char *loki;                      /* "off" or an address; NULL for the default port */
+    const char *loki_tls;                  /* listen address; NULL if disabled */
+    const char *syslog;                    /* "off" or an address; NULL for the default port */
+    const char *syslog_tls;                /* listen address; NULL if disabled */
+    const char *syslog_timezone;           /* IANA name; NULL if unknown */
+    const char *receivers[LOKI_RECEIVERS]; /* like `loki` */
+    uint64_t retention;                    /* seconds */
+    uint64_t disk;                         /* MiB; 0 to use whatever the disk can spare */
+    const char *requests;                  /* "on" or "off" */
+    uint64_t scrape_every;                 /* scrape interval in ms; 0 disables scraping */
 };
 
 /* The len of an address is 0 if its listener is disabled. */
@@ -25,8 +27,10 @@ struct logs_plan {
     struct net_addr loki_tls;
     struct net_addr syslog; /* UDP and TCP */
     struct net_addr syslog_tls;
+    struct net_addr receivers[LOKI_RECEIVERS];
     bool loki_unnamed; /* see struct listener */
     bool syslog_unnamed;
+    bool receivers_unnamed[LOKI_RECEIVERS];
     char syslog_timezone[64]; /* empty if unknown */
     bool requests;            /* the access log goes to the log store */
     uint64_t scrape_every_ms; /* 0 disables scraping */

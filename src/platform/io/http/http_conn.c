@@ -63,6 +63,9 @@ static bool conn_reads(const struct http_conn *conn)
     if (conn->state == HTTP_READ_HEAD && conn->current == NULL) {
         return conn_may_begin(conn);
     }
+    if (conn->state == HTTP_GRPC) {
+        return http_grpc_reads(conn->grpc);
+    }
     return conn->state == HTTP_READ_HEAD || conn->state == HTTP_READ_BODY ||
            conn->state == HTTP_LINGER || conn->state == HTTP_SWITCHED ||
            (conn->state == HTTP_READ_PIECES && conn->taker->on_piece != NULL);
@@ -156,6 +159,8 @@ static clk_ns read_deadline(const struct http_conn *conn)
         return conn->taker->on_piece != NULL ? after(conn->since, limits->body_timeout) : CLK_NEVER;
     case HTTP_LINGER:
         return conn_unsent(&conn->net) > 0 ? CLK_NEVER : after(conn->since, HTTP_LINGER_TIMEOUT);
+    case HTTP_GRPC:
+        return after(conn->since, limits->idle_timeout);
     case HTTP_SWITCHED:
     case HTTP_HELD:
     case HTTP_LAST:
@@ -252,6 +257,9 @@ static void conn_on_closed(struct conn *net)
     struct http_server *server = conn->server;
     CHECK(conn->sending_count == 0);
     conn_leave_requests(conn);
+    if (conn->grpc != NULL) {
+        http_grpc_free(conn->grpc);
+    }
     buf_done(&conn->ahead);
     list_remove(&conn->link);
     pool_put(&server->conn_pool, conn);
@@ -288,26 +296,6 @@ static void refuse_by_reason(struct http_exchange *exchange, enum http1_reason r
     http_refuse(exchange, http1_reason_status(reason), http1_reason_name(reason), sentence);
 }
 
-static void request_fill(struct http_exchange *exchange)
-{
-    struct http_request *request = &exchange->request;
-    const struct http1_head *head = exchange->head;
-    const uint8_t *data = exchange->head_bytes.data;
-    request->head_data = data;
-    request->method = (enum http1_method)head->method;
-    request->method_name = http1_span_bytes(head->method_name, data);
-    request->path = http1_span_bytes(head->path, data);
-    if (head->target_form == HTTP1_TARGET_ASTERISK) {
-        request->path = BYTES_LITERAL("*");
-    } else if (request->path.len == 0) {
-        request->path = BYTES_LITERAL("/");
-    }
-    if (head->has_query) {
-        request->query = http_query_of(http1_span_bytes(head->query, data));
-    }
-    request->body = buf_bytes(&exchange->content);
-}
-
 /* The handler's turn. */
 static void conn_hand_out(struct http_conn *conn)
 {
@@ -342,7 +330,7 @@ static void conn_hand_out(struct http_conn *conn)
  * for them. */
 static void conn_dispatch(struct http_conn *conn)
 {
-    request_fill(conn->current);
+    http_request_fill(conn->current);
     if (conn->pending_count > 0 && lane_of(conn->current) != lane_of(newest_pending(conn))) {
         conn_enter(conn, HTTP_HELD);
     } else {
@@ -356,7 +344,7 @@ static bool conn_wants_pieces(struct http_exchange *exchange)
     if (wants == NULL) {
         return false;
     }
-    request_fill(exchange);
+    http_request_fill(exchange);
     return wants(&exchange->request);
 }
 
@@ -439,9 +427,21 @@ void http_request_read_body(struct http_request *request)
     }
 }
 
+/* RFC 9113 section 3.4: an HTTP/2 connection begins with the reserved method PRI. */
+static bool conn_begins_http2(const struct http_conn *conn, struct bytes data)
+{
+    return conn->server->grpc_prefix.len > 0 && conn->request_count == 0 && conn->current == NULL &&
+           !conn->busy && bytes_has_prefix(data, BYTES_LITERAL("PRI "));
+}
+
 /* Returns how many bytes of data belong to the head. */
 static size_t conn_read_head(struct http_conn *conn, struct bytes data)
 {
+    if (conn_begins_http2(conn, data)) {
+        conn->grpc = http_grpc_open(conn);
+        conn_enter(conn, HTTP_GRPC);
+        return 0;
+    }
     if (conn->current == NULL) {
         conn->current = http_exchange_get(conn);
         conn->since = loop_now(conn->server->loop);
@@ -531,8 +531,12 @@ void http_request_take(struct http_request *request,
     if (conn == NULL || conn->state == HTTP_CLOSING) {
         return; /* on_gone tells */
     }
-    CHECK(conn->taker == exchange);
     exchange->on_piece = on_piece;
+    if (exchange->call != NULL) {
+        http_conn_wake(conn);
+        return;
+    }
+    CHECK(conn->taker == exchange);
     conn->since = loop_now(conn->server->loop) - conn->body_waited; /* not the handler's time */
     if (exchange->wants_continue) {
         exchange->wants_continue = false;
@@ -561,6 +565,11 @@ static size_t conn_feed(struct http_conn *conn, struct bytes data)
             used += conn_read_body(conn, rest);
         } else if (conn->state == HTTP_READ_PIECES) {
             used += conn_read_piece(conn, rest);
+        } else if (conn->state == HTTP_GRPC) {
+            used = data.len;
+            if (!http_grpc_feed(conn->grpc, rest)) {
+                http_conn_close(conn);
+            }
         } else if (conn->state == HTTP_SWITCHED && !conn->taker->done) {
             used = data.len;
             conn->taker->on_piece(&conn->taker->request, rest);
@@ -712,7 +721,7 @@ void http_conn_settle(struct http_conn *conn)
     if (conn->state == HTTP_CLOSING) {
         return;
     }
-    if (conn_is_over(conn)) {
+    if (conn->state == HTTP_GRPC ? !http_grpc_work(conn->grpc) : conn_is_over(conn)) {
         http_conn_close(conn);
         return;
     }
@@ -767,7 +776,8 @@ void http_conn_open(struct http_server *server, int fd, struct tls_context *tls)
     struct tls *session = NULL;
     if (tls != NULL) {
         session = tls_new(tls, false);
-        tls_offer(session, BYTES_LITERAL("\x08http/1.1"));
+        tls_offer(session, server->grpc_prefix.len > 0 ? BYTES_LITERAL("\x08http/1.1\x02h2")
+                                                       : BYTES_LITERAL("\x08http/1.1"));
     }
     conn_open(&conn->net, server->loop, fd, session);
     conn_recv_start(&conn->net, conn_on_recv);

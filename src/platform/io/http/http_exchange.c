@@ -75,6 +75,26 @@ struct http_exchange *http_exchange_get(struct http_conn *conn)
     return exchange;
 }
 
+void http_request_fill(struct http_exchange *exchange)
+{
+    struct http_request *request = &exchange->request;
+    const struct http1_head *head = exchange->head;
+    const uint8_t *data = exchange->head_bytes.data;
+    request->head_data = data;
+    request->method = (enum http1_method)head->method;
+    request->method_name = http1_span_bytes(head->method_name, data);
+    request->path = http1_span_bytes(head->path, data);
+    if (head->target_form == HTTP1_TARGET_ASTERISK) {
+        request->path = BYTES_LITERAL("*");
+    } else if (request->path.len == 0) {
+        request->path = BYTES_LITERAL("/");
+    }
+    if (head->has_query) {
+        request->query = http_query_of(http1_span_bytes(head->query, data));
+    }
+    request->body = buf_bytes(&exchange->content);
+}
+
 void http_request_rests(struct http_request *request)
 {
     struct http_exchange *exchange = CONTAINER_OF(request, struct http_exchange, request);

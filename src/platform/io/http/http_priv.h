@@ -3,7 +3,8 @@
  *
  * http_server.c listens, accepts and shuts down. http_conn.c handles reading, timeouts and closing.
  * http_respond.c writes responses. http_exchange.c allocates and recycles exchanges and their
- * buffers.
+ * buffers. http_grpc.c takes over a connection that begins with the HTTP/2 preface (HTTP_GRPC), and
+ * keeps the exchanges of that connection itself.
  *
  *   HTTP_READ_HEAD --> HTTP_READ_BODY --> (HTTP_HELD -->) to handler: HTTP_READ_HEAD ...
  *         |                                                      ^
@@ -64,6 +65,7 @@ enum http_conn_state {
     HTTP_READ_BODY,
     HTTP_READ_PIECES, /* streaming the request body to the handler */
     HTTP_SWITCHED,    /* switched to another protocol; the handler gets all input */
+    HTTP_GRPC,        /* an HTTP/2 connection; `grpc` gets all input */
     HTTP_HELD,        /* `current` is complete and waits until no request is pending */
     /* nothing more is read; the response to the last pending request ends the connection */
     HTTP_LAST,
@@ -75,6 +77,7 @@ struct http_conn {
     struct conn net;
     struct list link; /* in server->conns */
     struct http_server *server;
+    struct http_grpc *grpc; /* NULL unless the connection speaks HTTP/2 */
     struct http_exchange *current;
     struct http_exchange *taker; /* the request whose input is streamed to the handler, or NULL */
     struct list pending;         /* struct http_exchange, oldest first */
@@ -109,6 +112,7 @@ struct http_exchange {
     struct http_request request;
     struct list link; /* in conn->sending or server->free_exchanges */
     struct http_conn *conn;
+    struct http_grpc_call *call; /* set for a gRPC call while its stream is open */
     /* NULL in a recycled exchange whose head had been shrunk (head_is_cut) */
     struct http1_head *head;
     struct http1_body body;
@@ -166,6 +170,8 @@ struct http_exchange *http_exchange_get(struct http_conn *conn);
 /* Releases an exchange, possibly keeping it for reuse. All its sends must be complete. */
 void http_exchange_put(struct http_server *server, struct http_exchange *exchange);
 void http_exchanges_free(struct http_server *server);
+/* Sets the members of `exchange->request` that come from its parsed head and its body. */
+void http_request_fill(struct http_exchange *exchange);
 
 /* --- http_conn.c --- */
 
@@ -192,6 +198,21 @@ void http_conn_settle(struct http_conn *conn);
 /* Schedules a deferred call that parses the bytes left in conn->ahead and then calls
  * http_conn_settle. */
 void http_conn_wake(struct http_conn *conn);
+
+/* --- http_grpc.c --- */
+
+struct http_grpc *http_grpc_open(struct http_conn *conn);
+/* Frees the session of a closed connection. Its requests are notified through on_gone. */
+void http_grpc_free(struct http_grpc *grpc);
+/* True if the session accepts input now. */
+bool http_grpc_reads(const struct http_grpc *grpc);
+/* http_grpc_feed consumes all of `data`. http_grpc_work runs the handlers and sends the pending
+ * frames. Both return false if the connection must be closed. */
+bool http_grpc_feed(struct http_grpc *grpc, struct bytes data);
+bool http_grpc_work(struct http_grpc *grpc);
+/* These two end an exchange whose `call` is set. */
+void http_grpc_respond(struct http_exchange *exchange, const struct http_answer *answer);
+void http_grpc_cancel(struct http_exchange *exchange);
 
 /* --- http_respond.c --- */
 

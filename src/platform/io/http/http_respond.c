@@ -203,6 +203,10 @@ void http_respond(struct http_request *request, const struct http_answer *answer
 {
     struct http_exchange *exchange = http_exchange_of(request);
     CHECK(!exchange->streaming);
+    if (exchange->call != NULL) {
+        http_grpc_respond(exchange, answer);
+        return;
+    }
     if (end_without_connection(exchange)) {
         return;
     }
@@ -263,6 +267,10 @@ void http_refuse(struct http_exchange *exchange, uint16_t status, const char *re
 void http_request_cancel(struct http_request *request)
 {
     struct http_exchange *exchange = http_exchange_of(request);
+    if (exchange->call != NULL) {
+        http_grpc_cancel(exchange);
+        return;
+    }
     if (end_without_connection(exchange)) {
         return;
     }

@@ -70,6 +70,12 @@ void http_server_check_heads(struct http_server *server)
     server->checks_heads = true;
 }
 
+void http_server_grpc(struct http_server *server, struct bytes prefix)
+{
+    CHECK(server->conn_count == 0);
+    server->grpc_prefix = prefix;
+}
+
 /* --- accepting --- */
 
 static size_t hard_limit(const struct http_server *server)

@@ -83,6 +83,7 @@ struct http_request {
     struct http_query query;
     struct bytes body; /* the whole body, without framing */
     bool in_pieces;    /* the body has not been read yet; read it with http_request_take */
+    bool is_grpc;      /* the request is a gRPC call; see http_server_grpc */
     /* only the head was read, and in_pieces is also set; see http_server_check_heads */
     bool head_only;
     struct arena *arena; /* scratch memory for the handler; released when the request is ended */
@@ -129,6 +130,7 @@ struct http_server {
     void (*on_request)(struct http_request *request);
     uint8_t (*lane_of)(const struct http_request *request);
     bool (*wants_pieces)(const struct http_request *request);
+    struct bytes grpc_prefix;      /* empty if gRPC is not served */
     struct http1_limits unlimited; /* a copy of limits.http1 without the limit on body size */
     void (*on_drained)(struct http_server *server);
     void (*on_closed)(struct http_server *server);
@@ -177,6 +179,12 @@ void http_server_pieces(struct http_server *server,
  * The handler then ends the request, which also ends the connection, or calls
  * http_request_read_body. Call this before the first connection. */
 void http_server_check_heads(struct http_server *server);
+/* Also accepts HTTP/2 connections, for unary gRPC calls whose path begins with `prefix`, which is
+ * borrowed. A call reaches on_request as a POST with `is_grpc` set, whose streamed body still has
+ * gRPC's framing. The handler must end it with http_respond or http_request_cancel. With status
+ * 200, the response body is the response message; otherwise it is the text of the gRPC status. Call
+ * this before the first connection. */
+void http_server_grpc(struct http_server *server, struct bytes prefix);
 /* Listens on one more address. Returns ERR_FULL if there are already HTTP_LISTENERS_MAX listeners;
  * other errors and `note` are as for tcp_listen. `tls` is the listener's TLS context, which must
  * stay valid as long as the server, or NULL for plain HTTP. */

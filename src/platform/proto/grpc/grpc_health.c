@@ -21,12 +21,12 @@ enum err grpc_health_write(struct bytes service, struct buf *to)
  * skipped. */
 enum err grpc_health_read(struct bytes message, uint64_t *ret_status)
 {
-    if (message.len < GRPC_MESSAGE_HEAD || message.data[0] != 0 ||
-        get_u32_be(message.data + 1) != message.len - GRPC_MESSAGE_HEAD) {
+    struct grpc_message read;
+    if (!grpc_message_read(message, &read) || read.is_compressed) {
         return ERR_BAD_INPUT;
     }
     struct protobuf_field status;
-    if (!protobuf_find(bytes_from(message, GRPC_MESSAGE_HEAD), PROTOBUF_VARINT(1), &status)) {
+    if (!protobuf_find(read.bytes, PROTOBUF_VARINT(1), &status)) {
         return ERR_BAD_INPUT;
     }
     *ret_status = status.number;

@@ -11,11 +11,10 @@
 #ifndef GRPC_GRPC_HEALTH_H
 #define GRPC_GRPC_HEALTH_H
 
-#include "bytes/bytes.h"
 #include "err/err.h"
+#include "grpc/grpc_message.h"
 
 enum {
-    GRPC_MESSAGE_HEAD = 5,
     GRPC_SERVING = 1
 };
 

@@ -392,6 +392,25 @@ static void the_ports_of_logs_yield_to_those_that_are_named(void **state)
     assert_int_equal(check(), ERR_BAD_INPUT);
 }
 
+static void default_trace_ports_yield_and_follow_the_loki_port(void **state)
+{
+    (void)state;
+    const struct net_addr *ports = plan.logs.receivers;
+    config.cluster.data = "d";
+    config.gateway.addr = "127.0.0.1:9411";
+    assert_int_equal(check(), ERR_OK);
+    assert_int_equal(net_addr_port(&ports[LOKI_OTLP_HTTP]), 4318);
+    assert_int_equal(net_addr_port(&ports[LOKI_OTLP_GRPC]), 4317);
+    assert_int_equal(ports[LOKI_ZIPKIN].len, 0);
+    config.logs.loki = "127.0.0.1:3110";
+    config.logs.receivers[LOKI_OTLP_GRPC] = "127.0.0.1:4327";
+    assert_int_equal(check(), ERR_OK);
+    assert_int_equal(ports[LOKI_OTLP_HTTP].len, 0);
+    assert_int_equal(net_addr_port(&ports[LOKI_OTLP_GRPC]), 4327);
+    config.logs.receivers[LOKI_OTLP_GRPC] = "0.0.0.0:4317";
+    assert_int_equal(check(), ERR_BAD_INPUT);
+}
+
 static void a_secret_opens_the_ports_with_tls_at_which_tokens_count(void **state)
 {
     (void)state;
@@ -608,6 +627,7 @@ int main(void)
         CONFIG_TEST(a_door_is_wanted_when_something_of_it_is_named),
         CONFIG_TEST(the_ports_of_logs_yield_to_those_that_are_named),
         CONFIG_TEST(a_secret_opens_lokis_port_but_not_that_of_syslog),
+        CONFIG_TEST(default_trace_ports_yield_and_follow_the_loki_port),
         CONFIG_TEST(a_secret_opens_the_ports_with_tls_at_which_tokens_count),
         CONFIG_TEST(what_logs_keep_is_said_with_units),
         CONFIG_TEST(what_a_node_offers_to_services_is_checked),

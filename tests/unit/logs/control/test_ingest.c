@@ -295,9 +295,30 @@ static int stop(void **state)
     return 0;
 }
 
+static void spans_keep_their_marker_when_there_are_too_many_services(void **state)
+{
+    (void)state;
+    struct ingest_values values = {0};
+    struct ingest_verdict verdict;
+    struct buf labels;
+    buf_init(&labels, BATCH_LABELS_BYTES_MAX);
+    for (uint32_t i = 0; i <= INGEST_SERVICES_MAX; i++) {
+        struct label list[] = {{LABEL_SPAN, BYTES_LITERAL("1")},
+                               {LABEL_SERVICE, bytes_of(&i, sizeof(i))}};
+        buf_clear(&labels);
+        assert_int_equal(labels_encode(list, COUNT_OF(list), &labels), ERR_OK);
+        ingest_values_judge(&values, buf_bytes(&labels), 0, &verdict);
+    }
+    assert_true(verdict.refused_count == 1 && bytes_eq(verdict.refused[0].name, LABEL_SERVICE));
+    assert_true(verdict.kept_count == 2 && bytes_eq(verdict.kept[1].name, LABEL_SPAN));
+    ingest_values_done(&values);
+    buf_done(&labels);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(spans_keep_their_marker_when_there_are_too_many_services),
         cmocka_unit_test(a_sender_with_its_share_under_way_waits_and_another_goes_on),
         cmocka_unit_test(labels_become_metadata_and_all_counts_once),
         cmocka_unit_test(a_bad_line_costs_only_itself),

@@ -1,9 +1,10 @@
-/* Tests of proto/lokimsg and proto/otlp, and with them of proto/protobuf: which lines a body makes.
- * A batch is shown as `{labels} time text {metadata}`, a line each. */
+/* Tests of proto/lokimsg, proto/otlp and proto/zipkin, and with them of proto/protobuf: which lines
+ * a body makes. A batch is shown as `{labels} time text {metadata}`, a line each. */
 #include "lokimsg/lokimsg.h"
 #include "mem/mem.h"
 #include "otlp/otlp.h"
 #include "protobuf/protobuf.h"
+#include "zipkin/zipkin.h"
 
 #include "test.h"
 
@@ -13,7 +14,10 @@ enum format {
     LOKI_JSON,
     LOKI_PROTOBUF,
     OTEL_JSON,
-    OTEL_PROTOBUF
+    OTEL_PROTOBUF,
+    SPANS_JSON,
+    SPANS_PROTOBUF,
+    ZIPKIN
 };
 
 enum {
@@ -82,7 +86,13 @@ static enum err decode(enum format format, struct bytes body)
         return (format == LOKI_JSON ? lokimsg_read_json : lokimsg_read_protobuf)(body, &writer,
                                                                                  &note);
     }
-    return otlp_read(format == OTEL_JSON ? OTLP_JSON : OTLP_PROTOBUF, body, NOW_NS, &writer, &note);
+    if (format == ZIPKIN) {
+        return zipkin_read(body, NOW_NS * 1000, &writer, &note);
+    }
+    const struct otlp_format otlp = {format >= SPANS_JSON ? OTLP_TRACES : OTLP_LOGS,
+                                     format == OTEL_JSON || format == SPANS_JSON ? OTLP_JSON
+                                                                                 : OTLP_PROTOBUF};
+    return otlp_read(otlp, body, NOW_NS, &writer, &note);
 }
 
 static void expect(enum format format, struct bytes body, uint32_t refused, const char *lines)
@@ -358,16 +368,114 @@ static void answers_have_the_encoding_of_the_request(void **state)
 {
     (void)state;
     buf_clear(&batch);
-    expect_written(otlp_write_answer(OTLP_PROTOBUF, 0, "", &batch), BYTES_LITERAL(""));
-    expect_written(otlp_write_answer(OTLP_JSON, 0, "", &batch), json("{}"));
-    expect_written(otlp_write_answer(OTLP_PROTOBUF, 2, "no\xc3", &batch),
-                   BYTES_LITERAL("\x0a\x07\x08\x02\x12\x03no?"));
-    expect_written(otlp_write_answer(OTLP_JSON, 2, "no", &batch),
+    expect_written(otlp_write_answer((struct otlp_format){OTLP_LOGS, OTLP_PROTOBUF}, 0, "", &batch),
+                   BYTES_LITERAL(""));
+    expect_written(otlp_write_answer((struct otlp_format){OTLP_LOGS, OTLP_JSON}, 0, "", &batch),
+                   json("{}"));
+    expect_written(
+        otlp_write_answer((struct otlp_format){OTLP_LOGS, OTLP_PROTOBUF}, 2, "no\xc3", &batch),
+        BYTES_LITERAL("\x0a\x07\x08\x02\x12\x03no?"));
+    expect_written(otlp_write_answer((struct otlp_format){OTLP_LOGS, OTLP_JSON}, 2, "no", &batch),
                    json("{'partialSuccess':{'rejectedLogRecords':'2','errorMessage':'no'}}"));
     expect_written(otlp_write_status(OTLP_PROTOBUF, 400, "no", &batch),
                    BYTES_LITERAL("\x08\x03\x12\x02no"));
     expect_written(otlp_write_status(OTLP_JSON, 503, "no", &batch),
                    json("{'code':14,'message':'no'}"));
+}
+
+/* ---- spans ----------------------------------------------------------------------------------- */
+
+#define TRACE_HEX "30313233343536373839616263646566"
+#define SPAN_HEX  "6162636465666768"
+#define SPAN_IDS  TEXT(1, "0123456789abcdef"), TEXT(2, "abcdefgh")
+#define BARE_SPAN                                                                                  \
+    "{__span__='1', service_name='unknown_service'} 1000 {} {duration_us='0', span_id='" SPAN_HEX  \
+    "', trace_id='" TRACE_HEX "'}\n"
+
+static void a_span_is_the_same_line_in_both_encodings(void **state)
+{
+    (void)state;
+    static const char line[] =
+        "{__span__='1', instance='i-1', release='7', service_name='shop'} 5000 "
+        "{'attributes':{'a':'b','n':-5},'events':[{'time_us':6,'name':'e','attributes':{'k':true}}]"
+        ","
+        "'links':[{'trace_id':'" TRACE_HEX "','span_id':'" SPAN_HEX
+        "'}],'message':'no','scope':'lib'} "
+        "{duration_us='3', kind='server', name='GET', parent_id='3132333435363738', "
+        "span_id='" SPAN_HEX "', "
+        "status='error', trace_id='" TRACE_HEX "'}\n";
+    const struct bytes resource =
+        IN(1, PAIR(1, "service.name", TEXT(1, "shop")), PAIR(1, "process.pid", INT(3, 1)),
+           PAIR(1, "service.version", INT(3, 7)), PAIR(1, "service.instance.id", TEXT(1, "i-1")));
+    const struct bytes span = IN(
+        2, SPAN_IDS, TEXT(4, "12345678"), TEXT(5, "GET"), INT(6, 2), FIXED(7, 5999), FIXED(8, 9000),
+        PAIR(9, "a", TEXT(1, "b")), IN(11, FIXED(1, 6000), TEXT(2, "e"), PAIR(3, "k", INT(2, 1))),
+        PAIR(9, "n", INT(3, -5)), IN(13, SPAN_IDS), IN(15, TEXT(2, "no"), INT(3, 2)));
+    expect(SPANS_PROTOBUF, IN(1, IN(2, span, IN(1, TEXT(1, "lib"))), resource), 0, line);
+    expect(SPANS_JSON,
+           json("{'resourceSpans':[{'resource':{'attributes':[{'key':'service.name','value':{'"
+                "stringValue':'shop'}},"
+                "{'key':'service.version','value':{'intValue':7}},{'key':'service.instance.id','"
+                "value':{'stringValue':'i-1'}}]},"
+                "'scopeSpans':[{'scope':{'name':'lib'},'spans':[{'traceId':'" TRACE_HEX
+                "','spanId':'" SPAN_HEX "',"
+                "'parentSpanId':'3132333435363738','name':'GET','kind':2,'startTimeUnixNano':'5999'"
+                ",'endTimeUnixNano':9000,"
+                "'attributes':[{'key':'a','value':{'stringValue':'b'}},{'key':'n','value':{'"
+                "intValue':'-5'}}],"
+                "'events':[{'timeUnixNano':6000,'name':'e','attributes':[{'key':'k','value':{'"
+                "boolValue':true}}]}],"
+                "'links':[{'traceId':'" TRACE_HEX "','spanId':'" SPAN_HEX
+                "'}],'status':{'code':2,'message':'no'}}]}]}]}"),
+           0, line);
+}
+
+static void an_invalid_span_costs_only_itself(void **state)
+{
+    (void)state;
+    const struct bytes good =
+        IN(2, SPAN_IDS, TEXT(4, "\0\0\0\0\0\0\0\0"), INT(6, 99), FIXED(7, 1000));
+    const struct bytes large = IN(1, TIMES(BATCH_TEXT_MAX, BYTES_LITERAL("x")));
+    const struct bytes bad[] = {IN(2, SPAN_IDS),
+                                IN(2, SPAN_IDS, FIXED(7, UINT64_MAX)),
+                                IN(2, SPAN_IDS, FIXED(7, 1000), TEXT(2, "\0\0\0\0\0\0\0\0")),
+                                IN(2, SPAN_IDS, FIXED(7, 1000), TEXT(4, "short")),
+                                IN(2, SPAN_IDS, FIXED(7, 1000), TEXT(9, "\xff")),
+                                IN(2, SPAN_IDS, FIXED(7, 1000), PAIR(9, "k", large))};
+    for (size_t i = 0; i < COUNT_OF(bad); i++) {
+        expect(SPANS_PROTOBUF, RECORDS(bad[i], good), 1, BARE_SPAN);
+    }
+    expect_bad(SPANS_PROTOBUF, json("{}"), "ExportTraceServiceRequest");
+    expect_bad(SPANS_JSON, json("{'resourceSpans':[{'scopeSpans':[{'spans':[{'spanId':'xy'}]}]}]}"),
+               "near spanId");
+}
+
+static void zipkin_members_become_those_of_a_span(void **state)
+{
+    (void)state;
+    expect(
+        ZIPKIN,
+        json("[{'annotations':[{'value':'w\\u0073','timestamp':6}],'tags':{'error':'no','a':'b'},'"
+             "remoteEndpoint':{'port':80},"
+             "'traceId':'463AC35C9F6413AD','id':'2a','parentId':null,'name':'get','kind':'CLIENT','"
+             "timestamp':5.9,"
+             "'duration':3,'shared':true,'localEndpoint':{'serviceName':'shop'}},"
+             "{'traceId':'1','id':'2','tags':{},'annotations':[]}]"),
+        0,
+        "{__span__='1', service_name='shop'} 5000 {'attributes':{'a':'b','peer.port':'80'},"
+        "'events':[{'time_us':6,'name':'ws'}],'message':'no'} {duration_us='3', kind='client', "
+        "name='get', "
+        "span_id='000000000000002a', status='error', trace_id='0000000000000000463ac35c9f6413ad'}\n"
+        "{__span__='1', service_name='unknown_service'} 77000 {} {duration_us='0', "
+        "span_id='0000000000000002', trace_id='00000000000000000000000000000001'}\n");
+    expect(ZIPKIN,
+           json("[7,{'traceId':'1'},{'traceId':'1','id':'12345678901234567'},{'traceId':'1','id':'"
+                "1','tags':[]},"
+                "{'traceId':'1','id':'1','duration':-1},{'traceId':'" TRACE_HEX "','id':'" SPAN_HEX
+                "','timestamp':1}]"),
+           5, BARE_SPAN);
+    expect_bad(ZIPKIN, json("{}"), "JSON array");
+    expect_bad(ZIPKIN, json("[{'id':"), "at byte");
 }
 
 int main(void)
@@ -386,6 +494,9 @@ int main(void)
         cmocka_unit_test(attributes_times_records_end_at_the_limit_of_a_batch),
         cmocka_unit_test(what_is_no_request_is_refused),
         cmocka_unit_test(answers_have_the_encoding_of_the_request),
+        cmocka_unit_test(a_span_is_the_same_line_in_both_encodings),
+        cmocka_unit_test(an_invalid_span_costs_only_itself),
+        cmocka_unit_test(zipkin_members_become_those_of_a_span),
     };
     arena_init(&arena, 1 << 16, 1 << 28);
     buf_init(&batch, BATCH_BYTES_MAX);

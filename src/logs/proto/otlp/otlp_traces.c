@@ -1,0 +1,269 @@
+/* Converts OTLP spans to lines in a batch, in the form that span.h defines.
+ *
+ * Of a resource, only a few attributes are kept, as stream labels. The work for a span is therefore
+ * proportional to its own size. */
+#include "otlp/otlp_priv.h"
+
+#include "span/span.h"
+
+enum {
+    SCOPE_NAME_MAX = 256 /* longer names are truncated */
+};
+
+/* The resource attributes that are kept, and their labels. The service comes first. */
+static const char *const KEPT_ATTRIBUTES[][2] = {
+    {"service.name", "service_name"},
+    {"service.instance.id", "instance"},
+    {"service.version", "release"},
+    {"service.namespace", "service_namespace"},
+    {"deployment.environment", "deployment_environment"},
+    {"deployment.environment.name", "deployment_environment_name"},
+    {"host.name", "host_name"},
+    {"k8s.namespace.name", "k8s_namespace_name"}};
+
+static const struct err_note SPAN_OVERSIZED = {
+    "a span's attributes, events and links exceed 256 KiB: lower "
+    "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT or OTEL_SPAN_EVENT_COUNT_LIMIT"};
+
+struct traces_request {
+    const struct err_note *why_malformed;
+    bool has_malformed; /* a span, scope or resource was malformed */
+    struct batch_writer *to;
+    struct otlp_texts texts;
+    struct bytes scope; /* the name of the current scope */
+};
+
+/* ---- the text of a span ---------------------------------------------------------------------- */
+
+/* Writes the member "attributes" with the fields of `message` that have this tag, if it has any. */
+static void write_attributes(struct otlp_texts *texts, struct json_out *out, struct bytes message,
+                             enum otlp_tag tag)
+{
+    bool is_open = false;
+    struct reader from = reader_of(message);
+    for (struct protobuf_field pair; otlp_next(texts, &from, &pair);) {
+        if (pair.tag != tag) {
+            continue;
+        }
+        if (!is_open) {
+            json_out_field_object(out, "attributes");
+            is_open = true;
+        }
+        json_out_key_bytes(out, otlp_find(texts, pair.bytes, OTLP_PAIR_KEY));
+        otlp_write_value(texts, out,
+                         otlp_value(texts, otlp_find(texts, pair.bytes, OTLP_PAIR_VALUE)));
+    }
+    if (is_open) {
+        json_out_object_end(out);
+    }
+}
+
+static uint64_t find_number(struct otlp_texts *texts, struct bytes message, enum otlp_tag tag)
+{
+    struct protobuf_field field;
+    texts->is_malformed |= !protobuf_find(message, tag, &field);
+    return field.number;
+}
+
+static void write_event(struct otlp_texts *texts, struct json_out *out, struct bytes event)
+{
+    json_out_field_u64(out, "time_us", find_number(texts, event, OTLP_EVENT_TIME) / 1000);
+    json_out_field_bytes(out, "name", otlp_find(texts, event, OTLP_EVENT_NAME));
+    write_attributes(texts, out, event, OTLP_EVENT_ATTRIBUTES);
+}
+
+static void write_link_id(struct json_out *out, const char *key, struct bytes id)
+{
+    uint8_t text[2 * SPAN_TRACE_ID_BYTES];
+    id.len = id.len <= SPAN_TRACE_ID_BYTES ? id.len : 0;
+    json_out_field_bytes(out, key, span_id_text(id, text));
+}
+
+static void write_link(struct otlp_texts *texts, struct json_out *out, struct bytes link)
+{
+    write_link_id(out, "trace_id", otlp_find(texts, link, OTLP_SPAN_TRACE_ID));
+    write_link_id(out, "span_id", otlp_find(texts, link, OTLP_SPAN_ID));
+}
+
+/* Writes an array with an object for each event or link of a span. */
+static void write_span_list(struct otlp_texts *texts, struct json_out *out, struct bytes span,
+                            enum otlp_tag tag)
+{
+    json_out_field_array(out, tag == OTLP_SPAN_EVENTS ? "events" : "links");
+    struct reader from = reader_of(span);
+    for (struct protobuf_field item; otlp_next(texts, &from, &item);) {
+        if (item.tag == tag) {
+            json_out_object(out);
+            (tag == OTLP_SPAN_EVENTS ? write_event : write_link)(texts, out, item.bytes);
+            json_out_object_end(out);
+        }
+    }
+    json_out_array_end(out);
+}
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+struct span_fields {
+    struct span span;
+    uint64_t start_ns;
+    uint64_t end_ns;
+    struct bytes status;
+    bool has_events;
+    bool has_links;
+};
+
+static void read_span_field(struct protobuf_field field, struct span_fields *fields)
+{
+    switch (field.tag) {
+    case OTLP_SPAN_TRACE_ID:
+        fields->span.trace_id = field.bytes;
+        break;
+    case OTLP_SPAN_ID:
+        fields->span.id = field.bytes;
+        break;
+    case OTLP_SPAN_PARENT_ID:
+        fields->span.parent_id = field.bytes;
+        break;
+    case OTLP_SPAN_NAME:
+        fields->span.name = field.bytes;
+        break;
+    case OTLP_SPAN_KIND:
+        fields->span.kind =
+            field.number < SPAN_KINDS ? (enum span_kind)field.number : SPAN_UNSPECIFIED;
+        break;
+    case OTLP_SPAN_START:
+        fields->start_ns = field.number;
+        break;
+    case OTLP_SPAN_END:
+        fields->end_ns = field.number;
+        break;
+    case OTLP_SPAN_STATUS:
+        fields->status = field.bytes;
+        break;
+    default:
+        fields->has_events |= field.tag == OTLP_SPAN_EVENTS;
+        fields->has_links |= field.tag == OTLP_SPAN_LINKS;
+    }
+}
+
+/* Replaces the contents of `request->texts.made` with the span's text. Returns ERR_FULL if the text
+ * is too long. */
+static enum err make_span_text(struct traces_request *request, struct bytes message,
+                               const struct span_fields *fields)
+{
+    struct otlp_texts *texts = &request->texts;
+    const struct bytes why = otlp_find(texts, fields->status, OTLP_STATUS_MESSAGE);
+    struct json_out out;
+    buf_clear(&texts->made);
+    json_out_init(&out, &texts->made, false);
+    json_out_object(&out);
+    write_attributes(texts, &out, message, OTLP_SPAN_ATTRIBUTES);
+    if (fields->has_events) {
+        write_span_list(texts, &out, message, OTLP_SPAN_EVENTS);
+    }
+    if (fields->has_links) {
+        write_span_list(texts, &out, message, OTLP_SPAN_LINKS);
+    }
+    if (why.len > 0) {
+        json_out_field_bytes(&out, "message", why);
+    }
+    if (request->scope.len > 0) {
+        json_out_field_bytes(&out, "scope", request->scope);
+    }
+    json_out_object_end(&out);
+    return out.err;
+}
+
+static void read_span(struct traces_request *request, struct bytes message)
+{
+    struct otlp_texts *texts = &request->texts;
+    struct span_fields fields = {0};
+    struct reader from = reader_of(message);
+    for (struct protobuf_field field; otlp_next(texts, &from, &field);) {
+        read_span_field(field, &fields);
+    }
+    const uint64_t code = find_number(texts, fields.status, OTLP_STATUS_CODE);
+    const enum err err = make_span_text(request, message, &fields);
+    if (texts->is_malformed) {
+        return;
+    }
+    if (err != ERR_OK) {
+        batch_refuse(request->to, 1, &SPAN_OVERSIZED);
+        return;
+    }
+    struct span *span = &fields.span;
+    span->status = code < SPAN_STATUSES ? (enum span_status)code : SPAN_UNSET;
+    span->start_us = fields.start_ns / 1000;
+    span->duration_us =
+        fields.end_ns > fields.start_ns ? (fields.end_ns - fields.start_ns) / 1000 : 0;
+    span->text = buf_bytes(&texts->made);
+    span_write(request->to, span);
+}
+
+/* Calls `read_item` for each field of `message` that has this tag. A malformed item costs only its
+ * own spans, and counts as at least one rejected span. */
+static void read_each(struct traces_request *request, struct bytes message, enum otlp_tag tag,
+                      void (*read_item)(struct traces_request *request, struct bytes item))
+{
+    const bool was_malformed = request->texts.is_malformed;
+    struct reader from = reader_of(message);
+    struct protobuf_field field;
+    while (request->to->err == ERR_OK && otlp_next(&request->texts, &from, &field)) {
+        if (field.tag != tag) {
+            continue;
+        }
+        const uint32_t refused = request->to->refused;
+        read_item(request, field.bytes);
+        if (request->texts.is_malformed) {
+            request->has_malformed = true;
+            batch_refuse(request->to, request->to->refused == refused, request->why_malformed);
+        }
+        request->texts.is_malformed = was_malformed;
+    }
+}
+
+static void read_scope_spans(struct traces_request *request, struct bytes group)
+{
+    struct otlp_texts *texts = &request->texts;
+    request->scope = otlp_find(texts, otlp_find(texts, group, OTLP_GROUP_HEAD), OTLP_SCOPE_NAME);
+    request->scope.len = request->scope.len < SCOPE_NAME_MAX ? request->scope.len : SCOPE_NAME_MAX;
+    read_each(request, group, OTLP_GROUP_ITEMS, read_span);
+}
+
+static void read_resource_spans(struct traces_request *request, struct bytes group)
+{
+    struct otlp_texts *texts = &request->texts;
+    struct label labels[COUNT_OF(KEPT_ATTRIBUTES)] = {0};
+    struct reader from = reader_of(otlp_find(texts, group, OTLP_GROUP_HEAD));
+    buf_clear(&texts->made);
+    for (struct protobuf_field pair; otlp_next(texts, &from, &pair);) {
+        if (pair.tag != OTLP_RESOURCE_ATTRIBUTES) {
+            continue;
+        }
+        const struct bytes key = otlp_find(texts, pair.bytes, OTLP_PAIR_KEY);
+        for (size_t i = 0; i < COUNT_OF(labels); i++) {
+            if (bytes_eq_str(key, KEPT_ATTRIBUTES[i][0])) {
+                const struct bytes value = otlp_find(texts, pair.bytes, OTLP_PAIR_VALUE);
+                labels[i] = (struct label){bytes_of_str(KEPT_ATTRIBUTES[i][1]),
+                                           otlp_text(texts, otlp_value(texts, value))};
+            }
+        }
+    }
+    span_stream(request->to, labels[0].value, labels + 1, COUNT_OF(labels) - 1);
+    read_each(request, group, OTLP_GROUP_ITEMS, read_scope_spans);
+}
+
+enum err otlp_read_traces(struct bytes body, int64_t now_ns, const struct err_note *why_malformed,
+                          struct batch_writer *to, struct err_note *note)
+{
+    (void)now_ns; /* a span always has its own time */
+    struct traces_request request = {.why_malformed = why_malformed, .to = to};
+    buf_init(&request.texts.made, BATCH_TEXT_MAX);
+    CHECK_OK(buf_reserve(&request.texts.made, BATCH_TEXT_MAX));
+    read_each(&request, body, OTLP_REQUEST_RESOURCES, read_resource_spans);
+    buf_done(&request.texts.made);
+    if (request.texts.is_malformed || (request.has_malformed && to->lines == 0)) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s", why_malformed->text);
+    }
+    return batch_outcome(to, note);
+}

@@ -1,0 +1,213 @@
+#!/usr/bin/env python3
+"""Sending spans to three nodes: OpenTelemetry's Node.js SDK by every protocol, limits, crashes and tokens.
+
+spans_test.py FLOTILLA FOLDER [CASE...]: prints TAP. FOLDER is for npm's packages. The last case enables ACLs.
+"""
+
+import functools
+import gzip
+import json
+import os
+import pathlib
+import struct
+import subprocess
+import sys
+import time
+import urllib.parse
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import fleet_rig  # noqa: E402
+import npm_clients  # noqa: E402
+import rig  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+PROGRAM, FOLDER = pathlib.Path(sys.argv[1]).resolve(), pathlib.Path(sys.argv[2]).resolve()
+HOST = "127.0.0.1"
+LISTENERS = ("loki", "otlp_http", "otlp_grpc", "zipkin")
+PORTS = {number: dict(zip(LISTENERS, rig.free_ports(len(LISTENERS)))) for number in (1, 2, 3)}
+JSON = {"Content-Type": "application/json"}
+EXPORT = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
+READER: dict[str, str] = {}  # the header of a token that may read, once ACLs are enabled
+
+Entry = dict[str, Any]
+
+
+def same(got: object, wanted: object) -> None:
+    check(got == wanted, f"{str(got)[:1500]} is not {str(wanted)[:1500]}")
+
+
+def loki(path: str, node: rig.Node | None = None, **params: object) -> Any:
+    target = f"/loki/api/v1/{path}?{urllib.parse.urlencode(params)}"
+    answer = rig.until_accepted(path, lambda: rig.ask((node or FLEET.nodes[2]).http, "GET", target, headers=READER), rig.server_error)
+    check(answer.status == 200, answer.text())
+    return answer.json()["data"]
+
+
+def entries(query: str, node: rig.Node | None = None) -> list[Entry]:
+    """Returns the labels and metadata of each matching entry, and its "text"."""
+    streams = loki("query_range", node, query=query, since="1h", end=time.time_ns() + 60 * 10 ** 9, limit=5000)["result"]
+    return [{**stream["stream"], "text": text} for stream in streams for _, text in stream["values"]]
+
+
+def spans(service: str, stages: str = "", node: rig.Node | None = None) -> list[Entry]:
+    return entries(f'{{__span__="1", service_name="{service}"}} {stages}', node)
+
+
+def otlp_json(service: str, count: int = 1, **members: object) -> bytes:
+    now = time.time_ns()
+    listed = [{"traceId": os.urandom(16).hex(), "spanId": os.urandom(8).hex(), "name": "GET", "startTimeUnixNano": now,
+               "endTimeUnixNano": now + 1000, **(members if i == 0 else {})} for i in range(count)]
+    resource = {"attributes": [{"key": "service.name", "value": {"stringValue": service}}]}
+    return json.dumps({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": listed}]}]}).encode()
+
+
+def zipkin_json(service: str, *ids: str) -> bytes:
+    return json.dumps([{"traceId": "463ac35c9f6413ad", "id": each, "localEndpoint": {"serviceName": service}} for each in ids]).encode()
+
+
+def post(listener: str, path: str, body: bytes, headers: dict[str, str] | None = None, number: int = 1) -> rig.Answer:
+    return rig.until_accepted(path, lambda: rig.ask(PORTS[number][listener], "POST", path, body, {**JSON, **(headers or {})}), rig.server_error)
+
+
+def grpc(path: str, data: bytes, *headers: str) -> tuple[int, str]:
+    """Makes a call with curl, and returns its status and message."""
+    command = ["curl", "-s", "--noproxy", "*", "--http2-prior-knowledge", "-D", "-", "-o", os.devnull, "--data-binary", "@-", "-m", "60",
+               *(f"-H{header}" for header in ("content-type: application/grpc", "te: trailers", *headers)),
+               f"http://{HOST}:{PORTS[1]['otlp_grpc']}{path}"]
+    output = subprocess.run(command, input=data, stdout=subprocess.PIPE).stdout.decode()
+    fields = dict(line.split(": ", 1) for line in output.splitlines() if ": " in line)
+    check("grpc-status" in fields, output)
+    return int(fields["grpc-status"]), urllib.parse.unquote(fields.get("grpc-message", ""))
+
+
+def framed(message: bytes, compressed: bool = False) -> bytes:
+    return struct.pack(">?I", compressed, len(message)) + message
+
+
+@functools.cache
+def npm_trouble() -> str:
+    return npm_clients.install(FOLDER, "telemetry_npm.js", lock=npm_clients.SOURCE / "telemetry")
+
+
+def run_sdk(service: str, **variables: str) -> str:
+    """Runs the SDK with these OTEL_* variables, and returns the ID of its trace."""
+    environment = {"PATH": os.environ["PATH"], "OTEL_SERVICE_NAME": service, "OTEL_METRICS_EXPORTER": "none",
+                   "OTEL_EXPORTER_OTLP_TIMEOUT": "60000", **{f"OTEL_{name}": value for name, value in variables.items()}}
+    done = subprocess.run(["node", FOLDER / "telemetry_npm.js"], env=environment, capture_output=True, text=True, timeout=120)
+    check(done.returncode == 0, done.stderr)
+    return done.stdout.strip()
+
+
+def check_sdk_trace(service: str, trace_id: str) -> None:
+    found = spans(service, f'| trace_id="{trace_id}"')
+    same(len(found), 102)
+    root, child = (next(span for span in found if span["name"] == name) for name in ("order", "charge"))
+    same((root["kind"], root.get("parent_id"), json.loads(root["text"])["attributes"]["customer"]), ("server", None, 'Zoë "Z"'))
+    text = json.loads(child["text"])
+    same((child["kind"], child["parent_id"], child["status"], text["message"], text["events"][0]["name"]),
+         ("client", root["span_id"], "error", "card declined", "retry"))
+
+
+def the_node_sdk_exports_by_every_protocol() -> str | None:
+    if npm_trouble():
+        return npm_trouble()
+    ports = PORTS[1]
+    for service, protocol, listener, compression in [("protobuf", "http/protobuf", "otlp_http", "none"), ("json", "http/json", "loki", "gzip"),
+                                                     ("grpc", "grpc", "otlp_grpc", "none"), ("grpc-gzip", "grpc", "loki", "gzip")]:
+        trace_id = run_sdk(service, EXPORTER_OTLP_PROTOCOL=protocol, EXPORTER_OTLP_ENDPOINT=f"http://{HOST}:{ports[listener]}",
+                           EXPORTER_OTLP_COMPRESSION=compression)
+        check_sdk_trace(service, trace_id)
+        same([(entry["text"], entry["trace_id"]) for entry in entries(f'{{service_name="{service}"}}')], [("order failed", trace_id)])
+    check_sdk_trace("zipkin", run_sdk("zipkin", TRACES_EXPORTER="zipkin", LOGS_EXPORTER="none",
+                                      EXPORTER_ZIPKIN_ENDPOINT=f"http://{HOST}:{ports['zipkin']}/api/v2/spans"))
+    return None
+
+
+def only_a_selector_that_names_spans_sees_them() -> None:
+    same(post("otlp_http", "/v1/traces", otlp_json("hidden", 3)).json(), {})
+    same(len(spans("hidden")), 3)
+    same(loki("query", query='sum(count_over_time({__span__="1", service_name="hidden"}[1h]))')["result"][0]["value"][1], "3")
+    same(entries('{service_name="hidden"}') + entries('{service_name="hidden", __span__!="2"}'), [])
+    check("hidden" not in loki("label/service_name/values") and "__span__" not in loki("labels"), "label lists have no spans")
+    forged = {"streams": [{"stream": {"__span__": "1", "service_name": "hidden"}, "values": [[str(time.time_ns()), "{}"]]}]}
+    same(post("loki", "/loki/api/v1/push", json.dumps(forged).encode()).status, 400)
+
+
+def the_receivers_serve_no_queries() -> None:
+    for path in ("/loki/api/v1/labels", "/api/v1/labels", "/metrics"):
+        same([rig.ask(PORTS[1][listener], "GET", path).status for listener in LISTENERS], [200, 404, 404, 404])
+
+
+def a_bad_span_costs_only_itself() -> None:
+    large = [{"key": "k", "value": {"stringValue": "x" * 300_000}}]
+    for members, words in [({"attributes": large}, "256 KiB"), ({"spanId": "00"}, "invalid ID"), ({"startTimeUnixNano": 10 ** 9}, "too old")]:
+        partial = post("otlp_http", "/v1/traces", otlp_json("partial", 2, **members)).json()["partialSuccess"]
+        check(partial["rejectedSpans"] == "1" and words in partial["errorMessage"], partial)
+    answer = post("zipkin", "/api/v2/spans", gzip.compress(zipkin_json("partial", "a1", "no")), {"Content-Encoding": "gzip"})
+    check(answer.status == 400 and "1 of 2 spans were rejected" in answer.text(), answer.text())
+    same(rig.ask(FLEET.nodes[0].http, "POST", "/zipkin/api/v2/spans", zipkin_json("partial", "a2")).status, 202)
+    same(len(spans("partial")), 5)
+
+
+def oversized_and_malformed_requests_are_rejected_clearly() -> None:
+    bomb = gzip.compress(b" " * (17 << 20))
+    for listener, path in (("otlp_http", "/v1/traces"), ("zipkin", "/api/v2/spans")):
+        answer = post(listener, path, bomb, {"Content-Encoding": "gzip"})
+        check(answer.status == 413 and "16 MiB" in answer.text(), answer.text())
+    for data, headers, status, words in [(framed(bomb, True), ["grpc-encoding: gzip"], 8, "16 MiB"),
+                                         (framed(b"\xff"), [], 3, "ExportTraceServiceRequest"), (framed(b"") * 2, [], 3, "exactly one message"),
+                                         (framed(b"", True), [], 3, "grpc-encoding"), (framed(b""), [], 0, "")]:
+        got = grpc(EXPORT, data, *headers)
+        check(got[0] == status and words in got[1], got)
+    same(grpc("/loki/api/v1/labels", b"")[0], 12)
+
+
+def acknowledged_spans_survive_the_crash_of_any_node() -> None:
+    for node in FLEET.nodes:
+        service, other = f"crash-{node.number}", FLEET.nodes[node.number % 3]
+        same(post("otlp_http", "/v1/traces", otlp_json(service, 50), number=node.number).status, 200)
+        node.kill()
+        try:
+            # A node that waits in vain for the copy acknowledges a single copy, which only it can show.
+            wait_until("another node has the spans", lambda: len(spans(service, node=other)) == 50, pause_s=0.2)
+        except rig.Failure as failure:
+            rig.check_calm(False, str(failure))
+        finally:
+            node.start()
+        FLEET.wait_settled()
+        wait_until("the restarted node has each span once", lambda: len(spans(service, node=node)) == 50, pause_s=0.2)
+
+
+def with_acls_sending_and_reading_need_their_permissions() -> None:
+    def acl(path: str, body: object) -> Any:
+        answer = rig.until_accepted(path, lambda: rig.ask(FLEET.nodes[0].http, "PUT", f"/v1/acl/{path}", json.dumps(body), READER), rig.server_error)
+        check(answer.status == 200, answer.text())
+        return answer.json()
+
+    def token(name: str, rules: str) -> str:
+        acl("policy", {"Name": name, "Rules": rules})
+        return f"Bearer {acl('token', {'Policies': [{'Name': name}]})['SecretID']}"
+
+    saved = FLEET.root / "root.token"
+    subprocess.run([PROGRAM, "access", "init", "--save", saved, "--addr", f"{HOST}:{FLEET.nodes[0].http}"], check=True, capture_output=True)
+    READER["Authorization"] = f"Bearer {saved.read_text().strip()}"
+    sends, reads = token("sends", 'logs_intake = "write"'), token("reads", 'logs = "read"')
+    for secret, otlp, zipkin, call in [(sends, 200, 202, 0), (reads, 403, 403, 7), ("", 401, 401, 16)]:
+        headers = {"Authorization": secret} if secret else {}
+        same((post("otlp_http", "/v1/traces", otlp_json("guarded"), headers).status,
+              post("zipkin", "/api/v2/spans", zipkin_json("guarded", "b1"), headers).status,
+              grpc(EXPORT, b"" if call else framed(b""), f"authorization: {secret}")[0]), (otlp, zipkin, call))
+    same(len(spans("guarded")), 2)
+    target = "/loki/api/v1/query_range?" + urllib.parse.urlencode({"query": '{__span__="1"}'})
+    same([rig.ask(FLEET.nodes[0].http, "GET", target, headers={"Authorization": secret}).status for secret in (sends, reads)], [403, 200])
+
+
+CASES = [only_a_selector_that_names_spans_sees_them, the_receivers_serve_no_queries, a_bad_span_costs_only_itself,
+         oversized_and_malformed_requests_are_rejected_clearly, the_node_sdk_exports_by_every_protocol,
+         acknowledged_spans_survive_the_crash_of_any_node, with_acls_sending_and_reading_need_their_permissions]
+
+if __name__ == "__main__":
+    with fleet_rig.Fleet(PROGRAM, flags=lambda number: {name: f"{HOST}:{port}" for name, port in PORTS[number].items()}) as FLEET:
+        status = rig.run_cases([case for case in CASES if not sys.argv[3:] or case.__name__ in sys.argv[3:]])
+    sys.exit(status)
