@@ -9,8 +9,6 @@
 
 #include "text/text.h"
 
-#include <stdio.h>
-
 #define SYSLOG_SECOND INT64_C(1000000000)
 /* A timestamp this close to the arrival time is on time. A later timestamp is not trusted. */
 #define SYSLOG_MARGIN (10 * SYSLOG_SECOND)
@@ -20,6 +18,7 @@ enum {
     SYSLOG_WORD_MAX = 255,
     SYSLOG_TAG_MAX = 48,
     SYSLOG_DAY_S = 86400,
+    SYSLOG_YEAR_S = 365 * SYSLOG_DAY_S,
     SYSLOG_STAMP_MAX = 64,
     ZONE_STEP_S = 900, /* every time zone offset is a multiple of this many seconds */
     /* maximum bytes of structured data names and values; larger data stays in the line's text */
@@ -129,32 +128,47 @@ static bool is_arrival_somewhere(struct bytes stamp, int64_t arrival)
     return (late + ZONE_STEP_S) % ZONE_STEP_S <= 2 * margin;
 }
 
-/* Returns a timestamp without a zone as if it were in UTC, or -1 if it is invalid. An RFC 3164
- * timestamp has no year, so it gets the year of the last such month up to the day after arrival. */
-static int64_t local_time_of(struct bytes stamp, int64_t arrival)
+/* Writes the date of an RFC 3164 timestamp to the start of `dest` as "YYYY-MM-DDT". The timestamp
+ * has no year, so it gets the year of the last such month up to the day after arrival. */
+static void write_3164_date(struct bytes stamp, int64_t arrival, char dest[25])
 {
     static const char months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
-    char text[SYSLOG_STAMP_MAX];
-    if (begins_in_form(stamp, "0000-")) {
-        (void)snprintf(text, sizeof(text), "%.*sZ", BYTES_PRINT(stamp));
-    } else {
-        size_t month = 1;
-        while (month <= 12 && memcmp(stamp.data, months + 3 * (month - 1), 3) != 0) {
-            month++;
-        }
-        char tomorrow[25];
-        uint64_t year = 0;
-        text_utc((uint64_t)(arrival / SYSLOG_SECOND + SYSLOG_DAY_S) * 1000, tomorrow);
-        CHECK_OK(text_parse_u64(bytes_of(tomorrow, 4), &year));
-        year -= (int)month > (tomorrow[5] - '0') * 10 + tomorrow[6] - '0';
-        const size_t clock = clock_offset(stamp);
-        const uint8_t tens = stamp.data[clock - 3];
-        (void)snprintf(text, sizeof(text), "%04d-%02zu-%c%cT%.*sZ", (int)year, month,
-                       tens == ' ' ? '0' : tens, stamp.data[clock - 2],
-                       BYTES_PRINT(bytes_from(stamp, clock)));
+    size_t month = 1;
+    while (month <= 12 && memcmp(stamp.data, months + 3 * (month - 1), 3) != 0) {
+        month++;
     }
+    const int64_t tomorrow = arrival / SYSLOG_SECOND + SYSLOG_DAY_S;
+    text_utc((uint64_t)tomorrow * 1000, dest);
+    const bool is_last_year = (int)month > (dest[5] - '0') * 10 + dest[6] - '0';
+    if (is_last_year && tomorrow >= SYSLOG_YEAR_S) {
+        text_utc((uint64_t)(tomorrow - SYSLOG_YEAR_S) * 1000, dest);
+    }
+    const uint8_t *day = stamp.data + clock_offset(stamp) - 3;
+    dest[5] = (char)('0' + month / 10);
+    dest[6] = (char)('0' + month % 10);
+    dest[8] = (char)(day[0] == ' ' ? '0' : day[0]);
+    dest[9] = (char)day[1];
+}
+
+/* Returns a timestamp without a zone as if it were in UTC, or -1 if it is invalid. */
+static int64_t local_time_of(struct bytes stamp, int64_t arrival)
+{
+    const size_t date_len = strlen("YYYY-MM-DDT");
+    const struct bytes clock = bytes_from(stamp, clock_offset(stamp));
+    char text[SYSLOG_STAMP_MAX];
+    if (date_len + clock.len >= sizeof(text)) {
+        return -1;
+    }
+    if (begins_in_form(stamp, "0000-")) {
+        memcpy(text, stamp.data, date_len);
+    } else {
+        write_3164_date(stamp, arrival, text);
+    }
+    memcpy(text + date_len, clock.data, clock.len);
+    text[date_len + clock.len] = 'Z';
     uint64_t time = 0;
-    const bool is_valid = text_parse_utc_ns(bytes_of_str(text), &time) == ERR_OK;
+    const bool is_valid =
+        text_parse_utc_ns(bytes_of(text, date_len + clock.len + 1), &time) == ERR_OK;
     return is_valid && time < INT64_MAX / 2 ? (int64_t)time : -1;
 }
 
