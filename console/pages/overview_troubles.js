@@ -81,7 +81,7 @@ export function ofBreakers({ breakers }, time, events) {
 }
 
 function ofCertificate({ name, origin, state, not_after: end, failures, error }) {
-  const say = trouble('Certificate', href('gateway', '', { tab: 'certificates', q: name }));
+  const say = trouble('Certificate', href('certificates', '', { q: name }));
   const why = error ?? (origin === 'manual' ? 'Flotilla does not renew this certificate. Replace it with "flotilla certificate set".'
     : 'Flotilla renews a certificate only while ACME is enabled and a route names its host.');
   if (state === 'expired') return say('bad', `The certificate for ${name} has expired`, why, end);

@@ -94,15 +94,15 @@ def a_breaker_is_as_old_as_its_first_opening(world, tab):
 
 
 def failing_and_expiring_certificates_are_reported(world, tab):
-    """The nodes have no cluster secret, so an order fails before it contacts the CA, and stored certificates must be made up."""
+    """No CA listens at the directory's address, so an order fails, and stored certificates must be made up."""
     before = world.must("GET", "/v1/flotilla/gateway?yaml").text()
     world.must("PUT", "/v1/flotilla/gateway", {"certificates": {"directory": f"https://127.0.0.1:{free_ports(1)[0]}/dir"},
                                                "routes": [{"match": "new.example", "redirect": "https://old.example"}]})
     try:
         tab.open("/ui/")
-        trouble(tab, "new.example has no certificate", "--secret-file")
+        trouble(tab, "new.example has no certificate", "the directory request to the CA failed")
         tab.click("new.example has no certificate")
-        tab.see_row("certificates", "new.example", "pending", "no_cluster_secret")
+        tab.see_row("certificates", "new.example", "pending", "the directory request to the CA failed")
     finally:
         world.must("PUT", "/v1/flotilla/gateway", before)
     end = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 5.5 * 86400))
