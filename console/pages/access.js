@@ -23,7 +23,7 @@ const deleteButton = action => actionButton(t`Delete`, action, 'small');
 const tokens = (page, rows, known) => table(page, {
   label: 'tokens', rows, key: row => row.AccessorID, filter: row => [row.AccessorID, row.Description, ...grantsOf(row)].join(' '), order: '-created',
   columns: [
-    { name: 'Token', cell: row => [h('strong', row.Description), h('p.muted.small.mono', row.AccessorID)], sort: row => row.Description },
+    { name: 'Token', cell: row => [h('strong', row.Description), h('p.muted.small.mono', { class: row.Description && 'wide' }, row.AccessorID)], sort: row => row.Description },
     { name: 'Permissions', cell: row => tags(grantsOf(row)) },
     { name: 'Created', wide: true, cell: row => ago(row.CreateTime), sort: row => row.CreateIndex },
     { name: 'Expires', wide: true, cell: row => clock(row.ExpirationTime), sort: row => row.ExpirationTime ?? '' },

@@ -9,8 +9,9 @@ import { table } from '../lib/table.js';
 
 const newest = secret => secret.versions.reduce((a, b) => (b.version > a.version ? b : a));
 
+/* As with the command, a value of one line loses its line ending. */
 async function store(name, value) {
-  const answer = await request('PUT', path`/v1/fleet/secrets/${name}`, { body: value });
+  const answer = await request('PUT', path`/v1/fleet/secrets/${name}`, { body: value.replace(/^(.*)\n$/, '$1') });
   const failed = answer.services.find(one => one.error);
   if (failed) throw new Refusal(409, 'conflict', t`The secret was stored, but ${failed.service} was not redeployed: ${failed.error}`);
   return answer;

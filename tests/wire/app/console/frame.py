@@ -10,7 +10,7 @@ import rig
 from rig import check
 
 SOURCES = pathlib.Path(__file__).resolve().parents[4] / "console"
-BUDGET_BYTES = 450_000
+BUDGET_BYTES = 300_000
 
 
 def open_frame(tab):
@@ -191,6 +191,24 @@ def every_page_fits_a_phone_and_is_reached_by_keyboard(world, tab):
     check(tab.focused() == "Skip to content" and tab.js("getComputedStyle(document.activeElement).outlineStyle") == "solid", "no focus is seen")
 
 
+def every_page_works_in_chinese_and_leaves_data_as_it_is(world, tab):
+    world.must("PUT", "/v1/kv/Services/Name", "Cancel")
+    tab.screen(360, 740)
+    tab.js("localStorage.setItem('flotilla.language', 'zh-CN')")
+    try:
+        tab.open("/ui/keys?key=Services/Name")
+        tab.see("Services/Name", "Cancel", "修改索引", within="main")
+        visit(tab, "/ui/cluster?sort=-node", "n3")
+        check([row[0] for row in tab.rows("节点")] == ["n3", "n2", "n1"], "a URL from an English page does not sort the table")
+        for path in world.views:
+            visit(tab, path, "")
+            tab.until(f"{path} is loaded and 360 px wide", lambda: tab.js("!document.querySelector('.loading') && document.documentElement.scrollWidth <= 360"))
+    finally:
+        tab.js("localStorage.clear()")
+        tab.open("/ui/nothing")
+        world.must("DELETE", "/v1/kv/Services/Name")
+
+
 def every_page_has_names_and_contrast_in_light_and_dark(world, tab):
     folder = world.program.parent / "console_npm"
     if trouble := npm_clients.install(folder, "cases.js", only="axe-core", lock=npm_clients.SOURCE / "console"):
@@ -282,7 +300,7 @@ CASES = [files_are_served_as_written_and_within_the_budget, paths_that_are_no_pa
          a_dialog_ignores_a_held_key_and_moves_nobody_who_has_left, of_ten_thousand_rows_few_are_drawn,
          a_tab_holds_one_long_poll_and_asks_nothing_while_hidden, the_language_follows_the_browser_until_the_user_chooses,
          a_diff_shows_changed_lines_with_context,
-         every_page_fits_a_phone_and_is_reached_by_keyboard,
+         every_page_fits_a_phone_and_is_reached_by_keyboard, every_page_works_in_chinese_and_leaves_data_as_it_is,
          every_page_has_names_and_contrast_in_light_and_dark, nobody_is_asked_to_sign_in_while_there_are_no_tokens]
 HARMFUL = [every_page_goes_on_while_the_leader_is_killed, when_its_node_dies_it_says_so_offers_the_others_and_recovers]
 WITH_TOKENS = [a_token_signs_in_is_revoked_and_signs_out]
