@@ -8,7 +8,7 @@
 
 enum err real_parse(struct bytes text, double *ret_value)
 {
-    char copy[REAL_TEXT_MAX];
+    char copy[REAL_PARSED_MAX];
     if (text.len == 0 || text.data[0] <= ' ' || bytes_to_cstr(text, copy, sizeof(copy)) != ERR_OK) {
         return ERR_BAD_INPUT;
     }

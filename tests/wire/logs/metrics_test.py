@@ -134,6 +134,79 @@ def restart(at: int) -> None:
     CLUSTER.wait_caught_up(CLUSTER.nodes[at])
 
 
+def register(job: str, target: Target, at: int) -> None:
+    body = json.dumps({"Name": job, "Address": "127.0.0.1", "Port": target.port, "Tags": ["metrics"]})
+    wait_until(f"{job} is registered", lambda: rig.ask(CLUSTER.nodes[at].http, "PUT", "/v1/agent/service/register", body).status == 200)
+
+
+def deregister(job: str, home: int, at: int) -> None:
+    body = json.dumps({"Node": f"n{home + 1}", "ServiceID": job})
+    wait_until(f"{job} is deregistered", lambda: rig.ask(CLUSTER.nodes[at].http, "PUT", "/v1/catalog/deregister", body).status == 200)
+
+
+def warnings(job: str) -> str:
+    query = urllib.parse.urlencode({"query": f'{{service_name="flotilla-scrape"}} |= "scrape {job} at"', "limit": 1})
+    return rig.ask(CLUSTER.nodes[2].http, "GET", f"/loki/api/v1/query_range?{query}").text()
+
+
+def scrapes_give_the_same_series_as_in_prometheus() -> str | None:
+    if PROMETHEUS is None:
+        return "prometheus is not installed"
+    stamp = now_ms() - 20000
+    page = ('same_labels{job="own",exported_job="older",instance="i",empty=""} 1\n'
+            'same_escapes{path="C:\\temp\\\\x",text="a\\"b\\nc \u20ac"} 0.30000000000000004\n'
+            f'same_value{{k="long"}} {1e300:f}\nsame_value{{k="nan"}} NaN\nsame_value{{k="inf"}} +Inf\nsame_value{{k="tiny"}} -5e-324\n'
+            f'same_timed 7 {stamp}\nsame_ancient 1 1000\n')
+    moved = Target({"/metrics": (307, "/metrics/"), "/metrics/": (302, "all?x=1"), "/metrics/all?x=1": "same_moved 1\n"})
+    targets = {"same-plain": Target({"/metrics": page + "same_gone 1\n"}), "same-moved": moved, "same-empty": Target({"/metrics": ""}),
+               "same-port": Target({"/metrics": (301, f"http://127.0.0.1:{moved.port}/metrics")}),
+               "same-loop": Target({"/metrics": (302, "/metrics")}), "same-missing": Target({})}
+    for number, (job, target) in enumerate(targets.items()):
+        register(job, target, number % 3)
+    with prometheus("reference", targets) as port:
+        def compare(query: str, count: int) -> None:
+            wait_until(f"Prometheus has {count} series of {query}", lambda: len(series(port, query, "")) == count, LIMIT_S, 0.1)
+            agree(query, lambda: series(CLUSTER.nodes[2].http, query), lambda: series(port, query, ""))
+
+        everything = '{job=~"same-.*",__name__=~"up|same_.*",__name__!="same_ancient"}'
+        compare(everything, 16)
+        compare("timestamp(same_timed)", 1)
+        targets["same-plain"].pages["/metrics"] = page
+        moved.pages.clear()
+        compare(everything, 13)
+        compare("last_over_time(same_gone[10m])", 1)
+    wait_until("the old sample is reported", lambda: "more than 1 h in the past" in warnings("same-plain"))
+    wait_until("the loop is reported", lambda: "more than 10 redirects" in warnings("same-loop"))
+    for number, job in enumerate(targets):
+        deregister(job, number % 3, 2)
+    becomes('up{job=~"same-.*"}', [])
+    return None
+
+
+def series_end_although_their_node_has_died() -> None:
+    staying, leaving = Target({"/metrics": "orphan_stays 1\norphan_goes 2\n"}), Target({"/metrics": "orphan_leaves 3\n"})
+    register("staying", staying, 0)
+    register("leaving", leaving, 0)
+    orphans, node = '{__name__=~"orphan_.*"}', 'flotilla_node_info{instance="n1"}'
+    becomes(orphans, [1, 2, 3])
+    for each in CLUSTER.nodes:
+        CLUSTER.wait_caught_up(each)
+    for _ in range(2):  # so that every node has begun a round with both targets
+        becomes(f'count(timestamp(up{{job="flotilla"}}) > {time.time()})', [3])
+    becomes(node, [1])
+    CLUSTER.nodes[0].kill()
+    staying.pages["/metrics"] = "orphan_stays 4\n"
+    deregister("leaving", 0, 1)
+    becomes(orphans, [4])
+    becomes(node, [])
+    restart(0)
+    becomes(node, [1])
+    staying.pages["/metrics"] = "orphan_stays 5\n"
+    becomes(orphans, [5])
+    deregister("staying", 0, 1)
+    becomes(orphans, [])
+
+
 def prometheus_writes_every_sample_through_a_crash_and_ends_its_series() -> str | None:
     if PROMETHEUS is None:
         return "prometheus is not installed"
@@ -220,7 +293,9 @@ def pushing_needs_the_intake_permission() -> None:
     same([write(request, headers=headers).status for headers in (None, reader, sender)], [403, 403, 204])
 
 
-CASES = [prometheus_writes_every_sample_through_a_crash_and_ends_its_series,
+CASES = [scrapes_give_the_same_series_as_in_prometheus,
+         series_end_although_their_node_has_died,
+         prometheus_writes_every_sample_through_a_crash_and_ends_its_series,
          acknowledged_samples_survive_the_loss_of_each_node,
          a_bad_series_costs_only_itself,
          series_beyond_the_limit_are_rejected_and_other_senders_go_on,

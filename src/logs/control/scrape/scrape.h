@@ -9,17 +9,21 @@
  * Invariants:
  *   1. A scrape round starts when it is due and the previous round has ended.
  *   2. In each round, unless ingestion is overloaded, every target gets an `up` sample and, if `up`
- *      is 0, a log line with the reason. */
+ *      is 0, a log line with the reason.
+ *   3. A series gets a staleness marker when it is missing from a scrape or its target has gone
+ *      (scrape_series.h). */
 #ifndef SCRAPE_SCRAPE_H
 #define SCRAPE_SCRAPE_H
 
 #include "ingest/ingest.h"
 
 struct scrape;
+struct searches;
 
 /* Starts scraping at the interval `every`, which must be greater than 0. Returns ERR_FULL if the
  * controller cannot be started. */
-ERR_CHECKED enum err scrape_start(struct node *node, struct ingest *ingest, clk_ns every,
+ERR_CHECKED enum err scrape_start(struct node *node, struct ingest *ingest,
+                                  struct searches *searches, clk_ns every,
                                   struct scrape **ret_scrape);
 void scrape_stop(struct scrape *scrape, void (*on_stopped)(void *self), void *self);
 

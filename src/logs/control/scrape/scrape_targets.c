@@ -95,10 +95,10 @@ static enum err add_target(void *context, const struct registry_instance *instan
     char place[REGISTRY_ADDRESS_MAX + 16];
     (void)snprintf(place, sizeof(place), "%s%.*s%s:%.*s", is_v6 ? "[" : "", BYTES_PRINT(host),
                    is_v6 ? "]" : "", BYTES_PRINT(parts[OFFER_PORT]));
-    if (err != ERR_OK ||
-        asker_of(search->heard, instance->node, bytes_of_str(place)) != search->heard->self) {
+    if (err != ERR_OK) {
         return err;
     }
+    const raft_node_id asker = asker_of(search->heard, instance->node, bytes_of_str(place));
     /* sized so that a truncated URL exceeds URL_FETCH_URL_MAX and is never requested */
     char url[URL_FETCH_URL_MAX + 2];
     (void)snprintf(url, sizeof(url), "%.*s://%s%s%.*s", BYTES_PRINT(parts[OFFER_SCHEME]), place,
@@ -107,7 +107,8 @@ static enum err add_target(void *context, const struct registry_instance *instan
     struct writer to = writer_of(search->to);
     write_blob(&to, instance->service);
     write_blob(&to, bytes_of_str(place));
-    write_blob(&to, bytes_of_str(url));
+    write_blob(&to, bytes_of_str(asker == search->heard->self ? url : ""));
+    write_u32(&to, asker);
     search->to->len = to.err == ERR_OK ? search->to->len : before;
     return to.err;
 }
@@ -128,5 +129,6 @@ bool scrape_target_next(struct reader *from, struct scrape_target *ret_target)
     ret_target->job = read_blob(from, reader_left(from));
     ret_target->instance = read_blob(from, reader_left(from));
     ret_target->url = read_blob(from, reader_left(from));
+    ret_target->asker = read_u32(from);
     return true;
 }

@@ -1,17 +1,21 @@
-/* Determines which service instances in the catalog a node scrapes for metrics. */
+/* Determines which service instances in the catalog expose metrics, and which node scrapes each. */
 #ifndef SCRAPE_SCRAPE_TARGETS_H
 #define SCRAPE_SCRAPE_TARGETS_H
 
 #include "controller/controller.h"
 
+#define SCRAPE_LABEL_JOB      BYTES_LITERAL("job")
+#define SCRAPE_LABEL_INSTANCE BYTES_LITERAL("instance")
+
 struct scrape_target {
     struct bytes job;      /* name of the instance's service */
     struct bytes instance; /* the instance's address, as HOST:PORT */
-    struct bytes url;
+    struct bytes url;      /* empty unless this node scrapes the target */
+    raft_node_id asker;    /* the node that scrapes the target */
 };
 
-/* Appends to `to` the targets that the node `heard->self` must scrape. On ERR_FULL the buffer holds
- * the targets that fit. Other errors: ERR_CORRUPT, ERR_IO. */
+/* Appends to `to` the targets of all nodes. On ERR_FULL the buffer holds the targets that fit.
+ * Other errors: ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err scrape_targets_find(struct table_txn *catalog,
                                          const struct controller_heard *heard, struct buf *to);
 /* Reads the next target from the output of scrape_targets_find; the target borrows those bytes.

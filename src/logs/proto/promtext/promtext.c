@@ -1,19 +1,22 @@
 /* Parses metrics in the Prometheus text format, line by line, into a batch of samples. */
 #include "promtext/promtext.h"
 
+#include "lines/sample.h"
 #include "logql/logql.h"
 #include "text/text.h"
 
 enum {
     /* allows one label too many, so that the batch writer rejects the sample */
     SAMPLE_LABELS_MAX = BATCH_LABELS_MAX + 2,
-    SAMPLE_VALUE_MAX = 64
+    SAMPLE_BEHIND_MS = 3600000,
+    SAMPLE_AHEAD_MS = 600000
 };
 
 /* Parser state for one sample line. */
 struct sample {
     struct bytes rest;
     const struct promtext_target *target;
+    double time_unit_ms; /* the unit of timestamps */
     struct label labels[SAMPLE_LABELS_MAX];
     size_t count;
     struct buf made; /* storage for renamed label names and unescaped values */
@@ -49,7 +52,8 @@ static struct bytes take_sample_word(struct sample *sample, uint8_t end)
     return word;
 }
 
-/* Reads and unescapes a quoted label value, starting after the opening quote. */
+/* Reads and unescapes a quoted label value, starting after the opening quote. As in Prometheus, a
+ * backslash that begins none of the three escapes is kept. */
 static bool take_sample_value(struct sample *sample, struct bytes *ret_value)
 {
     struct writer to = writer_of(&sample->made);
@@ -57,7 +61,9 @@ static bool take_sample_value(struct sample *sample, struct bytes *ret_value)
     const struct bytes rest = sample->rest;
     size_t i = 0;
     for (; i < rest.len && rest.data[i] != '"'; i++) {
-        const bool is_escape = rest.data[i] == '\\' && i + 1 < rest.len;
+        const bool is_escape =
+            rest.data[i] == '\\' && i + 1 < rest.len &&
+            (rest.data[i + 1] == '\\' || rest.data[i + 1] == '"' || rest.data[i + 1] == 'n');
         i += is_escape ? 1 : 0;
         write_u8(&to, is_escape && rest.data[i] == 'n' ? '\n' : rest.data[i]);
     }
@@ -66,21 +72,44 @@ static bool take_sample_value(struct sample *sample, struct bytes *ret_value)
     return take_sample_byte(sample, '"') && to.err == ERR_OK;
 }
 
-static bool add_sample_label(struct sample *sample, struct label label)
+static bool has_sample_label(const struct sample *sample, struct bytes name)
 {
-    struct writer to = writer_of(&sample->made);
-    for (size_t i = 0; i < sample->target->label_count; i++) {
-        if (bytes_eq(label.name, sample->target->labels[i].name)) {
-            const size_t at = sample->made.len;
-            write_raw(&to, BYTES_LITERAL("exported_"));
-            write_raw(&to, label.name);
-            label.name = bytes_of(sample->made.data + at, sample->made.len - at);
+    for (size_t i = 0; i < sample->count; i++) {
+        if (bytes_eq(sample->labels[i].name, name)) {
+            return true;
         }
     }
-    if (sample->count < SAMPLE_LABELS_MAX) {
-        sample->labels[sample->count++] = label;
+    return false;
+}
+
+/* Puts "exported_" before the name of `label` until no other label has that name. */
+static bool export_label(struct sample *sample, struct label *label)
+{
+    struct writer to = writer_of(&sample->made);
+    struct bytes name = label->name;
+    while (to.err == ERR_OK && has_sample_label(sample, name)) {
+        const size_t at = sample->made.len;
+        write_raw(&to, BYTES_LITERAL("exported_"));
+        write_raw(&to, name);
+        name = bytes_of(sample->made.data + at, sample->made.len - at);
     }
+    label->name = name;
     return to.err == ERR_OK;
+}
+
+/* Renames the sample's labels that collide with the labels of the target. */
+static bool export_colliding_labels(struct sample *sample)
+{
+    const struct promtext_target *target = sample->target;
+    for (size_t i = 1 + target->label_count; i < sample->count; i++) {
+        for (size_t k = 0; k < target->label_count; k++) {
+            if (bytes_eq(sample->labels[i].name, target->labels[k].name) &&
+                !export_label(sample, &sample->labels[i])) {
+                return false;
+            }
+        }
+    }
+    return true;
 }
 
 /* Reads a sample's labels, starting after the opening brace. A trailing comma is allowed. */
@@ -89,9 +118,11 @@ static bool take_sample_labels(struct sample *sample)
     while (!take_sample_byte(sample, '}')) {
         struct label label = {.name = take_sample_word(sample, '=')};
         if (!label_name_is_valid(label.name) || !take_sample_byte(sample, '=') ||
-            !take_sample_byte(sample, '"') || !take_sample_value(sample, &label.value) ||
-            !add_sample_label(sample, label)) {
+            !take_sample_byte(sample, '"') || !take_sample_value(sample, &label.value)) {
             return false;
+        }
+        if (label.value.len > 0 && sample->count < SAMPLE_LABELS_MAX) {
+            sample->labels[sample->count++] = label;
         }
         if (!take_sample_byte(sample, ',')) {
             return take_sample_byte(sample, '}');
@@ -113,28 +144,71 @@ static bool is_metric_name(struct bytes name)
     return name.len > 0;
 }
 
-static bool read_sample(struct bytes line, const struct promtext_target *target,
-                        struct batch_writer *to)
+/* Reads the optional timestamp that follows the value. Returns ERR_BAD_INPUT if it is not a number,
+ * and ERR_TOO_LARGE if it is too far from the time of the scrape. */
+static enum err take_sample_time(struct sample *sample, int64_t *ret_time)
+{
+    const struct bytes word = take_sample_word(sample, '#');
+    double time_ms = 0;
+    if (word.len == 0) {
+        *ret_time = sample->target->time;
+        return ERR_OK;
+    }
+    if (!logql_read_number(word, LOGQL_NUMBER, &time_ms)) {
+        return ERR_BAD_INPUT;
+    }
+    time_ms *= sample->time_unit_ms;
+    const double ahead_ms = time_ms - (double)sample->target->time / 1e6;
+    if (!(ahead_ms >= -SAMPLE_BEHIND_MS && ahead_ms <= SAMPLE_AHEAD_MS)) {
+        return ERR_TOO_LARGE;
+    }
+    *ret_time = sample_time_of_ms((int64_t)(time_ms + 0.5));
+    return ERR_OK;
+}
+
+/* Writes the sample of one line. Returns the same errors as take_sample_time. */
+static enum err read_sample(struct bytes line, const struct promtext_target *target,
+                            double time_unit_ms, struct batch_writer *to)
 {
     uint8_t room[BATCH_LABELS_BYTES_MAX];
-    struct sample sample = {
-        .rest = line, .target = target, .made = {room, 0, sizeof(room), sizeof(room)}};
+    struct sample sample = {.rest = line,
+                            .target = target,
+                            .time_unit_ms = time_unit_ms,
+                            .made = {room, 0, sizeof(room), sizeof(room)}};
     const struct bytes name = take_sample_word(&sample, '{');
     sample.labels[sample.count++] = (struct label){LABEL_METRIC, name};
     for (size_t i = 0; i < target->label_count; i++) {
         sample.labels[sample.count++] = target->labels[i];
     }
-    if (!is_metric_name(name) || (take_sample_byte(&sample, '{') && !take_sample_labels(&sample))) {
-        return false;
+    double value = 0;
+    int64_t time = 0;
+    if (!is_metric_name(name) || (take_sample_byte(&sample, '{') && !take_sample_labels(&sample)) ||
+        !export_colliding_labels(&sample) ||
+        !logql_read_number(take_sample_word(&sample, ' '), LOGQL_NUMBER, &value)) {
+        return ERR_BAD_INPUT;
     }
-    const struct bytes value = take_sample_word(&sample, ' ');
-    double number = 0;
-    if (value.len > SAMPLE_VALUE_MAX || !logql_read_number(value, LOGQL_NUMBER, &number)) {
-        return false;
-    }
-    batch_stream_as_is(to, sample.labels, sample.count);
-    batch_line(to, target->time, value, NULL, 0);
-    return true;
+    TRY(take_sample_time(&sample, &time));
+    batch_series(to, sample.labels, sample.count);
+    batch_sample(to, time, value);
+    return ERR_OK;
+}
+
+/* Returns the unit of timestamps. OpenMetrics, which always ends with "# EOF", uses seconds. */
+static double time_unit_ms_of(struct bytes text)
+{
+    const struct bytes end = BYTES_LITERAL("\n# EOF");
+    text = text_trim(text);
+    return text.len >= end.len && bytes_eq(bytes_from(text, text.len - end.len), end) ? 1000 : 1;
+}
+
+static void refuse_sample(struct batch_writer *to, enum err err, size_t line_number)
+{
+    struct err_note why;
+    (void)err_note_set(&why, err, "line %zu %s", line_number,
+                       err == ERR_BAD_INPUT
+                           ? "is not a valid sample in the Prometheus text format"
+                           : "has a timestamp more than 1 h in the past or 10 min in the future");
+    batch_refuse(to, 1, &why);
 }
 
 enum err promtext_read(struct bytes text, const struct promtext_target *target,
@@ -144,8 +218,8 @@ enum err promtext_read(struct bytes text, const struct promtext_target *target,
     /* UTF-8 byte order mark, which .NET writers put first */
     const struct bytes mark = BYTES_LITERAL("\xef\xbb\xbf");
     text = bytes_from(text, bytes_has_prefix(text, mark) ? mark.len : 0);
-    const uint32_t taken = to->lines;
-    const uint32_t refused = to->refused;
+    const double time_unit_ms = time_unit_ms_of(text);
+    bool has_sample = false;
     size_t samples = 0;
     for (size_t number = 1; text.len > 0; number++) {
         const size_t end = bytes_find(text, '\n');
@@ -154,24 +228,22 @@ enum err promtext_read(struct bytes text, const struct promtext_target *target,
         if (line.len == 0 || line.data[0] == '#') {
             continue;
         }
-        if (!read_sample(line, target, to)) {
-            struct err_note why;
-            (void)err_note_set(&why, ERR_BAD_INPUT,
-                               "line %zu is not a valid sample in the Prometheus text format",
-                               number);
-            batch_refuse(to, 1, &why);
+        const enum err err = read_sample(line, target, time_unit_ms, to);
+        if (err != ERR_OK) {
+            refuse_sample(to, err, number);
         }
-        if (samples == 0 && line.data[0] == '<') {
+        has_sample |= err != ERR_BAD_INPUT;
+        if (samples++ == 0 && line.data[0] == '<') {
             /* The text is HTML. Stop, because lines such as "margin: 0 auto" would parse as
              * samples. */
             break;
         }
-        if (++samples > PROMTEXT_SAMPLES_MAX || to->err != ERR_OK) {
+        if (samples > PROMTEXT_SAMPLES_MAX || to->err != ERR_OK) {
             return err_note_set(note, ERR_TOO_LARGE, "the response exceeds %d samples or %d MiB",
                                 PROMTEXT_SAMPLES_MAX, BATCH_BYTES_MAX >> 20);
         }
     }
-    if (to->lines == taken && to->refused > refused) {
+    if (samples > 0 && !has_sample) {
         return err_note_set(note, ERR_BAD_INPUT, "%s", to->why.text);
     }
     return ERR_OK;

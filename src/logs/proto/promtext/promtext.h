@@ -1,7 +1,7 @@
 /* Parses the Prometheus text format (a service's response at /metrics) into a batch of samples.
  *
  * Source: "Exposition formats", text format 0.0.4. OpenMetrics 1.0 is supported where the two
- * formats agree. Comments, exemplars and per-sample timestamps are ignored. */
+ * formats agree. Comments and exemplars are ignored. */
 #ifndef PROMTEXT_PROMTEXT_H
 #define PROMTEXT_PROMTEXT_H
 
@@ -13,7 +13,8 @@ enum {
 };
 
 /* The labels of the scraped target and the time of the scrape. A sample label with the same name as
- * a target label is renamed to exported_NAME. */
+ * a target label is renamed to exported_NAME, with further prefixes if the sample has that name
+ * too. A sample's own timestamp must be from an hour before `time` to ten minutes after it. */
 struct promtext_target {
     const struct label *labels;
     size_t label_count;

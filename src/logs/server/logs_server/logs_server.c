@@ -144,7 +144,8 @@ static enum err start_scrape(void *state, struct err_note *note)
     struct logs_server *self = state;
     const clk_ns every = CLK_MS(self->plan->scrape_every_ms);
     (void)note;
-    return every > 0 ? scrape_start(self->cluster->node, self->ingest, every, &self->scrape)
+    return every > 0 ? scrape_start(self->cluster->node, self->ingest, self->searches, every,
+                                    &self->scrape)
                      : ERR_OK;
 }
 

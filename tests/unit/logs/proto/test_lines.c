@@ -174,16 +174,35 @@ static void an_exposition_becomes_samples_with_the_labels_of_its_target(void **s
     struct buf batch;
     buf_init(&batch, 4096);
     const struct bytes text = BYTES_LITERAL("\xef\xbb\xbf# HELP a:b A text.\r\n\r\n"
-                                            "a:b 1.5e3 1700000000000\r\n"
+                                            "a:b 1.5e3 2\r\n"
                                             " c_total { job = \"own\" , x=\"\\\"}\\\\\\n\", } NaN\n"
                                             "d_bucket{le=\"+Inf\",none=\"\"}\t+Inf # {id=\"7\"} 1\n"
                                             "e{}-1");
     assert_int_equal(read_exposition(text, &batch, NULL), ERR_OK);
-    assert_batch(&batch, "{__name__=\"a:b\", job=\"shop\"} 9 1.5e3 {};"
+    assert_batch(&batch, "{__name__=\"a:b\", job=\"shop\"} 2000000 1500 {};"
                          "{__name__=\"c_total\", exported_job=\"own\", job=\"shop\", "
                          "x=\"\\\"}\\\\\\n\"} 9 NaN {};"
                          "{__name__=\"d_bucket\", job=\"shop\", le=\"+Inf\"} 9 +Inf {};"
                          "{__name__=\"e\", job=\"shop\"} 9 -1 {};");
+    buf_done(&batch);
+}
+
+static void labels_and_timestamps_are_read_as_prometheus_reads_them(void **state)
+{
+    (void)state;
+    static const char *const rows[][2] = {
+        {"a{job=\"1\",exported_job=\"2\"} 1",
+         "{__name__=\"a\", exported_exported_job=\"1\", exported_job=\"2\", job=\"shop\"} 9 1 {};"},
+        {"a{p=\"C:\\temp\"} 1", "{__name__=\"a\", job=\"shop\", p=\"C:\\\\temp\"} 9 1 {};"},
+        {"a 1 0.25 # {} 7 1\n# EOF\n", "{__name__=\"a\", job=\"shop\"} 250000000 1 {};"},
+        {"a 1 600001\na 2 NaN\na{b=\"1\",b=\"2\"} 3", ""},
+    };
+    struct buf batch;
+    buf_init(&batch, 4096);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        assert_int_equal(read_exposition(bytes_of_str(rows[i][0]), &batch, NULL), ERR_OK);
+        assert_batch(&batch, rows[i][1]);
+    }
     buf_done(&batch);
 }
 
@@ -219,6 +238,7 @@ int main(void)
         cmocka_unit_test(what_is_beyond_a_limit_is_left_out_and_the_rest_goes_on),
         cmocka_unit_test(a_full_buffer_and_a_cut_batch_are_noticed_at_every_byte),
         cmocka_unit_test(an_exposition_becomes_samples_with_the_labels_of_its_target),
+        cmocka_unit_test(labels_and_timestamps_are_read_as_prometheus_reads_them),
         cmocka_unit_test(what_is_no_exposition_is_refused_by_its_line),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
