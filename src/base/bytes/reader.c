@@ -11,6 +11,9 @@ static void fail(struct reader *r)
 
 uint64_t read_varint(struct reader *r)
 {
+    if (!r->failed && reader_left(r) > 0 && r->at[0] < 0x80u) {
+        return *r->at++;
+    }
     uint64_t value = 0;
     for (unsigned shift = 0; shift < 64; shift += 7) {
         uint8_t byte = read_u8(r);

@@ -262,8 +262,13 @@ enum err logql_eval_put_into(struct evaluation *evaluation, struct leaf_tracks *
     if (!piece_of_cell(&tracks->leaf, slice, cell, &piece)) {
         return ERR_BAD_INPUT;
     }
-    struct track *track = NULL;
-    TRY(evaluation->is_full ? ERR_FULL : find_track(evaluation, tracks, series, &track));
+    if (evaluation->is_full) {
+        return ERR_FULL;
+    }
+    if (tracks->last_put == NULL || !bytes_eq(tracks->last_put->set->labels, series)) {
+        TRY(find_track(evaluation, tracks, series, &tracks->last_put));
+    }
+    struct track *track = tracks->last_put;
     if (track->pack != NULL) {
         return put_point(evaluation, track->pack, &piece);
     }

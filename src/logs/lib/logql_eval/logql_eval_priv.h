@@ -142,6 +142,7 @@ struct leaf_tracks {
     struct logql_eval_leaf leaf;
     const struct logql_expr *expr;
     struct map by_set;
+    struct track *last_put;      /* the samples of one series usually arrive in a row */
     struct listed_track *tracks; /* sorted by labels after the last logql_eval_put */
 };
 

@@ -31,6 +31,7 @@ struct logql_pipeline {
     size_t step_count;
     size_t plain_count; /* number of leading steps that need only the line's text, not its labels */
     bool wants_all;
+    bool keeps_labels; /* a sample's series has exactly the labels of its stream */
     bool counts_errors;
     /* Fields that a series keeps, sorted by name. If `wants_all` is set, the fields to omit
      * instead. */
@@ -202,6 +203,8 @@ enum err logql_pipeline_new(const struct logql_log *log, enum logql_pipeline_goa
     plan_steps(pipeline, log->stages);
     plan_grouping(pipeline, goal == LOGQL_PIPELINE_LINES ? NULL : grouping);
     plan_what_is_read(pipeline);
+    pipeline->keeps_labels = pipeline->is_of_samples && goal != LOGQL_PIPELINE_LINES &&
+                             grouping == NULL && log->stages == NULL;
     enum err err = plan->err;
     if (err != ERR_OK) {
         logql_pipeline_free(pipeline);
@@ -233,7 +236,8 @@ void logql_pipeline_heed(struct logql_pipeline *pipeline, const struct progress 
 static bool selector_takes(struct logql_pipeline *pipeline, struct bytes labels)
 {
     bool takes = (labels_get(labels, LABEL_METRIC).len > 0) == pipeline->is_of_samples &&
-                 (pipeline->is_of_spans || labels_get(labels, LABEL_SPAN).len == 0);
+                 (pipeline->is_of_samples || pipeline->is_of_spans ||
+                  labels_get(labels, LABEL_SPAN).len == 0);
     for (size_t i = 0; takes && i < pipeline->selector_count; i++) {
         const struct stream_test *each = &pipeline->selector[i];
         takes =
@@ -382,6 +386,9 @@ static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
          (sample_is_stale(pipeline->value) && !pipeline->passes_markers))) {
         return false;
     }
+    if (pipeline->keeps_labels) {
+        return true;
+    }
     if (fields->err != ERR_OK || !run_steps(pipeline, 0, pipeline->plain_count) ||
         !run_with_labels(pipeline, labels, &line, pipeline->wants_all)) {
         return false;
@@ -401,12 +408,15 @@ enum err logql_pipeline_run(struct logql_pipeline *pipeline, struct bytes labels
         ret_out->passes = false;
         return fields->err;
     }
-    *ret_out = (struct logql_pipeline_out){.passes = true, .has_error = line_has_failed(pipeline)};
+    *ret_out = (struct logql_pipeline_out){
+        .passes = true, .has_error = !pipeline->keeps_labels && line_has_failed(pipeline)};
     ret_out->value = pipeline->goal == LOGQL_PIPELINE_VALUE   ? pipeline->value
                      : pipeline->goal == LOGQL_PIPELINE_BYTES ? (double)fields->text.len
                                                               : 1;
     buf_recycle(&pipeline->out, OUT_KEPT);
-    if (pipeline->wants_all || ret_out->has_error) {
+    if (pipeline->keeps_labels) {
+        ret_out->series = labels;
+    } else if (pipeline->wants_all || ret_out->has_error) {
         write_all(pipeline, ret_out);
     } else {
         write_grouped(pipeline, ret_out);
