@@ -2,12 +2,14 @@
  * Nothing is measured: the lines stretch with their box, and the labels are text beside it. */
 import { h, styles } from './dom.js';
 import { clock, number } from './format.js';
+import { t } from './i18n.js';
 
 await styles('lib/plot.css');
 
 export const SERIES_MAX = 6; /* so many patterns and colours can be told apart */
 
 const BOX = 1000;
+const MARKER_GAP = 0.06; /* of the plot's width */
 const [MINUTE, HOUR, DAY] = [60_000, 3_600_000, 86_400_000];
 const TIME_STEPS = [1000, 2000, 5000, 10_000, 15_000, 30_000, ...[1, 2, 5, 10, 15, 30].map(n => n * MINUTE), ...[1, 2, 3, 6, 12].map(n => n * HOUR)];
 const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
@@ -72,23 +74,30 @@ function legend(series, values, time, format) {
       h('span', one.name), h('strong', format(values[i].get(time))))));
 }
 
+/* Of markers that are close together, only the last has a label. */
+function markerLabels(markers, x) {
+  const sorted = markers.toSorted((a, b) => a.time - b.time);
+  return sorted.filter(({ time }, i) => !(x(sorted[i + 1]?.time) - x(time) < MARKER_GAP)).map(({ time, label }) =>
+    h('span.marker', { key: label, title: clock(time), style: { left: percentOf(x(time)) } }, label));
+}
+
 function asTable(label, series, values, times, format) {
   return h('.scroll', { tabindex: 0, role: 'group', 'aria-label': label },
     h('table', { 'aria-label': label },
-      h('thead', h('tr', h('th', { scope: 'col' }, 'Time'), series.map(one => h('th.numeric', { scope: 'col' }, one.name)))),
+      h('thead', h('tr', h('th', { scope: 'col' }, t`Time`), series.map(one => h('th.numeric', { scope: 'col' }, one.name)))),
       h('tbody', times.toReversed().map(time => h('tr', { key: time },
         h('td.nowrap', clock(time)), values.map(of => h('td.numeric', format(of.get(time)))))))));
 }
 
 /* Makes one plot, which remembers where its cursor is; call what it returns in the view, with
  * label; series, of which the first SERIES_MAX are drawn, each perhaps with a `tone`; start, end and gap in ms;
- * format(value); low: half as high; pick(ms): for a click, or Enter. */
+ * format(value); low: half as high; pick(ms): for a click, or Enter; markers: [{ time, label }], drawn as vertical lines. */
 export function plot() {
   let cursor = null; /* a time; null: the newest */
   let isPointed = false;
   let hasTable = false;
 
-  return ({ label, series: all, start, end, gap, format, low, pick }) => {
+  return ({ label, series: all, start, end, gap, format, low, pick, markers = [] }) => {
     const series = all.slice(0, SERIES_MAX);
     const values = series.map(one => new Map(one.points));
     const times = [...new Set(values.flatMap(of => [...of.keys()]))].sort((a, b) => a - b);
@@ -96,6 +105,7 @@ export function plot() {
     const x = time => (time - start) / (end - start);
     const y = value => (value - ticks[0]) / (ticks.at(-1) - ticks[0]);
     const nearest = time => times.reduce((best, one, i) => (Math.abs(one - time) < Math.abs(times[best] - time) ? i : best), 0);
+    const marked = markers.filter(({ time }) => time >= start && time <= end);
     const at = nearest(cursor ?? end);
     const exact = format ?? number;
     const onkeydown = event => {
@@ -123,13 +133,15 @@ export function plot() {
       h('.area', area,
         lines([
           h('path.rule', { d: ticks.map(tick => `M0 ${(1 - y(tick)) * BOX}H${BOX}`).join('') }),
+          marked.length > 0 && h('path.marker', { d: marked.map(({ time }) => `M${(x(time) * BOX).toFixed(1)} 0V${BOX}`).join('') }),
           series.map((one, i) => lineOf(one, i, pathOf(one.points, x, y, gap))),
           times.length > 0 && h('path.cursor', { d: `M${x(times[at]) * BOX} 0V${BOX}` }),
-        ])),
+        ]),
+        markerLabels(marked, x)),
       h('.times', { 'aria-hidden': true }, timeTicks(start, end).map(([time, text]) =>
         h('span', { style: { left: percentOf(x(time)), translate: percentOf(-x(time)) } }, text))),
       h('figcaption', legend(series, values, times[at], exact),
-        h('button.quiet.small', { type: 'button', 'aria-expanded': hasTable, 'aria-label': `Table of ${label}`, onclick: () => { hasTable = !hasTable; } }, 'Table')),
+        h('button.quiet.small', { type: 'button', 'aria-expanded': hasTable, 'aria-label': t`Table of ${label}`, onclick: () => { hasTable = !hasTable; } }, t`Table`)),
       hasTable && asTable(label, series, values, times, exact));
   };
 }

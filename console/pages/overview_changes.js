@@ -1,93 +1,140 @@
-/* What has changed, the newest first: the node's change log (docs/reference/events.md), releases, counts and breakers. */
+/* The timeline: the entries of `flotilla changes` as sentences, and the changes that may have caused a problem. */
+import { get } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { clock, millis } from '../lib/format.js';
+import { clock, count, duration, millis } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { href } from '../lib/parts.js';
+import { table } from '../lib/table.js';
+import { folderHref, keyHref, ofText } from './keys_names.js';
 
-/* event: [tone, what happened to its subject] */
-const EVENTS = {
-  service_down: ['bad', 'has no healthy instances'],
-  service_up: ['ok', 'is up'],
-  instance_came: ['idle', 'registered an instance'],
-  instance_gone: ['idle', 'deregistered an instance'],
-  instance_kept: ['warn', 'retains an instance whose lease expired'],
-  instance_critical: ['bad', 'has a failing instance'],
-  instance_well: ['ok', 'has a recovered instance'],
-  instance_changed: ['idle', 'updated an instance'],
-  override_set: ['warn', 'had an instance taken out of service'],
-  override_ended: ['ok', 'had an instance put back into service'],
-  instance_held: ['warn', 'had a flapping instance suspended'],
-  instance_released: ['ok', 'had a suspended instance restored'],
-  instance_ejected: ['warn', 'had an instance ejected'],
-  ejection_ended: ['ok', 'had an ejected instance restored'],
-  mode_changed: ['busy', 'changed its consistency mode'],
-  member_joined: ['busy', 'joined the cluster'],
-  member_left: ['busy', 'left the cluster'],
-  member_unseen: ['bad', 'became unreachable'],
-  member_back: ['ok', 'is reachable again'],
-  member_restarted: ['warn', 'restarted'],
-  node_started: ['idle', 'started'],
-  leader_elected: ['busy', 'was elected leader'],
-  setting_changed: ['busy', 'was changed'],
-  routes_changed: ['busy', 'has a new configuration'],
+const CAUSES_SHOWN = 3;
+const CAUSE_BEFORE_MS = 15 * 60_000;
+const CAUSE_AFTER_MS = 2000; /* the start of a problem is known only to about a second */
+
+const ACTIONS = {
+  stopped: s => t`${s} was stopped`,
+  started: s => t`${s} was started`,
+  restarted: s => t`${s} was restarted`,
+  removed: s => t`${s} was removed`,
+  scaled: (s, { instances }) => (instances === 'auto' ? t`${s} was returned to autoscaling` : t`${s} was scaled to ${instances}`),
 };
-const UNSAID = ['n', 'id', 'time', 'event', 'protocol', 'address', 'port'];
-const SPEAKS = ['reason', 'how', 'status', 'mode', 'note']; /* without its name */
-const PHASE_TONES = { stable: 'ok', failed: 'bad', rolled_back: 'bad' };
 
-function subjectOf({ service, setting, member, event }) {
+/* event: [tone, sentence(subject, change)]. The tone "busy" marks what a user or a program did on purpose. */
+const EVENTS = {
+  deployed: ['busy', (s, { release }) => t`${s} release ${release} was deployed`],
+  rollback: ['busy', (s, { release, to }) => t`${s} was rolled back to release ${to} (as release ${release})`],
+  release: ['ok', (s, { release, phase }) => (phase === 'stable' ? t`${s} release ${release} is stable` : t`${s} release ${release} was superseded`)],
+  release_failed: ['bad', (s, { release, phase }) => (phase === 'failed' ? t`${s} release ${release} failed` : t`${s} release ${release} was rolled back`)],
+  deployment_changed: ['busy', (s, change) => ACTIONS[change.action](s, change)],
+  key_written: ['busy', (s, { key }) => (key ? t`Key ${s} was written` : t`Keys ${s} were written`)],
+  key_deleted: ['busy', (s, { key }) => (key ? t`Key ${s} was deleted` : t`Keys ${s} were deleted`)],
+  routes_changed: ['busy', s => t`${s} has a new configuration`],
+  setting_changed: ['busy', s => t`${s} was changed`],
+  mode_changed: ['busy', s => t`${s} changed its consistency mode`],
+  errors_high: ['bad', s => t`${s} has a high error rate`],
+  errors_ended: ['ok', s => t`${s} no longer has a high error rate`],
+  latency_high: ['warn', s => t`${s} is slower than usual`],
+  latency_ended: ['ok', s => t`${s} is no longer slower than usual`],
+  breaker: ['bad', (s, { state }) => (state === 'open' ? t`${s} had a circuit breaker open` : t`${s} had a circuit breaker close`)],
+  rule_firing: ['bad', s => t`Alert ${s} began to fire`],
+  rule_resolved: ['ok', s => t`Alert ${s} was resolved`],
+  service_down: ['bad', s => t`${s} has no healthy instances`],
+  service_up: ['ok', s => t`${s} is up`],
+  instance_came: ['idle', s => t`${s} registered an instance`],
+  instance_gone: ['idle', s => t`${s} deregistered an instance`],
+  instance_kept: ['warn', s => t`${s} retains an instance whose lease expired`],
+  instance_critical: ['bad', s => t`${s} has a failing instance`],
+  instance_well: ['ok', s => t`${s} has a recovered instance`],
+  instance_changed: ['idle', s => t`${s} updated an instance`],
+  override_set: ['busy', s => t`${s} had an instance taken out of service`],
+  override_ended: ['ok', s => t`${s} had an instance put back into service`],
+  instance_held: ['warn', s => t`${s} had a flapping instance suspended`],
+  instance_released: ['ok', s => t`${s} had a suspended instance restored`],
+  instance_ejected: ['warn', s => t`${s} had an instance ejected`],
+  ejection_ended: ['ok', s => t`${s} had an ejected instance restored`],
+  member_joined: ['idle', s => t`${s} joined the cluster`],
+  member_left: ['busy', s => t`${s} left the cluster`],
+  member_unseen: ['bad', s => t`${s} became unreachable`],
+  member_back: ['ok', s => t`${s} is reachable again`],
+  member_restarted: ['warn', s => t`${s} restarted`],
+  node_started: ['idle', s => t`${s} started`],
+  leader_elected: ['idle', s => t`${s} was elected leader`],
+};
+
+/* field: its text in the line below the sentence. Other fields are in the sentence, or are not shown. */
+const DETAILS = {
+  instance: value => t`instance ${value}`,
+  port: (value, { event, address = '' }) => event === 'instance_came' && `${address}:${value}`,
+  count: (value, { first }) => t`${count(Number(value))} times since ${clock(first)}`,
+  since: value => t`since ${clock(value)}`,
+  version: value => t`version ${value}`,
+  was: value => t`earlier version ${value}`,
+  value: value => t`new value ${value}`,
+  who: value => t`by ${value}`,
+  ...Object.fromEntries(['reason', 'how', 'what', 'status', 'mode', 'note'].map(name => [name, String])),
+};
+
+function subjectOf({ service, key, prefix, rule, setting, member, event, release }) {
+  if (release !== undefined) return [service, href('releases', service, { release })];
   if (service !== undefined) return [service, href('services', service)];
+  if (key !== undefined) return [key, keyHref(ofText(key))];
+  if (prefix !== undefined) return [`${prefix}*`, folderHref(ofText(prefix))];
+  if (rule !== undefined) return [rule, href('logs', '', { tab: 'rules', q: rule })];
   if (setting !== undefined) return [setting, href('cluster', '', { show: 'settings', q: setting })];
-  return event === 'routes_changed' ? ['The gateway', href('gateway', '', { tab: 'versions' })] : [member ?? 'The cluster', href('cluster')];
+  return event === 'routes_changed' ? [t`The gateway`, href('gateway', '', { tab: 'versions' })] : [member ?? t`The cluster`, href('cluster')];
 }
 
-const wordsOf = ([name, value]) => (SPEAKS.includes(name) ? value : `${name === 'who' ? 'by' : name} ${value}`);
-
-function ofLog(change) {
-  const [tone, words] = EVENTS[change.event] ?? ['idle', change.event];
+function rowOf(change) {
+  const [tone, sentence] = EVENTS[change.event] ?? ['idle', s => [s, ` ${change.event}`]];
   const [subject, to] = subjectOf(change);
-  const details = Object.entries(change).filter(([name, value]) => !UNSAID.includes(name) && value && value !== subject);
-  return { time: millis(change.time), tone, subject, to, words, details: details.map(wordsOf).join(' · ') };
+  const details = Object.entries(change).map(([name, value]) => value && DETAILS[name]?.(value, change)).filter(Boolean).join(' · ');
+  return {
+    ...change, time: millis(change.time), tone: change.state === 'closed' ? 'ok' : tone, details, repeats: 1,
+    text: String(sentence(subject, change)), sentence: sentence(h('a', { href: to }, subject), change),
+  };
 }
 
-function ofFleetEvent({ service, count, release, phase, who, reason, ms }) {
-  const about = { subject: service, to: href('releases', service), time: ms };
-  if (!phase) return { ...about, tone: 'busy', words: `was scaled to ${count}`, details: reason };
-  return { ...about, tone: PHASE_TONES[phase] ?? 'busy', words: `release ${release}: ${phase.replace('_', ' ')}`,
-    details: [reason, who && `deployed by ${who}`].filter(Boolean).join(' · ') };
-}
+/* Converts the API's changes to rows, the newest first. */
+export const rowsOf = changes => changes.map(rowOf).reverse();
 
-/* Where each stands now, which needs no log lines; and before that the counts that it had, and how its releases have ended. */
-function ofFleet(deployed, events) {
-  const byService = Map.groupBy(events, event => event.service);
-  return deployed.flatMap(({ name: service, release, count, count_since: scaled, count_reason: reason }) => {
-    const past = byService.get(service) ?? [];
-    const ends = past.filter(one => one.phase in PHASE_TONES && Number(one.release) !== release.number);
-    const counts = past.filter(one => !one.phase && one.reason).filter((one, i) => i > 0 || one.reason !== reason);
-    const now = [{ ...release, service, release: release.number, ms: millis(release.since) }, reason && { service, count, reason, ms: millis(scaled) }];
-    return [...ends, ...counts, ...now].filter(Boolean).map(ofFleetEvent);
+/* Loads the rows of the last hours(), but of at least 24 hours. Loads nothing while hours() is false. */
+export function watchTimeline(page, hours) {
+  return page.watch(() => hours() && `/v1/flotilla/changes?brief&since=${Math.max(hours(), 24)}h`, {
+    topics: ['changes'], keep: true, read: async (url, options) => rowsOf((await get(url, options)).changes),
   });
 }
 
-function ofSpell({ service, instance, began, ended }) {
-  const about = { subject: service, to: href('gateway', '', { q: service }), details: instance && `instance ${instance}` };
-  return [{ ...about, time: began, tone: 'bad', words: 'had a circuit breaker open' }, { ...about, time: ended, tone: 'ok', words: 'had a circuit breaker close' }];
-}
-
-/* A run of the same thing is one row, with `more`: a hundred instances that come must not hide what came before. */
-export function changesOf(changes, deployed, { spells = [], fleet = [] }, sinceMs) {
-  const others = [...ofFleet(deployed, fleet), ...spells.flatMap(ofSpell)];
-  const all = [...changes.map(ofLog), ...others.filter(one => one.time > Date.now() - sinceMs)];
-  const rows = [];
-  for (const one of all.reverse().sort((a, b) => b.time - a.time)) {
-    const last = rows.at(-1);
-    if (last?.subject === one.subject && last.words === one.words && one.details.startsWith('instance ')) last.more += 1;
-    else rows.push({ ...one, more: 0 });
+/* Merges a run of the same event for many instances into one row, so that it does not hide what came before. */
+export function merged(rows) {
+  const result = [];
+  for (const row of rows) {
+    const last = result.at(-1);
+    if (row.instance && last?.instance && last.text === row.text) last.repeats += 1;
+    else result.push({ ...row });
   }
-  return rows;
+  return result;
 }
 
-export const CHANGE_COLUMNS = [
+export const mayBeCause = row => row.tone === 'busy' || row.event === 'member_unseen';
+
+/* The last changes before a problem began at `since`. Of a key that is written again and again, the first and the last write count. */
+export function changesBefore(rows, since) {
+  const start = millis(since);
+  const isJustBefore = time => time >= start - CAUSE_BEFORE_MS && time <= start + CAUSE_AFTER_MS;
+  const causes = rows.filter(mayBeCause).map(row => ({ ...row, time: [row.time, millis(row.first)].find(isJustBefore) }))
+    .filter(row => row.time).sort((a, b) => b.time - a.time).slice(0, CAUSES_SHOWN);
+  const lead = ({ time }) => (start - time < 1000 ? t`At the same time` : t`${duration(Math.floor((start - time) / 1000) * 1000)} earlier`);
+  return causes.length > 0 && h('ul.causes.small', { 'aria-label': t`Changes just before` }, causes.map(row =>
+    h('li', { key: row.n }, h('span.muted', lead(row)), h('span', row.sentence, row.who && h('span.muted', ' · ', t`by ${row.who}`)))));
+}
+
+const COLUMNS = [
   { name: 'Time', class: 'when', cell: ({ time }) => h('time', clock(time)) },
-  { name: 'Change', cell: ({ tone, subject, to, words, details, more }) => h(`.marked.${tone}`,
-    h('div', h('a', { href: to }, subject), ` ${words}`, more > 0 && ` (${more + 1} times)`, details && h('p.muted.small', details))) },
+  { name: 'Change', cell: ({ tone, sentence, details, repeats }) => h(`.marked.${tone}`,
+    h('div', sentence, repeats > 1 && [' ', t`(${repeats} times)`], details && h('p.muted.small', details))) },
 ];
+
+/* `more`: further options of `table`. */
+export const changeTable = (page, rows, more) => table(page, {
+  label: 'changes', rows, columns: COLUMNS, size: 12, key: row => row.n, filter: row => `${row.text} ${row.details}`, ...more,
+});

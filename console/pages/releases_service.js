@@ -1,20 +1,17 @@
-/* One deployed service or job: what `flotilla ps`, `why`, `releases` and `job list` say of it. */
-import { get, path } from '../lib/api.js';
+/* The Deployment tab of a service or job: what `flotilla ps`, `why`, `releases` and `job list` show. */
+import { path } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { clock, count } from '../lib/format.js';
-import { linesOf, LOKI } from '../lib/lines.js';
-import { ago, badge, card, empty, heading, link, notice, show, stat } from '../lib/parts.js';
+import { bytes, count, number } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
+import { ago, badge, card, empty, link, notice, show, stat } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { addUp, breakerBadge } from './gateway_breakers.js';
-import { orderButtons } from './releases_orders.js';
+import { diffCard } from './releases_diff.js';
 import { requestsCard, rolloutCard } from './releases_rollout.js';
-import { endOf, instanceBadge, phaseBadge, readyOf, scaleOf, stateBadge } from './releases_words.js';
+import { endOf, instanceBadge, phaseBadge, readyOf, scaleOf } from './releases_words.js';
+import { linesCard, watchLines } from './services_logs.js';
 
-const TOPICS = { topics: ['fleet', 'cluster'] };
-const LINES_SHOWN = 10;
-const LINES_MS = 10_000;
-
-/* The first line of a reason is ours; the others quote what a service has written. */
+/* The first line of a reason is Flotilla's; further lines quote the service's output. */
 function reasonOf(text) {
   const [first, ...quoted] = text.split('\n');
   return [first, quoted.length > 0 && h('pre', quoted.join('\n'))];
@@ -22,34 +19,36 @@ function reasonOf(text) {
 
 function troubles(service, breakers) {
   const { name, problem, release, run, stable, waiting } = service;
-  const stays = stable > 0 ? `release ${stable} remains active` : 'no release is running';
+  const stays = stable > 0 ? t`release ${stable} remains active` : t`no release is running`;
+  const failure = release.phase === 'failed' ? t`Release ${release.number} failed ${ago(release.since)} (${stays}): `
+    : t`Release ${release.number} was rolled back ${ago(release.since)} (${stays}): `;
+  const whose = row => service.instances.find(one => one.alive && row.instance && one.address === row.instance)?.id ?? (row.instance || name);
   return [
-    ['failed', 'rolled_back'].includes(release.phase) && notice('bad',
-      h('strong', `Release ${release.number} ${release.phase === 'failed' ? 'failed' : 'was rolled back'} `, ago(release.since), ` (${stays}): `), reasonOf(release.reason)),
-    problem === 'run_failed' && notice('bad', h('strong', `Run ${run.number} failed `, ago(run.since), ': '), reasonOf(run.reason)),
-    problem === 'failing' && notice('bad', h('strong', 'Instances are failing. '), 'See their last exits and the recent logs below.'),
-    waiting && notice('warn', h('strong', 'Waiting for placement'), h('pre', waiting)),
+    ['failed', 'rolled_back'].includes(release.phase) && notice('bad', h('strong', failure), reasonOf(release.reason)),
+    problem === 'run_failed' && notice('bad', h('strong', t`Run ${run.number} failed ${ago(run.since)}: `), reasonOf(run.reason)),
+    problem === 'failing' && notice('bad', h('strong', t`Instances are failing.`), ' ', t`See their last exits and the recent logs below.`),
+    waiting && notice('warn', h('strong', t`Waiting for placement`), h('pre', waiting)),
     addUp(breakers).filter(row => row.service === name && (row.state !== 'closed' || row.order !== 'auto')).slice(0, 5).map(row =>
-      notice('warn', link(`The circuit breaker for ${service.instances.find(one => one.alive && row.instance && one.address === row.instance)?.id ?? (row.instance || name)}`, 'gateway', '', { q: name }), ' is ', breakerBadge(row.state, row.order))),
+      notice('warn', t`The circuit breaker for ${link(whose(row), 'gateway', '', { q: name })} is ${breakerBadge(row.state, row.order)}`)),
   ];
 }
 
 function totals(service) {
   const { kind, ready, count: wanted, stable, release, run, schedule, timezone, outdated } = service;
-  const lacks = ready < wanted ? { note: `${count(wanted - ready)} missing`, tone: 'warn' } : { note: outdated > 0 ? `${count(outdated)} pending restart` : scaleOf(service) };
+  const lacks = ready < wanted ? { note: t`${count(wanted - ready)} missing`, tone: 'warn' } : { note: outdated > 0 ? t`${count(outdated)} pending restart` : scaleOf(service) };
   return h('.stats',
-    kind === 'job' ? stat('Last run', run ? `#${run.number}` : 'none', { note: run && [phaseBadge(run.state), ' ', ago(run.since)] }) : stat('Ready instances', readyOf(service), lacks),
-    kind === 'job' && stat('Schedule', schedule || 'none', { note: schedule ? `in ${timezone || 'UTC'}` : 'runs on demand' }),
-    stat('Stable release', stable ? `#${stable}` : 'none', { note: stable > 0 && ago(service.releases.find(one => one.number === stable)?.made) }),
-    stat('Latest release', `#${release.number}`, { note: [phaseBadge(release.phase), ' ', ago(release.since)] }));
+    kind === 'job' ? stat(t`Last run`, run ? `#${run.number}` : t`none`, { note: run && [phaseBadge(run.state), ' ', ago(run.since)] }) : stat(t`Ready instances`, readyOf(service), lacks),
+    kind === 'job' && stat(t`Schedule`, schedule || t`none`, { note: schedule ? t`time zone: ${timezone || 'UTC'}` : t`runs on demand` }),
+    stat(t`Stable release`, stable ? `#${stable}` : t`none`, { note: stable > 0 && ago(service.releases.find(one => one.number === stable)?.made) }),
+    stat(t`Latest release`, `#${release.number}`, { note: [phaseBadge(release.phase), ' ', ago(release.since)] }));
 }
 
-function instancesTable(page, id, rows, more) {
-  const role = one => (one.role === 'task' ? `task ${one.task}` : one.role !== 'server' ? one.role : one.alive && { hidden: 'out of rotation', gone: 'being stopped' }[one.wish]);
+function instancesTable(page, label, rows) {
+  const role = one => (one.role === 'task' ? t`task ${one.task}` : one.role !== 'server' ? one.role : one.alive && { hidden: t`out of rotation`, gone: t`being stopped` }[one.wish]);
   const urgency = one => (!one.alive && one.state !== 'given_up' ? 2 : one.state === 'ready' && one.node_state === 'alive' ? 1 : 0);
   const logs = one => link(one.id, 'logs', '', { query: `{service_name="${page.name}"} | instance="${one.id}"`, since: '24h' });
   return table(page, {
-    id, label: id, rows, key: one => one.id, order: 'state', size: 20, ...more,
+    id: label, label, rows, key: one => one.id, order: 'state', size: 20,
     columns: [
       { name: 'Instance', class: 'nowrap', cell: logs, sort: one => one.id },
       { name: 'State', cell: one => [instanceBadge(one), ' ', h('span.muted', role(one))], sort: urgency },
@@ -57,71 +56,72 @@ function instancesTable(page, id, rows, more) {
       { name: 'Node', wide: true, cell: one => one.node, sort: one => one.node },
       { name: 'Release', numeric: true, wide: true, cell: one => one.release, sort: one => one.release },
       { name: 'Address', wide: true, cell: one => h('span.mono', one.address) },
+      { name: 'CPU cores', slug: 'cpu', numeric: true, wide: true, cell: one => number(one.usage?.cpu), sort: one => one.usage?.cpu },
+      { name: 'Memory', numeric: true, wide: true, cell: one => bytes(one.usage?.memory), sort: one => one.usage?.memory },
       { name: 'Restarts', numeric: true, wide: true, cell: one => count(one.restarts), sort: one => one.restarts },
       { name: 'Last exit', cell: one => [endOf(one), one.text && h('pre.said', one.text)] },
     ],
   });
 }
 
-/* What has ended is shown when it was no plain end, and of the releases that are: the newest, and the stable one. */
+/* An ended instance is shown only if it ended abnormally and belongs to the newest or the stable release. */
 function isWorthShowing(service, one) {
   const isTroubled = one.role === 'server' ? one.wish !== 'gone' || one.restarts > 0 || one.state === 'given_up' : one.cause !== 'exited' || one.exit_code > 0;
   return one.alive || (isTroubled && [service.stable, service.release.number].includes(one.release));
 }
 
+export const deployedInstances = (page, service) => card(t`Instances`, instancesTable(page, 'instances', service.instances.filter(one => isWorthShowing(service, one))));
+
 function imageOf({ image, image_id: id }) {
-  return id ? [image || 'built from source', h('span.muted', ` (${id.slice(0, 12)})`)] : '';
+  return id ? [image || t`built from source`, h('span.muted', ` (${id.slice(0, 12)})`)] : '';
 }
 
-/* Releases or runs, the newest first; a click on one sets the URL's parameter of that name. */
+/* Lists releases or runs, the newest first. A click on a number sets the URL parameter `name`. */
 function historyTable(page, name, rows, more) {
-  const open = one => h('a', { href: page.hrefWith({ [name]: page.query(name) === String(one.number) ? '' : one.number }), 'aria-label': `${name} ${one.number}` }, one.number);
+  const open = ({ number: n }) => h('a', {
+    href: page.hrefWith({ [name]: page.query(name) === String(n) ? '' : n, against: '' }), 'aria-label': name === 'run' ? t`run ${n}` : t`release ${n}`,
+  }, n);
   return table(page, {
     id: `${name}s`, label: `${name}s`, rows: rows.toSorted((a, b) => b.number - a.number), key: one => one.number, size: 10, ...more,
     columns: [
-      { name: name === 'run' ? 'Run' : 'Release', class: 'nowrap', cell: one => [open(one), one.again > 0 && h('span.muted', ` (rollback to ${one.again})`)] },
+      { name: name === 'run' ? 'Run' : 'Release', class: 'nowrap', cell: one => [open(one), one.again > 0 && h('span.muted', ' ', t`(rollback to ${one.again})`)] },
       { name: 'Status', cell: one => phaseBadge(one.phase ?? one.state) },
-      ...(rows.some(one => one.image_id) ? [{ name: 'Image', wide: true, cell: imageOf }] : []),
+      rows.some(one => one.image_id) && { name: 'Image', wide: true, cell: imageOf },
       { name: 'Reason', cell: one => reasonOf(one.reason) },
       { name: 'Created', wide: true, cell: one => ago(one.made) },
-      { name: 'Started by', wide: true, cell: one => one.who || 'schedule' },
+      { name: 'Started by', wide: true, cell: one => one.who || t`the schedule` },
     ],
   });
 }
 
-/* The leader's events tell the decisions before the last one. */
+/* The service's row has the last scaling decision, and the leader's log has the earlier ones. */
 function scaling(service, events) {
   const { count_reason: reason, count_since: since } = service;
   const earlier = (events.data ?? []).filter((line, i) => line.labels.reason && !(i === 0 && line.labels.reason === reason));
   const decision = (time, text) => h('li', h('span.muted', ago(time)), h('span', text));
-  return card({ title: 'Scaling', actions: badge(service.pinned ? 'warn' : 'idle', scaleOf(service)) },
-    !reason && earlier.length === 0 ? h('p.muted', 'No scaling events. The instance count comes from the service file.')
+  return card({ title: t`Scaling`, actions: badge(service.pinned ? 'warn' : 'idle', scaleOf(service)) },
+    !reason && earlier.length === 0 ? h('p.muted', t`No scaling events. The instance count comes from the service file.`)
       : h('ul.decisions', reason && decision(since, reason), earlier.map(line => decision(line.ms, line.labels.reason))));
 }
 
-export default function (page) {
+/* source: the deployed service. Returns the view. */
+export function deploymentView(page, source) {
   const { name } = page;
   const base = path`/v1/fleet/services/${name}`;
-  const source = page.watch(`${base}?stale`, TOPICS);
   const breakers = page.watch('/v1/flotilla/breakers', { topics: ['breakers'] });
   const file = page.watch(() => page.query('release') && base + path`/releases/${page.query('release')}?stale`);
   const runNumber = () => page.query('run') || source.data?.run?.number;
-  const run = page.watch(() => runNumber() && base + path`/runs/${runNumber()}?stale`, TOPICS);
-  /* Lines have no topic: they are read again when the count or the newest release has changed, and by the clock. */
-  const lines = query => page.watch(() => source.data && query(source.data) && [query(source.data), source.data.count_since, source.data.release.since], {
-    every: LINES_MS, keep: true,
-    read: async ([text], { signal }) => linesOf((await get(`${LOKI}/query_range`, { query: { query: text, since: '24h', limit: LINES_SHOWN }, signal })).data.result),
-  });
+  const run = page.watch(() => runNumber() && base + path`/runs/${runNumber()}?stale`, { topics: ['fleet', 'cluster'] });
+  /* Logs have no topic, so they are also reloaded when the count or the newest release changes. */
+  const lines = queryOf => watchLines(page, () => source.data && queryOf(source.data)
+    && { query: queryOf(source.data), since: '24h', changed: [source.data.count_since, source.data.release.since] });
   const failed = ({ problem, release }) => problem === 'release_failed' && release.number;
   const outputQuery = service => `{service_name="${name}"${failed(service) ? `, release="${failed(service)}"` : ''}}`;
   const output = lines(outputQuery);
   const events = lines(({ kind }) => kind === 'service' && `{service_name="flotilla"} |= " scaled service=${name} " | logfmt service, reason | service="${name}"`);
   const requests = requestsCard(page, source);
-  const close = parameter => h('a', { href: page.hrefWith({ [parameter]: '' }) }, 'Close');
-
-  const lastLines = service => card({ title: failed(service) ? `Recent logs of release ${failed(service)}` : 'Recent logs', actions: link('View all logs', 'logs', '', { query: outputQuery(service), since: '24h' }) },
-    show(output, rows => (rows.length === 0 ? h('p.muted', 'No logs in the last 24 hours.')
-      : h('pre.output', rows.toReversed().map(line => h('div', h('span.muted', `${clock(line.ms)} ${line.labels.instance ?? ''} `), line.text.slice(0, 1000)))))));
+  const diff = diffCard(page, source, () => page.query('release') || source.data?.release.number);
+  const close = () => h('a', { href: page.hrefWith({ release: '', against: '' }) }, t`Close`);
 
   const body = service => [
     troubles(service, breakers.data?.breakers ?? []),
@@ -129,25 +129,15 @@ export default function (page) {
     !service.release.ended && rolloutCard(service),
     requests(service),
     service.kind === 'job' ? [
-      card('Runs', historyTable(page, 'run', service.runs, { empty: empty('This job has not run yet.', ['job', 'run', name]) })),
-      runNumber() && card(`Tasks of run ${runNumber()}`, show(run, data => instancesTable(page, 'tasks', data.instances))),
-    ] : card('Instances', instancesTable(page, 'instances', service.instances.filter(one => isWorthShowing(service, one)))),
-    card('Releases', historyTable(page, 'release', service.releases)),
-    page.query('release') && card({ title: `Service file of release ${page.query('release')}`, actions: close('release') }, show(file, data => h('pre', JSON.stringify(data.file, null, 2)))),
+      card(t`Runs`, historyTable(page, 'run', service.runs, { empty: empty(t`This job has not run yet.`, ['job', 'run', name]) })),
+      runNumber() && card(t`Tasks of run ${runNumber()}`, show(run, data => instancesTable(page, 'tasks', data.instances))),
+    ] : deployedInstances(page, service),
+    card(t`Releases`, historyTable(page, 'release', service.releases)),
+    diff(),
+    page.query('release') && card({ title: t`Service file of release ${page.query('release')}`, actions: close() }, show(file, data => h('pre', JSON.stringify(data.file, null, 2)))),
     service.kind === 'service' && scaling(service, events),
-    lastLines(service),
+    linesCard(failed(service) ? t`Recent logs of release ${failed(service)}` : t`Recent logs`, output, { query: outputQuery(service), since: '24h' }),
   ];
 
-  return () => {
-    const service = source.data;
-    const about = service && [
-      link('Logs', 'logs', '', { service: name }),
-      service.kind === 'service' && [' · ', link('Service registry', 'services', name), ' · ', link('Routes', 'gateway', '', { tab: 'routes', q: name })],
-      !service.may_deploy && ' · Read-only access: each button shows the command to run instead.',
-    ];
-    return [
-      heading(name, { up: [link('Deployments', 'releases')], badge: service && stateBadge(service.state), about, actions: service && orderButtons(page, source) }),
-      show(source, body),
-    ];
-  };
+  return () => show(source, body);
 }

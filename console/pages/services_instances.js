@@ -3,9 +3,10 @@ import { actionButton } from '../lib/action.js';
 import { path, put, withQuery } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { plural } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
 import { badge, curlLine, facts, tags } from '../lib/parts.js';
 import { table } from '../lib/table.js';
-import { PROTOCOLS } from './services_words.js';
+import { PROTOCOLS, stateName } from './services_words.js';
 
 const TONES = { passing: 'ok', warning: 'warn', critical: 'bad' };
 
@@ -15,31 +16,32 @@ const rankOf = ({ served, status }) => (served ? 2 : Number(status === 'warning'
 
 /* Eureka's and ZooKeeper's instances are on no node. */
 function registration({ protocol, node, mode }) {
-  return `${PROTOCOLS[protocol] ?? protocol}${node && node !== protocol ? ` on ${node}` : ''}, ${mode}`;
+  const name = PROTOCOLS[protocol] ?? protocol;
+  return node && node !== protocol ? t`${name} on ${node}, ${mode}` : `${name}, ${mode}`;
 }
 
 function check({ id, name, type, status, output, notes }) {
   return h('.service-check', { key: id },
-    h('.row', badge(TONES[status], status), h('strong', name || id), h('span.muted.small', [name && id, type].filter(Boolean).join(' · '))),
+    h('.row', badge(TONES[status], stateName(status)), h('strong', name || id), h('span.muted.small', [name && id, type].filter(Boolean).join(' · '))),
     notes && h('p.muted', notes), output && h('pre', output));
 }
 
 function details(instance) {
   const { id, checks, doubles, who } = instance;
   const meta = Object.entries(instance.meta).map(pair => pair.join('='));
-  const double = one => h('p', `${one.id}: ${registration(one)}${one.ghost ? ' (older registration)' : ''}`);
-  const summary = checks.length > 0 ? `${plural(checks.length, 'check')} and details` : 'Details';
-  return h('details', h('summary', { 'aria-label': `${summary} of ${id}` }, summary), h('.stack',
+  const double = one => h('p', `${one.id}: ${registration(one)}`, one.ghost && [' ', t`(older registration)`]);
+  const summary = checks.length > 0 ? t`${plural(checks.length, 'check')} and details` : t`Details`;
+  return h('details', h('summary', { 'aria-label': t`${summary} of ${id}` }, summary), h('.stack',
     checks.map(check),
-    facts([['Registration', registration(instance)], ['Registered by', who], ['Tags', instance.tags.length > 0 && tags(instance.tags)],
-      ['Metadata', meta.length > 0 && tags(meta)], ['Duplicates at this address', doubles.length > 0 && doubles.map(double)]])));
+    facts([[t`Registration`, registration(instance)], [t`Registered by`, who], [t`Tags`, instance.tags.length > 0 && tags(instance.tags)],
+      [t`Metadata`, meta.length > 0 && tags(meta)], [t`Duplicates at this address`, doubles.length > 0 && doubles.map(double)]])));
 }
 
 function verdict(instance) {
   const { served, status, kept, why_not: reasons } = instance;
   return [
-    h('.row', served ? badge('ok', 'in rotation') : badge(status === 'critical' && !isInMaintenance(instance) ? 'bad' : 'warn', 'out of rotation'),
-      kept && badge('warn', 'lease expired, retained')),
+    h('.row', served ? badge('ok', t`in rotation`) : badge(status === 'critical' && !isInMaintenance(instance) ? 'bad' : 'warn', t`out of rotation`),
+      kept && badge('warn', t`lease expired, retained`)),
     reasons.map(sentence => h('p', sentence)),
     details(instance),
   ];
@@ -55,13 +57,13 @@ function actions(service, instance) {
   };
   return [
     isInMaintenance(instance)
-      ? actionButton('End maintenance', { title: `End maintenance for ${id}`, ...by('maintenance', { enable: 'false' }) }, 'small')
-      : actionButton('Start maintenance', {
-        title: `Start maintenance for ${id}`, about: 'The instance stays registered but receives no requests until you end maintenance.',
-        fields: [{ name: 'reason', label: 'Reason' }], ...by('maintenance', { enable: 'true' }),
+      ? actionButton(t`End maintenance`, { title: t`End maintenance for ${id}`, ...by('maintenance', { enable: 'false' }) }, 'small')
+      : actionButton(t`Start maintenance`, {
+        title: t`Start maintenance for ${id}`, about: t`The instance stays registered but receives no requests until you end maintenance.`,
+        fields: [{ name: 'reason', label: t`Reason` }], ...by('maintenance', { enable: 'true' }),
       }, 'small'),
-    actionButton('Deregister', {
-      title: `Deregister ${id}`, danger: 'The instance and its checks will be removed until the application registers it again.', ...by('deregister'),
+    actionButton(t`Deregister`, {
+      title: t`Deregister ${id}`, danger: t`The instance and its checks will be removed until the application registers it again.`, ...by('deregister'),
     }, 'small'),
   ];
 }

@@ -1,60 +1,32 @@
-/* One service: how it stands, its instances, and who has changed what. */
+/* The page of one service, at /ui/services/NAME. /ui/releases/NAME is the same page with its Deployment tab open. */
 import { actionButton } from '../lib/action.js';
 import { del, path, put } from '../lib/api.js';
-import { h } from '../lib/dom.js';
-import { clock, count, plural, words } from '../lib/format.js';
-import { ago, badge, card, empty, heading, href, link, notice, show, tabs } from '../lib/parts.js';
-import { table } from '../lib/table.js';
+import { h, styles } from '../lib/dom.js';
+import { count, plural, words } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
+import { ago, card, empty, heading, href, link, notice, show } from '../lib/parts.js';
+import { changeTable, rowsOf } from './overview_changes.js';
+import { orderButtons } from './releases_orders.js';
+import { deployedInstances, deploymentView } from './releases_service.js';
+import { stateBadge as deploymentBadge } from './releases_words.js';
+import { rangeSelect } from './services_charts.js';
 import { instanceTable } from './services_instances.js';
-import { stateBadge } from './services_words.js';
+import { summaryView } from './services_summary.js';
+import { stateBadge, stateName } from './services_words.js';
 
+await Promise.all([styles('pages/services.css'), styles('pages/releases.css')]);
+
+const USAGE_MS = 5000; /* CPU and memory use has no topic */
 const MODES = {
-  default: 'Protocol default: AP for Eureka, CP for Consul',
-  AP: 'AP: any node accepts registrations, even without quorum',
-  CP: 'CP: each registration requires a quorum',
+  default: t`Protocol default: AP for Eureka, CP for Consul`,
+  AP: t`AP: any node accepts registrations, even without quorum`,
+  CP: t`CP: each registration requires a quorum`,
 };
 
-/* event: [tone, what happened, the field that says more] */
-const HAPPENINGS = {
-  instance_came: ['busy', 'registered', 'place'],
-  instance_gone: ['idle', 'deregistered', 'how'],
-  instance_changed: ['busy', 'updated', 'what'],
-  instance_critical: ['bad', 'failing', 'reason'],
-  instance_well: ['ok', 'healthy'],
-  instance_kept: ['warn', 'lease expired, retained'],
-  instance_held: ['warn', 'suspended (flapping)', 'reason'],
-  instance_released: ['ok', 'suspension ended'],
-  instance_ejected: ['warn', 'ejected by the gateways'],
-  ejection_ended: ['ok', 'ejection ended'],
-  override_set: ['warn', 'taken out of service', 'reason'],
-  override_ended: ['ok', 'put back into service'],
-  service_down: ['bad', 'no healthy instances'],
-  service_up: ['ok', 'service recovered'],
-  mode_changed: ['busy', 'mode changed', 'mode'],
-};
-
-function happening(change) {
-  const [tone, what, field] = HAPPENINGS[change.event] ?? ['idle', change.event];
-  const more = field === 'place' ? `${change.address ?? ''}:${change.port}, ${change.mode}, ${change.status}` : change[field];
-  return { ...change, tone, what, more: more ?? '' };
-}
-
-const history = (page, { changes }) => table(page, {
-  label: 'changes', id: 'history', rows: changes.map(happening).reverse(), key: ({ n }) => n,
-  filter: ({ instance = '', what, more, who = '' }) => `${instance} ${what} ${more} ${who}`,
-  empty: empty('This node has no recorded changes for this service.'),
-  columns: [
-    { name: 'Time', class: 'muted', cell: ({ time }) => h('time', clock(time)) },
-    { name: 'Event', class: 'service-name', cell: ({ tone, what, instance, more }) =>
-      [badge(tone, what), instance && [' ', h('strong', instance)], more && h('span.muted', ` ${more}`)] },
-    { name: 'Changed by', wide: true, cell: ({ who }) => who ?? '–' },
-  ],
-});
-
-const changeMode = (name, mode) => actionButton('Set mode', {
-  title: `Set mode of ${name}`, verb: 'Set',
-  about: 'Instances switch to the new consistency mode automatically, with no downtime. ZooKeeper instances always stay CP, and deployed instances always stay AP.',
-  fields: [{ name: 'mode', label: 'Mode', options: MODES, value: mode }],
+const changeMode = (name, mode) => actionButton(t`Set mode`, {
+  title: t`Set mode of ${name}`, verb: t`Set`,
+  about: t`Instances switch to the new consistency mode automatically, with no downtime. ZooKeeper instances always stay CP, and deployed instances always stay AP.`,
+  fields: [{ name: 'mode', label: t`Mode`, options: MODES, value: mode }],
   command: values => words(['service', 'mode'], name, values.mode.toLowerCase()),
   run(values) {
     const url = path`/v1/flotilla/services/${name}/mode`;
@@ -62,9 +34,8 @@ const changeMode = (name, mode) => actionButton('Set mode', {
   },
 });
 
-/* X-Flotilla-Consistency says so when the answer is that of a part of the cluster. */
-function side({ consistency }) {
-  return consistency.includes('side=minority') && notice('warn', 'This node is on the minority side of a network partition. The data shown may be stale.');
+function partitionNotice({ consistency }) {
+  return consistency.includes('side=minority') && notice('warn', t`This node is on the minority side of a network partition. The data shown may be stale.`);
 }
 
 function stateOf(instances) {
@@ -72,35 +43,59 @@ function stateOf(instances) {
   return instances.every(({ status }) => status === 'passing') ? 'passing' : 'degraded';
 }
 
-export default function (page) {
-  const service = page.watch(path`/v1/flotilla/services/${page.name}?stale`, { topics: ['services', 'cluster'], missing: null });
-  const changes = page.watch(path`/v1/flotilla/services/${page.name}/history`, { topics: ['changes'] });
-  const summary = page.watch(path`/v1/flotilla/summary?limit=500&search=${page.name}`, { topics: ['services'] });
+function serviceHeading(page, isDeploymentTab, { registry, summary, deployment }) {
+  const { name = page.name, instances = [], mode = 'default' } = registry.data ?? {};
+  const state = stateOf(instances);
+  const since = summary.data?.services.find(one => one.name === name && one.state === state)?.since;
+  const deployed = deployment.data;
+  const about = [
+    instances.length > 0 && t`${count(instances.filter(one => one.served).length)} of ${plural(instances.length, 'instance')} in rotation`,
+    instances.length > 0 && since && t`${stateName(state)} for ${ago(since, '')}`,
+    mode !== 'default' && t`mode ${mode}`,
+    link(t`Logs`, 'logs', '', { service: name }),
+    ...(deployed?.kind === 'job' ? [] : [link(t`Traffic`, 'gateway', '', { q: name }), link(t`Routes`, 'gateway', '', { tab: 'routes', q: name })]),
+    deployed && !deployed.may_deploy && t`Read-only access: each button shows the command to run instead.`,
+  ];
+  return heading(name, {
+    up: [isDeploymentTab ? link(t`Deployments`, 'releases') : link(t`Services`, 'services')],
+    badge: deployed ? deploymentBadge(deployed.state) : instances.length > 0 && stateBadge(state),
+    about: about.filter(Boolean).map((part, i) => [i > 0 && ' · ', part]),
+    actions: [deployed && orderButtons(page, deployment), registry.data && (!deployed || page.query('tab') === 'registry') && changeMode(name, mode)],
+  });
+}
 
-  function instances(data) {
-    if (data?.instances.length) return instanceTable(page, data);
-    return empty(`No instance of ${page.name} is registered.`, words(['service', 'history'], page.name));
+export default function (page, isDeploymentTab = false) {
+  const { name } = page;
+  const tab = () => (isDeploymentTab ? 'deployment' : ['registry', 'history'].find(one => one === page.query('tab')) ?? '');
+  const registry = page.watch(path`/v1/flotilla/services/${name}?stale`, { topics: ['services', 'cluster'], missing: null });
+  const summary = page.watch(path`/v1/flotilla/summary?limit=500&search=${name}`, { topics: ['services'] });
+  const deployment = page.watch(path`/v1/fleet/services/${name}?stale`, { topics: ['fleet', 'cluster'], every: USAGE_MS, ...(!isDeploymentTab && { missing: null }) });
+  const history = page.watch(() => tab() === 'history' && path`/v1/flotilla/services/${name}/history`, { topics: ['changes'] });
+  const summaryTab = summaryView(page, () => tab() === '', deployment);
+
+  const registered = () => card(t`Registered instances`, show(registry, data => (data?.instances.length ? instanceTable(page, data)
+    : empty(t`No instance of ${name} is registered.`, words(['service', 'history'], name)))));
+  const views = {
+    '': () => summaryTab(deployment.data?.kind === 'service' ? deployedInstances(page, deployment.data) : registered()),
+    deployment: isDeploymentTab && deploymentView(page, deployment),
+    registry: registered,
+    history: () => card(null, show(history, ({ changes }) =>
+      changeTable(page, rowsOf(changes), { id: 'history', size: 50, empty: empty(t`This node has no recorded changes for this service.`) }))),
+  };
+
+  function tabs() {
+    const to = (id, label) => h('a', { href: id === 'deployment' ? href('releases', name) : href('services', name, { tab: id }), 'aria-current': tab() === id && 'true' }, label);
+    const deployed = deployment.data;
+    return h('.row.service-tabs',
+      h('nav.tabs.grow', { 'aria-label': t`Views` }, to('', t`Summary`), (deployed || isDeploymentTab) && to('deployment', t`Deployment`),
+        deployed?.kind === 'service' && to('registry', t`Registry`), to('history', t`History`)),
+      tab() === '' && rangeSelect(page));
   }
 
-  return () => {
-    const { name = page.name, instances: all = [], mode = 'default' } = service.data ?? {};
-    const state = stateOf(all);
-    const since = summary.data?.services.find(one => one.name === name && one.state === state)?.since;
-    const isDeployed = [...all, ...changes.data?.changes ?? []].some(({ protocol }) => protocol === 'fleet');
-    const to = (label, ...where) => h('a.button', { href: href(...where) }, label);
-    return [
-      heading(name, {
-        up: [link('Services', 'services')],
-        badge: all.length > 0 && stateBadge(state),
-        about: all.length > 0 && [
-          `${count(all.filter(one => one.served).length)} of ${plural(all.length, 'instance')} in rotation`,
-          since && [` · ${state} for `, ago(since, '')], mode !== 'default' && ` · mode ${mode}`],
-        actions: [isDeployed && to('View deployment', 'releases', name), to('Logs', 'logs', '', { service: name }), to('Traffic', 'gateway', '', { q: name }),
-          to('Routes', 'gateway', '', { tab: 'routes', q: name }), service.data && changeMode(name, mode)],
-      }),
-      service.data && side(service.data),
-      tabs(page, 'tab', { '': 'Instances', history: 'History' }),
-      card(null, page.query('tab') === 'history' ? show(changes, data => history(page, data)) : show(service, instances)),
-    ];
-  };
+  return () => [
+    serviceHeading(page, isDeploymentTab, { registry, summary, deployment }),
+    registry.data && partitionNotice(registry.data),
+    tabs(),
+    views[tab()](),
+  ];
 }

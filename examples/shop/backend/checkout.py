@@ -45,8 +45,10 @@ class Checkout(Handler):
         if not found:
             return self.answer(404, "use PUT /checkout/NAME, where NAME consists of letters, digits and -")
         if self.server.mood == "slow":
+            log("warn", "order delayed", why=f"shop/mood/{INSTANCE} is slow")
             time.sleep(SLOW_S)
         if self.server.mood == "failing":
+            log("error", "order failed", why=f"shop/mood/{INSTANCE} is failing")
             return self.answer(503, f"{INSTANCE} is failing")
         try:
             order = order_of(found[1], json.loads(body or "{}"), os.environ.get("DISCOUNT", "0"))

@@ -16,6 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import browser  # noqa: E402
@@ -150,6 +151,50 @@ def a_poison_order_is_a_dead_letter_until_it_is_replayed():
     broken_by("poison", "terminated", "shop-unbilled  firing", r"with the value \d+\n", "is billed now")
 
 
+@contextlib.contextmanager
+def investigating(way: str, problem: str, *beside: str) -> Iterator[browser.Browser]:
+    """Breaks the shop, finds the problem on the overview, and clicks it. With PICTURES=FOLDER, saves both pages there."""
+    def picture(name: str) -> None:
+        if "PICTURES" in os.environ:
+            tab.picture(pathlib.Path(os.environ["PICTURES"], f"shop-{way}-{name}.png"))
+
+    with browser.Browser(f"http://127.0.0.1:{HTTP}") as tab, open(DIR / f"{way}.out", "w") as out:
+        tab.screen(1280, 1500)
+        tab.open("/ui/")
+        breaking = subprocess.Popen([sys.executable, SOURCE / "shop", "break", way, "--hold", "20", *ADDR], stdout=out, stderr=out, env=environment())
+        try:
+            tab.see_row("problems", problem, *beside)
+            picture("overview")
+            tab.click(problem, within="[aria-label=problems]")
+            yield tab
+            picture("cause")
+        finally:
+            status = breaking.wait(LIMIT_S)
+        check(status == 0, (DIR / f"{way}.out").read_text())
+
+
+def the_console_leads_to_the_key_and_the_log_line_of_a_failing_or_slow_instance() -> None:
+    for way in ("failing", "slow"):
+        with investigating(way, "The circuit breaker is open for 1 instance of checkout", "Key shop/mood/checkout-") as tab:
+            tab.see(f' is {way}"', within="pre.output")
+            tab.see("Requests per second", "Latency", "CPU cores", "Memory", within=".columns")
+            tab.see("#", within=".plot span.marker")
+            tab.see_row("problems", "Key shop/mood/checkout-", "was written")
+        wait_until("the breaker is closed", lambda: all(one["state"] == "closed" for one in get("/v1/flotilla/breakers").json()["breakers"]), LIMIT_S)
+
+
+def the_console_leads_to_the_changed_variable_and_the_log_line_of_a_bad_release() -> None:
+    number = get("/v1/fleet/services/checkout").json()["release"]["number"] + 1
+    with investigating("bad-release", f"Release {number} of checkout was rolled back", f"checkout release {number} was deployed") as tab:
+        tab.see("env.DISCOUNT", within=".diff ins")
+        tab.see("order rejected", "10%", within="pre.output")
+
+
+def the_console_leads_to_the_consumer_and_the_reason_of_a_dead_letter() -> None:
+    with investigating("poison", "ORDERS has 1 dead letter, the latest from billing", "unsupported payment method") as tab:
+        tab.see_row("dead letters", "consumer: billing", "unsupported payment method: shells", "poison-")
+
+
 def a_rush_scales_up_and_down():
     broken_by("rush", "checkout has 2 instances", "and back")
 
@@ -243,7 +288,9 @@ def installed_it_visits_a_node_with_tokens_and_leaves_it_as_it_was():
     check(sorted(installed.rglob("*")) == files, "it has written beside its files")
 
 
-SLOW = [a_good_release_goes_through, a_slow_instance_is_left_alone_and_comes_back, a_rush_scales_up_and_down, orders_go_on_in_a_partition]
+SLOW = [a_good_release_goes_through, a_slow_instance_is_left_alone_and_comes_back, a_rush_scales_up_and_down, orders_go_on_in_a_partition,
+        the_console_leads_to_the_key_and_the_log_line_of_a_failing_or_slow_instance,
+        the_console_leads_to_the_changed_variable_and_the_log_line_of_a_bad_release, the_console_leads_to_the_consumer_and_the_reason_of_a_dead_letter]
 with tempfile.TemporaryDirectory(prefix="flotilla-shop-") as TEMPORARY:
     DIR = pathlib.Path(TEMPORARY)
     try:

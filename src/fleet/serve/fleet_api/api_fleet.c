@@ -86,6 +86,12 @@ static api_fleet_show_fn *find_fleet_page(const struct web_ask *ask, struct api_
         return NULL;
     }
     page->number = (uint32_t)number;
+    if (web_param(ask, "against", &rest)) {
+        if (text_parse_u64(rest, &number) != ERR_OK || number > UINT32_MAX) {
+            return NULL;
+        }
+        page->against = (uint32_t)number;
+    }
     return bytes_eq_str(kind, "releases") ? api_fleet_show_release
            : bytes_eq_str(kind, "runs")   ? api_fleet_show_run
                                           : NULL;

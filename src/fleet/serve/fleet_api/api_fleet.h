@@ -14,6 +14,7 @@ struct api_fleet_page {
     struct load_report *usage;
     struct bytes name; /* the service's name */
     uint32_t number;   /* the number of the release or job run */
+    uint32_t against;  /* a release with which hidden values are compared; 0 for none */
     bool instances;    /* include the instances when listing services */
     bool may_deploy;   /* the caller may deploy, so environment values are shown */
 };

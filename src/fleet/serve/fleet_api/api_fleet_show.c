@@ -408,14 +408,27 @@ enum err api_fleet_show_service(const struct api_fleet_page *page)
     return err;
 }
 
-/* Replaces the values of variables with "***". References to secrets stay visible. */
-static enum err hide_values(struct fleet_showing *s, struct shape_list *env)
+static bool has_other_value(const struct shape_list *env, const struct shape_item *variable)
+{
+    for (uint32_t i = 0; i < env->count; i++) {
+        if (bytes_eq(env->at[i].name, variable->name)) {
+            return !bytes_eq(env->at[i].text, variable->text);
+        }
+    }
+    return false;
+}
+
+/* Replaces the values of variables with "***", and marks those that have another value in `other`.
+ * References to secrets stay visible. */
+static enum err hide_values(struct fleet_showing *s, struct shape_list *env,
+                            const struct shape_list *other)
 {
     struct shape_item *items = arena_alloc(&s->arena, (env->count + 1) * sizeof(*items));
     for (uint32_t i = 0; i < env->count && items != NULL; i++) {
         items[i] = env->at[i];
         if (!bytes_has_prefix(items[i].text, MANIFEST_SECRET)) {
-            items[i].text = BYTES_LITERAL("***");
+            items[i].text =
+                bytes_of_str(has_other_value(other, &items[i]) ? "*** (changed)" : "***");
         }
     }
     env->at = items;
@@ -426,14 +439,24 @@ enum err api_fleet_show_release(const struct api_fleet_page *page)
 {
     struct fleet_showing s;
     struct fleet_row row;
+    struct fleet_showing other;
+    struct fleet_row other_row;
     TRY(fleet_get(page->txn, FLEET_RELEASE, page->name, page->number, &row));
+    TRY(fleet_get(page->txn, FLEET_RELEASE, page->name,
+                  page->against > 0 ? page->against : page->number, &other_row));
+    begin_showing(&other, page);
+    load_shown_manifest(&other, &other_row.release);
     begin_showing(&s, page);
     load_shown_manifest(&s, &row.release);
     show_release_fields(page->out, &row);
     json_out_key(page->out, "file");
-    enum err err = page->may_deploy ? ERR_OK : hide_values(&s, &s.manifest.env);
-    err = page->may_deploy || err != ERR_OK ? err : hide_values(&s, &s.manifest.build.args);
+    enum err err =
+        page->may_deploy ? ERR_OK : hide_values(&s, &s.manifest.env, &other.manifest.env);
+    err = page->may_deploy || err != ERR_OK
+              ? err
+              : hide_values(&s, &s.manifest.build.args, &other.manifest.build.args);
     err = err == ERR_OK ? manifest_show(&s.manifest, page->out) : err;
+    arena_done(&other.arena);
     arena_done(&s.arena);
     return err;
 }

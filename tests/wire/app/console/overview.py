@@ -7,7 +7,7 @@ import time
 import nats_rig
 import wall_clock
 from console_rig import MARKUP
-from rig import ask, check, free_ports, wait_until
+from rig import check, free_ports, wait_until
 
 VIEWS = {"/ui/": "Requests per second"}
 FAILING = f"overview {MARKUP}\u202e"
@@ -64,33 +64,42 @@ def breakers_releases_dead_letters_and_rules_are_told(world, tab):
         dead = {"name": "OVERVIEW-dead", "subjects": ["overview.dead"]}
         wait_until("one for its dead", lambda: "error" not in link.api("STREAM.CREATE.OVERVIEW-dead", json.dumps(dead).encode()))
     world.shell("flotilla queue publish overview.dead letter")
-    earlier = ['release service=overview-broken release=7 phase=stable who=ann reason=""', 'scaled service=overview-broken count=5 reason="a rush"']
-    world.push({"service_name": "flotilla"}, [[str(time.time_ns()), f"INFO {line}"] for line in earlier])
     tab.open("/ui/")
     trouble(tab, "The circuit breaker for overview-shut is open", "An operator forced the breaker open")
     for text in ("overview-rule is firing", "Release 1 of overview-broken failed", "OVERVIEW has 1 dead letter"):
         has_age(trouble(tab, text))
     tab.fill("Filter changes", "overview-broken")
-    tab.see("release 1: failed", "release 7: stable", "was scaled to 5", within="[aria-label=changes]")
+    tab.see("release 1 was deployed", "release 1 failed", within="[aria-label=changes]")
     world.must("PUT", "/v1/flotilla/breakers", {**order, "order": "auto"})
     world.must("DELETE", "/v1/flotilla/rules/overview-rule")
     world.remove("overview-broken")
 
 
-def a_breaker_is_as_old_as_its_first_opening(world, tab):
-    """Its events are made up, and minutes old; the breaker is real."""
-    def is_open():
-        return ask(world.node.gateway, "GET", "/", headers={"X-Service": "overview-ill"}).headers.get("X-Breaker") == "open"
+def a_problem_is_as_old_as_its_start_in_the_timeline_and_lists_the_changes_before(world, tab):
+    """The responses are made up, because the problems must be half an hour old."""
+    def at(minutes_ago):
+        return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() - 60 * minutes_ago))
 
-    events = [(50, "open"), (49, "closed"), *((minutes, "open") for minutes in (30, 21, 12, 3))]
-    lines = [[str(time.time_ns() - minutes * 60 * 10**9), f"WARN breaker service=overview-ill instance= state={state}"] for minutes, state in events]
-    world.push({"service_name": "flotilla"}, lines)
-    world.must("PUT", "/v1/agent/service/register", {"Name": "overview-ill", "Address": "127.0.0.1", "Port": free_ports(1)[0]})
-    wait_until("its breaker opens", is_open)
-    tab.open("/ui/?q=overview-ill")
-    tab.until("half an hour", lambda: re.fullmatch(r"3\d min", trouble(tab, "breaker for overview-ill is open")[-1]))
-    tab.see_row("changes", "had a circuit breaker close")
-    world.must("PUT", "/v1/agent/service/deregister/overview-ill")
+    changes = [{"n": n, "time": at(minutes), **fields} for n, (minutes, fields) in enumerate([
+        (50, {"event": "key_written", "key": "too/early"}), (49, {"event": "breaker", "service": "ill", "state": "open"}),
+        (48, {"event": "breaker", "service": "ill", "state": "closed"}), (32, {"event": "key_written", "key": "the/cause", "who": "ann"}),
+        (30, {"event": "breaker", "service": "ill", "state": "open"}), (30, {"event": "errors_high", "service": "ill", "since": at(31)}),
+        (20, {"event": "key_written", "key": "too/late"}), (0, {"event": "key_written", "key": "heart/beat", "first": at(90), "count": "99"})])]
+    breakers = [{"service": "ill", "instance": "", "state": "open", "node": 1, "since_ms": 4000}]
+    anomalies = [{"service": "ill", "kind": kind, "since": at(minutes), "requests": 10, "affected": affected, "threshold_ms": 262}
+                 for kind, minutes, affected in (("errors", 1, 10), ("errors", 2, 5), ("latency", 3, 4))]
+    tab.open("/ui/nothing")
+    rows = tab.js(f"""Promise.all(['lib/dom', 'pages/overview_changes', 'pages/overview_troubles', 'pages/overview_problems'].map(name => import(`/ui/${{name}}.js`)))
+      .then(([{{ render }}, {{ rowsOf }}, {{ ofAnomalies, ofBreakers }}, {{ problemTable }}]) => {{
+        const [box, changes] = [document.createElement('div'), rowsOf({json.dumps(changes)})];
+        const troubles = [...ofAnomalies({{ anomalies: {json.dumps(anomalies)} }}, changes), ...ofBreakers({{ breakers: {json.dumps(breakers)} }}, Date.now(), changes)];
+        render(box, problemTable({{ query: () => '' }}, troubles, changes));
+        return [...box.querySelectorAll('tbody tr')].map(row => [row.cells[1].textContent, row.cells[3].textContent]);
+      }})""")
+    check([age for _, age in rows] == ["30 min", "31 min", "3 min"], rows)
+    for (text, _), title in zip(rows, ("breaker for ill is open", "ill is failing 75% of its requests")):
+        check(title in text and re.findall(r"Key (\S+)", text) == ["the/cause"] and "by ann" in text, text)
+    check("ill is much slower than usual" in rows[2][0] and "Key" not in rows[2][0], rows[2])
 
 
 def failing_and_expiring_certificates_are_reported(world, tab):
@@ -158,12 +167,12 @@ def a_wrong_clock_is_named(world, tab):
 def what_a_token_may_not_read_is_not_called_well(world, tab):
     tab.use_token(world.token('operator = "read"'))
     tab.open("/ui/")
-    tab.see("Circuit breakers, Certificates, Deployments, Queues, Alerting rules: your token does not have read permission")
+    tab.see("Error rates and latency, Circuit breakers, Certificates, Deployments, Queues, Alerting rules: your token does not have read permission")
     tab.see_row("changes")
     check("Checked: nodes" not in tab.text(), tab.text())
 
 
 CASES = [a_service_that_fails_is_told_live_with_what_changed, breakers_releases_dead_letters_and_rules_are_told,
-         a_breaker_is_as_old_as_its_first_opening, failing_and_expiring_certificates_are_reported]
+         a_problem_is_as_old_as_its_start_in_the_timeline_and_lists_the_changes_before, failing_and_expiring_certificates_are_reported]
 HARMFUL = [a_wrong_clock_is_named, without_a_majority_it_tells_who_is_missing]
 WITH_TOKENS = [what_a_token_may_not_read_is_not_called_well]

@@ -4,7 +4,7 @@ from console_rig import MARKUP
 from fleet_rig import AT_ONCE, RUN
 from rig import check
 
-VIEWS = {"/ui/releases": "rl-web", "/ui/releases/rl-web": "msg=listening"}
+VIEWS = {"/ui/releases": "rl-web", "/ui/releases/rl-web": "msg=listening", "/ui/services/rl-web": "Recent changes"}
 # It stays in its step until somebody decides.
 PATIENT = {**AT_ONCE, "steps": ["50% for 1h"], "watch": "1h", "deadline": "2h", "fail": {"errors": "100%", "new_logs": False}}
 
@@ -43,6 +43,19 @@ def a_release_that_fails_says_why(world, tab):
     tab.click("Deployments", within=".crumbs")
     tab.see_row("services and jobs", "rl-broken", "release failed")
     world.remove("rl-broken")
+
+
+def releases_are_compared_without_showing_their_values(world, tab):
+    for number, file in enumerate([{"env": {"KEPT": "hunter1", "RATE": "hunter2"}}, {"env": {"KEPT": "hunter1", "RATE": "hunter3"}, "test": "exit 3"}], 1):
+        world.deploy("rl-diff", **file)
+        world.wait("rl-diff", "its rollout has ended", lambda service, n=number: service["release"]["number"] == n and service["release"]["ended"])
+    tab.open("/ui/services/rl-diff")
+    tab.see("Changes in release 2", "Compared with release 1")
+    tab.see('+ env.RATE: "*** (changed)"', "exit 3", within=".diff ins")
+    check("KEPT" not in tab.text(".diff ins") and "hunter" not in tab.text(), tab.text())
+    for against in ("9", "first"):
+        check(world.ask("GET", f"/v1/fleet/services/rl-diff/releases/2?against={against}").status == 404, against)
+    world.remove("rl-diff")
 
 
 def deploy(world, name, **file):
@@ -108,5 +121,5 @@ def a_job_is_run_and_a_reader_sees_the_parts_that_it_may(world, tab):
     tab.see("Read-only access", "counted 1", "Permission denied", "logs:read")
 
 
-CASES = [without_the_right_it_shows_the_command, a_release_that_fails_says_why]
+CASES = [without_the_right_it_shows_the_command, a_release_that_fails_says_why, releases_are_compared_without_showing_their_values]
 WITH_TOKENS = [a_canary_is_seen_promoted_and_taken_back, a_job_is_run_and_a_reader_sees_the_parts_that_it_may]

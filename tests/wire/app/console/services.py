@@ -145,9 +145,12 @@ def what_is_deployed_leads_to_its_release(world, tab):
     tab.open("/ui/services/deployed-one")
     tab.see("No instance of deployed-one is registered.")
     world.deploy("deployed-one")
+    tab.until("its memory use", lambda: any("ready" in row[1] and "MiB" in row[7] for row in tab.rows("instances") if len(row) > 7))
+    tab.click("Registry")
     check(tab.see_row("instances", "deploy on n")[-1] == "", "its instances are the release's to stop")
-    links = tab.js("[...document.querySelectorAll('main a.button')].map(link => link.getAttribute('href'))")
-    check(links[:2] == ["/ui/releases/deployed-one", "/ui/logs?service=deployed-one"], links)
+    tab.click("Deployment", within=".tabs")
+    tab.see_row("releases", "1", "stable")
+    check(tab.url() == "/ui/releases/deployed-one", tab.url())
     world.remove("deployed-one")
 
 

@@ -1,0 +1,52 @@
+/* The first tab of a service's page: its problems and what may explain them, its charts, instances and logs. */
+import { h } from '../lib/dom.js';
+import { t } from '../lib/i18n.js';
+import { card, empty, show } from '../lib/parts.js';
+import { changeTable, mayBeCause, merged, watchTimeline } from './overview_changes.js';
+import { problemTable } from './overview_problems.js';
+import { ofAnomalies, ofBreakers, ofDeployed } from './overview_troubles.js';
+import { diffCard } from './releases_diff.js';
+import { chartsView, rangeOf } from './services_charts.js';
+import { linesCard, watchLines } from './services_logs.js';
+
+/* deployment: the source of the deployed service. Returns the view, which takes the card of the instances. */
+export function summaryView(page, isShown, deployment) {
+  const { name } = page;
+  const anomalies = page.watch(() => isShown() && '/v1/flotilla/anomalies', { every: 2000 });
+  const breakers = page.watch(() => isShown() && '/v1/flotilla/breakers', { topics: ['breakers'] });
+  const timeline = watchTimeline(page, () => isShown() && 24);
+  const charts = chartsView(page, isShown);
+  const failedDiff = diffCard(page, deployment, () => isShown() && deployment.data?.problem === 'release_failed' && deployment.data.release.number);
+  const logs = filter => ({ query: `{service_name=${JSON.stringify(name)}}${filter}`, since: rangeOf(page) });
+  const errorLogs = () => logs(' | detected_level=~"warn|error|critical|fatal"');
+  const allLines = watchLines(page, () => isShown() && logs(''));
+  const errorLines = watchLines(page, () => isShown() && errorLogs());
+  const own = rows => rows?.filter(row => row.service === name) ?? [];
+
+  function troubles() {
+    const changes = timeline.data ?? [];
+    const here = `/ui/services/${encodeURIComponent(name)}`;
+    return [
+      ...ofAnomalies({ anomalies: own(anomalies.data?.anomalies) }, changes),
+      ...ofBreakers({ breakers: own(breakers.data?.breakers) }, breakers.time, changes),
+      ...(deployment.data ? ofDeployed(deployment.data) : []),
+    ].filter(Boolean).map(one => ({ ...one, to: one.to === here ? '' : one.to }));
+  }
+
+  /* The service's own changes, and those of the cluster that can affect any service. */
+  const changes = rows => changeTable(page, merged(rows.filter(row => (row.service ? row.service === name : mayBeCause(row)))), {
+    id: 'changes', size: 8, filter: null, empty: empty(t`No changes in the last 24 hours.`),
+  });
+
+  return instances => {
+    const problems = troubles();
+    return [
+      problems.length > 0 && card(t`Needs attention`, problemTable(page, problems, timeline.data ?? [])),
+      failedDiff(),
+      errorLines.data?.length > 0 && linesCard(t`Recent warnings and errors`, errorLines, errorLogs()),
+      charts(deployment.data?.releases ?? []),
+      instances,
+      h('.columns', linesCard(t`Recent logs`, allLines, logs('')), card(t`Recent changes`, show(timeline, changes))),
+    ];
+  };
+}
