@@ -10,6 +10,7 @@ modules = [
   'proto/syslogmsg',
   'proto/zipkin',
   'core/segment_placement',
+  'lib/deletion',
   'lib/logql_eval',
   'lib/logql_pipeline',
   'io/part',

@@ -125,6 +125,9 @@ queue rm ORDERS
 rules set down 'up == 0'
 rules ls
 rules rm down
+log-deletions add '{{app="gone"}}' --since 1h
+log-deletions ls --json
+log-deletions rm DELETION
 kv cas app/a 1 --index 0
 kv put app/a 2
 kv get app/a
@@ -258,6 +261,8 @@ def run_commands(flags: list[str], **environment: str) -> None:
         if text == "groups add":
             groups = json.loads(run("groups", "--json", FLOTILLA_TOKEN=token()))
             found["GROUP"] = str(max(group["id"] for group in groups))
+        elif text.startswith("log-deletions ls"):
+            found["DELETION"] = json.loads(said)[0]["request_id"]
         elif text.startswith("access token add"):
             found["TOKEN"] = json.loads(said)["AccessorID"]
 

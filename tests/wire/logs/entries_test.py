@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
-"""Resent log entries and their order, on a cluster of three.
+"""Resent log entries, their order and their deletion, on a cluster of three.
 
-entries_test.py FLOTILLA [CASE...]: prints TAP.
+entries_test.py FLOTILLA [CASE...]: prints TAP. The last case enables ACLs.
 """
 
+import contextlib
 import json
 import pathlib
+import subprocess
 import sys
 import time
 import urllib.parse
@@ -105,8 +107,148 @@ def a_query_with_too_many_overlaps_says_so() -> None:
     same((response["data"]["result"][0]["value"][1], response.get("warnings", [])), ("200", []))
 
 
+def deletions(method: str = "GET", node: int = 0, token: str = "", **params: Any) -> rig.Answer:
+    target = f"/loki/api/v1/delete?{urllib.parse.urlencode(params)}"
+    headers = {"Authorization": f"Bearer {token}"} if token else {}
+    return rig.until_accepted(f"{method} {target}", lambda: rig.ask(NODES[node].http, method, target, None, headers), rig.server_error)
+
+
+def command(*words: Any) -> str:
+    done = subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{NODES[0].http}"], capture_output=True, text=True, timeout=60)
+    check(done.returncode == 0, f"{words}: {done.stderr}")
+    return done.stdout
+
+
+def statuses(node: int = 0) -> set[str]:
+    return {request["status"] for request in deletions(node=node).json()}
+
+
+def wait_processed() -> None:
+    wait_until("all nodes have purged their files", lambda: statuses() == {"processed"}, 120)
+
+
+def restart(node: int) -> None:
+    NODES[node].start()
+    CLUSTER.wait_caught_up(NODES[node])
+
+
+def remove_requests() -> None:
+    for request in deletions().json():
+        command("log-deletions", "rm", request["request_id"])
+    for node in range(3):
+        wait_until("the requests are gone", lambda n=node: deletions(node=n).json() == [])
+
+
+def entries_in_files(node: int, service: str) -> list[str]:
+    """Returns the entries that a node has on its own disk. Parts are compressed, so it queries the node in isolation."""
+    for other in NODES:
+        other.kill()
+    NODES[node].start()
+    NODES[node].wait_status()
+    return texts(service, node=node, partial=True)
+
+
+def deleted_entries_leave_every_disk() -> None:
+    for node in range(3):
+        push(node, "login", [(AT + node, f"node={node} password is teacake"), (AT + 10 + node, f"node={node} logged in")])
+    push(0, "login", [(AT - 60 * SECOND, "password=before-the-range")])
+    push(0, "other", [(AT, "password=of-another-service")])
+    kept = ["password=before-the-range"] + [f"node={node} logged in" for node in range(3)]
+
+    def patterns(**params: Any) -> str:
+        return str(query("patterns", query='{service_name="login"}', start=AT - 120 * SECOND, **params)["data"])
+
+    check("teacake" in patterns(), patterns())
+    NODES[2].kill()
+    same(deletions("POST", query='{service_name="login"} |= "password"', start=AT // SECOND).status, 204)
+    check("teacake" not in patterns(partial=True), "a pattern shows the entry")
+    for node in range(2):
+        same(texts("login", node=node, partial=True), kept)
+    same(number('sum(count_over_time({service_name="login"}[1h]))', partial=True), 4)
+    same(statuses(), {"received"})
+    restart(2)
+    same(texts("login", node=2), kept)
+    wait_processed()
+    check("logged in" in patterns() and "teacake" not in patterns(), patterns())
+    for path in (path for node in NODES for path in (node.directory / "logs").iterdir()):
+        with contextlib.suppress(FileNotFoundError):
+            check(b"teacake" not in path.read_bytes(), f"{path} has the entry")
+    remove_requests()
+    copies = [text for node in range(3) for text in entries_in_files(node, "login")]
+    for node in NODES[:2]:
+        node.start()
+    CLUSTER.wait_settled()
+    same(set(copies), set(kept))
+    same(texts("other"), ["password=of-another-service"])
+
+
+def a_node_that_is_killed_during_the_rewrite_finishes_it() -> None:
+    for first in range(0, 40000, 5000):
+        push(1, "bulk", [(AT + i, f"entry={i} {'drop' if i % 4 == 0 else 'keep'} {i * 7919:x}") for i in range(first, first + 5000)])
+    logs = NODES[1].directory / "logs"
+    same(deletions("POST", query='{service_name="bulk"} |= "drop"', start=AT // SECOND).status, 204)
+    deadline = time.monotonic() + 120
+
+    def is_rewriting() -> bool:
+        return any(draft.with_suffix(".part").exists() for draft in logs.glob("*.new"))
+
+    while not is_rewriting() and statuses() != {"processed"}:  # A fast node can finish between two polls.
+        check(time.monotonic() < deadline, "the part is not rewritten")
+    NODES[1].kill()
+    restart(1)
+    wait_processed()
+    remove_requests()
+    same(number('sum(count_over_time({service_name="bulk"} |= "keep" [1h]))'), 30000)
+    same(texts("bulk", '|= "drop"'), [])
+
+
+def the_command_deletes_by_metadata() -> None:
+    push(1, "users", [(AT, "a", {"user": "7"}), (AT, "b", {"user": "8"})])
+    command("log-deletions", "add", '{service_name="users"} | user="7"', "--since", "1h")
+    same(texts("users"), ["b"])
+    check('{service_name="users"} | user="7"' in command("log-deletions", "ls"), "the request is not listed")
+    request, = json.loads(command("log-deletions", "ls", "--json"))
+    same(round(request["end_time"] - request["start_time"], -1), 3600)
+    same(deletions("DELETE", request_id=request["request_id"]).status, 400)
+    same(deletions("DELETE", request_id="none", force="true").status, 404)
+    remove_requests()
+
+
+def invalid_deletions_are_rejected() -> None:
+    for words, params in (("query and start", {"query": '{a="b"}'}), ("query and start", {"start": 1}),
+                          ("in the future", {"query": '{a="b"}', "start": 2 * AT}), ("log query", {"query": 'rate({a="b"}[1m])', "start": 1}),
+                          ("limit for a deletion", {"query": '{a="%s"}' % ("b" * 1000), "start": 1}), ("", {"query": '{a=~".*"}', "start": 1}),
+                          ("samples cannot", {"query": '{__name__="up"}', "start": 1}), ("", {"query": '{a="b"} |~ "("', "start": 1})):
+        answer = deletions("POST", **params)
+        check(answer.status == 400 and words in answer.text(), f"{params}: {answer.status} {answer.text()}")
+    same(deletions().json(), [])
+
+
+def queries_work_at_the_limit_of_requests() -> None:
+    push(2, "many", [(AT + i, f"entry {i:03}") for i in range(101)])
+    for i in range(101):
+        text = '{service_name="many"} |= "entry %03d" != "%s"' % (i, "x" * 900)
+        answer = deletions("POST", query=text, start=AT // SECOND)
+        check(answer.status == 204 if i < 100 else "limit of 100" in answer.text(), answer.text())
+    same(texts("many"), ["entry 100"])
+    for request in deletions().json():
+        same(deletions("DELETE", request_id=request["request_id"], force="true").status, 204)
+
+
+def deleting_requires_write_permission() -> None:
+    command("access", "init", "--save", CLUSTER.root / "token")
+    root = {"X-Consul-Token": (CLUSTER.root / "token").read_text().strip()}
+    for resource, level, expected in (("logs", "read", [403, 403]), ("logs_intake", "write", [403, 403]), ("logs", "write", [204, 200])):
+        policy = {"Name": f"{resource}-{level}", "Rules": f'{resource} = "{level}"'}
+        same(rig.ask(NODES[0].http, "PUT", "/v1/acl/policy", json.dumps(policy), root).status, 200)
+        token = rig.ask(NODES[0].http, "PUT", "/v1/acl/token", json.dumps({"Policies": [{"Name": policy["Name"]}]}), root).json()["SecretID"]
+        same([deletions(method, token=token, query='{a="b"}', start=1).status for method in ("POST", "GET")], expected)
+
+
 CASES = [entries_resent_in_other_batches_count_once, only_equal_loki_entries_are_merged, entries_with_one_timestamp_keep_their_order,
-         a_query_with_too_many_overlaps_says_so]
+         a_query_with_too_many_overlaps_says_so, deleted_entries_leave_every_disk, a_node_that_is_killed_during_the_rewrite_finishes_it,
+         the_command_deletes_by_metadata, invalid_deletions_are_rejected, queries_work_at_the_limit_of_requests,
+         deleting_requires_write_permission]
 
 if __name__ == "__main__":
     with rig.Cluster(PROGRAM) as CLUSTER:

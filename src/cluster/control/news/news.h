@@ -42,6 +42,9 @@ enum news_topic {
     /* A stream's limit recently rejected a publish. Sent by JetStream. The key is the stream, and
      * the value is the error description. */
     NEWS_STREAM_FULL = 6,
+    /* The progress of log deletion. Sent by the log store's controller while deletions exist. No
+     * key; the value is the result of logstore_purged_until (u64). */
+    NEWS_PURGED = 7,
     /* An alerting rule is firing. Sent by the nodes that evaluate it. The key is the rule's name,
      * and there is no value. */
     NEWS_ALERTS = 20,

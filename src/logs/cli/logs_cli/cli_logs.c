@@ -44,9 +44,8 @@ static int read_logs_span(const struct cli_call *call, const char *flag, const c
     return CLIENT_OK;
 }
 
-/* Parses the value of --since or --until, which is an age or an RFC 3339 timestamp. */
-static int read_logs_time(const struct cli_call *call, const char *flag, const char *text,
-                          int64_t now, int64_t *ret_time)
+int cli_logs_read_time(const struct cli_call *call, const char *flag, const char *text, int64_t now,
+                       int64_t *ret_time)
 {
     const uint64_t ms_max = INT64_MAX / CLI_LOGS_MS;
     uint64_t ms = 0;
@@ -73,11 +72,11 @@ static int read_logs_range(const struct cli_call *call, struct cli_logs *logs)
         return cli_usage(call, "--until cannot be used with --follow");
     }
     if (options->until != NULL) {
-        CLIENT_TRY(read_logs_time(call, "until", options->until, now, &logs->end));
+        CLIENT_TRY(cli_logs_read_time(call, "until", options->until, now, &logs->end));
     }
     logs->start = logs->end > RANGE_USUAL ? logs->end - RANGE_USUAL : 0;
     if (options->since != NULL) {
-        CLIENT_TRY(read_logs_time(call, "since", options->since, now, &logs->start));
+        CLIENT_TRY(cli_logs_read_time(call, "since", options->since, now, &logs->start));
     }
     logs->is_recent =
         options->until == NULL && (options->since == NULL || strchr(options->since, ':') == NULL);

@@ -11,6 +11,12 @@ static const struct flag FLAGS_RULE[] = {
     {"every", FLAG_TEXT, "TIME", "Evaluation interval (default 15s)", AT(every)},
     {"webhook", FLAG_TEXT, "URL", "URL that receives firing and resolved alerts by POST", AT(webhook)},
     CLI_FLAGS_COMMON};
+static const struct flag FLAGS_DELETION[] = {
+    {"since", FLAG_TEXT, "TIME", "Start of the range: an age such as 10m or 7d, or a timestamp (required)",
+     AT(since)},
+    {"until", FLAG_TEXT, "TIME", "End of the range: an age, or a timestamp (default: now)", AT(until)},
+    CLI_FLAG_YES, CLI_FLAGS_COMMON};
+static const struct flag FLAGS_DELETION_RM[] = {CLI_FLAG_YES, CLI_FLAGS_COMMON};
 #define FLAGS_OF_LINES                                                                             \
     {"f", FLAG_SWITCH, NULL, "Follow new log entries until Ctrl-C",                       \
      offsetof(struct cli_options, follow)},                                                        \
@@ -58,6 +64,20 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla logs query 'sum by (service_name) (rate({service_name=~\".+\"}[1m]))' --since 6h\n"
      "  flotilla logs query --promql --instant 'sum by (job) (up)'\n",
      FLAGS_OF(FLAGS_LOGS_QUERY), .run = cli_logs_query},
+    {"log-deletions add", "QUERY", "Permanently delete the log entries that a query returns",
+     "The entries are hidden at once, and each node then removes them from its disk. Run the query\n"
+     "with flotilla logs query first to see what it matches. Asks for confirmation on a terminal.\n",
+     "  flotilla log-deletions add '{service_name=\"login\"} |= \"password=\"' --since 2d\n",
+     FLAGS_OF(FLAGS_DELETION), CLI_ACTION(cli_deletions_add, 1, 1)},
+    {"log-deletions ls", "", "List log deletion requests",
+     "A request is processed once every node has removed the entries from its disk.\n",
+     "  flotilla log-deletions ls\n",
+     FLAGS_OF(FLAGS_COMMON), CLI_ACTION(cli_deletions_ls, 0, 0)},
+    {"log-deletions rm", "ID", "Remove a log deletion request",
+     "Entries that a node has not yet removed from its disk reappear. Asks for confirmation on a\n"
+     "terminal.\n",
+     "  flotilla log-deletions rm 5f0c1d9e8a7b6c43\n",
+     FLAGS_OF(FLAGS_DELETION_RM), CLI_ACTION(cli_deletions_rm, 1, 1)},
     {"rules ls", "", "List alerting rules and firing alerts",
      "Shows the contacted node's view. The three reachable nodes with the lowest IDs evaluate rules.\n",
      "  flotilla rules ls\n",

@@ -36,6 +36,12 @@ static inline struct logs_cli_options *logs_options(const struct cli_work *work)
 /* one millisecond in ns, the unit of all times in this header */
 #define CLI_LOGS_MS INT64_C(1000000)
 
+/* Parses the value of --since or --until, which is an age or an RFC 3339 timestamp. */
+int cli_logs_read_time(const struct cli_call *call, const char *flag, const char *text, int64_t now,
+                       int64_t *ret_time);
+int cli_deletions_add(const struct cli_work *work);
+int cli_deletions_ls(const struct cli_work *work);
+int cli_deletions_rm(const struct cli_work *work);
 int cli_logs_lines(const struct cli_call *call);
 int cli_logs_query(const struct cli_call *call);
 int cli_rules_ls(const struct cli_work *work);

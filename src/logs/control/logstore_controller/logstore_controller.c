@@ -4,6 +4,7 @@
 
 #include "cluster_clock/cluster_clock.h"
 #include "controller/controller.h"
+#include "deletion/deletion_row.h"
 #include "lanes/lanes.h"
 #include "mem/mem.h"
 #include "member/member.h"
@@ -33,6 +34,7 @@ struct logstore_controller {
     char path[sizeof(((struct node_cfg *)NULL)->data_dir) + 8];
     struct disk_loop *disk; /* NULL until the logs directory exists */
     struct logstore *store;
+    struct buf deletions;
     struct lanes_handler handler;
     struct loop_call call;
     struct loop_timer timer;
@@ -128,6 +130,7 @@ static void take_logs_turn(struct logstore_controller *logs)
         loop_timer_cancel(loop, &logs->timer);
         loop_call_cancel(&logs->call);
         logstore_free(logs->store);
+        buf_done(&logs->deletions);
         disk_loop_close(logs->disk);
         (void)pthread_mutex_destroy(&logs->lock);
         controller_end(logs);
@@ -304,12 +307,30 @@ static bool tell_store_leavers(struct logstore_controller *logs, const struct no
     return is_awaited || err != ERR_OK;
 }
 
+/* Passes the deletions to the store, and reports the store's progress to all nodes. */
+static void tell_store_deletions(struct logstore_controller *logs)
+{
+    const struct bytes no_key = {NULL, 0};
+    const struct bytes list = logstore_controller_deletions(logs);
+    logstore_set_deletions(logs->store, list);
+    if (list.len == 0) {
+        news_drop(logs->controller.edge, NEWS_PURGED, no_key);
+        return;
+    }
+    uint8_t value[8];
+    put_u64(value, logstore_purged_until(logs->store));
+    CHECK_OK(err_ignore(
+        news_put(logs->controller.edge, NEWS_PURGED, no_key, bytes_of(value, sizeof(value))),
+        ERR_FULL));
+}
+
 static void on_logs_round(struct loop_timer *timer)
 {
     struct logstore_controller *logs = CONTAINER_OF(timer, struct logstore_controller, round);
     node_status_get(logs->controller.edge, &logs->node_status);
     tell_store_members(logs, &logs->node_status);
     tell_store_limit(logs, &logs->node_status);
+    tell_store_deletions(logs);
     clk_ns pause = tell_store_leavers(logs, &logs->node_status) ? LOGSTORE_CONTROLLER_ROUND_AWAITED
                                                                 : LOGSTORE_CONTROLLER_ROUND;
     show_logs(logs);
@@ -439,6 +460,19 @@ bool logstore_controller_is_whole(const struct logstore_controller *logs)
 bool logstore_controller_damaged(struct logstore_controller *logs, const struct logs_unit *unit)
 {
     return logstore_damaged(logs->store, unit);
+}
+
+struct bytes logstore_controller_deletions(struct logstore_controller *logs)
+{
+    struct buf list;
+    buf_init(&list, DELETION_LIST_BYTES_MAX);
+    if (node_peek(logs->controller.edge, 0, deletion_list_read, &list) == ERR_OK) {
+        buf_done(&logs->deletions);
+        logs->deletions = list;
+    } else {
+        buf_done(&list);
+    }
+    return buf_bytes(&logs->deletions);
 }
 
 struct logs_status logs_status(struct logstore_controller *logs)

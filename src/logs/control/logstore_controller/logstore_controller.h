@@ -50,6 +50,11 @@ bool logstore_controller_is_whole(const struct logstore_controller *logs);
  * longer stores the unit. */
 bool logstore_controller_damaged(struct logstore_controller *logs, const struct logs_unit *unit);
 
+/* Returns the list of deletions (deletion.h) in this node's replicated state, or the last known
+ * list if the state cannot be read now. The result is valid until the controller thread's next
+ * event. */
+struct bytes logstore_controller_deletions(struct logstore_controller *logs);
+
 /* ---- on any thread --------------------------------------------------------------------------- */
 
 /* Opens a unit's file for reading; blocks. If a segment has been sealed since it was listed, the

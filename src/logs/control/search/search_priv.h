@@ -84,6 +84,8 @@ struct search_run {
     /* The following fields belong to the controller thread. The requesting edge thread may read
      * them once the search is over. */
     struct question question;
+    struct node_reading catching_up; /* counts as the job while it is in progress */
+    uint8_t *deletions;              /* storage for the deletions of `question` */
     struct list link;
     enum run_stage stage;
     clk_ns runs_since; /* when the search left the queue */

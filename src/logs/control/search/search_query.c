@@ -24,6 +24,7 @@ void question_write(const struct question *question, struct writer *to)
         write_u64(to, question->merging.seed.k1);
         write_u8(to, question->merging.is_second_pass);
         write_blob(to, question->merging.overlaps);
+        write_blob(to, question->deletions);
     }
     for (size_t i = 0; i < question->text_count; i++) {
         write_blob(to, question->texts[i]);
@@ -52,6 +53,7 @@ bool question_read(struct reader *from, struct question *ret_question)
         question.merging.seed.k1 = read_u64(from);
         question.merging.is_second_pass = read_u8(from) != 0;
         question.merging.overlaps = read_blob(from, QUESTION_OVERLAPS_BYTES_MAX);
+        question.deletions = read_blob(from, DELETION_LIST_BYTES_MAX);
     }
     while (reader_left(from) > 0 && question.text_count < SEARCH_SELECTORS_MAX) {
         question.texts[question.text_count++] = read_blob(from, QUESTION_TEXTS_BYTES_MAX);

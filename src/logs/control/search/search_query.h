@@ -2,18 +2,20 @@
  * prepared_query is the parsed form. This code uses neither threads nor lanes.
  *
  *   question = kind u8 | dialect u8 | backward u8 | limit u32 | start, end, step, from, to i64 |
- *              [ seed 16 | is second pass u8 | overlaps blob ] | { text blob }
+ *              [ seed 16 | is second pass u8 | overlaps blob | deletions blob ] | { text blob }
  *
  * The fields in brackets are present from feature level 3, and then `kind` has its top bit set. */
 #ifndef SEARCH_SEARCH_QUERY_H
 #define SEARCH_SEARCH_QUERY_H
 
+#include "deletion/deletion.h"
 #include "search/search.h"
 
 enum {
     QUESTION_TEXTS_BYTES_MAX = 2 * LOGQL_TEXT_MAX,
     QUESTION_OVERLAPS_BYTES_MAX = 128 * 1024,
-    QUESTION_BYTES_MAX = QUESTION_TEXTS_BYTES_MAX + QUESTION_OVERLAPS_BYTES_MAX + 1024
+    QUESTION_BYTES_MAX =
+        QUESTION_TEXTS_BYTES_MAX + QUESTION_OVERLAPS_BYTES_MAX + DELETION_LIST_BYTES_MAX + 1024
 };
 
 /* A time range that includes both `from` and `to`. It is empty if from > to. */
@@ -54,6 +56,7 @@ struct question {
     struct bytes texts[SEARCH_SELECTORS_MAX];
     size_t text_count;
     struct merging merging;
+    struct bytes deletions; /* the list of deletion.h; sent only if `merging.is_on` is set */
 };
 
 void question_write(const struct question *question, struct writer *to);

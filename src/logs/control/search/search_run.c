@@ -8,7 +8,9 @@
 
 /* Extra time for computing the result when reading has used up the search's time limit. */
 #define RUN_GRACE CLK_S(3)
-#define RUN_LONG  CLK_S(1)
+/* how long a log query waits for this node to catch up with the leader */
+#define RUN_CATCH_UP CLK_MS(500)
+#define RUN_LONG     CLK_S(1)
 
 enum {
     RUNS_SHORT_MAX = 8,
@@ -455,6 +457,43 @@ void run_arrive(struct search_run *run)
     }
 }
 
+static void run_start_parsing(struct search_run *run)
+{
+    if (run->question.dialect == LOGQL_OF_LINES) {
+        const struct bytes deletions = logstore_controller_deletions(run->searches->logs);
+        run->deletions = mem_alloc(deletions.len + 1);
+        bytes_copy(run->deletions, deletions);
+        run->question.deletions = bytes_of(run->deletions, deletions.len);
+    }
+    run->question.merging = (struct merging){
+        .is_on = node_level(run->searches->controller.node) >= LEVEL_THIRD, .seed = run->seed};
+    run_start_job(run, RUN_PARSING);
+    run_go_on(run);
+}
+
+/* Queries work without a quorum, so after an error the search uses the deletions that it knows. */
+static void run_on_caught_up(struct node_reading *reading, enum err err,
+                             const struct node_snapshot *snapshot)
+{
+    (void)err;
+    (void)snapshot;
+    run_start_parsing(CONTAINER_OF(reading, struct search_run, catching_up));
+}
+
+/* Starts a linearizable read, so that the search sees every acknowledged deletion. Returns false if
+ * no read was started. */
+static bool run_catch_up(struct search_run *run)
+{
+    const struct controller *controller = &run->searches->controller;
+    const struct node_call call = {.principal = BYTES_LITERAL("system:logs"),
+                                   .deadline = loop_now(controller->loop) + RUN_CATCH_UP};
+    run->stage = RUN_PARSING;
+    run->has_job = true;
+    run->catching_up.done = run_on_caught_up;
+    return node_level(controller->node) >= LEVEL_THIRD &&
+           node_read(controller->edge, &call, NODE_CONSISTENT, &run->catching_up) == ERR_OK;
+}
+
 void run_begin(struct search_run *run)
 {
     struct loop *loop = run->searches->controller.loop;
@@ -465,10 +504,9 @@ void run_begin(struct search_run *run)
     run->question.times =
         (struct times){now > retention ? (int64_t)CLK_MS(now - retention) : 0, INT64_MAX};
     run->seed = (struct hash_seed){rnd_u64(loop_rnd(loop)), rnd_u64(loop_rnd(loop))};
-    run->question.merging = (struct merging){
-        .is_on = node_level(run->searches->controller.node) >= LEVEL_THIRD, .seed = run->seed};
-    run_start_job(run, RUN_PARSING);
-    run_go_on(run);
+    if (run->question.dialect != LOGQL_OF_LINES || !run_catch_up(run)) {
+        run_start_parsing(run);
+    }
 }
 
 void run_free(struct search_run *run)
@@ -477,6 +515,7 @@ void run_free(struct search_run *run)
     gather_free(run->first.gather);
     agenda_done(&run->agenda);
     mem_free(run->texts);
+    mem_free(run->deletions);
     mem_free(run->warnings);
     mem_free(run);
 }

@@ -15,6 +15,7 @@
 struct walk {
     const struct query *query;
     const struct unit_source *source;
+    struct deletion_filter *deletions;
     struct buf *to;
     bool is_cut; /* true if the output was truncated because the buffer was full */
     enum err damage;

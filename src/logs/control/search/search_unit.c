@@ -1,5 +1,62 @@
 /* Runs a query on one log file (a segment or part) and writes the response. See search_answer.h. */
+#include "part/part_purge.h"
 #include "search/search_shapes.h"
+
+/* A scan that passes everything but the deleted lines on to `inner`. */
+struct hiding_scan {
+    struct part_scan scan;
+    struct part_scan *inner;
+    struct deletion_filter *deletions;
+};
+
+static bool hiding_stream(struct part_scan *scan, const struct part_stream *stream)
+{
+    struct hiding_scan *self = CONTAINER_OF(scan, struct hiding_scan, scan);
+    if (!self->inner->stream(self->inner, stream)) {
+        return false;
+    }
+    if (deletion_filter_select(self->deletions, stream->labels)) {
+        scan->hints.no_text = scan->hints.no_metadata = false;
+    }
+    return true;
+}
+
+static enum err hiding_line(struct part_scan *scan, const struct part_line *line)
+{
+    struct hiding_scan *self = CONTAINER_OF(scan, struct hiding_scan, scan);
+    if (deletion_filter_covers(self->deletions, line->stream, line->labels, &line->line)) {
+        return ERR_OK;
+    }
+    const enum err err = self->inner->line(self->inner, line);
+    scan->from = self->inner->from;
+    scan->to = self->inner->to;
+    return err;
+}
+
+static bool hiding_template_stream(struct part_scan *scan, const struct part_stream *stream)
+{
+    struct hiding_scan *self = CONTAINER_OF(scan, struct hiding_scan, scan);
+    return !deletion_filter_select(self->deletions, stream->labels) &&
+           self->inner->stream(self->inner, stream);
+}
+
+static enum err hiding_template(struct part_scan *scan, const struct part_stream *lines,
+                                struct bytes text)
+{
+    struct part_scan *inner = CONTAINER_OF(scan, struct hiding_scan, scan)->inner;
+    return inner->template(inner, lines, text);
+}
+
+/* A template can contain the text of a deleted line. Until a file is purged, the streams that a
+ * deletion selects therefore report no templates from that file. */
+static bool walk_hides_templates(const struct walk *walk)
+{
+    struct err_note ignored;
+    bool has_deleted = true;
+    return part_has_deleted(&walk->source->file, walk->deletions, walk->source->progress,
+                            &has_deleted, &ignored) != ERR_OK ||
+           has_deleted;
+}
 
 enum err walk_scan(struct walk *walk, struct part_scan *scan, struct times times)
 {
@@ -10,6 +67,16 @@ enum err walk_scan(struct walk *walk, struct part_scan *scan, struct times times
     scan->to = times.to;
     scan->backward = walk->query->backward;
     scan->progress = walk->source->progress;
+    struct hiding_scan hiding = {.scan = *scan, .inner = scan, .deletions = walk->deletions};
+    if (scan->line != NULL && walk->deletions->count > 0) {
+        scan = &hiding.scan;
+        scan->stream = hiding_stream;
+        scan->line = hiding_line;
+    } else if (scan->template != NULL && walk->deletions->count > 0 && walk_hides_templates(walk)) {
+        scan = &hiding.scan;
+        scan->stream = hiding_template_stream;
+        scan->template = hiding_template;
+    }
     struct err_note of_file = {{0}};
     enum err err = part_scan(walk->source->reader, &walk->source->file, scan, &of_file);
     walk->blocks_read += scan->blocks_read;
@@ -52,9 +119,14 @@ static enum err walk_unit(struct walk *walk, const struct question *question)
     struct query *query = NULL;
     TRY(query_new(question, walk->source->seed, &query, &walk->note));
     walk->query = query;
-    enum err err = query->shape == QUERY_LINES    ? best_lines_scan(walk)
-                   : query->shape == QUERY_SERIES ? cells_scan(walk)
-                                                  : tallies_scan(walk);
+    enum err err = deletion_filter_new(question->deletions, query->times.from, query->times.to,
+                                       walk->source->progress, &walk->deletions, &walk->note);
+    if (err == ERR_OK) {
+        err = query->shape == QUERY_LINES    ? best_lines_scan(walk)
+              : query->shape == QUERY_SERIES ? cells_scan(walk)
+                                             : tallies_scan(walk);
+    }
+    deletion_filter_free(walk->deletions);
     query_free(query);
     return err;
 }

@@ -86,6 +86,7 @@ struct part_scan {
     int64_t from;
     int64_t to;
     bool backward; /* read the file roughly newest first; the order of lines is never guaranteed */
+    bool in_file_order; /* read the blocks of a section in their stored order, not by time */
     struct part_hints hints;
     struct progress *progress; /* counts the bytes of lines examined */
     /* Returns whether the stream's lines are wanted. Called only for streams that overlap the time

@@ -13,6 +13,7 @@ enum {
     FORMAT_SAMPLES = 2, /* the same, with sample sections */
     LEVEL = 1,
     ENTRY_BYTES = 12,
+    AT_SUMMARY = 20,
     AT_HEAD_CRC = PART_HEAD_BYTES - 4,
     WRITE_BYTES = 256 * 1024
 };
@@ -89,6 +90,33 @@ void part_output_pack(struct part_output *output, struct bytes chunk)
     }
 }
 
+/* Appends the summary and the checksum to the first AT_SUMMARY bytes of a header. */
+static void head_finish(struct writer *to, const struct part_summary *summary)
+{
+    write_u64(to, summary->segment_bytes);
+    write_u64(to, (uint64_t)summary->oldest);
+    write_u64(to, (uint64_t)summary->newest);
+    write_u64(to, summary->lines);
+    write_u64(to, summary->text_bytes);
+    write_u64(to, summary->damaged_bytes);
+    write_u32(to, crc32c(0, to->to->data, AT_HEAD_CRC));
+    CHECK(to->err == ERR_OK && to->to->len == PART_HEAD_BYTES);
+}
+
+enum err part_summary_replace(struct disk_file *part, const struct part_summary *summary,
+                              struct err_note *note)
+{
+    uint8_t room[PART_HEAD_BYTES];
+    struct buf head = {room, 0, sizeof(room), sizeof(room)};
+    TRY(disk_read(part, 0, room, AT_SUMMARY, &head.len, note));
+    if (head.len < AT_SUMMARY) {
+        return err_note_set(note, ERR_IO, "%s was truncated while being written", part->name);
+    }
+    struct writer to = writer_of(&head);
+    head_finish(&to, summary);
+    return disk_write(part, 0, buf_bytes(&head), note);
+}
+
 enum err part_output_finish(struct part_output *output, const struct part_summary *summary)
 {
     const struct bytes directory = buf_bytes(&output->directory);
@@ -102,14 +130,7 @@ enum err part_output_finish(struct part_output *output, const struct part_summar
     write_u16(&to, (uint16_t)(directory.len / ENTRY_BYTES));
     write_u32(&to, (uint32_t)directory_at);
     write_u32(&to, crc32c(0, directory.data, directory.len));
-    write_u64(&to, summary->segment_bytes);
-    write_u64(&to, (uint64_t)summary->oldest);
-    write_u64(&to, (uint64_t)summary->newest);
-    write_u64(&to, summary->lines);
-    write_u64(&to, summary->text_bytes);
-    write_u64(&to, summary->damaged_bytes);
-    write_u32(&to, crc32c(0, output->pending.data, AT_HEAD_CRC));
-    CHECK(to.err == ERR_OK && output->pending.len == PART_HEAD_BYTES);
+    head_finish(&to, summary);
     output->offset = 0;
     output_flush(output);
     return output->err;

@@ -149,6 +149,10 @@ void part_output_pack(struct part_output *output, struct bytes chunk);
 void part_output_put(struct part_output *output, struct bytes chunk);
 ERR_CHECKED enum err part_output_finish(struct part_output *output,
                                         const struct part_summary *summary);
+/* Overwrites the summary in the header of a part that has just been written. */
+ERR_CHECKED enum err part_summary_replace(struct disk_file *part,
+                                          const struct part_summary *summary,
+                                          struct err_note *note);
 
 struct part_input {
     struct disk_file *file;

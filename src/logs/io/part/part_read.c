@@ -327,7 +327,9 @@ static enum err give_blocks(struct reading *self)
     struct part_scan *scan = self->scan;
     choose_blocks(self);
     enum err err = filter_blocks(self);
-    qsort_r(self->blocks, self->candidate_count, sizeof(*self->blocks), blocks_by_time, scan);
+    if (!scan->in_file_order) {
+        qsort_r(self->blocks, self->candidate_count, sizeof(*self->blocks), blocks_by_time, scan);
+    }
     uint32_t read = 0;
     for (uint32_t i = 0; i < self->candidate_count && err == ERR_OK; i++) {
         const struct wanted_block *block = &self->blocks[i];

@@ -72,6 +72,12 @@ void segment_record_finish(uint8_t *record, size_t size, struct bytes salt)
     segment_record_renew(record, size);
 }
 
+void segment_record_restore(uint8_t *record, size_t size, const struct batch_id *id)
+{
+    memcpy(record + AT_ID, id->bytes, BATCH_ID_BYTES);
+    segment_record_renew(record, size);
+}
+
 void segment_record_mark(uint8_t *record, bool merges, uint32_t stamp)
 {
     batch_id_set_mark((struct batch_id *)(record + AT_ID), merges, stamp);

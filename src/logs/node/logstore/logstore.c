@@ -127,6 +127,7 @@ enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env 
     list_init(&store->chores);
     list_init(&store->inlets);
     buf_init(&store->message, MESSAGE_BYTES_MAX);
+    buf_init(&store->purging.list, DELETION_LIST_BYTES_MAX);
     puts_init(store);
     outlets_init(store);
     enum err err = disk != NULL ? files_load(store, note) : ERR_OK;
@@ -171,6 +172,8 @@ void logstore_free(struct logstore *store)
         buf_done(&store->outlets[i].message);
     }
     disk_close(store->chore.file);
+    buf_done(&store->chore.deletions);
+    buf_done(&store->purging.list);
     inlets_free(store);
     units_free(store);
     logstore_peers_free(store);

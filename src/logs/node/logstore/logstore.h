@@ -146,6 +146,11 @@ void logstore_set_members(struct logstore *store, const raft_node_id *members, u
 void logstore_set_leaving(struct logstore *store, const bool *leaves);
 /* Sets how many bytes of disk space the store's files may use. Initially there is no limit. */
 void logstore_set_limit(struct logstore *store, uint64_t bytes);
+/* Sets the list of deletions (deletion.h) whose lines the store removes from its files. */
+void logstore_set_deletions(struct logstore *store, struct bytes list);
+/* Returns a cluster time. The lines of all deletions created up to that time are gone from the
+ * store's files. */
+clk_ms logstore_purged_until(const struct logstore *store);
 /* Returns how many bytes of disk space the store's files use. */
 uint64_t logstore_used(const struct logstore *store);
 

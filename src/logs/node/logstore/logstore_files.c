@@ -6,6 +6,7 @@
  * deleted. */
 #include "logstore/logstore_priv.h"
 #include "mem/mem.h"
+#include "part/part_purge.h"
 #include "segment/segment.h"
 #include "text/text.h"
 
@@ -338,6 +339,35 @@ static enum err check_part(struct chore *chore)
     return part_verify(chore->file, &chore->job.progress, &chore->note);
 }
 
+static enum err purge_open_part(struct chore *chore, struct disk_file *part,
+                                struct deletion_filter *filter)
+{
+    struct err_note *note = &chore->note;
+    bool has_deleted = false;
+    const struct part_file file = {.file = part, .is_sealed = true};
+    TRY(part_has_deleted(&file, filter, &chore->job.progress, &has_deleted, note));
+    if (!has_deleted) {
+        return ERR_OK;
+    }
+    TRY(files_create(chore->disk, chore->key, FILE_OF_DRAFT, &chore->file, note));
+    TRY(part_purge(part, filter, chore->file, &chore->job.progress, note));
+    TRY(read_part_facts(chore->file, &chore->facts, note));
+    return make_draft_the_part(chore);
+}
+
+static enum err purge_part(struct chore *chore)
+{
+    struct disk_file *part = NULL;
+    struct deletion_filter *filter = NULL;
+    TRY(deletion_filter_new(buf_bytes(&chore->deletions), chore->facts.oldest,
+                            chore->facts.copy.newest, &chore->job.progress, &filter, &chore->note));
+    enum err err = files_open(chore->disk, chore->key, FILE_OF_PART, &part, &chore->note);
+    err = err == ERR_OK ? purge_open_part(chore, part, filter) : err;
+    disk_close(part);
+    deletion_filter_free(filter);
+    return err;
+}
+
 static enum err remove_unit_files(struct chore *chore)
 {
     for (int which = 0; which < FILES_OF_UNIT; which++) {
@@ -358,6 +388,8 @@ static enum err do_chore(struct chore *chore)
         return install_part(chore);
     case CHORE_CHECK:
         return check_part(chore);
+    case CHORE_PURGE:
+        return purge_part(chore);
     case CHORE_SCRAP:
         return remove_unit_file(chore->disk, chore->key, FILE_OF_DRAFT, &chore->note);
     case CHORE_REMOVE:
@@ -374,7 +406,8 @@ void files_work(struct job *job)
     chore->err = do_chore(chore);
     disk_close(chore->file);
     chore->file = NULL;
-    if (chore->err != ERR_OK && (chore->kind == CHORE_SEAL || chore->kind == CHORE_INSTALL)) {
+    if (chore->err != ERR_OK &&
+        (chore->kind == CHORE_SEAL || chore->kind == CHORE_INSTALL || chore->kind == CHORE_PURGE)) {
         discard_unit_file(chore->disk, chore->key, FILE_OF_DRAFT);
     }
 }

@@ -31,6 +31,25 @@ static void after_chore(struct logstore *store, const struct chore *chore, struc
     unit_look(store, unit);
 }
 
+/* Applies the result of CHORE_PURGE. A renamed file has replaced the part even if the chore then
+ * failed. */
+static void after_purge(struct logstore *store, const struct chore *chore, struct unit *unit)
+{
+    if (chore->is_renamed) {
+        unit_set(store, unit, chore->facts);
+    }
+    if (chore->err == ERR_OK) {
+        unit->purged = chore->generation;
+    } else if (!store->is_stopping) {
+        purge_failed(store);
+        logstore_complain(store, &chore->note);
+    }
+    if (chore->err == ERR_CORRUPT) {
+        unit_doubt(store, unit);
+    }
+    unit_look(store, unit);
+}
+
 static void after_failed_chore(struct logstore *store, const struct chore *chore, struct unit *unit)
 {
     struct unit_facts facts = unit_facts(unit);
@@ -82,7 +101,10 @@ static void on_chore_done(struct job *job)
         unit->chore = CHORE_NONE;
         unit->installed = chore->err;
         unit_set_draft(store, unit, 0);
-        if (chore->err == ERR_OK) {
+        unit->purged = chore->is_renamed ? 0 : unit->purged;
+        if (chore->kind == CHORE_PURGE) {
+            after_purge(store, chore, unit);
+        } else if (chore->err == ERR_OK) {
             after_chore(store, chore, unit);
         } else if (!store->is_stopping) {
             after_failed_chore(store, chore, unit);
@@ -96,6 +118,7 @@ static void on_chore_done(struct job *job)
 static void begin_chore(struct logstore *store, struct unit *unit)
 {
     struct chore *chore = &store->chore;
+    buf_done(&chore->deletions);
     *chore = (struct chore){.job = {.work = files_work, .done = on_chore_done, .rank = JOB_SEAL},
                             .store = store,
                             .kind = unit != NULL ? unit->chore : CHORE_MAKE_DISK,
@@ -105,6 +128,11 @@ static void begin_chore(struct logstore *store, struct unit *unit)
         chore->key = unit->is.key;
         chore->facts = unit_facts(unit);
         chore->file = unit->file;
+    }
+    if (chore->kind == CHORE_PURGE) {
+        buf_init(&chore->deletions, DELETION_LIST_BYTES_MAX);
+        CHECK_OK(buf_append(&chore->deletions, buf_bytes(&store->purging.list)));
+        chore->generation = store->purging.generation;
     }
     if (store->env.run(store->env.self, &chore->job) != ERR_OK) {
         chore->kind = CHORE_NONE; /* A later call of logstore_turn retries. */
@@ -138,6 +166,9 @@ void chores_turn(struct logstore *store)
 {
     if (store->chore.kind != CHORE_NONE || store->is_stopping || store->now < store->chores_from) {
         return;
+    }
+    if (list_empty(&store->chores)) {
+        purge_next_part(store);
     }
     if (list_empty(&store->chores) && store->cfg.scrub_bytes_per_s > 0 &&
         store->now >= store->scrub_at) {

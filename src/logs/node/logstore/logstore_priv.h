@@ -5,6 +5,7 @@
  *                      space
  *   logstore_files.c   all blocking I/O: loading at startup, and the work of chores
  *   logstore_jobs.c  chores (background jobs), one at a time: seal, install, check, remove
+ *   logstore_purge.c   which parts to check for deleted lines
  *   logstore_put.c     the open segment, and the puts that wait for it
  *   logstore_peers.c   inventories and heartbeats; the status of each member
  *   logstore_out.c     outlets: outgoing file transfers
@@ -25,6 +26,7 @@
 #ifndef LOGSTORE_LOGSTORE_PRIV_H
 #define LOGSTORE_LOGSTORE_PRIV_H
 
+#include "deletion/deletion.h"
 #include "logstore/logstore.h"
 #include "rnd/rnd.h"
 #include "segment_placement/segment_placement.h"
@@ -70,6 +72,7 @@ enum chore_kind {
     CHORE_SEAL,
     CHORE_INSTALL, /* verifies and installs a part received from another node */
     CHORE_CHECK,
+    CHORE_PURGE, /* rewrites a part if it has deleted lines */
     CHORE_SCRAP, /* deletes an incompletely received part */
     CHORE_REMOVE
 };
@@ -100,6 +103,8 @@ struct unit {
     enum chore_kind chore;  /* background job that is queued or running for this unit */
     enum err installed;     /* result of the last CHORE_INSTALL */
     uint32_t offers;        /* number of incoming transfers (inlets) for this unit */
+    /* generation of the deletions against which the part was checked, or the segment was begun */
+    uint32_t purged;
     bool is_streamed; /* true if this is the open segment, or an incoming transfer writes to it */
     uint8_t checks_left; /* remaining attempts to reread the part */
     bool has_draft;      /* true if `file` is the temporary file of an incoming part */
@@ -114,6 +119,8 @@ struct chore {
     struct segment_placement_key key;
     struct disk_file *file;
     struct unit_facts facts; /* the file's state before the job; the job updates it */
+    struct buf deletions;    /* for CHORE_PURGE: a copy of the list, and its generation */
+    uint32_t generation;
     bool is_renamed; /* true once the new part has its final name, even if a later step failed */
     enum err err;
     struct err_note note;
@@ -189,6 +196,19 @@ struct open_segment {
     struct iovec iov[LOGSTORE_WRITE_PUTS];
 };
 
+/* The removal of deleted lines from the files. */
+struct purging {
+    struct buf list;     /* see deletion.h */
+    uint32_t generation; /* counts the changes of `list` */
+    clk_ms newest;       /* latest creation time in `list` */
+    clk_ms done_until;   /* `newest` at the last pass that left nothing to do */
+    /* The fields below describe the current pass. */
+    clk_ns pass_at;
+    struct segment_placement_key cursor; /* the last unit that got a chore */
+    bool is_incomplete;
+    bool has_failed;
+};
+
 struct logstore {
     struct logstore_cfg cfg;
     struct logstore_env env;
@@ -239,6 +259,7 @@ struct logstore {
     clk_ns chores_from;
     struct segment_placement_key scrubbed;
     clk_ns scrub_at;
+    struct purging purging;
 
     struct open_segment open;
     struct outlet outlets[LOGSTORE_OUTLETS];
@@ -305,6 +326,13 @@ void files_work(struct job *job);
 /* ---- logstore_jobs.c ----------------------------------------------------------------------- */
 void chores_add(struct logstore *store, struct unit *unit, enum chore_kind kind);
 void chores_turn(struct logstore *store);
+
+/* ---- logstore_purge.c ------------------------------------------------------------------------ */
+/* Returns whether the unit may have deleted lines that it has not been checked for. */
+bool unit_awaits_purge(const struct logstore *store, const struct unit *unit);
+/* Queues CHORE_PURGE for the next part that needs it, if any. */
+void purge_next_part(struct logstore *store);
+void purge_failed(struct logstore *store);
 
 /* ---- logstore_put.c -------------------------------------------------------------------------- */
 void append_init(struct append *append, struct logstore *store);

@@ -161,6 +161,7 @@ static void begin_own_segment(struct logstore *store)
     open->unit = units_get(store, key);
     open->unit->file = file;
     open->unit->is_streamed = true;
+    open->unit->purged = store->purging.generation;
     open->last_number = key.number;
     open->since = store->now;
     open->done = 0;
@@ -325,6 +326,7 @@ static bool own_segment_is_over(const struct logstore *store)
         }
     }
     return store->is_stopping || is->mine.is_damaged ||
+           unit_awaits_purge(store, store->open.unit) ||
            is->mine.covers >= full_segment_bytes(store) ||
            store->now >= store->open.since + store->cfg.segment_age;
 }

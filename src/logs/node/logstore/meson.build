@@ -5,6 +5,7 @@ node_sources += files(
   'logstore_in.c',
   'logstore_out.c',
   'logstore_peers.c',
+  'logstore_purge.c',
   'logstore_put.c',
   'logstore_units.c',
 )

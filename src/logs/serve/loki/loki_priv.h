@@ -153,6 +153,10 @@ void loki_series(const struct web_ask *ask);
 void loki_index_stats(const struct web_ask *ask);
 void loki_patterns(const struct web_ask *ask);
 
+/* ---- loki_delete.c --------------------------------------------------------------------------- */
+
+void loki_delete(const struct web_ask *ask);
+
 /* ---- loki_tail.c ----------------------------------------------------------------------------- */
 
 void loki_tail(const struct web_ask *ask);

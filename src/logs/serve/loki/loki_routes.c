@@ -89,6 +89,8 @@ static const struct web_route LOKI_ROUTES[] = {
     READS("/loki/api/v1/index/stats", loki_index_stats),
     READS("/loki/api/v1/patterns", loki_patterns),
     {"/loki/api/v1/tail", WEB_GET, ACCESS_LOGS, WEB_READS, loki_tail},
+    {"/loki/api/v1/delete", WEB_GET | WEB_POST | WEB_PUT | WEB_DELETE, ACCESS_LOGS, WEB_WRITES,
+     loki_delete},
     {"/loki/api/v1/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_loki_build},
     {"/ready", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_loki_ready},
     {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_answer_numbers},

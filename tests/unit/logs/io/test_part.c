@@ -3,7 +3,7 @@
 #include "map/map.h"
 #include "mem/mem.h"
 #include "mem_disk.h"
-#include "part/part.h"
+#include "part/part_purge.h"
 #include "rnd/rnd.h"
 #include "segment/segment.h"
 #include "test.h"
@@ -763,6 +763,138 @@ static void every_damaged_byte_of_a_sample_section_is_found(void **state)
     assert_int_equal(verify(w), ERR_OK);
 }
 
+/* ---- deletion -------------------------------------------------------------------------------- */
+
+/* Replaces the part by one without the lines of `query`. Returns whether it had such lines. */
+static bool purge(struct world *w, const char *query, int64_t from, int64_t to)
+{
+    struct buf list;
+    buf_init(&list, DELETION_LIST_BYTES_MAX);
+    struct writer writer = writer_of(&list);
+    deletion_write(&(struct deletion){from, to, 1, bytes_of_str(query)}, &writer);
+    struct err_note note;
+    struct deletion_filter *filter = NULL;
+    assert_int_equal(deletion_filter_new(buf_bytes(&list), 0, INT64_MAX, NULL, &filter, &note),
+                     ERR_OK);
+    const struct part_file part = {.file = opened(w, "part"), .is_sealed = true};
+    bool had = false;
+    assert_int_equal(part_has_deleted(&part, filter, NULL, &had, &note), ERR_OK);
+    struct disk_file *draft = NULL;
+    assert_int_equal(disk_create(mem_disk_base(w->disk), "draft", &draft, NULL), ERR_OK);
+    assert_int_equal(part_purge(part.file, filter, draft, NULL, &note), ERR_OK);
+    disk_close(part.file);
+    assert_int_equal(disk_rename(draft, "part", NULL), ERR_OK);
+    struct part_summary summary;
+    assert_int_equal(part_summary_read(draft, &summary, NULL), ERR_OK);
+    assert_true(summary.segment_bytes == w->summary.segment_bytes &&
+                summary.oldest == w->summary.oldest && summary.newest == w->summary.newest);
+    assert_int_equal(had, summary.lines < w->summary.lines);
+    w->summary = summary;
+    disk_close(draft);
+    deletion_filter_free(filter);
+    buf_done(&list);
+    assert_int_equal(verify(w), ERR_OK);
+    return had;
+}
+
+static void assert_texts(struct world *w, const char *only, const char *expected)
+{
+    struct buf texts;
+    buf_init(&texts, 4096);
+    struct seen *seen = everything();
+    seen->only = bytes_of_str(only);
+    seen->texts = &texts;
+    assert_int_equal(scan_file(w, "part", seen), ERR_OK);
+    assert_true(bytes_eq_str(buf_bytes(&texts), expected));
+    buf_done(&texts);
+    mem_free(seen);
+}
+
+static void a_purge_removes_exactly_the_matching_lines(void **state)
+{
+    struct world *w = *state;
+    char kept[KEPT][TEXT_BYTES] = {{0}};
+    struct seen *all = everything();
+    struct seen *matching = everything();
+    const struct bytes needle = BYTES_LITERAL("error");
+    matching->only = BYTES_LITERAL("shop");
+    matching->scan.hints = (struct part_hints){.needles = &needle, .needle_count = 1};
+    matching->scan.from = T0 + 20000;
+    matching->scan.to = T0 + 70000;
+    int purges = 0;
+    for (uint64_t batches = 1; batches < 2000; batches *= 3) {
+        random_segment(w, batches, kept);
+        const uint64_t lines = all_agree(w, all, ERR_OK) - all_agree(w, matching, ERR_OK);
+        const uint64_t sum = all->sum - matching->sum;
+        purges += purge(w, "{service_name=\"shop\"} |= \"error\"", T0 + 20000, T0 + 70000);
+        assert_int_equal(scan_file(w, "part", all), ERR_OK);
+        assert_int_equal(all->lines, lines);
+        assert_int_equal(all->sum, sum);
+    }
+    assert_true(purges > 0);
+    assert_true(purge(w, "{service_name=~\".+\"}", 0, INT64_MAX));
+    assert_texts(w, "", "");
+    mem_free(all);
+    mem_free(matching);
+}
+
+static void a_purge_keeps_the_order_and_the_lines_that_fail_to_parse(void **state)
+{
+    struct world *w = *state;
+    static const char *const texts[] = {"z", "{\"n\":9}", "y", "{\"n\":1}", "{\"n\":\"x\"}", "a"};
+    for (size_t i = 0; i < COUNT_OF(texts); i += 2) {
+        begin_batch(w);
+        add_stream(w, "shop");
+        add_line(w, T0, texts[i], "");
+        add_line(w, T0, texts[i + 1], "");
+        end_batch(w);
+    }
+    seal(w);
+    assert_false(purge(w, "{service_name=\"shop\"}", T0 + 1, INT64_MAX));
+    assert_false(purge(w, "{service_name=\"shop\"}", 0, T0 - 1));
+    assert_true(purge(w, "{service_name=\"shop\"} | json | n > 5", T0, T0));
+    assert_texts(w, "", "z;y;{\"n\":1};{\"n\":\"x\"};a;");
+    assert_true(
+        purge(w, "{service_name=\"shop\"} | json | __error__!=\"\" | drop __error__", T0, T0));
+    assert_texts(w, "", "{\"n\":1};{\"n\":\"x\"};");
+}
+
+static void a_purge_keeps_samples_and_spans_that_are_not_selected(void **state)
+{
+    struct world *w = *state;
+    struct seen *seen = everything();
+    for (int batch = 0; batch < 20; batch++) {
+        begin_batch(w);
+        for (int i = 0; i < 50; i++) {
+            char name[8];
+            (void)snprintf(name, sizeof(name), "m%02d", i);
+            struct label series[] = {{LABEL_METRIC, bytes_of_str(name)},
+                                     {LABEL_SERVICE, BYTES_LITERAL("shop")}};
+            batch_stream_as_is(&w->writer, series, COUNT_OF(series));
+            add_sample(w, T0 + batch, i / 3.0);
+        }
+        struct label spans[] = {{LABEL_SPAN, BYTES_LITERAL("1")},
+                                {LABEL_SERVICE, BYTES_LITERAL("shop")}};
+        batch_stream_as_is(&w->writer, spans, COUNT_OF(spans));
+        add_line(w, T0, "span", "t");
+        end_batch(w);
+    }
+    seal(w);
+    assert_int_equal(all_agree(w, seen, ERR_OK), 1020);
+    const uint64_t sum = seen->sum;
+    begin_batch(w);
+    add_stream(w, "shop");
+    add_line(w, T0, "line", "");
+    end_batch(w);
+    seal(w);
+    assert_true(purge(w, "{service_name=\"shop\"}", 0, INT64_MAX));
+    assert_int_equal(scan_file(w, "part", seen), ERR_OK);
+    assert_int_equal(seen->sum, sum);
+    assert_true(purge(w, "{__span__=\"1\"}", 0, INT64_MAX));
+    assert_int_equal(w->summary.lines, 1000);
+    mem_free(seen);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -782,6 +914,9 @@ int main(void)
         CASE(samples_keep_every_bit_beside_lines),
         CASE(more_series_and_samples_than_the_tables_hold_are_kept),
         CASE(every_damaged_byte_of_a_sample_section_is_found),
+        CASE(a_purge_removes_exactly_the_matching_lines),
+        CASE(a_purge_keeps_the_order_and_the_lines_that_fail_to_parse),
+        CASE(a_purge_keeps_samples_and_spans_that_are_not_selected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

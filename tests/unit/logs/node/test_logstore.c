@@ -1,4 +1,5 @@
 /* One logstore on a disk in memory: what its simulator (tests/sim/logs) cannot aim at. */
+#include "deletion/deletion.h"
 #include "log/log.h"
 #include "logstore/logstore.h"
 #include "mem/mem.h"
@@ -535,6 +536,142 @@ static void malformed_messages_harm_nothing(void **state)
     buf_done(&message);
 }
 
+/* ---- deletion -------------------------------------------------------------------------------- */
+
+#define CREATED 2000000
+
+/* Sets one deletion for each of the first `count` lines, each created before the previous one. */
+static void delete_lines(int64_t count)
+{
+    struct buf list;
+    buf_init(&list, DELETION_LIST_BYTES_MAX);
+    struct writer to = writer_of(&list);
+    for (int64_t i = 0; i < count; i++) {
+        deletion_write(
+            &(struct deletion){i + 1, i + 1, CREATED - (clk_ms)i, BYTES_LITERAL("{app=\"shop\"}")},
+            &to);
+    }
+    logstore_set_deletions(rig.store, buf_bytes(&list));
+    buf_done(&list);
+}
+
+/* Returns the number of lines in the only file on the disk, which must be an intact part. */
+static uint64_t lines_on_disk(void)
+{
+    struct part_file file;
+    struct part_summary summary;
+    struct err_note note;
+    const struct logs_unit unit = only_unit();
+    assert_null(mem_disk_name(rig.disk, 1));
+    assert_int_equal(logstore_open(rig.store, &unit, &file, &note), ERR_OK);
+    assert_int_equal(part_verify(file.file, NULL, &note), ERR_OK);
+    assert_int_equal(part_summary_read(file.file, &summary, &note), ERR_OK);
+    disk_close(file.file);
+    return summary.lines;
+}
+
+static void store_a_part_of_three_lines(void)
+{
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(put_and_wait(10), ERR_OK);
+    }
+    restart(MEM_DISK_LOST);
+    settle();
+}
+
+static void a_deletion_seals_and_purges_the_open_segment(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(put_and_wait(10), ERR_OK);
+    }
+    for (int64_t count = 1; count <= 3; count++) {
+        delete_lines(count);
+        assert_true(logstore_purged_until(rig.store) < CREATED + 1 - (clk_ms)count);
+        pass_seconds(2);
+        assert_int_equal(logstore_purged_until(rig.store), CREATED);
+        assert_int_equal(lines_on_disk(), 3 - count);
+    }
+}
+
+static void a_failed_purge_keeps_the_part_and_is_retried(void **state)
+{
+    (void)state;
+    store_a_part_of_three_lines();
+    mem_disk_fail(rig.disk, MEM_DISK_FAULT_SYNC, 0);
+    delete_lines(1);
+    pass_seconds(2);
+    assert_int_equal(lines_on_disk(), 3);
+    assert_int_equal(logstore_purged_until(rig.store), 0);
+    pass_seconds(31);
+    assert_int_equal(lines_on_disk(), 2);
+    assert_int_equal(logstore_purged_until(rig.store), CREATED);
+}
+
+/* Copies of the disk from before each write and sync of a purge. */
+static struct {
+    const struct disk_ops *ops;
+    struct mem_disk *disks[32];
+    size_t count;
+} moments;
+
+static void keep_moment(void)
+{
+    for (uint64_t kind = 0; kind < MEM_DISK_CRASH_KINDS; kind++) {
+        assert_true(moments.count < COUNT_OF(moments.disks));
+        moments.disks[moments.count] = mem_disk_clone(rig.disk, moments.count);
+        moments.count++;
+    }
+}
+
+static enum err write_after_moment(struct disk_file *file, uint64_t offset, struct bytes from,
+                                   struct err_note *note)
+{
+    keep_moment();
+    return moments.ops->write(file, offset, from, note);
+}
+
+static enum err sync_after_moment(struct disk_file *file, struct err_note *note)
+{
+    keep_moment();
+    return moments.ops->sync(file, note);
+}
+
+static enum err sync_dir_after_moment(struct disk *disk, struct err_note *note)
+{
+    keep_moment();
+    return moments.ops->sync_dir(disk, note);
+}
+
+static void a_crash_at_any_step_of_a_purge_loses_no_other_line(void **state)
+{
+    (void)state;
+    store_a_part_of_three_lines();
+    struct disk *disk = mem_disk_base(rig.disk);
+    struct disk_ops ops = *disk->ops;
+    ops.write = write_after_moment;
+    ops.sync = sync_after_moment;
+    ops.sync_dir = sync_dir_after_moment;
+    moments.ops = disk->ops;
+    disk->ops = &ops;
+    delete_lines(1);
+    pass_seconds(1);
+    disk->ops = moments.ops;
+    assert_true(moments.count >= 3 * (size_t)MEM_DISK_CRASH_KINDS);
+    for (size_t i = 0; i < moments.count; i++) {
+        logstore_free(rig.store);
+        mem_disk_free(rig.disk);
+        rig.disk = moments.disks[i];
+        mem_disk_base(rig.disk)->ops = moments.ops;
+        mem_disk_crash(rig.disk, (enum mem_disk_crash_kind)(i % MEM_DISK_CRASH_KINDS));
+        start();
+        assert_in_range(lines_on_disk(), 2, 3);
+        delete_lines(1);
+        pass_seconds(1);
+        assert_int_equal(lines_on_disk(), 2);
+    }
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -555,6 +692,9 @@ int main(void)
         CASE(what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start),
         CASE(who_leaves_hands_over_what_nobody_has_who_stays),
         CASE(malformed_messages_harm_nothing),
+        CASE(a_deletion_seals_and_purges_the_open_segment),
+        CASE(a_failed_purge_keeps_the_part_and_is_retried),
+        CASE(a_crash_at_any_step_of_a_purge_loses_no_other_line),
     };
     log_init(open("/dev/null", O_WRONLY | O_CLOEXEC), LOG_LEVEL_ERROR);
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,230 @@
+/* Removes deleted lines from a part: rebuilds the part's segment in memory without them, and seals
+ * that segment.
+ *
+ * A part is sorted by stream and a segment by batch. A first scan therefore measures each batch,
+ * and a second scan writes each line at its batch's position. */
+#include "part/part_purge.h"
+
+#include "part/part_priv.h"
+
+/* ---- finding --------------------------------------------------------------------------------- */
+
+struct finding {
+    struct part_scan scan;
+    struct deletion_filter *filter;
+    const struct deletion_matcher *matcher;
+};
+
+static bool finding_stream(struct part_scan *scan, const struct part_stream *stream)
+{
+    struct finding *self = CONTAINER_OF(scan, struct finding, scan);
+    return deletion_filter_select(self->filter, stream->labels) && self->matcher->selects;
+}
+
+static enum err finding_line(struct part_scan *scan, const struct part_line *line)
+{
+    struct finding *self = CONTAINER_OF(scan, struct finding, scan);
+    return deletion_filter_covers(self->filter, line->stream, line->labels, &line->line)
+               ? ERR_EXISTS
+               : ERR_OK;
+}
+
+enum err part_has_deleted(const struct part_file *file, struct deletion_filter *filter,
+                          struct progress *progress, bool *ret_has, struct err_note *note)
+{
+    struct part_reader *reader = part_reader_new();
+    enum err err = ERR_OK;
+    /* Each deletion gets its own scan, so that its hints skip most blocks. */
+    for (size_t i = 0; i < filter->count && err == ERR_OK; i++) {
+        const struct deletion_matcher *matcher = &filter->matchers[i];
+        struct finding self = {.scan = {.from = matcher->from,
+                                        .to = matcher->to,
+                                        .hints = logql_pipeline_hints(matcher->pipeline),
+                                        .progress = progress,
+                                        .stream = finding_stream,
+                                        .line = finding_line},
+                               .filter = filter,
+                               .matcher = matcher};
+        self.scan.hints.no_text = self.scan.hints.no_metadata = false;
+        err = part_scan(reader, file, &self.scan, note);
+    }
+    part_reader_free(reader);
+    TRY(err_ignore(err, ERR_EXISTS));
+    *ret_has = err == ERR_EXISTS;
+    return ERR_OK;
+}
+
+/* ---- rebuilding the segment ------------------------------------------------------------------ */
+
+struct rebuilt_batch {
+    struct batch_id id;
+    uint32_t at;       /* offset of the record in the segment */
+    uint32_t room;     /* size of the record with all its lines; 0 if it has none */
+    uint32_t size;     /* bytes written so far */
+    uint32_t stream;   /* 1 + the number of the record's last stream */
+    uint32_t lines_at; /* offset in the record of that stream's lines */
+};
+
+struct rebuilding {
+    struct part_scan scan;
+    struct disk disk; /* `disk` and `file` present `segment` to part_seal */
+    struct disk_file file;
+    struct deletion_filter *filter;
+    struct buf batches; /* array of struct rebuilt_batch, by batch number */
+    uint8_t *segment;
+    size_t size;
+};
+
+static bool rebuilding_stream(struct part_scan *scan, const struct part_stream *stream)
+{
+    struct rebuilding *self = CONTAINER_OF(scan, struct rebuilding, scan);
+    (void)deletion_filter_select(self->filter, stream->labels);
+    return true;
+}
+
+static size_t rebuilt_blob_bytes(size_t len)
+{
+    size_t bytes = len + 1;
+    for (; len >= 0x80; len >>= 7) {
+        bytes++;
+    }
+    return bytes;
+}
+
+static enum err rebuilding_measure(struct part_scan *scan, const struct part_line *line)
+{
+    struct rebuilding *self = CONTAINER_OF(scan, struct rebuilding, scan);
+    while (self->batches.len <= line->batch * sizeof(struct rebuilt_batch)) {
+        const struct rebuilt_batch empty = {0};
+        if (buf_append(&self->batches, bytes_of(&empty, sizeof(empty))) != ERR_OK) {
+            return ERR_CORRUPT;
+        }
+    }
+    struct rebuilt_batch *batch = (struct rebuilt_batch *)(void *)self->batches.data + line->batch;
+    size_t more = sizeof(uint64_t) + rebuilt_blob_bytes(line->line.text.len) +
+                  rebuilt_blob_bytes(line->line.metadata.len);
+    more += batch->room == 0 ? SEGMENT_HEAD_BYTES : 0;
+    more += batch->stream != line->stream + 1
+                ? rebuilt_blob_bytes(line->labels.len) + sizeof(uint32_t)
+                : 0;
+    batch->id = *line->id;
+    batch->stream = line->stream + 1;
+    batch->room += (uint32_t)more;
+    self->size += more;
+    return batch->room <= SEGMENT_RECORD_MAX && self->size <= SEGMENT_BYTES_MAX ? ERR_OK
+                                                                                : ERR_CORRUPT;
+}
+
+static enum err rebuilding_write(struct part_scan *scan, const struct part_line *line)
+{
+    struct rebuilding *self = CONTAINER_OF(scan, struct rebuilding, scan);
+    if (deletion_filter_covers(self->filter, line->stream, line->labels, &line->line)) {
+        return ERR_OK;
+    }
+    if (line->batch >= self->batches.len / sizeof(struct rebuilt_batch)) {
+        return ERR_CORRUPT;
+    }
+    struct rebuilt_batch *batch = (struct rebuilt_batch *)(void *)self->batches.data + line->batch;
+    struct buf record = {self->segment + batch->at, batch->size, batch->room, batch->room};
+    struct writer to = writer_of(&record);
+    if (batch->size == 0) {
+        (void)writer_take(&to, SEGMENT_HEAD_BYTES);
+    }
+    if (batch->size == 0 || batch->stream != line->stream + 1) {
+        write_blob(&to, line->labels);
+        write_u32(&to, 0);
+        batch->stream = line->stream + 1;
+        batch->lines_at = (uint32_t)record.len;
+    }
+    write_u64(&to, (uint64_t)line->line.time);
+    write_blob(&to, line->line.text);
+    write_blob(&to, line->line.metadata);
+    if (to.err != ERR_OK) {
+        return ERR_CORRUPT;
+    }
+    batch->size = (uint32_t)record.len;
+    put_u32(record.data + batch->lines_at - sizeof(uint32_t), batch->size - batch->lines_at);
+    return ERR_OK;
+}
+
+static enum err rebuild_segment(struct rebuilding *self, struct part_reader *reader,
+                                struct disk_file *part, struct err_note *note)
+{
+    self->scan.line = rebuilding_measure;
+    TRY(part_read(reader, part, &self->scan, false, note));
+    struct rebuilt_batch *batches = (void *)self->batches.data;
+    const size_t count = self->batches.len / sizeof(*batches);
+    for (size_t i = 1; i < count; i++) {
+        batches[i].at = batches[i - 1].at + batches[i - 1].room;
+    }
+    self->segment = mem_alloc(self->size + 1);
+    self->scan.line = rebuilding_write;
+    TRY(part_read(reader, part, &self->scan, false, note));
+    self->size = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (batches[i].size > 0) {
+            uint8_t *record = self->segment + self->size;
+            memmove(record, self->segment + batches[i].at, batches[i].size);
+            segment_record_restore(record, batches[i].size, &batches[i].id);
+            self->size += batches[i].size;
+        }
+    }
+    return ERR_OK;
+}
+
+/* ---- sealing --------------------------------------------------------------------------------- */
+
+static enum err rebuilt_size(struct disk_file *file, uint64_t *ret_bytes, struct err_note *note)
+{
+    (void)note;
+    *ret_bytes = CONTAINER_OF(file, struct rebuilding, file)->size;
+    return ERR_OK;
+}
+
+static enum err rebuilt_read(struct disk_file *file, uint64_t offset, void *dest, size_t size,
+                             size_t *ret_got, struct err_note *note)
+{
+    (void)note;
+    const struct rebuilding *self = CONTAINER_OF(file, struct rebuilding, file);
+    CHECK(offset + size <= self->size);
+    bytes_copy(dest, bytes_of(self->segment + offset, size));
+    *ret_got = size;
+    return ERR_OK;
+}
+
+static enum err seal_rebuilt(struct rebuilding *self, struct part_summary old, struct disk_file *to,
+                             struct err_note *note)
+{
+    static const struct disk_ops ops = {.size = rebuilt_size, .read = rebuilt_read};
+    self->disk.ops = &ops;
+    self->file.disk = &self->disk;
+    struct part_summary sealed;
+    TRY(part_seal(&self->file, self->size, to, self->scan.progress, &sealed, note));
+    old.lines = sealed.lines;
+    old.text_bytes = sealed.text_bytes;
+    return part_summary_replace(to, &old, note);
+}
+
+enum err part_purge(struct disk_file *part, struct deletion_filter *filter, struct disk_file *to,
+                    struct progress *progress, struct err_note *note)
+{
+    struct part_summary summary;
+    TRY(part_summary_read(part, &summary, note));
+    struct rebuilding self = {.scan = {.to = INT64_MAX,
+                                       .in_file_order = true,
+                                       .progress = progress,
+                                       .stream = rebuilding_stream},
+                              .filter = filter};
+    buf_init(&self.batches, SEGMENT_BYTES_MAX / SEGMENT_HEAD_BYTES * sizeof(struct rebuilt_batch));
+    struct part_reader *reader = part_reader_new();
+    enum err err = rebuild_segment(&self, reader, part, note);
+    part_reader_free(reader);
+    buf_done(&self.batches);
+    if (err == ERR_CORRUPT) {
+        (void)err_note_set(note, err, "%s is corrupt, so its deleted entries cannot be removed",
+                           part->name);
+    }
+    err = err == ERR_OK ? seal_rebuilt(&self, summary, to, note) : err;
+    mem_free(self.segment);
+    return err;
+}

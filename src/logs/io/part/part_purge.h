@@ -1,0 +1,21 @@
+/* Removes deleted log lines from a part (ADR 0082). These calls block, like those of part.h. */
+#ifndef PART_PART_PURGE_H
+#define PART_PART_PURGE_H
+
+#include "deletion/deletion.h"
+#include "part/part.h"
+
+/* Sets `*ret_has` to whether a part or segment has a line that `filter` covers. Returns the errors
+ * of part_scan. */
+ERR_CHECKED enum err part_has_deleted(const struct part_file *file, struct deletion_filter *filter,
+                                      struct progress *progress, bool *ret_has,
+                                      struct err_note *note);
+/* Writes a part without those lines to the empty file `to`, without syncing. The other lines keep
+ * their batch IDs and their order. The summary keeps its segment size, time range and corrupt
+ * bytes, so other nodes see the same copy as before. Returns the errors of part_scan and
+ * part_seal. */
+ERR_CHECKED enum err part_purge(struct disk_file *part, struct deletion_filter *filter,
+                                struct disk_file *to, struct progress *progress,
+                                struct err_note *note);
+
+#endif

@@ -1,0 +1,1 @@
+lib_sources += files('deletion.c', 'deletion_row.c')
