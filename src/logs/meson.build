@@ -13,6 +13,7 @@ modules = [
   'lib/deletion',
   'lib/logql_eval',
   'lib/logql_pipeline',
+  'io/local_time',
   'io/part',
   'io/segment',
   'node/logstore',

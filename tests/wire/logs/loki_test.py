@@ -248,6 +248,16 @@ def grafana_gets_what_it_asks_for():
     same(sum(one["samples"][0][1] for one in whole("patterns", query=shop, **AROUND)["data"]), 3)
 
 
+def templates_read_the_clock_and_the_time_zones() -> None:
+    push("zoned", [(AT, '{"at":{"local":"2030-07-01 12:00"}}')])
+    stage = '{service_name="zoned"} | line_format `{{%s}}`'
+    local = 'toDateInZone "2006-01-02 15:04" "%s" (fromJson __line__).at.local | date "15:04"'
+    same(texts("", query=stage % (local % "Europe/Berlin")), ["10:00"])
+    for zone in ("Mars/Olympus", "Europe", "../zoneinfo/Europe/Berlin"):
+        same(whole("query_range", query=stage % (local % zone), **AROUND)["data"]["result"][0]["stream"]["__error__"], "TemplateFormatErr")
+    check(MINUTE + 600 <= int(texts("", query=stage % "unixEpoch now")[0]) <= time.time(), "now is the current time")
+
+
 def prometheus_is_answered_in_its_own_forms():
     form = {"Content-Type": "application/x-www-form-urlencoded"}
     same(post("query=1%2B1&time=4", form, "/api/v1/query").json()["data"], {"resultType": "scalar", "result": [4, "2"]})
@@ -525,7 +535,7 @@ CASES = [pushes_come_in_every_coding_and_count_once, bad_pushes_are_refused_for_
          who_floods_with_small_bodies_waits_while_another_sender_goes_on,
          grafana_gets_what_it_asks_for, prometheus_is_answered_in_its_own_forms, times_have_all_their_forms_and_bad_parameters_are_named,
          a_query_that_reaches_its_time_says_so, the_command_shows_lines_as_text_and_numbers_as_plots, a_tail_gives_the_last_lines_and_then_the_new_ones,
-         the_command_filters_by_count_time_and_level,
+         the_command_filters_by_count_time_and_level, templates_read_the_clock_and_the_time_zones,
          a_tail_that_is_not_read_is_told_what_it_has_lost, a_node_that_is_gone_is_named_and_nothing_is_lost,
          the_command_follows_through_the_end_of_its_node, the_port_stays_open_while_another_process_takes_over, tokens_are_bearers_or_passwords]
 

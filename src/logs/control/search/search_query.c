@@ -1,6 +1,8 @@
 /* Encodes and decodes search requests, and parses them into queries. See search_query.h. */
 #include "search/search_query.h"
 
+#include "local_time/local_time.h"
+
 enum {
     QUESTION_IS_EXTENDED = 0x80,
     TREE_CHUNK_BYTES = 4096,
@@ -109,7 +111,8 @@ static enum err query_of_text(struct query *query, const struct question *questi
         return err_note_set(note, ERR_BAD_INPUT, "a search requires exactly one query");
     }
     struct logql_query tree;
-    TRY(logql_parse(question->texts[0], question->dialect, &query->arena, &tree, note));
+    TRY(logql_parse_on(&LOCAL_TIME_HOST, question->texts[0], question->dialect, &query->arena,
+                       &tree, note));
     if (tree.expr != NULL) {
         query->shape = QUERY_SERIES;
         return logql_eval_new(tree.expr, question->grid, EVALUATION_BYTES_MAX, query->seed,

@@ -6,6 +6,7 @@
  *
  * The edge thread releases a reader once no notification for that reader is pending on the edge
  * thread. */
+#include "local_time/local_time.h"
 #include "mutex/mutex.h"
 #include "node/node_ext.h"
 #include "tails/tails_priv.h"
@@ -444,7 +445,7 @@ static enum err prepare_query(struct tail_query *query, const struct tail *tail,
     buf_init(&query->text, LOGQL_TEXT_MAX);
     buf_init(&query->selector, TAILS_SELECTOR_MAX);
     struct logql_query tree;
-    TRY(logql_parse(tail->query, LOGQL_OF_LINES, &query->arena, &tree, note));
+    TRY(logql_parse_on(&LOCAL_TIME_HOST, tail->query, LOGQL_OF_LINES, &query->arena, &tree, note));
     if (tree.log == NULL) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "a tail requires a log query, not a metric query: use only the "

@@ -95,6 +95,7 @@ void fields_done(struct fields *fields)
     mem_free(fields->list);
     mem_free(fields->table);
     buf_done(&fields->stream);
+    buf_done(&fields->zones);
     buf_done(&fields->room_for_escapes);
     arena_done(&fields->made);
 }

@@ -23,6 +23,7 @@
 enum {
     FIELDS_NAMED_MAX = 256,
     FIELDS_MAX = 2048,
+    FIELDS_ZONES_MAX = 16,
     FIELD_NAME_MAX = 1024, /* maximum name length in bytes; longer keys in a line are skipped */
     FIELDS_MADE_MAX = 8 * 1024 * 1024 /* maximum bytes that the stages may allocate for one line */
 };
@@ -69,6 +70,9 @@ struct fields {
     struct arena made; /* memory that lives until the next line */
     struct buf room_for_escapes;
     const struct progress *progress; /* checked for cancellation; may be NULL */
+    const struct logql_host *host;   /* may be NULL */
+    /* the time zones that templates have used: { name blob | is known u8 | rules blob } */
+    struct buf zones;
     /* State of the current line. */
     bool wants_all;
     uint16_t missing; /* number of permanent fields that no parser has set yet */

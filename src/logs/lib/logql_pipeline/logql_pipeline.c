@@ -193,6 +193,7 @@ enum err logql_pipeline_new(const struct logql_log *log, enum logql_pipeline_goa
     struct plan *plan = &pipeline->plan;
     arena_init(&plan->arena, PLAN_CHUNK, SIZE_MAX / 4);
     fields_init(&plan->fields);
+    plan->fields.host = log->host;
     plan->note = note;
     buf_init(&pipeline->out, 2 * (size_t)FIELDS_MADE_MAX);
     pipeline->passes_markers = goal == LOGQL_PIPELINE_LATEST;

@@ -7,18 +7,25 @@
 
 enum {
     TEMPLATE_DEPTH_MAX = 16,
-    TEMPLATE_VARIABLES_MAX = 32
+    TEMPLATE_VARIABLES_MAX = 32,
+    TEMPLATE_ITERATIONS_MAX = 10000 /* of all loops, for one line */
 };
 
 enum term_kind {
     TERM_CONSTANT,
+    /* A label. Inside `with` and `range`, `operands` is the dot; if that is a JSON value, the term
+     * is its member `constant` instead. */
     TERM_LABEL,
+    TERM_MEMBER, /* the member `constant` of `operands` */
     TERM_VARIABLE,
     TERM_CALL,
     TERM_ASSIGN, /* `operands` is the value to assign */
     /* A branch. `operands` is the condition, which `with` also assigns to the dot; it is NULL for
      * an else branch. */
-    TERM_IF
+    TERM_IF,
+    /* A loop over `operands`, which assigns the variables `index` (the dot), `index` + 1 (the key)
+     * and `index` + 2 (the value). */
+    TERM_RANGE
 };
 
 struct term {
@@ -195,15 +202,30 @@ static uint16_t declare_variable(struct template_source *source, struct bytes na
     return (uint16_t)source->variable_count++;
 }
 
+/* Returns 1 + the index of the variable, or 0 if none with this name is in scope. */
+static size_t find_variable(const struct template_source *source, struct bytes name)
+{
+    size_t number = source->variable_count;
+    while (number > 0 && !bytes_eq(source->variables[number - 1], name)) {
+        number--;
+    }
+    return number;
+}
+
 static uint16_t variable_named(struct template_source *source, struct bytes name)
 {
-    for (size_t i = source->variable_count; i > 0; i--) {
-        if (bytes_eq(source->variables[i - 1], name)) {
-            return (uint16_t)(i - 1);
-        }
+    const size_t number = find_variable(source, name);
+    if (number == 0) {
+        template_is_wrong(source, "undefined variable ", name);
     }
-    template_is_wrong(source, "undefined variable ", name);
-    return 0;
+    return (uint16_t)(number > 0 ? number - 1 : 0);
+}
+
+static void end_scope(struct template_source *source, size_t scope)
+{
+    for (; scope < source->variable_count; scope++) {
+        source->variables[scope].len = 0;
+    }
 }
 
 static bool command_ends(struct template_source *source)
@@ -254,6 +276,29 @@ static void read_named(struct template_source *source, struct term *term)
 
 static struct term *read_pipe(struct template_source *source);
 
+/* Parses the member accesses, such as .a.b, that follow `term`. */
+static struct term *read_members(struct template_source *source, struct term *term)
+{
+    while (bytes_has_prefix(source->rest, BYTES_LITERAL("."))) {
+        const struct bytes word = take_template_word(source, 1);
+        if (term->kind == TERM_CONSTANT || (term->kind == TERM_LABEL && term->operands == NULL)) {
+            template_is_wrong(
+                source,
+                "only the result of fromJson has fields (json joins nested names with _): ", word);
+        } else if (word.len == 1) {
+            template_lacks(source, "the name of a field");
+        } else if (term->height > 2 * TEMPLATE_DEPTH_MAX) {
+            template_is_wrong(source, "too many nested fields at ", word);
+        }
+        struct term *member = new_term(source, TERM_MEMBER);
+        member->constant = datum_of_text(bytes_from(word, 1));
+        member->operands = term;
+        member->height = term->height + 1;
+        term = member;
+    }
+    return term;
+}
+
 /* Parses one operand. Sets `*ret_is_open` if the operand is a function name, which may be followed
  * by arguments. */
 static struct term *read_operand(struct template_source *source, bool *ret_is_open)
@@ -275,13 +320,18 @@ static struct term *read_operand(struct template_source *source, bool *ret_is_op
         term->kind = name_at < word.len ? TERM_LABEL : TERM_VARIABLE;
         term->index = term->kind == TERM_LABEL ? plan_field(source->plan, bytes_from(word, name_at))
                                                : variable_named(source, word);
+        if (term->kind == TERM_LABEL && c == '.' && find_variable(source, BYTES_LITERAL(".")) > 0) {
+            term->constant = datum_of_text(bytes_from(word, 1));
+            term->operands = new_term(source, TERM_VARIABLE);
+            term->operands->index = variable_named(source, BYTES_LITERAL("."));
+        }
     } else {
         read_named(source, term);
     }
-    if (bytes_has_prefix(source->rest, BYTES_LITERAL("."))) {
-        template_is_wrong(source, "values have no fields (json joins nested names with _): ",
-                          take_template_word(source, 1));
+    if (c != '(' && bytes_has_prefix(source->rest, BYTES_LITERAL("."))) {
+        finish_call(source, term);
     }
+    term = read_members(source, term);
     *ret_is_open = c != '(' && term->kind == TERM_CALL;
     return term;
 }
@@ -364,9 +414,7 @@ static struct term *read_branches(struct template_source *source, bool is_with)
         branch->is_with = is_with;
         branch->index = is_with ? declare_variable(source, BYTES_LITERAL(".")) : 0;
         how = read_terms(source, &branch->then);
-        for (; scope < source->variable_count; scope++) {
-            source->variables[scope].len = 0;
-        }
+        end_scope(source, scope);
         end = &branch->otherwise;
     } while (how == LIST_AT_ELSE && takes_keyword(source, is_with ? "with" : "if"));
     if (how == LIST_AT_ELSE) {
@@ -381,6 +429,51 @@ static struct term *read_branches(struct template_source *source, bool is_with)
     return first;
 }
 
+/* Parses "$value :=" or "$key, $value :=" if present. `names` gets the key and the value. */
+static void read_loop_variables(struct template_source *source, struct bytes names[2])
+{
+    const struct bytes before = source->rest;
+    if (sign_ahead(source) == '$') {
+        names[1] = take_template_word(source, 1);
+        if (takes_signs(source, ",") && sign_ahead(source) == '$') {
+            names[0] = names[1];
+            names[1] = take_template_word(source, 1);
+        }
+    }
+    if (!takes_signs(source, ":=")) {
+        names[0].len = names[1].len = 0;
+        source->rest = before;
+    }
+}
+
+/* Parses a loop, from after the keyword "range" up to and including its "end". */
+static struct term *read_loop(struct template_source *source)
+{
+    if (++source->depth > TEMPLATE_DEPTH_MAX) {
+        template_lacks(source, "less nesting");
+    }
+    struct bytes names[2] = {BYTES_LITERAL(""), BYTES_LITERAL("")};
+    struct term *loop = new_term(source, TERM_RANGE);
+    read_loop_variables(source, names);
+    loop->operands = read_pipe(source);
+    close_action(source);
+    const size_t scope = source->variable_count;
+    loop->index = declare_variable(source, BYTES_LITERAL("."));
+    (void)declare_variable(source, names[0]);
+    (void)declare_variable(source, names[1]);
+    enum list_end how = read_terms(source, &loop->then);
+    end_scope(source, scope);
+    if (how == LIST_AT_ELSE) {
+        close_action(source);
+        how = read_terms(source, &loop->otherwise);
+    }
+    if (how != LIST_AT_END) {
+        template_lacks(source, "{{end}}");
+    }
+    source->depth--;
+    return loop;
+}
+
 /* Parses an action up to, but not including, its closing "}}". Returns NULL if the action is a
  * comment. */
 
@@ -390,6 +483,9 @@ static struct term *read_action(struct template_source *source)
         size_t at = offset_in_text(source->rest, BYTES_LITERAL("*/"));
         source->rest = bytes_from(source->rest, at == SIZE_MAX ? source->rest.len : at + 2);
         return NULL;
+    }
+    if (takes_keyword(source, "range")) {
+        return read_loop(source);
     }
     bool is_with = takes_keyword(source, "with");
     if (is_with || takes_keyword(source, "if")) {
@@ -451,12 +547,19 @@ struct template *template_of(struct plan *plan, struct bytes text)
 struct template_work {
     struct growing out;
     struct datum variables[TEMPLATE_VARIABLES_MAX];
+    uint32_t iterations;
     bool has_failed;
 };
 
 static struct datum value_of_term(struct template_work *work, const struct term *term)
 {
     struct fields *fields = work->out.fields;
+    if ((term->kind == TERM_MEMBER || term->kind == TERM_LABEL) && term->operands != NULL) {
+        const struct datum whole = value_of_term(work, term->operands);
+        if (term->kind == TERM_MEMBER || whole.kind == DATUM_JSON) {
+            return json_member(&whole, &term->constant, fields);
+        }
+    }
     if (term->kind != TERM_CALL) {
         return term->kind == TERM_LABEL      ? datum_of_text(fields->list[term->index].value)
                : term->kind == TERM_VARIABLE ? work->variables[term->index]
@@ -485,6 +588,31 @@ static struct datum value_of_term(struct template_work *work, const struct term 
     return value;
 }
 
+static void run_terms(struct template_work *work, const struct term *term);
+
+static void run_loop(struct template_work *work, const struct term *loop)
+{
+    struct fields *fields = work->out.fields;
+    struct datum *variables = &work->variables[loop->index];
+    const struct datum all = value_of_term(work, loop->operands);
+    struct json_members members = json_members_of(&all, fields);
+    const char *wrong = all.kind != DATUM_JSON && datum_is_true(&all)
+                            ? "expected an array or an object from fromJson"
+                            : NULL;
+    while (wrong == NULL && !work->has_failed && fields_go_on(fields) &&
+           json_members_next(&members, &variables[1], &variables[2])) {
+        variables[0] = variables[2];
+        wrong = ++work->iterations > TEMPLATE_ITERATIONS_MAX ? "more than 10000 iterations" : NULL;
+        run_terms(work, wrong == NULL ? loop->then : NULL);
+    }
+    if (wrong != NULL) {
+        fields_fail(fields, "TemplateFormatErr", "range: %s", wrong);
+        work->has_failed = true;
+    } else if (members.count == 0) {
+        run_terms(work, loop->otherwise);
+    }
+}
+
 static void run_terms(struct template_work *work, const struct term *term)
 {
     for (; term != NULL; term = term->next) {
@@ -501,6 +629,8 @@ static void run_terms(struct template_work *work, const struct term *term)
         }
         if (term->kind == TERM_IF && branch != NULL) {
             run_terms(work, branch->then);
+        } else if (term->kind == TERM_RANGE) {
+            run_loop(work, term);
         } else if (term->kind == TERM_ASSIGN) {
             work->variables[term->index] = value_of_term(work, term->operands);
         } else if (term->kind != TERM_IF) {
@@ -514,6 +644,7 @@ bool template_run(const struct template *template, struct fields *fields, struct
 {
     struct template_work work;
     work.out = (struct growing){.fields = fields};
+    work.iterations = 0;
     work.has_failed = false;
     memset(work.variables, 0, template->variable_count * sizeof(work.variables[0]));
     run_terms(&work, template->terms);

@@ -3,18 +3,20 @@
  *
  *   template = { text | "{{" action "}}" }          "{{- " and " -}}" trim adjacent white space
  *   action   = pipe | $name (":=" | "=") pipe | ("if" | "with") pipe | "else" ["if" pipe] | "end"
+ *            | "range" [[$name ","] $name ":="] pipe
  *   pipe     = command { "|" command }              a value is the next command's last operand
  *   command  = operand | function { operand }
  *   operand  = .label | . | $name | string | number | true | false | "(" pipe ")" | function
+ *            | operand .member
  *
  * Where Go rejects an operand of the wrong type, most functions here convert the operand.
  *
- * Loops are not supported, so that the run time is bounded. The current time and time zones are not
- * supported, so that all nodes produce the same result. */
+ * Only the results of fromJson have members and can be iterated over. */
 #ifndef LOGQL_PIPELINE_TEMPLATE_H
 #define LOGQL_PIPELINE_TEMPLATE_H
 
 #include "logql_pipeline/logql_pipeline_priv.h"
+#include "json/json_scan.h"
 
 enum {
     TEMPLATE_OPERANDS_MAX = 24,
@@ -35,7 +37,8 @@ enum datum_kind {
     DATUM_WHOLE,
     DATUM_FLAG,
     DATUM_TIME, /* Unix time in ns */
-    DATUM_REAL
+    DATUM_REAL,
+    DATUM_JSON /* the source text of a valid JSON object or array */
 };
 
 struct datum {
@@ -103,6 +106,27 @@ struct datum template_printf(struct template_call *call);
 /* These two format and parse a time with a Go layout. A layout is Go's reference time written in
  * the desired format, such as "2006-01-02 15:04:05". */
 struct bytes time_by_layout(int64_t time, struct bytes layout, struct fields *fields);
-bool time_from_layout(struct bytes text, struct bytes layout, int64_t *ret_time);
+/* `zone` has the rules (timezone/timezone.h) that apply if the text has no UTC offset. */
+bool time_from_layout(struct bytes text, struct bytes layout, struct bytes zone, int64_t *ret_time);
+/* Looks up a time zone's rules, which are valid until the next call. Returns an error message, or
+ * NULL on success. */
+const char *time_zone_named(struct bytes name, struct fields *fields, struct bytes *ret_rules);
+
+/* Iterates over the members of a JSON object or the items of an array. */
+struct json_members {
+    struct json_scan scan;
+    bool is_array;
+    int64_t count;
+};
+
+/* A value that is not of the kind DATUM_JSON has no members. */
+struct json_members json_members_of(const struct datum *datum, struct fields *fields);
+/* Returns false at the end. The key of an array item is its index. */
+bool json_members_next(struct json_members *members, struct datum *ret_key,
+                       struct datum *ret_value);
+/* Returns the member with this key or index, or an empty string if there is none. */
+struct datum json_member(const struct datum *datum, const struct datum *key, struct fields *fields);
+struct datum template_from_json(struct template_call *call);
+struct datum template_index(struct template_call *call);
 
 #endif

@@ -68,6 +68,9 @@ int64_t letters_count(struct bytes text)
 
 bool datum_is_true(const struct datum *datum)
 {
+    if (datum->kind == DATUM_JSON) {
+        return text_trim(bytes_from(datum->text, 1)).len > 1; /* more than the closing bracket */
+    }
     return datum->kind == DATUM_TEXT   ? datum->text.len > 0
            : datum->kind == DATUM_REAL ? fpclassify(datum->real) != FP_ZERO
                                        : datum->kind == DATUM_TIME || datum->whole != 0;
@@ -121,6 +124,7 @@ struct bytes datum_text(const struct datum *datum, struct fields *fields)
     char text[NUMBER_TEXT_MAX];
     switch (datum->kind) {
     case DATUM_TEXT:
+    case DATUM_JSON:
         break;
     case DATUM_WHOLE:
         (void)snprintf(text, sizeof(text), "%" PRId64, datum->whole);

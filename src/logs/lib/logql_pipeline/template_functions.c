@@ -219,6 +219,12 @@ static struct datum call_align(struct template_call *call)
 
 static struct datum call_len(struct template_call *call)
 {
+    if (call->operands->kind == DATUM_JSON) {
+        struct json_members members = json_members_of(call->operands, call->fields);
+        for (struct datum key, value; json_members_next(&members, &key, &value);) {
+        }
+        return datum_of_whole(DATUM_WHOLE, members.count);
+    }
     return datum_of_whole(DATUM_WHOLE, (int64_t)text_operand(call, 0).len);
 }
 
@@ -425,10 +431,23 @@ static struct datum call_epoch(struct template_call *call)
     return datum_of_text(datum_text(&count, call->fields));
 }
 
+static struct datum call_now(struct template_call *call)
+{
+    const struct logql_host *host = call->fields->host;
+    call->wrong = host == NULL ? "the current time is not available" : NULL;
+    return datum_of_whole(DATUM_TIME, host != NULL ? host->now() : 0);
+}
+
+/* Implements `toDate` and, with a zone between the layout and the text, `toDateInZone`. */
 static struct datum call_to_date(struct template_call *call)
 {
     int64_t time = 0;
-    if (!time_from_layout(text_operand(call, 1), text_operand(call, 0), &time)) {
+    struct bytes zone = BYTES_LITERAL("");
+    if (call->count == 3) {
+        call->wrong = time_zone_named(text_operand(call, 1), call->fields, &zone);
+    }
+    if (call->wrong == NULL && !time_from_layout(text_operand(call, call->count - 1),
+                                                 text_operand(call, 0), zone, &time)) {
         call->wrong = "the string is not a time after 1970 in that layout";
     }
     return datum_of_whole(DATUM_TIME, time);
@@ -501,6 +520,8 @@ static const struct template_function TEMPLATE_FUNCTIONS[] = {
     ONE("bytes", call_unit, 1, 1, LOGQL_BYTES), ONE("duration", call_unit, 1, 1, LOGQL_DURATION),
     ONE("duration_seconds", call_unit, 1, 1, LOGQL_DURATION),
     ONE("date", call_date, 2, 2, 0),            ONE("toDate", call_to_date, 2, 2, 0),
+    ONE("now", call_now, 0, 0, 0),              ONE("toDateInZone", call_to_date, 3, 3, 0),
+    ONE("fromJson", template_from_json, 1, 1, 0), ONE("index", template_index, 2, MANY, 0),
     ONE("unixToTime", call_from_epoch, 1, 1, 0), ONE("unixEpoch", call_epoch, 1, 1, 1000000000),
     ONE("unixEpochMillis", call_epoch, 1, 1, 1000000), ONE("unixEpochNanos", call_epoch, 1, 1, 1),
 };

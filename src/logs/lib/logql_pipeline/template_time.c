@@ -4,6 +4,7 @@
 #include "logql_pipeline/template.h"
 
 #include "text/text.h"
+#include "timezone/timezone.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -17,7 +18,8 @@ enum {
     AT_ZONE = 29,
     FRACTION_DIGITS = 9,
     NS_IN_S = 1000000000,
-    S_IN_DAY = 86400
+    S_IN_DAY = 86400,
+    ZONE_NAME_MAX = 128
 };
 
 enum layout_kind {
@@ -245,7 +247,20 @@ static size_t read_layout_part(struct bytes text, const struct layout_part *part
     return at + len;
 }
 
-bool time_from_layout(struct bytes text, struct bytes layout, int64_t *ret_time)
+/* Converts a local time to UTC. A local time that a change of the offset skips or repeats gets one
+ * of the two offsets. */
+static int64_t utc_of_local(int64_t local, struct bytes zone)
+{
+    const int64_t local_s = local / NS_IN_S;
+    const int64_t guess_s = local_s - timezone_period_at(zone, local_s).offset_s;
+    int64_t time = 0;
+    return __builtin_sub_overflow(local, timezone_period_at(zone, guess_s).offset_s * NS_IN_S,
+                                  &time)
+               ? -1
+               : time;
+}
+
+bool time_from_layout(struct bytes text, struct bytes layout, struct bytes zone, int64_t *ret_time)
 {
     char form[] = TIME_FORM;
     while (layout.len > 0) {
@@ -253,6 +268,12 @@ bool time_from_layout(struct bytes text, struct bytes layout, int64_t *ret_time)
         size_t len = read_layout_part(text, &part, form);
         if (len == SIZE_MAX) {
             return false;
+        }
+        /* An abbreviation such as CET leaves the zone in effect. */
+        const struct bytes read = bytes_of(text.data, len);
+        if (part.kind == LAYOUT_ZONE &&
+            (!isupper(read.data[0]) || bytes_eq_str(read, "Z") || bytes_eq_str(read, "UTC"))) {
+            zone.len = 0;
         }
         text = bytes_from(text, len);
         /* seconds may have a fraction even if the layout has none */
@@ -263,6 +284,48 @@ bool time_from_layout(struct bytes text, struct bytes layout, int64_t *ret_time)
     uint64_t time = 0;
     bool is_one = text.len == 0 && text_parse_utc_ns(bytes_of_str(form), &time) == ERR_OK &&
                   time <= INT64_MAX;
-    *ret_time = is_one ? (int64_t)time : 0;
-    return is_one;
+    const int64_t utc = !is_one        ? -1
+                        : zone.len > 0 ? utc_of_local((int64_t)time, zone)
+                                       : (int64_t)time;
+    *ret_time = utc >= 0 ? utc : 0;
+    return utc >= 0;
+}
+
+/* ---- time zones ------------------------------------------------------------------------------ */
+
+static void remember_zone(struct bytes name, struct fields *fields)
+{
+    struct buf rules;
+    buf_init(&rules, TIMEZONE_RULES_MAX);
+    const bool is_known = fields->host != NULL && fields->host->zone(name, &rules) == ERR_OK;
+    fields->zones.max = (size_t)FIELDS_ZONES_MAX * 2 * TIMEZONE_RULES_MAX;
+    struct writer to = writer_of(&fields->zones);
+    write_blob(&to, name);
+    write_u8(&to, is_known);
+    write_blob(&to, buf_bytes(&rules));
+    CHECK(to.err == ERR_OK);
+    buf_done(&rules);
+}
+
+const char *time_zone_named(struct bytes name, struct fields *fields, struct bytes *ret_rules)
+{
+    static const char UNKNOWN[] = "unknown time zone: use an IANA name such as Europe/Berlin";
+    if (name.len == 0 || bytes_eq_str(name, "UTC") || bytes_eq_str(name, "Local")) {
+        *ret_rules = BYTES_LITERAL("");
+        return NULL;
+    }
+    for (size_t count = 0, at = 0; count < FIELDS_ZONES_MAX && name.len <= ZONE_NAME_MAX; count++) {
+        if (at == fields->zones.len) {
+            remember_zone(name, fields);
+        }
+        struct reader from = reader_of(bytes_from(buf_bytes(&fields->zones), at));
+        const bool is_same = bytes_eq(read_blob(&from, ZONE_NAME_MAX), name);
+        const bool is_known = read_u8(&from) != 0;
+        *ret_rules = read_blob(&from, TIMEZONE_RULES_MAX);
+        if (is_same) {
+            return is_known ? NULL : UNKNOWN;
+        }
+        at = fields->zones.len - reader_left(&from);
+    }
+    return name.len > ZONE_NAME_MAX ? UNKNOWN : "the query uses more than 16 time zones";
 }

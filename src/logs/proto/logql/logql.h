@@ -116,8 +116,16 @@ struct logql_stage {
     const struct logql_stage *next;
 };
 
+/* What the template functions `now` and `toDateInZone` need from the machine that runs a query. */
+struct logql_host {
+    int64_t (*now)(void); /* in ns since 1970 */
+    /* appends the rules (timezone/timezone.h) of the time zone with this IANA name */
+    enum err (*zone)(struct bytes name, struct buf *to);
+};
+
 /* A log query: a stream selector, and the pipeline stages applied to each selected line. */
 struct logql_log {
+    const struct logql_host *host; /* NULL if the query was parsed without a host */
     /* with LOGQL_OF_SAMPLES there are no stages, and a line's text is the sample value */
     enum logql_dialect dialect;
     const struct logql_matcher *matchers;
@@ -145,6 +153,10 @@ struct logql_query {
  * limit, including the arena's. */
 ERR_CHECKED enum err logql_parse(struct bytes text, enum logql_dialect dialect, struct arena *arena,
                                  struct logql_query *ret_query, struct err_note *note);
+/* Like logql_parse, for a query that will run on log lines. `host` must outlive the result. */
+ERR_CHECKED enum err logql_parse_on(const struct logql_host *host, struct bytes text,
+                                    enum logql_dialect dialect, struct arena *arena,
+                                    struct logql_query *ret_query, struct err_note *note);
 /* Parses a stream selector without stages; allocation and errors are as in logql_parse. A selector
  * that matches everything is allowed. */
 ERR_CHECKED enum err logql_parse_selector(struct bytes text, enum logql_dialect dialect,

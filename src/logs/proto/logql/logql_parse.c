@@ -113,6 +113,7 @@ static struct logql_expr *make_expr(struct logql_parser *p, enum logql_kind kind
     struct logql_expr *expr = LOGQL_MAKE(p, expr);
     *expr = (struct logql_expr){.dialect = p->dialect, .kind = kind, .op = op, .depth = 1};
     expr->log.dialect = p->dialect;
+    expr->log.host = p->host;
     return expr;
 }
 
@@ -634,6 +635,7 @@ static const struct logql_log *parse_query_for_lines(struct logql_parser *p)
         return NULL;
     }
     struct logql_log *log = LOGQL_MAKE(p, log);
+    log->host = p->host;
     log->matchers = parse_query_selector(p);
     if (logql_stages(p, log) || logql_sees(p, "[")) {
         LOGQL_FAIL(p, ERR_BAD_INPUT, 0,
@@ -648,8 +650,16 @@ static const struct logql_log *parse_query_for_lines(struct logql_parser *p)
 enum err logql_parse(struct bytes text, enum logql_dialect dialect, struct arena *arena,
                      struct logql_query *ret_query, struct err_note *note)
 {
+    return logql_parse_on(NULL, text, dialect, arena, ret_query, note);
+}
+
+enum err logql_parse_on(const struct logql_host *host, struct bytes text,
+                        enum logql_dialect dialect, struct arena *arena,
+                        struct logql_query *ret_query, struct err_note *note)
+{
     struct logql_parser p;
     logql_begin(&p, text, dialect, arena, note);
+    p.host = host;
     struct logql_query query = {.log = parse_query_for_lines(&p)};
     if (query.log == NULL) {
         query.expr = parse_operations(&p, 1);

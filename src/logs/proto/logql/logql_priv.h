@@ -19,6 +19,7 @@ enum logql_word {
 struct logql_parser {
     struct bytes text;
     enum logql_dialect dialect;
+    const struct logql_host *host;
     struct arena *arena;
     struct err_note *note;
     enum err err;

@@ -3,7 +3,7 @@
 #include "syslog/syslog.h"
 
 #include "clk/clk_now.h"
-#include "file/file.h"
+#include "local_time/local_time.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "mutex/mutex.h"
@@ -14,11 +14,6 @@
 
 #define SYSLOG_TELL_EVERY CLK_S(60)
 #define SYSLOG_STOP_TIME  CLK_S(2)
-
-enum {
-    SYSLOG_ZONE_PATH_MAX = 256,
-    SYSLOG_ZONE_FILE_MAX = 256 * 1024
-};
 
 /* clang-format off */
 static const struct {
@@ -241,14 +236,8 @@ static void add_syslog_metrics(struct syslog *frontend, struct metrics_set *set)
 
 static enum err load_syslog_zone(struct syslog *frontend, const char *name, struct err_note *note)
 {
-    char path[SYSLOG_ZONE_PATH_MAX];
-    struct buf file;
     struct buf rules = {frontend->zone, 0, sizeof(frontend->zone), sizeof(frontend->zone)};
-    (void)snprintf(path, sizeof(path), "/usr/share/zoneinfo/%s", name);
-    buf_init(&file, SYSLOG_ZONE_FILE_MAX);
-    enum err err = file_read(path, &file, note);
-    err = err == ERR_OK ? timezone_rules_of_file(buf_bytes(&file), &rules) : err;
-    buf_done(&file);
+    enum err err = local_time_zone(bytes_of_str(name), &rules);
     frontend->zone_len = rules.len;
     return err == ERR_OK
                ? ERR_OK

@@ -59,6 +59,19 @@ static struct bytes set_of(const char *text, struct buf *to)
     return buf_bytes(to);
 }
 
+static int64_t fixed_now(void)
+{
+    return TIME + INT64_C(90000000000);
+}
+
+static enum err berlin_only(struct bytes name, struct buf *to)
+{
+    return bytes_eq_str(name, "Berlin") ? buf_printf(to, "CET-1CEST,M3.5.0,M10.5.0/3")
+                                        : ERR_NOT_FOUND;
+}
+
+static const struct logql_host HOST = {fixed_now, berlin_only};
+
 /* grouping: "by a b", "without a", or NULL. A query that begins with { has its own selector. */
 static enum err prepare(struct rig *rig, const char *stages, enum logql_pipeline_goal goal,
                         const char *grouping)
@@ -73,8 +86,8 @@ static enum err prepare(struct rig *rig, const char *stages, enum logql_pipeline
                                 unwraps ? " [1m])" : ""),
                      ERR_OK);
     struct logql_query query;
-    if (logql_parse(buf_bytes(&rig->shown), LOGQL_OF_LINES, &rig->arena, &query, &rig->note) !=
-        ERR_OK) {
+    if (logql_parse_on(&HOST, buf_bytes(&rig->shown), LOGQL_OF_LINES, &rig->arena, &query,
+                       &rig->note) != ERR_OK) {
         fail_msg("%s: %s", stages, rig->note.text);
     }
     static struct logql_matcher names[8];
@@ -332,6 +345,21 @@ static void templates_are_gos(void **state)
         {FORMAT("{{unixToTime .a | date \"2006\"}}"), "a=1700000000000", "2023"},
         {FORMAT("{{div 1 .a}}"), "a=0", "TemplateFormatErr"}, {FORMAT("{{gt .a 1}}"), "a=2", "TemplateFormatErr"},
         {FORMAT("{{toDate \"2006\" .a}}"), "a=x", "TemplateFormatErr"},
+        {FORMAT("{{sub (unixEpoch now) (unixEpoch __timestamp__)}} {{now | date \"2006\"}}"), "", "90 2023"},
+        {FORMAT("{{toDateInZone \"2006-01-02T15\" \"Berlin\" .a}}"), "a=2026-01-05T12", "2026-01-05 11:00:00 +0000 UTC"},
+        {FORMAT("{{toDateInZone \"2006-01-02T15\" \"Berlin\" .a}}"), "a=2026-03-29T01", "2026-03-29 00:00:00 +0000 UTC"},
+        {FORMAT("{{toDateInZone \"2006-01-02T15\" \"Berlin\" .a}}"), "a=2026-03-29T03", "2026-03-29 01:00:00 +0000 UTC"},
+        {FORMAT("{{toDateInZone \"2006T15Z07\" \"Berlin\" .a | date \"15\"}}"), "a=2026T12-03", "15"},
+        {FORMAT("{{toDateInZone \"2006\" .a \"2026\"}}"), "a=Mars", "TemplateFormatErr"},
+        {FORMAT("{{range $i, $_ := fromJson __line__}}{{if $i}}{{toDateInZone \"2006\" \"Berlin\" \"2026\" | date \"15\"}}{{end}}{{end}}"), "[0,0,0]", "2323"},
+        {FORMAT("{{$j := fromJson __line__}}{{$j.a.b}} {{(fromJson __line__).c}} {{index $j \"d\" 1}} {{len $j.d}} {{$j.x.y}}{{$j.a}}"),
+         "{\"a\":{\"b\":\"\\u00e4\"},\"c\":true,\"d\":[1,2.5]}", "ä true 2.5 2 {\"b\":\"\\u00e4\"}"},
+        {FORMAT("{{range $q := fromJson __line__}}{{$q.q}}{{.n}}{{$.host}};{{end}}"), "[{\"q\":\"x\",\"n\":1},{\"q\":\"y\"}]", "x1h;yh;"},
+        {FORMAT("{{range $k, $v := fromJson __line__}}{{$k}}={{if $v}}{{$v}}{{end}} {{end}}"), "{\"a\":[ ],\"b\":null,\"c\":3}", "a= b= c=3 "},
+        {FORMAT("{{range fromJson __line__}}x{{else}}none{{end}}{{with .host}}{{.host}}{{end}}"), "[1,", "noneh"},
+        {FORMAT("{{range .a}}{{end}}"), "a=1", "TemplateFormatErr"},
+        {FORMAT("{{$j := fromJson __line__}}{{range $j}}{{range $j}}{{range $j}}{{range $j}}{{end}}{{end}}{{end}}{{end}}"),
+         "[0,1,2,3,4,5,6,7,8,9]", "TemplateFormatErr"},
         {FORMAT("{{div 1 0}}") " | drop __error__", "kept", "kept"},
         {"| decolorize", "\033[1;31ma\033[0m\033]0;t\ab\033(B\033", "ab\033"},
     };
@@ -392,7 +420,8 @@ static void what_is_wrong_is_refused_by_name(void **state)
         {"| regexp `(a)`", "named group"}, {"| regexp `(?P<a>.)(?P<a>.)`", "same name"},
         {"| pattern `<_> x`", "at least one"}, {"| pattern `<a><b>`", "before <b>"},
         {"| pattern `<a> <a>`", "twice"}, {"|> `<a>`", "only use <_>"}, {"| json a=`b[`", "not a path"},
-        {FORMAT("{{fromJson .a}}"), "fromJson"}, {FORMAT("{{range .a}}{{end}}"), "range"},
+        {FORMAT("{{toJson .a}}"), "toJson"}, {FORMAT("{{range .a}}"), "{{end}}"},
+        {FORMAT("{{fromJson.a}}"), "number of arguments"}, {FORMAT("{{range $v := .a}}{{end}}{{$v}}"), "$v"},
         {FORMAT("{{.a"), "}}"}, {FORMAT("{{if .a}}"), "{{end}}"}, {FORMAT("{{end}}"), "matching if"},
         {FORMAT("{{upper}}"), "number of arguments for upper"}, {FORMAT("{{.a | .b}}"), "a function"},
         {FORMAT("{{.a.b}}"), ".b"}, {FORMAT("{{$v}}"), "$v"}, {FORMAT("{{count .a .a}}"), "a quoted"},
