@@ -1,9 +1,12 @@
 /* Fuzz target of the decoders of pushed metrics; the first byte selects the decoder and the form of
  * the samples. An accepted request is a batch of valid series whose values can all be read. */
 #include "logql/logql.h"
+#include "otlp/otlp.h"
 #include "promwrite/promwrite.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+#define NOW_NS INT64_C(1798761600000000000)
 
 enum {
     BYTES_MAX = 1 << 20
@@ -41,7 +44,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     buf_init(&batch, BYTES_MAX);
     batch_writer_init(&writer, &batch);
     writer.has_binary_samples = data[0] % 2 == 0;
-    const enum err err = promwrite_read(bytes_of(data + 1, size - 1), &writer, &note);
+    const struct bytes body = bytes_of(data + 1, size - 1);
+    const unsigned decoder = data[0] / 2 % 3;
+    const struct otlp_format format = {OTLP_METRICS, decoder == 1 ? OTLP_PROTOBUF : OTLP_JSON};
+    const enum err err = decoder == 0 ? promwrite_read(body, &writer, &note)
+                                      : otlp_read(format, body, NOW_NS, &writer, &note);
     if (err == ERR_OK) {
         check_samples(&writer);
     } else {

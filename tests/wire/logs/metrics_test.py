@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
-"""Metrics on three nodes, with Debian's Prometheus as a sender and as the reference for scraping.
+"""Metrics on three nodes, with Debian's Prometheus and OpenTelemetry's Node.js SDK as senders, and Prometheus as the reference for scraping.
 
 metrics_test.py FLOTILLA FOLDER [CASE...]: prints TAP. FOLDER is for npm's packages. The cases share one cluster; the last one turns tokens on.
 """
 
 import contextlib
+import gzip
 import http.server
 import json
+import os
 import pathlib
 import shutil
 import struct
@@ -18,6 +20,7 @@ import urllib.parse
 from typing import Any, Callable, Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import npm_clients  # noqa: E402
 import rig  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
@@ -25,6 +28,7 @@ PROGRAM, FOLDER = pathlib.Path(sys.argv[1]).resolve(), pathlib.Path(sys.argv[2])
 PROMETHEUS = shutil.which("prometheus")
 WRITE = "/prometheus/api/v1/write"
 PROTOBUF = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
+GRPC_PORTS = rig.free_ports(3)
 LIMIT_S = 90
 
 Labels = dict[str, str]
@@ -88,6 +92,19 @@ def write(request: bytes, at: int = 0, headers: Labels | None = None, source: st
                                                            timeout_s=LIMIT_S, source=source), rig.server_error)
 
 
+def otlp_gauge(name: str, *points: dict[str, object]) -> bytes:
+    resource = {"attributes": [{"key": "service.name", "value": {"stringValue": name}}]}
+    metric = {"name": name, "gauge": {"dataPoints": points}}
+    return json.dumps({"resourceMetrics": [{"resource": resource, "scopeMetrics": [{"metrics": [metric]}]}]}).encode()
+
+
+def export(body: bytes, at: int = 0, headers: Labels | None = None, source: str | None = None) -> rig.Answer:
+    """Sends an OTLP request as JSON, and again after a 5xx."""
+    fields = {"Content-Type": "application/json", **(headers or {})}
+    return rig.until_accepted("the export", lambda: rig.ask(CLUSTER.nodes[at].http, "POST", "/otlp/v1/metrics", body, fields,
+                                                            timeout_s=LIMIT_S, source=source), rig.server_error)
+
+
 class Target(http.server.ThreadingHTTPServer):
     """Serves `pages`, which maps a path to a text, or to a status and a location."""
 
@@ -129,8 +146,12 @@ def prometheus(name: str, targets: dict[str, Target], **config: object) -> Itera
             process.kill()
 
 
+def start(at: int) -> None:
+    CLUSTER.nodes[at].start(scrape_every="500ms", otlp_grpc=f"127.0.0.1:{GRPC_PORTS[at]}")
+
+
 def restart(at: int) -> None:
-    CLUSTER.nodes[at].start(scrape_every="500ms")
+    start(at)
     CLUSTER.wait_caught_up(CLUSTER.nodes[at])
 
 
@@ -226,12 +247,56 @@ def prometheus_writes_every_sample_through_a_crash_and_ends_its_series() -> str 
     return None
 
 
+def run_sdk(service: str, protocol: str, endpoint: str, **variables: str) -> str:
+    """Runs the SDK with these OTEL_* variables, and returns its warnings."""
+    variables |= {"SERVICE_NAME": service, "EXPORTER_OTLP_PROTOCOL": protocol, "EXPORTER_OTLP_ENDPOINT": f"http://127.0.0.1:{endpoint}",
+                  "EXPORTER_OTLP_TIMEOUT": "60000", "LOG_LEVEL": "warn"}
+    environment = {"PATH": os.environ["PATH"], **{f"OTEL_{name}": value for name, value in variables.items()}}
+    done = subprocess.run(["node", FOLDER / "metrics_npm.js"], env=environment, capture_output=True, text=True, timeout=120)
+    check(done.returncode == 0, done.stderr)
+    return done.stdout + done.stderr
+
+
+def the_node_sdk_exports_by_every_protocol() -> str | None:
+    if trouble := npm_clients.install(FOLDER, "metrics_npm.js", lock=npm_clients.SOURCE / "telemetry"):
+        return trouble
+    over_http = f"{CLUSTER.nodes[0].http}/otlp"
+    for job, protocol, endpoint in [("protobuf", "http/protobuf", over_http), ("json", "http/json", over_http), ("grpc", "grpc", str(GRPC_PORTS[1]))]:
+        run_sdk(job, protocol, endpoint)
+        becomes(f'shop_orders_total{{job="{job}",pay_method="card",gift="true",instance!=""}}', [3])
+        for query, wanted in [('shop_sent_bytes_total{JOB,exported_job="own"}', [0.5]), ("shop_carts{JOB}", [-2]),
+                              ("shop_cache_hit_ratio{JOB}", [0.1 + 0.2]), ('target_info{JOB,telemetry_sdk_language="nodejs"}', [1]),
+                              ('shop_request_duration_seconds_bucket{JOB,le=~"0.00005|0.25|1|.Inf"}', [0, 2, 3, 4]),
+                              ("histogram_quantile(0.625, shop_request_duration_seconds_bucket{JOB})", [0.625]),
+                              ('shop_request_duration_seconds_sum{JOB,http_route="/pay"}', [4.875])]:
+            same((query, values(query.replace("JOB", f'job="{job}"'))), (query, wanted))
+    said = run_sdk("protobuf", "http/protobuf", over_http, EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE="delta")
+    check("shop.orders is not cumulative" in said, said)
+    becomes('shop_carts{job="protobuf"}', [-2, -2])  # Each process has its own series.
+    same(values('shop_orders_total{job="protobuf"}'), [3])
+    return None
+
+
+def otlp_ends_series_and_rejects_only_what_is_wrong() -> None:
+    now = time.time_ns()
+    partial = export(otlp_gauge("level", {"asInt": 5, "timeUnixNano": now - 10 ** 9}, {"asInt": 6, "timeUnixNano": 10 ** 9})).json()["partialSuccess"]
+    check(partial["rejectedDataPoints"] == "1" and "too old" in partial["errorMessage"], partial)
+    becomes("level", [5])
+    same(export(otlp_gauge("level", {"flags": 1, "timeUnixNano": now})).json(), {})
+    becomes("level", [])
+    answer = export(gzip.compress(b" " * (17 << 20)), headers={"Content-Encoding": "gzip"})
+    check(answer.status == 413 and "16 MiB" in answer.text(), answer.text())
+    same(export(b'{"resourceMetrics":').status, 400)
+
+
 def acknowledged_samples_survive_the_loss_of_each_node() -> None:
     for at, node in enumerate(CLUSTER.nodes):
         request = time_series({"__name__": "kept", "by": str(at)}, at + 0.1, now_ms())
         same(write(request, at).status, 204)
+        same(export(otlp_gauge(f"kept{at}", {"asInt": 7}), at).json(), {})
         node.kill()
         becomes("kept", [each + 0.1 for each in range(at + 1)], (at + 1) % 3)
+        becomes(f"kept{at}", [7], (at + 1) % 3)
         restart(at)
         same(write(request, (at + 1) % 3).status, 204)
     becomes("count_over_time(kept[10m])", [1, 1, 1])
@@ -270,6 +335,8 @@ def series_beyond_the_limit_are_rejected_and_other_senders_go_on() -> None:
         same(send(first, 25000).status, 204)
     answer = send(249999, 1001)
     check(answer.status == 400 and "limit of 250000 active series for this job" in answer.text(), answer.text())
+    partial = export(otlp_gauge("flood", {"asInt": 1}), source="127.0.0.2").json()["partialSuccess"]
+    check(partial["rejectedDataPoints"] == "1" and "limit of 250000 active series" in partial["errorMessage"], partial)
     same(send(5, 1).status, 204)
     same(send(300000, 1, "127.0.0.1").status, 204)
     same(write(time_series({"__name__": "calm", "job": "calm"}, 1, now), source="127.0.0.2").status, 204)
@@ -291,11 +358,14 @@ def pushing_needs_the_intake_permission() -> None:
     request = time_series({"__name__": "guarded"}, 1, now_ms())
     reader, sender = bearer("logs", "read"), bearer("logs_intake", "write")
     same([write(request, headers=headers).status for headers in (None, reader, sender)], [403, 403, 204])
+    same([export(otlp_gauge("guarded", {"asInt": 1}), headers=headers).status for headers in (None, reader, sender)], [403, 403, 200])
 
 
 CASES = [scrapes_give_the_same_series_as_in_prometheus,
          series_end_although_their_node_has_died,
          prometheus_writes_every_sample_through_a_crash_and_ends_its_series,
+         the_node_sdk_exports_by_every_protocol,
+         otlp_ends_series_and_rejects_only_what_is_wrong,
          acknowledged_samples_survive_the_loss_of_each_node,
          a_bad_series_costs_only_itself,
          series_beyond_the_limit_are_rejected_and_other_senders_go_on,
@@ -303,7 +373,7 @@ CASES = [scrapes_give_the_same_series_as_in_prometheus,
 
 if __name__ == "__main__":
     with rig.Cluster(PROGRAM, start=False) as CLUSTER:
-        for each in CLUSTER.nodes:
-            each.start(scrape_every="500ms")
+        for index in range(3):
+            start(index)
         CLUSTER.wait_settled()
         sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[3:] or not sys.argv[3:]]))

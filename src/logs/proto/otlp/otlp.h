@@ -15,6 +15,7 @@ enum otlp_encoding {
 enum otlp_signal {
     OTLP_LOGS,
     OTLP_TRACES,
+    OTLP_METRICS,
     OTLP_SIGNALS
 };
 

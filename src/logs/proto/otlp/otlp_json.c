@@ -3,7 +3,7 @@
  *
  * Source: "JSON Protobuf Encoding" in the OTLP specification. IDs are hexadecimal, enums are
  * numbers, integers are strings or numbers, and unknown fields are ignored. */
-#include "otlp/otlp_priv.h"
+#include "otlp/otlp_metrics_priv.h"
 
 #include "text/real.h"
 #include "text/text.h"
@@ -20,10 +20,21 @@ enum otlp_type {
     AS_RESOURCE_SPANS,
     AS_SCOPE_SPANS,
     AS_SPAN,
+    AS_METRICS_REQUEST,
+    AS_RESOURCE_METRICS,
+    AS_SCOPE_METRICS,
+    AS_METRIC,
+    AS_NUMBER_POINT,
+    AS_HISTOGRAM_POINT,
+    AS_SUMMARY_POINT,
     AS_RECORD, /* the last type whose messages are skipped one by one; see translate_item */
     AS_EVENT,
     AS_LINK,
     AS_STATUS,
+    AS_NUMBERS,
+    AS_HISTOGRAM,
+    AS_SUMMARY,
+    AS_QUANTILE,
     AS_PAIR,
     AS_VALUE,
     AS_ARRAY,
@@ -46,7 +57,7 @@ _Static_assert(BATCH_BYTES_MAX < 1 << (7 * OTLP_LENGTH_BYTES), "each length has 
 
 struct otlp_member {
     const char *name;
-    enum otlp_tag tag;
+    unsigned tag;
     enum otlp_type type;
     bool is_list;
 };
@@ -94,6 +105,44 @@ static const struct otlp_member OTLP_MEMBERS[AS_TEXT][OTLP_MEMBERS_MAX + 1] = {
                  {"spanId", OTLP_SPAN_ID, AS_ID, false}},
     [AS_STATUS] = {{"message", OTLP_STATUS_MESSAGE, AS_TEXT, false},
                    {"code", OTLP_STATUS_CODE, AS_COUNT, false}},
+    [AS_METRICS_REQUEST] = {{"resourceMetrics", OTLP_REQUEST_RESOURCES, AS_RESOURCE_METRICS, true}},
+    [AS_RESOURCE_METRICS] = {{"resource", OTLP_GROUP_HEAD, AS_RESOURCE, false},
+                             {"scopeMetrics", OTLP_GROUP_ITEMS, AS_SCOPE_METRICS, true}},
+    [AS_SCOPE_METRICS] = {{"metrics", OTLP_GROUP_ITEMS, AS_METRIC, true}},
+    [AS_METRIC] = {{"name", OTLP_METRIC_NAME, AS_TEXT, false},
+                   {"unit", OTLP_METRIC_UNIT, AS_TEXT, false},
+                   {"gauge", OTLP_METRIC_GAUGE, AS_NUMBERS, false},
+                   {"sum", OTLP_METRIC_SUM, AS_NUMBERS, false},
+                   {"histogram", OTLP_METRIC_HISTOGRAM, AS_HISTOGRAM, false},
+                   /* The points of an exponential histogram are only counted. */
+                   {"exponentialHistogram", OTLP_METRIC_EXPONENTIAL, AS_NUMBERS, false},
+                   {"summary", OTLP_METRIC_SUMMARY, AS_SUMMARY, false}},
+    [AS_NUMBERS] = {{"dataPoints", OTLP_DATA_POINTS, AS_NUMBER_POINT, true},
+                    {"aggregationTemporality", OTLP_DATA_TEMPORALITY, AS_COUNT, false},
+                    {"isMonotonic", OTLP_DATA_IS_MONOTONIC, AS_BOOL, false}},
+    [AS_HISTOGRAM] = {{"dataPoints", OTLP_DATA_POINTS, AS_HISTOGRAM_POINT, true},
+                      {"aggregationTemporality", OTLP_DATA_TEMPORALITY, AS_COUNT, false}},
+    [AS_SUMMARY] = {{"dataPoints", OTLP_DATA_POINTS, AS_SUMMARY_POINT, true}},
+    [AS_NUMBER_POINT] = {{"attributes", OTLP_POINT_ATTRIBUTES, AS_PAIR, true},
+                         {"timeUnixNano", OTLP_POINT_TIME, AS_COUNT, false},
+                         {"asDouble", OTLP_NUMBER_DOUBLE, AS_DOUBLE, false},
+                         {"asInt", OTLP_NUMBER_INT, AS_INT, false},
+                         {"flags", OTLP_POINT_FLAGS, AS_COUNT, false}},
+    [AS_HISTOGRAM_POINT] = {{"attributes", OTLP_HISTOGRAM_ATTRIBUTES, AS_PAIR, true},
+                            {"timeUnixNano", OTLP_POINT_TIME, AS_COUNT, false},
+                            {"count", OTLP_POINT_COUNT, AS_COUNT, false},
+                            {"sum", OTLP_POINT_SUM, AS_DOUBLE, false},
+                            {"bucketCounts", OTLP_HISTOGRAM_COUNTS, AS_COUNT, true},
+                            {"explicitBounds", OTLP_HISTOGRAM_BOUNDS, AS_DOUBLE, true},
+                            {"flags", OTLP_HISTOGRAM_FLAGS, AS_COUNT, false}},
+    [AS_SUMMARY_POINT] = {{"attributes", OTLP_POINT_ATTRIBUTES, AS_PAIR, true},
+                          {"timeUnixNano", OTLP_POINT_TIME, AS_COUNT, false},
+                          {"count", OTLP_POINT_COUNT, AS_COUNT, false},
+                          {"sum", OTLP_POINT_SUM, AS_DOUBLE, false},
+                          {"quantileValues", OTLP_SUMMARY_QUANTILES, AS_QUANTILE, true},
+                          {"flags", OTLP_POINT_FLAGS, AS_COUNT, false}},
+    [AS_QUANTILE] = {{"quantile", OTLP_QUANTILE_RANK, AS_DOUBLE, false},
+                     {"value", OTLP_QUANTILE_VALUE, AS_DOUBLE, false}},
     [AS_PAIR] = {{"key", OTLP_PAIR_KEY, AS_TEXT, false},
                  {"value", OTLP_PAIR_VALUE, AS_VALUE, false}},
     [AS_VALUE] = {{"stringValue", OTLP_VALUE_STRING, AS_TEXT, false},
@@ -110,6 +159,7 @@ static const struct otlp_member OTLP_MEMBERS[AS_TEXT][OTLP_MEMBERS_MAX + 1] = {
 static const enum otlp_type REQUEST_TYPES[OTLP_SIGNALS] = {
     [OTLP_LOGS] = AS_REQUEST,
     [OTLP_TRACES] = AS_TRACES_REQUEST,
+    [OTLP_METRICS] = AS_METRICS_REQUEST,
 };
 
 /* clang-format on */
@@ -163,7 +213,6 @@ static bool read_otlp_double(struct bytes text, struct protobuf_field *field)
 {
     double value = 0;
     const bool is_one = real_parse(text, &value) == ERR_OK;
-    field->tag = OTLP_VALUE_DOUBLE;
     memcpy(&field->number, &value, sizeof(value));
     return is_one;
 }
@@ -176,6 +225,7 @@ static bool read_otlp_int(struct bytes text, struct protobuf_field *field)
     uint64_t size = 0;
     if (text_parse_u64(bytes_from(text, is_negative), &size) != ERR_OK ||
         size > (uint64_t)INT64_MAX + is_negative) {
+        field->tag = OTLP_VALUE_DOUBLE; /* also the tag of a data point's double */
         return read_otlp_double(text, field);
     }
     field->number = is_negative ? 0 - size : size;

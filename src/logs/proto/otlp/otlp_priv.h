@@ -61,6 +61,7 @@ typedef enum err otlp_decoder(struct bytes body, int64_t now_ns,
                               struct err_note *note);
 otlp_decoder otlp_read_logs;
 otlp_decoder otlp_read_traces;
+otlp_decoder otlp_read_metrics;
 
 struct otlp_signal_row {
     const char *request;  /* the name of the request message */
@@ -92,6 +93,26 @@ struct bytes otlp_text(struct otlp_texts *texts, struct protobuf_field value);
 /* Returns the text appended to `texts->made` since offset `start`. If `err` is an error, sets
  * `texts->is_over` and returns an empty text. */
 struct bytes otlp_made(struct otlp_texts *texts, size_t start, enum err err);
+
+/* State for walking through the nested lists of a request. The decoder sets the first two
+ * fields. */
+struct otlp_walk {
+    const struct err_note *why_malformed;
+    struct batch_writer *to;
+    bool has_malformed; /* some item was malformed */
+    struct otlp_texts texts;
+};
+
+typedef void otlp_item_reader(struct otlp_walk *walk, struct bytes item);
+
+/* Calls `read_item` for each field of `message` that has this tag, and then discards the texts that
+ * the item has made. A malformed item costs only its own data, and counts as at least one
+ * rejection. */
+void otlp_walk_items(struct otlp_walk *walk, struct bytes message, uint64_t tag,
+                     otlp_item_reader *read_item);
+/* Walks through the resources of a request. Returns the same errors as otlp_read. */
+ERR_CHECKED enum err otlp_walk_request(struct otlp_walk *walk, struct bytes body,
+                                       otlp_item_reader *read_resource, struct err_note *note);
 
 /* Translates a JSON request to the equivalent protobuf and appends it to `to`. A record, scope or
  * resource with the wrong structure becomes a malformed protobuf message, and `fault` describes the

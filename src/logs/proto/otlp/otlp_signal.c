@@ -5,6 +5,7 @@
 const struct otlp_signal_row OTLP_SIGNAL_ROWS[OTLP_SIGNALS] = {
     [OTLP_LOGS] = {"ExportLogsServiceRequest", "rejectedLogRecords", otlp_read_logs},
     [OTLP_TRACES] = {"ExportTraceServiceRequest", "rejectedSpans", otlp_read_traces},
+    [OTLP_METRICS] = {"ExportMetricsServiceRequest", "rejectedDataPoints", otlp_read_metrics},
 };
 
 /* clang-format on */

@@ -4,6 +4,7 @@
  * proportional to its own size. */
 #include "otlp/otlp_priv.h"
 
+#include "list/list.h"
 #include "span/span.h"
 
 enum {
@@ -26,10 +27,7 @@ static const struct err_note SPAN_OVERSIZED = {
     "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT or OTEL_SPAN_EVENT_COUNT_LIMIT"};
 
 struct traces_request {
-    const struct err_note *why_malformed;
-    bool has_malformed; /* a span, scope or resource was malformed */
-    struct batch_writer *to;
-    struct otlp_texts texts;
+    struct otlp_walk walk;
     struct bytes scope; /* the name of the current scope */
 };
 
@@ -146,12 +144,12 @@ static void read_span_field(struct protobuf_field field, struct span_fields *fie
     }
 }
 
-/* Replaces the contents of `request->texts.made` with the span's text. Returns ERR_FULL if the text
- * is too long. */
+/* Replaces the contents of `request->walk.texts.made` with the span's text. Returns ERR_FULL if the
+ * text is too long. */
 static enum err make_span_text(struct traces_request *request, struct bytes message,
                                const struct span_fields *fields)
 {
-    struct otlp_texts *texts = &request->texts;
+    struct otlp_texts *texts = &request->walk.texts;
     const struct bytes why = otlp_find(texts, fields->status, OTLP_STATUS_MESSAGE);
     struct json_out out;
     buf_clear(&texts->made);
@@ -174,9 +172,10 @@ static enum err make_span_text(struct traces_request *request, struct bytes mess
     return out.err;
 }
 
-static void read_span(struct traces_request *request, struct bytes message)
+static void read_span(struct otlp_walk *walk, struct bytes message)
 {
-    struct otlp_texts *texts = &request->texts;
+    struct traces_request *request = CONTAINER_OF(walk, struct traces_request, walk);
+    struct otlp_texts *texts = &request->walk.texts;
     struct span_fields fields = {0};
     struct reader from = reader_of(message);
     for (struct protobuf_field field; otlp_next(texts, &from, &field);) {
@@ -188,7 +187,7 @@ static void read_span(struct traces_request *request, struct bytes message)
         return;
     }
     if (err != ERR_OK) {
-        batch_refuse(request->to, 1, &SPAN_OVERSIZED);
+        batch_refuse(walk->to, 1, &SPAN_OVERSIZED);
         return;
     }
     struct span *span = &fields.span;
@@ -197,42 +196,21 @@ static void read_span(struct traces_request *request, struct bytes message)
     span->duration_us =
         fields.end_ns > fields.start_ns ? (fields.end_ns - fields.start_ns) / 1000 : 0;
     span->text = buf_bytes(&texts->made);
-    span_write(request->to, span);
+    span_write(walk->to, span);
 }
 
-/* Calls `read_item` for each field of `message` that has this tag. A malformed item costs only its
- * own spans, and counts as at least one rejected span. */
-static void read_each(struct traces_request *request, struct bytes message, enum otlp_tag tag,
-                      void (*read_item)(struct traces_request *request, struct bytes item))
+static void read_scope_spans(struct otlp_walk *walk, struct bytes group)
 {
-    const bool was_malformed = request->texts.is_malformed;
-    struct reader from = reader_of(message);
-    struct protobuf_field field;
-    while (request->to->err == ERR_OK && otlp_next(&request->texts, &from, &field)) {
-        if (field.tag != tag) {
-            continue;
-        }
-        const uint32_t refused = request->to->refused;
-        read_item(request, field.bytes);
-        if (request->texts.is_malformed) {
-            request->has_malformed = true;
-            batch_refuse(request->to, request->to->refused == refused, request->why_malformed);
-        }
-        request->texts.is_malformed = was_malformed;
-    }
-}
-
-static void read_scope_spans(struct traces_request *request, struct bytes group)
-{
-    struct otlp_texts *texts = &request->texts;
+    struct traces_request *request = CONTAINER_OF(walk, struct traces_request, walk);
+    struct otlp_texts *texts = &request->walk.texts;
     request->scope = otlp_find(texts, otlp_find(texts, group, OTLP_GROUP_HEAD), OTLP_SCOPE_NAME);
     request->scope.len = request->scope.len < SCOPE_NAME_MAX ? request->scope.len : SCOPE_NAME_MAX;
-    read_each(request, group, OTLP_GROUP_ITEMS, read_span);
+    otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_span);
 }
 
-static void read_resource_spans(struct traces_request *request, struct bytes group)
+static void read_resource_spans(struct otlp_walk *walk, struct bytes group)
 {
-    struct otlp_texts *texts = &request->texts;
+    struct otlp_texts *texts = &walk->texts;
     struct label labels[COUNT_OF(KEPT_ATTRIBUTES)] = {0};
     struct reader from = reader_of(otlp_find(texts, group, OTLP_GROUP_HEAD));
     buf_clear(&texts->made);
@@ -249,21 +227,14 @@ static void read_resource_spans(struct traces_request *request, struct bytes gro
             }
         }
     }
-    span_stream(request->to, labels[0].value, labels + 1, COUNT_OF(labels) - 1);
-    read_each(request, group, OTLP_GROUP_ITEMS, read_scope_spans);
+    span_stream(walk->to, labels[0].value, labels + 1, COUNT_OF(labels) - 1);
+    otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_scope_spans);
 }
 
 enum err otlp_read_traces(struct bytes body, int64_t now_ns, const struct err_note *why_malformed,
                           struct batch_writer *to, struct err_note *note)
 {
     (void)now_ns; /* a span always has its own time */
-    struct traces_request request = {.why_malformed = why_malformed, .to = to};
-    buf_init(&request.texts.made, BATCH_TEXT_MAX);
-    CHECK_OK(buf_reserve(&request.texts.made, BATCH_TEXT_MAX));
-    read_each(&request, body, OTLP_REQUEST_RESOURCES, read_resource_spans);
-    buf_done(&request.texts.made);
-    if (request.texts.is_malformed || (request.has_malformed && to->lines == 0)) {
-        return err_note_set(note, ERR_BAD_INPUT, "%s", why_malformed->text);
-    }
-    return batch_outcome(to, note);
+    struct traces_request request = {.walk = {.why_malformed = why_malformed, .to = to}};
+    return otlp_walk_request(&request.walk, body, read_resource_spans, note);
 }

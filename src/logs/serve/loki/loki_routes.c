@@ -59,6 +59,11 @@ static void take_otlp_logs(const struct web_ask *ask)
     loki_push_otlp(ask, OTLP_LOGS);
 }
 
+static void take_otlp_metrics(const struct web_ask *ask)
+{
+    loki_push_otlp(ask, OTLP_METRICS);
+}
+
 static void take_otlp_traces(const struct web_ask *ask)
 {
     loki_push_otlp(ask, OTLP_TRACES);
@@ -99,6 +104,9 @@ static const struct web_route OTLP_ROUTES[] = {
     TAKES("/otlp/v1/logs", take_otlp_logs),
     TAKES("/v1/logs", take_otlp_logs),
     TAKES(LOKI_GRPC_PREFIX "logs.v1.LogsService/Export", take_otlp_logs),
+    TAKES("/otlp/v1/metrics", take_otlp_metrics),
+    TAKES("/v1/metrics", take_otlp_metrics),
+    TAKES(LOKI_GRPC_PREFIX "metrics.v1.MetricsService/Export", take_otlp_metrics),
     TAKES("/otlp/v1/traces", take_otlp_traces),
     TAKES("/v1/traces", take_otlp_traces),
     TAKES(LOKI_GRPC_PREFIX "trace.v1.TraceService/Export", take_otlp_traces),

@@ -9,6 +9,7 @@
 #include "test.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 enum format {
     LOKI_JSON,
@@ -17,6 +18,8 @@ enum format {
     OTEL_PROTOBUF,
     SPANS_JSON,
     SPANS_PROTOBUF,
+    METRICS_JSON,
+    METRICS_PROTOBUF,
     ZIPKIN
 };
 
@@ -89,10 +92,14 @@ static enum err decode(enum format format, struct bytes body)
     if (format == ZIPKIN) {
         return zipkin_read(body, NOW_NS * 1000, &writer, &note);
     }
-    const struct otlp_format otlp = {format >= SPANS_JSON ? OTLP_TRACES : OTLP_LOGS,
-                                     format == OTEL_JSON || format == SPANS_JSON ? OTLP_JSON
-                                                                                 : OTLP_PROTOBUF};
-    return otlp_read(otlp, body, NOW_NS, &writer, &note);
+    static const struct otlp_format OTLP_FORMATS[] = {
+        [OTEL_JSON] = {OTLP_LOGS, OTLP_JSON},
+        [OTEL_PROTOBUF] = {OTLP_LOGS, OTLP_PROTOBUF},
+        [SPANS_JSON] = {OTLP_TRACES, OTLP_JSON},
+        [SPANS_PROTOBUF] = {OTLP_TRACES, OTLP_PROTOBUF},
+        [METRICS_JSON] = {OTLP_METRICS, OTLP_JSON},
+        [METRICS_PROTOBUF] = {OTLP_METRICS, OTLP_PROTOBUF}};
+    return otlp_read(OTLP_FORMATS[format], body, NOW_NS, &writer, &note);
 }
 
 static void expect(enum format format, struct bytes body, uint32_t refused, const char *lines)
@@ -478,6 +485,129 @@ static void zipkin_members_become_those_of_a_span(void **state)
     expect_bad(ZIPKIN, json("[{'id':"), "at byte");
 }
 
+/* ---- metrics --------------------------------------------------------------------------------- */
+
+#define CUMULATIVE   INT(2, 2)
+#define ONE          IN(1, FIXED(6, 1))
+#define METRICS(...) IN(1, IN(2, __VA_ARGS__))
+
+/* A packed list of `count` 64-bit items. */
+static struct bytes packed(uint64_t number, const void *items, size_t count)
+{
+    return IN(number, bytes_of(items, count * sizeof(uint64_t)));
+}
+
+static void metric_names_get_their_units_as_in_prometheus(void **state)
+{
+    (void)state;
+    /* The name, the unit, and the result for a gauge and for a counter. */
+    static const char *const rows[][4] = {
+        {"http.server.duration", "ms", "http_server_duration_milliseconds",
+         "http_server_duration_milliseconds_total"},
+        {"sent.bytes", "By", "sent_bytes", "sent_bytes_total"},
+        {"orders.total.paid", "{order}", "orders_total_paid", "orders_paid_total"},
+        {"cpu..load", "1", "cpu_load_ratio", "cpu_load_total"},
+        {"2nd-speed", "m/s", "_2nd_speed_meters_per_second", "_2nd_speed_meters_per_second_total"},
+        {"price", "EUR", "price_EUR", "price_EUR_total"},
+    };
+    for (size_t i = 0; i < COUNT_OF(rows); i++) {
+        const struct bytes head =
+            ALL(IN(1, bytes_of_str(rows[i][0])), IN(3, bytes_of_str(rows[i][1])));
+        char lines[256];
+        (void)snprintf(lines, sizeof(lines), "{__name__='%s'} 0 1 {}\n{__name__='%s'} 0 1 {}\n",
+                       rows[i][2], rows[i][3]);
+        expect(METRICS_PROTOBUF,
+               METRICS(IN(2, head, IN(5, ONE)), IN(2, head, IN(7, ONE, CUMULATIVE, INT(3, 1)))), 0,
+               lines);
+    }
+}
+
+static void histograms_and_summaries_are_the_same_series_in_both_encodings(void **state)
+{
+    (void)state;
+    static const char lines[] = "{__name__='h_bucket', a_b='7', le='+Inf'} 2000000 6 {}\n"
+                                "{__name__='h_bucket', a_b='7', le='0.000025'} 2000000 1 {}\n"
+                                "{__name__='h_bucket', a_b='7', le='2500000'} 2000000 3 {}\n"
+                                "{__name__='h_count', a_b='7'} 2000000 6 {}\n"
+                                "{__name__='h_sum', a_b='7'} 2000000 2 {}\n"
+                                "{__name__='s', quantile='0'} 0 2 {}\n"
+                                "{__name__='s_count'} 0 4 {}\n"
+                                "{__name__='s_sum'} 0 0 {}\n";
+    const uint64_t two = UINT64_C(0x4000000000000000);
+    const struct bytes point =
+        IN(1, PAIR(9, "a.b", INT(3, 7)), FIXED(3, 2999999), FIXED(4, 6), FIXED(5, two),
+           packed(6, (uint64_t[]){1, 2}, 2), FIXED(6, 3), packed(7, (double[]){25e-6, 25e5}, 2));
+    expect(METRICS_PROTOBUF,
+           METRICS(IN(2, IN(9, point, CUMULATIVE), TEXT(1, "h")),
+                   IN(2, TEXT(1, "s"), IN(11, IN(1, FIXED(4, 4), IN(6, FIXED(2, two)))))),
+           0, lines);
+    expect(METRICS_JSON,
+           json("{'resourceMetrics':[{'scopeMetrics':[{'metrics':[{'name':'h','histogram':{"
+                "'aggregationTemporality':2,'dataPoints':[{'timeUnixNano':'2999999','count':'6',"
+                "'attributes':[{'key':'a.b','value':{'intValue':7}}],'sum':2,"
+                "'bucketCounts':['1',2,3],'explicitBounds':[25e-6,2500000]}]}},{'name':'s',"
+                "'summary':{'dataPoints':[{'count':4,'quantileValues':[{'value':2}]}]}}]}]}]}"),
+           0, lines);
+}
+
+static void a_resource_names_the_job_and_the_instance(void **state)
+{
+    (void)state;
+    const struct bytes scope =
+        IN(2, IN(2, TEXT(1, "g"), IN(5, IN(1, FIXED(6, 1), PAIR(7, "job", TEXT(1, "own"))))));
+    const struct bytes name = PAIR(1, "service.name", TEXT(1, "shop"));
+    expect(METRICS_PROTOBUF,
+           IN(1, scope,
+              IN(1, name, PAIR(1, "service.namespace", TEXT(1, "eu")),
+                 PAIR(1, "service.instance.id", TEXT(1, "i")))),
+           0, "{__name__='g', exported_job='own', instance='i', job='eu/shop'} 0 1 {}\n");
+    expect(METRICS_PROTOBUF,
+           IN(1, scope,
+              IN(1, name, PAIR(1, "host.name", TEXT(1, "h")), PAIR(1, "process.pid", INT(3, 5)),
+                 PAIR(1, "host_name", TEXT(1, "again")), PAIR(1, "__name__", TEXT(1, "x")))),
+           0,
+           "{__name__='g', exported_job='own', instance='h:5', job='shop'} 0 1 {}\n"
+           "{__name__='target_info', host_name='h', instance='h:5', job='shop', process_pid='5'} "
+           "0 1 {}\n");
+}
+
+static void an_invalid_data_point_costs_only_itself(void **state)
+{
+    (void)state;
+
+    const struct {
+        struct bytes data;
+        const char *words;
+    } rows[] = {
+        {IN(7, ONE, INT(2, 1)), "bad is not cumulative"},
+        {IN(10, IN(1, NONE), CUMULATIVE), "bad is an exponential histogram"},
+        {IN(5, IN(1, NONE)), "without a value"},
+        {IN(5, IN(1, BYTES_LITERAL("\xff"))), "ExportMetricsServiceRequest"},
+        {ALL(TEXT(1, "..."), IN(5, ONE)), "needs a name"},
+        {IN(9, CUMULATIVE, IN(1, FIXED(6, 1), FIXED(7, 0))), "one more bucket count"},
+        {IN(9, CUMULATIVE, IN(1, TIMES(3, FIXED(6, 1)), TIMES(2, FIXED(7, 0)))), "ascending"},
+        {IN(9, CUMULATIVE, IN(1, TIMES(301, FIXED(6, 1)), TIMES(300, FIXED(7, 0)))), "at most 255"},
+        {IN(9, CUMULATIVE, IN(1, PAIR(9, "le", TEXT(1, "1")))), "occurs twice"},
+        {IN(5, IN(1, FIXED(6, 1), TIMES(40, PAIR(7, "a", TEXT(1, "1"))))), "more than 30 labels"},
+    };
+
+    for (size_t i = 0; i < COUNT_OF(rows); i++) {
+        expect(METRICS_PROTOBUF,
+               METRICS(IN(2, TEXT(1, "bad"), rows[i].data), IN(2, TEXT(1, "g"), IN(5, ONE))), 1,
+               "{__name__='g'} 0 1 {}\n");
+        assert_non_null(strstr(writer.why.text, rows[i].words));
+    }
+}
+
+static void labels_times_quantiles_end_at_the_limit_of_a_batch(void **state)
+{
+    (void)state;
+    const struct bytes point =
+        IN(1, PAIR(7, "a", IN(1, TIMES(8000, BYTES_LITERAL("x")))), TIMES(3000, IN(6, NONE)));
+    assert_int_equal(decode(METRICS_PROTOBUF, METRICS(IN(2, TEXT(1, "s"), IN(11, point)))),
+                     ERR_TOO_LARGE);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -497,6 +627,11 @@ int main(void)
         cmocka_unit_test(a_span_is_the_same_line_in_both_encodings),
         cmocka_unit_test(an_invalid_span_costs_only_itself),
         cmocka_unit_test(zipkin_members_become_those_of_a_span),
+        cmocka_unit_test(metric_names_get_their_units_as_in_prometheus),
+        cmocka_unit_test(histograms_and_summaries_are_the_same_series_in_both_encodings),
+        cmocka_unit_test(a_resource_names_the_job_and_the_instance),
+        cmocka_unit_test(an_invalid_data_point_costs_only_itself),
+        cmocka_unit_test(labels_times_quantiles_end_at_the_limit_of_a_batch),
     };
     arena_init(&arena, 1 << 16, 1 << 28);
     buf_init(&batch, BATCH_BYTES_MAX);

@@ -1,0 +1,483 @@
+/* Converts OTLP data points to samples of Prometheus series. docs/reference/otlp.md describes the
+ * mapping.
+ *
+ * The labels of every series count against the batch size limit whether or not they are written, so
+ * a small request cannot cause work proportional to labels times buckets. */
+#include "lines/sample.h"
+#include "list/list.h"
+#include "mem/mem.h"
+#include "otlp/otlp_metrics_priv.h"
+#include "text/real.h"
+#include "text/text.h"
+
+#include <math.h>
+
+enum {
+    NAME_BYTES_MAX = 512,
+    BOUNDS_MAX = 255,
+    /* the name, the attributes, one label too many so that the writer rejects it, and `le` */
+    POINT_LABELS_MAX = BATCH_LABELS_MAX + 3,
+    TEMPORALITY_CUMULATIVE = 2,
+    FLAG_NO_VALUE = 1
+};
+
+#define LABEL_JOB      BYTES_LITERAL("job")
+#define LABEL_INSTANCE BYTES_LITERAL("instance")
+
+/* A number as the value of the label `le` or `quantile`. */
+struct bound_text {
+    uint64_t bits;
+    size_t len; /* 0 if there is no text yet */
+    char text[REAL_TEXT_MAX];
+};
+
+struct metrics_request {
+    struct otlp_walk walk;
+    int64_t now_ns;
+    size_t label_bytes; /* of all series so far */
+
+    /* The current resource and metric. */
+    struct bytes job;
+    struct bytes instance;
+    int64_t newest; /* time of the resource's newest point; -1 if it has none */
+    struct bytes metric_name;
+    uint64_t data_tag;
+    uint8_t name[NAME_BYTES_MAX + sizeof("_bucket")];
+    size_t name_len;
+
+    /* The current data point. */
+    int64_t time;
+    bool is_stale;
+    bool is_rejected;
+    struct label labels[POINT_LABELS_MAX]; /* the first is reserved for the name */
+    size_t label_count;
+    uint64_t counts[BOUNDS_MAX + 1];
+    uint64_t bounds[BOUNDS_MAX];
+    /* The points of a histogram usually have equal bounds, so each text is formatted only once. */
+    struct bound_text bound_texts[BOUNDS_MAX];
+};
+
+static struct metrics_request *request_of(struct otlp_walk *walk)
+{
+    return CONTAINER_OF(walk, struct metrics_request, walk);
+}
+
+static struct protobuf_field field_of(struct metrics_request *request, struct bytes message,
+                                      uint64_t tag)
+{
+    struct protobuf_field field;
+    request->walk.texts.is_malformed |= !protobuf_find(message, tag, &field);
+    return field;
+}
+
+static void reject_point(struct metrics_request *request, const char *reason)
+{
+    struct batch_writer *to = request->walk.to;
+    struct err_note why = {""};
+    const struct bytes name = request->metric_name;
+    if (to->refused == 0) { /* Only the first reason is kept. */
+        (void)err_note_set(&why, ERR_BAD_INPUT, "the metric %.*s %s",
+                           name.len < 64 ? (int)name.len : 64, (const char *)name.data, reason);
+    }
+    batch_refuse(to, 1, &why);
+}
+
+/* ---- labels ---------------------------------------------------------------------------------- */
+
+/* Converts an attribute to a label. The labels `job` and `instance` come from the resource, so an
+ * attribute with such a name is renamed, as in a scrape. */
+static struct label label_of_attribute(struct metrics_request *request, struct bytes pair)
+{
+    struct otlp_texts *texts = &request->walk.texts;
+    struct label label = {otlp_find(texts, pair, OTLP_PAIR_KEY), {NULL, 0}};
+    label.value = otlp_text(texts, otlp_value(texts, otlp_find(texts, pair, OTLP_PAIR_VALUE)));
+    if (request->job.len > 0 && bytes_eq(label.name, LABEL_JOB)) {
+        label.name = BYTES_LITERAL("exported_job");
+    } else if (request->instance.len > 0 && bytes_eq(label.name, LABEL_INSTANCE)) {
+        label.name = BYTES_LITERAL("exported_instance");
+    } else if (label.name.len > 0 && !label_name_is_valid(label.name)) {
+        const size_t start = texts->made.len;
+        const char *prefix = text_is_digit(label.name.data[0]) ? "key" : "";
+        enum err err = buf_append(&texts->made, bytes_of_str(prefix));
+        err = err != ERR_OK ? err : label_name_clean(label.name, &texts->made);
+        label.name = otlp_made(texts, start, err);
+    }
+    return label;
+}
+
+static void add_label(struct metrics_request *request, struct label label)
+{
+    if (label.value.len > 0 && request->label_count < POINT_LABELS_MAX - 1) {
+        request->labels[request->label_count++] = label;
+    }
+}
+
+static void begin_labels(struct metrics_request *request)
+{
+    request->is_stale = request->is_rejected = false;
+    request->label_count = 1;
+    add_label(request, (struct label){LABEL_JOB, request->job});
+    add_label(request, (struct label){LABEL_INSTANCE, request->instance});
+}
+
+/* Formats a bound as Prometheus does, without an exponent unless the text would be too long. */
+static struct bytes text_of_bound(struct bound_text *cache, uint64_t bits)
+{
+    if (cache->len > 0 && cache->bits == bits) {
+        return bytes_of(cache->text, cache->len);
+    }
+    const double bound = sample_of_bits(bits);
+    char room[REAL_TEXT_MAX];
+    const struct bytes shortest = real_text(bound, room);
+    struct buf text = {(uint8_t *)cache->text, 0, sizeof(cache->text), sizeof(cache->text)};
+    const size_t e = bytes_find(shortest, 'e');
+    uint64_t exponent = 0;
+    if (e < shortest.len && text_parse_u64(bytes_from(shortest, e + 2), &exponent) == ERR_OK &&
+        exponent < 30) {
+        const size_t point = bytes_find(shortest, '.');
+        const size_t decimals = exponent + (point < e ? e - point - 1 : 0);
+        CHECK_OK(buf_printf(&text, "%.*f", fabs(bound) < 1 ? (int)decimals : 0, bound));
+    } else {
+        CHECK_OK(buf_append(&text, shortest));
+    }
+    cache->bits = bits;
+    cache->len = text.len;
+    return buf_bytes(&text);
+}
+
+/* ---- data points ----------------------------------------------------------------------------- */
+
+/* Writes one sample of the current point. `extra` is an additional label, or NULL. After a sample
+ * has been rejected, the point's other samples are skipped, so the point counts once. */
+static void write_sample(struct metrics_request *request, const char *suffix,
+                         const struct label *extra, double value)
+{
+    struct batch_writer *to = request->walk.to;
+    if (request->is_rejected || request->walk.texts.is_malformed || to->err != ERR_OK) {
+        return;
+    }
+    struct label labels[POINT_LABELS_MAX];
+    size_t count = request->label_count;
+    memcpy(labels, request->labels, count * sizeof(*labels));
+    bytes_copy(request->name + request->name_len, bytes_of_str(suffix));
+    labels[0] =
+        (struct label){LABEL_METRIC, bytes_of(request->name, request->name_len + strlen(suffix))};
+    if (extra != NULL) {
+        labels[count++] = *extra;
+    }
+    for (size_t i = 0; i < count; i++) {
+        request->label_bytes += labels[i].name.len + labels[i].value.len;
+    }
+    if (request->label_bytes > BATCH_BYTES_MAX) {
+        to->err = ERR_TOO_LARGE;
+        return;
+    }
+    const uint32_t refused = to->refused;
+    batch_series(to, labels, count);
+    batch_sample(to, request->time, request->is_stale ? sample_of_bits(SAMPLE_STALE_BITS) : value);
+    request->is_rejected = to->refused > refused;
+    if (!request->is_rejected && request->time > request->newest) {
+        request->newest = request->time;
+    }
+}
+
+static void write_number(struct metrics_request *request, struct bytes point)
+{
+    const struct protobuf_field real = field_of(request, point, OTLP_NUMBER_DOUBLE);
+    const struct protobuf_field whole = field_of(request, point, OTLP_NUMBER_INT);
+    if (real.tag == 0 && whole.tag == 0 && !request->is_stale) {
+        reject_point(request, "has a data point without a value");
+        return;
+    }
+    write_sample(request, "", NULL,
+                 real.tag != 0 ? sample_of_bits(real.number) : (double)(int64_t)whole.number);
+}
+
+/* Reads a repeated 64-bit field, packed or not. Returns the number of items, of which the first
+ * `max` are stored. */
+static size_t read_list(struct metrics_request *request, struct bytes message, uint64_t tag,
+                        uint64_t *items, size_t max)
+{
+    struct otlp_texts *texts = &request->walk.texts;
+    struct reader from = reader_of(message);
+    size_t count = 0;
+    for (struct protobuf_field field; otlp_next(texts, &from, &field);) {
+        if (field.tag == tag && count++ < max) {
+            items[count - 1] = field.number;
+        } else if (field.tag == PROTOBUF_BYTES(tag / 8)) {
+            texts->is_malformed |= field.bytes.len % 8 != 0;
+            for (size_t at = 0; at + 8 <= field.bytes.len && count++ < max; at += 8) {
+                items[count - 1] = get_u64(field.bytes.data + at);
+            }
+        }
+    }
+    return count;
+}
+
+static void write_histogram(struct metrics_request *request, struct bytes point)
+{
+    const size_t counts =
+        read_list(request, point, OTLP_HISTOGRAM_COUNTS, request->counts, BOUNDS_MAX + 1);
+    const size_t bounds =
+        read_list(request, point, OTLP_HISTOGRAM_BOUNDS, request->bounds, BOUNDS_MAX);
+    bool is_valid = bounds <= BOUNDS_MAX && (counts == bounds + 1 || counts + bounds == 0);
+    for (size_t i = 1; is_valid && i < bounds; i++) {
+        is_valid = sample_of_bits(request->bounds[i - 1]) < sample_of_bits(request->bounds[i]);
+    }
+    if (!is_valid) {
+        reject_point(request, "needs at most 255 ascending bounds, and one more bucket count");
+        return;
+    }
+    const double count = (double)field_of(request, point, OTLP_POINT_COUNT).number;
+    const struct protobuf_field sum = field_of(request, point, OTLP_POINT_SUM);
+    struct label le = {BYTES_LITERAL("le"), BYTES_LITERAL("+Inf")};
+    write_sample(request, "_bucket", &le, count);
+    uint64_t below = 0;
+    for (size_t i = 0; i < bounds && !request->is_rejected; i++) {
+        below += request->counts[i];
+        le.value = text_of_bound(&request->bound_texts[i], request->bounds[i]);
+        if (!bytes_eq_str(le.value, "+Inf")) {
+            write_sample(request, "_bucket", &le, (double)below);
+        }
+    }
+    write_sample(request, "_count", NULL, count);
+    if (sum.tag != 0 || request->is_stale) {
+        write_sample(request, "_sum", NULL, sample_of_bits(sum.number));
+    }
+}
+
+static void write_summary(struct metrics_request *request, struct bytes point)
+{
+    struct reader from = reader_of(point);
+    struct protobuf_field field;
+    for (size_t i = 0; !request->is_rejected && request->walk.to->err == ERR_OK &&
+                       otlp_next(&request->walk.texts, &from, &field);) {
+        if (field.tag == OTLP_SUMMARY_QUANTILES) {
+            const uint64_t rank = field_of(request, field.bytes, OTLP_QUANTILE_RANK).number;
+            const uint64_t value = field_of(request, field.bytes, OTLP_QUANTILE_VALUE).number;
+            const struct label quantile = {
+                BYTES_LITERAL("quantile"),
+                text_of_bound(&request->bound_texts[i++ % BOUNDS_MAX], rank)};
+            write_sample(request, "", &quantile, sample_of_bits(value));
+        }
+    }
+    write_sample(request, "_count", NULL,
+                 (double)field_of(request, point, OTLP_POINT_COUNT).number);
+    write_sample(request, "_sum", NULL,
+                 sample_of_bits(field_of(request, point, OTLP_POINT_SUM).number));
+}
+
+static void read_point(struct otlp_walk *walk, struct bytes point)
+{
+    struct metrics_request *request = request_of(walk);
+    const bool is_histogram = request->data_tag == OTLP_METRIC_HISTOGRAM;
+    uint64_t time = 0;
+    begin_labels(request);
+    struct reader from = reader_of(point);
+    for (struct protobuf_field field; otlp_next(&walk->texts, &from, &field);) {
+        if (field.tag == OTLP_POINT_TIME) {
+            time = field.number;
+        } else if (field.tag == (is_histogram ? OTLP_HISTOGRAM_FLAGS : OTLP_POINT_FLAGS)) {
+            request->is_stale = (field.number & FLAG_NO_VALUE) != 0;
+        } else if (field.tag ==
+                   (is_histogram ? OTLP_HISTOGRAM_ATTRIBUTES : OTLP_POINT_ATTRIBUTES)) {
+            add_label(request, label_of_attribute(request, field.bytes));
+        }
+    }
+    time = time != 0 ? time : (uint64_t)request->now_ns;
+    request->time = sample_time_of_ms((int64_t)(time / 1000000));
+    if (walk->texts.is_malformed) {
+        return;
+    }
+    if (walk->texts.is_over) {
+        reject_point(request, "has attributes that are too long");
+    } else if (is_histogram) {
+        write_histogram(request, point);
+    } else if (request->data_tag == OTLP_METRIC_SUMMARY) {
+        write_summary(request, point);
+    } else {
+        write_number(request, point);
+    }
+}
+
+/* ---- metrics and resources ------------------------------------------------------------------- */
+
+/* Makes the name of the current metric. Returns why the metric is not supported, or NULL. */
+static const char *begin_metric(struct metrics_request *request, struct bytes data,
+                                struct bytes unit)
+{
+    const uint64_t tag = request->data_tag;
+    if (tag == OTLP_METRIC_EXPONENTIAL) {
+        return "is an exponential histogram: use the explicit bucket aggregation";
+    }
+    if ((tag == OTLP_METRIC_SUM || tag == OTLP_METRIC_HISTOGRAM) &&
+        field_of(request, data, OTLP_DATA_TEMPORALITY).number != TEMPORALITY_CUMULATIVE) {
+        return "is not cumulative: set "
+               "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative";
+    }
+    enum otlp_metric_kind kind = tag == OTLP_METRIC_GAUGE ? OTLP_GAUGE : OTLP_OTHER_KIND;
+    if (tag == OTLP_METRIC_SUM && field_of(request, data, OTLP_DATA_IS_MONOTONIC).number != 0) {
+        kind = OTLP_COUNTER;
+    }
+    struct buf name = {request->name, 0, NAME_BYTES_MAX, NAME_BYTES_MAX};
+    if (!otlp_metric_name(request->metric_name, unit, kind, &name)) {
+        return "needs a name with 1 to 512 letters, digits and separators, including its unit";
+    }
+    request->name_len = name.len;
+    return NULL;
+}
+
+static void read_metric(struct otlp_walk *walk, struct bytes metric)
+{
+    struct metrics_request *request = request_of(walk);
+    struct protobuf_field data = {0};
+    struct bytes unit = BYTES_LITERAL("");
+    request->metric_name = BYTES_LITERAL("");
+    struct reader from = reader_of(metric);
+    for (struct protobuf_field field; otlp_next(&walk->texts, &from, &field);) {
+        if (field.tag == OTLP_METRIC_NAME) {
+            request->metric_name = field.bytes;
+        } else if (field.tag == OTLP_METRIC_UNIT) {
+            unit = field.bytes;
+        } else if (field.tag == OTLP_METRIC_GAUGE || field.tag == OTLP_METRIC_SUM ||
+                   field.tag == OTLP_METRIC_HISTOGRAM || field.tag == OTLP_METRIC_EXPONENTIAL ||
+                   field.tag == OTLP_METRIC_SUMMARY) {
+            data = field;
+        }
+    }
+    request->data_tag = data.tag;
+    const char *unsupported = begin_metric(request, data.bytes, unit);
+    if (unsupported == NULL) {
+        otlp_walk_items(walk, data.bytes, OTLP_DATA_POINTS, read_point);
+        return;
+    }
+    from = reader_of(data.bytes);
+    for (struct protobuf_field field; otlp_next(&walk->texts, &from, &field);) {
+        if (field.tag == OTLP_DATA_POINTS) {
+            reject_point(request, unsupported);
+        }
+    }
+}
+
+static void read_scope_metrics(struct otlp_walk *walk, struct bytes group)
+{
+    otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_metric);
+}
+
+/* The resource attributes that identify a target. The first three are left out of target_info. */
+enum identity {
+    SERVICE_NAMESPACE,
+    SERVICE_NAME,
+    SERVICE_INSTANCE,
+    HOST_NAME,
+    PROCESS_ID,
+    IDENTITIES
+};
+
+static enum identity identity_of(struct otlp_texts *texts, struct bytes pair)
+{
+    static const char *const KEYS[IDENTITIES] = {"service.namespace", "service.name",
+                                                 "service.instance.id", "host.name", "process.pid"};
+    const struct bytes key = otlp_find(texts, pair, OTLP_PAIR_KEY);
+    enum identity found = SERVICE_NAMESPACE;
+    while (found < IDENTITIES && !bytes_eq_str(key, KEYS[found])) {
+        found++;
+    }
+    return found;
+}
+
+/* Joins two texts with `separator`, which is left out if one of them is empty. */
+static struct bytes join_texts(struct otlp_texts *texts, struct bytes first, char separator,
+                               struct bytes second)
+{
+    if (first.len == 0 || second.len == 0) {
+        return first.len > 0 ? first : second;
+    }
+    const size_t start = texts->made.len;
+    struct writer out = writer_of(&texts->made);
+    write_raw(&out, first);
+    write_u8(&out, (uint8_t)separator);
+    write_raw(&out, second);
+    return otlp_made(texts, start, out.err);
+}
+
+/* Some SDKs send no instance ID. The host and the process then keep two instances apart. */
+static void identify_resource(struct metrics_request *request, struct bytes resource)
+{
+    struct otlp_texts *texts = &request->walk.texts;
+    struct bytes values[IDENTITIES] = {0};
+    struct reader from = reader_of(resource);
+    for (struct protobuf_field pair; otlp_next(texts, &from, &pair);) {
+        const enum identity identity =
+            pair.tag == OTLP_RESOURCE_ATTRIBUTES ? identity_of(texts, pair.bytes) : IDENTITIES;
+        if (identity < IDENTITIES) {
+            const struct bytes value = otlp_find(texts, pair.bytes, OTLP_PAIR_VALUE);
+            values[identity] = otlp_text(texts, otlp_value(texts, value));
+        }
+    }
+    request->job = join_texts(texts, values[SERVICE_NAMESPACE], '/', values[SERVICE_NAME]);
+    request->instance = values[SERVICE_INSTANCE].len > 0
+                            ? values[SERVICE_INSTANCE]
+                            : join_texts(texts, values[HOST_NAME], ':', values[PROCESS_ID]);
+}
+
+static bool is_unused_name(const struct metrics_request *request, struct bytes name)
+{
+    for (size_t i = 1; i < request->label_count; i++) {
+        if (bytes_eq(request->labels[i].name, name)) {
+            return false;
+        }
+    }
+    return name.len > 0 && !bytes_has_prefix(name, BYTES_LITERAL("__"));
+}
+
+/* Writes the series target_info, whose labels are those attributes of the resource that fit. */
+static void write_target_info(struct metrics_request *request, struct bytes resource)
+{
+    struct otlp_texts *texts = &request->walk.texts;
+    begin_labels(request);
+    const size_t identifying = request->label_count;
+    size_t bytes = request->job.len + request->instance.len;
+    struct reader from = reader_of(resource);
+    for (struct protobuf_field pair;
+         request->label_count <= BATCH_LABELS_MAX && otlp_next(texts, &from, &pair);) {
+        if (pair.tag != OTLP_RESOURCE_ATTRIBUTES || identity_of(texts, pair.bytes) < HOST_NAME) {
+            continue;
+        }
+        const struct label label = label_of_attribute(request, pair.bytes);
+        const size_t more = label.name.len + label.value.len;
+        if (is_unused_name(request, label.name) && bytes + more <= BATCH_LABELS_BYTES_MAX / 2) {
+            bytes += more;
+            add_label(request, label);
+        }
+    }
+    if (identifying > 1 && request->label_count > identifying) {
+        request->name_len = strlen("target");
+        bytes_copy(request->name, BYTES_LITERAL("target"));
+        request->time = request->newest;
+        write_sample(request, "_info", NULL, 1);
+    }
+}
+
+static void read_resource_metrics(struct otlp_walk *walk, struct bytes group)
+{
+    struct metrics_request *request = request_of(walk);
+    const struct bytes resource = otlp_find(&walk->texts, group, OTLP_GROUP_HEAD);
+    identify_resource(request, resource);
+    request->newest = -1;
+    otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_scope_metrics);
+    if (request->newest >= 0) {
+        write_target_info(request, resource);
+    }
+}
+
+enum err otlp_read_metrics(struct bytes body, int64_t now_ns, const struct err_note *why_malformed,
+                           struct batch_writer *to, struct err_note *note)
+{
+    struct metrics_request *request = mem_alloc(sizeof(*request));
+    request->walk = (struct otlp_walk){.why_malformed = why_malformed, .to = to};
+    request->now_ns = now_ns;
+    const enum err err = otlp_walk_request(&request->walk, body, read_resource_metrics, note);
+    mem_free(request);
+    return err;
+}
