@@ -262,8 +262,9 @@ static void on_series_found(struct search *search, enum err err, const struct se
     (void)why;
     struct scrape *scrape = CONTAINER_OF(search, struct scrape, lookup);
     scrape->is_looking_up = false;
-    /* The next round tries again, unless the selectors themselves were rejected. */
-    const struct search_result *failure = err == ERR_BAD_INPUT ? &NOTHING_FOUND : NULL;
+    /* The next round tries again if the node was busy. A search that exceeds a limit would do so in
+     * every round, so its series are left to end after five minutes. */
+    const struct search_result *failure = err == ERR_FULL ? NULL : &NOTHING_FOUND;
     scrape_series_end_lookup(&scrape->series, err == ERR_OK ? result : failure);
     if (err == ERR_OK) {
         store_markers(scrape);
