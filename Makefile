@@ -18,7 +18,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -58,6 +58,7 @@ help:
 	@echo 'make nats-stories   STORIES=200 random stories of each kind are told to nats-server and to three nodes, and their answers compared'
 	@echo 'make witness-nats   programs of the Go client of NATS, also while leaders are killed'
 	@echo 'make witness-logcli   the command line of Loki asks a node'
+	@echo 'make witness-jaeger   compare the Jaeger query API with a real Jaeger that has the same Zipkin spans'
 	@echo 'make witness-moving   the steps of docs/migration, beside Consul, ZooKeeper, nats-server, nginx, Caddy and Traefik'
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
 	@echo 'make bench-grpc  unary gRPC calls per CPU second, beside nginx and HAProxy'
@@ -215,6 +216,11 @@ witness-grpc: $(MESON_BUILD)
 	micromamba create -y -q -p build/grpcurl -c conda-forge grpcurl
 	npm install --no-audit --no-fund --ignore-scripts --prefix build/grpc-js @grpc/grpc-js@1.14
 	tests/witness/grpc_witness.py build/flotilla build/grpcurl/bin/grpcurl build/grpc-js/node_modules
+
+witness-jaeger: $(MESON_BUILD)
+	ninja -C build flotilla
+	micromamba create -y -q -p build/jaeger -c conda-forge jaeger-all-in-one
+	python3 tests/witness/jaeger_witness.py build/flotilla build/jaeger/bin/jaeger-all-in-one
 
 build/logcli/bin/logcli:
 	micromamba create -y -q -p build/logcli -c conda-forge loki-logcli

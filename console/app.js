@@ -22,6 +22,8 @@ const SECTIONS = [
   }],
   [t`Observability`, {
     logs: [t`Logs`, 'M2 3h12M2 6.3h8M2 9.7h11M2 13h6'],
+    traces: [t`Traces`, 'M2 3h12M4 6.3h6M6 9.7h3M10 13h4'],
+    map: [t`Map`, 'M1.5 6.5h3v3h-3zM11.5 2h3v3h-3zM11.5 11h3v3h-3zM4.5 8l7-4.5M4.5 8l7 4.5'],
     dashboards: [t`Dashboards`, 'M2 2h12v12H2zM5 11V8M8 11V5M11 11V7'],
   }],
   [t`Storage`, {

@@ -41,12 +41,14 @@ const pairs = (title, list) => list.length > 0 && h('div', h('h3', title), h('dl
 function opened(page, { labels, text, ms }, { whole, since }) {
   const fields = fieldsOf(text).slice(0, FIELDS_MAX);
   const trace = labels.trace_id ?? fields.find(([name]) => /^trace_?id$/i.test(name))?.[1];
+  const traceId = trace ?? text.match(/\b[\da-f]{32}\b/)?.[0] ?? '';
   const service = labels.service_name;
   const only = (name, value) => h('a', { href: page.hrefWith({ tab: 'query', query: `${whole}${whole.includes('#') ? '\n' : ' '}| ${name}=${JSON.stringify(value)}` }), title: t`Filter by this value` }, value);
   return h('.opened.stack.tight',
     h('pre', text),
     h('.columns', pairs(t`Labels`, Object.entries(labels).map(([name, value]) => [name, only(name, value)])), pairs(t`Fields`, fields)),
     h('.row.links',
+      /^[\da-f]{16,32}$/i.test(traceId) && link(t`Show trace`, 'traces', traceId),
       trace && link(t`Show logs for this trace`, 'logs', '', { trace, since, until: page.query('until') }),
       service && link(t`Show surrounding logs`, 'logs', '', { service, until: new Date(ms + 2000).toISOString() }),
       labels.release && link(t`View deployment ${service}`, 'releases', service)));

@@ -13,6 +13,7 @@ modules = [
   'lib/deletion',
   'lib/logql_eval',
   'lib/logql_pipeline',
+  'lib/trace',
   'io/local_time',
   'io/part',
   'io/segment',
@@ -28,5 +29,6 @@ modules = [
   'serve/loki',
   'serve/syslog',
   'cli/logs_cli',
+  'cli/traces_cli',
   'server/logs_server',
 ]

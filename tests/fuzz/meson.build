@@ -18,6 +18,7 @@ fuzz_targets = [
   ['filter', 'consul', [io_dep], 'filter'],
   ['pipeline', 'logs', [io_dep], 'pipeline'],
   ['logql', 'logs', [io_dep], 'logql'],
+  ['trace', 'logs', [io_dep], 'trace'],
   ['acme', 'gateway', [io_dep], 'acme'],
   ['auth', 'gateway', [core_dep], 'auth'],
   ['jwt', 'format', [io_dep], 'jwt'],
@@ -55,7 +56,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
+fuzz_seconds = {'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets

@@ -355,6 +355,16 @@
     X(METRIC_GW_ROUTE_DURATION, HIST, "flotilla_gateway_route_duration_us",                        \
       "route",                                                                                     \
       "Time from the first byte of a request to the last byte of its response, by route.")         \
+    X(METRIC_GW_CALLS, COUNTER, "traces_service_graph_request_total",                              \
+      "client, server",                                                                            \
+      "Requests through the gateway, by caller and service. The client is user for a request "     \
+      "that matched a route, and unknown for a caller that did not name itself.")                  \
+    X(METRIC_GW_CALLS_FAILED, COUNTER, "traces_service_graph_request_failed_total",                \
+      "client, server",                                                                            \
+      "Requests through the gateway with a 5xx result, by caller and service.")                    \
+    X(METRIC_GW_CALL_DURATION, HIST, "traces_service_graph_request_server_seconds",                \
+      "client, server",                                                                            \
+      "Duration of requests through the gateway in seconds, by caller and service.")               \
     X(METRIC_GW_CERTIFICATE_EXPIRY, GAUGE, "flotilla_gateway_certificate_expiry_seconds",          \
       "name",                                                                                      \
       "Expiry time of a stored certificate, in seconds since the Unix epoch.")                     \

@@ -6,4 +6,5 @@ rows = {
   'wire_metrics_export': {'tags': ['smoke']},
   'wire_senders': {'args': [flotilla_exe, wire_build / 'senders']},
   'wire_spans': {'args': [flotilla_exe, wire_build / 'telemetry']},
+  'wire_trace_reading': {},
 }

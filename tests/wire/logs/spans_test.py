@@ -107,6 +107,12 @@ def check_sdk_trace(service: str, trace_id: str) -> None:
     text = json.loads(child["text"])
     same((child["kind"], child["parent_id"], child["status"], text["message"], text["events"][0]["name"]),
          ("client", root["span_id"], "error", "card declined", "retry"))
+    waterfall = rig.ask(FLEET.nodes[2].http, "GET", f"/v1/flotilla/traces/{trace_id}").json()
+    same([span["depth"] for span in waterfall["spans"]], [0] + [1] * 101)
+    same([(log["text"], log["span_id"]) for log in waterfall["logs"]], [] if service == "zipkin" else [("order failed", root["span_id"])])
+    conditions = urllib.parse.urlencode({"service": service, "tag": ['customer=Zoë "Z"', "items=3"]}, doseq=True)
+    [summary] = rig.ask(FLEET.nodes[2].http, "GET", f"/v1/flotilla/traces?{conditions}").json()["traces"]
+    same((summary["trace_id"], summary["spans"], summary["cause"]["message"]), (trace_id, 102, "card declined"))
 
 
 def the_node_sdk_exports_by_every_protocol() -> str | None:

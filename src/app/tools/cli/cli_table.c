@@ -12,6 +12,7 @@
 #include "logs_cli/logs_cli.h"
 #include "queue_cli/queue_cli.h"
 #include "text/text.h"
+#include "traces_cli/traces_cli.h"
 #include "zookeeper_cli/zookeeper_cli.h"
 
 #include <limits.h>
@@ -40,7 +41,7 @@ static const struct cli_table SERVERS_CLI = {.topics = {&CLI_AREA_SERVERS}};
 /* Where several tables have commands under the same topic, the help lists them in this order. */
 static const struct cli_table *const TABLES[] = {
     &CONSUL_CLI, &DISCOVERY_CLI, &QUEUE_CLI, &APP_CLI, &CLUSTER_CLI, &FLEET_CLI, &GATEWAY_CLI,
-    &LOGS_CLI, &KV_CLI, &ZOOKEEPER_CLI, &SERVERS_CLI,
+    &LOGS_CLI, &TRACES_CLI, &KV_CLI, &ZOOKEEPER_CLI, &SERVERS_CLI,
 };
 
 /* The order of the topics in the help. */

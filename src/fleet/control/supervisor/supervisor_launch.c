@@ -1,5 +1,6 @@
 /* Prepares the files, ports and environment of an instance, and starts it. */
 #include "image_config/image_config.h"
+#include "level/level.h"
 #include "manifest/manifest_container.h"
 #include "mem/mem.h"
 #include "secret_manager/secret_manager.h"
@@ -231,8 +232,14 @@ static void add_stable_address(struct launch *launch, struct bytes service)
     }
 }
 
-static void add_needed_urls(struct launch *launch)
+/* From the third feature level, a URL names this service as the caller, for the service map. Older
+ * versions, to which a node can return until then, do not understand such a URL. */
+static void add_needed_urls(struct launch *launch, uint32_t level)
 {
+    char caller[MANIFEST_NAME_MAX + sizeof("~/")] = "";
+    if (level >= LEVEL_THIRD) {
+        (void)snprintf(caller, sizeof(caller), "~%.*s/", MANIFEST_NAME_MAX, launch->it->key.name);
+    }
     const struct supervisor_beside *beside = &launch->it->supervisor->beside;
     const struct shape_list needs = launch->it->manifest.needs;
     char addr[NET_ADDR_TEXT_MAX];
@@ -251,8 +258,9 @@ static void add_needed_urls(struct launch *launch)
                            BYTES_PRINT(bytes_from(need, MANIFEST_REGISTRY.len)),
                            net_addr_format(&seen, addr));
         } else {
-            print_variable(launch, "%.*s_URL=http://%s%s%.*s", BYTES_PRINT(need),
-                           net_addr_format(&seen, addr), beside->naming_path, BYTES_PRINT(need));
+            print_variable(launch, "%.*s_URL=http://%s%s%s%.*s", BYTES_PRINT(need),
+                           net_addr_format(&seen, addr), beside->naming_path, caller,
+                           BYTES_PRINT(need));
             add_stable_address(launch, need);
         }
     }
@@ -355,7 +363,9 @@ static enum err make_environment(void *context, struct table_txn *txn)
     TRY(add_files_variables(launch, txn, &row.release, true));
     TRY(add_role_variables(launch, txn));
     add_own_variables(launch);
-    add_needed_urls(launch);
+    uint32_t level = 0;
+    TRY(level_in_force(txn, &level));
+    add_needed_urls(launch, level);
     add_image_variables(launch);
     return launch->err;
 }

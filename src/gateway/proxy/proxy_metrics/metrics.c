@@ -77,6 +77,8 @@ void gw_metrics_count(struct gw_exchange *ex)
     }
     if (ex->service != NULL) {
         tally(tally_of(ex->service), ex, class, us);
+        const uint8_t caller = ex->match.rule != NULL ? GW_CALLER_USER : ex->caller;
+        tally(gw_caller_tally(ex->service, caller), ex, class, us);
         (void)tally_of(ex->judge); /* it may get no requests, and its breaker shall be seen */
     }
 }

@@ -47,6 +47,7 @@ static const size_t COUNT_MAX[GW_SERIES_KINDS] = {
     [GW_SERIES_SERVICE] = GW_SERVICES_MAX,
     [GW_SERIES_INSTANCE] = GW_INSTANCES_MAX,
     [GW_SERIES_ROUTE] = GW_ROUTES_MAX,
+    [GW_SERIES_CALL] = GW_CALLS_MAX,
 };
 
 static void lock(struct gateway_series *all)
@@ -93,7 +94,10 @@ static char *make_labels(enum gw_series_kind kind, struct bytes group, struct by
     struct buf text;
     buf_init(&text, LABELS_MAX);
     enum err err = ERR_OK;
-    if (kind != GW_SERIES_NODE) {
+    if (kind == GW_SERIES_CALL) {
+        err = put_label(&text, "client", name);
+        err = err != ERR_OK ? err : put_label(&text, "server", group);
+    } else if (kind != GW_SERIES_NODE) {
         err = put_label(&text, kind == GW_SERIES_ROUTE ? "route" : "service", group);
     }
     if (err == ERR_OK && kind == GW_SERIES_INSTANCE) {
@@ -359,6 +363,9 @@ static const struct group GROUPS[] = {
     {GW_SERIES_INSTANCE, GW_GAUGE_IN_FLIGHT, METRIC_GW_INSTANCE_IN_FLIGHT},
     {GW_SERIES_ROUTE, 0, METRIC_GW_ROUTE_REQUESTS},
     {GW_SERIES_ROUTE, 0, METRIC_GW_ROUTE_DURATION},
+    {GW_SERIES_CALL, 0, METRIC_GW_CALLS},
+    {GW_SERIES_CALL, 0, METRIC_GW_CALLS_FAILED},
+    {GW_SERIES_CALL, 0, METRIC_GW_CALL_DURATION},
 };
 
 /* Those that there are. */
@@ -381,6 +388,44 @@ static enum err print_results(const struct group *group, const struct gw_series 
         }
     }
     return err;
+}
+
+/* Prints the histogram in seconds, with a bucket for each power of two from 0.5 ms to 34 s. */
+static enum err print_call_duration(const char *name, const struct gw_series *series,
+                                    struct buf *to)
+{
+    struct metric_hist time = {0};
+    unsigned long long seen = 0;
+    gw_series_time(series, &time);
+    for (size_t i = 0; i < METRICS_HIST_BUCKETS; i++) {
+        uint64_t bound_us = 0;
+        seen += metric_hist_bucket(&time, i, &bound_us);
+        const uint64_t next_us = bound_us + 1;
+        if ((bound_us & next_us) == 0 && next_us >= 1 << 9 && next_us <= 1 << 25) {
+            TRY(buf_printf(to, "%s_bucket{%s,le=\"%.6f\"} %llu\n", name, series->labels,
+                           (double)next_us / 1e6, seen));
+        }
+    }
+    return buf_printf(to, "%s_bucket{%s,le=\"+Inf\"} %llu\n%s_sum{%s} %.6f\n%s_count{%s} %llu\n",
+                      name, series->labels, seen, name, series->labels, (double)time.sum_us / 1e6,
+                      name, series->labels, seen);
+}
+
+/* The metrics of calls have the names and units of Tempo's service graph. */
+static enum err print_calls(const struct group *group, const struct gw_series *series,
+                            struct buf *to)
+{
+    struct metric_entry entry = metric_of(group->id);
+    if (entry.kind == METRIC_HIST) {
+        return print_call_duration(entry.name, series, to);
+    }
+    struct metric_counter sum = {gw_series_result(series, 5)};
+    for (unsigned i = 0; i < 5 && group->id == METRIC_GW_CALLS; i++) {
+        metric_add(&sum, gw_series_result(series, i));
+    }
+    entry.labels = series->labels;
+    entry.metric = &sum;
+    return metrics_print_entry(&entry, to);
 }
 
 static enum err print_series(const struct group *group, const struct gw_series *series,
@@ -418,7 +463,8 @@ static enum err print_all(struct metrics_source *source, struct buf *to)
         for (size_t k = 0; k < view.count && err == ERR_OK; k++) {
             bool gauge = form.kind == METRIC_GAUGE;
             if (!view.list[k]->shared || (!gauge && gw_series_has_results(view.list[k]))) {
-                err = print_series(group, view.list[k], to);
+                err = (group->kind == GW_SERIES_CALL ? print_calls
+                                                     : print_series)(group, view.list[k], to);
             }
         }
         gw_view_close(&view);

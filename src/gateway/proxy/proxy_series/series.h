@@ -25,6 +25,7 @@ enum {
     GW_SERVICES_MAX = 256,
     GW_INSTANCES_MAX = 512,
     GW_ROUTES_MAX = 256,
+    GW_CALLS_MAX = 512, /* pairs of a service and a caller */
     GW_RESULTS = 6
 };
 
@@ -33,6 +34,7 @@ enum gw_series_kind {
     GW_SERIES_SERVICE,
     GW_SERIES_INSTANCE,
     GW_SERIES_ROUTE,
+    GW_SERIES_CALL, /* the group is the service, and the name is its caller */
     GW_SERIES_KINDS
 };
 

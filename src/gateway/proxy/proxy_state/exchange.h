@@ -162,6 +162,7 @@ struct gw_exchange {
     uint8_t phase;    /* enum gw_phase */
     uint8_t attempts; /* attempts made so far */
     uint8_t affinity; /* enum gw_affinity */
+    uint8_t caller;   /* for a request without a route: its number among the callers of `service` */
     /* retries so far, limited by `retries_max` and the service's retry budget */
     uint8_t retries_taken;
     uint8_t knocks;  /* connections refused by instances of a deployed service */

@@ -213,7 +213,12 @@ struct gw_decision gw_decide(struct gateway_edge *edge, const struct gw_asked *a
         return decision;
     }
     if (inside && edge->naming_path.len > 0 && bytes_has_prefix(asked->path, edge->naming_path)) {
-        const struct bytes rest = bytes_from(asked->path, edge->naming_path.len);
+        struct bytes rest = bytes_from(asked->path, edge->naming_path.len);
+        const size_t slash = bytes_find(rest, '/');
+        if (slash < rest.len && rest.data[0] == '~') { /* "/.KEY/~CALLER/SERVICE" */
+            decision.caller = bytes_of(rest.data + 1, slash - 1);
+            rest = bytes_from(rest, slash + 1);
+        }
         decision.by = GW_BY_PATH;
         decision.name = bytes_of(rest.data, bytes_find(rest, '/'));
         decision.service = find_service(edge, decision.name);
@@ -348,8 +353,8 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
         return false;
     }
     if (decision.by == GW_BY_PATH) {
-        const struct bytes rest =
-            bytes_from(ex->path, ex->edge->naming_path.len + decision.name.len);
+        const size_t name_at = (size_t)(decision.name.data - ex->path.data);
+        const struct bytes rest = bytes_from(ex->path, name_at + decision.name.len);
         ex->path = rest.len > 0 ? rest : BYTES_LITERAL("/");
     }
     if (decision.service == NULL) {
@@ -357,6 +362,7 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
         gw_exchange_refuse(ex, GATEWAY_REASON_NO_SERVICE, NULL);
         return false;
     }
+    ex->caller = gw_caller_number(decision.service, decision.caller);
     gw_route_to(ex, decision.service, decision.service->traffic);
     return true;
 }

@@ -49,6 +49,7 @@ enum gw_by {
 struct gw_decision {
     enum gw_by by;
     struct bytes name;          /* the requested service name */
+    struct bytes caller;        /* for GW_BY_PATH: the name that the client gives itself, if any */
     struct gw_service *service; /* the service called `name`; NULL if not registered */
     struct traffic_match match; /* the matched route, for GW_BY_ROUTE */
 };

@@ -50,6 +50,7 @@ void gw_service_unref(struct gw_service *service)
         gw_meters_free(service);
         mem_free(service->endpoints);
         gw_tally_drop(service->tally);
+        gw_callers_drop(service);
         mem_free(service);
     }
 }

@@ -7,6 +7,7 @@
 #include "map/map.h"
 #include "proxy_state/edge.h"
 #include "upstream/breaker.h"
+#include "upstream/callers.h"
 #include "upstream/deployed.h"
 
 struct balance_node;
@@ -37,10 +38,11 @@ struct gw_service {
     struct gw_breaker breaker;
     struct retry_budget budget;
     struct bulkhead bulkhead;
-    struct gw_tally *tally; /* metrics; NULL until the first request has ended */
-    struct loop_call serve; /* deferred call that resumes waiting requests */
-    size_t up;              /* endpoints that are not down */
-    size_t ejected;         /* endpoints in `up` whose breakers are not closed */
+    struct gw_tally *tally;                   /* metrics; NULL until the first request has ended */
+    struct gw_tally *callers[GW_CALLERS_MAX]; /* metrics by caller; see callers.h */
+    struct loop_call serve;                   /* deferred call that resumes waiting requests */
+    size_t up;                                /* endpoints that are not down */
+    size_t ejected;                           /* endpoints in `up` whose breakers are not closed */
     size_t unusable;   /* instances without an endpoint because they lack a port or an address */
     size_t unresolved; /* instances whose host names have no address */
     size_t named;      /* instances with a host name */

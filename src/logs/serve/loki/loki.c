@@ -3,6 +3,7 @@
 #include "loki/loki.h"
 
 #include "loki/loki_priv.h"
+#include "loki/loki_traces_priv.h"
 #include "mutex/mutex.h"
 
 #include <semaphore.h>
@@ -62,7 +63,9 @@ void loki_room_give(struct loki_room *room, size_t bytes)
 static void init_apis(struct loki *loki, struct web *web, struct loki_frontend doors[LOKI_APIS])
 {
     for (enum loki_api api = LOKI_API_LOKI; api < LOKI_APIS; api++) {
-        doors[api] = (struct loki_frontend){.frontend = loki_routes(api),
+        const bool of_traces = api == LOKI_API_TRACES || api == LOKI_API_JAEGER;
+        doors[api] = (struct loki_frontend){.frontend = of_traces ? loki_trace_routes(api)
+                                                                  : loki_routes(api),
                                             .api = api,
                                             .cfg = &loki->cfg,
                                             .bodies = &loki->bodies,
@@ -74,11 +77,13 @@ static void init_apis(struct loki *loki, struct web *web, struct loki_frontend d
 
 static void mount_apis(struct loki *loki, struct web *web, struct loki_frontend doors[LOKI_APIS])
 {
-    static const char *const PREFIXES[LOKI_APIS] = {"/loki/", "/otlp/", "/prometheus/", "/zipkin/"};
+    static const char *const PREFIXES[LOKI_APIS] = {
+        "/loki/", "/otlp/", "/prometheus/", "/zipkin/", "/v1/flotilla/traces", "/jaeger/"};
     init_apis(loki, web, doors);
     for (enum loki_api api = LOKI_API_LOKI; api < LOKI_APIS; api++) {
         web_mount(web, bytes_of_str(PREFIXES[api]), &doors[api].frontend);
     }
+    web_mount(web, BYTES_LITERAL("/v1/flotilla/service-map"), &doors[LOKI_API_TRACES].frontend);
 }
 
 void loki_mount(struct loki *loki, struct web *web)

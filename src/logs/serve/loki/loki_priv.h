@@ -21,6 +21,8 @@ enum loki_api {
     LOKI_API_OTLP,
     LOKI_API_PROMETHEUS,
     LOKI_API_ZIPKIN,
+    LOKI_API_TRACES,
+    LOKI_API_JAEGER,
     LOKI_APIS
 };
 

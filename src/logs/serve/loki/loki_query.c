@@ -4,7 +4,7 @@
  *
  * The search result is released before the client reads the first byte of the response. */
 #include "jobs/jobs.h"
-#include "loki/loki_priv.h"
+#include "loki/loki_answer_priv.h"
 #include "node/node_ext.h"
 #include "text/text.h"
 
@@ -13,7 +13,6 @@
     "with interval, only the first 50000 entries are examined: use a shorter time range"
 
 enum {
-    ANSWER_BYTES_MAX = 64 * 1024 * 1024,
     LIMIT_USUAL = 100,
     STEPS_USUAL = 250
 };
@@ -188,14 +187,33 @@ static void on_query_answer_returned(struct http_loan *loan)
     mem_free(answer);
 }
 
-static void on_query_written(struct job *job)
+void loki_answer(struct loki_frontend *frontend, struct http_request *request, struct buf *text,
+                 bool is_partial)
 {
-    struct query *query = CONTAINER_OF(job, struct query, job);
     const struct http_field partial = {BYTES_LITERAL("X-Flotilla-Partial"), BYTES_LITERAL("true")};
     const struct http_answer head = {.status = 200,
                                      .content_type = BYTES_LITERAL("application/json"),
                                      .fields = &partial,
-                                     .field_count = query->result->is_partial || query->is_short};
+                                     .field_count = is_partial};
+    if (!loki_room_take(frontend->answers, 0, text->len)) {
+        buf_done(text);
+        loki_refuse(&frontend->frontend, request, ERR_FULL,
+                    "too many responses are waiting for slow clients: try again");
+        return;
+    }
+    struct query_answer *answer = mem_alloc(sizeof(*answer));
+    answer->text = *text;
+    answer->room = frontend->answers;
+    answer->piece = (struct iovec){answer->text.data, answer->text.len};
+    answer->loan = (struct http_loan){
+        .pieces = &answer->piece, .count = 1, .returned = on_query_answer_returned};
+    http_respond_lent(request, &head, &answer->loan);
+}
+
+static void on_query_written(struct job *job)
+{
+    struct query *query = CONTAINER_OF(job, struct query, job);
+    const bool is_partial = query->result->is_partial || query->is_short;
     search_cancel(&query->search);
     web_op_end(&query->op);
     if (query->err != ERR_OK) {
@@ -203,17 +221,7 @@ static void on_query_written(struct job *job)
                      "the response would exceed 64 MiB: request fewer entries, series or steps");
         return;
     }
-    if (!loki_room_take(query->frontend->answers, 0, query->text.len)) {
-        refuse_query(query, ERR_FULL, "too many responses are waiting for slow clients: try again");
-        return;
-    }
-    struct query_answer *answer = mem_alloc(sizeof(*answer));
-    answer->text = query->text;
-    answer->room = query->frontend->answers;
-    answer->piece = (struct iovec){answer->text.data, answer->text.len};
-    answer->loan = (struct http_loan){
-        .pieces = &answer->piece, .count = 1, .returned = on_query_answer_returned};
-    http_respond_lent(query->op.request, &head, &answer->loan);
+    loki_answer(query->frontend, query->op.request, &query->text, is_partial);
 }
 
 static void on_query_found(struct search *search, enum err err, const struct search_result *result,
@@ -267,7 +275,7 @@ static struct query *query_new(const struct web_ask *ask, enum search_kind kind,
         .done = on_query_found};
     query->op.cancel = cancel_query;
     query->op.for_client_only = true;
-    buf_init(&query->text, ANSWER_BYTES_MAX);
+    buf_init(&query->text, LOKI_ANSWER_BYTES_MAX);
     return query;
 }
 

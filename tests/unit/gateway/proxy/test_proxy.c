@@ -543,6 +543,8 @@ static void a_service_may_be_named_by_a_path_that_is_taken_off(void **state)
     (void)origin_request(2, 1, "GET /?y HTTP/1.1\r\n");
     peer_say(rig_client(), "GET /.kez/billing/x HTTP/1.1\r\nHost: h\r\n\r\n");
     (void)origin_request(0, 0, "GET /.kez/billing/x HTTP/1.1\r\n");
+    peer_say(rig_client(), "GET /.key/~cart/billing/z HTTP/1.1\r\nHost: h\r\n\r\n");
+    (void)origin_request(2, 2, "GET /z HTTP/1.1\r\n");
     rig_close();
 }
 

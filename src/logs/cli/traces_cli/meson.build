@@ -1,0 +1,1 @@
+cli_sources += files('cli_trace.c', 'traces_cli.c')

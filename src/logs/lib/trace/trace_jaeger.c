@@ -1,0 +1,257 @@
+/* Writes the responses of Jaeger's HTTP query API, as Jaeger 1.31 does.
+ *
+ * Source for the mapping of spans: OpenTelemetry's "Transformation to Jaeger". */
+#include "text/text.h"
+#include "trace/trace_priv.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    PROCESS_ID_BYTES = 2 + TEXT_U64_MAX
+};
+
+/* Jaeger omits the upper half of a trace ID if it is zero. */
+static struct bytes jaeger_trace_id(struct bytes id)
+{
+    const struct bytes zeros = BYTES_LITERAL("0000000000000000");
+    return bytes_has_prefix(id, zeros) ? bytes_from(id, zeros.len) : id;
+}
+
+static void write_tag(struct json_out *out, struct bytes key, const char *type, struct bytes value)
+{
+    json_out_object(out);
+    json_out_field_bytes(out, "key", key);
+    json_out_field_str(out, "type", type);
+    json_out_key(out, "value");
+    (strcmp(type, "string") == 0 ? json_out_bytes : json_out_raw)(out, value);
+    json_out_object_end(out);
+}
+
+static void write_text_tag(struct json_out *out, const char *key, struct bytes value)
+{
+    if (value.len > 0) {
+        write_tag(out, bytes_of_str(key), "string", value);
+    }
+}
+
+/* Arrays and objects become strings that hold their JSON. */
+static const char *tag_type(enum json_scan_kind kind, struct bytes value)
+{
+    uint64_t whole = 0;
+    if (kind != JSON_SCAN_NUMBER || value.len == 0) {
+        return kind == JSON_SCAN_BOOL ? "bool" : "string";
+    }
+    return text_parse_u64(bytes_from(value, value.data[0] == '-'), &whole) == ERR_OK ? "int64"
+                                                                                     : "float64";
+}
+
+/* Writes the attributes of a span or an event. `omitted` is a key to leave out, or NULL. */
+static void write_attribute_tags(const struct trace_reading *reading, struct bytes owner,
+                                 const char *omitted, struct json_out *out)
+{
+    struct json_scan scan = json_scan_of(trace_member(reading, owner, "attributes"), reading->room);
+    struct bytes key;
+    json_scan_object(&scan);
+    while (json_scan_key(&scan, &key)) {
+        const enum json_scan_kind kind = json_scan_peek(&scan);
+        const struct bytes value = json_scan_text(&scan);
+        if (!scan.failed && (omitted == NULL || !bytes_eq_str(key, omitted))) {
+            write_tag(out, key, tag_type(kind, value), value);
+        }
+    }
+}
+
+static void write_span_tags(const struct trace_reading *reading, const struct trace_span *span,
+                            struct json_out *out)
+{
+    json_out_field_array(out, "tags");
+    write_attribute_tags(reading, span->text, span->is_error ? "error" : NULL, out);
+    write_text_tag(out, "span.kind", span->kind);
+    write_text_tag(out, "otel.scope.name", trace_member_text(reading, span->text, "scope"));
+    if (span->is_error) {
+        write_tag(out, BYTES_LITERAL("error"), "bool", BYTES_LITERAL("true"));
+        write_text_tag(out, "error.message", trace_member_text(reading, span->text, "message"));
+    }
+    json_out_array_end(out);
+}
+
+static void write_span_logs(const struct trace_reading *reading, const struct trace_span *span,
+                            struct json_out *out)
+{
+    struct json_scan scan =
+        json_scan_of(trace_member(reading, span->text, "events"), reading->room);
+    json_out_field_array(out, "logs");
+    json_scan_array(&scan);
+    while (json_scan_item(&scan)) {
+        const struct bytes event = json_scan_skip(&scan);
+        uint64_t time_us = 0;
+        const enum err err = text_parse_u64(trace_member(reading, event, "time_us"), &time_us);
+        json_out_object(out);
+        json_out_field_u64(out, "timestamp", err == ERR_OK ? time_us : span->start_us);
+        json_out_field_array(out, "fields");
+        write_text_tag(out, "event", trace_member_text(reading, event, "name"));
+        write_attribute_tags(reading, event, NULL, out);
+        json_out_array_end(out);
+        json_out_object_end(out);
+    }
+    json_out_array_end(out);
+}
+
+static void write_span_references(const struct trace_reading *reading,
+                                  const struct trace_span *span, struct json_out *out)
+{
+    struct json_scan scan = json_scan_of(trace_member(reading, span->text, "links"), reading->room);
+    json_out_field_array(out, "references");
+    if (span->parent_id.len > 0) {
+        json_out_object(out);
+        json_out_field_str(out, "refType", "CHILD_OF");
+        json_out_field_bytes(out, "traceID", jaeger_trace_id(span->trace_id));
+        json_out_field_bytes(out, "spanID", span->parent_id);
+        json_out_object_end(out);
+    }
+    json_scan_array(&scan);
+    while (json_scan_item(&scan)) {
+        const struct bytes link = json_scan_skip(&scan);
+        json_out_object(out);
+        json_out_field_str(out, "refType", "FOLLOWS_FROM");
+        json_out_field_bytes(out, "traceID",
+                             jaeger_trace_id(trace_member_text(reading, link, "trace_id")));
+        json_out_field_bytes(out, "spanID", trace_member_text(reading, link, "span_id"));
+        json_out_object_end(out);
+    }
+    json_out_array_end(out);
+}
+
+static const char *process_id(size_t number, char dest[PROCESS_ID_BYTES])
+{
+    (void)snprintf(dest, PROCESS_ID_BYTES, "p%zu", number);
+    return dest;
+}
+
+static void write_jaeger_span(const struct trace_reading *reading, const struct trace_span *span,
+                              size_t process, struct json_out *out)
+{
+    char text[128];
+    json_out_object(out);
+    json_out_field_bytes(out, "traceID", jaeger_trace_id(span->trace_id));
+    json_out_field_bytes(out, "spanID", span->id);
+    json_out_field_bytes(out, "operationName", span->name);
+    write_span_references(reading, span, out);
+    json_out_field_u64(out, "startTime", span->start_us);
+    json_out_field_u64(out, "duration", span->duration_us);
+    write_span_tags(reading, span, out);
+    write_span_logs(reading, span, out);
+    json_out_field_str(out, "processID", process_id(process, text));
+    if (span->parent == NULL && span->parent_id.len > 0) {
+        (void)snprintf(text, sizeof(text), "the parent span %.*s is missing",
+                       BYTES_PRINT(text_truncate(span->parent_id, TRACE_SPAN_ID_DIGITS)));
+        json_out_field_array(out, "warnings");
+        json_out_str(out, text);
+        json_out_array_end(out);
+    } else {
+        json_out_field_raw(out, "warnings", BYTES_LITERAL("null"));
+    }
+    json_out_object_end(out);
+}
+
+static void write_process(const struct trace_span *span, size_t number, struct json_out *out)
+{
+    char id[PROCESS_ID_BYTES];
+    json_out_field_object(out, process_id(number, id));
+    json_out_field_bytes(out, "serviceName", span->service);
+    json_out_field_array(out, "tags");
+    struct bytes labels = span->process;
+    for (struct label label; labels_next(&labels, &label);) {
+        if (!bytes_eq(label.name, LABEL_SPAN) && !bytes_eq(label.name, LABEL_SERVICE)) {
+            write_tag(out, label.name, "string", label.value);
+        }
+    }
+    json_out_array_end(out);
+    json_out_object_end(out);
+}
+
+static int compare_processes(const void *left, const void *right)
+{
+    const struct trace_span *a = *(struct trace_span *const *)left;
+    const struct trace_span *b = *(struct trace_span *const *)right;
+    const int order = bytes_cmp(a->process, b->process);
+    return order != 0 ? order : (a > b) - (a < b);
+}
+
+static bool begins_process(const struct trace *trace, size_t i)
+{
+    return i == 0 || !bytes_eq(trace->spans[i]->process, trace->spans[i - 1]->process);
+}
+
+/* Grafana names a trace after its first span, so the root comes first. The other spans are sorted
+ * by process, which numbers the processes. */
+static void write_jaeger_trace(const struct trace_reading *reading, const struct trace *trace,
+                               struct json_out *out)
+{
+    const struct trace_span *root = trace->spans[0];
+    qsort(trace->spans, trace->count, sizeof(struct trace_span *), compare_processes);
+    json_out_object(out);
+    json_out_field_bytes(out, "traceID", jaeger_trace_id(root->trace_id));
+    json_out_field_array(out, "spans");
+    for (int pass = 0; pass < 2; pass++) {
+        for (size_t i = 0, process = 0; i < trace->count; i++) {
+            process += begins_process(trace, i);
+            if ((trace->spans[i] == root) == (pass == 0)) {
+                write_jaeger_span(reading, trace->spans[i], process, out);
+            }
+        }
+    }
+    json_out_array_end(out);
+    json_out_field_object(out, "processes");
+    for (size_t i = 0, process = 0; i < trace->count; i++) {
+        if (begins_process(trace, i)) {
+            write_process(trace->spans[i], ++process, out);
+        }
+    }
+    json_out_object_end(out);
+    if (reading->warning_count > 0) {
+        trace_write_warnings(reading, out);
+    } else {
+        json_out_field_raw(out, "warnings", BYTES_LITERAL("null"));
+    }
+    json_out_object_end(out);
+}
+
+static void write_dependency(const struct trace_edge *edge, struct json_out *out)
+{
+    json_out_object(out);
+    json_out_field_bytes(out, "parent", edge->client);
+    json_out_field_bytes(out, "child", edge->server);
+    json_out_field_u64(out, "callCount", (uint64_t)fmax(floor(edge->requests + 0.5), 1));
+    json_out_object_end(out);
+}
+
+void trace_write_jaeger(struct trace_reading *reading, struct json_out *out)
+{
+    const enum trace_goal goal = reading->request.goal;
+    size_t total = 0;
+    json_out_key(out, "data");
+    if (goal == TRACE_SERVICES || goal == TRACE_OPERATIONS) {
+        const struct trace_span *spans = TRACE_ITEMS(reading->spans, struct trace_span);
+        for (size_t i = 0; i < TRACE_COUNT(reading->spans, struct trace_span); i++) {
+            (void)trace_append(reading, &reading->names, &spans[i].name, sizeof(spans[i].name));
+        }
+        total = trace_write_names(reading, out);
+    } else {
+        json_out_array(out);
+        for (size_t i = 0; i < TRACE_COUNT(reading->edges, struct trace_edge); i++) {
+            write_dependency(&TRACE_ITEMS(reading->edges, struct trace_edge)[i], out);
+        }
+        for (size_t i = 0; goal != TRACE_MAP && i < TRACE_COUNT(reading->traces, struct trace);
+             i++) {
+            write_jaeger_trace(reading, &TRACE_ITEMS(reading->traces, struct trace)[i], out);
+        }
+        json_out_array_end(out);
+    }
+    json_out_field_u64(out, "total", total);
+    json_out_field_u64(out, "limit", 0);
+    json_out_field_u64(out, "offset", 0);
+    json_out_field_raw(out, "errors", BYTES_LITERAL("null"));
+}

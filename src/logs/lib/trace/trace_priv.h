@@ -1,0 +1,179 @@
+/* Declarations shared by the files that read traces. */
+#ifndef TRACE_TRACE_PRIV_H
+#define TRACE_TRACE_PRIV_H
+
+#include "mem/mem.h"
+#include "span/span.h"
+#include "trace/trace.h"
+#include "json/json_out.h"
+#include "json/json_scan.h"
+
+#define TRACE_GATEWAY "flotilla-gateway" /* the service name of the access log */
+
+enum {
+    TRACE_SPAN_ID_DIGITS = 2 * SPAN_ID_BYTES,
+    TRACE_WARNINGS_MAX = 16
+};
+
+/* A span that has been read. Its bytes are in the reading's arena. */
+struct trace_span {
+    struct bytes trace_id;
+    struct bytes id;
+    struct bytes parent_id;
+    struct bytes process; /* the labels of the span's stream */
+    struct bytes service;
+    struct bytes callee; /* for a span of the gateway: the service that was to get the request */
+    struct bytes name;
+    struct bytes kind;
+    struct bytes text; /* as in span/span.h */
+    uint64_t start_us;
+    uint64_t duration_us;
+    bool is_error;
+
+    /* The remaining fields are set by trace_arrange. */
+    struct trace_span *parent; /* NULL for a root, and if the parent is missing */
+    struct trace_span *first_child;
+    struct trace_span *next_sibling;
+    uint32_t depth;
+    size_t visit; /* used to find cycles */
+    char new_id[TRACE_SPAN_ID_DIGITS + 1];
+};
+
+struct trace_log {
+    uint64_t time_us;
+    struct bytes labels;
+    struct bytes metadata;
+    struct bytes text;
+    size_t arrival; /* orders lines with equal times */
+    /* The remaining fields are set by trace_place_logs. */
+    const struct trace_span *span; /* the span that wrote the line, or NULL if unknown */
+    size_t position;               /* the number of spans that the waterfall shows above the line */
+};
+
+struct trace {
+    struct trace_span **spans; /* in waterfall order: depth first, siblings by start time */
+    size_t count;
+    uint64_t start_us;
+    uint64_t end_us;
+};
+
+/* An edge of the service map. */
+struct trace_edge {
+    struct bytes client;
+    struct bytes server;
+    bool of_gateway;
+    double requests;
+    double errors;
+    double p50_us;
+    double p95_us;
+};
+
+struct trace_reading {
+    struct trace_request request;
+    size_t step; /* number of steps begun */
+    struct trace_query query;
+    uint32_t rows; /* taken for the current query */
+    struct buf query_text;
+    bool is_too_long; /* a query did not fit */
+    struct arena arena;
+    struct buf scratch;
+    uint8_t *room; /* for json_scan; BATCH_TEXT_MAX bytes */
+
+    /* These buffers are arrays of the named type. */
+    struct buf spans;  /* struct trace_span */
+    struct buf logs;   /* struct trace_log */
+    struct buf names;  /* struct bytes */
+    struct buf edges;  /* struct trace_edge */
+    struct buf traces; /* struct trace, newest first; see trace_arrange */
+    struct trace_span **order;
+
+    /* The traces that a search has chosen: their IDs, joined by "|", and the time range in which
+     * their spans are read. */
+    struct buf chosen;
+    int64_t chosen_start;
+    int64_t chosen_end;
+
+    bool is_truncated;
+    bool is_sample; /* a query for recent spans has reached its limit */
+    char *warnings[TRACE_WARNINGS_MAX];
+    size_t warning_count;
+};
+
+#define TRACE_ITEMS(array, type) ((type *)(void *)(array).data)
+#define TRACE_COUNT(array, type) ((array).len / sizeof(type))
+
+/* ---- trace_reading.c ------------------------------------------------------------------------- */
+
+/* Copies `*text` into the arena, or appends an item to an array. If memory is exhausted, these
+ * functions mark the reading as truncated and return false. */
+bool trace_keep(struct trace_reading *reading, struct bytes *text);
+bool trace_append(struct trace_reading *reading, struct buf *array, const void *item, size_t size);
+/* Sorts an array, which may be empty. */
+void trace_sort(struct buf *array, size_t size, int (*compare)(const void *, const void *));
+
+/* ---- trace_queries.c: each function prepares `reading->query`, or returns false to skip it
+ * ---- */
+
+bool trace_query_spans_by_id(struct trace_reading *reading);
+bool trace_query_requests_by_id(struct trace_reading *reading);
+bool trace_query_logs_by_text(struct trace_reading *reading);
+bool trace_query_logs_by_metadata(struct trace_reading *reading);
+bool trace_query_matching_spans(struct trace_reading *reading);
+bool trace_query_matching_requests(struct trace_reading *reading);
+bool trace_query_chosen_spans(struct trace_reading *reading);
+bool trace_query_chosen_requests(struct trace_reading *reading);
+bool trace_query_span_streams(struct trace_reading *reading);
+bool trace_query_request_streams(struct trace_reading *reading);
+bool trace_query_recent_spans(struct trace_reading *reading);
+bool trace_query_calls(struct trace_reading *reading);
+bool trace_query_failed_calls(struct trace_reading *reading);
+bool trace_query_p50(struct trace_reading *reading);
+bool trace_query_p95(struct trace_reading *reading);
+
+/* ---- trace_lines.c --------------------------------------------------------------------------- */
+
+/* These functions add a stored span, an access log line or a log line to the reading. A line that
+ * is not a valid span is ignored. */
+void trace_take_span(struct trace_reading *reading, const struct trace_row *row);
+void trace_take_request(struct trace_reading *reading, const struct trace_row *row);
+void trace_take_log(struct trace_reading *reading, const struct trace_row *row);
+/* Returns the access log's field for an attribute of the gateway's spans, or NULL. */
+const char *trace_request_field(struct bytes attribute);
+/* Returns the source text of the member `key` of a JSON object; empty if there is none. */
+struct bytes trace_member(const struct trace_reading *reading, struct bytes object,
+                          const char *key);
+/* Like trace_member, but decodes a string. The result is valid until the next scan. */
+struct bytes trace_member_text(const struct trace_reading *reading, struct bytes object,
+                               const char *key);
+/* Returns a span's status message, or else the message of its first exception, or else the HTTP
+ * status of a failed span. The result is valid until the next scan. */
+struct bytes trace_span_message(const struct trace_reading *reading, const struct trace_span *span);
+
+/* ---- trace_tree.c ---------------------------------------------------------------------------- */
+
+/* Drops duplicate spans, links the others to their parents, and fills `reading->traces`. No span
+ * may be added afterwards. */
+void trace_arrange(struct trace_reading *reading);
+/* Assigns each log line to a span of `trace`, and sorts the lines in waterfall order. */
+void trace_place_logs(struct trace_reading *reading, const struct trace *trace);
+
+/* ---- trace_map.c ----------------------------------------------------------------------------- */
+
+void trace_take_calls(struct trace_reading *reading, const struct trace_row *row);
+void trace_take_failed_calls(struct trace_reading *reading, const struct trace_row *row);
+void trace_take_p50(struct trace_reading *reading, const struct trace_row *row);
+void trace_take_p95(struct trace_reading *reading, const struct trace_row *row);
+/* Adds the edges that only the arranged spans show, and sorts all edges by client and server. */
+void trace_complete_map(struct trace_reading *reading);
+void trace_write_map(struct trace_reading *reading, struct json_out *out);
+
+/* ---- trace_json.c and trace_jaeger.c: the members of a response ------------------------------ */
+
+void trace_write_one(struct trace_reading *reading, struct json_out *out);
+void trace_write_summaries(struct trace_reading *reading, struct json_out *out);
+void trace_write_warnings(const struct trace_reading *reading, struct json_out *out);
+/* Sorts `reading->names`, writes each name once as a JSON array, and returns their number. */
+size_t trace_write_names(struct trace_reading *reading, struct json_out *out);
+void trace_write_jaeger(struct trace_reading *reading, struct json_out *out);
+
+#endif

@@ -1,0 +1,82 @@
+/* Fuzz target of reading traces. The first byte selects the goal and the format. Each further line
+ * is a stored row, in which "|" separates the text from the values of a span's metadata. Every
+ * query must parse, and the reading must end with a response or a known error. */
+#include "logql/logql.h"
+#include "mem/mem.h"
+#include "trace/trace.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+#define ID "4bf92f3577b34da6a3ce929d0e0e4736"
+
+static struct bytes next_piece(struct bytes *rest, uint8_t separator)
+{
+    const struct bytes piece = bytes_of(rest->data, bytes_find(*rest, separator));
+    *rest = bytes_from(*rest, min_u64(piece.len + 1, rest->len));
+    return piece;
+}
+
+static void give_rows(struct trace_reading *reading, struct bytes rows)
+{
+    static const char *const NAMES[] = {"service_name", "span_id", "parent_id", "kind",
+                                        "status",       "client",  "server",    "duration_us"};
+    struct buf set;
+    buf_init(&set, 1 << 24);
+    for (int64_t time = 0; rows.len > 0; time += 1000000) {
+        struct bytes line = next_piece(&rows, '\n');
+        struct trace_row row = {.time = time, .text = next_piece(&line, '|'), .value = 3};
+        struct label labels[COUNT_OF(NAMES) + 1] = {{BYTES_LITERAL("trace_id"), BYTES_LITERAL(ID)}};
+        for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
+            labels[i + 1] = (struct label){bytes_of_str(NAMES[i]), next_piece(&line, '|')};
+        }
+        buf_clear(&set);
+        CHECK_OK(labels_encode(labels, COUNT_OF(labels), &set));
+        row.labels = row.metadata = buf_bytes(&set);
+        trace_reading_take(reading, &row);
+    }
+    buf_done(&set);
+}
+
+static void check_query_parses(const struct trace_query *query)
+{
+    struct arena arena;
+    struct logql_query parsed;
+    struct err_note note = {""};
+    arena_init(&arena, 4096, 1 << 22);
+    CHECK_OK(logql_parse(query->text,
+                         query->kind == TRACE_QUERY_SAMPLES ? LOGQL_OF_SAMPLES : LOGQL_OF_LINES,
+                         &arena, &parsed, &note));
+    arena_done(&arena);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    if (size == 0) {
+        return 0;
+    }
+    struct bytes rows = bytes_of(data + 1, size - 1);
+    struct bytes conditions = next_piece(&rows, '\n');
+    struct trace_request request = {
+        .goal = (enum trace_goal)(data[0] % 8 % TRACE_GOALS), .end = INT64_C(1) << 40, .limit = 2};
+    request.as_jaeger = (data[0] & 8) != 0 || request.goal > TRACE_MAP;
+    request.service = next_piece(&conditions, '|');
+    request.operation = next_piece(&conditions, '|');
+    request.tags[0].name = next_piece(&conditions, '|');
+    request.tags[0].value = conditions;
+    request.tag_count = request.tags[0].name.len > 0;
+    CHECK(trace_id_parse(BYTES_LITERAL(ID), request.id));
+
+    struct trace_reading *reading = trace_reading_new(&request);
+    for (struct trace_query query; trace_reading_next(reading, &query);) {
+        check_query_parses(&query);
+        give_rows(reading, rows);
+    }
+    struct buf response;
+    struct err_note note = {""};
+    buf_init(&response, 1 << 24);
+    const enum err err = trace_reading_write(reading, false, &response, &note);
+    CHECK(err == ERR_OK || err == ERR_NOT_FOUND || err == ERR_TOO_LARGE);
+    buf_done(&response);
+    trace_reading_free(reading);
+    return 0;
+}

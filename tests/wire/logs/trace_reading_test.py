@@ -1,0 +1,159 @@
+#!/usr/bin/env python3
+"""Reading traces and the service map on three nodes: the API, the commands, and Jaeger's API as Grafana calls it.
+
+usage: trace_reading_test.py PROGRAM. The cases build on each other."""
+
+import json
+import pathlib
+import sys
+import time
+import urllib.parse
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import zipkin_sample  # noqa: E402
+from console_rig import World  # noqa: E402
+from rig import ask, check, free_ports, run_cases, wait_until  # noqa: E402
+from zipkin_sample import BROWSE, CHECKOUT, ORPHANED  # noqa: E402
+
+START_US = time.time_ns() // 1000 - 60_000_000
+PADDED = BROWSE.rjust(32, "0")
+world: World
+
+
+def read(path: str, at: int = 2, **parameters: Any) -> Any:
+    return world.must("GET", f"{path}?{urllib.parse.urlencode(parameters, doseq=True)}", node=world.nodes[at]).json()
+
+
+def found(**conditions: Any) -> list[str]:
+    return [trace["trace_id"] for trace in read("/v1/flotilla/traces", **conditions)["traces"]]
+
+
+def edges(**conditions: Any) -> dict[tuple[str, str], dict[str, Any]]:
+    return {(edge["client"], edge["server"]): edge for edge in read("/v1/flotilla/service-map", **conditions)["edges"]}
+
+
+def command(line: str) -> str:
+    """Accepts exit code 4, which a node that is slow to respond causes."""
+    return world.shell(f"{line} || [ $? = 4 ]")
+
+
+def a_trace_is_assembled_from_all_nodes_with_its_log_lines() -> None:
+    spans = zipkin_sample.spans(START_US)
+    zipkin_sample.send(world.nodes[0].http, spans[:4])
+    zipkin_sample.send(world.nodes[1].http, spans[2:])  # two spans are sent twice
+    world.push({"service_name": "payments"}, [[str((START_US + 100_000) * 1000), f"level=error msg=\x1b[2Jdeclined trace={CHECKOUT}"]])
+    world.push({"service_name": "web"}, [[str((START_US + 62_000) * 1000), "items are in stock", {"trace_id": CHECKOUT}],
+                                         [str((START_US + 1_001_000) * 1000), f"[web,{BROWSE}] browsing"]])
+    trace = read(f"/v1/flotilla/traces/{CHECKOUT.upper()}")
+    shape = [(span["depth"], span["service"], span["name"]) for span in trace["spans"]]
+    check(shape == [(0, "web", "post /checkout"), (1, "web", "get /items"), (2, "stock", "get /items"), (3, "stock", "select items"),
+                    (1, "web", "post /charge"), (2, "payments", "charge card")], shape)
+    check([(log["position"], log["service"]) for log in trace["logs"]] == [(4, "web"), (6, "payments")], trace["logs"])
+    check(len(read(f"/v1/flotilla/traces/{BROWSE}")["logs"]) == 1, "a 64-bit ID is not found in a log line")
+    rows = command(f"flotilla trace {CHECKOUT}").splitlines()[3:]
+    check(len(rows) == 8 and "log web: items are in stock" in rows[4] and "ERROR card declined" in rows[6] and "\\x1b[2J" in rows[7], rows)
+    check("event cart loaded" in command(f"flotilla trace {CHECKOUT} --attributes"), "events are not shown")
+    check("(missing parent 00000000000000c1)" in command(f"flotilla trace {ORPHANED}"), "a missing parent is not shown")
+
+
+def a_search_applies_each_condition() -> None:
+    for conditions, expected in [
+        ({}, [ORPHANED, PADDED, CHECKOUT]), ({"limit": 1}, [ORPHANED]), ({"service": "web"}, [PADDED, CHECKOUT]), ({"service": 'w"}'}, []),
+        ({"errors": "true"}, [CHECKOUT]), ({"service": "web", "errors": "true"}, []), ({"operation": "get /"}, [PADDED]),
+        ({"min_duration": "1s"}, [ORPHANED]), ({"max_duration": "3ms"}, [PADDED]), ({"tag": "http.status_code=200"}, [PADDED]),
+        ({"tag": ['card=a "visa"', "span.kind=server"]}, [CHECKOUT]), ({"since": "1s"}, []), ({"until": START_US * 1000 + 10**8}, [CHECKOUT]),
+    ]:
+        check(found(**conditions) == expected, f"{conditions}: {found(**conditions)}")
+    rows = command("flotilla traces --errors").splitlines()
+    check(len(rows) == 2 and rows[1].startswith(CHECKOUT) and rows[1].endswith("payments: card declined"), rows)
+
+
+def bad_requests_are_rejected_with_a_reason() -> None:
+    for target, status, reason in [("/xyz", 400, "not a trace ID"), ("/123", 404, "not found"), ("?limit=201", 400, "1 to 200"),
+                                   ("?min_duration=soon", 400, "not a duration"), ("?tag=x", 400, "NAME=VALUE"), ("?since=0", 400, "empty")]:
+        answer = world.ask("GET", f"/v1/flotilla/traces{target}")
+        check(answer.status == status and reason in answer.json()["error"], f"{target}: {answer.status} {answer.text()}")
+
+
+def the_requests_of_grafanas_jaeger_source_work() -> None:
+    def jaeger(target: str) -> Any:
+        return ask(world.loki, "GET", f"/jaeger/api/{target}").json()
+
+    check({"payments", "stock", "web"} <= set(jaeger("services")["data"]), jaeger("services"))
+    check(jaeger("services/stock/operations")["data"] == ["get /items", "recount", "select items"], jaeger("services/stock/operations"))
+    times = f"start={START_US - 3600 * 10**6}&end={START_US + 10**7}"
+    [trace] = jaeger(f"traces/{CHECKOUT}?{times}")["data"]
+    root = trace["spans"][0]
+    check((root["operationName"], root["startTime"], root["duration"], root["references"]) == ("post /checkout", START_US, 200_000, []), root)
+    check(trace["processes"][root["processID"]]["serviceName"] == "web" and len({span["spanID"] for span in trace["spans"]}) == 6, trace)
+    tags = urllib.parse.quote(json.dumps({"error": "true"}))
+    result = jaeger(f"traces?service=payments&operation=charge+card&tags={tags}&minDuration=100ms&maxDuration=1.2s&limit=20&{times}&lookback=custom")
+    check(result["data"] == [trace], result)
+    calls = jaeger(f"dependencies?endTs={START_US // 1000 + 10_000}&lookback=3600000")["data"]
+    check(calls == [{"parent": "web", "child": "payments", "callCount": 1}, {"parent": "web", "child": "stock", "callCount": 1}], calls)
+    check(jaeger("traces/abc")["errors"][0]["code"] == 404 and jaeger("traces")["errors"][0]["code"] == 400, "errors lack Jaeger's form")
+
+
+def a_program_without_an_sdk_has_traces_and_edges() -> None:
+    world.deploy("users")
+    world.deploy("front", needs=["users"])
+    world.wait_ready("users", 1)
+    world.wait_ready("front", 1)
+    world.shell("flotilla route add --path /site --service front")
+    node = world.nodes[1]
+    wait_until("the route works", lambda: ask(node.gateway, "GET", "/site").status == 200)
+    wait_until("every gateway knows users", lambda: all(one.through("users").status == 200 for one in world.nodes))
+    variables = dict(line.split("=", 1) for line in node.through("front", "/env").text().splitlines() if "=" in line)
+    url = urllib.parse.urlsplit(variables["USERS_URL"])
+    statuses = [ask(url.port, "GET", url.path + path).status for path in ("/sick/orders", "/orders", "/a", "/b")]
+    check(statuses == [200, 500, 200, 200], statuses)
+
+    [failed] = wait_until("the failed request is found", lambda: found(service="users", errors="true", tag="url.path=/orders"))
+    [span] = read(f"/v1/flotilla/traces/{failed}")["spans"]
+    check((span["callee"], span["name"], span["message"]) == ("users", "GET /orders", "HTTP 500"), span)
+    for conditions in ({"operation": "GET /orders"}, {"tag": "http.response.status_code=500", "min_duration": "1us"}):
+        check(found(service="users", **conditions) == [failed], conditions)
+
+    def counted() -> bool:
+        edge = edges().get(("front", "users"), {})
+        return (edge.get("requests"), edge.get("errors"), edge.get("source")) == (4, 1, "gateway") and 0 < edge["p50_us"] <= edge["p95_us"]
+
+    wait_until("the gateway's edge is on the map", counted)
+    wait_until("the map has both sources", lambda: set(edges(since="1h")) == {
+        ("user", "front"), ("unknown", "front"), ("unknown", "users"), ("front", "users"), ("web", "stock"), ("web", "payments"), ("stock", "postgresql")})
+    rows = [row.split() for row in command("flotilla map users").splitlines()[1:]]
+    check([row[0] for row in rows] == ["front", "unknown"] and rows[0][4] == "25.0%", rows)
+
+
+def reading_needs_permission_to_read_logs() -> None:
+    world.ask_for_tokens()
+    narrow, reader = world.token('service_prefix "" { policy = "write" }'), world.token('logs = "read"')
+    for path in (f"/v1/flotilla/traces/{CHECKOUT}", "/v1/flotilla/traces", "/v1/flotilla/service-map", "/jaeger/api/services",
+                 "/jaeger/api/services/web/operations", f"/jaeger/api/traces/{CHECKOUT}", "/jaeger/api/traces?service=web", "/jaeger/api/dependencies"):
+        statuses = [ask(world.node.http, "GET", path, None, {"Authorization": f"Bearer {token}"}).status for token in (narrow, reader)]
+        check(statuses == [403, 200], f"{path}: {statuses}")
+
+
+def a_trace_is_whole_after_a_node_that_received_spans_is_killed() -> None:
+    world.nodes[1].kill()
+    wait_until("all spans are read", lambda: len(read(f"/v1/flotilla/traces/{CHECKOUT}")["spans"]) == 6)
+    world.heal()
+
+
+class TracedWorld(World):
+    def lay_out(self) -> None:
+        super().lay_out()
+        [self.loki] = free_ports(1)
+        for node in self.nodes:
+            node.flags["scrape-every"] = "500ms"
+        self.node.flags["loki"] = f"127.0.0.1:{self.loki}"
+
+
+if __name__ == "__main__":
+    with TracedWorld(sys.argv[1]) as world:
+        code = run_cases([a_trace_is_assembled_from_all_nodes_with_its_log_lines, a_search_applies_each_condition,
+                          bad_requests_are_rejected_with_a_reason, the_requests_of_grafanas_jaeger_source_work,
+                          a_program_without_an_sdk_has_traces_and_edges, reading_needs_permission_to_read_logs,
+                          a_trace_is_whole_after_a_node_that_received_spans_is_killed])
+    sys.exit(code)
