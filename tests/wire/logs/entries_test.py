@@ -148,7 +148,22 @@ def entries_in_files(node: int, service: str) -> list[str]:
     return texts(service, node=node, partial=True)
 
 
+def seal_and_replicate() -> None:
+    """Restarts the cluster, which seals the open segments, and waits until each of those parts has a second copy."""
+    for each in NODES:
+        each.kill()
+    segments = {path.stem for path in CLUSTER.root.glob("n*/logs/*.seg") if b"teacake" in path.read_bytes()}
+    for each in NODES:
+        each.start()
+    CLUSTER.wait_settled()
+    for stem in segments:
+        wait_until(f"{stem} has two copies", lambda name=stem: len(list(CLUSTER.root.glob(f"n*/logs/{name}.part"))) >= 2, 120)
+
+
 def deleted_entries_leave_every_disk() -> None:
+    for node in range(3):
+        push(node, "login", [(AT + 5 + node, "the sealed password is teacake")])
+    seal_and_replicate()
     for node in range(3):
         push(node, "login", [(AT + node, f"node={node} password is teacake"), (AT + 10 + node, f"node={node} logged in")])
     push(0, "login", [(AT - 60 * SECOND, "password=before-the-range")])
