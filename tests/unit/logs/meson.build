@@ -11,5 +11,5 @@ rows = [
     'with': [logs_node_rig, mem_disk_dep], 'backend': 'epoll', 'timeout': 600,
     'sources': files('control/search_model.c', 'control/search_nodes.c')},
   {'layer': 'control', 'names': ['alert_rules']},
-  {'layer': 'control', 'names': ['ingest_series'], 'timeout': 120},
+  {'layer': 'control', 'names': ['ingest_series', 'scrape'], 'timeout': 120},
 ]

@@ -28,7 +28,7 @@ PROGRAM, FOLDER = pathlib.Path(sys.argv[1]).resolve(), pathlib.Path(sys.argv[2])
 PROMETHEUS = shutil.which("prometheus")
 WRITE = "/prometheus/api/v1/write"
 PROTOBUF = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
-GRPC_PORTS = rig.free_ports(3)
+OTLP_PORTS = rig.free_ports(3)
 LIMIT_S = 90
 
 Labels = dict[str, str]
@@ -147,7 +147,7 @@ def prometheus(name: str, targets: dict[str, Target], **config: object) -> Itera
 
 
 def start(at: int) -> None:
-    CLUSTER.nodes[at].start(scrape_every="500ms", otlp_grpc=f"127.0.0.1:{GRPC_PORTS[at]}")
+    CLUSTER.nodes[at].start(scrape_every="500ms", otlp_grpc=f"127.0.0.1:{OTLP_PORTS[at]}")
 
 
 def restart(at: int) -> None:
@@ -260,8 +260,8 @@ def run_sdk(service: str, protocol: str, endpoint: str, **variables: str) -> str
 def the_node_sdk_exports_by_every_protocol() -> str | None:
     if trouble := npm_clients.install(FOLDER, "metrics_npm.js", lock=npm_clients.SOURCE / "telemetry"):
         return trouble
-    over_http = f"{CLUSTER.nodes[0].http}/otlp"
-    for job, protocol, endpoint in [("protobuf", "http/protobuf", over_http), ("json", "http/json", over_http), ("grpc", "grpc", str(GRPC_PORTS[1]))]:
+    api, receiver = f"{CLUSTER.nodes[0].http}/otlp", str(OTLP_PORTS[1])
+    for job, protocol, endpoint in [("protobuf", "http/protobuf", receiver), ("json", "http/json", api), ("grpc", "grpc", receiver)]:
         run_sdk(job, protocol, endpoint)
         becomes(f'shop_orders_total{{job="{job}",pay_method="card",gift="true",instance!=""}}', [3])
         for query, wanted in [('shop_sent_bytes_total{JOB,exported_job="own"}', [0.5]), ("shop_carts{JOB}", [-2]),
@@ -270,7 +270,7 @@ def the_node_sdk_exports_by_every_protocol() -> str | None:
                               ("histogram_quantile(0.625, shop_request_duration_seconds_bucket{JOB})", [0.625]),
                               ('shop_request_duration_seconds_sum{JOB,http_route="/pay"}', [4.875])]:
             same((query, values(query.replace("JOB", f'job="{job}"'))), (query, wanted))
-    said = run_sdk("protobuf", "http/protobuf", over_http, EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE="delta")
+    said = run_sdk("protobuf", "http/protobuf", api, EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE="delta")
     check("shop.orders is not cumulative" in said, said)
     becomes('shop_carts{job="protobuf"}', [-2, -2])  # Each process has its own series.
     same(values('shop_orders_total{job="protobuf"}'), [3])
