@@ -224,7 +224,7 @@ def grafana_gets_what_it_asks_for():
     push("shop", [(AT + 2 * SECOND, "level=info total=1")], node=2, env="test")
     health = whole("query", query="vector(1)+vector(1)", time=4 * SECOND, direction="backward")["data"]
     same((health["resultType"], [one["value"][1] for one in health["result"]]), ("vector", ["2"]))
-    same((ask("/ready").status, ask("status/buildinfo").json()["version"], ask("detected_labels").status), (200, "3.0.0", 404))
+    same((ask("/ready").status, ask("status/buildinfo").json()["version"], ask("format_query").status), (200, "3.0.0", 404))
     shop = '{service_name="shop"}'
     explore = {"query": shop + ' | logfmt | total > 2', "step": "2000ms", "limit": 1000, "direction": "backward", **AROUND}
     data = whole("query_range", headers={"X-Loki-Response-Encoding-Flags": "categorize-labels"}, **explore)["data"]
@@ -246,6 +246,88 @@ def grafana_gets_what_it_asks_for():
     sums = whole("index/stats", query=shop, **AROUND)
     same((sums["streams"], sums["entries"], sums["bytes"]), (2, 3, 55))
     same(sum(one["samples"][0][1] for one in whole("patterns", query=shop, **AROUND)["data"]), 3)
+
+
+def drilldown(path: str, query: str, **params: object) -> dict:
+    """Sends a request as the data source of Logs Drilldown does: with ISO times and a query tag."""
+    start, end = (time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(at)) for at in (MINUTE, MINUTE + 120))
+    return whole(path, headers={"X-Query-Tags": "Source=grafana-lokiexplore-app"}, query=query, start=start, end=end, **params)
+
+
+def volumes(query: str, path: str = "index/volume", **params: object) -> list:
+    return [(one["metric"], one.get("values") or int(one["value"][1])) for one in drilldown(path, query, **params)["data"]["result"]]
+
+
+def drilldown_lists_services_by_volume() -> None:
+    push("dd-small", [(AT + SECOND, "x" * 10)], zone="a")
+    push("dd-large", [(AT + SECOND, "x" * 20), (AT + 61 * SECOND, "x" * 30)], node=1, zone="a")
+    push("dd-large", [(AT + 2 * SECOND, "x" * 40)], node=2, zone="b", rack="r")
+    limits = whole("drilldown-limits")
+    same((limits["pattern_ingester_enabled"], limits["limits"]["volume_enabled"]), (True, True))
+    same(texts("dd-small", limit=limits["limits"]["max_entries_limit_per_query"]), ["x" * 10])
+    both, large, small = "{service_name=~`dd-.+`}", {"service_name": "dd-large"}, {"service_name": "dd-small"}
+    same(volumes(both, limit=5000), [(large, 90), (small, 10)])
+    same(volumes(both, limit=1), [(large, 90)])
+    same(volumes('{zone="a", service_name=~"dd-.+"}'), [({**large, "zone": "a"}, 50), ({**small, "zone": "a"}, 10)])
+    same(volumes(both, targetLabels="zone"), [({"zone": "a"}, 60), ({"zone": "b"}, 40)])
+    same(volumes(both, targetLabels="zone,rack"), [({"rack": "r", "zone": "b"}, 40)])
+    same(volumes(both, aggregateBy="labels"), [({"service_name": ""}, 100), ({"zone": ""}, 100), ({"rack": ""}, 40)])
+    same(volumes('{service_name="dd-none"}'), [])
+    steps = {"path": "index/volume_range", "step": "1m"}
+    same(volumes(both + " # comment", **steps), [(large, [[MINUTE + 60, "60"], [MINUTE + 120, "30"]]), (small, [[MINUTE + 60, "10"]])])
+    same(volumes(both, targetLabels="zone", limit=1, **steps), [({"zone": "a"}, [[MINUTE + 60, "30"], [MINUTE + 120, "30"]])])
+    same(volumes(both, targetLabels="rack", **steps), [({"rack": "r"}, [[MINUTE + 60, "40"]])])
+    same(drilldown("detected_labels", both)["detectedLabels"],
+         [{"label": label, "cardinality": count} for label, count in (("rack", 1), ("service_name", 2), ("zone", 2))])
+    check("rack" in str(drilldown("detected_labels", "")), "an empty query selects all streams")
+    same(drilldown("label/__stream_shard__/values", both)["data"], [])
+    for path, params, words in (("index/volume", {"query": ""}, "missing"), ("index/volume", {"query": both + ' |= "x"'}, "the end of the selector"),
+                                ("index/volume", {"aggregateBy": "x"}, "series or labels"), ("index/volume_range", {"step": 0}, "1ms"),
+                                ("index/volume_range", {"targetLabels": "a) or (b"}, "label names"), ("detected_fields", {"line_limit": 5001}, "5000"),
+                                ("index/volume_range", {"aggregateBy": "labels"}, "not supported"), ("detected_fields", {"query": "vector(1)"}, "log query")):
+        refused(ask(path, **{"query": both, **params}), 400, "bad_input", words)
+
+
+def drilldown_breaks_a_service_down_by_fields_and_patterns() -> None:
+    push("fields", [(AT + SECOND, "level=info took=1.5s size=2kB code=200", {"trace_id": "t1"}),
+                    (AT + 2 * SECOND, "level=info took=500ms size=12 code=-1")])
+    push("fields", [(AT + 3 * SECOND, '{"level":"error","code":500,"user":{"is.new":true},"ratio":0.5,"service_name":"other"}')], node=2)
+    service, parsers = '{service_name="fields"}', "| json  | logfmt | drop __error__, __error_details__"
+    for query in (service, f"{service} {parsers}"):
+        found = {one["label"]: (one["type"], one["cardinality"], one["parsers"], one.get("jsonPath")) for one in drilldown("detected_fields", query)["fields"]}
+        same(found, {"code": ("int", 3, ["json", "logfmt"], ["code"]), "level": ("string", 2, ["json", "logfmt"], ["level"]),
+                     "took": ("duration", 2, ["logfmt"], None), "size": ("bytes", 2, ["logfmt"], None), "ratio": ("float", 1, ["json"], ["ratio"]),
+                     "user_is_new": ("boolean", 1, ["json"], ["user", "is.new"]), "service_name_extracted": ("string", 1, ["json"], None),
+                     "trace_id": ("string", 1, None, None), "detected_level": ("string", 2, None, None)})
+    same(len(drilldown("detected_fields", service, limit=2)["fields"]), 2)
+    same(drilldown("detected_field/code/values", f'{service} | detected_level="info" {parsers}', limit=1000)["values"], ["-1", "200"])
+    same(drilldown("detected_field/code/values", service, line_limit=1)["values"], ["500"])
+    same(drilldown("detected_field/detected_level/values", service)["values"], ["error", "info"])
+    same(drilldown("detected_field/absent/values", service)["values"], [])
+    same(ask("detected_field/code", query=service).status, 404)
+    for panel, wanted in ((f'sum(count_over_time({service} | detected_level != "" [1m])) by (detected_level)', ["1", "2"]),
+                          (f'avg_over_time({service} | logfmt | took!="" | unwrap duration(took) | __error__="" [1m]) by ()', ["1"]),
+                          (f'avg_over_time({service} | logfmt | size!="" | unwrap bytes(size) | __error__="" [1m]) by ()', ["1006"]),
+                          (f'sum by (user_is_new) (count_over_time({service} | json user_is_new="[\\"user\\"][\\"is.new\\"]" '
+                           '| drop __error__, __error_details__ | user_is_new!="" [1m]))', ["1"])):
+        same([one["values"][0][1] for one in drilldown("query_range", panel, step="1m")["data"]["result"]], wanted)
+    push("patterns", [(AT, "a rare event"), *((AT + number, f"order {number} was paid") for number in (1, 2, 3))])
+    patterns = drilldown("patterns", '{service_name="patterns"}', step="2s")["data"]
+    same([(one["pattern"], one["samples"][0][1]) for one in patterns], [("order <_> was paid", 3), ("a rare event", 1)])
+    for one in patterns:
+        same(len(texts("", query=f'{{service_name="patterns"}} |> "{one["pattern"]}"')), one["samples"][0][1])
+
+
+def too_many_distinct_fields_give_a_partial_response() -> None:
+    push("wide", [(AT + line, " ".join(f"k{key}={line}" for key in range(200))) for line in range(1000)])
+
+    def attempt() -> object:
+        answer = ask("detected_fields", query='{service_name="wide"}', **AROUND)
+        return answer.status == 200 and "lower line_limit" in answer.text() and answer
+
+    answer = wait_until("the response names the limit", attempt)
+    same((answer.headers.get("X-Flotilla-Partial"), len(answer.json()["fields"])), ("true", 201))
+    same(len(drilldown("detected_field/k7/values", '{service_name="wide"}')["values"]), 1000)
 
 
 def templates_read_the_clock_and_the_time_zones() -> None:
@@ -433,6 +515,8 @@ def a_node_that_is_gone_is_named_and_nothing_is_lost():
     wait_until("the tail names it", lambda: "n1 is not responding" in str(tail.until("warnings")))
     answer = ask("query_range", query='{service_name="lasting"}', **AROUND)
     check(answer.headers.get("X-Flotilla-Partial") == "true" and "n1" in answer.json()["warnings"][0], answer.text())
+    answer = ask("index/volume", query='{service_name="lasting"}', **AROUND)
+    same((answer.headers.get("X-Flotilla-Partial"), "n1" in answer.json()["warnings"][0]), ("true", True))
     check("warning: " in run("lasting", code=4).stderr, "the command says so, too")
     NODES[0].start()
     CLUSTER.wait_caught_up(NODES[0])
@@ -511,6 +595,9 @@ def tokens_are_bearers_or_passwords():
     same(post(body, {**JSON, **password}, node=1).status, 204)
     same(post(otlp_of(AT), {**JSON, **password}, "/v1/logs", 1).status, 200)
     same([ask(path, headers=password).status for path in ("query_range", "labels", "tail", "/api/v1/query")], [403] * 4)
+    for path in ("index/volume", "index/volume_range", "detected_labels", "detected_fields", "detected_field/a/values", "drilldown-limits"):
+        same([ask(path, headers=headers, query='{a="b"}').status for headers in (None, password)], [401, 403])
+        whole(path, headers={"Authorization": f"Bearer {reader}"}, query='{a="b"}')
     same(texts("guarded", headers={"Authorization": f"Bearer {reader}"}), ["x"])
     same([ask(path).status for path in ("/ready", "/api/v1/labels", "/metrics")] + [post(otlp_of(AT), JSON, "/v1/logs", 1).status], [200, 401, 401, 401])
     tail = whole_tail('{service_name="guarded"}', headers={"Authorization": f"Bearer {reader}"})
@@ -536,6 +623,7 @@ CASES = [pushes_come_in_every_coding_and_count_once, bad_pushes_are_refused_for_
          grafana_gets_what_it_asks_for, prometheus_is_answered_in_its_own_forms, times_have_all_their_forms_and_bad_parameters_are_named,
          a_query_that_reaches_its_time_says_so, the_command_shows_lines_as_text_and_numbers_as_plots, a_tail_gives_the_last_lines_and_then_the_new_ones,
          the_command_filters_by_count_time_and_level, templates_read_the_clock_and_the_time_zones,
+         drilldown_lists_services_by_volume, drilldown_breaks_a_service_down_by_fields_and_patterns, too_many_distinct_fields_give_a_partial_response,
          a_tail_that_is_not_read_is_told_what_it_has_lost, a_node_that_is_gone_is_named_and_nothing_is_lost,
          the_command_follows_through_the_end_of_its_node, the_port_stays_open_while_another_process_takes_over, tokens_are_bearers_or_passwords]
 

@@ -240,11 +240,30 @@ void loki_write_sums(struct json_out *out, const struct search_result *result)
     json_out_field_u64(out, "bytes", sum.text_bytes);
 }
 
+static int compare_ranks(const void *left, const void *right)
+{
+    const struct loki_rank *a = left;
+    const struct loki_rank *b = right;
+    const int sign = (a->size < b->size) - (a->size > b->size);
+    return sign != 0 ? sign : (a->index > b->index) - (a->index < b->index);
+}
+
+void loki_sort_ranks(struct loki_rank *ranks, size_t count)
+{
+    qsort(ranks, count, sizeof(*ranks), compare_ranks);
+}
+
+/* Logs Drilldown shows only the first 500 patterns. */
 void loki_write_patterns(struct json_out *out, const struct search_result *result)
 {
+    struct loki_rank *ranks = mem_alloc_array(result->tally_count + 1, sizeof(*ranks));
+    for (size_t i = 0; i < result->tally_count; i++) {
+        ranks[i] = (struct loki_rank){i, (double)result->tallies[i].lines};
+    }
+    loki_sort_ranks(ranks, result->tally_count);
     json_out_array(out);
     for (size_t i = 0; i < result->tally_count; i++) {
-        const struct search_tally *tally = &result->tallies[i];
+        const struct search_tally *tally = &result->tallies[ranks[i].index];
         json_out_object(out);
         json_out_field_bytes(out, "pattern", tally->key);
         json_out_field_array(out, "samples");
@@ -256,4 +275,5 @@ void loki_write_patterns(struct json_out *out, const struct search_result *resul
         json_out_object_end(out);
     }
     json_out_array_end(out);
+    mem_free(ranks);
 }

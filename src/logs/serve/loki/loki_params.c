@@ -10,6 +10,7 @@
 
 enum {
     SECONDS_DIGITS_MAX = 10,
+    STEPS_USUAL = 250,
     VALUE_SHOWN_MAX = 60
 };
 
@@ -158,4 +159,24 @@ struct logql_eval_grid loki_param_range(struct loki_params *params, int64_t usua
         loki_params_fail(params, "end is before start");
     }
     return (struct logql_eval_grid){.start = start, .end = end};
+}
+
+int64_t loki_param_step(struct loki_params *params, struct logql_eval_grid range)
+{
+    const int64_t usual_s = (range.end - range.start) / LOKI_SECOND / STEPS_USUAL;
+    const int64_t step = loki_param_span(params, "step", (usual_s > 0 ? usual_s : 1) * LOKI_SECOND);
+    if (step == 0) {
+        loki_params_fail(params, "step must be at least 1ms");
+    }
+    return step;
+}
+
+struct bytes loki_name_of_values(const struct web_ask *ask)
+{
+    const struct bytes name = bytes_of(ask->rest.data, bytes_find(ask->rest, '/'));
+    if (name.len > 0 && bytes_eq_str(bytes_from(ask->rest, name.len), "/values")) {
+        return name;
+    }
+    web_refuse_path(ask->frontend, ask->http);
+    return BYTES_LITERAL("");
 }

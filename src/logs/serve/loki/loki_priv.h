@@ -118,6 +118,11 @@ int64_t loki_param_span(struct loki_params *params, const char *name, int64_t us
 /* Returns the time range given by the parameters "start", "end" and "since". The result's `step` is
  * 0. */
 struct logql_eval_grid loki_param_range(struct loki_params *params, int64_t usual_since);
+/* Returns the parameter "step" in ns. The default depends on the length of `range`. */
+int64_t loki_param_step(struct loki_params *params, struct logql_eval_grid range);
+/* Returns the NAME of a path that ends in NAME/values. For any other path, rejects the request and
+ * returns an empty name. */
+struct bytes loki_name_of_values(const struct web_ask *ask);
 
 /* ---- loki_json.c (pure functions, for any thread) -------------------------------------------- */
 
@@ -139,7 +144,16 @@ void loki_write_streams(struct json_out *out, const struct search_result *result
 void loki_write_labels(struct json_out *out, const struct search_result *result, struct bytes name);
 /* Writes the JSON members of the index/stats response: totals over the result's streams. */
 void loki_write_sums(struct json_out *out, const struct search_result *result);
-/* Writes the result's line templates (patterns) as a JSON array. */
+
+/* The position of an item in a result, and a size to order it by. */
+struct loki_rank {
+    size_t index;
+    double size;
+};
+
+/* Sorts by descending size, and then by position. */
+void loki_sort_ranks(struct loki_rank *ranks, size_t count);
+/* Writes the result's line templates (patterns) as a JSON array, the most frequent first. */
 void loki_write_patterns(struct json_out *out, const struct search_result *result);
 
 /* ---- loki_query.c ---------------------------------------------------------------------------- */

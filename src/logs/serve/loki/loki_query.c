@@ -5,16 +5,19 @@
  * The search result is released before the client reads the first byte of the response. */
 #include "jobs/jobs.h"
 #include "loki/loki_answer_priv.h"
+#include "loki/loki_summary_priv.h"
 #include "node/node_ext.h"
 #include "text/text.h"
 
 #define HOUR (3600 * LOKI_SECOND)
 #define INTERVAL_SHORT                                                                             \
     "with interval, only the first 50000 entries are examined: use a shorter time range"
+#define SUMMARY_SHORT                                                                              \
+    "there are too many distinct labels or fields to examine them all: use a narrower selector "   \
+    "or a lower line_limit"
 
 enum {
-    LIMIT_USUAL = 100,
-    STEPS_USUAL = 250
+    LIMIT_USUAL = 100
 };
 
 /* State of one query request. Allocated by web_op_new. */
@@ -34,7 +37,9 @@ struct query {
     int64_t interval;  /* minimum ns between returned log lines; 0 returns all lines */
     struct bytes name; /* label whose values are requested; empty if label names are requested */
     const struct search_result *result;
-    /* true if `interval` left too few lines, because the search reached its line limit */
+    struct loki_summary summary; /* zeroed unless a summary is requested */
+    /* true if `interval` left too few lines, because the search reached its line limit, or if the
+     * summary is incomplete */
     bool is_short;
     struct job job;
     struct buf text;
@@ -138,6 +143,11 @@ static void write_query_patterns(struct query *query, struct json_out *out)
     loki_write_patterns(out, query->result);
 }
 
+static void write_query_summary(struct query *query, struct json_out *out)
+{
+    query->is_short = !query->summary.write(&query->summary, query->result, out);
+}
+
 static void write_query_answer(struct job *job)
 {
     struct query *query = CONTAINER_OF(job, struct query, job);
@@ -151,7 +161,7 @@ static void write_query_answer(struct job *job)
             json_out_str(&out, query->result->warnings[i]);
         }
         if (query->is_short) {
-            json_out_str(&out, INTERVAL_SHORT);
+            json_out_str(&out, query->summary.write != NULL ? SUMMARY_SHORT : INTERVAL_SHORT);
         }
         json_out_array_end(&out);
     }
@@ -347,11 +357,9 @@ static void read_query_lines(struct query *query, struct loki_params *params)
 static void read_query_steps(struct query *query, struct loki_params *params)
 {
     struct logql_eval_grid *grid = &query->search.grid;
-    int64_t usual_s = (grid->end - grid->start) / LOKI_SECOND / STEPS_USUAL;
-    grid->step = loki_param_span(params, "step", (usual_s > 0 ? usual_s : 1) * LOKI_SECOND);
-    if (grid->step == 0) {
-        loki_params_fail(params, "step must be at least 1ms");
-    } else if (query->frontend->api == LOKI_API_LOKI && !text_is_off(loki_param(params, "align"))) {
+    grid->step = loki_param_step(params, *grid);
+    if (grid->step > 0 && query->frontend->api == LOKI_API_LOKI &&
+        !text_is_off(loki_param(params, "align"))) {
         grid->start -= grid->start % grid->step;
         grid->end += (grid->step - grid->end % grid->step) % grid->step;
         if ((grid->end - grid->start) / grid->step == LOGQL_EVAL_STEPS_MAX + 1) {
@@ -410,11 +418,9 @@ void loki_labels(const struct web_ask *ask)
 
 void loki_label_values(const struct web_ask *ask)
 {
-    struct bytes name = bytes_of(ask->rest.data, bytes_find(ask->rest, '/'));
-    if (name.len > 0 && bytes_eq_str(bytes_from(ask->rest, name.len), "/values")) {
+    const struct bytes name = loki_name_of_values(ask);
+    if (name.len > 0) {
         survey_streams(ask, SEARCH_STREAMS, name, write_query_labels);
-    } else {
-        web_refuse_path(ask->frontend, ask->http);
     }
 }
 
@@ -431,4 +437,20 @@ void loki_index_stats(const struct web_ask *ask)
 void loki_patterns(const struct web_ask *ask)
 {
     survey_streams(ask, SEARCH_TEMPLATES, BYTES_LITERAL(""), write_query_patterns);
+}
+
+void loki_summarize(const struct web_ask *ask, struct loki_params *params,
+                    const struct loki_summary *summary)
+{
+    struct query *query = query_new(ask, summary->kind, write_query_summary);
+    if (query == NULL) {
+        return;
+    }
+    query->summary = *summary;
+    query->texts[0] = summary->text;
+    query->search.text_count = summary->text.len > 0;
+    query->search.grid = summary->grid;
+    query->search.limit = summary->line_limit;
+    query->search.backward = true;
+    query_start(query, params);
 }

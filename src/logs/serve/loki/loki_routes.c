@@ -1,6 +1,6 @@
 /* Defines the routes of the Loki, OTLP, Zipkin and Prometheus APIs, their constant responses, and
  * the error format of each API. */
-#include "loki/loki_priv.h"
+#include "loki/loki_summary_priv.h"
 #include "loop/inflow.h"
 #include "otlp/otlp.h"
 #include "promwrite/promwrite.h"
@@ -13,6 +13,10 @@
 #define PROMETHEUS_BUILD                                                                           \
     "{\"version\":\"2.45.0\",\"revision\":\"flotilla\",\"branch\":\"\",\"buildUser\":\"\","        \
     "\"buildDate\":\"\",\"goVersion\":\"\"}"
+/* Logs Drilldown hides the features that are not enabled here. */
+#define DRILLDOWN_LIMITS                                                                           \
+    "{\"version\":\"3.0.0\",\"pattern_ingester_enabled\":true,\"limits\":{\"volume_enabled\":"     \
+    "true,\"max_entries_limit_per_query\":50000}}"
 #define SUCCESS(data) "{\"status\":\"success\",\"data\":" data "}"
 
 static void answer_loki_ready(const struct web_ask *ask)
@@ -23,6 +27,11 @@ static void answer_loki_ready(const struct web_ask *ask)
 static void answer_loki_build(const struct web_ask *ask)
 {
     web_answer_text(ask, 200, "application/json", LOKI_BUILD);
+}
+
+static void answer_drilldown_limits(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "application/json", DRILLDOWN_LIMITS);
 }
 
 static void answer_prometheus_build(const struct web_ask *ask)
@@ -93,6 +102,12 @@ static const struct web_route LOKI_ROUTES[] = {
     READS("/loki/api/v1/series", loki_series),
     READS("/loki/api/v1/index/stats", loki_index_stats),
     READS("/loki/api/v1/patterns", loki_patterns),
+    READS("/loki/api/v1/index/volume", loki_volume),
+    READS("/loki/api/v1/index/volume_range", loki_volume_range),
+    READS("/loki/api/v1/detected_labels", loki_detected_labels),
+    READS("/loki/api/v1/detected_fields", loki_detected_fields),
+    READS("/loki/api/v1/detected_field/*", loki_detected_values),
+    READS("/loki/api/v1/drilldown-limits", answer_drilldown_limits),
     {"/loki/api/v1/tail", WEB_GET, ACCESS_LOGS, WEB_READS, loki_tail},
     {"/loki/api/v1/delete", WEB_GET | WEB_POST | WEB_PUT | WEB_DELETE, ACCESS_LOGS, WEB_WRITES,
      loki_delete},
