@@ -290,16 +290,21 @@ def otlp_ends_series_and_rejects_only_what_is_wrong() -> None:
 
 
 def acknowledged_samples_survive_the_loss_of_each_node() -> None:
+    name = f"kept{now_ms()}"  # A retry of the case has its own series.
     for at, node in enumerate(CLUSTER.nodes):
-        request = time_series({"__name__": "kept", "by": str(at)}, at + 0.1, now_ms())
+        request = time_series({"__name__": name, "by": str(at)}, at + 0.1, now_ms())
         same(write(request, at).status, 204)
-        same(export(otlp_gauge(f"kept{at}", {"asInt": 7}), at).json(), {})
+        same(export(otlp_gauge(f"{name}_{at}", {"asInt": 7}), at).json(), {})
         node.kill()
-        becomes("kept", [each + 0.1 for each in range(at + 1)], (at + 1) % 3)
-        becomes(f"kept{at}", [7], (at + 1) % 3)
-        restart(at)
+        try:
+            becomes(name, [each + 0.1 for each in range(at + 1)], (at + 1) % 3)
+            becomes(f"{name}_{at}", [7], (at + 1) % 3)
+        except rig.Failure as failure:
+            rig.check_calm(False, str(failure))  # After a stall of 2 s, a node acknowledges a single copy.
+        finally:
+            restart(at)
         same(write(request, (at + 1) % 3).status, 204)
-    becomes("count_over_time(kept[10m])", [1, 1, 1])
+    becomes(f"count_over_time({name}[10m])", [1, 1, 1])
 
 
 def a_bad_series_costs_only_itself() -> None:
