@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Sending spans to three nodes: OpenTelemetry's Node.js SDK by every protocol, limits, crashes and tokens.
+"""Sending spans to three nodes: OpenTelemetry's Node.js SDK by every protocol and as a deployed service, limits, crashes and tokens.
 
-spans_test.py FLOTILLA FOLDER [CASE...]: prints TAP. FOLDER is for npm's packages. The last case enables ACLs.
+spans_test.py FLOTILLA FOLDER [CASE...]: prints TAP. FOLDER is for npm's packages. The last two cases enable ACLs.
 """
 
 import functools
@@ -9,6 +9,7 @@ import gzip
 import json
 import os
 import pathlib
+import shutil
 import struct
 import subprocess
 import sys
@@ -185,6 +186,82 @@ def acknowledged_spans_survive_the_crash_of_any_node() -> None:
         wait_until("the restarted node has each span once", lambda: len(spans(service, node=node)) == 50, pause_s=0.2)
 
 
+def too_many_instances_harm_no_other_sender() -> None:
+    groups = [json.loads(otlp_json("restless"))["resourceSpans"][0] for _ in range(3000)]
+    for number, group in enumerate(groups):
+        group["resource"]["attributes"].append({"key": "service.instance.id", "value": {"stringValue": f"i{number}"}})
+    partial = post("otlp_http", "/v1/traces", json.dumps({"resourceSpans": groups}).encode()).json()["partialSuccess"]
+    check("instance" in partial["errorMessage"] and "metadata" in partial["errorMessage"], partial)
+    same(len(spans("restless", '| instance="i2999"')), 1)
+    groups[0]["resource"]["attributes"] = [{"key": key, "value": {"stringValue": "calm"}} for key in ("service.name", "service.instance.id")]
+    same(post("otlp_http", "/v1/traces", json.dumps({"resourceSpans": groups[:1]}).encode()).json(), {})
+    same(len(entries('{__span__="1", instance="calm"}')), 1)
+
+
+def deploy_on_first_node(name: str, **file: object) -> dict[str, Any]:
+    FLEET.deploy(name, place={"require": ["node=n1"]}, **file)
+    return FLEET.wait_ready(name, 1)[0]
+
+
+def otel_variables(instance: dict[str, Any]) -> dict[str, str]:
+    pairs = pathlib.Path(f"/proc/{instance['pid']}/environ").read_text().split("\0")
+    return dict(pair.removeprefix("OTEL_").split("=", 1) for pair in pairs if pair.startswith("OTEL_"))
+
+
+def the_variables_of_a_service_win_over_the_defaults() -> None:
+    named = {"RESOURCE_ATTRIBUTES": "service.name=own", "LOGS_EXPORTER": "otlp"}
+    elsewhere = {"SERVICE_NAME": "own", "EXPORTER_OTLP_TRACES_ENDPOINT": f"http://{HOST}:{PORTS[2]['otlp_grpc']}"}
+    instances = [deploy_on_first_node(name, run="exec sleep 987", listen="none", env={f"OTEL_{key}": value for key, value in own.items()})
+                 for name, own in (("named", named), ("elsewhere", elsewhere))]
+    first, second = (wait_until("the command runs", functools.partial(otel_variables, instance)) for instance in instances)
+    check(first.pop("EXPORTER_OTLP_HEADERS").startswith("x-flotilla-sender=named."), "the service has its sender key")
+    same(first, {**named, "EXPORTER_OTLP_ENDPOINT": f"http://{HOST}:{PORTS[1]['otlp_http']}", "EXPORTER_OTLP_PROTOCOL": "http/protobuf"})
+    same(second, {**elsewhere, "RESOURCE_ATTRIBUTES": f"service.instance.id={instances[1]['id']},service.version=1"})
+    FLEET.remove("named", "elsewhere")
+
+
+def enable_acls() -> None:
+    if READER:
+        return
+    saved = FLEET.root / "root.token"
+    subprocess.run([PROGRAM, "access", "init", "--save", saved, "--addr", f"{HOST}:{FLEET.nodes[0].http}"], check=True, capture_output=True)
+    READER["Authorization"] = f"Bearer {saved.read_text().strip()}"
+
+
+def check_request_is_traced(service: str, instance: dict[str, Any]) -> dict[str, str]:
+    """Calls the service through a gateway, checks the two spans of the trace, and returns the service's OTEL_* variables."""
+    def call() -> dict[str, str] | None:
+        answer = rig.ask(FLEET.nodes[1].gateway, "GET", "/order", headers={"Host": f"{service}.example"})
+        return answer.json() if answer.status == 200 else None
+
+    variables = wait_until(f"{service} responds", call, 60, 0.2)
+    span, *_ = wait_until(f"{service} exports its span", lambda: spans(service, '|= "/order"'), 90, 0.2)
+    logged, = wait_until("the gateway logs its span", lambda: entries(f'{{service_name="flotilla-gateway"}} |= "{span["trace_id"]}"'), 60, 0.2)
+    same((span["kind"], span["instance"], span["release"], span["parent_id"]), ("server", instance["id"], "1", json.loads(logged["text"])["span_id"]))
+    return variables
+
+
+def a_deployed_service_is_traced_without_settings_even_with_acls() -> str | None:
+    if npm_trouble():
+        return npm_trouble()
+    run = f"exec {shutil.which('node')} {FOLDER / 'telemetry_npm.js'}"
+    plain = deploy_on_first_node("plain", run=run, route=["plain.example"])
+    by_grpc = deploy_on_first_node("by-grpc", run=run, route=["by-grpc.example"], env={"OTEL_EXPORTER_OTLP_PROTOCOL": "grpc"})
+    enable_acls()
+    FLEET.nodes[0].kill()  # instances outlive their server, and so must their keys
+    FLEET.nodes[0].start()
+    wait_until("the restarted node asks for tokens", lambda: rig.ask(PORTS[1]["otlp_http"], "POST", "/v1/traces").status == 401, 60, 0.1)
+    check_request_is_traced("by-grpc", by_grpc)
+    variables = check_request_is_traced("plain", plain)
+    same(variables["OTEL_LOGS_EXPORTER"], "none")
+
+    header, key = variables["OTEL_EXPORTER_OTLP_HEADERS"].split("=")
+    same([post("otlp_http", "/v1/traces", b"{}", {header: shown}, number).status
+          for shown, number in ((key, 1), (key, 2), (key[:-1], 1), (key.replace("plain", "other"), 1), ("x" * 500, 1))], [200, 401, 401, 401, 401])
+    same(rig.ask(PORTS[1]["loki"], "GET", "/loki/api/v1/labels", headers={header: key}).status, 401)
+    return None
+
+
 def with_acls_sending_and_reading_need_their_permissions() -> None:
     def acl(path: str, body: object) -> Any:
         answer = rig.until_accepted(path, lambda: rig.ask(FLEET.nodes[0].http, "PUT", f"/v1/acl/{path}", json.dumps(body), READER), rig.server_error)
@@ -195,9 +272,7 @@ def with_acls_sending_and_reading_need_their_permissions() -> None:
         acl("policy", {"Name": name, "Rules": rules})
         return f"Bearer {acl('token', {'Policies': [{'Name': name}]})['SecretID']}"
 
-    saved = FLEET.root / "root.token"
-    subprocess.run([PROGRAM, "access", "init", "--save", saved, "--addr", f"{HOST}:{FLEET.nodes[0].http}"], check=True, capture_output=True)
-    READER["Authorization"] = f"Bearer {saved.read_text().strip()}"
+    enable_acls()
     sends, reads = token("sends", 'logs_intake = "write"'), token("reads", 'logs = "read"')
     for secret, otlp, zipkin, call in [(sends, 200, 202, 0), (reads, 403, 403, 7), ("", 401, 401, 16)]:
         headers = {"Authorization": secret} if secret else {}
@@ -211,7 +286,9 @@ def with_acls_sending_and_reading_need_their_permissions() -> None:
 
 CASES = [only_a_selector_that_names_spans_sees_them, the_receivers_serve_no_queries, a_bad_span_costs_only_itself,
          oversized_and_malformed_requests_are_rejected_clearly, the_node_sdk_exports_by_every_protocol,
-         acknowledged_spans_survive_the_crash_of_any_node, with_acls_sending_and_reading_need_their_permissions]
+         too_many_instances_harm_no_other_sender, acknowledged_spans_survive_the_crash_of_any_node,
+         the_variables_of_a_service_win_over_the_defaults, a_deployed_service_is_traced_without_settings_even_with_acls,
+         with_acls_sending_and_reading_need_their_permissions]
 
 if __name__ == "__main__":
     with fleet_rig.Fleet(PROGRAM, flags=lambda number: {name: f"{HOST}:{port}" for name, port in PORTS[number].items()}) as FLEET:

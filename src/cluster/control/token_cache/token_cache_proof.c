@@ -1,5 +1,5 @@
 /* Hashes token secrets, and implements the other ways to authenticate: vouching by another node,
- * proof of the cluster secret, and the node's key file. */
+ * proof of the cluster secret, the node's key file, and the sender keys derived from that file. */
 #include "token_cache/token_cache.h"
 
 #include "check/check.h"
@@ -7,6 +7,7 @@
 #include "node/node_ext.h"
 #include "secret/secret.h"
 #include "text/text.h"
+#include "token_cache/token_cache_sender.h"
 
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
@@ -19,6 +20,8 @@
 
 enum {
     KEY_BYTES = 32,
+    SENDER_CODE_BYTES = 16,
+    SENDER_NAME_MAX = TOKEN_CACHE_SENDER_MAX - 2 * SENDER_CODE_BYTES - 2,
     KEY_PATH_MAX = sizeof((struct node_cfg){0}.data_dir) + sizeof(TOKEN_CACHE_KEY_FILE),
     CODE_HEX = 2 * SHA256_DIGEST_LENGTH
 };
@@ -158,4 +161,42 @@ bool token_cache_key_fits(const struct node *node, struct bytes field)
     OPENSSL_cleanse(key, sizeof(key));
     secret_forget(&ring);
     return fits;
+}
+
+/* ---- sender keys ----------------------------------------------------------------------------- */
+
+static enum err derive_sender_key(const struct node *node, struct bytes service,
+                                  char dest[TOKEN_CACHE_SENDER_MAX])
+{
+    char path[KEY_PATH_MAX];
+    char label[sizeof("flotilla sender ") + SENDER_NAME_MAX];
+    uint8_t code[SENDER_CODE_BYTES];
+    struct secret_ring ring = {0};
+    if (service.len > SENDER_NAME_MAX) {
+        return ERR_TOO_LARGE;
+    }
+    name_key_file(node, path);
+    TRY(secret_file_read(path, &ring, NULL));
+    (void)snprintf(label, sizeof(label), "flotilla sender %.*s", BYTES_PRINT(service));
+    secret_derive(&ring.at[0], label, code, sizeof(code));
+    secret_forget(&ring);
+    const int len = snprintf(dest, TOKEN_CACHE_SENDER_MAX, "%.*s.", BYTES_PRINT(service));
+    write_hex(code, sizeof(code), dest + len);
+    return ERR_OK;
+}
+
+enum err token_cache_sender_key(const struct node *node, struct bytes service,
+                                char dest[TOKEN_CACHE_SENDER_MAX])
+{
+    TRY(token_cache_key_make(node, NULL));
+    return derive_sender_key(node, service, dest);
+}
+
+struct bytes token_cache_sender_of(const struct node *node, struct bytes key)
+{
+    const struct bytes service = bytes_of(key.data, bytes_find(key, '.'));
+    char wanted[TOKEN_CACHE_SENDER_MAX];
+    const bool fits = service.len > 0 && derive_sender_key(node, service, wanted) == ERR_OK &&
+                      is_same(key, wanted);
+    return fits ? service : bytes_of(NULL, 0);
 }

@@ -9,6 +9,7 @@
 #include "token_cache/token_cache.h"
 #include "token_cache/token_cache_certificate.h"
 #include "token_cache/token_cache_local.h"
+#include "token_cache/token_cache_sender.h"
 #include "web/web_owner.h"
 
 enum {
@@ -416,11 +417,25 @@ static void run_handler(const struct web_ask *ask)
     }
 }
 
+/* True if a deployed service of this node sends telemetry with its sender key. */
+static bool is_own_sender(const struct web_ask *ask)
+{
+    if (ask->route->resource != ACCESS_LOGS_INTAKE) {
+        return false;
+    }
+    const struct bytes key = http_request_header(ask->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
+    return token_cache_sender_of(ask->frontend->web->node, key).len > 0;
+}
+
 void web_admit(const struct web_ask *ask)
 {
     const struct access_table *table = token_cache_table(ask->frontend->web->edge);
     bool is_open = ask->route->verb == WEB_OPEN;
     if (ask->frontend->refuses != NULL && ask->frontend->refuses(ask)) {
+        return;
+    }
+    if (is_own_sender(ask)) {
+        run_handler(ask);
         return;
     }
     if (table != NULL && (!access_is_on(table) ||

@@ -61,6 +61,7 @@ struct supervisor_beside {
     struct net_addr http;
     struct net_addr eureka;
     struct net_addr zookeeper;
+    struct net_addr otlp; /* OTLP over HTTP */
     /* Where the supervisor publishes the reason why services are not isolated, or "" if they are.
      * Any thread may read the value. */
     const char *_Atomic *isolation_gap;

@@ -7,6 +7,7 @@
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
 #include "supervisor/supervisor_static.h"
+#include "supervisor/supervisor_telemetry.h"
 #include "supervisor/supervisor_volume.h"
 
 #include <fcntl.h>
@@ -347,8 +348,19 @@ static void add_image_variables(struct launch *launch)
     }
 }
 
+static void add_telemetry_variables(struct launch *launch)
+{
+    struct telemetry_variables defaults;
+    supervised_telemetry(launch->it, launch->variables, launch->count, &defaults);
+    for (size_t i = 0; i < defaults.count; i++) {
+        add_variable(launch, bytes_of_str(defaults.at[i].name), bytes_of_str(defaults.at[i].value),
+                     SHIM_PLAIN);
+    }
+}
+
 /* Builds the instance's environment. Variables from the service file override all generated
- * variables except the port variables, and both override those of an image. */
+ * variables except the port variables, and both override those of an image. The OTEL_*
+ * defaults yield to all others. */
 static enum err make_environment(void *context, struct table_txn *txn)
 {
     struct launch *launch = context;
@@ -367,6 +379,7 @@ static enum err make_environment(void *context, struct table_txn *txn)
     TRY(level_in_force(txn, &level));
     add_needed_urls(launch, level);
     add_image_variables(launch);
+    add_telemetry_variables(launch);
     return launch->err;
 }
 

@@ -64,6 +64,20 @@ static struct netplan_endpoint target_of_listener(const struct net_addr *listene
                                      net_addr_port(listener)};
 }
 
+/* Lets the container in `slot` reach a listener on the node's loopback address. A process has slot
+ * 0 and needs no entry. */
+static void plan_listener(struct planning *p, uint16_t slot, const struct net_addr *listener)
+{
+    const struct netplan_endpoint target = target_of_listener(listener);
+    if (slot != 0 && netplan_is_loopback(target.address)) {
+        const struct netplan_entry entry = {.kind = NETPLAN_FRONTEND,
+                                            .address = NETPLAN_GATEWAY,
+                                            .port = target.port,
+                                            .slot = slot};
+        plan_one_target(p, entry, target);
+    }
+}
+
 static void plan_instance(struct planning *p, const struct supervised *it)
 {
     const uint16_t slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].outer : 0;
@@ -81,20 +95,13 @@ static void plan_instance(struct planning *p, const struct supervised *it)
     }
     for (uint32_t i = 0; it->life.manifest != NULL && i < it->manifest.needs.count; i++) {
         const struct bytes need = it->manifest.needs.at[i].name;
-        const struct net_addr *listener = supervisor_listener_of_need(p->supervisor, need);
         struct network_link *link = supervisor_link_find(p->supervisor, need);
-        const struct netplan_endpoint target = target_of_listener(listener);
         if (link != NULL) {
             link->is_used = true;
         }
-        if (slot != 0 && netplan_is_loopback(target.address)) {
-            const struct netplan_entry entry = {.kind = NETPLAN_FRONTEND,
-                                                .address = NETPLAN_GATEWAY,
-                                                .port = target.port,
-                                                .slot = slot};
-            plan_one_target(p, entry, target);
-        }
+        plan_listener(p, slot, supervisor_listener_of_need(p->supervisor, need));
     }
+    plan_listener(p, slot, &p->supervisor->beside.otlp);
 }
 
 /* ---- the instances of a service -------------------------------------------------------------- */

@@ -5,6 +5,7 @@
  *   supervisor_rows.c      desired state from the fleet table, when to trust it, leases
  *   supervisor_removal.c   whether this node is still a member
  *   supervisor_launch.c    what a start needs: files, ports, the environment
+ *   supervisor_telemetry.c the OTEL_* variables
  *   supervisor_container.c what a container takes from the service file and from its image
  *   supervisor_image.c     the configuration and the layers of a container's image
  *   supervisor_isolation.c which instances get their service's own user

@@ -190,6 +190,7 @@ static enum err start_supervisor(void *state, struct err_note *note)
     beside->gauges = self->load_report;
     beside->tunnels = self->tunnels;
     beside->ingest = self->logs->ingest;
+    beside->otlp = self->logs->plan->receivers[LOKI_OTLP_HTTP];
     beside->container_gap = &self->container_gap;
     beside->isolation_gap = &self->isolation_gap;
     beside->naming_path = self->gateway->naming_path;

@@ -16,6 +16,7 @@
 #include "otlp/otlp.h"
 #include "promwrite/promwrite.h"
 #include "text/text.h"
+#include "token_cache/token_cache_sender.h"
 #include "zipkin/zipkin.h"
 
 /* Time limit for receiving the whole body. Without it, a few slow clients could hold the entire
@@ -375,6 +376,15 @@ static bool refuses_spans(const struct web_ask *ask)
     return true;
 }
 
+/* Returns the name under which a push is charged. Deployed services share one address and have no
+ * token, so their sender keys tell them apart. */
+static struct bytes sender_name(const struct web_ask *ask)
+{
+    const struct bytes key = http_request_header(ask->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
+    const struct bytes service = token_cache_sender_of(ask->frontend->web->node, key);
+    return service.len > 0 ? service : web_registrar(ask->http).principal;
+}
+
 static void begin_push(const struct web_ask *ask, enum otlp_signal signal)
 {
     struct http_request *request = ask->http;
@@ -398,7 +408,7 @@ static void begin_push(const struct web_ask *ask, enum otlp_signal signal)
     push->is_json = loki_is_json(request);
     push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
     push->sender =
-        (struct ingest_sender){.name = web_registrar(request).principal,
+        (struct ingest_sender){.name = sender_name(ask),
                                .repeats = true,
                                .merges = bytes_eq_str(request->path, "/loki/api/v1/push")};
     push->held =
