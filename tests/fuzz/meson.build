@@ -10,6 +10,7 @@ fuzz_targets = [
   ['senders', 'logs', [io_dep], 'senders'],
   ['metrics', 'logs', [io_dep], 'metrics'],
   ['spans', 'logs', [io_dep], 'spans'],
+  ['rule_file', 'logs', [io_dep], 'rule_file'],
   ['grpc_server', 'platform', [io_dep], 'grpc_server'],
   ['proxy', 'platform', [io_dep], 'proxy'],
   ['command', 'raft', [core_dep], 'command'],
@@ -56,7 +57,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
+fuzz_seconds = {'rule_file': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets

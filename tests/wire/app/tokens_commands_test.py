@@ -122,9 +122,22 @@ queue dead ORDERS => dead letters
 queue replay ORDERS => dead letters
 queue purge ORDERS
 queue rm ORDERS
-rules set down 'up == 0'
+receivers set team http://127.0.0.1:{SOURCE + HTTP}/otlp/v1/logs
+receivers ls
+receivers test team
+rules set down 'up == 0' --receiver team
 rules ls
+rules test down
 rules rm down
+rules import rules.yaml
+rules enable flotilla-clock-skew
+rules disable flotilla-clock-skew
+receivers rm team
+alerts ls
+alerts history
+silences add down
+silences ls
+silences rm SILENCE
 log-deletions add '{{app="gone"}}' --since 1h
 log-deletions ls --json
 log-deletions rm DELETION
@@ -228,6 +241,7 @@ def write_files() -> None:
     certificates.certificate(DIR, "shop", others="DNS:shop.example")
     subprocess.run(["tar", "-cf", "volume.tar", "value"], cwd=DIR, check=True)
     (DIR / "keys.json").write_text('[{"key": "imported", "flags": 0, "value": "MQ=="}]')
+    (DIR / "rules.yaml").write_text("groups: [{name: app, rules: [{alert: Odd, expr: up == 7}]}]")
     (DIR / "gateway.yaml").write_text("routes: [{id: other, match: /other/*, to: other}]")
 
 
@@ -263,6 +277,8 @@ def run_commands(flags: list[str], **environment: str) -> None:
             found["GROUP"] = str(max(group["id"] for group in groups))
         elif text.startswith("log-deletions ls"):
             found["DELETION"] = json.loads(said)[0]["request_id"]
+        elif text.startswith("silences add"):
+            found["SILENCE"] = said.strip()
         elif text.startswith("access token add"):
             found["TOKEN"] = json.loads(said)["AccessorID"]
 

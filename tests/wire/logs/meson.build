@@ -1,5 +1,7 @@
 # Wire tests of logs. tests/wire/meson.build describes the table.
 rows = {
+  'wire_alerts': {},
+  'wire_alerts_upgrade': {'tags': ['released'], 'timeout': 1200},
   'wire_entries': {},
   'wire_loki': {'tags': ['smoke']},
   'wire_metrics': {'args': [flotilla_exe, wire_build / 'metrics']},

@@ -4,7 +4,7 @@
  *
  * A cursor is a list of numbers separated by dashes: the ID of the server process that issued it,
  * and a time for each topic. Any other value is treated as no cursor. */
-#include "alert_rules/rule.h"
+#include "alert_rules/alert_store.h"
 #include "app_api/app_api.h"
 #include "breaker/breaker_news.h"
 #include "change_notify/change_notify.h"
@@ -59,7 +59,7 @@ static const struct topic_source FEED_SOURCES[] = {
     {.topic = TOPIC_KEYS, .table = TABLE_SHARED},
     {.topic = TOPIC_KEYS, .table = TABLE_RELEASES},
     {.topic = TOPIC_TREE, .table = TABLE_ZNODES},
-    {.topic = TOPIC_RULES, .table = TABLE_SETTINGS, .prefix = RULE_PREFIX_TEXT},
+    {.topic = TOPIC_RULES, .table = TABLE_SETTINGS, .prefix = ALERT_STORE_PREFIX},
 };
 
 /* Adds one circuit breaker's state to the digest. Counts and times are excluded, because they

@@ -1,15 +1,13 @@
 /* Implements `flotilla rules`, which manages alerting rules. A rule is a log or metric query that
  * fires when it returns a result. */
 #include "json_in/json_in.h"
-#include "logs_cli/logs_cli.h"
+#include "logs_cli/cli_alerts.h"
 #include "text/text.h"
 #include "json/json_out.h"
 
 enum {
     RULE_BODY_MAX = 1024 * 1024 /* generous, because the server enforces the real limits */
 };
-
-static const char RULE_TARGET[] = "/v1/flotilla/rules/";
 
 /* Appends the rule's firing and pending alerts and its error, if any. They are printed below the
  * table. */
@@ -37,6 +35,12 @@ static enum err add_rule_details(const json_t *rule, struct buf *to)
     if (err == ERR_OK && client_text(rule, "problem")[0] != '\0') {
         const size_t at = to->len;
         err = buf_printf(to, "%s: %s", name, client_text(rule, "problem"));
+        const json_t *delivery = json_object_get(rule, "delivery");
+        if (err == ERR_OK && client_number(delivery, "failures") > 0) {
+            err = buf_printf(to, " (attempt %llu; next attempt at %s)",
+                             (unsigned long long)client_number(delivery, "failures"),
+                             client_text(delivery, "next_attempt"));
+        }
         text_hide_controls(to->data + at, to->len - at);
         err = err != ERR_OK ? err : buf_printf(to, "\n");
     }
@@ -48,6 +52,7 @@ static int print_rules(const struct cli_work *work, const json_t *rules)
     static const struct cli_column COLUMNS[] = {{"RULE", "name", cli_text_cell},
                                                 {"STATE", "state", cli_text_cell},
                                                 {"FOR", "for", cli_text_cell},
+                                                {"RECEIVER", "receiver", cli_text_cell},
                                                 {"WEBHOOK", "webhook_host", cli_text_cell},
                                                 {"QUERY", "query", cli_text_cell}};
     struct buf details;
@@ -66,57 +71,93 @@ static int print_rules(const struct cli_work *work, const json_t *rules)
 
 int cli_rules_ls(const struct cli_work *work)
 {
-    return cli_show(work, "/v1/flotilla/rules?stale", "rules", print_rules);
+    return cli_show(
+        work, logs_options(work)->all ? "/v1/flotilla/alerts?stale" : "/v1/flotilla/rules?stale",
+        "rules", print_rules);
 }
 
-/* Writes the duration `text`, such as "1m", as the JSON field `key`. Writes nothing if `text` is
- * NULL. Returns false if `text` is not a valid duration. */
-static bool write_rule_option(struct json_out *out, const char *key, const char *text)
+/* Converts NAME=VALUE arguments to a JSON object in `room`. `*ret_json` is borrowed from `room`,
+ * and stays unchanged if there are no arguments. */
+static int read_rule_pairs(const struct cli_work *work, const struct flag_texts *pairs,
+                           struct buf *room, const char **ret_json)
 {
-    uint64_t ms = 0;
-    char duration[TEXT_DURATION_MAX];
-    if (text == NULL || text_read_time_ms(bytes_of_str(text), &ms) != ERR_OK) {
-        return text == NULL;
+    struct json_out out;
+    json_out_init(&out, room, false);
+    json_out_object(&out);
+    for (size_t i = 0; i < pairs->count; i++) {
+        const char *value = strchr(pairs->at[i], '=');
+        if (value == NULL) {
+            return cli_usage(work->call, "--label and --annotation must have the form NAME=VALUE");
+        }
+        json_out_key_bytes(&out, bytes_of(pairs->at[i], (size_t)(value - pairs->at[i])));
+        json_out_str(&out, value + 1);
     }
-    text_duration(ms, duration);
-    json_out_field_str(out, key, duration);
-    return true;
+    json_out_object_end(&out);
+    if (out.err != ERR_OK || buf_append(room, bytes_of("", 1)) != ERR_OK) {
+        return cli_usage(work->call, "the labels or annotations are too long");
+    }
+    *ret_json = pairs->count > 0 ? (const char *)room->data : *ret_json;
+    return CLIENT_OK;
 }
 
 int cli_rules_set(const struct cli_work *work)
 {
-    char target[CLIENT_TARGET_MAX];
-    struct buf body;
-    struct json_out out;
-    buf_init(&body, RULE_BODY_MAX);
-    json_out_init(&out, &body, false);
-    json_out_object(&out);
-    json_out_field_str(&out, "query", work->words.at[1]);
-    json_out_field_str(&out, "webhook",
-                       logs_options(work)->webhook != NULL ? logs_options(work)->webhook : "");
-    const bool has_times = write_rule_option(&out, "for", logs_options(work)->since) &&
-                           write_rule_option(&out, "every", logs_options(work)->every);
-    json_out_object_end(&out);
-    int code =
-        has_times ? cli_target(work, RULE_TARGET, work->words.at[0], "", target)
-                  : cli_usage(work->call, "--for and --every must be durations, such as 30s or 5m");
+    const struct logs_cli_options *options = logs_options(work);
+    struct cli_alert_field fields[] = {{"labels", NULL, CLI_ALERT_JSON},
+                                       {"annotations", NULL, CLI_ALERT_JSON},
+                                       {"query", work->words.at[1], CLI_ALERT_TEXT},
+                                       {"webhook", options->webhook, CLI_ALERT_TEXT},
+                                       {"receiver", options->receiver, CLI_ALERT_TEXT},
+                                       {"alertname", options->alertname, CLI_ALERT_TEXT},
+                                       {"for", options->since, CLI_ALERT_DURATION},
+                                       {"every", options->every, CLI_ALERT_DURATION},
+                                       {0}};
+    struct buf labels;
+    struct buf annotations;
+    buf_init(&labels, RULE_BODY_MAX / 4);
+    buf_init(&annotations, RULE_BODY_MAX / 4);
+    int code = read_rule_pairs(work, &options->labels, &labels, &fields[0].value);
     if (code == CLIENT_OK) {
-        code = client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target), buf_bytes(&body));
+        code = read_rule_pairs(work, &options->annotations, &annotations, &fields[1].value);
     }
-    buf_done(&body);
+    if (code == CLIENT_OK) {
+        code = cli_alerts_send(work, HTTP1_METHOD_PUT, CLI_RULE_TARGET, work->words.at[0], fields);
+    }
+    buf_done(&labels);
+    buf_done(&annotations);
     return code;
 }
 
 int cli_rules_rm(const struct cli_work *work)
 {
-    char target[CLIENT_TARGET_MAX];
-    const char *name = work->words.at[0];
-    CLIENT_TRY(cli_target(work, RULE_TARGET, name, "", target));
-    CLIENT_TRY(cli_confirm(work, "Remove alerting rule %s?", name));
-    CLIENT_TRY(
-        client_do(&work->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));
-    cli_report_removal(work, "Removed alerting rule %s", name);
-    return CLIENT_OK;
+    return cli_alerts_remove(work, CLI_RULE_TARGET, "alerting rule");
+}
+
+int cli_rules_test(const struct cli_work *work)
+{
+    return cli_alerts_test(work, "rule");
+}
+
+static int set_builtin_rule(const struct cli_work *work, const char *enabled)
+{
+    const struct logs_cli_options *options = logs_options(work);
+    const struct cli_alert_field fields[] = {{"enabled", enabled, CLI_ALERT_JSON},
+                                             {"receiver", options->receiver, CLI_ALERT_TEXT},
+                                             {"for", options->since, CLI_ALERT_DURATION},
+                                             {"every", options->every, CLI_ALERT_DURATION},
+                                             {0}};
+    return cli_alerts_send(work, HTTP1_METHOD_PUT, "/v1/flotilla/alerts/builtin/",
+                           work->words.at[0], fields);
+}
+
+int cli_rules_enable(const struct cli_work *work)
+{
+    return set_builtin_rule(work, "true");
+}
+
+int cli_rules_disable(const struct cli_work *work)
+{
+    return set_builtin_rule(work, "false");
 }
 
 /* Appends a line for each firing or failing rule. It uses the node that reports the most rules,

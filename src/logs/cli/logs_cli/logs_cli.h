@@ -15,15 +15,23 @@ extern const struct cli_table LOGS_CLI;
 /* The flag values of this subsystem's commands. */
 struct logs_cli_options {
     struct cli_options common;
-    const char *since; /* --since, or --for of a rule */
+    const char *since; /* --since, or --for of a rule or a silence */
     const char *until;
     const char *level;
     const char *every;
     const char *webhook;
+    const char *receiver;
+    const char *alertname;
+    const char *format;
+    const char *signing_secret;
+    const char *comment;
+    struct flag_texts labels;
+    struct flag_texts annotations;
     const char *trace;
     const char *step;
     struct flag_texts greps;
     uint64_t limit; /* CLI_NOT_GIVEN without --limit or --tail */
+    bool all;
     bool once;
     bool promql;
 };
@@ -44,9 +52,6 @@ int cli_deletions_ls(const struct cli_work *work);
 int cli_deletions_rm(const struct cli_work *work);
 int cli_logs_lines(const struct cli_call *call);
 int cli_logs_query(const struct cli_call *call);
-int cli_rules_ls(const struct cli_work *work);
-int cli_rules_set(const struct cli_work *work);
-int cli_rules_rm(const struct cli_work *work);
 /* Appends a line for each alerting rule that is firing or failing. `rows` are the per-node results
  * collected by `flotilla status`. */
 ERR_CHECKED enum err cli_rules_add_unwell(const json_t *rows, struct buf *to);

@@ -1,28 +1,29 @@
-/* Implements the state machine of one rule's alerts, and their JSON output. See alerts.h. */
+/* Implements the state machine of one rule's alerts, their record and their JSON output. See
+ * alerts.h. */
 #include "alert_rules/alerts.h"
 
+#include "alert_template/alert_template.h"
 #include "clk/clk_now.h"
 #include "text/text.h"
 
 enum {
-    ALERT_LABELS_MAX = 2048, /* maximum bytes of labels kept per alert */
-    NOTICE_TEXT_MAX = 3000   /* maximum bytes of the notification text that chat services display */
+    ALERT_SERIES_MAX = 2048, /* maximum bytes of a series' labels kept per alert */
+    ALERT_SERIES_LABELS_MAX = 64,
+    ALERT_EXPANDED_MAX = 4096, /* maximum bytes of all expanded labels, and of all annotations */
+    ALERT_PAIRS_BYTES_MAX = 16 * 1024
 };
 
-static const char *const ALERT_STATES[] = {
+const char *const ALERT_STATES[] = {
     [ALERT_PENDING] = "pending", [ALERT_FIRING] = "firing", [ALERT_RESOLVED] = "resolved"};
 
 static void forget_alert(struct alerts *alerts, size_t number)
 {
     struct alert *alert = &alerts->at[number];
-    mem_free(alert->labels);
+    buf_done(&alert->series);
+    buf_done(&alert->labels);
+    buf_done(&alert->annotations);
     alerts->count--;
     memmove(alert, alert + 1, (alerts->count - number) * sizeof(*alert));
-}
-
-static struct bytes labels_of_alert(const struct alert *alert)
-{
-    return bytes_of(alert->labels, alert->labels_size);
 }
 
 void alerts_done(struct alerts *alerts)
@@ -34,48 +35,88 @@ void alerts_done(struct alerts *alerts)
     *alerts = (struct alerts){0};
 }
 
+/* ---- labels and annotations ------------------------------------------------------------------ */
+
+/* Replaces `to` with the label set that has `first`, the expanded `templates`, and `rest`. If a
+ * name occurs several times, the earliest of these wins. */
+static void expand_alert_pairs(const struct alert *alert, struct label first,
+                               struct bytes templates, struct bytes rest, struct buf *to)
+{
+    struct label list[1 + RULE_PAIRS_MAX + ALERT_SERIES_LABELS_MAX] = {first};
+    size_t count = first.name.len > 0 ? 1 : 0;
+    struct buf texts;
+    buf_init(&texts, ALERT_EXPANDED_MAX);
+    CHECK_OK(buf_reserve(&texts, ALERT_EXPANDED_MAX)); /* so that the texts do not move */
+    for (; count <= RULE_PAIRS_MAX && labels_next(&templates, &list[count]); count++) {
+        const size_t at = texts.len;
+        alert_template_expand(list[count].value, buf_bytes(&alert->series), alert->value, &texts);
+        list[count].value = bytes_from(buf_bytes(&texts), at);
+    }
+    while (count < COUNT_OF(list) && labels_next(&rest, &list[count])) {
+        count++;
+    }
+    buf_clear(to);
+    CHECK_OK(labels_encode(list, count, to));
+    buf_done(&texts);
+}
+
+static void expand_alert(struct alert *alert, const struct rule *rule)
+{
+    if (alert->state != ALERT_FIRING && alert->told != ALERT_FIRING) {
+        expand_alert_pairs(alert, (struct label){ALERT_NAME_LABEL, rule_alertname(rule)},
+                           rule->labels, buf_bytes(&alert->series), &alert->labels);
+    }
+    expand_alert_pairs(alert, (struct label){0}, rule->annotations, bytes_of(NULL, 0),
+                       &alert->annotations);
+}
+
 /* ---- applying evaluation results ------------------------------------------------------------- */
 
-/* Returns the alert for a series, creating it if necessary. Returns NULL if a new alert would
- * exceed ALERTS_MAX. */
-static struct alert *alert_for(struct alerts *alerts, struct bytes series)
+/* Returns the alert for a series. If there is none, creates it if `creates` is true and there are
+ * fewer than ALERTS_MAX alerts, and otherwise returns NULL. */
+static struct alert *alert_for(struct alerts *alerts, struct bytes series, bool creates)
 {
-    struct bytes labels = bytes_of(series.data, 0);
+    struct bytes kept = bytes_of(series.data, 0);
     struct label label;
     for (struct bytes rest = series;
-         labels_next(&rest, &label) && series.len - rest.len <= ALERT_LABELS_MAX;) {
-        labels.len = series.len - rest.len;
+         labels_next(&rest, &label) && series.len - rest.len <= ALERT_SERIES_MAX;) {
+        kept.len = series.len - rest.len;
     }
     for (size_t i = 0; i < alerts->count; i++) {
-        if (bytes_eq(labels_of_alert(&alerts->at[i]), labels)) {
+        if (bytes_eq(buf_bytes(&alerts->at[i].series), kept)) {
             return &alerts->at[i];
         }
     }
-    if (alerts->count == ALERTS_MAX) {
+    if (!creates || alerts->count == ALERTS_MAX) {
         return NULL;
     }
     alerts->at = mem_resize(alerts->at, (alerts->count + 1) * sizeof(*alerts->at));
     struct alert *alert = &alerts->at[alerts->count++];
-    *alert = (struct alert){.labels = mem_dup_bytes(labels), .labels_size = labels.len};
+    *alert = (struct alert){0};
+    buf_init(&alert->series, ALERT_SERIES_MAX);
+    buf_init(&alert->labels, ALERT_PAIRS_BYTES_MAX);
+    buf_init(&alert->annotations, ALERT_PAIRS_BYTES_MAX);
+    CHECK_OK(buf_append(&alert->series, kept));
     return alert;
 }
 
-bool alerts_see(struct alerts *alerts, const struct logql_eval_result *found, uint64_t for_ms,
-                clk_ms now_ms)
+bool alerts_see(struct alerts *alerts, const struct logql_eval_result *found,
+                const struct rule *rule, clk_ms now_ms)
 {
     bool has_changed = false;
     bool is_found[ALERTS_MAX] = {false};
     alerts->more = 0;
     for (size_t i = 0; i < found->count; i++) {
-        struct alert *alert = alert_for(alerts, found->series[i].labels);
-        if (alert == NULL) {
-            alerts->more++;
+        struct alert *alert = alert_for(alerts, found->series[i].labels, true);
+        if (alert == NULL || is_found[alert - alerts->at]) {
+            alerts->more += alert == NULL ? 1 : 0;
             continue;
         }
         is_found[alert - alerts->at] = true;
         alert->value = found->series[i].points[0].value;
         alert->found_ms = alert->found_ms != 0 ? alert->found_ms : now_ms;
-        if (alert->state != ALERT_FIRING && now_ms >= alert->found_ms + for_ms) {
+        expand_alert(alert, rule);
+        if (alert->state != ALERT_FIRING && now_ms >= alert->found_ms + rule->for_ms) {
             alert->state = ALERT_FIRING;
             alert->since_ms = alert->found_ms;
             has_changed = true;
@@ -106,25 +147,43 @@ size_t alerts_firing(const struct alerts *alerts)
 
 /* ---- notifications --------------------------------------------------------------------------- */
 
-bool alerts_have_news(struct alerts *alerts, bool speaks)
+bool alert_is_listed(const struct alert *alert)
+{
+    if (alert->state == ALERT_RESOLVED) {
+        return alert->told == ALERT_FIRING || (alert->told == ALERT_PENDING && !alert->is_silenced);
+    }
+    return alert->state == ALERT_FIRING && !alert->is_silenced;
+}
+
+bool alerts_have_news(struct alerts *alerts, bool is_sender)
 {
     bool has_news = false;
     for (size_t i = alerts->count; i-- > 0;) {
         struct alert *alert = &alerts->at[i];
-        const bool is_mine =
-            speaks || (alert->state == ALERT_RESOLVED && alert->told == ALERT_FIRING);
-        const bool is_news = is_mine && alert->state != alert->told;
-        has_news = has_news || is_news;
-        if (is_news || alert->state != ALERT_RESOLVED) {
+        const bool is_due = alert_is_listed(alert) && alert->state != alert->told;
+        const bool is_own =
+            alert->state == ALERT_RESOLVED && alert->told == ALERT_FIRING && !alert->is_recorded;
+        has_news = has_news || (is_due && (is_sender || is_own));
+        if (alert->state != ALERT_RESOLVED ||
+            (is_due && (is_sender || is_own || alert->is_recorded))) {
             continue;
         }
         if (alert->found_ms == 0) {
             forget_alert(alerts, i);
         } else {
-            alert->state = alert->told = alert->sent = ALERT_PENDING;
+            alert->state = alert->told = alert->sent = alert->reported = ALERT_PENDING;
+            alert->is_recorded = false;
         }
     }
     return has_news;
+}
+
+void alerts_sending(struct alerts *alerts)
+{
+    for (size_t i = 0; i < alerts->count; i++) {
+        struct alert *alert = &alerts->at[i];
+        alert->sent = alert_is_listed(alert) ? alert->state : alert->told;
+    }
 }
 
 void alerts_told(struct alerts *alerts)
@@ -134,91 +193,131 @@ void alerts_told(struct alerts *alerts)
     }
 }
 
-static void write_alert_time(struct json_out *out, const char *key, clk_ms time_ms)
+void alerts_untell(struct alerts *alerts)
+{
+    for (size_t i = 0; i < alerts->count; i++) {
+        alerts->at[i].told = alerts->at[i].sent = ALERT_PENDING;
+        alerts->at[i].is_recorded = false;
+    }
+}
+
+size_t alerts_give_up(struct alerts *alerts, clk_ms now_ms)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < alerts->count; i++) {
+        struct alert *alert = &alerts->at[i];
+        if (alert->state == ALERT_RESOLVED && alert->told != ALERT_RESOLVED &&
+            now_ms >= alert->until_ms + ALERTS_RETRY_MS) {
+            alert->told = ALERT_RESOLVED;
+            count++;
+        }
+    }
+    return count;
+}
+
+/* ---- the replicated record ------------------------------------------------------------------- */
+
+void alerts_write_record(const struct alerts *alerts, uint32_t sender, struct buf *to)
+{
+    struct writer writer = writer_of(to);
+    write_u8(&writer, ALERT_STORE_VERSION);
+    write_u32(&writer, sender);
+    for (size_t i = 0; i < alerts->count && writer.err == ERR_OK; i++) {
+        const struct alert *alert = &alerts->at[i];
+        const size_t before = to->len;
+        if (alert->state == ALERT_FIRING || alert_is_listed(alert)) {
+            uint64_t bits = 0;
+            memcpy(&bits, &alert->value, sizeof(bits));
+            write_blob(&writer, buf_bytes(&alert->series));
+            write_varint(&writer, alert->since_ms);
+            write_u64(&writer, bits);
+            write_u8(&writer, alert->told == ALERT_FIRING);
+        }
+        to->len = writer.err == ERR_OK ? to->len : before;
+    }
+}
+
+bool alerts_records_differ(struct bytes one, struct bytes other)
+{
+    struct reader readers[] = {reader_of(one), reader_of(other)};
+    bool is_same = one.len == other.len;
+    (void)read_raw(&readers[0], ALERTS_RECORD_HEAD);
+    (void)read_raw(&readers[1], ALERTS_RECORD_HEAD);
+    while (is_same && reader_left(&readers[0]) > 0) {
+        is_same = bytes_eq(read_blob(&readers[0], one.len), read_blob(&readers[1], one.len)) &&
+                  read_varint(&readers[0]) == read_varint(&readers[1]);
+        (void)read_u64(&readers[0]);
+        (void)read_u64(&readers[1]);
+        is_same = is_same && read_u8(&readers[0]) == read_u8(&readers[1]);
+    }
+    return !is_same;
+}
+
+static void adopt_alert(struct alert *alert, const struct rule *rule, clk_ms since_ms,
+                        uint64_t value_bits, bool is_told)
+{
+    if (alert->state == ALERT_PENDING) {
+        memcpy(&alert->value, &value_bits, sizeof(value_bits));
+        expand_alert(alert, rule);
+        alert->state = alert->reported = ALERT_FIRING;
+    }
+    alert->since_ms = since_ms;
+    alert->found_ms = alert->state == ALERT_FIRING ? since_ms : alert->found_ms;
+    if (is_told && alert->told == ALERT_PENDING) {
+        alert->told = alert->sent = ALERT_FIRING;
+    }
+}
+
+void alerts_read_record(struct alerts *alerts, struct bytes record, const struct rule *rule,
+                        uint32_t self)
+{
+    bool is_there[ALERTS_MAX] = {false};
+    struct reader from = reader_of(record);
+    const bool is_known = read_u8(&from) == ALERT_STORE_VERSION;
+    const bool adopts = read_u32(&from) != self;
+    while (is_known && reader_left(&from) > 0) {
+        const struct bytes series = read_blob(&from, ALERT_SERIES_MAX);
+        const clk_ms since_ms = read_varint(&from);
+        const uint64_t value_bits = read_u64(&from);
+        const bool is_told = read_u8(&from) != 0;
+        struct alert *alert = reader_ok(&from) ? alert_for(alerts, series, adopts) : NULL;
+        if (alert != NULL && adopts) {
+            adopt_alert(alert, rule, since_ms, value_bits, is_told);
+        }
+        if (alert != NULL) {
+            is_there[alert - alerts->at] = true;
+        }
+    }
+    for (size_t i = 0; i < alerts->count; i++) {
+        struct alert *alert = &alerts->at[i];
+        if (alert->is_recorded && !is_there[i] && (adopts || !is_known)) {
+            /* The sender has delivered the resolution. */
+            alert->told = alert->state == ALERT_RESOLVED ? ALERT_RESOLVED : ALERT_PENDING;
+            alert->sent = alert->told;
+            alert->reported = alert->state;
+        }
+        alert->is_recorded = is_there[i];
+    }
+}
+
+/* ---- JSON ------------------------------------------------------------------------------------ */
+
+void alerts_write_time(struct json_out *out, const char *key, clk_ms time_ms)
 {
     char stamp[25];
     text_utc(clk_shift(time_ms, clk_cluster_offset_ms()), stamp);
     json_out_field_str(out, key, stamp);
 }
 
-/* Writes the alert's labels, except "alertname", into an open JSON object. */
-static void write_alert_labels(const struct alert *alert, struct json_out *out)
+void alerts_write_pairs(struct json_out *out, struct bytes pairs, struct bytes but)
 {
-    struct bytes labels = labels_of_alert(alert);
     struct label label;
-    while (labels_next(&labels, &label)) {
-        if (!bytes_eq_str(label.name, "alertname")) {
+    while (labels_next(&pairs, &label)) {
+        if (!bytes_eq(label.name, but)) {
             json_out_key_bytes(out, label.name);
             json_out_bytes(out, label.value);
         }
     }
-}
-
-static void write_alert_for_webhook(const struct alert *alert, const struct rule *rule,
-                                    struct json_out *out)
-{
-    char number[LOGQL_EVAL_NUMBER_MAX];
-    json_out_object(out);
-    json_out_field_str(out, "status", ALERT_STATES[alert->state]);
-    json_out_field_object(out, "labels");
-    json_out_field_str(out, "alertname", rule->name);
-    write_alert_labels(alert, out);
-    json_out_object_end(out);
-    json_out_field_object(out, "annotations");
-    json_out_field_bytes(out, "query", rule->query);
-    json_out_field_bytes(out, "value", logql_eval_number(alert->value, number));
-    json_out_object_end(out);
-    write_alert_time(out, "startsAt", alert->since_ms);
-    if (alert->state == ALERT_RESOLVED) {
-        write_alert_time(out, "endsAt", alert->until_ms);
-    }
-    json_out_object_end(out);
-}
-
-/* Appends one line about an alert to the chat text, or nothing if the line does not fit. The labels
- * are sanitized and quoted as code, because chat services act on <!channel>, @all and links. */
-static void add_alert_line(const struct alert *alert, const struct rule *rule, struct buf *text)
-{
-    const size_t before = text->len;
-    char number[LOGQL_EVAL_NUMBER_MAX];
-    enum err err =
-        buf_printf(text, "%s%s: %s is %.*s", before > 0 ? "\n" : "", ALERT_STATES[alert->state],
-                   rule->name, BYTES_PRINT(logql_eval_number(alert->value, number)));
-    if (err == ERR_OK && alert->labels_size > 0) {
-        const size_t labels_at = text->len + 2;
-        err = buf_printf(text, " `");
-        err = err != ERR_OK ? err : labels_print(labels_of_alert(alert), text);
-        for (size_t i = labels_at; i < text->len; i++) {
-            const uint8_t byte = text->data[i];
-            text->data[i] = byte == '`' || byte == '<' || byte == '>' ? '?' : byte;
-        }
-        err = err != ERR_OK ? err : buf_printf(text, "`");
-    }
-    text->len = err == ERR_OK ? text->len : before;
-}
-
-void alerts_write_notice(struct alerts *alerts, const struct rule *rule, struct json_out *out)
-{
-    struct buf text;
-    buf_init(&text, NOTICE_TEXT_MAX);
-    json_out_object(out);
-    json_out_field_str(out, "version", "4");
-    json_out_field_str(out, "groupKey", rule->name);
-    json_out_field_str(out, "status", alerts_firing(alerts) > 0 ? "firing" : "resolved");
-    json_out_field_u64(out, "truncatedAlerts", alerts->more);
-    json_out_field_array(out, "alerts");
-    for (size_t i = 0; i < alerts->count; i++) {
-        struct alert *alert = &alerts->at[i];
-        alert->sent = alert->state;
-        if (alert->state != ALERT_PENDING) {
-            write_alert_for_webhook(alert, rule, out);
-            add_alert_line(alert, rule, &text);
-        }
-    }
-    json_out_array_end(out);
-    json_out_field_bytes(out, "text", buf_bytes(&text));
-    json_out_object_end(out);
-    buf_done(&text);
 }
 
 void alerts_write(const struct alerts *alerts, struct json_out *out)
@@ -233,10 +332,14 @@ void alerts_write(const struct alerts *alerts, struct json_out *out)
         json_out_object(out);
         json_out_field_str(out, "state", alert->state == ALERT_FIRING ? "firing" : "pending");
         json_out_field_object(out, "labels");
-        write_alert_labels(alert, out);
+        alerts_write_pairs(out, buf_bytes(&alert->labels), ALERT_NAME_LABEL);
+        json_out_object_end(out);
+        json_out_field_object(out, "annotations");
+        alerts_write_pairs(out, buf_bytes(&alert->annotations), bytes_of(NULL, 0));
         json_out_object_end(out);
         json_out_field_bytes(out, "value", logql_eval_number(alert->value, number));
-        write_alert_time(out, "since", alert->found_ms);
+        alerts_write_time(out, "since", alert->found_ms);
+        json_out_field_bool(out, "silenced", alert->is_silenced);
         json_out_object_end(out);
     }
     json_out_array_end(out);

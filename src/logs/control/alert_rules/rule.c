@@ -1,19 +1,22 @@
 /* Validates alerting rules, and encodes and decodes them as settings. See rule.h. */
 #include "alert_rules/rule.h"
 
-#include "setting/setting.h"
+#include "alert_template/alert_template.h"
+#include "lines/labels.h"
 #include "url_fetch/url_fetch.h"
+
+#include <stdio.h>
 
 #define RULE_TIME_MAX_MS UINT64_C(86400000)
 
 enum {
-    RULE_VERSION = 1,
+    RULE_FIRST_VERSION = 1,
+    RULE_FIRST_TEXTS_MAX = 1000, /* maximum bytes of query and webhook URL in version 1 */
     RULE_EVERY_MIN_MS = 100,
     RULE_TREE_MAX = 1024 * 1024 /* maximum bytes for the syntax tree of a parsed query */
 };
 
-_Static_assert(sizeof("logs.rule.") - 1 + RULE_NAME_MAX == SETTING_NAME_MAX, "a name fits");
-_Static_assert(RULE_TEXTS_MAX + 16 <= SETTING_VALUE_MAX, "and a rule");
+_Static_assert(RULE_FIRST_TEXTS_MAX + 16 <= SETTING_VALUE_MAX, "version 1 fits a small setting");
 
 static enum err check_rule_query(struct bytes text, enum logql_dialect dialect,
                                  struct err_note *note)
@@ -51,112 +54,125 @@ enum err rule_dialect(struct bytes query, enum logql_dialect *ret_dialect, struc
                                       of_lines.text, of_samples.text);
 }
 
-static enum err setting_of_rule(struct bytes name, uint8_t dest[SETTING_NAME_MAX],
-                                struct bytes *ret_setting, struct err_note *note)
+enum err rule_check_times(uint64_t for_ms, uint64_t every_ms, struct err_note *note)
 {
-    bool is_good = name.len > 0 && name.len <= RULE_NAME_MAX;
-    memcpy(dest, RULE_PREFIX.data, RULE_PREFIX.len);
-    for (size_t i = 0; is_good && i < name.len; i++) {
-        const uint8_t byte = name.data[i];
-        is_good = (byte >= 'a' && byte <= 'z') || (byte >= '0' && byte <= '9') || byte == '_' ||
-                  byte == '-';
-        dest[RULE_PREFIX.len + i] = byte == '-' ? '.' : byte;
+    if (for_ms > RULE_TIME_MAX_MS || every_ms < RULE_EVERY_MIN_MS || every_ms > RULE_TIME_MAX_MS) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "\"for\" must be at most 24h, and \"every\" must be from 100ms to 24h");
     }
-    *ret_setting = bytes_of(dest, RULE_PREFIX.len + name.len);
-    return is_good ? ERR_OK
-                   : err_note_set(note, ERR_BAD_INPUT,
-                                  "a rule name must be 1 to %d characters from a-z, 0-9, - and _",
-                                  RULE_NAME_MAX);
+    return ERR_OK;
 }
 
-static bool has_rule_times(const struct rule *rule)
+static enum err check_rule_templates(struct bytes pairs, const char *noun, struct err_note *note)
 {
-    return rule->for_ms <= RULE_TIME_MAX_MS && rule->every_ms >= RULE_EVERY_MIN_MS &&
-           rule->every_ms <= RULE_TIME_MAX_MS;
+    struct label pair;
+    while (labels_next(&pairs, &pair)) {
+        const enum err err =
+            label_name_is_valid(pair.name)
+                ? alert_template_check(pair.value, note)
+                : err_note_set(note, ERR_BAD_INPUT, "the name must match [A-Za-z_][A-Za-z0-9_]*");
+        if (err != ERR_OK) {
+            return err_note_wrap(note, err, "%s %.*s", noun, BYTES_PRINT(pair.name));
+        }
+    }
+    return ERR_OK;
 }
 
 static enum err check_rule(const struct rule *rule, struct err_note *note)
 {
     enum logql_dialect dialect = LOGQL_OF_LINES;
-    if (rule->query.len + rule->webhook.len > RULE_TEXTS_MAX) {
+    if (rule->query.len > RULE_QUERY_MAX || rule->alertname.len > RULE_ALERTNAME_MAX) {
         return err_note_set(note, ERR_TOO_LARGE,
-                            "the query and the webhook together must not exceed %d bytes",
-                            RULE_TEXTS_MAX);
+                            "the query must not exceed %d bytes, and the alert name %d bytes",
+                            RULE_QUERY_MAX, RULE_ALERTNAME_MAX);
     }
-    if (!has_rule_times(rule)) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "\"for\" must be at most 24h, and \"every\" must be from 100ms to 24h");
-    }
+    TRY(rule_check_times(rule->for_ms, rule->every_ms, note));
     if (rule->webhook.len > 0 && !url_fetch_takes(rule->webhook)) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "the webhook must be an http or https URL without credentials");
     }
+    if (rule->webhook.len > 0 && rule->receiver.len > 0) {
+        return err_note_set(note, ERR_BAD_INPUT, "a rule has a webhook or a receiver, not both");
+    }
+    if (rule->receiver.len > 0) {
+        TRY(alert_store_check_name(ALERT_ITEM_RECEIVER, rule->receiver, note));
+    }
+    TRY(check_rule_templates(rule->labels, "label", note));
+    TRY(check_rule_templates(rule->annotations, "annotation", note));
     enum err err = rule_dialect(rule->query, &dialect, note);
     return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "query");
+}
+
+enum err rule_encode(const struct rule *rule, struct buf *to)
+{
+    const bool is_first =
+        rule->query.len + rule->webhook.len <= RULE_FIRST_TEXTS_MAX &&
+        rule->receiver.len + rule->alertname.len + rule->labels.len + rule->annotations.len == 0;
+    struct writer writer = writer_of(to);
+    write_u8(&writer, is_first ? RULE_FIRST_VERSION : ALERT_STORE_VERSION);
+    write_varint(&writer, rule->for_ms);
+    write_varint(&writer, rule->every_ms);
+    write_blob(&writer, rule->query);
+    write_blob(&writer, rule->webhook);
+    if (!is_first) {
+        write_blob(&writer, rule->receiver);
+        write_blob(&writer, rule->alertname);
+        write_blob(&writer, rule->labels);
+        write_blob(&writer, rule->annotations);
+    }
+    return writer.err;
 }
 
 enum err rule_put_encode(struct bytes name, const struct rule *rule, struct buf *to,
                          struct err_note *note)
 {
-    uint8_t room[SETTING_NAME_MAX];
-    struct bytes setting;
-    TRY(setting_of_rule(name, room, &setting, note));
+    TRY(alert_store_check_name(ALERT_ITEM_RULE, name, note));
     TRY(check_rule(rule, note));
     struct buf value;
-    buf_init(&value, SETTING_VALUE_MAX);
-    struct writer writer = writer_of(&value);
-    write_u8(&writer, RULE_VERSION);
-    write_varint(&writer, rule->for_ms);
-    write_varint(&writer, rule->every_ms);
-    write_blob(&writer, rule->query);
-    write_blob(&writer, rule->webhook);
-    CHECK(writer.err == ERR_OK);
-    enum err err = setting_put_encode(setting, buf_bytes(&value), to);
+    buf_init(&value, SETTING_LARGE_MAX);
+    enum err err = rule_encode(rule, &value);
+    if (err == ERR_OK) {
+        err = alert_store_put_encode(ALERT_ITEM_RULE, name, buf_bytes(&value), to, note);
+    }
     buf_done(&value);
     return err;
 }
 
-enum err rule_remove_encode(struct bytes name, struct buf *to, struct err_note *note)
+bool rule_decode(const char *name, struct bytes value, struct rule *ret_rule)
 {
-    uint8_t room[SETTING_NAME_MAX];
-    struct bytes setting;
-    TRY(setting_of_rule(name, room, &setting, note));
-    return setting_remove_encode(setting, to);
+    struct rule rule = {0};
+    struct reader from = reader_of(value);
+    const uint8_t version = read_u8(&from);
+    (void)snprintf(rule.name, sizeof(rule.name), "%s", name);
+    rule.for_ms = read_varint(&from);
+    rule.every_ms = read_varint(&from);
+    rule.query = read_blob(&from, RULE_QUERY_MAX);
+    rule.webhook = read_blob(&from, URL_FETCH_URL_MAX);
+    if (version == ALERT_STORE_VERSION) {
+        rule.receiver = read_blob(&from, ALERT_NAME_MAX);
+        rule.alertname = read_blob(&from, RULE_ALERTNAME_MAX);
+        rule.labels = read_blob(&from, RULE_PAIRS_BYTES_MAX);
+        rule.annotations = read_blob(&from, RULE_PAIRS_BYTES_MAX);
+    }
+    *ret_rule = rule;
+    return (version == RULE_FIRST_VERSION || version == ALERT_STORE_VERSION) && reader_ok(&from) &&
+           rule_check_times(rule.for_ms, rule.every_ms, NULL) == ERR_OK;
 }
 
 struct rule_walk {
-    struct table_txn *txn;
     rule_visit_fn *visit;
     void *context;
 };
 
-static enum err visit_rule_row(void *context, struct bytes key, struct bytes row)
+static enum err visit_rule_row(void *context, const char *name, struct bytes value)
 {
-    (void)row;
     const struct rule_walk *walk = context;
-    const struct bytes name = bytes_from(key, RULE_PREFIX.len);
-    struct bytes value;
-    enum err err = setting_text(walk->txn, key, &value);
-    if (err != ERR_OK || name.len > RULE_NAME_MAX) {
-        return err;
-    }
-    struct rule rule = {0};
-    for (size_t i = 0; i < name.len; i++) {
-        rule.name[i] = (char)(name.data[i] == '.' ? '-' : name.data[i]);
-    }
-    struct reader from = reader_of(value);
-    const uint8_t version = read_u8(&from);
-    rule.for_ms = read_varint(&from);
-    rule.every_ms = read_varint(&from);
-    rule.query = read_blob(&from, RULE_TEXTS_MAX);
-    rule.webhook = read_blob(&from, RULE_TEXTS_MAX - rule.query.len);
-    return version == RULE_VERSION && reader_ok(&from) && has_rule_times(&rule)
-               ? walk->visit(walk->context, &rule)
-               : ERR_OK;
+    struct rule rule;
+    return rule_decode(name, value, &rule) ? walk->visit(walk->context, &rule) : ERR_OK;
 }
 
 enum err rule_each(struct table_txn *txn, rule_visit_fn *visit, void *context)
 {
-    struct rule_walk walk = {txn, visit, context};
-    return table_each(txn, TABLE_SETTINGS, RULE_PREFIX, visit_rule_row, &walk);
+    struct rule_walk walk = {visit, context};
+    return alert_store_each(txn, ALERT_ITEM_RULE, visit_rule_row, &walk);
 }

@@ -103,6 +103,7 @@ static inline struct bytes growing_text(const struct growing *from)
 size_t letters_len(struct bytes text, int64_t count);
 int64_t letters_count(struct bytes text);
 struct datum template_printf(struct template_call *call);
+struct datum template_humanize(struct template_call *call);
 /* These two format and parse a time with a Go layout. A layout is Go's reference time written in
  * the desired format, such as "2006-01-02 15:04:05". */
 struct bytes time_by_layout(int64_t time, struct bytes layout, struct fields *fields);

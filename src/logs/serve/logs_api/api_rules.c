@@ -1,14 +1,18 @@
 /* Implements the API endpoints for alerting rules on logs and metrics.
  *
- *   GET    rules        all rules, each with its state as this node sees it
- *   PUT    rules/NAME   {"query", "for", "every", "webhook"}
- *   DELETE rules/NAME */
+ *   GET    rules                the stored rules, each with its state as this node sees it
+ *   PUT    rules/NAME           {"query", "for", "every", "webhook", "keep_webhook", "receiver",
+ *                                "alertname", "labels", "annotations"}
+ *   DELETE rules/NAME
+ *   PUT    alerts/builtin/NAME  {"enabled", "for", "every", "receiver"}; absent fields are kept */
 #include "alert_rules/alert_rules.h"
+#include "alert_rules/builtin_rules.h"
+#include "alert_rules/receiver.h"
+#include "alert_rules/silence.h"
+#include "clk/clk_now.h"
 #include "logs_api/logs_api.h"
-#include "setting/setting.h"
 #include "text/text.h"
 #include "text/url.h"
-#include "web/web_json.h"
 
 struct rules_page {
     struct alert_rules *rules;
@@ -34,20 +38,39 @@ static enum err write_rule(void *context, const struct rule *rule)
     /* Show only the webhook's host, because its path is a secret. */
     json_out_field_bytes(page->out, "webhook_host",
                          text_url_split(rule->webhook, &url) ? url.authority : BYTES_LITERAL(""));
-    alert_rules_write_state(page->rules, rule->name, page->out);
+    json_out_field_bytes(page->out, "receiver", rule->receiver);
+    json_out_field_bytes(page->out, "alertname", rule_alertname(rule));
+    json_out_field_object(page->out, "labels");
+    alerts_write_pairs(page->out, rule->labels, bytes_of(NULL, 0));
+    json_out_object_end(page->out);
+    json_out_field_object(page->out, "annotations");
+    alerts_write_pairs(page->out, rule->annotations, bytes_of(NULL, 0));
+    json_out_object_end(page->out);
+    json_out_field_bool(page->out, "builtin", rule->is_builtin);
+    alert_rules_write_state(page->rules, rule, page->out);
     json_out_object_end(page->out);
     return page->out->err;
+}
+
+enum err api_write_rules(const struct web_ask *ask, struct table_txn *txn, bool has_builtin,
+                         struct json_out *out)
+{
+    struct rules_page page = {api_context(ask), out};
+    json_out_field_array(out, "rules");
+    enum err err = rule_each(txn, write_rule, &page);
+    if (err == ERR_OK && has_builtin) {
+        err = builtin_rules_each(txn, write_rule, &page);
+    }
+    json_out_array_end(out);
+    return err;
 }
 
 static enum err render_rules(struct api_read *read, struct json_out *out,
                              const struct node_snapshot *snapshot, uint64_t index)
 {
     (void)index;
-    struct rules_page page = {api_context(&read->ask), out};
     json_out_object(out);
-    json_out_field_array(out, "rules");
-    enum err err = rule_each(snapshot->txn, write_rule, &page);
-    json_out_array_end(out);
+    const enum err err = api_write_rules(&read->ask, snapshot->txn, false, out);
     json_out_object_end(out);
     return err;
 }
@@ -57,66 +80,184 @@ void api_rules(const struct web_ask *ask)
     api_read_render(ask, render_rules);
 }
 
-struct rule_count {
+/* ---- changes --------------------------------------------------------------------------------- */
+
+struct item_count {
+    enum alert_item item;
     struct bytes but;
     size_t others;
 };
 
-static enum err count_other_rule(void *context, const struct rule *rule)
+static enum err count_other_item(void *context, const char *name, struct bytes value)
 {
-    struct rule_count *count = context;
-    count->others += bytes_eq_str(count->but, rule->name) ? 0 : 1;
+    struct item_count *count = context;
+    struct silence silence;
+    const bool has_ended =
+        count->item == ALERT_ITEM_SILENCE && !silence_decode(value, clk_cluster_ms(), &silence);
+    count->others += has_ended || bytes_eq_str(count->but, name) ? 0 : 1;
     return ERR_OK;
 }
 
-static enum err count_other_rules(void *context, struct table_txn *txn)
+enum err api_check_alert_count(const struct api_alert_put *put, struct table_txn *txn,
+                               enum alert_item item, size_t max)
 {
-    return rule_each(txn, count_other_rule, context);
+    struct item_count count = {item, put->ask->rest, 0};
+    TRY(alert_store_each(txn, item, count_other_item, &count));
+    if (count.others < max) {
+        return ERR_OK;
+    }
+    return err_note_set(
+        put->note, ERR_TOO_LARGE, "the limit of %zu %s", max,
+        item == ALERT_ITEM_RULE
+            ? "alerting rules is reached: one rule with `sum by (...)` can cover many services"
+        : item == ALERT_ITEM_SILENCE ? "silences is reached: remove one first"
+                                     : "receivers is reached: remove one first");
 }
 
-static enum err encode_rule(const struct web_ask *ask, struct buf *command, struct err_note *note)
+void api_change_alert_item(const struct web_ask *ask, enum alert_item item, node_peek_fn *encode)
 {
-    json_t *root = NULL;
-    struct rule rule = {.every_ms = RULE_EVERY_DEFAULT_MS};
-    struct rule_count count = {.but = ask->rest};
-    const struct web_field fields[] = {{"query", WEB_STRING, &rule.query},
-                                       {"for", WEB_DURATION, &rule.for_ms},
-                                       {"every", WEB_DURATION, &rule.every_ms},
-                                       {"webhook", WEB_STRING, &rule.webhook}};
-    enum err err = web_json_parse(ask->http->body, &root, note);
-    if (err == ERR_OK) {
-        err = web_json_fields_only(root, fields, COUNT_OF(fields), note);
-    }
-    rule.query = text_trim(rule.query);
-    err = err != ERR_OK ? err : rule_put_encode(ask->rest, &rule, command, note);
-    err = err != ERR_OK ? err : node_peek(ask->frontend->web->edge, 0, count_other_rules, &count);
-    if (err == ERR_OK && count.others >= ALERT_RULES_MAX) {
-        err = err_note_set(note, ERR_TOO_LARGE,
-                           "the limit of %d alerting rules is reached: one rule with `sum by "
-                           "(...)` can cover many services",
-                           ALERT_RULES_MAX);
-    }
-    json_decref(root);
-    return err;
-}
-
-void api_rule(const struct web_ask *ask)
-{
-    /* A rule sends query results to its webhook, so the caller must be allowed to read logs. */
+    /* Notifications contain query results, so the caller must be allowed to read logs. */
     if (web_refuse_access(ask, ACCESS_LOGS, ACCESS_READ, bytes_of(NULL, 0))) {
         return;
     }
     const bool removes = ask->http->method == HTTP1_METHOD_DELETE;
+    json_t *body = NULL;
     struct err_note note = {""};
     struct buf command;
-    buf_init(&command, RULE_COMMAND_MAX);
-    enum err err = removes ? rule_remove_encode(ask->rest, &command, &note)
-                           : encode_rule(ask, &command, &note);
+    buf_init(&command, ALERT_COMMAND_MAX);
+    enum err err = removes ? alert_store_remove_encode(item, ask->rest, &command, &note)
+                           : web_json_parse(ask->http->body, &body, &note);
+    if (err == ERR_OK && !removes) {
+        struct api_alert_put put = {ask, body, &command, &note};
+        err = node_peek(ask->frontend->web->edge, 0, encode, &put);
+    }
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, "%s",
                    note.text[0] != '\0' ? note.text : err_text(err));
     } else {
         web_propose(ask, removes ? SETTING_CMD_REMOVE : SETTING_CMD_PUT, err, &command);
     }
+    json_decref(body);
     buf_done(&command);
+}
+
+/* Converts a JSON object of strings, which may be NULL, to a label set. */
+static enum err read_rule_pairs(json_t *object, const char *key, struct buf *to,
+                                struct err_note *note)
+{
+    struct label list[RULE_PAIRS_MAX];
+    size_t count = 0;
+    void *at = json_object_iter(object);
+    for (; at != NULL && count < RULE_PAIRS_MAX; at = json_object_iter_next(object, at)) {
+        const json_t *value = json_object_iter_value(at);
+        if (!json_is_string(value) || json_object_iter_key(at)[0] == '\0') {
+            return err_note_set(note, ERR_BAD_INPUT, "\"%s\" must map names to strings", key);
+        }
+        list[count++] =
+            (struct label){bytes_of_str(json_object_iter_key(at)), web_json_text(value)};
+    }
+    if (at != NULL || labels_encode(list, count, to) != ERR_OK) {
+        return err_note_set(note, ERR_TOO_LARGE, "a rule can have %d %s, with %d bytes in total",
+                            RULE_PAIRS_MAX, key, RULE_PAIRS_BYTES_MAX);
+    }
+    return ERR_OK;
+}
+
+/* A rule may name only a receiver that exists, so that a misspelled name does not lose alerts. */
+static enum err check_named_receiver(struct table_txn *txn, struct bytes name,
+                                     struct err_note *note)
+{
+    struct receiver receiver;
+    const enum err err = name.len > 0 ? receiver_get(txn, name, &receiver) : ERR_OK;
+    return err != ERR_NOT_FOUND
+               ? err
+               : err_note_set(note, ERR_BAD_INPUT,
+                              "receiver \"%.*s\" does not exist: see flotilla receivers ls",
+                              BYTES_PRINT(text_truncate(name, ALERT_NAME_MAX)));
+}
+
+/* Sets the rule's webhook to the stored one, which clients cannot read. */
+static enum err keep_rule_webhook(struct table_txn *txn, struct bytes name, struct rule *rule)
+{
+    struct bytes value = {NULL, 0};
+    struct rule stored;
+    TRY(err_ignore(alert_store_get(txn, ALERT_ITEM_RULE, name, &value), ERR_NOT_FOUND));
+    if (rule_decode("", value, &stored)) {
+        rule->webhook = stored.webhook;
+    }
+    return ERR_OK;
+}
+
+static enum err encode_rule(void *context, struct table_txn *txn)
+{
+    const struct api_alert_put *put = context;
+    struct rule rule = {.every_ms = RULE_EVERY_DEFAULT_MS};
+    json_t *given_labels = NULL;
+    json_t *given_annotations = NULL;
+    bool keeps_webhook = false;
+    const struct web_field fields[] = {{"query", WEB_STRING, &rule.query},
+                                       {"for", WEB_DURATION, &rule.for_ms},
+                                       {"every", WEB_DURATION, &rule.every_ms},
+                                       {"webhook", WEB_STRING, &rule.webhook},
+                                       {"keepwebhook", WEB_BOOL, &keeps_webhook},
+                                       {"receiver", WEB_STRING, &rule.receiver},
+                                       {"alertname", WEB_STRING, &rule.alertname},
+                                       {"labels", WEB_OBJECT, &given_labels},
+                                       {"annotations", WEB_OBJECT, &given_annotations}};
+    TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
+    TRY(check_named_receiver(txn, rule.receiver, put->note));
+    if (keeps_webhook && rule.webhook.len + rule.receiver.len == 0) {
+        TRY(keep_rule_webhook(txn, put->ask->rest, &rule));
+    }
+    rule.query = text_trim(rule.query);
+    rule.alertname.len = bytes_eq(rule.alertname, put->ask->rest) ? 0 : rule.alertname.len;
+    struct buf labels;
+    struct buf annotations;
+    buf_init(&labels, RULE_PAIRS_BYTES_MAX);
+    buf_init(&annotations, RULE_PAIRS_BYTES_MAX);
+    enum err err = read_rule_pairs(given_labels, "labels", &labels, put->note);
+    if (err == ERR_OK) {
+        err = read_rule_pairs(given_annotations, "annotations", &annotations, put->note);
+    }
+    rule.labels = buf_bytes(&labels);
+    rule.annotations = buf_bytes(&annotations);
+    err = err != ERR_OK ? err : rule_put_encode(put->ask->rest, &rule, put->command, put->note);
+    buf_done(&labels);
+    buf_done(&annotations);
+    return err != ERR_OK ? err : api_check_alert_count(put, txn, ALERT_ITEM_RULE, ALERT_RULES_MAX);
+}
+
+void api_rule(const struct web_ask *ask)
+{
+    api_change_alert_item(ask, ALERT_ITEM_RULE, encode_rule);
+}
+
+static enum err encode_builtin_options(void *context, struct table_txn *txn)
+{
+    const struct api_alert_put *put = context;
+    struct builtin_options options;
+    struct bytes receiver = {NULL, 0};
+    bool is_enabled = false;
+    const enum err err = builtin_options_get(txn, put->ask->rest, &options);
+    if (err != ERR_OK) {
+        return err != ERR_NOT_FOUND
+                   ? err
+                   : err_note_set(put->note, err, "no built-in rule has this name");
+    }
+    const struct web_field fields[] = {{"enabled", WEB_BOOL, &is_enabled},
+                                       {"for", WEB_DURATION, &options.for_ms},
+                                       {"every", WEB_DURATION, &options.every_ms},
+                                       {"receiver", WEB_STRING, &receiver}};
+    TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
+    TRY(check_named_receiver(txn, receiver, put->note));
+    options.receiver = receiver.data != NULL ? receiver : options.receiver;
+    if (json_is_boolean(json_object_get(put->body, "enabled"))) {
+        options.mode = is_enabled ? BUILTIN_ENABLED : BUILTIN_DISABLED;
+    }
+    return builtin_options_encode(put->ask->rest, &options, put->command, put->note);
+}
+
+void api_builtin_rule(const struct web_ask *ask)
+{
+    api_change_alert_item(ask, ALERT_ITEM_BUILTIN, encode_builtin_options);
 }

@@ -1,1 +1,1 @@
-serve_sources += files('api_rules.c', 'logs_api.c')
+serve_sources += files('api_alerts.c', 'api_rules.c', 'logs_api.c')

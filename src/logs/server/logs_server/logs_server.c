@@ -123,7 +123,7 @@ COMPONENT_START_STOP(logs_server, logstore_controller, &self->plan->store,
 COMPONENT_START_STOP(logs_server, ingest, self->logstore_controller, &self->ingest)
 COMPONENT_START_STOP(logs_server, searches, self->logstore_controller, &self->searches)
 COMPONENT_START_STOP(logs_server, tails, self->ingest, self->searches, &self->tails)
-COMPONENT_START_STOP(logs_server, alert_rules, self->searches, &self->alert_rules)
+COMPONENT_START_STOP(logs_server, alert_rules, self->searches, self->ingest, &self->alert_rules)
 COMPONENT_STOP(logs_server, journal)
 COMPONENT_STOP(logs_server, scrape)
 COMPONENT_STOP(logs_server, loki)

@@ -1,7 +1,7 @@
 /* Settings: commands, rows and the table of known names.
  *
  * Place: core; see setting.h.
- * Body of put: version u8 = 1 | name blob | value blob; of remove: version u8 = 1 | name blob.
+ * Body of put: version u8 = 1 or 3 | name blob | value blob; of remove: version u8 = 1 | name blob.
  * Row: TABLE_SETTINGS name -> version u8 = 1 | modify u64 | value blob. */
 #include "setting/setting.h"
 
@@ -9,7 +9,8 @@
 #include "text/text.h"
 
 enum {
-    ROW_VERSION = 1
+    ROW_VERSION = 1,
+    LARGE_BODY_VERSION = 3 /* a put whose value may have SETTING_LARGE_MAX bytes */
 };
 
 static const struct setting_info infos[SETTING_COUNT] = {
@@ -231,30 +232,38 @@ enum err setting_check(struct bytes name, struct bytes value, const char **ret_r
     return ERR_NOT_FOUND;
 }
 
-static enum err limits(struct bytes name, struct bytes value)
+static enum err limits(uint8_t version, struct bytes name, struct bytes value)
 {
     if (!name_ok(name)) {
         return name.len > SETTING_NAME_MAX ? ERR_TOO_LARGE : ERR_BAD_INPUT;
     }
-    return value.len > SETTING_VALUE_MAX ? ERR_TOO_LARGE : ERR_OK;
+    const size_t max = version == LARGE_BODY_VERSION ? SETTING_LARGE_MAX : SETTING_VALUE_MAX;
+    return value.len > max ? ERR_TOO_LARGE : ERR_OK;
 }
 
-enum err setting_put_encode(struct bytes name, struct bytes value, struct buf *to)
+static enum err encode_put(uint8_t version, struct bytes name, struct bytes value, struct buf *to)
 {
-    enum err err = limits(name, value);
-    if (err != ERR_OK) {
-        return err;
-    }
+    TRY(limits(version, name, value));
     struct writer w = writer_of(to);
-    write_u8(&w, APPLY_BODY_VERSION);
+    write_u8(&w, version);
     write_blob(&w, name);
     write_blob(&w, value);
     return w.err;
 }
 
+enum err setting_put_encode(struct bytes name, struct bytes value, struct buf *to)
+{
+    return encode_put(APPLY_BODY_VERSION, name, value, to);
+}
+
+enum err setting_put_large_encode(struct bytes name, struct bytes value, struct buf *to)
+{
+    return encode_put(LARGE_BODY_VERSION, name, value, to);
+}
+
 enum err setting_remove_encode(struct bytes name, struct buf *to)
 {
-    enum err err = limits(name, (struct bytes){NULL, 0});
+    enum err err = limits(APPLY_BODY_VERSION, name, (struct bytes){NULL, 0});
     if (err != ERR_OK) {
         return err;
     }
@@ -269,7 +278,7 @@ static enum err row_value(struct bytes row, struct bytes *ret_value)
     struct reader r = reader_of(row);
     uint8_t version = read_u8(&r);
     (void)read_u64(&r);
-    *ret_value = read_blob(&r, SETTING_VALUE_MAX);
+    *ret_value = read_blob(&r, SETTING_LARGE_MAX);
     return version == ROW_VERSION && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
@@ -277,10 +286,11 @@ enum err setting_again_encode(struct bytes name, struct bytes row, struct buf *t
 {
     struct bytes value;
     enum err err = row_value(row, &value);
-    if (err != ERR_OK || limits(name, value) != ERR_OK) {
+    if (err != ERR_OK || limits(LARGE_BODY_VERSION, name, value) != ERR_OK) {
         return ERR_CORRUPT;
     }
-    return setting_put_encode(name, value, to);
+    return value.len > SETTING_VALUE_MAX ? setting_put_large_encode(name, value, to)
+                                         : setting_put_encode(name, value, to);
 }
 
 enum err setting_store(struct apply *a, struct bytes name, struct bytes value)
@@ -317,16 +327,21 @@ enum err setting_apply(struct apply *a, uint16_t kind, struct bytes body)
         return ERR_UNSUPPORTED;
     }
     struct reader r;
-    enum err err = apply_body_open(body, &r);
+    uint8_t version = 0;
+    const uint8_t newest = kind == SETTING_CMD_PUT ? LARGE_BODY_VERSION : APPLY_BODY_VERSION;
+    enum err err = apply_body_open_up_to(newest, body, &r, &version);
     if (err != ERR_OK) {
         return err;
+    }
+    if (version > APPLY_BODY_VERSION && version < LARGE_BODY_VERSION) {
+        return ERR_UNSUPPORTED;
     }
     struct bytes name = read_blob(&r, body.len);
     struct bytes value = kind == SETTING_CMD_PUT ? read_blob(&r, body.len) : (struct bytes){0};
     if (!apply_body_whole(&r)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the setting command is malformed");
     }
-    err = limits(name, value);
+    err = limits(version, name, value);
     if (err != ERR_OK) {
         return apply_refuse(a, err, "the setting's name or value is not allowed");
     }

@@ -12,7 +12,8 @@
 enum {
     SETTING_FLAP_FAILURES_MAX = 32, /* the largest value of SETTING_FLAP_FAILURES */
     SETTING_NAME_MAX = 64,          /* maximum length of a name; the characters are a-z 0-9 _ . */
-    SETTING_VALUE_MAX = 1024
+    SETTING_VALUE_MAX = 1024,
+    SETTING_LARGE_MAX = 64 * 1024 /* maximum size of a value from setting_put_large_encode */
 };
 
 /* Command kinds. */
@@ -74,6 +75,10 @@ ERR_CHECKED enum err setting_check(struct bytes name, struct bytes value, const 
  * ERR_TOO_LARGE, ERR_FULL (buffer). */
 ERR_CHECKED enum err setting_put_encode(struct bytes name, struct bytes value, struct buf *to);
 ERR_CHECKED enum err setting_remove_encode(struct bytes name, struct buf *to);
+/* Like setting_put_encode, for a value of up to SETTING_LARGE_MAX bytes. The command needs feature
+ * level 3, whatever the size of the value. */
+ERR_CHECKED enum err setting_put_large_encode(struct bytes name, struct bytes value,
+                                              struct buf *to);
 /* Encodes the body of the put that recreates a stored row, for a restore. Errors: ERR_CORRUPT (no
  * command could have written the row), ERR_FULL (buffer). */
 ERR_CHECKED enum err setting_again_encode(struct bytes name, struct bytes row, struct buf *to);

@@ -1,5 +1,6 @@
 /* What the parts around the log store decide by themselves: the values of labels, and alerts. */
-#include "alert_rules/alerts.h"
+#include "alert_rules/notification.h"
+#include "alert_template/alert_template.h"
 #include "ingest/ingest_values.h"
 #include "test.h"
 
@@ -90,6 +91,8 @@ enum {
     FOR_MS = 60000
 };
 
+static const struct rule RULE = {.name = "r", .for_ms = FOR_MS, .query = {(const uint8_t *)"q", 1}};
+
 /* A look that finds a series {s="X"} for each letter. */
 static bool see(struct alerts *alerts, const char *letters, clk_ms after_ms)
 {
@@ -101,25 +104,22 @@ static bool see(struct alerts *alerts, const char *letters, clk_ms after_ms)
         memcpy(labels[i], (uint8_t[]){1, 's', 1, (uint8_t)letters[i]}, 4);
         series[i] = (struct logql_eval_series){bytes_of(labels[i], 4), &point, 1};
     }
-    return alerts_see(alerts, &found, FOR_MS, NOON + after_ms);
+    return alerts_see(alerts, &found, &RULE, NOON + after_ms);
 }
 
 /* The webhook is called, and gets this text. */
 static void assert_notice(struct alerts *alerts, bool speaks, const char *text)
 {
-    const struct rule rule = {.name = "r", .query = BYTES_LITERAL("q")};
-    struct buf notice;
-    struct json_out out;
-    buf_init(&notice, 65536);
-    json_out_init(&out, &notice, false);
+    const struct receiver receiver = {.format = RECEIVER_SLACK};
+    struct notification_request request;
     assert_true(alerts_have_news(alerts, speaks));
-    alerts_write_notice(alerts, &rule, &out);
-    assert_int_equal(buf_append(&notice, bytes_of("", 1)), ERR_OK);
-    const char *seen = strstr((const char *)notice.data, "\"text\":\"");
-    assert_non_null(seen);
-    notice.data[notice.len - 3] = '\0';
-    assert_string_equal(seen + strlen("\"text\":\""), text);
-    buf_done(&notice);
+    assert_int_equal(notification_write(&(struct notification){&receiver, &RULE, alerts, "", NOON},
+                                        &request, NULL),
+                     ERR_OK);
+    alerts_sending(alerts);
+    request.body.data[request.body.len - 2] = '\0';
+    assert_string_equal((const char *)request.body.data + strlen("{\"text\":\""), text);
+    notification_request_done(&request);
 }
 
 static void a_series_fires_when_each_look_has_found_it_for_long_enough(void **state)
@@ -193,6 +193,100 @@ static void series_beyond_the_limit_are_counted(void **state)
     alerts_done(&alerts);
 }
 
+/* Has node 2 read the record that node 1 writes for its alerts. */
+static void pass_record(const struct alerts *sender, struct alerts *standby)
+{
+    struct buf record;
+    buf_init(&record, SETTING_LARGE_MAX);
+    alerts_write_record(sender, 1, &record);
+    alerts_read_record(standby, buf_bytes(&record), &RULE, 2);
+    buf_done(&record);
+}
+
+static void a_standby_keeps_a_resolution_until_the_sender_has_delivered_it(void **state)
+{
+    (void)state;
+    struct alerts sender = {0};
+    struct alerts standby = {0};
+    (void)see(&sender, "ab", 0);
+    (void)see(&sender, "ab", FOR_MS);
+    alerts_sending(&sender);
+    alerts_told(&sender);
+    pass_record(&sender, &standby);
+    assert_int_equal(alerts_firing(&standby), 2);
+    assert_false(alerts_have_news(&standby, true));
+
+    (void)see(&standby, "", FOR_MS + 1);
+    assert_false(alerts_have_news(&standby, false));
+    (void)see(&sender, "b", FOR_MS + 1);
+    alerts_sending(&sender);
+    alerts_told(&sender);
+    pass_record(&sender, &standby);
+    assert_notice(&standby, true, "resolved: r is 7 `{s=\\\"b\\\"}`");
+    alerts_done(&sender);
+    alerts_done(&standby);
+}
+
+static void a_silence_hides_only_the_resolutions_of_unknown_alerts(void **state)
+{
+    (void)state;
+    struct alerts alerts = {0};
+    (void)see(&alerts, "ab", 0);
+    (void)see(&alerts, "ab", FOR_MS);
+    alerts.at[1].is_silenced = true;
+    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
+    alerts_told(&alerts);
+    alerts.at[0].is_silenced = true;
+    (void)see(&alerts, "", FOR_MS + 1);
+    assert_notice(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
+    alerts_done(&alerts);
+}
+
+static void an_undelivered_resolution_is_abandoned_after_an_hour(void **state)
+{
+    (void)state;
+    struct alerts alerts = {0};
+    (void)see(&alerts, "ab", 0);
+    (void)see(&alerts, "ab", FOR_MS);
+    (void)see(&alerts, "b", FOR_MS + 1);
+    assert_int_equal(alerts_give_up(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS), 0);
+    assert_int_equal(alerts_give_up(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS + 1), 1);
+    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"b\\\"}`");
+    alerts_done(&alerts);
+}
+
+static void templates_expand_as_in_prometheus(void **state)
+{
+    (void)state;
+
+    static const struct {
+        const char *text;
+        double value;
+        const char *expanded;
+    } CASES[] = {
+        {"$value {{ $value }} {{ .Value }}", 0.5, "$value 0.5 0.5"},
+        {"{{ $labels.job }} {{ .Labels.job | toUpper }} {{ $labels.none }}", 0, "shop SHOP "},
+        {"{{ index $labels \"job\" }} {{ $labels }} {{ \"$value}}\" }}", 0,
+         "shop map[__name__:up job:shop] $value}}"},
+        {"{{ printf \"%.1f\" $value }} {{ $value | humanize }}", 1234567, "1234567.0 1.235M"},
+        {"{{ humanize $value }} {{ humanizeDuration $value }}", 0.012, "12m 12ms"},
+        {"{{ humanize1024 $value }} {{ humanizeDuration $value }}", 90061, "87.95ki 1d 1h 1m 1s"},
+        {"{{ humanizePercentage $value }}", 0.12345, "12.35%"},
+        {"{{ humanizeTimestamp $value }}", 86400.5, "1970-01-02 00:00:00.5 +0000 UTC"},
+        {"{{ query \"up\" }}", 0, "{{ query \"up\" }}"},
+    };
+
+    for (size_t i = 0; i < COUNT_OF(CASES); i++) {
+        struct buf text;
+        buf_init(&text, 256);
+        alert_template_expand(bytes_of_str(CASES[i].text),
+                              BYTES_LITERAL("\10__name__\2up\3job\4shop"), CASES[i].value, &text);
+        assert_int_equal(buf_append(&text, bytes_of("", 1)), ERR_OK);
+        assert_string_equal((const char *)text.data, CASES[i].expanded);
+        buf_done(&text);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -203,6 +297,10 @@ int main(void)
         cmocka_unit_test(a_notice_is_repeated_until_it_is_taken_and_what_happens_meanwhile_follows),
         cmocka_unit_test(who_does_not_speak_tells_only_the_end_of_what_it_has_told),
         cmocka_unit_test(series_beyond_the_limit_are_counted),
+        cmocka_unit_test(a_standby_keeps_a_resolution_until_the_sender_has_delivered_it),
+        cmocka_unit_test(a_silence_hides_only_the_resolutions_of_unknown_alerts),
+        cmocka_unit_test(an_undelivered_resolution_is_abandoned_after_an_hour),
+        cmocka_unit_test(templates_expand_as_in_prometheus),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -52,6 +52,29 @@ static void a_command_is_of_the_level_of_its_kind_or_of_its_bodys_version(void *
     assert_int_equal(machine_level(&APP_MACHINE, KV_CMD_PUT, BYTES_LITERAL("\002...")), 2);
 }
 
+static void a_large_setting_needs_the_third_level_and_can_be_restored(void **state)
+{
+    struct world *w = *state;
+    static const uint8_t zeros[SETTING_VALUE_MAX + 1];
+    const struct bytes name = BYTES_LITERAL("large");
+    const struct bytes value = bytes_of(zeros, sizeof(zeros));
+    struct bytes stored;
+    assert_int_equal(setting_put_encode(name, value, &w->body), ERR_TOO_LARGE);
+    assert_int_equal(setting_put_large_encode(name, value, &w->body), ERR_OK);
+    w->body.data[0] = LEVEL_FIRST;
+    assert_int_equal(world_run(w, SETTING_CMD_PUT), ERR_TOO_LARGE);
+
+    assert_int_equal(setting_put_large_encode(name, value, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, SETTING_CMD_PUT), ERR_OK);
+    assert_int_equal(table_get(&w->txn, TABLE_SETTINGS, name, &stored), ERR_OK);
+    assert_int_equal(setting_again_encode(name, stored, &w->body), ERR_OK);
+    assert_int_equal(machine_level(&APP_MACHINE, SETTING_CMD_PUT, buf_bytes(&w->body)),
+                     LEVEL_THIRD);
+    assert_int_equal(world_run(w, SETTING_CMD_PUT), ERR_OK);
+    assert_int_equal(setting_text(&w->txn, name, &stored), ERR_OK);
+    assert_true(bytes_eq(stored, value));
+}
+
 static struct level_view view_of(struct world *w)
 {
     struct level_view view;
@@ -103,6 +126,7 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         WORLD_TEST(a_raise_that_comes_late_lowers_nothing),
         WORLD_TEST(other_settings_are_no_level),
+        WORLD_TEST(a_large_setting_needs_the_third_level_and_can_be_restored),
         WORLD_TEST(it_rises_an_hour_after_all_know_it_or_at_once_when_it_is_new),
         WORLD_TEST(a_second_upgrade_starts_the_waiting_period_again),
         WORLD_TEST(it_is_kept_at_the_level_that_was_said),

@@ -1,0 +1,47 @@
+/* Declares the commands for alerting: rules, alerts, receivers and silences. */
+#ifndef LOGS_CLI_CLI_ALERTS_H
+#define LOGS_CLI_CLI_ALERTS_H
+
+#include "logs_cli/logs_cli.h"
+#include "json/json_out.h"
+
+#define CLI_RULE_TARGET "/v1/flotilla/rules/"
+
+int cli_rules_ls(const struct cli_work *work);
+int cli_rules_set(const struct cli_work *work);
+int cli_rules_rm(const struct cli_work *work);
+int cli_rules_import(const struct cli_work *work);
+int cli_rules_test(const struct cli_work *work);
+int cli_rules_enable(const struct cli_work *work);
+int cli_rules_disable(const struct cli_work *work);
+int cli_alerts_ls(const struct cli_work *work);
+int cli_alerts_history(const struct cli_work *work);
+int cli_receivers_ls(const struct cli_work *work);
+int cli_receivers_set(const struct cli_work *work);
+int cli_receivers_rm(const struct cli_work *work);
+int cli_receivers_test(const struct cli_work *work);
+int cli_silences_ls(const struct cli_work *work);
+int cli_silences_add(const struct cli_work *work);
+int cli_silences_rm(const struct cli_work *work);
+
+/* A field of a request's JSON body. */
+struct cli_alert_field {
+    const char *key;   /* NULL ends a list of fields */
+    const char *value; /* NULL omits the field */
+
+    enum {
+        CLI_ALERT_TEXT,
+        CLI_ALERT_DURATION,
+        CLI_ALERT_JSON
+    } kind;
+};
+
+/* Sends a JSON object with `fields` to the path `prefix` followed by `name`. */
+int cli_alerts_send(const struct cli_work *work, enum http1_method method, const char *prefix,
+                    const char *name, const struct cli_alert_field *fields);
+/* Asks for confirmation, and deletes the path `prefix` followed by the command's argument. */
+int cli_alerts_remove(const struct cli_work *work, const char *prefix, const char *noun);
+/* Sends a test notification. `key` says what the argument names: "receiver" or "rule". */
+int cli_alerts_test(const struct cli_work *work, const char *key);
+
+#endif

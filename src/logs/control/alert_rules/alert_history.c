@@ -1,0 +1,50 @@
+/* Writes the alert history: JSON log lines of the service "flotilla-alerts". The log store provides
+ * their replication, retention and search. An entry is dropped if the store is overloaded. */
+#include "alert_rules/alert_rules_priv.h"
+#include "clk/clk_now.h"
+
+static void write_history_entry(const struct guard *guard, const char *event,
+                                const struct alert *alert, const char *detail, struct json_out *out)
+{
+    char number[LOGQL_EVAL_NUMBER_MAX];
+    json_out_object(out);
+    json_out_field_str(out, "event", event);
+    json_out_field_str(out, "rule", guard->rule.name);
+    if (alert != NULL) {
+        json_out_field_object(out, "labels");
+        alerts_write_pairs(out, buf_bytes(&alert->labels), ALERT_NAME_LABEL);
+        json_out_object_end(out);
+        json_out_field_bytes(out, "value", logql_eval_number(alert->value, number));
+        json_out_field_bool(out, "silenced", alert->is_silenced);
+        json_out_field_bytes(out, "detail",
+                             labels_get(buf_bytes(&alert->annotations), BYTES_LITERAL("summary")));
+    } else {
+        json_out_field_str(out, "receiver", guard->delivery.receiver);
+        json_out_field_str(out, "detail", detail);
+    }
+    json_out_object_end(out);
+}
+
+void alert_history_add(const struct guard *guard, const char *event, const struct alert *alert,
+                       const char *detail)
+{
+    const struct controller *controller = &guard->rules->controller;
+    const struct ingest_sender sender = {.name = BYTES_LITERAL("system:alerts"), .is_own = true};
+    struct label labels[] = {
+        {LABEL_SERVICE, BYTES_LITERAL("flotilla-alerts")},
+        {BYTES_LITERAL("node"), bytes_of_str(node_config(controller->node)->name)}};
+    struct ingest_push push = {0};
+    struct json_out out;
+    struct buf line;
+    buf_init(&line, BATCH_TEXT_MAX);
+    json_out_init(&out, &line, false);
+    write_history_entry(guard, event, alert, detail, &out);
+    if (out.err == ERR_OK &&
+        ingest_begin(guard->rules->ingest, controller->edge, &sender, &push) == ERR_OK) {
+        batch_stream(&push.writer, labels, COUNT_OF(labels));
+        batch_line(&push.writer, (int64_t)CLK_MS(clk_wall_ms()), buf_bytes(&line), NULL, 0);
+        ingest_commit(&push);
+        ingest_cancel(&push); /* cancels only the callback */
+    }
+    buf_done(&line);
+}

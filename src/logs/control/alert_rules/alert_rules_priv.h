@@ -1,0 +1,108 @@
+/* Declares the state and functions that the files of the alerting controller share. Unless stated
+ * otherwise, the functions run on the controller thread. */
+#ifndef ALERT_RULES_ALERT_RULES_PRIV_H
+#define ALERT_RULES_ALERT_RULES_PRIV_H
+
+#include "alert_rules/alert_rules.h"
+#include "alert_rules/alerts.h"
+#include "alert_rules/receiver.h"
+#include "controller/controller.h"
+#include "mutex/mutex.h"
+#include "url_fetch/url_fetch.h"
+
+#include <pthread.h>
+
+/* The state of a rule's notifications on this node. */
+struct alert_delivery {
+    struct url_fetch call;
+    bool is_calling;
+    enum receiver_format format;       /* of the request in progress */
+    char receiver[ALERT_NAME_MAX + 1]; /* name of the last request's receiver */
+    uint64_t destination;              /* hash of the receiver's URL and format; 0 without one */
+    uint32_t failures;                 /* consecutive failed requests */
+    struct err_note problem;           /* why the last request failed; "" if it did not */
+    clk_ms accepted_ms;                /* when the receiver last accepted a request; 0 if never */
+    clk_ms retry_ms;                   /* when the next attempt is due; 0 without failures */
+    clk_ns retry_at;                   /* the same time on the event loop's clock */
+    struct loop_timer timer;           /* starts the next attempt */
+};
+
+/* An alerting rule together with this node's runtime state for it. */
+struct guard {
+    struct list link;
+    struct alert_rules *rules;
+    struct rule rule; /* borrows from `stored` */
+    struct buf stored;
+    enum logql_dialect dialect;
+    bool is_there;   /* true if the current scan of the rules table has found this rule */
+    bool is_removed; /* the rule is gone, but the resolutions of its alerts are not delivered yet */
+    bool has_looked;
+    bool has_failed; /* true if the last evaluation failed */
+    clk_ns due;
+    struct alerts alerts;
+    struct err_note of_look; /* problem of the last evaluation; "" if there is none */
+    struct alert_delivery delivery;
+    bool has_read_record;
+    uint64_t record_hash; /* of the record that was read last */
+    bool must_save;       /* the replicated record may differ from `alerts` */
+};
+
+struct alert_rules {
+    struct controller controller;
+    struct searches *searches;
+    struct ingest *ingest;
+    struct url_fetcher *visitor; /* HTTP client; NULL until the first notification */
+    struct node_reading reading;
+    uint64_t told; /* Raft index of the last change notification */
+    struct loop_timer read_timer;
+    struct loop_timer look_timer;
+    struct loop_timer save_timer;
+    clk_ns first_look;
+    struct search search;
+    struct guard *looked_at; /* rule whose search is in progress; NULL if no search is running */
+    raft_node_id self;
+    bool must_sweep; /* ended silences or records of removed rules may be stored */
+    size_t count;
+
+    /* The controller thread holds this lock to modify `sender` and `guards`; other threads hold it
+     * to read them. */
+    pthread_mutex_t lock;
+    raft_node_id sender;
+    struct list guards;
+};
+
+static inline bool alert_rules_is_sender(const struct alert_rules *rules)
+{
+    return rules->sender != 0 && rules->sender == rules->self;
+}
+
+/* ---- alert_status.c -------------------------------------------------------------------------- */
+
+/* Returns the guard of a rule, or NULL. Threads other than the controller's must hold the lock. */
+struct guard *guard_named(struct alert_rules *rules, const char *name);
+/* Releases the lock and notifies the subscribers of TOPIC_RULES. Call after changing state that the
+ * API shows. */
+void alert_rules_unlock_and_tell(struct alert_rules *rules);
+
+/* ---- alert_notify.c -------------------------------------------------------------------------- */
+
+/* Continues from the rule's replicated record, if that has changed. */
+void guard_read_record(struct guard *guard);
+/* Applies the silences, writes the history, and notifies the receiver if that is due. */
+void guard_notify(struct guard *guard);
+/* Calls guard_notify from the event loop. */
+void guard_notify_soon(struct guard *guard);
+void guard_notify_cancel(struct guard *guard);
+
+/* ---- alert_save.c ---------------------------------------------------------------------------- */
+
+/* Has the sender store the records that `must_save` marks, and act on `must_sweep`. */
+void alert_rules_save_soon(struct alert_rules *rules);
+
+/* ---- alert_history.c ------------------------------------------------------------------------- */
+
+/* Adds an entry to the alert history. Either `alert` or `detail` is NULL. */
+void alert_history_add(const struct guard *guard, const char *event, const struct alert *alert,
+                       const char *detail);
+
+#endif

@@ -1,0 +1,114 @@
+/* Has the sender replicate the records of the rules' alerts (alerts.h), and remove the stored items
+ * that are no longer needed. Notifications do not wait for these writes, which need a quorum. */
+#include "alert_rules/alert_rules_priv.h"
+#include "alert_rules/silence.h"
+#include "clk/clk_now.h"
+#include "level/level.h"
+
+/* The next command to propose. `kind` is 0 if there is none. */
+struct alert_write {
+    struct alert_rules *rules;
+    uint16_t kind;
+    struct buf body;
+};
+
+static enum err plan_alert_removal(struct alert_write *write, enum alert_item item,
+                                   const char *name)
+{
+    if (write->kind != 0) {
+        return ERR_OK;
+    }
+    write->kind = SETTING_CMD_REMOVE;
+    return alert_store_remove_encode(item, bytes_of_str(name), &write->body, NULL);
+}
+
+static enum err plan_record(struct alert_write *write, struct table_txn *txn,
+                            const struct guard *guard)
+{
+    const struct bytes name = bytes_of_str(guard->rule.name);
+    struct bytes stored = {NULL, 0};
+    TRY(err_ignore(alert_store_get(txn, ALERT_ITEM_RECORD, name, &stored), ERR_NOT_FOUND));
+    enum err err = ERR_OK;
+    struct buf record;
+    buf_init(&record, SETTING_LARGE_MAX);
+    alerts_write_record(&guard->alerts, write->rules->self, &record);
+    if (record.len == ALERTS_RECORD_HEAD || guard->delivery.destination == 0) {
+        err = stored.len > 0 ? plan_alert_removal(write, ALERT_ITEM_RECORD, guard->rule.name) : err;
+    } else if (alerts_records_differ(buf_bytes(&record), stored)) {
+        write->kind = SETTING_CMD_PUT;
+        err =
+            alert_store_put_encode(ALERT_ITEM_RECORD, name, buf_bytes(&record), &write->body, NULL);
+    }
+    buf_done(&record);
+    return err;
+}
+
+static enum err sweep_record(void *context, const char *name, struct bytes value)
+{
+    (void)value;
+    struct alert_write *write = context;
+    return guard_named(write->rules, name) == NULL
+               ? plan_alert_removal(write, ALERT_ITEM_RECORD, name)
+               : ERR_OK;
+}
+
+static enum err sweep_silence(void *context, const char *id, struct bytes value)
+{
+    struct silence silence;
+    return silence_decode(value, 0, &silence) && silence.end_ms <= clk_cluster_ms()
+               ? plan_alert_removal(context, ALERT_ITEM_SILENCE, id)
+               : ERR_OK;
+}
+
+static enum err plan_alert_write(void *context, struct table_txn *txn)
+{
+    struct alert_write *write = context;
+    struct alert_rules *rules = write->rules;
+    LIST_FOREACH_ENTRY (struct guard, guard, &rules->guards, link) {
+        if (guard->must_save && write->kind == 0) {
+            guard->must_save = false;
+            TRY(plan_record(write, txn, guard));
+        }
+    }
+    /* While a change of the rules is unread, a record may belong to a rule that has no guard. */
+    if (write->kind == 0 && rules->must_sweep && !loop_timer_is_set(&rules->read_timer)) {
+        TRY(alert_store_each(txn, ALERT_ITEM_RECORD, sweep_record, write));
+        TRY(alert_store_each(txn, ALERT_ITEM_SILENCE, sweep_silence, write));
+        rules->must_sweep = write->kind != 0;
+    }
+    return ERR_OK;
+}
+
+static void on_alert_write(struct controller *controller, enum err err,
+                           const struct node_result *result)
+{
+    (void)result;
+    /* After a failure, the rule's next evaluation marks its record again. */
+    if (err == ERR_OK) {
+        alert_rules_save_soon(CONTAINER_OF(controller, struct alert_rules, controller));
+    }
+}
+
+static void save_alerts(struct loop_timer *timer)
+{
+    struct alert_rules *rules = CONTAINER_OF(timer, struct alert_rules, save_timer);
+    const struct node_call call = {.principal = BYTES_LITERAL("system:rules")};
+    if (rules->controller.is_proposing || node_level(rules->controller.node) < LEVEL_THIRD) {
+        return;
+    }
+    struct alert_write write = {.rules = rules};
+    buf_init(&write.body, ALERT_COMMAND_MAX);
+    if (alert_rules_is_sender(rules) &&
+        node_peek(rules->controller.edge, 0, plan_alert_write, &write) == ERR_OK &&
+        write.kind != 0) {
+        (void)err_ignore(controller_propose(&rules->controller, &call, write.kind,
+                                            buf_bytes(&write.body), on_alert_write),
+                         ERR_OK);
+    }
+    buf_done(&write.body);
+}
+
+void alert_rules_save_soon(struct alert_rules *rules)
+{
+    loop_timer_ensure(rules->controller.loop, &rules->save_timer, 0, save_alerts);
+}

@@ -1,0 +1,39 @@
+/* Defines the built-in alerting rules, and stores an operator's options for them. May be called on
+ * any thread.
+ *
+ * A built-in rule is evaluated only if it has a receiver or was enabled explicitly, so that it
+ * costs nothing in a cluster that does not use alerting. A stored rule of the same name replaces
+ * it.
+ *
+ *   value = 3 | mode u8 | for varint | every varint | receiver blob */
+#ifndef ALERT_RULES_BUILTIN_RULES_H
+#define ALERT_RULES_BUILTIN_RULES_H
+
+#include "alert_rules/rule.h"
+
+/* These numbers are stored. */
+enum builtin_mode {
+    BUILTIN_AUTO, /* evaluated if it has a receiver */
+    BUILTIN_ENABLED,
+    BUILTIN_DISABLED
+};
+
+struct builtin_options {
+    enum builtin_mode mode;
+    uint64_t for_ms;
+    uint64_t every_ms;
+    struct bytes receiver; /* borrowed; empty for the default receiver */
+};
+
+/* Returns the options in effect. Returns ERR_NOT_FOUND if no built-in rule has this name. */
+ERR_CHECKED enum err builtin_options_get(struct table_txn *txn, struct bytes name,
+                                         struct builtin_options *ret_options);
+/* Validates the options and writes the body of the SETTING_CMD_PUT that stores them. Returns
+ * ERR_BAD_INPUT with the reason in `note`. */
+ERR_CHECKED enum err builtin_options_encode(struct bytes name,
+                                            const struct builtin_options *options, struct buf *to,
+                                            struct err_note *note);
+/* Calls `visit` for each built-in rule that no stored rule replaces, active or not. */
+ERR_CHECKED enum err builtin_rules_each(struct table_txn *txn, rule_visit_fn *visit, void *context);
+
+#endif

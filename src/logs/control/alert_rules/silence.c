@@ -1,0 +1,146 @@
+/* Validates and encodes silences, and matches them against alerts. See silence.h. */
+#include "alert_rules/silence.h"
+
+#include "logql_pipeline/logql_pipeline.h"
+
+#define SILENCE_TIME_MAX_MS (UINT64_C(366) * 86400000)
+
+enum {
+    SILENCE_TEXT_MAX = 2500, /* maximum bytes of the matchers, and of the comment */
+    SILENCE_TREE_MAX = 256 * 1024
+};
+
+/* A silence's matchers as a pipeline, which borrows from the other fields. */
+struct silence_matcher {
+    struct arena arena;
+    struct logql_log selector;
+    struct logql_pipeline *pipeline;
+};
+
+/* The caller must call close_silence_matcher, also after a failure. */
+static enum err open_silence_matcher(struct bytes text, struct silence_matcher *to,
+                                     struct err_note *note)
+{
+    struct logql_query query;
+    *to = (struct silence_matcher){0};
+    arena_init(&to->arena, 4096, SILENCE_TREE_MAX);
+    TRY(logql_parse(text, LOGQL_OF_LINES, &to->arena, &query, note));
+    if (query.log == NULL || query.log->stages != NULL) {
+        return err_note_set(note, ERR_BAD_INPUT, "expected a selector such as {job=\"shop\"}");
+    }
+    to->selector = *query.log;
+    return logql_pipeline_new(&to->selector, LOGQL_PIPELINE_COUNT, NULL, &to->pipeline, note);
+}
+
+static void close_silence_matcher(struct silence_matcher *matcher)
+{
+    logql_pipeline_free(matcher->pipeline);
+    arena_done(&matcher->arena);
+}
+
+static enum err check_silence(const struct silence *silence, struct err_note *note)
+{
+    if (silence->matchers.len > SILENCE_TEXT_MAX || silence->comment.len > SILENCE_TEXT_MAX) {
+        return err_note_set(note, ERR_TOO_LARGE,
+                            "the matchers and the comment must not exceed %d bytes each",
+                            SILENCE_TEXT_MAX);
+    }
+    if (silence->end_ms <= silence->start_ms ||
+        silence->end_ms - silence->start_ms > SILENCE_TIME_MAX_MS) {
+        return err_note_set(note, ERR_BAD_INPUT, "the duration must be above 0 and at most 366d");
+    }
+    struct silence_matcher matcher;
+    const enum err err = open_silence_matcher(silence->matchers, &matcher, note);
+    close_silence_matcher(&matcher);
+    return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "matchers");
+}
+
+enum err silence_put_encode(struct bytes id, const struct silence *silence, struct buf *to,
+                            struct err_note *note)
+{
+    TRY(check_silence(silence, note));
+    struct buf value;
+    buf_init(&value, SETTING_LARGE_MAX);
+    struct writer writer = writer_of(&value);
+    write_u8(&writer, ALERT_STORE_VERSION);
+    write_varint(&writer, silence->start_ms);
+    write_varint(&writer, silence->end_ms);
+    write_blob(&writer, silence->matchers);
+    write_blob(&writer, silence->comment);
+    write_blob(&writer, silence->author);
+    CHECK(writer.err == ERR_OK);
+    const enum err err =
+        alert_store_put_encode(ALERT_ITEM_SILENCE, id, buf_bytes(&value), to, note);
+    buf_done(&value);
+    return err;
+}
+
+bool silence_decode(struct bytes value, clk_ms now_ms, struct silence *ret_silence)
+{
+    struct reader from = reader_of(value);
+    const uint8_t version = read_u8(&from);
+    ret_silence->start_ms = read_varint(&from);
+    ret_silence->end_ms = read_varint(&from);
+    ret_silence->matchers = read_blob(&from, SILENCE_TEXT_MAX);
+    ret_silence->comment = read_blob(&from, SILENCE_TEXT_MAX);
+    ret_silence->author = read_blob(&from, SILENCE_TEXT_MAX);
+    return version == ALERT_STORE_VERSION && reader_ok(&from) && now_ms < ret_silence->end_ms;
+}
+
+/* Appends an alert's labels without LABEL_METRIC, because a selector of log streams matches no set
+ * that has this label. */
+static void write_matchable_labels(struct bytes labels, struct writer *to)
+{
+    struct label label;
+    while (labels_next(&labels, &label)) {
+        if (!bytes_eq(label.name, LABEL_METRIC)) {
+            write_blob(to, label.name);
+            write_blob(to, label.value);
+        }
+    }
+}
+
+struct silence_walk {
+    struct alerts *alerts;
+    clk_ms now_ms;
+    bool is_silenced[ALERTS_MAX];
+    struct buf labels;
+};
+
+static enum err apply_silence(void *context, const char *id, struct bytes value)
+{
+    (void)id;
+    struct silence_walk *walk = context;
+    struct err_note note = {""};
+    struct silence silence;
+    struct silence_matcher matcher;
+    if (!silence_decode(value, walk->now_ms, &silence)) {
+        return ERR_OK;
+    }
+    const bool is_open = open_silence_matcher(silence.matchers, &matcher, &note) == ERR_OK;
+    for (size_t i = 0; is_open && i < walk->alerts->count; i++) {
+        struct writer labels = writer_from_start(&walk->labels);
+        bool matches = false;
+        write_matchable_labels(buf_bytes(&walk->alerts->at[i].labels), &labels);
+        const enum err err =
+            logql_pipeline_decide(matcher.pipeline, buf_bytes(&walk->labels), &matches, &note);
+        walk->is_silenced[i] = walk->is_silenced[i] || (err == ERR_OK && matches);
+    }
+    close_silence_matcher(&matcher);
+    return ERR_OK;
+}
+
+enum err silences_apply(struct table_txn *txn, struct alerts *alerts, clk_ms now_ms)
+{
+    if (alerts->count == 0) {
+        return ERR_OK;
+    }
+    struct silence_walk walk = {.alerts = alerts, .now_ms = now_ms};
+    buf_init(&walk.labels, SETTING_LARGE_MAX);
+    const enum err err = alert_store_each(txn, ALERT_ITEM_SILENCE, apply_silence, &walk);
+    for (size_t i = 0; err == ERR_OK && i < alerts->count; i++) {
+        alerts->at[i].is_silenced = walk.is_silenced[i];
+    }
+    buf_done(&walk.labels);
+    return err;
+}
