@@ -21,6 +21,7 @@ const SECTIONS = [
     queues: [t`Queues`, 'M2 4v8M5.5 4v8M9 4v8M12 5.5L14.5 8 12 10.5'],
   }],
   [t`Observability`, {
+    alerts: [t`Alerts`, 'M4 11V7a4 4 0 0 1 8 0v4l1.5 1.5h-11zM6.5 14.5h3'],
     logs: [t`Logs`, 'M2 3h12M2 6.3h8M2 9.7h11M2 13h6'],
     traces: [t`Traces`, 'M2 3h12M4 6.3h6M6 9.7h3M10 13h4'],
     map: [t`Map`, 'M1.5 6.5h3v3h-3zM11.5 2h3v3h-3zM11.5 11h3v3h-3zM4.5 8l7-4.5M4.5 8l7 4.5'],

@@ -5,10 +5,11 @@ import { flag, millis, words } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
 import { Lines, LOKI, nanos, QUERY_MS } from '../lib/lines.js';
 import { card, command, heading, link, show } from '../lib/parts.js';
+import { rulesTable } from './alerts_rules.js';
+import { watchAlerts } from './alerts_source.js';
 import { form, LEVELS, placeOf, spanOf } from './logs_form.js';
 import { follower, linesView } from './logs_lines.js';
 import { numbersView, stepsOf, volumeView } from './logs_numbers.js';
-import rulesView from './logs_rules.js';
 
 await styles('pages/logs.css');
 
@@ -80,7 +81,7 @@ export default function (page) {
   const lines = linesView(page, isLive);
   const follow = follower(page, isLive);
   const numbers = numbersView(page, isLive);
-  const rules = rulesView(page, () => tab() === 'rules');
+  const rules = watchAlerts(page, () => tab() === 'rules');
   /* Only after the lines, and not for a trace: its query would read every line. */
   const volume = volumeView(page, isLive, () => {
     const { whole, since, until, fields, isRaw } = asked();
@@ -100,7 +101,7 @@ export default function (page) {
     return [
       heading(t`Logs`),
       h('nav.tabs', { 'aria-label': t`Views` }, to(t`Search`, '', { query: '' }), to(t`Query`, 'query', { query: what.whole }), to(t`Alerting rules`, 'rules')),
-      tab() === 'rules' ? rules() : [
+      tab() === 'rules' ? card(null, show(rules, data => rulesTable(page, data))) : [
         card(null, form(page, what, { error, services: services.data?.data ?? [], again: () => found.reload() })),
         !what.whole && card(t`Example queries`, Object.entries(EXAMPLES).map(([label, query]) => h('p', link(label, 'logs', '', { query }), ' ', h('code.muted', query)))),
         what.whole && !error && show(found, data => results(what, data)),

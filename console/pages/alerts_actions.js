@@ -1,0 +1,118 @@
+/* The dialogs that change alerting rules, silences and receivers. No API returns a receiver's URL or signing secret, and no
+ * command that is shown here contains one. */
+import { PLAIN_HTTP } from '../lib/action.js';
+import { del, path, post, put } from '../lib/api.js';
+import { flag, words } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
+import { pairsOf } from './alerts_source.js';
+
+export const FORMATS = {
+  webhook: 'Webhook', alertmanager: 'Alertmanager', slack: 'Slack', discord: 'Discord', dingtalk: t`DingTalk`, feishu: t`Feishu`, wecom: t`WeCom`,
+};
+const DURATIONS = { '2h': t`2 hours`, '30m': t`30 minutes`, '8h': t`8 hours`, '24h': t`24 hours`, '168h': t`7 days` };
+
+const given = (values, ...names) => names.filter(name => values[name]).map(name => [name, values[name]]);
+const flagsOf = pairs => pairs.flatMap(pair => flag(...pair));
+
+/* Keeps a receiver that was removed selectable, so that saving a rule never changes its receiver unnoticed. */
+const receiverField = (receivers, value = '') => ({
+  name: 'receiver', label: t`Receiver`, value,
+  options: { '': t`Default receiver`, ...Object.fromEntries([...receivers.map(one => one.name), value].filter(Boolean).map(name => [name, name])) },
+});
+
+/* Without `rule`, the dialog adds a rule. Fields that the dialog does not show keep their values. */
+export function setRule({ rules, receivers }, rule) {
+  const nameOf = values => rule?.name ?? values.name;
+  const annotationsOf = ({ summary }) => Object.fromEntries(Object.entries({ ...rule?.annotations, summary }).filter(([, text]) => text));
+  const optionsOf = values => given({ ...values, alertname: rule?.alertname !== rule?.name && rule.alertname }, 'for', 'every', 'receiver', 'alertname');
+  const webhookOf = values => (rule?.webhook_host && !values.receiver ? ['--webhook', 'URL'] : []);
+  const receiver = receiverField(receivers, rule?.receiver);
+  if (rule?.webhook_host) receiver.options[''] = t`Webhook at ${rule.webhook_host}`;
+  return {
+    title: rule ? t`Edit rule ${rule.name}` : t`Add an alerting rule`, verb: t`Save`,
+    fields: [
+      ...(rule ? [] : [{ name: 'name', label: t`Name`, required: true }]),
+      { name: 'query', label: t`Query`, type: 'textarea', rows: 3, required: true, value: rule?.query, placeholder: 'up == 0',
+        help: t`A LogQL or PromQL query. Each series that it returns raises an alert.` },
+      { name: 'for', label: t`Pending period`, value: rule?.for, placeholder: '0s', help: t`How long the query must return a series before the alert fires, for example 2m.` },
+      { name: 'every', label: t`Evaluation interval`, value: rule?.every, placeholder: '15s' },
+      { name: 'summary', label: t`Summary::alert`, type: 'textarea', rows: 2, value: rule?.annotations.summary, placeholder: '{{ $labels.instance }} is down' },
+      receiver,
+    ],
+    danger: ({ name }) => rules.some(one => one.name === name) && t`Rule ${name} already exists and will be replaced.`,
+    command: values => words(['rules', 'set', ...flagsOf(optionsOf(values)), ...webhookOf(values),
+      ...flagsOf(pairsOf(rule?.labels).map(pair => ['label', pair])),
+      ...flagsOf(pairsOf(annotationsOf(values)).map(pair => ['annotation', pair]))], nameOf(values), values.query),
+    run: values => put(path`/v1/flotilla/rules/${nameOf(values)}`, {
+      query: values.query, ...Object.fromEntries(optionsOf(values)), labels: rule?.labels ?? {}, annotations: annotationsOf(values), keep_webhook: Boolean(rule),
+    }),
+  };
+}
+
+export const removeRule = ({ name }) => ({
+  title: t`Remove rule ${name}`, danger: t`The rule will be deleted, and its alerts will be resolved.`,
+  command: words(['rules', 'rm'], name), run: () => del(path`/v1/flotilla/rules/${name}`),
+});
+
+export const enableRule = ({ receivers }, { name, receiver }) => ({
+  title: t`Enable rule ${name}`, fields: [receiverField(receivers, receiver)],
+  command: values => words(['rules', 'enable', `--receiver=${values.receiver}`], name),
+  run: values => put(path`/v1/flotilla/alerts/builtin/${name}`, { enabled: true, receiver: values.receiver }),
+});
+
+export const disableRule = ({ name }) => ({
+  title: t`Disable rule ${name}`, about: t`The rule will no longer be evaluated, and its alerts will be resolved.`,
+  command: words(['rules', 'disable'], name), run: () => put(path`/v1/flotilla/alerts/builtin/${name}`, { enabled: false }),
+});
+
+const randomId = () => crypto.getRandomValues(new Uint32Array(1))[0].toString(16).padStart(8, '0');
+const selectorOf = labels => `{${Object.entries(labels).filter(([name]) => name !== '__name__').map(([name, value]) => `${name}=${JSON.stringify(value)}`).join(', ')}}`;
+
+/* With `labels`, the silence initially matches the alert that has them. */
+export function addSilence(title, labels) {
+  const id = randomId();
+  return {
+    title, verb: t`Silence::verb`,
+    fields: [
+      { name: 'matchers', label: t`Matchers`, type: 'textarea', rows: 3, required: true, value: labels && selectorOf(labels),
+        placeholder: '{alertname="down", job=~"shop.*"}', help: t`Alerts that match all of these labels send no notifications.` },
+      { name: 'duration', label: t`Duration`, options: DURATIONS },
+      { name: 'comment', label: t`Comment` },
+    ],
+    command: values => words(['silences', 'add', ...flag('for', values.duration), ...flag('comment', values.comment)], values.matchers),
+    run: values => put(path`/v1/flotilla/alerts/silences/${id}`, values),
+  };
+}
+
+export const endSilence = ({ id }) => ({
+  title: t`End silence ${id}`, about: t`Receivers will be notified of the matching alerts that are still firing.`,
+  command: words(['silences', 'rm'], id), run: () => del(path`/v1/flotilla/alerts/silences/${id}`),
+});
+
+/* Without `receiver`, the dialog adds a receiver. */
+export const setReceiver = ({ receivers }, receiver) => ({
+  title: receiver ? t`Update receiver ${receiver.name}` : t`Add a receiver`, verb: t`Save`,
+  about: t`The URL and the signing secret cannot be viewed later.`,
+  fields: [
+    ...(receiver ? [] : [{ name: 'name', label: t`Name`, required: true, value: receivers.some(one => one.name === 'default') ? '' : 'default',
+      help: t`The receiver named default gets the alerts of all rules that name no other, including the built-in rules.` }]),
+    { name: 'url', label: 'URL', type: 'url', required: true },
+    { name: 'format', label: t`Format`, value: receiver?.format, options: { '': t`Detect from the URL`, ...FORMATS } },
+    { name: 'secret', label: t`Signing secret`, type: 'password', help: t`Only for DingTalk and Feishu bots that require a signature.` },
+  ],
+  danger: ({ name }) => (receivers.some(one => one.name === name) ? t`Receiver ${name} already exists and will be replaced.` : PLAIN_HTTP),
+  command: values => words(['receivers', 'set', ...flag('format', values.format), ...flag('signing-secret', values.secret && '@secret.txt')],
+    receiver?.name ?? values.name, '@url.txt'),
+  run: ({ name = receiver.name, ...body }) => put(path`/v1/flotilla/alerts/receivers/${name}`, body),
+});
+
+/* `kind` is "receiver" or "rule". */
+export const sendTest = (kind, name) => ({
+  title: t`Send a test notification for ${name}`, verb: t`Send`, done: t`The test notification was accepted.`,
+  command: words([`${kind}s`, 'test'], name), run: () => post('/v1/flotilla/alerts/test', { [kind]: name }, { timeout: 35_000 }),
+});
+
+export const removeReceiver = ({ name }) => ({
+  title: t`Remove receiver ${name}`, danger: t`Rules that use this receiver will send no notifications.`,
+  command: words(['receivers', 'rm'], name), run: () => del(path`/v1/flotilla/alerts/receivers/${name}`),
+});

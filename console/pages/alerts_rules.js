@@ -1,0 +1,62 @@
+/* The table of alerting rules, which the pages Alerts and Logs both show. */
+import { actionButton } from '../lib/action.js';
+import { h } from '../lib/dom.js';
+import { clock, count } from '../lib/format.js';
+import { t } from '../lib/i18n.js';
+import { ago, badge, link, tags } from '../lib/parts.js';
+import { table } from '../lib/table.js';
+import { disableRule, enableRule, removeRule, sendTest, setRule } from './alerts_actions.js';
+import { nameOf } from './logs_numbers.js';
+
+/* The tone and the label of each state, the worst state first. */
+const STATES = {
+  firing: ['bad', t`firing`], failing: ['bad', t`failing::rule`], pending: ['warn', t`pending::alert`], ok: ['ok', t`ok::rule`],
+  unknown: ['idle', t`unknown::rule`], inactive: ['idle', t`inactive::rule`], disabled: ['idle', t`disabled::rule`],
+};
+const ALERTS_SHOWN = 5;
+
+export const stateBadge = state => badge(...STATES[state]);
+
+export const problemOf = ({ problem, delivery }) =>
+  (delivery.next_attempt ? t`${problem}. Attempts: ${count(delivery.failures)}. The next attempt is at ${clock(delivery.next_attempt)}.` : problem);
+
+function findings(rule) {
+  const { alerts, state } = rule;
+  return [
+    alerts.slice(0, ALERTS_SHOWN).map(alert => h('div', h('span.series', `${nameOf(alert.labels)} = ${alert.value}`), ' ', h('span.muted', ago(alert.since)))),
+    alerts.length > ALERTS_SHOWN && h('.muted', t`and ${count(alerts.length - ALERTS_SHOWN)} more`),
+    rule.problem && h('p.marked.warn', problemOf(rule)),
+    state === 'unknown' && h('span.muted', t`Not evaluated yet.`),
+    state === 'inactive' && h('span.muted', t`Needs a receiver.`),
+  ];
+}
+
+function destinationOf({ receivers }, rule) {
+  const name = rule.receiver || (receivers.some(one => one.name === 'default') && 'default');
+  return rule.webhook_host || (name ? link(name, 'alerts', '', { tab: 'receivers', q: name }) : '–');
+}
+
+function actionsOf(data, rule) {
+  if (rule.builtin) {
+    const isOff = ['inactive', 'disabled'].includes(rule.state);
+    return isOff ? actionButton(t`Enable`, enableRule(data, rule), 'small') : actionButton(t`Disable`, disableRule(rule), 'small');
+  }
+  return [
+    rule.webhook_host && actionButton(t`Test`, sendTest('rule', rule.name), 'small'),
+    actionButton(t`Edit`, setRule(data, rule), 'small'), actionButton(t`Remove`, removeRule(rule), 'small'),
+  ];
+}
+
+export const rulesTable = (page, data) => table(page, {
+  label: 'rules', rows: data.rules, key: rule => rule.name, filter: rule => `${rule.name} ${rule.alertname} ${rule.state} ${rule.query}`, order: 'state',
+  tools: [h('span.grow'), actionButton(t`Add an alerting rule`, setRule(data), 'primary')],
+  columns: [
+    { name: 'Rule', sort: rule => rule.name,
+      cell: rule => [link(rule.name, 'logs', '', { query: rule.query }), rule.builtin && [' ', tags([t`built-in`])], h('.series.muted', rule.query)] },
+    { name: 'State', cell: rule => stateBadge(rule.state), sort: rule => Object.keys(STATES).indexOf(rule.state) },
+    { name: 'Alerts', cell: findings },
+    { name: 'Pending period', wide: true, cell: rule => [rule.for, h('.muted.small.nowrap', t`evaluated every ${rule.every}`)] },
+    { name: 'Receiver', wide: true, class: 'nowrap', cell: rule => destinationOf(data, rule) },
+    { name: 'Actions', unnamed: true, class: 'actions', cell: rule => actionsOf(data, rule) },
+  ],
+});

@@ -1,0 +1,27 @@
+/* Loads the rules with their alerts, the receivers and the silences, and formats the labels of alerts. */
+import { get } from '../lib/api.js';
+import { tags } from '../lib/parts.js';
+
+const ALERTS = '/v1/flotilla/alerts?stale';
+
+/* Only the node that sends the notifications knows whether they are delivered. If that node cannot be read, this node's view is shown. */
+export function watchAlerts(page, isShown) {
+  const read = async (_, { signal }) => {
+    const own = await get(ALERTS, { signal });
+    const isRemote = own.sender !== 0 && own.sender !== page.status.data?.node.id;
+    return isRemote ? get(`/v1/flotilla/nodes/${own.sender}${ALERTS}`, { signal, timeout: 2000 }).then(({ rules }) => withStates(own, rules), () => own) : own;
+  };
+  return page.watch(() => isShown() && ALERTS, { read, topics: ['rules'], every: 5000 });
+}
+
+/* The definitions come from this node, which has the user's latest change even if the sender has not applied it yet. */
+function withStates(own, remote) {
+  const stateOf = rule => {
+    const { state, alerts, delivery, problem } = remote.find(one => one.name === rule.name) ?? rule;
+    return { ...rule, state, alerts, delivery, problem };
+  };
+  return { ...own, rules: own.rules.map(stateOf) };
+}
+
+export const pairsOf = (labels = {}) => Object.entries(labels).map(([name, value]) => `${name}=${value}`);
+export const labelTags = labels => tags(pairsOf(labels));
