@@ -201,6 +201,36 @@ static void requests_are_counted_by_service_route_and_instance(void **state)
     rig_close();
 }
 
+static void calls_are_counted_by_caller_up_to_a_limit(void **state)
+{
+    (void)state;
+    struct metrics_set set;
+    metrics_init(&set);
+    rig_open(1);
+    gateway_edge_add_metrics(rig.edge, &set);
+    rig.origins[0].answer = OK_ANSWER;
+    struct peer *client = rig_client();
+    peer_say(client, "GET / HTTP/1.1\r\nHost: h\r\n\r\n");
+    peer_wait_count(client, "ok", 1);
+    peer_say(client, "GET /.key/~No%22Name/web HTTP/1.1\r\nHost: h\r\n\r\n");
+    peer_wait_count(client, "ok", 2);
+    for (size_t i = 0; i < 41; i++) {
+        char request[64];
+        (void)snprintf(request, sizeof(request), "GET /.key/~c%zu/web HTTP/1.1\r\nHost: h\r\n\r\n", i % 40);
+        peer_say(client, request);
+        peer_wait_count(client, "ok", i + 3);
+    }
+    const char *text = print(&set);
+    has(text, "_graph_request_total{client=\"user\",server=\"web\"} 1\n");
+    has(text, "_graph_request_total{client=\"unknown\",server=\"web\"} 1\n");
+    has(text, "_graph_request_total{client=\"c0\",server=\"web\"} 2\n");
+    has(text, "_graph_request_total{client=\"c31\",server=\"web\"} 1\n");
+    has(text, "_graph_request_total{client=\"(other)\",server=\"web\"} 8\n");
+    has(text, "_graph_request_failed_total{client=\"c0\",server=\"web\"} 0\n");
+    has(text, "_graph_request_server_seconds_bucket{client=\"c0\",server=\"web\",le=\"+Inf\"} 2\n");
+    rig_close();
+}
+
 /* 20 letters with something between them. */
 static const char *around(const char *text, size_t at)
 {
@@ -241,6 +271,7 @@ int main(void)
         cmocka_unit_test(a_log_that_is_stuck_loses_lines_and_holds_nobody_up),
         cmocka_unit_test(texts_in_the_log_are_json_whatever_they_contain),
         cmocka_unit_test(requests_are_counted_by_service_route_and_instance),
+        cmocka_unit_test(calls_are_counted_by_caller_up_to_a_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
