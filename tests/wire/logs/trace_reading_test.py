@@ -60,6 +60,7 @@ def a_trace_is_assembled_from_all_nodes_with_its_log_lines() -> None:
 def a_search_applies_each_condition() -> None:
     for conditions, expected in [
         ({}, [ORPHANED, PADDED, CHECKOUT]), ({"limit": 1}, [ORPHANED]), ({"service": "web"}, [PADDED, CHECKOUT]), ({"service": 'w"}'}, []),
+        ({"since": "7d"}, [ORPHANED, PADDED, CHECKOUT]),
         ({"errors": "true"}, [CHECKOUT]), ({"service": "web", "errors": "true"}, []), ({"operation": "get /"}, [PADDED]),
         ({"min_duration": "1s"}, [ORPHANED]), ({"max_duration": "3ms"}, [PADDED]), ({"tag": "http.status_code=200"}, [PADDED]),
         ({"tag": ['card=a "visa"', "span.kind=server"]}, [CHECKOUT]), ({"since": "1s"}, []), ({"until": START_US * 1000 + 10**8}, [CHECKOUT]),
@@ -120,7 +121,7 @@ def a_program_without_an_sdk_has_traces_and_edges() -> None:
         return (edge.get("requests"), edge.get("errors"), edge.get("source")) == (4, 1, "gateway") and 0 < edge["p50_us"] <= edge["p95_us"]
 
     wait_until("the gateway's edge is on the map", counted)
-    wait_until("the map has both sources", lambda: set(edges(since="1h")) == {
+    wait_until("the map has both sources", lambda: set(edges(since="7d")) == {
         ("user", "front"), ("unknown", "front"), ("unknown", "users"), ("front", "users"), ("web", "stock"), ("web", "payments"), ("stock", "postgresql")})
     rows = [row.split() for row in command("flotilla map users").splitlines()[1:]]
     check([row[0] for row in rows] == ["front", "unknown"] and rows[0][4] == "25.0%", rows)

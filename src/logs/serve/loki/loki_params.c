@@ -144,6 +144,10 @@ int64_t loki_param_span(struct loki_params *params, const char *name, int64_t us
         seconds >= 0) {
         return ns_of_seconds(seconds, SPAN_MAX);
     }
+    uint64_t ms = 0;
+    if (text_read_time_ms(text, &ms) == ERR_OK) { /* has days, which LogQL's durations lack */
+        return ns_of_seconds((double)ms / 1000, SPAN_MAX);
+    }
     loki_params_fail(params, "%s: \"%.*s\" is not a duration such as 30, 500ms or 1h", name,
                      SHOWN(text));
     return usual;

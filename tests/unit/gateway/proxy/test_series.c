@@ -216,7 +216,8 @@ static void calls_are_counted_by_caller_up_to_a_limit(void **state)
     peer_wait_count(client, "ok", 2);
     for (size_t i = 0; i < 41; i++) {
         char request[64];
-        (void)snprintf(request, sizeof(request), "GET /.key/~c%zu/web HTTP/1.1\r\nHost: h\r\n\r\n", i % 40);
+        (void)snprintf(request, sizeof(request), "GET /.key/~c%zu/web HTTP/1.1\r\nHost: h\r\n\r\n",
+                       i % 40);
         peer_say(client, request);
         peer_wait_count(client, "ok", i + 3);
     }
