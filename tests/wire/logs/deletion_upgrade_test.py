@@ -1,0 +1,64 @@
+#!/usr/bin/env python3
+"""Log deletion while a cluster is upgraded from 8efb36d0. deletion_upgrade_test.py FLOTILLA: prints TAP.
+
+The cases are the stages of one upgrade, so the second depends on the first.
+"""
+
+import json
+import pathlib
+import subprocess
+import sys
+import time
+import urllib.parse
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import released  # noqa: E402
+import rig  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+NEW = pathlib.Path(sys.argv[1]).resolve()
+DELETE = ("log-deletions", "add", '{service_name="login"} |= "password"', "--since", "1h")
+
+
+def cli(*words: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([NEW, *words, "--addr", f"127.0.0.1:{cluster.nodes[0].http}"], capture_output=True, text=True, timeout=120)
+
+
+def upgrade(node: rig.Node) -> None:
+    check(node.stop() == 0, node.log()[-2000:])
+    node.program = NEW
+    node.start()
+    cluster.wait_caught_up(node)
+
+
+def texts() -> list[str]:
+    params = urllib.parse.urlencode({"query": '{service_name="login"}', "direction": "forward"})
+    answer = rig.ask(cluster.nodes[0].http, "GET", f"/loki/api/v1/query_range?{params}")
+    return [value[1] for stream in answer.json()["data"]["result"] for value in stream["values"]] if answer.status == 200 else []
+
+
+def a_deletion_is_rejected_while_a_member_is_old() -> None:
+    at = time.time_ns() - 60 * 10 ** 9
+    body = json.dumps({"streams": [{"stream": {"service_name": "login"}, "values": [[str(at), "password=1"], [str(at + 1), "logged in"]]}]})
+    check(rig.ask(cluster.nodes[1].http, "POST", "/loki/api/v1/push", body, {"Content-Type": "application/json"}).status == 204, "push")
+    upgrade(cluster.nodes[0])
+    done = cli(*DELETE)
+    check(done.returncode == 1 and "upgrade all nodes" in done.stderr, done)
+    wait_until("both entries are returned", lambda: texts() == ["password=1", "logged in"])
+
+
+def entries_of_the_released_version_are_deleted_after_the_upgrade() -> None:
+    for node in cluster.nodes[1:]:
+        upgrade(node)
+    wait_until("the feature version is raised", lambda: cli("members", "level", "--raise").returncode == 0)
+    wait_until("the deletion is accepted", lambda: cli(*DELETE).returncode == 0)
+    wait_until("it is processed", lambda: {row["status"] for row in json.loads(cli("log-deletions", "ls", "--json").stdout)} == {"processed"}, 120)
+    wait_until("one entry is left", lambda: texts() == ["logged in"])
+
+
+if __name__ == "__main__":
+    OLD = released.program(released.SECOND)
+    if OLD is None:
+        sys.exit(rig.skip_all("the history does not have the released version"))
+    with rig.Cluster(OLD) as cluster:
+        sys.exit(rig.run_cases([a_deletion_is_rejected_while_a_member_is_old, entries_of_the_released_version_are_deleted_after_the_upgrade]))
