@@ -26,6 +26,7 @@ PICTURES = [
     ("overview", "/ui/", "shop-unbilled is firing", 0),
     ("overview-dark", "/ui/", "shop-unbilled is firing", 0),
     ("services", "/ui/services", "storefront", 0),
+    ("service", "/ui/services/checkout", "order failed", 0),
     ("gateway", "/ui/gateway", "checkout", 30),
     ("releases", "/ui/releases/checkout", "rolled", 20),
     ("queues", "/ui/queues/ORDERS?show=dead", "shells", 0),
@@ -67,7 +68,7 @@ def main():
             stack.enter_context(shop(program, "break", way, "--hold", "600", "--addr", address, until=until))
         tab = stack.enter_context(Browser(f"http://{address}"))
         for name, path, text, seconds in PICTURES:
-            tab.screen(1280, 760, dark=name.endswith("-dark"))
+            tab.screen(1280, 1700 if name == "service" else 760, dark=name.endswith("-dark"))
             tab.open(path)
             tab.see(text, within="[data-page]")
             tab.see_no("Loading")

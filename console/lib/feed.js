@@ -83,7 +83,7 @@ class Source {
     /* What takes long to read is read less often. */
     this.#notBefore = performance.now() + Math.min(Math.max(PAUSE_MS, performance.now() - began), RETRY_MS);
     const mayPass = this.error && !(this.error.status >= 400 && this.error.status < 429);
-    const next = mayPass ? RETRY_MS : every;
+    const next = mayPass ? RETRY_MS : typeof every === 'function' ? every() : every;
     if (this.#isDue) this.reload();
     else if (next) this.#timer = setTimeout(() => this.reload(), next);
     redraw();

@@ -106,6 +106,8 @@ export default function (page) {
   const breakers = page.watch('/v1/flotilla/breakers', { topics: ['breakers'] });
   const certificates = page.watch('/v1/flotilla/certificates?stale', { every: 10_000 });
   const fleet = page.watch('/v1/fleet/services?stale', { topics: ['fleet'] });
+  const hasOpenBreaker = () => breakers.data?.breakers.some(one => one.instance && one.state !== 'closed');
+  const placed = page.watch(() => hasOpenBreaker() && '/v1/fleet/services?stale&instances', { topics: ['fleet'] });
   const queues = page.watch('/v1/flotilla/queues', { topics: ['queues'], every: 3000, read: readStreams });
   const rules = page.watch(() => rulesUrl(page.status.data), { topics: ['rules'], every: 10_000, keep: true });
   const top = watchEach(page, '/v1/flotilla/top?brief', 2000);
@@ -114,7 +116,8 @@ export default function (page) {
   const parts = [
     [t`Nodes`, page.status, () => ofCluster(page.status, statusOf)], [t`Services`, services, ofServices],
     [t`Error rates and latency`, anomalies, data => ofAnomalies(data, changes())],
-    [t`Circuit breakers`, breakers, (data, time) => ofBreakers(data, time, changes())], [t`Certificates`, certificates, ofCertificates],
+    [t`Circuit breakers`, breakers, (data, time) => ofBreakers(data, time, changes(), placed.data?.services)],
+    [t`Certificates`, certificates, ofCertificates],
     [t`Deployments`, fleet, ofFleet], [t`Queues`, queues, ofQueues], [t`Alerting rules`, rules, ofRules],
   ];
   const range = () => h('select', { 'aria-label': t`Time range`, value: hours(), onchange: event => page.setQuery({ hours: event.target.value }) },

@@ -117,15 +117,18 @@ export function merged(rows) {
 
 export const mayBeCause = row => row.tone === 'busy' || row.event === 'member_unseen';
 
-/* The last changes before a problem began at `since`. Of a key that is written again and again, the first and the last write count. */
-export function changesBefore(rows, since) {
+/* The last changes before a problem began at `since`. They always include the last change of `service` itself. Of a key that
+ * is written again and again, the first and the last write count. */
+export function changesBefore(rows, since, service) {
   const start = millis(since);
   const isJustBefore = time => time >= start - CAUSE_BEFORE_MS && time <= start + CAUSE_AFTER_MS;
-  const causes = rows.filter(mayBeCause).map(row => ({ ...row, time: [row.time, millis(row.first)].find(isJustBefore) }))
-    .filter(row => row.time).sort((a, b) => b.time - a.time).slice(0, CAUSES_SHOWN);
+  const recent = rows.filter(mayBeCause).map(row => ({ ...row, time: [row.time, millis(row.first)].find(isJustBefore) }))
+    .filter(row => row.time).sort((a, b) => b.time - a.time);
+  const own = recent.find(row => service && row.service === service);
+  const causes = recent.filter((row, i) => i < CAUSES_SHOWN || row === own);
   const lead = ({ time }) => (start - time < 1000 ? t`At the same time` : t`${duration(Math.floor((start - time) / 1000) * 1000)} earlier`);
   return causes.length > 0 && h('ul.causes.small', { 'aria-label': t`Changes just before` }, causes.map(row =>
-    h('li', { key: row.n }, h('span.muted', lead(row)), h('span', row.sentence, row.who && h('span.muted', ' · ', t`by ${row.who}`)))));
+    h('li', { key: row.n }, h('span.muted', lead(row)), h('span', row.sentence, row.who && row.who !== 'anonymous' && h('span.muted', ' · ', t`by ${row.who}`)))));
 }
 
 const COLUMNS = [

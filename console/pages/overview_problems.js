@@ -14,10 +14,10 @@ const byUrgency = (a, b) => (b.tone === 'bad') - (a.tone === 'bad') || (b.kind =
 
 /* changes: the rows of the timeline; more: further options of `table`. */
 export function problemTable(page, troubles, changes, more) {
-  const problem = ({ what, why, since, to }) => [
+  const problem = ({ what, why, since, to, service }) => [
     to ? h('a', { href: to }, h('strong', what)) : h('strong', what),
     why && h('p.muted.small', why),
-    since && changesBefore(changes, since),
+    since && changesBefore(changes, since, service),
   ];
   return table(page, {
     id: 'broken', label: 'problems', rows: troubles.toSorted(byUrgency), key: one => one.to + one.what.replace(/[\d,.]+/g, ''), size: 15, ...more,

@@ -1,4 +1,5 @@
-/* Finds problems in the API's responses. A trouble is { tone, kind, what, why, since, to }, where `to` is the page to open next. */
+/* Finds problems in the API's responses. A trouble is { tone, kind, what, why, since, to }, where `to` is the page to open next.
+ * A trouble of one service also has `service`, and may name the kind of `traces` that shows it (services_traces.js). */
 import { age, bytes, count, duration, millis, percent, plural } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
 import { healthOf, nameOf } from '../lib/nodes.js';
@@ -9,7 +10,7 @@ const OLD_MESSAGE_MS = 5 * 60_000;
 const GROWING_MS = 5 * 60_000; /* dead letters count as growing while the newest is younger than this */
 const STUCK_MS = 10 * 60_000; /* in one phase of a release, beyond its planned duration */
 
-const trouble = (kind, to) => (tone, what, why, since) => ({ tone, kind, what, why, since, to });
+const trouble = (kind, to, more) => (tone, what, why, since) => ({ tone, kind, what, why, since, to, ...more });
 const sum = (rows, field) => rows.reduce((total, row) => total + row[field], 0);
 const some = (names, most) => (names.length > most ? t`${names.slice(0, most).join(', ')} and others` : names.join(', '));
 
@@ -63,7 +64,7 @@ export function ofServices({ services, matching }) {
   const more = matching - services.length;
   return [
     ...services.map(({ name, state, since, instances: { passing, warning, critical } }) =>
-      trouble(t`Service`, href('services', name))(state === 'failing' ? 'bad' : 'warn', state === 'failing' ? t`${name} is failing` : t`${name} is degraded`,
+      trouble(t`Service`, href('services', name), { service: name })(state === 'failing' ? 'bad' : 'warn', state === 'failing' ? t`${name} is failing` : t`${name} is degraded`,
         t`${count(passing)} of ${plural(passing + warning + critical, 'instance')} passing.`, since)),
     more > 0 && trouble(t`Service`, href('services', '', { state: 'failing,degraded' }))('warn', t`${plural(more, 'more service')} not passing`),
   ];
@@ -77,7 +78,7 @@ export function ofAnomalies({ anomalies }, changes) {
     const last = changes.find(row => row.service === service && row.event.startsWith(`${kind}_`));
     const since = Math.min(...reports.map(one => millis(one.since)), millis(last?.since) || Infinity);
     const [affected, requests] = [sum(reports, 'affected'), sum(reports, 'requests')];
-    const say = trouble(t`Service`, href('services', service));
+    const say = trouble(t`Service`, href('services', service), { service, traces: kind === 'errors' ? 'failed' : 'slow' });
     if (kind === 'errors') {
       return say('bad', t`${service} is failing ${percent(affected / requests)} of its requests`, t`${count(affected)} of the last ${count(requests)} requests got a 5xx response.`, since);
     }
@@ -92,21 +93,23 @@ function firstOpening(changes, { service, instance, since_ms: ageMs }, time) {
   return Math.min(time - ageMs, last?.state === 'open' ? last.time : Infinity);
 }
 
-/* One trouble for each service, however many instances, nodes and threads have a breaker open. */
-export function ofBreakers({ breakers }, time, changes) {
+/* One trouble for each service, however many instances, nodes and threads have a breaker open. `deployed` lists services with their
+ * instances, which are then called by name instead of by address. */
+export function ofBreakers({ breakers }, time, changes, deployed = []) {
   const open = Map.groupBy(breakers.filter(breaker => breaker.state !== 'closed'), breaker => breaker.service);
   return [...open].map(([service, all]) => {
-    const instances = [...new Set(all.map(breaker => breaker.instance))];
+    const known = deployed.find(one => one.name === service)?.instances ?? [];
+    const instances = [...new Set(all.map(({ instance }) => known.find(one => instance && one.alive && one.address === instance)?.id ?? instance))];
     const isWhole = instances.includes('');
     const openings = all.filter(breaker => breaker.node).map(breaker => firstOpening(changes, breaker, time));
     const trips = Math.max(...all.map(breaker => breaker.trips ?? 0));
     const what = isWhole ? t`The circuit breaker for ${service} is open` : t`The circuit breaker is open for ${plural(instances.length, 'instance')} of ${service}`;
-    const failures = [isWhole ? t`Too many requests failed.` : t`Too many requests failed at ${some(instances, 3)}.`,
+    const failures = [isWhole ? t`Too many requests failed.` : t`Too many requests failed or timed out at ${some(instances, 3)}.`,
       trips > 1 && t`The breaker has opened ${count(trips)} times in a row.`].filter(Boolean).join(' ');
     const since = openings.length > 0 ? Math.min(...openings) : null;
     return all.some(breaker => breaker.order === 'open')
       ? trouble(t`Gateway`, href('gateway', '', { q: service }))(isWhole ? 'bad' : 'warn', what, t`An operator forced the breaker open.`, since)
-      : trouble(t`Gateway`, href('services', service))(isWhole ? 'bad' : 'warn', what, failures, since);
+      : trouble(t`Gateway`, href('services', service), { service, traces: isWhole ? 'failed' : 'retried' })(isWhole ? 'bad' : 'warn', what, failures, since);
   });
 }
 
@@ -124,12 +127,13 @@ export const ofCertificates = ({ certificates }) => certificates.map(ofCertifica
 
 export function ofDeployed(service) {
   const { name, state, problem, release, run, ready, count: wanted } = service;
-  const say = trouble(t`Deployment`, href('releases', name));
+  const say = trouble(t`Deployment`, href('releases', name), { service: name });
   const due = Math.max(Date.parse(release.since), Date.parse(service.until) || 0);
   const isShort = state === 'down' || state === 'degraded' || problem === 'failing';
   const isRolledBack = release.phase === 'rolled_back'; /* it has served requests, so the service's page has its traces */
+  const sayFailed = isRolledBack ? trouble(t`Deployment`, href('services', name), { service: name, traces: 'failed' }) : say;
   return [
-    problem === 'release_failed' && trouble(t`Deployment`, href(isRolledBack ? 'services' : 'releases', name))(state === 'failed' ? 'bad' : 'warn',
+    problem === 'release_failed' && sayFailed(state === 'failed' ? 'bad' : 'warn',
       isRolledBack ? t`Release ${release.number} of ${name} was rolled back` : t`Release ${release.number} of ${name} failed`, release.reason, release.since),
     problem === 'run_failed' && say('warn', t`Run ${run.number} of ${name} failed`, run.reason, run.since),
     problem === 'waiting' && say('warn', t`${name} is waiting for placement`, service.waiting, service.candidate ? release.since : service.count_since),

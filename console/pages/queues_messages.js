@@ -4,7 +4,7 @@ import { get, path, post, Refusal } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { bytes, flag, plural, words } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
-import { ago, badge, card, command, empty, show } from '../lib/parts.js';
+import { ago, badge, card, command, empty, link, show } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { download, fromBase64, glimpse, pager, payload } from './stores.js';
 
@@ -54,6 +54,12 @@ async function save(stream, { seq }) {
   }
 }
 
+/* Links to the trace of the request that published the message, if the publisher has forwarded the W3C header. */
+function traceLink({ headers }) {
+  const id = headers.find(([name]) => name.toLowerCase() === 'traceparent')?.[1].match(/^[\da-f]{2}-([\da-f]{32})-/)?.[1];
+  return id && h('p.small', link(t`Show trace`, 'traces', id));
+}
+
 function contents(stream, message) {
   return h('details.message',
     h('summary', glimpse(message.data, message.size)),
@@ -87,7 +93,7 @@ export function messages(page, source, stream) {
       { name: 'Stored', wide: true, cell: row => ago(row.time) },
       { name: 'Subject', cell: row => row.subject },
       { name: 'Size', numeric: true, wide: true, cell: row => bytes(row.size) },
-      { name: 'Data', cell: row => contents(name, row) },
+      { name: 'Data', cell: row => [contents(name, row), traceLink(row)] },
     ],
   }), pager(page, next)]), command(words(['queue', 'peek', ...flags], name, ...(from ? [from] : []))));
 }
@@ -150,7 +156,7 @@ export function letters(page, source, stream) {
       { name: 'Failed', wide: true, cell: row => [ago(row.time), h('p.small.muted', t`consumer: ${header(row, 'Consumer') ?? t`unknown`}`)] },
       { name: 'Reason', cell: why },
       { name: 'Subject', wide: true, cell: row => header(row, 'Subject') ?? row.subject },
-      { name: 'Data', cell: row => contents(`${name}-dead`, row) },
+      { name: 'Data', cell: row => [contents(`${name}-dead`, row), traceLink(row)] },
       { name: 'Actions', unnamed: true, class: 'actions',
         cell: ({ seq }) => replayButton(t`Replay`, t`Replay dead letter ${seq}`, name, [seq, seq], words(['queue', 'replay'], name, seq)) },
     ],

@@ -32,5 +32,6 @@ export function diffCard(page, deployment, numberOf) {
   const source = page.watch(() => against() && { name: page.name, number: numberOf(), against: against() }, { read: readDiff });
   const choice = () => h('select', { 'aria-label': t`Compare with`, value: against(), onchange: event => page.setQuery({ against: event.target.value }) },
     others().map(({ number }) => h('option', { key: number, value: number }, t`Compared with release ${number}`)));
-  return () => against() > 0 && card({ title: t`Changes in release ${numberOf()}`, actions: choice() }, show(source, diff => diff));
+  return () => against() > 0 && card({ title: t`Changes in release ${numberOf()}`, actions: choice() }, show(source, diff => diff),
+    !deployment.data.may_deploy && h('p.muted.small', t`The values of variables are shown only to users who may deploy.`));
 }

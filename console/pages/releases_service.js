@@ -43,7 +43,12 @@ function totals(service) {
     stat(t`Latest release`, `#${release.number}`, { note: [phaseBadge(release.phase), ' ', ago(release.since)] }));
 }
 
-function instancesTable(page, label, rows) {
+/* The addresses of the service's instances for which any gateway has a breaker that is not closed. */
+export const trippedAddresses = (breakers, name) =>
+  new Set(breakers.data?.breakers.filter(one => one.service === name && one.instance && one.state !== 'closed').map(one => one.instance));
+
+function instancesTable(page, label, rows, tripped = new Set()) {
+  const breaker = one => one.alive && tripped.has(one.address) && [' ', badge('bad', t`breaker open`)];
   const role = one => (one.role === 'task' ? t`task ${one.task}` : one.role !== 'server' ? one.role : one.alive && { hidden: t`out of rotation`, gone: t`being stopped` }[one.wish]);
   const urgency = one => (!one.alive && one.state !== 'given_up' ? 2 : one.state === 'ready' && one.node_state === 'alive' ? 1 : 0);
   const logs = one => link(one.id, 'logs', '', { query: `{service_name="${page.name}"} | instance="${one.id}"`, since: '24h' });
@@ -51,7 +56,7 @@ function instancesTable(page, label, rows) {
     id: label, label, rows, key: one => one.id, order: 'state', size: 20,
     columns: [
       { name: 'Instance', class: 'nowrap', cell: logs, sort: one => one.id },
-      { name: 'State', cell: one => [instanceBadge(one), ' ', h('span.muted', role(one))], sort: urgency },
+      { name: 'State', cell: one => [instanceBadge(one), breaker(one), ' ', h('span.muted', role(one))], sort: urgency },
       { name: 'Duration', slug: 'for', wide: true, cell: one => ago(one.since, ''), sort: one => one.since },
       { name: 'Node', wide: true, cell: one => one.node, sort: one => one.node },
       { name: 'Release', numeric: true, wide: true, cell: one => one.release, sort: one => one.release },
@@ -70,7 +75,8 @@ function isWorthShowing(service, one) {
   return one.alive || (isTroubled && [service.stable, service.release.number].includes(one.release));
 }
 
-export const deployedInstances = (page, service) => card(t`Instances`, instancesTable(page, 'instances', service.instances.filter(one => isWorthShowing(service, one))));
+export const deployedInstances = (page, service, breakers) => card(t`Instances`,
+  instancesTable(page, 'instances', service.instances.filter(one => isWorthShowing(service, one)), trippedAddresses(breakers, service.name)));
 
 function imageOf({ image, image_id: id }) {
   return id ? [image || t`built from source`, h('span.muted', ` (${id.slice(0, 12)})`)] : '';
@@ -104,11 +110,10 @@ function scaling(service, events) {
       : h('ul.decisions', reason && decision(since, reason), earlier.map(line => decision(line.ms, line.labels.reason))));
 }
 
-/* source: the deployed service. Returns the view. */
-export function deploymentView(page, source) {
+/* source, breakers: the sources of the deployed service and of all circuit breakers. Returns the view. */
+export function deploymentView(page, source, breakers) {
   const { name } = page;
   const base = path`/v1/fleet/services/${name}`;
-  const breakers = page.watch('/v1/flotilla/breakers', { topics: ['breakers'] });
   const file = page.watch(() => page.query('release') && base + path`/releases/${page.query('release')}?stale`);
   const runNumber = () => page.query('run') || source.data?.run?.number;
   const run = page.watch(() => runNumber() && base + path`/runs/${runNumber()}?stale`, { topics: ['fleet', 'cluster'] });
@@ -131,7 +136,7 @@ export function deploymentView(page, source) {
     service.kind === 'job' ? [
       card(t`Runs`, historyTable(page, 'run', service.runs, { empty: empty(t`This job has not run yet.`, ['job', 'run', name]) })),
       runNumber() && card(t`Tasks of run ${runNumber()}`, show(run, data => instancesTable(page, 'tasks', data.instances))),
-    ] : deployedInstances(page, service),
+    ] : deployedInstances(page, service, breakers),
     card(t`Releases`, historyTable(page, 'release', service.releases)),
     diff(),
     page.query('release') && card({ title: t`Service file of release ${page.query('release')}`, actions: close() }, show(file, data => h('pre', JSON.stringify(data.file, null, 2)))),

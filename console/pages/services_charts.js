@@ -23,7 +23,9 @@ const quantile = share => (labels, window) =>
 const CHARTS = [
   { title: t`Requests per second`, format: number, lines: [
     { name: () => t`requests`, query: (labels, window) => `sum(${rate('flotilla_gateway_service_requests_total', labels, window)})` },
-    { name: () => t`errors`, tone: 'bad', query: (labels, window) => `sum(${rate('flotilla_gateway_service_requests_total', `${labels},class="5xx"`, window)})` }] },
+    { name: () => t`errors`, tone: 'bad', query: (labels, window) => `sum(${rate('flotilla_gateway_service_requests_total', `${labels},class="5xx"`, window)})` },
+    { name: () => t`failed attempts`, tone: 'warn',
+      query: (labels, window) => `sum(${rate('flotilla_gateway_instance_attempts_total', `${labels},result=~"failed|unreached"`, window)})` }] },
   { title: t`Latency`, format: duration, lines: [{ name: () => 'p50', query: quantile(0.5) }, { name: () => 'p99', query: quantile(0.99) }] },
   { title: t`CPU cores`, format: number, lines: [
     { name: ofRelease, query: (labels, window) => `sum by (release) (${rate('flotilla_instance_cpu_seconds_total', labels, window)})` }] },
@@ -31,6 +33,9 @@ const CHARTS = [
 ];
 
 export const rangeOf = page => (Object.hasOwn(RANGES, page.query('since')) ? page.query('since') : '15m');
+
+/* A long range is expensive to read and changes slowly, so it is reloaded less often. */
+export const reloadMsOf = page => Math.max(5000, RANGES[rangeOf(page)][0] * 1000 / POINTS);
 
 export const rangeSelect = page => h('select', { 'aria-label': t`Time range`, value: rangeOf(page), onchange: event => page.setQuery({ since: event.target.value }) },
   Object.entries(RANGES).map(([value, [, label]]) => h('option', { value }, label)));
@@ -55,7 +60,7 @@ async function readCharts({ service, range }, { signal }) {
 
 /* Returns the view, which takes the service's releases. */
 export function chartsView(page, isShown) {
-  const source = page.watch(() => isShown() && { service: page.name, range: rangeOf(page) }, { every: SCRAPE_S * 1000, keep: true, read: readCharts });
+  const source = page.watch(() => isShown() && { service: page.name, range: rangeOf(page) }, { every: () => Math.max(SCRAPE_S * 1000, reloadMsOf(page)), keep: true, read: readCharts });
   const plots = CHARTS.map(plot);
   return releases => show(source, ({ series, warnings, ...span }) => {
     const markers = releases.map(release => ({ time: millis(release.made), label: `#${release.number}` }));

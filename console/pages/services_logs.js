@@ -6,16 +6,20 @@ import { t } from '../lib/i18n.js';
 import { linesOf, LOKI, QUERY_MS } from '../lib/lines.js';
 import { card, link, show } from '../lib/parts.js';
 
-const LINES_SHOWN = 10;
 const RELOAD_MS = 10_000;
 
-/* wanted() returns { query, since } or null. Any further field of it reloads the lines when it changes. */
-export const watchLines = (page, wanted) => page.watch(wanted, {
-  every: RELOAD_MS, keep: true,
-  read: async ({ query, since }, { signal }) =>
-    linesOf((await get(`${LOKI}/query_range`, { query: { query, since, limit: LINES_SHOWN }, signal, timeout: QUERY_MS })).data.result),
+/* wanted() returns { query, since, limit } or null. Any further field of it reloads the lines when it changes. */
+export const watchLines = (page, wanted, every = RELOAD_MS) => page.watch(wanted, {
+  every, keep: true,
+  read: async ({ query, since, limit = 10 }, { signal }) =>
+    linesOf((await get(`${LOKI}/query_range`, { query: { query, since, limit }, signal, timeout: QUERY_MS })).data.result),
 });
+
+function lineView({ ms, labels, text }) {
+  const trace = labels.trace_id ?? text.match(/\b[\da-f]{32}\b/)?.[0];
+  return h('div', h('span.muted', `${clock(ms)} ${labels.instance ?? ''} `), text.slice(0, 1000), trace && [' ', link(t`Show trace`, 'traces', trace)]);
+}
 
 export const linesCard = (title, source, { query, since }) => card({ title, actions: link(t`View all logs`, 'logs', '', { query, since }) },
   show(source, rows => (rows.length === 0 ? h('p.muted', t`No logs in this time range.`)
-    : h('pre.output', rows.toReversed().map(line => h('div', h('span.muted', `${clock(line.ms)} ${line.labels.instance ?? ''} `), line.text.slice(0, 1000)))))));
+    : h('pre.output', rows.toReversed().map(lineView)))));

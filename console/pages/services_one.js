@@ -7,7 +7,7 @@ import { t } from '../lib/i18n.js';
 import { ago, card, empty, heading, href, link, notice, show } from '../lib/parts.js';
 import { changeTable, rowsOf } from './overview_changes.js';
 import { orderButtons } from './releases_orders.js';
-import { deployedInstances, deploymentView } from './releases_service.js';
+import { deployedInstances, deploymentView, trippedAddresses } from './releases_service.js';
 import { stateBadge as deploymentBadge } from './releases_words.js';
 import { rangeSelect } from './services_charts.js';
 import { instanceTable } from './services_instances.js';
@@ -43,13 +43,15 @@ function stateOf(instances) {
   return instances.every(({ status }) => status === 'passing') ? 'passing' : 'degraded';
 }
 
-function serviceHeading(page, isDeploymentTab, { registry, summary, deployment }) {
+function serviceHeading(page, isDeploymentTab, { registry, summary, deployment, breakers }) {
   const { name = page.name, instances = [], mode = 'default' } = registry.data ?? {};
   const state = stateOf(instances);
   const since = summary.data?.services.find(one => one.name === name && one.state === state)?.since;
   const deployed = deployment.data;
+  const tripped = trippedAddresses(breakers, name).size;
   const about = [
     instances.length > 0 && t`${count(instances.filter(one => one.served).length)} of ${plural(instances.length, 'instance')} in rotation`,
+    tripped > 0 && t`${count(tripped)} with an open circuit breaker`,
     instances.length > 0 && since && t`${stateName(state)} for ${ago(since, '')}`,
     mode !== 'default' && t`mode ${mode}`,
     link(t`Logs`, 'logs', '', { service: name }),
@@ -71,13 +73,14 @@ export default function (page, isDeploymentTab = false) {
   const summary = page.watch(path`/v1/flotilla/summary?limit=500&search=${name}`, { topics: ['services'] });
   const deployment = page.watch(path`/v1/fleet/services/${name}?stale`, { topics: ['fleet', 'cluster'], every: USAGE_MS, ...(!isDeploymentTab && { missing: null }) });
   const history = page.watch(() => tab() === 'history' && path`/v1/flotilla/services/${name}/history`, { topics: ['changes'] });
-  const summaryTab = summaryView(page, () => tab() === '', deployment);
+  const breakers = page.watch('/v1/flotilla/breakers', { topics: ['breakers'] });
+  const summaryTab = summaryView(page, () => tab() === '', deployment, breakers);
 
   const registered = () => card(t`Registered instances`, show(registry, data => (data?.instances.length ? instanceTable(page, data)
     : empty(t`No instance of ${name} is registered.`, words(['service', 'history'], name)))));
   const views = {
-    '': () => summaryTab(deployment.data?.kind === 'service' ? deployedInstances(page, deployment.data) : registered()),
-    deployment: isDeploymentTab && deploymentView(page, deployment),
+    '': () => summaryTab(deployment.data?.kind === 'service' ? deployedInstances(page, deployment.data, breakers) : registered()),
+    deployment: isDeploymentTab && deploymentView(page, deployment, breakers),
     registry: registered,
     history: () => card(null, show(history, ({ changes }) =>
       changeTable(page, rowsOf(changes), { id: 'history', size: 50, empty: empty(t`This node has no recorded changes for this service.`) }))),
@@ -93,7 +96,7 @@ export default function (page, isDeploymentTab = false) {
   }
 
   return () => [
-    serviceHeading(page, isDeploymentTab, { registry, summary, deployment }),
+    serviceHeading(page, isDeploymentTab, { registry, summary, deployment, breakers }),
     registry.data && partitionNotice(registry.data),
     tabs(),
     views[tab()](),

@@ -1,4 +1,4 @@
-/* The first tab of a service's page: its problems and what may explain them, its charts, instances and logs. */
+/* The first tab of a service's page: its problems and what may explain them, its charts, instances, calls and logs. */
 import { h } from '../lib/dom.js';
 import { t } from '../lib/i18n.js';
 import { card, empty, show } from '../lib/parts.js';
@@ -6,29 +6,35 @@ import { changeTable, mayBeCause, merged, watchTimeline } from './overview_chang
 import { problemTable } from './overview_problems.js';
 import { ofAnomalies, ofBreakers, ofDeployed } from './overview_troubles.js';
 import { diffCard } from './releases_diff.js';
-import { chartsView, rangeOf } from './services_charts.js';
+import { chartsView, rangeOf, reloadMsOf } from './services_charts.js';
 import { linesCard, watchLines } from './services_logs.js';
+import { callsCard, tracesCard } from './services_traces.js';
 
-/* deployment: the source of the deployed service. Returns the view, which takes the card of the instances. */
-export function summaryView(page, isShown, deployment) {
+const ERROR_LINES = 5;
+
+/* deployment, breakers: the sources of the deployed service and of all circuit breakers.
+ * Returns the view, which takes the card of the instances. */
+export function summaryView(page, isShown, deployment, breakers) {
   const { name } = page;
   const anomalies = page.watch(() => isShown() && '/v1/flotilla/anomalies', { every: 2000 });
-  const breakers = page.watch(() => isShown() && '/v1/flotilla/breakers', { topics: ['breakers'] });
   const timeline = watchTimeline(page, () => isShown() && 24);
   const charts = chartsView(page, isShown);
   const failedDiff = diffCard(page, deployment, () => isShown() && deployment.data?.problem === 'release_failed' && deployment.data.release.number);
   const logs = filter => ({ query: `{service_name=${JSON.stringify(name)}}${filter}`, since: rangeOf(page) });
   const errorLogs = () => logs(' | detected_level=~"warn|error|critical|fatal"');
-  const allLines = watchLines(page, () => isShown() && logs(''));
-  const errorLines = watchLines(page, () => isShown() && errorLogs());
+  const allLines = watchLines(page, () => isShown() && logs(''), () => reloadMsOf(page));
+  const errorLines = watchLines(page, () => isShown() && { ...errorLogs(), limit: ERROR_LINES }, () => reloadMsOf(page));
   const own = rows => rows?.filter(row => row.service === name) ?? [];
+  let suspects; /* the kind of traces that shows the problem; it stays when the problem ends, so that the list does not vanish */
+  const traces = tracesCard(page, isShown, () => (suspects = troubles().find(one => one.traces)?.traces ?? suspects) ?? 'all');
+  const calls = callsCard(page, isShown);
 
   function troubles() {
     const changes = timeline.data ?? [];
     const here = `/ui/services/${encodeURIComponent(name)}`;
     return [
       ...ofAnomalies({ anomalies: own(anomalies.data?.anomalies) }, changes),
-      ...ofBreakers({ breakers: own(breakers.data?.breakers) }, breakers.time, changes),
+      ...ofBreakers({ breakers: own(breakers.data?.breakers) }, breakers.time, changes, deployment.data ? [deployment.data] : []),
       ...(deployment.data ? ofDeployed(deployment.data) : []),
     ].filter(Boolean).map(one => ({ ...one, to: one.to === here ? '' : one.to }));
   }
@@ -44,8 +50,11 @@ export function summaryView(page, isShown, deployment) {
       problems.length > 0 && card(t`Needs attention`, problemTable(page, problems, timeline.data ?? [])),
       failedDiff(),
       errorLines.data?.length > 0 && linesCard(t`Recent warnings and errors`, errorLines, errorLogs()),
+      suspects && traces(),
       charts(deployment.data?.releases ?? []),
       instances,
+      calls(),
+      !suspects && traces(),
       h('.columns', linesCard(t`Recent logs`, allLines, logs('')), card(t`Recent changes`, show(timeline, changes))),
     ];
   };

@@ -10,7 +10,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         with urllib.request.urlopen(f"http://{os.environ['CONSUL_ADDR']}/v1/kv/config/pay/db?raw&stale", timeout=30) as response:
             database = response.read().decode()
         if database != "orders":
-            print(f'level=error msg="unknown database {database}"', flush=True)
+            print(f'level=error msg="unknown database {database}" traceparent={self.headers["traceparent"]}', flush=True)
         self.send_response(200 if database == "orders" else 500)
         self.send_header("Content-Length", "0")
         self.end_headers()

@@ -10,7 +10,7 @@ import re
 import time
 
 from jetstream import AGAIN_S, IDS_KEPT, SECOND, Nats
-from service import INSTANCE, TOKEN, TROUBLE, ask, done, log
+from service import INSTANCE, TOKEN, TROUBLE, ask, done, log, trace_id
 
 PULL_S = 2
 HOLD_S = 60
@@ -57,7 +57,7 @@ def work(nats, message):
     order = read_order(message.data)
     if order is None or not is_accepted(order["pay"]):
         why = f"unsupported payment method: {order['pay']}" if order else "invalid order"
-        log("warn", "order not billed", number=number, why=why)
+        log("warn", "order not billed", number=number, why=why, trace_id=trace_id(message.traceparent))
         nats.request(message.reply, f"+TERM {why}".encode())  # it becomes a dead letter
         return
     if os.environ.get("HOLD_SLOW") and order["order"].startswith("slow") and stored_ns > STARTED_NS:
@@ -67,7 +67,7 @@ def work(nats, message):
     push = {"streams": [{"stream": {"service_name": "till"}, "values": [[str(stored_ns), till_line(bill)]]}]}
     done(os.environ["CONSUL_ADDR"], "POST", "/loki/api/v1/push", push, token=TOKEN)  # the node's port for Consul's API has Loki's, too
     nats.request(message.reply, b"+ACK")
-    log("info", "order billed", order=order["order"], delivery=delivery)
+    log("info", "order billed", order=order["order"], delivery=delivery, trace_id=trace_id(message.traceparent))
 
 
 def main():

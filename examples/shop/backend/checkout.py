@@ -10,7 +10,7 @@ import threading
 import time
 
 from jetstream import Nats
-from service import AGAIN_S, HOST, INSTANCE, TOKEN, TROUBLE, Handler, Server, ask, log
+from service import AGAIN_S, HOST, INSTANCE, TOKEN, TROUBLE, Handler, Server, ask, log, trace_id
 
 PLAIN_ORDER = {"item": "tea", "cents": 450, "pay": "card"}
 SLOW_S = 3
@@ -44,20 +44,21 @@ class Checkout(Handler):
         found = re.fullmatch(r"/checkout/([\w-]{1,64})", self.path, re.ASCII)
         if not found:
             return self.answer(404, "use PUT /checkout/NAME, where NAME consists of letters, digits and -")
+        trace = trace_id(self.headers["traceparent"])
         if self.server.mood == "slow":
-            log("warn", "order delayed", why=f"shop/mood/{INSTANCE} is slow")
+            log("warn", "order delayed", why=f"shop/mood/{INSTANCE} is slow", trace_id=trace)
             time.sleep(SLOW_S)
         if self.server.mood == "failing":
-            log("error", "order failed", why=f"shop/mood/{INSTANCE} is failing")
+            log("error", "order failed", why=f"shop/mood/{INSTANCE} is failing", trace_id=trace)
             return self.answer(503, f"{INSTANCE} is failing")
         try:
             order = order_of(found[1], json.loads(body or "{}"), os.environ.get("DISCOUNT", "0"))
             with self.server.one_at_a_time:  # with its name as its id, an order that is sent again is stored once
-                ack = self.server.nats.insist("orders.new", order, found[1], within_s=1)
+                ack = self.server.nats.insist("orders.new", order, found[1], within_s=1, traceparent=trace and self.headers["traceparent"])
         except OSError as trouble:
             return self.answer(503, f"the queue is unavailable, retry the order: {trouble}")
         except (ValueError, TypeError, AttributeError) as error:
-            log("error", "order rejected", why=repr(error))
+            log("error", "order rejected", why=repr(error), trace_id=trace)
             return self.answer(500, f"{INSTANCE} cannot process the order: {error}")
         self.answer(200, {"order": found[1], "number": ack["seq"], "by": INSTANCE, "release": int(os.environ["RELEASE"])})
 

@@ -16,6 +16,7 @@ class Message:
     def __init__(self, reply, headers, data):
         self.reply, self.data = reply, data
         self.is_status = headers.startswith(b"NATS/1.0 ")  # "no responders", "no messages", ...
+        self.traceparent = dict(line.partition(": ")[::2] for line in headers.decode(errors="replace").split("\r\n")).get("traceparent")
 
 
 class Nats:
@@ -56,8 +57,9 @@ class Nats:
             else:
                 raise OSError(" ".join([verb, *words]))
 
-    def request(self, subject, data=b"", message_id=None, wait_s=0):
-        head = b"NATS/1.0\r\n" + (f"Nats-Msg-Id: {message_id}\r\n".encode() if message_id else b"") + b"\r\n"
+    def request(self, subject, data=b"", message_id=None, wait_s=0, traceparent=None):
+        headers = {"Nats-Msg-Id": message_id, "traceparent": traceparent}
+        head = "".join(["NATS/1.0\r\n", *(f"{name}: {value}\r\n" for name, value in headers.items() if value), "\r\n"]).encode()
         try:
             if self.socket is None:
                 self.connect()
@@ -68,12 +70,12 @@ class Nats:
             self.leave()
             raise
 
-    def insist(self, subject, document, message_id=None, within_s=60):
+    def insist(self, subject, document, message_id=None, within_s=60, traceparent=None):
         """JetStream's answer to a request that does no harm when it is repeated."""
         until = time.monotonic() + within_s
         while True:
             try:
-                message = self.request(subject, json.dumps(document).encode(), message_id)
+                message = self.request(subject, json.dumps(document).encode(), message_id, traceparent=traceparent)
                 answer = {"error": "no responders"} if message.is_status else json.loads(message.data)
                 if "error" not in answer:
                     return answer

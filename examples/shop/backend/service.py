@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import signal
 import threading
 import urllib.parse
@@ -17,9 +18,15 @@ TROUBLE = (OSError, http.client.HTTPException)
 
 
 def log(level, message, **fields):
-    """A line in logfmt, which LogQL takes apart."""
-    pairs = {"msg": message, **fields}
+    """A line in logfmt, which LogQL takes apart. Fields that are None are omitted."""
+    pairs = {name: value for name, value in {"msg": message, **fields}.items() if value is not None}
     print(" ".join([f"level={level}", *(f"{name}={json.dumps(value)}" for name, value in pairs.items())]) + "\n", end="", flush=True)
+
+
+def trace_id(traceparent: str | None) -> str | None:
+    """The trace ID in a W3C traceparent header, or None. A log line with this ID is shown in the request's trace."""
+    found = re.fullmatch(r"00-([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}", traceparent or "")
+    return found[1] if found else None
 
 
 def ask(address, method, path, document=None, timeout_s=2, token=None):

@@ -34,12 +34,13 @@ async function readBasket(request) {
   }
 }
 
-// The customer names the order, so that it may be sent again.
-async function order(name, { item, pay }) {
+// The customer names the order, so that it may be sent again. Forwarding traceparent keeps the call to checkout in the same trace.
+async function order(name, { item, pay }, traceparent) {
   const offer = (await forSale()).find((one) => one.item === item);
   if (!offer) return json(400, { error: 'the body must name an item from /shop/catalog, such as {"item": "tea"}' });
   if (offer.left === 0) return json(409, { error: `${item} is sold out` });
-  const taken = await ask('PUT', `${CHECKOUT_URL}/checkout/${name}`, { item, pay, cents: offer.cents }, { timeout: 8000 });
+  const headers = traceparent && { traceparent };
+  const taken = await ask('PUT', `${CHECKOUT_URL}/checkout/${name}`, { item, pay, cents: offer.cents }, { timeout: 8000, headers });
   return taken.status === 200 ? json(200, JSON.parse(taken.text)) : json(500, { error: `checkout: ${taken.text.trim()}` });
 }
 
@@ -55,7 +56,7 @@ function logIn({ name }) {
 async function answerTo(request) {
   const path = request.url.split('?')[0];
   const name = path.match(/^\/shop\/orders\/([\w-]{1,64})$/)?.[1];
-  if (name && request.method === 'PUT') return order(name, await readBasket(request));
+  if (name && request.method === 'PUT') return order(name, await readBasket(request), request.headers.traceparent);
   if (path === '/shop/login' && request.method === 'POST') return logIn(await readBasket(request));
   if (path === '/shop/catalog') return json(200, await forSale());
   if (path === '/shop/calls') return json(200, await whoCallsWhom());

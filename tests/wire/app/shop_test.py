@@ -152,47 +152,77 @@ def a_poison_order_is_a_dead_letter_until_it_is_replayed():
 
 
 @contextlib.contextmanager
-def investigating(way: str, problem: str, *beside: str) -> Iterator[browser.Browser]:
-    """Breaks the shop, finds the problem on the overview, and clicks it. With PICTURES=FOLDER, saves both pages there."""
-    def picture(name: str) -> None:
-        if "PICTURES" in os.environ:
-            tab.picture(pathlib.Path(os.environ["PICTURES"], f"shop-{way}-{name}.png"))
-
+def investigating(way: str, problem: str, beside: str, *logged: str) -> Iterator[browser.Browser]:
+    """Breaks the shop, and clicks the problem on the overview. The caller checks the page and clicks a trace, which must have a log line
+    with the texts `logged`. With PICTURES=FOLDER, the pages are saved there."""
     with browser.Browser(f"http://127.0.0.1:{HTTP}") as tab, open(DIR / f"{way}.out", "w") as out:
-        tab.screen(1280, 1500)
+        tab.screen(1280, 1000)
         tab.open("/ui/")
-        breaking = subprocess.Popen([sys.executable, SOURCE / "shop", "break", way, "--hold", "20", *ADDR], stdout=out, stderr=out, env=environment())
+        breaking = subprocess.Popen([sys.executable, SOURCE / "shop", "break", way, "--hold", "30", *ADDR], stdout=out, stderr=out, env=environment())
         try:
-            tab.see_row("problems", problem, *beside)
-            picture("overview")
+            tab.see_row("problems", problem, beside)
+            picture(tab, f"{way}-overview")
+            tab.screen(1280, 1900)
             tab.click(problem, within="[aria-label=problems]")
             yield tab
-            picture("cause")
+            tab.screen()
+            tab.see(*logged, within=".waterfall .log")
+            tab.see("storefront", "checkout", within=".waterfall .span")
+            picture(tab, f"{way}-trace")
         finally:
             status = breaking.wait(LIMIT_S)
         check(status == 0, (DIR / f"{way}.out").read_text())
 
 
-def the_console_leads_to_the_key_and_the_log_line_of_a_failing_or_slow_instance() -> None:
-    for way in ("failing", "slow"):
-        with investigating(way, "The circuit breaker is open for 1 instance of checkout", "Key shop/mood/checkout-") as tab:
-            tab.see(f' is {way}"', within="pre.output")
-            tab.see("Requests per second", "Latency", "CPU cores", "Memory", within=".columns")
-            tab.see("#", within=".plot span.marker")
-            tab.see_row("problems", "Key shop/mood/checkout-", "was written")
-        wait_until("the breaker is closed", lambda: all(one["state"] == "closed" for one in get("/v1/flotilla/breakers").json()["breakers"]), LIMIT_S)
+def picture(tab: browser.Browser, name: str) -> None:
+    if "PICTURES" in os.environ:
+        tab.see_no("Loading")
+        tab.picture(pathlib.Path(os.environ["PICTURES"], f"shop-{name}.png"))
 
 
-def the_console_leads_to_the_changed_variable_and_the_log_line_of_a_bad_release() -> None:
+def investigate_instance(way: str) -> None:
+    def newest_trace_is_of_this_incident() -> bool:
+        url = tab.js("document.querySelector('[aria-label=traces] tbody a')?.pathname")
+        return bool(url) and f' is {way}" trace_id="{url.rpartition("/")[2]}"' in tab.text("pre.output")
+
+    with investigating(way, "The circuit breaker is open for 1 instance of checkout", "Key shop/mood/checkout-", f' is {way}"') as tab:
+        tab.see_row("problems", "timed out at checkout-", "Key shop/mood/checkout-", "was written")
+        tab.see_row("instances", "checkout-", "breaker open")
+        tab.until("a trace and its log line", newest_trace_is_of_this_incident)
+        picture(tab, f"{way}-service")
+        tab.click("storefront: PUT", within="[aria-label=traces]")
+    wait_until("the breaker is closed", lambda: all(one["state"] == "closed" for one in get("/v1/flotilla/breakers").json()["breakers"]), LIMIT_S)
+
+
+def the_console_leads_to_the_key_the_log_line_and_the_trace_of_a_failing_instance() -> None:
+    investigate_instance("failing")
+
+
+def the_console_leads_to_the_key_the_log_line_and_the_trace_of_a_slow_instance() -> None:
+    investigate_instance("slow")
+
+
+def the_console_leads_to_the_variable_the_log_line_and_the_trace_of_a_bad_release() -> None:
     number = get("/v1/fleet/services/checkout").json()["release"]["number"] + 1
-    with investigating("bad-release", f"Release {number} of checkout was rolled back", f"checkout release {number} was deployed") as tab:
+    with investigating("bad-release", f"Release {number} of checkout was rolled back", f"checkout release {number} was deployed",
+                       "order rejected", "10%") as tab:
         tab.see("env.DISCOUNT", within=".diff ins")
         tab.see("order rejected", "10%", within="pre.output")
+        tab.see_row("traces", "storefront: PUT /shop/orders/", "error")
+        tab.see("Requests per second", "Latency", "CPU cores", "Memory", within=".columns")
+        tab.see(f"#{number}", within=".plot span.marker")
+        tab.see_row("calls", "storefront", "checkout")
+        picture(tab, "bad-release-service")
+        tab.click("storefront: PUT", within="[aria-label=traces]")
 
 
-def the_console_leads_to_the_consumer_and_the_reason_of_a_dead_letter() -> None:
-    with investigating("poison", "ORDERS has 1 dead letter, the latest from billing", "unsupported payment method") as tab:
-        tab.see_row("dead letters", "consumer: billing", "unsupported payment method: shells", "poison-")
+def the_console_leads_to_the_message_the_log_line_and_the_trace_of_a_dead_letter() -> None:
+    reason = "unsupported payment method: shells"
+    with investigating("poison", "ORDERS has 1 dead letter, the latest from billing", reason, "order not billed", reason) as tab:
+        tab.see_row("dead letters", "consumer: billing", reason, "poison-")
+        tab.screen()
+        picture(tab, "poison-letter")
+        tab.click("Show trace")
 
 
 def a_rush_scales_up_and_down():
@@ -289,8 +319,10 @@ def installed_it_visits_a_node_with_tokens_and_leaves_it_as_it_was():
 
 
 SLOW = [a_good_release_goes_through, a_slow_instance_is_left_alone_and_comes_back, a_rush_scales_up_and_down, orders_go_on_in_a_partition,
-        the_console_leads_to_the_key_and_the_log_line_of_a_failing_or_slow_instance,
-        the_console_leads_to_the_changed_variable_and_the_log_line_of_a_bad_release, the_console_leads_to_the_consumer_and_the_reason_of_a_dead_letter]
+        the_console_leads_to_the_key_the_log_line_and_the_trace_of_a_failing_instance,
+        the_console_leads_to_the_key_the_log_line_and_the_trace_of_a_slow_instance,
+        the_console_leads_to_the_variable_the_log_line_and_the_trace_of_a_bad_release,
+        the_console_leads_to_the_message_the_log_line_and_the_trace_of_a_dead_letter]
 with tempfile.TemporaryDirectory(prefix="flotilla-shop-") as TEMPORARY:
     DIR = pathlib.Path(TEMPORARY)
     try:

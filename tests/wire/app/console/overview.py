@@ -82,7 +82,8 @@ def a_problem_is_as_old_as_its_start_in_the_timeline_and_lists_the_changes_befor
 
     changes = [{"n": n, "time": at(minutes), **fields} for n, (minutes, fields) in enumerate([
         (50, {"event": "key_written", "key": "too/early"}), (49, {"event": "breaker", "service": "ill", "state": "open"}),
-        (48, {"event": "breaker", "service": "ill", "state": "closed"}), (32, {"event": "key_written", "key": "the/cause", "who": "ann"}),
+        (48, {"event": "breaker", "service": "ill", "state": "closed"}), (40, {"event": "deployed", "service": "ill", "release": "7"}),
+        *((minutes, {"event": "deployed", "service": "other", "release": str(minutes)}) for minutes in (35, 34, 33)), (32, {"event": "key_written", "key": "the/cause", "who": "ann"}),
         (30, {"event": "breaker", "service": "ill", "state": "open"}), (30, {"event": "errors_high", "service": "ill", "since": at(31)}),
         (20, {"event": "key_written", "key": "too/late"}), (0, {"event": "key_written", "key": "heart/beat", "first": at(90), "count": "99"})])]
     breakers = [{"service": "ill", "instance": "", "state": "open", "node": 1, "since_ms": 4000}]
@@ -99,6 +100,7 @@ def a_problem_is_as_old_as_its_start_in_the_timeline_and_lists_the_changes_befor
     check([age for _, age in rows] == ["30 min", "31 min", "3 min"], rows)
     for (text, _), title in zip(rows, ("breaker for ill is open", "ill is failing 75% of its requests")):
         check(title in text and re.findall(r"Key (\S+)", text) == ["the/cause"] and "by ann" in text, text)
+        check(re.findall(r"(ill|other) release (\d+)", text) == [("other", "33"), ("other", "34"), ("ill", "7")], text)
     check("ill is much slower than usual" in rows[2][0] and "Key" not in rows[2][0], rows[2])
 
 
