@@ -8,7 +8,7 @@ import { table } from '../lib/table.js';
 import { addSilence, endSilence, FORMATS, removeReceiver, sendTest, setReceiver } from './alerts_actions.js';
 import historyView from './alerts_history.js';
 import { problemOf, rulesTable, stateBadge } from './alerts_rules.js';
-import { labelTags, pairsOf, watchAlerts } from './alerts_source.js';
+import { labelTags, pairsOf, valueOf, watchAlerts } from './alerts_source.js';
 
 await styles('pages/logs.css');
 
@@ -31,7 +31,7 @@ function alertsTable(page, { rules, receivers }) {
         { name: 'Alert', class: 'rest', sort: row => row.rule.alertname,
           cell: row => [ruleLink(row.rule.alertname, row.rule), h('div', summaryOf(row)), labelTags(row.labels)] },
         { name: 'State', cell: row => [stateBadge(row.state), row.silenced && h('div', badge('idle', t`silenced`))], sort: row => `${row.state} ${row.silenced}` },
-        { name: 'Value', numeric: true, wide: true, cell: row => row.value },
+        { name: 'Value', numeric: true, wide: true, cell: valueOf },
         { name: 'Since', wide: true, class: 'nowrap', cell: row => ago(row.since), sort: row => row.since },
         { name: 'Actions', unnamed: true, class: 'actions', cell: row => !row.silenced && actionButton(t`Silence::verb`, silence(row), 'small') },
       ],

@@ -40,9 +40,9 @@ export default function (page, isShown) {
       empty: empty(t`No alert has fired in the last 7 days.`),
       columns: [
         { name: 'Time', cell: entry => clock(entry.ms) },
-        { name: 'Rule', cell: entry => link(entry.rule, 'alerts', '', { tab: 'rules', q: entry.rule }) },
+        { name: 'Rule', class: 'nowrap', cell: entry => link(entry.rule, 'alerts', '', { tab: 'rules', q: entry.rule }) },
         { name: 'Event', cell: entry => badge(...EVENTS.get(entry.event)) },
-        { name: 'Receiver', wide: true, cell: entry => entry.receiver },
+        { name: 'Receiver', wide: true, class: 'nowrap', cell: entry => entry.receiver },
         { name: 'Details', class: 'rest', cell: entry => [entry.detail && h('div', entry.detail), labelTags(entry.labels)] },
       ],
     }),

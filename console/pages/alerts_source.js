@@ -1,4 +1,4 @@
-/* Loads the rules with their alerts, the receivers and the silences, and formats the labels of alerts. */
+/* Loads the rules with their alerts, the receivers and the silences, and formats the labels and values of alerts. */
 import { get } from '../lib/api.js';
 import { tags } from '../lib/parts.js';
 
@@ -24,4 +24,6 @@ function withStates(own, remote) {
 }
 
 export const pairsOf = (labels = {}) => Object.entries(labels).map(([name, value]) => `${name}=${value}`);
+/* Shortens a long fraction. The API sends a value as text, which can also be NaN or +Inf. */
+export const valueOf = ({ value }) => value.replace(/(\.0*\d{4})\d+$/, '$1');
 export const labelTags = labels => tags(pairsOf(labels));

@@ -12,7 +12,7 @@ from console_rig import MARKUP, Tab, World
 from rig import check
 
 VIEWS = {"/ui/alerts": "AlDeep", "/ui/alerts?tab=rules": "flotilla-disk-space", "/ui/alerts?tab=silences": "al-planned",
-         "/ui/alerts?tab=history": "al-past", "/ui/alerts?tab=receivers": "al-chat"}
+         "/ui/alerts?tab=history&q=al-": "al-past", "/ui/alerts?tab=receivers": "al-chat"}
 
 
 def unused_url(world: World, path: str) -> str:
@@ -22,8 +22,8 @@ def unused_url(world: World, path: str) -> str:
 
 def seed(world: World) -> None:
     """The rule never fires, so that the overview stays free of alerts."""
-    world.must("PUT", "/v1/flotilla/rules/al-deep", {"query": "vector(7)", "for": "24h", "alertname": "AlDeep", "labels": {"team": "sales"},
-                                                     "annotations": {"summary": f"depth {{{{ $value }}}} {MARKUP}"}})
+    world.must("PUT", "/v1/flotilla/rules/al-deep", {"query": "vector(22) / 3", "for": "24h", "alertname": "AlDeep", "labels": {"team": "sales"},
+                                                     "annotations": {"summary": f"depth {{{{ $value | humanize }}}} {MARKUP}"}})
     world.must("PUT", "/v1/flotilla/alerts/receivers/al-chat", {"url": unused_url(world, "/robot/send?access_token=hidden"), "secret": "hidden"})
     world.must("PUT", "/v1/flotilla/alerts/silences/al-planned", {"matchers": '{job="al-planned"}', "duration": "8h", "comment": MARKUP})
     entries = [{"event": "firing", "rule": "al-past", "labels": {"job": MARKUP}}, {"event": "firing", "rule": "al-odd", "labels": None}, "text"]
@@ -131,7 +131,8 @@ def editing_a_rule_keeps_what_the_dialog_does_not_show(world: World, tab: Tab) -
 def a_reader_sees_no_credential_and_cannot_change_anything(world: World, tab: Tab) -> None:
     tab.use_token(world.token('logs = "read"'))
     tab.open("/ui/alerts")
-    tab.see_row("alerts", "AlDeep", "pending", f"depth 7 {MARKUP}", "team=sales")
+    row = tab.see_row("alerts", "AlDeep", "pending", f"depth 7.333 {MARKUP}", "team=sales")
+    check(row[2] == "7.3333", f"{row}")
     tab.click("Receivers")
     tab.see_row("receivers", "al-chat", "DingTalk")
     check("hidden" not in tab.text(), tab.text())
