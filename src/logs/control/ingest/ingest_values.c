@@ -121,8 +121,10 @@ void ingest_values_judge(struct ingest_values *values, struct bytes labels, clk_
         values->hour = now_ms / INGEST_VALUES_TIME_MS;
     }
     const struct bytes service = labels_get(labels, LABEL_SERVICE);
-    const uint64_t scope = hash_within(values, hash_within(values, 0, LABEL_SERVICE), service);
-    struct label label = {LABEL_SERVICE, service};
+    /* Spans have limits of their own, so that their senders cannot exhaust those of log lines. */
+    const bool of_spans = labels_get(labels, LABEL_SPAN).len > 0;
+    struct label label = {of_spans ? LABEL_SPAN : LABEL_SERVICE, service};
+    const uint64_t scope = hash_within(values, hash_within(values, 0, label.name), service);
     const enum err of_service = admit_value(values, 0, &label, INGEST_SERVICES_MAX);
     ret_verdict->kept_count = ret_verdict->refused_count = 0;
     if (of_service != ERR_OK) {

@@ -295,7 +295,7 @@ static int stop(void **state)
     return 0;
 }
 
-static void spans_keep_their_marker_when_there_are_too_many_services(void **state)
+static void too_many_services_in_spans_keep_the_marker_and_spare_the_logs(void **state)
 {
     (void)state;
     struct ingest_values values = {0};
@@ -311,6 +311,11 @@ static void spans_keep_their_marker_when_there_are_too_many_services(void **stat
     }
     assert_true(verdict.refused_count == 1 && bytes_eq(verdict.refused[0].name, LABEL_SERVICE));
     assert_true(verdict.kept_count == 2 && bytes_eq(verdict.kept[1].name, LABEL_SPAN));
+    struct label of_logs = {LABEL_SERVICE, BYTES_LITERAL("web")};
+    buf_clear(&labels);
+    assert_int_equal(labels_encode(&of_logs, 1, &labels), ERR_OK);
+    ingest_values_judge(&values, buf_bytes(&labels), 0, &verdict);
+    assert_int_equal(verdict.refused_count, 0);
     ingest_values_done(&values);
     buf_done(&labels);
 }
@@ -318,7 +323,7 @@ static void spans_keep_their_marker_when_there_are_too_many_services(void **stat
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(spans_keep_their_marker_when_there_are_too_many_services),
+        cmocka_unit_test(too_many_services_in_spans_keep_the_marker_and_spare_the_logs),
         cmocka_unit_test(a_sender_with_its_share_under_way_waits_and_another_goes_on),
         cmocka_unit_test(labels_become_metadata_and_all_counts_once),
         cmocka_unit_test(a_bad_line_costs_only_itself),
