@@ -55,7 +55,7 @@ export const isService = name => !['user', 'unknown', '(other)'].includes(name);
 
 export function edgeTable(page, edges, since = '5m') {
   const name = service => (isService(service) ? link(service, 'map', '', { service, since }) : service);
-  const errors = edge => (edge.errors === 0 ? percent(0) : h('a', { href: href('traces', '', { service: edge.server, errors: 'true', since }) }, badge('bad', percent(errorShare(edge)))));
+  const errors = edge => (edge.errors === 0 ? percent(0) : h('a', { href: href('traces', '', { service: edge.inferred ? edge.client : edge.server, errors: 'true', since }) }, badge('bad', percent(errorShare(edge)))));
   const latency = key => ({ numeric: true, cell: edge => (edge[key] ? duration(edge[key] / 1000) : '–'), sort: edge => edge[key] });
   return table(page, {
     id: 'calls', label: 'calls', rows: edges, key: edge => JSON.stringify([edge.client, edge.server]),

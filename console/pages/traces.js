@@ -1,9 +1,10 @@
 /* Traces: the search, and one trace as a waterfall. The conditions of a search are in the URL. */
 import { h, styles } from '../lib/dom.js';
-import { flag, words } from '../lib/format.js';
+import { flag, millis, words } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
 import { card, command, heading, href } from '../lib/parts.js';
 import { rangeSelect, traceList } from '../lib/traces.js';
+import { spanOf } from './logs_form.js';
 import waterfallPage from './traces_waterfall.js';
 
 await styles('pages/traces.css');
@@ -11,8 +12,10 @@ await styles('pages/traces.css');
 const FOUND_MAX = 50;
 const CONDITIONS = ['service', 'operation', 'tag', 'min_duration', 'errors', 'since', 'until'];
 
+/* In the URL, "since" is the length of the range. The command's --since is its start. */
 function commandOf({ service, operation, tag, min_duration: min, errors, since, until }) {
-  const flags = [...(errors ? ['--errors'] : []), ...flag('operation', operation), ...flag('tag', tag), ...flag('min-duration', min), ...flag('since', since), ...flag('until', until)];
+  const start = until && since ? new Date(millis(until) - spanOf(since)).toJSON() : since;
+  const flags = [...(errors ? ['--errors'] : []), ...flag('operation', operation), ...flag('tag', tag), ...flag('min-duration', min), ...flag('since', start), ...flag('until', until)];
   return command(words(['traces', ...flags], ...[service].filter(Boolean)));
 }
 

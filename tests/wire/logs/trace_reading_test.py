@@ -3,6 +3,7 @@
 
 usage: trace_reading_test.py PROGRAM. The cases build on each other."""
 
+import datetime
 import json
 import pathlib
 import sys
@@ -13,7 +14,7 @@ from typing import Any
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import zipkin_sample  # noqa: E402
 from console_rig import World  # noqa: E402
-from rig import ask, check, free_ports, run_cases, wait_until  # noqa: E402
+from rig import ask, check, free_ports, run_cases, server_error, until_accepted, wait_until  # noqa: E402
 from zipkin_sample import BROWSE, CHECKOUT, ORPHANED  # noqa: E402
 
 START_US = time.time_ns() // 1000 - 60_000_000
@@ -44,13 +45,14 @@ def a_trace_is_assembled_from_all_nodes_with_its_log_lines() -> None:
     zipkin_sample.send(world.nodes[1].http, spans[2:])  # two spans are sent twice
     world.push({"service_name": "payments"}, [[str((START_US + 100_000) * 1000), f"level=error msg=\x1b[2Jdeclined trace={CHECKOUT}"]])
     world.push({"service_name": "web"}, [[str((START_US + 62_000) * 1000), "items are in stock", {"trace_id": CHECKOUT}],
-                                         [str((START_US + 1_001_000) * 1000), f"[web,{BROWSE}] browsing"]])
+                                         [str((START_US + 1_001_000) * 1000), f"[web,{BROWSE}] browsing"],
+                                         [str((START_US + 1_002_000) * 1000), "browsed", {"trace_id": BROWSE}]])
     trace = read(f"/v1/flotilla/traces/{CHECKOUT.upper()}")
     shape = [(span["depth"], span["service"], span["name"]) for span in trace["spans"]]
     check(shape == [(0, "web", "post /checkout"), (1, "web", "get /items"), (2, "stock", "get /items"), (3, "stock", "select items"),
                     (1, "web", "post /charge"), (2, "payments", "charge card")], shape)
     check([(log["position"], log["service"]) for log in trace["logs"]] == [(4, "web"), (6, "payments")], trace["logs"])
-    check(len(read(f"/v1/flotilla/traces/{BROWSE}")["logs"]) == 1, "a 64-bit ID is not found in a log line")
+    check(len(read(f"/v1/flotilla/traces/{BROWSE}")["logs"]) == 2, "a 64-bit ID is not found in the text or metadata of a log line")
     rows = command(f"flotilla trace {CHECKOUT}").splitlines()[3:]
     check(len(rows) == 8 and "log web: items are in stock" in rows[4] and "ERROR card declined" in rows[6] and "\\x1b[2J" in rows[7], rows)
     check("event cart loaded" in command(f"flotilla trace {CHECKOUT} --attributes"), "events are not shown")
@@ -68,6 +70,29 @@ def a_search_applies_each_condition() -> None:
         check(found(**conditions) == expected, f"{conditions}: {found(**conditions)}")
     rows = command("flotilla traces --errors").splitlines()
     check(len(rows) == 2 and rows[1].startswith(CHECKOUT) and rows[1].endswith("payments: card declined"), rows)
+
+
+def the_commands_take_ages_and_timestamps() -> None:
+    def at(offset_us: int) -> str:
+        return datetime.datetime.fromtimestamp((START_US + offset_us) / 1e6, datetime.timezone.utc).isoformat(timespec="milliseconds")
+
+    for flags, expected in [("--until 30s", [ORPHANED, PADDED, CHECKOUT]), ("--since 2h --until 1h", []), (f"--until {at(100_000)}", [CHECKOUT]),
+                            (f"--since {at(900_000)} --until {at(1_100_000)}", [PADDED])]:
+        rows = command(f"flotilla traces {flags}").splitlines()[1:]
+        check([row.split()[0] for row in rows] == expected, f"{flags}: {rows}")
+    check("postgresql" in command("flotilla map --since 2h --until 30s"), "the map lacks a call in its range")
+    check("must be earlier" in world.shell("! flotilla map --since 1h --until 2h 2>&1"), "an empty range is accepted")
+
+
+def a_search_matches_the_tags_of_a_process_and_shortens_long_names() -> None:
+    start = (START_US - 30 * 3600 * 10**6) * 1000  # outside the ranges of the other searches
+    resource = {"attributes": [{"key": "deployment.environment", "value": {"stringValue": "staging"}}]}
+    span = {"traceId": "ab" * 16, "spanId": "cd" * 8, "name": "x" * 500, "startTimeUnixNano": start, "endTimeUnixNano": start}
+    body = json.dumps({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": [span]}]}]})
+    answer = until_accepted("a span", lambda: ask(world.node.http, "POST", "/otlp/v1/traces", body, {"Content-Type": "application/json"}), server_error)
+    check(answer.status == 200, answer.text())
+    rows = command("flotilla traces --since 2d --tag deployment_environment=staging").splitlines()[1:]
+    check(len(rows) == 1 and rows[0].startswith("ab" * 16) and f" {'x' * 60}... " in rows[0], rows)
 
 
 def bad_requests_are_rejected_with_a_reason() -> None:
@@ -113,7 +138,8 @@ def a_program_without_an_sdk_has_traces_and_edges() -> None:
     [failed] = wait_until("the failed request is found", lambda: found(service="users", errors="true", tag="url.path=/orders"))
     [span] = read(f"/v1/flotilla/traces/{failed}")["spans"]
     check((span["callee"], span["name"], span["message"]) == ("users", "GET /orders", "HTTP 500"), span)
-    for conditions in ({"operation": "GET /orders"}, {"tag": "http.response.status_code=500", "min_duration": "1us"}):
+    for conditions in ({"operation": "GET /orders"}, {"tag": "http.response.status_code=500", "min_duration": "1us"},
+                       {"tag": "span.kind=server", "errors": "true"}):
         check(found(service="users", **conditions) == [failed], conditions)
 
     def counted() -> bool:
@@ -154,6 +180,7 @@ class TracedWorld(World):
 if __name__ == "__main__":
     with TracedWorld(sys.argv[1]) as world:
         code = run_cases([a_trace_is_assembled_from_all_nodes_with_its_log_lines, a_search_applies_each_condition,
+                          the_commands_take_ages_and_timestamps, a_search_matches_the_tags_of_a_process_and_shortens_long_names,
                           bad_requests_are_rejected_with_a_reason, the_requests_of_grafanas_jaeger_source_work,
                           a_program_without_an_sdk_has_traces_and_edges, reading_needs_permission_to_read_logs,
                           a_trace_is_whole_after_a_node_that_received_spans_is_killed])

@@ -5,6 +5,10 @@
 #include "logs_cli/logs_cli.h"
 #include "text/text.h"
 
+enum {
+    OPERATION_SHOWN_MAX = 60
+};
+
 struct traces_cli_options {
     struct cli_options common;
     const char *since;
@@ -18,6 +22,12 @@ struct traces_cli_options {
     bool attributes;
 };
 
+/* A time range in ns. The node chooses the default for a field that is 0. */
+struct traces_range {
+    int64_t length;
+    int64_t end;
+};
+
 typedef int traces_print_fn(const struct cli_work *work, const json_t *response);
 
 static enum err add_parameter(struct buf *target, const char *name, const char *value)
@@ -29,15 +39,33 @@ static enum err add_parameter(struct buf *target, const char *name, const char *
     return text_percent_encode(bytes_of_str(value), "", target);
 }
 
+/* Reads --since and --until as `flotilla logs` does. */
+static int read_traces_range(const struct cli_work *work, struct traces_range *ret_range)
+{
+    const struct traces_cli_options *options = work->own;
+    const int64_t now = ((int64_t)loop_wall_clock() + 1) * CLI_LOGS_MS;
+    int64_t start = 0;
+    int64_t end = now;
+    if (options->until != NULL) {
+        CLIENT_TRY(cli_logs_read_time(work->call, "until", options->until, now, &end));
+    }
+    if (options->since != NULL) {
+        CLIENT_TRY(cli_logs_read_time(work->call, "since", options->since, now, &start));
+    }
+    *ret_range = (struct traces_range){.length = options->since != NULL ? end - start : 0,
+                                       .end = options->until != NULL ? end : 0};
+    return start < end
+               ? CLIENT_OK
+               : cli_usage(work->call, "--since must be earlier than --until (default: now)");
+}
+
 /* The node's timeout is 60% of the client's, so that a partial result still arrives. */
 static enum err write_traces_target(const struct cli_work *work, const char *path, const char *id,
-                                    struct buf *target)
+                                    struct traces_range range, struct buf *target)
 {
     const struct traces_cli_options *options = work->own;
     const char *const parameters[][2] = {
         {"service", id == NULL && work->words.count > 0 ? work->words.at[0] : NULL},
-        {"since", options->since},
-        {"until", options->until},
         {"operation", options->operation},
         {"min_duration", options->min_duration},
         {"max_duration", options->max_duration},
@@ -46,6 +74,12 @@ static enum err write_traces_target(const struct cli_work *work, const char *pat
     TRY(buf_append(target, bytes_of_str(path)));
     TRY(text_percent_encode(bytes_of_str(id != NULL ? id : ""), "", target));
     TRY(buf_printf(target, "?timeout=%llums", (unsigned long long)work->client.timeout_s * 600));
+    if (range.length > 0) {
+        TRY(buf_printf(target, "&since=%lldms", (long long)(range.length / CLI_LOGS_MS)));
+    }
+    if (range.end > 0) {
+        TRY(buf_printf(target, "&until=%019lld", (long long)range.end));
+    }
     for (size_t i = 0; i < COUNT_OF(parameters); i++) {
         TRY(add_parameter(target, parameters[i][0], parameters[i][1]));
     }
@@ -78,10 +112,12 @@ static int print_traces_reply(const struct cli_work *work, const struct http_rep
 static int show_traces(const struct cli_work *work, const char *path, const char *id,
                        traces_print_fn *print)
 {
+    struct traces_range range;
+    CLIENT_TRY(read_traces_range(work, &range));
     struct http_reply reply = {.status = 0};
     struct buf target;
     buf_init(&target, CLIENT_TARGET_MAX);
-    int code = write_traces_target(work, path, id, &target) == ERR_OK
+    int code = write_traces_target(work, path, id, range, &target) == ERR_OK
                    ? client_ask(&work->client, HTTP1_METHOD_GET, buf_bytes(&target),
                                 bytes_of(NULL, 0), &reply)
                    : cli_usage(work->call, "the arguments are too long");
@@ -104,6 +140,14 @@ static void start_cell(struct grid *grid, const json_t *row, const char *key)
     char text[25];
     text_utc(client_number(row, key) / 1000, text);
     grid_cell(grid, "%s", text);
+}
+
+/* One long path or SQL statement would otherwise widen the column in every row. */
+static void operation_cell(struct grid *grid, const json_t *row, const char *key)
+{
+    const struct bytes name = bytes_of_str(client_text(row, key));
+    const struct bytes shown = text_truncate(name, OPERATION_SHOWN_MAX);
+    grid_cell(grid, "%.*s%s", BYTES_PRINT(shown), shown.len < name.len ? "..." : "");
 }
 
 static void cause_cell(struct grid *grid, const json_t *row, const char *key)
@@ -138,7 +182,7 @@ static int print_found_traces(const struct cli_work *work, const json_t *respons
                                                 {"DURATION", "duration_us", duration_cell},
                                                 {"SPANS", "spans", cli_field_cell},
                                                 {"SERVICE", "service", cli_text_cell},
-                                                {"OPERATION", "name", cli_text_cell},
+                                                {"OPERATION", "name", operation_cell},
                                                 {"ERROR", "cause", cause_cell}};
     const json_t *traces = json_object_get(response, "traces");
     return json_array_size(traces) > 0
@@ -181,7 +225,7 @@ static int run_map(const struct cli_work *work)
 /* clang-format off */
 #define AT(field) offsetof(struct traces_cli_options, field)
 #define FLAG_UNTIL                                                                                 \
-    {"until", FLAG_TEXT, "TIME", "End of the range, such as 2026-01-31T12:00:00Z (default: now)", AT(until)}
+    {"until", FLAG_TEXT, "TIME", "End of the range: an age, or a timestamp such as 2026-01-31T12:00:00Z (default: now)", AT(until)}
 static const struct flag FLAGS_TRACE[] = {
     {"attributes", FLAG_SWITCH, NULL, "Also show the attributes and events of each span", AT(attributes)},
     CLI_FLAGS_COMMON};
@@ -191,12 +235,12 @@ static const struct flag FLAGS_TRACES[] = {
     {"min-duration", FLAG_TEXT, "TIME", "Match only spans that took at least this long, such as 500ms", AT(min_duration)},
     {"max-duration", FLAG_TEXT, "TIME", "Match only spans that took at most this long", AT(max_duration)},
     {"tag", FLAG_TEXTS, "NAME=VALUE", "Match only spans with this attribute; repeatable", AT(tags)},
-    {"since", FLAG_TEXT, "TIME", "Length of the time range, such as 10m or 7d (default 1h)", AT(since)},
+    {"since", FLAG_TEXT, "TIME", "Start of the range: an age such as 10m or 7d, or a timestamp (default: 1h before its end)", AT(since)},
     FLAG_UNTIL,
     {"limit", FLAG_TEXT, "N", "Show the newest N traces, up to 200 (default 20)", AT(limit)},
     CLI_FLAGS_COMMON};
 static const struct flag FLAGS_MAP[] = {
-    {"since", FLAG_TEXT, "TIME", "Length of the time range, such as 1m or 6h (default 5m)", AT(since)},
+    {"since", FLAG_TEXT, "TIME", "Start of the range: an age such as 10m or 7d, or a timestamp (default: 5m before its end)", AT(since)},
     FLAG_UNTIL,
     CLI_FLAGS_COMMON};
 
@@ -210,7 +254,7 @@ static const struct cli_command COMMANDS[] = {
      "Lists the newest traces in which one span meets all conditions. A request through the gateway\n"
      "counts as a span of its service. See docs/guides/traces.md.\n",
      "  flotilla traces orders --errors\n"
-     "  flotilla traces --min-duration 500ms --since 6h\n"
+     "  flotilla traces --min-duration 500ms --since 6h --until 90m\n"
      "  flotilla traces orders --tag http.response.status_code=409\n",
      FLAGS_OF(FLAGS_TRACES), CLI_ACTION(run_traces, 0, 1)},
     {"map", "[SERVICE]", "Show the calls between services, with rate, errors and latency",

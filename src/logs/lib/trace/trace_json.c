@@ -168,6 +168,7 @@ static void write_summary(struct trace_reading *reading, const struct trace *tra
 
 void trace_write_summaries(struct trace_reading *reading, struct json_out *out)
 {
+    json_out_field_bool(out, "truncated", reading->is_truncated);
     json_out_field_array(out, "traces");
     for (size_t i = 0; i < TRACE_COUNT(reading->traces, struct trace); i++) {
         write_summary(reading, &TRACE_ITEMS(reading->traces, struct trace)[i], out);

@@ -129,6 +129,7 @@ static void collect_calls(struct trace_reading *reading, struct buf *calls)
             !reading->request.as_jaeger) {
             call.edge.client = span->service;
             call.edge.server = inferred_server(reading, span);
+            call.edge.is_inferred = true;
             (void)(call.edge.server.len > 0 && trace_append(reading, calls, &call, sizeof(call)));
         }
     }
@@ -216,6 +217,7 @@ void trace_write_map(struct trace_reading *reading, struct json_out *out)
         json_out_field_bytes(out, "client", edge->client);
         json_out_field_bytes(out, "server", edge->server);
         json_out_field_str(out, "source", edge->of_gateway ? "gateway" : "traces");
+        json_out_field_bool(out, "inferred", edge->is_inferred);
         json_out_field_u64(out, "requests", (uint64_t)fmax(floor(edge->requests + 0.5), 1));
         json_out_field_u64(out, "errors", (uint64_t)floor(edge->errors + 0.5));
         json_out_field_double(out, "rate",

@@ -62,6 +62,7 @@ struct trace_edge {
     struct bytes client;
     struct bytes server;
     bool of_gateway;
+    bool is_inferred; /* the server has no spans; a client span has named it */
     double requests;
     double errors;
     double p50_us;

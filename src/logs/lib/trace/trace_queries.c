@@ -111,8 +111,12 @@ bool trace_query_logs_by_text(struct trace_reading *reading)
 
 bool trace_query_logs_by_metadata(struct trace_reading *reading)
 {
+    const struct bytes logged = logged_id(&reading->request);
     add_text(reading, OTHER_LOGS " | trace_id=\"%.32s\"", reading->request.id);
-    add_quoted(reading, " != ", logged_id(&reading->request));
+    if (logged.len < TRACE_ID_DIGITS) {
+        add_quoted(reading, " or trace_id=", logged);
+    }
+    add_quoted(reading, " != ", logged);
     reading->query.limit = TRACE_LOGS_MAX - (uint32_t)TRACE_COUNT(reading->logs, struct trace_log);
     return !reading->request.as_jaeger;
 }
@@ -139,11 +143,29 @@ static void ask_for_newest_matches(struct trace_reading *reading)
                                : TRACE_SPANS_MAX;
 }
 
+/* Returns true for the labels that OTLP resources become; see otlp_traces.c. */
+static bool is_process_label(struct bytes name)
+{
+    static const char *const NAMES[] = {"instance",
+                                        "release",
+                                        "service_namespace",
+                                        "host_name",
+                                        "deployment_environment",
+                                        "deployment_environment_name",
+                                        "k8s_namespace_name"};
+    for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
+        if (bytes_eq_str(name, NAMES[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void add_span_tag_filter(struct trace_reading *reading, struct label tag)
 {
     if (bytes_eq_str(tag.name, "span.kind")) {
         add_quoted(reading, " | kind=", tag.value);
-    } else if (bytes_eq_str(tag.name, "instance") || bytes_eq_str(tag.name, "release")) {
+    } else if (is_process_label(tag.name)) {
         add_text(reading, " | %.*s", BYTES_PRINT(tag.name));
         add_quoted(reading, "=", tag.value);
     } else {
@@ -192,11 +214,13 @@ bool trace_query_matching_requests(struct trace_reading *reading)
                           bytes_of(request->operation.data, space), true);
     }
     for (size_t i = 0; i < request->tag_count; i++) {
-        const char *field = trace_request_field(request->tags[i].name);
-        if (field == NULL) {
+        const struct label tag = request->tags[i];
+        const char *field = trace_request_field(tag.name);
+        if (field != NULL) {
+            add_member_filter(reading, bytes_of_str(field), tag.value, false);
+        } else if (!bytes_eq_str(tag.name, "span.kind") || !bytes_eq_str(tag.value, "server")) {
             return false;
         }
-        add_member_filter(reading, bytes_of_str(field), request->tags[i].value, false);
     }
     /* A request that was not sampled has no other spans. It is of interest only if the search
      * singles it out. */
@@ -220,34 +244,58 @@ static int compare_newest_first(const void *left, const void *right)
     return (a->start_us < b->start_us) - (a->start_us > b->start_us);
 }
 
-static bool is_chosen(const struct trace_reading *reading, struct bytes id)
+/* Returns the index of the span's trace among the first `count` spans, or `count`. */
+static size_t find_trace(const struct trace_span *spans, size_t count, struct bytes id)
 {
-    for (size_t at = 0; at < reading->chosen.len; at += TRACE_ID_DIGITS + 1) {
-        if (memcmp(reading->chosen.data + at, id.data, TRACE_ID_DIGITS) == 0) {
-            return true;
-        }
+    size_t at = 0;
+    while (at < count && !bytes_eq(spans[at].trace_id, id)) {
+        at++;
     }
-    return false;
+    return at;
 }
 
-/* Chooses the traces of the newest matching spans, and discards those spans. */
+/* Keeps only the first `count` spans, and frees the memory of the others. */
+static void keep_first_spans(struct trace_reading *reading, size_t count)
+{
+    struct trace_span *spans = TRACE_ITEMS(reading->spans, struct trace_span);
+    struct arena old = reading->arena;
+    arena_init(&reading->arena, old.chunk_size, old.max);
+    for (size_t i = 0; i < count; i++) {
+        struct trace_span *span = &spans[i];
+        struct bytes *const fields[] = {&span->trace_id, &span->id,      &span->parent_id,
+                                        &span->process,  &span->service, &span->callee,
+                                        &span->name,     &span->kind,    &span->text};
+        for (size_t k = 0; k < COUNT_OF(fields); k++) {
+            if (!trace_keep(reading, fields[k])) {
+                count = i;
+            }
+        }
+    }
+    reading->spans.len = count * sizeof(*spans);
+    arena_done(&old);
+}
+
+/* Chooses the traces of the newest matching spans. The earliest match of each trace is kept, so
+ * that the trace is listed even if larger traces exhaust the limits of the following queries. */
 static void choose_traces(struct trace_reading *reading)
 {
     uint64_t start_us = UINT64_MAX;
     uint64_t end_us = 0;
-    uint32_t count = 0;
+    size_t count = 0;
     trace_sort(&reading->spans, sizeof(struct trace_span), compare_newest_first);
-    const struct trace_span *spans = TRACE_ITEMS(reading->spans, struct trace_span);
+    struct trace_span *spans = TRACE_ITEMS(reading->spans, struct trace_span);
     for (size_t i = 0; i < TRACE_COUNT(reading->spans, struct trace_span); i++) {
-        if (!is_chosen(reading, spans[i].trace_id)) {
-            if (count == reading->request.limit) {
-                continue;
-            }
+        const size_t at = find_trace(spans, count, spans[i].trace_id);
+        if (at == reading->request.limit) {
+            continue;
+        }
+        if (at == count) {
             CHECK_OK(buf_printf(&reading->chosen, "%s%.*s", count++ > 0 ? "|" : "",
                                 BYTES_PRINT(spans[i].trace_id)));
         }
         start_us = min_u64(start_us, spans[i].start_us);
         end_us = max_u64(end_us, spans[i].start_us + spans[i].duration_us);
+        spans[at] = spans[i];
     }
     if (count > 0) {
         const int64_t start = (int64_t)start_us * MICROSECOND;
@@ -259,8 +307,7 @@ static void choose_traces(struct trace_reading *reading)
         trace_reading_warn(reading, "only the newest matching spans were examined: to find older "
                                     "traces, set an earlier end time");
     }
-    buf_clear(&reading->spans);
-    arena_reset(&reading->arena);
+    keep_first_spans(reading, count);
 }
 
 static bool ask_for_chosen(struct trace_reading *reading, const char *before, const char *after)
@@ -270,6 +317,7 @@ static bool ask_for_chosen(struct trace_reading *reading, const char *before, co
     add_bytes(reading, bytes_of_str(after));
     reading->query.start = reading->chosen_start;
     reading->query.end = reading->chosen_end;
+    reading->query.backward = true;
     reading->query.limit = TRACE_SPANS_MAX;
     return reading->chosen.len > 0;
 }

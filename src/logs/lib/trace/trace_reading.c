@@ -14,6 +14,9 @@ enum {
 
 #define TRUNCATED_SPANS "the result is truncated: only the first 10000 spans or 16 MiB are shown"
 #define TRUNCATED_LOGS  "the result is truncated: only the first 1000 log entries are shown"
+#define TRUNCATED_FOUND                                                                            \
+    "some traces are incomplete, because a search reads only the newest 10000 spans or 16 MiB: "   \
+    "request fewer traces, or read a trace by its ID"
 
 /* What it means if a query returns as many rows as its limit allows. */
 enum at_limit {
@@ -145,7 +148,9 @@ static void note_limit(struct trace_reading *reading)
         reading->is_sample = true;
     } else {
         reading->is_truncated = true;
-        trace_reading_warn(reading, meaning == LIMIT_CUTS_LOGS ? TRUNCATED_LOGS : TRUNCATED_SPANS);
+        trace_reading_warn(reading, meaning == LIMIT_CUTS_LOGS              ? TRUNCATED_LOGS
+                                    : reading->request.goal == TRACE_SEARCH ? TRUNCATED_FOUND
+                                                                            : TRUNCATED_SPANS);
     }
 }
 

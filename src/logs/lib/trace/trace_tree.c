@@ -148,6 +148,8 @@ void trace_arrange(struct trace_reading *reading)
     for (size_t i = 0; i < TRACE_COUNT(reading->spans, struct trace_span); i++) {
         if (count == 0 || compare_identities(&spans[count - 1], &spans[i]) != 0) {
             spans[count++] = spans[i];
+        } else if (spans[i].text.len > spans[count - 1].text.len) {
+            spans[count - 1] = spans[i]; /* a search first reads its matches without their text */
         }
     }
     reading->spans.len = count * sizeof(*spans);

@@ -324,6 +324,25 @@ static void a_search_quotes_its_conditions_and_reads_the_newest_traces(void **st
                    "{\"service\":\"a\",\"name\":\"pay\",\"message\":\"no \\\"card\\\"\"};");
 }
 
+static void a_huge_trace_does_not_hide_the_other_matches(void **state)
+{
+    static const char SMALL[] = "000000000000000000000000000000aa";
+    struct rig *rig = *state;
+    begin(rig, (struct trace_request){.goal = TRACE_SEARCH, .limit = 2});
+    expect_query(rig, "__span__");
+    SPAN("a", "small", 1, 0, 0, 10, .trace = SMALL);
+    SPAN("a", "huge", 1, 0, 1, 10);
+    expect_query(rig, "flotilla-gateway");
+    expect_query(rig, SMALL);
+    expect_query(rig, SMALL);
+    for (unsigned i = 1; i <= rig->query.limit; i++) {
+        SPAN("a", "child", i + 1, 1, i + 1, 1);
+    }
+    assert_int_equal(finish(rig), ERR_OK);
+    assert_rows(rig, member(rig, "traces"), "name", "huge;small;");
+    assert_true(json_is_true(member(rig, "truncated")));
+}
+
 static void conditions_that_are_too_long_are_rejected(void **state)
 {
     static char name[40000];
@@ -386,6 +405,7 @@ int main(void)
         WITH_RIG(a_failed_span_without_a_message_shows_its_http_status),
         WITH_RIG(a_huge_trace_is_cut_with_a_warning),
         WITH_RIG(a_search_quotes_its_conditions_and_reads_the_newest_traces),
+        WITH_RIG(a_huge_trace_does_not_hide_the_other_matches),
         WITH_RIG(conditions_that_are_too_long_are_rejected),
         WITH_RIG(jaeger_gets_typed_tags_and_the_root_first),
         WITH_RIG(the_map_prefers_the_gateway_and_gains_edges_from_spans),

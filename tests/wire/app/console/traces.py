@@ -61,5 +61,21 @@ def the_map_marks_a_failing_call_and_leads_to_its_traces(world: World, tab: Tab)
     tab.see_row("traces", "tr-payments: card declined")
 
 
+def a_failing_database_leads_to_the_traces_of_its_caller(world: World, tab: Tab) -> None:
+    zipkin_sample.send(world.node.http, [{"traceId": "d1", "id": "d1", "kind": "CLIENT", "localEndpoint": {"serviceName": "tr-cache"},
+                                          "timestamp": START_US, "tags": {"db.system": "redis", "error": "out of memory"}}])
+    tab.open("/ui/map?service=tr-cache&since=6h")
+    tab.click("100%", within="table")
+    tab.see_row("traces", "tr-cache: out of memory")
+
+
+def the_command_covers_the_same_range_as_the_page(world: World, tab: Tab) -> None:
+    until = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(START_US // 10**6 + 5))
+    tab.open(f"/ui/traces?service=tr-web&since=8s&until={until}")
+    tab.see_row("traces", "post /checkout")
+    check(CHECKOUT in world.shell(tab.text(".command code") + " || [ $? = 4 ]"), "the command finds other traces")
+
+
 CASES = [a_search_leads_to_a_waterfall_with_log_lines, a_log_line_links_to_its_trace, missing_parents_and_unknown_traces_are_explained,
-         the_map_marks_a_failing_call_and_leads_to_its_traces]
+         the_map_marks_a_failing_call_and_leads_to_its_traces, a_failing_database_leads_to_the_traces_of_its_caller,
+         the_command_covers_the_same_range_as_the_page]
