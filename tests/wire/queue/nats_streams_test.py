@@ -280,6 +280,29 @@ def consumer_metrics(stream: str) -> list[tuple[int, str, str, int]]:
             for name, consumer, value in sample.findall(rig.ask(node.http, "GET", "/metrics").text())]
 
 
+def many_consumers_do_not_make_the_metrics_too_large_to_scrape() -> None:
+    """Quotes are escaped in labels, so these consumers take as much space as 7,000 with ordinary names."""
+    stream, scrape_bytes_max = '"' * 250, 4 << 20
+    home, _ = create(stream, subjects=["crowd"], num_replicas=3)
+    with Link(home.nats) as link:
+        names = [f"{number:03}{stream}" for number in range(800)]
+        for name in names:
+            config = {"durable_name": name, "ack_policy": "explicit"}
+            link.ask(f"$JS.API.CONSUMER.DURABLE.CREATE.{stream}.{name}", json.dumps({"stream_name": stream, "config": config}).encode())
+        check(all("config" in json.loads(link.next_answer().data) for _ in names), "a consumer was not created")
+        stored(link, "crowd")
+    label = re.escape(stream.replace('"', r'\"'))
+
+    def pending() -> set[int]:
+        return {value for _, name, _, value in consumer_metrics(label) if name == "pending"}
+
+    wait_until("the message is counted", lambda: pending() == {1}, pause_s=0.2)
+    sizes = [len(rig.ask(node.http, "GET", "/metrics").body) for node in CLUSTER.nodes]
+    api(home, f"STREAM.DELETE.{stream}")
+    check(max(sizes) < scrape_bytes_max, sizes)
+    wait_until("their metrics end", lambda: not pending(), pause_s=0.2)
+
+
 def only_the_leader_reports_the_metrics_of_a_durable_consumer() -> None:
     def shows(lags: bool, **wanted: int) -> set[int] | None:
         found = consumer_metrics("lag")
@@ -374,7 +397,7 @@ def all_nodes_stop_cleanly():
 
 CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_themselves, stored_messages_are_republished_and_mapped,
          a_circle_of_streams_republishes_a_message_once_each, a_stream_that_is_made_anew_joins_its_dead_letters,
-         only_the_leader_reports_the_metrics_of_a_durable_consumer,
+         many_consumers_do_not_make_the_metrics_too_large_to_scrape, only_the_leader_reports_the_metrics_of_a_durable_consumer,
          any_node_tells_of_all_streams, new_subjects_are_taken_at_every_node, searches_over_many_subjects_go_on_to_their_end,
          what_is_acknowledged_outlives_the_leader_in_its_order,
          publishers_wait_for_slow_disks_and_full_ones_refuse, requests_that_wait_for_slow_disks_count_whole,

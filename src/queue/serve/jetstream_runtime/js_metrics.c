@@ -7,11 +7,16 @@
 #include "text/text.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 
 enum {
     GAUGED_STREAMS_MAX = 256, /* most streams with gauges per edge thread */
     GAUGED_CONSUMERS_MAX = 1024,
+    /* limit on the output for all consumers of a node; a scrape fails as a whole above 4 MiB */
+    CONSUMERS_OUTPUT_MAX = 2 * 1024 * 1024,
+    CONSUMER_METRICS = 5,
+    SAMPLE_OVERHEAD = 64, /* bytes of a line of output apart from its labels */
     EXAMINED_CONSUMERS_MAX = 8192, /* per group and refresh, including ephemeral consumers */
     CONSUMER_LABELS_MAX = 2 * (STREAM_NAME_MAX + CONSUMER_NAME_MAX) + 32
 };
@@ -75,6 +80,7 @@ struct js_gauges {
     size_t count;
     struct stream_gauge *streams[GAUGED_STREAMS_MAX];
     struct map consumers;
+    atomic_size_t *consumers_output; /* shared by all edges */
     uint64_t refreshes;
     char label[16];
     struct metric_entry counters[QUEUE_COUNTER_COUNT];
@@ -82,6 +88,7 @@ struct js_gauges {
 
 struct js_metrics {
     struct metrics_source source;
+    atomic_size_t consumers_output; /* counts toward CONSUMERS_OUTPUT_MAX */
     uint32_t count;
     struct js_gauges gauges[];
 };
@@ -168,7 +175,12 @@ static bool has_labels(const struct map_node *node, const void *labels)
     return strcmp(CONTAINER_OF_CONST(node, struct consumer_gauge, by_labels)->labels, labels) == 0;
 }
 
-/* Finds or adds the consumer's gauge. Returns NULL if the edge has no capacity for another. */
+static size_t output_of_consumer(const char *labels)
+{
+    return CONSUMER_METRICS * (strlen(labels) + SAMPLE_OVERHEAD);
+}
+
+/* Finds or adds the consumer's gauge. Returns NULL if there is no capacity for another. */
 static struct consumer_gauge *consumer_gauge_for(const struct consumer_refresh *refresh,
                                                  struct bytes name)
 {
@@ -181,6 +193,11 @@ static struct consumer_gauge *consumer_gauge_for(const struct consumer_refresh *
     struct map_node *node = map_find(&gauges->consumers, hash, has_labels, labels);
     if (node != NULL || gauges->consumers.count == GAUGED_CONSUMERS_MAX) {
         return node != NULL ? CONTAINER_OF(node, struct consumer_gauge, by_labels) : NULL;
+    }
+    const size_t output = output_of_consumer(labels);
+    if (atomic_fetch_add(gauges->consumers_output, output) + output > CONSUMERS_OUTPUT_MAX) {
+        atomic_fetch_sub(gauges->consumers_output, output);
+        return NULL;
     }
     struct consumer_gauge *gauge = mem_alloc(sizeof(*gauge) + len + 1);
     memcpy(gauge->labels, labels, len);
@@ -270,6 +287,7 @@ void js_consumer_gauges_renew(struct js_home *home, struct table_txn *txn)
         node = map_next(&gauges->consumers, node);
         if (gauge->group == home->group && gauge->refresh != gauges->refreshes) {
             map_remove(&gauges->consumers, &gauge->by_labels);
+            atomic_fetch_sub(gauges->consumers_output, output_of_consumer(gauge->labels));
             mem_free(gauge);
         }
     }
@@ -396,6 +414,7 @@ struct js_metrics *js_metrics_new(struct js_edge *edges, uint32_t count, struct 
     for (uint32_t edge = 0; edge < count; edge++) {
         struct js_gauges *gauges = &metrics->gauges[edge];
         edges[edge].gauges = gauges;
+        gauges->consumers_output = &metrics->consumers_output;
         (void)pthread_mutex_init(&gauges->lock, NULL);
         (void)snprintf(gauges->label, sizeof(gauges->label), "edge=\"%u\"", (uint8_t)edge);
         for (size_t i = 0; i < QUEUE_COUNTER_COUNT; i++) {
