@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Log deletion while a cluster is upgraded from 8efb36d0. deletion_upgrade_test.py FLOTILLA: prints TAP.
+"""Log deletion and resent pushes while a cluster is upgraded from 8efb36d0. deletion_upgrade_test.py FLOTILLA: prints TAP.
 
-The cases are the stages of one upgrade, so the second depends on the first.
+The cases are the stages of one upgrade, so each depends on those before it.
 """
 
 import json
@@ -31,8 +31,8 @@ def upgrade(node: rig.Node) -> None:
     cluster.wait_caught_up(node)
 
 
-def texts() -> list[str]:
-    params = urllib.parse.urlencode({"query": '{service_name="login"}', "direction": "forward"})
+def texts(service: str = "login") -> list[str]:
+    params = urllib.parse.urlencode({"query": f'{{service_name="{service}"}}', "direction": "forward"})
     answer = rig.ask(cluster.nodes[0].http, "GET", f"/loki/api/v1/query_range?{params}")
     return [value[1] for stream in answer.json()["data"]["result"] for value in stream["values"]] if answer.status == 200 else []
 
@@ -45,6 +45,15 @@ def a_deletion_is_rejected_while_a_member_is_old() -> None:
     done = cli(*DELETE)
     check(done.returncode == 1 and "upgrade all nodes" in done.stderr, done)
     wait_until("both entries are returned", lambda: texts() == ["password=1", "logged in"])
+
+
+def a_push_with_equal_entries_counts_once_if_both_versions_receive_it() -> None:
+    body = json.dumps({"streams": [{"stream": {"service_name": "twice"}, "values": [[str(time.time_ns()), "equal"]] * 2}]})
+    for node in cluster.nodes[:2]:
+        answer = rig.until_accepted("the push", lambda n=node: rig.ask(n.http, "POST", "/loki/api/v1/push", body, {"Content-Type": "application/json"}),
+                                    rig.server_error)
+        check(answer.status == 204, answer.text())
+    wait_until("the entries of one push are returned", lambda: texts("twice") == ["equal"] * 2)
 
 
 def entries_of_the_released_version_are_deleted_after_the_upgrade() -> None:
@@ -61,4 +70,5 @@ if __name__ == "__main__":
     if OLD is None:
         sys.exit(rig.skip_all("the history does not have the released version"))
     with rig.Cluster(OLD) as cluster:
-        sys.exit(rig.run_cases([a_deletion_is_rejected_while_a_member_is_old, entries_of_the_released_version_are_deleted_after_the_upgrade]))
+        sys.exit(rig.run_cases([a_deletion_is_rejected_while_a_member_is_old, a_push_with_equal_entries_counts_once_if_both_versions_receive_it,
+                                entries_of_the_released_version_are_deleted_after_the_upgrade]))

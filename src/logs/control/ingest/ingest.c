@@ -498,7 +498,9 @@ static void stamp_record(struct ingest_run *run)
 static void finish_record(struct ingest_run *run)
 {
     struct ingest *ingest = run->ingest;
-    if (run->merges) {
+    /* Below this level, a resent push must get the same id as on a node of an older version. */
+    const bool is_marked = !run->is_own && node_level(ingest->node) >= LEVEL_THIRD;
+    if (is_marked && run->merges) {
         run->record.len = SEGMENT_HEAD_BYTES + ingest_unique(run->record.data + SEGMENT_HEAD_BYTES,
                                                              run->record.len - SEGMENT_HEAD_BYTES,
                                                              run->push->writer.lines, ingest->seed);
@@ -511,7 +513,7 @@ static void finish_record(struct ingest_run *run)
     }
     segment_record_finish(run->record.data, run->record.len,
                           bytes_of(salt, run->repeats ? 0 : sizeof(salt)));
-    if (!run->is_own && node_level(ingest->node) >= LEVEL_THIRD) {
+    if (is_marked) {
         stamp_record(run);
     }
 }
