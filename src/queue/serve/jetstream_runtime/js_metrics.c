@@ -16,7 +16,7 @@ enum {
     /* limit on the output for all consumers of a node; a scrape fails as a whole above 4 MiB */
     CONSUMERS_OUTPUT_MAX = 2 * 1024 * 1024,
     CONSUMER_METRICS = 5,
-    SAMPLE_OVERHEAD = 64, /* bytes of a line of output apart from its labels */
+    SAMPLE_OVERHEAD = 64,          /* bytes of a line of output apart from its labels */
     EXAMINED_CONSUMERS_MAX = 8192, /* per group and refresh, including ephemeral consumers */
     CONSUMER_LABELS_MAX = 2 * (STREAM_NAME_MAX + CONSUMER_NAME_MAX) + 32
 };
