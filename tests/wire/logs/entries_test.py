@@ -229,10 +229,21 @@ def the_command_deletes_by_metadata() -> None:
     remove_requests()
 
 
+def the_command_deletes_the_range_that_a_query_shows() -> None:
+    push(0, "edges", [(AT - 1, "before"), (AT, "first"), (AT + SECOND - 1, "last"), (AT + SECOND, "after")])
+    since, until = (time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(AT // SECOND + more)) for more in (0, 1))
+    same(texts("edges", start=since, end=until), ["first", "last"])
+    command("log-deletions", "add", '{service_name="edges"}', "--since", since, "--until", until)
+    same(texts("edges"), ["before", "after"])
+    remove_requests()
+
+
 def invalid_deletions_are_rejected() -> None:
     for words, params in (("query and start", {"query": '{a="b"}'}), ("query and start", {"start": 1}),
                           ("in the future", {"query": '{a="b"}', "start": 2 * AT}), ("log query", {"query": 'rate({a="b"}[1m])', "start": 1}),
                           ("limit for a deletion", {"query": '{a="%s"}' % ("b" * 1000), "start": 1}), ("", {"query": '{a=~".*"}', "start": 1}),
+                          ("neither Unix seconds", {"query": '{a="b"}', "start": AT // 10 ** 6}),
+                          ("cannot use now", {"query": '{a="b"} | line_format "{{ now }}" |= "2"', "start": 1}),
                           ("samples cannot", {"query": '{__name__="up"}', "start": 1}), ("", {"query": '{a="b"} |~ "("', "start": 1})):
         answer = deletions("POST", **params)
         check(answer.status == 400 and words in answer.text(), f"{params}: {answer.status} {answer.text()}")
@@ -262,8 +273,8 @@ def deleting_requires_write_permission() -> None:
 
 CASES = [entries_resent_in_other_batches_count_once, only_equal_loki_entries_are_merged, entries_with_one_timestamp_keep_their_order,
          a_query_with_too_many_overlaps_says_so, deleted_entries_leave_every_disk, a_node_that_is_killed_during_the_rewrite_finishes_it,
-         the_command_deletes_by_metadata, invalid_deletions_are_rejected, queries_work_at_the_limit_of_requests,
-         deleting_requires_write_permission]
+         the_command_deletes_by_metadata, the_command_deletes_the_range_that_a_query_shows, invalid_deletions_are_rejected,
+         queries_work_at_the_limit_of_requests, deleting_requires_write_permission]
 
 if __name__ == "__main__":
     with rig.Cluster(PROGRAM) as CLUSTER:

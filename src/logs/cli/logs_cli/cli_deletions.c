@@ -25,13 +25,19 @@ int cli_deletions_add(const struct cli_work *work)
     if (options->until != NULL) {
         CLIENT_TRY(cli_logs_read_time(work->call, "until", options->until, now, &end));
     }
+    if (start >= end) {
+        return cli_usage(work->call, "--since must be before --until, and in the past");
+    }
+    char last[25];
     char from[25];
     char to[25];
     char range[DELETION_RANGE_MAX];
     char target[CLIENT_TARGET_MAX];
     text_utc((uint64_t)(start / CLI_LOGS_MS), from);
     text_utc((uint64_t)(end / CLI_LOGS_MS), to);
-    (void)snprintf(range, sizeof(range), "&start=%s&end=%s", from, to);
+    /* The API includes the end, but the query that shows what will be deleted does not. */
+    text_utc((uint64_t)(end / CLI_LOGS_MS) - 1, last);
+    (void)snprintf(range, sizeof(range), "&start=%s&end=%.23s999999Z", from, last);
     CLIENT_TRY(cli_target(work, DELETIONS_TARGET "?query=", query, range, target));
     CLIENT_TRY(cli_confirm(work, "Permanently delete the log entries from %s to %s that match %s?",
                            from, to, query));

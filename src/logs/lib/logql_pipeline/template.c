@@ -263,7 +263,10 @@ static void read_named(struct template_source *source, struct term *term)
 {
     struct bytes word = take_template_word(source, 0);
     term->function = template_function_named(word);
-    if (term->function != NULL) {
+    if (source->plan->fields.host == NULL &&
+        (bytes_eq_str(word, "now") || bytes_eq_str(word, "toDateInZone"))) {
+        template_is_wrong(source, "deletions and alert templates cannot use ", word);
+    } else if (term->function != NULL) {
         term->kind = TERM_CALL;
     } else if (bytes_eq_str(word, "true") || bytes_eq_str(word, "false")) {
         term->constant = (struct datum){.kind = DATUM_FLAG, .whole = word.data[0] == 't'};

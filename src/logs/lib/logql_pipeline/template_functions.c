@@ -433,9 +433,7 @@ static struct datum call_epoch(struct template_call *call)
 
 static struct datum call_now(struct template_call *call)
 {
-    const struct logql_host *host = call->fields->host;
-    call->wrong = host == NULL ? "the current time is not available" : NULL;
-    return datum_of_whole(DATUM_TIME, host != NULL ? host->now() : 0);
+    return datum_of_whole(DATUM_TIME, call->fields->host->now());
 }
 
 /* Implements `toDate` and, with a zone between the layout and the text, `toDateInZone`. */

@@ -297,7 +297,7 @@ static void remember_zone(struct bytes name, struct fields *fields)
 {
     struct buf rules;
     buf_init(&rules, TIMEZONE_RULES_MAX);
-    const bool is_known = fields->host != NULL && fields->host->zone(name, &rules) == ERR_OK;
+    const bool is_known = fields->host->zone(name, &rules) == ERR_OK;
     fields->zones.max = (size_t)FIELDS_ZONES_MAX * 2 * TIMEZONE_RULES_MAX;
     struct writer to = writer_of(&fields->zones);
     write_blob(&to, name);

@@ -12,6 +12,11 @@
 #include "text/text.h"
 #include "web/web_write.h"
 
+enum {
+    SECONDS_DIGITS_MAX = 10,
+    NANOSECONDS_DIGITS_MIN = 18
+};
+
 static void on_deletion_written(struct web_write *write, const struct node_result *result)
 {
     (void)result;
@@ -76,10 +81,24 @@ static void list_deletions(const struct web_ask *ask, struct bytes list)
     web_answer_json(ask, &out, NULL, 0);
 }
 
+/* Rejects milliseconds and microseconds. Read as nanoseconds they are in 1970, and such a start
+ * would delete the whole history. */
+static int64_t read_deletion_time(struct loki_params *params, const char *name, int64_t usual)
+{
+    const struct bytes text = loki_param(params, name);
+    uint64_t number = 0;
+    if (text.len > SECONDS_DIGITS_MAX && text.len < NANOSECONDS_DIGITS_MIN &&
+        text_parse_u64(text, &number) == ERR_OK) {
+        loki_params_fail(params, "%s: %.*s is neither Unix seconds nor nanoseconds", name,
+                         BYTES_PRINT(text));
+    }
+    return loki_param_time(params, name, usual);
+}
+
 static enum err encode_deletion(struct loki_params *params, struct bytes list, struct buf *command)
 {
-    struct deletion deletion = {.from = loki_param_time(params, "start", -1),
-                                .to = loki_param_time(params, "end", params->now),
+    struct deletion deletion = {.from = read_deletion_time(params, "start", -1),
+                                .to = read_deletion_time(params, "end", params->now),
                                 .created = clk_cluster_ms(),
                                 .query = text_trim(loki_param(params, "query"))};
     deletion.to = deletion.to < params->now ? deletion.to : params->now;
