@@ -245,6 +245,21 @@ def a_silence_suppresses_matching_alerts_until_it_ends() -> None:
     check("matchers" in command("silences", "add", "queue=~(", status=1), "an invalid matcher is accepted")
 
 
+def a_silence_matches_an_alert_about_spans() -> None:
+    set_rule("spans", "vector(1)", "--label", "__span__=1")
+    for matchers in (["spans"], ["spans", "__span__=1"]):
+        silence = command("silences", "add", *matchers).strip()
+        until(f"{matchers} applies", lambda: [alert["silenced"] for alert in rule("spans").get("alerts", [])] == [True])
+        command("silences", "rm", silence)
+        until("the silence has ended", lambda: not rule("spans")["alerts"][0]["silenced"])
+    command("rules", "rm", "spans")
+
+
+def templates_that_cannot_be_expanded_are_rejected() -> None:
+    for word, template in (("range", "{{ range $name, $_ := $labels }}{{ $name }}{{ end }}"), ("now", "{{ now }}")):
+        check(word in command("rules", "set", "wrong", "vector(1)", "--annotation", f"summary={template}", status=1), template)
+
+
 def an_import_skips_only_the_bad_rules_and_names_them() -> None:
     command("receivers", "set", "team", url("/team"))
     metrics['imported_depth{queue="orders"}'] = 2048
@@ -280,6 +295,8 @@ def each_builtin_rule_fires_and_can_be_disabled() -> None:
               'flotilla_gateway_service_requests_total{service="pay",class="5xx"}': 0}
     metrics.update(faults)
     command("receivers", "set", "default", url("/default"))
+    command("rules", "test", "flotilla-disk-space")
+    check(notified("/default", "firing", alertname="flotilla-test"), "a built-in rule cannot be tested")
     summaries = {"certificate-expiry": "shop.test expires in", "clock-skew": "is off by 5s", "consumer-lag": "bill of stream ORDERS is 1h 1m 40s behind",
                  "crash-loop": "Instances of pay restarted", "disk-space": "has only 1MiB", "error-rate": "100% of the requests to pay fail"}
     until("the receiver activates them", lambda: all(rule(f"flotilla-{name}")["state"] not in ("inactive", "unknown") for name in summaries))
@@ -359,7 +376,8 @@ def changes_need_operator_write_and_logs_read() -> None:
 CASES = [a_cluster_without_receivers_evaluates_no_builtin_rule, a_webhook_gets_alertmanagers_payload_after_visible_retries,
          alertmanager_lists_an_alert_until_it_resolves, every_node_lists_the_start_and_the_end_of_an_alert_as_changes,
          each_chat_service_gets_its_format_and_its_rejections_are_noticed,
-         a_silence_suppresses_matching_alerts_until_it_ends, an_import_skips_only_the_bad_rules_and_names_them,
+         a_silence_suppresses_matching_alerts_until_it_ends, a_silence_matches_an_alert_about_spans,
+         templates_that_cannot_be_expanded_are_rejected, an_import_skips_only_the_bad_rules_and_names_them,
          imports_of_long_or_chinese_names_do_not_replace_each_other, each_builtin_rule_fires_and_can_be_disabled,
          another_node_delivers_what_the_sender_could_not,
          a_resolution_is_delivered_after_all_nodes_were_killed, changes_need_operator_write_and_logs_read]

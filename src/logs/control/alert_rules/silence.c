@@ -87,13 +87,19 @@ bool silence_decode(struct bytes value, clk_ms now_ms, struct silence *ret_silen
     return version == ALERT_STORE_VERSION && reader_ok(&from) && now_ms < ret_silence->end_ms;
 }
 
-/* Appends an alert's labels without LABEL_METRIC, because a selector of log streams matches no set
- * that has this label. */
-static void write_matchable_labels(struct bytes labels, struct writer *to)
+/* Appends an alert's labels, except those that hide a stream from a selector of log streams:
+ * LABEL_METRIC, and LABEL_SPAN unless `selector` names it. */
+static void write_matchable_labels(struct bytes labels, const struct logql_log *selector,
+                                   struct writer *to)
 {
+    bool names_span = false;
+    for (const struct logql_matcher *each = selector->matchers; each != NULL; each = each->next) {
+        names_span = names_span || bytes_eq(each->name, LABEL_SPAN);
+    }
     struct label label;
     while (labels_next(&labels, &label)) {
-        if (!bytes_eq(label.name, LABEL_METRIC)) {
+        if (!bytes_eq(label.name, LABEL_METRIC) &&
+            (names_span || !bytes_eq(label.name, LABEL_SPAN))) {
             write_blob(to, label.name);
             write_blob(to, label.value);
         }
@@ -121,7 +127,7 @@ static enum err apply_silence(void *context, const char *id, struct bytes value)
     for (size_t i = 0; is_open && i < walk->alerts->count; i++) {
         struct writer labels = writer_from_start(&walk->labels);
         bool matches = false;
-        write_matchable_labels(buf_bytes(&walk->alerts->at[i].labels), &labels);
+        write_matchable_labels(buf_bytes(&walk->alerts->at[i].labels), &matcher.selector, &labels);
         const enum err err =
             logql_pipeline_decide(matcher.pipeline, buf_bytes(&walk->labels), &matches, &note);
         walk->is_silenced[i] = walk->is_silenced[i] || (err == ERR_OK && matches);

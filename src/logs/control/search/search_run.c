@@ -504,7 +504,8 @@ void run_begin(struct search_run *run)
     run->question.times =
         (struct times){now > retention ? (int64_t)CLK_MS(now - retention) : 0, INT64_MAX};
     run->seed = (struct hash_seed){rnd_u64(loop_rnd(loop)), rnd_u64(loop_rnd(loop))};
-    if (run->question.dialect != LOGQL_OF_LINES || !run_catch_up(run)) {
+    /* Urgent searches run one after another, so without a quorum their waits would add up. */
+    if (run->question.dialect != LOGQL_OF_LINES || run->is_urgent || !run_catch_up(run)) {
         run_start_parsing(run);
     }
 }

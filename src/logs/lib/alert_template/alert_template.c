@@ -71,7 +71,8 @@ static void translate_token(struct bytes token, struct writer *to)
     write_raw(to, token);
 }
 
-static void translate_template(struct bytes text, struct writer *to)
+/* Returns false if the template has a loop, which cannot work because $labels becomes a text. */
+static bool translate_template(struct bytes text, struct writer *to)
 {
     const struct bytes lookup = BYTES_LITERAL("index $labels \"");
     bool is_in_action = false;
@@ -90,10 +91,14 @@ static void translate_template(struct bytes text, struct writer *to)
             len = min_u64(lookup.len + bytes_find(name, '"') + 1, text.len);
         } else {
             len = action_token_len(text);
+            if (bytes_eq_str(bytes_of(text.data, len), "range")) {
+                return false;
+            }
             translate_token(bytes_of(text.data, len), to);
         }
         text = bytes_from(text, len);
     }
+    return true;
 }
 
 /* Appends `labels` plus ALL_LABELS, whose value is the label set as Go prints a map. */
@@ -132,7 +137,9 @@ static enum err compile_template(struct bytes text, struct compiled_template *to
     *to = (struct compiled_template){0};
     buf_init(&to->text, TRANSLATION_MAX);
     struct writer writer = writer_of(&to->text);
-    translate_template(text, &writer);
+    if (!translate_template(text, &writer)) {
+        return err_note_set(note, ERR_BAD_INPUT, "template: range is not supported");
+    }
     if (writer.err != ERR_OK) {
         return err_note_set(note, ERR_TOO_LARGE, "the template is too long");
     }

@@ -5,6 +5,7 @@
  *   PUT, DELETE alerts/silences/ID     {"matchers", "duration", "comment"}
  *   POST        alerts/test            {"receiver"} or {"rule"} */
 #include "alert_rules/alert_rules.h"
+#include "alert_rules/builtin_rules.h"
 #include "alert_rules/notification.h"
 #include "alert_rules/silence.h"
 #include "clk/clk_now.h"
@@ -137,7 +138,10 @@ static enum err write_test_request(void *context, struct table_txn *txn)
     if (target->rule.len > 0) {
         struct bytes value = {NULL, 0};
         TRY(err_ignore(alert_store_get(txn, ALERT_ITEM_RULE, target->rule, &value), ERR_NOT_FOUND));
-        if (!rule_decode("", value, &rule)) {
+        struct builtin_options builtin;
+        if (value.len == 0 && builtin_options_get(txn, target->rule, &builtin) == ERR_OK) {
+            rule.receiver = builtin.receiver;
+        } else if (!rule_decode("", value, &rule)) {
             return err_note_set(&target->note, ERR_NOT_FOUND, "the rule does not exist");
         }
     }
