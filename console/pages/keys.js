@@ -2,12 +2,13 @@
 import { act, actionButton } from '../lib/action.js';
 import { del, get, Refusal, request } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { bytes, words } from '../lib/format.js';
+import { bytes, clock, words } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
 import { badge, card, command, empty, facts, heading, link, show } from '../lib/parts.js';
 import { filterField, table } from '../lib/table.js';
 import { history, releases } from './keys_history.js';
 import { folderHref, folderOf, inPath, keyHref, nameOf, ofText, ofUrl, textOf } from './keys_names.js';
+import { watchTimeline } from './overview_changes.js';
 import { changedMeanwhile, curl, download, fromBase64, pager, payload, valueOf, withValue } from './stores.js';
 import { valueEditor } from './stores_editor.js';
 
@@ -114,7 +115,13 @@ function holder(source) {
   return session && [session.Name, session.Node && t`on ${session.Node}`, session.TTL && `TTL ${session.TTL}`].filter(Boolean).join(', ');
 }
 
-function keyView(page, source, key, session) {
+/* The time and author of the key's last write in the timeline, if the timeline has one. */
+function lastWrite(timeline, key) {
+  const row = timeline.data?.find(one => one.event === 'key_written' && one.key === textOf(key));
+  return row && [clock(row.time), row.who && [' · ', t`by ${row.who}`]];
+}
+
+function keyView(page, source, key, session, timeline) {
   const row = source.data;
   const name = nameOf(key);
   const missing = source.error?.status === 404 && card(null, empty(t`Key not found.`));
@@ -127,7 +134,8 @@ function keyView(page, source, key, session) {
       card({ title: t`Value`, actions: h('button.small', { type: 'button', onclick: () => download(row.value, name) }, t`Download`) }, payload(row.value)),
       card(t`Details`, facts([
         [t`Size`, bytes(row.size)], [t`Flags`, row.flags], [t`Modify index`, row.modify_index], [t`Create index`, row.create_index],
-        [t`Lock index`, row.lock_index], row.session && [t`Locked by session`, [h('code', row.session), h('p', holder(session))]],
+        [t`Lock index`, row.lock_index], [t`Last recorded write`, lastWrite(timeline, key)],
+        row.session && [t`Locked by session`, [h('code', row.session), h('p', holder(session))]],
         name !== key && [t`URL-encoded name`, h('code', key)],
       ]), command(textOf(key) === null ? curl('GET', `${kvUrl(key)}?raw`) : words(['kv', 'get'], textOf(key)))),
     ]),
@@ -148,10 +156,11 @@ export default function (page) {
     read: (url, options) => get(url, options).then(row => ({ ...row, value: fromBase64(row.value) })),
   });
   const session = page.watch(() => one.data?.session && `/v1/session/info/${one.data.session}?stale`);
+  const timeline = watchTimeline(page, () => key() !== '' && 24);
   const config = page.watch('/v1/flotilla/config', LIVE);
   const past = history(page, config, () => !key() && folder());
   const here = () => (list.data?.folder === folder() ? list : { error: list.error });
   return () => (key()
-    ? [keyView(page, one, key(), session), releases(config, key())]
+    ? [keyView(page, one, key(), session, timeline), releases(config, key())]
     : [folderView(page, here(), folder()), releases(config, folder()), past()]);
 }

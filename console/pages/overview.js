@@ -6,12 +6,12 @@ import { count, number, plural } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
 import { healthOf, watchEach, watchStatuses } from '../lib/nodes.js';
 import { badge, card, command, empty, heading, href, show, stat } from '../lib/parts.js';
+import { watchAlerts } from './alerts_source.js';
 import { changeTable, merged, watchTimeline } from './overview_changes.js';
 import { problemTable } from './overview_problems.js';
 import { ofAnomalies, ofBreakers, ofCertificates, ofCluster, ofFleet, ofQueues, ofRules, ofServices } from './overview_troubles.js';
 
 const HOURS = { 1: t`Last hour`, 24: t`Last 24 hours`, 168: t`Last 7 days` };
-const RULE_EVALUATORS = 3; /* the nodes with the lowest IDs evaluate the rules */
 const LETTERS_READ = 5; /* streams whose newest dead letter is loaded */
 
 /* Returns the newest dead letter of a stream, or undefined if it cannot be read. */
@@ -35,12 +35,6 @@ async function readStreams(url, options) {
     stream.letter = await newestLetter(stream, options);
   }));
   return { streams };
-}
-
-function rulesUrl(status) {
-  const evaluators = status?.members.filter(member => member.state !== 'left' && member.connected !== false)
-    .map(member => member.id).sort((a, b) => a - b).slice(0, RULE_EVALUATORS);
-  return evaluators && `${evaluators.includes(status.node.id) ? '' : `/v1/flotilla/nodes/${evaluators[0]}`}/v1/flotilla/rules?stale`;
 }
 
 /* Returns the first of the notes whose number is not 0. A note is [number, tone, text(formatted number)]. */
@@ -109,7 +103,7 @@ export default function (page) {
   const hasOpenBreaker = () => breakers.data?.breakers.some(one => one.instance && one.state !== 'closed');
   const placed = page.watch(() => hasOpenBreaker() && '/v1/fleet/services?stale&instances', { topics: ['fleet'] });
   const queues = page.watch('/v1/flotilla/queues', { topics: ['queues'], every: 3000, read: readStreams });
-  const rules = page.watch(() => rulesUrl(page.status.data), { topics: ['rules'], every: 10_000, keep: true });
+  const rules = watchAlerts(page, () => true);
   const top = watchEach(page, '/v1/flotilla/top?brief', 2000);
   const timeline = watchTimeline(page, hours);
   const changes = () => timeline.data ?? [];

@@ -79,7 +79,7 @@ function subjectOf({ service, key, prefix, rule, setting, member, event, release
   if (service !== undefined) return [service, href('services', service)];
   if (key !== undefined) return [key, keyHref(ofText(key))];
   if (prefix !== undefined) return [`${prefix}*`, folderHref(ofText(prefix))];
-  if (rule !== undefined) return [rule, href('logs', '', { tab: 'rules', q: rule })];
+  if (rule !== undefined) return [rule, href('alerts', '', { tab: 'rules', q: rule })];
   if (setting !== undefined) return [setting, href('cluster', '', { show: 'settings', q: setting })];
   return event === 'routes_changed' ? [t`The gateway`, href('gateway', '', { tab: 'versions' })] : [member ?? t`The cluster`, href('cluster')];
 }

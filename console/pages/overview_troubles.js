@@ -176,7 +176,7 @@ export function ofQueues({ streams }, time) {
 
 export function ofRules({ rules }) {
   return rules.flatMap(({ name, query, problem, alerts }) => {
-    const say = trouble(t`Alert`, href('logs', '', { tab: 'rules', q: name }));
+    const say = trouble(t`Alert`, href('alerts', '', { tab: 'rules', q: name }));
     const firing = alerts.filter(alert => alert.state === 'firing' && !alert.silenced);
     return [
       firing.length > 0 && say('bad', t`${name} is firing`, query, firing.map(alert => alert.since).sort()[0]),

@@ -390,4 +390,5 @@ export default {
   'breaker open': '已熔断',
   'failed attempts': '失败的尝试',
   'The values of variables are shown only to users who may deploy.': '只有具备部署权限的用户才能看到变量的值。',
+  'Last recorded write': '最近记录的写入',
 };

@@ -44,7 +44,7 @@ def a_wrong_key_is_found_from_the_overview(world: World, tab: Tab) -> None:
         tab.js("history.back()")
         see_under_traffic("config/pay/db", within=".causes")
         tab.click("config/pay/db", within=".causes")
-        tab.see("config/pay/db", "typo", within="main")
+        tab.see("config/pay/db", "typo", "Last recorded write", within="main")
         picture(tab, "change")
     finally:
         world.remove("pay")

@@ -70,6 +70,8 @@ def breakers_releases_dead_letters_and_rules_are_told(world, tab):
         has_age(trouble(tab, text))
     tab.fill("Filter changes", "overview-broken")
     tab.see("release 1 was deployed", "release 1 failed", within="[aria-label=changes]")
+    tab.click("overview-rule is firing")
+    tab.until("the Alerts page", lambda: tab.url() == "/ui/alerts?tab=rules&q=overview-rule")
     world.must("PUT", "/v1/flotilla/breakers", {**order, "order": "auto"})
     world.must("DELETE", "/v1/flotilla/rules/overview-rule")
     world.remove("overview-broken")
