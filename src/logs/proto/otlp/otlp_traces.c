@@ -47,7 +47,7 @@ static void write_attributes(struct otlp_texts *texts, struct json_out *out, str
             json_out_field_object(out, "attributes");
             is_open = true;
         }
-        json_out_key_bytes(out, otlp_find(texts, pair.bytes, OTLP_PAIR_KEY));
+        json_out_key_bytes(out, span_key(otlp_find(texts, pair.bytes, OTLP_PAIR_KEY)));
         otlp_write_value(texts, out,
                          otlp_value(texts, otlp_find(texts, pair.bytes, OTLP_PAIR_VALUE)));
     }

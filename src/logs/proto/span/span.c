@@ -25,6 +25,12 @@ void span_stream(struct batch_writer *writer, struct bytes service, const struct
     batch_stream_as_is(writer, labels, 2 + count);
 }
 
+struct bytes span_key(struct bytes key)
+{
+    const uint8_t *nul = key.len > 0 ? memchr(key.data, 0, key.len) : NULL;
+    return nul != NULL ? bytes_of(key.data, (size_t)(nul - key.data)) : key;
+}
+
 struct bytes span_id_text(struct bytes id, uint8_t *dest)
 {
     static const uint8_t digits[] = "0123456789abcdef";

@@ -76,6 +76,8 @@ void span_stream(struct batch_writer *writer, struct bytes service, const struct
 /* Appends a span to the current stream. A span with an invalid ID or start time is counted as
  * rejected. */
 void span_write(struct batch_writer *writer, const struct span *span);
+/* Returns an attribute's key up to its first NUL, which many JSON parsers reject in a key. */
+struct bytes span_key(struct bytes key);
 /* Formats a binary ID in lower-case hexadecimal. `dest` needs two bytes for each byte of `id`. */
 struct bytes span_id_text(struct bytes id, uint8_t *dest);
 

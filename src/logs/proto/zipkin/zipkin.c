@@ -50,7 +50,7 @@ static uint64_t read_microseconds(struct json_scan *scan)
     const struct bytes text = json_scan_text(scan);
     uint64_t whole = 0;
     double real = 0;
-    if (text_parse_u64(text, &whole) == ERR_OK) {
+    if (text_parse_u64(text, &whole) == ERR_OK && whole <= INT64_MAX) {
         return whole;
     }
     if (real_parse(text, &real) == ERR_OK && real >= 0 && real < 0x1p63) {
@@ -122,7 +122,7 @@ static void begin_attribute(struct json_out *out, struct bytes key)
     if (out->depth == 1) {
         json_out_field_object(out, "attributes");
     }
-    json_out_key_bytes(out, key);
+    json_out_key_bytes(out, span_key(key));
 }
 
 /* The tag "error" marks a failure, whatever its value. OpenTelemetry's exporters add their status

@@ -481,6 +481,14 @@ static void zipkin_members_become_those_of_a_span(void **state)
                 "{'traceId':'1','id':'1','duration':-1},{'traceId':'" TRACE_HEX "','id':'" SPAN_HEX
                 "','timestamp':1}]"),
            5, BARE_SPAN);
+    /* Many JSON parsers reject a key with a NUL, and an integer of more than 63 bits. */
+    expect(ZIPKIN,
+           json("[{'traceId':'1','id':'2','tags':{'a\\u0000':'b'}},{'traceId':'1','id':'3','"
+                "annotations':[{'timestamp':9223372036854775808}]}]"),
+           1,
+           "{__span__='1', service_name='unknown_service'} 77000 {'attributes':{'a':'b'}} "
+           "{duration_us='0', span_id='0000000000000002', "
+           "trace_id='00000000000000000000000000000001'}\n");
     expect_bad(ZIPKIN, json("{}"), "JSON array");
     expect_bad(ZIPKIN, json("[{'id':"), "at byte");
 }
