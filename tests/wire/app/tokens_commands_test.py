@@ -141,6 +141,9 @@ silences rm SILENCE
 log-deletions add '{{app="gone"}}' --since 1h
 log-deletions ls --json
 log-deletions rm DELETION
+traces
+trace 4bf92f3577b34da6a3ce929d0e0e4736 => trace not found
+map
 kv cas app/a 1 --index 0
 kv put app/a 2
 kv get app/a
