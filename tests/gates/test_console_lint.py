@@ -28,15 +28,16 @@ def the_sources_pass():
 
 
 def offences_are_refused():
-    done = eslint("--stdin", "--stdin-filename=console/bad.js", text="const unused = 1;\ndocument.body.innerHTML = missing + name;\n")
-    rules = ("no-unused-vars", "no-undef", "no-restricted-properties", "no-restricted-globals")
+    done = eslint("--stdin", "--stdin-filename=console/bad.js", text="const unused = 1;\ndocument.body.innerHTML = missing + name + t`Untranslated`;\n")
+    rules = ("no-unused-vars", "no-undef", "no-restricted-properties", "no-restricted-globals", "flotilla/translations")
     rig.check(done.returncode == 1 and all(rule in done.stdout for rule in rules), done.stdout + done.stderr)
 
 
 def main():
     if trouble := npm_clients.install(FOLDER, "cases.js", lock=npm_clients.SOURCE / "console"):
         return rig.skip_all(trouble)
-    shutil.copy(npm_clients.SOURCE / "console/eslint.config.mjs", FOLDER)
+    for name in ("eslint.config.mjs", "translations.mjs"):
+        shutil.copy(npm_clients.SOURCE / "console" / name, FOLDER)
     return rig.run_cases([the_sources_pass, offences_are_refused])
 
 

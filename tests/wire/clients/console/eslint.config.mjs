@@ -1,12 +1,15 @@
 /* What the console's JavaScript must pass; tests/gates/test_console_lint.py runs it. */
 import js from '@eslint/js';
 import globals from 'globals';
+import translations from './translations.mjs';
 
 const MARKUP = ['innerHTML', 'outerHTML', 'insertAdjacentHTML', 'setHTMLUnsafe'];
 
 export default [js.configs.recommended, {
   languageOptions: { globals: globals.browser },
+  plugins: { flotilla: { rules: { translations } } },
   rules: {
+    'flotilla/translations': 'error',
     eqeqeq: 'error',
     'no-var': 'error',
     'prefer-const': 'error',
