@@ -306,7 +306,8 @@ static bool judge_stream(struct sieve *sieve, struct bytes labels)
 {
     struct ingest *ingest = sieve->run->ingest;
     mutex_lock(&ingest->lock);
-    ingest_values_judge(&ingest->values, labels, sieve->now_ms, &sieve->verdict);
+    ingest_values_judge(&ingest->values, sieve->run->sender, labels, sieve->now_ms,
+                        &sieve->verdict);
     mutex_unlock(&ingest->lock);
     return sieve->verdict.refused_count > 0;
 }

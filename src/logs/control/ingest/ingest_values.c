@@ -5,6 +5,7 @@
 
 enum {
     SLOTS_FIRST = 64,
+    SENDER_SLOTS = 1 << 15,
     SHOWN_MAX = 40 /* maximum bytes of a name in an error message */
 };
 
@@ -16,8 +17,16 @@ struct ingest_known {
     uint32_t values;
 };
 
+/* What one sender has added in the current hour. Senders whose hashes collide count as one. */
+struct ingest_usage {
+    uint32_t slots;
+    uint32_t log_services;
+    uint32_t span_services;
+};
+
 void ingest_values_done(struct ingest_values *values)
 {
+    mem_free(values->senders);
     mem_free(values->slots);
     *values = (struct ingest_values){.seed = values->seed};
 }
@@ -58,10 +67,10 @@ static uint64_t hash_within(const struct ingest_values *values, uint64_t scope, 
 
 /* Records a label value if the limits allow it. `service` is the hash of the service name as a
  * label value, or 0 when the service name itself is being recorded. Returns ERR_TOO_LARGE if the
- * label already has `max` other values, and ERR_FULL if the service or the whole table has reached
- * its limit. */
-static enum err admit_value(struct ingest_values *values, uint64_t service,
-                            const struct label *label, uint32_t max)
+ * label already has `max` other values, ERR_FULL if the service or the whole table has reached its
+ * limit, and ERR_REFUSED if the sender has used its share. */
+static enum err admit_value(struct ingest_values *values, struct ingest_usage *sender,
+                            uint64_t service, const struct label *label, uint32_t max)
 {
     const uint64_t name = hash_within(values, service, label->name);
     const uint64_t value = hash_within(values, name, label->value);
@@ -78,10 +87,20 @@ static enum err admit_value(struct ingest_values *values, uint64_t service,
         (owner != NULL && owner->values == INGEST_OF_SERVICE_MAX)) {
         return ERR_FULL;
     }
+    uint32_t *services =
+        bytes_eq(label->name, LABEL_SPAN) ? &sender->span_services : &sender->log_services;
+    if (sender->slots + values->used + 2 > INGEST_KNOWN_MAX ||
+        (owner == NULL && *services + known->values >= max)) {
+        return ERR_REFUSED;
+    }
     if (owner != NULL) {
         owner->values++;
+    } else {
+        ++*services;
     }
-    values->used += known->hash == 0 ? 2 : 1;
+    const uint32_t added = known->hash == 0 ? 2 : 1;
+    sender->slots += added;
+    values->used += added;
     *known = (struct ingest_known){name, known->values + 1};
     known_slot(values, value)->hash = value;
     return ERR_OK;
@@ -113,19 +132,42 @@ static void word_refused_label(enum err err, struct bytes name, struct bytes ser
     }
 }
 
-void ingest_values_judge(struct ingest_values *values, struct bytes labels, clk_ms now_ms,
-                         struct ingest_verdict *ret_verdict)
+/* Writes the message for a sender that has used its share. `services` is its number of services. */
+static void word_refused_sender(const struct ingest_values *values,
+                                const struct ingest_usage *sender, uint32_t services,
+                                struct bytes service, struct err_note *why)
+{
+    if (sender->slots + values->used + 2 > INGEST_KNOWN_MAX) {
+        (void)err_note_set(why, ERR_REFUSED,
+                           "this sender reached its limit of %u label values this hour, so new "
+                           "values of service %.*s are stored as structured metadata: send "
+                           "high-cardinality values as structured metadata",
+                           sender->slots, shown_size(service), (const char *)service.data);
+    } else {
+        (void)err_note_set(why, ERR_REFUSED,
+                           "this sender reached its limit of %u service names this hour, so %.*s "
+                           "is stored as unknown_service: remove IDs from service names",
+                           services, shown_size(service), (const char *)service.data);
+    }
+}
+
+void ingest_values_judge(struct ingest_values *values, uint64_t sender, struct bytes labels,
+                         clk_ms now_ms, struct ingest_verdict *ret_verdict)
 {
     if (values->hour != now_ms / INGEST_VALUES_TIME_MS) {
         ingest_values_done(values);
         values->hour = now_ms / INGEST_VALUES_TIME_MS;
     }
+    if (values->senders == NULL) {
+        values->senders = mem_alloc_array(SENDER_SLOTS, sizeof(*values->senders));
+    }
+    struct ingest_usage *usage = &values->senders[sender % SENDER_SLOTS];
     const struct bytes service = labels_get(labels, LABEL_SERVICE);
     /* Spans have limits of their own, so that their senders cannot exhaust those of log lines. */
     const bool of_spans = labels_get(labels, LABEL_SPAN).len > 0;
     struct label label = {of_spans ? LABEL_SPAN : LABEL_SERVICE, service};
     const uint64_t scope = hash_within(values, hash_within(values, 0, label.name), service);
-    const enum err of_service = admit_value(values, 0, &label, INGEST_SERVICES_MAX);
+    const enum err of_service = admit_value(values, usage, 0, &label, INGEST_SERVICES_MAX);
     ret_verdict->kept_count = ret_verdict->refused_count = 0;
     if (of_service != ERR_OK) {
         ret_verdict->kept[ret_verdict->kept_count++] =
@@ -139,12 +181,16 @@ void ingest_values_judge(struct ingest_values *values, struct bytes labels, clk_
                              : of_service != ERR_OK           ? ERR_FULL
                              : bytes_eq(label.name, LABEL_SERVICE)
                                  ? ERR_OK
-                                 : admit_value(values, scope, &label, INGEST_VALUES_MAX);
+                                 : admit_value(values, usage, scope, &label, INGEST_VALUES_MAX);
         if (err == ERR_OK) {
             ret_verdict->kept[ret_verdict->kept_count++] = label;
             continue;
         }
-        if (ret_verdict->refused_count == 0) {
+        if (ret_verdict->refused_count == 0 && (of_service == ERR_REFUSED || err == ERR_REFUSED)) {
+            word_refused_sender(values, usage,
+                                of_spans ? usage->span_services : usage->log_services, service,
+                                &ret_verdict->why);
+        } else if (ret_verdict->refused_count == 0) {
             word_refused_label(err, label.name, service, &ret_verdict->why);
         }
         ret_verdict->refused[ret_verdict->refused_count++] = label;

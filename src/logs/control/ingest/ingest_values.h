@@ -3,6 +3,10 @@
  *
  * A label that keeps getting new values (a trace id, a user id) creates a stream for each log line.
  * Then nothing compresses, and every search reads a stream table as large as the lines themselves.
+ *
+ * A sender may add a service or a value only while it has added fewer than the node still has free.
+ * One sender can therefore use half of INGEST_SERVICES_MAX and of INGEST_KNOWN_MAX.
+ *
  * Not thread-safe. */
 #ifndef INGEST_INGEST_VALUES_H
 #define INGEST_INGEST_VALUES_H
@@ -25,6 +29,7 @@ enum {
 struct ingest_values {
     struct hash_seed seed;
     clk_ms hour;
+    struct ingest_usage *senders; /* indexed by the low bits of the sender's hash */
     struct ingest_known *slots;
     size_t slot_count; /* always a power of two */
     size_t used;
@@ -44,8 +49,8 @@ struct ingest_verdict {
 
 /* Counts the label values of one stream of a batch, and decides which labels are accepted. If the
  * stream's service would exceed the limit on the number of services, all its labels are
- * rejected. */
-void ingest_values_judge(struct ingest_values *values, struct bytes labels, clk_ms now_ms,
-                         struct ingest_verdict *ret_verdict);
+ * rejected. `sender` is the hash of the sender's name. */
+void ingest_values_judge(struct ingest_values *values, uint64_t sender, struct bytes labels,
+                         clk_ms now_ms, struct ingest_verdict *ret_verdict);
 
 #endif

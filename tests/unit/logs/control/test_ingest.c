@@ -295,6 +295,33 @@ static int stop(void **state)
     return 0;
 }
 
+/* Pushes one span for each of `count` services. Returns the warning, which may be empty. */
+static struct err_note push_span_services(const char *sender, unsigned count)
+{
+    struct ingest_push push;
+    assert_int_equal(begin(&push, sender), ERR_OK);
+    for (unsigned i = 0; i < count; i++) {
+        char name[32];
+        (void)snprintf(name, sizeof(name), "%s%u", sender, i);
+        struct label list[] = {{LABEL_SPAN, BYTES_LITERAL("1")},
+                               {LABEL_SERVICE, bytes_of_str(name)}};
+        batch_stream_as_is(&push.writer, list, COUNT_OF(list));
+        batch_line(&push.writer, now, BYTES_LITERAL("{}"), NULL, 0);
+    }
+    ingest_check(&push);
+    ingest_cancel(&push);
+    return push.writer.why;
+}
+
+static void a_sender_with_too_many_services_spares_other_senders(void **state)
+{
+    (void)state;
+    const struct err_note flood = push_span_services("flood", INGEST_SERVICES_MAX + 1);
+    const struct err_note other = push_span_services("other", 100);
+    assert_string_equal(other.text, "");
+    assert_non_null(strstr(flood.text, "this sender reached its limit of 5000 service names"));
+}
+
 static void too_many_services_in_spans_keep_the_marker_and_spare_the_logs(void **state)
 {
     (void)state;
@@ -307,14 +334,14 @@ static void too_many_services_in_spans_keep_the_marker_and_spare_the_logs(void *
                                {LABEL_SERVICE, bytes_of(&i, sizeof(i))}};
         buf_clear(&labels);
         assert_int_equal(labels_encode(list, COUNT_OF(list), &labels), ERR_OK);
-        ingest_values_judge(&values, buf_bytes(&labels), 0, &verdict);
+        ingest_values_judge(&values, 0, buf_bytes(&labels), 0, &verdict);
     }
     assert_true(verdict.refused_count == 1 && bytes_eq(verdict.refused[0].name, LABEL_SERVICE));
     assert_true(verdict.kept_count == 2 && bytes_eq(verdict.kept[1].name, LABEL_SPAN));
     struct label of_logs = {LABEL_SERVICE, BYTES_LITERAL("web")};
     buf_clear(&labels);
     assert_int_equal(labels_encode(&of_logs, 1, &labels), ERR_OK);
-    ingest_values_judge(&values, buf_bytes(&labels), 0, &verdict);
+    ingest_values_judge(&values, 0, buf_bytes(&labels), 0, &verdict);
     assert_int_equal(verdict.refused_count, 0);
     ingest_values_done(&values);
     buf_done(&labels);
@@ -329,6 +356,7 @@ int main(void)
         cmocka_unit_test(a_bad_line_costs_only_itself),
         cmocka_unit_test(a_stream_that_outgrows_the_batch_leaves_space_for_the_others),
         cmocka_unit_test(the_streams_of_the_node_itself_are_never_too_many),
+        cmocka_unit_test(a_sender_with_too_many_services_spares_other_senders),
     };
     return cmocka_run_group_tests(tests, start, stop);
 }
