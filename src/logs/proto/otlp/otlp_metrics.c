@@ -51,6 +51,7 @@ struct metrics_request {
     bool is_rejected;
     struct label labels[POINT_LABELS_MAX]; /* the first is reserved for the name */
     size_t label_count;
+    struct bytes keys[POINT_LABELS_MAX]; /* the original names of the attributes in `labels` */
     uint64_t counts[BOUNDS_MAX + 1];
     uint64_t bounds[BOUNDS_MAX];
     /* The points of a histogram usually have equal bounds, so each text is formatted only once. */
@@ -118,6 +119,63 @@ static void begin_labels(struct metrics_request *request)
     request->label_count = 1;
     add_label(request, (struct label){LABEL_JOB, request->job});
     add_label(request, (struct label){LABEL_INSTANCE, request->instance});
+}
+
+/* Adds an attribute of a data point. The labels from index `first` on stay sorted by key. */
+static void add_point_attribute(struct metrics_request *request, size_t first, struct bytes pair)
+{
+    const struct bytes key = otlp_find(&request->walk.texts, pair, OTLP_PAIR_KEY);
+    const struct label label = label_of_attribute(request, pair);
+    size_t at = request->label_count;
+    add_label(request, label);
+    if (at == request->label_count) {
+        return;
+    }
+    for (; at > first && bytes_cmp(request->keys[at - 1], key) > 0; at--) {
+        request->keys[at] = request->keys[at - 1];
+        request->labels[at] = request->labels[at - 1];
+    }
+    request->keys[at] = key;
+    request->labels[at] = label;
+}
+
+/* Joins two texts with `separator`, which is left out if one of them is empty. */
+static struct bytes join_texts(struct otlp_texts *texts, struct bytes first, char separator,
+                               struct bytes second)
+{
+    if (first.len == 0 || second.len == 0) {
+        return first.len > 0 ? first : second;
+    }
+    const size_t start = texts->made.len;
+    struct writer out = writer_of(&texts->made);
+    write_raw(&out, first);
+    write_u8(&out, (uint8_t)separator);
+    write_raw(&out, second);
+    return otlp_made(texts, start, out.err);
+}
+
+/* Joins the values of labels that have the same name with ";", as Prometheus does. A full list may
+ * have lost attributes, so it stays as it is and the writer rejects it. */
+static void join_equal_labels(struct metrics_request *request, size_t first)
+{
+    if (request->label_count == POINT_LABELS_MAX - 1) {
+        return;
+    }
+    struct label *labels = request->labels;
+    size_t count = first;
+    for (size_t i = first; i < request->label_count; i++) {
+        size_t at = first;
+        while (at < count && !bytes_eq(labels[at].name, labels[i].name)) {
+            at++;
+        }
+        if (at == count) {
+            labels[count++] = labels[i];
+        } else {
+            labels[at].value =
+                join_texts(&request->walk.texts, labels[at].value, ';', labels[i].value);
+        }
+    }
+    request->label_count = count;
 }
 
 /* Formats a bound as Prometheus does, without an exponent unless the text would be too long. */
@@ -273,6 +331,7 @@ static void read_point(struct otlp_walk *walk, struct bytes point)
     const bool is_histogram = request->data_tag == OTLP_METRIC_HISTOGRAM;
     uint64_t time = 0;
     begin_labels(request);
+    const size_t first = request->label_count;
     struct reader from = reader_of(point);
     for (struct protobuf_field field; otlp_next(&walk->texts, &from, &field);) {
         if (field.tag == OTLP_POINT_TIME) {
@@ -281,9 +340,10 @@ static void read_point(struct otlp_walk *walk, struct bytes point)
             request->is_stale = (field.number & FLAG_NO_VALUE) != 0;
         } else if (field.tag ==
                    (is_histogram ? OTLP_HISTOGRAM_ATTRIBUTES : OTLP_POINT_ATTRIBUTES)) {
-            add_label(request, label_of_attribute(request, field.bytes));
+            add_point_attribute(request, first, field.bytes);
         }
     }
+    join_equal_labels(request, first);
     time = time != 0 ? time : (uint64_t)request->now_ns;
     request->time = sample_time_of_ms((int64_t)(time / 1000000));
     if (walk->texts.is_malformed) {
@@ -384,21 +444,6 @@ static enum identity identity_of(struct otlp_texts *texts, struct bytes pair)
         found++;
     }
     return found;
-}
-
-/* Joins two texts with `separator`, which is left out if one of them is empty. */
-static struct bytes join_texts(struct otlp_texts *texts, struct bytes first, char separator,
-                               struct bytes second)
-{
-    if (first.len == 0 || second.len == 0) {
-        return first.len > 0 ? first : second;
-    }
-    const size_t start = texts->made.len;
-    struct writer out = writer_of(&texts->made);
-    write_raw(&out, first);
-    write_u8(&out, (uint8_t)separator);
-    write_raw(&out, second);
-    return otlp_made(texts, start, out.err);
 }
 
 /* Some SDKs send no instance ID. The host and the process then keep two instances apart. */

@@ -579,6 +579,17 @@ static void a_resource_names_the_job_and_the_instance(void **state)
            "0 1 {}\n");
 }
 
+static void attributes_with_equal_label_names_are_joined(void **state)
+{
+    (void)state;
+    const struct bytes point =
+        IN(1, FIXED(6, 1), PAIR(7, "a_b", TEXT(1, "3")), PAIR(7, "城市", TEXT(1, "y")),
+           PAIR(7, "a-b", TEXT(1, "1")), PAIR(7, "a0", TEXT(1, "0")), PAIR(7, "a.b", TEXT(1, "2")),
+           PAIR(7, "地区", TEXT(1, "x")));
+    expect(METRICS_PROTOBUF, METRICS(IN(2, TEXT(1, "g"), IN(5, point))), 0,
+           "{__='x;y', __name__='g', a0='0', a_b='1;2;3'} 0 1 {}\n");
+}
+
 static void an_invalid_data_point_costs_only_itself(void **state)
 {
     (void)state;
@@ -638,6 +649,7 @@ int main(void)
         cmocka_unit_test(metric_names_get_their_units_as_in_prometheus),
         cmocka_unit_test(histograms_and_summaries_are_the_same_series_in_both_encodings),
         cmocka_unit_test(a_resource_names_the_job_and_the_instance),
+        cmocka_unit_test(attributes_with_equal_label_names_are_joined),
         cmocka_unit_test(an_invalid_data_point_costs_only_itself),
         cmocka_unit_test(labels_times_quantiles_end_at_the_limit_of_a_batch),
     };
