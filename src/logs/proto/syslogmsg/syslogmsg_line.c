@@ -312,6 +312,19 @@ static bool has_digit(struct bytes text)
     return text.len > 0;
 }
 
+/* Returns whether `word` has an upper-case letter before a colon, as Python's "ERROR:root:text"
+ * has. The name of a Docker image is in lower case. */
+static bool has_level_prefix(struct bytes word)
+{
+    const size_t colon = bytes_find(word, ':');
+    for (size_t i = 0; colon < word.len && i < colon; i++) {
+        if (word.data[i] >= 'A' && word.data[i] <= 'Z') {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Parses the tag "APP: " or "APP[PROCID]: ". APP becomes a stream label, so without a PROCID, words
  * that may be unique IDs are not accepted: a router's message counter, or a word with a digit in a
  * message that has no timestamp. Docker's tag is a container ID, or may contain "IMAGE:VERSION",
@@ -321,7 +334,8 @@ static bool take_tag(struct bytes *text, struct syslog_head *head)
     struct bytes rest = *text;
     struct bytes procid = {0};
     struct bytes app = take_syslog_word(&rest, '[', '[');
-    const bool is_whole_word = head->stamp.len > 0 && begins_in_form(rest, "[0");
+    const bool is_whole_word =
+        head->stamp.len > 0 && begins_in_form(rest, "[0") && !has_level_prefix(app);
     if (!is_whole_word) {
         rest = *text;
         app = take_syslog_word(&rest, ':', '[');
@@ -362,7 +376,8 @@ static void take_3164_head(struct bytes *text, struct syslog_head *head)
         return;
     }
     const struct bytes host = take_syslog_word(&rest, '"', '=');
-    if (host.len > 0 && takes_sign(&rest, ' ')) {
+    const bool is_text = bytes_find(host, '[') < host.len && host.data[host.len - 1] == ':';
+    if (host.len > 0 && !is_text && takes_sign(&rest, ' ')) {
         head->host = host;
         *text = rest;
         (void)take_tag(text, head);

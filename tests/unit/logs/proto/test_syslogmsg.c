@@ -204,6 +204,15 @@ static void a_docker_tag_is_not_a_host(void **state)
                 "daemon.info peer nginx:1.25/web 0|up|{procid=\"912\"}");
 }
 
+static void a_python_log_prefix_is_not_a_docker_tag(void **state)
+{
+    (void)state;
+    expect_line("<14>Jan  1 00:00:00 ERROR:root:items[0]: bad",
+                "user.info peer syslog 0|ERROR:root:items[0]: bad|{}");
+    expect_line("<14>Jan  1 00:00:00 web1 ERROR:root:items[12]: bad",
+                "user.info web1 syslog 0|ERROR:root:items[12]: bad|{}");
+}
+
 /* Berlin's summer time ends at 2026-10-25T01:00:00Z. */
 #define SUMMER_END_S INT64_C(1792890000)
 
@@ -246,6 +255,7 @@ int main(void)
         cmocka_unit_test(what_is_no_syslog_is_a_line),
         cmocka_unit_test(a_time_that_is_not_believed_is_kept_beside_that_of_the_arrival),
         cmocka_unit_test(a_docker_tag_is_not_a_host),
+        cmocka_unit_test(a_python_log_prefix_is_not_a_docker_tag),
         cmocka_unit_test(a_late_message_keeps_its_time_in_the_configured_zone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
