@@ -98,7 +98,8 @@ export const notice = (tone, ...body) => h(`.notice.${tone}`, { role: tone === '
 
 export function refusal(error) {
   const isDenied = error.status === 401 || error.status === 403;
-  return notice(isDenied ? 'idle' : 'bad', isDenied && h('strong', t`Permission denied: `), error.message, ' ',
+  const message = isDenied ? error.message.replace(/^Permission denied: /, '') : error.message;
+  return notice(isDenied ? 'idle' : 'bad', isDenied && h('strong', t`Permission denied: `), message, ' ',
     error.reason && h('code.reason', error.reason));
 }
 

@@ -36,12 +36,13 @@ function added(now, before) {
   return { requests: now.requests - before.requests, errors: now.errors - before.errors, times };
 }
 
-/* Of these rows together, in the last ten seconds: requests and errors per second, p50 and p99 in ms. */
+/* Of these rows together, in the last ten seconds: requests and errors per second, p50 and p99 in ms.
+ * The rates are NaN until the second reading. */
 export function recent(rows) {
   const times = new Map();
   const mean = (row, name) => {
     const samples = row.samples.filter(sample => sample.times);
-    return sum(samples, sample => sample[name]) / (samples.length || 1);
+    return sum(samples, sample => sample[name]) / samples.length;
   };
   for (const row of rows) for (const sample of row.samples) addTimes(times, sample.times ?? []);
   return {

@@ -8,14 +8,13 @@ import { table } from '../lib/table.js';
 import { addSilence, endSilence, FORMATS, removeReceiver, sendTest, setReceiver } from './alerts_actions.js';
 import historyView from './alerts_history.js';
 import { problemOf, rulesTable, stateBadge } from './alerts_rules.js';
-import { labelTags, pairsOf, valueOf, watchAlerts } from './alerts_source.js';
+import { labelTags, pairsOf, summaryOf, valueOf, watchAlerts } from './alerts_source.js';
 
 await styles('pages/logs.css');
 
 const TABS = { '': t`Active alerts`, rules: t`Rules::alerting`, silences: t`Silences`, history: t`History`, receivers: t`Receivers` };
 
 const ruleLink = (text, rule) => link(text, 'alerts', '', { tab: 'rules', q: rule.name });
-const summaryOf = ({ annotations }) => annotations.summary ?? annotations.description ?? '';
 
 function alertsTable(page, { rules, receivers }) {
   const rows = rules.flatMap(rule => rule.alerts.map(alert => ({ ...alert, rule })));

@@ -26,4 +26,5 @@ function withStates(own, remote) {
 export const pairsOf = (labels = {}) => Object.entries(labels).map(([name, value]) => `${name}=${value}`);
 /* Shortens a long fraction. The API sends a value as text, which can also be NaN or +Inf. */
 export const valueOf = ({ value }) => value.replace(/(\.0*\d{4})\d+$/, '$1');
+export const summaryOf = ({ annotations }) => annotations.summary ?? annotations.description ?? '';
 export const labelTags = labels => tags(pairsOf(labels));

@@ -18,12 +18,12 @@ const ratesOf = rows => [{ name: t`requests`, points: pointsOf(rows, 'requests')
 
 /* For a table whose rows have `now` of lib/traffic.js; rowsOf(row): the rows of traffic that it stands for. */
 export function trafficColumns(span, rowsOf) {
-  const errors = ({ now }) => (now.errors > 0 ? badge('bad', `${number(now.errors)} · ${percent(now.errors / now.requests)}`) : '0');
+  const errors = ({ now }) => (now.errors > 0 ? badge('bad', `${number(now.errors)} · ${percent(now.errors / now.requests)}`) : number(now.errors));
   const small = row => ratesOf(rowsOf(row)).filter(one => !one.tone || one.points.some(([, value]) => value > 0));
   return [
     { name: 'Trend', wide: true, cell: row => spark(small(row), span) },
-    { name: 'Req/s', numeric: true, cell: row => number(row.now.requests), sort: row => row.now.requests },
-    { name: 'Errors/s', numeric: true, cell: errors, sort: row => row.now.errors },
+    { name: 'Req/s', numeric: true, cell: row => number(row.now.requests), sort: row => row.now.requests || 0 },
+    { name: 'Errors/s', numeric: true, cell: errors, sort: row => row.now.errors || 0 },
     { name: 'p50', numeric: true, wide: true, cell: row => duration(row.now.p50), sort: row => row.now.p50 || 0 },
     { name: 'p99', numeric: true, cell: row => duration(row.now.p99), sort: row => row.now.p99 || 0 },
   ];

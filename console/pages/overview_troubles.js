@@ -4,6 +4,7 @@ import { age, bytes, count, duration, millis, percent, plural } from '../lib/for
 import { t } from '../lib/i18n.js';
 import { healthOf, nameOf } from '../lib/nodes.js';
 import { href } from '../lib/parts.js';
+import { summaryOf } from './alerts_source.js';
 import { phaseName } from './releases_words.js';
 
 const OLD_MESSAGE_MS = 5 * 60_000;
@@ -178,8 +179,9 @@ export function ofRules({ rules }) {
   return rules.flatMap(({ name, query, problem, alerts }) => {
     const say = trouble(t`Alert`, href('alerts', '', { tab: 'rules', q: name }));
     const firing = alerts.filter(alert => alert.state === 'firing' && !alert.silenced);
+    const summaries = [...new Set(firing.map(summaryOf).filter(Boolean))];
     return [
-      firing.length > 0 && say('bad', t`${name} is firing`, query, firing.map(alert => alert.since).sort()[0]),
+      firing.length > 0 && say('bad', t`${name} is firing`, some(summaries, 3) || query, firing.map(alert => alert.since).sort()[0]),
       problem && say('warn', t`Alerting rule ${name} has an error`, problem),
     ];
   });

@@ -52,7 +52,7 @@ function serviceHeading(page, isDeploymentTab, { registry, summary, deployment, 
   const about = [
     instances.length > 0 && t`${count(instances.filter(one => one.served).length)} of ${plural(instances.length, 'instance')} in rotation`,
     tripped > 0 && t`${count(tripped)} with an open circuit breaker`,
-    instances.length > 0 && since && t`${stateName(state)} for ${ago(since, '')}`,
+    instances.length > 0 && since && t`health checks ${stateName(state)} for ${ago(since, '')}`,
     mode !== 'default' && t`mode ${mode}`,
     link(t`Logs`, 'logs', '', { service: name }),
     ...(deployed?.kind === 'job' ? [] : [link(t`Traffic`, 'gateway', '', { q: name }), link(t`Routes`, 'gateway', '', { tab: 'routes', q: name })]),

@@ -365,7 +365,7 @@ export default {
   'Instances switch to the new consistency mode automatically, with no downtime. ZooKeeper instances always stay CP, and deployed instances always stay AP.': '实例会自动切换到新的一致性模式，不会中断服务。ZooKeeper 实例始终为 CP，部署的实例始终为 AP。',
   'This node is on the minority side of a network partition. The data shown may be stale.': '当前节点位于网络分区的少数派一侧，显示的数据可能已过期。',
   '{0} of {1} in rotation': '{1}中有 {0} 个接收流量',
-  '{0} for {1}': '{0}，已持续 {1}',
+  'health checks {0} for {1}': '健康检查：{0}，已持续 {1}',
   'mode {0}': '模式 {0}',
   'Read-only access: each button shows the command to run instead.': '只读访问：点击按钮会显示对应的命令。',
   'No instance of {0} is registered.': '{0} 没有已注册的实例。',

@@ -118,6 +118,7 @@ def an_edit_keeps_other_grants_and_other_changes(world: World, tab: Tab) -> None
     for page, permission in (("access", "acl:read"), ("secrets", "fleet:read"), ("volumes", "fleet:read"), ("certificates", "gateway:read")):
         tab.open(f"/ui/{page}")
         tab.see("Permission denied", permission)
+        tab.see_no("Permission denied: Permission denied")
 
 
 def a_secret_is_updated_and_a_volume_is_deleted(world: World, tab: Tab) -> None:

@@ -172,7 +172,19 @@ def a_node_that_does_not_answer_is_named(world, tab):
     tab.see("3 of 3")
 
 
-CASES = [rates_are_those_of_all_nodes, a_node_that_goes_or_starts_anew_makes_no_jump, a_breaker_is_opened_explained_and_let_go,
+def a_rate_is_unknown_until_the_second_reading(world, tab):
+    top = {"node": {"id": 1}, "time_ms": 0, "all": [], "instances": [], "routes": [], "services": [{"service": "busy", "results": {"5xx": 9}, "times_us": []}]}
+    tab.open("/ui/gateway")
+    cells = tab.js(f"""Promise.all([import('/ui/lib/traffic.js'), import('/ui/pages/gateway_traffic.js')]).then(([{{ Traffic }}, {{ trafficColumns }}]) => {{
+        const traffic = new Traffic();
+        const columns = trafficColumns().filter(column => column.name.endsWith('/s'));
+        return [0, 1000].map(time => traffic.add([{json.dumps(top)}], time).services.flatMap(row => columns.map(column => column.cell(row))));
+    }})""")
+    check(cells == [["–", "–"], ["0", "0"]], cells)
+
+
+CASES = [a_rate_is_unknown_until_the_second_reading,
+         rates_are_those_of_all_nodes, a_node_that_goes_or_starts_anew_makes_no_jump, a_breaker_is_opened_explained_and_let_go,
          an_order_by_id_is_taken_back_where_the_address_is_shown, a_route_is_added_removed_and_brought_back,
          a_route_with_a_suffix_is_added_and_explained, a_route_is_edited_without_overwriting_another_change]
 HARMFUL = [a_node_that_does_not_answer_is_named]

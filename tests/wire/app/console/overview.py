@@ -56,7 +56,7 @@ def a_service_that_fails_is_told_live_with_what_changed(world, tab):
 def breakers_releases_dead_letters_and_rules_are_told(world, tab):
     order = {"service": "overview-shut", "order": "open"}
     world.must("PUT", "/v1/flotilla/breakers", order)
-    world.must("PUT", "/v1/flotilla/rules/overview-rule", {"query": "vector(1)", "every": "1s"})
+    world.must("PUT", "/v1/flotilla/rules/overview-rule", {"query": "vector(1)", "every": "1s", "annotations": {"summary": "the depth is {{ $value }}"}})
     world.deploy("overview-broken", test={"gate": "false"})
     nats_rig.wait_serving([world.node.nats])
     with nats_rig.Link(world.node.nats) as link:
@@ -68,6 +68,7 @@ def breakers_releases_dead_letters_and_rules_are_told(world, tab):
     trouble(tab, "The circuit breaker for overview-shut is open", "An operator forced the breaker open")
     for text in ("overview-rule is firing", "Release 1 of overview-broken failed", "OVERVIEW has 1 dead letter"):
         has_age(trouble(tab, text))
+    trouble(tab, "overview-rule is firing", "the depth is 1")
     tab.fill("Filter changes", "overview-broken")
     tab.see("release 1 was deployed", "release 1 failed", within="[aria-label=changes]")
     tab.click("overview-rule is firing")
