@@ -7,6 +7,7 @@ rows = {
   'wire_loki': {'tags': ['smoke']},
   'wire_metrics': {'args': [flotilla_exe, wire_build / 'metrics']},
   'wire_metrics_export': {'tags': ['smoke']},
+  'wire_receiver_encryption': {},
   'wire_senders': {'args': [flotilla_exe, wire_build / 'senders']},
   'wire_spans': {'args': [flotilla_exe, wire_build / 'telemetry']},
   'wire_trace_reading': {},

@@ -27,7 +27,7 @@ struct cluster_server {
     struct cluster_secret_user {
         void (*take)(void *self, const struct secret_ring *ring);
         void *self;
-    } on_secret[2];
+    } on_secret[3];
 
     uint32_t on_secret_count;
 

@@ -175,7 +175,6 @@ static enum err start_secret_manager(void *state, struct err_note *note)
     (void)note;
     enum err err = secret_manager_start(cluster->node, &cluster->ring, &self->secret_manager);
     self->gateway->cfg.secrets = (struct secret_source){self->secret_manager, open_for_gateway};
-    secret_forget(&cluster->ring);
     cluster->on_secret[cluster->on_secret_count++] = (struct cluster_secret_user){on_secret, self};
     return err;
 }

@@ -211,7 +211,8 @@ static int print_receivers(const struct cli_work *work, const json_t *rows)
 {
     static const struct cli_column COLUMNS[] = {{"RECEIVER", "name", cli_text_cell},
                                                 {"FORMAT", "format", cli_text_cell},
-                                                {"HOST", "host", cli_text_cell}};
+                                                {"HOST", "host", cli_text_cell},
+                                                {"PROBLEM", "problem", cli_field_cell}};
     return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), rows);
 }
 

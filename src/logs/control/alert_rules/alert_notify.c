@@ -13,10 +13,12 @@
 enum {
     NOTIFY_RESPONSE_MAX = 64 * 1024,
     RETRY_FIRST_MS = 1000,
-    RETRY_MAX_MS = 60000
+    RETRY_MAX_MS = 60000,
+    /* the destination of a receiver that this node could never decrypt; no change_hash is even */
+    DESTINATION_UNKNOWN = 2
 };
 
-/* Returns a hash that is not 0. It only detects changes, so the seed is no secret. */
+/* Returns an odd hash. It only detects changes, so the seed is no secret. */
 static uint64_t change_hash(struct bytes text, uint64_t seed)
 {
     return hash_bytes((struct hash_seed){seed, 0}, text) | 1;
@@ -121,7 +123,9 @@ static void on_notified(struct url_fetch *call, enum err err, struct bytes answe
     guard_notify_soon(guard);
 }
 
-static void send_notification(struct guard *guard, const struct receiver *receiver, clk_ms now_ms)
+/* `fault` is NULL, or the reason why the receiver could not be decrypted. */
+static void send_notification(struct guard *guard, const struct receiver *receiver,
+                              const char *fault, clk_ms now_ms)
 {
     struct alert_rules *rules = guard->rules;
     struct alert_delivery *delivery = &guard->delivery;
@@ -131,6 +135,10 @@ static void send_notification(struct guard *guard, const struct receiver *receiv
     struct notification_request request;
     struct err_note note = {""};
     CHECK_OK(bytes_to_cstr(receiver->name, delivery->receiver, sizeof(delivery->receiver)));
+    if (fault != NULL) {
+        note_delivery_failure(guard, fault);
+        return;
+    }
     if (notification_write(&notification, &request, &note) != ERR_OK) {
         note_delivery_failure(guard, note.text);
     } else {
@@ -183,9 +191,13 @@ static bool prepare_delivery(struct guard *guard, const struct receiver *receive
 {
     struct alert_delivery *delivery = &guard->delivery;
     const bool sends = receiver != NULL && alert_rules_is_sender(guard->rules);
-    const uint64_t destination =
-        receiver != NULL ? change_hash(receiver->url, receiver->format) : 0;
-    if (destination == 0 || (delivery->destination != 0 && delivery->destination != destination)) {
+    const uint64_t previous =
+        delivery->destination != 0 ? delivery->destination : DESTINATION_UNKNOWN;
+    const uint64_t destination = receiver == NULL ? 0
+                                 : receiver->url.len > 0
+                                     ? change_hash(receiver->url, receiver->format)
+                                     : previous;
+    if (destination == 0 || (previous != DESTINATION_UNKNOWN && previous != destination)) {
         alerts_untell(&guard->alerts);
         clear_delivery_failure(delivery);
     }
@@ -223,6 +235,9 @@ static enum err notify_with_tables(void *context, struct table_txn *txn)
     if (delivery->failures > 0 && alerts_give_up(&guard->alerts, now_ms) > 0) {
         alert_history_add(guard, "abandoned", NULL, "a resolution was undelivered for one hour");
     }
+    struct buf plain = {0};
+    const char *fault =
+        found == ERR_OK ? alert_rules_open_receiver(guard->rules, &receiver, &plain) : NULL;
     mutex_lock(&guard->rules->lock);
     const bool is_needed = prepare_delivery(guard, found == ERR_OK ? &receiver : NULL, now_ms);
     alert_rules_unlock_and_tell(guard->rules);
@@ -230,8 +245,9 @@ static enum err notify_with_tables(void *context, struct table_txn *txn)
     if (delivery->failures > 0 && loop_now(loop) < delivery->retry_at) {
         loop_timer_set(loop, &delivery->timer, delivery->retry_at, on_notify_timer);
     } else if (is_needed && found == ERR_OK) {
-        send_notification(guard, &receiver, now_ms);
+        send_notification(guard, &receiver, fault, now_ms);
     }
+    secret_box_wipe(&plain);
     return ERR_OK;
 }
 

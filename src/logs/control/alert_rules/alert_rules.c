@@ -271,9 +271,9 @@ static void on_rule_rows(struct node_reading *reading, enum err err,
             }
         }
         rules->must_sweep = true;
+        alert_rules_rekey_soon(rules);
         if (loop_now(rules->controller.loop) >= rules->first_look) {
             (void)elect_sender(rules);
-            alert_rules_save_soon(rules);
         }
     }
     plan_next_look(rules);
@@ -302,8 +302,11 @@ static void on_rule_change(struct controller *controller, const struct apply_cha
 
 static void on_rules_upset(struct controller *controller, enum node_event event)
 {
+    struct alert_rules *rules = CONTAINER_OF(controller, struct alert_rules, controller);
     if (event == NODE_EVENT_LAGGED) {
-        read_rules_soon(CONTAINER_OF(controller, struct alert_rules, controller));
+        read_rules_soon(rules);
+    } else {
+        alert_rules_rekey_soon(rules);
     }
 }
 
@@ -325,6 +328,7 @@ static void close_rules(struct controller *controller)
     LIST_FOREACH_SAFE (link, after, &rules->guards) {
         remove_guard(CONTAINER_OF(link, struct guard, link));
     }
+    explicit_bzero(&rules->keys, sizeof(rules->keys));
     (void)pthread_mutex_destroy(&rules->lock);
     if (rules->visitor != NULL) {
         url_fetcher_close(rules->visitor, controller_end, controller);
@@ -333,13 +337,15 @@ static void close_rules(struct controller *controller)
     }
 }
 
-enum err alert_rules_start(struct node *node, struct searches *searches, struct ingest *ingest,
+enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
+                           struct searches *searches, struct ingest *ingest,
                            struct alert_rules **ret_rules)
 {
     static const struct controller_kind kind = {open_rules, on_rules_upset, close_rules};
     struct alert_rules *rules = mem_alloc(sizeof(*rules));
     rules->searches = searches;
     rules->ingest = ingest;
+    secret_box_keys_take(&rules->keys, ring);
     list_init(&rules->guards);
     CHECK(pthread_mutex_init(&rules->lock, NULL) == 0);
     enum err err = controller_start(&rules->controller, node, &kind);

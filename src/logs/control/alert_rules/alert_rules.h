@@ -14,7 +14,7 @@
 #ifndef ALERT_RULES_ALERT_RULES_H
 #define ALERT_RULES_ALERT_RULES_H
 
-#include "alert_rules/rule.h"
+#include "alert_rules/receiver.h"
 #include "ingest/ingest.h"
 #include "search/search.h"
 #include "json/json_out.h"
@@ -25,9 +25,11 @@ enum {
 
 struct alert_rules;
 
-/* Starts evaluating the alerting rules. Returns ERR_FULL if the controller cannot be started. */
-ERR_CHECKED enum err alert_rules_start(struct node *node, struct searches *searches,
-                                       struct ingest *ingest, struct alert_rules **ret_rules);
+/* Starts evaluating the alerting rules. `ring` holds the cluster secrets, if any, and is copied.
+ * Returns ERR_FULL if the controller cannot be started. */
+ERR_CHECKED enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
+                                       struct searches *searches, struct ingest *ingest,
+                                       struct alert_rules **ret_rules);
 void alert_rules_stop(struct alert_rules *rules, void (*on_stopped)(void *self), void *self);
 
 /* The following functions may be called on any thread. */
@@ -42,5 +44,21 @@ void alert_rules_write_state(struct alert_rules *rules, const struct rule *rule,
 void alert_rules_write_unwell(struct alert_rules *rules, struct json_out *out);
 /* Returns the node that was the sender at this node's last evaluation, or 0 before the first. */
 raft_node_id alert_rules_sender(struct alert_rules *rules);
+
+/* Replaces the cluster secrets, as one step of a rotation. The leader then re-encrypts the
+ * receivers. `ring` is copied. */
+void alert_rules_set_ring(struct alert_rules *rules, const struct secret_ring *ring);
+/* Writes the body of the SETTING_CMD_PUT that stores a receiver which has passed receiver_check.
+ * Returns ERR_BAD_INPUT, with the reason in `note`, if the name is invalid. */
+ERR_CHECKED enum err alert_rules_encode_receiver(struct alert_rules *rules,
+                                                 const struct receiver *receiver, struct buf *to,
+                                                 struct err_note *note);
+/* Calls receiver_open. Returns NULL, or a static error message. In both cases, the caller calls
+ * secret_box_wipe on `ret_plain`. */
+const char *alert_rules_open_receiver(struct alert_rules *rules, struct receiver *receiver,
+                                      struct buf *ret_plain);
+/* Returns a static message if this node cannot decrypt a stored receiver, or if the receiver is not
+ * yet encrypted with exactly the node's cluster secrets. Otherwise returns NULL. */
+const char *alert_rules_receiver_fault(struct alert_rules *rules, const struct receiver *receiver);
 
 #endif

@@ -62,13 +62,15 @@ struct alert_rules {
     struct guard *looked_at; /* rule whose search is in progress; NULL if no search is running */
     raft_node_id self;
     bool must_sweep; /* ended silences or records of removed rules may be stored */
+    bool must_rekey; /* a receiver may not be encrypted with the current cluster secrets */
     size_t count;
 
     /* The controller thread holds this lock to modify `sender` and `guards`; other threads hold it
-     * to read them. */
+     * to read them. All threads hold it to use `keys`. */
     pthread_mutex_t lock;
     raft_node_id sender;
     struct list guards;
+    struct secret_box_keys keys;
 };
 
 static inline bool alert_rules_is_sender(const struct alert_rules *rules)
@@ -98,6 +100,15 @@ void guard_notify_cancel(struct guard *guard);
 
 /* Has the sender store the records that `must_save` marks, and act on `must_sweep`. */
 void alert_rules_save_soon(struct alert_rules *rules);
+/* Has the leader re-encrypt the receivers that need it. */
+void alert_rules_rekey_soon(struct alert_rules *rules);
+
+/* ---- alert_keys.c ---------------------------------------------------------------------------- */
+
+/* Writes the body of the SETTING_CMD_PUT that re-encrypts a receiver with the value `stored`.
+ * Writes nothing if that is unnecessary or impossible. */
+ERR_CHECKED enum err alert_rules_encode_rekey(struct alert_rules *rules, struct bytes name,
+                                              struct bytes stored, struct buf *to);
 
 /* ---- alert_history.c ------------------------------------------------------------------------- */
 

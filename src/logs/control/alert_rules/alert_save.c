@@ -1,9 +1,12 @@
 /* Has the sender replicate the records of the rules' alerts (alerts.h), and remove the stored items
- * that are no longer needed. Notifications do not wait for these writes, which need a quorum. */
+ * that are no longer needed. Notifications do not wait for these writes, which need a quorum.
+ * Also has the leader re-encrypt the receivers, one per command. */
 #include "alert_rules/alert_rules_priv.h"
 #include "alert_rules/silence.h"
 #include "clk/clk_now.h"
 #include "level/level.h"
+
+#define REKEY_AGAIN CLK_MS(500)
 
 /* The next command to propose. `kind` is 0 if there is none. */
 struct alert_write {
@@ -79,13 +82,48 @@ static enum err plan_alert_write(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
+static enum err rekey_receiver(void *context, const char *name, struct bytes value)
+{
+    struct alert_write *write = context;
+    if (write->kind == 0) {
+        TRY(alert_rules_encode_rekey(write->rules, bytes_of_str(name), value, &write->body));
+        write->kind = write->body.len > 0 ? SETTING_CMD_PUT : 0;
+    }
+    return ERR_OK;
+}
+
+/* A stale read is safe, because the command is rejected if the receiver has changed. */
+static enum err plan_rekey(void *context, struct table_txn *txn)
+{
+    struct alert_write *write = context;
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(write->rules->controller.edge, status);
+    const bool leads = status->meta.leader == status->self;
+    mem_free(status);
+    TRY(leads ? alert_store_each(txn, ALERT_ITEM_RECEIVER, rekey_receiver, write) : ERR_OK);
+    write->rules->must_rekey = write->kind != 0;
+    return ERR_OK;
+}
+
+static void save_alerts(struct loop_timer *timer);
+
+static void retry_rekey(struct alert_rules *rules)
+{
+    if (rules->must_rekey) {
+        loop_timer_ensure(rules->controller.loop, &rules->save_timer, REKEY_AGAIN, save_alerts);
+    }
+}
+
 static void on_alert_write(struct controller *controller, enum err err,
                            const struct node_result *result)
 {
+    struct alert_rules *rules = CONTAINER_OF(controller, struct alert_rules, controller);
     (void)result;
     /* After a failure, the rule's next evaluation marks its record again. */
     if (err == ERR_OK) {
-        alert_rules_save_soon(CONTAINER_OF(controller, struct alert_rules, controller));
+        alert_rules_save_soon(rules);
+    } else {
+        retry_rekey(rules);
     }
 }
 
@@ -98,14 +136,26 @@ static void save_alerts(struct loop_timer *timer)
     }
     struct alert_write write = {.rules = rules};
     buf_init(&write.body, ALERT_COMMAND_MAX);
-    if (alert_rules_is_sender(rules) &&
-        node_peek(rules->controller.edge, 0, plan_alert_write, &write) == ERR_OK &&
-        write.kind != 0) {
+    struct node_edge *edge = rules->controller.edge;
+    enum err err = rules->must_rekey ? node_peek(edge, 0, plan_rekey, &write) : ERR_OK;
+    if (err == ERR_OK && write.kind == 0 && alert_rules_is_sender(rules)) {
+        err = node_peek(edge, 0, plan_alert_write, &write);
+    }
+    if (err == ERR_OK && write.kind != 0) {
         (void)err_ignore(controller_propose(&rules->controller, &call, write.kind,
                                             buf_bytes(&write.body), on_alert_write),
                          ERR_OK);
     }
     buf_done(&write.body);
+    if (!rules->controller.is_proposing) {
+        retry_rekey(rules);
+    }
+}
+
+void alert_rules_rekey_soon(struct alert_rules *rules)
+{
+    rules->must_rekey = true;
+    alert_rules_save_soon(rules);
 }
 
 void alert_rules_save_soon(struct alert_rules *rules)

@@ -60,6 +60,15 @@ enum err alert_store_remove_encode(enum alert_item item, struct bytes name, stru
     return setting_remove_encode(setting, to);
 }
 
+enum err alert_store_replace_encode(enum alert_item item, struct bytes name, struct bytes previous,
+                                    struct bytes value, struct buf *to)
+{
+    uint8_t room[SETTING_NAME_MAX];
+    struct bytes setting;
+    TRY(setting_of_item(item, name, room, &setting, NULL));
+    return setting_replace_encode(setting, previous, value, to);
+}
+
 enum err alert_store_get(struct table_txn *txn, enum alert_item item, struct bytes name,
                          struct bytes *ret_value)
 {

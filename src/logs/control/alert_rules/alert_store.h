@@ -35,6 +35,11 @@ ERR_CHECKED enum err alert_store_put_encode(enum alert_item item, struct bytes n
                                             struct err_note *note);
 ERR_CHECKED enum err alert_store_remove_encode(enum alert_item item, struct bytes name,
                                                struct buf *to, struct err_note *note);
+/* Writes the body of a SETTING_CMD_PUT that takes effect only if the item has the value
+ * `previous`. */
+ERR_CHECKED enum err alert_store_replace_encode(enum alert_item item, struct bytes name,
+                                                struct bytes previous, struct bytes value,
+                                                struct buf *to);
 
 /* Returns an item's value, borrowed from the transaction, or ERR_NOT_FOUND. */
 ERR_CHECKED enum err alert_store_get(struct table_txn *txn, enum alert_item item, struct bytes name,

@@ -5,6 +5,16 @@
 #include "text/url.h"
 #include "url_fetch/url_fetch.h"
 
+#include <assert.h>
+
+enum {
+    RECEIVER_BOXES_MAX = 2 * RECEIVER_CREDENTIALS_MAX + SECRET_BOX_OVERHEAD
+};
+
+static_assert(URL_FETCH_URL_MAX + RECEIVER_SECRET_MAX + 2 * sizeof(uint64_t) <=
+                  RECEIVER_CREDENTIALS_MAX,
+              "the credentials fit with their lengths");
+
 const char *const RECEIVER_FORMATS[RECEIVER_FORMAT_COUNT] = {
     [RECEIVER_WEBHOOK] = "webhook",   [RECEIVER_ALERTMANAGER] = "alertmanager",
     [RECEIVER_SLACK] = "slack",       [RECEIVER_DISCORD] = "discord",
@@ -65,8 +75,7 @@ static enum err read_receiver_format(struct bytes name, enum receiver_format *re
                         "feishu or wecom");
 }
 
-enum err receiver_put_encode(const struct receiver *receiver, struct bytes format, struct buf *to,
-                             struct err_note *note)
+enum err receiver_check(struct receiver *receiver, struct bytes format, struct err_note *note)
 {
     if (!url_fetch_takes(receiver->url)) {
         return err_note_set(note, ERR_BAD_INPUT,
@@ -83,18 +92,66 @@ enum err receiver_put_encode(const struct receiver *receiver, struct bytes forma
                             "most %d bytes",
                             RECEIVER_SECRET_MAX);
     }
-    struct buf value;
-    buf_init(&value, SETTING_LARGE_MAX);
-    struct writer writer = writer_of(&value);
-    write_u8(&writer, ALERT_STORE_VERSION);
-    write_u8(&writer, (uint8_t)chosen);
+    receiver->format = chosen;
+    return ERR_OK;
+}
+
+/* The version separates these boxes from those of certificates (0) and service secrets (from 1). */
+static struct secret_box_name receiver_box_name(const struct receiver *receiver)
+{
+    return (struct secret_box_name){receiver->name, UINT32_MAX};
+}
+
+void receiver_encode(const struct receiver *receiver, const struct secret_box_keys *keys,
+                     struct buf *ret_value)
+{
+    const bool encrypts = keys->sealing > 0;
+    struct text_url url = {0};
+    struct buf plain;
+    struct buf boxes;
+    (void)text_url_split(receiver->url, &url);
+    buf_init(&plain, RECEIVER_CREDENTIALS_MAX);
+    buf_init(&boxes, RECEIVER_BOXES_MAX);
+    buf_init(ret_value, SETTING_LARGE_MAX);
+    CHECK_OK(buf_reserve(&plain, RECEIVER_CREDENTIALS_MAX)); /* growing would leave copies */
+    struct writer writer = writer_of(&plain);
     write_blob(&writer, receiver->url);
     write_blob(&writer, receiver->secret);
     CHECK(writer.err == ERR_OK);
-    const enum err err =
-        alert_store_put_encode(ALERT_ITEM_RECEIVER, receiver->name, buf_bytes(&value), to, note);
-    buf_done(&value);
-    return err;
+    if (encrypts) {
+        CHECK_OK(secret_box_close(keys, receiver_box_name(receiver), buf_bytes(&plain), &boxes));
+    }
+    writer = writer_of(ret_value);
+    write_u8(&writer, ALERT_STORE_VERSION);
+    write_u8(&writer, (uint8_t)receiver->format);
+    write_blob(&writer, url.authority);
+    write_u8(&writer, receiver->secret.len > 0);
+    write_u8(&writer, encrypts);
+    write_blob(&writer, buf_bytes(encrypts ? &boxes : &plain));
+    CHECK(writer.err == ERR_OK);
+    secret_box_wipe(&plain);
+    buf_done(&boxes);
+}
+
+enum err receiver_open(struct receiver *receiver, const struct secret_box_keys *keys,
+                       struct buf *plain)
+{
+    if (receiver->url.len > 0) {
+        return ERR_OK; /* the webhook of a rule */
+    }
+    if (receiver->is_encrypted) {
+        TRY(secret_box_open(keys, receiver_box_name(receiver), receiver->credentials, plain));
+    }
+    struct reader from =
+        reader_of(receiver->is_encrypted ? buf_bytes(plain) : receiver->credentials);
+    const struct bytes url = read_blob(&from, URL_FETCH_URL_MAX);
+    const struct bytes secret = read_blob(&from, RECEIVER_SECRET_MAX);
+    if (!reader_ok(&from) || url.len == 0) {
+        return ERR_CORRUPT;
+    }
+    receiver->url = url;
+    receiver->secret = secret;
+    return ERR_OK;
 }
 
 bool receiver_decode(struct bytes name, struct bytes value, struct receiver *ret_receiver)
@@ -102,12 +159,15 @@ bool receiver_decode(struct bytes name, struct bytes value, struct receiver *ret
     struct reader from = reader_of(value);
     const uint8_t version = read_u8(&from);
     const uint8_t format = read_u8(&from);
-    const struct bytes url = read_blob(&from, URL_FETCH_URL_MAX);
-    const struct bytes secret = read_blob(&from, RECEIVER_SECRET_MAX);
+    struct receiver receiver = {.name = name, .format = (enum receiver_format)format};
+    receiver.host = read_blob(&from, URL_FETCH_URL_MAX);
+    receiver.is_signed = read_u8(&from) != 0;
+    receiver.is_encrypted = read_u8(&from) != 0;
+    receiver.credentials = read_blob(&from, RECEIVER_BOXES_MAX);
     if (version != ALERT_STORE_VERSION || format >= RECEIVER_FORMAT_COUNT || !reader_ok(&from)) {
         return false;
     }
-    *ret_receiver = (struct receiver){name, (enum receiver_format)format, url, secret};
+    *ret_receiver = receiver;
     return true;
 }
 

@@ -11,21 +11,27 @@
 #include "clk/clk_now.h"
 #include "logs_api/logs_api.h"
 #include "text/text.h"
-#include "text/url.h"
 #include "web/web_url_cache.h"
+
+struct receiver_listing {
+    struct alert_rules *rules;
+    struct json_out *out;
+};
 
 static enum err write_receiver(void *context, const char *name, struct bytes value)
 {
-    struct json_out *out = context;
+    const struct receiver_listing *listing = context;
+    struct json_out *out = listing->out;
     struct receiver receiver;
-    struct text_url url;
-    if (receiver_decode(bytes_of_str(name), value, &receiver) &&
-        text_url_split(receiver.url, &url)) {
+    if (receiver_decode(bytes_of_str(name), value, &receiver)) {
+        const char *fault = alert_rules_receiver_fault(listing->rules, &receiver);
         json_out_object(out);
         json_out_field_str(out, "name", name);
         json_out_field_str(out, "format", RECEIVER_FORMATS[receiver.format]);
-        json_out_field_bytes(out, "host", url.authority);
-        json_out_field_bool(out, "signed", receiver.secret.len > 0);
+        json_out_field_bytes(out, "host", receiver.host);
+        json_out_field_bool(out, "signed", receiver.is_signed);
+        json_out_field_bool(out, "encrypted", receiver.is_encrypted);
+        json_out_field_str(out, "problem", fault != NULL ? fault : "");
         json_out_object_end(out);
     }
     return out->err;
@@ -57,7 +63,8 @@ static enum err render_alerts(struct api_read *read, struct json_out *out,
     enum err err = api_write_rules(&read->ask, snapshot->txn, true, out);
     json_out_field_array(out, "receivers");
     if (err == ERR_OK) {
-        err = alert_store_each(snapshot->txn, ALERT_ITEM_RECEIVER, write_receiver, out);
+        struct receiver_listing listing = {api_context(&read->ask), out};
+        err = alert_store_each(snapshot->txn, ALERT_ITEM_RECEIVER, write_receiver, &listing);
     }
     json_out_array_end(out);
     json_out_field_array(out, "silences");
@@ -83,7 +90,8 @@ static enum err encode_receiver(void *context, struct table_txn *txn)
                                        {"format", WEB_STRING, &format},
                                        {"secret", WEB_STRING, &receiver.secret}};
     TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
-    TRY(receiver_put_encode(&receiver, format, put->command, put->note));
+    TRY(receiver_check(&receiver, format, put->note));
+    TRY(alert_rules_encode_receiver(api_context(put->ask), &receiver, put->command, put->note));
     return api_check_alert_count(put, txn, ALERT_ITEM_RECEIVER, RECEIVERS_MAX);
 }
 
@@ -122,6 +130,7 @@ struct test_notification {
 
 /* The destination of a test notification, and the request for it. */
 struct test_target {
+    struct alert_rules *rules;
     struct bytes receiver;
     struct bytes rule;
     const char *console;
@@ -145,7 +154,7 @@ static enum err write_test_request(void *context, struct table_txn *txn)
             return err_note_set(&target->note, ERR_NOT_FOUND, "the rule does not exist");
         }
     }
-    const enum err err = receiver_of_rule(txn, &rule, &receiver);
+    enum err err = receiver_of_rule(txn, &rule, &receiver);
     if (err == ERR_NOT_FOUND) {
         const struct bytes name =
             rule.receiver.len > 0 ? rule.receiver : BYTES_LITERAL(RECEIVER_DEFAULT);
@@ -154,8 +163,13 @@ static enum err write_test_request(void *context, struct table_txn *txn)
     }
     TRY(err);
     target->format = receiver.format;
-    return notification_write_test(&receiver, target->console, clk_cluster_ms(), &target->request,
-                                   &target->note);
+    struct buf plain;
+    const char *fault = alert_rules_open_receiver(target->rules, &receiver, &plain);
+    err = fault != NULL ? err_note_set(&target->note, ERR_CONFLICT, "%s", fault)
+                        : notification_write_test(&receiver, target->console, clk_cluster_ms(),
+                                                  &target->request, &target->note);
+    secret_box_wipe(&plain);
+    return err;
 }
 
 static void on_test_notified(struct web_visit *visit, enum err err, struct bytes answer,
@@ -182,7 +196,8 @@ void api_test_notification(const struct web_ask *ask)
         return;
     }
     json_t *body = NULL;
-    struct test_target target = {.console = node_config(ask->frontend->web->node)->http_addr};
+    struct test_target target = {.rules = api_context(ask),
+                                 .console = node_config(ask->frontend->web->node)->http_addr};
     const struct web_field fields[] = {{"receiver", WEB_STRING, &target.receiver},
                                        {"rule", WEB_STRING, &target.rule}};
     enum err err = web_json_parse(ask->http->body, &body, &target.note);

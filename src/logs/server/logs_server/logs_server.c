@@ -123,13 +123,30 @@ COMPONENT_START_STOP(logs_server, logstore_controller, &self->plan->store,
 COMPONENT_START_STOP(logs_server, ingest, self->logstore_controller, &self->ingest)
 COMPONENT_START_STOP(logs_server, searches, self->logstore_controller, &self->searches)
 COMPONENT_START_STOP(logs_server, tails, self->ingest, self->searches, &self->tails)
-COMPONENT_START_STOP(logs_server, alert_rules, self->searches, self->ingest, &self->alert_rules)
+COMPONENT_STOP(logs_server, alert_rules)
 COMPONENT_STOP(logs_server, journal)
 COMPONENT_STOP(logs_server, scrape)
 COMPONENT_STOP(logs_server, loki)
 COMPONENT_RELEASE(logs_server, loki)
 COMPONENT_STOP(logs_server, syslog)
 COMPONENT_RELEASE(logs_server, syslog)
+
+static void on_secret(void *self, const struct secret_ring *ring)
+{
+    alert_rules_set_ring(((struct logs_server *)self)->alert_rules, ring);
+}
+
+static enum err start_alert_rules(void *state, struct err_note *note)
+{
+    struct logs_server *self = state;
+    struct cluster_server *cluster = self->cluster;
+    (void)note;
+    TRY(alert_rules_start(cluster->node, &cluster->ring, self->searches, self->ingest,
+                          &self->alert_rules));
+    secret_forget(&cluster->ring); /* no later component needs the secrets */
+    cluster->on_secret[cluster->on_secret_count++] = (struct cluster_secret_user){on_secret, self};
+    return ERR_OK;
+}
 
 static enum err start_journal(void *state, struct err_note *note)
 {

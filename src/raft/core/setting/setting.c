@@ -2,6 +2,7 @@
  *
  * Place: core; see setting.h.
  * Body of put: version u8 = 1 or 3 | name blob | value blob; of remove: version u8 = 1 | name blob.
+ * A put of version 3 may end with another blob, the value that the setting must have.
  * Row: TABLE_SETTINGS name -> version u8 = 1 | modify u64 | value blob. */
 #include "setting/setting.h"
 
@@ -261,6 +262,15 @@ enum err setting_put_large_encode(struct bytes name, struct bytes value, struct 
     return encode_put(LARGE_BODY_VERSION, name, value, to);
 }
 
+enum err setting_replace_encode(struct bytes name, struct bytes previous, struct bytes value,
+                                struct buf *to)
+{
+    TRY(setting_put_large_encode(name, value, to));
+    struct writer w = writer_of(to);
+    write_blob(&w, previous);
+    return w.err;
+}
+
 enum err setting_remove_encode(struct bytes name, struct buf *to)
 {
     enum err err = limits(APPLY_BODY_VERSION, name, (struct bytes){NULL, 0});
@@ -321,6 +331,17 @@ static enum err apply_setting_remove(struct apply *a, struct bytes name)
     return apply_delete(a, TABLE_SETTINGS, name);
 }
 
+static enum err apply_setting_replace(struct apply *a, struct bytes name, struct bytes previous,
+                                      struct bytes value)
+{
+    struct bytes stored = {NULL, 0};
+    const enum err err = setting_text(a->txn, name, &stored);
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    return err == ERR_OK && bytes_eq(stored, previous)
+               ? setting_store(a, name, value)
+               : apply_refuse_about(a, ERR_CONFLICT, "the setting has changed", name);
+}
+
 enum err setting_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
     if (kind != SETTING_CMD_PUT && kind != SETTING_CMD_REMOVE) {
@@ -338,12 +359,17 @@ enum err setting_apply(struct apply *a, uint16_t kind, struct bytes body)
     }
     struct bytes name = read_blob(&r, body.len);
     struct bytes value = kind == SETTING_CMD_PUT ? read_blob(&r, body.len) : (struct bytes){0};
+    const bool replaces = version == LARGE_BODY_VERSION && reader_left(&r) > 0;
+    struct bytes previous = replaces ? read_blob(&r, body.len) : (struct bytes){0};
     if (!apply_body_whole(&r)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the setting command is malformed");
     }
     err = limits(version, name, value);
     if (err != ERR_OK) {
         return apply_refuse(a, err, "the setting's name or value is not allowed");
+    }
+    if (replaces) {
+        return apply_setting_replace(a, name, previous, value);
     }
     return kind == SETTING_CMD_PUT ? setting_store(a, name, value) : apply_setting_remove(a, name);
 }

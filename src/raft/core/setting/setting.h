@@ -79,11 +79,15 @@ ERR_CHECKED enum err setting_remove_encode(struct bytes name, struct buf *to);
  * level 3, whatever the size of the value. */
 ERR_CHECKED enum err setting_put_large_encode(struct bytes name, struct bytes value,
                                               struct buf *to);
+/* Like setting_put_large_encode, but the command is rejected with ERR_CONFLICT unless the setting
+ * has the value `previous`. */
+ERR_CHECKED enum err setting_replace_encode(struct bytes name, struct bytes previous,
+                                            struct bytes value, struct buf *to);
 /* Encodes the body of the put that recreates a stored row, for a restore. Errors: ERR_CORRUPT (no
  * command could have written the row), ERR_FULL (buffer). */
 ERR_CHECKED enum err setting_again_encode(struct bytes name, struct bytes row, struct buf *to);
-/* Applies a setting command. It may be rejected with ERR_BAD_INPUT, ERR_TOO_LARGE, or ERR_NOT_FOUND
- * (for a remove). */
+/* Applies a setting command. It may be rejected with ERR_BAD_INPUT, ERR_TOO_LARGE, ERR_CONFLICT
+ * (for a replacement) or ERR_NOT_FOUND (for a remove). */
 ERR_CHECKED enum err setting_apply(struct apply *a, uint16_t kind, struct bytes body);
 
 /* Stores a setting on behalf of another module's command. Sets the value of the command's result to

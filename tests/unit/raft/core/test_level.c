@@ -75,6 +75,25 @@ static void a_large_setting_needs_the_third_level_and_can_be_restored(void **sta
     assert_true(bytes_eq(stored, value));
 }
 
+static void a_replacement_needs_the_previous_value(void **state)
+{
+    struct world *w = *state;
+    const struct bytes name = BYTES_LITERAL("some.name");
+    const struct bytes first = BYTES_LITERAL("first");
+    const struct bytes second = BYTES_LITERAL("second");
+    struct bytes stored;
+    assert_int_equal(setting_replace_encode(name, first, second, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, SETTING_CMD_PUT), ERR_CONFLICT);
+    assert_int_equal(setting_put_encode(name, first, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, SETTING_CMD_PUT), ERR_OK);
+    assert_int_equal(setting_replace_encode(name, first, second, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, SETTING_CMD_PUT), ERR_OK);
+    assert_int_equal(setting_replace_encode(name, first, first, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, SETTING_CMD_PUT), ERR_CONFLICT);
+    assert_int_equal(setting_text(&w->txn, name, &stored), ERR_OK);
+    assert_true(bytes_eq(stored, second));
+}
+
 static struct level_view view_of(struct world *w)
 {
     struct level_view view;
@@ -127,6 +146,7 @@ int main(void)
         WORLD_TEST(a_raise_that_comes_late_lowers_nothing),
         WORLD_TEST(other_settings_are_no_level),
         WORLD_TEST(a_large_setting_needs_the_third_level_and_can_be_restored),
+        WORLD_TEST(a_replacement_needs_the_previous_value),
         WORLD_TEST(it_rises_an_hour_after_all_know_it_or_at_once_when_it_is_new),
         WORLD_TEST(a_second_upgrade_starts_the_waiting_period_again),
         WORLD_TEST(it_is_kept_at_the_level_that_was_said),

@@ -1,0 +1,88 @@
+/* Encrypts and decrypts the credentials of receivers with keys derived from the cluster secret, and
+ * finds the receivers that the leader must re-encrypt. See alert_rules.h. */
+#include "alert_rules/alert_rules_priv.h"
+
+#define RECEIVER_FOREIGN                                                                           \
+    "the receiver is encrypted with a different cluster secret: add that secret as line 2 of the " \
+    "secret file on all nodes and send SIGHUP, or set the receiver again"
+#define RECEIVER_KEYLESS                                                                           \
+    "the receiver is encrypted, but this node has no cluster secret: start the node with "         \
+    "--secret-file FILE, or set the receiver again"
+#define RECEIVER_OUTDATED                                                                          \
+    "the leader has not yet encrypted the receiver with this node's cluster secrets: wait before " \
+    "you start the next step of a rotation"
+#define RECEIVER_CORRUPT "the stored receiver is corrupt: set it again"
+
+enum err alert_rules_encode_receiver(struct alert_rules *rules, const struct receiver *receiver,
+                                     struct buf *to, struct err_note *note)
+{
+    struct buf value;
+    mutex_lock(&rules->lock);
+    receiver_encode(receiver, &rules->keys, &value);
+    mutex_unlock(&rules->lock);
+    const enum err err =
+        alert_store_put_encode(ALERT_ITEM_RECEIVER, receiver->name, buf_bytes(&value), to, note);
+    secret_box_wipe(&value);
+    return err;
+}
+
+const char *alert_rules_open_receiver(struct alert_rules *rules, struct receiver *receiver,
+                                      struct buf *ret_plain)
+{
+    buf_init(ret_plain, RECEIVER_CREDENTIALS_MAX);
+    mutex_lock(&rules->lock);
+    const enum err err = receiver_open(receiver, &rules->keys, ret_plain);
+    const char *foreign = rules->keys.count > 0 ? RECEIVER_FOREIGN : RECEIVER_KEYLESS;
+    mutex_unlock(&rules->lock);
+    return err == ERR_OK ? NULL : err == ERR_DENIED ? foreign : RECEIVER_CORRUPT;
+}
+
+const char *alert_rules_receiver_fault(struct alert_rules *rules, const struct receiver *receiver)
+{
+    mutex_lock(&rules->lock);
+    const bool has_secret = rules->keys.sealing > 0;
+    const enum secret_box_fit fit = receiver->is_encrypted
+                                        ? secret_box_fit(&rules->keys, receiver->credentials)
+                                    : has_secret ? SECRET_BOX_OUTDATED
+                                                 : SECRET_BOX_CURRENT;
+    mutex_unlock(&rules->lock);
+    if (fit == SECRET_BOX_FOREIGN) {
+        return has_secret ? RECEIVER_FOREIGN : RECEIVER_KEYLESS;
+    }
+    return fit == SECRET_BOX_OUTDATED && has_secret ? RECEIVER_OUTDATED : NULL;
+}
+
+enum err alert_rules_encode_rekey(struct alert_rules *rules, struct bytes name, struct bytes stored,
+                                  struct buf *to)
+{
+    struct receiver receiver;
+    if (!receiver_decode(name, stored, &receiver) ||
+        alert_rules_receiver_fault(rules, &receiver) == NULL) {
+        return ERR_OK;
+    }
+    enum err err = ERR_OK;
+    struct buf plain;
+    if (alert_rules_open_receiver(rules, &receiver, &plain) == NULL) {
+        struct buf value;
+        mutex_lock(&rules->lock);
+        receiver_encode(&receiver, &rules->keys, &value);
+        mutex_unlock(&rules->lock);
+        err = alert_store_replace_encode(ALERT_ITEM_RECEIVER, name, stored, buf_bytes(&value), to);
+        secret_box_wipe(&value);
+    }
+    secret_box_wipe(&plain);
+    return err;
+}
+
+static void on_new_keys(void *self)
+{
+    alert_rules_rekey_soon(self);
+}
+
+void alert_rules_set_ring(struct alert_rules *rules, const struct secret_ring *ring)
+{
+    mutex_lock(&rules->lock);
+    secret_box_keys_take(&rules->keys, ring);
+    alert_rules_unlock_and_tell(rules);
+    NODE_EDGE_MUST_POST(rules->controller.edge, on_new_keys, rules);
+}
