@@ -2,6 +2,7 @@
 rows = {
   'wire_alerts': {},
   'wire_alerts_upgrade': {'tags': ['released'], 'timeout': 1200},
+  'wire_builtin_rules': {},
   'wire_deletion_upgrade': {'tags': ['released'], 'timeout': 1200},
   'wire_entries': {},
   'wire_loki': {'tags': ['smoke']},

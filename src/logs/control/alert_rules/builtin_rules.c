@@ -9,6 +9,12 @@
 #define MINUTES(count) ((count)*UINT64_C(60000))
 #define REQUESTS       "flotilla_gateway_service_requests_total"
 #define ERRORS         "sum by (service) (rate(" REQUESTS "{class=\"5xx\"}[2m]))"
+#define RESTARTS       "flotilla_instance_restarts_total"
+/* A new instance can restart several times before its first sample, and increase() misses those
+ * restarts. So a series that began within the range, and has grown since, counts from zero. */
+#define RECENT_RESTARTS                                                                            \
+    "(" RESTARTS " and increase(" RESTARTS "[10m]) > 0 unless " RESTARTS                           \
+    " offset 10m) or increase(" RESTARTS "[10m])"
 
 enum {
     BUILTIN_EVERY_MS = 30000
@@ -32,8 +38,7 @@ static const struct builtin_rule {
      "max by (stream, consumer) (flotilla_queue_consumer_lag_seconds) > 300", MINUTES(5), "warning",
      "Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} is "
      "{{ $value | humanizeDuration }} behind"},
-    {"flotilla-crash-loop",
-     "sum by (service) (increase(flotilla_instance_restarts_total[10m])) >= 3", 0, "critical",
+    {"flotilla-crash-loop", "sum by (service) (" RECENT_RESTARTS ") >= 3", 0, "critical",
      "Instances of {{ $labels.service }} restarted {{ $value | printf \"%.0f\" }} times in 10 "
      "minutes"},
     {"flotilla-disk-space",
