@@ -53,6 +53,10 @@ def a_trace_is_assembled_from_all_nodes_with_its_log_lines() -> None:
                     (1, "web", "post /charge"), (2, "payments", "charge card")], shape)
     check([(log["position"], log["service"]) for log in trace["logs"]] == [(4, "web"), (6, "payments")], trace["logs"])
     check(len(read(f"/v1/flotilla/traces/{BROWSE}")["logs"]) == 2, "a 64-bit ID is not found in the text or metadata of a log line")
+    world.push({"service_name": "web"}, [[str((START_US + 1_003_000) * 1000), f"upper {BROWSE.upper()}", {"trace_id": BROWSE}],
+                                         [str((START_US + 1_004_000) * 1000), f"upper {BROWSE.upper()}"],
+                                         [str((START_US + 1_005_000) * 1000), f"both {BROWSE.upper()} {BROWSE}"]])
+    check(len(read(f"/v1/flotilla/traces/{BROWSE}")["logs"]) == 5, "an entry with an upper-case ID is missing or repeated")
     rows = command(f"flotilla trace {CHECKOUT}").splitlines()[3:]
     check(len(rows) == 8 and "log web: items are in stock" in rows[4] and "ERROR card declined" in rows[6] and "\\x1b[2J" in rows[7], rows)
     check("event cart loaded" in command(f"flotilla trace {CHECKOUT} --attributes"), "events are not shown")
@@ -100,6 +104,8 @@ def bad_requests_are_rejected_with_a_reason() -> None:
                                    ("?min_duration=soon", 400, "not a duration"), ("?tag=x", 400, "NAME=VALUE"), ("?since=0", 400, "empty")]:
         answer = world.ask("GET", f"/v1/flotilla/traces{target}")
         check(answer.status == status and reason in answer.json()["error"], f"{target}: {answer.status} {answer.text()}")
+    output = world.shell("! flotilla traces --limit 201 2>&1")
+    check("Next: flotilla traces --help" in output, output)
 
 
 def the_requests_of_grafanas_jaeger_source_work() -> None:

@@ -266,7 +266,10 @@ static const struct cli_command COMMANDS[] = {
 };
 
 static const struct cli_topic TOPIC_LOGS = {"logs", CLI_ROWS(COMMANDS)};
+
+/* Any service name is valid here, so an error does not suggest a command that lists services. */
+static const struct cli_names NAMES[] = {{"SERVICE", NULL, .target = "/v1/catalog/services?stale"}};
 /* clang-format on */
 
-const struct cli_table TRACES_CLI = {.topics = {&TOPIC_LOGS},
-                                     CLI_OPTIONS(traces_cli_options, .errors = false)};
+const struct cli_table TRACES_CLI = {
+    .topics = {&TOPIC_LOGS}, CLI_OPTIONS(traces_cli_options, .errors = false), CLI_NAMES(NAMES)};

@@ -118,6 +118,7 @@ void trace_sort(struct buf *array, size_t size, int (*compare)(const void *, con
 bool trace_query_spans_by_id(struct trace_reading *reading);
 bool trace_query_requests_by_id(struct trace_reading *reading);
 bool trace_query_logs_by_text(struct trace_reading *reading);
+bool trace_query_logs_by_upper_text(struct trace_reading *reading);
 bool trace_query_logs_by_metadata(struct trace_reading *reading);
 bool trace_query_matching_spans(struct trace_reading *reading);
 bool trace_query_matching_requests(struct trace_reading *reading);

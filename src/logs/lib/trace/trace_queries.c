@@ -101,7 +101,16 @@ static struct bytes logged_id(const struct trace_request *request)
                                                                    : id;
 }
 
-/* Text and metadata have separate queries, so that each can use the Bloom filters. */
+static struct bytes upper_case_id(struct bytes id, uint8_t dest[TRACE_ID_DIGITS])
+{
+    for (size_t i = 0; i < id.len; i++) {
+        dest[i] = id.data[i] >= 'a' ? (uint8_t)(id.data[i] - 'a' + 'A') : id.data[i];
+    }
+    return bytes_of(dest, id.len);
+}
+
+/* Each spelling in the text has its own query, as has the metadata, so that each query can use the
+ * Bloom filters. */
 bool trace_query_logs_by_text(struct trace_reading *reading)
 {
     add_quoted(reading, OTHER_LOGS " |= ", logged_id(&reading->request));
@@ -109,14 +118,27 @@ bool trace_query_logs_by_text(struct trace_reading *reading)
     return !reading->request.as_jaeger;
 }
 
+bool trace_query_logs_by_upper_text(struct trace_reading *reading)
+{
+    uint8_t digits[TRACE_ID_DIGITS];
+    const struct bytes logged = logged_id(&reading->request);
+    const struct bytes upper = upper_case_id(logged, digits);
+    add_quoted(reading, OTHER_LOGS " |= ", upper);
+    add_quoted(reading, " != ", logged);
+    reading->query.limit = TRACE_LOGS_MAX - (uint32_t)TRACE_COUNT(reading->logs, struct trace_log);
+    return !reading->request.as_jaeger && !bytes_eq(upper, logged);
+}
+
 bool trace_query_logs_by_metadata(struct trace_reading *reading)
 {
+    uint8_t digits[TRACE_ID_DIGITS];
     const struct bytes logged = logged_id(&reading->request);
     add_text(reading, OTHER_LOGS " | trace_id=\"%.32s\"", reading->request.id);
     if (logged.len < TRACE_ID_DIGITS) {
         add_quoted(reading, " or trace_id=", logged);
     }
     add_quoted(reading, " != ", logged);
+    add_quoted(reading, " != ", upper_case_id(logged, digits));
     reading->query.limit = TRACE_LOGS_MAX - (uint32_t)TRACE_COUNT(reading->logs, struct trace_log);
     return !reading->request.as_jaeger;
 }

@@ -45,6 +45,7 @@ static const struct reading_step STEPS[TRACE_GOALS][STEPS_MAX] = {
         {trace_query_requests_by_id, trace_take_request, LIMIT_CUTS_SPANS},
         {trace_query_spans_by_id, trace_take_span, LIMIT_CUTS_SPANS},
         {trace_query_logs_by_text, trace_take_log, LIMIT_CUTS_LOGS},
+        {trace_query_logs_by_upper_text, trace_take_log, LIMIT_CUTS_LOGS},
         {trace_query_logs_by_metadata, trace_take_log, LIMIT_CUTS_LOGS}},
     [TRACE_SEARCH] = {
         {trace_query_matching_spans, trace_take_span, LIMIT_SAMPLES},
