@@ -239,6 +239,9 @@ def a_silence_suppresses_matching_alerts_until_it_ends() -> None:
     check(not notified("/hidden", "firing", queue="c"), "the silenced alert was sent")
     command("silences", "rm", silence)
     until("the alert arrives after the silence", lambda: notified("/hidden", "firing", queue="c"))
+    for noun in ("silence", "receiver", "rule"):
+        output = command(f"{noun}s", "rm", "no-such", status=1)
+        check(f'404: {noun} "no-such" does not exist' in output, output)
     command("silences", "add", "queue=e", "--for", "1s")
     metrics['depth{queue="e"}'] = 9
     until("a silence ends on time", lambda: notified("/hidden", "firing", queue="e") and "queue" not in command("silences", "ls"))
@@ -304,6 +307,7 @@ def each_builtin_rule_fires_and_can_be_disabled() -> None:
         command("rules", "enable", f"flotilla-{name}", "--for", "0s", "--every", "1s")
     for name, summary in summaries.items():
         until(f"{name} fires", lambda: any(summary in alert["annotations"]["summary"] for alert in notified("/default", "firing", alertname=f"flotilla-{name}")))
+    until("status shows a built-in rule", lambda: "rule flotilla-clock-skew is FIRING for 1 series (flotilla rules ls --all)" in command("status"))
     check("flotilla-" not in command("rules", "ls") and "flotilla-crash-loop" in command("rules", "ls", "--all"), "the lists of rules")
     for name in summaries:
         command("rules", "disable", f"flotilla-{name}")

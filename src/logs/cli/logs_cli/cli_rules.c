@@ -172,13 +172,15 @@ enum err cli_rules_add_unwell(const json_t *rows, struct buf *to)
     }
     JSON_IN_FOREACH (rule, rules) {
         const unsigned long long firing = client_number(rule, "firing");
+        const char *all = json_is_true(json_object_get(rule, "builtin")) ? " --all" : "";
         if (firing > 0) {
-            TRY(buf_printf(to, "rule %s is FIRING for %llu series (flotilla rules ls)\n",
-                           client_text(rule, "name"), firing));
+            TRY(buf_printf(to, "rule %s is FIRING for %llu series (flotilla rules ls%s)\n",
+                           client_text(rule, "name"), firing, all));
         }
         if (json_is_true(json_object_get(rule, "failing"))) {
-            TRY(buf_printf(to, "rule %s: its query or its webhook is failing (flotilla rules ls)\n",
-                           client_text(rule, "name")));
+            TRY(buf_printf(to,
+                           "rule %s: its query or its webhook is failing (flotilla rules ls%s)\n",
+                           client_text(rule, "name"), all));
         }
     }
     return ERR_OK;

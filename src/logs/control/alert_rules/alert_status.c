@@ -71,11 +71,12 @@ void alert_rules_write_unwell(struct alert_rules *rules, struct json_out *out)
     LIST_FOREACH_ENTRY (const struct guard, guard, &rules->guards, link) {
         const size_t firing = alerts_firing(&guard->alerts);
         const bool is_failing = guard->has_failed || guard->delivery.problem.text[0] != '\0';
-        if ((firing > 0 || is_failing) && !guard->is_removed && !guard->rule.is_builtin) {
+        if ((firing > 0 || (is_failing && !guard->rule.is_builtin)) && !guard->is_removed) {
             json_out_object(out);
             json_out_field_str(out, "name", guard->rule.name);
             json_out_field_u64(out, "firing", firing + (firing > 0 ? guard->alerts.more : 0));
             json_out_field_bool(out, "failing", is_failing);
+            json_out_field_bool(out, "builtin", guard->rule.is_builtin);
             json_out_object_end(out);
         }
     }

@@ -114,6 +114,40 @@ enum err api_check_alert_count(const struct api_alert_put *put, struct table_txn
                                      : "receivers is reached: remove one first");
 }
 
+struct item_removal {
+    struct web_write write;
+    enum alert_item item;
+    char name[ALERT_NAME_MAX + 1];
+};
+
+/* The state machine's own reason names the setting that stores the item. */
+static void on_removal_refused(struct web_write *write, const struct node_result *result)
+{
+    const struct item_removal *removal = CONTAINER_OF(write, struct item_removal, write);
+    if (result->verdict.err != ERR_NOT_FOUND) {
+        web_refuse(write->op.frontend, write->op.request, result->verdict.err, "%s",
+                   web_rejection_text(result->verdict.reason));
+        return;
+    }
+    web_refuse(write->op.frontend, write->op.request, ERR_NOT_FOUND, "%s \"%s\" does not exist",
+               removal->item == ALERT_ITEM_SILENCE    ? "silence"
+               : removal->item == ALERT_ITEM_RECEIVER ? "receiver"
+                                                      : "rule",
+               removal->name);
+}
+
+static void propose_removal(const struct web_ask *ask, enum alert_item item, struct bytes command)
+{
+    struct item_removal *removal = web_op_new(ask->frontend, ask->http, sizeof(*removal));
+    if (removal != NULL) {
+        removal->write.done = web_answer_index;
+        removal->write.refused = on_removal_refused;
+        removal->item = item;
+        bytes_copy(removal->name, text_truncate(ask->rest, ALERT_NAME_MAX));
+        web_write_start(&removal->write, ERR_OK, SETTING_CMD_REMOVE, command);
+    }
+}
+
 void api_change_alert_item(const struct web_ask *ask, enum alert_item item, node_peek_fn *encode)
 {
     /* Notifications contain query results, so the caller must be allowed to read logs. */
@@ -134,8 +168,10 @@ void api_change_alert_item(const struct web_ask *ask, enum alert_item item, node
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, "%s",
                    note.text[0] != '\0' ? note.text : err_text(err));
+    } else if (removes) {
+        propose_removal(ask, item, buf_bytes(&command));
     } else {
-        web_propose(ask, removes ? SETTING_CMD_REMOVE : SETTING_CMD_PUT, err, &command);
+        web_propose(ask, SETTING_CMD_PUT, err, &command);
     }
     json_decref(body);
     buf_done(&command);
