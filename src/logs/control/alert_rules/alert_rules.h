@@ -40,7 +40,8 @@ void alert_rules_stop(struct alert_rules *rules, void (*on_stopped)(void *self),
 void alert_rules_write_state(struct alert_rules *rules, const struct rule *rule,
                              struct json_out *out);
 /* Writes a JSON array of {"name", "firing", "failing", "builtin"} for the rules that are firing on
- * this node, and for the stored rules that are failing. */
+ * this node, and for the stored rules that are failing. The output contains no data from log
+ * lines. */
 void alert_rules_write_unwell(struct alert_rules *rules, struct json_out *out);
 /* Returns the node that was the sender at this node's last evaluation, or 0 before the first. */
 raft_node_id alert_rules_sender(struct alert_rules *rules);
