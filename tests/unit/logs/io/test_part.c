@@ -866,7 +866,7 @@ static void a_purge_keeps_samples_and_spans_that_are_not_selected(void **state)
     for (int batch = 0; batch < 20; batch++) {
         begin_batch(w);
         for (int i = 0; i < 50; i++) {
-            char name[8];
+            char name[16];
             (void)snprintf(name, sizeof(name), "m%02d", i);
             struct label series[] = {{LABEL_METRIC, bytes_of_str(name)},
                                      {LABEL_SERVICE, BYTES_LITERAL("shop")}};
