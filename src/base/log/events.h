@@ -378,8 +378,8 @@
     X(LOG_RULE_RESOLVED, "rule_resolved", INFO,                                                    \
       "An alert is resolved: the rule's query no longer returns any series.")                      \
     X(LOG_RULE_WEBHOOK_FAILED, "rule_webhook_failed", WARN,                                        \
-      "The webhook of an alerting rule did not accept a notification. The call is retried at "     \
-      "each evaluation.")                                                                          \
+      "The receiver of an alerting rule did not accept a notification. The call is retried after " \
+      "a growing delay.")                                                                          \
     X(LOG_PROCESS_CHANGED, "process_changed", INFO,                                                \
       "An instance of a deployed service on this node changed its state.")                         \
     X(LOG_INSTANCE_FAILS, "instance_fails", WARN,                                                  \
