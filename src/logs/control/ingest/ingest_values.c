@@ -17,11 +17,11 @@ struct ingest_known {
     uint32_t values;
 };
 
-/* What one sender has added in the current hour. Senders whose hashes collide count as one. */
+/* What one sender of spans has added in the current hour. Senders whose hashes collide count as
+ * one. */
 struct ingest_usage {
     uint32_t slots;
-    uint32_t log_services;
-    uint32_t span_services;
+    uint32_t services;
 };
 
 void ingest_values_done(struct ingest_values *values)
@@ -68,7 +68,7 @@ static uint64_t hash_within(const struct ingest_values *values, uint64_t scope, 
 /* Records a label value if the limits allow it. `service` is the hash of the service name as a
  * label value, or 0 when the service name itself is being recorded. Returns ERR_TOO_LARGE if the
  * label already has `max` other values, ERR_FULL if the service or the whole table has reached its
- * limit, and ERR_REFUSED if the sender has used its share. */
+ * limit, and ERR_REFUSED if the sender has used its share. `sender` is NULL for log lines. */
 static enum err admit_value(struct ingest_values *values, struct ingest_usage *sender,
                             uint64_t service, const struct label *label, uint32_t max)
 {
@@ -87,19 +87,18 @@ static enum err admit_value(struct ingest_values *values, struct ingest_usage *s
         (owner != NULL && owner->values == INGEST_OF_SERVICE_MAX)) {
         return ERR_FULL;
     }
-    uint32_t *services =
-        bytes_eq(label->name, LABEL_SPAN) ? &sender->span_services : &sender->log_services;
-    if (sender->slots + values->used + 2 > INGEST_KNOWN_MAX ||
-        (owner == NULL && *services + known->values >= max)) {
-        return ERR_REFUSED;
+    const uint32_t added = known->hash == 0 ? 2 : 1;
+    if (sender != NULL) {
+        if (sender->slots + values->used + 2 > INGEST_KNOWN_MAX ||
+            (owner == NULL && sender->services + known->values >= max)) {
+            return ERR_REFUSED;
+        }
+        sender->slots += added;
+        sender->services += owner == NULL;
     }
     if (owner != NULL) {
         owner->values++;
-    } else {
-        ++*services;
     }
-    const uint32_t added = known->hash == 0 ? 2 : 1;
-    sender->slots += added;
     values->used += added;
     *known = (struct ingest_known){name, known->values + 1};
     known_slot(values, value)->hash = value;
@@ -132,10 +131,10 @@ static void word_refused_label(enum err err, struct bytes name, struct bytes ser
     }
 }
 
-/* Writes the message for a sender that has used its share. `services` is its number of services. */
+/* Writes the message for a sender that has used its share. */
 static void word_refused_sender(const struct ingest_values *values,
-                                const struct ingest_usage *sender, uint32_t services,
-                                struct bytes service, struct err_note *why)
+                                const struct ingest_usage *sender, struct bytes service,
+                                struct err_note *why)
 {
     if (sender->slots + values->used + 2 > INGEST_KNOWN_MAX) {
         (void)err_note_set(why, ERR_REFUSED,
@@ -147,7 +146,7 @@ static void word_refused_sender(const struct ingest_values *values,
         (void)err_note_set(why, ERR_REFUSED,
                            "this sender reached its limit of %u service names this hour, so %.*s "
                            "is stored as unknown_service: remove IDs from service names",
-                           services, shown_size(service), (const char *)service.data);
+                           sender->services, shown_size(service), (const char *)service.data);
     }
 }
 
@@ -158,13 +157,13 @@ void ingest_values_judge(struct ingest_values *values, uint64_t sender, struct b
         ingest_values_done(values);
         values->hour = now_ms / INGEST_VALUES_TIME_MS;
     }
-    if (values->senders == NULL) {
-        values->senders = mem_alloc_array(SENDER_SLOTS, sizeof(*values->senders));
-    }
-    struct ingest_usage *usage = &values->senders[sender % SENDER_SLOTS];
     const struct bytes service = labels_get(labels, LABEL_SERVICE);
     /* Spans have limits of their own, so that their senders cannot exhaust those of log lines. */
     const bool of_spans = labels_get(labels, LABEL_SPAN).len > 0;
+    if (of_spans && values->senders == NULL) {
+        values->senders = mem_alloc_array(SENDER_SLOTS, sizeof(*values->senders));
+    }
+    struct ingest_usage *usage = of_spans ? &values->senders[sender % SENDER_SLOTS] : NULL;
     struct label label = {of_spans ? LABEL_SPAN : LABEL_SERVICE, service};
     const uint64_t scope = hash_within(values, hash_within(values, 0, label.name), service);
     const enum err of_service = admit_value(values, usage, 0, &label, INGEST_SERVICES_MAX);
@@ -186,10 +185,9 @@ void ingest_values_judge(struct ingest_values *values, uint64_t sender, struct b
             ret_verdict->kept[ret_verdict->kept_count++] = label;
             continue;
         }
-        if (ret_verdict->refused_count == 0 && (of_service == ERR_REFUSED || err == ERR_REFUSED)) {
-            word_refused_sender(values, usage,
-                                of_spans ? usage->span_services : usage->log_services, service,
-                                &ret_verdict->why);
+        if (ret_verdict->refused_count == 0 && usage != NULL &&
+            (of_service == ERR_REFUSED || err == ERR_REFUSED)) {
+            word_refused_sender(values, usage, service, &ret_verdict->why);
         } else if (ret_verdict->refused_count == 0) {
             word_refused_label(err, label.name, service, &ret_verdict->why);
         }

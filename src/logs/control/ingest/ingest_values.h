@@ -4,8 +4,8 @@
  * A label that keeps getting new values (a trace id, a user id) creates a stream for each log line.
  * Then nothing compresses, and every search reads a stream table as large as the lines themselves.
  *
- * A sender may add a service or a value only while it has added fewer than the node still has free.
- * One sender can therefore use half of INGEST_SERVICES_MAX and of INGEST_KNOWN_MAX.
+ * A sender of spans may add a service or a value only while it has added fewer than the node still
+ * has free. One sender can therefore use half of INGEST_SERVICES_MAX and of INGEST_KNOWN_MAX.
  *
  * Not thread-safe. */
 #ifndef INGEST_INGEST_VALUES_H

@@ -10,13 +10,11 @@
 
 /* ---- values of labels ------------------------------------------------------------------------ */
 
-static uint64_t pusher;
-
 static enum err admit_set(struct ingest_values *values, struct bytes labels, clk_ms now_ms,
                           struct err_note *note)
 {
     struct ingest_verdict verdict;
-    ingest_values_judge(values, pusher, labels, now_ms, &verdict);
+    ingest_values_judge(values, 0, labels, now_ms, &verdict);
     assert_int_equal(verdict.kept_count + verdict.refused_count,
                      2 + (bytes_eq(verdict.kept[0].value, BATCH_NO_SERVICE) ? 1 : 0));
     return verdict.refused_count == 0 ? ERR_OK
@@ -65,13 +63,6 @@ static void the_table_of_values_is_bounded(void **state)
     unsigned count = 0;
     while (admit(&values, count / 500, count, NOON, &note) == ERR_OK) {
         count++;
-    }
-    assert_in_range(count, INGEST_KNOWN_MAX / 2 - 1000, INGEST_KNOWN_MAX / 2);
-    assert_non_null(strstr(note.text, "this sender reached its limit"));
-    for (pusher = 1; pusher < 32; pusher++) {
-        while (admit(&values, count / 500, count, NOON, &note) == ERR_OK) {
-            count++;
-        }
     }
     assert_in_range(count, INGEST_KNOWN_MAX - 1000, INGEST_KNOWN_MAX);
     assert_non_null(strstr(note.text, "or of all services, had too many values"));
