@@ -35,8 +35,8 @@ def edges(**conditions: Any) -> dict[tuple[str, str], dict[str, Any]]:
 
 
 def command(line: str) -> str:
-    """Accepts exit code 4, which a node that is slow to respond causes."""
-    return world.shell(f"{line} || [ $? = 4 ]")
+    """Waits for a complete result. Exit code 4 marks a partial one, which a node that is slow to respond causes."""
+    return wait_until(f"a complete result of {line}", lambda: world.shell(f'out=$({line}) && echo "$out" || [ $? = 4 ]'), 60, 0.5)
 
 
 def a_trace_is_assembled_from_all_nodes_with_its_log_lines() -> None:
