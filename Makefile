@@ -18,7 +18,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -54,6 +54,7 @@ help:
 	@echo 'make bench-queue-memory   what 100,000 subjects, 10,000 consumers, 10,000 connections and a subscriber that never reads cost a node'
 	@echo 'make bench-logs   GB=10 of log lines are pushed and searched: CPU, times, disk, memory (about 10 minutes, a fifth of that on the disk)'
 	@echo 'make bench-traces   store 10 million spans: CPU time, size on disk, and the time to read a trace (a few minutes)'
+	@echo 'make bench-metrics   CPU, disk and query time for 100,000 series, beside Prometheus and VictoriaMetrics'
 	@echo 'make bench-fleet   how long deploying, going back and waking take; what 1,000 supervised processes cost (about 3 minutes)'
 	@echo 'make bench-containers   CPU time to run a container, and memory to supervise it, beside podman'
 	@echo 'make nats-stories   STORIES=200 random stories of each kind are told to nats-server and to three nodes, and their answers compared'
@@ -284,6 +285,11 @@ bench-logs: $(MESON_BUILD)
 bench-traces: $(MESON_BUILD)
 	ninja -C build flotilla
 	bench/traces
+
+bench-metrics: $(MESON_BUILD)
+	tools/bootstrap --test --bench
+	ninja -C build flotilla
+	bench/metrics
 
 bench-fleet: $(MESON_BUILD)
 	ninja -C build flotilla bench/fleet_service
