@@ -107,10 +107,12 @@ int cli_rules_import(const struct cli_work *work)
                                                 {"RESULT", "result", cli_text_cell},
                                                 {"RULE OR REASON", "detail", cli_text_cell}};
     const char *receiver = logs_options(work)->receiver;
-    struct rule_import import = {.reader = {bytes_of_str(receiver != NULL ? receiver : ""),
-                                            on_import_rule, on_import_problem},
-                                 .work = work,
-                                 .report = json_array()};
+    struct rule_import import = {
+        .reader = {.receiver = bytes_of_str(receiver != NULL ? receiver : ""),
+                   .rule = on_import_rule,
+                   .problem = on_import_problem},
+        .work = work,
+        .report = json_array()};
     for (size_t i = 0; i < work->words.count; i++) {
         import.path = work->words.at[i];
         import_rule_file(&import);
