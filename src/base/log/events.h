@@ -340,6 +340,9 @@
     X(LOG_AGENT_JOINED, "agent_joined", INFO,                                                      \
       "This agent's node was registered in the cluster. The agent uses the server at the given "   \
       "address.")                                                                                  \
+    X(LOG_WATCH_FAILED, "watch_failed", WARN, \
+      "A watch in the Consul configuration files cannot read its data, or its handler failed. " \
+      "A query is retried; a handler runs again at the next change.") \
     X(LOG_FILES_READ, "files_read", INFO,                                                          \
       "The Consul configuration files were reloaded. Their services, checks and log level are "    \
       "now in effect.")                                                                            \

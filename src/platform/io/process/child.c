@@ -76,7 +76,7 @@ static _Noreturn void child_main(const struct child_plan *plan)
     if (spec->own_group && setpgid(0, 0) != 0) {
         child_fail(plan, STEP_SETUP);
     }
-    if (dup2(plan->null_fd, STDIN_FILENO) < 0) {
+    if (dup2(spec->input_fd > 0 ? spec->input_fd : plan->null_fd, STDIN_FILENO) < 0) {
         child_fail(plan, STEP_SETUP);
     }
     if (plan->output_fd >= 0 &&

@@ -27,6 +27,9 @@ struct process_spec {
     /* If above 0, standard output and standard error go to this descriptor instead of
      * `output_path`. The caller still owns the descriptor. */
     int output_fd;
+    /* If above 0, the child reads this descriptor as standard input instead of /dev/null. The
+     * caller still owns the descriptor. */
+    int input_fd;
     /* If true, the child gets SIGKILL when the thread that started it ends (PR_SET_PDEATHSIG). */
     bool die_with_parent;
     /* If true, the new process becomes a child of this process's parent (CLONE_PARENT). That parent
