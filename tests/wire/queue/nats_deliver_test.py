@@ -242,6 +242,23 @@ def a_pull_that_nobody_listens_for_gets_nothing(s):
 
 
 @both
+def the_rest_of_a_pull_survives_a_reconnect_to_any_node(s):
+    s.consumer()
+    inbox = f"again.{s.name}"
+    for number, node in enumerate([s.node, s.node, s.home or s.node], 1):
+        with nats_rig.Link(node.nats) as link:
+            link.send(f"SUB {inbox} 1\r\n")
+            if number == 1:
+                link.publish(f"$JS.API.CONSUMER.MSG.NEXT.{s.name}.c", {"batch": 3, "expires": 300 * S}, inbox)
+            same(link.flush(), [])
+            s.put(str(number))
+            same(said(link.hear()), str(number))
+            link.send("UNSUB 1\r\n")  # so that the server has seen the client leave before it returns
+            link.flush()
+    s.until(num_waiting=0)
+
+
+@both
 def waiting_pulls_take_turns(s):
     s.consumer()
     s.link.send(f"SUB {s.inbox}.2 two\r\n")

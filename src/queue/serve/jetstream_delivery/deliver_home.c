@@ -651,6 +651,7 @@ void deliver_open(struct js_edge *edge)
     buf_init(&deliver->headers, DELIVER_SCRATCH_MAX);
     list_init(&deliver->sent);
     list_init(&deliver->unsent);
+    list_init(&deliver->parked);
     list_init(&deliver->ended);
     list_init(&deliver->ready);
     list_init(&deliver->choked);

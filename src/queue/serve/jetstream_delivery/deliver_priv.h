@@ -75,6 +75,7 @@ struct deliver {
     struct map tickets;
     struct list sent;   /* tickets that were sent to a home edge */
     struct list unsent; /* tickets that wait for a home edge */
+    struct list parked; /* tickets that wait for their client to reconnect, oldest first */
     size_t ticket_bytes;
     uint64_t next_ticket;
     struct loop_timer resend;

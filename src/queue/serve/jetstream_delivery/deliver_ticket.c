@@ -5,6 +5,10 @@
  * much of the pull remains. When the home moves or fails, the remainder is sent to the next home
  * under a new ID, and the client notices only a pause. Messages that arrive for an old ID are
  * returned for redelivery. The status texts are part of the API, because clients compare them.
+ *
+ * While its reply subject has no subscriber, a pull is withdrawn from the home and "parked" here.
+ * It is sent again if the client reconnects to any node and subscribes in time.
+ *
  * Source: NATS ADR-13, and the responses of nats-server 2.9.10. */
 #include "jetstream_delivery/deliver_priv.h"
 #include "mem/mem.h"
@@ -14,8 +18,9 @@
 #include <stdio.h>
 
 #define RESEND_AFTER  CLK_MS(25)
-#define HOME_IS_LATE  CLK_S(1) /* grace period for the home edge to end an expired pull */
-#define HOMELESS_MAX  CLK_S(5) /* how long a no_wait pull waits for a home edge */
+#define HOME_IS_LATE  CLK_S(1)  /* grace period for the home edge to end an expired pull */
+#define HOMELESS_MAX  CLK_S(5)  /* how long a no_wait pull waits for a home edge */
+#define PARKED_MAX    CLK_S(30) /* how long a pull waits for its client to reconnect */
 #define HEARTBEAT_MIN CLK_MS(1)
 
 enum {
@@ -31,6 +36,7 @@ struct ticket {
     struct deliver *deliver;
     uint64_t id;
     bool is_sent;
+    bool is_parked;
     struct lanes_at home;
     struct wish wish;
     clk_ns expires_at; /* CLK_NEVER if the pull does not expire */
@@ -250,7 +256,7 @@ void deliver_homes_changed(struct js_edge *edge)
 
 void tickets_close(struct deliver *deliver)
 {
-    struct list *lists[] = {&deliver->sent, &deliver->unsent};
+    struct list *lists[] = {&deliver->sent, &deliver->unsent, &deliver->parked};
     for (size_t i = 0; i < COUNT_OF(lists); i++) {
         LIST_FOREACH_SAFE (link, after, lists[i]) {
             ticket_free(CONTAINER_OF(link, struct ticket, link));
@@ -258,6 +264,69 @@ void tickets_close(struct deliver *deliver)
     }
     loop_timer_cancel(deliver->edge->loop, &deliver->resend);
     map_done(&deliver->tickets);
+}
+
+/* ---- clients that reconnect ------------------------------------------------------------------ */
+
+static void ticket_set_expiry(struct ticket *ticket)
+{
+    struct loop *loop = ticket->deliver->edge->loop;
+    if (ticket->expires_at != CLK_NEVER) {
+        loop_timer_set(loop, &ticket->timer, clk_after(ticket->expires_at, HOME_IS_LATE),
+                       ticket_on_time);
+    } else {
+        loop_timer_cancel(loop, &ticket->timer);
+    }
+}
+
+static void ticket_on_abandoned(struct loop_timer *timer)
+{
+    ticket_free(CONTAINER_OF(timer, struct ticket, timer));
+}
+
+/* Parks a pull that the home edge has been told to cancel, or does not have. */
+static void ticket_park(struct ticket *ticket)
+{
+    struct deliver *deliver = ticket->deliver;
+    struct loop *loop = deliver->edge->loop;
+    if (ticket->is_sent) {
+        ticket_take_back(ticket);
+    }
+    ticket->is_parked = true;
+    list_move_back(&deliver->parked, &ticket->link);
+    loop_timer_set(loop, &ticket->timer, min_u64(ticket->expires_at, loop_now(loop) + PARKED_MAX),
+                   ticket_on_abandoned);
+}
+
+static void ticket_on_interest(struct broker_watch *watch)
+{
+    struct ticket *ticket = CONTAINER_OF(watch, struct ticket, watch);
+    struct deliver *deliver = ticket->deliver;
+    bool is_heard = broker_has_interest(deliver->edge->broker, ticket->reply, (struct bytes){0});
+    if (is_heard && ticket->is_parked) {
+        ticket->is_parked = false;
+        list_move_back(&deliver->unsent, &ticket->link);
+        ticket_set_expiry(ticket);
+        ticket_try(ticket);
+        tickets_resend_soon(deliver);
+    } else if (!is_heard && !ticket->is_parked) {
+        if (ticket->is_sent) {
+            ticket_cancel_at(deliver, ticket->home, ticket->id);
+        }
+        ticket_park(ticket);
+    }
+}
+
+/* Returns whether there is memory for another pull. Parked pulls give way to new ones. */
+static bool tickets_make_room(struct deliver *deliver)
+{
+    LIST_FOREACH_SAFE (link, after, &deliver->parked) {
+        if (deliver->ticket_bytes < TICKET_BYTES_MAX) {
+            break;
+        }
+        ticket_free(CONTAINER_OF(link, struct ticket, link));
+    }
+    return deliver->ticket_bytes < TICKET_BYTES_MAX;
 }
 
 /* ---- frames from the home edge --------------------------------------------------------------- */
@@ -302,7 +371,7 @@ static bool ticket_on_message(struct deliver *deliver, struct ticket *ticket, st
                                                                .data = msg.data})) {
         ticket_give_back(deliver->edge, msg.reply);
         if (ticket != NULL) {
-            ticket_free(ticket);
+            ticket_park(ticket);
         }
         return false;
     }
@@ -416,17 +485,6 @@ static bool reply_is_short(struct bytes reply)
     return reply.len <= PULL_REPLY_MAX && tokens <= PULL_REPLY_TOKENS;
 }
 
-static void ticket_on_interest(struct broker_watch *watch)
-{
-    struct ticket *ticket = CONTAINER_OF(watch, struct ticket, watch);
-    if (!broker_has_interest(ticket->deliver->edge->broker, ticket->reply, (struct bytes){0})) {
-        if (ticket->is_sent) {
-            ticket_cancel_at(ticket->deliver, ticket->home, ticket->id);
-        }
-        ticket_free(ticket);
-    }
-}
-
 static struct ticket *ticket_new(struct deliver *deliver, const struct wish *wish,
                                  struct bytes consumer, struct bytes reply)
 {
@@ -448,10 +506,7 @@ static struct ticket *ticket_new(struct deliver *deliver, const struct wish *wis
     js_weigh(deliver->edge, 0, ticket_weight(ticket));
     list_push_back(&deliver->unsent, &ticket->link);
     broker_watch_add(deliver->edge->broker, &ticket->watch, reply);
-    if (ticket->expires_at != CLK_NEVER) {
-        loop_timer_set(loop, &ticket->timer, clk_after(ticket->expires_at, HOME_IS_LATE),
-                       ticket_on_time);
-    }
+    ticket_set_expiry(ticket);
     return ticket;
 }
 
@@ -475,7 +530,7 @@ void ticket_take(const struct js_request *request, const struct js_stream *strea
         (void)snprintf(text, sizeof(text), "Bad Request - %s", trouble);
         struct writer w = status_begin(deliver, 400, text);
         status_send(deliver, &w, reply);
-    } else if (deliver->ticket_bytes >= TICKET_BYTES_MAX) {
+    } else if (!tickets_make_room(deliver)) {
         status_of_end(deliver, reply, &wish, PULL_MAX_WAITING, 0);
     } else {
         struct ticket *ticket = ticket_new(deliver, &wish, consumer, reply);
