@@ -66,8 +66,9 @@ static const struct key {
     {"jetstream", "store_dir|store|storedir",  AS_TEXT,   AT(store_dir)},
     {"jetstream", "domain",                    AS_TEXT,   AT(config.queue.domain)},
     {"jetstream", "enabled|enable",            AS_SWITCH, AT(jetstream)},
-    {"jetstream", "max_memory_store|max_mem_store|max_mem|max_file_store|max_file|sync|"
-                  "sync_interval|strict|limits|unique_tag|extension_hint|max_outstanding_catchup|"
+    {"jetstream", "max_file_store|max_file",   AS_NUMBER, AT(config.queue.file_store_max)},
+    {"jetstream", "max_memory_store|max_mem_store|max_mem", AS_NUMBER, AT(config.queue.memory_store_max)},
+    {"jetstream", "sync|sync_interval|strict|limits|unique_tag|extension_hint|max_outstanding_catchup|"
                   "max_buffered_size|max_buffered_msgs|request_queue_limit", AS_PASSED, 0},
     {"jetstream", "key|ek|encryption_key|prev_key|prev_ek|prev_encryption_key|cipher|tpm",
      AS_REFUSED, 0},
@@ -373,6 +374,20 @@ static enum err take_websocket(struct nats_conf *conf, struct err_note *note)
     return err;
 }
 
+/* Rejects a leaf node, whose clients would silently be cut off from the servers that it names. */
+static enum err refuse_leaf_remotes(const struct nats_conf *conf, struct err_note *note)
+{
+    const struct conf_value *remotes =
+        conf_find(conf_find(conf->root, "leafnodes|leaf"), "remotes");
+    if (remotes == NULL || remotes->first == NULL) {
+        return ERR_OK;
+    }
+    (void)conf_refuse(remotes, note,
+                      "leaf nodes are not supported: remove the leafnodes block, and connect "
+                      "clients to the remote servers directly");
+    return ERR_UNSUPPORTED;
+}
+
 enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
 {
     bool has_flag = conf->jetstream;
@@ -383,6 +398,7 @@ enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
          each = each->next) {
         err = take_key(conf, "", each, note);
     }
+    err = err == ERR_OK ? refuse_leaf_remotes(conf, note) : err;
     err = err == ERR_OK ? take_section(conf, "tls", note) : err;
     err = err == ERR_OK ? take_section(conf, "cluster", note) : err;
     err = err == ERR_OK ? conf_take_users(conf, note) : err;

@@ -230,6 +230,7 @@ static enum err take_accounts(struct gathering *g, const struct conf_value *acco
     if (only == NULL) {
         return ERR_OK;
     }
+    g->conf->account = only->name;
     if (conf_find(only, "jetstream") != NULL && conf_find(only, "jetstream")->kind == CONF_MAP) {
         conf_pass_over(g->conf, only->name, conf_find(only, "jetstream"));
     }

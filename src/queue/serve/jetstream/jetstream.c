@@ -47,6 +47,7 @@ static void open_js_edge(void *self)
     list_init(&edge->held);
     list_init(&edge->gets);
     list_init(&edge->surveys);
+    js_usage_open(edge);
     deliver_open(edge);
     js_api_open(edge);
     js_pass_open(edge);
@@ -66,6 +67,7 @@ static void close_js_edge(void *self)
     js_api_close(edge);
     deliver_close(edge);
     js_publish_close(edge);
+    js_usage_close(edge);
     broker_leave(&edge->client);
     buf_done(&edge->answer);
     buf_done(&edge->scratch);
@@ -81,7 +83,7 @@ static void on_each_js_edge(struct jetstream *jetstream, void (*step)(void *self
     }
 }
 
-struct jetstream *jetstream_start(struct node *node, const char *domain)
+struct jetstream *jetstream_start(struct node *node, const struct jetstream_cfg *cfg)
 {
     struct jetstream *jetstream = mem_alloc(sizeof(*jetstream));
     CHECK(sem_init(&jetstream->done, 0, 0) == 0);
@@ -92,7 +94,9 @@ struct jetstream *jetstream_start(struct node *node, const char *domain)
         edge->frontend = jetstream;
         edge->hooks = &JS_HOOKS;
         edge->node = node;
-        edge->domain = domain;
+        edge->domain = cfg->domain;
+        edge->account = cfg->account;
+        edge->store_max = cfg->store_max;
         edge->node_edge = node_edge_at(node, i);
         edge->self = (struct lanes_at){node_config(node)->id, i};
     }

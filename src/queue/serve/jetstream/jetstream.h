@@ -22,9 +22,8 @@ struct node;
 struct web;
 
 /* Starts JetStream on all edge threads, whose brokers must be open. Blocks, so it must not run on
- * one of the node's threads. `domain` is borrowed, may be NULL, and must be shorter than
- * NODE_NAME_MAX. */
-struct jetstream *jetstream_start(struct node *node, const char *domain);
+ * one of the node's threads. `cfg` is copied, and its strings are borrowed. */
+struct jetstream *jetstream_start(struct node *node, const struct jetstream_cfg *cfg);
 /* Mounts /jsz on `web`. Call it on the edge thread of `web`, and close `web` before jetstream_stop.
  * `server_id` is borrowed. */
 void jetstream_mount(struct jetstream *jetstream, struct web *web, const char *server_id);

@@ -91,6 +91,16 @@ static bool refuse_replicas(const struct js_request *request, const struct strea
     return true;
 }
 
+/* Returns true, and rejects the request, if the stream's max_bytes does not fit the store limit. */
+static bool refuse_reservation(const struct js_request *request, const struct stream_config *config)
+{
+    if (js_usage_can_reserve(request->edge, config)) {
+        return false;
+    }
+    js_refuse(request, config->in_memory ? JS_ERR_NO_MEMORY : JS_ERR_NO_STORAGE, NULL);
+    return true;
+}
+
 static void place_and_create(const struct js_request *request, const struct stream_config *config)
 {
     struct js_edge *edge = request->edge;
@@ -119,7 +129,8 @@ static void place_and_create(const struct js_request *request, const struct stre
 static void create_by_directory(const struct js_request *request)
 {
     struct js_config read;
-    if (js_config_read(request, &read) && !refuse_replicas(request, &read.config)) {
+    if (js_config_read(request, &read) && !refuse_reservation(request, &read.config) &&
+        !refuse_replicas(request, &read.config)) {
         place_and_create(request, &read.config);
     }
     js_config_done(&read);
@@ -163,7 +174,7 @@ static void update_stream(const struct js_request *request, const struct stream_
 static void update_by_directory(const struct js_request *request)
 {
     struct js_config read;
-    if (js_config_read(request, &read)) {
+    if (js_config_read(request, &read) && !refuse_reservation(request, &read.config)) {
         update_stream(request, &read.config);
     }
     js_config_done(&read);

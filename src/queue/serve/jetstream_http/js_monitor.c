@@ -1,7 +1,7 @@
 /* Serves /jsz on the NATS monitoring port, in the format that NATS tools and exporters read.
  *
- * Every node reports all streams of the cluster. ?accounts adds the single account, ?streams (or
- * ?config) adds its streams, and ?consumers adds their consumers. */
+ * Every node reports all streams of the cluster. ?accounts or ?acc=NAME adds the single account,
+ * ?streams (or ?config) adds its streams, and ?consumers adds their consumers. */
 #include "jetstream_api/js_streams.h"
 #include "jetstream_http/js_web.h"
 #include "jetstream_runtime/js_survey.h"
@@ -18,10 +18,11 @@ struct jsz_ask {
 static void out_jsz_usage(struct json_out *out, const struct js_survey *survey,
                           const struct js_totals *totals)
 {
+    const struct js_store_bytes reserved = js_usage_reserved(survey->edge);
     json_out_field_u64(out, "memory", totals->memory);
     json_out_field_u64(out, "storage", totals->storage);
-    json_out_field_u64(out, "reserved_memory", 0);
-    json_out_field_u64(out, "reserved_storage", 0);
+    json_out_field_u64(out, "reserved_memory", reserved.memory);
+    json_out_field_u64(out, "reserved_storage", reserved.storage);
     json_out_field_u64(out, "accounts", 1);
     json_out_field_u64(out, "ha_assets", survey->edge->directory.groups.count);
     js_out_api(out, survey->edge);
@@ -49,8 +50,8 @@ static void out_jsz_account(struct json_out *out, const struct js_survey *survey
 {
     json_out_field_array(out, "account_details");
     json_out_object(out);
-    json_out_field_str(out, "name", "$G");
-    json_out_field_str(out, "id", "$G");
+    json_out_field_str(out, "name", survey->edge->account);
+    json_out_field_str(out, "id", survey->edge->account);
     out_jsz_usage(out, survey, totals);
     if (with_streams) {
         json_out_field_array(out, "stream_detail");
@@ -63,6 +64,24 @@ static void out_jsz_account(struct json_out *out, const struct js_survey *survey
     json_out_array_end(out);
 }
 
+/* Describes the meta group, unless the node is alone. */
+static void out_jsz_meta_cluster(struct json_out *out, const struct js_edge *edge,
+                                 const struct node_status *status)
+{
+    char *const *names = edge->directory.names;
+    const raft_node_id leader = status->meta.leader;
+    if (edge->directory.members <= 1) {
+        return;
+    }
+    json_out_field_object(out, "meta_cluster");
+    json_out_field_str(out, "name", node_config(edge->node)->datacenter);
+    if (leader <= NODE_ID_MAX && names[leader] != NULL) {
+        json_out_field_str(out, "leader", names[leader]);
+    }
+    json_out_field_u64(out, "cluster_size", edge->directory.members);
+    json_out_object_end(out);
+}
+
 static void answer_jsz(struct js_survey *survey)
 {
     struct jsz_ask *jsz = CONTAINER_OF(survey, struct jsz_ask, survey);
@@ -72,6 +91,7 @@ static void answer_jsz(struct js_survey *survey)
     bool with_streams =
         web_flag(ask, "streams") || web_flag(ask, "consumers") || web_flag(ask, "config");
     struct node_status *status = mem_alloc(sizeof(*status));
+    struct bytes account;
     struct json_out out;
     node_status_get(edge->node_edge, status);
     web_op_end(&jsz->op);
@@ -79,8 +99,10 @@ static void answer_jsz(struct js_survey *survey)
     json_out_field_str(&out, "server_id", edge->server_id);
     js_out_time(&out, "now", CLK_MS(loop_wall_ms(edge->loop)));
     json_out_field_object(&out, "config");
-    json_out_field_u64(&out, "max_memory", 0);
-    json_out_field_u64(&out, "max_storage", status->room.free_bytes + totals.storage);
+    json_out_field_u64(&out, "max_memory", edge->store_max.memory);
+    json_out_field_u64(&out, "max_storage",
+                       edge->store_max.storage != 0 ? edge->store_max.storage
+                                                    : status->room.free_bytes + totals.storage);
     json_out_field_str(&out, "store_dir", node_config(edge->node)->data_dir);
     json_out_object_end(&out);
     out_jsz_usage(&out, survey, &totals);
@@ -88,7 +110,9 @@ static void answer_jsz(struct js_survey *survey)
     json_out_field_u64(&out, "consumers", totals.consumers);
     json_out_field_u64(&out, "messages", totals.messages);
     json_out_field_u64(&out, "bytes", totals.memory + totals.storage);
-    if (with_streams || web_flag(ask, "accounts")) {
+    out_jsz_meta_cluster(&out, edge, status);
+    if (with_streams || web_flag(ask, "accounts") ||
+        (web_param(ask, "acc", &account) && bytes_eq_str(account, edge->account))) {
         out_jsz_account(&out, survey, &totals, with_streams);
     }
     json_out_object_end(&out);
@@ -101,8 +125,19 @@ static void cancel_jsz(struct web_op *op)
     js_survey_cancel(&CONTAINER_OF(op, struct jsz_ask, op)->survey);
 }
 
+static enum err read_members(void *edge, struct table_txn *txn)
+{
+    return js_directory_read_cluster(edge, txn);
+}
+
 static void on_jsz(const struct web_ask *ask)
 {
+    struct js_edge *edge = CONTAINER_OF(ask->frontend, struct js_edge, monitor);
+    if (edge->directory.groups.count == 0) {
+        /* The directory follows the members only while streams exist. */
+        enum err err = node_peek(edge->node_edge, 0, read_members, edge);
+        (void)err; /* the members that were read last are reported */
+    }
     struct jsz_ask *jsz = web_op_new(ask->frontend, ask->http, sizeof(*jsz));
     if (jsz == NULL) {
         return;
@@ -110,7 +145,7 @@ static void on_jsz(const struct web_ask *ask)
     jsz->ask = *ask;
     jsz->op.cancel = cancel_jsz;
     jsz->op.for_client_only = true;
-    jsz->survey.edge = CONTAINER_OF(ask->frontend, struct js_edge, monitor);
+    jsz->survey.edge = edge;
     jsz->survey.done = answer_jsz;
     jsz->survey.with_consumers = web_flag(ask, "consumers");
     js_survey_all(&jsz->survey);

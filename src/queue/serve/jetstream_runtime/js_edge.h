@@ -22,6 +22,7 @@ struct jetstream;
 struct js_entry;
 struct js_gauges;
 struct js_listener;
+struct js_usage;
 
 enum {
     JS_CLUSTER_TABLES = 3 /* number of watched cluster tables: groups, members, settings */
@@ -145,6 +146,8 @@ struct js_edge {
 
     struct deliver *deliver;
     const char *domain; /* the JetStream domain, or NULL */
+    const char *account;
+    struct js_store_bytes store_max;
     bool closing;
 
     /* The remaining fields are private. */
@@ -167,6 +170,7 @@ struct js_edge {
     size_t surveyed;      /* total number of streams in all running surveys */
     uint64_t names_given; /* number of names generated for unnamed consumers */
     struct js_gauges *gauges;
+    struct js_usage *usage;
     struct web_frontend monitor;
     const char *server_id;
     struct web_frontend queues;
@@ -218,6 +222,20 @@ struct js_group *js_group_find(struct js_edge *edge, raft_group_id id);
 struct js_group *js_group_get(struct js_edge *edge, raft_group_id id);
 /* True if the group is serving and a quorum of its voters has been reachable recently. */
 bool js_group_is_there(const struct js_edge *edge, const struct group *row);
+
+/* Defined in js_usage.c: */
+void js_usage_open(struct js_edge *edge);
+/* Call it after js_surveys_close. */
+void js_usage_close(struct js_edge *edge);
+/* Records that a message of `size` bytes from this edge has been stored. */
+void js_usage_add(struct js_edge *edge, uint64_t size);
+/* True if the streams of this stream's storage type were last measured above edge->store_max. */
+bool js_usage_is_exceeded(const struct js_stream *stream);
+/* Returns the sums of the streams' `max_bytes`. */
+struct js_store_bytes js_usage_reserved(const struct js_edge *edge);
+/* True if a stream can be created with `config`, or updated to it, without reserving more than
+ * edge->store_max. */
+bool js_usage_can_reserve(struct js_edge *edge, const struct stream_config *config);
 
 /* Writes this node's API counters as the JSON field "api":{total, errors}. */
 void js_out_api(struct json_out *out, const struct js_edge *edge);

@@ -5,6 +5,18 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* Bytes of stored messages, by the storage type of their streams. */
+struct js_store_bytes {
+    uint64_t storage;
+    uint64_t memory;
+};
+
+struct jetstream_cfg {
+    const char *domain;              /* NULL, or shorter than NODE_NAME_MAX */
+    const char *account;             /* the account's name in /jsz */
+    struct js_store_bytes store_max; /* limits for all streams together; 0 for no limit */
+};
+
 /* Settings of the NATS port that also apply to clients of the HTTP queue API. */
 struct jetstream_port {
     uint64_t payload_max; /* maximum message size in bytes */

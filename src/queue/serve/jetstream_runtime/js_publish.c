@@ -174,6 +174,7 @@ static void on_published(struct js_edge *edge, const struct js_outcome *outcome)
     if (result != NULL && result->error == 0 && !result->flag) {
         metric_add(&edge->counts.published, 1);
         metric_add(&edge->counts.published_bytes, note->size);
+        js_usage_add(edge, note->size);
         if (note->again_len > 0) {
             republish_stored(edge, note, name, &parts, result);
         }
@@ -233,6 +234,18 @@ static bool has_republished(const struct js_stream *stream)
     return false;
 }
 
+/* Rejects a publish, and reports the stream as full with the name of the limit. */
+static void refuse_over_store_limit(const struct js_stream *stream, struct bytes reply)
+{
+    const struct stream_result full = {
+        .error = STREAM_E_STORE_FAILED,
+        .more =
+            bytes_of_str(stream->config.in_memory ? "maximum size of all memory streams exceeded"
+                                                  : "maximum size of all file streams exceeded")};
+    note_full_stream(stream->place->edge, stream->name, &full);
+    acknowledge_publish(stream->place->edge, stream->name, reply, NULL, JS_ERR_NO_RESOURCES);
+}
+
 void js_publish_to(const struct js_stream *stream, const struct stream_publish *publish,
                    struct bytes reply)
 {
@@ -240,6 +253,11 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
     if (publish->asks_ttl || (publish->expects_of_other && publish->copy_sequence == 0)) {
         acknowledge_publish(edge, stream->name, reply, NULL,
                             publish->asks_ttl ? JS_ERR_NO_MESSAGE_TTL : JS_ERR_BAD_REQUEST);
+        return;
+    }
+    /* A move is allowed, because it removes the original message. */
+    if (publish->take_stream == 0 && js_usage_is_exceeded(stream)) {
+        refuse_over_store_limit(stream, reply);
         return;
     }
     const struct stream_message *message = &publish->message;

@@ -94,6 +94,10 @@ struct nats_cfg {
     bool verifies;      /* clients must present certificates */
     const char *name;   /* server name shown to clients; NULL for the node's name. Borrowed. */
     const char *domain; /* makes $JS.DOMAIN.API an alias of $JS.API; NULL for none. Borrowed. */
+    /* name of the one account, for monitoring; NULL for "$G". Borrowed. */
+    const char *account;
+    uint64_t file_store_max;   /* most bytes in all file streams together; 0 for no limit */
+    uint64_t memory_store_max; /* the same for memory streams */
     struct nats_limits limits;
     struct nats_users_source *users; /* NULL if there are no local users. Borrowed. */
 };

@@ -122,6 +122,8 @@ static enum err check_nats(const void *settings, void *dest, struct planner *p)
     bool has_monitor = !text_is_off(bytes_of_str(monitor));
     bool has_websocket = given->websocket != NULL && !text_is_off(bytes_of_str(given->websocket));
     p->cluster->node.payloads = &PAYLOADS_HOOKS; /* needed whether or not NATS is enabled */
+    cfg->file_store_max = given->file_store_max;
+    cfg->memory_store_max = given->memory_store_max;
     if (text_is_off(bytes_of_str(text))) {
         return (given->monitor != NULL && has_monitor) || has_websocket
                    ? PLANNER_REJECT(p, "--nats-%s requires --nats",
@@ -197,8 +199,12 @@ static void on_nats_probed(void *plan, struct node_cfg *node)
 static enum err start_jetstream(void *state, struct err_note *note)
 {
     struct queue_server *self = state;
+    const struct jetstream_cfg cfg = {
+        .domain = self->cfg->domain,
+        .account = self->cfg->account != NULL ? self->cfg->account : "$G",
+        .store_max = {.storage = self->cfg->file_store_max, .memory = self->cfg->memory_store_max}};
     (void)note;
-    self->jetstream = jetstream_start(self->cluster->node, self->cfg->domain);
+    self->jetstream = jetstream_start(self->cluster->node, &cfg);
     return ERR_OK;
 }
 
@@ -278,6 +284,8 @@ static const struct flag FLAGS[] = {
     {"nats-advertise", FLAG_TEXT, "HOST:PORT", "Address of this node that all nodes advertise to NATS clients, or off (default: the listener address)", AT(advertise)},
     {"nats-tls", FLAG_TEXT, "off|on|optional|first", "NATS TLS mode: on requires TLS after INFO, optional allows it, first starts it before INFO (default off)", AT(tls)},
     {"nats-domain", FLAG_TEXT, "NAME", "JetStream domain that clients may specify (default: none)", AT(domain)},
+    {"nats-max-file-store", FLAG_BYTES, "SIZE", "Maximum size of all file streams together (default: no limit)", AT(file_store_max)},
+    {"nats-max-memory-store", FLAG_BYTES, "SIZE", "Maximum size of all memory streams together (default: no limit)", AT(memory_store_max)},
     {"nats-max-payload", FLAG_BYTES, "SIZE", "Maximum message size, up to 8MiB (default 1MiB)", AT(limits.payload_max)},
     {"nats-max-line", FLAG_BYTES, "SIZE", "Maximum length of a protocol control line (default 4096)", AT(limits.line_max)},
     {"nats-max-pending", FLAG_BYTES, "SIZE", "Maximum pending bytes per client before it is disconnected (default 64MiB)", AT(limits.pending_max)},

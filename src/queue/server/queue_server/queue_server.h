@@ -17,6 +17,8 @@ struct queue_settings {
     const char *websocket; /* WebSocket address; NULL or "off" if disabled */
     bool websocket_tls;
     const char *origins;
+    uint64_t file_store_max;
+    uint64_t memory_store_max;
     struct nats_limits limits;
 };
 
