@@ -34,6 +34,7 @@ fuzz_targets = [
   ['instance', 'discovery', [node_dep], 'instance'],
   ['eureka', 'discovery', [serve_dep], 'eureka'],
   ['jetstream', 'queue', [serve_dep], 'jetstream'],
+  ['nats', 'queue', [serve_dep, declare_dependency(sources: files('../lib/mem_node.c'))], 'nats', 'natsmsg'],
   ['archive', 'format', [io_dep], 'archive'],
   ['static_site', 'fleet', [io_dep], 'static_site'],
   ['artifact', 'fleet', [io_dep], 'artifact'],
