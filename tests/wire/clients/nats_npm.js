@@ -203,6 +203,25 @@ const cases = {
     assert(await kv.destroy());
   },
 
+  async a_watcher_gets_a_marker_for_an_expired_key() {
+    const { jsm, js } = await stream("KV_alive", { subjects: ["$KV.alive.>"], max_msgs_per_subject: 1, max_age: nanos(300),
+      subject_delete_marker_ttl: nanos(90000) });
+    const { config } = await jsm.streams.info("KV_alive");
+    same([config.subject_delete_marker_ttl, config.allow_rollup_hdrs, (await jsm.getAccountInfo()).api.level], [nanos(90000), true, 1]);
+    await assert.rejects(jsm.streams.update("KV_alive", { subject_delete_marker_ttl: 5 }), /at least 1 second/);
+    await assert.rejects(jsm.streams.update("KV_alive", { subject_delete_marker_ttl: -1 }), /must not be negative/);
+    const kv = await js[1].views.kv("alive", { bindOnly: true });
+    const watch = await kv.watch();
+    await kv.put("worker", "yes");
+    for await (const entry of watch) if (entry.revision === 2) break;
+    const marker = await jsm.streams.getMessage("KV_alive", { last_by_subj: "$KV.alive.worker" });
+    same([marker.seq, marker.string(), ...["Nats-Marker-Reason", "Nats-TTL", "Nats-Rollup"].map((name) => marker.header.get(name))],
+      [2, "", "MaxAge", "1m30s", "sub"]);
+    await jsm.streams.update("KV_alive", { subject_delete_marker_ttl: nanos(1000) });
+    await until(async () => (await jsm.streams.info("KV_alive")).state.first_seq === 3, "the marker expires");
+    same((await jsm.streams.info("KV_alive")).state.last_seq, 2);
+  },
+
   async objects_are_stored_in_chunks_replaced_and_sealed() {
     const js = (await clients()).map((nc) => nc.jetstream(LONG));
     const store = await js[0].views.os("files", { replicas: 3 });

@@ -130,8 +130,11 @@ struct stream_config {
     uint64_t max_message_size;
     uint64_t duplicate_window_ns; /* 0 means two minutes, or max_age_ns if that is less */
     uint64_t first_sequence;      /* 0 means 1 */
-    uint32_t replicas;            /* as requested by the client; 0 means 1 */
-    bool in_memory; /* memory storage was requested; this only changes how bytes are counted */
+    /* Lifetime of the marker that replaces a subject's last message when max_age_ns removes it. 0
+     * means no markers. Other values need feature level 3. */
+    uint64_t marker_ttl_ns;
+    uint32_t replicas; /* as requested by the client; 0 means 1 */
+    bool in_memory;    /* memory storage was requested; this only changes how bytes are counted */
     bool discard_new;
     bool discard_new_per_subject;
     bool no_ack;
@@ -261,6 +264,7 @@ struct stream_publish {
     bool expects_of_other;
     /* Requests the subject's previous last sequence number, as a u64 in the result's `more`. */
     bool asks_previous;
+    bool is_marker; /* private to the stream module, and not encoded */
     /* If copy_sequence is not 0, the message is a copy from another server and keeps this sequence
      * number and time. Unused lower sequence numbers are skipped. A copy is a duplicate exactly if
      * the stream has already reached its sequence number. A copy is stored whether or not a

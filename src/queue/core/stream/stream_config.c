@@ -3,7 +3,8 @@
  * The error messages are those that JetStream clients expect.
  *
  *   configuration:   name blob | subjects blob | extra blob | retention u8 | replicas |
- *                    the limits in config_limits | one bit for each of config_switches
+ *                    the limits in config_limits | one bit for each of config_switches |
+ *                    with the bit HAS_MARKER_TTL: marker_ttl_ns
  *   directory entry: version u8 = 1 | id | group | version | created | deleting u8 |
  *   configuration */
 #include "stream/stream_priv.h"
@@ -117,13 +118,14 @@ static const size_t config_switches[] = {
 
 enum {
     LIMIT_COUNT = COUNT_OF(config_limits),
-    SWITCH_COUNT = COUNT_OF(config_switches)
+    SWITCH_COUNT = COUNT_OF(config_switches),
+    HAS_MARKER_TTL = 1 << 20 /* since feature level 3 */
 };
 
 void stream_config_write(struct writer *w, const struct stream_config *config)
 {
     const uint8_t *base = (const uint8_t *)config;
-    uint64_t bits = 0;
+    uint64_t bits = config->marker_ttl_ns > 0 ? HAS_MARKER_TTL : 0;
     write_blob(w, config->name);
     write_blob(w, config->subjects);
     write_blob(w, config->extra);
@@ -136,6 +138,9 @@ void stream_config_write(struct writer *w, const struct stream_config *config)
         bits |= (uint64_t)base[config_switches[i]] << i;
     }
     write_varint(w, bits);
+    if (config->marker_ttl_ns > 0) {
+        write_varint(w, config->marker_ttl_ns);
+    }
 }
 
 struct stream_config stream_config_read(struct reader *r)
@@ -150,6 +155,8 @@ struct stream_config stream_config_read(struct reader *r)
         put_u64(base + config_limits[i], read_varint(r));
     }
     uint64_t bits = read_varint(r);
+    config.marker_ttl_ns = (bits & HAS_MARKER_TTL) != 0 ? read_varint(r) : 0;
+    bits &= ~(uint64_t)HAS_MARKER_TTL;
     for (size_t i = 0; i < SWITCH_COUNT; i++) {
         base[config_switches[i]] = (uint8_t)(bits >> i & 1);
     }
@@ -206,6 +213,9 @@ static const char *limits_fault(const struct stream_config *config)
     }
     if (config->max_age_ns > 0 && config->duplicate_window_ns > config->max_age_ns) {
         return "duplicates window can not be larger then max age";
+    }
+    if (config->marker_ttl_ns > 0 && config->marker_ttl_ns < CLK_S(1)) {
+        return "subject delete marker TTL must be at least 1 second";
     }
     if (config->deny_purge && config->allow_rollup) {
         return "roll-ups require the purge permission";
@@ -264,6 +274,11 @@ bool stream_config_settle(struct stream_config *config, struct buf *why)
         config->duplicate_window_ns = config->max_age_ns > 0
                                           ? min_u64(config->max_age_ns, WINDOW_DEFAULT_NS)
                                           : WINDOW_DEFAULT_NS;
+    }
+    if (config->marker_ttl_ns > 0 && !config->allow_rollup) {
+        /* A marker is a rollup, so nats-server adjusts these two settings. */
+        config->allow_rollup = true;
+        config->deny_purge = false;
     }
     const char *fault = limits_fault(config);
     fault = fault != NULL ? fault : subjects_fault(config->subjects);

@@ -130,6 +130,10 @@ struct stream_row {
     uint64_t own;    /* 1 once the stream has accepted a message not copied from another server */
     uint64_t weight; /* total weight (estimated memory) of the stream's consumers */
     uint64_t last_id_len; /* length of the last message's Nats-Msg-Id; 0 if it had none */
+    /* The cursor of stream_marker.c: the last sequence number visited, and a lower bound of the
+     * next message's time. Both are encoded last, and only if either is not 0. */
+    uint64_t aged;
+    uint64_t aged_ns;
 };
 
 void stream_row_encode(const struct stream_row *row, struct writer *w);
@@ -193,6 +197,11 @@ struct stream_topic {
      * searches skip that interval. */
     uint64_t gap_from;
     uint64_t gap_to;
+    /* In a stream with delete markers: the sequence numbers of the subject's newest marker, and of
+     * its newest published message that gets no marker (stream_is_tombstone). Either message may
+     * have been removed. Both are encoded last, and only if either is not 0. */
+    uint64_t marker;
+    uint64_t tombstone;
     uint64_t heads[STREAM_HEADS];
 };
 
@@ -411,6 +420,16 @@ ERR_CHECKED enum err stream_is_wanted(struct stream_open *open, struct bytes sub
                                       bool may_guess, bool *ret_wanted);
 /* Performs the stream's outstanding message removals, as far as the work budget allows. */
 ERR_CHECKED enum err stream_catch_up(struct stream_open *open);
+
+/* ---- stream_marker.c: for streams whose marker_ttl_ns is not 0 ------------------------------- */
+
+/* Removes expired messages and markers, and stores new markers, as far as the work budget
+ * allows. */
+ERR_CHECKED enum err stream_marker_expire(struct stream_open *open);
+/* Returns when stream_marker_expire may next have work, or UINT64_MAX for never. */
+uint64_t stream_marker_due_ns(const struct stream_open *open);
+/* True if a message with these headers already announces that its subject was removed. */
+bool stream_is_tombstone(struct bytes headers);
 
 /* ---- stream_publish.c, stream_purge.c, stream_tick.c ----------------------------------------- */
 

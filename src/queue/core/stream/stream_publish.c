@@ -344,6 +344,11 @@ static enum err keep_message(struct arrival *m, uint64_t time_ns)
         TRY(stream_held_by_name(open, p->message.subject, &m->held));
     }
     TRY(append_message(m, time_ns));
+    if (p->is_marker) {
+        m->held->topic.marker = open->row.stream.last;
+    } else if (open->config.marker_ttl_ns > 0 && stream_is_tombstone(p->message.headers)) {
+        m->held->topic.tombstone = open->row.stream.last;
+    }
     if (rollup == STREAM_ROLLUP_SUBJECT) {
         m->held->topic.floor = open->row.stream.last;
     }

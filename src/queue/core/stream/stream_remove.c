@@ -252,7 +252,7 @@ bool stream_is_over_limits(const struct stream_open *open)
     return stream->messages > 0 &&
            ((config->max_messages > 0 && stream->messages > config->max_messages) ||
             (config->max_bytes > 0 && stream->bytes > config->max_bytes) ||
-            (config->max_age_ns > 0 && now_ns > stream->first_ns &&
+            (config->max_age_ns > 0 && config->marker_ttl_ns == 0 && now_ns > stream->first_ns &&
              now_ns - stream->first_ns >= config->max_age_ns));
 }
 
@@ -453,5 +453,6 @@ enum err stream_catch_up(struct stream_open *open)
         err = sweep_one(open);
     }
     err = err == ERR_OK ? stream_trim(open, 0) : err;
+    err = err == ERR_OK && open->config.marker_ttl_ns > 0 ? stream_marker_expire(open) : err;
     return err == ERR_OK ? review_on(open) : err;
 }

@@ -142,8 +142,8 @@ static enum err range_again(struct stream_open *open, uint64_t number, struct by
     return err;
 }
 
-/* Restores a subject's row. Only an unfinished rollup is taken from the row; everything else is
- * rebuilt from the range rows. */
+/* Restores a subject's row. Only an unfinished rollup and the positions of markers are taken from
+ * the row; everything else is rebuilt from the range rows. */
 static enum err topic_again(struct stream_open *open, struct bytes name, struct bytes value)
 {
     struct stream_topic topic;
@@ -151,15 +151,18 @@ static enum err topic_again(struct stream_open *open, struct bytes name, struct 
     if (name.len == 0 || name.len > STREAM_SUBJECT_MAX || !stream_topic_decode(value, &topic)) {
         return ERR_BAD_INPUT;
     }
-    enum err err = topic.floor > 0 ? stream_held_by_name(open, name, &held) : ERR_OK;
+    bool is_needed = topic.floor > 0 || topic.marker > 0 || topic.tombstone > 0;
+    enum err err = is_needed ? stream_held_by_name(open, name, &held) : ERR_OK;
     if (err != ERR_OK || held == NULL) {
         return err;
     }
-    if (topic.floor > held->topic.last) {
+    if (topic.floor > held->topic.last || held->topic.messages == 0) {
         return ERR_BAD_INPUT;
     }
     held->topic.floor = topic.floor;
-    open->row.sweep = 1;
+    held->topic.marker = topic.marker;
+    held->topic.tombstone = topic.tombstone;
+    open->row.sweep = topic.floor > 0 ? 1 : open->row.sweep;
     stream_note(open, 0);
     return stream_held_change(open, held);
 }

@@ -97,6 +97,10 @@ void stream_row_encode(const struct stream_row *row, struct writer *w)
         write_varint(w, get_u64((const uint8_t *)row + row_numbers[i]));
     }
     write_blob(w, bytes_of(row->stream.common, row->stream.common_len));
+    if (row->aged != 0 || row->aged_ns != 0) {
+        write_varint(w, row->aged);
+        write_varint(w, row->aged_ns);
+    }
 }
 
 bool stream_row_decode(struct bytes key, struct bytes value, struct stream_row *ret_row)
@@ -108,6 +112,10 @@ bool stream_row_decode(struct bytes key, struct bytes value, struct stream_row *
         put_u64((uint8_t *)&row + row_numbers[i], read_varint(&r));
     }
     struct bytes common = read_blob(&r, STREAM_COMMON_MAX);
+    if (reader_left(&r) > 0) {
+        row.aged = read_varint(&r);
+        row.aged_ns = read_varint(&r);
+    }
     if (key.len != sizeof(uint64_t) || version != STREAM_ROW_VERSION || !apply_body_whole(&r)) {
         return false;
     }
@@ -292,6 +300,10 @@ void stream_topic_encode(const struct stream_topic *topic, struct writer *w)
     }
     write_varint(w, topic->gap_from);
     write_varint(w, topic->gap_to - topic->gap_from);
+    if (topic->marker != 0 || topic->tombstone != 0) {
+        write_varint(w, topic->marker);
+        write_varint(w, topic->tombstone);
+    }
 }
 
 static bool subject_read(struct reader *r, struct stream_subject *subject)
@@ -330,5 +342,8 @@ bool stream_topic_decode(struct bytes value, struct stream_topic *topic)
     }
     topic->gap_from = read_varint(&r);
     topic->gap_to = topic->gap_from + read_varint(&r);
+    const bool has_markers = reader_left(&r) > 0;
+    topic->marker = has_markers ? read_varint(&r) : 0;
+    topic->tombstone = has_markers ? read_varint(&r) : 0;
     return apply_body_whole(&r);
 }

@@ -115,12 +115,16 @@ static clk_ms due_of(const struct stream_open *open)
     if (row->sweep > 0 || row->review_to > 0 || stream_is_over_limits(open)) {
         return open->work->a->time_ms;
     }
-    if (row->stream.messages > 0 && open->config.max_age_ns > 0) {
-        clk_ms old_ms = row->stream.first_ns / STREAM_NS_PER_MS +
-                        open->config.max_age_ns / STREAM_NS_PER_MS + 2;
-        due_ms = min_u64(due_ms, (old_ms + AGE_STEP_MS - 1) / AGE_STEP_MS * AGE_STEP_MS);
+    clk_ms old_ms = 0;
+    if (open->config.marker_ttl_ns > 0) {
+        uint64_t due_ns = stream_marker_due_ns(open);
+        old_ms = due_ns != UINT64_MAX ? due_ns / STREAM_NS_PER_MS + 1 : 0;
+    } else if (row->stream.messages > 0 && open->config.max_age_ns > 0) {
+        old_ms = row->stream.first_ns / STREAM_NS_PER_MS +
+                 open->config.max_age_ns / STREAM_NS_PER_MS + 2;
     }
-    return due_ms;
+    return old_ms > 0 ? min_u64(due_ms, (old_ms + AGE_STEP_MS - 1) / AGE_STEP_MS * AGE_STEP_MS)
+                      : due_ms;
 }
 
 enum err stream_schedule(struct stream_open *open, bool exactly)

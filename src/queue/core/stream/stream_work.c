@@ -77,6 +77,10 @@ static enum err configure_stream(struct stream_work *work, uint64_t id, struct b
     if (entry.config.max_per_subject > 0 && (most == 0 || entry.config.max_per_subject < most)) {
         open->row.sweep = 1;
     }
+    if (entry.config.max_age_ns != open->config.max_age_ns ||
+        entry.config.marker_ttl_ns != open->config.marker_ttl_ns) {
+        open->row.aged = open->row.aged_ns = 0;
+    }
     struct stream_key key;
     stream_open_configure(open, &entry);
     stream_note(open, STREAM_CHANGE_CONFIGURED);

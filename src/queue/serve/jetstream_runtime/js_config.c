@@ -1,6 +1,9 @@
 /* Parses, validates and writes the JSON form of a JetStream stream configuration. */
 #include "jetstream_runtime/js_config.h"
 
+#include "jetstream_runtime/js_edge.h"
+#include "level/level.h"
+#include "node/node_ext.h"
 #include "subject/subject.h"
 #include "text/text.h"
 
@@ -43,9 +46,8 @@ static const struct stream_flag_field {
  * `allow_msg_ttl` is ignored instead, because the Python client sets it on every bucket; a message
  * that uses a TTL is rejected at publish time (js_publish.c). */
 static const char *const STREAM_FIELDS_LACKING[] = {
-    "mirror",         "sources",           "placement",
-    "template_owner", "allow_msg_counter", "subject_delete_marker_ttl",
-    "allow_atomic",   "allow_batched",     "allow_msg_schedules"};
+    "mirror",       "sources",       "placement",          "template_owner", "allow_msg_counter",
+    "allow_atomic", "allow_batched", "allow_msg_schedules"};
 
 static const char *const RETENTION_WORDS[] = {"limits", "interest", "workqueue", NULL};
 static const char *const DISCARD_WORDS[] = {"old", "new", NULL};
@@ -157,6 +159,7 @@ struct config_draft {
     const json_t *metadata;
     int64_t max_age;
     int64_t window;
+    int64_t marker_ttl;
     int64_t replicas;
     bool mirror_direct;
     bool has_bad_subject;
@@ -232,6 +235,8 @@ static bool read_stream_fields(struct js_config *read, struct config_draft *draf
     js_field_number(root, "duplicate_window", &draft->window, &ok);
     js_field_number(root, "num_replicas", &draft->replicas, &ok);
     js_field_flag(root, "mirror_direct", &draft->mirror_direct, &ok);
+    js_field_number(root, "subject_delete_marker_ttl", &draft->marker_ttl, &ok);
+    config->marker_ttl_ns = (uint64_t)draft->marker_ttl;
     config->max_age_ns = (uint64_t)draft->max_age;
     config->duplicate_window_ns = (uint64_t)draft->window;
     config->replicas = (uint32_t)draft->replicas;
@@ -289,6 +294,9 @@ static const char *fault_of_draft(const struct stream_config *config,
     if (draft->max_age < 0) {
         return "max age can not be negative";
     }
+    if (draft->marker_ttl < 0) {
+        return "subject delete marker TTL must not be negative";
+    }
     if (draft->mirror_direct) {
         return "stream has no mirror but does have mirror direct";
     }
@@ -334,6 +342,19 @@ static bool refuse_lacking(const struct js_request *request, json_t *root)
     return false;
 }
 
+bool js_refuse_before_level_3(const struct js_request *request, enum js_error error,
+                              const char *feature)
+{
+    const uint32_t level = node_level(request->edge->node);
+    if (level < LEVEL_THIRD) {
+        js_refuse(request, error,
+                  "%s requires feature version 3, but the cluster is at version %u (see flotilla "
+                  "members level)",
+                  feature, level);
+    }
+    return level < LEVEL_THIRD;
+}
+
 bool js_config_read(const struct js_request *request, struct js_config *ret_config)
 {
     struct config_draft draft = {.metadata = NULL};
@@ -354,7 +375,9 @@ bool js_config_read(const struct js_request *request, struct js_config *ret_conf
         js_refuse(request, JS_ERR_NAME_HAS_PATH, NULL);
     } else if (draft.replicas < 0) {
         js_refuse(request, JS_ERR_NEGATIVE_REPLICAS, NULL);
-    } else if (refuse_lacking(request, ret_config->root)) {
+    } else if (refuse_lacking(request, ret_config->root) ||
+               (draft.marker_ttl > 0 && js_refuse_before_level_3(request, JS_ERR_STREAM_CONFIG,
+                                                                 "subject_delete_marker_ttl"))) {
         return false;
     } else if (fault != NULL) {
         js_refuse(request, JS_ERR_STREAM_CONFIG, "%s", fault);
@@ -459,6 +482,9 @@ void js_out_config(struct json_out *out, const struct stream_config *config)
     json_out_field_str(out, "storage", STORAGE_WORDS[config->in_memory]);
     json_out_field_u64(out, "num_replicas", config->replicas);
     json_out_field_u64(out, "duplicate_window", config->duplicate_window_ns);
+    if (config->marker_ttl_ns > 0) {
+        json_out_field_u64(out, "subject_delete_marker_ttl", config->marker_ttl_ns);
+    }
     if (config->first_sequence > 1) {
         json_out_field_u64(out, "first_seq", config->first_sequence);
     }

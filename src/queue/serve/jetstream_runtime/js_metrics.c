@@ -3,6 +3,7 @@
 
 #include "consumer/consumer.h"
 #include "jetstream_runtime/js_home.h"
+#include "level/level.h"
 #include "mem/mem.h"
 #include "text/text.h"
 
@@ -400,6 +401,10 @@ void js_out_api(struct json_out *out, const struct js_edge *edge)
         errors += metric_get(&first[i].counts.api_errors);
     }
     json_out_field_object(out, "api");
+    if (node_level(edge->node) >= LEVEL_THIRD) {
+        /* Clients create a bucket with delete markers only at this API level (NATS ADR-48). */
+        json_out_field_u64(out, "level", 1);
+    }
     json_out_field_u64(out, "total", total);
     json_out_field_u64(out, "errors", errors);
     json_out_object_end(out);

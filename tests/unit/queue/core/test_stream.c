@@ -613,6 +613,95 @@ static void a_restore_brings_streams_with_their_messages(void **state)
     world_free(from);
 }
 
+/* ---- delete markers -------------------------------------------------------------------------- */
+
+static void put_key(struct world *w, const char *subject, const char *headers)
+{
+    const struct stream_publish publish = {
+        .message = {.subject = str(subject), .headers = str(headers)}};
+    assert_int_equal(stream_test_publish(w, ID, &publish).error, 0);
+}
+
+/* Lets time pass, and checks the stream's first and last sequence numbers and its size. */
+static void expect_after(struct world *w, clk_ms ms, uint64_t first, uint64_t last,
+                         uint64_t messages)
+{
+    w->time_ms += ms;
+    (void)stream_test_settle(w);
+    const struct stream stream = stream_test_get(w, ID);
+    assert_int_equal(stream.first, first);
+    assert_int_equal(stream.last, last);
+    assert_int_equal(stream.messages, messages);
+}
+
+static void only_a_subjects_last_message_leaves_a_marker(void **state)
+{
+    struct world *w = *state;
+    stream_test_configure(
+        w, ID, (struct stream_config){.max_age_ns = CLK_S(100), .marker_ttl_ns = CLK_S(10)});
+    put_key(w, "a", "");
+    put_key(w, "b", "");
+    put_key(w, "purged", "NATS/1.0\r\nKV-Operation: PURGE\r\n\r\n");
+    expect_after(w, 50000, 1, 3, 3);
+    put_key(w, "a", "");
+    expect_after(w, 51000, 4, 5, 2); /* a marker for b */
+    expect_after(w, 8000, 4, 5, 2);
+    expect_after(w, 3000, 4, 5, 1);
+    expect_after(w, 40000, 6, 6, 1); /* a marker for a */
+    expect_after(w, 11000, 7, 6, 0);
+}
+
+static void a_marker_outlives_max_age_and_a_restore(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    struct restore_rows rows;
+    stream_test_configure(
+        from, ID, (struct stream_config){.max_age_ns = CLK_S(10), .marker_ttl_ns = CLK_S(100)});
+    put_key(from, "a", "");
+    put_key(from, "b", "");
+    expect_after(from, 11000, 3, 4, 2);
+    rows_of(from, &rows, 0);
+    w->time_ms = from->time_ms;
+    assert_true(restore(w, &rows));
+    world_free(from);
+    expect_after(w, 50000, 3, 4, 2);
+    put_key(w, "b", "");
+    expect_after(w, 11000, 3, 6, 2); /* the new marker of b has replaced the old one */
+    expect_after(w, 40000, 6, 6, 1);
+    expect_after(w, 61000, 7, 6, 0);
+}
+
+static void markers_for_many_keys_take_several_ticks(void **state)
+{
+    enum {
+        KEYS = 5000
+    };
+    struct world *w = *state;
+    stream_test_configure(w, ID, (struct stream_config){.max_age_ns = CLK_S(100)});
+    stream_test_fill(w, ID, KEYS, KEYS);
+    stream_test_configure(
+        w, ID, (struct stream_config){.max_age_ns = CLK_S(100), .marker_ttl_ns = CLK_S(100)});
+    w->time_ms += 101000;
+    assert_in_range(stream_test_settle(w), 5, 100);
+    expect_after(w, 0, KEYS + 1, KEYS + KEYS, KEYS);
+    expect_after(w, 101000, KEYS + KEYS + 1, KEYS + KEYS, 0);
+}
+
+static void a_marker_that_does_not_fit_evicts_nothing(void **state)
+{
+    struct world *w = *state;
+    stream_test_configure(w, ID,
+                          (struct stream_config){.max_age_ns = CLK_S(100),
+                                                 .marker_ttl_ns = CLK_S(100),
+                                                 .max_bytes = 120,
+                                                 .discard_new = true});
+    put_key(w, "a", "");
+    expect_after(w, 50000, 1, 1, 1);
+    put_key(w, "b", "");
+    expect_after(w, 51000, 2, 2, 1);
+}
+
 static void a_backup_that_lacks_a_row_is_refused_or_makes_sound_streams(void **state)
 {
     struct world *from = *state;
@@ -756,6 +845,10 @@ int main(void)
         WORLD_TEST(copies_keep_sequence_and_time_until_the_stream_has_its_own),
         WORLD_TEST(a_message_that_is_moved_is_in_one_stream),
         WORLD_TEST(a_restore_brings_streams_with_their_messages),
+        WORLD_TEST(only_a_subjects_last_message_leaves_a_marker),
+        WORLD_TEST(a_marker_outlives_max_age_and_a_restore),
+        WORLD_TEST(markers_for_many_keys_take_several_ticks),
+        WORLD_TEST(a_marker_that_does_not_fit_evicts_nothing),
         WORLD_TEST(a_backup_that_lacks_a_row_is_refused_or_makes_sound_streams),
         WORLD_TEST(consumers_come_back_whole_or_not_at_all),
         WORLD_TEST(pages_that_wait_for_a_tick_do_not_come_back),

@@ -1,0 +1,163 @@
+/* Expires the messages of a stream with delete markers (NATS ADR-43).
+ *
+ * When max_age removes a subject's last message, a marker is stored in its place so that watchers
+ * learn of the removal. Messages live for max_age and markers for marker_ttl_ns. Two passes, both
+ * in sequence order, find what has expired:
+ *
+ *   1. A cursor (stream_row.aged) visits each message once it is older than the shorter lifetime.
+ *   2. The stream's first message is removed once it is older than the longer lifetime.
+ *
+ * A subject has at most one marker, which is its oldest message. */
+#include "stream/stream_priv.h"
+#include "text/text.h"
+
+enum {
+    MARKER_HEADERS_MAX = 128
+};
+
+static uint64_t message_lifetime_ns(const struct stream_config *config)
+{
+    return config->max_age_ns > 0 ? config->max_age_ns : UINT64_MAX;
+}
+
+static uint64_t shorter_lifetime_ns(const struct stream_config *config)
+{
+    return min_u64(message_lifetime_ns(config), config->marker_ttl_ns);
+}
+
+static uint64_t longer_lifetime_ns(const struct stream_config *config)
+{
+    return max_u64(message_lifetime_ns(config), config->marker_ttl_ns);
+}
+
+static bool has_outlived(const struct stream_open *open, uint64_t time_ns, uint64_t lifetime_ns)
+{
+    return open->work->now_ns >= clk_after(time_ns, lifetime_ns);
+}
+
+uint64_t stream_marker_due_ns(const struct stream_open *open)
+{
+    const struct stream_row *row = &open->row;
+    if (row->stream.messages == 0) {
+        return UINT64_MAX;
+    }
+    uint64_t due_ns = clk_after(row->stream.first_ns, longer_lifetime_ns(&open->config));
+    return row->aged < row->stream.last
+               ? min_u64(due_ns, clk_after(row->aged_ns, shorter_lifetime_ns(&open->config)))
+               : due_ns;
+}
+
+bool stream_is_tombstone(struct bytes headers)
+{
+    while (headers.len > 0) {
+        size_t end = bytes_find(headers, '\n');
+        if (bytes_has_prefix(headers, BYTES_LITERAL("KV-Operation: PURGE\r")) ||
+            bytes_has_prefix(headers, BYTES_LITERAL("Nats-Marker-Reason:"))) {
+            return true;
+        }
+        headers = bytes_from(headers, min_u64(end + 1, headers.len));
+    }
+    return false;
+}
+
+/* Writes whole seconds as Go prints a duration: "5s", "1m0s" or "2h0m0s". */
+static void write_go_duration(struct writer *w, uint64_t seconds)
+{
+    char digits[TEXT_U64_MAX];
+    if (seconds >= 3600) {
+        write_raw(w, text_u64(seconds / 3600, digits));
+        write_u8(w, 'h');
+    }
+    if (seconds >= 60) {
+        write_raw(w, text_u64(seconds / 60 % 60, digits));
+        write_u8(w, 'm');
+    }
+    write_raw(w, text_u64(seconds % 60, digits));
+    write_u8(w, 's');
+}
+
+/* Stores a marker for a subject that has no messages. The stream's limits apply as they do to a
+ * publish, so the stream may reject the marker. */
+static enum err store_marker(struct stream_open *open, struct bytes subject)
+{
+    uint8_t room[MARKER_HEADERS_MAX];
+    struct buf headers = {.data = room, .cap = sizeof(room), .max = sizeof(room)};
+    struct writer w = writer_of(&headers);
+    write_raw(&w, BYTES_LITERAL("NATS/1.0\r\nNats-Marker-Reason: MaxAge\r\nNats-TTL: "));
+    write_go_duration(&w, open->config.marker_ttl_ns / CLK_S(1));
+    write_raw(&w, BYTES_LITERAL("\r\nNats-Rollup: sub\r\n\r\n"));
+    CHECK_OK(w.err);
+    const struct stream_publish publish = {
+        .message = {.subject = subject, .headers = buf_bytes(&headers)}, .is_marker = true};
+    struct stream_result result;
+    open->work->effort -= STREAM_EFFORT_ROW;
+    return stream_store(open, &publish, &result);
+}
+
+/* Removes a subject's last message, and the subject's earlier marker if there is one, and stores a
+ * new marker. */
+static enum err replace_with_marker(struct stream_open *open, const struct stream_item *item,
+                                    const struct stream_held *held)
+{
+    /* The removals may evict `held` from the cache. */
+    uint8_t name[STREAM_SUBJECT_MAX];
+    const struct bytes subject = bytes_of(name, held->name_len);
+    const bool is_tombstone = held->topic.tombstone == item->sequence;
+    struct stream_item earlier;
+    memcpy(name, held->name, held->name_len);
+    enum err err = stream_peek(open, held->topic.marker, &earlier, NULL);
+    TRY(err == ERR_OK ? stream_remove(open, &earlier, false) : err_ignore(err, ERR_NOT_FOUND));
+    TRY(stream_remove(open, item, false));
+    return is_tombstone ? ERR_OK : store_marker(open, subject);
+}
+
+static enum err expire_if_due(struct stream_open *open, const struct stream_item *item)
+{
+    struct stream_held *held = NULL;
+    open->work->effort--;
+    TRY(stream_make_room(open->work));
+    TRY(stream_held_by_number(open, item->subject, &held));
+    const bool is_marker = held->topic.marker == item->sequence;
+    if (!has_outlived(open, item->time_ns,
+                      is_marker ? open->config.marker_ttl_ns
+                                : message_lifetime_ns(&open->config))) {
+        return ERR_OK;
+    }
+    return is_marker || item->sequence != held->topic.last ? stream_remove(open, item, false)
+                                                           : replace_with_marker(open, item, held);
+}
+
+static enum err expire_at_cursor(struct stream_open *open)
+{
+    struct stream_row *row = &open->row;
+    while (open->work->effort > 0) {
+        struct stream_item item;
+        enum err err = stream_next_live(open, max_u64(row->aged + 1, row->stream.first), &item);
+        if (err != ERR_OK) {
+            row->aged = row->stream.last;
+            row->aged_ns = row->stream.last_ns;
+            return err_ignore(err, ERR_NOT_FOUND);
+        }
+        row->aged_ns = item.time_ns;
+        if (!has_outlived(open, item.time_ns, shorter_lifetime_ns(&open->config))) {
+            break;
+        }
+        row->aged = item.sequence;
+        TRY(expire_if_due(open, &item));
+    }
+    return ERR_OK;
+}
+
+enum err stream_marker_expire(struct stream_open *open)
+{
+    const struct stream *stream = &open->row.stream;
+    TRY(expire_at_cursor(open));
+    while (open->work->effort > 0 && stream->messages > 0 &&
+           has_outlived(open, stream->first_ns, longer_lifetime_ns(&open->config))) {
+        struct stream_item item;
+        enum err err = stream_next_live(open, stream->first, &item);
+        TRY(err == ERR_NOT_FOUND ? ERR_CORRUPT : err);
+        TRY(expire_if_due(open, &item));
+    }
+    return ERR_OK;
+}
