@@ -163,6 +163,32 @@ const cases = {
     same(counts, [1, 2, 3]);
   },
 
+  async a_paused_consumer_delivers_nothing_also_after_a_failover() {
+    const { all, jsm, js } = await stream("rest");
+    const advisories = all[0].subscribe("$JS.EVENT.ADVISORY.CONSUMER.PAUSE.rest.w");
+    await all[0].flush();
+    await js[0].publish("rest.a", "x");
+    const made = await jsm.consumers.add("rest", { durable_name: "w", ack_policy: "explicit", pause_until: "9999-01-01T00:00:00Z" });
+    same([made.paused, made.pause_remaining > 0, made.config.pause_until.slice(0, 4)], [true, true, "2262"]);
+    same(await take(advisories, 1, (m) => m.json().paused), [true]);
+    same((await jsm.consumers.add("rest", { durable_name: "w", ack_policy: "explicit" })).paused, true);
+    await assert.rejects(jsm.consumers.pause("rest", "nobody", new Date()), /consumer not found/);
+    await fault(`kill ${made.cluster.leader}`);
+    const quick = all[0].jetstream({ timeout: 1000 });
+    const worker = await again(() => quick.consumers.get("rest", "w"));
+    same(await again(() => worker.next({ expires: 1000 })), null);
+    await fault("heal");
+    const info = await again(() => worker.info());
+    same([info.paused, info.num_pending, info.delivered.consumer_seq], [true, 1, 0]);
+    const messages = await worker.consume({ expires: 2000, idle_heartbeat: 500 });
+    const deadline = new Date(Date.now() + 300);
+    await again(() => jsm.consumers.pause("rest", "w", deadline));
+    same(await take(messages, 1), ["x"]);
+    same((await again(() => jsm.consumers.pause("rest", "w", new Date(Date.now() + 3600000)))).paused, true);
+    same((await again(() => jsm.consumers.resume("rest", "w"))).paused, false);
+    same((await again(() => worker.info())).paused, undefined);
+  },
+
   async push_consumers_deliver_under_flow_control_and_to_groups() {
     const { jsm, js } = await stream("feed");
     await Promise.all(count(60).map(() => js[0].publish("feed.large", Buffer.alloc(100000))));

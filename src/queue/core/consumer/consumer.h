@@ -133,7 +133,9 @@ enum consumer_op_kind {
     /* Sets the consumer's position to `seq` (the next message) and `consumer_seq`. For a consumer
      * with is_cursor set, this saves its progress for a failover. For any other consumer it sets
      * the start position, and fails with CONSUMER_EXISTS once anything has been delivered. */
-    CONSUMER_OP_MOVE
+    CONSUMER_OP_MOVE,
+    /* Stops deliveries until `pause_until_ns`; 0 resumes them. Needs feature level 3. */
+    CONSUMER_OP_PAUSE
 };
 
 enum consumer_put {
@@ -178,6 +180,9 @@ struct consumer_op {
     uint32_t overhead; /* bytes added to each message's size when applying the `bytes` limit */
     uint64_t bytes;    /* limit on the total size of the delivered messages; 0 means unlimited */
     struct consumer_gap gap; /* used by CONSUMER_OP_DELIVER */
+    /* Used by CONSUMER_OP_PAUSE, and by a CONSUMER_OP_PUT that creates the consumer. A value other
+     * than 0 needs feature level 3. */
+    uint64_t pause_until_ns;
     enum consumer_put put;
     const struct consumer_config *config;
     /* Private to this module: for CONSUMER_OP_PUT, the progress of the search for the consumer's
@@ -284,7 +289,8 @@ struct consumer {
     uint64_t lasts_upto;
     uint64_t taken;  /* number of distinct messages delivered or held back */
     uint64_t erased; /* the stream's `erased` counter when the pending messages were last checked */
-    uint64_t pages_from; /* private to the consumer module */
+    uint64_t pages_from;     /* private to the consumer module */
+    uint64_t pause_until_ns; /* no deliveries before this time of the group; 0 if not set */
     /* True if deliveries bypass the Raft log (see consumer_cursor_next). This applies to an
      * ephemeral consumer without acks on a stream with limits retention. */
     bool is_cursor;
@@ -295,6 +301,12 @@ struct consumer {
      * number. 0 if unknown. */
     uint64_t none_after;
 };
+
+/* Returns how long the consumer stays paused, or 0 if it is not paused. */
+static inline uint64_t consumer_pause_left_ns(const struct consumer *consumer, clk_ms now_ms)
+{
+    return consumer->pause_until_ns - min_u64(consumer->pause_until_ns, CLK_MS(now_ms));
+}
 
 /* Reads a consumer by name, or returns ERR_NOT_FOUND. Changes to a consumer's configuration or
  * state are reported as changes of TABLE_CONSUMERS, once per Raft entry. */

@@ -8,6 +8,10 @@
 
 #define AT(field) offsetof(struct consumer_config, field)
 
+enum {
+    PUT_HAS_PAUSE = 0x80 /* added to a PUT's enum consumer_put if pause_until_ns follows */
+};
+
 /* These tables list the configuration's fields in the order in which they are encoded. */
 static const size_t config_texts[] = {
     AT(name),          AT(description),  AT(filters), AT(deliver_subject),
@@ -95,9 +99,16 @@ bool consumer_config_is_valid(const struct consumer_config *config)
 static void write_op_fields(struct writer *w, const struct consumer_op *op)
 {
     if (op->kind == CONSUMER_OP_PUT) {
-        write_u8(w, (uint8_t)op->put);
+        write_u8(w, (uint8_t)(op->put | (op->pause_until_ns != 0 ? PUT_HAS_PAUSE : 0)));
+        if (op->pause_until_ns != 0) {
+            write_varint(w, op->pause_until_ns);
+        }
         write_blob(w, op->search);
         write_consumer_config(w, op->config);
+        return;
+    }
+    if (op->kind == CONSUMER_OP_PAUSE) {
+        write_varint(w, op->pause_until_ns);
         return;
     }
     write_varint(w, op->seq);
@@ -154,10 +165,16 @@ enum err consumer_write(struct stream_batch *batch, uint64_t stream, const struc
 static bool read_op_fields(struct reader *r, struct consumer_op *op, struct bytes *ret_config)
 {
     if (op->kind == CONSUMER_OP_PUT) {
-        op->put = (enum consumer_put)read_u8(r);
+        const uint8_t put = read_u8(r);
+        op->put = (enum consumer_put)(put & ~PUT_HAS_PAUSE);
+        op->pause_until_ns = (put & PUT_HAS_PAUSE) != 0 ? read_varint(r) : 0;
         op->search = read_blob(r, CONSUMER_CONFIG_MAX);
         *ret_config = read_raw(r, reader_left(r));
         return op->put <= CONSUMER_PUT_UPDATE && ret_config->len <= CONSUMER_CONFIG_MAX;
+    }
+    if (op->kind == CONSUMER_OP_PAUSE) {
+        op->pause_until_ns = read_varint(r);
+        return true;
     }
     op->seq = read_varint(r);
     if (op->kind == CONSUMER_OP_DELIVER) {
@@ -190,7 +207,7 @@ bool consumer_op_read(uint8_t number, struct bytes body, struct consumer_op *op,
     *op = (struct consumer_op){.kind = (enum consumer_op_kind)(number - STREAM_OP_CONSUMER)};
     op->name = read_blob(&r, CONSUMER_NAME_MAX);
     op->id = read_varint(&r);
-    return op->kind >= CONSUMER_OP_PUT && op->kind <= CONSUMER_OP_MOVE &&
+    return op->kind >= CONSUMER_OP_PUT && op->kind <= CONSUMER_OP_PAUSE &&
            read_op_fields(&r, op, ret_config) && apply_body_whole(&r);
 }
 

@@ -3,7 +3,8 @@
  * Keys in TABLE_CONSUMERS start with the stream's ID (u64) and a letter; "be" below means
  * big-endian. Values start with a version (u8), and their numbers are varints.
  *
- *   'c' name                      the state: the numeric fields of struct consumer
+ *   'c' name                      the state: the numeric fields of struct consumer;
+ *                                 pause_until_ns is last, and present only if it is not 0
  *   'd' name                      the configuration, encoded as in the PUT operation
  *   'f' prefix 0 id be | u16 be   filter blob | name. Only if retention depends on consumers.
  *                                 The prefix is the filter's tokens before its first wildcard.

@@ -217,6 +217,7 @@ static enum err create_consumer(struct consumer_work *work, struct stream_open *
                                 .created_ms = a->time_ms,
                                 .config = *config,
                                 .erased = stream->erased,
+                                .pause_until_ns = op->pause_until_ns,
                                 .is_cursor = has_no_acks && !config->is_durable &&
                                              !depends_on_consumers(open),
                                 .sender_acks = has_no_acks && depends_on_consumers(open)};

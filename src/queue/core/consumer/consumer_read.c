@@ -4,7 +4,8 @@
 
 enum {
     STATE_IS_CURSOR = 1,
-    STATE_SENDER_ACKS = 2
+    STATE_SENDER_ACKS = 2,
+    STATE_HAS_PAUSE = 4 /* since feature level 3 */
 };
 
 struct bytes consumer_key_of(struct consumer_key *key, uint64_t stream, uint8_t row,
@@ -73,6 +74,7 @@ enum err consumer_state_get(struct table_txn *txn, uint64_t stream, struct bytes
     consumer->taken = read_varint(&r);
     consumer->erased = read_varint(&r);
     consumer->pages_from = read_varint(&r);
+    consumer->pause_until_ns = (flags & STATE_HAS_PAUSE) != 0 ? read_varint(&r) : 0;
     return version == CONSUMER_ROW_VERSION && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
@@ -81,7 +83,8 @@ enum err consumer_state_put(struct apply *a, const struct consumer *consumer)
     struct writer w = writer_from_start(a->record);
     write_u8(&w, CONSUMER_ROW_VERSION);
     write_u8(&w, (uint8_t)((consumer->is_cursor ? STATE_IS_CURSOR : 0) |
-                           (consumer->sender_acks ? STATE_SENDER_ACKS : 0)));
+                           (consumer->sender_acks ? STATE_SENDER_ACKS : 0) |
+                           (consumer->pause_until_ns != 0 ? STATE_HAS_PAUSE : 0)));
     write_varint(&w, consumer->id);
     write_varint(&w, consumer->version);
     write_varint(&w, consumer->created_ms);
@@ -91,6 +94,9 @@ enum err consumer_state_put(struct apply *a, const struct consumer *consumer)
     write_varint(&w, consumer->taken);
     write_varint(&w, consumer->erased);
     write_varint(&w, consumer->pages_from);
+    if (consumer->pause_until_ns != 0) {
+        write_varint(&w, consumer->pause_until_ns);
+    }
     struct consumer_key room;
     struct bytes key =
         consumer_key_of(&room, consumer->stream, CONSUMER_ROW_STATE, consumer->config.name);

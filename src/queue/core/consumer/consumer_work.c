@@ -106,6 +106,18 @@ static enum err operate_on_named(struct consumer_work *work, struct stream_open 
     if (op->kind == CONSUMER_OP_MOVE) {
         return consumer_move(work, slot, op);
     }
+    if (op->kind == CONSUMER_OP_PAUSE) {
+        slot->consumer.pause_until_ns = op->pause_until_ns;
+        slot->is_dirty = true;
+        return ERR_OK;
+    }
+    if (op->kind == CONSUMER_OP_DELIVER &&
+        consumer_pause_left_ns(&slot->consumer, work->a->time_ms) > 0) {
+        /* The delivery was proposed before its sender knew of the pause. */
+        struct consumer_op none = *op;
+        none.count = 0;
+        return consumer_deliver(work, slot, &none);
+    }
     return op->kind == CONSUMER_OP_DELIVER ? consumer_deliver(work, slot, op)
                                            : consumer_answer(work, slot, op);
 }

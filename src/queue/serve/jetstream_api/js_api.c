@@ -51,6 +51,7 @@ static const struct js_route JS_ROUTES[] = {
     {API "CONSUMER.NAMES.%s",          "consumer_names_response",         READS,    js_consumer_on_names},
     {API "CONSUMER.LIST.%s",           "consumer_list_response",          READS,    js_consumer_on_list},
     {API "CONSUMER.DELETE.%s.%c",      "consumer_delete_response",        READS,    js_consumer_on_delete},
+    {API "CONSUMER.PAUSE.%s.%c",       "consumer_pause_response",         READS,    js_consumer_on_pause},
     {API "STREAM.REPLAY.%s.>",         "pub_ack_response",                0,        js_on_replay},
     {API "CONSUMER.PLACE.%s.%c",       "consumer_place_response",         READS,    js_on_place},
     {JS_CATCH_UP_SUBJECT,              NULL,                JS_OF_EDGES,            js_on_catch_up},

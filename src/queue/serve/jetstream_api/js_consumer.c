@@ -1,4 +1,4 @@
-/* Handles the JetStream API requests that create, inspect, list and delete consumers. */
+/* Handles the JetStream API requests that create, inspect, list, pause and delete consumers. */
 #include "jetstream_api/js_consumer.h"
 
 #include "jetstream_api/js_streams.h"
@@ -42,6 +42,18 @@ static enum err out_oldest_waiting(struct json_out *out, const struct js_request
     return err == ERR_NOT_FOUND || err == ERR_INCOMPLETE ? ERR_OK : err;
 }
 
+/* Writes "paused" and "pause_remaining", and returns true, if the consumer is paused. */
+static bool out_pause(struct json_out *out, const struct js_home *home,
+                      const struct consumer *consumer)
+{
+    const uint64_t left_ns = consumer_pause_left_ns(consumer, js_home_now_ms(home));
+    if (left_ns > 0) {
+        json_out_field_bool(out, "paused", true);
+        json_out_field_u64(out, "pause_remaining", left_ns);
+    }
+    return left_ns > 0;
+}
+
 /* Writes the JSON fields of a ConsumerInfo. */
 static enum err out_consumer_info(struct json_out *out, const struct js_request *request,
                                   struct bytes name, bool with_oldest)
@@ -64,7 +76,9 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     json_out_field_bytes(out, "name", consumer.config.name);
     js_out_time(out, "created", js_home_date_ns(request->home, CLK_MS(consumer.created_ms)));
     consumer.config.start_time_ns = js_home_date_ns(request->home, consumer.config.start_time_ns);
-    js_out_consumer_config(out, &consumer.config);
+    js_out_consumer_config(out, &consumer.config,
+                           js_home_date_ns(request->home, consumer.pause_until_ns));
+    (void)out_pause(out, request->home, &consumer);
     out_position(out, request->home, "delivered", &view.position);
     out_position(out, request->home, "ack_floor", &outlook.floor);
     json_out_field_u64(out, "num_ack_pending", outlook.ack_pending);
@@ -276,6 +290,41 @@ void js_consumer_on_delete(const struct js_request *request)
     }
 }
 
+/* ---- PAUSE (request->memo holds the deadline in the group's time) ---------------------------- */
+
+static void on_consumer_paused(const struct js_request *request, const struct stream_result *result)
+{
+    enum consumer_verdict verdict;
+    if (!was_done(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
+        return;
+    }
+    struct json_out *out = js_answer_begin(request);
+    if (!out_pause(out, request->home, &(struct consumer){.pause_until_ns = request->memo})) {
+        json_out_field_bool(out, "paused", false);
+    }
+    js_out_time(out, "pause_until", js_home_date_ns(request->home, request->memo));
+    js_answer_end(request);
+}
+
+void js_consumer_on_pause(const struct js_request *request)
+{
+    json_t *root = js_body_parse(request->msg.data);
+    bool ok = root != NULL;
+    const uint64_t date_ns = js_field_pause_until(root, &ok);
+    json_decref(root);
+    struct js_request pausing = *request;
+    pausing.memo = js_group_time_ns(request->edge, request->stream->group, date_ns);
+    const struct consumer_op op = {
+        .kind = CONSUMER_OP_PAUSE, .name = request->consumer_name, .pause_until_ns = pausing.memo};
+    if (!ok) {
+        js_refuse(request, JS_ERR_INVALID_JSON, NULL);
+    } else if (op.name.len > CONSUMER_NAME_MAX) {
+        js_refuse(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
+    } else if (!js_refuse_before_level_3(request, JS_ERR_BAD_REQUEST, "pausing a consumer")) {
+        propose_for(&pausing, &op, on_consumer_paused);
+    }
+}
+
 /* ---- CREATE ---------------------------------------------------------------------------------- */
 
 static void on_consumer_put(const struct js_request *request, const struct stream_result *result)
@@ -354,10 +403,15 @@ static enum js_error judge_names(const struct js_request *request,
 
 /* Proposes creating or updating a consumer. A second subscriber must not take over a push consumer
  * that already has an active subscriber. */
-static void propose_put(const struct js_request *request, const struct consumer_config *config,
+static void propose_put(const struct js_request *request, const struct js_consumer_config *draft,
                         enum consumer_put put)
 {
-    struct consumer_op op = {.kind = CONSUMER_OP_PUT, .put = put, .config = config};
+    const struct consumer_config *config = &draft->config;
+    struct consumer_op op = {.kind = CONSUMER_OP_PUT,
+                             .put = put,
+                             .config = config,
+                             .pause_until_ns = js_group_time_ns(
+                                 request->edge, request->stream->group, draft->pause_until_ns)};
     struct consumer old;
     bool may_take = config->deliver_subject.len > 0 && put != CONSUMER_PUT_CREATE;
     bool is_there =
@@ -392,7 +446,7 @@ static void put_draft(const struct js_request *request, struct js_consumer_confi
     if (config->dead == CONSUMER_DEAD_STREAM && js_awaits_dead_stream(request)) {
         return;
     }
-    propose_put(&named, config, put);
+    propose_put(&named, draft, put);
 }
 
 static void create_from_json(const struct js_request *request, bool must_be_durable)

@@ -19,12 +19,14 @@ void js_consumer_on_info(const struct js_request *request);
 void js_consumer_on_names(const struct js_request *request);
 void js_consumer_on_list(const struct js_request *request);
 void js_consumer_on_delete(const struct js_request *request);
+void js_consumer_on_pause(const struct js_request *request);
 
 /* A consumer configuration that is parsed from JSON but not yet proposed. It borrows from the
  * JSON. */
 struct js_consumer_config {
     struct consumer_config config;
     struct bytes durable_name;
+    uint64_t pause_until_ns; /* a date; 0 if not set */
     struct buf filters;
     struct buf metadata;
 };
@@ -34,7 +36,12 @@ struct js_consumer_config {
 bool js_consumer_config_read(struct js_consumer_config *draft, const struct js_request *request,
                              json_t *config);
 void js_consumer_config_done(struct js_consumer_config *draft);
-/* Writes the consumer's configuration as the JSON field "config". */
-void js_out_consumer_config(struct json_out *out, const struct consumer_config *config);
+/* Reads the field "pause_until" as a date. Returns 0 if the field is absent or before 1970, like
+ * the zero time of Go. A date after April 2262 is capped. A malformed field sets `*ok` to false. */
+uint64_t js_field_pause_until(const json_t *object, bool *ok);
+/* Writes the consumer's configuration as the JSON field "config". `pause_until_ns` is a date, or
+ * 0. */
+void js_out_consumer_config(struct json_out *out, const struct consumer_config *config,
+                            uint64_t pause_until_ns);
 
 #endif

@@ -87,6 +87,12 @@ static bool is_below_zero(uint64_t number)
     return number > INT64_MAX;
 }
 
+static bool is_early_time(struct bytes text)
+{
+    return text.len >= sizeof("1970-01-01T00:00:00Z") - 1 && text.data[4] == '-' &&
+           bytes_cmp(text, BYTES_LITERAL("1970-01-02")) < 0;
+}
+
 /* Reads a timestamp field, returning 0 if it is absent. No message predates 1970, so all earlier
  * times are equivalent and become 1. */
 static uint64_t draft_time(struct draft_source *source, const char *key)
@@ -96,10 +102,21 @@ static uint64_t draft_time(struct draft_source *source, const char *key)
     if (text.len == 0) {
         return 0;
     }
-    bool is_early = text.len >= sizeof("1970-01-01T00:00:00Z") - 1 && text.data[4] == '-' &&
-                    bytes_cmp(text, BYTES_LITERAL("1970-01-02")) < 0;
-    source->ok &= text_parse_utc_ns(text, &time_ns) == ERR_OK || is_early;
+    source->ok &= text_parse_utc_ns(text, &time_ns) == ERR_OK || is_early_time(text);
     return time_ns == 0 ? 1 : time_ns;
+}
+
+uint64_t js_field_pause_until(const json_t *object, bool *ok)
+{
+    struct bytes text = {0};
+    uint64_t time_ns = 0;
+    js_field_text(object, "pause_until", &text, ok);
+    if (text.len == 0 || is_early_time(text)) {
+        return 0;
+    }
+    const enum err err = text_parse_utc_ns(text, &time_ns);
+    *ok = *ok && (err == ERR_OK || err == ERR_TOO_LARGE);
+    return err == ERR_OK ? min_u64(time_ns, INT64_MAX) : INT64_MAX;
 }
 
 static void read_plain_fields(struct draft_source *source, struct js_consumer_config *draft)
@@ -126,6 +143,7 @@ static void read_plain_fields(struct draft_source *source, struct js_consumer_co
     config->replay_original =
         js_field_word(source->object, "replay_policy", replay_words, &source->ok) != 0;
     config->start_time_ns = draft_time(source, "opt_start_time");
+    draft->pause_until_ns = js_field_pause_until(source->object, &source->ok);
     config->max_deliver = draft_number(source, "max_deliver");
     config->max_ack_pending = draft_number(source, "max_ack_pending");
     config->replicas = draft_number(source, "num_replicas");
@@ -290,13 +308,11 @@ static bool read_draft_metadata(const struct js_request *request, struct js_cons
 
 static bool asks_for_nothing_unbuilt(const struct js_request *request, json_t *config)
 {
-    static const char *const keys[] = {"direct", "pause_until", "priority_groups",
-                                       "priority_policy"};
+    static const char *const keys[] = {"direct", "priority_groups", "priority_policy"};
     for (size_t i = 0; i < COUNT_OF(keys); i++) {
         json_t *value = json_object_get(config, keys[i]);
         struct bytes text = json_in_text(value);
-        if (!js_is_default(value) && !bytes_eq_str(text, "none") &&
-            !bytes_has_prefix(text, BYTES_LITERAL("0001-"))) {
+        if (!js_is_default(value) && !bytes_eq_str(text, "none")) {
             js_refuse(request, JS_ERR_CONSUMER_CREATE, "%s is not supported by this server",
                       keys[i]);
             return false;
@@ -481,6 +497,8 @@ bool js_consumer_config_read(struct js_consumer_config *draft, const struct js_r
         return refuse_draft(request, JS_ERR_INVALID_JSON, NULL);
     }
     if (!asks_for_nothing_unbuilt(request, config) ||
+        (draft->pause_until_ns != 0 &&
+         js_refuse_before_level_3(request, JS_ERR_CONSUMER_CREATE, "pause_until")) ||
         !read_backoff(request, backoff, &draft->config)) {
         return false;
     }
@@ -542,7 +560,8 @@ static void out_draft_lists(struct json_out *out, const struct consumer_config *
     }
 }
 
-void js_out_consumer_config(struct json_out *out, const struct consumer_config *config)
+void js_out_consumer_config(struct json_out *out, const struct consumer_config *config,
+                            uint64_t pause_until_ns)
 {
     json_out_field_object(out, "config");
     if (config->is_durable) {
@@ -565,6 +584,9 @@ void js_out_consumer_config(struct json_out *out, const struct consumer_config *
                            config->max_ack_pending == 0 ? -1 : (int64_t)config->max_ack_pending);
     }
     out_plain_fields(out, config);
+    if (pause_until_ns != 0) {
+        js_out_time(out, "pause_until", pause_until_ns);
+    }
     json_out_field_u64(out, "num_replicas", config->replicas);
     if (config->metadata.len > 0) {
         json_out_field_raw(out, "metadata", config->metadata);

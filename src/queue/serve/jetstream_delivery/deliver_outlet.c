@@ -5,6 +5,8 @@
 #include "mem/mem.h"
 
 #define NOTE_EVERY CLK_S(5) /* interval at which a moved in-memory cursor is saved to its row */
+/* The group's clock can step forward, so a long pause is compared with it at this interval. */
+#define PAUSE_CHECK_EVERY CLK_S(60)
 
 static void outlet_keep_tally(struct outlet *outlet)
 {
@@ -42,6 +44,7 @@ void outlet_clear(struct outlet *outlet, enum pull_end why)
     outlet->gap = (struct consumer_gap){0};
     outlet_weigh(outlet, 0);
     outlet->refusals = 0;
+    outlet->paused_until_ns = 0;
     outlet->id = 0;
 }
 
@@ -97,6 +100,22 @@ static void outlet_load(struct outlet *outlet, struct sight *sight)
     }
 }
 
+/* Publishes an advisory when a pause begins, changes or ends, and wakes the outlet at the end. */
+static void outlet_follow_pause(struct outlet *outlet, const struct sight *sight)
+{
+    const uint64_t until_ns = sight->consumer.pause_until_ns;
+    const uint64_t left_ns = consumer_pause_left_ns(&sight->consumer, sight->now_ms);
+    const uint64_t paused_until_ns = left_ns > 0 ? until_ns : 0;
+    if (paused_until_ns != outlet->paused_until_ns) {
+        outlet->paused_until_ns = paused_until_ns;
+        advisory_pause(outlet_edge(outlet), feed_name(outlet->feed), outlet_name(outlet),
+                       left_ns > 0, js_home_date_ns(outlet->feed->home->home, until_ns));
+    }
+    if (left_ns > 0) {
+        outlet_wake_at(outlet, sight->now + min_u64(left_ns, PAUSE_CHECK_EVERY));
+    }
+}
+
 static enum err outlet_read(struct outlet *outlet, struct sight *sight)
 {
     struct feed *feed = outlet->feed;
@@ -109,6 +128,7 @@ static enum err outlet_read(struct outlet *outlet, struct sight *sight)
     }
     TRY(consumer_get(sight->txn, feed->id, outlet_name(outlet), &sight->consumer));
     outlet_load(outlet, sight);
+    outlet_follow_pause(outlet, sight);
     return ERR_OK;
 }
 
@@ -232,6 +252,10 @@ static enum err outlet_look_out(struct outlet *outlet, struct sight *sight)
 static enum err outlet_serve(struct outlet *outlet, struct sight *sight)
 {
     struct consumer_outlook *outlook = &sight->outlook;
+    if (outlet->paused_until_ns != 0) {
+        pulls_settle(outlet, sight);
+        return ERR_OK;
+    }
     if (outlet->rules.is_cursor || outlook->can_deliver || outlook->is_full) {
         TRY(outlet_count(outlet, sight, &sight->pending));
         /* Do not propose a delivery whose search would find no message. */

@@ -186,6 +186,8 @@ struct outlet {
         bool headers_only, is_cursor, sender_acks;
     } rules;
 
+    uint64_t paused_until_ns; /* deadline of the client's pause; 0 if the consumer is not paused */
+
     /* last delivered position, from the row or from the in-memory cursor */
     struct consumer_position position;
     /* like `position`, but without the messages that the current round has yet to send */

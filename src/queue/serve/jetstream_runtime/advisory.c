@@ -78,6 +78,19 @@ void advisory_action(struct js_edge *edge, enum advisory_action action, struct b
     advisory_end(edge, &a);
 }
 
+void advisory_pause(struct js_edge *edge, struct bytes stream, struct bytes consumer,
+                    bool is_paused, uint64_t until_ns)
+{
+    struct advisory a = {.subject = "ADVISORY.CONSUMER.PAUSE",
+                         .type = "advisory.v1.consumer_pause",
+                         .stream = stream,
+                         .consumer = consumer};
+    advisory_begin(edge, &a);
+    json_out_field_bool(&a.out, "paused", is_paused);
+    js_out_time(&a.out, "pause_until", until_ns);
+    advisory_end(edge, &a);
+}
+
 void advisory_delivery(struct js_edge *edge, enum advisory_fate fate,
                        const struct advisory_delivery *delivery)
 {

@@ -22,6 +22,10 @@ enum advisory_action {
 void advisory_action(struct js_edge *edge, enum advisory_action action, struct bytes stream,
                      struct bytes consumer);
 
+/* Publishes that a consumer was paused or resumed. `until_ns` is the deadline as a date, or 0. */
+void advisory_pause(struct js_edge *edge, struct bytes stream, struct bytes consumer,
+                    bool is_paused, uint64_t until_ns);
+
 enum advisory_fate {
     ADVISORY_NAKED,
     ADVISORY_TERMINATED,

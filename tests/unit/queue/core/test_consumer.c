@@ -297,13 +297,13 @@ static void operations_cut_short_or_unknown_are_refused(void **state)
     struct consumer_config config = worker("c", "s.a");
     struct stream_batch whole;
     stream_batch_init(&whole);
-    for (unsigned kind = 0; kind <= CONSUMER_OP_MOVE + 1; kind++) {
+    for (unsigned kind = 0; kind <= CONSUMER_OP_PAUSE + 1; kind++) {
         struct consumer_op op = {
             .kind = (enum consumer_op_kind)kind, .name = NAME, .config = &config};
         stream_batch_clear(&whole);
         assert_int_equal(consumer_write(&whole, RIG_STREAM, &op), ERR_OK);
         struct bytes body = bytes_from(buf_bytes(&whole.body), 7); /* behind the batch's heads */
-        size_t cuts = body.len + (kind == 0 || kind > CONSUMER_OP_MOVE);
+        size_t cuts = body.len + (kind == 0 || kind > CONSUMER_OP_PAUSE);
         for (size_t len = 0; len < cuts; len++) {
             uint8_t number = (uint8_t)(STREAM_OP_CONSUMER + kind);
             assert_int_equal(stream_write(&r->batch, number, RIG_STREAM, bytes_of(body.data, len)),
@@ -335,7 +335,7 @@ static void add_odd_operation(struct rig *r, struct rnd *rnd)
     config.key_tokens = rnd_below(rnd, 2) * odd_number(rnd);
     struct consumer_op op = {
         .name = NAME, .config = &config, .letter.subject = BYTES_LITERAL("s.a")};
-    op.kind = (enum consumer_op_kind)rnd_range(rnd, CONSUMER_OP_PUT, CONSUMER_OP_MOVE);
+    op.kind = (enum consumer_op_kind)rnd_range(rnd, CONSUMER_OP_PUT, CONSUMER_OP_PAUSE);
     op.kind =
         op.kind == CONSUMER_OP_DELETE && rnd_below(rnd, 8) > 0 ? CONSUMER_OP_DELIVER : op.kind;
     op.seq = odd_number(rnd);
@@ -411,6 +411,21 @@ static void a_batch_writes_each_row_once(void **state)
     rig_run(r);
     assert_int_equal(rig_cost.consumer_writes, 8 + 1);
     assert_int_equal(rig_look(r, NAME).floor.seq, 1000);
+}
+
+static void a_paused_consumer_delivers_nothing_until_its_deadline(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    put_worker(r, "c", "");
+    publish_many(r, "s.a", 1);
+    const struct consumer_op pause = {
+        .kind = CONSUMER_OP_PAUSE, .name = NAME, .pause_until_ns = CLK_MS(r->now_ms + 5000)};
+    assert_int_equal(rig_do(r, &pause).verdict, CONSUMER_DONE);
+    put_worker(r, "c", "s.a"); /* an update keeps the pause */
+    expect_pull(r, 1, "");
+    r->now_ms += 5000;
+    expect_pull(r, 1, "1");
 }
 
 static void a_tally_does_not_count_a_backlog_twice(void **state)
@@ -613,6 +628,7 @@ int main(void)
         RIG_TEST(ten_thousand_consumers_cost_a_publish_no_more_than_one),
         RIG_TEST(a_consumer_with_few_subjects_does_not_pass_over_the_others),
         RIG_TEST(a_batch_writes_each_row_once),
+        RIG_TEST(a_paused_consumer_delivers_nothing_until_its_deadline),
         RIG_TEST(a_tally_does_not_count_a_backlog_twice),
         RIG_TEST(acks_of_a_crowd_on_one_filter_do_not_ask_everybody_each_time),
         RIG_TEST(ticks_finish_what_one_ack_of_all_lets_go),
