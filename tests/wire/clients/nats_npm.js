@@ -128,6 +128,22 @@ const cases = {
     await assert.rejects(jsm.streams.info("orders"), /stream not found/);
   },
 
+  async counts_and_details_of_many_subjects_take_several_steps() {
+    const { all, jsm, js } = await stream("wide", { max_msgs_per_subject: 1 });
+    for (const i of count(10000)) all[0].publish(`wide.${i}.${i % 4}`);
+    for (const i of [4, 9000]) await js[0].publish(`wide.${i}.0`);
+    const { state } = await jsm.streams.info("wide", { subjects_filter: "wide.*.1", deleted_details: true });
+    same([Object.keys(state.subjects).length, state.subjects["wide.9997.1"], state.deleted], [2500, 1, [4, 9000]]);
+    for (const n of [1, 2]) await jsm.consumers.add("wide", { durable_name: `c${n}`, ack_policy: "explicit", filter_subject: `wide.*.${n}` });
+    await jsm.streams.deleteMessage("wide", 1);
+    // A loaded machine may respond with an estimate first.
+    await until(async () => `${(await jsm.consumers.list("wide").next()).map((one) => one.num_pending)}` === "2499,2500", "both are counted");
+    await jsm.streams.deleteMessage("wide", 5);
+    same((await (await js[1].consumers.get("wide", "c1")).next({ expires: 20000 })).seq, 9);
+    const ordered = await js[2].consumers.get("wide", { filterSubjects: "wide.*.3" });
+    same(await take(await ordered.consume(), 2500, (m) => m.info.pending), count(2500).map((i) => 2500 - i));
+  },
+
   async workers_pull_refuse_and_acknowledge() {
     const { jsm, js } = await stream("jobs", { retention: "workqueue" });
     await jsm.consumers.add("jobs", { durable_name: "w", ack_policy: "explicit", ack_wait: nanos(60000) });

@@ -42,6 +42,7 @@ struct backlog_look {
     uint32_t group;
     uint64_t stream;
     uint32_t consumers;
+    uint32_t extra_steps; /* for consumer_count_soon */
     struct backlog backlog;
 };
 
@@ -66,7 +67,7 @@ static enum err add_consumer_backlog(void *context, struct bytes name)
     clk_ms now_ms =
         cluster_clock_now_ms(node_clock(node_edge_node(look->backlogs->edge)), look->group);
     TRY(consumer_look(look->txn, &consumer, now_ms, &outlook));
-    TRY(consumer_count(look->txn, &consumer, consumer.delivered.seq, &kept->tally, &waiting));
+    TRY(consumer_count_soon(look->txn, &consumer, &kept->tally, &look->extra_steps, &waiting));
     look->backlog.waiting += waiting + outlook.held;
     look->backlog.out += outlook.ack_pending;
     look->backlog.taken += consumer.taken - outlook.held;

@@ -391,8 +391,13 @@ struct consumer_tally {
     uint64_t upto;
     uint64_t wanted; /* number of matching messages between `after` and `upto` */
     uint64_t taken;
+    uint64_t last; /* this field and the next two are the stream's, as of the previous call */
     uint64_t cut;
     uint64_t erased;
+    uint64_t counted; /* result of the last finished count, if has_counted is set */
+    bool has_counted;
+    bool is_partial; /* a count is in progress, and has reached `upto` */
+    bool is_stale;   /* `wanted` may include messages that were removed during the count */
 };
 
 /* Finds the timestamp of the consumer's first matching message after sequence number `after`.
@@ -402,10 +407,23 @@ ERR_CHECKED enum err consumer_next_time(struct table_txn *view, const struct con
 
 /* Counts exactly how many messages after `after` (delivered.seq, or the cursor's position) the
  * consumer will receive. In a batch, the last first-time delivery reports this number as its
- * pending count, the delivery before it one more, and so on. */
+ * pending count, the delivery before it one more, and so on.
+ *
+ * Each call does a few milliseconds of work at most. If it returns ERR_INCOMPLETE, call again with
+ * the same tally, in this or a later transaction. *ret_count is then an estimate: the previous
+ * count (or more, if more messages have been found), or an upper bound if there is none. A count
+ * that took several calls may include messages that were removed between the calls. */
 ERR_CHECKED enum err consumer_count(struct table_txn *view, const struct consumer *consumer,
                                     uint64_t after, struct consumer_tally *tally,
                                     uint64_t *ret_count);
+
+/* Counts like consumer_count from delivered.seq, for a caller that samples many consumers at
+ * intervals and cannot wait. All counts of one sample share `*extra_steps`, which starts at 0 and
+ * limits the steps beyond each count's first. If a count is unfinished, tally->is_partial is set,
+ * and *ret_count is the previous count or the messages found so far, whichever is higher. */
+ERR_CHECKED enum err consumer_count_soon(struct table_txn *view, const struct consumer *consumer,
+                                         struct consumer_tally *tally, uint32_t *extra_steps,
+                                         uint64_t *ret_count);
 
 /* ---- entry point for the machine module ------------------------------------------------------ */
 

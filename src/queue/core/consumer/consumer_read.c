@@ -282,51 +282,89 @@ static enum err count_stretch(struct table_txn *view, const struct stream *strea
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-/* True if the cached count can still be updated incrementally. Removals caused by acknowledgements
- * are irrelevant: they never affect a message that a consumer has yet to receive, and the stream
- * does not count them in `cut` or `erased`. */
-static bool tally_holds(const struct consumer_tally *tally, const struct stream *stream,
-                        const struct consumer *consumer, uint64_t after)
+static bool tally_is_of(const struct consumer_tally *tally, const struct stream *stream,
+                        const struct consumer *consumer)
 {
-    if (tally->born != stream->born || tally->id != consumer->id ||
-        tally->version != consumer->version || after < tally->after || after >= tally->upto ||
-        tally->upto > stream->last) {
-        return false;
-    }
+    return tally->born == stream->born && tally->id == consumer->id &&
+           tally->version == consumer->version;
+}
+
+/* True if a counted message may no longer be pending. Removals caused by acknowledgements are
+ * irrelevant: they never affect a message that a consumer has yet to receive, and the stream does
+ * not count them in `cut` or `erased`. */
+static bool tally_is_stale(const struct consumer_tally *tally, const struct stream *stream,
+                           const struct consumer *consumer)
+{
     bool front_came = tally->cut != stream->cut && stream->first > tally->after + 1;
     bool hole_came = tally->erased != stream->erased;
     /* A new message replaces the previous last message of its subject, which changes the count for
      * a last-per-subject consumer. */
-    bool lasts_changed = tally->after < consumer->lasts_upto && tally->upto != stream->last;
-    return !front_came && !hole_came && !lasts_changed;
+    bool lasts_changed = tally->after < consumer->lasts_upto && tally->last != stream->last;
+    return tally->is_stale || front_came || hole_came || lasts_changed;
 }
 
+/* Moves the start of the tally to `after`, or empties the tally if it cannot be updated. A count in
+ * progress continues despite removals; in a busy stream it would otherwise never finish. */
 static enum err tally_follow(struct table_txn *view, const struct stream *stream,
                              const struct consumer *consumer, uint64_t after,
                              struct consumer_tally *tally)
 {
-    bool holds = tally_holds(tally, stream, consumer, after);
+    const bool is_same = tally_is_of(tally, stream, consumer);
+    const bool is_stale = tally_is_stale(tally, stream, consumer);
+    const bool holds = is_same && after >= tally->after && after < tally->upto &&
+                       tally->upto <= stream->last &&
+                       (!is_stale || (tally->is_partial && stream->first <= tally->upto));
     uint64_t passed = consumer->taken - tally->taken;
-    uint64_t uncounted = 0;
-    enum err err = ERR_OK;
     if (holds && consumer->is_cursor) {
-        err = count_stretch(view, stream, consumer, tally->after, after, &passed);
-    }
-    struct stream_choice choice = choice_after(consumer, holds ? tally->upto : after, 0);
-    TRY(err);
-    if (choice.from <= stream->last) {
-        TRY(stream_count(view, stream, &choice, &uncounted));
+        TRY(count_stretch(view, stream, consumer, tally->after, after, &passed));
     }
     *tally = (struct consumer_tally){.born = stream->born,
                                      .id = consumer->id,
                                      .version = consumer->version,
                                      .after = after,
-                                     .upto = stream->last,
-                                     .wanted = (holds ? tally->wanted - passed : 0) + uncounted,
+                                     .upto = holds ? tally->upto : after,
+                                     .wanted =
+                                         holds ? tally->wanted - min_u64(passed, tally->wanted) : 0,
                                      .taken = consumer->taken,
+                                     .last = stream->last,
                                      .cut = stream->cut,
-                                     .erased = stream->erased};
+                                     .erased = stream->erased,
+                                     .counted = tally->counted,
+                                     .has_counted = is_same && tally->has_counted,
+                                     .is_partial = holds && tally->is_partial,
+                                     .is_stale = holds && is_stale};
     return ERR_OK;
+}
+
+/* Adds the messages after tally->upto. The subjects' counters usually give their number at once. If
+ * that is too much work for one step, the messages are counted in sequence order, and
+ * ERR_INCOMPLETE is returned until the end of the stream is reached. */
+static enum err tally_extend(struct table_txn *view, const struct stream *stream,
+                             const struct consumer *consumer, struct consumer_tally *tally)
+{
+    struct stream_choice choice = choice_after(consumer, tally->upto, 0);
+    uint64_t count = 0;
+    enum err err = ERR_OK;
+    choice.max_rows = STREAM_STEP_ROWS;
+    if (choice.from <= stream->last) {
+        err = tally->is_partial ? ERR_INCOMPLETE : stream_count(view, stream, &choice, &count);
+    }
+    uint64_t upto = stream->last;
+    if (err == ERR_INCOMPLETE) {
+        struct stream_cursor search;
+        struct stream_item item;
+        consumer_search(&search, view, stream, consumer, tally->upto, 0);
+        while ((err = stream_cursor_next(&search, &item)) == ERR_OK) {
+            count++;
+        }
+        upto = err == ERR_INCOMPLETE ? search.next - 1 : upto;
+        err = err_ignore(err, ERR_NOT_FOUND);
+    }
+    TRY(err_ignore(err, ERR_INCOMPLETE));
+    tally->wanted += count;
+    tally->upto = upto;
+    tally->is_partial = err == ERR_INCOMPLETE;
+    return err;
 }
 
 enum err consumer_count(struct table_txn *view, const struct consumer *consumer, uint64_t after,
@@ -340,8 +378,34 @@ enum err consumer_count(struct table_txn *view, const struct consumer *consumer,
     uint64_t beyond = 0;
     TRY(stream_get(view, consumer->stream, &stream));
     TRY(tally_follow(view, &stream, consumer, base, tally));
+    const enum err err = tally_extend(view, &stream, consumer, tally);
+    if (err == ERR_INCOMPLETE) {
+        *ret_count = tally->has_counted
+                         ? max_u64(tally->counted, tally->wanted)
+                         : tally->wanted + min_u64(stream.messages, stream.last - tally->upto);
+    }
+    TRY(err);
+    tally->counted = tally->wanted;
+    tally->has_counted = true;
     TRY(count_stretch(view, &stream, consumer, after, base, &before));
     TRY(count_stretch(view, &stream, consumer, base, after, &beyond));
     *ret_count = tally->wanted + before - beyond;
     return ERR_OK;
+}
+
+enum err consumer_count_soon(struct table_txn *view, const struct consumer *consumer,
+                             struct consumer_tally *tally, uint32_t *extra_steps,
+                             uint64_t *ret_count)
+{
+    enum {
+        EXTRA_STEPS_MAX = 8
+    };
+    enum err err = ERR_OK;
+    do {
+        err = consumer_count(view, consumer, consumer->delivered.seq, tally, ret_count);
+    } while (err == ERR_INCOMPLETE && (*extra_steps)++ < EXTRA_STEPS_MAX);
+    if (err == ERR_INCOMPLETE && !tally->has_counted) {
+        *ret_count = tally->wanted;
+    }
+    return err_ignore(err, ERR_INCOMPLETE);
 }

@@ -504,12 +504,19 @@ ERR_CHECKED enum err stream_subject_each(struct table_txn *txn, const struct str
                                          struct bytes filter, stream_subject_fn *visit,
                                          void *context);
 
+/* Like stream_subject_each, but reads at most search->rows rows, and begins at search->subject.
+ * Returns ERR_INCOMPLETE if subjects remain; refill search->rows and call again. */
+ERR_CHECKED enum err stream_subject_step(struct table_txn *txn, const struct stream *stream,
+                                         struct bytes filter, struct stream_last_search *search,
+                                         stream_subject_fn *visit, void *context);
+
 /* Selects a subset of a stream's live messages. */
 struct stream_choice {
     struct bytes filters; /* space-separated; empty means all subjects */
     uint64_t from;        /* lowest sequence number; 0 means the stream's first */
     uint64_t to;          /* highest sequence number; 0 means the stream's last */
     uint64_t lasts_to;    /* up to this sequence number, select only each subject's last message */
+    uint32_t max_rows;    /* for stream_count: limit on the rows read for filters; 0 means none */
 };
 
 /* Counts the selected messages exactly.
@@ -517,7 +524,7 @@ struct stream_choice {
  * Without filters, this takes about 1 ms per million messages inside (or outside) the range
  * from..to, and no time if the stream has no gaps. With filters or `lasts_to`, it iterates over the
  * subjects (1 ms per 4,000). Where their counters are not enough, it also scans at most half of
- * their messages (1 ms per 80,000). */
+ * their messages (1 ms per 80,000). Returns ERR_INCOMPLETE if that exceeds choice->max_rows. */
 ERR_CHECKED enum err stream_count(struct table_txn *txn, const struct stream *stream,
                                   const struct stream_choice *choice, uint64_t *ret_count);
 

@@ -118,14 +118,18 @@ static enum err note_last(void *context, const struct stream_subject *subject)
     return ERR_OK;
 }
 
-static enum err scan_for_last(struct table_txn *txn, const struct stream *stream,
-                              struct bytes filter, struct stream_last_search *search)
+enum err stream_subject_step(struct table_txn *txn, const struct stream *stream,
+                             struct bytes filter, struct stream_last_search *search,
+                             stream_subject_fn *visit, void *context)
 {
+    struct bytes stem = stream_filter_stem(filter);
+    if (stem.len > STREAM_SUBJECT_MAX || (filter.len > 0 && stem.len == filter.len)) {
+        return stream_subject_each(txn, stream, filter, visit, context);
+    }
     struct stream_key prefix;
     struct stream_key from;
     struct table_scan scan;
-    struct subject_walk walk = {filter, note_last, search};
-    struct bytes stem = stream_filter_stem(filter);
+    struct subject_walk walk = {filter, visit, context};
     stream_key_shelf(&prefix, stream, STREAM_SHELF_TOPIC);
     stream_key_shelf(&from, stream, STREAM_SHELF_TOPIC);
     struct bytes all = stream_key_text(&prefix, stem);
@@ -159,7 +163,7 @@ enum err stream_last_of(struct table_txn *txn, const struct stream *stream, stru
                        : ERR_NOT_FOUND;
     search->rows -= search->rows > 0 ? 1 : 0;
     if (err == ERR_NOT_FOUND && stem_len < filter.len && stem_len <= STREAM_SUBJECT_MAX) {
-        return scan_for_last(txn, stream, filter, search);
+        return stream_subject_step(txn, stream, filter, search, note_last, search);
     }
     search->len = 0;
     search->found = err == ERR_OK ? stream->last : search->found;
@@ -493,6 +497,7 @@ enum err stream_cursor_next(struct stream_cursor *cursor, struct stream_item *re
 
 enum {
     ROWS_OF_LOOKUP = 4, /* rows that a scan reads in the time of one lookup */
+    ROWS_OF_RANGE = 4,  /* subject rows that a scan reads in the time of one range row */
     MARKS_BYTES = 16 * 1024 * 1024
 };
 
@@ -547,6 +552,7 @@ struct subject_count {
     struct bytes earlier; /* the preceding filters, whose subjects are already counted */
     uint64_t count;
     struct straddlers rest;
+    struct stream_last_search *search; /* holds the number of rows that may still be read */
 };
 
 static enum err count_subject(void *context, const struct stream_subject *subject)
@@ -621,6 +627,10 @@ static enum err count_straddlers(struct table_txn *txn, struct subject_count *c)
     if (marked.width / 64 > min_u64(to - from + 1, MARKS_BYTES / sizeof(uint64_t))) {
         return ERR_FULL;
     }
+    const uint64_t scanned = min_u64(to - from, rest->last - rest->first - (to - from));
+    if (c->choice->max_rows > 0 && scanned / STREAM_RANGE > c->search->rows / ROWS_OF_RANGE) {
+        return ERR_INCOMPLETE;
+    }
     marked.marks = mem_alloc_array(marked.width / 64 + 1, sizeof(uint64_t));
     for (size_t at = 0; at < rest->numbers.len; at += sizeof(uint32_t)) {
         uint32_t bit = get_u32(rest->numbers.data + at) - rest->lowest;
@@ -653,14 +663,17 @@ static enum err count_by_subjects(struct table_txn *txn, const struct stream *st
     bool few = stream->subjects / ROWS_OF_LOOKUP <= choice->to - choice->from;
     enum err err = ERR_OK;
     buf_init(&c.rest.numbers, MARKS_BYTES);
+    c.search = mem_alloc(sizeof(*c.search));
+    c.search->rows = choice->max_rows > 0 ? choice->max_rows : UINT32_MAX;
     while (err == ERR_OK && stream_list_next(&list, &filter)) {
         c.earlier = bytes_of(all.data, (size_t)(filter.data - all.data));
         err = few || subject_is_literal(filter)
-                  ? stream_subject_each(txn, stream, filter, count_subject, &c)
+                  ? stream_subject_step(txn, stream, filter, c.search, count_subject, &c)
                   : ERR_FULL;
     }
     err = err == ERR_OK && c.rest.messages > 0 ? count_straddlers(txn, &c) : err;
     buf_done(&c.rest.numbers);
+    mem_free(c.search);
     counting->count = c.count;
     return err;
 }
@@ -672,6 +685,7 @@ static enum err count_by_cursor(struct table_txn *txn, const struct stream *stre
     struct stream_item item;
     enum err err = ERR_OK;
     stream_cursor_init(&cursor, txn, stream, &c->choice);
+    cursor.effort = c->choice.max_rows > 0 ? c->choice.max_rows / ROWS_OF_LOOKUP : UINT32_MAX;
     for (c->count = 0; (err = stream_cursor_next(&cursor, &item)) == ERR_OK;) {
         c->count++;
     }

@@ -5,6 +5,7 @@
 #include "jetstream_delivery/deliver.h"
 #include "jetstream_runtime/advisory.h"
 #include "jetstream_runtime/js_home.h"
+#include "jetstream_runtime/js_suspend.h"
 #include "text/text.h"
 
 enum {
@@ -54,9 +55,17 @@ static bool out_pause(struct json_out *out, const struct js_home *home,
     return left_ns > 0;
 }
 
-/* Writes the JSON fields of a ConsumerInfo. */
+/* True if the request may still wait for num_pending to be counted. Afterwards it gets an estimate,
+ * in time for a client that waits only a few seconds. */
+static bool may_wait_for_count(const struct js_request *request)
+{
+    return loop_now(request->edge->loop) + JS_PATIENCE / 2 < request->until;
+}
+
+/* Writes the JSON fields of a ConsumerInfo. If num_pending needs another step, returns
+ * ERR_INCOMPLETE with `may_wait`, and otherwise writes an estimate. */
 static enum err out_consumer_info(struct json_out *out, const struct js_request *request,
-                                  struct bytes name, bool with_oldest)
+                                  struct bytes name, bool with_oldest, bool may_wait)
 {
     struct consumer consumer;
     struct consumer_outlook outlook;
@@ -67,6 +76,7 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     TRY(consumer_look(request->txn, &consumer, 0, &outlook));
     struct deliver_view view = deliver_view(request->home, &consumer);
     enum err err = consumer_count(request->txn, &consumer, view.position.seq, view.tally, &coming);
+    TRY(may_wait ? err : err_ignore(err, ERR_INCOMPLETE));
     if (consumer.config.acks == CONSUMER_ACKS_NONE) {
         bool has_sent = view.position.consumer_seq > 0;
         outlook = (struct consumer_outlook){.floor = has_sent ? view.position : outlook.floor};
@@ -89,19 +99,35 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     if (view.is_bound) {
         json_out_field_bool(out, "push_bound", true);
     }
-    if (err == ERR_OK && with_oldest && coming + outlook.first > 0) {
+    if (with_oldest && coming + outlook.first > 0) {
         uint64_t after = outlook.first > 0 ? outlook.first - 1 : view.position.seq;
-        err = out_oldest_waiting(out, request, &consumer, after);
+        TRY(out_oldest_waiting(out, request, &consumer, after));
     }
-    return err;
+    return ERR_OK;
+}
+
+static void answer_consumer_info(const struct js_request *request);
+
+/* Continues a response without running the route's handler again, which for CREATE would repeat the
+ * change. */
+static void resume_consumer_info(const struct js_request *request)
+{
+    struct js_request entered = *request;
+    if (js_pass_enter(&entered)) {
+        answer_consumer_info(&entered);
+    } else {
+        js_refuse_err(request, ERR_NO_LEADER);
+    }
 }
 
 static void answer_consumer_info(const struct js_request *request)
 {
-    enum err err =
-        out_consumer_info(js_answer_begin(request), request, request->consumer_name, false);
+    enum err err = out_consumer_info(js_answer_begin(request), request, request->consumer_name,
+                                     false, may_wait_for_count(request));
     if (err == ERR_OK) {
         js_answer_end(request);
+    } else if (err == ERR_INCOMPLETE) {
+        js_hold_group(request, request->stream->group, resume_consumer_info);
     } else if (err == ERR_NOT_FOUND) {
         js_refuse(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
     } else {
@@ -138,6 +164,9 @@ struct consumer_listing {
     uint64_t room;
     bool is_whole;
     bool with_oldest;
+    /* Consumers written so far. If a count needs another step, the page is started again with this
+     * number in request->memo, and does not wait for those consumers a second time. */
+    uint64_t written;
 };
 
 static enum err list_one_consumer(void *context, struct bytes name)
@@ -150,7 +179,10 @@ static enum err list_one_consumer(void *context, struct bytes name)
     enum err err = ERR_OK;
     if (listing->is_whole) {
         json_out_object(listing->out);
-        err = out_consumer_info(listing->out, listing->request, name, listing->with_oldest);
+        const struct js_request *request = listing->request;
+        err = out_consumer_info(listing->out, request, name, listing->with_oldest,
+                                listing->written >= request->memo && may_wait_for_count(request));
+        listing->written += err == ERR_OK;
         json_out_object_end(listing->out);
     } else {
         json_out_bytes(listing->out, name);
@@ -177,7 +209,12 @@ static void answer_consumer_page(const struct js_request *request, uint64_t limi
     uint64_t total = 0;
     enum err err = consumer_total(request->txn, request->stream->id, &total);
     struct json_out *out = js_answer_begin(request);
-    struct consumer_listing listing = {request, out, offset, limit, is_whole, with_oldest};
+    struct consumer_listing listing = {.request = request,
+                                       .out = out,
+                                       .skip = offset,
+                                       .room = limit,
+                                       .is_whole = is_whole,
+                                       .with_oldest = with_oldest};
     json_out_field_u64(out, "total", total);
     json_out_field_u64(out, "offset", offset < total ? offset : total);
     json_out_field_u64(out, "limit", limit);
@@ -188,6 +225,10 @@ static void answer_consumer_page(const struct js_request *request, uint64_t limi
     json_out_array_end(out);
     if (err == ERR_OK || listing.room == 0) {
         js_answer_end(request);
+    } else if (err == ERR_INCOMPLETE) {
+        struct js_request next = *request;
+        next.memo = listing.written;
+        js_pass_named(&next);
     } else {
         js_refuse_err(request, err);
     }

@@ -1,6 +1,7 @@
 /* Handles the JetStream requests that report on streams: STREAM.INFO, STREAM.NAMES, STREAM.LIST and
  * the account's INFO. */
 #include "clk/clk_now.h"
+#include "jetstream_api/js_details.h"
 #include "jetstream_api/js_streams.h"
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_survey.h"
@@ -10,8 +11,7 @@
 
 enum {
     STREAM_NAMES_PAGE = 1024,
-    STREAM_LIST_PAGE = 256,
-    STREAM_SUBJECTS_PAGE = 100000
+    STREAM_LIST_PAGE = 256
 };
 
 static uint64_t deleted_within(const struct js_state *state)
@@ -64,9 +64,6 @@ struct stream_view {
     struct stream stream;
     struct js_state state;
     struct json_out *out;
-    /* Pagination of the stream's subject list: */
-    uint64_t offset;
-    uint64_t total;
 };
 
 /* Starts a stream info response and leaves its "state" object open. Returns false if the request
@@ -92,7 +89,7 @@ static bool begin_stream_info(const struct js_request *request, struct stream_vi
 
 void js_answer_info(const struct js_request *request, bool did_create)
 {
-    struct stream_view view = {.offset = 0};
+    struct stream_view view = {.txn = NULL};
     if (!begin_stream_info(request, &view)) {
         return;
     }
@@ -101,51 +98,6 @@ void js_answer_info(const struct js_request *request, bool did_create)
         json_out_field_bool(view.out, "did_create", true);
     }
     js_answer_end(request);
-}
-
-static enum err out_stream_subject(void *context, const struct stream_subject *subject)
-{
-    struct stream_view *view = context;
-    if (view->total == view->offset) {
-        json_out_field_object(view->out, "subjects");
-    }
-    if (view->total >= view->offset && view->total - view->offset < STREAM_SUBJECTS_PAGE) {
-        json_out_key_bytes(view->out, subject->name);
-        json_out_u64(view->out, subject->messages);
-    }
-    view->total++;
-    return ERR_OK;
-}
-
-static enum err out_stream_subjects(struct stream_view *view, struct bytes filter)
-{
-    enum err err = stream_subject_each(view->txn, &view->stream, filter, out_stream_subject, view);
-    if (view->total > view->offset) {
-        json_out_object_end(view->out);
-    }
-    return err;
-}
-
-static enum err out_stream_gaps(struct stream_view *view)
-{
-    struct stream_cursor *cursor = mem_alloc(sizeof(*cursor));
-    uint64_t left = deleted_within(&view->state);
-    uint64_t next = view->state.first;
-    enum err err = ERR_OK;
-    stream_cursor_init(cursor, view->txn, &view->stream, &(struct stream_choice){.from = 0});
-    json_out_field_array(view->out, "deleted");
-    while (err == ERR_OK && left > 0 && view->out->err == ERR_OK) {
-        struct stream_item item;
-        err = stream_cursor_next(cursor, &item);
-        uint64_t end = err == ERR_OK ? item.sequence : view->state.last + 1;
-        for (; next < end && left > 0 && view->out->err == ERR_OK; next++, left--) {
-            json_out_u64(view->out, next);
-        }
-        next = end + 1;
-    }
-    json_out_array_end(view->out);
-    mem_free(cursor);
-    return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 static void out_page(struct json_out *out, uint64_t total, uint64_t offset, uint64_t limit)
@@ -157,31 +109,29 @@ static void out_page(struct json_out *out, uint64_t total, uint64_t offset, uint
 
 void js_on_info(const struct js_request *request)
 {
-    struct stream_view view = {.offset = 0};
+    struct stream_view view = {.txn = NULL};
+    struct js_details details = {.offset = 0};
     struct bytes filter = {NULL, 0};
-    bool details = false;
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
-    js_field_count(root, "offset", &view.offset, &ok);
+    js_field_count(root, "offset", &details.offset, &ok);
     js_field_text(root, "subjects_filter", &filter, &ok);
-    js_field_flag(root, "deleted_details", &details, &ok);
+    js_field_flag(root, "deleted_details", &details.lists_deleted, &ok);
     if (!ok) {
         js_refuse(request, JS_ERR_INVALID_JSON, NULL);
     } else if (filter.len > STREAM_SUBJECT_MAX) {
         /* limited because the filter is matched against every subject */
         js_refuse(request, JS_ERR_BAD_REQUEST, NULL);
     } else if (begin_stream_info(request, &view)) {
-        enum err err = subject_is_filter(filter) ? out_stream_subjects(&view, filter) : ERR_OK;
-        if (err == ERR_OK && details && deleted_within(&view.state) > 0) {
-            err = out_stream_gaps(&view);
-        }
-        json_out_object_end(view.out);
-        out_page(view.out, view.total, view.offset, view.total > 0 ? STREAM_SUBJECTS_PAGE : 0);
-        if (err == ERR_OK) {
+        details.filter = subject_is_filter(filter) ? filter : bytes_of(NULL, 0);
+        if (js_details_collect(&details, request, &view.stream)) {
+            js_out_details(view.out, &details, &view.stream);
+            json_out_object_end(view.out);
+            out_page(view.out, details.total, details.offset,
+                     details.total > 0 ? JS_SUBJECTS_PAGE : 0);
             js_answer_end(request);
-        } else {
-            js_refuse_err(request, err);
         }
+        js_details_done(&details);
     }
     json_decref(root);
 }

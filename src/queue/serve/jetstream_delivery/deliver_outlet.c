@@ -22,7 +22,11 @@ enum err outlet_count(struct outlet *outlet, const struct sight *sight, uint64_t
     enum err err =
         consumer_count(sight->txn, &sight->consumer, outlet->position.seq, outlet->tally, &count);
     *ret_count = count + sight->outlook.held;
-    return err;
+    /* A recount does not hold up deliveries while it has found more messages than a round takes.
+     * The estimate then cannot hide the end of the backlog, for which key-value watches wait. */
+    const bool may_estimate =
+        outlet->tally->has_counted && outlet->tally->wanted > CONSUMER_BATCH_MAX;
+    return err == ERR_INCOMPLETE && may_estimate ? ERR_OK : err;
 }
 
 static void outlet_weigh(struct outlet *outlet, uint64_t weight)
@@ -326,7 +330,9 @@ void outlet_step(struct outlet *outlet)
         outlet_free(outlet);
         return;
     }
-    if (err != ERR_OK) {
+    if (err == ERR_INCOMPLETE) {
+        outlet_wake(outlet); /* the count of pending messages continues in the next step */
+    } else if (err != ERR_OK) {
         outlet_pause(outlet);
     }
     if (!outlet->is_awaiting && outlet->round == NULL) {

@@ -338,7 +338,8 @@ void outlet_step(struct outlet *outlet);
 void outlet_clear(struct outlet *outlet, enum pull_end why);
 /* Backs off after a failure: the outlet starts nothing for DELIVER_RETRY. */
 void outlet_pause(struct outlet *outlet);
-/* Counts the messages that the consumer has yet to receive after its current position. */
+/* Counts the messages that the consumer has yet to receive after its current position. Returns
+ * ERR_INCOMPLETE if the count needs another step. */
 ERR_CHECKED enum err outlet_count(struct outlet *outlet, const struct sight *sight,
                                   uint64_t *ret_count);
 

@@ -398,12 +398,14 @@ static enum err round_take(struct outlet *outlet, const struct sight *sight, uin
                                  .deliveries = deliveries};
     TRY(consumer_cursor_next(sight->txn, &sight->consumer, &cursor, &take));
     if (take.taken == 0 && take.stop == CONSUMER_STOP_END) {
-        return ERR_CORRUPT; /* the pending count said that messages exist */
+        /* The pending count said that messages exist, which only a stale count may get wrong. */
+        return outlet->tally->is_stale ? ERR_INCOMPLETE : ERR_CORRUPT;
     }
+    const uint64_t pending = take.stop == CONSUMER_STOP_END ? take.taken : sight->pending;
     struct round *round = round_new(outlet, take.taken);
     for (; round->count < take.taken; round->count++) {
-        round->parcels[round->count] = (struct parcel){
-            .delivery = deliveries[round->count], .pending = sight->pending - round->count - 1};
+        round->parcels[round->count] = (struct parcel){.delivery = deliveries[round->count],
+                                                       .pending = pending - round->count - 1};
     }
     round->cursor_end = cursor.seq;
     round_note_stop(round, round_add_ask(round, pull), take.stop);

@@ -169,6 +169,8 @@ struct consumer_refresh {
     struct table_txn *txn;
     const struct js_stream *stream;
     uint32_t examined;
+    uint32_t extra_steps; /* for consumer_count_soon */
+    bool is_unfinished;   /* some count needs another refresh */
 };
 
 static bool has_labels(const struct map_node *node, const void *labels)
@@ -209,9 +211,8 @@ static struct consumer_gauge *consumer_gauge_for(const struct consumer_refresh *
 }
 
 /* Computes the same numbers as the consumer's info in the JetStream API. */
-static enum err count_consumer(const struct consumer_refresh *refresh,
-                               const struct consumer *consumer, struct consumer_tally *tally,
-                               struct consumer_numbers *ret_numbers)
+static enum err count_consumer(struct consumer_refresh *refresh, const struct consumer *consumer,
+                               struct consumer_tally *tally, struct consumer_numbers *ret_numbers)
 {
     struct consumer_outlook outlook = {.first = 0};
     uint64_t coming = 0;
@@ -219,7 +220,8 @@ static enum err count_consumer(const struct consumer_refresh *refresh,
     if (consumer->config.acks != CONSUMER_ACKS_NONE) {
         TRY(consumer_look(refresh->txn, consumer, 0, &outlook));
     }
-    TRY(consumer_count(refresh->txn, consumer, consumer->delivered.seq, tally, &coming));
+    TRY(consumer_count_soon(refresh->txn, consumer, tally, &refresh->extra_steps, &coming));
+    refresh->is_unfinished |= tally->is_partial || tally->is_stale;
     if (coming + outlook.first > 0) {
         const uint64_t after = outlook.first > 0 ? outlook.first - 1 : consumer->delivered.seq;
         const enum err err = consumer_next_time(refresh->txn, consumer, after, &oldest_ns);
@@ -281,7 +283,7 @@ void js_consumer_gauges_renew(struct js_home *home, struct table_txn *txn)
     struct consumer_refresh refresh = {.home = home, .txn = txn};
     gauges->refreshes++;
     const enum err err = txn != NULL ? stream_each(txn, refresh_consumers_of, &refresh) : ERR_OK;
-    home->tend.has_consumer_news = err != ERR_OK && err != ERR_FULL;
+    home->tend.has_consumer_news = refresh.is_unfinished || (err != ERR_OK && err != ERR_FULL);
     (void)pthread_mutex_lock(&gauges->lock);
     for (struct map_node *node = map_next(&gauges->consumers, NULL); node != NULL;) {
         struct consumer_gauge *gauge = CONTAINER_OF(node, struct consumer_gauge, by_labels);

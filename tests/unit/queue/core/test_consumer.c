@@ -450,6 +450,40 @@ static void a_tally_does_not_count_a_backlog_twice(void **state)
     }
 }
 
+static void a_count_over_many_subjects_takes_steps_and_ends_in_a_busy_stream(void **state)
+{
+    enum {
+        KEYS = 20000
+    };
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.max_per_subject = 1});
+    put_worker(r, "c", "s.*.1");
+    for (uint32_t i = 1; i <= KEYS; i++) {
+        char subject[32];
+        (void)snprintf(subject, sizeof(subject), "s.%u.%u", i, i % 2);
+        rig_publish(r, subject, 1);
+        if (i % 1000 == 0) {
+            rig_run(r);
+        }
+    }
+    struct consumer_tally tally = {0};
+    for (int pass = 0; pass < 2; pass++) {
+        uint64_t count = 0;
+        uint32_t steps = 0;
+        enum err err = ERR_INCOMPLETE;
+        for (; err == ERR_INCOMPLETE && steps < 100; steps++) {
+            publish_many(r, "s.2.0", 1); /* replaces a message */
+            const struct consumer consumer = rig_consumer(r, NAME);
+            rig_cost.reads = 0;
+            err = consumer_count(&r->txn, &consumer, 0, &tally, &count);
+            assert_in_range(rig_cost.reads, 1, STREAM_STEP_ROWS + STREAM_STEP_ROWS / 2);
+            assert_in_range(count, KEYS / 2, pass == 0 ? KEYS + 100 : KEYS / 2);
+        }
+        assert_in_range(steps, 5, 20);
+        assert_int_equal(count, KEYS / 2);
+    }
+}
+
 static void a_consumer_with_few_subjects_does_not_pass_over_the_others(void **state)
 {
     struct rig *r = *state;
@@ -630,6 +664,7 @@ int main(void)
         RIG_TEST(a_batch_writes_each_row_once),
         RIG_TEST(a_paused_consumer_delivers_nothing_until_its_deadline),
         RIG_TEST(a_tally_does_not_count_a_backlog_twice),
+        RIG_TEST(a_count_over_many_subjects_takes_steps_and_ends_in_a_busy_stream),
         RIG_TEST(acks_of_a_crowd_on_one_filter_do_not_ask_everybody_each_time),
         RIG_TEST(ticks_finish_what_one_ack_of_all_lets_go),
         RIG_TEST(ticks_judge_the_publishes_that_an_entry_has_no_time_for),
