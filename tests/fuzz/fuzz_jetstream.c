@@ -143,7 +143,7 @@ static struct buf tell(const struct stream_config *stream, const struct consumer
     if (stream != NULL) {
         js_out_config(&out, stream);
     } else {
-        js_out_consumer_config(&out, consumer);
+        js_out_consumer_config(&out, consumer, 0);
     }
     CHECK(out.err == ERR_OK);
     buf_consume(&text, strlen("{\"config\":"));

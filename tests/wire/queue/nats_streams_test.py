@@ -367,6 +367,27 @@ def streams_wait_for_the_level():
         check("config" in api(node, "STREAM.CREATE.s", {"name": "s"}), "no stream at level 2")
 
 
+def markers_and_pauses_wait_for_level_3() -> None:
+    with nats_rig.Cluster(PROGRAM, 1, start=False) as cluster:
+        node = cluster.nodes[0]
+        node.directory = released.unpack(cluster.root, released.SECOND)[0]
+        node.start()
+        cluster.wait_leader()
+        wait_until("a stream is created", lambda: "config" in api(node, "STREAM.CREATE.newer", {"name": "newer"}))
+        later = {"pause_until": "2100-01-01T00:00:00Z"}
+        requests = [("STREAM.CREATE.marked", {"name": "marked", "subject_delete_marker_ttl": 10**9}),
+                    ("STREAM.UPDATE.newer", {"name": "newer", "subject_delete_marker_ttl": 10**9}),
+                    ("CONSUMER.CREATE.newer.c", {"stream_name": "newer", "config": {"durable_name": "c", **later}}),
+                    ("CONSUMER.PAUSE.newer.c", later)]
+        for request in requests:
+            refusal = api(node, *request)
+            check("requires feature version 3" in refusal.get("error", {}).get("description", ""), refusal)
+        words = [PROGRAM, "members", "level", "--raise", f"--addr=127.0.0.1:{node.http}"]
+        wait_until("the level is raised", lambda: subprocess.run(words, capture_output=True).returncode == 0 and "level" in api(node, "INFO")["api"])
+        for request in requests:
+            check("error" not in (response := api(node, *request)), response)
+
+
 def searches_over_many_subjects_go_on_to_their_end():
     home, _ = create("wide", subjects=["wide.>"])
 
@@ -401,7 +422,8 @@ CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_the
          any_node_tells_of_all_streams, new_subjects_are_taken_at_every_node, searches_over_many_subjects_go_on_to_their_end,
          what_is_acknowledged_outlives_the_leader_in_its_order,
          publishers_wait_for_slow_disks_and_full_ones_refuse, requests_that_wait_for_slow_disks_count_whole,
-         all_nodes_stop_cleanly, a_new_stream_is_known_at_all_edges_of_a_node_that_has_more, streams_wait_for_the_level]
+         all_nodes_stop_cleanly, a_new_stream_is_known_at_all_edges_of_a_node_that_has_more, streams_wait_for_the_level,
+         markers_and_pauses_wait_for_level_3]
 WITH_STOPS = [what_is_acknowledged_outlives_the_leader_in_its_order, *CASES[CASES.index(all_nodes_stop_cleanly):]]
 
 if __name__ == "__main__":

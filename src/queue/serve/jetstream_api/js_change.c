@@ -12,6 +12,7 @@
 #include "jetstream_runtime/js_place.h"
 #include "jetstream_runtime/js_survey.h"
 #include "jetstream_runtime/js_suspend.h"
+#include "level/level.h"
 #include "machine/machine.h"
 #include "node/node_ext.h"
 #include "subject/subject.h"
@@ -29,6 +30,19 @@ bool js_refuse_level(const struct js_request *request)
                   node_level(node));
     }
     return true;
+}
+
+bool js_refuse_before_level_3(const struct js_request *request, enum js_error error,
+                              const char *feature)
+{
+    const uint32_t level = node_level(request->edge->node);
+    if (level < LEVEL_THIRD) {
+        js_refuse(request, error,
+                  "%s requires feature version 3, but the cluster is at version %u (see flotilla "
+                  "members level)",
+                  feature, level);
+    }
+    return level < LEVEL_THIRD;
 }
 
 /* ---- CREATE and UPDATE ----------------------------------------------------------------------- */
@@ -101,6 +115,12 @@ static bool refuse_reservation(const struct js_request *request, const struct st
     return true;
 }
 
+static bool refuse_markers(const struct js_request *request, const struct stream_config *config)
+{
+    return config->marker_ttl_ns > 0 &&
+           js_refuse_before_level_3(request, JS_ERR_STREAM_CONFIG, "subject_delete_marker_ttl");
+}
+
 static void place_and_create(const struct js_request *request, const struct stream_config *config)
 {
     struct js_edge *edge = request->edge;
@@ -129,8 +149,8 @@ static void place_and_create(const struct js_request *request, const struct stre
 static void create_by_directory(const struct js_request *request)
 {
     struct js_config read;
-    if (js_config_read(request, &read) && !refuse_reservation(request, &read.config) &&
-        !refuse_replicas(request, &read.config)) {
+    if (js_config_read(request, &read) && !refuse_markers(request, &read.config) &&
+        !refuse_reservation(request, &read.config) && !refuse_replicas(request, &read.config)) {
         place_and_create(request, &read.config);
     }
     js_config_done(&read);
@@ -174,7 +194,8 @@ static void update_stream(const struct js_request *request, const struct stream_
 static void update_by_directory(const struct js_request *request)
 {
     struct js_config read;
-    if (js_config_read(request, &read) && !refuse_reservation(request, &read.config)) {
+    if (js_config_read(request, &read) && !refuse_markers(request, &read.config) &&
+        !refuse_reservation(request, &read.config)) {
         update_stream(request, &read.config);
     }
     js_config_done(&read);

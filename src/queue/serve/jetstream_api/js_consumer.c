@@ -477,6 +477,10 @@ static void put_draft(const struct js_request *request, struct js_consumer_confi
         js_refuse(request, error, NULL);
         return;
     }
+    if (draft->pause_until_ns != 0 &&
+        js_refuse_before_level_3(request, JS_ERR_CONSUMER_CREATE, "pause_until")) {
+        return;
+    }
     char given[GIVEN_NAME_LEN];
     struct js_request named = *request;
     config->is_named = config->name.len > 0 || (named.consumer_name.len > 0 && !must_be_durable);

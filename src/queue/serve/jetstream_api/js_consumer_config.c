@@ -497,8 +497,6 @@ bool js_consumer_config_read(struct js_consumer_config *draft, const struct js_r
         return refuse_draft(request, JS_ERR_INVALID_JSON, NULL);
     }
     if (!asks_for_nothing_unbuilt(request, config) ||
-        (draft->pause_until_ns != 0 &&
-         js_refuse_before_level_3(request, JS_ERR_CONSUMER_CREATE, "pause_until")) ||
         !read_backoff(request, backoff, &draft->config)) {
         return false;
     }

@@ -1,9 +1,6 @@
 /* Parses, validates and writes the JSON form of a JetStream stream configuration. */
 #include "jetstream_runtime/js_config.h"
 
-#include "jetstream_runtime/js_edge.h"
-#include "level/level.h"
-#include "node/node_ext.h"
 #include "subject/subject.h"
 #include "text/text.h"
 
@@ -342,19 +339,6 @@ static bool refuse_lacking(const struct js_request *request, json_t *root)
     return false;
 }
 
-bool js_refuse_before_level_3(const struct js_request *request, enum js_error error,
-                              const char *feature)
-{
-    const uint32_t level = node_level(request->edge->node);
-    if (level < LEVEL_THIRD) {
-        js_refuse(request, error,
-                  "%s requires feature version 3, but the cluster is at version %u (see flotilla "
-                  "members level)",
-                  feature, level);
-    }
-    return level < LEVEL_THIRD;
-}
-
 bool js_config_read(const struct js_request *request, struct js_config *ret_config)
 {
     struct config_draft draft = {.metadata = NULL};
@@ -375,9 +359,7 @@ bool js_config_read(const struct js_request *request, struct js_config *ret_conf
         js_refuse(request, JS_ERR_NAME_HAS_PATH, NULL);
     } else if (draft.replicas < 0) {
         js_refuse(request, JS_ERR_NEGATIVE_REPLICAS, NULL);
-    } else if (refuse_lacking(request, ret_config->root) ||
-               (draft.marker_ttl > 0 && js_refuse_before_level_3(request, JS_ERR_STREAM_CONFIG,
-                                                                 "subject_delete_marker_ttl"))) {
+    } else if (refuse_lacking(request, ret_config->root)) {
         return false;
     } else if (fault != NULL) {
         js_refuse(request, JS_ERR_STREAM_CONFIG, "%s", fault);

@@ -47,11 +47,6 @@ struct js_config {
 bool js_config_read(const struct js_request *request, struct js_config *ret_config);
 void js_config_done(struct js_config *config);
 
-/* Returns true, and rejects the request with `error`, if the cluster's feature level is below 3.
- * `feature` names what the request needs that level for. */
-bool js_refuse_before_level_3(const struct js_request *request, enum js_error error,
-                              const char *feature);
-
 /* Writes the stream's configuration as the JSON field "config". */
 void js_out_config(struct json_out *out, const struct stream_config *config);
 
