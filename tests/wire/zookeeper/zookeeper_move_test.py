@@ -169,6 +169,33 @@ def servers_may_name_themselves_0_0_0_0():
         rig.wait_until("they are one", lambda: zk("ls", at=f"127.0.0.1:{ports[2]}", auth=None).stdout == "one\nzookeeper\n")
 
 
+def an_ensemble_may_have_an_even_size_and_any_ids() -> None:
+    for ids in ((0, 1), (0, 1, 255, 1001)):
+        with tempfile.TemporaryDirectory(prefix="flotilla-test-") as name, contextlib.ExitStack() as running:
+            ports = rig.free_ports(16)
+            servers = "".join(f"server.{number}=127.0.0.1:{ports[4 + at]}:1\n" for at, number in enumerate(ids))
+            for at, number in enumerate(ids):
+                directory = pathlib.Path(name) / str(number)
+                directory.mkdir()
+                (directory / "myid").write_text(f"{number}\n")
+                (directory / "zoo.cfg").write_text(
+                    f"{servers}dataDir={directory}\nclientPort={ports[at]}\nclientPortAddress=127.0.0.1\n"
+                    f"flotilla.http=127.0.0.1:{ports[8 + at]}\nflotilla.gateway=127.0.0.1:{ports[12 + at]}\n")
+                with open(directory / "log", "wb") as log:
+                    process = subprocess.Popen([PROGRAM, "zookeeper", directory / "zoo.cfg"], stdin=subprocess.DEVNULL, stdout=log,
+                                               stderr=log, preexec_fn=rig.die_with_parent)
+                running.callback(process.wait)
+                running.callback(process.kill)
+            for port in ports[:len(ids)]:
+                rig.wait_until(f"port {port} serves", lambda: serves(port))
+            zk("create", "/one", at=f"127.0.0.1:{ports[0]}", auth=None)
+            last = f"127.0.0.1:{ports[len(ids) - 1]}"
+            rig.wait_until("they form one cluster", lambda: zk("ls", at=last, auth=None).stdout == "one\nzookeeper\n")
+            said = (directory / "log").read_text()
+            check("zoo.cfg:1: server.0: node IDs range from 1 to 254; this server is node 254" in said, said)
+            check(f"zoo.cfg:{len(ids)}: server.{ids[-1]}: only {len(ids) - 1} of the {len(ids)} participants" in said, said)
+
+
 def commands_answer_as_the_admin_server_does():
     check(FILLED.wait(150), "the real ZooKeeper is up again")
     real, ours = ENSEMBLE.nodes[0], NODES[0]
@@ -461,7 +488,8 @@ if __name__ == "__main__":
             rig.wait_until(f"node {one.number} serves", lambda: serves(one.client))
         status = rig.run_cases([
             three_zoo_files_make_an_ensemble, clients_may_speak_tls_as_the_file_says, what_a_zoo_file_lacks_is_said,
-            a_busy_port_that_the_file_does_not_name_costs_a_door_and_not_the_start, servers_may_name_themselves_0_0_0_0, commands_answer_as_the_admin_server_does, nodes_are_made_read_changed_and_deleted,
+            a_busy_port_that_the_file_does_not_name_costs_a_door_and_not_the_start, servers_may_name_themselves_0_0_0_0,
+            an_ensemble_may_have_an_even_size_and_any_ids, commands_answer_as_the_admin_server_does, nodes_are_made_read_changed_and_deleted,
             access_lists_are_shown_and_hold, a_password_need_not_be_in_the_command_line, a_watch_goes_on_after_its_server_is_gone, an_ephemeral_node_is_there_while_the_command_runs,
             a_running_ensemble_is_copied_with_all_that_its_clients_have_seen, a_node_that_is_too_large_is_listed_and_the_others_are_copied,
             what_was_deleted_there_is_told_and_can_be_deleted_here,

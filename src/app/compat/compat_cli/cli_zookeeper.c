@@ -47,7 +47,7 @@ static void say(const struct cli_call *call, const struct zoo *zoo, const char *
         struct bytes rest = bytes_of(lines.at, reader_left(&lines));
         struct bytes line = read_raw(&lines, bytes_find(rest, '\n'));
         (void)read_u8(&lines);
-        (void)fprintf(stderr, "%s: %s: %.*s\n", call->title, file, BYTES_PRINT(line));
+        (void)fprintf(stderr, "%s: %.*s\n", call->title, BYTES_PRINT(line));
     }
     if (zoo->unknown.len > 0) {
         (void)fprintf(stderr, "%s: %s: ignored unknown settings: %.*s\n", call->title, file,

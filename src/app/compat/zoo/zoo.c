@@ -4,13 +4,17 @@
 #include "file/file.h"
 #include "text/text.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 #include <strings.h>
 
 enum {
     FILE_BYTES_MAX = 1024 * 1024,
-    LINE_BYTES = 4096,
-    NAME_BYTES = 64
+    LINE_BYTES = 2 * FILE_BYTES_MAX + 2, /* any line fits, also after conversion to UTF-8 */
+    WARNING_BYTES = 256,
+    NAME_BYTES = 64,
+    TICK_MIN_MS = 10, /* the range of --zookeeper-tick */
+    TICK_MAX_MS = 600000
 };
 
 /* ---- what is known --------------------------------------------------------------------------- */
@@ -117,7 +121,7 @@ static const struct key *find_key(const char *name)
 
 void zoo_init(struct zoo *zoo)
 {
-    *zoo = (struct zoo){.client_port = NULL};
+    *zoo = (struct zoo){.servers = mem_alloc_array(ZOO_SERVERS_MAX, sizeof(*zoo->servers))};
     config_init(&zoo->config);
     zoo->config.zookeeper.tick = 3000; /* what ZooKeeper takes when nothing is said */
     zoo->config.discovery.eureka = "off";
@@ -133,6 +137,19 @@ void zoo_done(struct zoo *zoo)
     config_done(&zoo->config);
     buf_done(&zoo->unknown);
     buf_done(&zoo->said);
+    mem_free(zoo->servers);
+}
+
+void zoo_warn(struct zoo *zoo, const char *file, size_t line, const char *format, ...)
+{
+    char text[WARNING_BYTES];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    enum err err = line > 0 ? buf_printf(&zoo->said, "%s:%zu: %s\n", file, line, text)
+                            : buf_printf(&zoo->said, "%s\n", text);
+    (void)err; /* too many messages must not prevent the start */
 }
 
 /* ---- servers --------------------------------------------------------------------------------- */
@@ -166,23 +183,39 @@ static struct bytes first_address(struct bytes text)
                : bytes_of(text.data, colon + 1 + until(bytes_from(text, colon + 1), ':').len);
 }
 
+/* Adds a server in the order of IDs. As in a properties file, the last line for an ID wins. */
+static void insert_server(struct zoo *zoo, const struct zoo_server *server)
+{
+    size_t at = 0;
+    while (at < zoo->server_count && zoo->servers[at].id < server->id) {
+        at++;
+    }
+    if (at == zoo->server_count || zoo->servers[at].id != server->id) {
+        if (zoo->server_count == ZOO_SERVERS_MAX) {
+            zoo_warn(zoo, zoo->file, zoo->line,
+                     "server.%llu: ignored, because the limit is %d servers",
+                     (unsigned long long)server->id, ZOO_SERVERS_MAX);
+            return;
+        }
+        memmove(&zoo->servers[at + 1], &zoo->servers[at],
+                (zoo->server_count - at) * sizeof(*server));
+        zoo->server_count++;
+    }
+    zoo->servers[at] = *server;
+}
+
 /* server.N=HOST:PEERPORT:ELECTIONPORT[:observer][|HOST:...][;[CLIENTHOST:]CLIENTPORT] */
 static enum err set_server(struct zoo *zoo, struct bytes number, struct bytes value,
                            struct err_note *note)
 {
-    struct zoo_server server = {.id = 0};
+    struct zoo_server server = {.file = zoo->file, .line = zoo->line};
     struct bytes peers = until(value, ';');
     struct bytes first = until(peers, '|');
     struct bytes observer = BYTES_LITERAL(":observer");
-    if (text_parse_u64(number, &server.id) != ERR_OK || server.id == 0 || server.id > NODE_ID_MAX ||
-        first_address(first).len == first.len) {
-        return err_note_set(
-            note, ERR_BAD_INPUT,
-            "server.%.*s=%.*s must have the form server.1=HOST:2888:3888, with an ID from 1 to %d",
-            BYTES_PRINT(number), BYTES_PRINT(value), NODE_ID_MAX);
-    }
-    if (zoo->server_count == ZOO_SERVERS_MAX) {
-        return err_note_set(note, ERR_BAD_INPUT, "at most %d servers are allowed", ZOO_SERVERS_MAX);
+    if (text_parse_u64(number, &server.id) != ERR_OK || first_address(first).len == first.len) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "server.%.*s=%.*s must have the form server.1=HOST:2888:3888",
+                            BYTES_PRINT(number), BYTES_PRINT(value));
     }
     server.observer = peers.len >= observer.len &&
                       bytes_eq_nocase(bytes_from(peers, peers.len - observer.len), observer);
@@ -190,19 +223,35 @@ static enum err set_server(struct zoo *zoo, struct bytes number, struct bytes va
     if (err == ERR_OK && peers.len < value.len) {
         err = keep(zoo, bytes_from(value, peers.len + 1), &server.client);
     }
-    zoo->servers[zoo->server_count++] = server;
+    insert_server(zoo, &server);
     return err;
 }
 
 /* ---- one setting ----------------------------------------------------------------------------- */
 
-static enum err set_number(const char *name, struct bytes value, uint64_t *ret_number,
-                           struct err_note *note)
+struct range {
+    uint64_t least;
+    uint64_t most;
+};
+
+/* Parses a whole number, and caps it with a warning if it is outside `range`. */
+static enum err set_number(struct zoo *zoo, const char *name, struct bytes value,
+                           struct range range, uint64_t *ret_number, struct err_note *note)
 {
-    return text_read_count(value, ret_number) == ERR_OK
-               ? ERR_OK
-               : err_note_set(note, ERR_BAD_INPUT, "%s=%.*s is not a whole number", name,
-                              BYTES_PRINT(value));
+    bool is_negative = bytes_has_prefix(value, BYTES_LITERAL("-"));
+    uint64_t number = 0;
+    enum err err = text_read_count(bytes_from(value, is_negative ? 1 : 0), &number);
+    if (err != ERR_OK && err != ERR_TOO_LARGE) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s=%.*s is not a whole number", name,
+                            BYTES_PRINT(value));
+    }
+    number = err == ERR_OK ? number : UINT64_MAX;
+    *ret_number = is_negative ? range.least : min_u64(max_u64(number, range.least), range.most);
+    if (*ret_number != number || is_negative) {
+        zoo_warn(zoo, zoo->file, zoo->line, "%s: %.*s is outside the supported range; using %llu",
+                 name, BYTES_PRINT(value), (unsigned long long)*ret_number);
+    }
+    return ERR_OK;
 }
 
 /* Any setting of flotilla server. */
@@ -225,12 +274,19 @@ static enum err treat(struct zoo *zoo, const struct key *key, const char *name, 
     enum err err = ERR_OK;
     switch (key->treatment) {
     case KEEP:
+        if ((text == &zoo->admin_port || text == &zoo->secure_port) && bytes_eq_str(value, "0")) {
+            zoo_warn(zoo, zoo->file, zoo->line, "%s: port 0 disables the listener", name);
+            *(const char **)text = NULL;
+            break;
+        }
         err = keep(zoo, value, (const char **)text);
         break;
     case PASS:
         break;
     case NOT_YET:
-        err = off ? ERR_OK : buf_printf(&zoo->said, "%s: %s\n", name, key->why);
+        if (!off) {
+            zoo_warn(zoo, zoo->file, zoo->line, "%s: %s", name, key->why);
+        }
         break;
     case NEVER:
         err = off ? ERR_OK
@@ -265,17 +321,20 @@ enum err zoo_set(struct zoo *zoo, struct bytes name, struct bytes value, struct 
         return set_server(zoo, bytes_from(name, server.len), value, note);
     }
     if (bytes_to_cstr(name, text, sizeof(text)) != ERR_OK) {
-        return err_note_set(note, ERR_BAD_INPUT, "\"%.40s...\" is not a valid setting",
-                            (const char *)name.data);
+        zoo_warn(zoo, zoo->file, zoo->line, "%.*s...: ignored, because the setting is unknown",
+                 BYTES_PRINT(text_truncate(name, NAME_BYTES)));
+        return ERR_OK;
     }
     if (strncmp(text, "flotilla.", 9) == 0) {
         return set_ours(zoo, text + 9, value, note);
     }
     if (strcasecmp(text, "tickTime") == 0) {
-        return set_number(text, value, &zoo->config.zookeeper.tick, note);
+        struct range range = {.least = TICK_MIN_MS, .most = TICK_MAX_MS};
+        return set_number(zoo, text, value, range, &zoo->config.zookeeper.tick, note);
     }
     if (strcasecmp(text, "maxClientCnxns") == 0) {
-        return set_number(text, value, &zoo->config.zookeeper.clients, note);
+        struct range range = {.least = 0, .most = UINT32_MAX};
+        return set_number(zoo, text, value, range, &zoo->config.zookeeper.clients, note);
     }
     const struct key *key = find_key(text);
     if (is_known_provider(text, value)) {
@@ -381,18 +440,19 @@ static enum err next_line(FILE *file, char line[LINE_BYTES], size_t *ret_count)
     return ERR_OK;
 }
 
-static enum err read_lines(struct zoo *zoo, FILE *file, size_t *ret_number, struct err_note *note)
+static enum err read_lines(struct zoo *zoo, FILE *file, struct err_note *note)
 {
-    char line[LINE_BYTES];
+    char *line = mem_alloc(LINE_BYTES);
     size_t count = 0;
     enum err err = next_line(file, line, &count);
     while (err == ERR_OK && count > 0) {
         err = read_line(zoo, line, note);
         if (err == ERR_OK) {
-            *ret_number += count;
+            zoo->line += count;
             err = next_line(file, line, &count);
         }
     }
+    mem_free(line);
     return err;
 }
 
@@ -417,7 +477,7 @@ static void clean(struct buf *text)
 static enum err read_file(struct zoo *zoo, const char *path, struct err_note *note)
 {
     struct buf text;
-    size_t number = 1;
+    zoo->file = path;
     buf_init(&text, FILE_BYTES_MAX);
     enum err err = file_read_text(path, &text, note);
     if (err != ERR_OK || text.len == 0) {
@@ -429,8 +489,10 @@ static enum err read_file(struct zoo *zoo, const char *path, struct err_note *no
     if (lines == NULL) {
         err = err_note_set(note, ERR_FULL, "%s: not enough memory to read the file", path);
     } else {
-        err = read_lines(zoo, lines, &number, note);
-        err = err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "%s:%zu", path, number);
+        zoo->line = 1;
+        err = read_lines(zoo, lines, note);
+        err = err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "%s:%zu", path, zoo->line);
+        zoo->line = 0;
         (void)fclose(lines);
     }
     buf_done(&text);

@@ -4,7 +4,7 @@
  *
  * A setting is identified by its name in the file; the Java property "zookeeper.NAME" is the same
  * setting. Each setting is handled in one of these ways:
- *   - It is applied.
+ *   - It is applied. A value outside Flotilla's limits is capped, which is reported.
  *   - It has no meaning in Flotilla (such as initLimit) and is ignored.
  *   - It is not supported yet, which is reported.
  *   - It is unknown. All unknown settings are reported in one line.
@@ -27,15 +27,20 @@
 #include "config/config.h"
 
 enum {
-    ZOO_SERVERS_MAX = 16,
-    ZOO_SAID_MAX = 16 * 1024
+    ZOO_ID_MAX = NODE_ID_MAX - 1, /* the session IDs of node 255 are reserved */
+    ZOO_SERVERS_MAX = ZOO_ID_MAX,
+    ZOO_SAID_MAX = 4 * 1024 * 1024
 };
 
 struct zoo_server {
-    uint64_t id;
+    uint64_t id;      /* as in the file */
+    uint64_t node;    /* the node ID, which zoo_plan derives from `id` */
+    const char *file; /* with `line`, the place of the server's line */
+    size_t line;
     const char *peer;   /* HOST:PORT */
     const char *client; /* client address after the ";": "PORT" or "HOST:PORT"; NULL if absent */
     bool observer;
+    bool is_founder; /* an initial member of the cluster; set by zoo_plan */
 };
 
 struct zoo {
@@ -54,17 +59,23 @@ struct zoo {
     const char *admin_enabled; /* "false" disables the admin port */
     const char *dynamic_file;
     const char *everywhere; /* quorumListenOnAllIPs: if "true", listen for peers on all addresses */
-    struct zoo_server servers[ZOO_SERVERS_MAX];
+    struct zoo_server *servers; /* has room for ZOO_SERVERS_MAX, and is sorted by `id` */
     size_t server_count;
     bool has_http;
     bool has_gateway;
     bool has_peer_listen;
+    const char *file;   /* the file that is being read, or was read last; borrowed */
+    size_t line;        /* the line that is being read; 0 outside a file */
     struct buf unknown; /* names of unknown settings, separated by ", " */
-    struct buf said;    /* messages for the operator, one per line */
+    struct buf said;    /* messages for the operator, one per line, each with its place */
 };
 
 void zoo_init(struct zoo *zoo);
 void zoo_done(struct zoo *zoo);
+
+/* Adds a message to `zoo->said`. `line` is 0 if the message is not about a line of `file`. */
+void zoo_warn(struct zoo *zoo, const char *file, size_t line, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
 
 /* Applies one setting, given its name in zoo.cfg. The name and value are copied. Returns
  * ERR_BAD_INPUT, or ERR_UNSUPPORTED if the node must not start with this setting; `note` gives the

@@ -59,7 +59,7 @@ static enum err resolve_self(const struct zoo *zoo, const char *text, struct net
 
 /* ---- who it is ------------------------------------------------------------------------------- */
 
-static enum err read_myid(struct zoo *zoo, struct err_note *note)
+static enum err read_myid(struct zoo *zoo, uint64_t *ret_id, struct err_note *note)
 {
     char path[TEXT_MAX];
     struct buf text;
@@ -70,7 +70,7 @@ static enum err read_myid(struct zoo *zoo, struct err_note *note)
     if (err != ERR_OK) {
         err = err_note_set(note, err, "%s: %s: this file must contain the server's ID", path,
                            why.text);
-    } else if (text_parse_u64(text_trim(buf_bytes(&text)), &zoo->config.cluster.id) != ERR_OK) {
+    } else if (text_parse_u64(text_trim(buf_bytes(&text)), ret_id) != ERR_OK) {
         err = err_note_set(note, ERR_BAD_INPUT,
                            "%s does not contain a number: this file must contain the server's ID",
                            path);
@@ -79,10 +79,66 @@ static enum err read_myid(struct zoo *zoo, struct err_note *note)
     return err;
 }
 
+/* Gives each server a node ID, and sets this node's ID. An ID outside the range of node IDs wraps
+ * around, so that 0 becomes 254 and 255 becomes 1; if that ID is taken, the next free ID is used.
+ * All servers have the same lines, so they all compute the same result. */
+static enum err plan_ids(struct zoo *zoo, struct err_note *note)
+{
+    bool taken[ZOO_ID_MAX + 1] = {false};
+    uint64_t own = 0;
+    TRY(read_myid(zoo, &own, note));
+    for (size_t i = 0; i < zoo->server_count; i++) {
+        taken[zoo->servers[i].id <= ZOO_ID_MAX ? zoo->servers[i].id : 0] = true;
+    }
+    zoo->config.cluster.id = 0;
+    for (size_t i = 0; i < zoo->server_count; i++) {
+        struct zoo_server *server = &zoo->servers[i];
+        server->node = server->id % ZOO_ID_MAX > 0 ? server->id % ZOO_ID_MAX : ZOO_ID_MAX;
+        if (server->id > 0 && server->id == config_member_id(zoo->config.cluster.data)) {
+            server->node = server->id; /* an existing member keeps its ID, even 255 */
+        } else if (server->node != server->id) {
+            while (taken[server->node]) {
+                server->node = server->node % ZOO_ID_MAX + 1;
+            }
+            taken[server->node] = true;
+            zoo_warn(zoo, server->file, server->line,
+                     "server.%llu: node IDs range from 1 to %d; this server is node %llu",
+                     (unsigned long long)server->id, ZOO_ID_MAX, (unsigned long long)server->node);
+        }
+        zoo->config.cluster.id = server->id == own ? server->node : zoo->config.cluster.id;
+    }
+    return zoo->config.cluster.id != 0
+               ? ERR_OK
+               : err_note_set(note, ERR_BAD_INPUT,
+                              "there is no line server.%llu for the ID in myid",
+                              (unsigned long long)own);
+}
+
+/* Chooses the initial members: the 1, 3 or 5 participants with the lowest IDs. */
+static void plan_founders(struct zoo *zoo)
+{
+    size_t participants = 0;
+    for (size_t i = 0; i < zoo->server_count; i++) {
+        participants += zoo->servers[i].observer ? 0 : 1;
+    }
+    size_t founders = participants >= 5 ? 5 : participants >= 3 ? 3 : 1;
+    for (size_t i = 0, chosen = 0; i < zoo->server_count; i++) {
+        struct zoo_server *server = &zoo->servers[i];
+        server->is_founder = !server->observer && chosen < founders;
+        chosen += server->is_founder ? 1 : 0;
+        if (!server->observer && !server->is_founder) {
+            zoo_warn(zoo, server->file, server->line,
+                     "server.%llu: only %zu of the %zu participants can vote; this server joins "
+                     "after the cluster has started",
+                     (unsigned long long)server->id, founders, participants);
+        }
+    }
+}
+
 static const struct zoo_server *find_self(const struct zoo *zoo)
 {
     for (size_t i = 0; i < zoo->server_count; i++) {
-        if (zoo->servers[i].id == zoo->config.cluster.id) {
+        if (zoo->servers[i].node == zoo->config.cluster.id) {
             return &zoo->servers[i];
         }
     }
@@ -145,9 +201,10 @@ static enum err find_own(struct zoo *zoo, const struct zoo_server *self, struct 
     }
     if (err == ERR_OK && zoo->config.cluster.peer_everywhere &&
         zoo->config.cluster.secret_file == NULL) {
-        err =
-            buf_append(&zoo->said, BYTES_LITERAL("quorumListenOnAllIPs: without a cluster secret, "
-                                                 "the peer port listens on loopback only\n"));
+        zoo_warn(
+            zoo, NULL, 0,
+            "quorumListenOnAllIPs: without a cluster secret, the peer port listens on loopback "
+            "only");
     }
     return err;
 }
@@ -159,7 +216,7 @@ static enum err add_server(struct zoo *zoo, const struct zoo_server *server, boo
     char text[NET_ADDR_TEXT_MAX];
     struct net_addr addr = {.len = 0};
     enum err err = ERR_OK;
-    bool is_self = server->id == zoo->config.cluster.id;
+    bool is_self = server->node == zoo->config.cluster.id;
     bool is_name = !is_self && net_addr_parse(bytes_of_str(server->peer), &addr) != ERR_OK;
     if (is_self) {
         addr = *own;
@@ -170,13 +227,13 @@ static enum err add_server(struct zoo *zoo, const struct zoo_server *server, boo
     if (err == ERR_OK && addr.len > 0 && !net_addr_is_loopback(&addr)) {
         err = check_far(zoo, own, server, note);
     }
-    if (err != ERR_OK || server->observer) {
+    if (err != ERR_OK || !server->is_founder) {
         return err;
     }
     const char *place = is_name ? server->peer : net_addr_format(&addr, text);
     const char *comma = peers->len > 0 ? "," : "";
     return join ? buf_printf(peers, "%s%s", comma, place)
-                : buf_printf(peers, "%s%llu=%s", comma, (unsigned long long)server->id, place);
+                : buf_printf(peers, "%s%llu=%s", comma, (unsigned long long)server->node, place);
 }
 
 /* What its line says of its clients, and ZooKeeper's own clients make of it: a port alone is at the
@@ -213,17 +270,15 @@ static void plan_advertised(struct zoo *zoo, const struct zoo_server *self,
     }
 }
 
-/* Participants are the first members; an observer joins them, and never votes. */
+/* The founders are the first members. The other servers join them, and an observer never votes. */
 static enum err plan_servers(struct zoo *zoo, struct err_note *note)
 {
     struct buf peers;
     struct net_addr own;
     char text[NET_ADDR_TEXT_MAX];
     const struct zoo_server *self = find_self(zoo);
-    if (self == NULL) {
-        return err_note_set(note, ERR_BAD_INPUT, "there is no line server.%llu for the ID in myid",
-                            (unsigned long long)zoo->config.cluster.id);
-    }
+    CHECK(self != NULL);
+    plan_founders(zoo);
     enum err err = find_own(zoo, self, &own, note);
     if (err == ERR_OK && !zoo->has_peer_listen) {
         zoo->config.cluster.peer_listen = keep(zoo, net_addr_format(&own, text));
@@ -233,14 +288,14 @@ static enum err plan_servers(struct zoo *zoo, struct err_note *note)
     }
     buf_init(&peers, PEERS_TEXT_MAX);
     for (size_t i = 0; i < zoo->server_count && err == ERR_OK; i++) {
-        err = add_server(zoo, &zoo->servers[i], self->observer, &own, &peers, note);
+        err = add_server(zoo, &zoo->servers[i], !self->is_founder, &own, &peers, note);
     }
     if (err == ERR_OK) {
         err = buf_append(&peers, bytes_of("", 1));
     }
-    if (err == ERR_OK && self->observer) {
+    if (err == ERR_OK && !self->is_founder) {
         zoo->config.cluster.join = keep(zoo, (const char *)peers.data);
-        zoo->config.cluster.worker = true;
+        zoo->config.cluster.worker = zoo->config.cluster.worker || self->observer;
     } else if (err == ERR_OK) {
         zoo->config.cluster.peers = keep(zoo, (const char *)peers.data);
     }
@@ -392,7 +447,7 @@ enum err zoo_plan(struct zoo *zoo, struct server_plan *ret_plan, struct err_note
     uint64_t port = 0;
     enum err err = plan_files(zoo, note);
     if (err == ERR_OK && zoo->server_count > 0) {
-        err = read_myid(zoo, note);
+        err = plan_ids(zoo, note);
         err = err == ERR_OK ? plan_servers(zoo, note) : err;
     }
     if (err == ERR_OK) {

@@ -227,6 +227,35 @@ static void a_server_may_listen_elsewhere_than_the_others_find_it(void **state)
     }
 }
 
+static void values_outside_the_limits_are_capped_with_their_line(void **state)
+{
+    (void)state;
+    struct zoo zoo;
+    static struct server_plan plan;
+    plan_text(&zoo, "clientPort=2181\ntickTime=900000\nmaxClientCnxns=-1\nadmin.serverPort=0",
+              &plan);
+    assert_int_equal(plan.zookeeper.limits.tick_ms, 600000);
+    assert_int_equal(plan.zookeeper.limits.clients_per_address, 0);
+    assert_true(
+        says(&zoo.said, ":3: tickTime: 900000 is outside the supported range; using 600000"));
+    assert_true(says(&zoo.said, ":4: maxClientCnxns: -1 is outside"));
+    assert_true(says(&zoo.said, ":5: admin.serverPort: port 0 disables"));
+    zoo_done(&zoo);
+}
+
+static void long_lines_and_names_do_not_stop_the_start(void **state)
+{
+    (void)state;
+    struct zoo zoo;
+    static char text[8192];
+    (void)snprintf(text, sizeof(text), "%0100d=%06000d\nclientPort=2181\n", 1, 2);
+    zoo_init(&zoo);
+    assert_int_equal(read_text(&zoo, text, NULL), ERR_OK);
+    assert_string_equal(zoo.client_port, "2181");
+    assert_true(says(&zoo.said, ":1: 0000"));
+    zoo_done(&zoo);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -237,6 +266,8 @@ int main(void)
         cmocka_unit_test(addresses_are_taken_as_java_takes_them),
         cmocka_unit_test(the_other_doors_are_on_all_addresses_too),
         cmocka_unit_test(a_server_may_listen_elsewhere_than_the_others_find_it),
+        cmocka_unit_test(values_outside_the_limits_are_capped_with_their_line),
+        cmocka_unit_test(long_lines_and_names_do_not_stop_the_start),
         cmocka_unit_test(ports_that_nobody_names_keep_off_those_that_somebody_does),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
