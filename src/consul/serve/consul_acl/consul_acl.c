@@ -168,9 +168,13 @@ void consul_acl_write(struct json_out *out, struct table_txn *txn,
                       enum consul_acl_detail detail)
 {
     bool is_token = object->kind == ACCESS_TOKEN;
+    struct access_id spelled;
     json_out_object(out);
     if (object->kind == ACCESS_METHOD) {
         consul_method_write(out, object, detail);
+    } else if (is_token && access_id_parse(object->rules, &spelled) &&
+               access_id_eq(&spelled, &object->id)) {
+        json_out_field_bytes(out, "AccessorID", object->rules);
     } else {
         write_id(out, is_token ? "AccessorID" : "ID", &object->id);
     }

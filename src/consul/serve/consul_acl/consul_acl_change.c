@@ -294,6 +294,18 @@ static enum err check_rules(struct acl_body *body, struct arena *arena)
     return err == ERR_UNSUPPORTED ? ERR_BAD_INPUT : err;
 }
 
+/* Keeps the spelling of an AccessorID that has capital letters. A token has no rules, so the text
+ * is stored in that field, which released versions replicate without reading. */
+static void keep_spelling(struct access_object *token, struct bytes given)
+{
+    char lower[ACCESS_ID_TEXT];
+    access_id_text(&token->id, lower);
+    bool differs = bytes_eq_nocase(given, bytes_of_str(lower)) && !bytes_eq_str(given, lower);
+    if (token->kind == ACCESS_TOKEN) {
+        token->rules = differs ? given : BYTES_LITERAL("");
+    }
+}
+
 /* Decodes the fields of a token, policy or role. */
 static enum err decode_body(struct acl_body *body, struct arena *arena)
 {
@@ -361,6 +373,7 @@ enum err consul_acl_restored(const json_t *root, enum access_kind kind, struct a
     err = err == ERR_OK && body.end.len > 0 ? read_expiry(body.end, &object->expires_ms) : err;
     err = err == ERR_OK && created.len > 0 ? text_parse_utc(created, &object->created_ms) : err;
     object->created_ms = clk_shift(object->created_ms, -clk_meta_offset_ms());
+    keep_spelling(object, body.id);
     if (body.secret.len > 0 && !access_id_eq(&object->id, &ACCESS_ANONYMOUS)) {
         token_cache_hash(body.secret, object->secret);
     }
@@ -453,6 +466,7 @@ static void create(const struct web_ask *ask, enum access_kind kind)
                 set_secret(write, body.secret, &body.object);
             }
         }
+        keep_spelling(&body.object, id);
         propose(write, ACCESS_CREATE, &body.object);
     }
     body_done(&body);
@@ -473,6 +487,7 @@ static void update(const struct web_ask *ask, enum access_kind kind, const struc
     struct acl_body body;
     if (read_body(ask, kind, &body)) {
         body.object.id = *id;
+        keep_spelling(&body.object, body.id.len > 0 ? body.id : ask->rest);
         consul_acl_put(ask, ACCESS_UPDATE, &body.object);
         body_done(&body);
     }
@@ -548,6 +563,7 @@ static void on_original(struct node_reading *reading, enum err err,
     }
     token.description = cloning->description.len > 0 ? cloning->description : token.description;
     token.id = consul_acl_random_id();
+    keep_spelling(&token, BYTES_LITERAL(""));
     struct acl_write *write = write_new(cloning->ask, "token", "created", &token.id);
     if (write != NULL) {
         set_secret(write, bytes_of(NULL, 0), &token);
