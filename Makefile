@@ -321,6 +321,7 @@ build/consul/bin/consul:
 consul-stories: $(MESON_BUILD) $(CONSUL)
 	ninja -C build flotilla
 	python3 tests/wire/consul/consul_diff.py build/flotilla $(CONSUL) --stories $(STORIES)
+	python3 tests/wire/consul/consul_files_diff.py build/flotilla $(CONSUL)
 
 bench-consul: $(MESON_BUILD) $(CONSUL)
 	tools/bootstrap --bench

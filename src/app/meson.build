@@ -8,6 +8,7 @@ modules = [
   'server/config',
   'server/main',
   'server/wiring',
+  'compat/addr_template',
   'compat/agent',
   'compat/agent_conf',
   'compat/agent_server',

@@ -29,6 +29,7 @@ fuzz_targets = [
   ['part', 'logs', [io_dep, mem_disk_dep], 'part'],
   ['snapshot', 'raft', [io_dep], 'snapshot'],
   ['traffic', 'gateway', [io_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'traffic'],
+  ['addr_template', 'app', [app_dep], 'addr_template'],
   ['agent_conf', 'app', [app_dep], 'agent_conf'],
   ['nats_conf', 'app', [app_dep], 'nats_conf'],
   ['instance', 'discovery', [node_dep], 'instance'],
@@ -58,7 +59,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'rule_file': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
+fuzz_seconds = {'addr_template': 1, 'rule_file': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets

@@ -225,6 +225,34 @@ def the_port_for_agents_has_no_default_token():
         equal(one.ask("GET", "/v1/acl/tokens").status, 403)
 
 
+def long_names_and_capped_values_do_not_stop_the_start() -> None:
+    name = "orders-worker-01.europe-west1-b.c.example-shop-production.internal"
+    with consul_agent.Yard(PROGRAM) as yard:
+        server = yard.add("server." + name, "-server", "-bootstrap", "-encrypt", "abcdefghijklmnopqrstuv==")
+        server.write("dns.hcl", 'dns_config {\n  node_ttl = "48h"\n}\n')
+        agent = yard.add(name, "-retry-join", server.door(), "-encrypt", "abcdefghijklmnopqrstug==")
+        agent.write("web.hcl", 'service { name = "web", check { ttl = "87600h", status = "passing" } }')
+        server.start()
+        agent.start().wait("its service has the whole node name", lambda: passing(server, "web") == [name])
+        short = server.get("/v1/agent/self")["Config"]["NodeName"]
+        check(len(short) == 63 and short[:54] == server.name[:54] and short in server.log(), short)
+        check("dns.hcl:2: dns_config.node_ttl" in server.log() and "web.hcl:1: ttl" in agent.log(), server.log())
+        quiet = subprocess.run([PROGRAM, "consul", "validate", "-quiet", "-bind=192.0.2.1", agent.files], capture_output=True)
+        equal((quiet.returncode, quiet.stdout, quiet.stderr), (0, b"", b""))
+
+
+def an_accessor_id_keeps_its_case() -> None:
+    accessor = "DEADBEEF-0000-4000-8000-00000000aBcD"
+    with consul_agent.Yard(PROGRAM) as yard:
+        one = yard.add("one", "-server", "-bootstrap", "-hcl", f'acl {{ enabled = true, tokens {{ master = "{ROOT_TOKEN}" }} }}')
+        one.start().wait("it has tokens", lambda: one.get("/v1/acl/tokens", ROOT_TOKEN))
+        equal(one.ask("PUT", "/v1/acl/token", {"AccessorID": accessor}, ROOT_TOKEN).json()["AccessorID"], accessor)
+        equal(one.ask("PUT", f"/v1/acl/token/{accessor}", {"Description": "changed"}, ROOT_TOKEN).status, 200)
+        equal(one.get(f"/v1/acl/token/{accessor.lower()}", ROOT_TOKEN)["AccessorID"], accessor)
+        equal(one.ask("PUT", f"/v1/acl/token/{accessor}/clone", {}, ROOT_TOKEN).status, 200)
+        equal([token["AccessorID"] for token in one.get("/v1/acl/tokens", ROOT_TOKEN)].count(accessor), 1)
+
+
 def dev_keeps_nothing():
     with consul_agent.Yard(PROGRAM) as yard:
         one = yard.add("one")
@@ -245,4 +273,5 @@ if __name__ == "__main__":
         a_later_deny_needs_no_token_in_the_files,
         with_tokens_asked_for_nobody_is_served_before_there_are_any, nobody_gets_in_before_the_first_token_of_the_files,
         a_server_that_names_its_leader_takes_the_first_token, a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata,
-        a_server_has_a_default_token_and_a_file_resets_the_first, the_port_for_agents_has_no_default_token, dev_keeps_nothing]))
+        a_server_has_a_default_token_and_a_file_resets_the_first, the_port_for_agents_has_no_default_token,
+        long_names_and_capped_values_do_not_stop_the_start, an_accessor_id_keeps_its_case, dev_keeps_nothing]))

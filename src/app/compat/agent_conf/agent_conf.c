@@ -20,6 +20,9 @@ void agent_conf_init(struct agent_conf *conf)
                                 .serf_port = 8301,
                                 .server_port = 8300,
                                 .truncates = true,
+                                .source = "-hcl",
+                                .places = json_object(),
+                                .warnings = json_array(),
                                 .service_ttls = json_object(),
                                 .meta = json_object(),
                                 .defined = json_object()};
@@ -30,6 +33,8 @@ void agent_conf_init(struct agent_conf *conf)
 void agent_conf_done(struct agent_conf *conf)
 {
     config_done(&conf->config);
+    json_decref(conf->places);
+    json_decref(conf->warnings);
     json_decref(conf->service_ttls);
     json_decref(conf->meta);
     json_decref(conf->defined);

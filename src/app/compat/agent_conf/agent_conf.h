@@ -4,7 +4,8 @@
  * Files and directories are read first, in the order given, then -hcl, then the other flags. A
  * later value overrides an earlier value; lists are appended to. No setting is dropped silently:
  * unsupported settings are listed in `passed`, and a setting is rejected if ignoring it would allow
- * more access than its author intended. Settings of `flotilla server` go in a "flotilla" block, or
+ * more access than its author intended. A value outside Flotilla's limits is capped and listed in
+ * `warnings`. Settings of `flotilla server` go in a "flotilla" block, or
  * are given as flags under their usual names.
  *
  * Source: Consul's "Agent configuration", "Define services", "Define health checks". */
@@ -38,11 +39,15 @@ enum agent_conf_said {
 struct agent_conf {
     struct config config;
     bool takes_paths; /* set by the caller to treat non-flag arguments as files or directories */
+    bool quiet;       /* -quiet, which is accepted only with takes_paths */
     bool help;
     bool dev;
     bool server;
     bool bootstrap;
     uint64_t expects; /* number of servers needed to bootstrap; 0 if this server never bootstraps */
+    const char *source; /* while reading: the path of the current file, or "-hcl" */
+    json_t *places;     /* maps each key to the "FILE:LINE" that set the key last */
+    json_t *warnings;   /* strings that describe the capped values, each with its place */
     const char *data_dir;
     bool is_scratch; /* true if data_dir is a temporary directory chosen by -dev */
     const char *bind;
@@ -118,6 +123,8 @@ ERR_CHECKED enum err agent_conf_read(struct agent_conf *conf, int argc, char **a
 /* Reads the text of one configuration file. Fails like agent_conf_read. */
 ERR_CHECKED enum err agent_conf_read_text(struct agent_conf *conf, struct bytes text,
                                           struct err_note *note);
+/* Logs the ignored settings and the capped values. */
+void agent_conf_log_warnings(const struct agent_conf *conf);
 /* Validates the settings, fills in `ret_plan`, and completes conf->config except for the list of
  * other servers. Inspects this machine's addresses, and reads the cluster secret if there is one.
  * Fails with ERR_BAD_INPUT and a note that says what to set. */

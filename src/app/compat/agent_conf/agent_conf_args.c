@@ -47,7 +47,10 @@ static enum err read_config_file(struct arguments *args, const char *path)
                         "the file is empty");
     }
     if (err == ERR_OK) {
+        const char *outer = args->conf->source;
+        args->conf->source = path;
         err = agent_conf_read_text(args->conf, buf_bytes(&text), args->note);
+        args->conf->source = outer;
     }
     buf_done(&text);
     return err == ERR_OK ? err : err_note_wrap(args->note, err, "%s", path);
@@ -129,6 +132,11 @@ static enum err read_pass(struct arguments *args, enum argument_pass pass, int a
             return err_note_set(args->note, ERR_BAD_INPUT, "unexpected argument \"%s\"", flag.word);
         }
         (void)snprintf(name, sizeof(name), "%.*s", BYTES_PRINT(flag.name));
+        if (args->conf->takes_paths && strcmp(name, "quiet") == 0) {
+            args->conf->quiet = flag.value == NULL ||
+                                (strcmp(flag.value, "false") != 0 && strcmp(flag.value, "0") != 0);
+            continue;
+        }
         if (pass_of_flag(name) == PASS_FLAGS &&
             agent_conf_flag_find(name, &has_value, args->note) != ERR_OK) {
             return ERR_BAD_INPUT;

@@ -3,14 +3,18 @@
 #include "agent_conf/agent_conf_priv.h"
 
 #include "consul/consul.h"
+#include "registry/registry.h"
 #include "text/text.h"
 
 enum {
-    DEFINED_MAX = 4096
+    DEFINED_MAX = 4096,
+    DURATION_MAX_H = 366 * 24
 };
 
 enum part_kind {
     PART_TEXT,
+    PART_DURATION,
+    PART_NOTES,
     PART_NUMBER,
     PART_SWITCH,
     PART_TEXTS,
@@ -37,9 +41,10 @@ static const struct part SERVICE_PARTS[] = {
     {"partition", PART_NOTHING}, {"locality", PART_NOTHING}, {"socket_path", PART_NOTHING},
     {NULL, PART_TEXT}};
 static const struct part CHECK_PARTS[] = {
-    {"id", PART_TEXT}, {"check_id", PART_TEXT}, {"name", PART_TEXT}, {"notes", PART_TEXT},
-    {"service_id", PART_TEXT}, {"token", PART_TEXT}, {"status", PART_TEXT}, {"ttl", PART_TEXT},
-    {"interval", PART_TEXT}, {"timeout", PART_TEXT}, {"http", PART_TEXT}, {"method", PART_TEXT},
+    {"id", PART_TEXT}, {"check_id", PART_TEXT}, {"name", PART_TEXT}, {"notes", PART_NOTES},
+    {"service_id", PART_TEXT}, {"token", PART_TEXT}, {"status", PART_TEXT}, {"ttl", PART_DURATION},
+    {"interval", PART_DURATION}, {"timeout", PART_DURATION}, {"http", PART_TEXT},
+    {"method", PART_TEXT},
     {"header", PART_HEADERS}, {"body", PART_TEXT}, {"disable_redirects", PART_SWITCH},
     {"tcp", PART_TEXT}, {"tcp_use_tls", PART_SWITCH}, {"udp", PART_TEXT}, {"grpc", PART_TEXT},
     {"grpc_use_tls", PART_SWITCH}, {"h2ping", PART_TEXT}, {"h2ping_use_tls", PART_SWITCH},
@@ -48,7 +53,8 @@ static const struct part CHECK_PARTS[] = {
     {"script", PART_TEXT}, {"docker_container_id", PART_TEXT}, {"shell", PART_TEXT},
     {"os_service", PART_TEXT}, {"output_max_size", PART_NUMBER},
     {"success_before_passing", PART_NUMBER}, {"failures_before_warning", PART_NUMBER},
-    {"failures_before_critical", PART_NUMBER}, {"deregister_critical_service_after", PART_TEXT},
+    {"failures_before_critical", PART_NUMBER},
+    {"deregister_critical_service_after", PART_DURATION},
     {"namespace", PART_NOTHING}, {"partition", PART_NOTHING},
     {NULL, PART_TEXT}};
 static const struct part WEIGHT_PARTS[] = {
@@ -145,6 +151,25 @@ static enum err define_scalar(const struct part *part, const struct doc *value, 
                : define_expected(value, "a string", note);
 }
 
+/* Caps a duration or the notes of a check, which define_scalar has stored in `to`. */
+static void define_cap(struct agent_conf *conf, const struct part *part, const struct doc *value,
+                       json_t *to)
+{
+    uint64_t ms = 0;
+    if (part->kind == PART_DURATION && text_parse_duration_ms(value->text, &ms) == ERR_OK &&
+        ms > DURATION_MAX_H * UINT64_C(3600000)) {
+        agent_conf_locate(conf, part->name, value->line);
+        agent_conf_warn(conf, part->name, "%.*s is above the limit; using %dh",
+                        BYTES_PRINT(value->text), DURATION_MAX_H);
+        (void)json_object_set_new(to, part->name, json_sprintf("%dh", DURATION_MAX_H));
+    } else if (part->kind == PART_NOTES && value->text.len > REGISTRY_NOTES_MAX) {
+        struct bytes kept = text_truncate(value->text, REGISTRY_NOTES_MAX);
+        agent_conf_locate(conf, part->name, value->line);
+        agent_conf_warn(conf, part->name, "only the first %d bytes are used", REGISTRY_NOTES_MAX);
+        (void)json_string_setn(json_object_get(to, part->name), (const char *)kept.data, kept.len);
+    }
+}
+
 static enum err define_block(struct defining *self, const struct doc *block,
                              const struct part *parts, json_t *to);
 
@@ -187,6 +212,7 @@ static enum err define_part(struct defining *self, const struct part *part, cons
         TRY(agent_conf_pairs(value, define_inside(to, name, false), self->note));
     } else if (part->kind < PART_TEXTS) {
         TRY(define_scalar(part, value, to, self->note));
+        define_cap(self->conf, part, value, to);
     } else {
         for (const struct doc *one = NULL; (one = define_item(value, one)) != NULL;) {
             TRY(define_nested(self, part, one, to));
@@ -242,7 +268,7 @@ static const char *define_first(const json_t *object, const char *a, const char 
 }
 
 /* Validates a service or check and stores it in conf->defined. As in Consul, the last definition of
- * an ID wins. */
+ * an ID wins. Returns ERR_TOO_LARGE if the definition exceeds a limit. */
 static enum err define_keep(struct defining *self, json_t *body, bool is_check)
 {
     const char *id = define_first(body, "check_id", "id", "name");
@@ -261,7 +287,7 @@ static enum err define_keep(struct defining *self, json_t *body, bool is_check)
         return ERR_OK;
     }
     if (json_object_size(self->conf->defined) == DEFINED_MAX) {
-        return err_note_set(self->note, ERR_BAD_INPUT,
+        return err_note_set(self->note, ERR_TOO_LARGE,
                             "at most %d services and checks can be defined in the configuration",
                             DEFINED_MAX);
     }
@@ -287,7 +313,13 @@ enum err agent_conf_define(struct agent_conf *conf, const struct doc *value, boo
     for (const struct doc *one = NULL; err == ERR_OK && (one = define_item(value, one)) != NULL;) {
         json_t *body = json_object();
         err = define_block(&self, one, is_check ? CHECK_PARTS : SERVICE_PARTS, body);
-        if (err == ERR_OK && define_keep(&self, body, is_check) != ERR_OK) {
+        enum err kept = err == ERR_OK ? define_keep(&self, body, is_check) : ERR_OK;
+        if (kept == ERR_TOO_LARGE) {
+            const char *key = is_check ? "check" : "service";
+            agent_conf_locate(conf, key, one->line);
+            agent_conf_warn(conf, key, "the definition is ignored: %s", note->text);
+            note->text[0] = '\0';
+        } else if (kept != ERR_OK) {
             err = doc_refuse(one, note);
         }
         json_decref(body);

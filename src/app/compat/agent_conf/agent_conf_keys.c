@@ -187,17 +187,17 @@ static enum err setting_text(struct agent_conf *conf, const struct setting_row *
                              struct bytes text, struct err_note *note)
 {
     void *field = (uint8_t *)conf + row->offset;
-    struct agent_conf_list *list = field;
-    const char *copy = text.len == 0 ? NULL : agent_conf_keep(conf, text);
     if (text.len == 0) {
         return ERR_OK; /* as in Consul, an empty string keeps the default */
     }
-    if (copy == NULL || (row->kind == AS_LIST && list->count == AGENT_CONF_LIST_MAX)) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "the value is too large: a list has at most %d items",
-                            AGENT_CONF_LIST_MAX);
+    if (row->kind == AS_LIST) {
+        return agent_conf_add_addresses(conf, row->key, text, field, note);
     }
-    *(row->kind == AS_LIST ? &list->at[list->count++] : (const char **)field) = copy;
+    const char *copy = agent_conf_keep(conf, text);
+    if (copy == NULL) {
+        return err_note_set(note, ERR_BAD_INPUT, "the value is too large");
+    }
+    *(const char **)field = copy;
     return ERR_OK;
 }
 
@@ -236,6 +236,17 @@ static enum err setting_take(struct agent_conf *conf, const struct setting_row *
     default:
         return setting_text(conf, row, text, note);
     }
+}
+
+/* Applies a single value from `line` of the current file, or from a flag if `line` is 0. */
+static enum err setting_apply(struct agent_conf *conf, const struct setting_row *row,
+                              struct bytes text, uint32_t line, struct err_note *note)
+{
+    const char *key = row->key != NULL ? row->key : row->flag;
+    agent_conf_locate(conf, key, line);
+    TRY(setting_take(conf, row, text, note));
+    agent_conf_cap(conf, key);
+    return ERR_OK;
 }
 
 static enum err setting_of_ours(struct agent_conf *conf, const char *name, struct bytes text,
@@ -306,7 +317,7 @@ enum err agent_conf_flag_set(struct agent_conf *conf, const char *name, const ch
         (void)snprintf(shown, sizeof(shown), "-%s", name);
         agent_conf_pass(conf, bytes_of_str(shown), row != NULL ? row->why : NULL);
     } else {
-        err = row != NULL ? setting_take(conf, row, bytes_of_str(value), note)
+        err = row != NULL ? setting_apply(conf, row, bytes_of_str(value), 0, note)
                           : setting_of_ours(conf, name, bytes_of_str(value), note);
     }
     return err == ERR_OK ? err : err_note_wrap(note, ERR_BAD_INPUT, "-%s", name);
@@ -328,7 +339,10 @@ static enum err setting_from_doc(struct agent_conf *conf, const struct setting_r
     }
     if (row->kind == AS_PAIRS) {
         void *field = (uint8_t *)conf + row->offset;
-        return agent_conf_pairs(value, *(json_t **)field, note);
+        agent_conf_locate(conf, row->key, value->line);
+        TRY(agent_conf_pairs(value, *(json_t **)field, note));
+        agent_conf_cap(conf, row->key);
+        return ERR_OK;
     }
     if (row->kind == AS_NOTHING) {
         agent_conf_pass(conf, bytes_of_str(row->key), row->why);
@@ -338,7 +352,7 @@ static enum err setting_from_doc(struct agent_conf *conf, const struct setting_r
     for (const struct doc *one = several ? value->first : value; one != NULL;
          one = several ? one->next : NULL) {
         enum err err = one->kind == DOC_TEXT
-                           ? setting_take(conf, row, one->text, note)
+                           ? setting_apply(conf, row, one->text, one->line, note)
                            : err_note_set(note, ERR_BAD_INPUT, "expected a single value");
         if (err != ERR_OK) {
             return setting_refuse(one, row->key, note);

@@ -18,7 +18,9 @@ enum {
     JOIN_HOST_MAX = 256
 };
 
-#define NO_GATEWAY "127.0.0.1:1" /* placeholder, because config_plan requires a gateway address */
+/* Placeholders, because config_plan requires these addresses. */
+#define NO_GATEWAY       "127.0.0.1:1"
+#define NO_PEER_LISTENER "127.0.0.1:2"
 
 static const char *agent_conf_address_text(struct agent_conf *conf, const struct net_addr *addr,
                                            int32_t port)
@@ -33,6 +35,10 @@ static enum err agent_conf_one_address(const char *flag, const char *text,
 {
     size_t count = 0;
     enum err err = agent_conf_addresses(text, ret_addr, 1, &count, note);
+    if (err == ERR_OK && count > 1) {
+        err =
+            err_note_set(note, ERR_BAD_INPUT, "expected one address, but %s yields several", text);
+    }
     return err == ERR_OK ? err : err_note_wrap(note, err, "-%s", flag);
 }
 
@@ -91,7 +97,7 @@ static enum err agent_conf_plan_role(struct agent_conf *conf, struct err_note *n
     if (conf->config.cluster.name == NULL && gethostname(host, sizeof(host) - 1) == 0) {
         conf->config.cluster.name = agent_conf_keep(conf, bytes_of_str(host));
     }
-    return ERR_OK;
+    return agent_conf_cap_names(conf, note);
 }
 
 /* Validates the ACL settings. The initial management token is checked here because, if the cluster
@@ -117,20 +123,24 @@ static enum err agent_conf_plan_meta(struct agent_conf *conf, struct err_note *n
 {
     struct buf pairs;
     buf_init(&pairs, MEMBER_META_MAX);
-    struct writer w = writer_of(&pairs);
     for (void *at = json_object_iter(conf->meta); at != NULL && conf->server;
          at = json_object_iter_next(conf->meta, at)) {
+        size_t before = pairs.len;
+        struct writer w = writer_of(&pairs);
         write_blob(&w, bytes_of_str(json_object_iter_key(at)));
         write_blob(&w, json_in_text(json_object_iter_value(at)));
+        if (w.err != ERR_OK) {
+            pairs.len = before;
+            agent_conf_warn(conf, "node_meta",
+                            "\"%s\" is ignored: a server can have %d bytes in all",
+                            json_object_iter_key(at), MEMBER_META_MAX);
+        }
     }
     const void *kept = pairs.len > 0 ? arena_dup(&conf->config.texts, buf_bytes(&pairs)) : NULL;
     conf->member_meta = bytes_of(kept, kept != NULL ? pairs.len : 0);
-    bool is_whole = w.err == ERR_OK && conf->member_meta.len == pairs.len;
+    bool is_whole = conf->member_meta.len == pairs.len;
     buf_done(&pairs);
-    return is_whole
-               ? ERR_OK
-               : err_note_set(note, ERR_BAD_INPUT, "node_meta of a server must not exceed %d bytes",
-                              MEMBER_META_MAX);
+    return is_whole ? ERR_OK : err_note_set(note, ERR_BAD_INPUT, "the configuration is too large");
 }
 
 /* Returns the path of the file `name` in the data directory, or NULL if no data directory is
@@ -150,13 +160,31 @@ static void agent_conf_derive(const struct secret *secret, struct tls_key *ret_k
     secret_derive(secret, "flotilla 1 agents tls id", ret_key->id, TLS_ID_BYTES);
 }
 
+/* Decodes base64 as Go does: unlike text_base64_decode, ignores the unused bits of the last digit
+ * before the padding. */
+static enum err agent_conf_decode_key(struct bytes text, struct buf *key)
+{
+    static const char DIGITS[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    size_t digits = bytes_find(text, '=');
+    size_t padding = text.len - digits;
+    if (text.len < 4 || padding == 0 || padding > 2) {
+        return text_base64_decode(text, key);
+    }
+    uint8_t last[4];
+    memcpy(last, text.data + text.len - sizeof(last), sizeof(last));
+    size_t value = bytes_find(bytes_of_str(DIGITS), last[3 - padding]);
+    last[3 - padding] = (uint8_t)DIGITS[value >> 2 * padding << 2 * padding];
+    TRY(text_base64_decode(bytes_of(text.data, text.len - sizeof(last)), key));
+    return text_base64_decode(bytes_of(last, sizeof(last)), key);
+}
+
 /* The decoded key is used directly as a secret, which is safe because `consul keygen` generates
  * random bytes. */
 enum err agent_conf_gossip_key(struct bytes text, struct tls_key *ret_key, struct err_note *note)
 {
     struct secret_ring ring = {.count = 1};
     struct buf key = {.data = ring.at[0].bytes, .cap = SECRET_BYTES, .max = SECRET_BYTES};
-    bool is_key = text_base64_decode(text_trim(text), &key) == ERR_OK &&
+    bool is_key = agent_conf_decode_key(text_trim(text), &key) == ERR_OK &&
                   key.len >= GOSSIP_KEY_MIN && key.len % 8 == 0;
     if (is_key) {
         agent_conf_derive(&ring.at[0], ret_key);
@@ -317,12 +345,20 @@ static enum err agent_conf_plan_own(struct agent_conf *conf, struct agent_conf_p
 
 /* Determines the addresses of a client listener. `host` is the setting for this listener only; if
  * it is NULL, -client or 127.0.0.1 is used. */
-static enum err agent_conf_client_addresses(const struct agent_conf *conf, const char *host,
+static enum err agent_conf_client_addresses(struct agent_conf *conf, const char *host,
                                             struct net_addr *ret_addrs, size_t *ret_count,
                                             struct err_note *note)
 {
     const char *text = host != NULL ? host : conf->client != NULL ? conf->client : "127.0.0.1";
     enum err err = agent_conf_addresses(text, ret_addrs, AGENT_CONF_HTTP_MAX, ret_count, note);
+    if (err == ERR_OK && *ret_count > AGENT_CONF_HTTP_MAX) {
+        const char *key = host == NULL               ? "client_addr"
+                          : host == conf->http_host  ? "addresses.http"
+                          : host == conf->https_host ? "addresses.https"
+                                                     : "addresses.dns";
+        agent_conf_warn(conf, key, "only the first %d addresses are used", AGENT_CONF_HTTP_MAX);
+        *ret_count = AGENT_CONF_HTTP_MAX;
+    }
     return err == ERR_OK ? err : err_note_wrap(note, err, host != NULL ? "addresses" : "-client");
 }
 
@@ -504,6 +540,14 @@ enum err agent_conf_server_plan(const struct agent_conf *conf, struct server_pla
      * give config_plan a placeholder. */
     config.cluster.secret_file =
         !conf->server && conf->encrypt != NULL ? "" : config.cluster.secret_file;
+    /* A client agent opens no peer listener, so its own address alone requires no secret. */
+    if (!conf->server && config.cluster.secret_file == NULL) {
+        config.cluster.peer_listen = NO_PEER_LISTENER;
+    }
+    /* A client agent is not a member, so its name may be longer than config_plan allows. */
+    if (config.cluster.name != NULL && strlen(config.cluster.name) > MEMBER_NAME_MAX) {
+        config.cluster.name = NULL;
+    }
     config.gateway.addr = config.gateway.addr != NULL ? config.gateway.addr : NO_GATEWAY;
     config.cluster.worker = config.cluster.worker && config.cluster.join != NULL;
     /* a client agent may have no data directory */

@@ -4,5 +4,6 @@ app_sources += files(
   'agent_conf_args.c',
   'agent_conf_define.c',
   'agent_conf_keys.c',
+  'agent_conf_limits.c',
   'agent_conf_plan.c',
 )

@@ -167,10 +167,7 @@ static enum err agent_sync_read_again(struct agent_sync *syncer, struct err_note
     if (err == ERR_OK) {
         log_init(STDERR_FILENO, level);
         agent_sync_definitions_take(syncer, conf);
-        if (conf->passed.len > 0) {
-            log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s",
-                      BYTES_PRINT(buf_bytes(&conf->passed)));
-        }
+        agent_conf_log_warnings(conf);
         log_event(LOG_FILES_READ, "definitions=%zu", json_object_size(conf->defined));
     } else {
         log_event(LOG_FILES_REFUSED, "detail=%s", note->text);

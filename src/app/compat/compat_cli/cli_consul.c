@@ -87,9 +87,7 @@ static int run_agent_conf(const struct cli_call *call, struct agent_conf *conf,
 {
     struct err_note note = {{0}};
     log_init(STDERR_FILENO, settings->cluster.log_level);
-    if (conf->passed.len > 0) {
-        log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&conf->passed)));
-    }
+    agent_conf_log_warnings(conf);
     if (conf->data_dir != NULL) {
         cli_make_folders(conf->data_dir); /* the pid file may be in one of these directories */
     }
@@ -159,6 +157,9 @@ static void print_validated(const struct agent_conf *conf, const struct agent_co
     if (conf->passed.len > 0) {
         (void)printf("ignored: %.*s\n", BYTES_PRINT(buf_bytes(&conf->passed)));
     }
+    for (size_t i = 0; i < json_array_size(conf->warnings); i++) {
+        (void)printf("warning: %s\n", json_string_value(json_array_get(conf->warnings, i)));
+    }
 }
 
 int cli_consul_validate(const struct cli_call *call)
@@ -176,7 +177,7 @@ int cli_consul_validate(const struct cli_call *call)
     if (err != ERR_OK) {
         (void)fprintf(stderr, "%s: %s\n", call->title,
                       note.text[0] == '\0' ? err_text(err) : note.text);
-    } else if (!helps) {
+    } else if (!helps && !conf.quiet) {
         print_validated(&conf, &plan);
     }
     agent_conf_done(&conf);

@@ -17,7 +17,7 @@ static const struct cli_command CONSUL_COMMANDS[] = {
     {"consul validate", "FILE|FOLDER ...",
      "Check Consul configuration files for flotilla consul agent",
      "Also accepts the flags of flotilla consul agent. The command starts nothing. The exit code is 1\n"
-     "if the agent would not start.\n",
+     "if the agent would not start. With -quiet, the command prints only errors.\n",
      "  flotilla consul validate /etc/consul.d\n",
      NO_FLAGS, .run = cli_consul_validate},
     {"consul version", "", "Print the supported Consul API version, in Consul's format",

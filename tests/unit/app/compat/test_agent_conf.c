@@ -190,13 +190,14 @@ static void what_cannot_run_says_what_to_give(void **state)
         {"-encrypt=secret", "consul keygen"},
         {"-retry-join=provider=aws tag_key=a", "cloud auto-join is not supported"},
         {"-bind={{ GetInterfaceIP \"nosuch\" }}", "no address of this machine matches"},
-        {"-bind={{ GetAllInterfaces | math \"address\" \"+1\" }}",
-         "unsupported template function \"math\""},
+        {"-bind=127.0.0.1 127.0.0.2", "expected one address"},
+        {"-encrypt=abcdefghijklmnopqrstu!==", "consul keygen"},
+        {"-quiet", "unknown flag -quiet"},
         {"-https-port=8501^-hcl=verify_incoming = true", "requires cert_file and key_file"},
-        {"-bind={{ GetInterfaceIP }}", "unsupported template function \"GetInterfaceIP\""},
+        {"-bind={{ GetInterfaceIP }}", "GetInterfaceIP: wrong number of arguments"},
         {"-bind={{ GetPrivateIPv6 }}", "unsupported template function \"GetPrivateIPv6\""},
         {"-bind={{ GetAllInterfaces | exclude \"flags\" \"odd\" }}",
-         "unsupported template function \"exclude\""},
+         "exclude: unsupported flag \"odd\""},
         {"-config-dir=/nowhere", "/nowhere: No such file"},
     };
     (void)state;
@@ -204,6 +205,58 @@ static void what_cannot_run_says_what_to_give(void **state)
         assert_int_not_equal(plan_line(CASES[i][0]), ERR_OK);
         assert_says(CASES[i][1]);
     }
+}
+
+static void spare_bits_do_not_change_a_gossip_key(void **state)
+{
+    static const char *const KEYS[][2] = {{"abcdefghijklmnopqrstuv==", "abcdefghijklmnopqrstug=="},
+                                          {"abcdefghijklmnopqrstuvabcdefghijklmnopqrstv=",
+                                           "abcdefghijklmnopqrstuvabcdefghijklmnopqrsts="}};
+    (void)state;
+    for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
+        struct tls_key typed;
+        struct tls_key canonical;
+        assert_int_equal(agent_conf_gossip_key(bytes_of_str(KEYS[i][0]), &typed, &note), ERR_OK);
+        assert_int_equal(agent_conf_gossip_key(bytes_of_str(KEYS[i][1]), &canonical, &note),
+                         ERR_OK);
+        assert_memory_equal(typed.key, canonical.key, sizeof(typed.key));
+    }
+}
+
+static void a_join_address_can_be_a_template(void **state)
+{
+    (void)state;
+    assert_int_equal(plan_line("-retry-join={{ GetInterfaceIP `lo` }}:9301 127.0.0.2"), ERR_OK);
+    assert_int_equal(conf.joins.count, 2);
+    assert_string_equal(conf.joins.at[0], "127.0.0.1:9301");
+}
+
+static void values_outside_the_limits_are_capped_with_their_line(void **state)
+{
+    static const char *const WARNINGS[] = {
+        "-hcl:1: dns_config.node_ttl: 172800 is outside the supported range; using 86400",
+        "-hcl:2: dns_config.udp_answer_limit: 0 is outside the supported range; using 1",
+        "-hcl:3: dns_config.service_ttl: 72h of \"*\" is above the limit; using 24h",
+        "-hcl:4: ttl: 87600h is above the limit; using 8784h",
+        "-hcl:5: service: the definition is ignored: a weight is at most 65535",
+        "flags: bootstrap_expect: 99 is outside the supported range; using 32",
+        "-hcl:6: client_addr: only the first 4 addresses are used"};
+    (void)state;
+    assert_int_equal(plan_line("-server^-data-dir=/x^-bootstrap-expect=99^-hcl="
+                               "dns_config { node_ttl = \"48h\"\n udp_answer_limit = 0\n"
+                               "service_ttl { \"*\" = \"72h\" } }\n"
+                               "check { name = \"a\", ttl = \"87600h\" }\n"
+                               "service { name = \"b\", weights { passing = 70000 } }\n"
+                               "client_addr = \"127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.4 ::1\""),
+                     ERR_OK);
+    for (size_t i = 0; i < COUNT_OF(WARNINGS); i++) {
+        assert_true(i < json_array_size(conf.warnings));
+        assert_string_equal(json_string_value(json_array_get(conf.warnings, i)), WARNINGS[i]);
+    }
+    assert_int_equal(conf.config.discovery.dns.node_ttl, 86400);
+    assert_int_equal(plan.http_count, 4);
+    assert_int_equal(json_object_size(conf.defined), 1);
+    assert_defined("check/a", "{\"body\": {\"name\": \"a\", \"ttl\": \"8784h\"}}");
 }
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, open_agent_conf, close_agent_conf)
@@ -218,6 +271,9 @@ int main(void)
         CASE(the_files_of_consuls_own_test_server_are_taken),
         CASE(what_guards_a_door_is_not_lost_by_order_or_age),
         CASE(what_cannot_run_says_what_to_give),
+        CASE(spare_bits_do_not_change_a_gossip_key),
+        CASE(a_join_address_can_be_a_template),
+        CASE(values_outside_the_limits_are_capped_with_their_line),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

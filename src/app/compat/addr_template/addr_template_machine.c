@@ -1,0 +1,100 @@
+/* Lists the addresses of this machine's network interfaces. */
+#include "addr_template/addr_template.h"
+
+#include "file/file.h"
+#include "mem/mem.h"
+
+#include <ifaddrs.h>
+#include <netinet/in.h>
+#include <stdlib.h>
+
+enum {
+    ROUTES_BYTES_MAX = 1024 * 1024
+};
+
+struct found {
+    struct addr_entry entry;
+    unsigned interface; /* the interface's index */
+    size_t position;    /* in the result of getifaddrs */
+};
+
+/* Returns the name of the interface that has the default route, or an empty slice. Source:
+ * proc_net(5); the kernel lists its preferred route first. */
+static struct bytes default_interface(struct bytes routes)
+{
+    while (routes.len > 0) {
+        struct bytes line = bytes_of(routes.data, bytes_find(routes, '\n'));
+        size_t tab = bytes_find(line, '\t');
+        routes = bytes_from(routes, line.len < routes.len ? line.len + 1 : line.len);
+        if (bytes_has_prefix(bytes_from(line, tab), BYTES_LITERAL("\t00000000\t"))) {
+            return bytes_of(line.data, tab);
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+static struct addr_entry entry_of(const struct ifaddrs *one, struct bytes default_name)
+{
+    bool is_v4 = one->ifa_addr->sa_family == AF_INET;
+    size_t offset =
+        is_v4 ? offsetof(struct sockaddr_in, sin_addr) : offsetof(struct sockaddr_in6, sin6_addr);
+    struct addr_entry entry = {.len = is_v4 ? ADDR_IPV4_BYTES : ADDR_IPV6_BYTES,
+                               .flags = one->ifa_flags};
+    memcpy(entry.ip, (const uint8_t *)one->ifa_addr + offset, entry.len);
+    for (size_t i = 0; i < entry.len && one->ifa_netmask != NULL; i++) {
+        int ones = __builtin_popcount(((const uint8_t *)one->ifa_netmask)[offset + i]);
+        entry.bits = (uint8_t)(entry.bits + ones);
+    }
+    memcpy(entry.name, one->ifa_name, strnlen(one->ifa_name, sizeof(entry.name) - 1));
+    /* An address with the label "eth0:1" belongs to eth0. */
+    entry.is_default = bytes_eq(default_name, bytes_of(entry.name, strcspn(entry.name, ":")));
+    return entry;
+}
+
+/* getifaddrs lists all IPv4 addresses first, so the position also orders the two families. */
+static int by_interface(const void *left, const void *right)
+{
+    const struct found *a = left;
+    const struct found *b = right;
+    if (a->interface != b->interface) {
+        return a->interface < b->interface ? -1 : 1;
+    }
+    return (a->position > b->position) - (a->position < b->position);
+}
+
+struct addr_list addr_template_machine(void)
+{
+    struct ifaddrs *all = NULL;
+    struct buf routes;
+    struct err_note note = {{0}};
+    size_t count = 0;
+    if (getifaddrs(&all) != 0) {
+        return (struct addr_list){.count = 0};
+    }
+    for (const struct ifaddrs *one = all; one != NULL; one = one->ifa_next) {
+        count++;
+    }
+    buf_init(&routes, ROUTES_BYTES_MAX);
+    struct bytes default_name = file_read("/proc/net/route", &routes, &note) == ERR_OK
+                                    ? default_interface(buf_bytes(&routes))
+                                    : BYTES_LITERAL("");
+    struct found *found = mem_alloc_array(count + 1, sizeof(*found));
+    struct addr_list list = {.at = mem_alloc_array(count + 1, sizeof(*list.at))};
+    for (const struct ifaddrs *one = all; one != NULL; one = one->ifa_next) {
+        int family = one->ifa_addr != NULL ? one->ifa_addr->sa_family : AF_UNSPEC;
+        if (family == AF_INET || family == AF_INET6) {
+            found[list.count] = (struct found){.entry = entry_of(one, default_name),
+                                               .interface = if_nametoindex(one->ifa_name),
+                                               .position = list.count};
+            list.count++;
+        }
+    }
+    qsort(found, list.count, sizeof(*found), by_interface);
+    for (size_t i = 0; i < list.count; i++) {
+        list.at[i] = found[i].entry;
+    }
+    mem_free(found);
+    buf_done(&routes);
+    freeifaddrs(all);
+    return list;
+}
