@@ -484,6 +484,7 @@ def a_batch_of_a_peer_is_taken_in_its_order():
     same(door.batch([change("Heartbeat", overridden, lastDirtyTimestamp=1)])[0]["responseEntity"]["overriddenStatus"], "OUT_OF_SERVICE")
     door.batch([change("DeleteStatusOverride", overridden, status="UNKNOWN")])
     same(door.one("PEER", "b")["status"], "UP")
+    same(door.batch([change("Heartbeat", overridden)]), [{"statusCode": 404}])
     same(door.batch([]), [])
     door.done("POST", "/peerreplication/batch", {"replicationList": [{}] * 1001}, 400)
 
@@ -548,6 +549,7 @@ def real_servers_hear_of_our_clients_and_of_nobody_else():
         peer.down = True
         door.done("DELETE", "/apps/A/ours/status")
         wait_until("it is said", lambda: "eureka_peer_failing" in node.log())
+        door.batch([change("Register", instance("a", "ours", 2))])  # without a registration, the heartbeats would get 404
         for _ in range(50):
             door.beat("A", "ours")
         door.done("DELETE", "/apps/A/theirs")
@@ -577,9 +579,12 @@ def import_copies_and_follows_and_leaves_alone_who_has_changed_over():
         follower.stdout.readline()
         same(node.door.beat("MOVED", "moves").status, 404, "its first heartbeat here makes it register")
         node.door.register(instance("moved", "moves", 3))
+        source.listed = [{**b, "status": "OUT_OF_SERVICE", "overriddenStatus": "UP"}, a]
+        wait_until("the override UP is copied", lambda: node.door.one("MOVED", "b")["overriddenStatus"] == "UP")
         source.listed = [b, instance("moved", "new", 4)]
         wait_until("it follows", lambda: {name: one["status"] for (_, name), one in instances_of(node.door.listed("/vips/moved")).items()}
                    == {"b": "UP", "moves": "UP", "new": "UP"})
+        wait_until("the override is removed", lambda: node.door.one("MOVED", "b")["overriddenStatus"] == "UNKNOWN")
         node.door.done("DELETE", "/apps/MOVED/new")
         wait_until("what is lost here is copied again", lambda: node.door.one("MOVED", "new"))
     finally:

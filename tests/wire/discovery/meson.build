@@ -6,6 +6,7 @@ rows = {
   'wire_dns': {'tags': ['smoke']},
   'wire_dns_far': {},
   'wire_eureka': {'tags': ['smoke'], 'priority': 1},
+  'wire_eureka_instances': {},
   'wire_eureka_npm': {'script': 'eureka_test.py', 'args': [flotilla_exe, 'npm', wire_build / 'eureka_npm'],
     'priority': 1},
   'wire_import_eureka': {'timeout': 400},

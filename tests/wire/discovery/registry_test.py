@@ -599,7 +599,7 @@ def apps_with_one_hash_keep_their_ids_when_they_meet_after_a_cut():
             equal(alone.door.beat(app, "soft").status, 200)
             alone.door.done("PUT", f"/apps/{app}/soft/status?value=OUT_OF_SERVICE")
             all_show(app, [left])
-            one.door.done("DELETE", f"/apps/{app}/soft/status")
+            one.door.done("DELETE", f"/apps/{app}/soft/status?value=UP")
     one.door.done("DELETE", f"/apps/{small}/soft")
     all_show(small, [7001])
     all_show(large, [7003, 7004])

@@ -121,10 +121,11 @@ static json_t *nth_of(json_t *list, size_t number)
 static void plan_change(struct eureka_import *self, const json_t *about, const char *action,
                         json_t *info)
 {
+    const char *status = strcmp(action, "StatusUpdate") == 0 ? "override" : "status";
     json_t *change = json_pack(
         "{sOsOsOsOsssO*}", "appName", json_object_get(about, "app"), "id",
         json_object_get(about, "id"), "lastDirtyTimestamp", json_object_get(about, "dirty"),
-        "status", json_object_get(about, "override"), "action", action, "instanceInfo", info);
+        "status", json_object_get(about, status), "action", action, "instanceInfo", info);
     int rc = json_array_append_new(self->changes, change);
     CHECK(rc == 0);
 }
@@ -135,11 +136,11 @@ static json_t *describe_instance(json_t *info, const struct eureka_instance *ins
 {
     const struct eureka_now *now = &instance->now;
     struct bytes id = instance->texts[EUREKA_ID];
-    return json_pack("{sOss%sIsisssO*sO*}", "app", json_object_get(info, "app"), "id", id.data,
+    return json_pack("{sOss%sIssss?sO*sO*}", "app", json_object_get(info, "app"), "id", id.data,
                      id.len, "dirty", (json_int_t)(now->dirty_ms > 1 ? now->dirty_ms - 1 : 1),
-                     "status", (int)now->status, "override",
-                     registry_state_name(now->override != 0 ? now->override : REGISTRY_UP),
-                     "metadata", json_object_get(info, "metadata"), "registered",
+                     "status", registry_state_name(now->status), "override",
+                     now->override != 0 ? registry_state_name(now->override) : NULL, "metadata",
+                     json_object_get(info, "metadata"), "registered",
                      json_object_get(json_object_get(info, "leaseInfo"), "registrationTimestamp"));
 }
 
@@ -186,7 +187,8 @@ static void plan_instance(struct eureka_import *self, json_t *info, json_t *seen
     plan_change(self, about, same ? "Heartbeat" : "Register", same ? NULL : info);
     if (before != NULL &&
         !json_equal(json_object_get(before, "override"), json_object_get(about, "override"))) {
-        plan_change(self, about, "StatusUpdate", NULL);
+        plan_change(self, about,
+                    instance.now.override != 0 ? "StatusUpdate" : "DeleteStatusOverride", NULL);
     }
     rc |= json_object_set_new(seen, json_string_value(name), about);
     CHECK(rc == 0);

@@ -2,6 +2,7 @@
  *
  * Sources: Apache Curator, x-discovery's JSON form; the payloads of Spring Cloud ZooKeeper and of
  * Dubbo's application-level registration. These clients reject unknown fields. */
+#include "catalog/instance.h"
 #include "curator_mirror/curator_mirror_priv.h"
 #include "json/json_out.h"
 
@@ -19,17 +20,6 @@ bool curator_mirror_fits(enum curator_mirror_dialect dialect,
         fits = bytes_has_prefix(pair.key, BYTES_LITERAL("dubbo."));
     }
     return fits;
-}
-
-static bool says_secure(struct registry_list meta)
-{
-    struct registry_pair pair;
-    while (registry_pair_next(&meta, &pair)) {
-        if (bytes_eq_str(pair.key, "secure")) {
-            return bytes_eq_nocase(pair.value, BYTES_LITERAL("true"));
-        }
-    }
-    return false;
 }
 
 static void write_payload(const struct curator_mirror_document *document, struct json_out *out)
@@ -88,7 +78,7 @@ enum err curator_mirror_document_write(const struct curator_mirror_document *doc
     json_out_field_bytes(&out, "address", address);
     json_out_field_u64(&out, "port", instance->port);
     json_out_key(&out, "sslPort");
-    if (says_secure(instance->meta)) {
+    if (instance_is_secure(instance)) {
         json_out_u64(&out, instance->port);
     } else {
         json_out_null(&out);

@@ -8,6 +8,7 @@
  *      the same address and port.
  *
  * Within the replicated state, the command itself removes what conflicts with it. */
+#include "catalog/catalog_eureka_marks.h"
 #include "discovery/discovery_priv.h"
 #include "mem/mem.h"
 #include "registry/registry_node_command.h"
@@ -220,6 +221,10 @@ static enum err add_override(void *context, const struct registry_instance *inst
     if (instance->origin == p->plan->origin) {
         /* Clients treat several registrations through the same protocol as separate instances. */
         return ERR_OK;
+    }
+    if (p->plan->origin == REGISTRY_ORIGIN_EUREKA &&
+        bytes_eq(maintenance.reason, CATALOG_OVERRIDE_UP)) {
+        maintenance.enable = false; /* Other protocols express UP by having no override. */
     }
     maintenance.node = command.node = instance->node;
     maintenance.instance_id = command.id = instance->id;

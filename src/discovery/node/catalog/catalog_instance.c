@@ -3,6 +3,7 @@
  *
  *   source (replicated state, AP store or znodes) --> health and owner of each check
  *   --> Eureka check --> remarks */
+#include "catalog/catalog_eureka_marks.h"
 #include "catalog/catalog_priv.h"
 #include "level/level.h"
 #include "text/text.h"
@@ -149,7 +150,7 @@ static struct registry_check made_check(const struct registry_instance *instance
 }
 
 static enum err add_eureka_check(struct catalog *c, const struct registry_instance *instance,
-                                 enum catalog_lease lease)
+                                 enum catalog_lease lease, bool has_override_up)
 {
     static const char *const remarks[] = {
         [CATALOG_LEASE_RUNS] = "",
@@ -163,9 +164,11 @@ static enum err add_eureka_check(struct catalog *c, const struct registry_instan
                    remarks[lease]);
     check.id = registry_named_id(BYTES_LITERAL("eureka"), instance->id, id);
     check.name = BYTES_LITERAL("Eureka");
-    check.status = instance->said == REGISTRY_UP && lease != CATALOG_LEASE_ENDED
-                       ? REGISTRY_PASSING
-                       : REGISTRY_CRITICAL;
+    const bool is_up = has_override_up
+                           ? instance->said != REGISTRY_DOWN && instance->said != REGISTRY_STARTING
+                           : instance->said == REGISTRY_UP;
+    check.status = is_up && lease != CATALOG_LEASE_ENDED ? REGISTRY_PASSING : REGISTRY_CRITICAL;
+    check.notes = has_override_up ? CATALOG_OVERRIDE_UP : check.notes;
     check.output = bytes_of_str(output);
     return registry_entry_add(&check, &c->entry);
 }
@@ -235,8 +238,14 @@ static enum err make_entry(struct catalog *c, struct registry_entry source,
     struct remarks remarks = {.catalog = c, .instance = instance};
     struct registry_check check;
     bool is_checked = false;
+    bool has_override_up = false;
     TRY(registry_entry_begin(instance, &c->entry));
     while (registry_entry_next(&source, &check)) {
+        if (instance->origin == REGISTRY_ORIGIN_EUREKA && registry_is_maintenance(check.id) &&
+            bytes_eq(check.notes, CATALOG_OVERRIDE_UP)) {
+            has_override_up = true;
+            continue;
+        }
         remarks.has_maintenance = remarks.has_maintenance || registry_is_maintenance(check.id);
         is_checked = is_checked || check.type != REGISTRY_CHECK_NONE;
         TRY(judge_check(c, &check));
@@ -246,7 +255,7 @@ static enum err make_entry(struct catalog *c, struct registry_entry source,
         TRY(add_node_check(c, instance));
     }
     if (instance->origin == REGISTRY_ORIGIN_EUREKA) {
-        TRY(add_eureka_check(c, instance, lease));
+        TRY(add_eureka_check(c, instance, lease, has_override_up));
     }
     return table_each(c->a.txn, TABLE_SOURCES, catalog_key(&about, prefix), add_remark, &remarks);
 }
@@ -474,6 +483,12 @@ enum err catalog_make_check(struct catalog *c, uint32_t node, struct bytes check
     }
     if (err != ERR_NOT_FOUND) {
         return err;
+    }
+    const size_t id_at = REGISTRY_SERVICE_MAINTENANCE.len + 1;
+    if (node >= CATALOG_EUREKA_NODES && registry_is_maintenance(check_id) && check_id.len > id_at &&
+        check_id.len - id_at <= REGISTRY_ID_MAX) {
+        /* The removed check may have been the override UP, which the catalog does not list. */
+        return catalog_make_instance(c, node, bytes_from(check_id, id_at));
     }
     return was_of_node ? make_node_check(c, node, check_id, NULL) : ERR_OK;
 }

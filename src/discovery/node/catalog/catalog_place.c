@@ -1,10 +1,11 @@
 /* Maintains TABLE_PLACES: the address of each catalog instance, where it is stored, and the
  * instance counts. catalog_priv.h describes the rows. */
+#include "catalog/catalog_eureka_marks.h"
 #include "catalog/catalog_priv.h"
 
 enum {
     WHERE_KEY_MAX = 1 + 4 + REGISTRY_ID_MAX,
-    WHERE_ROW_MAX = 8 + REGISTRY_NAME_MAX + CATALOG_PLACE_MAX,
+    WHERE_ROW_MAX = 8 + REGISTRY_NAME_MAX + 2 * CATALOG_PLACE_MAX,
     PLACE_TAIL = 1 + 8 + 4 /* bytes in a 'p' key between the port and the id */
 };
 
@@ -28,7 +29,8 @@ static struct bytes where_key(uint32_t node, struct bytes id, uint8_t dest[WHERE
 struct where_row {
     struct catalog_where where;
     struct bytes service;
-    struct bytes place; /* the instance's 'p' key; empty if it has none */
+    struct bytes shared; /* the instance's 's' key; empty if it has none */
+    struct bytes place;  /* the instance's 'p' key; empty if it has none */
 };
 
 static enum err where_row_parse(struct bytes value, struct where_row *ret_row)
@@ -38,6 +40,7 @@ static enum err where_row_parse(struct bytes value, struct where_row *ret_row)
     ret_row->where.in_both = read_u8(&r) != 0;
     ret_row->where.lease = (enum catalog_lease)read_u8(&r);
     ret_row->service = read_blob(&r, REGISTRY_NAME_MAX);
+    ret_row->shared = read_blob(&r, CATALOG_PLACE_MAX);
     ret_row->place = read_raw(&r, reader_left(&r));
     return reader_ok(&r) && value.len <= WHERE_ROW_MAX ? ERR_OK : ERR_CORRUPT;
 }
@@ -115,7 +118,7 @@ static struct bytes place_alone(const struct where_row *row, struct bytes id)
     return bytes_of(row->place.data, row->place.len > tail ? row->place.len - tail : 0);
 }
 
-/* Adds (if `more`) or removes the counts and the address index row that derive from a 'w' row.
+/* Adds (if `more`) or removes the counts and the address index rows that derive from a 'w' row.
  * `value` is that row, and must not point into the transaction. */
 static enum err enter_row(struct catalog *c, struct bytes id, struct bytes value, bool more)
 {
@@ -125,6 +128,10 @@ static enum err enter_row(struct catalog *c, struct bytes id, struct bytes value
     enum err err = where_row_parse(value, &row);
     err = err == ERR_OK ? recount(txn, row.service, row.where.source, more) : err;
     err = err == ERR_OK ? recount(txn, nothing, row.where.source, more) : err;
+    if (err == ERR_OK && row.shared.len > 0) {
+        err = more ? table_put(txn, TABLE_PLACES, row.shared, nothing)
+                   : table_delete(txn, TABLE_PLACES, row.shared);
+    }
     if (err != ERR_OK || row.place.len == 0) {
         return err;
     }
@@ -162,6 +169,70 @@ static enum err replace_row(struct catalog *c, uint32_t node, struct bytes id, s
     return err == ERR_OK ? table_put(txn, TABLE_PLACES, key, value) : err;
 }
 
+/* Writes a 'p' or 's' key up to and including the port. */
+static void write_place(struct writer *w, uint8_t kind, const struct registry_instance *instance,
+                        struct bytes address)
+{
+    write_u8(w, kind);
+    catalog_write_lower(w, instance->service);
+    write_u8(w, 0);
+    catalog_write_lower(w, address);
+    write_u8(w, 0);
+    write_u16(w, instance->port);
+}
+
+struct bytes catalog_shared_ip(const struct registry_instance *instance)
+{
+    struct registry_list list = instance->tagged;
+    struct registry_tagged tagged;
+    while (instance->origin == REGISTRY_ORIGIN_EUREKA && registry_tagged_next(&list, &tagged)) {
+        if (bytes_eq(tagged.tag, CATALOG_SHARED_IP) && tagged.address.len <= REGISTRY_ADDRESS_MAX) {
+            return tagged.address;
+        }
+    }
+    return bytes_of(NULL, 0);
+}
+
+static enum err stop_at_first(void *context, struct bytes key, struct bytes value)
+{
+    (void)context;
+    (void)key;
+    (void)value;
+    return ERR_EXISTS;
+}
+
+enum err catalog_ip_is_shared(struct table_txn *txn, const struct registry_instance *instance,
+                              bool *ret_shared)
+{
+    uint8_t room[CATALOG_PLACE_MAX];
+    struct buf prefix = CATALOG_FIXED_BUF(room);
+    struct writer w = writer_of(&prefix);
+    write_place(&w, CATALOG_SHARED, instance, instance->address);
+    /* An address that is too long for a key is not in the index. */
+    const enum err err =
+        w.err == ERR_OK ? table_each(txn, TABLE_PLACES, buf_bytes(&prefix), stop_at_first, NULL)
+                        : ERR_OK;
+    TRY(err_ignore(err, ERR_EXISTS));
+    *ret_shared = err == ERR_EXISTS;
+    return ERR_OK;
+}
+
+/* Writes the instance's 's' key as a blob, which is empty if its IP address is not shared. */
+static void write_shared_key(struct writer *row, const struct registry_instance *instance)
+{
+    uint8_t room[CATALOG_PLACE_MAX];
+    struct buf key = CATALOG_FIXED_BUF(room);
+    struct writer w = writer_of(&key);
+    const struct bytes ip = catalog_shared_ip(instance);
+    if (ip.len > 0) {
+        write_place(&w, CATALOG_SHARED, instance, ip);
+        write_u32(&w, __builtin_bswap32(instance->node));
+        write_raw(&w, instance->id);
+    }
+    CHECK(w.err == ERR_OK);
+    write_blob(row, buf_bytes(&key));
+}
+
 enum err catalog_place_set(struct catalog *c, const struct registry_instance *instance,
                            struct catalog_where where)
 {
@@ -174,13 +245,9 @@ enum err catalog_place_set(struct catalog *c, const struct registry_instance *in
     write_u8(&w, where.in_both ? 1 : 0);
     write_u8(&w, (uint8_t)where.lease);
     write_blob(&w, instance->service);
+    write_shared_key(&w, instance);
     if (instance->port != 0 && address.len > 0) {
-        write_u8(&w, CATALOG_PLACE);
-        catalog_write_lower(&w, instance->service);
-        write_u8(&w, 0);
-        catalog_write_lower(&w, address);
-        write_u8(&w, 0);
-        write_u16(&w, instance->port);
+        write_place(&w, CATALOG_PLACE, instance, address);
         write_u8(&w, (uint8_t)instance->origin);
         write_u64(&w, __builtin_bswap64(~instance->create_index));
         write_u32(&w, __builtin_bswap32(instance->node));

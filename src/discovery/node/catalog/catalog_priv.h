@@ -19,9 +19,12 @@
  *                'z' | id                                       -> entry of a znode instance
  *                'p' | id | 0 | interface | 0 | hash of its URL -> empty: a Dubbo provider
  *                'k' | layout u8 | key of a znode               -> empty: znode was processed
- * TABLE_PLACES   'w' | node u32 be | id -> source, in both, lease u8 | service blob | its 'p' key
+ * TABLE_PLACES   'w' | node u32 be | id -> source, in both, lease u8 | service blob |
+ *                                          its 's' key, a blob | its 'p' key
  *                'p' | service key | 0 | address | 0 | port u16 | origin u8 |
  *                      ~create index u64 be | node u32 be | id  -> empty; preferred one first
+ *                's' | service key | 0 | shared IP address | 0 | port u16 |
+ *                      node u32 be | id                         -> empty (catalog_eureka_marks.h)
  *                'c' | service key, or empty for all services   -> available, consistent u64
  *
  * Any write invalidates data read from either group, so code must copy what it needs before
@@ -44,6 +47,7 @@ enum {
     CATALOG_ZNODE_KNOWN = 'k',
     CATALOG_WHERE = 'w',
     CATALOG_PLACE = 'p',
+    CATALOG_SHARED = 's',
     CATALOG_COUNT = 'c',
     CATALOG_RECENT = 256,
     CATALOG_PLACE_MAX = 32 + REGISTRY_NAME_MAX + REGISTRY_ADDRESS_MAX + REGISTRY_ID_MAX

@@ -2,6 +2,7 @@
  * states. */
 #include "catalog/catalog.h"
 
+#include "catalog/catalog_eureka_marks.h"
 #include "catalog/catalog_instance_key.h"
 #include "catalog/catalog_priv.h"
 
@@ -212,6 +213,8 @@ static enum err weigh_check(void *context, const struct registry_check *check)
          * clients away. */
         w->fails = w->fails || check->status == REGISTRY_CRITICAL ||
                    catalog_is_remark(check, CATALOG_EJECTED);
+    } else if (w->override == 0 && bytes_eq(check->notes, CATALOG_OVERRIDE_UP)) {
+        w->override = REGISTRY_UP;
     }
     return ERR_OK;
 }
@@ -233,7 +236,8 @@ enum err catalog_state_of(struct table_txn *txn, const struct registry_instance 
     enum registry_state state = where.lease == CATALOG_LEASE_ENDED ? REGISTRY_DOWN : instance->said;
     if (w.override != 0 && state != REGISTRY_DOWN && state != REGISTRY_STARTING) {
         state = w.override;
-    } else if (state == REGISTRY_UP && w.fails) {
+    }
+    if (state == REGISTRY_UP && w.fails) {
         state = REGISTRY_DOWN;
     }
     *ret_state = (struct catalog_state){

@@ -45,6 +45,31 @@ bool instance_place_dubbo(struct bytes key, struct instance_place *ret_place)
            bytes_eq_str(kind, "providers") && take_last(&ret_place->root, &ret_place->service);
 }
 
+/* ---- conventions of Java clients ------------------------------------------------------------- */
+
+/* Parses a boolean as Java's Boolean.parseBoolean does. */
+static bool is_true(struct bytes text)
+{
+    return bytes_eq_nocase(text, BYTES_LITERAL("true"));
+}
+
+bool instance_is_secure(const struct registry_instance *instance)
+{
+    struct registry_pair pair;
+    struct bytes tag;
+    for (struct registry_list meta = instance->meta; registry_pair_next(&meta, &pair);) {
+        if (bytes_eq_str(pair.key, "secure")) {
+            return is_true(pair.value);
+        }
+    }
+    for (struct registry_list tags = instance->tags; registry_tag_next(&tags, &tag);) {
+        if (bytes_eq_nocase(tag, BYTES_LITERAL("secure=true"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* ---- Curator's document ---------------------------------------------------------------------- */
 
 /* True if the metadata marks the instance as out of service: Spring's key "instance_status" is set
@@ -152,15 +177,21 @@ enum err instance_provider_read(struct bytes url, struct buf *text,
     }
     /* Default to the interface: Dubbo for Node.js sends no application name. */
     provider.application = place;
+    struct bytes disabled = {NULL, 0};
+    struct bytes enabled = {NULL, 0};
     while (query.len > 0) {
         struct bytes value = cut(&query, '&');
         struct bytes name = cut(&value, '=');
         if (bytes_eq_str(name, "application")) {
             provider.application = value;
         } else if (bytes_eq_str(name, "disabled")) {
-            provider.disabled = bytes_eq_str(value, "true");
+            disabled = value;
+        } else if (bytes_eq_str(name, "enabled")) {
+            enabled = value;
         }
     }
+    /* As in Dubbo's RegistryDirectory, "disabled" takes precedence and an empty value is absent. */
+    provider.disabled = disabled.len > 0 ? is_true(disabled) : enabled.len > 0 && !is_true(enabled);
     err = text_parse_host_port(authority, provider.host, sizeof(provider.host), &provider.port);
     /* The application name becomes part of the instance id. A zero byte would truncate the id,
      * which could then match another instance. */

@@ -58,12 +58,16 @@ struct instance_provider {
     struct bytes application;
     char host[REGISTRY_ADDRESS_MAX + 1];
     uint16_t port;
-    bool disabled;
+    bool disabled; /* Dubbo's consumers do not call this provider */
 };
 
 /* Parses a Dubbo provider URL. `url` is the znode's name, and `text` receives its decoded form.
  * Returns ERR_BAD_INPUT, ERR_TOO_LARGE, or ERR_FULL if `text` is full. */
 ERR_CHECKED enum err instance_provider_read(struct bytes url, struct buf *text,
                                             struct instance_provider *ret_provider);
+
+/* True if the instance's port speaks HTTPS, by Spring Cloud's conventions: the metadata "secure" is
+ * "true" or, without that key, the instance has the tag "secure=true". */
+bool instance_is_secure(const struct registry_instance *instance);
 
 #endif

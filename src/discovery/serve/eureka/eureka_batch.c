@@ -158,12 +158,12 @@ static void read_item(struct batch *batch, const json_t *row, struct batch_item 
         change->action++;
     }
     (void)eureka_number(json_object_get(row, "lastDirtyTimestamp"), &change->dirty_ms);
+    const bool has_state =
+        registry_state_parse(json_in_text(json_object_get(row, "status")), &change->state);
     if (!eureka_key(json_in_text(json_object_get(row, "appName")), item->key, &change->app) ||
         change->id.len == 0 || change->action == EUREKA_METADATA) {
         fail_item(item, ERR_BAD_INPUT, "appName, id and a valid action are required");
-    } else if (change->action == EUREKA_OVERRIDE &&
-               !registry_state_parse(json_in_text(json_object_get(row, "status")),
-                                     &change->state)) {
+    } else if (change->action == EUREKA_OVERRIDE && !has_state) {
         fail_item(item, ERR_BAD_INPUT, "unknown status");
     } else if (!web_may(&batch->ask, ACCESS_SERVICE, ACCESS_WRITE, change->app)) {
         fail_item(item, ERR_DENIED, "the token lacks write permission for this service");

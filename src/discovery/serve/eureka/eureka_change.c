@@ -1,11 +1,14 @@
 /* Applies changes that a Eureka client or peer requests for an instance: checks each change against
  * the catalog, then writes it through the discovery module.
  *
- *   lookup --> nothing to write (heartbeat, outdated registration, rejection) --> ended
- *     +------> command --> discovery --> (second command: a registration's override) --> done()
+ *   lookup --> nothing to write (most heartbeats, outdated registration, rejection) --> ended
+ *     +------> command --> discovery --> (second command: the status override) --> done()
  *
  * Source of the rules: Netflix Eureka's AbstractInstanceRegistry and InstanceResource. */
 #include "eureka/eureka_priv.h"
+
+#include "catalog/catalog_eureka_marks.h"
+#include "level/level.h"
 
 enum {
     COMMAND_MAX = 4 * REGISTRY_DOCUMENT_MAX,
@@ -76,7 +79,8 @@ static enum err get_any(struct table_txn *txn, struct bytes app, struct bytes id
 struct verdict {
     struct eureka_change *change;
     struct node_edge *edge;
-    uint16_t kind; /* command kind; 0 if there is nothing to write */
+    struct table_txn *txn; /* the catalog; valid only while the change is judged */
+    uint16_t kind;         /* command kind; 0 if there is nothing to write */
     struct buf body;
 };
 
@@ -86,40 +90,45 @@ static enum err refuse_change(struct eureka_change *change, enum err err, const 
     return err;
 }
 
-static enum err judge_heartbeat(struct verdict *verdict, struct table_txn *txn)
+static bool has_third_level(const struct verdict *verdict)
 {
-    struct eureka_change *change = verdict->change;
-    struct registry_instance found;
-    enum err err = catalog_eureka_get(txn, change->app, change->id, &found);
-    err = err == ERR_OK ? discovery_renew(verdict->edge, &found) : err;
-    /* Respond with 404 if our copy is outdated or has status UNKNOWN, so that the client registers
-     * again with its full data. */
-    if (err == ERR_OK && (change->dirty_ms > found.dirty_ms || found.said == REGISTRY_UNKNOWN)) {
-        err = ERR_NOT_FOUND;
-    }
-    struct eureka_stats *stats = &change->frontend->stats;
-    metric_add(err == ERR_NOT_FOUND ? &stats->unknown : &stats->heartbeats, 1);
-    bool ours_is_newer =
-        err == ERR_OK && change->dirty_ms != 0 && change->dirty_ms < found.dirty_ms;
-    return ours_is_newer && change->replicated ? ERR_CONFLICT : err;
+    return node_level(node_edge_node(verdict->edge)) >= LEVEL_THIRD;
 }
 
+/* Encodes the command that sets the override `change->state`, or removes the override if that is
+ * EUREKA_NO_OVERRIDE. */
 static enum err encode_override(const struct eureka_change *change, struct bytes id,
                                 struct verdict *verdict)
 {
-    bool enable = change->state != 0 && change->state != REGISTRY_UP;
+    const bool enable = change->state != EUREKA_NO_OVERRIDE;
+    const struct bytes name = bytes_of_str(enable ? registry_state_name(change->state) : "");
     const struct registry_maintenance maintenance = {
         .node = change->node,
         .instance_id = id,
         .enable = enable,
-        .reason = bytes_of_str(enable ? registry_state_name(change->state) : "")};
+        .reason = change->state == REGISTRY_UP ? CATALOG_OVERRIDE_UP : name};
     verdict->kind = REGISTRY_CMD_MAINTENANCE;
     return registry_maintenance_encode(&maintenance, &verdict->body);
 }
 
+/* Converts `instance` for the registry, at the address that other protocols must see. */
+static enum err convert_instance(const struct verdict *verdict, struct eureka_instance *instance,
+                                 struct eureka_room *room, struct registry_instance *ret_made,
+                                 uint32_t *ret_left_out)
+{
+    TRY(eureka_to_registry(instance, room, ret_made, ret_left_out));
+    if (instance->at_host_name) {
+        return ERR_OK;
+    }
+    TRY(eureka_needs_host_name(verdict->txn, ret_made, instance->texts[EUREKA_HOST], false,
+                               &instance->at_host_name));
+    return instance->at_host_name ? eureka_to_registry(instance, room, ret_made, ret_left_out)
+                                  : ERR_OK;
+}
+
 /* Encodes the command that registers `instance`, or only renews the lease if nothing has changed.
  * `before` is the catalog's current copy, or NULL if the instance is new. */
-static enum err encode_instance(struct verdict *verdict, const struct eureka_instance *instance,
+static enum err encode_instance(struct verdict *verdict, struct eureka_instance *instance,
                                 const struct registry_instance *before)
 {
     struct eureka_change *change = verdict->change;
@@ -128,13 +137,15 @@ static enum err encode_instance(struct verdict *verdict, const struct eureka_ins
     struct registry_instance made;
     uint32_t left_out = 0;
     eureka_room_init(&room);
-    enum err err = eureka_to_registry(instance, &room, &made, &left_out);
+    enum err err = convert_instance(verdict, instance, &room, &made, &left_out);
     made.service = change->app;
     made.node = change->node;
     if (err != ERR_OK) {
-        err = refuse_change(change, err, "the instance exceeds 64 KiB or 1024 metadata pairs");
+        change->text =
+            err == ERR_TOO_LARGE ? "the instance exceeds 64 KiB or 1024 metadata pairs" : NULL;
     } else if (before != NULL && before->said == made.said && before->dirty_ms == made.dirty_ms &&
-               bytes_eq(before->document, made.document)) {
+               bytes_eq(before->document, made.document) &&
+               bytes_eq(before->tagged.items, made.tagged.items)) {
         /* The registration is a repeat, for example from a peer that replicates to every node. */
         err = discovery_renew(verdict->edge, before);
     } else if (node_refuses_data(node) != NODE_LACKS_NOTHING) {
@@ -143,22 +154,100 @@ static enum err encode_instance(struct verdict *verdict, const struct eureka_ins
         const struct registry_register command = {.level = node_level(node), .instance = &made};
         err = registry_instance_check(&made, command.level, &change->text);
         err = err == ERR_OK ? registry_register_encode(&command, &verdict->body) : err;
-        verdict->kind = REGISTRY_CMD_SERVICE_REGISTER;
+        verdict->kind = err == ERR_OK ? REGISTRY_CMD_SERVICE_REGISTER : 0;
         metric_add(&change->frontend->stats.left_out, left_out);
     }
     eureka_room_done(&room);
     return err;
 }
 
+/* Decodes a catalog instance with the status and the timestamp that its client reported. */
+static bool decode_stored(const struct registry_instance *found,
+                          struct eureka_instance *ret_instance)
+{
+    if (!eureka_document_decode(found->document, ret_instance)) {
+        return false;
+    }
+    ret_instance->now = (struct eureka_now){.status = found->said, .dirty_ms = found->dirty_ms};
+    return true;
+}
+
+/* Like encode_instance, for a change that the server makes to the stored instance `found`. The
+ * command cannot bring back an instance that is deregistered meanwhile. A node that accepts no new
+ * data skips the change, because heartbeats and overrides must keep working there. */
+static enum err encode_amendment(struct verdict *verdict, struct eureka_instance *instance,
+                                 const struct registry_instance *found)
+{
+    TRY(err_ignore(encode_instance(verdict, instance, found), ERR_NO_SPACE));
+    if (verdict->kind != 0) {
+        registry_register_only_known(verdict->body.data);
+    }
+    verdict->change->text = NULL;
+    return ERR_OK;
+}
+
+/* Lists an instance that has just sent a heartbeat at its host name, if its IP address turns out to
+ * be shared. */
+static enum err judge_address(struct verdict *verdict, const struct registry_instance *found,
+                              struct eureka_instance *instance)
+{
+    /* The import also renews its copies of instances that have died, so it proves nothing. */
+    const bool is_import = verdict->change->frontend->lists == NULL;
+    if (is_import || catalog_shared_ip(found).len > 0) {
+        return ERR_OK;
+    }
+    TRY(eureka_needs_host_name(verdict->txn, found, instance->texts[EUREKA_HOST], true,
+                               &instance->at_host_name));
+    verdict->change->node = found->node;
+    return instance->at_host_name ? encode_amendment(verdict, instance, found) : ERR_OK;
+}
+
+static enum err judge_heartbeat(struct verdict *verdict, struct table_txn *txn)
+{
+    struct eureka_change *change = verdict->change;
+    struct registry_instance found;
+    struct eureka_instance instance;
+    enum err err = catalog_eureka_get(txn, change->app, change->id, &found);
+    err = err == ERR_OK ? discovery_renew(verdict->edge, &found) : err;
+    /* Respond with 404 if our copy is outdated, has status UNKNOWN or has lost its override, so
+     * that the client registers again with its full data. */
+    if (err == ERR_OK && (change->dirty_ms > found.dirty_ms || found.said == REGISTRY_UNKNOWN ||
+                          !decode_stored(&found, &instance) || instance.must_register)) {
+        err = ERR_NOT_FOUND;
+    }
+    struct eureka_stats *stats = &change->frontend->stats;
+    metric_add(err == ERR_NOT_FOUND ? &stats->unknown : &stats->heartbeats, 1);
+    TRY(err);
+    const bool ours_is_newer = change->dirty_ms != 0 && change->dirty_ms < found.dirty_ms;
+    return ours_is_newer && change->replicated ? ERR_CONFLICT
+                                               : judge_address(verdict, &found, &instance);
+}
+
 /* Decides whether to apply a status override that arrives with a registration. It applies only if
- * the instance has no override here yet. */
-static enum err judge_override_brought(struct eureka_change *change, struct table_txn *txn,
+ * the instance has no override here yet. The override UP is accepted only from a peer. */
+static enum err judge_override_brought(struct verdict *verdict,
                                        const struct registry_instance *before)
 {
+    struct eureka_change *change = verdict->change;
     struct catalog_state state = {.override = EUREKA_NO_OVERRIDE};
-    enum err err = before == NULL ? ERR_OK : catalog_state_of(txn, before, &state);
-    change->state = state.override == 0 ? change->instance->now.override : EUREKA_NO_OVERRIDE;
-    return err;
+    TRY(before == NULL ? ERR_OK : catalog_state_of(verdict->txn, before, &state));
+    change->state = change->instance->now.override;
+    change->then_overrides =
+        state.override == 0 && change->state != 0 &&
+        (change->state != REGISTRY_UP || (change->replicated && has_third_level(verdict)));
+    return ERR_OK;
+}
+
+/* Handles a registration that is older than the stored instance. It renews the lease, and counts as
+ * the registration that heartbeats have been asking for. */
+static enum err judge_outdated(struct verdict *verdict, const struct registry_instance *found)
+{
+    struct eureka_instance instance;
+    if (!decode_stored(found, &instance) || !instance.must_register) {
+        return discovery_renew(verdict->edge, found);
+    }
+    instance.must_register = false;
+    return encode_amendment(verdict, &instance, found);
 }
 
 static enum err judge_registration(struct verdict *verdict, struct table_txn *txn)
@@ -186,7 +275,7 @@ static enum err judge_registration(struct verdict *verdict, struct table_txn *tx
     if (instance.now.dirty_ms == 0) {
         instance.now.dirty_ms = now_ms > found.dirty_ms ? now_ms : found.dirty_ms;
     } else if (instance.now.dirty_ms < found.dirty_ms) {
-        return discovery_renew(verdict->edge, &found);
+        return judge_outdated(verdict, &found);
     }
     /* A peer reports an override in place of the status UP, so such a status is not the instance's
      * own. */
@@ -196,10 +285,11 @@ static enum err judge_registration(struct verdict *verdict, struct table_txn *tx
     (void)(before != NULL && eureka_document_decode(found.document, &was));
     instance.registered_ms = was.registered_ms;
     instance.up_ms = was.up_ms == 0 && instance.now.status == REGISTRY_UP ? now_ms : was.up_ms;
-    TRY(judge_override_brought(change, txn, before));
+    TRY(judge_override_brought(verdict, before));
     TRY(encode_instance(verdict, &instance, before));
-    return verdict->kind == 0 && change->state != 0 ? encode_override(change, change->id, verdict)
-                                                    : ERR_OK;
+    return verdict->kind == 0 && change->then_overrides
+               ? encode_override(change, change->id, verdict)
+               : ERR_OK;
 }
 
 static bool has_pair(struct registry_list pairs, struct bytes key)
@@ -217,7 +307,7 @@ static enum err judge_metadata(struct verdict *verdict, const struct registry_in
 {
     struct eureka_change *change = verdict->change;
     struct eureka_instance instance;
-    if (!eureka_document_decode(found->document, &instance)) {
+    if (!decode_stored(found, &instance)) {
         return ERR_NOT_FOUND;
     }
     struct registry_list lists[] = {instance.meta, change->metadata};
@@ -234,10 +324,57 @@ static enum err judge_metadata(struct verdict *verdict, const struct registry_in
             }
         }
     }
-    instance.now = (struct eureka_now){.status = found->said, .dirty_ms = found->dirty_ms};
     err = err == ERR_OK ? encode_instance(verdict, &instance, found) : err;
     buf_done(&merged);
     return err;
+}
+
+/* Decides what the override UP stores for `instance`, whose current override is `override`. */
+static void judge_override_up(struct verdict *verdict, enum registry_state override,
+                              struct eureka_instance *instance)
+{
+    if (!has_third_level(verdict) && instance->now.status == REGISTRY_OUT_OF_SERVICE) {
+        /* The override cannot be stored yet. This status lasts until the next registration. */
+        instance->now.status = REGISTRY_UP;
+    }
+    if (!has_third_level(verdict) ||
+        (instance->now.status == REGISTRY_UP && override != REGISTRY_UP)) {
+        verdict->change->state = EUREKA_NO_OVERRIDE;
+    }
+}
+
+/* Sets or removes the override of a Eureka instance, and amends the instance first if necessary.
+ * Source: AbstractInstanceRegistry's statusUpdate and deleteStatusOverride. */
+static enum err judge_status(struct verdict *verdict, const struct registry_instance *found,
+                             struct eureka_instance *instance)
+{
+    struct eureka_change *change = verdict->change;
+    struct catalog_state state;
+    TRY(catalog_state_of(verdict->txn, found, &state));
+    const bool had_to_register = instance->must_register;
+    const bool removes = change->action == EUREKA_RELEASE;
+    const bool has_effect = removes ? state.override != 0 : state.state != change->state;
+    if (has_effect && change->dirty_ms > found->dirty_ms) {
+        instance->now.dirty_ms = change->dirty_ms;
+    }
+    const bool has_value = change->state != 0 && change->state != REGISTRY_UNKNOWN;
+    if (has_effect || !removes) {
+        instance->must_register = removes && !has_value && has_third_level(verdict);
+    }
+    if (has_effect && removes && has_value) {
+        instance->now.status = change->state;
+    }
+    if (removes) {
+        change->state = EUREKA_NO_OVERRIDE;
+    } else if (change->state == REGISTRY_UP) {
+        judge_override_up(verdict, state.override, instance);
+    }
+    if (instance->must_register != had_to_register || instance->now.status != found->said ||
+        instance->now.dirty_ms != found->dirty_ms) {
+        TRY(encode_amendment(verdict, instance, found));
+    }
+    change->then_overrides = true;
+    return verdict->kind == 0 ? encode_override(change, found->id, verdict) : ERR_OK;
 }
 
 static enum err judge_order(struct verdict *verdict, struct table_txn *txn)
@@ -247,7 +384,14 @@ static enum err judge_order(struct verdict *verdict, struct table_txn *txn)
     TRY(get_any(txn, change->app, change->id, &found));
     change->node = found.node;
     if (change->action == EUREKA_OVERRIDE || change->action == EUREKA_RELEASE) {
-        change->state = change->action == EUREKA_OVERRIDE ? change->state : EUREKA_NO_OVERRIDE;
+        struct eureka_instance instance;
+        if (found.origin == REGISTRY_ORIGIN_EUREKA && decode_stored(&found, &instance)) {
+            return judge_status(verdict, &found, &instance);
+        }
+        /* An instance of another protocol is UP unless it has an override or a failing check. */
+        if (change->action == EUREKA_RELEASE || change->state == REGISTRY_UP) {
+            change->state = EUREKA_NO_OVERRIDE;
+        }
         return encode_override(change, found.id, verdict);
     }
     if (found.origin != REGISTRY_ORIGIN_EUREKA) {
@@ -270,6 +414,7 @@ static enum err judge_change(void *self, struct table_txn *txn)
 {
     struct verdict *verdict = self;
     struct eureka_change *change = verdict->change;
+    verdict->txn = txn;
     enum err err = catalog_mode_for(txn, change->app, REGISTRY_ORIGIN_EUREKA, &change->mode);
     if (err != ERR_OK || change->action == EUREKA_HEARTBEAT) {
         return err == ERR_OK ? judge_heartbeat(verdict, txn) : err;
@@ -300,18 +445,25 @@ static void end_change(struct eureka_change *change, enum err err)
 static void on_change_written(struct discovery_write *write, enum err err,
                               const struct node_result *result);
 
+/* A heartbeat has already renewed the lease, so it succeeds even if its write fails. The next
+ * heartbeat repeats the write. */
+static enum err result_of_write(const struct eureka_change *change, enum err err)
+{
+    return change->action == EUREKA_HEARTBEAT ? ERR_OK : err;
+}
+
 static enum err write_verdict(struct verdict *verdict)
 {
     struct eureka_change *change = verdict->change;
     if (verdict->kind == REGISTRY_CMD_MAINTENANCE) {
         /* this command is the override, so no second write is needed */
-        change->state = EUREKA_NO_OVERRIDE;
+        change->then_overrides = false;
     }
     change->write = (struct discovery_write){.done = on_change_written};
     enum err err = discovery_write(verdict->edge, change->call, verdict->kind,
                                    buf_bytes(&verdict->body), &change->write);
     change->writes = err == ERR_OK;
-    return err;
+    return result_of_write(change, err);
 }
 
 static struct verdict verdict_of(struct eureka_change *change)
@@ -328,14 +480,14 @@ static void on_change_written(struct discovery_write *write, enum err err,
     change->writes = false;
     change->mode = write->mode != REGISTRY_MODE_NONE ? write->mode : change->mode;
     err = err != ERR_OK ? err : result->duplicate ? ERR_UNKNOWN : result->verdict.err;
-    if (err == ERR_OK && change->action == EUREKA_REGISTER && change->state != 0) {
+    if (err == ERR_OK && change->then_overrides) {
         struct verdict verdict = verdict_of(change);
         err = encode_override(change, change->id, &verdict);
         err = err == ERR_OK ? write_verdict(&verdict) : err;
         buf_done(&verdict.body);
     }
     if (!change->writes) {
-        end_change(change, err);
+        end_change(change, result_of_write(change, err));
         change->done(change);
     }
 }

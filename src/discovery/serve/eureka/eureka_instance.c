@@ -8,6 +8,8 @@
  *   data center metadata, then instance metadata: each a count and a blob of pairs */
 #include "eureka/eureka_instance.h"
 
+#include "catalog/catalog_eureka_marks.h"
+#include "catalog/instance.h"
 #include "text/text.h"
 
 enum {
@@ -15,6 +17,7 @@ enum {
     HAS_PORT = 1,
     HAS_SECURE_PORT = 2,
     COORDINATES = 4,
+    MUST_REGISTER = 8, /* set only from feature level 3 on */
     /* Limits on the metadata and tags shown to other protocols, chosen to suit Consul clients. */
     SHOWN_PAIRS_MAX = 64,
     SHOWN_KEY_MAX = 128,
@@ -41,6 +44,7 @@ void eureka_room_init(struct eureka_room *room)
 {
     room->tree = NULL;
     buf_init(&room->texts, EUREKA_DERIVED_MAX);
+    buf_init(&room->group, EUREKA_DERIVED_MAX);
     buf_init(&room->meta, EUREKA_DERIVED_MAX);
     buf_init(&room->center_meta, EUREKA_DERIVED_MAX);
     buf_init(&room->tags, EUREKA_DERIVED_MAX);
@@ -53,6 +57,7 @@ void eureka_room_done(struct eureka_room *room)
     json_decref(room->tree);
     room->tree = NULL;
     buf_done(&room->texts);
+    buf_done(&room->group);
     buf_done(&room->meta);
     buf_done(&room->center_meta);
     buf_done(&room->tags);
@@ -100,7 +105,8 @@ enum err eureka_document_encode(const struct eureka_instance *instance, struct b
     write_u8(&w, DOCUMENT_VERSION);
     write_u8(&w, (uint8_t)((instance->port.enabled ? HAS_PORT : 0) |
                            (instance->secure_port.enabled ? HAS_SECURE_PORT : 0) |
-                           (instance->coordinates ? COORDINATES : 0)));
+                           (instance->coordinates ? COORDINATES : 0) |
+                           (instance->must_register ? MUST_REGISTER : 0)));
     write_u8(&w, (uint8_t)instance->center);
     write_u16(&w, instance->port.number);
     write_u16(&w, instance->secure_port.number);
@@ -130,7 +136,8 @@ bool eureka_document_decode(struct bytes document, struct eureka_instance *ret_i
     uint8_t version = read_u8(&r);
     uint8_t flags = read_u8(&r);
     uint8_t center = read_u8(&r);
-    struct eureka_instance instance = {.coordinates = (flags & COORDINATES) != 0};
+    struct eureka_instance instance = {.coordinates = (flags & COORDINATES) != 0,
+                                       .must_register = (flags & MUST_REGISTER) != 0};
     instance.port = (struct eureka_port){read_u16(&r), (flags & HAS_PORT) != 0};
     instance.secure_port = (struct eureka_port){read_u16(&r), (flags & HAS_SECURE_PORT) != 0};
     instance.country = (uint32_t)read_varint(&r) & INT32_MAX; /* must fit in a Java int */
@@ -170,22 +177,36 @@ static struct bytes value_among(struct registry_list pairs, struct bytes key)
     return bytes_of(NULL, 0);
 }
 
-/* Adds a metadata pair for other protocols' clients, replacing unsupported characters in the key:
- * "management.port" becomes "management_port". Returns false if the pair exceeds a limit or its key
- * is already in use. */
+/* Writes a metadata key with only the characters that Consul allows. Any other ASCII character
+ * becomes "_", as in "management_port". A byte outside ASCII becomes "_" and two hexadecimal
+ * digits, so that keys in other scripts stay distinct. */
+static void write_shown_key(struct writer *w, struct bytes key)
+{
+    static const char digits[] = "0123456789ABCDEF";
+    for (size_t i = 0; i < key.len; i++) {
+        uint8_t c = key.data[i];
+        bool fits = (c >= '0' && c <= '9') || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') || c == '-';
+        write_u8(w, fits ? c : '_');
+        if (c >= 0x80) {
+            write_u8(w, (uint8_t)digits[c >> 4]);
+            write_u8(w, (uint8_t)digits[c & 0xf]);
+        }
+    }
+}
+
+/* Adds a metadata pair for other protocols' clients. Returns false if the pair exceeds a limit or
+ * its key is already in use. */
 static bool show_pair(struct registry_pair pair, struct registry_list *shown, struct buf *to)
 {
-    uint8_t key[SHOWN_KEY_MAX];
-    if (shown->count == SHOWN_PAIRS_MAX || pair.key.len == 0 || pair.key.len > SHOWN_KEY_MAX ||
+    uint8_t room[SHOWN_KEY_MAX];
+    struct buf key = {.data = room, .cap = sizeof(room), .max = sizeof(room)};
+    struct writer w = writer_of(&key);
+    write_shown_key(&w, pair.key);
+    if (shown->count == SHOWN_PAIRS_MAX || pair.key.len == 0 || w.err != ERR_OK ||
         pair.value.len > SHOWN_VALUE_MAX) {
         return false;
     }
-    for (size_t i = 0; i < pair.key.len; i++) {
-        uint8_t c = pair.key.data[i];
-        bool fits = (c >= '0' && c <= '9') || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') || c == '-';
-        key[i] = fits ? c : '_';
-    }
-    pair.key = bytes_of(key, pair.key.len);
+    pair.key = buf_bytes(&key);
     return value_among(*shown, pair.key).data == NULL &&
            registry_pair_add(shown, &pair, to) == ERR_OK;
 }
@@ -236,6 +257,12 @@ enum err eureka_to_registry(const struct eureka_instance *instance, struct eurek
     buf_clear(&room->meta);
     buf_clear(&room->tagged);
     enum err err = eureka_document_encode(instance, &room->document);
+    made.port = secure ? instance->secure_port.number : made.port;
+    if (err == ERR_OK && instance->at_host_name) {
+        const struct registry_tagged tagged = {CATALOG_SHARED_IP, made.address, made.port};
+        made.address = instance->texts[EUREKA_HOST];
+        err = registry_tagged_add(&made.tagged, &tagged, &room->tagged);
+    }
     if (err == ERR_OK && instance->secure_port.enabled) {
         const struct registry_tagged tagged = {BYTES_LITERAL("secure"), made.address,
                                                instance->secure_port.number};
@@ -247,7 +274,6 @@ enum err eureka_to_registry(const struct eureka_instance *instance, struct eurek
     }
     struct registry_pair pair = {BYTES_LITERAL("secure"), BYTES_LITERAL("true")};
     if (secure) {
-        made.port = instance->secure_port.number;
         (void)show_pair(pair, &made.meta, &room->meta);
     }
     *ret_left_out = 0;
@@ -307,7 +333,7 @@ enum err eureka_from_registry(const struct registry_instance *instance,
     uint8_t lower[REGISTRY_NAME_MAX];
     struct bytes key = BYTES_LITERAL("");
     (void)eureka_key(instance->service, lower, &key);
-    bool secure = bytes_eq_str(value_among(instance->meta, BYTES_LITERAL("secure")), "true");
+    bool secure = instance_is_secure(instance);
     bool bracketed = bytes_find(place->address, ':') < place->address.len;
     struct eureka_instance made = EUREKA_DEFAULTS;
     made.port = (struct eureka_port){instance->port, !secure && instance->port != 0};

@@ -112,6 +112,8 @@ struct eureka_instance {
     uint64_t registered_ms; /* registration time; 0 if unknown */
     uint64_t up_ms;         /* when the instance was first UP; 0 if never or unknown */
     bool coordinates;
+    bool must_register; /* heartbeats return 404 until the client has registered again */
+    bool at_host_name;  /* other protocols see the host name as the address; not in the document */
     struct eureka_now now;
 };
 
@@ -120,6 +122,7 @@ struct eureka_instance {
 struct eureka_room {
     json_t *tree;
     struct buf texts;
+    struct buf group;
     struct buf meta;
     struct buf center_meta;
     struct buf tags;
@@ -135,8 +138,8 @@ void eureka_room_done(struct eureka_room *room);
 /* The values that Eureka uses for fields that a client omits. */
 extern const struct eureka_instance EUREKA_DEFAULTS;
 
-/* Appends the instance's binary document, which holds every field except `now`. Returns ERR_FULL if
- * the buffer is full. */
+/* Appends the instance's binary document, which holds every field except `now` and `at_host_name`.
+ * Returns ERR_FULL if the buffer is full. */
 ERR_CHECKED enum err eureka_document_encode(const struct eureka_instance *instance, struct buf *to);
 /* Decodes a binary document. The result's slices point into `document`, and its `now` is zero.
  * Returns false if the document is invalid or has a newer format version. */

@@ -103,6 +103,15 @@ void eureka_lists_free(struct eureka_lists *lists);
 void eureka_list(const struct web_ask *ask, enum eureka_wish wish, struct bytes app,
                  struct bytes name);
 
+/* ---- eureka_address.c ------------------------------------------------------------------------ */
+
+/* Sets `*ret_needs` if `instance`, whose address is still its IP address, must be listed at its
+ * host name `host`. `has_renewed` means that the instance is in the catalog and has just sent a
+ * heartbeat. Errors: ERR_CORRUPT, ERR_IO. */
+ERR_CHECKED enum err eureka_needs_host_name(struct table_txn *txn,
+                                            const struct registry_instance *instance,
+                                            struct bytes host, bool has_renewed, bool *ret_needs);
+
 /* ---- eureka_change.c ------------------------------------------------------------------------- */
 
 /* The operations on an instance. The operations that a replication batch can contain come first. */
@@ -127,9 +136,11 @@ struct eureka_change {
     struct bytes app; /* the app's service key */
     struct bytes id;
     bool replicated; /* true if the change came from a peer; it is then not replicated further */
-    /* lastDirtyTimestamp of a heartbeat or of the instance to cancel; 0 if not given */
+    /* lastDirtyTimestamp of a heartbeat, a status change or the instance to cancel; 0 if not
+     * given */
     uint64_t dirty_ms;
-    enum registry_state state; /* the status that an override sets */
+    /* the status that an override sets, or the status after its removal; 0 if not given */
+    enum registry_state state;
     /* `instance` and `metadata` are borrowed only during eureka_change_start. */
     const struct eureka_instance *instance; /* the instance to register */
     struct registry_list metadata;          /* the metadata pairs to set */
@@ -145,7 +156,8 @@ struct eureka_change {
     /* The remaining fields are private. */
     struct discovery_write write;
     bool writes;
-    uint32_t node; /* ID of the instance's node */
+    bool then_overrides; /* the override `state` must be written after the current command */
+    uint32_t node;       /* ID of the instance's node */
 };
 
 /* Starts the change. Returns true if it has already ended; otherwise `done` is called later. */

@@ -241,6 +241,21 @@ static void read_texts(struct instance_reading *r, json_t *object, struct eureka
     }
 }
 
+/* Converts appGroupName to upper case in `to`, as Eureka's InstanceInfo.Builder does. */
+static enum err capitalize_group(struct bytes *group, struct buf *to, struct err_note *note)
+{
+    struct writer w = writer_from_start(to);
+    for (size_t i = 0; i < group->len; i++) {
+        uint8_t c = group->data[i];
+        write_u8(&w, c >= 'a' && c <= 'z' ? (uint8_t)(c - 'a' + 'A') : c);
+    }
+    if (w.err != ERR_OK) {
+        return err_note_set(note, ERR_BAD_INPUT, "appGroupName is too long");
+    }
+    *group = group->len > 0 ? buf_bytes(to) : *group;
+    return ERR_OK;
+}
+
 static void read_center(struct instance_reading *r, const json_t *center, struct eureka_room *room,
                         struct eureka_instance *instance)
 {
@@ -300,7 +315,7 @@ static void read_now(struct instance_reading *r, const json_t *object, struct eu
     now->status = read_state(given(object, "status"), REGISTRY_UP);
     now->override = read_state(override != NULL ? override : given(object, "overriddenstatus"),
                                REGISTRY_UNKNOWN);
-    if (now->override == REGISTRY_UNKNOWN || now->override == REGISTRY_UP) {
+    if (now->override == REGISTRY_UNKNOWN) {
         now->override = EUREKA_NO_OVERRIDE;
     }
     if (dirty != NULL && !eureka_number(dirty, &now->dirty_ms)) {
@@ -321,6 +336,7 @@ static enum err read_object(json_t *object, bool xml, struct bytes app, struct e
     const json_t *lease = given(object, "leaseInfo");
     uint64_t country = instance.country;
     read_texts(&r, object, &instance);
+    TRY(capitalize_group(&instance.texts[EUREKA_GROUP], &room->group, note));
     read_port(&r, object, "port", &instance.port);
     read_port(&r, object, "securePort", &instance.secure_port);
     read_now(&r, object, &instance.now);

@@ -113,19 +113,24 @@ static void run_change(const struct web_ask *ask, const struct eureka_change *ch
     }
 }
 
+/* Returns the request's lastDirtyTimestamp, or 0 if that is absent or not a Java long. Clients send
+ * values such as "None" or "undefined", and their requests must still succeed. */
+static uint64_t dirty_ms_of(const struct web_ask *ask)
+{
+    struct bytes text;
+    uint64_t dirty_ms = 0;
+    const bool is_valid = web_param(ask, "lastDirtyTimestamp", &text) &&
+                          text_parse_u64(text, &dirty_ms) == ERR_OK && dirty_ms <= INT64_MAX;
+    return is_valid ? dirty_ms : 0;
+}
+
 /* Handles a heartbeat. The `status` query parameter is ignored, because a client whose status has
  * changed also sends a newer timestamp. */
 static void put_heartbeat(const struct web_ask *ask, const struct names_of_path *names)
 {
     struct eureka_change change = change_of(ask, names, EUREKA_HEARTBEAT);
-    struct bytes dirty;
-    if (web_param(ask, "lastDirtyTimestamp", &dirty) &&
-        text_parse_u64(dirty, &change.dirty_ms) != ERR_OK) {
-        change.dirty_ms = 0; /* Values such as "None" or "undefined" still renew the lease. */
-    }
-    bool ended = eureka_change_start(&change);
-    CHECK(ended);
-    answer_change(ask, &change);
+    change.dirty_ms = dirty_ms_of(ask);
+    run_change(ask, &change);
 }
 
 static void post_instance(const struct web_ask *ask, const struct names_of_path *names)
@@ -162,22 +167,30 @@ static void delete_instance(const struct web_ask *ask, const struct names_of_pat
     run_change(ask, &change);
 }
 
-static void put_status(const struct web_ask *ask, const struct names_of_path *names)
+/* Sets or removes a status override. The `value` parameter is optional only for a removal. */
+static void change_status(const struct web_ask *ask, const struct names_of_path *names,
+                          enum eureka_action action)
 {
-    struct eureka_change change = change_of(ask, names, EUREKA_OVERRIDE);
+    struct eureka_change change = change_of(ask, names, action);
     struct bytes value;
-    if (!web_param(ask, "value", &value) || !registry_state_parse(value, &change.state)) {
+    const bool has_value = web_param(ask, "value", &value) && value.len > 0;
+    if (has_value ? !registry_state_parse(value, &change.state) : action == EUREKA_OVERRIDE) {
         eureka_refuse(ask, ERR_BAD_INPUT,
                       "?value= must be UP, DOWN, STARTING, OUT_OF_SERVICE or UNKNOWN");
         return;
     }
+    change.dirty_ms = dirty_ms_of(ask);
     run_change(ask, &change);
+}
+
+static void put_status(const struct web_ask *ask, const struct names_of_path *names)
+{
+    change_status(ask, names, EUREKA_OVERRIDE);
 }
 
 static void delete_status(const struct web_ask *ask, const struct names_of_path *names)
 {
-    struct eureka_change change = change_of(ask, names, EUREKA_RELEASE);
-    run_change(ask, &change);
+    change_status(ask, names, EUREKA_RELEASE);
 }
 
 static enum err read_pairs_asked(const struct http_request *request, struct registry_list *pairs,

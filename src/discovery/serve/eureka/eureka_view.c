@@ -445,9 +445,9 @@ bool eureka_look_show(const struct eureka_look *look, const struct registry_inst
     entry->now = *now;
     entry->first_ms = first_ms;
     entry->seen = view->looks;
-    /* Report a known ID as MODIFIED, because a client ignores ADDED for an instance that it already
-     * has. */
-    note_change(look, entry, before == NULL ? EUREKA_ADDED : EUREKA_MODIFIED);
+    /* Report a listed instance as MODIFIED, because eureka-js-client ignores ADDED for an instance
+     * that it already has. */
+    note_change(look, entry, is_there ? EUREKA_MODIFIED : EUREKA_ADDED);
     return true;
 }
 

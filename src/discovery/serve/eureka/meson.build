@@ -1,5 +1,6 @@
 serve_sources += files(
   'eureka.c',
+  'eureka_address.c',
   'eureka_batch.c',
   'eureka_body.c',
   'eureka_change.c',

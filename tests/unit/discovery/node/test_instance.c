@@ -158,6 +158,33 @@ static void a_provider_is_read_from_its_name(void **state)
     buf_done(&text);
 }
 
+static void disabled_takes_precedence_over_enabled(void **state)
+{
+    (void)state;
+
+    static const struct {
+        const char *url;
+        bool disabled;
+    } cases[] = {
+        {"dubbo://a:1/b?enabled=false", true},
+        {"dubbo://a:1/b?enabled=no", true},
+        {"dubbo://a:1/b?enabled=TRUE", false},
+        {"dubbo://a:1/b?enabled=", false},
+        {"dubbo://a:1/b?disabled=false&enabled=false", false},
+        {"dubbo://a:1/b?enabled=true&disabled=True", true},
+        {"dubbo://a:1/b?disabled=&enabled=false", true},
+    };
+    struct buf text;
+    buf_init(&text, 4096);
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct instance_provider provider;
+        assert_int_equal(instance_provider_read(bytes_of_str(cases[i].url), &text, &provider),
+                         ERR_OK);
+        assert_int_equal(provider.disabled, cases[i].disabled);
+    }
+    buf_done(&text);
+}
+
 static void what_is_no_url_is_refused(void **state)
 {
     (void)state;
@@ -210,6 +237,7 @@ int main(void)
         cmocka_unit_test(metadata_that_has_no_room_is_left_out),
         cmocka_unit_test(what_is_no_document_is_refused),
         cmocka_unit_test(a_provider_is_read_from_its_name),
+        cmocka_unit_test(disabled_takes_precedence_over_enabled),
         cmocka_unit_test(what_is_no_url_is_refused),
         cmocka_unit_test(only_the_right_places_are_instances),
     };
