@@ -13,6 +13,7 @@ modules = [
   'compat/agent_conf',
   'compat/agent_server',
   'compat/agent_sync',
+  'compat/agent_watch',
   'compat/compat_cli',
   'compat/nats_conf',
   'compat/zoo',

@@ -1,6 +1,7 @@
 # Wire tests of consul. tests/wire/meson.build describes the table.
 rows = {
   'wire_agent': {},
+  'wire_agent_settings': {},
   'wire_consul': {'tags': ['smoke'], 'args': [], 'protocol': 'exitcode'},
   'wire_consul_agent': {},
   'wire_consul_index': {'tags': ['smoke']},

@@ -1,5 +1,6 @@
 /* Serves the client agent's DNS port. Each query is forwarded to a server, which passes it to its
- * own DNS frontend over the same transport, UDP or TCP (see relay.h).
+ * own DNS frontend over the same transport, UDP or TCP (see relay.h). An agent with DNS settings
+ * of its own adds them to the query, and resolves outside names through its own recursors.
  *
  * The source address of a datagram can be forged. Other machines are therefore served only if they
  * are in a private network, with at most 512 bytes per datagram, or are listed in -dns-clients, in
@@ -7,6 +8,8 @@
 #include "agent/agent_priv.h"
 
 #include "agent_sync/relay.h"
+#include "dns/dns_forwarder.h"
+#include "dns/dns_override.h"
 #include "dnsmsg/dnsmsg.h"
 #include "log/log.h"
 #include "resolver/reach.h"
@@ -45,6 +48,8 @@ struct question {
     struct udp_path path;
     size_t max; /* maximum size of the response, in bytes */
     struct dnsmsg_query query;
+    struct dns_forward forward;
+    bool is_admitted; /* true if the client may use the port without a server's approval */
     struct http_field fields[2];
     uint8_t message[];
 };
@@ -72,18 +77,63 @@ static void question_refuse(struct question *question, enum dnsmsg_code code, ui
     question_answer(question, relay_bare_answer(&question->query, code, flags, message));
 }
 
+static void question_on_forwarded(struct dns_forward *forward, struct bytes response)
+{
+    question_answer(CONTAINER_OF(forward, struct question, forward), response);
+}
+
 static void question_on_done(struct agent_ask *ask, enum err err)
 {
     struct question *question = CONTAINER_OF(ask, struct question, ask);
-    if (err != ERR_OK || ask->fetch.status != 200 || ask->fetch.answer.len < DNSMSG_HEADER) {
+    struct dns_forwarder *forwarder = question->agent->dns.forwarder;
+    bool has_answer =
+        err == ERR_OK && ask->fetch.status == 200 && ask->fetch.answer.len >= DNSMSG_HEADER;
+    struct bytes answer = has_answer ? ask->fetch.answer : BYTES_LITERAL("");
+    if (forwarder != NULL && (has_answer || question->is_admitted) &&
+        dns_forwarder_continue(forwarder, &question->forward, answer)) {
+        return;
+    }
+    if (!has_answer) {
         question_refuse(
             question, err == ERR_OK && ask->fetch.status == 403 ? DNSMSG_REFUSED : DNSMSG_SERVFAIL,
             0);
-    } else if (ask->fetch.answer.len > question->max) {
+    } else if (answer.len > question->max) {
         question_refuse(question, DNSMSG_NOERROR, DNSMSG_TC);
     } else {
-        question_answer(question, ask->fetch.answer);
+        question_answer(question, answer);
     }
+}
+
+/* Sends a valid query to the agent's recursors or to a server. */
+static void question_send(struct question *question, struct bytes message)
+{
+    struct agent *agent = question->agent;
+    question->forward = (struct dns_forward){
+        .query = &question->query, .max = question->max, .on_response = question_on_forwarded};
+    if (agent->dns.forwarder != NULL && question->is_admitted &&
+        dns_forwarder_start(agent->dns.forwarder, &question->forward)) {
+        return;
+    }
+    if (agent->conf->has_dns_settings) {
+        message = dns_override_write(&agent->settings->discovery.dns, &question->query,
+                                     question->message);
+    } else {
+        message.data = memcpy(question->message, message.data, message.len);
+    }
+    question->fields[0] = agent->own_fields[0];
+    question->fields[1] = (struct http_field){BYTES_LITERAL(WEB_FROM_AFAR), BYTES_LITERAL("1")};
+    question->ask = (struct agent_ask){
+        .fetch = {.method = HTTP1_METHOD_GET,
+                  .target = bytes_of_str(question->by_tcp ? RELAY_PATH "?tcp" : RELAY_PATH),
+                  .fields = question->fields,
+                  .field_count = question->is_admitted ? 1 : 2,
+                  .body = message,
+                  .timeout = QUESTION_TIMEOUT,
+                  .body_max = DNSMSG_MESSAGE_MAX},
+        .repeatable = true,
+        .patience = CLK_S(2),
+        .on_done = question_on_done};
+    agent_ask_start(agent, &question->ask);
 }
 
 /* Parses a DNS query and forwards or rejects it. Returns false, without responding, if `message` is
@@ -91,7 +141,8 @@ static void question_on_done(struct agent_ask *ask, enum err err)
 static bool question_take(struct agent *agent, struct bytes message, struct asker *asker,
                           const struct udp_path *path)
 {
-    struct question *question = mem_alloc(sizeof(*question) + message.len);
+    size_t room = agent->conf->has_dns_settings ? DNS_OVERRIDE_QUERY_MAX : message.len;
+    struct question *question = mem_alloc(sizeof(*question) + room);
     struct net_addr peer = path->peer;
     enum dnsmsg_code code = DNSMSG_NOERROR;
     net_addr_unmap(&peer);
@@ -101,7 +152,6 @@ static bool question_take(struct agent *agent, struct bytes message, struct aske
     }
     bool is_near = net_addr_is_loopback(&peer);
     bool is_known = is_near || net_prefixes_have(&agent->settings->discovery.dns.clients, &peer);
-    memcpy(question->message, message.data, message.len);
     question->agent = agent;
     question->by_tcp = asker != NULL;
     question->asker = asker;
@@ -123,20 +173,8 @@ static bool question_take(struct agent *agent, struct bytes message, struct aske
                         0);
         return true;
     }
-    question->fields[0] = agent->own_fields[0];
-    question->fields[1] = (struct http_field){BYTES_LITERAL(WEB_FROM_AFAR), BYTES_LITERAL("1")};
-    question->ask = (struct agent_ask){
-        .fetch = {.method = HTTP1_METHOD_GET,
-                  .target = bytes_of_str(asker != NULL ? RELAY_PATH "?tcp" : RELAY_PATH),
-                  .fields = question->fields,
-                  .field_count = is_near || agent->conf->config.cluster.insecure_clients ? 1 : 2,
-                  .body = bytes_of(question->message, message.len),
-                  .timeout = QUESTION_TIMEOUT,
-                  .body_max = DNSMSG_MESSAGE_MAX},
-        .repeatable = true,
-        .patience = CLK_S(2),
-        .on_done = question_on_done};
-    agent_ask_start(agent, &question->ask);
+    question->is_admitted = is_near || agent->conf->config.cluster.insecure_clients;
+    question_send(question, message);
     return true;
 }
 
@@ -282,6 +320,9 @@ enum err agent_dns_open(struct agent *agent, struct err_note *note)
     }
     agent->open++;
     agent->dns.is_open = true;
+    if (agent->settings->discovery.dns.recursor_count > 0) {
+        agent->dns.forwarder = dns_forwarder_new(agent->loop, &agent->settings->discovery.dns);
+    }
     udp_recv_start(&agent->dns.udp, agent_on_datagrams);
     log_event(LOG_DOOR_LISTENING, "door=dns addr=%s", net_addr_format(addr, text));
     return ERR_OK;
@@ -298,4 +339,7 @@ void agent_dns_close(struct agent *agent)
     while (!list_empty(&agent->dns.askers)) {
         asker_close(CONTAINER_OF(agent->dns.askers.next, struct asker, link));
     }
+    struct dns_forwarder *forwarder = agent->dns.forwarder;
+    agent->dns.forwarder = NULL;
+    dns_forwarder_free(forwarder);
 }

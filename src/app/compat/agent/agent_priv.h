@@ -129,6 +129,7 @@ struct agent {
         struct udp_socket udp;
         struct tcp_listener tcp;
         struct net_prefixes private_networks;
+        struct dns_forwarder *forwarder; /* NULL if the agent has no recursors */
         struct list askers;
         size_t asker_count;
         size_t question_count;

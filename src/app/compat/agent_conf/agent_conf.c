@@ -25,6 +25,7 @@ void agent_conf_init(struct agent_conf *conf)
                                 .warnings = json_array(),
                                 .service_ttls = json_object(),
                                 .meta = json_object(),
+                                .watches = json_array(),
                                 .defined = json_object()};
     config_init(&conf->config);
     buf_init(&conf->passed, PASSED_MAX);
@@ -37,6 +38,7 @@ void agent_conf_done(struct agent_conf *conf)
     json_decref(conf->warnings);
     json_decref(conf->service_ttls);
     json_decref(conf->meta);
+    json_decref(conf->watches);
     json_decref(conf->defined);
     buf_done(&conf->passed);
 }

@@ -67,6 +67,7 @@ struct agent_conf {
     const char *alt_domain;
     json_t *service_ttls;
     bool truncates;
+    bool has_dns_settings; /* true if a domain, a recursor or a key of dns_config is set */
     const char *dns_token;
     const char *encrypt;
     const char *pid_file;
@@ -99,6 +100,9 @@ struct agent_conf {
     /* Services and checks defined in files. Maps "service/ID" or "check/ID" to {"body":
      * registration, "token": secret}. */
     json_t *defined;
+    /* The validated watches, with the keys of the files. "target" is added: the path and query to
+     * request, ending in "?" or "&". So are "method" and "timeout_ms" in "http_handler_config". */
+    json_t *watches;
     struct buf passed; /* ignored settings, as "NAME, NAME (why)" */
 };
 

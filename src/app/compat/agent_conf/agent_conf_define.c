@@ -1,5 +1,6 @@
-/* Converts the services and checks in configuration files into request bodies for /v1/agent.
- * Scalars in a parsed document are untyped, so tables give each field's type. */
+/* Converts the services and checks in configuration files into request bodies for /v1/agent, and
+ * the watches into JSON. Scalars in a parsed document are untyped, so tables give each field's
+ * type. */
 #include "agent_conf/agent_conf_priv.h"
 
 #include "consul/consul.h"
@@ -23,6 +24,7 @@ enum part_kind {
     PART_WEIGHTS,
     PART_ADDRESSES,
     PART_CHECKS,
+    PART_HANDLER,
     PART_NOTHING
 };
 
@@ -61,6 +63,16 @@ static const struct part WEIGHT_PARTS[] = {
     {"passing", PART_NUMBER}, {"warning", PART_NUMBER}, {NULL, PART_TEXT}};
 static const struct part ADDRESS_PARTS[] = {
     {"address", PART_TEXT}, {"port", PART_NUMBER}, {NULL, PART_TEXT}};
+static const struct part WATCH_PARTS[] = {
+    {"type", PART_TEXT}, {"datacenter", PART_TEXT}, {"token", PART_TEXT}, {"key", PART_TEXT},
+    {"prefix", PART_TEXT}, {"service", PART_TEXT}, {"tag", PART_TEXTS}, {"state", PART_TEXT},
+    {"passingonly", PART_SWITCH}, {"stale", PART_SWITCH}, {"filter", PART_TEXT},
+    {"name", PART_TEXT}, {"service_id", PART_TEXT}, {"handler_type", PART_TEXT},
+    {"handler", PART_TEXT}, {"args", PART_TEXTS}, {"http_handler_config", PART_HANDLER},
+    {NULL, PART_TEXT}};
+static const struct part HANDLER_PARTS[] = {
+    {"path", PART_TEXT}, {"method", PART_TEXT}, {"header", PART_HEADERS}, {"timeout", PART_TEXT},
+    {"tls_skip_verify", PART_SWITCH}, {NULL, PART_TEXT}};
 
 /* clang-format on */
 
@@ -173,8 +185,8 @@ static void define_cap(struct agent_conf *conf, const struct part *part, const s
 static enum err define_block(struct defining *self, const struct doc *block,
                              const struct part *parts, json_t *to);
 
-/* Converts one nested block of a definition (a check, weights, headers or tagged addresses) into
- * `to`. */
+/* Converts one nested block of a definition (a check, a handler, weights, headers or tagged
+ * addresses) into `to`. */
 static enum err define_nested(struct defining *self, const struct part *part,
                               const struct doc *block, json_t *to)
 {
@@ -189,6 +201,9 @@ static enum err define_nested(struct defining *self, const struct part *part,
         return err;
     }
     json_t *inside = define_inside(to, bytes_of_str(part->name), false);
+    if (part->kind == PART_HANDLER) {
+        return define_block(self, block, HANDLER_PARTS, inside);
+    }
     if (part->kind == PART_WEIGHTS || block->kind != DOC_MAP) {
         return define_block(self, block, WEIGHT_PARTS, inside);
     }
@@ -325,4 +340,20 @@ enum err agent_conf_define(struct agent_conf *conf, const struct doc *value, boo
         json_decref(body);
     }
     return err;
+}
+
+enum err agent_conf_define_watches(struct agent_conf *conf, const struct doc *value,
+                                   struct err_note *note)
+{
+    struct defining self = {conf, note};
+    for (const struct doc *one = NULL; (one = define_item(value, one)) != NULL;) {
+        json_t *watch = json_object();
+        enum err err = define_block(&self, one, WATCH_PARTS, watch);
+        if (err == ERR_OK && agent_conf_watch_add(conf, watch, note) != ERR_OK) {
+            err = doc_refuse(one, note);
+        }
+        json_decref(watch);
+        TRY(err);
+    }
+    return ERR_OK;
 }

@@ -23,6 +23,7 @@ enum setting_kind {
     AS_PAIRS,
     AS_SERVICE,
     AS_CHECK,
+    AS_WATCH,
     AS_NOTHING, /* ignored, and listed in the warning together with `why` */
     AS_REFUSED  /* rejected with the message `why` if any value is given */
 };
@@ -73,6 +74,7 @@ static const struct setting_row SETTINGS[] = {
     {"services",                   NULL,                  AS_SERVICE, 0, NULL},
     {"check",                      NULL,                  AS_CHECK,  0, NULL},
     {"checks",                     NULL,                  AS_CHECK,  0, NULL},
+    {"watches",                    NULL,                  AS_WATCH,  0, NULL},
 
     {"domain",                     "domain",              AS_TEXT,   AT(domain)},
     {"alt_domain",                 "alt-domain",          AS_TEXT,   AT(alt_domain)},
@@ -119,7 +121,6 @@ static const struct setting_row SETTINGS[] = {
     {"http_config.block_endpoints", NULL, AS_REFUSED, WHY("the blocked endpoints would be served")},
     {"http_config.allow_write_http_from", "allow-write-http-from", AS_REFUSED,
                                           WHY("other clients could still write; use tokens")},
-    {"watches",          NULL,             AS_NOTHING, WHY("run consul watch for each")},
     {"log_file",         "log-file",       AS_NOTHING, WHY("logs go to standard error")},
     {"retry_join_wan",   "retry-join-wan", AS_NOTHING, WHY("only one datacenter is supported")},
     {"start_join_wan",   "join-wan",       AS_NOTHING, WHY("only one datacenter is supported")},
@@ -336,6 +337,12 @@ static enum err setting_from_doc(struct agent_conf *conf, const struct setting_r
 {
     if (row->kind == AS_SERVICE || row->kind == AS_CHECK) {
         return agent_conf_define(conf, value, row->kind == AS_CHECK, note);
+    }
+    if (row->kind == AS_WATCH) {
+        return agent_conf_define_watches(conf, value, note);
+    }
+    if (bytes_has_prefix(bytes_of_str(row->key), BYTES_LITERAL("dns_config."))) {
+        conf->has_dns_settings = true;
     }
     if (row->kind == AS_PAIRS) {
         void *field = (uint8_t *)conf + row->offset;

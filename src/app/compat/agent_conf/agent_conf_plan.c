@@ -480,6 +480,11 @@ static enum err agent_conf_plan_dns(struct agent_conf *conf, struct err_note *no
     }
     agent_conf_take_list(conf, &list, &dns->service_ttls);
     buf_done(&list);
+    conf->has_dns_settings = conf->has_dns_settings || conf->domain != NULL ||
+                             conf->alt_domain != NULL || dns->recursors != NULL ||
+                             dns->service_ttls != NULL || dns->node_ttl > 0 || dns->only_passing ||
+                             dns->addresses > 0 || dns->silent_cut ||
+                             dns->udp_answers != DNS_UDP_ANSWERS_DEFAULT;
     dns->silent_cut = dns->silent_cut || !conf->truncates;
     dns->addr = dns->addr != NULL ? dns->addr : "off";
     conf->dns_token = conf->dns_token != NULL ? conf->dns_token : conf->default_token;
@@ -493,12 +498,6 @@ static enum err agent_conf_plan_dns(struct agent_conf *conf, struct err_note *no
 /* Warns about settings that apply only to the other role (server or client agent). */
 static void agent_conf_say_idle(struct agent_conf *conf)
 {
-    const struct dns_settings *dns = &conf->config.discovery.dns;
-    if (!conf->server && (conf->domain != NULL || conf->alt_domain != NULL ||
-                          dns->recursors != NULL || dns->service_ttls != NULL ||
-                          dns->node_ttl > 0 || dns->only_passing || dns->addresses > 0)) {
-        agent_conf_pass(conf, BYTES_LITERAL("DNS settings"), "the servers' settings apply");
-    }
     if (conf->server && conf->leaves) {
         agent_conf_pass(conf, BYTES_LITERAL("leave_on_terminate"),
                         "a server stays a member until flotilla members remove");

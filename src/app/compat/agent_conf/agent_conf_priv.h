@@ -28,6 +28,13 @@ ERR_CHECKED enum err agent_conf_flag_set(struct agent_conf *conf, const char *na
  * agent_conf_define.c. */
 ERR_CHECKED enum err agent_conf_define(struct agent_conf *conf, const struct doc *value,
                                        bool is_check, struct err_note *note);
+/* Adds a watch block, or a list of such blocks, to conf->watches. */
+ERR_CHECKED enum err agent_conf_define_watches(struct agent_conf *conf, const struct doc *value,
+                                               struct err_note *note);
+/* Validates one converted watch block, and adds a reference to it to conf->watches. Defined in
+ * agent_conf_watch.c. */
+ERR_CHECKED enum err agent_conf_watch_add(struct agent_conf *conf, json_t *watch,
+                                          struct err_note *note);
 /* Adds the key-value pairs of a block, or of a list of blocks, to the JSON object `to`. */
 ERR_CHECKED enum err agent_conf_pairs(const struct doc *value, json_t *to, struct err_note *note);
 

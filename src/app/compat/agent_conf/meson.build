@@ -6,4 +6,5 @@ app_sources += files(
   'agent_conf_keys.c',
   'agent_conf_limits.c',
   'agent_conf_plan.c',
+  'agent_conf_watch.c',
 )

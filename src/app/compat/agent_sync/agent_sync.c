@@ -166,6 +166,7 @@ static enum err agent_sync_read_again(struct agent_sync *syncer, struct err_note
     }
     if (err == ERR_OK) {
         log_init(STDERR_FILENO, level);
+        agent_watches_reload(syncer->watches, conf);
         agent_sync_definitions_take(syncer, conf);
         agent_conf_log_warnings(conf);
         log_event(LOG_FILES_READ, "definitions=%zu", json_object_size(conf->defined));
@@ -249,6 +250,7 @@ struct agent_sync *agent_sync_start(const struct agent_sync_cfg *cfg)
         (void)json_array_append_new(syncer->joins, json_string(cfg->conf->joins.at[i]));
     }
     agent_sync_definitions_open(syncer);
+    syncer->watches = agent_watches_new(cfg->conf, cfg->plan);
     check_resource(pthread_create(&syncer->thread, NULL, agent_sync_run, syncer),
                    "create a thread");
     return syncer;
@@ -268,6 +270,7 @@ void agent_sync_stop(struct agent_sync *syncer)
 {
     agent_sync_tell(syncer, &syncer->stopping);
     (void)pthread_join(syncer->thread, NULL);
+    agent_watches_free(syncer->watches);
     json_decref(syncer->joins);
     json_decref(syncer->joined);
     json_decref(syncer->joins_at);
@@ -289,6 +292,7 @@ void agent_sync_serve(struct agent_sync *syncer, const char *vouched)
     (void)pthread_mutex_unlock(&syncer->lock);
     agent_sync_tell(syncer, &syncer->anew);
     agent_sync_tell(syncer, &syncer->serves);
+    agent_watches_start(syncer->watches);
 }
 
 void agent_sync_rest(struct agent_sync *syncer)

@@ -3,12 +3,14 @@
 #define AGENT_SYNC_AGENT_SYNC_PRIV_H
 
 #include "agent_sync/agent_sync.h"
+#include "agent_watch/agent_watch.h"
 #include "http/http_call.h"
 #include "token_cache/token_cache.h"
 
 struct agent_sync {
     struct agent_sync_cfg cfg;
     pthread_t thread;
+    struct agent_watches *watches;
 
     pthread_mutex_t lock; /* guards the members from here to `wanted` */
     pthread_cond_t woken;

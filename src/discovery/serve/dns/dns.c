@@ -11,7 +11,6 @@
 #include <stdio.h>
 
 enum {
-    CACHE_BYTES = 4 * 1024 * 1024,
     CHOSEN_BYTES = 64 * 1024 * 1024,
     NETWORK_BUCKETS = 1024,
     TOKEN_FILE_MAX = 4096,
@@ -179,7 +178,7 @@ static void start_dns_edge(void *self)
     list_init(&edge->conns);
     list_init(&edge->lookups);
     buf_init(&edge->chosen, CHOSEN_BYTES);
-    dns_shelf_init(&edge->cache, CACHE_BYTES);
+    dns_shelf_init(&edge->cache, DNS_CACHE_BYTES);
     enum err err = dns_zone_open(&edge->zone, edge->node, edge->cfg);
     dns->err = dns->err == ERR_OK ? err : dns->err;
     dns->err = dns->err == ERR_OK ? listen_on_edge(edge, &dns->note) : dns->err;

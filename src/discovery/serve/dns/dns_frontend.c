@@ -52,12 +52,17 @@ bool dns_ask_weigh(struct dns_ask *ask)
 
 uint8_t *dns_ask_room(struct dns_ask *ask)
 {
+    if (ask->forward != NULL) {
+        return ask->edge->message;
+    }
     return ask->conn != NULL ? dns_conn_room(ask->conn) : udp_room(&ask->edge->udp, ask->max);
 }
 
 void dns_ask_send(struct dns_ask *ask, size_t len)
 {
-    if (ask->conn != NULL) {
+    if (ask->forward != NULL) {
+        ask->forward->on_response(ask->forward, bytes_of(ask->edge->message, len));
+    } else if (ask->conn != NULL) {
         dns_conn_send(ask->conn, len);
     } else {
         udp_send(&ask->edge->udp, &ask->path, len);
@@ -95,6 +100,8 @@ static void answer_datagram(struct dns_edge *edge, const struct udp_datagram *da
     enum dns_outcome ration = DNS_DROPPED;
     ask.edge = edge;
     ask.conn = NULL;
+    ask.forward = NULL;
+    ask.agent_recurses = false;
     ask.path = datagram->path;
     ask.max = DNSMSG_PLAIN_MAX;
     if (dnsmsg_read_query(datagram->data, &ask.query, &code) &&
@@ -106,7 +113,7 @@ static void answer_datagram(struct dns_edge *edge, const struct udp_datagram *da
         }
     }
     if (ration == DNS_ANSWERED) {
-        dns_answer(&ask, code);
+        dns_answer(&ask, datagram->data, code);
     } else if (ration == DNS_SENT_TO_TCP) {
         dns_answer_bare(&ask, ration);
     } else {

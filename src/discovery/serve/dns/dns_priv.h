@@ -6,6 +6,7 @@
 #define DNS_DNS_PRIV_H
 
 #include "dns/dns.h"
+#include "dns/dns_forwarder.h"
 #include "dns/dns_zone.h"
 #include "limit/limit.h"
 #include "loop/tcp.h"
@@ -17,6 +18,7 @@ enum {
     DNS_ALIASES_MAX = 3, /* maximum CNAME records in one response */
     /* Maximum SRV records in one response; more than fit in any DNS message. */
     DNS_PICKED_MAX = 4096,
+    DNS_CACHE_BYTES = 4 * 1024 * 1024,
     DNS_LOOKUPS_MAX = 256,  /* maximum concurrent recursor lookups per edge thread */
     DNS_WAITERS_MAX = 1024, /* maximum queries waiting for recursor lookups per edge thread */
 };
@@ -104,10 +106,12 @@ struct dns_conn;
 struct dns_ask {
     struct dns_edge *edge;
     struct dns_conn *conn; /* NULL if the query arrived by UDP; the response then goes to `path` */
+    struct dns_forward *forward; /* if not NULL, gets the response instead of `conn` or `path` */
     struct udp_path path;
     size_t max;       /* maximum response size in bytes */
     bool is_stranger; /* true if the query came from another machine */
     bool may_recurse;
+    bool agent_recurses; /* true if the query came from a client agent that has its own recursors */
     uint32_t alias_count;
     struct dnsmsg_query query;
 
@@ -150,9 +154,11 @@ void dns_conns_close(struct dns_edge *edge);
 
 /* ---- responses: dns_response.c, dns_records.c ------------------------------------------------ */
 
-/* Responds to a query, now or later. `code` is the result of parsing the query. Must be called from
+/* Responds to a query, now or later. `code` is the result of parsing `message`. Must be called from
  * the callback of dns_zone_look. */
-void dns_answer(struct dns_ask *ask, enum dnsmsg_code code);
+void dns_answer(struct dns_ask *ask, struct bytes message, enum dnsmsg_code code);
+/* Returns why a query is malformed or unsupported, or DNS_ANSWERED if it is neither. */
+enum dns_outcome dns_query_fault(const struct dnsmsg_query *query, enum dnsmsg_code code);
 /* Sends a response that reports `outcome` and contains no records. */
 void dns_answer_bare(struct dns_ask *ask, enum dns_outcome outcome);
 /* Responds with the query's CNAME chain followed by the records of `message`, an already validated
@@ -161,6 +167,7 @@ void dns_answer_foreign(struct dns_ask *ask, struct bytes message, uint32_t age_
 
 struct dns_reply {
     struct dns_ask *ask;
+    const struct dns_cfg *cfg; /* the node's settings, or those of the agent that sent the query */
     struct dnsmsg_writer w;
     const struct access_holder *who; /* token for ACL checks; NULL if no checks are made */
     uint16_t flags;

@@ -26,6 +26,7 @@ struct offer {
     bool has_tag;
     bool hides_nodes; /* true if the token may not read all nodes */
     uint64_t tag;
+    uint32_t ttl_s;
     uint32_t left; /* number of records that may still be added */
 };
 
@@ -109,7 +110,7 @@ static void note_cut(const struct offer *offer)
     struct dns_reply *reply = offer->reply;
     bool is_empty = reply->w.counts[DNSMSG_ANSWER] == 0;
     if (offer->owner->section == DNSMSG_ANSWER && reply->ask->conn == NULL &&
-        (is_empty || !reply->ask->edge->cfg->is_silent)) {
+        (is_empty || !reply->cfg->is_silent)) {
         reply->flags |= DNSMSG_TC;
     }
 }
@@ -149,11 +150,10 @@ static bool name_of_target(const struct offer *offer, const struct dns_target *t
 static void write_addresses(struct offer *offer, enum dns_choice choice)
 {
     struct dns_list list = lined_up(offer, choice);
-    uint32_t most = offer->reply->ask->edge->cfg->addresses;
+    uint32_t most = offer->reply->cfg->addresses;
     for (uint32_t i = 0; list.count > 0 && (most == 0 || i < most); i++) {
         const struct dns_target *target = &offer->set->targets[draw_target(offer, &list)];
-        if (offer->left == 0 ||
-            !write_ip(offer->reply, offer->owner, &target->ip, offer->set->ttl_s)) {
+        if (offer->left == 0 || !write_ip(offer->reply, offer->owner, &target->ip, offer->ttl_s)) {
             note_cut(offer);
             return;
         }
@@ -167,7 +167,7 @@ static bool write_metas(struct offer *offer, const struct dns_owner *owner,
 {
     struct dnsmsg_out text = {.section = owner->section,
                               .type = DNSMSG_TXT,
-                              .ttl_s = offer->set->ttl_s,
+                              .ttl_s = offer->ttl_s,
                               .owner = owner->name,
                               .owner_at = owner->at};
     bool fits = true;
@@ -192,10 +192,10 @@ static void write_glue(struct offer *offer, const struct dns_picked *picked)
     (void)name_of_target(offer, target, &name);
     const struct dns_owner owner = {DNSMSG_ADDITIONAL, dnsmsg_wire(&name), picked->name_at};
     if (target->ip.len > 0) {
-        (void)write_ip(offer->reply, &owner, &target->ip, offer->set->ttl_s);
+        (void)write_ip(offer->reply, &owner, &target->ip, offer->ttl_s);
         return;
     }
-    dns_subject_of(offer->reply->ask->edge->cfg, &name, &subject);
+    dns_subject_of(offer->reply->cfg, &name, &subject);
     if (subject.about == DNS_NODE || subject.about == DNS_SERVICE) {
         enum err err = dns_records_write(offer->reply, &subject, DNSMSG_ANY, &owner, &alias);
         (void)err; /* the client can query any missing address itself */
@@ -234,7 +234,7 @@ static bool write_place(struct offer *offer, const struct dns_target *target, st
     return dnsmsg_write_record(&offer->reply->w,
                                &(struct dnsmsg_out){.section = DNSMSG_ANSWER,
                                                     .type = DNSMSG_SRV,
-                                                    .ttl_s = offer->set->ttl_s,
+                                                    .ttl_s = offer->ttl_s,
                                                     .owner = offer->owner->name,
                                                     .owner_at = offer->owner->at,
                                                     .before = bytes_of(head, sizeof(head)),
@@ -313,6 +313,21 @@ static enum err offer_as_prepared(struct offer *offer)
                : ERR_NOT_FOUND;
 }
 
+/* Returns the TTL of the offer's records. The set's TTL follows the node's settings, so it is
+ * computed again for a client agent that sent its own. */
+static uint32_t offer_ttl_s(const struct offer *offer, enum dns_about about, struct bytes name)
+{
+    const struct dns_cfg *cfg = offer->reply->cfg;
+    const struct dns_set *set = offer->set;
+    if (cfg == offer->reply->ask->edge->cfg || about == DNS_REVERSE || set->query.has_ttl) {
+        return set->ttl_s;
+    }
+    return about == DNS_NODE
+               ? cfg->node_ttl_s
+               : dns_service_ttl_s(cfg, about == DNS_QUERY ? dns_set_text(set, set->query.service)
+                                                           : name);
+}
+
 static enum err offer_open(struct offer *offer, enum dns_about about, struct bytes name)
 {
     const struct dns_ask *ask = offer->reply->ask;
@@ -320,12 +335,15 @@ static enum err offer_open(struct offer *offer, enum dns_about about, struct byt
     if (about == DNS_SERVICE && !offer_shows(offer, ACCESS_SERVICE, name)) {
         return ERR_NOT_FOUND;
     }
-    enum err err = dns_zone_find(&ask->edge->zone, about, name, &offer->set);
+    bool only_passing = about == DNS_SERVICE && offer->reply->cfg->only_passing;
+    enum err err =
+        dns_zone_find(&ask->edge->zone, only_passing ? DNS_PASSING : about, name, &offer->set);
+    offer->ttl_s = err == ERR_OK ? offer_ttl_s(offer, about, name) : 0;
     err = err == ERR_OK && about == DNS_QUERY ? offer_as_prepared(offer) : err;
     offer->hides_nodes = offer->who != NULL &&
                          !access_may_all(offer->who, ACCESS_NODE, ACCESS_READ, bytes_of(NULL, 0));
     offer->left =
-        ask->conn == NULL && !ask->query.has_edns ? ask->edge->cfg->udp_answers : UINT32_MAX;
+        ask->conn == NULL && !ask->query.has_edns ? offer->reply->cfg->udp_answers : UINT32_MAX;
     return err;
 }
 
@@ -354,7 +372,7 @@ static enum err write_offer(struct offer *offer, uint16_t type, struct dns_alias
     if (type != DNSMSG_A && type != DNSMSG_AAAA && type != DNSMSG_ANY && type != DNSMSG_CNAME) {
         return ERR_OK;
     }
-    ret_alias->ttl_s = offer->set->ttl_s;
+    ret_alias->ttl_s = offer->ttl_s;
     (void)name_of_target(offer, &offer->set->targets[draw_target(offer, &named)], &ret_alias->name);
     return ERR_INCOMPLETE;
 }
@@ -392,7 +410,7 @@ static enum err write_reverse(struct offer *offer, const struct dns_ip *ip, uint
     }
     for (; low < set->count && memcmp(&set->targets[low].ip, ip, sizeof(*ip)) == 0; low++) {
         const struct dns_target *target = &set->targets[low];
-        struct dns_alias to = {.ttl_s = set->ttl_s};
+        struct dns_alias to = {.ttl_s = offer->ttl_s};
         if (!offer_shows(offer, target->is_service ? ACCESS_SERVICE : ACCESS_NODE,
                          dns_set_text(set, target->owner)) ||
             !name_of_target(offer, target, &to.name)) {
@@ -415,7 +433,7 @@ enum err dns_records_write(struct dns_reply *reply, const struct dns_subject *su
     struct offer offer = {.reply = reply, .owner = owner, .domain = subject->domain};
     if (subject->about == DNS_ADDRESS) {
         if ((type == DNSMSG_ANY || type == (subject->ip.len == 4 ? DNSMSG_A : DNSMSG_AAAA)) &&
-            !write_ip(reply, owner, &subject->ip, edge->cfg->node_ttl_s)) {
+            !write_ip(reply, owner, &subject->ip, reply->cfg->node_ttl_s)) {
             note_cut(&offer);
         }
         return ERR_OK;
@@ -470,7 +488,7 @@ void dns_records_servers(struct dns_reply *reply, enum dnsmsg_section section, s
     for (struct dns_list list = offered(&offer, DNS_PLACES);
          list.count > 0 && count < SERVERS_MAX;) {
         uint32_t number = draw_target(&offer, &list);
-        struct dns_alias to = {.ttl_s = reply->ask->edge->cfg->node_ttl_s};
+        struct dns_alias to = {.ttl_s = reply->cfg->node_ttl_s};
         if (name_of_target(&offer, &offer.set->targets[number], &to.name) &&
             write_pointing(reply, &owner, DNSMSG_NS, &to)) {
             picked[count++] = (struct dns_picked){number, 0};

@@ -3,6 +3,7 @@
 #include "dns/dns_priv.h"
 
 #include "clk/clk_now.h"
+#include "dns/dns_override.h"
 
 /* Extended DNS Error codes (RFC 8914 section 4). */
 enum {
@@ -47,7 +48,7 @@ const char *dns_outcome_name(enum dns_outcome outcome)
 
 static bool can_recurse(const struct dns_ask *ask)
 {
-    return ask->may_recurse && ask->edge->cfg->recursor_count > 0;
+    return ask->may_recurse && !ask->agent_recurses && ask->edge->cfg->recursor_count > 0;
 }
 
 /* Starts writing a response. May be called again to discard a partly written response. */
@@ -55,7 +56,7 @@ static void reply_begin(struct dns_reply *reply, struct dns_ask *ask)
 {
     reply->ask = ask;
     reply->is_for_subnet = false;
-    reply->flags = DNSMSG_QR | (can_recurse(ask) ? DNSMSG_RA : 0);
+    reply->flags = DNSMSG_QR | (can_recurse(ask) || ask->agent_recurses ? DNSMSG_RA : 0);
     dnsmsg_write_begin(&reply->w, dns_ask_room(ask), ask->max, &ask->query);
 }
 
@@ -205,7 +206,7 @@ static bool answer_name(struct dns_reply *reply)
     struct dns_alias alias;
     const struct dns_owner owner = {DNSMSG_ANSWER, dnsmsg_wire(dns_ask_name(ask)),
                                     ask->alias_count == 0 ? DNSMSG_HEADER : 0};
-    dns_subject_of(ask->edge->cfg, dns_ask_name(ask), &subject);
+    dns_subject_of(reply->cfg, dns_ask_name(ask), &subject);
     enum dns_outcome hindrance =
         subject.about == DNS_FOREIGN ? DNS_ANSWERED : hindrance_of(reply, &subject);
     bool is_own = subject.about != DNS_FOREIGN && subject.about != DNS_REVERSE;
@@ -242,7 +243,7 @@ static bool answer_name(struct dns_reply *reply)
     return true;
 }
 
-static enum dns_outcome fault_of_query(const struct dnsmsg_query *query, enum dnsmsg_code code)
+enum dns_outcome dns_query_fault(const struct dnsmsg_query *query, enum dnsmsg_code code)
 {
     const struct dnsmsg_question *question = &query->question;
     if (code != DNSMSG_NOERROR) {
@@ -255,16 +256,20 @@ static enum dns_outcome fault_of_query(const struct dnsmsg_query *query, enum dn
     return is_built ? DNS_ANSWERED : DNS_NOT_BUILT;
 }
 
-void dns_answer(struct dns_ask *ask, enum dnsmsg_code code)
+void dns_answer(struct dns_ask *ask, struct bytes message, enum dnsmsg_code code)
 {
     struct dns_edge *edge = ask->edge;
     struct dns_reply reply;
-    enum dns_outcome outcome = fault_of_query(&ask->query, code);
+    enum dns_outcome outcome = dns_query_fault(&ask->query, code);
     outcome = outcome == DNS_ANSWERED ? admit_ask(ask, &reply.who) : outcome;
     if (outcome != DNS_ANSWERED) {
         dns_answer_bare(ask, outcome);
         return;
     }
+    struct dns_override override;
+    bool is_relayed = !ask->is_stranger && dns_override_read(message, edge->cfg, &override);
+    reply.cfg = is_relayed ? &override.cfg : edge->cfg;
+    ask->agent_recurses = is_relayed && override.agent_recurses;
     uint64_t made = edge->zone.made;
     ask->alias_count = 0;
     reply_begin(&reply, ask);

@@ -104,3 +104,13 @@ enum err dns_ttl_of(struct bytes rules, struct bytes service, uint32_t *ret_ttl_
     *ret_ttl_s = (uint32_t)ttl_s;
     return ERR_OK;
 }
+
+uint32_t dns_service_ttl_s(const struct dns_cfg *cfg, struct bytes name)
+{
+    uint32_t ttl_s = 0;
+    if (cfg->service_ttls != NULL) {
+        /* the rules were validated when the settings were loaded */
+        CHECK_OK(dns_ttl_of(bytes_of_str(cfg->service_ttls), name, &ttl_s, NULL));
+    }
+    return ttl_s;
+}

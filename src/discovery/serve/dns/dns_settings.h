@@ -52,5 +52,7 @@ ERR_CHECKED enum err dns_recursors_parse(struct bytes text, struct dns_cfg *cfg,
  * NULL. */
 ERR_CHECKED enum err dns_ttl_of(struct bytes rules, struct bytes service, uint32_t *ret_ttl_s,
                                 struct err_note *note);
+/* Returns a service's TTL under the rules of `cfg`, which must be valid. */
+uint32_t dns_service_ttl_s(const struct dns_cfg *cfg, struct bytes name);
 
 #endif

@@ -12,6 +12,7 @@ enum dns_about {
     DNS_REVERSE, /* reverse-lookup name of `ip`, also outside the domains */
     DNS_NOTHING, /* name in a configured domain, but in no supported form */
     DNS_SERVICE,
+    DNS_PASSING, /* only for sets: a service without the instances that have a warning */
     DNS_NODE,
     DNS_QUERY,
     DNS_ADDRESS /* name that encodes `ip` in hexadecimal */

@@ -161,9 +161,9 @@ static void answer_stream(void *self)
             rest.len = 0;
             break;
         }
-        rest = bytes_from(rest, PREFIX + len);
         (void)dns_ask_weigh(&ask);
-        dns_answer(&ask, code);
+        dns_answer(&ask, bytes_of(rest.data + PREFIX, len), code);
+        rest = bytes_from(rest, PREFIX + len);
     }
     if (rest.len < conn->in.len) {
         buf_consume(&conn->in, conn->in.len - rest.len);

@@ -230,16 +230,6 @@ static enum err draft_address(void *context, const struct registry_instance *ins
     return draft_add(draft, &target);
 }
 
-static uint32_t ttl_of_service(const struct dns_cfg *cfg, struct bytes name)
-{
-    uint32_t ttl_s = 0;
-    if (cfg->service_ttls != NULL) {
-        /* the rules were validated when the settings were loaded */
-        CHECK_OK(dns_ttl_of(bytes_of_str(cfg->service_ttls), name, &ttl_s, NULL));
-    }
-    return ttl_s;
-}
-
 static void note_service(struct draft *draft, struct bytes name)
 {
     struct registry_service service;
@@ -263,8 +253,9 @@ static enum err draft_query(struct draft *draft, struct bytes name)
         draft->query.near = draft_text(draft, query.near);
         draft->query.has_token = query.has_token;
         memcpy(draft->query.token, query.token, sizeof(query.token));
-        draft->ttl_s = text_parse_duration_ms(query.ttl, &ttl_ms) != ERR_OK
-                           ? ttl_of_service(zone->cfg, query.service)
+        draft->query.has_ttl = text_parse_duration_ms(query.ttl, &ttl_ms) == ERR_OK;
+        draft->ttl_s = !draft->query.has_ttl
+                           ? dns_service_ttl_s(zone->cfg, query.service)
                            : (uint32_t)(ttl_ms / 1000 < INT32_MAX ? ttl_ms / 1000 : INT32_MAX);
         note_service(draft, query.service);
         bool must_rest = !draft->is_known && zone->new_rest_until > loop_clock() + NEW_BURST;
@@ -282,10 +273,10 @@ static enum err draft_all(struct draft *draft, enum dns_about about, struct byte
     if (about == DNS_QUERY) {
         return draft_query(draft, name);
     }
-    if (about == DNS_SERVICE) {
-        draft->ttl_s = ttl_of_service(draft->zone->cfg, name);
+    if (about == DNS_SERVICE || about == DNS_PASSING) {
+        draft->ttl_s = dns_service_ttl_s(draft->zone->cfg, name);
         const struct catalog_choice choice = {.service = name,
-                                              .only_passing = draft->zone->cfg->only_passing,
+                                              .only_passing = about == DNS_PASSING,
                                               .visit = draft_instance,
                                               .context = draft};
         note_service(draft, name);
@@ -463,7 +454,8 @@ static bool waits_for_its_turn(const struct dns_zone *zone, const struct dns_set
 
 static bool set_will_do(const struct dns_zone *zone, const struct dns_set *set)
 {
-    uint64_t told = set->item.key.data[0] == DNS_SERVICE ? set->told : zone->told;
+    uint8_t about = set->item.key.data[0];
+    uint64_t told = about == DNS_SERVICE || about == DNS_PASSING ? set->told : zone->told;
     return (!set->is_of_members && set->made_of >= told && set->made_of >= zone->told_of_nodes) ||
            zone->view == NULL || set->made_of == zone->view->index ||
            loop_now(node_edge_loop(zone->edge)) < set->rests_until ||
@@ -514,12 +506,16 @@ static void on_zone_service(struct node_watch *watch, const struct apply_change 
 {
     struct dns_zone *zone = CONTAINER_OF(watch, struct dns_zone, services);
     uint8_t dest[1 + DNSMSG_NAME_MAX];
-    struct dns_set *set = kept_set(zone, key_of_set(DNS_SERVICE, change->key, dest));
     zone->told = change->index;
     if (change->below) {
         zone->told_of_nodes = change->index;
-    } else if (set != NULL) {
-        set->told = change->index;
+        return;
+    }
+    for (enum dns_about about = DNS_SERVICE; about <= DNS_PASSING; about++) {
+        struct dns_set *set = kept_set(zone, key_of_set(about, change->key, dest));
+        if (set != NULL) {
+            set->told = change->index;
+        }
     }
 }
 

@@ -97,6 +97,7 @@ struct dns_set {
         uint64_t index; /* last-change index of all prepared queries when the set was built */
         struct dns_span service;
         struct dns_span near;
+        bool has_ttl; /* true if the query defines its own TTL */
         bool has_token;
         uint8_t token[ACCESS_HASH_BYTES];
     } query;

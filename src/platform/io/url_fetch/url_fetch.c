@@ -198,6 +198,14 @@ static void fetch_visited(struct trip *trip, size_t addr_count)
         .authorities = request->authorities,
         .on_done = on_visited,
     };
+    if (request->custom != NULL) {
+        trip->fetch.method = request->custom->method;
+        trip->fetch.fields = request->custom->fields;
+        trip->fetch.field_count = request->custom->field_count;
+        trip->fetch.body = request->custom->body;
+        trip->fetch.unverified = request->custom->unverified;
+        trip->fetch.cut_body = request->custom->cut_body;
+    }
     http_fetch_start(&trip->visitor->client, &trip->fetch);
 }
 
@@ -247,6 +255,7 @@ static bool copy_request(struct trip *trip, const struct url_fetch_request *requ
     }
     trip->request.answer_max = request->answer_max;
     trip->request.timeout = request->timeout;
+    trip->request.custom = request->custom;
     return w.err == ERR_OK && text_url_split(trip->request.url, &trip->url);
 }
 

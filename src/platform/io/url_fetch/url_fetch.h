@@ -6,10 +6,12 @@
  * Invariants:
  *   1. At most URL_FETCHES_MAX requests are in progress. Each ends no later than `timeout` after
  *      its DNS lookup has finished.
- *   2. Certificates are always verified, and redirects are not followed. */
+ *   2. Certificates are verified unless a custom request says otherwise. Redirects are not
+ *      followed. */
 #ifndef URL_FETCH_URL_FETCH_H
 #define URL_FETCH_URL_FETCH_H
 
+#include "http1/http1.h"
 #include "loop/loop.h"
 
 enum {
@@ -19,7 +21,19 @@ enum {
 };
 
 struct http_fetch;
+struct http_field;
 struct url_fetcher;
+
+/* The parts of a request that its caller chooses freely. They mean the same as in struct
+ * http_fetch. */
+struct url_fetch_custom {
+    enum http1_method method;
+    const struct http_field *fields;
+    size_t field_count;
+    struct bytes body;
+    bool unverified;
+    bool cut_body;
+};
 
 struct url_fetch_request {
     struct bytes url;
@@ -30,6 +44,9 @@ struct url_fetch_request {
     struct bytes type;        /* Content-Type of `body`; empty for application/json */
     size_t answer_max;        /* maximum size of the response body, in bytes */
     clk_ns timeout;
+    /* If not NULL, replaces the method, the headers and the body. It is not copied: it must stay
+     * valid until done() is called or, after a cancellation, until the client has closed. */
+    const struct url_fetch_custom *custom;
 };
 
 struct url_fetch {

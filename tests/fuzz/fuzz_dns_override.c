@@ -1,0 +1,32 @@
+/* Fuzz target of the DNS settings in a relayed query: settings that can be read are the same after
+ * they were written and read again. */
+#include "check/check.h"
+#include "dns/dns_override.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    static const struct dns_cfg base = {.udp_answers = DNS_UDP_ANSWERS_DEFAULT};
+    static struct dns_override first;
+    static struct dns_override second;
+    uint8_t dest[DNS_OVERRIDE_QUERY_MAX];
+    struct dnsmsg_query query;
+    enum dnsmsg_code code = DNSMSG_NOERROR;
+    if (!dns_override_read(bytes_of(data, size), &base, &first) ||
+        !dnsmsg_read_query(bytes_of(data, size), &query, &code) || code != DNSMSG_NOERROR) {
+        return 0;
+    }
+    CHECK(dns_override_read(dns_override_write(&first.cfg, &query, dest), &base, &second));
+    CHECK(first.cfg.only_passing == second.cfg.only_passing &&
+          first.cfg.is_silent == second.cfg.is_silent &&
+          first.cfg.node_ttl_s == second.cfg.node_ttl_s &&
+          first.cfg.udp_answers == second.cfg.udp_answers &&
+          first.cfg.addresses == second.cfg.addresses &&
+          first.cfg.domain_count == second.cfg.domain_count &&
+          strcmp(first.rules, second.rules) == 0);
+    for (uint32_t i = 0; i < first.cfg.domain_count; i++) {
+        CHECK(bytes_eq(dnsmsg_wire(&first.cfg.domains[i]), dnsmsg_wire(&second.cfg.domains[i])));
+    }
+    return 0;
+}
