@@ -13,6 +13,7 @@ rows = {
   'wire_nats_npm': {'script': 'nats_clients_test.py', 'args': [flotilla_exe, 'npm', wire_build], 'timeout': 400},
   'wire_nats_server': {},
   'wire_nats_store': {},
+  'wire_nats_start': {},
   'wire_nats_streams': {'tags': ['smoke'], 'args': [flotilla_exe, faultfs_lib]},
   'wire_nats_websocket': {},
   'wire_queue': {'tags': ['smoke'], 'timeout': 400},

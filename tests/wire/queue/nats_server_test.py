@@ -86,17 +86,16 @@ def files_are_judged_with_their_lines():
                             ("jetstream {\nstore_dir=\nmax_file=1G }", "a.conf:2: store_dir: expected a value on the same line"),
                             ("server_name: two words\nport: 1", "a.conf:1: words: expected a value on the same line; quote a string that contains spaces"),
                             (r'server_name: "\u0041"', "a backslash must be followed by"), (r"server_name: a\q", "a backslash must be followed by"),
-                            (r'"p\x6frt": 1', r"p\x6frt: unknown setting"), (r"max_payload: \x39MB", "from 1 to 8388608 bytes"),
+                            (r'"p\x6frt": 1', r"p\x6frt: unknown setting"), (r"max_payload: \x39XB", '"9XB" is not a number'),
                             ("server_name: $a\\x41\nx: 1", "a.conf:2: x: unknown setting"),
                             ("port: $NOWHERE", "undefined variable NOWHERE"),
-                            ("include a.conf", "nested too deeply"), ("max_payload: 9MB", "from 1 to 8388608 bytes"),
+                            ("include a.conf", "nested too deeply"), ("max_payload: 9MB\nmax_pending: 8MB", "must be from 9437184 to"),
                             ("operator: a.jwt", "a.conf:1: operator: not supported"),
                             ("\nresolver: MEMORY", "a.conf:2: resolver: not supported"),
                             ("leafnodes {\nremotes: [{url: \"nats://hub\"}] }", "a.conf:2: remotes: leaf nodes are not supported"),
                             ("accounts { A {}, B {} }", "one subject space"),
                             ("authorization { users: [{user: a, permissions: {publsh: a}}] }", "publsh: unknown or unsupported key"),
-                            ("authorization { token: \"\" }", "set only one of: a token"), ("tls { verify: true }", "tls requires cert_file"),
-                            ("server_name: " + "n" * 300, "longer than 256 bytes")]:
+                            ("authorization { token: \"\" }", "set only one of: a token"), ("tls { verify: true }", "tls requires cert_file")]:
             path.write_bytes(text.encode())
             code, said = run("-t", "-c", path)
             check(code == 1 and words in said, f"{text}: {code} {said}")

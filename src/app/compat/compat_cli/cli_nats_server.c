@@ -143,6 +143,7 @@ static void write_ports_file(struct stand_in *it)
     json_out_object(&out);
     write_port_url(&out, "nats", nats->tls == NATS_TLS_OFF ? "nats" : "tls", &nats->addr);
     write_port_url(&out, "monitoring", nats->monitor_tls ? "https" : "http", &nats->monitor);
+    write_port_url(&out, "websocket", nats->websocket_tls ? "wss" : "ws", &nats->websocket);
     if (it->conf.cluster_port != NULL &&
         net_addr_parse(bytes_of_str(it->plan.cluster.node.peer_addr), &peer) == ERR_OK) {
         write_port_url(&out, "cluster", "nats", &peer);
@@ -187,6 +188,13 @@ static void tell_of_old_store(const struct stand_in *it)
     }
 }
 
+static void tell_of_caps(const struct nats_conf *conf)
+{
+    if (conf->capped.len > 0) {
+        (void)fwrite(conf->capped.data, 1, conf->capped.len, stderr);
+    }
+}
+
 static int run_stand_in(struct stand_in *it)
 {
     const struct nats_conf *conf = &it->conf;
@@ -204,6 +212,7 @@ static int run_stand_in(struct stand_in *it)
     if (conf->passed.len > 0) {
         log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&conf->passed)));
     }
+    tell_of_caps(conf);
     if (it->scratch[0] != '\0') {
         (void)fprintf(stderr, "%s: without -js or --store_dir, all data is deleted on exit\n",
                       it->call->title);
@@ -241,6 +250,7 @@ static int test_stand_in(const struct stand_in *it, enum err err, const struct e
         (void)fprintf(stderr, "%s: ignored: %.*s\n", it->call->title,
                       BYTES_PRINT(buf_bytes(&conf->passed)));
     }
+    tell_of_caps(conf);
     (void)fprintf(stderr, "nats-server: configuration file %s is valid\n", conf->file);
     return 0;
 }

@@ -23,6 +23,7 @@ struct nats_conf {
     struct config config; /* the resulting Flotilla settings */
     struct nats_users *users;
     struct buf passed; /* names of the ignored settings, separated by ", " */
+    struct buf capped; /* one warning line for each value that was outside the supported range */
 
     /* The action that the command line requests. */
     bool help;
@@ -62,6 +63,11 @@ struct nats_conf {
     bool hides_itself;
     const struct conf_value *routes;
 
+    /* Private results of planning. */
+    bool has_founders;  /* config.peers was derived from the routes of a new cluster */
+    uint16_t picked[4]; /* the ports picked for -1: client, monitoring, WebSocket and cluster */
+    size_t picked_count;
+
     /* Root of the parsed configuration tree. Private. */
     struct conf_value *root;
 };
@@ -85,7 +91,8 @@ bool nats_conf_has_users(const struct nats_conf *conf);
 bool nats_conf_is_fleeting(const struct nats_conf *conf);
 /* Completes conf->config and converts it into a server plan. The caller may set config.data
  * beforehand. Picks a free port wherever the port is -1. Unless conf->test is set, resolves the
- * routes' host names, which can take up to a minute. */
+ * routes' host names, which can take up to a minute. A new server that must join waits until a
+ * route has a cluster. */
 ERR_CHECKED enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan,
                                     struct err_note *note);
 

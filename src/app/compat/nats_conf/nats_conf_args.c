@@ -69,6 +69,7 @@ void nats_conf_init(struct nats_conf *conf)
     conf->config.logs.loki = conf->config.logs.syslog = "off";
     arena_init(&conf->users->arena, ARENA_CHUNK, ARENA_BYTES_MAX);
     buf_init(&conf->passed, PASSED_MAX);
+    buf_init(&conf->capped, SIZE_MAX); /* one line for each of a few keys */
     conf->root = conf_alloc(conf, sizeof(*conf->root));
     CHECK(conf->root != NULL);
     conf->root->kind = CONF_MAP;
@@ -79,6 +80,7 @@ void nats_conf_done(struct nats_conf *conf)
     config_done(&conf->config);
     nats_users_free(conf->users);
     buf_done(&conf->passed);
+    buf_done(&conf->capped);
 }
 
 /* Returns the table entry for the flag `name`, or NULL. Flag names are case-sensitive. */

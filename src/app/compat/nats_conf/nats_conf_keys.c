@@ -104,7 +104,8 @@ static const struct key {
 };
 
 enum {
-    KEY_COUNT = COUNT_OF(KEYS)
+    KEY_COUNT = COUNT_OF(KEYS),
+    SERVER_NAME_MAX = 256
 };
 
 /* ---- values ---------------------------------------------------------------------------------- */
@@ -182,13 +183,51 @@ static enum err take_place(struct nats_conf *conf, const struct conf_value *valu
     return ERR_OK;
 }
 
-static enum err take_limit(const struct key *key, const struct conf_value *value, uint64_t *limit,
-                           struct err_note *note)
+static void warn_of_cap(struct nats_conf *conf, const struct conf_value *value, uint64_t used,
+                        const char *unit)
+{
+    struct err_note note = {{0}};
+    (void)conf_refuse(value, &note, "the value is outside the supported range; using %llu%s",
+                      (unsigned long long)used, unit);
+    CHECK_OK(buf_printf(&conf->capped, "warning: %s\n", note.text));
+}
+
+void conf_cap_limit(struct nats_conf *conf, const struct conf_value *value, uint64_t *limit,
+                    const char *unit)
+{
+    size_t offset = (size_t)((char *)limit - (char *)&conf->config.queue.limits);
+    uint64_t least = *(const uint64_t *)(const void *)((const char *)&NATS_LIMITS_LEAST + offset);
+    uint64_t most = *(const uint64_t *)(const void *)((const char *)&NATS_LIMITS_MOST + offset);
+    if (*limit < least || *limit > most) {
+        *limit = *limit < least ? least : most;
+        warn_of_cap(conf, value, *limit, unit);
+    }
+}
+
+/* Shortens a long server_name at a character boundary. */
+static void cap_server_name(struct nats_conf *conf)
+{
+    size_t len = SERVER_NAME_MAX;
+    if (conf->name == NULL || strlen(conf->name) <= len) {
+        return;
+    }
+    while (len > 0 && (conf->name[len] & 0xc0) == 0x80) {
+        len--;
+    }
+    conf->name = conf_keep(conf, bytes_of(conf->name, len));
+    warn_of_cap(conf, conf_find(conf->root, "server_name"), len, " bytes of it");
+}
+
+static enum err take_limit(struct nats_conf *conf, const struct key *key,
+                           const struct conf_value *value, uint64_t *limit, struct err_note *note)
 {
     uint64_t number = 0;
     enum err err =
         key->way == AS_TIME ? conf_time(value, &number, note) : conf_number(value, &number, note);
-    *limit = number > 0 ? number : *limit;
+    if (number > 0) {
+        *limit = number;
+        conf_cap_limit(conf, value, limit, key->way == AS_TIME ? " ms" : "");
+    }
     return err;
 }
 
@@ -243,7 +282,7 @@ static enum err take_key(struct nats_conf *conf, const char *section,
         return conf_switch(value, field, note);
     case AS_NUMBER:
     case AS_TIME:
-        return take_limit(key, value, field, note);
+        return take_limit(conf, key, value, field, note);
     case AS_SECURE_PLACE:
     case AS_PLACE:
         if (key->offset == AT(monitor_host)) {
@@ -403,6 +442,7 @@ enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
     err = err == ERR_OK ? take_section(conf, "cluster", note) : err;
     err = err == ERR_OK ? conf_take_users(conf, note) : err;
     err = err == ERR_OK ? take_websocket(conf, note) : err;
+    cap_server_name(conf);
     conf->has_tls = conf->has_tls || conf_find(conf->root, "tls") != NULL;
     conf->config.cluster.log_level = conf->debug ? "debug" : conf->config.cluster.log_level;
     return err == ERR_OK ? take_section(conf, "flotilla", note) : err;

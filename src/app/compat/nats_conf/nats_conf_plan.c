@@ -6,7 +6,7 @@
  *   no other server listed           bootstraps alone, as a seed
  *   3 or 5, counting this server     these bootstrap together, with IDs in address order
  *   other count, this server listed  the first 3 by address (1 of 2) bootstrap; the rest join
- *   other count, not listed          joins
+ *   other count, not listed          joins, unless all are a new full mesh (nats_conf_mesh.c)
  *
  * These rules do not apply if the data directory already knows the members, and then no name has to
  * resolve. The node receives the routes as seeds, and resolves them whenever a peer is
@@ -25,11 +25,11 @@
 
 enum {
     TEXT_BYTES_MAX = 600,
-    SERVER_NAME_MAX = 256,
     ROUTES_MAX = 32,
     LOOK_UPS_MAX = 60, /* attempts, one per second, since the other containers may not exist yet */
     HTTP_ABOVE_NATS = 4278,
     PEER_ABOVE_NATS = 4078,
+    PICKS_MAX = 1000,
     PORTS_APART = 100
 };
 
@@ -104,15 +104,46 @@ static enum err look_up_self(const struct nats_conf *conf, const char *host, uin
                : look_up_host(bytes_of_str(host), port, tries, ret_addr, note);
 }
 
+/* True if the file names `port` for one of the NATS listeners, or if it was picked for one. */
+static bool is_port_taken(const struct nats_conf *conf, int port)
+{
+    const char *const named[] = {conf->port != NULL ? conf->port : "4222", conf->monitor_port,
+                                 conf->websocket_port, conf->cluster_port};
+    char number[TEXT_U64_MAX];
+    bool is_taken = false;
+    (void)snprintf(number, sizeof(number), "%d", port);
+    for (size_t i = 0; i < COUNT_OF(named); i++) {
+        is_taken = is_taken || (named[i] != NULL && strcmp(named[i], number) == 0) ||
+                   (i < conf->picked_count && conf->picked[i] == port);
+    }
+    return is_taken;
+}
+
+/* Sets the port of `addr` to a free port. The kernel may offer a port twice, because the listeners
+ * open only later. */
+static enum err pick_port(struct nats_conf *conf, struct net_addr *addr, struct err_note *note)
+{
+    CHECK(conf->picked_count < COUNT_OF(conf->picked));
+    for (int i = 0; i < PICKS_MAX; i++) {
+        *addr = net_addr_with_port(addr, 0);
+        TRY(net_settle(addr, note));
+        if (!is_port_taken(conf, net_addr_port(addr))) {
+            conf->picked[conf->picked_count++] = net_addr_port(addr);
+            return ERR_OK;
+        }
+    }
+    return err_note_set(note, ERR_IN_USE, "no free port was found for -1: set a port number");
+}
+
 /* Resolves a listen address, and picks a free port if `port` is "-1". A NULL `host` means all
  * addresses. */
-static enum err settle_place(const struct nats_conf *conf, const char *host, const char *port,
+static enum err settle_place(struct nats_conf *conf, const char *host, const char *port,
                              struct net_addr *ret_addr, struct err_note *note)
 {
     uint64_t number = 0;
     bool is_any = text_parse_u64(bytes_of_str(port), &number) != ERR_OK;
     TRY(look_up_self(conf, host != NULL ? host : "", (uint16_t)number, 1, ret_addr, note));
-    return is_any ? net_settle(ret_addr, note) : ERR_OK;
+    return is_any ? pick_port(conf, ret_addr, note) : ERR_OK;
 }
 
 /* Extracts the host and port from "nats://user:password@host:6222", in which everything but the
@@ -282,6 +313,20 @@ static size_t count_founders(const struct meeting *m)
     return 0;
 }
 
+/* Waits until this new server can join its routes, or sets `*founders` to 1 if it bootstraps. */
+static enum err wait_for_routes(const struct nats_conf *conf, const struct meeting *m,
+                                size_t *founders, struct err_note *note)
+{
+    struct conf_mesh mesh = {.all = m->all, .count = m->count, .listen = m->listen};
+    bool bootstraps = false;
+    while (!net_addr_eq(&m->all[mesh.own], &m->own)) {
+        mesh.own++;
+    }
+    TRY(conf_mesh_wait(conf, &mesh, &bootstraps, note));
+    *founders = bootstraps ? 1 : 0;
+    return ERR_OK;
+}
+
 static enum err plan_members(struct nats_conf *conf, struct meeting *m, struct err_note *note)
 {
     struct config *config = &conf->config;
@@ -304,6 +349,10 @@ static enum err plan_members(struct nats_conf *conf, struct meeting *m, struct e
     m->all[m->count++] = m->own;
     qsort(m->all, m->count, sizeof(m->all[0]), by_address_text);
     size_t founders = rejoin == CONF_REJOIN_AS_NEW ? 0 : count_founders(m);
+    if (founders == 0 && rejoin == CONF_REJOIN_NO_CLUSTER && !m->is_member &&
+        config_member_id(config->cluster.data) == 0) {
+        TRY(wait_for_routes(conf, m, &founders, note));
+    }
     if (rejoin == CONF_REJOIN_PLANNED || founders == 1) {
         return ERR_OK;
     }
@@ -311,6 +360,7 @@ static enum err plan_members(struct nats_conf *conf, struct meeting *m, struct e
         config->cluster.join = conf_keep(conf, bytes_of(m->seeds.data, m->join_len));
         return ERR_OK;
     }
+    conf->has_founders = true;
     buf_init(&list, sizeof(m->all) * 4);
     for (size_t i = 0; i < founders && err == ERR_OK; i++) {
         err = buf_printf(&list, "%s%zu=%s", i > 0 ? "," : "", i + 1,
@@ -384,16 +434,14 @@ static enum err plan_certificates(struct nats_conf *conf, struct err_note *note)
 }
 
 /* Returns a loopback address whose port is `above` away from the client port, as with the default
- * ports. Avoids the configured monitoring and cluster ports. */
+ * ports. Avoids the ports of the NATS listeners. */
 static const char *port_beside(struct nats_conf *conf, uint16_t port, int above)
 {
     char text[NET_ADDR_TEXT_MAX];
-    int step = port + above + 2 * PORTS_APART > UINT16_MAX ? -1 : 1;
+    int step = port + above + 3 * PORTS_APART > UINT16_MAX ? -1 : 1;
     for (int derived = port + step * above;; derived += step * PORTS_APART) {
-        const char *number = text + sizeof("127.0.0.1");
         (void)snprintf(text, sizeof(text), "127.0.0.1:%d", derived);
-        if ((conf->monitor_port == NULL || strcmp(conf->monitor_port, number) != 0) &&
-            (conf->cluster_port == NULL || strcmp(conf->cluster_port, number) != 0)) {
+        if (!is_port_taken(conf, derived)) {
             return conf_keep(conf, bytes_of_str(text));
         }
     }
@@ -462,10 +510,6 @@ enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan, st
     if (conf->routes != NULL && conf->cluster_port == NULL) {
         return err_note_set(note, ERR_BAD_INPUT, "routes require cluster.listen or --cluster");
     }
-    if (conf->name != NULL && strlen(conf->name) > SERVER_NAME_MAX) {
-        return err_note_set(note, ERR_BAD_INPUT, "server_name must not be longer than %d bytes",
-                            SERVER_NAME_MAX);
-    }
     enum err err = plan_nats_ports(conf, &port, note);
     err = err == ERR_OK ? plan_store(conf, port, note) : err;
     err = err == ERR_OK ? plan_certificates(conf, note) : err;
@@ -488,6 +532,7 @@ enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan, st
     TRY(plan_whole_node(conf, ret_plan, note));
     ret_plan->queue.nats.name = conf->name;
     ret_plan->queue.nats.account = conf->account;
+    ret_plan->cluster.node.tolerates_absence = conf->has_founders;
     ret_plan->cluster.http_unnamed = !has_http;
     ret_plan->cluster.peer_unnamed = is_alone && config->cluster.join == NULL;
     if (!has_gateway) {

@@ -44,6 +44,10 @@ enum err conf_refuse(const struct conf_value *at, struct err_note *note, const c
 /* Adds `value` to the list of ignored settings. `section` is the enclosing block, such as "tls", or
  * "" at the top level. */
 void conf_pass_over(struct nats_conf *conf, const char *section, const struct conf_value *value);
+/* Replaces `*limit`, a field of the NATS limits that `value` has set, by the nearest supported
+ * value, and adds a warning if that differs. */
+void conf_cap_limit(struct nats_conf *conf, const struct conf_value *value, uint64_t *limit,
+                    const char *unit);
 ERR_CHECKED enum err conf_expect(const struct conf_value *value, enum conf_kind kind,
                                  struct err_note *note);
 ERR_CHECKED enum err conf_switch(const struct conf_value *value, bool *ret_on,
@@ -59,6 +63,19 @@ ERR_CHECKED enum err conf_time(const struct conf_value *value, uint64_t *ret_ms,
 /* Applies the parsed tree conf->root to the settings in `conf`. */
 ERR_CHECKED enum err conf_take_keys(struct nats_conf *conf, struct err_note *note);
 ERR_CHECKED enum err conf_take_users(struct nats_conf *conf, struct err_note *note);
+
+/* A server and the servers of its routes. */
+struct conf_mesh {
+    const struct net_addr *all; /* sorted; 2 to 64 addresses */
+    size_t count;
+    size_t own; /* index of this server in `all` */
+    struct net_addr listen;
+};
+
+/* Blocks until a route has a cluster to join, or until this server is to bootstrap the cluster
+ * alone. Fails if the cluster secret is unreadable or the cluster port is in use. */
+ERR_CHECKED enum err conf_mesh_wait(const struct nats_conf *conf, const struct conf_mesh *mesh,
+                                    bool *ret_bootstraps, struct err_note *note);
 
 enum conf_rejoin {
     CONF_REJOIN_NO_CLUSTER, /* no existing cluster was found, or this server's store is not empty */

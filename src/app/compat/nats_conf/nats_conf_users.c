@@ -196,7 +196,10 @@ static enum err take_authorization(struct gathering *g, const struct conf_value 
                              .secret = token.len > 0 ? token : text_in(map, "password|pass")};
     TRY(check_names(map, "user|username|password|pass|token|users|timeout|" DEFAULTS, g->note));
     if (timeout != NULL) {
-        TRY(conf_time(timeout, &g->conf->config.queue.limits.hello_ms, g->note));
+        uint64_t *limit = &g->conf->config.queue.limits.hello_ms;
+        TRY(conf_time(timeout, limit, g->note));
+        *limit = *limit > 0 ? *limit : NATS_LIMITS_DEFAULT.hello_ms;
+        conf_cap_limit(g->conf, timeout, limit, " ms");
     }
     if (one == NULL) {
         return take_user_list(g, map);

@@ -12,6 +12,7 @@
 
 #define LOOK_EVERY CLK_MS(250)
 #define LOOK_YOUNG CLK_MS(20) /* clients wait */
+#define HURRY_FOR  CLK_S(1)
 #define PUT_RETRY  CLK_MS(500)
 /* Between two ticks: the process was stopped, or its machine was. What it has not heard meanwhile
  * is no silence of others, and it leads perhaps no more, which this thread hears last. */
@@ -42,7 +43,7 @@ static void on_put(struct node_proposal *proposal, enum err err, const struct no
         log_event(LOG_IDENTITY_REFUSED, "id=%u error=%s detail=%s", node_config(members->node)->id,
                   err_name(err), result->verdict.reason);
     }
-    members->put_at = loop_now(members->loop) + PUT_RETRY;
+    members->put_at = loop_now(members->loop) + (members->known ? 0 : PUT_RETRY);
 }
 
 static void put_self(struct members *members)
@@ -100,7 +101,9 @@ static enum err look_at(void *context, const struct member *member)
         members->alive[members->alive_count++] = member->node;
     }
     bool left = member->state == MEMBER_LEFT;
-    bool lost = silent || left;
+    /* A node that has just joined needs a moment to start and connect. */
+    bool is_arriving = member->boot_count == 0 && loop_now(members->loop) < members->hurries_until;
+    bool lost = (silent && !is_arriving) || left;
     bool back = silence_ms <= MEMBERS_BACK_WITHIN_MS && member->state == MEMBER_UNSEEN;
     if ((lost || back) && members->found_count < MEMBERS_JUDGED_MAX) {
         members->found[members->found_count++] = (struct judged){
@@ -164,12 +167,24 @@ static bool may_judge(const struct members *members)
            now - members->leads_since >= CLK_MS(MEMBERS_UNSEEN_AFTER_MS);
 }
 
+/* True while nodes join a cluster that this node has bootstrapped alone since its start. Adding
+ * them need not wait for may_judge, because no member is older than this node's connections. */
+static bool is_growing(const struct members *members)
+{
+    return loop_now(members->loop) < members->hurries_until && members->status.boot_count == 1 &&
+           node_config(members->node)->peer_count == 1;
+}
+
 static void on_look(struct node_reading *reading, enum err err,
                     const struct node_snapshot *snapshot)
 {
     struct members *members = CONTAINER_OF(reading, struct look, reading)->members;
     members->alive_count = 0;
     members->found_count = 0;
+    if (err == ERR_OK && !may_judge(members) && is_growing(members)) {
+        members_plan_look(members, snapshot);
+        return;
+    }
     if (err != ERR_OK || !may_judge(members) ||
         member_each_row(snapshot->txn, look_at, members) != ERR_OK) {
         return;
@@ -215,12 +230,13 @@ static void on_timer(struct loop_timer *timer)
         node_note_members(members->edge, "");
     } else if (members->leads_since == 0 || stood_still) {
         members->leads_since = now;
-    } else if (may_judge(members) && !members->judging) {
+    } else if ((may_judge(members) || is_growing(members)) && !members->judging) {
         look(members);
     }
     members_peers_tick(members);
     members_room_tick(members);
-    bool hurries = node_is_young(members->node) && members->led_since != 0;
+    bool hurries =
+        (node_is_young(members->node) && members->led_since != 0) || now < members->hurries_until;
     loop_timer_set(members->loop, timer, now + (hurries ? LOOK_YOUNG : LOOK_EVERY), on_timer);
 }
 
@@ -231,12 +247,22 @@ void members_soon(struct members *members)
     }
 }
 
+void members_hurry(struct members *members)
+{
+    clk_ns now = loop_now(members->loop);
+    members->hurries_until = now + HURRY_FOR;
+    loop_timer_set(members->loop, &members->timer, now, on_timer);
+}
+
 static void on_edge(void *self)
 {
     struct members *members = self;
     members_join_start(members);
     members_peers_start(members);
     loop_timer_set(members->loop, &members->timer, loop_now(members->loop), on_timer);
+    if (node_config(members->node)->join_count > 0) {
+        members_hurry(members);
+    }
 }
 
 enum err members_start(struct node *node, const char *version, struct bytes meta,

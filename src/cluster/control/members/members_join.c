@@ -98,6 +98,7 @@ static void on_joined(struct node_proposal *proposal, enum err err,
         refuse(members, join->ticket, passes ? PEERS_JOIN_LATER : PEERS_JOIN_REFUSED,
                result->verdict.reason);
     } else {
+        members_hurry(members);
         answer_welcome(members, join->ticket, (raft_node_id)result->verdict.value);
     }
 }
@@ -209,10 +210,11 @@ static bool is_out_of_reach(const struct members *members, const struct net_addr
            !net_addr_is_loopback(&own);
 }
 
-/* The founders are members before they have put themselves into the table. */
-static uint32_t highest_member(const struct raft_config *config)
+/* Returns the highest node ID that is in use without a row in the member table: the ID of a voter,
+ * or of an initial member that was absent from the bootstrap. */
+static uint32_t highest_member(const struct node_cfg *cfg, const struct raft_config *config)
 {
-    uint32_t highest = 0;
+    uint32_t highest = cfg->tolerates_absence ? cfg->peer_count : 0;
     for (uint32_t i = 0; i < config->count; i++) {
         highest = config->members[i].node > highest ? config->members[i].node : highest;
     }
@@ -244,7 +246,8 @@ static void propose(struct members *members, struct members_join *join,
     call.deadline = loop_now(members->loop) + CLK_MS(PEERS_JOIN_TIMEOUT_MS / 2);
     buf_init(&body, MEMBERS_BODY_MAX);
     join->proposal.done = on_joined;
-    enum err err = member_join_encode(&wanted, highest_member(config), &body);
+    enum err err =
+        member_join_encode(&wanted, highest_member(node_config(members->node), config), &body);
     if (err == ERR_OK) {
         err =
             node_propose(members->edge, &call, MEMBER_CMD_JOIN, buf_bytes(&body), &join->proposal);
@@ -300,13 +303,18 @@ static void on_frame(struct node_frame_handler *handler, raft_node_id from, stru
         refuse(members, ticket, PEERS_JOIN_REFUSED, reason);
         return;
     }
-    log_event(LOG_JOIN_ASKED, "name=%.*s addr=%.*s", BYTES_PRINT(ask.name),
-              BYTES_PRINT(ask.peer_address));
     node_status_get(members->edge, &members->status);
     if (members->status.cluster_id == 0) {
         refuse(members, ticket, PEERS_JOIN_LATER, "this node is not part of a cluster yet");
         return;
     }
+    /* Only a cluster that has just its initial members raises its feature level at once. */
+    if (node_is_young(members->node) && members->status.meta.config_index <= 1) {
+        refuse(members, ticket, PEERS_JOIN_LATER, "the cluster is still bootstrapping");
+        return;
+    }
+    log_event(LOG_JOIN_ASKED, "name=%.*s addr=%.*s", BYTES_PRINT(ask.name),
+              BYTES_PRINT(ask.peer_address));
     for (uint32_t i = 0; i < MEMBERS_JOINS_MAX; i++) {
         struct members_join *join = &members->joins[i];
         if (!join->busy) {

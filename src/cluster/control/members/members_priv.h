@@ -59,6 +59,7 @@ struct members {
     bool putting;
     bool known; /* this node's record is in the member table */
     clk_ns put_at;
+    clk_ns hurries_until; /* see members_hurry */
     /* feature level when the record was written; higher levels allow more fields */
     uint32_t put_level;
     struct node_proposal verdict;
@@ -118,6 +119,9 @@ struct members {
 
 /* Returns the principal and deadline for this controller's reads and proposals (members.c). */
 struct node_call members_call(const struct members *members);
+/* Shortens the controller's period for a moment, so that a joining node is added, and publishes its
+ * client addresses, without delay. */
+void members_hurry(struct members *members);
 /* Call when a leader is known. During the node's first start it runs the next tick immediately, so
  * that a new cluster does not wait for the timer. */
 void members_soon(struct members *members);

@@ -121,6 +121,7 @@ struct node_cfg {
     char datacenter[NODE_NAME_MAX]; /* for example "dc1" */
     uint32_t peer_count;            /* number of initial members, including this node: 1, 3 or 5 */
     struct node_founder peers[NODE_PEERS_MAX];
+    bool tolerates_absence; /* the cluster may bootstrap without one of the initial members */
     /* Peer addresses of existing members. If the data directory is empty, the node joins their
      * cluster; there are then no initial members (peer_count is 0). */
     uint32_t join_count;

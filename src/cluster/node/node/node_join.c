@@ -170,6 +170,13 @@ void node_tell_address_again(struct node *node)
     peers_tell_address(node->peers, &ask);
 }
 
+void node_ask_admission(struct node *node)
+{
+    const struct identity_want same = {.new_storage_id = node->identity.storage_id};
+    const struct peers_join_ask ask = ask_of(node, &same);
+    peers_ask_admission(node->peers, &ask);
+}
+
 /* A JOIN names no cluster, and another cluster may have taken over the address: so look first. */
 static enum err tell_member(const struct node *node, const struct net_addr *addr,
                             struct err_note *note)

@@ -335,6 +335,7 @@ static enum err open_engine(struct node *node, struct err_note *note)
         .boot_count = node->identity.boot_count,
         .lowest_level = node->identity.lowest_level,
         .voter_count = node->cfg.peer_count,
+        .tolerates_absence = node->cfg.tolerates_absence,
         .snapshot_log_bytes = node->cfg.snapshot_log_bytes,
         .reluctance = node->cfg.reluctance,
         .lease_drift_percent = node->cfg.lease_drift_percent,

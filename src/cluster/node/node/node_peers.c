@@ -29,6 +29,7 @@
 
 #define BOOK_EVERY  CLK_S(1)
 #define AWAIT_QUIET CLK_S(5)
+#define ASK_EVERY   CLK_MS(500)
 #define TELL_EVERY  CLK_S(3)
 
 enum {
@@ -44,6 +45,7 @@ struct node_peers_file {
     struct buf text;         /* the job's */
     struct buf book;         /* what the others are told */
     clk_ns book_at;
+    clk_ns ask_at;
     clk_ns tell_at;  /* 0: not set */
     clk_ns await_at; /* when it is said who is missing; 0: not set, CLK_NEVER: no more */
     struct err_note note;
@@ -384,8 +386,9 @@ static void tell_awaited(struct node *node, clk_ns now)
     if (missing.len > 0) {
         bool begun = engine_cluster_id(node->engine) != 0;
         log_event(LOG_PEERS_AWAITED, "missing=%.*s detail=%s", BYTES_PRINT(buf_bytes(&missing)),
-                  begun ? "electing a leader requires a quorum"
-                        : "the first start requires all nodes");
+                  begun                         ? "electing a leader requires a quorum"
+                  : node->cfg.tolerates_absence ? "the first start requires all nodes but one"
+                                                : "the first start requires all nodes");
     }
     buf_done(&missing);
 }
@@ -431,10 +434,21 @@ static void tell_while_moved(struct node *node, clk_ns now)
     }
 }
 
+static void ask_while_left_out(struct node *node, clk_ns now)
+{
+    struct node_peers_file *file = node->peers_file;
+    if (node->cfg.tolerates_absence && engine_cluster_id(node->engine) == 0 &&
+        now >= file->ask_at) {
+        file->ask_at = now + ASK_EVERY;
+        node_ask_admission(node);
+    }
+}
+
 void node_peers_turn(struct node *node, clk_ns now)
 {
     struct node_peers_file *file = node->peers_file;
     tell_awaited(node, now);
+    ask_while_left_out(node, now);
     if (now < file->book_at || file->peers.count == 0) {
         return;
     }

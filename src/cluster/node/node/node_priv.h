@@ -560,6 +560,9 @@ void node_tell_address(struct node *node, const struct node_peers *known);
 /* Announces this node's peer address to the other members while the node is running. Runs on the
  * core thread and does not block. */
 void node_tell_address_again(struct node *node);
+/* Asks a peer to add this initial member, in case the cluster has bootstrapped without it. Runs on
+ * the core thread, and does not block. */
+void node_ask_admission(struct node *node);
 
 /* node_cluster.c */
 /* Starts the cluster clock. Call it after the first status has been published. */

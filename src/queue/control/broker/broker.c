@@ -54,6 +54,7 @@ void broker_open(struct node_edge *edge)
 {
     struct node *node = node_edge_node(edge);
     struct broker *broker = mem_alloc(sizeof(*broker));
+    broker->node = node;
     broker->loop = node_edge_loop(edge);
     broker->lanes = node_lanes(edge);
     broker->self = (struct lanes_at){node_config(node)->id, node_edge_number(edge)};

@@ -32,7 +32,7 @@ struct broker_peer;
 
 enum {
     BROKER_SUBJECT_MAX = 4096, /* also limits reply subjects and queue group names */
-    BROKER_PAYLOAD_MAX = 8 * 1024 * 1024 + 64 * 1024 /* headers and data together */
+    BROKER_PAYLOAD_MAX = 64 * 1024 * 1024 + 64 * 1024 /* headers and data together */
 };
 
 /* Creates the broker of `edge`. Call it for one edge at a time, before the frontends start (see

@@ -16,6 +16,9 @@
  *                                  publish to any matching interest of the sender must wait.
  *   GO                             Ends the wait, as does HELLO. A subscriber that is still
  *                                  behind causes another HOLD.
+ *   PART      offset u32, total u32, the rest of the batch
+ *                                  A piece of a MESSAGE record, after its type byte, that is too
+ *                                  large for a lane. Sent to other nodes from feature level 3 on.
  *
  * An edge sends HELLO to edge 0 of a node when it opens or when a lane to that node comes up, and
  * to the node's other edges once it learns their number. An edge that loses a lane forgets that
@@ -23,7 +26,9 @@
  * before it, so it also confirms messages. */
 #include "broker/broker_priv.h"
 
+#include "level/level.h"
 #include "mem/mem.h"
+#include "node/node.h"
 
 enum record {
     RECORD_HELLO = 1,
@@ -33,13 +38,20 @@ enum record {
     RECORD_SEEN,
     RECORD_MESSAGE,
     RECORD_HOLD,
-    RECORD_GO
+    RECORD_GO,
+    RECORD_PART
 };
 
 enum {
     MESSAGE_HEAD = 18,   /* header bytes of a MESSAGE record after the type byte */
     BATCH_BYTES = 16000, /* lanes carry up to this size without allocating */
-    /* Thresholds for the bytes queued for one peer: */
+    UNSPLIT_MAX = 8 * 1024 * 1024 + 64 * 1024, /* largest payload that is sent in one piece */
+    RECORD_MAX = BROKER_PAYLOAD_MAX + 1024 * 1024,
+    PART_HEAD = 9, /* header bytes of a PART record, with the type byte */
+    PART_BYTES = 1024 * 1024,
+    /* above this many queued bytes of PART records, new large messages are dropped */
+    BACKLOG_PARTS_DROP = 192 * 1024 * 1024,
+    /* Thresholds for the bytes queued for one peer; the last two do not count PART records: */
     BACKLOG_WAIT = 256 * 1024,       /* above this, publishers are paused */
     BACKLOG_DROP = 64 * 1024 * 1024, /* above this, new messages are dropped */
     BACKLOG_MAX = 128 * 1024 * 1024 /* above this, the queue is discarded and HELLO is sent again */
@@ -171,6 +183,7 @@ static void drop_backlog(struct broker_peer *peer)
         mem_free(CONTAINER_OF(link, struct late_batch, link));
     }
     peer->backlog_bytes = 0;
+    peer->backlog_part_bytes = 0;
 }
 
 /* Sends a batch to the peer. Returns false if the lane is full. A missing lane counts as success:
@@ -188,6 +201,7 @@ static void send_backlog(struct broker *broker, struct broker_peer *peer)
             return;
         }
         peer->backlog_bytes -= late->len;
+        peer->backlog_part_bytes -= late->data[0] == RECORD_PART ? late->len : 0;
         list_remove(link);
         mem_free(late);
     }
@@ -204,6 +218,26 @@ static void end_batch(struct broker *broker, struct broker_peer *peer)
         peer->backlog_bytes += batch.len;
     }
     buf_recycle(&peer->batch, 4 * BATCH_BYTES);
+}
+
+/* Sends the peer's batch, which holds a single MESSAGE record, as PART records. */
+static void end_batch_in_parts(struct broker *broker, struct broker_peer *peer)
+{
+    struct bytes record = bytes_from(buf_bytes(&peer->batch), 1);
+    for (size_t offset = 0; offset < record.len; offset += PART_BYTES) {
+        size_t len = record.len - offset < PART_BYTES ? record.len - offset : PART_BYTES;
+        struct late_batch *late = mem_resize(NULL, sizeof(*late) + PART_HEAD + len);
+        late->len = PART_HEAD + len;
+        late->data[0] = RECORD_PART;
+        put_u32(late->data + 1, (uint32_t)offset);
+        put_u32(late->data + 5, (uint32_t)record.len);
+        memcpy(late->data + PART_HEAD, record.data + offset, len);
+        list_push_back(&peer->backlog, &late->link);
+        peer->backlog_bytes += late->len;
+        peer->backlog_part_bytes += late->len;
+    }
+    buf_recycle(&peer->batch, 4 * BATCH_BYTES);
+    send_backlog(broker, peer);
 }
 
 static void on_flush(struct loop_call *call);
@@ -260,7 +294,7 @@ static void on_flush(struct loop_call *call)
 {
     struct broker *broker = CONTAINER_OF(call, struct broker, flush);
     LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
-        if (peer->backlog_bytes > BACKLOG_MAX) {
+        if (peer->backlog_bytes - peer->backlog_part_bytes > BACKLOG_MAX) {
             drop_backlog(peer);
             buf_clear(&peer->batch);
             greet(broker, peer, true);
@@ -294,6 +328,15 @@ void broker_announce(struct broker *broker, const struct broker_interest *intere
     }
 }
 
+static bool can_pass(const struct broker *broker, const struct broker_peer *peer, size_t payload)
+{
+    if (payload <= UNSPLIT_MAX) {
+        return peer->backlog_bytes - peer->backlog_part_bytes <= BACKLOG_DROP;
+    }
+    return payload <= BROKER_PAYLOAD_MAX && peer->backlog_part_bytes <= BACKLOG_PARTS_DROP &&
+           (peer->at.node == broker->self.node || node_level(broker->node) >= LEVEL_THIRD);
+}
+
 void broker_pass(struct broker *broker, struct broker_peer *peer, const struct broker_msg *msg,
                  struct broker_aim aim)
 {
@@ -302,12 +345,12 @@ void broker_pass(struct broker *broker, struct broker_peer *peer, const struct b
     struct broker_client *publisher = broker->publisher;
     if (publisher != NULL) {
         publisher->has_passed = true;
-        if (peer->backlog_bytes > BACKLOG_WAIT) {
+        if (peer->backlog_bytes > BACKLOG_WAIT || payload > UNSPLIT_MAX) {
             publisher->may_wait = true;
             publisher->full = peer;
         }
     }
-    if (peer->backlog_bytes > BACKLOG_DROP || payload > BROKER_PAYLOAD_MAX ||
+    if (!can_pass(broker, peer, payload) ||
         (msg->subject.len | msg->shown.len | msg->reply.len) > UINT16_MAX) {
         metric_add(&broker->dropped, 1);
         return;
@@ -327,6 +370,9 @@ void broker_pass(struct broker *broker, struct broker_peer *peer, const struct b
     at = put_text(put_text(put_text(at, msg->headers), msg->data), aim.trail);
     if (queue.len > 0) {
         put_u64(at, aim.not_to);
+    }
+    if (payload > UNSPLIT_MAX) {
+        end_batch_in_parts(broker, peer);
     }
     metric_add(&broker->passed, 1);
 }
@@ -389,7 +435,8 @@ static struct broker_peer *obtain_peer(struct broker *broker, struct lanes_at at
     peer->hold = 1;
     list_init(&peer->claims);
     list_init(&peer->backlog);
-    buf_init(&peer->batch, lanes_row(LANES_BROKER)->max);
+    buf_init(&peer->batch, 1 + RECORD_MAX);
+    buf_init(&peer->parts, RECORD_MAX);
     list_push_back(&broker->peers, &peer->link);
     return peer;
 }
@@ -417,6 +464,7 @@ static void forget_peer(struct broker *broker, struct broker_peer *peer)
     broker_claims_sweep(broker, peer);
     drop_backlog(peer);
     buf_done(&peer->batch);
+    buf_done(&peer->parts);
 }
 
 static void on_lane_lost(struct lanes_handler *handler, raft_node_id node)
@@ -520,6 +568,24 @@ static void take_passed(struct broker *broker, struct broker_peer *peer, struct 
     broker->sender = NULL;
 }
 
+/* Collects the parts of a large message. A gap, left by a lost lane, discards the message. */
+static void take_part(struct broker *broker, struct broker_peer *peer, struct reader *in)
+{
+    uint32_t offset = read_u32(in);
+    uint32_t total = read_u32(in);
+    struct bytes part = read_raw(in, reader_left(in));
+    if (offset == 0) {
+        buf_clear(&peer->parts);
+    }
+    if (!reader_ok(in) || offset != peer->parts.len || buf_append(&peer->parts, part) != ERR_OK) {
+        buf_done(&peer->parts);
+    } else if (peer->parts.len >= total) {
+        struct reader whole = reader_of(buf_bytes(&peer->parts));
+        take_passed(broker, peer, &whole);
+        buf_done(&peer->parts);
+    }
+}
+
 static void take_seen(struct broker *broker, struct broker_peer *peer, uint64_t change)
 {
     if (change > peer->seen && change <= peer->marked) {
@@ -538,6 +604,9 @@ static void on_batch(struct lanes_handler *handler, struct lanes_at from, struct
         switch (read_u8(&in)) {
         case RECORD_MESSAGE:
             take_passed(broker, peer, &in);
+            break;
+        case RECORD_PART:
+            take_part(broker, peer, &in);
             break;
         case RECORD_HELLO:
             take_hello(broker, peer, &in);

@@ -49,6 +49,7 @@ struct broker_peer {
     struct list claims;
     uint64_t hold; /* incremented whenever the peer resumes publishers; never 0 */
     struct broker_gate gate;
+    struct buf parts; /* the received parts of a large MESSAGE record */
     /* State of what is sent to the peer: */
     bool is_greeted;
     /* the gate that the peer's publishers wait for; compared, never dereferenced */
@@ -60,6 +61,7 @@ struct broker_peer {
     struct buf batch;
     struct list backlog; /* batches that are queued because the lane was full */
     size_t backlog_bytes;
+    size_t backlog_part_bytes; /* the share of backlog_bytes that PART records have */
 };
 
 /* The intended recipients of a message that is forwarded to another edge. */
@@ -79,6 +81,7 @@ struct broker_cursor {
 };
 
 struct broker {
+    struct node *node;
     struct loop *loop;
     struct lanes *lanes;
     struct lanes_at self;

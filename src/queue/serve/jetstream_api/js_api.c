@@ -61,7 +61,8 @@ static const struct js_route JS_ROUTES[] = {
 /* clang-format on */
 
 enum {
-    JS_ROUTE_COUNT = COUNT_OF(JS_ROUTES)
+    JS_ROUTE_COUNT = COUNT_OF(JS_ROUTES),
+    REQUEST_BYTES_MAX = 8 * 1024 * 1024 /* a request must fit into a lane to be forwarded */
 };
 
 struct js_listener {
@@ -130,7 +131,9 @@ static bool take_api_request(struct broker_sub *sub, const struct broker_msg *he
     if (js_refuse_rights(&request)) {
         return true;
     }
-    if ((route->flags & JS_AT_HOME) != 0) {
+    if (msg.headers.len + msg.data.len > REQUEST_BYTES_MAX) {
+        js_refuse_err(&request, ERR_TOO_LARGE);
+    } else if ((route->flags & JS_AT_HOME) != 0) {
         js_pass_named(&request);
     } else {
         route->handle(&request);

@@ -6,6 +6,35 @@
 
 #include <stdio.h>
 
+#define DAY_MS (86400 * 1000ULL)
+#define TIB    (1ULL << 40)
+
+const struct nats_limits NATS_LIMITS_LEAST = {
+    .payload_max = 1,
+    .line_max = 32,
+    .pending_max = 1,
+    .memory_max = 1 << 20,
+    .clients_max = 1,
+    .ping_ms = 10,
+    .pings_max = 1,
+    .write_ms = 10,
+    .hello_ms = 10,
+};
+
+const struct nats_limits NATS_LIMITS_MOST = {
+    .payload_max = 64 << 20,
+    .line_max = 32 << 10,
+    .pending_max = TIB,
+    .memory_max = TIB,
+    .clients_max = 1 << 24,
+    .subscriptions_max = UINT64_MAX,
+    .ping_ms = DAY_MS,
+    .pings_max = 1 << 20,
+    .write_ms = DAY_MS,
+    .hello_ms = DAY_MS,
+    .lame_duck_ms = DAY_MS,
+};
+
 const struct nats_limits NATS_LIMITS_DEFAULT = {
     .payload_max = NATSMSG_PAYLOAD_MAX,
     .line_max = NATSMSG_LINE_MAX,

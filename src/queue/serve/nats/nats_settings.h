@@ -26,6 +26,9 @@ struct nats_limits {
 };
 
 extern const struct nats_limits NATS_LIMITS_DEFAULT;
+/* The supported range of each limit. In addition, pending_max must be at least payload_max. */
+extern const struct nats_limits NATS_LIMITS_LEAST;
+extern const struct nats_limits NATS_LIMITS_MOST;
 
 enum nats_tls {
     NATS_TLS_OFF,

@@ -12,8 +12,7 @@
 
 #define NATS_DEFAULT    "127.0.0.1:4222"
 #define MONITOR_DEFAULT "127.0.0.1:8222"
-#define DAY_MS          (86400 * 1000ULL)
-#define TIB             (1ULL << 40)
+#define RANGE(field)    limits->field, NATS_LIMITS_LEAST.field, NATS_LIMITS_MOST.field
 #define AT(field)       offsetof(struct queue_settings, field)
 #define PLAN(field)     offsetof(struct queue_plan, field)
 
@@ -39,16 +38,17 @@ static enum err check_nats_limits(const struct nats_limits *limits, struct plann
         uint64_t most;
         const char *unit;
     } all[] = {
-        {"max-payload", limits->payload_max, 1, 8 << 20, " bytes"},
-        {"max-line", limits->line_max, 32, 32 << 10, " bytes"},
-        {"max-pending", limits->pending_max, limits->payload_max, TIB, " bytes"},
-        {"memory", limits->memory_max, 1 << 20, TIB, " bytes"},
-        {"clients", limits->clients_max, 1, 1 << 24, ""},
-        {"ping", limits->ping_ms, 10, DAY_MS, " milliseconds"},
-        {"pings", limits->pings_max, 1, 1 << 20, ""},
-        {"write-deadline", limits->write_ms, 10, DAY_MS, " milliseconds"},
-        {"connect-timeout", limits->hello_ms, 10, DAY_MS, " milliseconds"},
-        {"lame-duck", limits->lame_duck_ms, 0, DAY_MS, " milliseconds"},
+        {"max-payload", RANGE(payload_max), " bytes"},
+        {"max-line", RANGE(line_max), " bytes"},
+        {"max-pending", limits->pending_max, limits->payload_max, NATS_LIMITS_MOST.pending_max,
+         " bytes"},
+        {"memory", RANGE(memory_max), " bytes"},
+        {"clients", RANGE(clients_max), ""},
+        {"ping", RANGE(ping_ms), " milliseconds"},
+        {"pings", RANGE(pings_max), ""},
+        {"write-deadline", RANGE(write_ms), " milliseconds"},
+        {"connect-timeout", RANGE(hello_ms), " milliseconds"},
+        {"lame-duck", RANGE(lame_duck_ms), " milliseconds"},
     };
 
     for (size_t i = 0; i < COUNT_OF(all); i++) {
@@ -286,7 +286,7 @@ static const struct flag FLAGS[] = {
     {"nats-domain", FLAG_TEXT, "NAME", "JetStream domain that clients may specify (default: none)", AT(domain)},
     {"nats-max-file-store", FLAG_BYTES, "SIZE", "Maximum size of all file streams together (default: no limit)", AT(file_store_max)},
     {"nats-max-memory-store", FLAG_BYTES, "SIZE", "Maximum size of all memory streams together (default: no limit)", AT(memory_store_max)},
-    {"nats-max-payload", FLAG_BYTES, "SIZE", "Maximum message size, up to 8MiB (default 1MiB)", AT(limits.payload_max)},
+    {"nats-max-payload", FLAG_BYTES, "SIZE", "Maximum message size, up to 64MiB (default 1MiB)", AT(limits.payload_max)},
     {"nats-max-line", FLAG_BYTES, "SIZE", "Maximum length of a protocol control line (default 4096)", AT(limits.line_max)},
     {"nats-max-pending", FLAG_BYTES, "SIZE", "Maximum pending bytes per client before it is disconnected (default 64MiB)", AT(limits.pending_max)},
     {"nats-memory", FLAG_BYTES, "SIZE", "Memory limit for all client buffers; the client that uses the most is disconnected (default 512MiB)", AT(limits.memory_max)},

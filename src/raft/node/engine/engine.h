@@ -180,6 +180,8 @@ struct engine_cfg {
      * bootstrap. */
     uint32_t voter_count;
     raft_node_id voters[8];
+    /* If true, the cluster may bootstrap while one initial voter is absent (ADR 0093). */
+    bool tolerates_absence;
     uint64_t seed;
     clk_ns heartbeat; /* 0 selects the defaults: heartbeat 50 ms, election timeout 300 to 600 ms */
     clk_ns election_min;

@@ -9,6 +9,9 @@
  * it names the node's own disk: a wiped directory, whose new storage id no configuration names, can
  * never vote itself back in.
  *
+ * With tolerates_absence, the first configuration may leave out one initial voter, which the leader
+ * adds later like any new member (ADR 0093).
+ *
  * BOOTSTRAP:  cluster id u64 | encoded configuration (the rest) */
 #include "check/check.h"
 #include "engine/engine_priv.h"
@@ -21,6 +24,7 @@ enum {
 };
 
 #define BOOTSTRAP_EVERY CLK_MS(100)
+#define ABSENCE_GRACE   CLK_S(2) /* how long a bootstrap waits for an absent initial voter */
 
 /* ---- birth ----------------------------------------------------------------------------------- */
 
@@ -64,26 +68,33 @@ static uint64_t cluster_id_of(const struct raft_config *config)
     return id == 0 ? 1 : id;
 }
 
-/* True when this node is to make the first configuration, and can. */
+/* True if this node has the lowest id of the connected initial voters, all of them are empty, and
+ * enough of them are connected. `ret_config` then lists these voters. */
 static bool may_bootstrap(const struct engine *engine, struct raft_config *ret_config)
 {
     const struct engine_cfg *cfg = &engine->cfg;
     if (!is_initial_voter(engine, cfg->self)) {
         return false;
     }
-    *ret_config = (struct raft_config){.count = cfg->voter_count};
+    *ret_config = (struct raft_config){.count = 0};
     for (uint32_t i = 0; i < cfg->voter_count; i++) {
         const struct engine_peer *peer = &engine->peers[cfg->voters[i]];
         bool self = cfg->voters[i] == cfg->self;
-        if (cfg->voters[i] < cfg->self || (!self && (!peer->up || !peer->fresh))) {
+        if (!self && !peer->up) {
+            continue;
+        }
+        if (cfg->voters[i] < cfg->self || (!self && !peer->fresh)) {
             return false;
         }
-        ret_config->members[i] =
+        ret_config->members[ret_config->count++] =
             (struct raft_member){.node = cfg->voters[i],
                                  .role = RAFT_VOTER,
                                  .storage_id = self ? cfg->storage_id : peer->storage_id};
     }
-    return true;
+    /* A quorum of the new configuration must be a majority of all initial voters. Each disk adopts
+     * one cluster only, so at most one such configuration can ever elect a leader. */
+    return ret_config->count == cfg->voter_count ||
+           (cfg->tolerates_absence && ret_config->count / 2 >= cfg->voter_count / 2);
 }
 
 /* An attempt that was cut short left this very id, and nothing else may have been there before. */
@@ -138,6 +149,13 @@ void engine_boot_turn(struct engine *engine)
     }
     if (is_fresh(engine, &view)) {
         if (!may_bootstrap(engine, &config) || !ids_allow(engine, &config)) {
+            engine->bootstrap_at = CLK_NEVER;
+            return;
+        }
+        if (engine->bootstrap_at == CLK_NEVER) {
+            engine->bootstrap_at = engine->now + ABSENCE_GRACE;
+        }
+        if (config.count < engine->cfg.voter_count && engine->now < engine->bootstrap_at) {
             return;
         }
         engine_boot_adopt(engine, cluster_id_of(&config));

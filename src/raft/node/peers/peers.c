@@ -136,9 +136,10 @@ static void peers_on_accept(struct tcp_listener *listener, int fd)
 enum err peers_new(struct loop *loop, const struct peers_cfg *cfg, const struct peers_env *env,
                    struct peers **ret_peers, struct err_note *note)
 {
-    CHECK(cfg->self != 0 && cfg->peer_count <= RAFT_PEERS_MAX);
+    CHECK(cfg->peer_count <= (cfg->self != 0 ? RAFT_PEERS_MAX : 0));
     CHECK(cfg->lanes <= PEERS_LANES_MAX && (cfg->lanes == 0 || env->lane != NULL));
-    CHECK(env->hello != NULL && env->up != NULL && env->down != NULL && env->frame != NULL);
+    CHECK(cfg->self == 0 ||
+          (env->hello != NULL && env->up != NULL && env->down != NULL && env->frame != NULL));
     struct peers *peers = peers_alloc(loop, cfg);
     peers->env = *env;
     peers->lanes = cfg->lanes;

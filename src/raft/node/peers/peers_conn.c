@@ -321,6 +321,8 @@ static void whole_frame(struct peers_conn *conn, const uint8_t *frame, size_t si
     } else if (conn->probe) {
         peers_search_rejected(conn, body);
         peers_conn_drop(conn, "the peer has responded");
+    } else if (kind == PEERS_FRAME_HELLO && conn->peers->self == 0) {
+        peers_conn_drop(conn, "this node is not part of a cluster yet"); /* see peers_lobby.h */
     } else if (kind == PEERS_FRAME_HELLO) {
         peers_hello_receive(conn, body);
     } else if (kind == PEERS_FRAME_JOIN) {

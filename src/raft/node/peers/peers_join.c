@@ -278,13 +278,17 @@ void peers_teller_free(struct peers_asker *teller)
     }
 }
 
-void peers_tell_address(struct peers *peers, const struct peers_join_ask *ask)
+/* Sends a join request to a random peer, without waiting for the response. */
+static void ask_random_peer(struct peers *peers, const struct peers_join_ask *ask,
+                            bool only_connected)
 {
     const struct peers_peer *chosen = NULL;
     uint64_t count = 0;
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         const struct peers_peer *peer = &peers->peers[i];
-        if (peer->up && peer->verified && rnd_below(loop_rnd(peers->loop), ++count) == 0) {
+        bool fits =
+            only_connected ? peer->up && peer->verified : peer->id != 0 && peer->addr.len > 0;
+        if (fits && rnd_below(loop_rnd(peers->loop), ++count) == 0) {
             chosen = peer;
         }
     }
@@ -304,6 +308,16 @@ void peers_tell_address(struct peers *peers, const struct peers_join_ask *ask)
     conn->asker = peers->teller;
     peers->stranger_count++;
     peers_conn_dial(conn, &chosen->addr);
+}
+
+void peers_tell_address(struct peers *peers, const struct peers_join_ask *ask)
+{
+    ask_random_peer(peers, ask, true);
+}
+
+void peers_ask_admission(struct peers *peers, const struct peers_join_ask *ask)
+{
+    ask_random_peer(peers, ask, false);
 }
 
 static void try_once(struct peers *peers, struct peers_asker *asker, const struct net_addr *addr)

@@ -88,6 +88,9 @@ ERR_CHECKED enum err peers_join(const struct peers_join_cfg *cfg,
  * gets this node's address. Does not block, and reports no result. Does nothing while the last
  * request is pending, or if no peer is connected. */
 void peers_tell_address(struct peers *peers, const struct peers_join_ask *ask);
+/* Like peers_tell_address, but for an initial member whose peers may have bootstrapped without it.
+ * Such peers may reject its connections, so the request goes to any peer. */
+void peers_ask_admission(struct peers *peers, const struct peers_join_ask *ask);
 
 /* What a member knows of its cluster. */
 struct peers_look {

@@ -1,0 +1,117 @@
+/* Decides whether a new server, whose routes name no initial members, bootstraps or joins.
+ *
+ * The routes of a full mesh look like those of a server that lists its seeds, so the servers
+ * compare them (ADR 0093). Each server queries its routes until one of them has a cluster. A query
+ * carries a digest of the sender and of all servers that the sender knows. The server with the
+ * lowest address bootstraps once a majority of its servers, counting itself, has shown the same
+ * list. No other server of that list ever bootstraps here. */
+#include "nats_conf/nats_conf_priv.h"
+
+#include "map/map.h"
+#include "peers/peers_join.h"
+#include "peers/peers_lobby.h"
+#include "process/process.h"
+#include "secret/secret.h"
+
+#include <poll.h>
+#include <stdio.h>
+
+enum {
+    QUERY_PAUSE_MS = 100,
+    LOBBY_MS = 1000 /* several pauses, so that every waiting server is heard */
+};
+
+struct mesh_wait {
+    const struct conf_mesh *mesh;
+    struct secret_ring ring;
+    uint64_t heard; /* bit i is set if server i has shown the same list */
+};
+
+static uint64_t digest_with(uint64_t digest, const struct net_addr *addr)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    return hash_bytes((struct hash_seed){digest, 0}, bytes_of_str(net_addr_format(addr, text)));
+}
+
+static uint64_t digest_of(const struct conf_mesh *mesh, size_t sender)
+{
+    uint64_t digest = digest_with(0, &mesh->all[sender]);
+    for (size_t i = 0; i < mesh->count; i++) {
+        digest = digest_with(digest, &mesh->all[i]);
+    }
+    return digest;
+}
+
+static bool has_majority(const struct mesh_wait *wait)
+{
+    return (size_t)__builtin_popcountll(wait->heard) + 1 > wait->mesh->count / 2;
+}
+
+static bool hear_server(void *self, uint64_t digest)
+{
+    struct mesh_wait *wait = self;
+    for (size_t i = 1; i < wait->mesh->count; i++) {
+        wait->heard |= digest == digest_of(wait->mesh, i) ? 1ULL << i : 0;
+    }
+    return has_majority(wait);
+}
+
+/* True if a route has a cluster, or refuses this server. The join request then reports why. */
+static bool is_time_to_join(const struct mesh_wait *wait)
+{
+    const struct conf_mesh *mesh = wait->mesh;
+    struct peers_look *look = mem_alloc(sizeof(*look));
+    bool joins = false;
+    for (size_t i = 0; i < mesh->count && !joins; i++) {
+        struct err_note unused = {{0}};
+        if (wait->ring.count == 0 && !net_addr_is_loopback(&mesh->all[i])) {
+            joins = true;
+        } else if (i != mesh->own) {
+            enum err err =
+                peers_look(&wait->ring, &mesh->all[i], digest_of(mesh, mesh->own), look, &unused);
+            joins = err == ERR_OK ? look->cluster_id != 0 : err != ERR_TIMEOUT;
+        }
+    }
+    mem_free(look);
+    return joins;
+}
+
+enum err conf_mesh_wait(const struct nats_conf *conf, const struct conf_mesh *mesh,
+                        bool *ret_bootstraps, struct err_note *note)
+{
+    const struct cluster_settings *cluster = &conf->config.cluster;
+    struct mesh_wait wait = {.mesh = mesh};
+    const struct peers_lobby_cfg lobby = {.secret = &wait.ring,
+                                          .listen = mesh->listen,
+                                          .duration = CLK_MS(LOBBY_MS),
+                                          .looked = hear_server,
+                                          .self = &wait};
+    TRY(cluster->secret_file != NULL ? secret_file_read(cluster->secret_file, &wait.ring, note)
+                                     : ERR_OK);
+    enum err err = ERR_OK;
+    bool bootstraps = false;
+    for (bool is_first = true; err == ERR_OK && !is_time_to_join(&wait); is_first = false) {
+        if (has_majority(&wait)) {
+            bootstraps = true;
+            break;
+        }
+        if (is_first) {
+            char text[NET_ADDR_TEXT_MAX];
+            (void)fprintf(stderr,
+                          "waiting for a cluster at the routes %s; in a new full mesh, %s and at "
+                          "least %zu more of its servers must run\n",
+                          cluster->seeds, net_addr_format(&mesh->all[0], text), mesh->count / 2);
+        }
+        if (process_is_told_to_stop()) {
+            err = err_note_set(note, ERR_TIMEOUT, "stopped while waiting for the routes");
+        } else if (mesh->own == 0) {
+            err = peers_lobby_run(&lobby, note);
+        } else {
+            (void)poll(NULL, 0, QUERY_PAUSE_MS);
+        }
+    }
+    secret_forget(&wait.ring);
+    TRY(err);
+    *ret_bootstraps = bootstraps;
+    return ERR_OK;
+}

@@ -1,0 +1,22 @@
+/* Serves the peer port of a node that does not know yet whether it bootstraps or joins a cluster.
+ *
+ * The lobby responds to a look (peers_join.h) with "no cluster", and reports the number that the
+ * look carried in place of a storage id. It tells joining nodes to retry, and rejects all peers. */
+#ifndef PEERS_PEERS_LOBBY_H
+#define PEERS_PEERS_LOBBY_H
+
+#include "peers/peers.h"
+
+struct peers_lobby_cfg {
+    const struct secret_ring *secret; /* the cluster secret, as in peers_cfg */
+    struct net_addr listen;
+    clk_ns duration;
+    /* Called for each look. Returning true closes the lobby early. */
+    bool (*looked)(void *self, uint64_t number);
+    void *self;
+};
+
+/* Listens for `duration`, and closes the port again. Blocks. Errors are as for peers_new. */
+ERR_CHECKED enum err peers_lobby_run(const struct peers_lobby_cfg *cfg, struct err_note *note);
+
+#endif
