@@ -203,6 +203,7 @@ witness-agent: $(MESON_BUILD) $(CONSUL)
 	CONSUL=$(CONSUL) python3 tests/witness/agent_witness.py build/flotilla
 	python3 tests/witness/agent_machines.py build/flotilla
 	CONSUL=$(CONSUL) python3 tests/wire/consul/agent_settings_test.py build/flotilla
+	CONSUL=$(CONSUL) python3 tests/wire/consul/agent_store_test.py build/flotilla
 	CONSUL=$(CONSUL) python3 tests/wire/consul/import_consul_test.py build/flotilla
 
 test-shop: $(MESON_BUILD)

@@ -172,7 +172,7 @@ def its_services_fail_when_it_dies_and_come_back_without_its_disk():
     one.start().wait("it is back", lambda: passing("db") == ["d"])
     equal(SERVERS[0].ask("PUT", "/v1/catalog/deregister", {"Node": "d"}).status, 200)
     one.wait("a node that was removed comes again, with its files", lambda: one.log().count("agent_joined") == 3 and passing("kept") == ["d"])
-    one.wait("it has nothing but its files'", lambda: list(one.get("/v1/agent/services")) == ["kept"])
+    one.wait("the adopted service is registered again", lambda: passing("db") == ["d"])
     one.kill()
 
 

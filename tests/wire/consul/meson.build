@@ -2,6 +2,7 @@
 rows = {
   'wire_agent': {},
   'wire_agent_settings': {},
+  'wire_agent_store': {'tags': ['released'], 'timeout': 1200},
   'wire_consul': {'tags': ['smoke'], 'args': [], 'protocol': 'exitcode'},
   'wire_consul_agent': {},
   'wire_consul_index': {'tags': ['smoke']},

@@ -65,7 +65,11 @@ static void agent_on_beaten(struct agent_ask *ask, enum err err)
     if (agent->stopping) {
         return;
     }
-    if (err == ERR_CANCELED || (err == ERR_OK && ask->fetch.status == 404)) {
+    bool is_unknown =
+        err == ERR_OK && !done &&
+        bytes_eq_str(http_fetch_header(&ask->fetch, BYTES_LITERAL("X-Flotilla-Reason")),
+                     CONSUL_AGENT_UNKNOWN);
+    if (err == ERR_CANCELED || is_unknown || (err == ERR_OK && ask->fetch.status == 404)) {
         agent->step = AGENT_ASKS_NAME;
         agent->is_known = false;
     } else if (!done && err == ERR_OK) {
@@ -74,18 +78,23 @@ static void agent_on_beaten(struct agent_ask *ask, enum err err)
     } else if (err == ERR_REFUSED && agent->is_known && !agent->was_alone) {
         log_event(LOG_SERVER_UNHEARD, "detail=%s", "no server accepted the heartbeat");
     } else if (done && agent->step != AGENT_BEATS) {
-        agent->step++;
+        agent_adopt(agent, ask->fetch.answer);
+        agent->step = agent->step == AGENT_REGISTERS && agent->store.is_complete ? AGENT_BEGINS_BEAT
+                                                                                 : agent->step + 1;
     } else if (done && !agent->is_known) {
         log_event(LOG_AGENT_JOINED, "name=%s addr=%s", agent->conf->config.cluster.name,
                   net_addr_format(&ask->fetch.addr, addr));
         agent->is_known = true;
         agent->complaint.text[0] = '\0';
         agent_sync_serve(agent->syncer, "");
+        agent_catalog_rejoined(agent);
     } else if (done && agent->was_alone) {
         agent_sync_serve(agent->syncer, ""); /* the servers may have been restored from a backup */
+        agent_catalog_rejoined(agent);
     }
     agent->was_alone = err == ERR_REFUSED || (agent->was_alone && !done);
     agent_checks_look(agent);
+    agent_store_step(agent);
     loop_timer_after(agent->loop, &agent->beat_timer, pause, agent_on_beat_time);
 }
 
@@ -106,6 +115,15 @@ static void agent_on_beat_time(struct loop_timer *timer)
                             ip, "NodeMeta", json_deep_copy(agent->conf->meta), "TaggedAddresses",
                             "lan", ip, "wan", ip),
                   agent_on_beaten);
+        break;
+    case AGENT_ADOPTS_SERVICES:
+        agent_say(agent, "/v1/agent/services", NULL, agent_on_beaten);
+        break;
+    case AGENT_ADOPTS_CHECKS:
+        agent_say(agent, "/v1/agent/checks", NULL, agent_on_beaten);
+        break;
+    case AGENT_ADOPTS_REST:
+        agent_say(agent, CONSUL_AGENT_CHECKS, NULL, agent_on_beaten);
         break;
     case AGENT_BEGINS_BEAT:
         agent_say(agent, "/v1/agent/check/register",
@@ -222,7 +240,8 @@ static void agent_settle(struct agent *agent)
 
 /* Cancels all requests, and then deregisters the node if the agent is leaving, or else marks the
  * node critical. In the second case the cluster keeps the services that applications registered,
- * and shows them as failing until the agent returns. */
+ * and shows them as failing until the agent returns. A leaving agent also keeps its node if the
+ * agent could not register those services again. */
 static void agent_part(struct agent *agent)
 {
     loop_timer_cancel(agent->loop, &agent->beat_timer);
@@ -233,7 +252,7 @@ static void agent_part(struct agent *agent)
     }
     agent_settle(agent);
     agent_sync_rest(agent->syncer);
-    if (agent->step > AGENT_REGISTERS && agent->leaves) {
+    if (agent->step > AGENT_REGISTERS && agent->leaves && agent_store_can_restore(agent)) {
         agent_say(agent, "/v1/catalog/deregister",
                   json_pack("{ss}", "Node", agent->conf->config.cluster.name), agent_on_parted);
     } else if (agent->step == AGENT_BEATS) {
@@ -241,6 +260,7 @@ static void agent_part(struct agent *agent)
                           BYTES_LITERAL("The agent was stopped"), agent_on_parted);
     }
     agent_settle(agent);
+    agent_store_close(agent);
     if (agent->farewell != NULL) {
         http_respond(agent->farewell, &(struct http_answer){.status = 200});
         loop_turn(agent->loop, 0); /* one more loop turn sends the response */
@@ -280,6 +300,7 @@ static enum err agent_live(struct agent *agent, const struct agent_sync_cfg *cfg
     pressure_start(&pressure, agent->loop, 2);
     enum err err = agent_listen(agent, note);
     agent->syncer = agent_sync_start(cfg);
+    agent_store_open(agent);
     if (err == ERR_OK) {
         loop_hook_add(agent->loop, &agent->hook, agent_on_turn_end);
         loop_timer_set(agent->loop, &agent->beat_timer, 0, agent_on_beat_time);

@@ -1,9 +1,9 @@
-/* Runs a client agent: `flotilla consul agent` without -server. An agent has no Raft node and keeps
- * no state. It forwards its clients' requests to a server under its own Consul node name, and runs
- * the health checks of that Consul node.
+/* Runs a client agent: `flotilla consul agent` without -server. An agent has no Raft node. It
+ * forwards its clients' requests to a server under its own Consul node name, stores the services
+ * and checks of that Consul node (agent_store.h), and runs the health checks.
  *
  * The agent uses one event loop, plus the syncer thread. consul_agents.h describes the server side,
- * and docs/adr/0036-consuls-agent.md the design.
+ * and ADR 0036 and ADR 0090 the design.
  *
  *   clients --> pass --+
  *   prober --> checks -+--> link: one server at a time, with failover --> server's agent port

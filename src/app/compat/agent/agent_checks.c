@@ -1,7 +1,7 @@
 /* Runs the client agent's health checks. The servers list the checks of the agent's node, and the
  * prober runs them. Results that differ from the status on the servers are reported, one at a
  * time. */
-#include "agent/agent_priv.h"
+#include "agent/agent_store.h"
 
 #include "discovery/discovery.h"
 #include "log/log.h"
@@ -12,7 +12,7 @@ struct agent_check {
     struct agent *agent;
     struct probe *probe;
     char *id;
-    uint64_t life; /* the check's create index, which changes if it is recreated */
+    uint64_t life; /* the check's create index, which changes if it is recreated; 0 if unknown */
     bool may_run_script;
     enum registry_status shown; /* last known status on the servers */
     enum registry_status found; /* result of the latest probe; 0 before the first result */
@@ -88,6 +88,7 @@ static void checks_on_verdict(void *self, enum registry_status status, struct by
     struct agent_check *check = self;
     output.len = output.len < REGISTRY_OUTPUT_MAX ? output.len : REGISTRY_OUTPUT_MAX;
     check->found = status;
+    agent_store_note_status(check->agent, bytes_of_str(check->id), status, output);
     check->output_is_new = check->output_is_new || !bytes_eq(output, buf_bytes(&check->output));
     buf_clear(&check->output);
     CHECK_OK(buf_append(&check->output, output));
@@ -121,7 +122,7 @@ static void checks_take(struct agent *agent, struct list *before, const struct r
         struct agent_check *old = CONTAINER_OF(link, struct agent_check, link);
         check = bytes_eq_str(row->id, old->id) ? old : NULL;
     }
-    if (check != NULL && check->life == row->create_index &&
+    if (check != NULL && (check->life == row->create_index || row->create_index == 0) &&
         check->may_run_script == may_run_script && probe_is_like(check->probe, row)) {
         list_remove(&check->link);
         probe_adjust(check->probe, row);
@@ -142,6 +143,32 @@ static void checks_take(struct agent *agent, struct list *before, const struct r
     list_push_back(&agent->checks, &check->link);
 }
 
+static void checks_move_all(struct agent *agent, struct list *to)
+{
+    list_init(to);
+    while (!list_empty(&agent->checks)) {
+        list_move_back(to, agent->checks.next);
+    }
+}
+
+void agent_checks_run_stored(struct agent *agent)
+{
+    struct list before;
+    struct arena arena;
+    checks_move_all(agent, &before);
+    arena_init(&arena, 4096, AGENT_DECODED_MAX);
+    AGENT_STORE_FOREACH (&agent->store, key, entry) {
+        struct registry_check row;
+        if (agent_key_is_check(key) && agent_entry_check(entry, &arena, &row) &&
+            prober_runs(row.type)) {
+            checks_take(agent, &before, &row);
+        }
+        arena_reset(&arena);
+    }
+    arena_done(&arena);
+    checks_drop_all(&before);
+}
+
 static enum err checks_follow(struct agent *agent, struct bytes answer)
 {
     struct reader r = reader_of(answer);
@@ -158,16 +185,13 @@ static enum err checks_follow(struct agent *agent, struct bytes answer)
         }
     }
     agent->all_of_files = all_of_files && !agent->look_due;
-    list_init(&before);
-    while (!list_empty(&agent->checks)) {
-        struct list *first = agent->checks.next;
-        list_move_back(&before, first);
-    }
+    checks_move_all(agent, &before);
     while (reader_left(&r) > 0 &&
            registry_entry_take_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
         checks_take(agent, &before, &row);
     }
     checks_drop_all(&before);
+    agent_catalog_compare(agent, answer);
     return ERR_OK;
 }
 

@@ -1,7 +1,7 @@
 /* Serves the client agent's HTTP port. Each request is forwarded to a server with the agent's name
  * added, and the response is returned unchanged. The server makes the authorization decisions. That
  * includes reload, join and leave, which the agent executes locally once the server has allowed
- * them. */
+ * them. agent_local.c also sees the requests about the agent's services and checks. */
 #include "agent/agent_priv.h"
 
 #include "text/text.h"
@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #define PASS_PATIENCE    CLK_S(7) /* as long as Consul lets a request wait for a leader */
+#define WRITE_PATIENCE   CLK_S(3)
 #define PASS_TIMEOUT     CLK_S(30)
 #define SNAPSHOT_TIMEOUT CLK_S(600)
 #define TOKEN_PATH       BYTES_LITERAL("/v1/agent/token/")
@@ -192,6 +193,9 @@ static void pass_on_done(struct agent_ask *ask, enum err err)
     struct http_request *request = pass->request;
     struct http_field fields[HTTP1_OWN_COUNT_MAX];
     request->on_gone = NULL;
+    if (agent_local_finish(pass->agent, request, err == ERR_OK ? ask->fetch.status : 0)) {
+        return;
+    }
     if (err != ERR_OK) {
         pass_refuse(request, err);
         return;
@@ -199,16 +203,6 @@ static void pass_on_done(struct agent_ask *ask, enum err err)
     if (ask->fetch.status == 200 && pass_is_own(request)) {
         pass_do_own(pass->agent, request);
         return;
-    }
-    bool was_refused = ask->fetch.status >= 400 && ask->fetch.status < 500;
-    if (request->method == HTTP1_METHOD_PUT && !was_refused &&
-        (pass_is_below(request, "/v1/agent/service/") ||
-         pass_is_below(request, "/v1/agent/check/register") ||
-         pass_is_below(request, "/v1/agent/check/deregister/") ||
-         pass_is_below(request, "/v1/agent/maintenance"))) {
-        pass->agent->all_of_files = false;
-        pass->agent->known[0] = '\0';
-        agent_checks_look(pass->agent);
     }
     bool is_self = ask->fetch.status == 200 && bytes_eq_str(request->path, "/v1/agent/self");
     const struct http_answer answer = {
@@ -303,7 +297,7 @@ static size_t pass_own_fields(const struct agent *agent, struct http_request *re
     return count;
 }
 
-static void pass_start(struct agent *agent, struct http_request *request)
+void agent_forward(struct agent *agent, struct http_request *request)
 {
     const struct http1_head *head = request->head;
     size_t room = request->path.len + request->query.text.len + WAIT_TEXT_MAX;
@@ -312,7 +306,9 @@ static void pass_start(struct agent *agent, struct http_request *request)
         arena_alloc(request->arena, ((size_t)head->field_count + OWN_FIELDS_MAX) * sizeof(*fields));
     char *target = arena_alloc(request->arena, room);
     if (pass == NULL || fields == NULL || target == NULL) {
-        pass_refuse(request, ERR_FULL);
+        if (!agent_local_finish(agent, request, 429)) {
+            pass_refuse(request, ERR_FULL);
+        }
         return;
     }
     clk_ns wait = pass_wait(request);
@@ -337,6 +333,12 @@ static void pass_start(struct agent *agent, struct http_request *request)
         .body_max = HTTP_LIMITS_DEFAULT.answer_max_bytes};
     pass->ask.repeatable = pass_is_repeatable(request);
     pass->ask.patience = PASS_PATIENCE;
+    if (request == agent->store.writer) {
+        /* Writes to the store run one at a time, so the time in their queue counts too. */
+        clk_ns waited = loop_now(agent->loop) - request->since;
+        pass->ask.patience = waited < WRITE_PATIENCE ? WRITE_PATIENCE - waited : 0;
+        pass->ask.fetch.timeout = PASS_PATIENCE;
+    }
     pass->ask.on_again = wait > 0 ? pass_on_again : NULL;
     pass->ask.on_done = pass_on_done;
     request->user = pass;
@@ -349,6 +351,9 @@ void agent_on_request(struct http_request *request)
     struct agent *agent = CONTAINER_OF(request->server, struct agent, http);
     bool is_plain = !http_request_is_from_afar(request) &&
                     http_request_header(request, BYTES_LITERAL("Origin")).len == 0;
+    while (bytes_has_prefix(request->path, BYTES_LITERAL("//"))) {
+        request->path = bytes_from(request->path, 1); /* as a server does */
+    }
     if (request->method == HTTP1_METHOD_OTHER || request->method == HTTP1_METHOD_CONNECT) {
         agent_sync_refuse(request, 405, "method_not_allowed",
                           "an agent does not forward this method");
@@ -367,7 +372,7 @@ void agent_on_request(struct http_request *request)
         pass_do_own(agent, request);
     } else if (!agent->has_met && pass_is_own(request) && agent->conf->acl == AGENT_CONF_YES) {
         agent_sync_refuse(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
-    } else {
-        pass_start(agent, request);
+    } else if (!agent_local_take(agent, request)) {
+        agent_forward(agent, request);
     }
 }

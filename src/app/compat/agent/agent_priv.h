@@ -9,6 +9,7 @@
 #include "agent_sync/agent_sync.h"
 #include "consul_common/consul_agents.h"
 #include "http/http_client.h"
+#include "jobs/jobs.h"
 #include "loop/udp.h"
 #include "prober/prober.h"
 #include "process/process.h"
@@ -19,7 +20,8 @@
 struct agent;
 
 enum {
-    AGENT_TOKEN_MAX = 256
+    AGENT_TOKEN_MAX = 256,
+    AGENT_KEY_MAX = sizeof("service/") + REGISTRY_CHECK_ID_MAX
 };
 
 /* ---- requests to the servers: agent_link.c --------------------------------------------------- */
@@ -79,8 +81,40 @@ void agent_call_report(struct agent *agent, struct agent_call *call, struct byte
 enum agent_step {
     AGENT_ASKS_NAME,
     AGENT_REGISTERS,
+    AGENT_ADOPTS_SERVICES, /* the three adoption steps are skipped if the store is complete */
+    AGENT_ADOPTS_CHECKS,
+    AGENT_ADOPTS_REST,
     AGENT_BEGINS_BEAT,
     AGENT_BEATS
+};
+
+/* The agent's services and checks; see agent_store.h. */
+struct agent_store {
+    json_t *entries;
+    bool is_complete;       /* the registrations in the catalog have been adopted */
+    uint64_t files_version; /* see agent_sync_definitions */
+    bool probes_due;        /* the checks have changed since agent_checks_run_stored */
+
+    struct list writes;          /* struct agent_write */
+    struct http_request *writer; /* the write in progress, or NULL */
+
+    struct workers *workers;
+    struct jobs *jobs;
+    struct job job;
+    bool is_saving;  /* the job owns `text`, `save_err` and `save_note` */
+    bool save_due;   /* save as soon as possible */
+    bool is_unsaved; /* save at the latest when the agent stops */
+    struct buf text;
+    enum err save_err;
+    struct err_note save_note;
+
+    struct agent_call update; /* the catalog update in progress */
+    struct http_field fields[3];
+    char sent_key[AGENT_KEY_MAX];
+    json_t *sent;      /* array of the entries in the update; the first has `sent_key` */
+    bool sent_status;  /* the update has only the status of a TTL check */
+    bool is_compared;  /* a listing has arrived since the agent joined */
+    uint64_t sweep_ms; /* when to deregister unknown entries next */
 };
 
 struct agent {
@@ -136,6 +170,8 @@ struct agent {
         bool is_open;
     } dns;
 
+    struct agent_store store;
+
     /* Health checks that the agent runs. */
     struct tls_context *trust;
     struct prober *prober;
@@ -157,6 +193,33 @@ void agent_stop(struct agent *agent, bool leaves);
 /* Handles a client's HTTP request, usually by forwarding it to a server. Defined in
  * agent_forward.c. */
 void agent_on_request(struct http_request *request);
+/* Forwards a request to a server, and calls agent_local_finish before it relays the response. */
+void agent_forward(struct agent *agent, struct http_request *request);
+
+/* These functions return true if the store takes over responding to the request. The first is
+ * called before a request is forwarded. The second is called afterwards, with the server's status,
+ * or with 0 if no server responded. Defined in agent_local.c. */
+bool agent_local_take(struct agent *agent, struct http_request *request);
+bool agent_local_finish(struct agent *agent, struct http_request *request, uint16_t status);
+
+/* Loads the store; a file that cannot be read is logged. Defined in agent_store.c. */
+void agent_store_open(struct agent *agent);
+/* Saves and frees the store. No request to a server may be in progress. */
+void agent_store_close(struct agent *agent);
+/* Starts the next client write, save or catalog update, unless one is in progress. */
+void agent_store_step(struct agent *agent);
+/* Records the latest result of the check `id`, if the store has that check. */
+void agent_store_note_status(struct agent *agent, struct bytes id, enum registry_status status,
+                             struct bytes output);
+/* True if the agent could register all of its node's services and checks again. */
+bool agent_store_can_restore(const struct agent *agent);
+/* Takes the server's response in an adoption step; does nothing in other steps. Defined in
+ * agent_adopt.c. */
+void agent_adopt(struct agent *agent, struct bytes answer);
+/* Schedules the registration of the whole store. Defined in agent_catalog.c. */
+void agent_catalog_rejoined(struct agent *agent);
+/* Schedules the updates that a valid response to CONSUL_AGENT_CHECKS shows to be necessary. */
+void agent_catalog_compare(struct agent *agent, struct bytes listing);
 
 /* Opens the agent's DNS port, and counts the opened sockets in agent->open. Fails like tcp_listen.
  * Defined in agent_dns.c. */
@@ -166,6 +229,8 @@ void agent_dns_close(struct agent *agent);
 /* Fetches the list of the node's checks from a server. If a fetch is in progress, the new fetch
  * starts after its response. Defined in agent_checks.c. */
 void agent_checks_look(struct agent *agent);
+/* Runs the checks in the store, for as long as no server lists the node's checks. */
+void agent_checks_run_stored(struct agent *agent);
 /* Stops all of the agent's health checks. */
 void agent_checks_end(struct agent *agent);
 

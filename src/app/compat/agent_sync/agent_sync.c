@@ -277,6 +277,7 @@ void agent_sync_stop(struct agent_sync *syncer)
     json_decref(syncer->wanted);
     json_decref(syncer->pending);
     json_decref(syncer->registered);
+    json_decref(syncer->defined_at_start);
     mem_free(syncer);
 }
 

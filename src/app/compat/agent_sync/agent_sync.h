@@ -58,6 +58,11 @@ void agent_sync_reload_for(struct agent_sync *syncer, struct http_request *reque
 
 /* Returns whether the configuration files define `name`, which is "service/ID" or "check/ID". */
 bool agent_sync_defines(struct agent_sync *syncer, struct bytes name);
+/* Returns whether the files defined `name` when this process started, or in its previous run. */
+bool agent_sync_defined_at_start(const struct agent_sync *syncer, const char *name);
+/* Returns a copy of the files' definitions (agent_conf.defined, with all tokens filled in), which
+ * the caller owns, and updates `*version`. Returns NULL if `*version` is current; start with 0. */
+json_t *agent_sync_definitions(struct agent_sync *syncer, uint64_t *version);
 /* Returns whether the configuration files define a script check with exactly this command. */
 bool agent_sync_defines_script(struct agent_sync *syncer, struct registry_list command);
 

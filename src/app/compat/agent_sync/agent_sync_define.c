@@ -76,6 +76,7 @@ void agent_sync_definitions_take(struct agent_sync *syncer, const struct agent_c
     (void)pthread_mutex_lock(&syncer->lock);
     json_decref(syncer->wanted);
     syncer->wanted = wanted;
+    syncer->wanted_version++;
     (void)pthread_mutex_unlock(&syncer->lock);
     definitions_all_pending(syncer);
 }
@@ -96,6 +97,21 @@ void agent_sync_definitions_open(struct agent_sync *syncer)
     syncer->first_token_due = syncer->cfg.conf->server && syncer->cfg.conf->acl == AGENT_CONF_YES &&
                               syncer->cfg.conf->first_token != NULL;
     agent_sync_definitions_take(syncer, syncer->cfg.conf);
+    syncer->defined_at_start = json_deep_copy(syncer->registered);
+}
+
+bool agent_sync_defined_at_start(const struct agent_sync *syncer, const char *name)
+{
+    return json_object_get(syncer->defined_at_start, name) != NULL;
+}
+
+json_t *agent_sync_definitions(struct agent_sync *syncer, uint64_t *version)
+{
+    (void)pthread_mutex_lock(&syncer->lock);
+    json_t *copy = *version != syncer->wanted_version ? json_deep_copy(syncer->wanted) : NULL;
+    *version = syncer->wanted_version;
+    (void)pthread_mutex_unlock(&syncer->lock);
+    return copy;
 }
 
 bool agent_sync_defines(struct agent_sync *syncer, struct bytes name)

@@ -11,6 +11,7 @@ struct agent_sync {
     struct agent_sync_cfg cfg;
     pthread_t thread;
     struct agent_watches *watches;
+    json_t *defined_at_start; /* `registered` before the thread started */
 
     pthread_mutex_t lock; /* guards the members from here to `wanted` */
     pthread_cond_t woken;
@@ -24,7 +25,8 @@ struct agent_sync {
     uint64_t reloads_ended;
     struct err_note reload_note; /* error of the last reload; empty if it succeeded */
     json_t *joins;               /* array of join addresses, as strings */
-    json_t *joined; /* maps each join address to the time a server last responded there */
+    json_t *joined;          /* maps each join address to the time a server last responded there */
+    uint64_t wanted_version; /* incremented whenever `wanted` is replaced */
     /* Like agent_conf.defined, with each entry's token filled in. Only the syncer thread modifies
      * it. */
     json_t *wanted;

@@ -1,0 +1,103 @@
+/* Copies the registrations of the client agent's node from the catalog into its store.
+ *
+ * An agent does this once, when it has no complete store: after an upgrade from a version that
+ * stored nothing, or with an empty disk. The agent removes nothing from the catalog before that. */
+#include "agent/agent_store.h"
+
+#include "registry/registry_entry.h"
+
+/* Stores those of `entries` that neither the store nor the files have. Takes over `entries`. */
+static void adopt_entries(struct agent *agent, json_t *entries)
+{
+    const char *key = NULL;
+    json_t *entry = NULL;
+    void *next = NULL;
+    json_object_foreach_safe(entries, next, key, entry)
+    {
+        struct bytes service = agent_entry_text(entry, "service");
+        const json_t *parent = agent_store_find(agent, false, service);
+        /* The files define all checks of their services, except for maintenance. */
+        bool is_orphan =
+            service.len > 0 && (parent == NULL || (agent_entry_is(parent, "file") &&
+                                                   !agent_is_maintenance(agent_key_id(key))));
+        if (is_orphan || agent_key_id(key).len == 0 ||
+            json_object_get(agent->store.entries, key) != NULL ||
+            agent_sync_defined_at_start(agent->syncer, key)) {
+            (void)json_object_del(entries, key);
+        }
+    }
+    agent_store_put(agent, entries, BYTES_LITERAL(""), "adopted");
+    json_decref(entries);
+}
+
+/* Adds a row of /v1/agent/checks to `to`. Probed checks are skipped, because such a row hides their
+ * secrets. */
+static void adopt_check(json_t *to, json_t *row)
+{
+    struct err_note note = {{0}};
+    struct bytes type = agent_entry_text(row, "Type");
+    if (bytes_eq_str(type, "maintenance")) {
+        struct registry_check check = {.node = REGISTRY_OUTSIDE_FIRST};
+        uint8_t id[REGISTRY_CHECK_ID_MAX];
+        registry_maintenance_check(&check, agent_entry_text(row, "ServiceID"),
+                                   agent_entry_text(row, "Notes"), id);
+        agent_entries_add_check(to, &check);
+    } else if (bytes_eq_str(type, "ttl") || bytes_eq_str(type, "alias")) {
+        json_t *body = json_copy(json_object_get(row, "Definition"));
+        (void)json_object_update_missing(body, row);
+        enum err err = agent_entries_decode(to, body, true, &note);
+        (void)err; /* the check stays in the catalog without a copy */
+        json_decref(body);
+    }
+}
+
+static void adopt_rows(struct agent *agent, struct bytes answer, bool of_checks)
+{
+    struct err_note note = {{0}};
+    json_t *rows = NULL;
+    json_t *entries = json_object();
+    const char *id = NULL;
+    json_t *row = NULL;
+    enum err err = json_in_parse(answer, WEB_JSON_DEPTH_MAX + 1, &rows, &note);
+    json_object_foreach(rows, id, row)
+    {
+        if (of_checks) {
+            adopt_check(entries, row);
+        } else {
+            err = agent_entries_decode(entries, row, false, &note);
+        }
+    }
+    (void)err; /* adopt_listing keeps the name of whatever could not be read here */
+    adopt_entries(agent, entries);
+    json_decref(rows);
+}
+
+static void adopt_listing(struct agent *agent, struct bytes listing)
+{
+    struct reader r = reader_of(listing);
+    struct registry_check row;
+    char key[AGENT_KEY_MAX];
+    json_t *names = json_object();
+    json_t *checks = json_object();
+    for (struct bytes name; (name = read_blob(&r, reader_left(&r))).len > 0;) {
+        (void)json_object_set_new(names, agent_key_of_listed(name, key), json_object());
+    }
+    while (reader_left(&r) > 0 &&
+           registry_entry_take_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
+        row.status = REGISTRY_CRITICAL; /* a later registration must not start as passing */
+        agent_entries_add_check(checks, &row);
+    }
+    adopt_entries(agent, checks);
+    adopt_entries(agent, names);
+    agent->store.is_complete = reader_ok(&r);
+    agent->store.save_due = true;
+}
+
+void agent_adopt(struct agent *agent, struct bytes answer)
+{
+    if (agent->step == AGENT_ADOPTS_REST) {
+        adopt_listing(agent, answer);
+    } else if (agent->step == AGENT_ADOPTS_SERVICES || agent->step == AGENT_ADOPTS_CHECKS) {
+        adopt_rows(agent, answer, agent->step == AGENT_ADOPTS_CHECKS);
+    }
+}

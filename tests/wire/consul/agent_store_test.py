@@ -1,0 +1,229 @@
+#!/usr/bin/env python3
+"""A client agent stores its services and checks, serves them without a server, and keeps the catalog in step.
+
+[CONSUL=PROGRAM] agent_store_test.py FLOTILLA [CASE...]: prints TAP. With CONSUL, the first case also runs against Consul.
+"""
+
+import concurrent.futures
+import os
+import pathlib
+import shutil
+import socket
+import subprocess
+import sys
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import consul_agent  # noqa: E402
+import released  # noqa: E402
+import rig  # noqa: E402
+from consul_agent import Process  # noqa: E402
+from rig import check  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
+ROOT = "root-token"
+
+
+class Consul(Process):
+    def start(self, *flags: str) -> "Consul":
+        self.write("wan.hcl", "ports { serf_wan = -1, grpc = -1 }\ndisable_update_check = true")
+        with open(self.log_path, "ab") as log:
+            self.process = subprocess.Popen(
+                [self.program, "agent", "-node", self.name, "-config-dir", self.files, "-data-dir", self.data, *self.flags, *flags],
+                stdout=log, stderr=log, preexec_fn=rig.die_with_parent)
+        return self
+
+
+def equal(got: Any, wanted: Any) -> None:
+    check(got == wanted, f"{got!r}, and not {wanted!r}")
+
+
+def put(process: Process, target: str, body: Any = None, token: str | None = None, status: int = 200) -> None:
+    answer = process.ask("PUT", f"/v1/{target}", body, token, timeout_s=60)
+    check(answer.status == status, f"{target}: {answer.status} {answer.text()}")
+
+
+def catalog(server: Process, token: str | None = None) -> dict[str, Any]:
+    """The ports of the agent's services, and the statuses of its checks."""
+    services = (server.get("/v1/catalog/node/app", token) or {}).get("Services") or {}
+    checks = server.get("/v1/health/node/app", token) or []
+    return {**{name: row["Port"] for name, row in services.items()}, **{row["CheckID"]: row["Status"] for row in checks}}
+
+
+def becomes(server: Process, wanted: dict[str, Any], token: str | None = None) -> None:
+    try:
+        rig.wait_until("the catalog is in step", lambda: catalog(server, token) == {"serfHealth": "passing", **wanted}, 120, 0.05)
+    except rig.Failure:
+        raise rig.Failure(f"{catalog(server, token)}, and not {wanted}") from None
+
+
+def pair(yard: consul_agent.Yard, *flags: str, kind: type[Process] = Process) -> tuple[Process, Process]:
+    """A running server, and an agent that has not been started."""
+    server = kind(yard.program, yard.root, "server", "-server", "-bootstrap", "-bind=127.0.0.1", *flags)
+    agent = kind(yard.program, yard.root, "app", "-bind=127.0.0.1", "-retry-join", server.door())
+    yard.all += [server, agent]
+    server.start().wait("it leads", lambda: server.get("/v1/status/leader"))
+    return server, agent
+
+
+def leave(agent: Process, token: str | None = None) -> None:
+    put(agent, "agent/leave", token=token)
+    equal(agent.process.wait(60), 0)
+
+
+def outage_story(program: Any, kind: type[Process]) -> None:
+    with consul_agent.Yard(program) as yard, socket.create_server(("127.0.0.1", 0)) as listener:
+        server, agent = pair(yard, kind=kind)
+        agent.write("file.json", {"service": {"name": "file", "port": 1}})
+        agent.start()
+        becomes(server, {"file": 1})
+        put(agent, "agent/service/register", {"Name": "shop", "ID": "old", "Port": 2})
+        put(agent, "agent/service/register", {"Name": "db", "Port": 3, "Checks": [{"TTL": "1h"}, {"TTL": "1h"}]})
+        put(agent, "agent/check/pass/service:db:1")
+        before = {"file": 1, "old": 2, "db": 3, "service:db:1": "passing", "service:db:2": "critical"}
+        becomes(server, before)
+        leave(agent)
+        server.wait("the node has left", lambda: catalog(server) == {})
+        agent.start()
+        becomes(server, before)
+
+        server.kill()
+        tcp = {"TCP": f"127.0.0.1:{listener.getsockname()[1]}", "Interval": "1s"}
+        put(agent, "agent/service/register", {"Name": "shop", "ID": "new", "Port": 4, "Tags": ["v2"], "Check": tcp})
+        put(agent, "agent/service/deregister/old")
+        put(agent, "agent/check/deregister/service:db:2")
+        put(agent, "agent/service/maintenance/db?enable=true&reason=repair")
+        put(agent, "agent/check/register", {"Name": "disk", "TTL": "1h"})
+        put(agent, "agent/service/register", {"Port": 5}, status=400)
+        agent.kill()
+        agent.start().wait("the new check runs", lambda: (agent.get("/v1/agent/checks") or {}).get("service:new", {}).get("Status") == "passing")
+        put(agent, "agent/check/update/disk", {"Status": "warning", "Output": "90%"})
+        equal(sorted(agent.get("/v1/agent/services")), ["db", "file", "new"])
+        equal(list(agent.get("/v1/agent/services?filter=v2+in+Tags")), ["new"])
+        equal((agent.get("/v1/agent/service/new")["Port"], agent.ask("GET", "/v1/agent/service/old").status), (4, 404))
+        checks = agent.get("/v1/agent/checks")
+        equal((checks["disk"]["Output"], checks["_service_maintenance:db"]["Notes"], checks["service:new"]["ServiceName"]), ("90%", "repair", "shop"))
+        equal([agent.ask("GET", f"/v1/agent/health/service/{what}").status for what in ("name/shop", "id/db", "id/old")], [429, 503, 404])
+
+        server.start()
+        after = {"file": 1, "new": 4, "db": 3, "service:db:1": "passing", "service:new": "passing", "disk": "warning",
+                 "_service_maintenance:db": "critical"}
+        becomes(server, after)
+        server.kill()
+        shutil.rmtree(server.data)
+        server.start().wait("it leads", lambda: server.get("/v1/status/leader"))
+        put(agent, f"agent/join/{server.door()}")
+        becomes(server, after)
+
+
+def registrations_survive_a_leave_an_outage_and_the_loss_of_the_servers() -> None:
+    outage_story(PROGRAM, Process)
+
+
+def consul_does_the_same() -> str | None:
+    if "CONSUL" not in os.environ:
+        return "CONSUL is not set"
+    outage_story(os.environ["CONSUL"], Consul)
+    return None
+
+
+def the_catalog_is_corrected_but_a_reaped_service_stays_away() -> None:
+    with consul_agent.Yard(PROGRAM) as yard:
+        server, agent = pair(yard)
+        agent.write("file.json", {"service": {"name": "file", "port": 1}})
+        agent.start()
+        becomes(server, {"file": 1})
+        put(agent, "agent/service/register", {"Name": "web", "Port": 2, "Check": {"TTL": "1h"}})
+        equal(agent.ask("PUT", "//v1/agent/service/register", {"Name": "slashes", "Port": 3}).status, 200)
+        put(agent, "agent/service/register", {"Name": "dead", "Check": {"TTL": "1h", "DeregisterCriticalServiceAfter": "2s"}})
+        put(agent, "agent/check/pass/service:web")
+        wanted = {"file": 1, "web": 2, "slashes": 3, "service:web": "passing"}
+        agent.wait("the agent forgets the reaped service", lambda: b"service/dead" not in (agent.data / "flotilla.registered").read_bytes())
+        for name in ("web", "file"):
+            put(server, "catalog/deregister", {"Node": "app", "ServiceID": name})
+        becomes(server, wanted)
+        equal(agent.stop(), 0)
+        put(server, "catalog/register", {"Node": "app", "SkipNodeUpdate": True, "Address": "127.0.0.1", "Service": {"Service": "stray"}})
+        agent.start()
+        becomes(server, wanted)
+        equal(agent.stop(), 0)
+        (agent.data / "flotilla.registered").write_text('{"complete": true, "entries": {"service/": {}, "odd": 1, "service/x": []}}')
+        agent.start().wait("a corrupt file is replaced", lambda: b"service/slashes" in (agent.data / "flotilla.registered").read_bytes())
+        becomes(server, wanted)
+
+
+def registrations_of_a_released_agent_are_adopted() -> str | None:
+    old = released.program(released.SECOND)
+    if old is None:
+        return "the history does not have the released version"
+    with consul_agent.Yard(PROGRAM) as yard:
+        server, agent = pair(yard)
+        agent.program = old
+        agent.write("file.json", {"service": {"name": "file", "port": 1}})
+        agent.start()
+        becomes(server, {"file": 1})
+        http = {"HTTP": f"http://127.0.0.1:{server.http}/v1/status/leader", "Interval": "1s", "Header": {"X-Api-Key": ["sesame"]}}
+        put(agent, "agent/service/register", {"Name": "web", "Port": 2, "Tags": ["a"], "Meta": {"b": "c"}, "Checks": [http, {"TTL": "1h"}]})
+        put(agent, "agent/check/pass/service:web:2")
+        put(agent, "agent/maintenance?enable=true")
+        wanted = {"web": 2, "service:web:1": "passing", "service:web:2": "passing", "_node_maintenance": "critical"}
+        becomes(server, {"file": 1, **wanted})
+        service = agent.get("/v1/agent/service/web")
+        equal(agent.stop(), 0)
+        (agent.files / "file.json").unlink()
+        agent.program = PROGRAM
+        agent.start()
+        becomes(server, wanted)
+        leave(agent)
+        equal(catalog(server), {})
+        check(b"sesame" in (agent.data / "flotilla.registered").read_bytes(), "the check keeps its secret header")
+        agent.start()
+        becomes(server, wanted)
+        equal(agent.get("/v1/agent/service/web"), service)
+    return None
+
+
+def without_a_server_a_token_reaches_only_its_own_services() -> None:
+    with consul_agent.Yard(PROGRAM) as yard:
+        server, agent = pair(yard, "-hcl", f'acl {{ enabled = true, default_policy = "deny", tokens {{ master = "{ROOT}" }} }}')
+        node, shop, db = (server.ask("PUT", "/v1/acl/token", body, ROOT).json()["SecretID"] for body in (
+            {"NodeIdentities": [{"NodeName": "app", "Datacenter": "dc1"}]},
+            {"ServiceIdentities": [{"ServiceName": "shop"}]}, {"ServiceIdentities": [{"ServiceName": "db"}]}))
+        agent.write("acl.json", {"acl": {"enabled": True, "tokens": {"agent": node}}})
+        agent.start()
+        becomes(server, {}, ROOT)
+        put(agent, "agent/service/register", {"Name": "shop", "ID": "old", "Port": 1}, shop)
+        put(agent, "agent/service/register", {"Name": "db", "Port": 2}, db)
+        put(agent, "agent/service/register", {"Name": "db", "Port": 3}, shop, 403)
+        equal((agent.data / "flotilla.registered").stat().st_mode & 0o777, 0o600)
+        server.kill()
+        put(agent, "agent/service/deregister/old", token=shop)
+        put(agent, "agent/service/register", {"Name": "shop", "ID": "new", "Port": 4}, shop)
+        equal(list(agent.get("/v1/agent/services", shop)), ["new"])
+        refused = [("service/deregister/db", None, {"X-Consul-Token": shop}), ("service/deregister/db", None, {}),
+                   ("service/register", '{"Name": "db", "ID": "other"}', {"X-Consul-Token": shop}),
+                   ("service/register", '{"Name": "shop", "ID": "db"}', {"X-Consul-Token": shop}),
+                   ("service/register", '{"Name": "shop", "Check": {"Args": ["true"], "Interval": "1s"}}', {"X-Consul-Token": shop}),
+                   ("service/deregister/db", None, {"X-Consul-Token": db, "Origin": "http://page.test"})]
+        with concurrent.futures.ThreadPoolExecutor(len(refused)) as pool:
+            answers = pool.map(lambda call: rig.ask(agent.http, "PUT", f"/v1/agent/{call[0]}", *call[1:], timeout_s=60), refused)
+            equal([answer.status for answer in answers], [500] * len(refused))
+        server.start()
+        becomes(server, {"new": 4, "db": 2}, ROOT)
+
+        # Adopted registrations have no token, so the agent could not restore them after a leave.
+        equal(agent.stop(), 0)
+        (agent.data / "flotilla.registered").unlink()
+        agent.start()
+        becomes(server, {"new": 4, "db": 2}, ROOT)
+        leave(agent, ROOT)
+        agent.start()
+        becomes(server, {"new": 4, "db": 2}, ROOT)
+
+
+CASES = [registrations_survive_a_leave_an_outage_and_the_loss_of_the_servers, consul_does_the_same,
+         the_catalog_is_corrected_but_a_reaped_service_stays_away, registrations_of_a_released_agent_are_adopted,
+         without_a_server_a_token_reaches_only_its_own_services]
+
+if __name__ == "__main__":
+    sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))
