@@ -221,10 +221,10 @@ static void add_to(struct addr_entry *entry, int64_t number)
 {
     unsigned carry = 0;
     for (size_t i = 0; i < entry->len; i++) {
-        uint8_t extension = number < 0 ? 0xff : 0;
+        const unsigned extension = number < 0 ? 0xff : 0;
         uint8_t *byte = &entry->ip[entry->len - 1 - i];
         carry += *byte;
-        carry += i < sizeof(number) ? (uint8_t)((uint64_t)number >> 8 * i) : extension;
+        carry += i < sizeof(number) ? (unsigned)((uint64_t)number >> 8 * i & 0xff) : extension;
         *byte = (uint8_t)carry;
         carry >>= 8;
     }
