@@ -10,6 +10,7 @@ rows = {
   'wire_nats_diff': {'script': 'nats_diff.py'},
   'wire_nats_frontend': {'tags': ['smoke']},
   'wire_nats_guards': {'tags': ['smoke']},
+  'wire_nats_mirror': {'timeout': 400},
   'wire_nats_npm': {'script': 'nats_clients_test.py', 'args': [flotilla_exe, 'npm', wire_build], 'timeout': 400},
   'wire_nats_server': {},
   'wire_nats_store': {},

@@ -83,6 +83,16 @@ def requests_that_nats_lacks_are_no_way_round_its_denials():
             check("error" not in (answer := app.api(suffix, body)) and answer, f"{suffix}: {answer}")
 
 
+def a_mirror_or_source_needs_permission_to_read_its_origin():
+    with boss() as link, client("copier", ["$JS.API.STREAM.CREATE.", "$JS.API.STREAM.UPDATE.", "$JS.API.STREAM.MSG.GET.public"]) as copier:
+        public, private = {"name": "public"}, {"name": "private"}
+        stream(link, "private", 1)
+        check("config" in (made := copier.api("STREAM.CREATE.copy", {"name": "copy", "sources": [public]})), made)
+        for verb, name, config in (("CREATE", "leak", {"mirror": private}), ("CREATE", "leak", {"sources": [public, private]}),
+                                   ("UPDATE", "copy", {"sources": [private]})):
+            check(is_forbidden(answer := copier.api(f"STREAM.{verb}.{name}", {"name": name, **config})), answer)
+
+
 def subjects_that_would_cost_much_are_refused():
     with boss() as link:
         stream(link, "long", 1)
@@ -166,7 +176,7 @@ def the_node_stops_cleanly_with_requests_under_way():
 
 CASES = [who_may_acknowledge_one_stream_does_not_read_another, dead_letters_go_only_where_their_consumers_maker_may_publish,
          requests_that_nats_lacks_are_no_way_round_its_denials, subjects_that_would_cost_much_are_refused, headers_have_64_kib_at_most,
-         every_odd_request_is_answered, the_node_stops_cleanly_with_requests_under_way]
+         a_mirror_or_source_needs_permission_to_read_its_origin, every_odd_request_is_answered, the_node_stops_cleanly_with_requests_under_way]
 
 if __name__ == "__main__":
     with CLUSTER:

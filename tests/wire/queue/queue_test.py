@@ -302,7 +302,7 @@ def streams_come_with_their_sequences_times_and_gaps():
     api(THEIRS, "STREAM.UPDATE.archive", {"name": "archive", "subjects": ["archive.>"], "sealed": True})
     api(THEIRS, "STREAM.CREATE.mirrored", {"name": "mirrored", "mirror": {"name": "archive"}})
     text = run(*importing("log", "emptied", "archive", "mirrored", "lgo"), code=1)
-    has(text, "log: 31 messages, up to sequence 304", "stream mirrored was skipped: mirrors are not supported", "stream lgo was skipped", "skipped: 2")
+    has(text, "log: 31 messages, up to sequence 304", "stream mirrored was skipped: mirrors are not imported", "stream lgo was skipped", "skipped: 2")
     copied("log", "emptied", "archive")
     check(api(OURS, "STREAM.INFO.archive")["config"]["sealed"], "it is sealed again")
     make(OURS, "log", description="with gaps")  # as its client does at each start

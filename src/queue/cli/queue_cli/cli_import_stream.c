@@ -134,7 +134,7 @@ static json_t *copy_wanted(const struct copying *self, const json_t *there)
 {
     static const char *const WITHOUT[][2] = {
         {"placement", "Flotilla places streams automatically"},
-        {"sources", "sources are not supported; messages already sourced are copied, but no new "
+        {"sources", "sources are not imported; messages already sourced are copied, but no new "
                     "ones will arrive"}};
     json_t *config = nats_import_config(there);
     for (size_t i = 0; i < COUNT_OF(WITHOUT); i++) {
@@ -652,7 +652,7 @@ enum err nats_import_stream(struct nats_import *import, const json_t *there, con
                            .there = extent_of(there),
                            .here = extent_of(here)};
     if (json_is_object(json_object_get(config, "mirror"))) {
-        return err_note_set(note, ERR_EXISTS, "mirrors are not supported");
+        return err_note_set(note, ERR_EXISTS, "mirrors are not imported; create the mirror again");
     }
     json_t *wanted = copy_wanted(&self, there);
     self.wanted = wanted;

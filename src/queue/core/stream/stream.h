@@ -47,6 +47,7 @@ enum {
     STREAM_SUBJECTS_MAX = 1024,        /* maximum number of subjects in a stream configuration */
     STREAM_SUBJECTS_BYTES = 64 * 1024, /* maximum total size of a configuration's subjects */
     STREAM_EXTRA_MAX = 256 * 1024,
+    STREAM_ORIGINS_BYTES = 64 * 1024,
     STREAM_REPLICAS_MAX = 5,
     STREAM_HEADERS_MAX = UINT16_MAX,
     STREAM_MESSAGE_MAX = 7 * 1024 * 1024, /* maximum bytes of headers plus data */
@@ -118,7 +119,11 @@ enum stream_retention {
  * borrowed. */
 struct stream_config {
     struct bytes name;
-    struct bytes subjects; /* space-separated; if empty, the stream's name is the subject */
+    /* Space-separated. If empty, the stream's name is the subject, unless it has origins. */
+    struct bytes subjects;
+    struct bytes origins; /* the mirror or the sources (stream_origin.h); needs feature level 3 */
+    bool is_mirror;
+    bool mirror_direct; /* only stored and reported */
     /* Settings that only the frontend reads (description, metadata). Compared byte by byte. */
     struct bytes extra;
     enum stream_retention retention;
@@ -152,6 +157,8 @@ bool stream_name_is_valid(struct bytes name);
 bool stream_list_next(struct bytes *list, struct bytes *ret_subject);
 /* True if any filter in the space-separated list matches the subject, or if the list is empty. */
 bool stream_list_matches(struct bytes filters, struct bytes subject);
+/* True if one of the stream's subjects matches `subject`. */
+bool stream_captures(const struct stream_config *config, struct bytes subject);
 
 /* These two functions return the weight of a subject list or a configuration: roughly the bytes of
  * memory that a frontend needs for it on each of its threads. */
@@ -280,6 +287,8 @@ struct stream_publish {
     uint64_t take_sequence;
 };
 
+/* True if the parts of the publish are within the limits of a stream. */
+bool stream_publish_fits(const struct stream_publish *publish);
 /* Records the option that a message header requests, if any, in `publish`. `value` is borrowed. */
 void stream_publish_header(struct stream_publish *publish, struct bytes name, struct bytes value);
 
@@ -293,6 +302,7 @@ enum stream_op {
     STREAM_OP_ERASE = 5,
     STREAM_OP_SKIP = 6,
     STREAM_OP_TICK = 7,
+    STREAM_OP_RELAY = 8,
     STREAM_OP_CONSUMER = 32 /* numbers from here to 255 belong to the consumer module */
 };
 

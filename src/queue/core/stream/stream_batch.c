@@ -5,6 +5,7 @@
  *   configure:  directory entry
  *   purge:      filter blob | below | keep | from | purged
  *   erase, skip: sequence
+ *   relay:      the numbers of struct stream_relay | {length u32 | a publish body} ...
  *   drop, tick: empty
  * Result:
  *   flag bits u8 | value | if rejected: error u16, status u16 | `more` blob, if not empty
@@ -370,6 +371,29 @@ enum err stream_write_publish(struct stream_batch *batch, uint64_t stream,
     }
     struct op_draft draft = draft_begin(batch, STREAM_OP_PUBLISH, stream);
     publish_write(&draft.w, publish);
+    return draft_end(&draft);
+}
+
+void stream_relay_add(struct writer *w, const struct stream_publish *publish)
+{
+    write_u32(w, 0);
+    size_t at = w->to->len;
+    publish_write(w, publish);
+    if (w->err == ERR_OK) {
+        put_u32(w->to->data + at - sizeof(uint32_t), (uint32_t)(w->to->len - at));
+    }
+}
+
+enum err stream_write_relay(struct stream_batch *batch, uint64_t stream,
+                            const struct stream_relay *relay)
+{
+    const uint64_t numbers[] = {relay->version, relay->index, relay->origin,
+                                relay->after,   relay->upto,  relay->lag};
+    struct op_draft draft = draft_begin(batch, STREAM_OP_RELAY, stream);
+    for (size_t i = 0; i < COUNT_OF(numbers); i++) {
+        write_varint(&draft.w, numbers[i]);
+    }
+    write_raw(&draft.w, relay->messages);
     return draft_end(&draft);
 }
 

@@ -4,7 +4,8 @@
  *
  *   configuration:   name blob | subjects blob | extra blob | retention u8 | replicas |
  *                    the limits in config_limits | one bit for each of config_switches |
- *                    with the bit HAS_MARKER_TTL: marker_ttl_ns
+ *                    with the bit HAS_MARKER_TTL: marker_ttl_ns |
+ *                    with the bit HAS_ORIGINS: origins blob, kind u8
  *   directory entry: version u8 = 1 | id | group | version | created | deleting u8 |
  *   configuration */
 #include "stream/stream_priv.h"
@@ -12,7 +13,15 @@
 
 enum {
     CONFIG_WEIGHT = 512,
-    SUBJECT_WEIGHT = 192
+    SUBJECT_WEIGHT = 192,
+    ORIGIN_WEIGHT = 512
+};
+
+enum {
+    HAS_ORIGINS = 1 << 19, /* among the switch bits */
+    KIND_SOURCES = 0,
+    KIND_MIRROR = 1,
+    KIND_MIRROR_DIRECT = 2
 };
 
 #include <stddef.h>
@@ -57,8 +66,12 @@ uint64_t stream_list_weight(struct bytes list)
 
 uint64_t stream_config_weight(const struct stream_config *config)
 {
-    return CONFIG_WEIGHT + config->name.len + config->extra.len +
-           stream_list_weight(config->subjects);
+    uint64_t weight = CONFIG_WEIGHT + config->origins.len;
+    struct stream_origin origin;
+    for (struct bytes list = config->origins; stream_origin_next(&list, &origin);) {
+        weight += ORIGIN_WEIGHT;
+    }
+    return weight + config->name.len + config->extra.len + stream_list_weight(config->subjects);
 }
 
 bool stream_list_matches(struct bytes filters, struct bytes subject)
@@ -69,6 +82,11 @@ bool stream_list_matches(struct bytes filters, struct bytes subject)
         matches = subject_matches(filter, subject);
     }
     return matches;
+}
+
+bool stream_captures(const struct stream_config *config, struct bytes subject)
+{
+    return config->subjects.len > 0 && stream_list_matches(config->subjects, subject);
 }
 
 struct bytes stream_filter_stem(struct bytes filter)
@@ -125,7 +143,8 @@ enum {
 void stream_config_write(struct writer *w, const struct stream_config *config)
 {
     const uint8_t *base = (const uint8_t *)config;
-    uint64_t bits = config->marker_ttl_ns > 0 ? HAS_MARKER_TTL : 0;
+    uint64_t bits = (config->marker_ttl_ns > 0 ? HAS_MARKER_TTL : 0u) |
+                    (config->origins.len > 0 ? HAS_ORIGINS : 0u);
     write_blob(w, config->name);
     write_blob(w, config->subjects);
     write_blob(w, config->extra);
@@ -140,6 +159,23 @@ void stream_config_write(struct writer *w, const struct stream_config *config)
     write_varint(w, bits);
     if (config->marker_ttl_ns > 0) {
         write_varint(w, config->marker_ttl_ns);
+    }
+    if (config->origins.len > 0) {
+        write_blob(w, config->origins);
+        write_u8(w, !config->is_mirror      ? KIND_SOURCES
+                    : config->mirror_direct ? KIND_MIRROR_DIRECT
+                                            : KIND_MIRROR);
+    }
+}
+
+static void read_origins(struct reader *r, struct stream_config *config)
+{
+    config->origins = read_blob(r, STREAM_ORIGINS_BYTES);
+    uint8_t kind = read_u8(r);
+    config->is_mirror = kind != KIND_SOURCES;
+    config->mirror_direct = kind == KIND_MIRROR_DIRECT;
+    if (config->origins.len == 0 || kind > KIND_MIRROR_DIRECT) {
+        (void)reader_take(r, SIZE_MAX);
     }
 }
 
@@ -159,6 +195,10 @@ struct stream_config stream_config_read(struct reader *r)
     bits &= ~(uint64_t)HAS_MARKER_TTL;
     for (size_t i = 0; i < SWITCH_COUNT; i++) {
         base[config_switches[i]] = (uint8_t)(bits >> i & 1);
+    }
+    if ((bits & HAS_ORIGINS) != 0) {
+        read_origins(r, &config);
+        bits -= HAS_ORIGINS;
     }
     if (retention > STREAM_WORK_QUEUE || bits >> SWITCH_COUNT != 0) {
         (void)reader_take(r, SIZE_MAX);
@@ -217,6 +257,9 @@ static const char *limits_fault(const struct stream_config *config)
     if (config->marker_ttl_ns > 0 && config->marker_ttl_ns < CLK_S(1)) {
         return "subject delete marker TTL must be at least 1 second";
     }
+    if (config->is_mirror && config->marker_ttl_ns > 0) {
+        return "subject delete markers forbidden on mirrors";
+    }
     if (config->deny_purge && config->allow_rollup) {
         return "roll-ups require the purge permission";
     }
@@ -268,7 +311,9 @@ static enum err tell_overlap(struct bytes subjects, struct buf *why)
 
 bool stream_config_settle(struct stream_config *config, struct buf *why)
 {
-    config->subjects = config->subjects.len > 0 ? config->subjects : config->name;
+    if (config->subjects.len == 0 && config->origins.len == 0) {
+        config->subjects = config->name;
+    }
     config->replicas = config->replicas > 0 ? config->replicas : 1;
     if (config->duplicate_window_ns == 0) {
         config->duplicate_window_ns = config->max_age_ns > 0

@@ -15,7 +15,7 @@
 static enum err end_with_config(struct writer *w, const struct stream_config *config)
 {
     if (config->name.len > STREAM_NAME_MAX || config->subjects.len > STREAM_SUBJECTS_BYTES ||
-        config->extra.len > STREAM_EXTRA_MAX) {
+        config->extra.len > STREAM_EXTRA_MAX || config->origins.len > STREAM_ORIGINS_BYTES) {
         return ERR_TOO_LARGE;
     }
     stream_config_write(w, config);
@@ -363,6 +363,10 @@ static enum err create_stream(struct directory_change *c, struct stream_config *
                    : stream_refuse(&c->result, 400, STREAM_E_NAME_IN_USE,
                                    "stream name already in use with a different configuration");
     }
+    TRY(stream_origins_judge(c->a->txn, NULL, config, &c->result));
+    if (c->result.error != 0) {
+        return ERR_OK;
+    }
     struct group group;
     enum err err = stream_partner_group(c->a->txn, config->name, &group);
     if (err == ERR_OK) {
@@ -395,6 +399,10 @@ static enum err update_stream(struct directory_change *c, struct stream_config *
     const char *hindrance = stream_config_hindrance(&c->old.config, config);
     if (hindrance != NULL) {
         return stream_refuse(&c->result, 500, STREAM_E_CONFIG, hindrance);
+    }
+    TRY(stream_origins_judge(c->a->txn, &c->old.config, config, &c->result));
+    if (c->result.error != 0) {
+        return ERR_OK;
     }
     bool same = false;
     enum err err = answer_as_old(c, config, &same);

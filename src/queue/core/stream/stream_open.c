@@ -411,7 +411,7 @@ void stream_open_configure(struct stream_open *open, const struct stream_entry *
     open->config = entry->config;
     memcpy(open->name, entry->config.name.data, entry->config.name.len);
     open->config.name.data = open->name;
-    open->config.subjects = open->config.extra = bytes_of(NULL, 0);
+    open->config.subjects = open->config.extra = open->config.origins = bytes_of(NULL, 0);
 }
 
 static enum err open_load(struct stream_work *work, uint64_t id, struct stream_open **ret_open)

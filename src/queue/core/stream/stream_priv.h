@@ -17,6 +17,7 @@
  *                                                      those whose next u64 is below this value
  *     'x' id                                        -> empty: the stream was dropped recently
  *     'p' id 'c'                                    -> copy of the directory entry
+ *     'p' id 'f' origin's name, ' ', filter         -> struct stream_position
  *     'p' id 'l'                                    -> Nats-Msg-Id of the last message
  *     'p' id 'm' generation, Nats-Msg-Id            -> sequence, time in ms
  *     'p' id 's' shelf 'r' number                   -> range row
@@ -37,6 +38,7 @@
 
 #include "list/list.h"
 #include "map/map.h"
+#include "stream/stream_origin.h"
 #include "stream/stream_work.h"
 
 /* highest sequence number that a client may request */
@@ -85,6 +87,7 @@ enum {
     STREAM_OWN_ENTRY = 'c',
     STREAM_OWN_LAST_ID = 'l',
     STREAM_OWN_IDS = 'm',
+    STREAM_OWN_POSITION = 'f',
     STREAM_OWN_SHELF = 's',
     STREAM_OWN_ASIDE = 't', /* temporary rows of a restore; see stream_restore.c */
     STREAM_SHELF_RANGE = 'r',
@@ -233,7 +236,6 @@ bool stream_is_covered(const struct stream *stream, struct bytes filter);
 void stream_result_write(struct writer *w, const struct stream_result *result);
 bool stream_publish_decode(struct bytes body, struct stream_publish *ret_publish,
                            struct bytes *ret_stored);
-bool stream_publish_fits(const struct stream_publish *publish);
 void stream_message_write(struct writer *w, const struct stream_message *message);
 
 /* The progress of a purge that takes several steps. The purge first lowers `purge.below` until
@@ -430,6 +432,19 @@ ERR_CHECKED enum err stream_marker_expire(struct stream_open *open);
 uint64_t stream_marker_due_ns(const struct stream_open *open);
 /* True if a message with these headers already announces that its subject was removed. */
 bool stream_is_tombstone(struct bytes headers);
+
+/* ---- stream_origin.c, stream_relay.c --------------------------------------------------------- */
+
+/* True if the encoded list has an origin with this name and filter. */
+bool stream_origins_have(struct bytes list, struct bytes name, struct bytes filter);
+/* Validates the origins of a new or updated configuration against the directory. `old` is NULL for
+ * a new stream. Leaves `result` unchanged if the origins are valid. */
+ERR_CHECKED enum err stream_origins_judge(struct table_txn *txn, const struct stream_config *old,
+                                          const struct stream_config *config,
+                                          struct stream_result *result);
+bool stream_position_decode(struct bytes value, struct stream_position *ret_position);
+ERR_CHECKED enum err stream_relay_apply(struct stream_open *open, struct bytes body,
+                                        struct stream_result *result);
 
 /* ---- stream_publish.c, stream_purge.c, stream_tick.c ----------------------------------------- */
 

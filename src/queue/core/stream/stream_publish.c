@@ -254,6 +254,10 @@ static enum err judge_arrival(const struct arrival *m)
     if (config->sealed) {
         return stream_refuse_sealed(m->result);
     }
+    if (config->is_mirror && m->publish->copy_sequence == 0) {
+        return stream_refuse(m->result, 400, STREAM_E_BAD_REQUEST,
+                             "a mirror stores only the messages of its origin");
+    }
     enum err err = m->publish->copy_sequence > 0 ? judge_copy(m) : judge_headers(m);
     if (err != ERR_OK || m->result->error != 0 || m->result->flag) {
         return err;
@@ -386,7 +390,9 @@ static enum err take_arrival(struct arrival *m)
     }
     if (p->copy_sequence > 0) {
         stream_skip_to(open, p->copy_sequence - 1);
-        stream->last_ns = max_u64(stream->last_ns, min_u64(p->copy_time_ns, now_ns));
+        /* The clock of a mirror's origin may be slightly ahead of this group's clock. */
+        uint64_t latest_ns = now_ns + (open->config.is_mirror ? CLK_S(60) : 0);
+        stream->last_ns = max_u64(stream->last_ns, min_u64(p->copy_time_ns, latest_ns));
     } else {
         open->row.own = 1;
         stream->last_ns = max_u64(stream->last_ns + STEP_NS, now_ns);

@@ -195,6 +195,12 @@ static enum err own_row_again(struct stream_open *open, struct bytes key, struct
     if (what == STREAM_OWN_LAST_ID && rest.len == 0 && value.len <= STREAM_MSG_ID_MAX) {
         return table_put(open->work->a->txn, TABLE_STREAM_PARTS, key, value);
     }
+    if (what == STREAM_OWN_POSITION) {
+        struct stream_position position;
+        return rest.len <= STREAM_SUBJECT_MAX && stream_position_decode(value, &position)
+                   ? table_put(open->work->a->txn, TABLE_STREAM_PARTS, key, value)
+                   : ERR_BAD_INPUT;
+    }
     if (rest.len <= ID_BYTES || (what != STREAM_OWN_IDS && what != STREAM_OWN_SHELF)) {
         return ERR_BAD_INPUT;
     }

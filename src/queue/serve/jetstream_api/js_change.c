@@ -121,6 +121,12 @@ static bool refuse_markers(const struct js_request *request, const struct stream
            js_refuse_before_level_3(request, JS_ERR_STREAM_CONFIG, "subject_delete_marker_ttl");
 }
 
+static bool refuse_origins(const struct js_request *request, const struct stream_config *config)
+{
+    return config->origins.len > 0 &&
+           js_refuse_before_level_3(request, JS_ERR_STREAM_CONFIG, "a mirror or source");
+}
+
 static void place_and_create(const struct js_request *request, const struct stream_config *config)
 {
     struct js_edge *edge = request->edge;
@@ -150,7 +156,8 @@ static void create_by_directory(const struct js_request *request)
 {
     struct js_config read;
     if (js_config_read(request, &read) && !refuse_markers(request, &read.config) &&
-        !refuse_reservation(request, &read.config) && !refuse_replicas(request, &read.config)) {
+        !refuse_origins(request, &read.config) && !refuse_reservation(request, &read.config) &&
+        !refuse_replicas(request, &read.config)) {
         place_and_create(request, &read.config);
     }
     js_config_done(&read);
@@ -195,7 +202,7 @@ static void update_by_directory(const struct js_request *request)
 {
     struct js_config read;
     if (js_config_read(request, &read) && !refuse_markers(request, &read.config) &&
-        !refuse_reservation(request, &read.config)) {
+        !refuse_origins(request, &read.config) && !refuse_reservation(request, &read.config)) {
         update_stream(request, &read.config);
     }
     js_config_done(&read);

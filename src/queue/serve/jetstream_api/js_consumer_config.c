@@ -87,23 +87,13 @@ static bool is_below_zero(uint64_t number)
     return number > INT64_MAX;
 }
 
-static bool is_early_time(struct bytes text)
-{
-    return text.len >= sizeof("1970-01-01T00:00:00Z") - 1 && text.data[4] == '-' &&
-           bytes_cmp(text, BYTES_LITERAL("1970-01-02")) < 0;
-}
-
 /* Reads a timestamp field, returning 0 if it is absent. No message predates 1970, so all earlier
  * times are equivalent and become 1. */
 static uint64_t draft_time(struct draft_source *source, const char *key)
 {
-    struct bytes text = draft_text(source, key);
     uint64_t time_ns = 0;
-    if (text.len == 0) {
-        return 0;
-    }
-    source->ok &= text_parse_utc_ns(text, &time_ns) == ERR_OK || is_early_time(text);
-    return time_ns == 0 ? 1 : time_ns;
+    js_field_time(source->object, key, &time_ns, &source->ok);
+    return time_ns;
 }
 
 uint64_t js_field_pause_until(const json_t *object, bool *ok)
@@ -111,7 +101,7 @@ uint64_t js_field_pause_until(const json_t *object, bool *ok)
     struct bytes text = {0};
     uint64_t time_ns = 0;
     js_field_text(object, "pause_until", &text, ok);
-    if (text.len == 0 || is_early_time(text)) {
+    if (text.len == 0 || js_is_early_time(text)) {
         return 0;
     }
     const enum err err = text_parse_utc_ns(text, &time_ns);

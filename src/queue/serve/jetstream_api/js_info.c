@@ -83,6 +83,7 @@ static bool begin_stream_info(const struct js_request *request, struct stream_vi
     view->entry.group = request->stream->group;
     view->out = js_answer_begin(request);
     out_stream_head(view->out, request->edge, &view->entry);
+    js_out_origin_states(view->out, request, &view->entry);
     out_stream_state(view->out, &view->state);
     return true;
 }

@@ -28,7 +28,7 @@ void js_on_replay(const struct js_request *request)
         js_refuse(request, JS_ERR_BAD_REQUEST,
                   "the dead-letter stream is in a different data group than the stream");
     } else if (!stream_list_matches(stream->config.subjects, subject) &&
-               stream->extra.transform.from.len == 0) {
+               stream->extra.transform.from.len == 0 && stream->config.origins.len == 0) {
         js_refuse(request, JS_ERR_BAD_REQUEST, "the stream no longer accepts this subject");
     } else {
         const struct stream_publish publish = {

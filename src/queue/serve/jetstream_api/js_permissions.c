@@ -4,10 +4,12 @@
  * Subject rules are often written for nats-server: they allow all of $JS.API except for some denied
  * subjects. Flotilla's API extensions must not bypass such rules. So a request that names a subject
  * to store a message under needs permission to publish to that subject, and a request that sets up
- * a stream or consumer needs permission to create it. */
+ * a stream or consumer needs permission to create it. A mirror or source needs permission to get
+ * the messages of its origin. */
 #include "jetstream_api/js_api.h"
 #include "jetstream_api/js_consumer.h"
 #include "jetstream_api/js_move.h"
+#include "jetstream_api/js_streams.h"
 #include "jetstream_runtime/js_publish.h"
 #include "subject/subject.h"
 
@@ -50,6 +52,30 @@ static bool may_send_letters(const struct js_request *request)
     return may;
 }
 
+/* Also true for an invalid name, because no such configuration is accepted. */
+static bool may_read_origin(const struct js_request *request, const json_t *origin)
+{
+    char subject[JS_NAME_MAX + 32];
+    struct bytes name = json_in_text(json_object_get(origin, "name"));
+    if (!stream_name_is_valid(name)) {
+        return true;
+    }
+    (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.MSG.GET.%.*s", BYTES_PRINT(name));
+    return broker_publisher_may(request->edge->broker, bytes_of_str(subject));
+}
+
+static bool may_read_origins(const struct js_request *request)
+{
+    json_t *root = js_body_parse(request->msg.data);
+    const json_t *sources = json_object_get(root, "sources");
+    bool may = may_read_origin(request, json_object_get(root, "mirror"));
+    for (size_t i = 0; may && i < json_array_size(sources); i++) {
+        may = may_read_origin(request, json_array_get(sources, i));
+    }
+    json_decref(root);
+    return may;
+}
+
 /* Returns a description of the permission that the client lacks, or NULL if it lacks none. */
 static const char *right_lacking(const struct js_request *request)
 {
@@ -65,6 +91,9 @@ static const char *right_lacking(const struct js_request *request)
     if ((handle == js_consumer_on_create || handle == js_consumer_on_durable) &&
         !may_send_letters(request)) {
         return "publish to dead_letter_subject";
+    }
+    if ((handle == js_on_create || handle == js_on_update) && !may_read_origins(request)) {
+        return "read the origin of a mirror or source ($JS.API.STREAM.MSG.GET.<origin>)";
     }
     return NULL;
 }

@@ -270,7 +270,7 @@ static void pass_answer_on(struct js_web_call *call, const json_t *answer)
 /* Returns why a message cannot be published to `subject` in this stream, or NULL if it can. */
 static const char *fault_of_subject(const struct js_stream *stream, struct bytes subject)
 {
-    if (!stream_list_matches(stream->config.subjects, subject) ||
+    if (!stream_captures(&stream->config, subject) ||
         bytes_has_prefix(subject, BYTES_LITERAL("$JS."))) {
         return "the stream does not accept this subject: flotilla queue ls lists its subjects";
     }

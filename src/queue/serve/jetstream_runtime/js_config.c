@@ -42,9 +42,9 @@ static const struct stream_flag_field {
 /* Settings that nats-server supports and Flotilla rejects unless they have their default value.
  * `allow_msg_ttl` is ignored instead, because the Python client sets it on every bucket; a message
  * that uses a TTL is rejected at publish time (js_publish.c). */
-static const char *const STREAM_FIELDS_LACKING[] = {
-    "mirror",       "sources",       "placement",          "template_owner", "allow_msg_counter",
-    "allow_atomic", "allow_batched", "allow_msg_schedules"};
+static const char *const STREAM_FIELDS_LACKING[] = {"placement",         "template_owner",
+                                                    "allow_msg_counter", "allow_atomic",
+                                                    "allow_batched",     "allow_msg_schedules"};
 
 static const char *const RETENTION_WORDS[] = {"limits", "interest", "workqueue", NULL};
 static const char *const DISCARD_WORDS[] = {"old", "new", NULL};
@@ -90,6 +90,24 @@ void js_field_count(const json_t *object, const char *key, uint64_t *value, bool
     js_field_number(object, key, &number, ok);
     *ok = *ok && number >= 0;
     *value = (uint64_t)number;
+}
+
+bool js_is_early_time(struct bytes text)
+{
+    return text.len >= sizeof("1970-01-01T00:00:00Z") - 1 && text.data[4] == '-' &&
+           bytes_cmp(text, BYTES_LITERAL("1970-01-02")) < 0;
+}
+
+void js_field_time(const json_t *object, const char *key, uint64_t *value, bool *ok)
+{
+    struct bytes text = {NULL, 0};
+    uint64_t time_ns = 0;
+    js_field_text(object, key, &text, ok);
+    if (text.len == 0) {
+        return;
+    }
+    *ok &= text_parse_utc_ns(text, &time_ns) == ERR_OK || js_is_early_time(text);
+    *value = time_ns == 0 ? 1 : time_ns;
 }
 
 unsigned js_field_word(const json_t *object, const char *key, const char *const *words, bool *ok)
@@ -158,7 +176,7 @@ struct config_draft {
     int64_t window;
     int64_t marker_ttl;
     int64_t replicas;
-    bool mirror_direct;
+    const char *origins_fault;
     bool has_bad_subject;
 };
 
@@ -231,7 +249,7 @@ static bool read_stream_fields(struct js_config *read, struct config_draft *draf
     js_field_number(root, "max_age", &draft->max_age, &ok);
     js_field_number(root, "duplicate_window", &draft->window, &ok);
     js_field_number(root, "num_replicas", &draft->replicas, &ok);
-    js_field_flag(root, "mirror_direct", &draft->mirror_direct, &ok);
+    draft->origins_fault = js_origins_read(read, &ok);
     js_field_number(root, "subject_delete_marker_ttl", &draft->marker_ttl, &ok);
     config->marker_ttl_ns = (uint64_t)draft->marker_ttl;
     config->max_age_ns = (uint64_t)draft->max_age;
@@ -263,8 +281,14 @@ static const char *fault_of_mappings(const struct stream_config *config,
     if (transform->from.len > 0 && !js_mapping_is_valid(transform)) {
         return "stream configuration for subject transform not valid";
     }
+    if (transform->from.len > 0 && config->is_mirror) {
+        return "subject_transform on a mirror is not supported by this server";
+    }
     if (again->from.len == 0) {
         return NULL;
+    }
+    if (config->origins.len > 0) {
+        return "republish with a mirror or sources is not supported by this server";
     }
     if (!js_mapping_is_valid(again)) {
         return "stream configuration for republish not valid";
@@ -294,8 +318,8 @@ static const char *fault_of_draft(const struct stream_config *config,
     if (draft->marker_ttl < 0) {
         return "subject delete marker TTL must not be negative";
     }
-    if (draft->mirror_direct) {
-        return "stream has no mirror but does have mirror direct";
+    if (draft->origins_fault != NULL) {
+        return draft->origins_fault;
     }
     return draft->has_bad_subject ? "invalid subject" : fault_of_mappings(config, &draft->extra);
 }
@@ -345,6 +369,7 @@ bool js_config_read(const struct js_request *request, struct js_config *ret_conf
     const struct stream_config *config = &ret_config->config;
     *ret_config = (struct js_config){.root = js_body_parse(request->msg.data)};
     buf_init(&ret_config->subjects, STREAM_SUBJECTS_BYTES);
+    buf_init(&ret_config->origins, STREAM_ORIGINS_BYTES);
     buf_init(&ret_config->extra, STREAM_EXTRA_MAX);
     if (ret_config->root == NULL || text_trim(request->msg.data).len == 0 ||
         !read_stream_fields(ret_config, &draft)) {
@@ -376,6 +401,7 @@ void js_config_done(struct js_config *config)
     json_decref(config->root);
     buf_done(&config->subjects);
     buf_done(&config->extra);
+    buf_done(&config->origins);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
@@ -449,11 +475,14 @@ void js_out_config(struct json_out *out, const struct stream_config *config)
     struct bytes subject;
     json_out_field_object(out, "config");
     json_out_field_bytes(out, "name", config->name);
-    json_out_field_array(out, "subjects");
-    for (struct bytes list = config->subjects; stream_list_next(&list, &subject);) {
-        json_out_bytes(out, subject);
+    if (config->subjects.len > 0) {
+        json_out_field_array(out, "subjects");
+        for (struct bytes list = config->subjects; stream_list_next(&list, &subject);) {
+            json_out_bytes(out, subject);
+        }
+        json_out_array_end(out);
     }
-    json_out_array_end(out);
+    js_out_origins(out, config);
     json_out_field_str(out, "retention", RETENTION_WORDS[config->retention]);
     for (size_t i = 0; i < ROWS_OF(STREAM_LIMIT_FIELDS); i++) {
         uint64_t limit = get_u64((const uint8_t *)config + STREAM_LIMIT_FIELDS[i].offset);
@@ -470,7 +499,7 @@ void js_out_config(struct json_out *out, const struct stream_config *config)
     if (config->first_sequence > 1) {
         json_out_field_u64(out, "first_seq", config->first_sequence);
     }
-    json_out_field_bool(out, "mirror_direct", false);
+    json_out_field_bool(out, "mirror_direct", config->mirror_direct);
     for (size_t i = 0; i < ROWS_OF(STREAM_FLAG_FIELDS); i++) {
         bool is_set = *(const bool *)((const char *)config + STREAM_FLAG_FIELDS[i].offset);
         if (is_set || STREAM_FLAG_FIELDS[i].is_always_told) {

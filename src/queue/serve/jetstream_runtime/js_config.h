@@ -40,6 +40,7 @@ struct js_config {
     json_t *root;
     struct buf subjects;
     struct buf extra;
+    struct buf origins;
 };
 
 /* Parses the configuration in a STREAM.CREATE or STREAM.UPDATE request. Returns false after
@@ -56,6 +57,10 @@ void js_field_text(const json_t *object, const char *key, struct bytes *value, b
 void js_field_flag(const json_t *object, const char *key, bool *value, bool *ok);
 void js_field_number(const json_t *object, const char *key, int64_t *value, bool *ok);
 void js_field_count(const json_t *object, const char *key, uint64_t *value, bool *ok);
+/* True if the RFC 3339 time is before 1970-01-02, as the zero time of clients is. */
+bool js_is_early_time(struct bytes text);
+/* Reads an RFC 3339 time as Unix nanoseconds. A time up to the epoch reads as 1. */
+void js_field_time(const json_t *object, const char *key, uint64_t *value, bool *ok);
 /* Returns the field `key` if it exists and has the given type, else NULL. A field of another type
  * sets `*ok` to false. */
 const json_t *js_field_of_type(const json_t *object, const char *key, json_type type, bool *ok);
@@ -70,5 +75,17 @@ const json_t *js_field_metadata(json_t *object, bool *ok);
 bool js_metadata_write(const json_t *metadata, struct buf *to);
 /* True if `value` is missing, null, false, 0 or empty, or is an object with only such values. */
 bool js_is_default(json_t *value);
+
+/* ---- mirrors and sources (js_origins.c) ------------------------------------------------------ */
+
+/* Reads the origins in read->root into read->config. A field of the wrong type sets `*ok` to false.
+ * Returns an error text if the origins cannot be used, otherwise NULL. */
+const char *js_origins_read(struct js_config *read, bool *ok);
+/* Writes the configuration's JSON field "mirror" or "sources", if the stream has origins. */
+void js_out_origins(struct json_out *out, const struct stream_config *config);
+/* Writes the stream info's JSON field "mirror" or "sources", if the stream has origins.
+ * request->txn must be a snapshot of the stream's group. */
+void js_out_origin_states(struct json_out *out, const struct js_request *request,
+                          const struct stream_entry *entry);
 
 #endif

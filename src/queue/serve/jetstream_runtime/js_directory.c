@@ -229,13 +229,14 @@ static enum err put_js_stream(void *context, const struct stream_entry *entry)
     if (stream != NULL) {
         remove_js_stream(edge, stream);
     }
-    stream =
-        mem_alloc(sizeof(*stream) + config->name.len + config->subjects.len + config->extra.len);
+    stream = mem_alloc(sizeof(*stream) + config->name.len + config->subjects.len +
+                       config->extra.len + config->origins.len);
     uint8_t *at = (uint8_t *)(stream + 1);
     stream->config = *config;
     stream->config.name = js_keep_bytes(&at, config->name);
     stream->config.subjects = js_keep_bytes(&at, config->subjects);
     stream->config.extra = js_keep_bytes(&at, config->extra);
+    stream->config.origins = js_keep_bytes(&at, config->origins);
     stream->extra = js_extra_of(&stream->config);
     js_weigh(edge, 0, stream_config_weight(config));
     stream->name = stream->config.name;

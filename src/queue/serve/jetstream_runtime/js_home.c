@@ -49,6 +49,7 @@ static void open_home(struct loop_timer *timer)
         return;
     }
     home->is_open = true;
+    js_relays_open(home);
     js_maintenance_open(home);
     js_pass_waiting(home->place);
 }
@@ -85,6 +86,7 @@ void js_home_close(struct js_group *group)
     if (home->is_open) {
         home->edge->hooks->home_close(home);
         js_maintenance_close(home);
+        js_relays_close(home);
     }
     if (home->is_reading) {
         node_read_cancel(group->edge->node_edge, &home->reading);

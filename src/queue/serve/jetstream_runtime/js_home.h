@@ -9,6 +9,7 @@
 #define JETSTREAM_RUNTIME_JS_HOME_H
 
 #include "jetstream_runtime/js_maintenance.h"
+#include "jetstream_runtime/js_relay.h"
 #include "jetstream_runtime/js_request.h"
 #include "node/node.h"
 
@@ -28,6 +29,7 @@ struct js_home {
     struct node_reading reading;
     struct loop_timer again;
     struct js_maintenance tend;
+    struct js_relays relays;
 };
 
 /* Returns the group's home, or NULL if this edge thread is not currently its home. */

@@ -196,6 +196,7 @@ static void doubt_group(struct js_home *home)
         CONTAINER_OF(link, struct js_stream, in_group)->settled = 0;
     }
     home->tend.search_at = loop_now(home->edge->loop) + SEARCH_DELAY;
+    js_relays_doubt(home);
     js_maintenance_directory(home);
 }
 
@@ -247,6 +248,7 @@ static void on_tend_timer(struct loop_timer *timer)
 
 void js_maintenance_directory(struct js_home *home)
 {
+    js_relays_follow(home);
     home->tend.is_unsettled = true;
     home->tend.has_news = true;
     tend_by(home, loop_now(home->edge->loop));

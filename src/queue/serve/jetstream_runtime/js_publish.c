@@ -194,8 +194,9 @@ struct stream_publish js_publish_of(struct bytes subject, struct bytes headers, 
     return publish;
 }
 
-static bool has_disk_room(struct js_group *group)
+bool js_has_room(const struct js_stream *stream)
 {
+    struct js_group *group = stream->place;
     struct js_edge *edge = group->edge;
     clk_ns now = loop_now(edge->loop);
     if (group->room_at != now) {
@@ -217,8 +218,7 @@ static enum err write_publish_op(const struct js_stream *stream,
                                  const struct stream_publish *publish)
 {
     struct stream_batch *batch = js_op_begin(stream->place->edge, stream->group);
-    return has_disk_room(stream->place) ? stream_write_publish(batch, stream->id, publish)
-                                        : ERR_NO_SPACE;
+    return js_has_room(stream) ? stream_write_publish(batch, stream->id, publish) : ERR_NO_SPACE;
 }
 
 /* True if `stream` has already republished the current message, which has returned to it through
@@ -307,10 +307,8 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
     }
 }
 
-/* Returns the subject under which the stream stores a message, after its subject transform. The
- * result may point into `dest`. */
-static struct bytes stored_subject(const struct js_stream *stream, struct bytes subject,
-                                   uint8_t dest[JS_MAPPING_MAX])
+struct bytes js_stored_subject(const struct js_stream *stream, struct bytes subject,
+                               uint8_t dest[JS_MAPPING_MAX])
 {
     struct bytes mapped = stream->extra.transform.from.len == 0
                               ? subject
@@ -328,7 +326,7 @@ bool js_publish_take(struct broker_sub *sub, const struct broker_msg *msg)
         return false;
     }
     const struct stream_publish publish =
-        js_publish_of(stored_subject(stream, msg->subject, mapped), msg->headers, msg->data);
+        js_publish_of(js_stored_subject(stream, msg->subject, mapped), msg->headers, msg->data);
     js_publish_to(stream, &publish, stream->config.no_ack ? bytes_of(NULL, 0) : msg->reply);
     js_queue_pace(stream->place);
     return true;
@@ -340,9 +338,9 @@ enum err js_publish(struct js_edge *edge, const struct js_msg *msg, js_done_fn *
     MAP_FOREACH (node, &edge->directory.by_id) {
         const struct js_stream *stream = CONTAINER_OF(node, struct js_stream, by_id);
         uint8_t mapped[JS_MAPPING_MAX];
-        if (!stream->deleting && stream_list_matches(stream->config.subjects, msg->subject)) {
+        if (!stream->deleting && stream_captures(&stream->config, msg->subject)) {
             const struct stream_publish publish = js_publish_of(
-                stored_subject(stream, msg->subject, mapped), msg->headers, msg->data);
+                js_stored_subject(stream, msg->subject, mapped), msg->headers, msg->data);
             return js_op_end(edge, write_publish_op(stream, &publish), done, note);
         }
     }

@@ -18,6 +18,12 @@ struct stream_publish js_publish_of(struct bytes subject, struct bytes headers, 
  * empty. */
 void js_publish_to(const struct js_stream *stream, const struct stream_publish *publish,
                    struct bytes reply);
+/* True if the stream's replicas have disk space for more messages. */
+bool js_has_room(const struct js_stream *stream);
+/* Returns the subject under which the stream stores a message, after its subject transform. The
+ * result may point into `dest`. */
+struct bytes js_stored_subject(const struct js_stream *stream, struct bytes subject,
+                               uint8_t dest[JS_MAPPING_MAX]);
 /* Withdraws what this edge has reported about full streams. */
 void js_publish_close(struct js_edge *edge);
 

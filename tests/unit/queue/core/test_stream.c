@@ -6,6 +6,7 @@
 #include "consumer/consumer.h"
 #include "restore/restore.h"
 #include "restore/restore_rows.h"
+#include "stream/stream_origin.h"
 #include "stream_test.h"
 
 #include <stdio.h>
@@ -822,6 +823,68 @@ static void batches_replies_and_rows_have_golden_bytes(void **state)
     assert_int_equal(world_digest(w).low, UINT64_C(0x84b8f092884e6e78));
 }
 
+/* ---- mirrors and sources --------------------------------------------------------------------- */
+
+static void configure_source(struct world *w, const char *name)
+{
+    struct buf origins;
+    buf_init(&origins, STREAM_ORIGINS_BYTES);
+    struct writer list = writer_of(&origins);
+    stream_origin_write(&list, &(struct stream_origin){.name = str(name)});
+    stream_test_configure(w, ID, (struct stream_config){.origins = buf_bytes(&origins)});
+    buf_done(&origins);
+}
+
+/* Relays the message that follows `after` in the origin with this ID. */
+static struct stream_result relay_one(struct world *w, uint64_t origin, uint64_t after)
+{
+    struct stream_entry entry;
+    struct stream_batch batch;
+    struct buf messages;
+    assert_int_equal(stream_get_entry(&w->txn, ID, &entry), ERR_OK);
+    stream_batch_init(&batch);
+    buf_init(&messages, STREAM_BATCH_BYTES);
+    struct writer to = writer_of(&messages);
+    stream_relay_add(
+        &to, &(struct stream_publish){.message.subject = str("a"), .copy_sequence = after + 1});
+    const struct stream_relay relay = {.version = entry.version,
+                                       .origin = origin,
+                                       .after = after,
+                                       .upto = after + 1,
+                                       .messages = buf_bytes(&messages)};
+    assert_int_equal(stream_write_relay(&batch, ID, &relay), ERR_OK);
+    struct stream_result result = stream_test_one(w, &batch);
+    stream_batch_done(&batch);
+    buf_done(&messages);
+    return result;
+}
+
+static void repeated_and_late_relay_operations_copy_nothing(void **state)
+{
+    struct world *w = *state;
+    configure_source(w, "A");
+    assert_true(relay_one(w, OTHER, 0).flag);
+    struct stream_result repeated = relay_one(w, OTHER, 0);
+    assert_true(!repeated.flag && repeated.value == 1);
+    assert_false(relay_one(w, OTHER, 2).flag);
+    assert_true(relay_one(w, OTHER + 1, 0).flag); /* the origin was created again */
+    assert_int_equal(relay_one(w, OTHER, 1).error, STREAM_E_UNAVAILABLE);
+    assert_int_equal(stream_test_get(w, ID).messages, 2);
+}
+
+static void the_positions_of_removed_sources_are_bounded(void **state)
+{
+    struct world *w = *state;
+    for (unsigned i = 0; i < 5 * STREAM_ORIGINS_MAX; i++) {
+        char name[16];
+        (void)snprintf(name, sizeof(name), "A%u", i);
+        configure_source(w, name);
+        assert_true(relay_one(w, OTHER, 0).flag);
+    }
+    assert_in_range(stream_test_rows(w, TABLE_STREAM_PARTS), 4 * STREAM_ORIGINS_MAX,
+                    4 * STREAM_ORIGINS_MAX + 32);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -843,6 +906,8 @@ int main(void)
         WORLD_TEST(the_longest_subjects_are_kept_apart),
         WORLD_TEST(more_subjects_than_an_entry_holds_are_all_counted),
         WORLD_TEST(copies_keep_sequence_and_time_until_the_stream_has_its_own),
+        WORLD_TEST(repeated_and_late_relay_operations_copy_nothing),
+        WORLD_TEST(the_positions_of_removed_sources_are_bounded),
         WORLD_TEST(a_message_that_is_moved_is_in_one_stream),
         WORLD_TEST(a_restore_brings_streams_with_their_messages),
         WORLD_TEST(only_a_subjects_last_message_leaves_a_marker),

@@ -1,0 +1,74 @@
+/* Implements the replicated part of mirrors and sources (ADR 0094). An origin is a stream whose
+ * messages another stream copies.
+ *
+ * For each of its origins, a stream stores a position: the origin's sequence number up to which
+ * everything is copied. A relay operation stores messages and advances the position in one Raft
+ * entry, and only if the position is the one that the proposer expected. Repeated, late and
+ * competing operations therefore copy nothing twice.
+ *
+ *   stream_config.origins:  {name blob | filter blob | start sequence | start time} ...
+ *   position row:           origin ID | sequence | lag | is_blocked u8 */
+#ifndef STREAM_STREAM_ORIGIN_H
+#define STREAM_STREAM_ORIGIN_H
+
+#include "stream/stream.h"
+
+enum {
+    STREAM_ORIGINS_MAX = 256,
+    STREAM_ORIGIN_FILTER_MAX = 1024,
+    STREAM_RELAY_MESSAGES = 256 /* most messages in one relay operation */
+};
+
+/* The other retention policies may remove a message before it is copied. */
+#define STREAM_ORIGIN_NEEDS_LIMITS "the origin of a mirror or source must have limits retention"
+
+/* One origin in a stream's configuration. */
+struct stream_origin {
+    struct bytes name;
+    struct bytes filter;     /* empty means all subjects */
+    uint64_t start_sequence; /* 0 if not set */
+    uint64_t start_time_ns;  /* a date; 0 if not set; ignored if start_sequence is set */
+};
+
+void stream_origin_write(struct writer *w, const struct stream_origin *origin);
+/* Removes the first origin from an encoded list. Returns false if the list is empty or
+ * malformed. */
+bool stream_origin_next(struct bytes *list, struct stream_origin *ret_origin);
+/* Finds the origin with this index in the list. Returns false if there is none. */
+bool stream_origin_at(struct bytes list, uint64_t index, struct stream_origin *ret_origin);
+
+/* How far a stream has copied one origin. */
+struct stream_position {
+    uint64_t origin; /* ID of the origin stream; 0 if nothing was relayed yet */
+    uint64_t sequence;
+    uint64_t lag;    /* messages left in the origin when the last operation was proposed */
+    bool is_blocked; /* the stream rejected the next message, for example because it is full */
+};
+
+/* Reads the position of stream `id` in an origin. A missing row reads as all zeros. */
+ERR_CHECKED enum err stream_position_get(struct table_txn *txn, uint64_t id,
+                                         const struct stream_origin *origin,
+                                         struct stream_position *ret_position);
+
+/* A relay operation, which holds all selected messages of the origin in (after, upto]. */
+struct stream_relay {
+    uint64_t version; /* version of the receiving stream's configuration */
+    uint64_t index;   /* index of the origin in that configuration */
+    uint64_t origin;  /* ID of the origin stream */
+    uint64_t after;   /* the expected position; UINT64_MAX only asks for the position */
+    uint64_t upto;
+    uint64_t lag;          /* messages in the origin after `upto` */
+    struct bytes messages; /* written by stream_relay_add */
+};
+
+/* Appends a message to a relay operation's `messages`. The message's copy_sequence and copy_time_ns
+ * are its sequence number and time in the origin. The message must pass stream_publish_fits. */
+void stream_relay_add(struct writer *w, const struct stream_publish *publish);
+/* Appends a relay operation, which needs feature level 3. The result's `value` is the position
+ * afterwards, and `flag` is true if the position has reached `upto`. `more` is a varint: the number
+ * of messages that were skipped because they can never fit. The result is STREAM_E_UNAVAILABLE if
+ * the version or the origin's ID is not current. */
+ERR_CHECKED enum err stream_write_relay(struct stream_batch *batch, uint64_t stream,
+                                        const struct stream_relay *relay);
+
+#endif

@@ -1,0 +1,201 @@
+/* Applies relay operations, and keeps a stream's positions in its origins (see stream_origin.h). */
+#include "stream/stream_origin.h"
+#include "stream/stream_priv.h"
+
+enum {
+    /* Positions outlive their source, so that a source that is added again continues. Beyond this
+     * number of positions, those of removed sources are deleted. */
+    POSITIONS_MAX = 4 * STREAM_ORIGINS_MAX
+};
+
+/* ---- positions ------------------------------------------------------------------------------- */
+
+static struct bytes position_key(struct stream_key *key, uint64_t id,
+                                 const struct stream_origin *origin)
+{
+    stream_key_own(key, id, STREAM_OWN_POSITION);
+    stream_key_text(key, origin->name);
+    stream_key_text(key, BYTES_LITERAL(" "));
+    return stream_key_text(key, origin->filter);
+}
+
+bool stream_position_decode(struct bytes value, struct stream_position *ret_position)
+{
+    struct reader r = reader_of(value);
+    ret_position->origin = read_varint(&r);
+    ret_position->sequence = read_varint(&r);
+    ret_position->lag = read_varint(&r);
+    ret_position->is_blocked = read_u8(&r) != 0;
+    return apply_body_whole(&r);
+}
+
+enum err stream_position_get(struct table_txn *txn, uint64_t id, const struct stream_origin *origin,
+                             struct stream_position *ret_position)
+{
+    struct stream_key key;
+    struct bytes row = {NULL, 0};
+    enum err err = table_get(txn, TABLE_STREAM_PARTS, position_key(&key, id, origin), &row);
+    *ret_position = (struct stream_position){.origin = 0};
+    if (err != ERR_OK) {
+        return err_ignore(err, ERR_NOT_FOUND);
+    }
+    return stream_position_decode(row, ret_position) ? ERR_OK : ERR_CORRUPT;
+}
+
+static enum err position_put(struct stream_work *work, struct bytes key,
+                             const struct stream_position *position)
+{
+    struct writer w = writer_from_start(&work->row);
+    write_varint(&w, position->origin);
+    write_varint(&w, position->sequence);
+    write_varint(&w, position->lag);
+    write_u8(&w, position->is_blocked ? 1 : 0);
+    TRY(w.err);
+    return table_put(work->a->txn, TABLE_STREAM_PARTS, key, buf_bytes(&work->row));
+}
+
+struct position_search {
+    struct bytes origins;
+    uint32_t count;
+    struct stream_key unused; /* the first position of a removed source; empty if there is none */
+};
+
+static enum err visit_position(void *context, struct bytes key, struct bytes value)
+{
+    struct position_search *search = context;
+    struct bytes rest = bytes_from(key, STREAM_OWN_BYTES);
+    size_t end = bytes_find(rest, ' ');
+    (void)value;
+    search->count++;
+    if (search->unused.len == 0 && end < rest.len &&
+        !stream_origins_have(search->origins, bytes_of(rest.data, end),
+                             bytes_from(rest, end + 1))) {
+        stream_key_text(&search->unused, key);
+    }
+    return ERR_OK;
+}
+
+/* Makes room for one more position. */
+static enum err limit_positions(struct table_txn *txn, const struct stream_entry *entry)
+{
+    struct stream_key prefix;
+    struct position_search search = {.origins = entry->config.origins};
+    TRY(table_each(txn, TABLE_STREAM_PARTS, stream_key_own(&prefix, entry->id, STREAM_OWN_POSITION),
+                   visit_position, &search));
+    return search.count >= POSITIONS_MAX && search.unused.len > 0
+               ? table_delete(txn, TABLE_STREAM_PARTS,
+                              bytes_of(search.unused.data, search.unused.len))
+               : ERR_OK;
+}
+
+/* ---- the relay operation --------------------------------------------------------------------- */
+
+static bool relayed_next(struct reader *messages, struct stream_publish *ret_publish)
+{
+    struct bytes stored;
+    struct bytes body = read_raw(messages, read_u32(messages));
+    return reader_ok(messages) && stream_publish_decode(body, ret_publish, &stored);
+}
+
+/* Decodes the operation and counts its messages. Returns false if the operation is malformed. */
+static bool relay_decode(struct bytes body, struct stream_relay *relay, uint64_t *ret_count)
+{
+    struct reader r = reader_of(body);
+    relay->version = read_varint(&r);
+    relay->index = read_varint(&r);
+    relay->origin = read_varint(&r);
+    relay->after = read_varint(&r);
+    relay->upto = read_varint(&r);
+    relay->lag = read_varint(&r);
+    relay->messages = bytes_from(body, body.len - reader_left(&r));
+    uint64_t last = relay->after;
+    for (*ret_count = 0; reader_left(&r) > 0; ++*ret_count) {
+        struct stream_publish publish;
+        if (!relayed_next(&r, &publish) || publish.copy_sequence <= last ||
+            publish.take_stream != 0) {
+            return false;
+        }
+        last = publish.copy_sequence;
+    }
+    return reader_ok(&r) && relay->origin > 0 && last <= relay->upto &&
+           *ret_count <= STREAM_RELAY_MESSAGES;
+}
+
+/* True if the stream would reject the message even when empty. */
+static bool never_fits(const struct stream_open *open, const struct stream_message *message)
+{
+    const struct stream_config *config = &open->config;
+    size_t size = message->headers.len + message->data.len;
+    uint32_t stored = (uint32_t)(STREAM_STORED_HEAD + message->subject.len + size);
+    return (config->max_message_size > 0 && size > config->max_message_size) ||
+           (config->max_bytes > 0 &&
+            stream_weight(open, 2 * stored + (message->headers.len > 0)) > config->max_bytes);
+}
+
+/* Stores the messages until the stream rejects one, and advances the position over them. */
+static enum err store_relayed(struct stream_open *open, struct bytes messages,
+                              struct stream_position *position, uint64_t *ret_skipped)
+{
+    struct reader r = reader_of(messages);
+    for (struct stream_publish publish; !position->is_blocked && relayed_next(&r, &publish);) {
+        struct stream_result result = {.error = 0};
+        uint64_t sequence = publish.copy_sequence;
+        publish.copy_sequence = open->config.is_mirror ? sequence : 0;
+        if (never_fits(open, &publish.message)) {
+            ++*ret_skipped;
+        } else {
+            TRY(stream_store(open, &publish, &result));
+        }
+        position->is_blocked = result.error != 0;
+        if (!position->is_blocked) {
+            position->sequence = sequence;
+            position->lag--;
+        }
+    }
+    return ERR_OK;
+}
+
+enum err stream_relay_apply(struct stream_open *open, struct bytes body,
+                            struct stream_result *result)
+{
+    struct stream_work *work = open->work;
+    struct stream_relay relay;
+    struct stream_entry entry;
+    struct stream_origin origin;
+    struct stream_position position;
+    struct stream_key key;
+    uint64_t count = 0;
+    uint64_t skipped = 0;
+    if (!relay_decode(body, &relay, &count)) {
+        return stream_refuse_malformed(result);
+    }
+    TRY(stream_get_entry(work->a->txn, open->row.stream.id, &entry));
+    if (relay.version != entry.version ||
+        !stream_origin_at(entry.config.origins, relay.index, &origin)) {
+        return stream_refuse_busy(result);
+    }
+    TRY(stream_position_get(work->a->txn, entry.id, &origin, &position));
+    if (relay.origin < position.origin) {
+        return stream_refuse_busy(result); /* the origin was deleted and created again */
+    }
+    if (relay.origin > position.origin) {
+        position.sequence = entry.config.is_mirror ? open->row.stream.last : 0;
+    }
+    result->value = position.sequence;
+    if (relay.after != position.sequence) {
+        return ERR_OK;
+    }
+    /* The key is built before the first write, which invalidates `origin`. */
+    struct bytes where = position_key(&key, entry.id, &origin);
+    TRY(position.origin == 0 ? limit_positions(work->a->txn, &entry) : ERR_OK);
+    position = (struct stream_position){
+        .origin = relay.origin, .sequence = relay.after, .lag = relay.lag + count};
+    TRY(store_relayed(open, relay.messages, &position, &skipped));
+    position.sequence = position.is_blocked ? position.sequence : relay.upto;
+    struct writer w = writer_from_start(&work->text);
+    write_varint(&w, skipped);
+    TRY(w.err);
+    *result = (struct stream_result){
+        .flag = !position.is_blocked, .value = position.sequence, .more = buf_bytes(&work->text)};
+    return position_put(work, where, &position);
+}

@@ -1,0 +1,251 @@
+#!/usr/bin/env python3
+"""Tests mirrors and sources on three nodes: beside nats-server, at their limits, and through crashes.
+
+nats_mirror_test.py FLOTILLA [CASE...]: prints TAP. Standard library only. The cases share one cluster.
+"""
+
+import base64
+import json
+import pathlib
+import subprocess
+import sys
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import nats_rig  # noqa: E402
+import released  # noqa: E402
+import rig  # noqa: E402
+from nats_rig import Link  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1]).resolve()
+CLUSTER = nats_rig.Cluster(PROGRAM, 3)
+UNAVAILABLE, INVALID, NOT_FOUND, NOT_STORED = 10008, 10052, 10059, 10077
+Json = dict[str, Any]
+
+
+def error_of(answer: Json) -> int | None:
+    return answer.get("error", {}).get("err_code")
+
+
+def api(node: rig.Node, suffix: str, body: Json | bytes = b"") -> Json:
+    """Repeats the request while the server is unavailable or silent."""
+    def answered() -> Json | None:
+        with Link(node.nats, timeout_s=5) as link:
+            answer = link.api(suffix, body)
+        return answer if error_of(answer) != UNAVAILABLE else None
+    return wait_until(f"{suffix} is answered", answered, rig.START_LIMIT_S)
+
+
+def configure(node: rig.Node, name: str, verb: str = "CREATE", **config: Any) -> Json:
+    return api(node, f"STREAM.{verb}.{name}", {"name": name, **config})
+
+
+def create(node: rig.Node, name: str, **config: Any) -> Json:
+    check("config" in (made := configure(node, name, **config)), f"{name}: {made}")
+    return made
+
+
+def publish(node: rig.Node, subject: str, data: str, headers: dict[str, str] | None = None) -> None:
+    """Stores the message once. Its data serves as the ID for retries."""
+    def stored() -> int | None:
+        with Link(node.nats, timeout_s=5) as link:
+            return json.loads(link.request(subject, data, {"Nats-Msg-Id": data[:40], **(headers or {})}).data or "{}").get("seq")
+    wait_until("the message is stored", stored, rig.START_LIMIT_S)
+
+
+def origins_of(info: Json) -> list[Json]:
+    return [info["mirror"]] if "mirror" in info else info.get("sources", [])
+
+
+def wait_copied(node: rig.Node, name: str, count: int) -> Json:
+    def copied() -> Json | None:
+        info = api(node, f"STREAM.INFO.{name}")
+        return info if info["state"]["messages"] >= count and not any(one["lag"] for one in origins_of(info)) else None
+    info = wait_until(f"{name} has {count} messages and no lag", copied, rig.START_LIMIT_S)
+    check(info["state"]["messages"] == count, info)
+    return info
+
+
+def messages(node: rig.Node, name: str) -> list[Json]:
+    state = api(node, f"STREAM.INFO.{name}")["state"]
+
+    def read() -> list[list[Json]] | None:
+        with Link(node.nats, timeout_s=10) as link:
+            numbers = range(state["first_seq"], state["last_seq"] + 1)
+            for seq in numbers:
+                link.ask(f"$JS.API.STREAM.MSG.GET.{name}", {"seq": seq})
+            found = [one["message"] for one in (json.loads(link.next_answer().data) for _ in numbers) if "message" in one]
+        return [found] if len(found) == state["messages"] else None
+    found = wait_until(f"{name} is read", read, rig.START_LIMIT_S)[0]
+    return [{**one, "data": base64.b64decode(one["data"]).decode(), "hdrs": sorted(base64.b64decode(one.get("hdrs", "")).decode().split("\r\n"))}
+            for one in sorted(found, key=lambda one: one["seq"])]
+
+
+def data_of(node: rig.Node, name: str) -> list[str]:
+    return [one["data"] for one in messages(node, name)]
+
+
+def observe(node: rig.Node) -> Json:
+    """Runs one story on a server, and returns what must be equal on both servers."""
+    create(node, "O", subjects=["o.*"], max_msg_size=1000)
+    for number, letter in enumerate("ababab", 1):
+        publish(node, f"o.{letter}", f"m{number}", {"Own": "header"})
+    api(node, "STREAM.MSG.DELETE.O", {"seq": 3})
+    origin = {"name": "O"}
+    starts = [({}, 6), ({"filter_subject": "o.b"}, 4), ({"opt_start_seq": 4}, 4), ({"opt_start_time": messages(node, "O")[3]["time"]}, 3)]
+    streams = {f"M{i}": ({"mirror": origin | start}, count) for i, (start, count) in enumerate(starts)}
+    streams |= {f"S{i}": ({"sources": [origin | start]}, count) for i, (start, count) in enumerate(starts)}
+    streams["chain"] = ({"sources": [{"name": "S0"}]}, 6)
+    seen = {}
+    for name, (config, count) in streams.items():
+        made = create(node, name, **config)["config"]
+        check({key: made.get(key) for key in ("mirror", "sources", "subjects")} == {"mirror": None, "sources": None, "subjects": None} | config, made)
+        wait_copied(node, name, count - 1)
+    publish(node, "o.b", "m7")
+    times = {one["data"]: one["time"] for one in messages(node, "O")}
+    for name, (_, count) in streams.items():
+        info = wait_copied(node, name, count)
+        seen[name] = [[(one["name"], one["lag"], one["active"] >= 0) for one in origins_of(info)], info["state"]["bytes"],
+                      [one | {"time": one["time"] == times[one["data"]]} for one in messages(node, name)]]
+    mistakes = [("E", "CREATE", {"mirror": origin, "subjects": ["e"]}), ("E", "CREATE", {"mirror": origin, "sources": [origin]}),
+                ("E", "CREATE", {"mirror": {"name": "E"}}), ("E", "CREATE", {"sources": [{"name": "E"}]}),
+                ("E", "CREATE", {"mirror": origin, "max_msg_size": 10}), ("E", "CREATE", {"sources": [origin], "max_msg_size": 10}),
+                ("E", "CREATE", {"mirror_direct": True}), ("M0", "UPDATE", {}), ("M0", "UPDATE", {"mirror": origin | {"opt_start_seq": 2}}),
+                ("O", "UPDATE", {"subjects": ["o.*"], "sources": [{"name": "chain"}]})]
+    for name, verb, config in mistakes:
+        seen[f"{verb} {name} {config}"] = configure(node, name, verb, **config)["error"]
+    create(node, "early", sources=[{"name": "absent"}])
+    seen["early"] = wait_until("the missing origin is reported",
+                               lambda: [one for one in origins_of(api(node, "STREAM.INFO.early")) if "error" in one], rig.START_LIMIT_S)
+    return seen
+
+
+def copies_and_errors_equal_those_of_nats_server() -> None:
+    with nats_rig.Real() as real:
+        real.wait_ready()
+        theirs = observe(real.nodes[0])
+    for key, ours in observe(CLUSTER.nodes[0]).items():
+        check(ours == theirs[key], f"{key}: {ours} != {theirs[key]}")
+
+
+def unusable_origins_are_rejected() -> None:
+    node = CLUSTER.nodes[1]
+    create(node, "work", retention="workqueue")
+    origin = {"name": "any"}
+    for code, config in ((10140, {"sources": [origin, origin]}), (10141, {"sources": [{"name": "a.b"}]}), (10142, {"mirror": {"name": "*"}}),
+                         (10143, {"mirror": origin, "first_seq": 5}), (10025, {"sources": [1]}), (10025, {"mirror": origin | {"opt_start_time": "x"}}),
+                         (INVALID, {"mirror": origin, "subject_delete_marker_ttl": 10**9}),
+                         (INVALID, {"sources": [{"name": "work"}]}), (INVALID, {"mirror": origin | {"filter_subject": "a..b"}}),
+                         (INVALID, {"mirror": origin | {"external": {"api": "$JS.hub.API"}}}),
+                         (INVALID, {"sources": [origin | {"subject_transforms": [{"src": "a", "dest": "b"}]}]}),
+                         (INVALID, {"sources": [origin], "republish": {"src": ">", "dest": "again.>"}}),
+                         (INVALID, {"sources": [{"name": f"s{number}"} for number in range(257)]})):
+        check(error_of(answer := configure(node, "bad", **config)) == code, f"{config}: {answer}")
+
+
+def a_full_stream_reports_its_lag_and_continues_when_it_has_room() -> None:
+    node = CLUSTER.nodes[2]
+    create(node, "in")
+    publish(node, "in", "too large" * 100)
+    for number in range(5):
+        publish(node, "in", str(number), {"Nats-Expected-Stream": "in"})
+    config = {"sources": [{"name": "in"}], "discard": "new", "max_msg_size": 500}
+    create(node, "full", max_msgs=2, **config)
+    source = wait_until("the stream is blocked", lambda: [one for one in origins_of(api(node, "STREAM.INFO.full")) if error_of(one) == NOT_STORED])[0]
+    check(source["lag"] == 3, source)
+    configure(node, "full", "UPDATE", **config)
+    wait_copied(node, "full", 5)
+    check(data_of(node, "full") == list("01234"), "the messages differ")
+
+
+def sources_can_be_added_removed_and_created_again() -> None:
+    node = CLUSTER.nodes[0]
+    both = [{"name": "left"}, {"name": "right"}]
+    create(node, "sum", sources=both, duplicate_window=1)
+    for count, name in enumerate(("left", "right"), 1):
+        create(node, name)
+        publish(node, name, f"{name} 1")
+        wait_copied(node, "sum", count)
+    configure(node, "sum", "UPDATE", sources=both[1:], duplicate_window=1)
+    publish(node, "left", "left 2")
+    api(node, "STREAM.DELETE.right")
+    wait_until("the origin is missing", lambda: error_of(origins_of(api(node, "STREAM.INFO.sum"))[0]) == NOT_FOUND)
+    create(node, "right")
+    publish(node, "right", "right anew")
+    wait_copied(node, "sum", 3)
+    configure(node, "sum", "UPDATE", sources=both, duplicate_window=1)
+    wait_copied(node, "sum", 4)
+    check((found := data_of(node, "sum")) == ["left 1", "right 1", "right anew", "left 2"], found)
+
+
+def each_message_is_copied_once_and_in_order_through_crashes() -> None:
+    first = CLUSTER.nodes[0]
+    group = create(first, "log")["cluster"]["raft_group"]
+
+    def create_in_another_group(prefix: str, **config: Any) -> str:
+        names = (f"{prefix}{number}" for number in range(20))
+        return next(name for name in names if create(first, name, **config)["cluster"]["raft_group"] != group)
+    mirror, record = create_in_another_group("copy", mirror={"name": "log"}), create_in_another_group("record", sources=[{"name": "log"}])
+    for victim in CLUSTER.nodes:
+        survivor = CLUSTER.nodes[victim.number % 3]
+        with Link(survivor.nats) as link:  # without IDs, so that deduplication hides no second copy
+            for number in range(400):
+                link.ask("log", f"{victim.number} {number}")
+            link.next_answer()
+            victim.kill()
+        publish(survivor, "log", f"after {victim.number}")
+        victim.start()
+        CLUSTER.wait_ready(streams=False)
+    publish(first, "log", "large" * 150_000)
+    wanted = messages(first, "log")
+    for name in (mirror, record):
+        wait_copied(first, name, len(wanted))
+    check([(one["seq"], one["data"]) for one in messages(first, mirror)] == [(one["seq"], one["data"]) for one in wanted], "the mirror differs")
+    check(data_of(first, record) == [one["data"] for one in wanted], "the sourced messages differ")
+
+
+def a_restored_stream_continues_at_its_position() -> None:
+    with nats_rig.Cluster(PROGRAM, 1) as cluster:
+        cluster.wait_ready()
+        node = cluster.nodes[0]
+
+        def run(*words: str) -> None:
+            done = subprocess.run([PROGRAM, *words, f"--addr=127.0.0.1:{node.http}"], capture_output=True, text=True)
+            check(done.returncode == 0, done.stderr)
+        create(node, "a")
+        create(node, "b", sources=[{"name": "a"}], duplicate_window=1)
+        publish(node, "a", "saved")
+        wait_copied(node, "b", 1)
+        run("snapshot", "save", str(cluster.root / "backup"))
+        publish(node, "a", "discarded")
+        wait_copied(node, "b", 2)
+        run("snapshot", "restore", str(cluster.root / "backup"))
+        publish(node, "a", "new")
+        wait_copied(node, "b", 2)
+        check((found := data_of(node, "b")) == ["saved", "new"], found)
+
+
+def origins_wait_for_feature_version_3() -> None:
+    with nats_rig.Cluster(PROGRAM, 1, start=False) as cluster:
+        node = cluster.nodes[0]
+        node.directory = released.unpack(cluster.root, released.SECOND)[0]
+        node.start()
+        cluster.wait_leader()
+        create(node, "plain")
+        for name, verb in (("plain", "UPDATE"), ("new", "CREATE")):
+            check("requires feature version 3" in str(answer := configure(node, name, verb, sources=[{"name": "other"}])), answer)
+
+
+def all_nodes_stop_cleanly() -> None:
+    check([node.stop() for node in CLUSTER.nodes] == [0] * 3, "a node has failed")
+
+
+CASES = [copies_and_errors_equal_those_of_nats_server, unusable_origins_are_rejected, a_full_stream_reports_its_lag_and_continues_when_it_has_room,
+         sources_can_be_added_removed_and_created_again, each_message_is_copied_once_and_in_order_through_crashes, all_nodes_stop_cleanly,
+         a_restored_stream_continues_at_its_position, origins_wait_for_feature_version_3]
+
+if __name__ == "__main__":
+    with CLUSTER:
+        CLUSTER.wait_ready()
+        sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:] or not sys.argv[2:]]))
