@@ -8,7 +8,8 @@
 enum way {
     AS_TEXT,
     AS_SWITCH,
-    AS_NUMBER, /* 0 and -1 keep the default */
+    AS_SIZE,   /* a number of bytes without a range; 0 and -1 mean no limit */
+    AS_NUMBER, /* a field of struct nats_limits; 0 and -1 keep the default */
     AS_TIME,   /* a duration; 0 keeps the default */
     AS_PLACE,  /* "HOST:PORT" or a port; stored in two consecutive string fields */
     AS_SECURE_PLACE,
@@ -66,8 +67,8 @@ static const struct key {
     {"jetstream", "store_dir|store|storedir",  AS_TEXT,   AT(store_dir)},
     {"jetstream", "domain",                    AS_TEXT,   AT(config.queue.domain)},
     {"jetstream", "enabled|enable",            AS_SWITCH, AT(jetstream)},
-    {"jetstream", "max_file_store|max_file",   AS_NUMBER, AT(config.queue.file_store_max)},
-    {"jetstream", "max_memory_store|max_mem_store|max_mem", AS_NUMBER, AT(config.queue.memory_store_max)},
+    {"jetstream", "max_file_store|max_file",   AS_SIZE,   AT(config.queue.file_store_max)},
+    {"jetstream", "max_memory_store|max_mem_store|max_mem", AS_SIZE, AT(config.queue.memory_store_max)},
     {"jetstream", "sync|sync_interval|strict|limits|unique_tag|extension_hint|max_outstanding_catchup|"
                   "max_buffered_size|max_buffered_msgs|request_queue_limit", AS_PASSED, 0},
     {"jetstream", "key|ek|encryption_key|prev_key|prev_ek|prev_encryption_key|cipher|tpm",
@@ -196,6 +197,7 @@ void conf_cap_limit(struct nats_conf *conf, const struct conf_value *value, uint
                     const char *unit)
 {
     size_t offset = (size_t)((char *)limit - (char *)&conf->config.queue.limits);
+    CHECK(offset < sizeof(conf->config.queue.limits));
     uint64_t least = *(const uint64_t *)(const void *)((const char *)&NATS_LIMITS_LEAST + offset);
     uint64_t most = *(const uint64_t *)(const void *)((const char *)&NATS_LIMITS_MOST + offset);
     if (*limit < least || *limit > most) {
@@ -280,6 +282,8 @@ static enum err take_key(struct nats_conf *conf, const char *section,
         return ERR_OK;
     case AS_SWITCH:
         return conf_switch(value, field, note);
+    case AS_SIZE:
+        return conf_number(value, field, note);
     case AS_NUMBER:
     case AS_TIME:
         return take_limit(conf, key, value, field, note);
