@@ -92,7 +92,6 @@ def files_are_judged_with_their_lines():
                             ("include a.conf", "nested too deeply"), ("max_payload: 9MB\nmax_pending: 8MB", "must be from 9437184 to"),
                             ("operator: a.jwt", "a.conf:1: operator: not supported"),
                             ("\nresolver: MEMORY", "a.conf:2: resolver: not supported"),
-                            ("leafnodes {\nremotes: [{url: \"nats://hub\"}] }", "a.conf:2: remotes: leaf nodes are not supported"),
                             ("accounts { A {}, B {} }", "one subject space"),
                             ("authorization { users: [{user: a, permissions: {publsh: a}}] }", "publsh: unknown or unsupported key"),
                             ("authorization { token: \"\" }", "set only one of: a token"), ("tls { verify: true }", "tls requires cert_file")]:
@@ -101,6 +100,9 @@ def files_are_judged_with_their_lines():
             check(code == 1 and words in said, f"{text}: {code} {said}")
         code, said = run("-t", "--config", ROOT / "tests/fuzz/corpus/nats_conf/server.conf")
         check(code == 0 and "ignored" not in said and "is valid" in said, said)
+        path.write_text('leafnodes {\nremotes: [{url: "nats://hub"}] }')
+        code, said = run("-t", "-c", path)
+        check(code == 0 and "a.conf:2: remotes: leaf nodes are not supported" in said, said)
         same(run("-v"), (0, "nats-server: v2.10.29\n"))
         check("unknown flag -x" in run("-x")[1], "a flag that there is not")
 

@@ -23,7 +23,7 @@ struct nats_conf {
     struct config config; /* the resulting Flotilla settings */
     struct nats_users *users;
     struct buf passed; /* names of the ignored settings, separated by ", " */
-    struct buf capped; /* one warning line for each value that was outside the supported range */
+    struct buf capped; /* one warning line for each value that was capped or is unsupported */
 
     /* The action that the command line requests. */
     bool help;

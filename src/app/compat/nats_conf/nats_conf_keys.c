@@ -417,18 +417,18 @@ static enum err take_websocket(struct nats_conf *conf, struct err_note *note)
     return err;
 }
 
-/* Rejects a leaf node, whose clients would silently be cut off from the servers that it names. */
-static enum err refuse_leaf_remotes(const struct nats_conf *conf, struct err_note *note)
+/* Warns a leaf node's operator that its clients are cut off from the servers that it names. */
+static void warn_of_leaf_remotes(struct nats_conf *conf)
 {
     const struct conf_value *remotes =
         conf_find(conf_find(conf->root, "leafnodes|leaf"), "remotes");
-    if (remotes == NULL || remotes->first == NULL) {
-        return ERR_OK;
+    struct err_note note = {{0}};
+    if (remotes != NULL && remotes->first != NULL) {
+        (void)conf_refuse(remotes, &note,
+                          "leaf nodes are not supported, so this server runs without them: connect "
+                          "clients to the remote servers directly");
+        CHECK_OK(buf_printf(&conf->capped, "warning: %s\n", note.text));
     }
-    (void)conf_refuse(remotes, note,
-                      "leaf nodes are not supported: remove the leafnodes block, and connect "
-                      "clients to the remote servers directly");
-    return ERR_UNSUPPORTED;
 }
 
 enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
@@ -441,7 +441,7 @@ enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
          each = each->next) {
         err = take_key(conf, "", each, note);
     }
-    err = err == ERR_OK ? refuse_leaf_remotes(conf, note) : err;
+    warn_of_leaf_remotes(conf);
     err = err == ERR_OK ? take_section(conf, "tls", note) : err;
     err = err == ERR_OK ? take_section(conf, "cluster", note) : err;
     err = err == ERR_OK ? conf_take_users(conf, note) : err;
