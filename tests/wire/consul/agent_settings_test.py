@@ -214,7 +214,7 @@ def recursors_work_without_a_server() -> None:
         same(agent.stop(), 0, agent.log())
 
 
-def invalid_watches_are_rejected_with_their_position() -> None:
+def invalid_watches_are_ignored_with_their_position() -> None:
     path = YARD.root / "invalid.json"
     for watch, message in (
             ({"type": "keys", "args": ["x"]}, "must be key, keyprefix"), ({"type": "key", "args": ["x"]}, 'requires "key"'),
@@ -226,20 +226,22 @@ def invalid_watches_are_rejected_with_their_position() -> None:
             ({"type": "key", "key": "k" * 2000, "args": ["x"]}, "must not exceed")):
         path.write_text(json.dumps({"watches": [watch]}))
         done = subprocess.run([PROGRAM, "consul", "validate", path], capture_output=True, text=True)
-        check(done.returncode == 1 and "line 1" in done.stderr and message in done.stderr, f"{watch}: {done.stderr}")
+        check(done.returncode == 0 and "invalid.json:1: watches: the watch is ignored" in done.stdout and message in done.stdout,
+              f"{watch}: {done.stdout}{done.stderr}")
 
 
 def a_servers_watches_use_their_tokens_and_fail_separately() -> None:
     root, server = "the-first-token", YARD.add("guarded", "-server", "-bootstrap", "-bind=127.0.0.1")
     key = {"type": "key", "key": "secret"}
     server.write("own.json", {"acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": root}}, "watches": [
-        {**key, "args": script("denied")}, *({**key, "token": root, **handler} for handler in (
+        {**key, "unknown": 1}, {**key, "args": script("denied")}, *({**key, "token": root, **handler} for handler in (
             {"args": script("allowed")}, {"args": ["/nonexistent"]}, {"args": ["/bin/sh", "-c", "exit 3"]}, webhook("/broken"),
             {"args": ["/bin/sh", "-c", "while kill -0 $PPID; do sleep 0.2; done"]}))]})
     server.start().wait("the first run", lambda: runs("allowed"))
     put(server, "kv/secret", b"1", root)
     server.wait("the second run", lambda: value(runs("allowed")[-1]) == b"1")
-    for text in ("status 403", "cannot start /nonexistent", "exited with code 3", 'handler detail="the server responded with status 500'):
+    for text in ("the watch is ignored", "status 403", "cannot start /nonexistent", "exited with code 3",
+                 'handler detail="the server responded with status 500'):
         server.wait(f"{text} is logged", lambda: text in server.log())
     check(not any(runs("denied")) and root not in server.log(), server.log())
     same(server.stop(), 0, server.log())
@@ -261,6 +263,6 @@ if __name__ == "__main__":
     with consul_agent.Yard(PROGRAM) as YARD:
         SERVERS = YARD.servers()
         status = rig.run_cases([*SHARED, consul_behaves_the_same, recursors_work_without_a_server,
-                                invalid_watches_are_rejected_with_their_position,
+                                invalid_watches_are_ignored_with_their_position,
                                 a_servers_watches_use_their_tokens_and_fail_separately, a_watch_outlives_each_server])
     sys.exit(status)

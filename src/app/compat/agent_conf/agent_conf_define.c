@@ -342,18 +342,17 @@ enum err agent_conf_define(struct agent_conf *conf, const struct doc *value, boo
     return err;
 }
 
-enum err agent_conf_define_watches(struct agent_conf *conf, const struct doc *value,
-                                   struct err_note *note)
+void agent_conf_define_watches(struct agent_conf *conf, const struct doc *value)
 {
-    struct defining self = {conf, note};
     for (const struct doc *one = NULL; (one = define_item(value, one)) != NULL;) {
+        struct err_note note = {{0}};
+        struct defining self = {.conf = conf, .note = &note};
         json_t *watch = json_object();
-        enum err err = define_block(&self, one, WATCH_PARTS, watch);
-        if (err == ERR_OK && agent_conf_watch_add(conf, watch, note) != ERR_OK) {
-            err = doc_refuse(one, note);
+        if (define_block(&self, one, WATCH_PARTS, watch) != ERR_OK ||
+            agent_conf_watch_add(conf, watch, &note) != ERR_OK) {
+            agent_conf_locate(conf, "watches", one->line);
+            agent_conf_warn(conf, "watches", "the watch is ignored: %s", note.text);
         }
         json_decref(watch);
-        TRY(err);
     }
-    return ERR_OK;
 }

@@ -339,7 +339,8 @@ static enum err setting_from_doc(struct agent_conf *conf, const struct setting_r
         return agent_conf_define(conf, value, row->kind == AS_CHECK, note);
     }
     if (row->kind == AS_WATCH) {
-        return agent_conf_define_watches(conf, value, note);
+        agent_conf_define_watches(conf, value);
+        return ERR_OK;
     }
     if (bytes_has_prefix(bytes_of_str(row->key), BYTES_LITERAL("dns_config."))) {
         conf->has_dns_settings = true;

@@ -28,9 +28,9 @@ ERR_CHECKED enum err agent_conf_flag_set(struct agent_conf *conf, const char *na
  * agent_conf_define.c. */
 ERR_CHECKED enum err agent_conf_define(struct agent_conf *conf, const struct doc *value,
                                        bool is_check, struct err_note *note);
-/* Adds a watch block, or a list of such blocks, to conf->watches. */
-ERR_CHECKED enum err agent_conf_define_watches(struct agent_conf *conf, const struct doc *value,
-                                               struct err_note *note);
+/* Adds a watch block, or a list of such blocks, to conf->watches. Skips an invalid watch with a
+ * warning, because released versions start with any value of "watches". */
+void agent_conf_define_watches(struct agent_conf *conf, const struct doc *value);
 /* Validates one converted watch block, and adds a reference to it to conf->watches. Defined in
  * agent_conf_watch.c. */
 ERR_CHECKED enum err agent_conf_watch_add(struct agent_conf *conf, json_t *watch,
