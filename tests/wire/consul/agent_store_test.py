@@ -5,6 +5,7 @@
 """
 
 import concurrent.futures
+import json
 import os
 import pathlib
 import shutil
@@ -152,6 +153,34 @@ def the_catalog_is_corrected_but_a_reaped_service_stays_away() -> None:
         becomes(server, wanted)
 
 
+def the_agent_keeps_what_an_operator_does_in_the_console() -> None:
+    with consul_agent.Yard(PROGRAM) as yard:
+        server, agent = pair(yard)
+        stray = {"Node": "app", "SkipNodeUpdate": True, "Address": "127.0.0.1", "Service": {"Service": "stray"}}
+        agent.start()
+        becomes(server, {})
+        for at, name in ((server, "web"), (agent, "web"), (agent, "db")):
+            put(at, "agent/service/register", {"Name": name, "Port": 1})
+        for action in ("maintenance/web?enable=true&", "deregister/web?"):
+            put(agent, f"agent/service/{action}service=web&node=server")
+        equal(sorted(json.loads((agent.data / "flotilla.registered").read_bytes())["entries"]), ["service/db", "service/web"])
+        put(server, "agent/service/maintenance/web?enable=true&service=web&node=app")
+        put(agent, "agent/service/maintenance/db?enable=true&service=db&node=app")
+        equal(agent.stop(), 0)
+        put(server, "catalog/register", stray)  # its removal shows that the agent has compared the catalog
+        agent.start()
+        wanted = {"web": 1, "db": 1, "_service_maintenance:web": "critical"}
+        becomes(server, {**wanted, "_service_maintenance:db": "critical"})
+        put(server, "catalog/deregister", {"Node": "app", "ServiceID": "db"})
+        becomes(server, {**wanted, "_service_maintenance:db": "critical"})
+        put(agent, "agent/service/register", {"Name": "late", "Port": 2})
+        put(server, "catalog/deregister", {"Node": "app", "ServiceID": "late"})
+        becomes(server, {**wanted, "late": 2, "_service_maintenance:db": "critical"})
+        put(server, "agent/service/maintenance/db?enable=false&service=db&node=app")
+        agent.wait("the agent forgets the maintenance", lambda: b"maintenance" not in (agent.data / "flotilla.registered").read_bytes())
+        becomes(server, {**wanted, "late": 2})
+
+
 def registrations_of_a_released_agent_are_adopted() -> str | None:
     old = released.program(released.SECOND)
     if old is None:
@@ -222,7 +251,8 @@ def without_a_server_a_token_reaches_only_its_own_services() -> None:
 
 
 CASES = [registrations_survive_a_leave_an_outage_and_the_loss_of_the_servers, consul_does_the_same,
-         the_catalog_is_corrected_but_a_reaped_service_stays_away, registrations_of_a_released_agent_are_adopted,
+         the_catalog_is_corrected_but_a_reaped_service_stays_away, the_agent_keeps_what_an_operator_does_in_the_console,
+         registrations_of_a_released_agent_are_adopted,
          without_a_server_a_token_reaches_only_its_own_services]
 
 if __name__ == "__main__":

@@ -50,8 +50,9 @@ void agent_catalog_rejoined(struct agent *agent)
     agent->known[0] = '\0';
 }
 
-/* Returns the keys in a listing as a JSON object. The value is true for services, node checks and
- * maintenance checks, and false for the checks of services, which are listed only if probed. */
+/* Returns the keys in a listing as a JSON object. The value is true for services and node checks.
+ * It is false for the checks of services, which the agent never sweeps: they are listed only if
+ * probed, or for maintenance mode, which an operator can also start at a server. */
 static json_t *catalog_keys(struct bytes listing)
 {
     struct reader r = reader_of(listing);
@@ -59,7 +60,9 @@ static json_t *catalog_keys(struct bytes listing)
     char key[AGENT_KEY_MAX];
     json_t *keys = json_object();
     for (struct bytes name; (name = read_blob(&r, reader_left(&r))).len > 0;) {
-        agent_entry_mark(keys, agent_key_of_listed(name, key), true);
+        (void)agent_key_of_listed(name, key);
+        bool is_of_service = agent_key_is_check(key) && registry_is_maintenance(agent_key_id(key));
+        (void)json_object_set_new(keys, key, json_boolean(!is_of_service));
     }
     while (reader_left(&r) > 0 &&
            registry_entry_take_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
@@ -115,6 +118,17 @@ static void catalog_miss(struct agent *agent, const char *key, struct arena *are
     }
 }
 
+/* True if `entry` is the maintenance mode of a service, and an operator has ended it at a
+ * server. */
+static bool catalog_has_ended(const json_t *listed, const char *key, const json_t *entry)
+{
+    char parent[AGENT_KEY_MAX];
+    return agent_key_is_check(key) && registry_is_maintenance(agent_key_id(key)) &&
+           agent_entry_is(entry, "seen") && !agent_entry_is(entry, "dirty") &&
+           json_object_get(listed, agent_key(false, agent_entry_text(entry, "service"), parent)) !=
+               NULL;
+}
+
 /* Deregisters what the catalog has on this node and the agent does not know. */
 static void catalog_sweep(struct agent *agent, json_t *listed)
 {
@@ -141,6 +155,9 @@ void agent_catalog_compare(struct agent *agent, struct bytes listing)
         bool is_left_to_syncer = agent_entry_is(entry, "file") && !agent_entry_is(entry, "seen");
         if (catalog_has(listed, key, entry)) {
             agent_entry_mark(entry, "seen", true);
+        } else if (catalog_has_ended(listed, key, entry)) {
+            agent_store_remove(agent, key, false);
+            agent->store.save_due = true;
         } else if (!is_left_to_syncer) {
             (void)json_array_append_new(missing, json_string(key));
         }

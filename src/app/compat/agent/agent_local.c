@@ -154,6 +154,16 @@ static bool local_is_registration(const struct http_request *request)
            bytes_eq_str(request->path, CHECK_PATH "register");
 }
 
+/* True if the request names another node, as the console's requests can. The same ID may exist on
+ * both nodes. */
+static bool local_is_for_other_node(const struct agent *agent, struct http_request *request)
+{
+    struct bytes node = local_param(request, "node");
+    return node.len > 0 && !local_is_registration(request) &&
+           !bytes_eq_str(request->path, "/v1/agent/maintenance") &&
+           !bytes_eq_nocase(node, bytes_of_str(agent->conf->config.cluster.name));
+}
+
 static bool local_is_write(struct http_request *request)
 {
     struct bytes id = {NULL, 0};
@@ -360,7 +370,8 @@ static bool local_update(struct agent *agent, struct http_request *request, bool
 
 bool agent_local_take(struct agent *agent, struct http_request *request)
 {
-    if (!bytes_has_prefix(request->path, BYTES_LITERAL("/v1/agent/"))) {
+    if (!bytes_has_prefix(request->path, BYTES_LITERAL("/v1/agent/")) ||
+        local_is_for_other_node(agent, request)) {
         return false;
     }
     if (local_is_write(request)) {
@@ -393,6 +404,9 @@ bool agent_local_finish(struct agent *agent, struct http_request *request, uint1
             (status == 200 || is_undecided) && local_commit(agent, request, status == 200);
         agent_store_step(agent);
         return is_taken;
+    }
+    if (local_is_for_other_node(agent, request)) {
+        return false;
     }
     if (request->method != HTTP1_METHOD_PUT) {
         return is_undecided && status == 0 && local_admits(agent, request) &&
