@@ -5,10 +5,14 @@ nats_mirror_test.py FLOTILLA [CASE...]: prints TAP. Standard library only. The c
 """
 
 import base64
+import http.client
+import http.server
 import json
 import pathlib
 import subprocess
 import sys
+import threading
+from collections.abc import Callable
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
@@ -205,25 +209,89 @@ def each_message_is_copied_once_and_in_order_through_crashes() -> None:
     check(data_of(first, record) == [one["data"] for one in wanted], "the sourced messages differ")
 
 
+def snapshot(port: int, verb: str, file: pathlib.Path) -> None:
+    done = subprocess.run([PROGRAM, "snapshot", verb, file, f"--addr=127.0.0.1:{port}"], capture_output=True, text=True)
+    check(done.returncode == 0, done.stderr)
+
+
+def save_with_interruption(node: rig.Node, file: pathlib.Path, interrupt: Callable[[], None]) -> None:
+    """Saves a backup through a proxy, which calls `interrupt` between the first two data groups."""
+    groups: list[str] = []
+
+    class Proxy(http.server.BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            if self.path.startswith("/v1/flotilla/groups/") and self.path.endswith("/snapshot"):
+                groups.append(self.path)
+                if len(groups) == 2:
+                    interrupt()
+            upstream = http.client.HTTPConnection("127.0.0.1", node.http)
+            upstream.request("GET", self.path, headers=dict(self.headers))
+            response = upstream.getresponse()
+            body = response.read()
+            upstream.close()
+            self.send_response_only(response.status)
+            for name, value in response.getheaders():
+                if name.startswith("X-"):
+                    self.send_header(name, value)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+    with http.server.HTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        snapshot(proxy.server_port, "save", file)
+        proxy.shutdown()
+
+
 def a_restored_stream_continues_at_its_position() -> None:
     with nats_rig.Cluster(PROGRAM, 1) as cluster:
         cluster.wait_ready()
         node = cluster.nodes[0]
-
-        def run(*words: str) -> None:
-            done = subprocess.run([PROGRAM, *words, f"--addr=127.0.0.1:{node.http}"], capture_output=True, text=True)
-            check(done.returncode == 0, done.stderr)
         create(node, "a")
         create(node, "b", sources=[{"name": "a"}], duplicate_window=1)
         publish(node, "a", "saved")
         wait_copied(node, "b", 1)
-        run("snapshot", "save", str(cluster.root / "backup"))
+        snapshot(node.http, "save", cluster.root / "backup")
         publish(node, "a", "discarded")
         wait_copied(node, "b", 2)
-        run("snapshot", "restore", str(cluster.root / "backup"))
+        snapshot(node.http, "restore", cluster.root / "backup")
         publish(node, "a", "new")
-        wait_copied(node, "b", 2)
-        check((found := data_of(node, "b")) == ["saved", "new"], found)
+        wait_until("the new message is copied", lambda: "new" in data_of(node, "b"), rig.START_LIMIT_S)
+        # The groups are restored one by one, so "b" may copy from "a" before "a" is restored.
+        check((found := data_of(node, "b")) in (["saved", "new"], ["saved", "discarded", "new"]), found)
+
+
+def a_copy_that_is_restored_ahead_of_its_origin_misses_nothing() -> None:
+    with nats_rig.Cluster(PROGRAM, 1) as cluster:
+        cluster.wait_ready()
+        node = cluster.nodes[0]
+        create(node, "a")
+        create(node, "mirror", mirror={"name": "a"})
+        create(node, "sourced", sources=[{"name": "a"}])
+        create(node, "replaced")
+        create(node, "stopped", sources=[{"name": "replaced"}])
+        sent: list[str] = []
+
+        def send(*texts: str) -> None:
+            for text in texts:
+                publish(node, "a", text)
+                sent.append(text)
+            for name in ("mirror", "sourced"):
+                wait_copied(node, name, len(sent))
+                check((found := data_of(node, name)) == sent, found)
+
+        def get_ahead() -> None:
+            send("ahead 1", "ahead 2")
+            api(node, "STREAM.DELETE.replaced")
+            create(node, "replaced")
+            publish(node, "replaced", "from the later origin")
+            wait_copied(node, "stopped", 1)
+        send("saved")
+        save_with_interruption(node, cluster.root / "backup", get_ahead)
+        snapshot(node.http, "restore", cluster.root / "backup")
+        check((found := data_of(node, "a")) == ["saved"], found)
+        send("new 1", "new 2", "new 3")
+        errors = [error_of(origins_of(api(node, f"STREAM.INFO.{name}"))[0]) for name in ("mirror", "sourced", "stopped")]
+        check(errors == [NOT_STORED, None, NOT_STORED], errors)
 
 
 def origins_wait_for_feature_version_3() -> None:
@@ -243,7 +311,8 @@ def all_nodes_stop_cleanly() -> None:
 
 CASES = [copies_and_errors_equal_those_of_nats_server, unusable_origins_are_rejected, a_full_stream_reports_its_lag_and_continues_when_it_has_room,
          sources_can_be_added_removed_and_created_again, each_message_is_copied_once_and_in_order_through_crashes, all_nodes_stop_cleanly,
-         a_restored_stream_continues_at_its_position, origins_wait_for_feature_version_3]
+         a_restored_stream_continues_at_its_position, a_copy_that_is_restored_ahead_of_its_origin_misses_nothing,
+         origins_wait_for_feature_version_3]
 
 if __name__ == "__main__":
     with CLUSTER:

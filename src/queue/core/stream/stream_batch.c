@@ -387,8 +387,10 @@ void stream_relay_add(struct writer *w, const struct stream_publish *publish)
 enum err stream_write_relay(struct stream_batch *batch, uint64_t stream,
                             const struct stream_relay *relay)
 {
-    const uint64_t numbers[] = {relay->version, relay->index, relay->origin,
-                                relay->after,   relay->upto,  relay->lag};
+    const uint64_t numbers[] = {
+        relay->version,  relay->index, relay->origin,  relay->after,
+        relay->after_ns, relay->upto,  relay->upto_ns, relay->is_unsure ? 1 : 0,
+        relay->lag};
     struct op_draft draft = draft_begin(batch, STREAM_OP_RELAY, stream);
     for (size_t i = 0; i < COUNT_OF(numbers); i++) {
         write_varint(&draft.w, numbers[i]);

@@ -6,8 +6,11 @@
  * entry, and only if the position is the one that the proposer expected. Repeated, late and
  * competing operations therefore copy nothing twice.
  *
+ * A restored origin can assign sequence numbers up to the position again. The position therefore
+ * includes a time, by which the proposer recognizes such messages, and it can move backwards.
+ *
  *   stream_config.origins:  {name blob | filter blob | start sequence | start time} ...
- *   position row:           origin ID | sequence | lag | is_blocked u8 */
+ *   position row:           origin ID | sequence | before_ns | lag | the three flags, u8 each */
 #ifndef STREAM_STREAM_ORIGIN_H
 #define STREAM_STREAM_ORIGIN_H
 
@@ -41,8 +44,12 @@ bool stream_origin_at(struct bytes list, uint64_t index, struct stream_origin *r
 struct stream_position {
     uint64_t origin; /* ID of the origin stream; 0 if nothing was relayed yet */
     uint64_t sequence;
+    /* Messages up to `sequence` are older than this time of the origin's group; 0 if unknown. */
+    uint64_t before_ns;
     uint64_t lag;    /* messages left in the origin when the last operation was proposed */
     bool is_blocked; /* the stream rejected the next message, for example because it is full */
+    bool is_rewound; /* the position has moved backwards at least once */
+    bool is_unsure;  /* an operation had is_unsure set */
 };
 
 /* Reads the position of stream `id` in an origin. A missing row reads as all zeros. */
@@ -50,13 +57,17 @@ ERR_CHECKED enum err stream_position_get(struct table_txn *txn, uint64_t id,
                                          const struct stream_origin *origin,
                                          struct stream_position *ret_position);
 
-/* A relay operation, which holds all selected messages of the origin in (after, upto]. */
+/* A relay operation, which holds all selected messages of the origin in (after, upto]. If the
+ * origin has assigned sequence numbers again, the interval starts at the first of those instead. */
 struct stream_relay {
-    uint64_t version; /* version of the receiving stream's configuration */
-    uint64_t index;   /* index of the origin in that configuration */
-    uint64_t origin;  /* ID of the origin stream */
-    uint64_t after;   /* the expected position; UINT64_MAX only asks for the position */
+    uint64_t version;  /* version of the receiving stream's configuration */
+    uint64_t index;    /* index of the origin in that configuration */
+    uint64_t origin;   /* ID of the origin stream */
+    uint64_t after;    /* the expected position; UINT64_MAX only asks for the position */
+    uint64_t after_ns; /* before_ns of the expected position */
     uint64_t upto;
+    uint64_t upto_ns;      /* before_ns of the new position */
+    bool is_unsure;        /* the origin's clock is behind after_ns, so new messages may look old */
     uint64_t lag;          /* messages in the origin after `upto` */
     struct bytes messages; /* written by stream_relay_add */
 };
@@ -65,9 +76,9 @@ struct stream_relay {
  * are its sequence number and time in the origin. The message must pass stream_publish_fits. */
 void stream_relay_add(struct writer *w, const struct stream_publish *publish);
 /* Appends a relay operation, which needs feature level 3. The result's `value` is the position
- * afterwards, and `flag` is true if the position has reached `upto`. `more` is a varint: the number
- * of messages that were skipped because they can never fit. The result is STREAM_E_UNAVAILABLE if
- * the version or the origin's ID is not current. */
+ * afterwards, and `flag` is true if the position has reached `upto`. `more` is two varints: the
+ * position's before_ns, and the number of messages that were skipped because they can never fit.
+ * The result is STREAM_E_UNAVAILABLE if the version or the origin's ID is not current. */
 ERR_CHECKED enum err stream_write_relay(struct stream_batch *batch, uint64_t stream,
                                         const struct stream_relay *relay);
 

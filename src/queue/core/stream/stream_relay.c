@@ -24,8 +24,11 @@ bool stream_position_decode(struct bytes value, struct stream_position *ret_posi
     struct reader r = reader_of(value);
     ret_position->origin = read_varint(&r);
     ret_position->sequence = read_varint(&r);
+    ret_position->before_ns = read_varint(&r);
     ret_position->lag = read_varint(&r);
     ret_position->is_blocked = read_u8(&r) != 0;
+    ret_position->is_rewound = read_u8(&r) != 0;
+    ret_position->is_unsure = read_u8(&r) != 0;
     return apply_body_whole(&r);
 }
 
@@ -48,8 +51,11 @@ static enum err position_put(struct stream_work *work, struct bytes key,
     struct writer w = writer_from_start(&work->row);
     write_varint(&w, position->origin);
     write_varint(&w, position->sequence);
+    write_varint(&w, position->before_ns);
     write_varint(&w, position->lag);
     write_u8(&w, position->is_blocked ? 1 : 0);
+    write_u8(&w, position->is_rewound ? 1 : 0);
+    write_u8(&w, position->is_unsure ? 1 : 0);
     TRY(w.err);
     return table_put(work->a->txn, TABLE_STREAM_PARTS, key, buf_bytes(&work->row));
 }
@@ -105,10 +111,13 @@ static bool relay_decode(struct bytes body, struct stream_relay *relay, uint64_t
     relay->index = read_varint(&r);
     relay->origin = read_varint(&r);
     relay->after = read_varint(&r);
+    relay->after_ns = read_varint(&r);
     relay->upto = read_varint(&r);
+    relay->upto_ns = read_varint(&r);
+    relay->is_unsure = read_varint(&r) != 0;
     relay->lag = read_varint(&r);
     relay->messages = bytes_from(body, body.len - reader_left(&r));
-    uint64_t last = relay->after;
+    uint64_t last = 0;
     for (*ret_count = 0; reader_left(&r) > 0; ++*ret_count) {
         struct stream_publish publish;
         if (!relayed_next(&r, &publish) || publish.copy_sequence <= last ||
@@ -132,15 +141,24 @@ static bool never_fits(const struct stream_open *open, const struct stream_messa
             stream_weight(open, 2 * stored + (message->headers.len > 0)) > config->max_bytes);
 }
 
+static void move_position(struct stream_position *position, uint64_t sequence, uint64_t before_ns)
+{
+    position->sequence = sequence;
+    position->before_ns = before_ns;
+}
+
 /* Stores the messages until the stream rejects one, and advances the position over them. */
-static enum err store_relayed(struct stream_open *open, struct bytes messages,
+static enum err store_relayed(struct stream_open *open, const struct stream_relay *relay,
                               struct stream_position *position, uint64_t *ret_skipped)
 {
-    struct reader r = reader_of(messages);
+    struct reader r = reader_of(relay->messages);
     for (struct stream_publish publish; !position->is_blocked && relayed_next(&r, &publish);) {
         struct stream_result result = {.error = 0};
         uint64_t sequence = publish.copy_sequence;
-        publish.copy_sequence = open->config.is_mirror ? sequence : 0;
+        position->is_rewound |= sequence <= position->sequence;
+        /* A mirror cannot use a sequence number twice, so it takes the next free one. */
+        uint64_t lowest = position->is_rewound ? open->row.stream.last + 1 : 0;
+        publish.copy_sequence = open->config.is_mirror ? max_u64(sequence, lowest) : 0;
         if (never_fits(open, &publish.message)) {
             ++*ret_skipped;
         } else {
@@ -148,11 +166,26 @@ static enum err store_relayed(struct stream_open *open, struct bytes messages,
         }
         position->is_blocked = result.error != 0;
         if (!position->is_blocked) {
-            position->sequence = sequence;
+            move_position(position, sequence, relay->upto_ns);
             position->lag--;
         }
     }
+    if (!position->is_blocked) {
+        position->is_rewound |= relay->upto < position->sequence;
+        move_position(position, relay->upto, relay->upto_ns);
+    }
     return ERR_OK;
+}
+
+static enum err report_position(struct stream_work *work, const struct stream_position *position,
+                                uint64_t skipped, struct stream_result *result)
+{
+    struct writer w = writer_from_start(&work->text);
+    write_varint(&w, position->before_ns);
+    write_varint(&w, skipped);
+    result->value = position->sequence;
+    result->more = buf_bytes(&work->text);
+    return w.err;
 }
 
 enum err stream_relay_apply(struct stream_open *open, struct bytes body,
@@ -178,24 +211,22 @@ enum err stream_relay_apply(struct stream_open *open, struct bytes body,
     if (relay.origin < position.origin) {
         return stream_refuse_busy(result); /* the origin was deleted and created again */
     }
+    bool is_first = position.origin == 0;
     if (relay.origin > position.origin) {
-        position.sequence = entry.config.is_mirror ? open->row.stream.last : 0;
+        position = (struct stream_position){
+            .origin = relay.origin, .sequence = entry.config.is_mirror ? open->row.stream.last : 0};
     }
-    result->value = position.sequence;
-    if (relay.after != position.sequence) {
-        return ERR_OK;
+    if (relay.after != position.sequence || relay.after_ns != position.before_ns) {
+        return report_position(work, &position, 0, result);
     }
     /* The key is built before the first write, which invalidates `origin`. */
     struct bytes where = position_key(&key, entry.id, &origin);
-    TRY(position.origin == 0 ? limit_positions(work->a->txn, &entry) : ERR_OK);
-    position = (struct stream_position){
-        .origin = relay.origin, .sequence = relay.after, .lag = relay.lag + count};
-    TRY(store_relayed(open, relay.messages, &position, &skipped));
-    position.sequence = position.is_blocked ? position.sequence : relay.upto;
-    struct writer w = writer_from_start(&work->text);
-    write_varint(&w, skipped);
-    TRY(w.err);
-    *result = (struct stream_result){
-        .flag = !position.is_blocked, .value = position.sequence, .more = buf_bytes(&work->text)};
+    TRY(is_first ? limit_positions(work->a->txn, &entry) : ERR_OK);
+    position.lag = relay.lag + count;
+    position.is_blocked = false;
+    position.is_unsure |= relay.is_unsure;
+    TRY(store_relayed(open, &relay, &position, &skipped));
+    result->flag = !position.is_blocked;
+    TRY(report_position(work, &position, skipped, result));
     return position_put(work, where, &position);
 }

@@ -126,6 +126,18 @@ static void out_origin_state(struct json_out *out, const struct js_request *requ
         js_out_error(out, JS_ERR_NO_STORAGE, NULL);
     } else if (is_current && position.is_blocked) {
         js_out_error(out, JS_ERR_STORE_FAILED, "the stream's limits reject the next message");
+    } else if (position.origin > stream->id) {
+        js_out_error(out, JS_ERR_STORE_FAILED,
+                     "copying has stopped, because a restore brought back an earlier origin of "
+                     "this name; create this stream again");
+    } else if (is_current && position.is_unsure) {
+        js_out_error(out, JS_ERR_STORE_FAILED,
+                     "messages may be missing, because the origin was restored with a clock that "
+                     "was behind the backup; create this stream again");
+    } else if (is_current && position.is_rewound && request->stream->config.is_mirror) {
+        js_out_error(out, JS_ERR_STORE_FAILED,
+                     "copying continues, but sequence numbers differ from the origin's since a "
+                     "restore; create the mirror again to align them");
     }
     json_out_object_end(out);
 }

@@ -25,6 +25,7 @@ enum {
 
 #define RELAY_RETRY   CLK_MS(250)
 #define RELAY_BLOCKED CLK_S(1) /* pause after the target has rejected a message */
+#define RELAY_SKEW    CLK_S(2) /* tolerated difference between the clocks of two leaders */
 #define NOT_KNOWN     UINT64_MAX
 
 /* Identifies a relay. Updating the target, or creating the origin again, starts a new relay. */
@@ -39,6 +40,7 @@ struct relay_key {
 struct relay_load {
     struct relay *relay;
     uint64_t upto; /* the last sequence number examined */
+    uint64_t upto_ns;
     struct stream origin;
     struct payloads_read read;
     struct payloads_item items[STREAM_RELAY_MESSAGES];
@@ -54,8 +56,12 @@ struct relay {
     uint64_t ticket;   /* identifies the operation in flight; 0 if there is none */
     uint64_t position; /* as last reported by the target, or NOT_KNOWN */
     uint64_t examined; /* no message after `position` and up to here matches the filter */
-    uint64_t lag;      /* as last sent to the target, or NOT_KNOWN */
+    /* For `position` and `examined`: the time that stream_position.before_ns describes. */
+    uint64_t position_ns;
+    uint64_t examined_ns;
+    uint64_t lag; /* as last sent to the target, or NOT_KNOWN */
     bool is_blocked;
+    bool is_unsure; /* to be sent with the next operation; see struct stream_relay */
     bool is_watching;
     struct relay_load *load; /* set while payloads are being read */
     struct node_watch watch;
@@ -152,10 +158,14 @@ static void on_relayed(struct js_edge *edge, const struct js_outcome *outcome)
         pause_relay(relay, RELAY_RETRY);
         return;
     }
-    struct reader skipped = reader_of(result->more);
-    metric_add(&edge->counts.refused, read_varint(&skipped));
-    relay->is_blocked = !result->flag && result->value == relay->position;
+    struct reader more = reader_of(result->more);
+    uint64_t before_ns = read_varint(&more);
+    metric_add(&edge->counts.refused, read_varint(&more));
+    relay->is_blocked =
+        !result->flag && result->value == relay->position && before_ns == relay->position_ns;
     relay->position = relay->examined = result->value;
+    relay->position_ns = relay->examined_ns = before_ns;
+    relay->is_unsure = false;
     relay->lag = result->flag ? relay->lag : NOT_KNOWN;
     if (relay->is_blocked) {
         pause_relay(relay, RELAY_BLOCKED);
@@ -163,7 +173,8 @@ static void on_relayed(struct js_edge *edge, const struct js_outcome *outcome)
     wake_relay(relay);
 }
 
-/* Completes `op`, of which the caller sets `upto`, `lag` and `messages`, and proposes it. */
+/* Completes `op`, of which the caller sets `upto`, `upto_ns`, `lag` and `messages`, and proposes
+ * it. */
 static enum err propose_relay(struct relay *relay, const struct js_stream *target,
                               struct stream_relay op)
 {
@@ -176,6 +187,8 @@ static enum err propose_relay(struct relay *relay, const struct js_stream *targe
     op.index = relay->key.index;
     op.origin = relay->key.origin;
     op.after = relay->position;
+    op.after_ns = relay->position_ns;
+    op.is_unsure = relay->is_unsure;
     enum err err = stream_write_relay(js_op_begin(edge, target->group), target->id, &op);
     TRY(js_op_end(edge, err, on_relayed, bytes_of(&note, sizeof(note))));
     relay->ticket = note.ticket;
@@ -272,6 +285,7 @@ static enum err propose_load(const struct relay_load *load)
         uint64_t upto = taken < load->read.count ? load->items[taken].seq - 1 : load->upto;
         err = propose_relay(load->relay, target,
                             (struct stream_relay){.upto = upto,
+                                                  .upto_ns = load->upto_ns,
                                                   .lag = lag_after(&load->origin, upto),
                                                   .messages = buf_bytes(&messages)});
     }
@@ -303,15 +317,35 @@ struct selection {
     const struct stream_origin *settings;
 };
 
+/* Moves the relay back to before the first message that is newer than what it has examined. Such a
+ * message has an examined sequence number only if the origin was restored. A replica that merely
+ * lags has no such message, which is why a low `last` alone moves nothing. */
+static enum err rewind_relay(struct relay *relay, struct table_txn *txn,
+                             const struct stream *origin)
+{
+    uint64_t first = 0;
+    relay->is_unsure |= origin->last_ns + 1 < relay->examined_ns &&
+                        CLK_MS(js_home_now_ms(relay->home)) + RELAY_SKEW < relay->examined_ns;
+    if (relay->examined_ns == 0 || origin->last_ns < relay->examined_ns) {
+        return ERR_OK;
+    }
+    TRY(stream_first_at(txn, origin, relay->examined_ns, &first));
+    if (first <= min_u64(relay->examined, origin->last)) {
+        relay->examined = first - 1;
+    }
+    return ERR_OK;
+}
+
 /* Selects the next messages, with a bounded amount of work. */
 static enum err select_load(void *context, struct table_txn *txn)
 {
     const struct selection *selection = context;
     const struct stream_origin *settings = selection->settings;
     struct relay_load *load = selection->load;
-    const struct relay *relay = load->relay;
+    struct relay *relay = load->relay;
     struct stream_choice choice = {.filters = settings->filter, .from = settings->start_sequence};
     TRY(stream_get(txn, relay->key.origin, &load->origin));
+    TRY(rewind_relay(relay, txn, &load->origin));
     if (choice.from == 0 && settings->start_time_ns > 0) {
         uint64_t time_ns =
             js_group_time_ns(relay->home->edge, relay->home->group, settings->start_time_ns);
@@ -329,6 +363,7 @@ static enum err select_load(void *context, struct table_txn *txn)
         load->times_ns[load->read.count++] = item.time_ns;
     }
     load->upto = max_u64(relay->examined, min_u64(cursor.next - 1, load->origin.last));
+    load->upto_ns = load->upto <= load->origin.last ? load->origin.last_ns + 1 : relay->examined_ns;
     return err == ERR_INCOMPLETE ? ERR_OK : err_ignore(err, ERR_NOT_FOUND);
 }
 
@@ -341,10 +376,12 @@ static enum err load_relay(struct relay *relay, const struct js_stream *target,
     enum err err = js_home_peek(home, select_load, &(struct selection){load, settings});
     if (err != ERR_OK || load->read.count == 0) {
         const struct stream_relay op = {.upto = load->upto,
+                                        .upto_ns = load->upto_ns,
                                         .lag = lag_after(&load->origin, load->upto)};
         mem_free(load);
         TRY(err);
         relay->examined = op.upto;
+        relay->examined_ns = op.upto_ns;
         return op.lag > 0 || relay->lag > 0 ? propose_relay(relay, target, op) : ERR_OK;
     }
     load->read = (struct payloads_read){.group = home->group,
