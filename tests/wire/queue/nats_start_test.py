@@ -165,6 +165,18 @@ def values_out_of_range_are_capped_with_their_line() -> None:
             check(link.info["max_payload"] == 64 * MIB and "nats.conf:1: max_payload" in server.log(), server.log())
 
 
+def the_first_update_lists_the_joining_server() -> None:
+    with mesh(2) as (seed, joiner):
+        seed.routes = []
+        seed.start()
+        nats_rig.wait_serving([seed.nats], True)
+        with Link(seed.nats, START_LIMIT_S, protocol=1) as link:
+            link.flush()
+            joiner.start()
+            update = json.loads(link.hear().removeprefix("INFO "))
+            check(f"127.0.0.1:{joiner.nats}" in update.get("connect_urls", []), str(update))
+
+
 def the_ports_file_lists_four_different_ports() -> None:
     with mesh(1, "http: 127.0.0.1:-1\nwebsocket { listen: 127.0.0.1:-1, no_tls: true }") as (server,):
         folder = server.file.parent
@@ -182,7 +194,8 @@ SHARED: list[Callable[[], None]] = [
     full_meshes_of_two_and_four_start, two_of_three_servers_serve_streams, messages_of_64_mib_cross_the_cluster_in_order]
 OWN: list[Callable[[], None]] = [
     a_late_server_does_not_bootstrap_a_second_cluster, servers_with_different_routes_wait_for_their_seed,
-    values_out_of_range_are_capped_with_their_line, the_ports_file_lists_four_different_ports]
+    values_out_of_range_are_capped_with_their_line, the_ports_file_lists_four_different_ports,
+    the_first_update_lists_the_joining_server]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in SHARED + ([] if IS_REAL else OWN) if not ARGS[1:] or case.__name__ in ARGS[1:]]))

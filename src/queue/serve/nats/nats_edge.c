@@ -38,7 +38,8 @@ static enum err list_member(void *context, const struct member *member)
     struct listing *listing = context;
     const struct nats_edge *edge = listing->edge;
     bool is_self = member->node == node_config(edge->nats->node)->id;
-    listing->has_others = listing->has_others || !is_self;
+    /* A joining member has no address yet, and must not cause an update that adds nothing. */
+    listing->has_others = listing->has_others || (!is_self && member->nats_address.len > 0);
     if (member->nats_address.len > 0 &&
         (is_self ? !edge->is_lame : member->state == MEMBER_ALIVE)) {
         json_out_bytes(&listing->out, member->nats_address);
