@@ -132,6 +132,27 @@ def a_stream_sets_defaults_and_limits_for_its_consumers(link):
     assert link.api(*durable("greedy", {}, "LIM"))["config"]["max_ack_pending"] == 1000
 
 
+def a_pull_consumer_without_acks_gets_the_default_of_its_stream(link: nats_rig.Link) -> None:
+    def create(name: str) -> dict:
+        return link.api(*durable(name, {"ack_policy": "none"}, "LOOSE", action="create"))
+
+    link.api("STREAM.CREATE.LOOSE", {"name": "LOOSE"})
+    earlier = create("earlier")["config"]
+    link.api("STREAM.UPDATE.LOOSE", {"name": "LOOSE", "consumer_limits": {"max_ack_pending": 2}})
+    assert create("earlier").get("config") == earlier
+    assert [create("later")["config"].get("max_ack_pending") for _ in range(2)] == [2, 2]
+    for _ in range(5):
+        link.request("LOOSE", b"x")
+    link.ask("$JS.API.CONSUMER.MSG.NEXT.LOOSE.later", {"batch": 5})
+    assert [link.next_answer().data for _ in range(5)] == [b"x"] * 5
+
+
+def compression_is_always_reported(link: nats_rig.Link) -> None:
+    for verb, config in (("CREATE", {}), ("UPDATE", {"compression": "s2"}), ("UPDATE", {"compression": "none"})):
+        reported = link.api(f"STREAM.{verb}.ZIP", {"name": "ZIP", **config})["config"]
+        assert reported.get("compression") == config.get("compression", "none"), reported
+
+
 def a_bucket_may_allow_lifetimes_but_no_message_gets_one(link):
     """Python's client allows them in every bucket."""
     made = link.api("STREAM.CREATE.KV_py", {"name": "KV_py", "subjects": ["$KV.py.>"], "allow_msg_ttl": True})
@@ -214,6 +235,7 @@ def lists_come_in_pages(link):
 CASES = [answers_are_those_of_nats_server, what_is_newer_is_judged_too, consumers_without_a_name_get_one_each, a_push_consumer_stays_with_who_listens,
          a_filter_may_wait_for_subjects_that_the_stream_gets_later, dead_letters_get_their_stream, lists_come_in_pages,
          back_off_needs_no_more_deliveries_than_it_has_steps, a_stream_sets_defaults_and_limits_for_its_consumers,
+         a_pull_consumer_without_acks_gets_the_default_of_its_stream, compression_is_always_reported,
          a_bucket_may_allow_lifetimes_but_no_message_gets_one, an_update_changes_where_messages_are_republished,
          of_subscribers_that_start_at_once_one_gets_a_push_consumer, the_domain_is_told, an_expectation_of_another_subject_is_not_taken_for_its_own]
 

@@ -468,6 +468,19 @@ static void propose_put(const struct js_request *request, const struct js_consum
     }
 }
 
+/* True if the consumer exists without acks and without max_ack_pending, while `config` has the
+ * stream's default. Earlier versions stored such consumers, and creating them again must
+ * succeed. */
+static bool predates_stream_default(const struct js_request *request,
+                                    const struct consumer_config *config)
+{
+    struct consumer old;
+    return config->acks == CONSUMER_ACKS_NONE && config->max_ack_pending > 0 &&
+           config->max_ack_pending == request->stream->extra.max_ack_pending &&
+           consumer_get(request->txn, request->stream->id, config->name, &old) == ERR_OK &&
+           old.config.max_ack_pending == 0;
+}
+
 static void put_draft(const struct js_request *request, struct js_consumer_config *draft,
                       enum consumer_put put, bool must_be_durable)
 {
@@ -488,6 +501,9 @@ static void put_draft(const struct js_request *request, struct js_consumer_confi
         named.consumer_name = config->is_named ? config->name : invent_name(request, given);
     }
     config->name = named.consumer_name;
+    if (put == CONSUMER_PUT_CREATE && predates_stream_default(request, config)) {
+        config->max_ack_pending = 0;
+    }
     if (config->dead == CONSUMER_DEAD_STREAM && js_awaits_dead_stream(request)) {
         return;
     }

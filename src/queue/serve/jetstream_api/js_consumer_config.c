@@ -443,9 +443,12 @@ static bool keeps_stream_limits(const struct js_request *request,
 static void fill_in_defaults(struct consumer_config *config, const struct js_extra *stream)
 {
     bool has_acks = config->acks != CONSUMER_ACKS_NONE;
-    if (has_acks && config->max_ack_pending == 0) {
-        config->max_ack_pending =
-            stream->max_ack_pending > 0 ? stream->max_ack_pending : MAX_ACK_PENDING;
+    /* A push consumer without acks must not have max_ack_pending (see judge_pushed). */
+    if (config->max_ack_pending == 0 && (has_acks || config->deliver_subject.len == 0)) {
+        config->max_ack_pending = stream->max_ack_pending;
+    }
+    if (config->max_ack_pending == 0 && has_acks) {
+        config->max_ack_pending = MAX_ACK_PENDING;
     }
     uint64_t *const limits[] = {&config->max_deliver,   &config->max_ack_pending,
                                 &config->ack_wait_ns,   &config->inactive_ns,

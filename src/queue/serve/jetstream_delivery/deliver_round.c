@@ -308,7 +308,7 @@ static void round_ask_all(struct outlet *outlet, const struct sight *sight, uint
     uint64_t takers = outlet->push != NULL ? 1 : min_u64(outlet->pull_count, ROUND_ASKS_MAX);
     uint64_t fresh = outlook->is_full ? 0 : sight->pending;
     uint64_t limit = sight->consumer.config.max_ack_pending;
-    if (limit > outlook->ack_pending) {
+    if (sight->consumer.config.acks != CONSUMER_ACKS_NONE && limit > outlook->ack_pending) {
         fresh = min_u64(fresh, limit - outlook->ack_pending);
     }
     /* The number of messages due for redelivery is unknown, so assume that any unacknowledged

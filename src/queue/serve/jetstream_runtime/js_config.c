@@ -457,9 +457,7 @@ static void out_stream_extra(struct json_out *out, const struct stream_config *c
     if (extra.description.len > 0) {
         json_out_field_bytes(out, "description", extra.description);
     }
-    if (extra.compressed) {
-        json_out_field_str(out, "compression", COMPRESSION_WORDS[1]);
-    }
+    json_out_field_str(out, "compression", COMPRESSION_WORDS[extra.compressed]);
     out_stream_mapping(out, "republish", &extra.republish, extra.headers_only);
     out_stream_mapping(out, "subject_transform", &extra.transform, false);
     if (extra.inactive_ns > 0 || extra.max_ack_pending > 0) {
