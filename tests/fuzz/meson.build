@@ -33,7 +33,7 @@ fuzz_targets = [
   ['agent_conf', 'app', [app_dep], 'agent_conf'],
   ['nats_conf', 'app', [app_dep], 'nats_conf'],
   ['instance', 'discovery', [node_dep], 'instance'],
-  ['dns_override', 'discovery', [serve_dep], 'dns_override'],
+  ['dns_override', 'discovery', [serve_dep], 'dns_override', 'dnsmsg'],
   ['eureka', 'discovery', [serve_dep], 'eureka'],
   ['jetstream', 'queue', [serve_dep], 'jetstream'],
   ['nats', 'queue', [serve_dep, declare_dependency(sources: files('../lib/mem_node.c'))], 'nats', 'natsmsg'],

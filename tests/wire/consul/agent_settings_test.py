@@ -194,13 +194,10 @@ def dns_follows_the_agents_own_settings(start: Start = flotilla_agent) -> None:
 SHARED = [watches_run_their_handlers, dns_follows_the_agents_own_settings]
 
 
-def consul_behaves_the_same() -> str | None:
-    if not CONSUL:
-        return "CONSUL is not set"
+def consul_behaves_the_same() -> None:
     with real_cluster() as start:
         for case in SHARED:
             case(start)
-    return None
 
 
 def recursors_work_without_a_server() -> None:
@@ -262,7 +259,7 @@ if __name__ == "__main__":
     threading.Thread(target=HOOKS.serve_forever, daemon=True).start()
     with consul_agent.Yard(PROGRAM) as YARD:
         SERVERS = YARD.servers()
-        status = rig.run_cases([*SHARED, consul_behaves_the_same, recursors_work_without_a_server,
+        status = rig.run_cases([*SHARED, *([consul_behaves_the_same] if CONSUL else []), recursors_work_without_a_server,
                                 invalid_watches_are_ignored_with_their_position,
                                 a_servers_watches_use_their_tokens_and_fail_separately, a_watch_outlives_each_server])
     sys.exit(status)

@@ -121,11 +121,8 @@ def registrations_survive_a_leave_an_outage_and_the_loss_of_the_servers() -> Non
     outage_story(PROGRAM, Process)
 
 
-def consul_does_the_same() -> str | None:
-    if "CONSUL" not in os.environ:
-        return "CONSUL is not set"
+def consul_does_the_same() -> None:
     outage_story(os.environ["CONSUL"], Consul)
-    return None
 
 
 def the_catalog_is_corrected_but_a_reaped_service_stays_away() -> None:
@@ -250,7 +247,8 @@ def without_a_server_a_token_reaches_only_its_own_services() -> None:
         becomes(server, {"new": 4, "db": 2}, ROOT)
 
 
-CASES = [registrations_survive_a_leave_an_outage_and_the_loss_of_the_servers, consul_does_the_same,
+CASES = [registrations_survive_a_leave_an_outage_and_the_loss_of_the_servers,
+         *([consul_does_the_same] if "CONSUL" in os.environ else []),
          the_catalog_is_corrected_but_a_reaped_service_stays_away, the_agent_keeps_what_an_operator_does_in_the_console,
          registrations_of_a_released_agent_are_adopted,
          without_a_server_a_token_reaches_only_its_own_services]
