@@ -173,8 +173,14 @@ def backups_have_the_messages_and_a_restore_shows_no_stale_one():
         has_exactly(third, "t", other)
         save(third, cluster.root / "later.snap")
 
+        def holds(block, text):
+            try:
+                return text in block.read_bytes()
+            except FileNotFoundError:  # The node removed the file after it was listed.
+                return False
+
         def files_with(text):
-            return [block for block in (third.directory / "blocks").glob("*.blk") if text in block.read_bytes()]
+            return [block for block in (third.directory / "blocks").glob("*.blk") if holds(block, text)]
 
         rig.wait_until("the old streams' files have gone", lambda: not files_with(b"stale"))
         flip(rig.wait_until("the file of a message", lambda: files_with(b"old 9 "))[0], b"old 9 ")
