@@ -172,15 +172,21 @@ static void a_log_that_is_stuck_loses_lines_and_holds_nobody_up(void **state)
 
 /* --- what requests leave --- */
 
+/* Opens a gateway with one healthy instance, adds its metrics to `set`, and connects a client. */
+static struct peer *open_measured_gateway(struct metrics_set *set)
+{
+    metrics_init(set);
+    rig_open(1);
+    gateway_edge_add_metrics(rig.edge, set);
+    rig.origins[0].answer = OK_ANSWER;
+    return rig_client();
+}
+
 static void requests_are_counted_by_service_route_and_instance(void **state)
 {
     (void)state;
     struct metrics_set set;
-    metrics_init(&set);
-    rig_open(1);
-    gateway_edge_add_metrics(rig.edge, &set);
-    rig.origins[0].answer = OK_ANSWER;
-    struct peer *client = rig_client();
+    struct peer *client = open_measured_gateway(&set);
     for (size_t i = 1; i <= 3; i++) {
         peer_say(client, "GET / HTTP/1.1\r\nHost: h\r\n\r\n");
         peer_wait_count(client, "ok", i);
@@ -205,11 +211,7 @@ static void calls_are_counted_by_caller_up_to_a_limit(void **state)
 {
     (void)state;
     struct metrics_set set;
-    metrics_init(&set);
-    rig_open(1);
-    gateway_edge_add_metrics(rig.edge, &set);
-    rig.origins[0].answer = OK_ANSWER;
-    struct peer *client = rig_client();
+    struct peer *client = open_measured_gateway(&set);
     peer_say(client, "GET / HTTP/1.1\r\nHost: h\r\n\r\n");
     peer_wait_count(client, "ok", 1);
     peer_say(client, "GET /.key/~No%22Name/web HTTP/1.1\r\nHost: h\r\n\r\n");
