@@ -119,7 +119,7 @@ static void on_alert_write(struct controller *controller, enum err err,
 {
     struct alert_rules *rules = CONTAINER_OF(controller, struct alert_rules, controller);
     (void)result;
-    /* After a failure, the rule's next evaluation marks its record again. */
+    /* If saving a rule's open alerts failed, the rule's next evaluation requests another save. */
     if (err == ERR_OK) {
         alert_rules_save_soon(rules);
     } else {

@@ -77,7 +77,8 @@ struct field_finder {
     struct logql_pipeline *parsers[DETECTED_PARSERS];
 };
 
-/* Adds a label set to the census. With `is_borrowed`, the set does not outlive the census. */
+/* Counts the names and values in `fields`. If `is_borrowed`, their memory is temporary, so the
+ * census keeps a copy. */
 static void add_found_fields(struct field_finder *finder, struct bytes fields, unsigned flags,
                              bool is_borrowed)
 {
