@@ -101,6 +101,10 @@ static void check_fields(const struct http1_head *head, const uint8_t *data)
 {
     size_t lengths = 0;
     size_t codings = 0;
+    /* A response may repeat its length (RFC 9110 section 8.6), but a relay passes on only one. */
+    struct http1_field_set repeated = {{0, 0}};
+    if (head->kind == HTTP1_RESPONSE)
+        http1_hop_fields(head, data, &repeated);
     for (size_t i = 0; i < head->field_count; ++i) {
         const struct http1_field *field = &head->fields[i];
         struct bytes name = http1_span_bytes(field->name, data);
@@ -109,7 +113,8 @@ static void check_fields(const struct http1_head *head, const uint8_t *data)
         CHECK(http1_is_token(name) && http1_is_field_value(http1_span_bytes(field->value, data)));
         CHECK(field->id == http1_header_of(name));
         CHECK(data[field->end - 1] == '\n' && data[field->end - 2] == '\r');
-        lengths += bytes_eq_nocase(name, BYTES_LITERAL("content-length"));
+        lengths += bytes_eq_nocase(name, BYTES_LITERAL("content-length")) &&
+                   !http1_field_set_has(&repeated, i);
         codings += bytes_eq_nocase(name, BYTES_LITERAL("transfer-encoding"));
     }
     if (head->kind == HTTP1_TRAILERS)
