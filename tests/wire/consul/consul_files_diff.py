@@ -20,11 +20,12 @@ from rig import check  # noqa: E402
 
 PROGRAM, CONSUL = (pathlib.Path(argument).resolve() for argument in sys.argv[1:3])
 INTERFACES = {"docker0": ["172.17.0.1/16"], "eth0": ["10.0.0.7/24", "10.1.0.7/16", "fd00::7/64"],
-              "eth1": ["8.8.4.9/28"], "tun0": ["100.64.0.3/32"]}
+              "eth1": ["8.8.4.9/28"], "tun0": ["100.64.0.3/32"], "dummy0": ["169.254.1.1/30"]}
 V4 = 'GetAllInterfaces | include "type" "IPv4"'
 TEMPLATES = [
     "{{ GetPrivateIP }}", "{{ GetPrivateIPs }}", "{{ GetPublicIP }}", "{{ GetPublicIPs }}",
     '{{ GetInterfaceIP "eth0" }}', '{{ GetInterfaceIP "^eth\\\\d$" }}', '{{ GetInterfaceIPs "eth" }}',
+    '{{ GetInterfaceIPs "dummy0" }}',
     '{{ GetDefaultInterfaces | join "string" "_" }}', '{{ GetPrivateInterfaces | join "host" "_" }}',
     '{{ GetAllInterfaces | unique "name" | join "name" "_" }}',
     '{{ GetPrivateInterfaces | include "type" "IPv4" | sort "size,address" | limit 2 | join "address" "_" }}',
@@ -56,7 +57,11 @@ def templates_give_the_same_text() -> None:
         machines.run("ip", "link", "set", name, "up")
         for address in addresses:
             machines.run("ip", "addr", "add", address, "dev", name)
-    machines.run("ip", "route", "add", "default", "via", "10.0.0.254")
+    machines.run("ip", "route", "add", "default", "via", "10.0.0.254", "metric", "100")
+    # VPN clients add such routes, and the kernel lists them first.
+    machines.run("ip", "route", "add", "0.0.0.0/1", "via", "8.8.4.1")
+    machines.run("ip", "route", "add", "default", "dev", "tun0")
+    differences = []
     for template in TEMPLATES:
         settings: dict[str, object] = {"client_addr": f"<{template}>"}
         if "IPs" in template:
@@ -64,7 +69,8 @@ def templates_give_the_same_text() -> None:
             settings = {"client_addr": f"<{{{{ len ({template[3:-3]}) }}}}_{template}>"}
         results = [re.findall(r"<[^\s\"]+", validate(command, settings)[1])[:1]
                    for command in ([PROGRAM, "consul"], [CONSUL])]
-        check(results[0] == results[1] != [], (template, results))
+        differences += [] if results[0] == results[1] != [] else [(template, results)]
+    check(not differences, differences)
 
 
 def both_accept_the_same_values_quietly() -> None:

@@ -115,11 +115,11 @@ static enum err call_scope_ips(struct call *call)
     return print_ips(call);
 }
 
-/* Link-local addresses are left out, because a listener cannot bind them without a zone. */
+/* Link-local IPv6 addresses are left out, because a listener cannot bind them without a zone. */
 static enum err keep_interface(struct call *call)
 {
     TRY(addr_select(call->env, BYTES_LITERAL("name"), call->args[0].text, true, &call->list));
-    TRY(keep(call, "flag", "link-local unicast", false));
+    TRY(keep(call, "network", "fe80::/10", false));
     return addr_sort(call->env, BYTES_LITERAL("type,size"), &call->list);
 }
 

@@ -12,25 +12,48 @@ enum {
     ROUTES_BYTES_MAX = 1024 * 1024
 };
 
+/* Columns of /proc/net/route. */
+enum {
+    ROUTE_INTERFACE = 0,
+    ROUTE_GATEWAY = 2,
+    ROUTE_MASK = 7
+};
+
 struct found {
     struct addr_entry entry;
     unsigned interface; /* the interface's index */
     size_t position;    /* in the result of getifaddrs */
 };
 
-/* Returns the name of the interface that has the default route, or an empty slice. Source:
- * proc_net(5); the kernel lists its preferred route first. */
+/* Removes and returns the text up to the next `separator`. */
+static struct bytes take_until(struct bytes *text, uint8_t separator)
+{
+    struct bytes part = bytes_of(text->data, bytes_find(*text, separator));
+    *text = bytes_from(*text, min_u64(part.len + 1, text->len));
+    return part;
+}
+
+/* Returns the name of the interface that has the default route, or an empty slice. Prefers a route
+ * with a gateway, because go-sockaddr reads only such routes. Source: proc_net(5); the kernel lists
+ * its preferred route first. */
 static struct bytes default_interface(struct bytes routes)
 {
+    struct bytes direct = BYTES_LITERAL("");
     while (routes.len > 0) {
-        struct bytes line = bytes_of(routes.data, bytes_find(routes, '\n'));
-        size_t tab = bytes_find(line, '\t');
-        routes = bytes_from(routes, line.len < routes.len ? line.len + 1 : line.len);
-        if (bytes_has_prefix(bytes_from(line, tab), BYTES_LITERAL("\t00000000\t"))) {
-            return bytes_of(line.data, tab);
+        struct bytes line = take_until(&routes, '\n');
+        struct bytes columns[ROUTE_MASK + 1];
+        for (size_t i = 0; i < COUNT_OF(columns); i++) {
+            columns[i] = take_until(&line, '\t');
         }
+        if (!bytes_eq_str(columns[ROUTE_MASK], "00000000")) {
+            continue;
+        }
+        if (!bytes_eq_str(columns[ROUTE_GATEWAY], "00000000")) {
+            return columns[ROUTE_INTERFACE];
+        }
+        direct = direct.len > 0 ? direct : columns[ROUTE_INTERFACE];
     }
-    return BYTES_LITERAL("");
+    return direct;
 }
 
 static struct addr_entry entry_of(const struct ifaddrs *one, struct bytes default_name)
