@@ -31,6 +31,7 @@ fuzz_targets = [
   ['traffic', 'gateway', [io_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'traffic'],
   ['addr_template', 'app', [app_dep], 'addr_template'],
   ['agent_conf', 'app', [app_dep], 'agent_conf'],
+  ['agent_store', 'app', [app_dep], 'agent_store'],
   ['nats_conf', 'app', [app_dep], 'nats_conf'],
   ['instance', 'discovery', [node_dep], 'instance'],
   ['dns_override', 'discovery', [serve_dep], 'dns_override', 'dnsmsg'],
@@ -60,7 +61,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'dns_override': 1, 'addr_template': 1, 'rule_file': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
+fuzz_seconds = {'dns_override': 1, 'addr_template': 1, 'agent_store': 1, 'rule_file': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets

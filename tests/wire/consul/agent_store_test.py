@@ -150,6 +150,31 @@ def the_catalog_is_corrected_but_a_reaped_service_stays_away() -> None:
         becomes(server, wanted)
 
 
+def a_corrupt_file_is_reported_with_the_cause() -> None:
+    with consul_agent.Yard(PROGRAM) as yard:
+        agent = yard.add("app")
+        agent.data.mkdir(exist_ok=True)
+        for text, cause in (('{"complete": true, "entr', "line 1, column 24"), ("[]", "the entries object is missing"),
+                            ('{"entries": {"service/web": [], "odd": {}}}', "the entry service/web is malformed")):
+            (agent.data / "flotilla.registered").write_text(text)
+            agent.start().wait("it listens", lambda: agent.get("/v1/agent/members"))
+            equal(agent.stop(), 0)
+            check(f"flotilla.registered is rebuilt from the catalog: {cause}" in agent.log(), agent.log())
+
+
+def a_zero_byte_in_a_check_output_does_not_cost_the_registrations() -> None:
+    with consul_agent.Yard(PROGRAM) as yard:
+        server, agent = pair(yard)
+        agent.start()
+        becomes(server, {})
+        put(agent, "agent/service/register", {"Name": "web", "Port": 2, "Check": {"TTL": "1h"}})
+        put(agent, "agent/check/pass/service:web?note=ok%00")
+        leave(agent)
+        agent.start().wait("it listens", lambda: agent.get("/v1/agent/members"))
+        check("files_refused" not in agent.log(), agent.log())
+        becomes(server, {"web": 2, "service:web": "passing"})
+
+
 def the_agent_keeps_what_an_operator_does_in_the_console() -> None:
     with consul_agent.Yard(PROGRAM) as yard:
         server, agent = pair(yard)
@@ -250,6 +275,7 @@ def without_a_server_a_token_reaches_only_its_own_services() -> None:
 CASES = [registrations_survive_a_leave_an_outage_and_the_loss_of_the_servers,
          *([consul_does_the_same] if "CONSUL" in os.environ else []),
          the_catalog_is_corrected_but_a_reaped_service_stays_away, the_agent_keeps_what_an_operator_does_in_the_console,
+         a_corrupt_file_is_reported_with_the_cause, a_zero_byte_in_a_check_output_does_not_cost_the_registrations,
          registrations_of_a_released_agent_are_adopted,
          without_a_server_a_token_reaches_only_its_own_services]
 

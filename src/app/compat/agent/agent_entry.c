@@ -6,6 +6,10 @@
 
 #include <stdio.h>
 
+enum {
+    FILE_DEPTH_MAX = WEB_JSON_DEPTH_MAX + 4
+};
+
 const char *agent_key(bool is_check, struct bytes id, char key[AGENT_KEY_MAX])
 {
     id = registry_id_ok(id, REGISTRY_CHECK_ID_MAX) ? id : BYTES_LITERAL("");
@@ -22,6 +26,7 @@ const char *agent_key_of_listed(struct bytes name, char key[AGENT_KEY_MAX])
 
 json_t *agent_json_text(struct bytes text)
 {
+    text.len = bytes_find(text, 0); /* json_in_parse would reject the whole file */
     json_t *string = text.len > 0 ? json_stringn((const char *)text.data, text.len) : NULL;
     return string != NULL ? string : json_string("");
 }
@@ -196,6 +201,43 @@ enum err agent_entries_decode(json_t *to, const json_t *body, bool is_check, str
 }
 
 /* ---- decoding -------------------------------------------------------------------------------- */
+
+static bool entry_key_is_valid(const char *key)
+{
+    char valid[AGENT_KEY_MAX];
+    return strchr(key, '/') != NULL && agent_key_id(key).len > 0 &&
+           strcmp(key, agent_key(agent_key_is_check(key), agent_key_id(key), valid)) == 0;
+}
+
+enum err agent_entries_parse(json_t *to, struct bytes text, bool *ret_complete,
+                             struct err_note *note)
+{
+    static const char *const DISCARDED[] = {"tell", "seen", "since_ms", "refused", "retry_ms"};
+    json_t *root = NULL;
+    const char *key = NULL;
+    json_t *entry = NULL;
+    TRY(json_in_parse(text, FILE_DEPTH_MAX, &root, note));
+    json_t *entries = json_object_get(root, "entries");
+    enum err err = json_is_object(entries)
+                       ? ERR_OK
+                       : err_note_set(note, ERR_CORRUPT, "the entries object is missing");
+    json_object_foreach(entries, key, entry)
+    {
+        if (json_is_object(entry) && entry_key_is_valid(key)) {
+            for (size_t i = 0; i < COUNT_OF(DISCARDED); i++) {
+                (void)json_object_del(entry, DISCARDED[i]);
+            }
+            (void)json_object_set(to, key, entry);
+        } else if (err == ERR_OK) {
+            err = err_note_set(note, ERR_CORRUPT, "the entry %s is malformed", key);
+        }
+    }
+    if (err == ERR_OK) {
+        *ret_complete = agent_entry_is(root, "complete");
+    }
+    json_decref(root);
+    return err;
+}
 
 bool agent_entry_service(const json_t *entry, struct arena *arena,
                          struct registry_instance *ret_instance)

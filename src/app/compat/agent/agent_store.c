@@ -12,8 +12,7 @@ enum {
     STORE_ENTRIES_MAX = 16384,
     STORE_BYTES_MAX = 16 * 1024 * 1024, /* no registration is accepted beyond this size */
     /* also has room for the largest output of every check */
-    STORE_FILE_MAX = 128 * 1024 * 1024,
-    STORE_DEPTH_MAX = WEB_JSON_DEPTH_MAX + 4
+    STORE_FILE_MAX = 128 * 1024 * 1024
 };
 
 /* ---- entries --------------------------------------------------------------------------------- */
@@ -205,30 +204,8 @@ void agent_store_save(struct agent *agent)
 
 static enum err store_read(struct agent_store *store, const char *path, struct err_note *note)
 {
-    static const char *const DISCARDED[] = {"tell", "seen", "since_ms", "refused", "retry_ms"};
-    json_t *root = NULL;
-    const char *key = NULL;
-    json_t *entry = NULL;
     TRY(file_read(path, &store->text, note));
-    TRY(json_in_parse(buf_bytes(&store->text), STORE_DEPTH_MAX, &root, note));
-    json_t *entries = json_object_get(root, "entries");
-    bool is_whole = json_is_object(entries);
-    json_object_foreach(entries, key, entry)
-    {
-        char valid[AGENT_KEY_MAX];
-        if (!json_is_object(entry) || strchr(key, '/') == NULL || agent_key_id(key).len == 0 ||
-            strcmp(key, agent_key(agent_key_is_check(key), agent_key_id(key), valid)) != 0) {
-            is_whole = false;
-            continue;
-        }
-        for (size_t i = 0; i < COUNT_OF(DISCARDED); i++) {
-            (void)json_object_del(entry, DISCARDED[i]);
-        }
-        (void)json_object_set(store->entries, key, entry);
-    }
-    store->is_complete = is_whole && agent_entry_is(root, "complete");
-    json_decref(root);
-    return is_whole ? ERR_OK : err_note_set(note, ERR_CORRUPT, "an entry is malformed");
+    return agent_entries_parse(store->entries, buf_bytes(&store->text), &store->is_complete, note);
 }
 
 /* ---- operations ------------------------------------------------------------------------------ */

@@ -119,6 +119,10 @@ const char *agent_key_of_listed(struct bytes name, char key[AGENT_KEY_MAX]);
 void agent_entries_add_check(json_t *to, const struct registry_check *check);
 ERR_CHECKED enum err agent_entries_decode(json_t *to, const json_t *body, bool is_check,
                                           struct err_note *note);
+/* Adds the entries in the text of the store's file to `to`. Fails with a note that names the first
+ * fault, but still adds the entries that are well formed. */
+ERR_CHECKED enum err agent_entries_parse(json_t *to, struct bytes text, bool *ret_complete,
+                                         struct err_note *note);
 /* These functions decode an entry, which may be NULL. They return false if the entry has no valid
  * body. The result borrows from the entry and `arena`. A check has its current status. */
 bool agent_entry_service(const json_t *entry, struct arena *arena,
@@ -126,7 +130,8 @@ bool agent_entry_service(const json_t *entry, struct arena *arena,
 bool agent_entry_check(const json_t *entry, struct arena *arena, struct registry_check *ret_check);
 /* Records the latest result of a check. */
 void agent_entry_set_status(json_t *entry, enum registry_status status, struct bytes output);
-/* Returns a new JSON string, which is empty if `text` is not UTF-8. */
+/* Returns a new JSON string with `text` up to its first zero byte. The string is empty if that text
+ * is not UTF-8. */
 json_t *agent_json_text(struct bytes text);
 
 /* ---- the store: agent_store.c ---------------------------------------------------------------- */
