@@ -116,6 +116,16 @@ def all_pages_of_a_clusters_consumers_are_copied() -> None:
     check(copy_of("paged", "consumer_count") == PAGE + 1, copy_of("paged", "consumer_count"))
 
 
+def a_copy_on_a_single_server_keeps_one_replica() -> None:
+    create(THEIRS, "triple", "one")
+    api(THEIRS, "STREAM.UPDATE.triple", {"name": "triple", "subjects": ["triple.>"], "storage": "memory", "num_replicas": 3})
+    for run in ("creates", "updates"):
+        check("num_replicas was set to 1" in run_import(PORT, "triple"), f"the run that {run} the copy warns")
+        check(api(OURS, "STREAM.INFO.triple")["config"]["num_replicas"] == 1, run)
+    api(THEIRS, "STREAM.DELETE.triple")
+    api(OURS, "STREAM.DELETE.triple")
+
+
 def messages_above_a_lowered_max_msg_size_are_copied() -> None:
     for stream, sealed in (("lowered", False), ("sealed", True)):
         create(THEIRS, stream, "small", "x" * 1000, "small")
@@ -184,6 +194,7 @@ def a_source_that_lost_its_data_deletes_nothing() -> None:
 CASES = [all_pages_of_a_clusters_consumers_are_copied, messages_above_a_lowered_max_msg_size_are_copied,
          messages_beyond_a_later_max_msgs_per_subject_fail_every_run,
          a_list_of_streams_that_is_shorter_than_the_count_fails, a_login_that_may_only_copy_gets_warnings,
+         a_copy_on_a_single_server_keeps_one_replica,
          a_consumer_that_is_missing_from_a_list_is_reported_and_kept, a_source_that_lost_its_data_deletes_nothing]
 
 with nats_rig.Real() as REAL, nats_rig.Cluster(PROGRAM, size=1) as CLUSTER:

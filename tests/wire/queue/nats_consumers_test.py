@@ -94,6 +94,25 @@ def answers_are_those_of_nats_server(link):
     return None
 
 
+def a_single_server_accepts_replicas_only_in_an_update(link: nats_rig.Link) -> None:
+    def observe(server: nats_rig.Link) -> list:
+        responses = [server.api(f"STREAM.{verb}.R", {"name": "R", "num_replicas": count})
+                     for verb, count in (("CREATE", 3), ("CREATE", 1), ("UPDATE", 3), ("INFO", 0))]
+        responses += [server.api(*durable("copied", {"num_replicas": 3}, "R")), server.api(*durable("plain", {}, "R"))]
+        stored = json.loads(server.request("R", b"x").data)
+        assert stored.get("seq") == 1, stored
+        assert not any(one.get("cluster", {}).get("replicas") for one in responses), responses
+        return [one["error"]["err_code"] if "error" in one else one["config"]["num_replicas"] for one in responses]
+
+    expected = [10074, 1, 3, 3, 10074, 0]
+    assert (ours := observe(link)) == expected, ours
+    if nats_rig.SERVER is not None:
+        with nats_rig.Real() as real:
+            real.wait_ready()
+            with nats_rig.Link(real.nodes[0].nats) as other:
+                assert (theirs := observe(other)) == expected, theirs
+
+
 def what_is_newer_is_judged_too(link):
     def error(config, name="new", **more):
         return link.api(*durable(name, config, **more)).get("error", {}).get("err_code")
@@ -236,6 +255,7 @@ CASES = [answers_are_those_of_nats_server, what_is_newer_is_judged_too, consumer
          a_filter_may_wait_for_subjects_that_the_stream_gets_later, dead_letters_get_their_stream, lists_come_in_pages,
          back_off_needs_no_more_deliveries_than_it_has_steps, a_stream_sets_defaults_and_limits_for_its_consumers,
          a_pull_consumer_without_acks_gets_the_default_of_its_stream, compression_is_always_reported,
+         a_single_server_accepts_replicas_only_in_an_update,
          a_bucket_may_allow_lifetimes_but_no_message_gets_one, an_update_changes_where_messages_are_republished,
          of_subscribers_that_start_at_once_one_gets_a_push_consumer, the_domain_is_told, an_expectation_of_another_subject_is_not_taken_for_its_own]
 

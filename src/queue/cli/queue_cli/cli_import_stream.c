@@ -36,6 +36,7 @@ struct copying {
     const json_t *config; /* the stream's configuration at the source */
     const json_t *wanted; /* the configuration to apply at the destination */
     bool is_unlimited;    /* max_msg_size is temporarily removed at the destination */
+    bool lacks_nodes;     /* this cluster has too few nodes for a replicated copy */
     struct extent there;
     struct extent here;
     uint64_t sent; /* highest sequence that is copied or in flight */
@@ -153,8 +154,12 @@ static enum err copy_configure(struct copying *self, const char *verb, const jso
 {
     json_t *config = json_deep_copy(wanted);
     (void)json_object_set_new(config, "sealed", json_boolean(seal));
-    enum err err = copy_api(self, verb, json_incref(config), NULL, note);
+    /* A single server accepts an update to replicas that it cannot have. */
+    enum err err = self->lacks_nodes && client_number(config, "num_replicas") > 1
+                       ? ERR_MISMATCH
+                       : copy_api(self, verb, json_incref(config), NULL, note);
     if (err == ERR_MISMATCH) {
+        self->lacks_nodes = true;
         nats_import_tell(self->import, "num_replicas of stream", self->name, false,
                          "this cluster has too few nodes; num_replicas was set to 1");
         (void)json_object_set_new(config, "num_replicas", json_integer(1));
@@ -647,6 +652,7 @@ enum err nats_import_stream(struct nats_import *import, const json_t *there, con
 {
     const json_t *config = json_object_get(there, "config");
     struct copying self = {.import = import,
+                           .lacks_nodes = here != NULL && json_object_get(here, "cluster") == NULL,
                            .name = client_text(config, "name"),
                            .config = config,
                            .there = extent_of(there),

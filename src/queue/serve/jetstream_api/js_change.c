@@ -83,15 +83,17 @@ static void on_stream_updated(const struct js_request *request, const struct str
 }
 
 /* Returns true, and rejects or postpones the request, if it asks for more replicas than the cluster
- * has nodes. Call it inside a read of the replicated state. */
-static bool refuse_replicas(const struct js_request *request, const struct stream_config *config)
+ * has nodes. Like nats-server, a single server accepts any number in an update. Call it inside a
+ * read of the replicated state. */
+static bool refuse_replicas(const struct js_request *request, const struct stream_config *config,
+                            bool is_update)
 {
     struct js_edge *edge = request->edge;
     enum err err = js_directory_read_cluster(edge, request->txn);
     uint32_t members = edge->directory.members;
     if (err != ERR_OK) {
         js_refuse_err(request, err);
-    } else if (config->replicas <= members) {
+    } else if (config->replicas <= members || (is_update && members <= 1)) {
         return false;
     } else if (node_is_young(edge->node) && js_hold_moment(request, request->route->handle)) {
         return true;
@@ -157,7 +159,7 @@ static void create_by_directory(const struct js_request *request)
     struct js_config read;
     if (js_config_read(request, &read) && !refuse_markers(request, &read.config) &&
         !refuse_origins(request, &read.config) && !refuse_reservation(request, &read.config) &&
-        !refuse_replicas(request, &read.config)) {
+        !refuse_replicas(request, &read.config, false)) {
         place_and_create(request, &read.config);
     }
     js_config_done(&read);
@@ -191,7 +193,8 @@ static void update_stream(const struct js_request *request, const struct stream_
     const struct js_stream *old = js_stream_named(request->edge, config->name);
     if (old == NULL) {
         js_refuse(request, JS_ERR_STREAM_NOT_FOUND, NULL);
-    } else if (config->replicas <= old->config.replicas || !refuse_replicas(request, config)) {
+    } else if (config->replicas <= old->config.replicas ||
+               !refuse_replicas(request, config, true)) {
         js_hold_command(request, STREAM_CMD_UPDATE,
                         stream_update_encode(config, js_command_begin(request->edge)),
                         on_stream_updated);

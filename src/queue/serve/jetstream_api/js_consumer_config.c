@@ -367,8 +367,11 @@ static enum js_error judge_draft(const struct js_request *request,
     if (is_below_zero(config->replicas)) {
         return JS_ERR_NEGATIVE_REPLICAS;
     }
+    if (config->replicas > 1 && request->edge->directory.members <= 1) {
+        return JS_ERR_NOT_CLUSTERED;
+    }
     if (config->replicas > stream->replicas) {
-        return request->edge->directory.members > 1 ? JS_ERR_REPLICAS_EXCEED : JS_ERR_NOT_CLUSTERED;
+        return JS_ERR_REPLICAS_EXCEED;
     }
     if ((int64_t)config->max_deliver > 0 && config->max_deliver < config->backoff_count) {
         return JS_ERR_BACKOFF_TOO_LONG;
