@@ -62,17 +62,17 @@ def three_servers(command: list[str]) -> Iterator[list[Server]]:
         yield servers
 
 
-def call(server: Server, subject: str, data: Any = b"") -> dict[str, Any]:
+def call(server: Server | nats_rig.Node, subject: str, data: Any = b"") -> dict[str, Any]:
     """Makes a request on a new connection. Wait for the expected result, because an election may cost one response."""
     with nats_rig.Link(server.nats, timeout_s=10) as link:
         return json.loads(link.request(subject, data).data or '{"error": {"err_code": 503}}')
 
 
-def expect(code: int | None, server: Server, subject: str, data: Any = b"") -> None:
+def expect(code: int | None, server: Server | nats_rig.Node, subject: str, data: Any = b"") -> None:
     wait_until(f"{subject} has the error {code}", lambda: call(server, subject, data).get("error", {}).get("err_code") == code)
 
 
-def configure(code: int | None, server: Server, verb: str, name: str, **config: Any) -> None:
+def configure(code: int | None, server: Server | nats_rig.Node, verb: str, name: str, **config: Any) -> None:
     expect(code, server, f"$JS.API.STREAM.{verb}.{name}", {"name": name, "num_replicas": 3, **config})
 
 
@@ -105,6 +105,18 @@ def max_bytes_is_reserved(servers: list[Server]) -> None:
     expect(10059, server, "$JS.API.STREAM.DELETE.FIRST")  # deletes the stream, and then finds none
 
 
+def a_burst_stops_near_the_limit(servers: list[Server]) -> None:
+    configure(None, servers[0], "CREATE", "burst", num_replicas=1)
+    expect(None, servers[0], "burst")
+    with nats_rig.Link(servers[0].nats) as link:
+        link.send(f"PUB burst {4 * KIB}\r\n{'x' * 4 * KIB}\r\n" * 1000)
+        link.flush()
+    expect(10023, servers[0], "burst", b"x" * (4 * KIB))
+    state = wait_until("the stream is described", lambda: call(servers[0], "$JS.API.STREAM.INFO.burst").get("state"))
+    expect(10059, servers[0], "$JS.API.STREAM.DELETE.burst")
+    check(state["bytes"] < 1.5 * LIMITS["file"], state)
+
+
 def a_publish_past_the_limit_is_rejected(servers: list[Server]) -> None:
     configure(None, servers[0], "CREATE", "memory", storage="memory")
     expect(10023, servers[0], "memory", MESSAGE)
@@ -125,7 +137,31 @@ def every_node_rejects_publishes_until_a_purge(servers: list[Server]) -> None:
         expect(None, server, "file", b"fits again")
 
 
-BOTH = [jsz_names_the_meta_cluster_and_the_account, max_bytes_is_reserved, a_publish_past_the_limit_is_rejected]
+def an_unreachable_stream_keeps_its_size() -> None:
+    with nats_rig.Cluster(sys.argv[1], 3, edges=1, nats_max_file_store=LIMITS["file"]) as cluster:
+        cluster.wait_ready()
+        first = cluster.nodes[0]
+        configure(None, first, "CREATE", "kept")
+        wait_until("one replica is allowed",
+                   lambda: rig.ask(first.http, "PUT", "/v1/flotilla/settings/queue.min_replicas", json.dumps({"value": 1})).status == 200)
+        configure(None, first, "CREATE", "lost", num_replicas=1, max_msgs=1)
+        place = wait_until("it has one replica", lambda: (one := call(first, "$JS.API.STREAM.INFO.lost").get("cluster", {})).get("replicas") == [] and one)
+        home = cluster.nodes[int(place["leader"][1:]) - 1]
+        other = next(node for node in cluster.nodes if node is not home)
+        expect(None, other, "lost", b"x" * (700 * KIB))
+        expect(10023, other, "kept", MESSAGE)  # this node has now measured both streams
+        home.kill()
+        expect(10008, other, "$JS.API.STREAM.INFO.lost")
+        expect(None, other, "$JS.API.STREAM.PURGE.kept")
+        expect(None, other, "kept", MESSAGE)
+        with nats_rig.Link(other.nats) as link:  # one connection, which waits for each measurement
+            wait_until("the limit is reached", lambda: b'"err_code":10023' in link.request("kept", MESSAGE).data)
+        state = wait_until("the stream is described", lambda: call(other, "$JS.API.STREAM.INFO.kept").get("state"))
+        check(state["bytes"] < LIMITS["file"], state)
+
+
+BOTH = [jsz_names_the_meta_cluster_and_the_account, max_bytes_is_reserved, a_burst_stops_near_the_limit,
+        a_publish_past_the_limit_is_rejected]
 OURS = [every_node_rejects_publishes_until_a_purge]
 
 
@@ -138,7 +174,7 @@ def main() -> int:
             for case in BOTH + OURS * (name == "flotilla"):
                 cases.append(functools.update_wrapper(functools.partial(case, servers), case))
                 cases[-1].__name__ += f" ({name})"
-        return rig.run_cases(cases)
+        return rig.run_cases([*cases, an_unreachable_stream_keeps_its_size])
 
 
 if __name__ == "__main__":

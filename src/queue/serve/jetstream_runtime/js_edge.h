@@ -227,8 +227,13 @@ bool js_group_is_there(const struct js_edge *edge, const struct group *row);
 void js_usage_open(struct js_edge *edge);
 /* Call it after js_surveys_close. */
 void js_usage_close(struct js_edge *edge);
-/* Records that a message of `size` bytes from this edge has been stored. */
-void js_usage_add(struct js_edge *edge, uint64_t size);
+/* Record that this edge has proposed a message of `size` bytes, and that the operation has ended
+ * with any outcome. Each js_usage_begin needs one js_usage_end with the same arguments. */
+void js_usage_begin(struct js_edge *edge, bool in_memory, uint64_t size);
+void js_usage_end(struct js_edge *edge, bool in_memory, uint64_t size);
+/* Pauses the publishing client until the next measurement if this edge has used its share of the
+ * free space. Call it like js_queue_pace. */
+void js_usage_pace(const struct js_stream *stream);
 /* True if the streams of this stream's storage type were last measured above edge->store_max. */
 bool js_usage_is_exceeded(const struct js_stream *stream);
 /* Returns the sums of the streams' `max_bytes`. */

@@ -27,6 +27,7 @@ struct publish_note {
     /* bytes of the IDs of the republishing streams, this stream last; each has added headers */
     uint16_t republishers_len;
     bool headers_only;
+    bool in_memory;
 };
 
 /* ---- reporting full streams to all nodes ----------------------------------------------------- */
@@ -167,6 +168,7 @@ static void on_published(struct js_edge *edge, const struct js_outcome *outcome)
     struct reader parts = reader_of(bytes_from(outcome->note, sizeof(*note)));
     struct bytes name = read_raw(&parts, note->name_len);
     struct bytes reply = read_raw(&parts, note->reply_len);
+    js_usage_end(edge, note->in_memory, note->size);
     if (outcome->err == ERR_UNKNOWN) {
         metric_add(&edge->counts.unknown, 1);
         return;
@@ -174,7 +176,6 @@ static void on_published(struct js_edge *edge, const struct js_outcome *outcome)
     if (result != NULL && result->error == 0 && !result->flag) {
         metric_add(&edge->counts.published, 1);
         metric_add(&edge->counts.published_bytes, note->size);
-        js_usage_add(edge, note->size);
         if (note->again_len > 0) {
             republish_stored(edge, note, name, &parts, result);
         }
@@ -266,7 +267,8 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
     struct publish_note note = {
         .size = (uint32_t)(message->subject.len + message->headers.len + message->data.len),
         .name_len = (uint16_t)stream->name.len,
-        .reply_len = (uint16_t)reply.len};
+        .reply_len = (uint16_t)reply.len,
+        .in_memory = stream->config.in_memory};
     size_t size = sizeof(note) + stream->name.len + reply.len;
     if (stream->extra.republish.from.len > 0 && publish->copy_sequence == 0 &&
         !has_republished(stream)) {
@@ -293,6 +295,7 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
                             is_of_headers ? JS_ERR_HEADERS_TOO_LARGE : js_error_of(err));
         return;
     }
+    js_usage_begin(edge, note.in_memory, note.size);
     (void)js_keep_bytes(&at, bytes_of(&note, sizeof(note)));
     (void)js_keep_bytes(&at, stream->name);
     (void)js_keep_bytes(&at, reply);
@@ -328,6 +331,7 @@ bool js_publish_take(struct broker_sub *sub, const struct broker_msg *msg)
     const struct stream_publish publish =
         js_publish_of(js_stored_subject(stream, msg->subject, mapped), msg->headers, msg->data);
     js_publish_to(stream, &publish, stream->config.no_ack ? bytes_of(NULL, 0) : msg->reply);
+    js_usage_pace(stream);
     js_queue_pace(stream->place);
     return true;
 }
@@ -384,6 +388,7 @@ void js_on_copy(const struct js_request *request)
     publish.copy_sequence = numbers[1];
     publish.copy_time_ns = js_group_time_ns(request->edge, stream->group, numbers[2]);
     js_publish_to(stream, &publish, request->msg.reply);
+    js_usage_pace(stream);
     js_queue_pace(stream->place);
 }
 

@@ -73,6 +73,8 @@ struct relay_note {
     raft_group_id group;
     uint64_t hash;
     uint64_t ticket;
+    uint64_t size; /* of the messages */
+    bool in_memory;
 };
 
 /* ---- scheduling ------------------------------------------------------------------------------ */
@@ -148,6 +150,7 @@ static void on_relayed(struct js_edge *edge, const struct js_outcome *outcome)
     const struct stream_result *result = outcome->result;
     struct js_home *home = js_home_of(edge, note->group);
     struct relay *relay = home != NULL ? find_relay(home, note->hash) : NULL;
+    js_usage_end(edge, note->in_memory, note->size);
     if (relay == NULL || relay->ticket != note->ticket) {
         return;
     }
@@ -182,7 +185,9 @@ static enum err propose_relay(struct relay *relay, const struct js_stream *targe
     struct js_edge *edge = home->edge;
     const struct relay_note note = {.group = home->group,
                                     .hash = relay_hash(edge, &relay->key),
-                                    .ticket = rnd_u64(loop_rnd(edge->loop)) | 1};
+                                    .ticket = rnd_u64(loop_rnd(edge->loop)) | 1,
+                                    .size = op.messages.len,
+                                    .in_memory = target->config.in_memory};
     op.version = relay->key.version;
     op.index = relay->key.index;
     op.origin = relay->key.origin;
@@ -194,7 +199,7 @@ static enum err propose_relay(struct relay *relay, const struct js_stream *targe
     relay->ticket = note.ticket;
     relay->lag = op.lag;
     home->relays.busy++;
-    js_usage_add(edge, op.messages.len);
+    js_usage_begin(edge, note.in_memory, note.size);
     return ERR_OK;
 }
 

@@ -1,12 +1,14 @@
 /* Enforces the limits on the size of all streams together (max_file_store and max_memory_store).
  *
  * Each edge that stores messages measures the streams with a survey. Only a measurement rejects a
- * publish, never an estimate, because retention may have removed what the edge has stored. The
- * bytes stored since the last survey only decide when the next survey starts. An edge stops
- * measuring while it stores nothing and no limit is exceeded. */
+ * publish, never an estimate, because retention may have removed what the edge has stored. An edge
+ * that has proposed its share of the free space instead pauses its publishers until its next
+ * measurement. An edge stops measuring while it stores nothing and no limit is exceeded. */
 #include "jetstream_runtime/js_edge.h"
 #include "jetstream_runtime/js_survey.h"
 #include "mem/mem.h"
+
+#include <stdlib.h>
 
 #define MEASURE_EVERY   CLK_MS(100)
 #define REST_PER_STREAM CLK_US(20) /* bounds the share of time that surveys take */
@@ -15,62 +17,128 @@ enum {
     MESSAGE_OVERHEAD = 34 /* most bytes that a stream counts for a message besides its content */
 };
 
+/* The bytes of one storage type. */
+struct store_usage {
+    uint64_t max;  /* 0 for no limit */
+    uint64_t used; /* as last measured */
+    /* This edge's messages that `used` may not include. They pass through these stages in order. */
+    uint64_t in_flight;
+    uint64_t added;
+    uint64_t in_survey; /* added before the running survey began */
+};
+
+struct stream_size {
+    uint64_t id;
+    uint64_t bytes;
+};
+
 struct js_usage {
     struct js_survey survey;
     bool is_measuring;
-    struct js_store_bytes used;
-    uint64_t added; /* bytes stored through this edge since the last survey began */
+    struct store_usage stores[2]; /* indexed by stream_config.in_memory */
+    struct stream_size *sizes;    /* the last known size of each stream of the last survey */
+    size_t size_count;
+    struct broker_gate gate; /* publishers that wait for the next measurement */
     clk_ns rest_until;
     struct loop_timer timer;
 };
 
-static bool exceeds(uint64_t used, uint64_t max)
+static bool is_over_limit(const struct store_usage *store)
 {
-    return max != 0 && used > max;
+    return store->max != 0 && store->used > store->max;
 }
 
-/* True if `added` more bytes would exceed a limit that `used` does not exceed yet. */
-static bool crosses(uint64_t used, uint64_t added, uint64_t max)
+/* True if the edge's unmeasured messages exceed its share of the free space. Other nodes are
+ * assumed to have as many edges as this node. */
+static bool has_used_share(const struct js_edge *edge, const struct store_usage *store)
 {
-    return !exceeds(used, max) && exceeds(used + added, max);
+    uint64_t edges = max_u64(edge->directory.members, 1) * node_edge_count(edge->node);
+    return store->max != 0 && !is_over_limit(store) &&
+           store->in_flight + store->added + store->in_survey > (store->max - store->used) / edges;
 }
+
+/* ---- measuring ------------------------------------------------------------------------------- */
 
 static void measure_usage(struct loop_timer *timer);
 
 static void plan_measurement(struct js_usage *usage)
 {
     struct js_edge *edge = usage->survey.edge;
-    const struct js_store_bytes *max = &edge->store_max;
-    const struct js_store_bytes *used = &usage->used;
+    bool is_urgent = false;
+    bool is_due = false;
     if (usage->is_measuring || edge->closing) {
         return;
     }
-    if (crosses(used->storage, usage->added, max->storage) ||
-        crosses(used->memory, usage->added, max->memory)) {
+    for (size_t i = 0; i < COUNT_OF(usage->stores); i++) {
+        const struct store_usage *store = &usage->stores[i];
+        is_urgent = is_urgent || (store->added > 0 && has_used_share(edge, store));
+        is_due = is_due || store->added > 0 || is_over_limit(store);
+    }
+    if (is_urgent) {
         loop_timer_set(edge->loop, &usage->timer, usage->rest_until, measure_usage);
-    } else if (!loop_timer_is_set(&usage->timer) &&
-               (usage->added > 0 || exceeds(used->storage, max->storage) ||
-                exceeds(used->memory, max->memory))) {
+    } else if (is_due && !loop_timer_is_set(&usage->timer)) {
         loop_timer_set(edge->loop, &usage->timer, usage->rest_until + MEASURE_EVERY, measure_usage);
     }
+}
+
+static int by_id_of_size(const void *a, const void *b)
+{
+    uint64_t left = ((const struct stream_size *)a)->id;
+    uint64_t right = ((const struct stream_size *)b)->id;
+    return (left > right) - (left < right);
+}
+
+/* Gives each stream whose group did not respond its last known size, and remembers all sizes. */
+static void carry_sizes_over(struct js_usage *usage)
+{
+    struct js_survey *survey = &usage->survey;
+    struct stream_size *sizes = mem_alloc_array(survey->count, sizeof(*sizes));
+    bool is_sorted = false;
+    for (size_t i = 0; i < survey->count; i++) {
+        struct js_state *state = &survey->states[i];
+        sizes[i].id = state->id;
+        if (js_stream_of(survey->edge, state->id) == NULL) {
+            state->bytes = 0; /* deleted during the survey */
+        } else if (!state->is_known && usage->size_count > 0) {
+            if (!is_sorted) {
+                qsort(usage->sizes, usage->size_count, sizeof(*sizes), by_id_of_size);
+                is_sorted = true;
+            }
+            const struct stream_size *last =
+                bsearch(&sizes[i], usage->sizes, usage->size_count, sizeof(*sizes), by_id_of_size);
+            state->bytes = last != NULL ? last->bytes : 0;
+        }
+        sizes[i].bytes = state->bytes;
+    }
+    mem_free(usage->sizes);
+    usage->sizes = sizes;
+    usage->size_count = survey->count;
 }
 
 static void on_usage_measured(struct js_survey *survey)
 {
     struct js_usage *usage = CONTAINER_OF(survey, struct js_usage, survey);
+    carry_sizes_over(usage);
     const struct js_totals totals = js_survey_totals(survey);
+    for (size_t i = 0; i < COUNT_OF(usage->stores); i++) {
+        usage->stores[i].used = i == 0 ? totals.storage : totals.memory;
+        usage->stores[i].in_survey = 0;
+    }
     usage->is_measuring = false;
-    usage->used = (struct js_store_bytes){.storage = totals.storage, .memory = totals.memory};
     usage->rest_until = loop_now(survey->edge->loop) + survey->count * REST_PER_STREAM;
+    broker_release(survey->edge->broker, &usage->gate);
     plan_measurement(usage);
 }
 
 static void measure_usage(struct loop_timer *timer)
 {
     struct js_usage *usage = CONTAINER_OF(timer, struct js_usage, timer);
+    for (size_t i = 0; i < COUNT_OF(usage->stores); i++) {
+        usage->stores[i].in_survey += usage->stores[i].added;
+        usage->stores[i].added = 0;
+    }
     js_survey_all(&usage->survey);
     usage->is_measuring = true;
-    usage->added = 0;
     if (!js_survey_start(&usage->survey)) {
         usage->is_measuring = false;
         loop_timer_after(usage->survey.edge->loop, timer, MEASURE_EVERY, measure_usage);
@@ -82,36 +150,59 @@ void js_usage_open(struct js_edge *edge)
     edge->usage = mem_alloc(sizeof(*edge->usage));
     edge->usage->survey.edge = edge;
     edge->usage->survey.done = on_usage_measured;
+    edge->usage->stores[0].max = edge->store_max.storage;
+    edge->usage->stores[1].max = edge->store_max.memory;
 }
 
 void js_usage_close(struct js_edge *edge)
 {
+    broker_release(edge->broker, &edge->usage->gate);
     loop_timer_cancel(edge->loop, &edge->usage->timer);
+    mem_free(edge->usage->sizes);
     mem_free(edge->usage);
     edge->usage = NULL;
 }
 
-void js_usage_add(struct js_edge *edge, uint64_t size)
+/* ---- storing messages ------------------------------------------------------------------------ */
+
+void js_usage_begin(struct js_edge *edge, bool in_memory, uint64_t size)
 {
-    if (edge->store_max.storage != 0 || edge->store_max.memory != 0) {
-        edge->usage->added += size + MESSAGE_OVERHEAD;
+    struct store_usage *store = &edge->usage->stores[in_memory];
+    if (store->max != 0) {
+        store->in_flight += size + MESSAGE_OVERHEAD;
+    }
+}
+
+void js_usage_end(struct js_edge *edge, bool in_memory, uint64_t size)
+{
+    struct store_usage *store = &edge->usage->stores[in_memory];
+    if (store->max != 0) {
+        store->in_flight -= size + MESSAGE_OVERHEAD;
+        store->added += size + MESSAGE_OVERHEAD;
         plan_measurement(edge->usage);
     }
 }
+
+void js_usage_pace(const struct js_stream *stream)
+{
+    struct js_edge *edge = stream->place->edge;
+    if (has_used_share(edge, &edge->usage->stores[stream->config.in_memory])) {
+        broker_hold(edge->broker, &edge->usage->gate);
+        plan_measurement(edge->usage);
+    }
+}
+
+bool js_usage_is_exceeded(const struct js_stream *stream)
+{
+    return is_over_limit(&stream->place->edge->usage->stores[stream->config.in_memory]);
+}
+
+/* ---- reservations ---------------------------------------------------------------------------- */
 
 static uint64_t bytes_for(struct js_store_bytes bytes, const struct stream_config *config)
 {
     return config->in_memory ? bytes.memory : bytes.storage;
 }
-
-bool js_usage_is_exceeded(const struct js_stream *stream)
-{
-    const struct js_edge *edge = stream->place->edge;
-    return exceeds(bytes_for(edge->usage->used, &stream->config),
-                   bytes_for(edge->store_max, &stream->config));
-}
-
-/* ---- reservations ---------------------------------------------------------------------------- */
 
 /* Adds two sizes. The sum stays within the signed integers that clients parse. */
 static uint64_t add_sizes(uint64_t a, uint64_t b)
