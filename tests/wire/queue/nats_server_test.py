@@ -135,6 +135,36 @@ def js_counts_more_than_the_file_and_a_store_of_nats_server_is_named():
             check("flotilla import nats" in server.log(), server.log())
 
 
+def a_disabled_jetstream_has_no_responders_and_keeps_its_streams() -> None:
+    def observe(server: Server) -> tuple:
+        server.wait_ready()
+        with Link(server.nats) as link:
+            return (link.info.get("jetstream"),
+                    *("503" in link.request(subject).headers for subject in ("$JS.API.STREAM.INFO.kept", "kept")))
+
+    with workplace() as folder:
+        file = folder / "a.conf"
+        with Server(folder, "before", "-sd", folder / "store") as server, contextlib.ExitStack() as stack:
+            nats_rig.wait_serving([server.nats])
+            check("config" in stack.enter_context(Link(server.nats)).api("STREAM.CREATE.kept", {"name": "kept"}), "no stream")
+        for number, text in enumerate(("jetstream: disabled", "jetstream: false", "jetstream { enabled: false }")):
+            file.write_text(text)
+            with Server(folder, f"ours{number}", "-c", file, "-sd", folder / "store") as server:
+                same(observe(server), (None, True, True))
+            if nats_rig.SERVER is not None:
+                real = Server(folder, f"real{number}")
+                real.command = [nats_rig.SERVER, "-a", "127.0.0.1", "-p", str(real.nats), "-c", str(file)]
+                with contextlib.ExitStack() as stack:
+                    stack.callback(real.kill)
+                    real.start()
+                    same(observe(real), (None, True, True))
+        with Server(folder, "after", "-c", file, "-sd", folder / "store", "-js") as server:
+            nats_rig.wait_serving([server.nats])
+            same(observe(server), (True, False, False))
+        status, said = run("-t", "-c", file, "--cluster=nats://127.0.0.1:6222")
+        check(status == 0 and "ignored: jetstream" in said, said)
+
+
 def a_wait_for_the_name_of_a_route_is_told():
     """No query is made for a name with an empty label."""
     with workplace() as folder:
@@ -296,6 +326,7 @@ def routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again():
 
 CASES = [files_are_judged_with_their_lines, flags_count_more_than_the_file_and_nothing_stays_without_a_store,
          js_counts_more_than_the_file_and_a_store_of_nats_server_is_named, a_wait_for_the_name_of_a_route_is_told,
+         a_disabled_jetstream_has_no_responders_and_keeps_its_streams,
          the_files_users_have_their_permissions_also_after_a_reload, the_clusters_tokens_are_let_in_beside_a_hashed_one,
          wrong_passwords_keep_no_other_user_or_machine_waiting,
          who_is_greeted_before_a_majority_runs_is_judged_before_anything_is_done, certificates_name_users_and_the_monitoring_port_speaks_tls,

@@ -43,6 +43,7 @@ struct nats_conf {
     const char *pid_file;
     const char *ports_dir;
     bool jetstream;
+    bool no_jetstream; /* the file disables JetStream, and the server is not in a cluster */
     bool debug;
 
     bool has_tls;

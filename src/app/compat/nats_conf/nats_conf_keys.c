@@ -431,6 +431,21 @@ static void warn_of_leaf_remotes(struct nats_conf *conf)
     }
 }
 
+/* Applies an explicit `jetstream: disabled`. A cluster member ignores the setting, because the
+ * clients of such a nats-server still reach JetStream through the other servers. */
+static void take_disabled_jetstream(struct nats_conf *conf)
+{
+    const struct conf_value *section = conf_find(conf->root, "jetstream");
+    if (section == NULL || conf->jetstream) {
+        return;
+    }
+    if (conf->cluster_port != NULL) {
+        conf_pass_over(conf, "", section);
+    } else {
+        conf->no_jetstream = true;
+    }
+}
+
 enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
 {
     bool has_flag = conf->jetstream;
@@ -447,6 +462,7 @@ enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
     err = err == ERR_OK ? conf_take_users(conf, note) : err;
     err = err == ERR_OK ? take_websocket(conf, note) : err;
     cap_server_name(conf);
+    take_disabled_jetstream(conf);
     conf->has_tls = conf->has_tls || conf_find(conf->root, "tls") != NULL;
     conf->config.cluster.log_level = conf->debug ? "debug" : conf->config.cluster.log_level;
     return err == ERR_OK ? take_section(conf, "flotilla", note) : err;

@@ -532,6 +532,7 @@ enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan, st
     TRY(plan_whole_node(conf, ret_plan, note));
     ret_plan->queue.nats.name = conf->name;
     ret_plan->queue.nats.account = conf->account;
+    ret_plan->queue.nats.no_jetstream = conf->no_jetstream;
     ret_plan->cluster.node.tolerates_absence = conf->has_founders;
     ret_plan->cluster.http_unnamed = !has_http;
     ret_plan->cluster.peer_unnamed = is_alone && config->cluster.join == NULL;

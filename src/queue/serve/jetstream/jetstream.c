@@ -97,6 +97,7 @@ struct jetstream *jetstream_start(struct node *node, const struct jetstream_cfg 
         edge->domain = cfg->domain;
         edge->account = cfg->account;
         edge->store_max = cfg->store_max;
+        edge->is_disabled = cfg->is_disabled;
         edge->node_edge = node_edge_at(node, i);
         edge->self = (struct lanes_at){node_config(node)->id, i};
     }

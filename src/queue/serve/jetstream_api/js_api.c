@@ -164,7 +164,7 @@ void js_api_open(struct js_edge *edge)
         listener->sub.client = &edge->client;
         listener->sub.local = true;
         make_route_filter(listener);
-        if ((listener->route->flags & JS_OF_EDGES) == 0) {
+        if ((listener->route->flags & JS_OF_EDGES) == 0 && !edge->is_disabled) {
             /* cannot be full: no client has subscribed yet */
             CHECK_OK(broker_subscribe(edge->broker, &listener->sub, listener->filter,
                                       bytes_of(NULL, 0)));

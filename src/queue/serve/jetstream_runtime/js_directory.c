@@ -249,7 +249,7 @@ static enum err put_js_stream(void *context, const struct stream_entry *entry)
     list_push_back(&stream->place->streams, &stream->in_group);
     map_insert(&edge->directory.by_name, &stream->by_name, hash_bytes(edge->seed, stream->name));
     map_insert(&edge->directory.by_id, &stream->by_id, hash_u64(stream->id));
-    if (!entry->deleting && subscribe_stream(edge, stream) != ERR_OK) {
+    if (!entry->deleting && !edge->is_disabled && subscribe_stream(edge, stream) != ERR_OK) {
         edge->directory.lacks_room = true;
     }
     return ERR_OK;

@@ -148,6 +148,7 @@ struct js_edge {
     const char *domain; /* the JetStream domain, or NULL */
     const char *account;
     struct js_store_bytes store_max;
+    bool is_disabled; /* see struct jetstream_cfg */
     bool closing;
 
     /* The remaining fields are private. */

@@ -15,6 +15,7 @@ struct jetstream_cfg {
     const char *domain;              /* NULL, or shorter than NODE_NAME_MAX */
     const char *account;             /* the account's name in /jsz */
     struct js_store_bytes store_max; /* limits for all streams together; 0 for no limit */
+    bool is_disabled;                /* subscribe to neither the API nor the subjects of streams */
 };
 
 /* Settings of the NATS port that also apply to clients of the HTTP queue API. */

@@ -55,7 +55,9 @@ void nats_tell_info(struct nats_conn *conn)
         json_out_field_bool(&out, "auth_required", true);
     }
     json_out_field_bool(&out, "headers", true);
-    json_out_field_bool(&out, "jetstream", true);
+    if (!edge->nats->cfg.no_jetstream) {
+        json_out_field_bool(&out, "jetstream", true);
+    }
     json_out_field_u64(&out, "client_id", conn->facts.cid);
     if (conn->facts.peer.len > 0) {
         json_out_field_str(&out, "client_ip", net_ip_format(&conn->facts.peer, ip));

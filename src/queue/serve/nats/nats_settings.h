@@ -99,6 +99,7 @@ struct nats_cfg {
     const char *domain; /* makes $JS.DOMAIN.API an alias of $JS.API; NULL for none. Borrowed. */
     /* name of the one account, for monitoring; NULL for "$G". Borrowed. */
     const char *account;
+    bool no_jetstream;         /* clients cannot use JetStream */
     uint64_t file_store_max;   /* most bytes in all file streams together; 0 for no limit */
     uint64_t memory_store_max; /* the same for memory streams */
     struct nats_limits limits;

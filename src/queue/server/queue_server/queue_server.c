@@ -202,6 +202,7 @@ static enum err start_jetstream(void *state, struct err_note *note)
     const struct jetstream_cfg cfg = {
         .domain = self->cfg->domain,
         .account = self->cfg->account != NULL ? self->cfg->account : "$G",
+        .is_disabled = self->cfg->no_jetstream,
         .store_max = {.storage = self->cfg->file_store_max, .memory = self->cfg->memory_store_max}};
     (void)note;
     self->jetstream = jetstream_start(self->cluster->node, &cfg);
