@@ -311,6 +311,9 @@
     X(LOG_DOOR_LEFT_OUT, "door_left_out", WARN,                                                    \
       "A listener is disabled because another process uses its default port. To enable the "       \
       "listener, set its address explicitly.")                                                     \
+    X(LOG_ZOOKEEPER_NO_SESSIONS, "zookeeper_no_sessions", WARN,                                    \
+      "This node cannot serve ZooKeeper clients, because session IDs require a node ID from 1 to " \
+      "254. Connect the clients to other nodes, or add the node again with a lower ID.")           \
     X(LOG_CONNECTIONS_REJECTED, "connections_rejected", WARN,                                      \
       "A listener has used up its share of file descriptors and closes new connections."           \
       " Find the clients that hold them, or raise the limit of open files.")                       \
@@ -347,11 +350,12 @@
       "The Consul configuration files were reloaded. Their services, checks and log level are "    \
       "now in effect.")                                                                            \
     X(LOG_FILES_REFUSED, "files_refused", ERROR,                                                   \
-      "The Consul configuration files contain an error, or a file cannot be written. The "         \
-      "previous configuration stays in effect.")                                                   \
+      "The Consul configuration files contain an error, and the previous configuration stays in "  \
+      "effect. Also logged if an agent cannot read or write a file in its data directory.")        \
     X(LOG_DEFINITION_REFUSED, "definition_refused", WARN,                                          \
-      "The cluster rejected a definition from the Consul configuration files. The request is "     \
-      "retried every 10 seconds.")                                                                 \
+      "The cluster rejected a service, check or token from the Consul configuration files, or a "  \
+      "registration that a client agent has stored. Services and checks are registered again "     \
+      "every 10 seconds.")                                                                         \
     X(LOG_RESTORE_LEFT_OUT, "restore_left_out", WARN,                                              \
       "An unsupported item in a Consul snapshot was skipped. The rest is restored.")               \
     X(LOG_EUREKA_PEER_FAILING, "eureka_peer_failing", WARN,                                        \

@@ -772,6 +772,14 @@ def fresh_reads_see_what_others_were_told():
             check(reader.hear().body[0] == b"%d" % number, "an old value was read behind another read")
 
 
+def node_255_warns_that_it_opens_no_sessions() -> None:
+    with zookeeper_rig.Cluster(PROGRAM, 1, start=False) as cluster:
+        node = cluster.nodes[0]
+        node.start(id=255, peers=None)
+        rig.wait_until("the node warns", lambda: "zookeeper_no_sessions" in node.log())
+    check("zookeeper_no_sessions" not in NODE.log(), NODE.log())
+
+
 ONE_NODE = [
     what_is_no_request_is_refused_or_ends_the_connection,
     mangled_requests_do_no_harm,
@@ -801,6 +809,7 @@ ONE_NODE = [
     shed_clients_go_on_elsewhere_with_their_sessions,
     words_that_tell_of_clients_must_be_allowed,
     auth_opens_what_it_closes,
+    node_255_warns_that_it_opens_no_sessions,
 ]
 THREE_NODES = [who_comes_from_a_node_that_is_ahead_is_served, nodes_have_the_same_digests, the_leader_tells_who_observes, sessions_are_there_again_after_a_restart, fresh_reads_see_what_others_were_told, the_configuration_says_where_all_members_are, every_node_knows_how_many_sessions_there_are, a_session_outlives_its_node, a_node_without_a_leader_sends_its_clients_away,
                who_only_reads_is_served_at_once_by_a_node_that_has_long_been_alone]

@@ -1,6 +1,8 @@
 /* Defines the flags, listeners and components of the ZooKeeper frontend. */
 #include "zookeeper_server/zookeeper_server.h"
 
+#include "log/log.h"
+#include "session/session.h"
 #include "sessions/sessions.h"
 #include "text/text.h"
 #include "zookeeper/zookeeper_tree.h"
@@ -77,6 +79,11 @@ static enum err start_zookeeper(void *state, struct err_note *note)
     cfg.limits = &self->plan->limits;
     TRY(zookeeper_start(self->cluster->node, &cfg, &self->zookeeper, note));
     listeners_log("zookeeper", &cfg.addr);
+    if (node_config(self->cluster->node)->id > SESSION_NODE_MAX) {
+        log_event(LOG_ZOOKEEPER_NO_SESSIONS, "detail=%s",
+                  "ZooKeeper sessions require a node ID from 1 to 254: connect clients to another "
+                  "node");
+    }
     return ERR_OK;
 }
 
