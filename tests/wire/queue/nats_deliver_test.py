@@ -6,10 +6,14 @@ usage: nats_deliver_test.py [--real] FLOTILLA [CASE...]     --real: the cases th
 All cases share three nodes; each has a stream of its own name, and its client is at a node that is not the stream's home. Output is TAP.
 """
 
+import functools
+import itertools
 import json
 import pathlib
+import signal
 import sys
 import time
+from collections.abc import Callable
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 
@@ -17,6 +21,7 @@ import nats_rig
 import rig
 
 MS, S = 10 ** 6, 10 ** 9
+PATIENCE_S = 1  # the shortest time limit of a wait for deliveries
 BOTH, OURS = [], []
 
 
@@ -350,6 +355,20 @@ def every_body_of_an_ack_is_understood(s):
 
 
 @ours
+def an_ack_for_a_consumer_without_acks_has_no_responders(s: Stream) -> None:
+    s.consumer(ack_policy="none")
+    s.cursor("cursor")
+    s.put("1")
+    for name in ("c", "cursor"):
+        s.pull(name=name)
+        reply = s.next().reply
+        for node in s.nodes.nodes:
+            with nats_rig.Link(node.nats) as link:
+                link.api(f"STREAM.INFO.{s.name}")
+                same({said(link.request(reply, body)) for body in ("+ACK", "-NAK", "+WPI", "+TERM", "junk")}, {"503"})
+
+
+@ours
 def acks_are_sampled_and_have_one_form_of_subject(s):
     s.consumer(sample_freq="100%")
     s.listen("METRIC.CONSUMER.ACK")
@@ -385,6 +404,68 @@ def a_nak_with_a_delay_is_not_delivered_sooner(s):
 
 
 # ---- pushes and cursors ----
+
+def keeps_order_on_each_node(s: Stream, play: Callable[[str], None], wanted: list[str]) -> None:
+    """`play` gets the name of a new consumer, whose subject has the subscription "push". A client waits for deliveries
+    only for a limited time, so an attempt that takes longer is repeated."""
+    names = (f"c{number}" for number in itertools.count())
+
+    def attempt() -> bool:
+        name = next(names)
+        s.link.api(f"STREAM.PURGE.{s.name}")
+        s.link.send(f"SUB {s.inbox}.{name} push\r\n")
+        began = time.monotonic()
+        play(name)
+        s.link.send("UNSUB push\r\n")
+        heard = [said(msg) for msg in s.link.flush()]
+        if heard != wanted and time.monotonic() - began >= PATIENCE_S:
+            return False
+        same(heard, wanted)
+        return True
+
+    for node in s.nodes.nodes:
+        with nats_rig.Link(node.nats) as s.link:
+            for _ in range(3):
+                rig.wait_until("an attempt ends within the limit", attempt)
+
+
+@ours
+def a_drain_gets_the_first_deliveries_of_a_new_consumer(s: Stream) -> None:
+    def play(name: str) -> None:
+        with nats_rig.Link(s.node.nats) as other:
+            for text in "123":
+                other.request(f"{s.name}.a", text)
+        s.consumer(name, deliver_subject=f"{s.inbox}.{name}")
+    keeps_order_on_each_node(s, play, ["1", "2", "3"])
+
+
+@ours
+def a_drain_gets_what_the_client_has_published(s: Stream) -> None:
+    def play(name: str) -> None:
+        s.consumer(name, deliver_subject=f"{s.inbox}.{name}")
+        s.put("1")
+        s.put("2")
+    keeps_order_on_each_node(s, play, ["1", "2"])
+
+
+@ours
+def a_publish_to_the_delivery_subject_does_not_overtake_a_delivery(s: Stream) -> None:
+    def play(name: str) -> None:
+        s.consumer(name, deliver_subject=f"{s.inbox}.{name}")
+        s.put("1")
+        same(said(s.next("push")), "1")
+        s.put("2")
+        s.link.publish(f"{s.inbox}.{name}", "direct")
+    keeps_order_on_each_node(s, play, ["2", "direct"])
+
+
+@ours
+def a_drain_respects_max_ack_pending(s: Stream) -> None:
+    def play(name: str) -> None:
+        s.consumer(name, deliver_subject=f"{s.inbox}.{name}", max_ack_pending=1)
+        s.put("1", "2")
+    keeps_order_on_each_node(s, play, ["1"])
+
 
 @both
 def a_push_waits_for_its_group(s):
@@ -458,6 +539,14 @@ def a_consumer_ends_when_it_is_inactive_and_not_before(s):
     same(s.advisory("ADVISORY.CONSUMER.DELETED"), {"stream": s.name, "consumer": "left", "action": "delete"})
     s.link.send("UNSUB in\r\nUNSUB two\r\n")
     same({s.advisory("ADVISORY.CONSUMER.DELETED")["consumer"] for _ in "12"}, {"bound", "pulled"})
+
+
+@ours
+def a_pause_does_not_keep_an_inactive_consumer(s: Stream) -> None:
+    """nats-server 2.11 does not look at the pause when it deletes an inactive consumer."""
+    s.listen("ADVISORY.CONSUMER.DELETED")
+    same(s.consumer(inactive_threshold=200 * MS, pause_until="2100-01-01T00:00:00Z")["paused"], True)
+    same(s.advisory("ADVISORY.CONSUMER.DELETED")["consumer"], "c")
 
 
 @ours
@@ -575,6 +664,22 @@ def consumers_go_on_when_their_home_dies(s):
     goes_on_after(s, die)
 
 
+def a_drain_ends_while_the_home_is_frozen(program: str) -> None:
+    with nats_rig.Cluster(program, 3) as nodes:
+        nodes.wait_ready()
+        s = Stream(nodes, "frozen")
+        with s.link:
+            s.consumer(deliver_subject=s.inbox)
+            s.put("1")
+            s.expect("1")
+            s.home.process.send_signal(signal.SIGSTOP)
+            try:
+                s.link.send("UNSUB in\r\n")
+                same(s.link.flush(), [])
+            finally:
+                s.home.process.send_signal(signal.SIGCONT)
+
+
 def main():
     real = sys.argv[1] == "--real"
     program, *names = sys.argv[1 + real:]
@@ -596,7 +701,8 @@ def main():
                 rig.check(not node.runs() or node.stop() == 0, node.log()[-3000:])
 
         nodes.wait_ready()
-        cases = [with_stream(case) for case in BOTH + OURS * (not real)] + [nodes_end_in_order_with_pulls_waiting] * (not real)
+        frozen = functools.update_wrapper(functools.partial(a_drain_ends_while_the_home_is_frozen, program), a_drain_ends_while_the_home_is_frozen)
+        cases = [with_stream(case) for case in BOTH + OURS * (not real)] + [nodes_end_in_order_with_pulls_waiting, frozen] * (not real)
         return rig.run_cases([case for case in cases if not names or case.__name__ in names])
 
 

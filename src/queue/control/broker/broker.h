@@ -21,6 +21,7 @@
 #define BROKER_BROKER_H
 
 #include "bytes/bytes.h"
+#include "clk/clk.h"
 #include "err/err.h"
 #include "list/list.h"
 #include "subject/subject.h"
@@ -51,6 +52,7 @@ struct broker_msg {
     /* the whole header block, from "NATS/1.0" to the blank line; may be empty */
     struct bytes headers;
     struct bytes data;
+    bool is_pulled; /* a response to a JetStream pull request; not passed to other edges */
 };
 
 /* ---- clients --------------------------------------------------------------------------------- */
@@ -72,6 +74,8 @@ struct broker_client {
     /* identifies the client as publisher if a message returns to this edge; 0 until first needed */
     uint64_t tag;
     const struct broker_peer *full;
+    uint64_t cause;     /* from the latest broker_note_cause */
+    clk_ns cause_until; /* when `cause` expires */
     struct list link;
 };
 
@@ -109,6 +113,29 @@ struct broker_gate {
 void broker_hold(struct broker *broker, struct broker_gate *gate);
 /* Resumes the publishers that wait at `gate`. Must also be called before the gate is freed. */
 void broker_release(struct broker *broker, struct broker_gate *gate);
+
+/* ---- barriers (ADR 0097) --------------------------------------------------------------------- */
+
+/* A frontend that responds to a request before it publishes the messages that the request
+ * causes. */
+struct broker_source {
+    /* Returns a gate that the source releases when the messages for `subject` that follow from
+     * `cause` have arrived, and at `until` at the latest. Returns NULL if there is no wait. */
+    struct broker_gate *(*begin_barrier)(struct broker_source *source, uint64_t cause,
+                                         struct bytes subject, clk_ns until);
+};
+
+/* Sets the edge's only source, or removes it if `source` is NULL. */
+void broker_set_source(struct broker *broker, struct broker_source *source);
+/* Notes that the current message may make the source publish messages later. `cause` has a meaning
+ * only for the source, and replaces the publisher's earlier cause. Call it only inside deliver() of
+ * a local subscription. */
+void broker_note_cause(struct broker *broker, uint64_t cause);
+/* True if the client has a cause that has not expired. */
+bool broker_has_cause(const struct broker *broker, const struct broker_client *client);
+/* Makes the client wait for the messages to `subject` that follow from its cause. Call it only if
+ * broker_has_cause is true and broker_must_wait is false. Returns false if there is no wait. */
+bool broker_barrier(struct broker *broker, struct broker_client *client, struct bytes subject);
 
 /* ---- subscriptions --------------------------------------------------------------------------- */
 

@@ -57,7 +57,8 @@ enum {
     BACKLOG_MAX = 128 * 1024 * 1024 /* above this, the queue is discarded and HELLO is sent again */
 };
 
-#define PATIENCE CLK_S(1)
+#define PATIENCE   CLK_S(1)
+#define CAUSE_TIME CLK_S(2) /* all barriers of a client end this long after its latest cause */
 
 struct late_batch {
     struct list link;
@@ -152,18 +153,49 @@ void broker_leave(struct broker_client *client)
     client->is_held = false;
 }
 
-void broker_hold_here(struct broker *broker, struct broker_gate *gate)
+static void hold_client(struct broker_client *client, struct broker_gate *gate)
 {
-    struct broker_client *client = broker->publisher;
-    if (client == NULL || client->is_held || client->resume == NULL) {
-        return;
-    }
     if (gate->held.next == NULL) {
         list_init(&gate->held);
     }
     move_client(client, &gate->held);
     client->is_held = true;
     client->may_wait = true;
+}
+
+void broker_hold_here(struct broker *broker, struct broker_gate *gate)
+{
+    struct broker_client *client = broker->publisher;
+    if (client != NULL && !client->is_held && client->resume != NULL) {
+        hold_client(client, gate);
+    }
+}
+
+void broker_set_source(struct broker *broker, struct broker_source *source)
+{
+    broker->source = source;
+}
+
+void broker_note_cause(struct broker *broker, uint64_t cause)
+{
+    CHECK(broker->publisher != NULL);
+    broker->publisher->cause = cause;
+    broker->publisher->cause_until = loop_now(broker->loop) + CAUSE_TIME;
+}
+
+bool broker_has_cause(const struct broker *broker, const struct broker_client *client)
+{
+    return broker->source != NULL && loop_now(broker->loop) < client->cause_until;
+}
+
+bool broker_barrier(struct broker *broker, struct broker_client *client, struct bytes subject)
+{
+    struct broker_gate *gate =
+        broker->source->begin_barrier(broker->source, client->cause, subject, client->cause_until);
+    if (gate != NULL) {
+        hold_client(client, gate);
+    }
+    return gate != NULL;
 }
 
 static void open_gate(struct broker *broker, struct broker_gate *gate)

@@ -116,6 +116,7 @@ struct broker {
     struct list peers;
     struct loop_call flush;
     struct list waiting; /* paused clients */
+    struct broker_source *source;
     struct loop_call wake;
     struct loop_timer patience;
 

@@ -116,6 +116,19 @@ bool js_request_read(struct js_edge *edge, const struct js_msg *msg, struct js_r
     return false;
 }
 
+/* A new push consumer starts its deliveries after the response to its creation. */
+static void note_consumer_creation(const struct js_request *request)
+{
+    if (request->route->handle != js_consumer_on_create &&
+        request->route->handle != js_consumer_on_durable) {
+        return;
+    }
+    const struct js_stream *stream = js_stream_named(request->edge, request->stream_name);
+    if (stream != NULL) {
+        broker_note_cause(request->edge->broker, stream->id);
+    }
+}
+
 static bool take_api_request(struct broker_sub *sub, const struct broker_msg *heard)
 {
     const struct js_listener *listener = CONTAINER_OF(sub, struct js_listener, sub);
@@ -134,6 +147,7 @@ static bool take_api_request(struct broker_sub *sub, const struct broker_msg *he
     if (msg.headers.len + msg.data.len > REQUEST_BYTES_MAX) {
         js_refuse_err(&request, ERR_TOO_LARGE);
     } else if ((route->flags & JS_AT_HOME) != 0) {
+        note_consumer_creation(&request);
         js_pass_named(&request);
     } else {
         route->handle(&request);

@@ -10,6 +10,7 @@
  * stream's home edge, which may have to write a dead letter. A client that requests a reply gets it
  * after the commit, and gets none if the outcome is unknown. Source: NATS ADR-15. */
 #include "jetstream_delivery/deliver_priv.h"
+#include "jetstream_runtime/js_suspend.h"
 #include "mem/mem.h"
 #include "natsmsg/natsmsg_header.h"
 
@@ -18,6 +19,9 @@ enum {
     ACK_BODY_MAX = 8192,  /* longer bodies are truncated; a pull request of this size is rejected */
     ACK_REASON_MAX = 1024 /* longer reasons are truncated */
 };
+
+/* request->memo of an ack that changed nothing, and only needs its reply from the home edge */
+#define ACK_HAD_NO_EFFECT 1
 
 static uint8_t *ack_put_token(uint8_t *at, struct bytes token)
 {
@@ -144,6 +148,43 @@ static void ack_on_plain(struct js_edge *edge, const struct js_outcome *outcome)
     }
 }
 
+/* Replies to an ack that changed nothing. The reply depends on the consumer's ack policy, which the
+ * home edge looks up. */
+static void ack_pass_ineffective(const struct js_request *request, uint64_t stream_id)
+{
+    struct js_edge *edge = request->edge;
+    if (request->msg.reply.len == 0) {
+        return;
+    }
+    const struct js_stream *stream = edge->closing ? NULL : js_stream_of(edge, stream_id);
+    if (stream == NULL) {
+        js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
+        return;
+    }
+    struct js_request passed = *request;
+    passed.memo = ACK_HAD_NO_EFFECT;
+    passed.until = loop_now(edge->loop) + JS_PATIENCE;
+    js_home_pass(&passed, stream);
+}
+
+/* Returns ERR_OK if the consumer at the address in `context` exists and expects acks. */
+static enum err ack_is_expected(void *context, struct table_txn *txn)
+{
+    const struct address *address = context;
+    struct consumer consumer;
+    TRY(consumer_get(txn, address->stream, bytes_of(address->name, address->name_len), &consumer));
+    return consumer.config.acks != CONSUMER_ACKS_NONE ? ERR_OK : ERR_NOT_FOUND;
+}
+
+/* From version 2.10 on, nats-server does not subscribe to the acks of a consumer that expects none,
+ * so the client gets "no responders". */
+static void ack_answer_ineffective(const struct js_request *request, struct address address)
+{
+    bool is_expected = js_home_peek(request->home, ack_is_expected, &address) == ERR_OK;
+    js_answer_raw(request, is_expected ? (struct bytes){0} : NATSMSG_NO_RESPONDERS,
+                  (struct bytes){0});
+}
+
 struct ack_note {
     struct js_request *request; /* a copy, owned by this struct */
     enum consumer_op_kind kind;
@@ -166,9 +207,10 @@ static void ack_on_applied(struct js_edge *edge, const struct js_outcome *outcom
                    note->kind == CONSUMER_OP_ACK && result.verdict == CONSUMER_DONE);
         ack_tell(edge, &note->request->msg, &result);
     }
-    if (err == ERR_OK &&
-        (result.verdict == CONSUMER_DONE || result.verdict == CONSUMER_NOT_PENDING)) {
+    if (err == ERR_OK && result.verdict == CONSUMER_DONE) {
         js_answer_raw(note->request, (struct bytes){0}, (struct bytes){0});
+    } else if (err == ERR_OK && result.verdict == CONSUMER_NOT_PENDING) {
+        ack_pass_ineffective(note->request, note->address.stream);
     } else if (err != ERR_UNKNOWN) {
         js_answer_raw(note->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
     }
@@ -218,9 +260,14 @@ static void ack_take(const struct js_request *request)
         js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
         return;
     }
+    const struct address address = address_named(stream->group, stream->id, ack.of.consumer);
+    if (request->memo == ACK_HAD_NO_EFFECT) {
+        ack_answer_ineffective(request, address);
+        return;
+    }
     if (ack.kind == 0) {
-        /* reply to an unknown body as nats-server does */
-        js_answer_raw(request, (struct bytes){0}, (struct bytes){0});
+        /* nats-server treats an unknown body as an ack without effect */
+        ack_pass_ineffective(request, stream->id);
         return;
     }
     bool is_refusal = ack.kind == CONSUMER_OP_NAK || ack.kind == CONSUMER_OP_TERM;
@@ -228,7 +275,6 @@ static void ack_take(const struct js_request *request)
         js_home_pass(request, stream);
         return;
     }
-    const struct address address = address_named(stream->group, stream->id, ack.of.consumer);
     if (!is_refusal || !burial_take(request, &ack, &address)) {
         ack_propose(request, &ack, &address);
     }

@@ -446,6 +446,21 @@ struct outlet *outlet_ensure(struct deliver_home *home, uint64_t stream, struct 
     return outlet;
 }
 
+struct outlet *outlet_pushing_to(const struct deliver_home *home, uint64_t stream,
+                                 struct bytes subject)
+{
+    struct feed *feed = feed_find(home, stream);
+    if (feed == NULL) {
+        return NULL;
+    }
+    LIST_FOREACH_ENTRY (struct outlet, outlet, &feed->outlets, of_feed) {
+        if (outlet->push != NULL && bytes_eq_str(subject, outlet->push->subject)) {
+            return outlet;
+        }
+    }
+    return NULL;
+}
+
 void outlet_free(struct outlet *outlet)
 {
     struct feed *feed = outlet->feed;
@@ -657,11 +672,13 @@ void deliver_open(struct js_edge *edge)
     list_init(&deliver->choked);
     list_init(&deliver->unread);
     pulls_open(deliver);
+    barriers_open(deliver);
 }
 
 void deliver_close(struct js_edge *edge)
 {
     struct deliver *deliver = edge->deliver;
+    barriers_close(deliver);
     tickets_close(deliver);
     pulls_close(deliver);
     loop_call_cancel(&deliver->run);

@@ -324,6 +324,7 @@ void outlet_pause(struct outlet *outlet)
 
 void outlet_step(struct outlet *outlet)
 {
+    barriers_prepare(outlet);
     enum err err = js_home_peek(outlet->feed->home->home, outlet_see, outlet);
     clk_ns now = loop_now(outlet_edge(outlet)->loop);
     if (err == ERR_OK && outlet->id == 0 && list_empty(&outlet->arrived)) {
@@ -340,6 +341,9 @@ void outlet_step(struct outlet *outlet)
     }
     if (outlet->id == 0 || now < outlet->not_before) {
         return;
+    }
+    if (err == ERR_OK) {
+        barriers_settle(outlet);
     }
     round_send(outlet);
     burial_work(outlet);

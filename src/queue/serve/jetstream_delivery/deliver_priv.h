@@ -13,6 +13,7 @@
  *   feed    the in-memory state of a stream on its home edge (deliver_home.c)
  *   round   one batch of deliveries by an outlet
  *   ticket  a pull request as the client's edge tracks it
+ *   barrier a client's wait for the deliveries that a push consumer can make now
  *   grave   a message whose dead letter is being written
  *   cursor  a consumer whose position is kept in memory; its deliveries are not logged
  *
@@ -80,6 +81,11 @@ struct deliver {
     uint64_t next_ticket;
     struct loop_timer resend;
 
+    /* State for the barriers of this edge's own clients. */
+    struct broker_source source;
+    struct list barriers;
+    uint32_t barrier_count;
+
     /* State for the consumers whose home is this edge. */
     struct map pulls;   /* keyed by the client's edge and ticket ID */
     struct list ended;  /* ended pulls whose client's edge has not been notified yet */
@@ -91,6 +97,7 @@ struct deliver {
     uint64_t next_round;
     uint32_t parcels; /* total message capacity of all rounds in progress */
     uint32_t readers; /* number of payload reads in progress */
+    uint32_t awaited; /* number of barriers in the lists of all push consumers */
 };
 
 /* ---- deliver_home.c -------------------------------------------------------------------------- */
@@ -162,7 +169,8 @@ struct push {
     uint64_t flowing; /* bytes sent but not yet confirmed */
     /* bytes that the outstanding flow control request would confirm; 0 if there is none */
     uint64_t asked;
-    char token[17]; /* last subject token of the outstanding flow control request */
+    char token[17];       /* last subject token of the outstanding flow control request */
+    struct list barriers; /* barriers that wait for this consumer, oldest first */
 };
 
 struct outlet {
@@ -214,6 +222,7 @@ struct outlet {
     uint32_t refusals; /* NAKs that are proposed but not yet applied */
     struct push *push;
     struct round *round;
+    uint64_t rounds_ended;
     struct burial *burial;
 
     /* size of the last message, used to detect messages larger than the window or rate allows */
@@ -286,6 +295,9 @@ struct outlet *outlet_at(struct js_edge *edge, const struct address *address);
 /* Returns the consumer's outlet, creating and waking it if necessary. The outlet's next step checks
  * whether the consumer really exists. */
 struct outlet *outlet_ensure(struct deliver_home *home, uint64_t stream, struct bytes name);
+/* Returns the outlet of a push consumer of `stream` that delivers to `subject`, or NULL. */
+struct outlet *outlet_pushing_to(const struct deliver_home *home, uint64_t stream,
+                                 struct bytes subject);
 void outlet_free(struct outlet *outlet);
 void outlet_wake(struct outlet *outlet);
 /* Makes sure that the outlet is woken no later than `at`. */
@@ -382,7 +394,10 @@ enum pull_frame {
     PULL_CANCEL,
     PULL_MESSAGE, /* from the home edge: subject, reply and headers as blobs | data */
     PULL_IDLE,    /* heartbeat: consumer sequence varint | stream sequence varint */
-    PULL_END      /* enum pull_end u8 | the exceeded limit as a varint */
+    PULL_END,     /* enum pull_end u8 | the exceeded limit as a varint */
+    /* group varint | stream varint | delivery subject blob; sent from feature level 3 on */
+    PULL_BARRIER,
+    PULL_BARRIER_PASSED /* from the home edge; no fields */
 };
 
 /* Returns the size of a message as clients count it against a pull's byte limit. */
@@ -457,6 +472,22 @@ void push_free(struct outlet *outlet);
  * is 0, the outlet is woken when it may send again. */
 uint64_t push_allowance(struct outlet *outlet);
 enum handed push_hand(struct outlet *outlet, const struct js_msg *msg);
+
+/* ---- deliver_barrier.c ----------------------------------------------------------------------- */
+
+void barriers_open(struct deliver *deliver);
+void barriers_close(struct deliver *deliver);
+/* Handle the frames PULL_BARRIER and PULL_BARRIER_PASSED. */
+void barrier_on_request(struct deliver *deliver, struct lanes_at from, uint64_t id,
+                        struct reader *r);
+void barrier_on_passed(struct deliver *deliver, uint64_t id);
+/* Call at the start of a step, before the outlet reads the tables. */
+void barriers_prepare(struct outlet *outlet);
+/* Passes the barriers whose deliveries have arrived. Call it after the outlet has read the tables
+ * and has had the chance to begin a round. */
+void barriers_settle(struct outlet *outlet);
+/* Passes all barriers of a push consumer that is about to be freed. */
+void barriers_drop(struct push *push);
 
 /* ---- deliver_ack.c --------------------------------------------------------------------------- */
 

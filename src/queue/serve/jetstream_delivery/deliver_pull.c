@@ -281,6 +281,10 @@ static void pulls_on_frame(struct lanes_handler *handler, struct lanes_at from, 
         if (node != NULL) {
             pull_abandon(CONTAINER_OF(node, struct pull, by_ticket));
         }
+    } else if (kind == PULL_BARRIER) {
+        barrier_on_request(deliver, from, ticket, &r);
+    } else if (kind == PULL_BARRIER_PASSED) {
+        barrier_on_passed(deliver, ticket);
     } else {
         ticket_on_frame(deliver, from, kind, ticket, &r);
     }

@@ -100,6 +100,7 @@ void push_configure(struct outlet *outlet, const struct consumer_config *config)
                           .client = {.resume = push_on_resume, .is_answering = true},
                           .watch.changed = push_on_interest,
                           .window = config->flow_control ? WINDOW_FIRST : 0};
+    list_init(&push->barriers);
     outlet->push = push;
     broker_watch_add(outlet_edge(outlet)->broker, &push->watch, config->deliver_subject);
     push_on_interest(&push->watch);
@@ -111,6 +112,7 @@ void push_free(struct outlet *outlet)
     if (push == NULL) {
         return;
     }
+    barriers_drop(push);
     broker_watch_remove(outlet_edge(outlet)->broker, &push->watch);
     broker_leave(&push->client);
     loop_timer_cancel(outlet_edge(outlet)->loop, &push->beat);

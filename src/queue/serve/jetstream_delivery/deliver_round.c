@@ -139,6 +139,7 @@ void round_drop(struct outlet *outlet)
     }
     round_end_read(round);
     outlet->round = NULL;
+    outlet->rounds_ended++;
     for (uint32_t i = 0; i < round->ask_count; i++) {
         if (round->asks[i].pull != NULL) {
             pull_leave_round(round->asks[i].pull, round->asks[i].is_too_small);

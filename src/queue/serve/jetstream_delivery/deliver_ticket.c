@@ -368,7 +368,8 @@ static bool ticket_on_message(struct deliver *deliver, struct ticket *ticket, st
                                                                .shown = msg.subject,
                                                                .reply = msg.reply,
                                                                .headers = msg.headers,
-                                                               .data = msg.data})) {
+                                                               .data = msg.data,
+                                                               .is_pulled = true})) {
         ticket_give_back(deliver->edge, msg.reply);
         if (ticket != NULL) {
             ticket_park(ticket);

@@ -330,6 +330,9 @@ bool js_publish_take(struct broker_sub *sub, const struct broker_msg *msg)
     }
     const struct stream_publish publish =
         js_publish_of(js_stored_subject(stream, msg->subject, mapped), msg->headers, msg->data);
+    if (msg->reply.len > 0) {
+        broker_note_cause(stream->place->edge->broker, stream->id);
+    }
     js_publish_to(stream, &publish, stream->config.no_ack ? bytes_of(NULL, 0) : msg->reply);
     js_usage_pace(stream);
     js_queue_pace(stream->place);

@@ -63,6 +63,9 @@ void nats_refuse_sub(struct nats_conn *conn, struct bytes filter, struct bytes q
 void nats_sub_end(struct nats_conn *conn, struct nats_sub *sub)
 {
     struct nats_edge *edge = conn->edge;
+    if (conn->pushed == sub) {
+        conn->pushed = NULL;
+    }
     broker_unsubscribe(edge->broker, &sub->sub);
     map_remove(&conn->subs_by_sid, &sub->by_sid);
     list_remove(&sub->link);
@@ -75,6 +78,17 @@ void nats_subs_end(struct nats_conn *conn)
 {
     while (!list_empty(&conn->subs)) {
         nats_sub_end(conn, CONTAINER_OF(conn->subs.next, struct nats_sub, link));
+    }
+}
+
+static void note_use(struct nats_conn *conn, struct nats_sub *sub, const struct broker_msg *msg)
+{
+    if (!msg->is_pulled && bytes_has_prefix(msg->reply, RESERVED_REPLY)) {
+        sub->use = NATS_USE_PUSH;
+        conn->pushed = sub;
+    } else if (sub->use == NATS_USE_UNKNOWN &&
+               !bytes_has_prefix(msg->headers, BYTES_LITERAL("NATS/1.0 100 "))) {
+        sub->use = NATS_USE_OTHER;
     }
 }
 
@@ -104,6 +118,9 @@ static bool deliver_to_client(struct broker_sub *to, const struct broker_msg *ms
     metric_add(&metrics->out_bytes, op.headers.len + op.data.len);
     if (!conn->who.publishes_all && msg->reply.len > 0) {
         nats_may_answer(conn, msg->reply);
+    }
+    if (sub->use != NATS_USE_OTHER) {
+        note_use(conn, sub, msg);
     }
     if (++sub->delivered == sub->max) {
         nats_sub_end(conn, sub);
@@ -302,10 +319,52 @@ static void refuse_input(struct nats_conn *conn, enum natsmsg_result result)
     nats_conn_leave(conn, end);
 }
 
-static inline bool operation_waits(struct nats_conn *conn, enum natsmsg_verb verb)
+/* Returns the subject of the subscription that `op` ends or publishes to, if a push consumer may
+ * deliver to that subscription. Otherwise returns an empty string. */
+static struct bytes push_subject_of(const struct nats_conn *conn, const struct natsmsg_op *op)
 {
+    if (op->verb == NATSMSG_PUB) {
+        bool is_to_push = bytes_eq(op->subject, broker_sub_filter(&conn->pushed->sub));
+        return is_to_push ? op->subject : bytes_of(NULL, 0);
+    }
+    const struct nats_sub *sub = find_sub(conn, op->sid);
+    bool ends_push = sub != NULL && op->max <= sub->delivered && sub->use != NATS_USE_OTHER &&
+                     subject_is_literal(broker_sub_filter(&sub->sub));
+    return ends_push ? broker_sub_filter(&sub->sub) : bytes_of(NULL, 0);
+}
+
+/* True if `op` would overtake deliveries that the client has caused, and has to wait for them. A
+ * delivery is synced to disk after the response to the request that caused it (ADR 0097). */
+static bool waits_for_deliveries(struct nats_conn *conn, const struct natsmsg_op *op)
+{
+    struct broker *broker = conn->edge->broker;
+    if (!broker_has_cause(broker, &conn->client)) {
+        return false;
+    }
+    struct bytes subject = push_subject_of(conn, op);
+    if (subject.len == 0) {
+        return false;
+    }
+    if (broker_must_wait(broker, &conn->client)) {
+        return true;
+    }
+    conn->at_barrier = broker_barrier(broker, &conn->client, subject);
+    return conn->at_barrier;
+}
+
+static inline bool operation_waits(struct nats_conn *conn, const struct natsmsg_op *op)
+{
+    const enum natsmsg_verb verb = op->verb;
     if (conn->is_early) {
         return verb != NATSMSG_CONNECT && verb != NATSMSG_PING;
+    }
+    if (conn->at_barrier) {
+        conn->at_barrier = broker_must_wait(conn->edge->broker, &conn->client);
+        return conn->at_barrier;
+    }
+    if ((verb == NATSMSG_UNSUB || (verb == NATSMSG_PUB && conn->pushed != NULL)) &&
+        waits_for_deliveries(conn, op)) {
+        return true;
     }
     if (verb == NATSMSG_PING) {
         broker_flush(conn->edge->broker, &conn->client);
@@ -342,7 +401,7 @@ size_t nats_run(struct nats_conn *conn, struct bytes input, bool *ret_waits)
             refuse_input(conn, result);
             break;
         }
-        if (operation_waits(conn, op.verb)) {
+        if (operation_waits(conn, &op)) {
             waits = true;
             break;
         }

@@ -99,12 +99,20 @@ struct nats_facts {
     struct buf texts; /* blobs: name, language, version; empty before CONNECT */
 };
 
+/* What a subscription is used for, judged by its first message that is not a heartbeat. */
+enum nats_use {
+    NATS_USE_UNKNOWN,
+    NATS_USE_PUSH, /* receives the deliveries of a JetStream push consumer */
+    NATS_USE_OTHER
+};
+
 struct nats_sub {
     struct broker_sub sub;
     uint64_t delivered;
     uint64_t max; /* unsubscribe after this many messages; 0 for no limit */
     /* permissions are checked per message: the client may see only some matching subjects */
     bool is_sifted;
+    enum nats_use use;
     uint32_t bytes; /* memory charged for this subscription */
     struct map_node by_sid;
     struct list link;
@@ -184,6 +192,7 @@ struct nats_conn {
     bool has_ended;  /* the client has closed its sending side */
     bool is_shut;    /* the server has shut down its sending side */
     bool is_heard;   /* data has arrived since the last PING interval */
+    bool at_barrier; /* the first operation in `in` waits for deliveries (broker_barrier) */
     uint32_t pings;  /* number of unanswered PINGs */
     struct nats_facts facts;
     struct nats_who who;
@@ -198,6 +207,7 @@ struct nats_conn {
     size_t memory; /* bytes of `in` and `out` counted in edge->memory */
     struct map subs_by_sid;
     struct list subs;
+    struct nats_sub *pushed; /* received the latest delivery of a push consumer; may be NULL */
 
     struct list link;
     struct list dirty;

@@ -1,0 +1,186 @@
+/* Implements barriers, with which a client waits until a push consumer has sent what it can send
+ * now (ADR 0097). The client's edge sends PULL_BARRIER to the stream's home edge, which:
+ *
+ *   1. makes a linearizable read, so that the tables show every acknowledged publish,
+ *   2. waits until the consumer is idle, or until a round that began after the read has ended,
+ *   3. waits until the other edges have confirmed the messages, which travel on another lane,
+ *
+ * and then responds with PULL_BARRIER_PASSED. A barrier affects only the order of operations, so a
+ * lost frame is not repeated: the client continues at its deadline. */
+#include "jetstream_delivery/deliver_priv.h"
+#include "level/level.h"
+#include "mem/mem.h"
+
+enum {
+    BARRIERS_MAX = 4096 /* per edge, in each of the two roles; further clients do not wait */
+};
+
+/* ---- on the client's edge -------------------------------------------------------------------- */
+
+struct barrier {
+    struct list link;
+    struct deliver *deliver;
+    uint64_t id;
+    struct broker_gate gate;
+    struct loop_timer deadline;
+};
+
+static void barrier_end(struct barrier *barrier)
+{
+    struct deliver *deliver = barrier->deliver;
+    loop_timer_cancel(deliver->edge->loop, &barrier->deadline);
+    broker_release(deliver->edge->broker, &barrier->gate);
+    list_remove(&barrier->link);
+    deliver->barrier_count--;
+    mem_free(barrier);
+}
+
+static void barrier_on_deadline(struct loop_timer *timer)
+{
+    barrier_end(CONTAINER_OF(timer, struct barrier, deadline));
+}
+
+static struct broker_gate *barrier_begin(struct broker_source *source, uint64_t stream_id,
+                                         struct bytes subject, clk_ns until)
+{
+    struct deliver *deliver = CONTAINER_OF(source, struct deliver, source);
+    struct js_edge *edge = deliver->edge;
+    const struct js_stream *stream = js_stream_of(edge, stream_id);
+    struct lanes_at home;
+    if (stream == NULL || deliver->barrier_count >= BARRIERS_MAX ||
+        !js_home_where(edge, stream->group, &home) ||
+        (home.node != edge->self.node && node_level(edge->node) < LEVEL_THIRD)) {
+        return NULL;
+    }
+    const uint64_t id = deliver->next_ticket++;
+    struct writer w = pull_frame_begin(deliver, PULL_BARRIER, id);
+    write_varint(&w, stream->group);
+    write_varint(&w, stream->id);
+    write_blob(&w, subject);
+    if (pull_frame_send(deliver, home, &w) != ERR_OK) {
+        return NULL;
+    }
+    struct barrier *barrier = mem_alloc(sizeof(*barrier));
+    barrier->deliver = deliver;
+    barrier->id = id;
+    list_push_back(&deliver->barriers, &barrier->link);
+    deliver->barrier_count++;
+    loop_timer_set(edge->loop, &barrier->deadline, until, barrier_on_deadline);
+    return &barrier->gate;
+}
+
+void barrier_on_passed(struct deliver *deliver, uint64_t id)
+{
+    LIST_FOREACH_ENTRY (struct barrier, barrier, &deliver->barriers, link) {
+        if (barrier->id == id) {
+            barrier_end(barrier);
+            return;
+        }
+    }
+}
+
+void barriers_open(struct deliver *deliver)
+{
+    list_init(&deliver->barriers);
+    deliver->source.begin_barrier = barrier_begin;
+    broker_set_source(deliver->edge->broker, &deliver->source);
+}
+
+void barriers_close(struct deliver *deliver)
+{
+    broker_set_source(deliver->edge->broker, NULL);
+    LIST_FOREACH_ENTRY_SAFE (struct barrier, barrier, &deliver->barriers, link) {
+        barrier_end(barrier);
+    }
+}
+
+/* ---- on the home edge ------------------------------------------------------------------------ */
+
+struct awaited {
+    struct list link; /* in push->barriers */
+    struct lanes_at from;
+    uint64_t id;
+    uint64_t fence;  /* number of the home->fresh read that must succeed first */
+    uint64_t rounds; /* the value of outlet->rounds_ended to wait for; 0 before that read */
+    bool is_sent;    /* the deliveries were sent, and only their confirmation is missing */
+};
+
+static void tell_passed(struct deliver *deliver, struct lanes_at to, uint64_t id)
+{
+    const struct writer w = pull_frame_begin(deliver, PULL_BARRIER_PASSED, id);
+    enum err err = pull_frame_send(deliver, to, &w);
+    (void)err; /* the client continues at its deadline */
+}
+
+static void awaited_pass(struct deliver *deliver, struct awaited *awaited)
+{
+    tell_passed(deliver, awaited->from, awaited->id);
+    list_remove(&awaited->link);
+    deliver->awaited--;
+    mem_free(awaited);
+}
+
+void barrier_on_request(struct deliver *deliver, struct lanes_at from, uint64_t id,
+                        struct reader *r)
+{
+    const struct js_home *home = js_home_of(deliver->edge, (raft_group_id)read_varint(r));
+    const uint64_t stream = read_varint(r);
+    const struct bytes subject = read_blob(r, BROKER_SUBJECT_MAX);
+    struct outlet *outlet = reader_ok(r) && home != NULL && home->deliver != NULL
+                                ? outlet_pushing_to(home->deliver, stream, subject)
+                                : NULL;
+    if (outlet == NULL || deliver->awaited >= BARRIERS_MAX) {
+        tell_passed(deliver, from, id);
+        return;
+    }
+    struct awaited *awaited = mem_alloc(sizeof(*awaited));
+    *awaited =
+        (struct awaited){.from = from, .id = id, .fence = fence_next(&outlet->feed->home->fresh)};
+    list_push_back(&outlet->push->barriers, &awaited->link);
+    deliver->awaited++;
+    outlet_wake(outlet);
+}
+
+void barriers_prepare(struct outlet *outlet)
+{
+    if (outlet->push == NULL) {
+        return;
+    }
+    LIST_FOREACH_ENTRY (struct awaited, awaited, &outlet->push->barriers, link) {
+        if (!fence_has_passed(&outlet->feed->home->fresh, awaited->fence, outlet)) {
+            return;
+        }
+        if (awaited->rounds == 0) {
+            /* a round in progress may have chosen its messages before the read */
+            awaited->rounds = outlet->rounds_ended + (outlet->round != NULL ? 2 : 1);
+        }
+    }
+}
+
+void barriers_settle(struct outlet *outlet)
+{
+    struct push *push = outlet->push;
+    struct broker *broker = outlet_edge(outlet)->broker;
+    if (push == NULL) {
+        return;
+    }
+    LIST_FOREACH_ENTRY_SAFE (struct awaited, awaited, &push->barriers, link) {
+        /* A consumer that waits for the broker is not idle: it could not begin a round. */
+        bool is_idle = outlet->round == NULL && !broker_must_wait(broker, &push->client);
+        if (!awaited->is_sent && awaited->rounds != 0 &&
+            (is_idle || outlet->rounds_ended >= awaited->rounds)) {
+            awaited->is_sent = true;
+            broker_flush(broker, &push->client);
+        }
+        if (awaited->is_sent && !broker_must_wait(broker, &push->client)) {
+            awaited_pass(outlet_deliver(outlet), awaited);
+        }
+    }
+}
+
+void barriers_drop(struct push *push)
+{
+    LIST_FOREACH_ENTRY_SAFE (struct awaited, awaited, &push->barriers, link) {
+        awaited_pass(outlet_deliver(push->outlet), awaited);
+    }
+}
