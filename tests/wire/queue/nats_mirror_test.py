@@ -9,6 +9,7 @@ import http.client
 import http.server
 import json
 import pathlib
+import shutil
 import subprocess
 import sys
 import threading
@@ -294,6 +295,44 @@ def a_copy_that_is_restored_ahead_of_its_origin_misses_nothing() -> None:
         check(errors == [NOT_STORED, None, NOT_STORED], errors)
 
 
+def a_restored_copy_misses_nothing_whatever_the_timestamps() -> None:
+    with nats_rig.Cluster(PROGRAM, 1) as cluster:
+        cluster.wait_ready()
+        node, backup = cluster.nodes[0], cluster.root / "backup"
+        create(node, "a")
+        create(node, "mirror", mirror={"name": "a"})
+        create(node, "sourced", sources=[{"name": "a"}])
+
+        def send(first: int, *texts: str) -> None:
+            """Imports messages that all have the same timestamp."""
+            for seq, text in enumerate(texts, first):
+                check(api(node, f"STREAM.COPY.a.{seq - 1}.{seq}.{10**18}.a", text.encode()).get("seq") == seq, text)
+
+        def expect(*texts: str) -> None:
+            for name in ("mirror", "sourced"):
+                wait_copied(node, name, len(texts))
+                check((found := data_of(node, name)) == list(texts), found)
+
+        def get_ahead() -> None:
+            send(2, "ahead 1", "ahead 2")
+            expect("saved", "ahead 1", "ahead 2")
+        send(1, "saved")
+        expect("saved")
+        save_with_interruption(node, backup, get_ahead)
+        for kind in ("online", "again", "offline"):
+            if kind == "offline":
+                node.stop()
+                shutil.rmtree(node.directory)
+                subprocess.run([PROGRAM, "snapshot", "restore", backup, "--data", node.directory, "--id=1"], check=True, capture_output=True)
+                node.start()
+                cluster.wait_ready()
+            else:
+                snapshot(node.http, "restore", backup)
+            new = [f"{kind} {number}" for number in range(3)]
+            send(2, *new)
+            expect("saved", "ahead 1", "ahead 2", *new)
+
+
 def origins_wait_for_feature_version_3() -> None:
     with nats_rig.Cluster(PROGRAM, 1, start=False) as cluster:
         node = cluster.nodes[0]
@@ -312,7 +351,7 @@ def all_nodes_stop_cleanly() -> None:
 CASES = [copies_and_errors_equal_those_of_nats_server, unusable_origins_are_rejected, a_full_stream_reports_its_lag_and_continues_when_it_has_room,
          sources_can_be_added_removed_and_created_again, each_message_is_copied_once_and_in_order_through_crashes, all_nodes_stop_cleanly,
          a_restored_stream_continues_at_its_position, a_copy_that_is_restored_ahead_of_its_origin_misses_nothing,
-         origins_wait_for_feature_version_3]
+         a_restored_copy_misses_nothing_whatever_the_timestamps, origins_wait_for_feature_version_3]
 
 if __name__ == "__main__":
     with CLUSTER:

@@ -385,17 +385,20 @@ static void on_failed(void *context, enum err err, const struct err_note *note)
     writing->why = *note;
 }
 
-/* What the member table is told: the disks of the others are gone. */
-static enum err encode_command(const struct identity *self, raft_index index, struct buf *to)
+/* Encodes the command that follows the new configuration. In group 1, it removes the other disks
+ * from the member table. In a data group, it only records its proposer. */
+static enum err encode_command(const struct identity *self, const struct recover_group *group,
+                               struct buf *to)
 {
+    const bool is_meta = group->group == META_GROUP;
     struct buf body;
     buf_init(&body, COMMAND_BYTES_MAX);
-    enum err err = member_alone_encode(self->node_id, self->storage_id, &body);
+    enum err err = is_meta ? member_alone_encode(self->node_id, self->storage_id, &body) : ERR_OK;
     if (err == ERR_OK) {
-        static const struct machine_table table = {{&CLUSTER_MACHINE}};
+        static const struct machine_table table = {{&RAFT_MACHINE, &CLUSTER_MACHINE}};
         struct machine_command command = {
-            .kind = MEMBER_CMD_ALONE,
-            .proposer = {.node = MACHINE_OFFLINE, .incarnation = index, .sequence = 1},
+            .kind = is_meta ? MEMBER_CMD_ALONE : MACHINE_CMD_CANCELED,
+            .proposer = {.node = MACHINE_OFFLINE, .incarnation = group->last + 2, .sequence = 1},
             .principal = BYTES_LITERAL("system:recover"),
             .body = buf_bytes(&body)};
         err = machine_command_encode(&table, &command, to);
@@ -404,8 +407,7 @@ static enum err encode_command(const struct identity *self, raft_index index, st
     return err;
 }
 
-/* Behind the group's last entry, in a new term: a configuration of one voter, and in group 1 the
- * command for the member table. */
+/* Appends a configuration of one voter and a command to the group's log, in a new term. */
 static enum err append_alone(struct writing *writing, struct loop *loop,
                              const struct identity *self, const struct recover_group *group)
 {
@@ -417,7 +419,7 @@ static enum err append_alone(struct writing *writing, struct loop *loop,
     buf_init(&command, COMMAND_BYTES_MAX);
     enum err err = raft_config_encode(&config, &payload);
     if (err == ERR_OK) {
-        err = encode_command(self, group->last + 2, &command);
+        err = encode_command(self, group, &command);
     }
     if (err == ERR_OK) {
         /* Only a running node knows cluster time; this machine's clock could expire data. */
@@ -436,7 +438,7 @@ static enum err append_alone(struct writing *writing, struct loop *loop,
                                   .group = group->group,
                                   .hard_state = &hard,
                                   .entries = entries,
-                                  .entry_count = group->group == META_GROUP ? 2 : 1};
+                                  .entry_count = COUNT_OF(entries)};
         err = wal_append(writing->wal, loop_now(loop), &write);
     }
     buf_done(&payload);

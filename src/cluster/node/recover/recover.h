@@ -15,7 +15,9 @@
  *      snapshot. A data group that had other replicas and is incomplete here is dropped: its
  *      old voters never return, so it has no leader and the list of groups shows it as lost.
  *   3. After that entry in group 1, it appends MEMBER_CMD_ALONE, which removes the other nodes'
- *      disks from the member table, so that new empty disks can take their ids.
+ *      disks from the member table, so that new empty disks can take their ids. In a data group it
+ *      appends an empty command instead. The proposer MACHINE_OFFLINE tells the state machine that
+ *      the group may have lost entries.
  *
  * This is outside Raft's guarantees: once the quorum is gone, it is unknown which writes were
  * acknowledged. The report of recover_look lists what is known about the loss, for an operator to

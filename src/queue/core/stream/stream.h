@@ -303,6 +303,7 @@ enum stream_op {
     STREAM_OP_SKIP = 6,
     STREAM_OP_TICK = 7,
     STREAM_OP_RELAY = 8,
+    STREAM_OP_EPOCH = 9,
     STREAM_OP_CONSUMER = 32 /* numbers from here to 255 belong to the consumer module */
 };
 

@@ -5,7 +5,8 @@
  *   configure:  directory entry
  *   purge:      filter blob | below | keep | from | purged
  *   erase, skip: sequence
- *   relay:      the numbers of struct stream_relay | {length u32 | a publish body} ...
+ *   relay:      the numbers of struct stream_relay | history | {length u32 | a publish body} ...
+ *   epoch:      ID
  *   drop, tick: empty
  * Result:
  *   flag bits u8 | value | if rejected: error u16, status u16 | `more` blob, if not empty
@@ -387,15 +388,21 @@ void stream_relay_add(struct writer *w, const struct stream_publish *publish)
 enum err stream_write_relay(struct stream_batch *batch, uint64_t stream,
                             const struct stream_relay *relay)
 {
-    const uint64_t numbers[] = {
-        relay->version,  relay->index, relay->origin,  relay->after,
-        relay->after_ns, relay->upto,  relay->upto_ns, relay->is_unsure ? 1 : 0,
-        relay->lag};
+    const uint64_t numbers[] = {relay->version, relay->index, relay->origin,
+                                relay->after,   relay->upto,  relay->lag};
     struct op_draft draft = draft_begin(batch, STREAM_OP_RELAY, stream);
     for (size_t i = 0; i < COUNT_OF(numbers); i++) {
         write_varint(&draft.w, numbers[i]);
     }
+    stream_history_write(&draft.w, &relay->history);
     write_raw(&draft.w, relay->messages);
+    return draft_end(&draft);
+}
+
+enum err stream_write_epoch(struct stream_batch *batch, uint64_t stream, uint64_t epoch)
+{
+    struct op_draft draft = draft_begin(batch, STREAM_OP_EPOCH, stream);
+    write_varint(&draft.w, epoch);
     return draft_end(&draft);
 }
 

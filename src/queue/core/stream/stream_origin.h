@@ -7,14 +7,15 @@
  * competing operations therefore copy nothing twice.
  *
  * A restored origin can assign sequence numbers up to the position again. The position therefore
- * includes a time, by which the proposer recognizes such messages, and it can move backwards.
+ * includes the origin's history (stream_history.h), and moves back to where that history and the
+ * one in a relay operation diverge.
  *
  *   stream_config.origins:  {name blob | filter blob | start sequence | start time} ...
- *   position row:           origin ID | sequence | before_ns | lag | the three flags, u8 each */
+ *   position row:           origin ID | sequence | lag | the two flags, u8 each | history */
 #ifndef STREAM_STREAM_ORIGIN_H
 #define STREAM_STREAM_ORIGIN_H
 
-#include "stream/stream.h"
+#include "stream/stream_history.h"
 
 enum {
     STREAM_ORIGINS_MAX = 256,
@@ -44,12 +45,10 @@ bool stream_origin_at(struct bytes list, uint64_t index, struct stream_origin *r
 struct stream_position {
     uint64_t origin; /* ID of the origin stream; 0 if nothing was relayed yet */
     uint64_t sequence;
-    /* Messages up to `sequence` are older than this time of the origin's group; 0 if unknown. */
-    uint64_t before_ns;
     uint64_t lag;    /* messages left in the origin when the last operation was proposed */
     bool is_blocked; /* the stream rejected the next message, for example because it is full */
-    bool is_rewound; /* the position has moved backwards at least once */
-    bool is_unsure;  /* an operation had is_unsure set */
+    bool is_rewound; /* the origin has assigned sequence numbers again that this stream has used */
+    struct stream_history history;
 };
 
 /* Reads the position of stream `id` in an origin. A missing row reads as all zeros. */
@@ -57,27 +56,24 @@ ERR_CHECKED enum err stream_position_get(struct table_txn *txn, uint64_t id,
                                          const struct stream_origin *origin,
                                          struct stream_position *ret_position);
 
-/* A relay operation, which holds all selected messages of the origin in (after, upto]. If the
- * origin has assigned sequence numbers again, the interval starts at the first of those instead. */
+/* A relay operation, which holds all selected messages of the origin in (after, upto]. */
 struct stream_relay {
-    uint64_t version;  /* version of the receiving stream's configuration */
-    uint64_t index;    /* index of the origin in that configuration */
-    uint64_t origin;   /* ID of the origin stream */
-    uint64_t after;    /* the expected position; UINT64_MAX only asks for the position */
-    uint64_t after_ns; /* before_ns of the expected position */
+    uint64_t version; /* version of the receiving stream's configuration */
+    uint64_t index;   /* index of the origin in that configuration */
+    uint64_t origin;  /* ID of the origin stream */
+    uint64_t after;   /* the expected position; UINT64_MAX only asks for the position */
     uint64_t upto;
-    uint64_t upto_ns;      /* before_ns of the new position */
-    bool is_unsure;        /* the origin's clock is behind after_ns, so new messages may look old */
-    uint64_t lag;          /* messages in the origin after `upto` */
-    struct bytes messages; /* written by stream_relay_add */
+    uint64_t lag;                  /* messages in the origin after `upto` */
+    struct stream_history history; /* of the origin, when the messages were selected */
+    struct bytes messages;         /* written by stream_relay_add */
 };
 
 /* Appends a message to a relay operation's `messages`. The message's copy_sequence and copy_time_ns
  * are its sequence number and time in the origin. The message must pass stream_publish_fits. */
 void stream_relay_add(struct writer *w, const struct stream_publish *publish);
 /* Appends a relay operation, which needs feature level 3. The result's `value` is the position
- * afterwards, and `flag` is true if the position has reached `upto`. `more` is two varints: the
- * position's before_ns, and the number of messages that were skipped because they can never fit.
+ * afterwards, and `flag` is true if the position has reached `upto`. `more` is a varint: the
+ * number of messages that were skipped because they can never fit.
  * The result is STREAM_E_UNAVAILABLE if the version or the origin's ID is not current. */
 ERR_CHECKED enum err stream_write_relay(struct stream_batch *batch, uint64_t stream,
                                         const struct stream_relay *relay);

@@ -18,6 +18,7 @@
  *     'x' id                                        -> empty: the stream was dropped recently
  *     'p' id 'c'                                    -> copy of the directory entry
  *     'p' id 'f' origin's name, ' ', filter         -> struct stream_position
+ *     'p' id 'h'                                    -> the epochs of an origin (stream_history.c)
  *     'p' id 'l'                                    -> Nats-Msg-Id of the last message
  *     'p' id 'm' generation, Nats-Msg-Id            -> sequence, time in ms
  *     'p' id 's' shelf 'r' number                   -> range row
@@ -85,6 +86,7 @@ enum stream_part {
 
 enum {
     STREAM_OWN_ENTRY = 'c',
+    STREAM_OWN_HISTORY = 'h',
     STREAM_OWN_LAST_ID = 'l',
     STREAM_OWN_IDS = 'm',
     STREAM_OWN_POSITION = 'f',
@@ -316,6 +318,7 @@ struct stream_open {
     bool dirty;      /* `row` has changed and must be written */
     uint8_t changes; /* STREAM_CHANGE_* bits to report */
     bool has_new_id; /* `last_id` has changed and must be written */
+    bool is_history_checked;
     struct buf last_id;
     uint64_t uses;
     struct stream_slot *slots[STREAM_SLOTS];
@@ -432,6 +435,22 @@ ERR_CHECKED enum err stream_marker_expire(struct stream_open *open);
 uint64_t stream_marker_due_ns(const struct stream_open *open);
 /* True if a message with these headers already announces that its subject was removed. */
 bool stream_is_tombstone(struct bytes headers);
+
+/* ---- stream_history.c ------------------------------------------------------------------------ */
+
+void stream_history_write(struct writer *w, const struct stream_history *history);
+/* Decodes a history. Marks the reader as failed if the history has too many epochs. */
+void stream_history_read(struct reader *r, struct stream_history *ret_history);
+/* Returns the highest sequence number up to which both histories have the same messages. The result
+ * is UINT64_MAX if their newest epoch is the same, and 0 if they have no epoch in common. */
+uint64_t stream_history_shared(const struct stream_history *a, const struct stream_history *b);
+/* Ends the stream's epoch if its group was restored or recovered offline. Call it before storing a
+ * message. */
+ERR_CHECKED enum err stream_history_check(struct stream_open *open);
+/* Restores the history row and ends its epoch. Returns ERR_BAD_INPUT if the row is malformed. */
+ERR_CHECKED enum err stream_history_again(struct stream_open *open, struct bytes value);
+ERR_CHECKED enum err stream_epoch_apply(struct stream_open *open, struct bytes body,
+                                        struct stream_result *result);
 
 /* ---- stream_origin.c, stream_relay.c --------------------------------------------------------- */
 

@@ -388,6 +388,7 @@ static enum err take_arrival(struct arrival *m)
                              : stream_refuse(m->result, 503, STREAM_E_STORE_FAILED,
                                              "no consumer wants the message");
     }
+    TRY(stream_history_check(open));
     if (p->copy_sequence > 0) {
         stream_skip_to(open, p->copy_sequence - 1);
         /* The clock of a mirror's origin may be slightly ahead of this group's clock. */

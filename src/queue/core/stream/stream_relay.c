@@ -24,11 +24,10 @@ bool stream_position_decode(struct bytes value, struct stream_position *ret_posi
     struct reader r = reader_of(value);
     ret_position->origin = read_varint(&r);
     ret_position->sequence = read_varint(&r);
-    ret_position->before_ns = read_varint(&r);
     ret_position->lag = read_varint(&r);
     ret_position->is_blocked = read_u8(&r) != 0;
     ret_position->is_rewound = read_u8(&r) != 0;
-    ret_position->is_unsure = read_u8(&r) != 0;
+    stream_history_read(&r, &ret_position->history);
     return apply_body_whole(&r);
 }
 
@@ -51,11 +50,10 @@ static enum err position_put(struct stream_work *work, struct bytes key,
     struct writer w = writer_from_start(&work->row);
     write_varint(&w, position->origin);
     write_varint(&w, position->sequence);
-    write_varint(&w, position->before_ns);
     write_varint(&w, position->lag);
     write_u8(&w, position->is_blocked ? 1 : 0);
     write_u8(&w, position->is_rewound ? 1 : 0);
-    write_u8(&w, position->is_unsure ? 1 : 0);
+    stream_history_write(&w, &position->history);
     TRY(w.err);
     return table_put(work->a->txn, TABLE_STREAM_PARTS, key, buf_bytes(&work->row));
 }
@@ -111,13 +109,11 @@ static bool relay_decode(struct bytes body, struct stream_relay *relay, uint64_t
     relay->index = read_varint(&r);
     relay->origin = read_varint(&r);
     relay->after = read_varint(&r);
-    relay->after_ns = read_varint(&r);
     relay->upto = read_varint(&r);
-    relay->upto_ns = read_varint(&r);
-    relay->is_unsure = read_varint(&r) != 0;
     relay->lag = read_varint(&r);
+    stream_history_read(&r, &relay->history);
     relay->messages = bytes_from(body, body.len - reader_left(&r));
-    uint64_t last = 0;
+    uint64_t last = relay->after;
     for (*ret_count = 0; reader_left(&r) > 0; ++*ret_count) {
         struct stream_publish publish;
         if (!relayed_next(&r, &publish) || publish.copy_sequence <= last ||
@@ -126,8 +122,8 @@ static bool relay_decode(struct bytes body, struct stream_relay *relay, uint64_t
         }
         last = publish.copy_sequence;
     }
-    return reader_ok(&r) && relay->origin > 0 && last <= relay->upto &&
-           *ret_count <= STREAM_RELAY_MESSAGES;
+    return reader_ok(&r) && relay->origin > 0 && stream_history_epoch(&relay->history) != 0 &&
+           last <= relay->upto && *ret_count <= STREAM_RELAY_MESSAGES;
 }
 
 /* True if the stream would reject the message even when empty. */
@@ -141,10 +137,15 @@ static bool never_fits(const struct stream_open *open, const struct stream_messa
             stream_weight(open, 2 * stored + (message->headers.len > 0)) > config->max_bytes);
 }
 
-static void move_position(struct stream_position *position, uint64_t sequence, uint64_t before_ns)
+/* Adopts the origin's history, and moves the position back to the last sequence number that has the
+ * same message in both histories. */
+static void follow_history(struct stream_position *position, const struct stream_history *history,
+                           const struct stream *target)
 {
-    position->sequence = sequence;
-    position->before_ns = before_ns;
+    uint64_t shared = stream_history_shared(&position->history, history);
+    position->is_rewound |= shared < min_u64(position->sequence, target->last);
+    position->sequence = min_u64(position->sequence, shared);
+    position->history = *history;
 }
 
 /* Stores the messages until the stream rejects one, and advances the position over them. */
@@ -155,7 +156,6 @@ static enum err store_relayed(struct stream_open *open, const struct stream_rela
     for (struct stream_publish publish; !position->is_blocked && relayed_next(&r, &publish);) {
         struct stream_result result = {.error = 0};
         uint64_t sequence = publish.copy_sequence;
-        position->is_rewound |= sequence <= position->sequence;
         /* A mirror cannot use a sequence number twice, so it takes the next free one. */
         uint64_t lowest = position->is_rewound ? open->row.stream.last + 1 : 0;
         publish.copy_sequence = open->config.is_mirror ? max_u64(sequence, lowest) : 0;
@@ -166,13 +166,12 @@ static enum err store_relayed(struct stream_open *open, const struct stream_rela
         }
         position->is_blocked = result.error != 0;
         if (!position->is_blocked) {
-            move_position(position, sequence, relay->upto_ns);
+            position->sequence = sequence;
             position->lag--;
         }
     }
     if (!position->is_blocked) {
-        position->is_rewound |= relay->upto < position->sequence;
-        move_position(position, relay->upto, relay->upto_ns);
+        position->sequence = relay->upto;
     }
     return ERR_OK;
 }
@@ -181,7 +180,6 @@ static enum err report_position(struct stream_work *work, const struct stream_po
                                 uint64_t skipped, struct stream_result *result)
 {
     struct writer w = writer_from_start(&work->text);
-    write_varint(&w, position->before_ns);
     write_varint(&w, skipped);
     result->value = position->sequence;
     result->more = buf_bytes(&work->text);
@@ -213,10 +211,13 @@ enum err stream_relay_apply(struct stream_open *open, struct bytes body,
     }
     bool is_first = position.origin == 0;
     if (relay.origin > position.origin) {
-        position = (struct stream_position){
-            .origin = relay.origin, .sequence = entry.config.is_mirror ? open->row.stream.last : 0};
+        position =
+            (struct stream_position){.origin = relay.origin,
+                                     .sequence = entry.config.is_mirror ? open->row.stream.last : 0,
+                                     .history = relay.history};
     }
-    if (relay.after != position.sequence || relay.after_ns != position.before_ns) {
+    follow_history(&position, &relay.history, &open->row.stream);
+    if (relay.after != position.sequence) {
         return report_position(work, &position, 0, result);
     }
     /* The key is built before the first write, which invalidates `origin`. */
@@ -224,7 +225,6 @@ enum err stream_relay_apply(struct stream_open *open, struct bytes body,
     TRY(is_first ? limit_positions(work->a->txn, &entry) : ERR_OK);
     position.lag = relay.lag + count;
     position.is_blocked = false;
-    position.is_unsure |= relay.is_unsure;
     TRY(store_relayed(open, &relay, &position, &skipped));
     result->flag = !position.is_blocked;
     TRY(report_position(work, &position, skipped, result));

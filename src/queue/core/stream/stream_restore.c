@@ -195,6 +195,9 @@ static enum err own_row_again(struct stream_open *open, struct bytes key, struct
     if (what == STREAM_OWN_LAST_ID && rest.len == 0 && value.len <= STREAM_MSG_ID_MAX) {
         return table_put(open->work->a->txn, TABLE_STREAM_PARTS, key, value);
     }
+    if (what == STREAM_OWN_HISTORY && rest.len == 0) {
+        return stream_history_again(open, value);
+    }
     if (what == STREAM_OWN_POSITION) {
         struct stream_position position;
         return rest.len <= STREAM_SUBJECT_MAX && stream_position_decode(value, &position)

@@ -203,6 +203,8 @@ static enum err operate_on(struct stream_open *open, const struct stream_operati
         return stream_erase_apply(open, o->body, result);
     case STREAM_OP_RELAY:
         return stream_relay_apply(open, o->body, result);
+    case STREAM_OP_EPOCH:
+        return stream_epoch_apply(open, o->body, result);
     case STREAM_OP_SKIP:
         return stream_skip_apply(open, o->body, result);
     default:

@@ -289,6 +289,7 @@ enum err js_directory_read(struct js_edge *edge, struct table_txn *txn)
     enum err err = ERR_OK;
     if (directory->all_changed) {
         directory->lacks_room = false;
+        directory->reloads++;
         remove_js_streams(edge);
         err = stream_entry_each(txn, put_js_stream, edge);
     } else {

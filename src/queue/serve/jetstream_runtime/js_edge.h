@@ -96,6 +96,7 @@ struct js_directory {
     uint64_t min_replicas;
     uint64_t group_replicas;
     raft_group_id added_to; /* expected ID of the last group that this edge asked to create */
+    uint64_t reloads;       /* how often the whole directory was read, as it is after a restore */
     /* What has changed since the directory was last read. */
     struct buf changed; /* stream names, encoded as blobs */
     bool all_changed;

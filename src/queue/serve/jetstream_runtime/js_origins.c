@@ -130,10 +130,6 @@ static void out_origin_state(struct json_out *out, const struct js_request *requ
         js_out_error(out, JS_ERR_STORE_FAILED,
                      "copying has stopped, because a restore brought back an earlier origin of "
                      "this name; create this stream again");
-    } else if (is_current && position.is_unsure) {
-        js_out_error(out, JS_ERR_STORE_FAILED,
-                     "messages may be missing, because the origin was restored with a clock that "
-                     "was behind the backup; create this stream again");
     } else if (is_current && position.is_rewound && request->stream->config.is_mirror) {
         js_out_error(out, JS_ERR_STORE_FAILED,
                      "copying continues, but sequence numbers differ from the origin's since a "

@@ -3,7 +3,10 @@
  *
  *   ask for the position --> select messages --> read payloads --> propose
  *                                  ^                                  |
- *                                  +-------- the new position --------+ */
+ *                                  +-------- the new position --------+
+ *
+ * Before that, and after each restore, a relay gives the origin's epoch an ID
+ * (stream_history.h). */
 #include "jetstream_runtime/js_relay.h"
 
 #include "jetstream_runtime/js_home.h"
@@ -25,7 +28,6 @@ enum {
 
 #define RELAY_RETRY   CLK_MS(250)
 #define RELAY_BLOCKED CLK_S(1) /* pause after the target has rejected a message */
-#define RELAY_SKEW    CLK_S(2) /* tolerated difference between the clocks of two leaders */
 #define NOT_KNOWN     UINT64_MAX
 
 /* Identifies a relay. Updating the target, or creating the origin again, starts a new relay. */
@@ -40,8 +42,8 @@ struct relay_key {
 struct relay_load {
     struct relay *relay;
     uint64_t upto; /* the last sequence number examined */
-    uint64_t upto_ns;
     struct stream origin;
+    struct stream_history history;
     struct payloads_read read;
     struct payloads_item items[STREAM_RELAY_MESSAGES];
     uint64_t times_ns[STREAM_RELAY_MESSAGES];
@@ -56,12 +58,9 @@ struct relay {
     uint64_t ticket;   /* identifies the operation in flight; 0 if there is none */
     uint64_t position; /* as last reported by the target, or NOT_KNOWN */
     uint64_t examined; /* no message after `position` and up to here matches the filter */
-    /* For `position` and `examined`: the time that stream_position.before_ns describes. */
-    uint64_t position_ns;
-    uint64_t examined_ns;
-    uint64_t lag; /* as last sent to the target, or NOT_KNOWN */
+    uint64_t epoch;    /* the origin's epoch that `position` and `examined` refer to */
+    uint64_t lag;      /* as last sent to the target, or NOT_KNOWN */
     bool is_blocked;
-    bool is_unsure; /* to be sent with the next operation; see struct stream_relay */
     bool is_watching;
     struct relay_load *load; /* set while payloads are being read */
     struct node_watch watch;
@@ -161,14 +160,14 @@ static void on_relayed(struct js_edge *edge, const struct js_outcome *outcome)
         pause_relay(relay, RELAY_RETRY);
         return;
     }
+    if (relay->epoch == 0) {
+        wake_relay(relay); /* the operation has given the epoch an ID */
+        return;
+    }
     struct reader more = reader_of(result->more);
-    uint64_t before_ns = read_varint(&more);
     metric_add(&edge->counts.refused, read_varint(&more));
-    relay->is_blocked =
-        !result->flag && result->value == relay->position && before_ns == relay->position_ns;
+    relay->is_blocked = !result->flag && result->value == relay->position;
     relay->position = relay->examined = result->value;
-    relay->position_ns = relay->examined_ns = before_ns;
-    relay->is_unsure = false;
     relay->lag = result->flag ? relay->lag : NOT_KNOWN;
     if (relay->is_blocked) {
         pause_relay(relay, RELAY_BLOCKED);
@@ -176,30 +175,43 @@ static void on_relayed(struct js_edge *edge, const struct js_outcome *outcome)
     wake_relay(relay);
 }
 
-/* Completes `op`, of which the caller sets `upto`, `upto_ns`, `lag` and `messages`, and proposes
+/* Proposes the operation that was written, with result `err`, after js_op_begin. The caller sets the
+ * note's `size` and `in_memory`. */
+static enum err end_operation(struct relay *relay, enum err err, struct relay_note note)
+{
+    struct js_home *home = relay->home;
+    struct js_edge *edge = home->edge;
+    note.group = home->group;
+    note.hash = relay_hash(edge, &relay->key);
+    note.ticket = rnd_u64(loop_rnd(edge->loop)) | 1;
+    TRY(js_op_end(edge, err, on_relayed, bytes_of(&note, sizeof(note))));
+    relay->ticket = note.ticket;
+    home->relays.busy++;
+    js_usage_begin(edge, note.in_memory, note.size);
+    return ERR_OK;
+}
+
+static enum err propose_epoch(struct relay *relay)
+{
+    struct js_edge *edge = relay->home->edge;
+    uint64_t epoch = rnd_u64(loop_rnd(edge->loop)) | 1;
+    enum err err = stream_write_epoch(js_op_begin(edge, relay->home->group), relay->key.origin, epoch);
+    return end_operation(relay, err, (struct relay_note){.size = 0});
+}
+
+/* Completes `op`, of which the caller sets `upto`, `lag`, `history` and `messages`, and proposes
  * it. */
 static enum err propose_relay(struct relay *relay, const struct js_stream *target,
                               struct stream_relay op)
 {
-    struct js_home *home = relay->home;
-    struct js_edge *edge = home->edge;
-    const struct relay_note note = {.group = home->group,
-                                    .hash = relay_hash(edge, &relay->key),
-                                    .ticket = rnd_u64(loop_rnd(edge->loop)) | 1,
-                                    .size = op.messages.len,
-                                    .in_memory = target->config.in_memory};
+    const struct relay_note note = {.size = op.messages.len, .in_memory = target->config.in_memory};
     op.version = relay->key.version;
     op.index = relay->key.index;
     op.origin = relay->key.origin;
     op.after = relay->position;
-    op.after_ns = relay->position_ns;
-    op.is_unsure = relay->is_unsure;
-    enum err err = stream_write_relay(js_op_begin(edge, target->group), target->id, &op);
-    TRY(js_op_end(edge, err, on_relayed, bytes_of(&note, sizeof(note))));
-    relay->ticket = note.ticket;
+    enum err err = stream_write_relay(js_op_begin(relay->home->edge, target->group), target->id, &op);
+    TRY(end_operation(relay, err, note));
     relay->lag = op.lag;
-    home->relays.busy++;
-    js_usage_begin(edge, note.in_memory, note.size);
     return ERR_OK;
 }
 
@@ -262,14 +274,25 @@ static void add_relayed(const struct relay_load *load, uint32_t i, const struct 
     stream_relay_add(w, stream_publish_fits(&sourced) ? &sourced : &publish);
 }
 
+/* Returns ERR_CONFLICT if the origin was restored after the load was selected. The payloads of such
+ * a load are not found, although the origin may still have the messages. */
+static enum err check_not_restored(void *context, struct table_txn *txn)
+{
+    const struct stream *selected = context;
+    struct stream origin;
+    TRY(stream_get(txn, selected->id, &origin));
+    return origin.born == selected->born ? ERR_OK : ERR_CONFLICT;
+}
+
 /* Proposes the leading messages of the load that were read and fit in one operation. */
-static enum err propose_load(const struct relay_load *load)
+static enum err propose_load(struct relay_load *load)
 {
     struct stream_origin origin;
     const struct js_stream *target = target_of(load->relay, &origin);
     if (target == NULL) {
         return ERR_NOT_FOUND;
     }
+    TRY(js_home_peek(load->relay->home, check_not_restored, &load->origin));
     struct buf messages;
     buf_init(&messages, STREAM_BATCH_BYTES);
     struct writer w = writer_of(&messages);
@@ -290,7 +313,7 @@ static enum err propose_load(const struct relay_load *load)
         uint64_t upto = taken < load->read.count ? load->items[taken].seq - 1 : load->upto;
         err = propose_relay(load->relay, target,
                             (struct stream_relay){.upto = upto,
-                                                  .upto_ns = load->upto_ns,
+                                                  .history = load->history,
                                                   .lag = lag_after(&load->origin, upto),
                                                   .messages = buf_bytes(&messages)});
     }
@@ -322,26 +345,8 @@ struct selection {
     const struct stream_origin *settings;
 };
 
-/* Moves the relay back to before the first message that is newer than what it has examined. Such a
- * message has an examined sequence number only if the origin was restored. A replica that merely
- * lags has no such message, which is why a low `last` alone moves nothing. */
-static enum err rewind_relay(struct relay *relay, struct table_txn *txn,
-                             const struct stream *origin)
-{
-    uint64_t first = 0;
-    relay->is_unsure |= origin->last_ns + 1 < relay->examined_ns &&
-                        CLK_MS(js_home_now_ms(relay->home)) + RELAY_SKEW < relay->examined_ns;
-    if (relay->examined_ns == 0 || origin->last_ns < relay->examined_ns) {
-        return ERR_OK;
-    }
-    TRY(stream_first_at(txn, origin, relay->examined_ns, &first));
-    if (first <= min_u64(relay->examined, origin->last)) {
-        relay->examined = first - 1;
-    }
-    return ERR_OK;
-}
-
-/* Selects the next messages, with a bounded amount of work. */
+/* Selects the next messages, with a bounded amount of work. Selects none if the position is not
+ * known. */
 static enum err select_load(void *context, struct table_txn *txn)
 {
     const struct selection *selection = context;
@@ -350,7 +355,15 @@ static enum err select_load(void *context, struct table_txn *txn)
     struct relay *relay = load->relay;
     struct stream_choice choice = {.filters = settings->filter, .from = settings->start_sequence};
     TRY(stream_get(txn, relay->key.origin, &load->origin));
-    TRY(rewind_relay(relay, txn, &load->origin));
+    TRY(stream_history_get(txn, relay->key.origin, &load->history));
+    if (relay->epoch != stream_history_epoch(&load->history)) {
+        relay->epoch = stream_history_epoch(&load->history);
+        relay->position = NOT_KNOWN;
+    }
+    if (relay->position == NOT_KNOWN) {
+        load->upto = NOT_KNOWN;
+        return ERR_OK;
+    }
     if (choice.from == 0 && settings->start_time_ns > 0) {
         uint64_t time_ns =
             js_group_time_ns(relay->home->edge, relay->home->group, settings->start_time_ns);
@@ -368,7 +381,6 @@ static enum err select_load(void *context, struct table_txn *txn)
         load->times_ns[load->read.count++] = item.time_ns;
     }
     load->upto = max_u64(relay->examined, min_u64(cursor.next - 1, load->origin.last));
-    load->upto_ns = load->upto <= load->origin.last ? load->origin.last_ns + 1 : relay->examined_ns;
     return err == ERR_INCOMPLETE ? ERR_OK : err_ignore(err, ERR_NOT_FOUND);
 }
 
@@ -381,12 +393,14 @@ static enum err load_relay(struct relay *relay, const struct js_stream *target,
     enum err err = js_home_peek(home, select_load, &(struct selection){load, settings});
     if (err != ERR_OK || load->read.count == 0) {
         const struct stream_relay op = {.upto = load->upto,
-                                        .upto_ns = load->upto_ns,
+                                        .history = load->history,
                                         .lag = lag_after(&load->origin, load->upto)};
         mem_free(load);
         TRY(err);
+        if (relay->position == NOT_KNOWN) {
+            return relay->epoch == 0 ? propose_epoch(relay) : propose_relay(relay, target, op);
+        }
         relay->examined = op.upto;
-        relay->examined_ns = op.upto_ns;
         return op.lag > 0 || relay->lag > 0 ? propose_relay(relay, target, op) : ERR_OK;
     }
     load->read = (struct payloads_read){.group = home->group,
@@ -422,9 +436,7 @@ static enum err step_relay(struct relay *relay)
     if (!js_has_room(target) || js_usage_is_exceeded(target)) {
         return ERR_NO_SPACE;
     }
-    return relay->position == NOT_KNOWN
-               ? propose_relay(relay, target, (struct stream_relay){.upto = NOT_KNOWN})
-               : load_relay(relay, target, &settings);
+    return load_relay(relay, target, &settings);
 }
 
 /* ---- following the directory ----------------------------------------------------------------- */
@@ -505,6 +517,11 @@ static void on_relays_timer(struct loop_timer *timer)
     if (relays->is_outdated) {
         relays->is_outdated = false;
         renew_relays(home);
+    }
+    /* A restore replaces the directory last, when the targets may have gone back. */
+    if (relays->reloads != home->edge->directory.reloads) {
+        relays->reloads = home->edge->directory.reloads;
+        js_relays_doubt(home);
     }
     for (uint32_t steps = 0; relays->busy < RELAYS_BUSY_MAX && !list_empty(&relays->ready);
          steps++) {

@@ -18,6 +18,7 @@ struct js_relays {
     struct list all;
     struct list ready; /* relays that may have work */
     uint32_t busy;     /* relays that are reading payloads or waiting for an operation */
+    uint64_t reloads;  /* js_directory.reloads when the relays last followed the directory */
     bool is_outdated;  /* the relays may differ from the directory */
     struct loop_timer timer;
 };

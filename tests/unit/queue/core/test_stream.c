@@ -835,8 +835,9 @@ static void configure_source(struct world *w, const char *name)
     buf_done(&origins);
 }
 
-/* Relays the message that follows `after` in the origin with this ID. */
-static struct stream_result relay_one(struct world *w, uint64_t origin, uint64_t after)
+/* Relays the message that follows `after` in the origin with this ID and history. */
+static struct stream_result relay_in(struct world *w, uint64_t origin, uint64_t after,
+                                     const struct stream_history *history)
 {
     struct stream_entry entry;
     struct stream_batch batch;
@@ -851,12 +852,75 @@ static struct stream_result relay_one(struct world *w, uint64_t origin, uint64_t
                                        .origin = origin,
                                        .after = after,
                                        .upto = after + 1,
+                                       .history = *history,
                                        .messages = buf_bytes(&messages)};
     assert_int_equal(stream_write_relay(&batch, ID, &relay), ERR_OK);
     struct stream_result result = stream_test_one(w, &batch);
     stream_batch_done(&batch);
     buf_done(&messages);
     return result;
+}
+
+static struct stream_result relay_one(struct world *w, uint64_t origin, uint64_t after)
+{
+    return relay_in(w, origin, after, &(struct stream_history){.count = 1, .epochs = {{.id = 1}}});
+}
+
+static void a_position_moves_back_to_where_the_histories_diverge(void **state)
+{
+    static const struct {
+        struct stream_history history;
+        uint64_t position;
+    } CASES[] = {
+        {{.count = 2, .epochs = {{1, 0}, {2, 5}}}, 9},
+        {{.count = 2, .epochs = {{2, 5}, {3, 20}}}, 9},
+        {{.count = 3, .epochs = {{1, 0}, {2, 5}, {3, 7}}}, 7},
+        {{.count = 2, .epochs = {{1, 0}, {3, 8}}}, 5},
+        {{.count = 2, .epochs = {{1, 0}, {3, 4}}}, 4},
+        {{.count = 1, .epochs = {{3, 8}}}, 0},
+    };
+    struct world *w = *state;
+    configure_source(w, "A");
+    for (uint64_t after = 0; after < 9; after++) {
+        assert_true(relay_in(w, OTHER, after, &CASES[0].history).flag);
+    }
+    for (size_t i = 0; i < COUNT_OF(CASES); i++) {
+        assert_int_equal(relay_in(w, OTHER, 100, &CASES[i].history).value, CASES[i].position);
+    }
+}
+
+static void recover_offline(struct world *w)
+{
+    const struct machine_command command = {
+        .kind = MACHINE_CMD_CANCELED,
+        .proposer = {.node = MACHINE_OFFLINE, .incarnation = w->index + 1, .sequence = 1}};
+    struct buf encoded;
+    buf_init(&encoded, MACHINE_COMMAND_MAX);
+    assert_int_equal(machine_command_encode(&APP_MACHINE, &command, &encoded), ERR_OK);
+    assert_int_equal(world_apply_raw(w, buf_bytes(&encoded)), ERR_OK);
+    buf_done(&encoded);
+}
+
+static void each_recovery_starts_an_epoch_and_the_newest_are_kept(void **state)
+{
+    struct world *w = *state;
+    struct stream_history history;
+    stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
+    for (uint64_t epoch = 1; epoch <= STREAM_EPOCHS_MAX + 2; epoch++) {
+        struct stream_batch batch;
+        recover_offline(w);
+        assert_int_equal(stream_history_get(&w->txn, ID, &history), ERR_OK);
+        assert_int_equal(stream_history_epoch(&history), 0);
+        stream_test_fill(w, ID, 1, 1);
+        stream_batch_init(&batch);
+        assert_int_equal(stream_write_epoch(&batch, ID, epoch), ERR_OK);
+        assert_int_equal(stream_test_one(w, &batch).error, 0);
+        stream_batch_done(&batch);
+    }
+    assert_int_equal(stream_history_get(&w->txn, ID, &history), ERR_OK);
+    assert_int_equal(history.count, STREAM_EPOCHS_MAX);
+    assert_true(history.epochs[0].id == 3 && history.epochs[0].start == 2);
+    assert_int_equal(stream_history_epoch(&history), STREAM_EPOCHS_MAX + 2);
 }
 
 static void repeated_and_late_relay_operations_copy_nothing(void **state)
@@ -906,6 +970,8 @@ int main(void)
         WORLD_TEST(the_longest_subjects_are_kept_apart),
         WORLD_TEST(more_subjects_than_an_entry_holds_are_all_counted),
         WORLD_TEST(copies_keep_sequence_and_time_until_the_stream_has_its_own),
+        WORLD_TEST(a_position_moves_back_to_where_the_histories_diverge),
+        WORLD_TEST(each_recovery_starts_an_epoch_and_the_newest_are_kept),
         WORLD_TEST(repeated_and_late_relay_operations_copy_nothing),
         WORLD_TEST(the_positions_of_removed_sources_are_bounded),
         WORLD_TEST(a_message_that_is_moved_is_in_one_stream),
