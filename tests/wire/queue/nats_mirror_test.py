@@ -134,6 +134,29 @@ def copies_and_errors_equal_those_of_nats_server() -> None:
         check(ours == theirs[key], f"{key}: {ours} != {theirs[key]}")
 
 
+def observe_alternates(node: rig.Node) -> list[Any]:
+    def alternates(name: str) -> list[tuple[str, bool]]:
+        info = api(node, f"STREAM.INFO.{name}")
+        return sorted((one["name"], one["cluster"] == info["cluster"]["name"]) for one in info.get("alternates", []))
+    create(node, "first")
+    create(node, "collected", sources=[{"name": "first"}])
+    seen: list[Any] = [alternates("first")]
+    for name, origin in (("second", "first"), ("spare", "first"), ("third", "second")):
+        seen.append("alternates" in create(node, name, mirror={"name": origin}))
+    wait_until("both mirrors are listed", lambda: len(alternates("first")) == 3 and alternates("second"))
+    seen += [alternates(name) for name in ("first", "second", "third")]
+    api(node, "STREAM.DELETE.spare")
+    wait_until("the deleted mirror is not listed", lambda: len(alternates("first")) == 2)
+    return seen
+
+
+def alternates_equal_those_of_nats_server() -> None:
+    with nats_rig.Real(3) as real:
+        real.wait_ready()
+        theirs = observe_alternates(real.nodes[0])
+    check((ours := observe_alternates(CLUSTER.nodes[0])) == theirs, f"{ours} != {theirs}")
+
+
 def unusable_origins_are_rejected() -> None:
     node = CLUSTER.nodes[1]
     create(node, "work", retention="workqueue")
@@ -348,7 +371,8 @@ def all_nodes_stop_cleanly() -> None:
     check([node.stop() for node in CLUSTER.nodes] == [0] * 3, "a node has failed")
 
 
-CASES = [copies_and_errors_equal_those_of_nats_server, unusable_origins_are_rejected, a_full_stream_reports_its_lag_and_continues_when_it_has_room,
+CASES = [copies_and_errors_equal_those_of_nats_server, alternates_equal_those_of_nats_server,
+         unusable_origins_are_rejected, a_full_stream_reports_its_lag_and_continues_when_it_has_room,
          sources_can_be_added_removed_and_created_again, each_message_is_copied_once_and_in_order_through_crashes, all_nodes_stop_cleanly,
          a_restored_stream_continues_at_its_position, a_copy_that_is_restored_ahead_of_its_origin_misses_nothing,
          a_restored_copy_misses_nothing_whatever_the_timestamps, origins_wait_for_feature_version_3]

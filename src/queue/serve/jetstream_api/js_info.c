@@ -128,6 +128,7 @@ void js_on_info(const struct js_request *request)
         if (js_details_collect(&details, request, &view.stream)) {
             js_out_details(view.out, &details, &view.stream);
             json_out_object_end(view.out);
+            js_out_alternates(view.out, request);
             out_page(view.out, details.total, details.offset,
                      details.total > 0 ? JS_SUBJECTS_PAGE : 0);
             js_answer_end(request);

@@ -193,6 +193,7 @@ static void remove_js_stream(struct js_edge *edge, struct js_stream *stream)
     map_remove(&edge->directory.by_name, &stream->by_name);
     map_remove(&edge->directory.by_id, &stream->by_id);
     list_remove(&stream->in_group);
+    list_remove(&stream->in_mirrors);
     js_weigh(edge, stream_config_weight(&stream->config), 0);
     mem_free(stream->subs);
     mem_free(stream);
@@ -247,6 +248,10 @@ static enum err put_js_stream(void *context, const struct stream_entry *entry)
     stream->deleting = entry->deleting;
     stream->place = js_group_get(edge, entry->group);
     list_push_back(&stream->place->streams, &stream->in_group);
+    list_init(&stream->in_mirrors);
+    if (config->is_mirror && !entry->deleting) {
+        list_push_back(&edge->directory.mirrors, &stream->in_mirrors);
+    }
     map_insert(&edge->directory.by_name, &stream->by_name, hash_bytes(edge->seed, stream->name));
     map_insert(&edge->directory.by_id, &stream->by_id, hash_u64(stream->id));
     if (!entry->deleting && !edge->is_disabled && subscribe_stream(edge, stream) != ERR_OK) {
@@ -401,6 +406,7 @@ void js_directory_open(struct js_edge *edge)
                                                             TABLE_SETTINGS};
     struct js_directory *directory = &edge->directory;
     const struct bytes all = {NULL, 0};
+    list_init(&directory->mirrors);
     buf_init(&directory->changed, CHANGED_NAMES_BYTES);
     directory->streams_watch.changed = on_name_changed;
     enum err err =

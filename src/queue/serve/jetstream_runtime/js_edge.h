@@ -78,6 +78,7 @@ struct js_stream {
     struct map_node by_name;
     struct map_node by_id;
     struct list in_group;
+    struct list in_mirrors;
 
     struct js_stream_sub {
         struct broker_sub sub;
@@ -91,6 +92,7 @@ struct js_directory {
     struct map by_name;
     struct map by_id;
     struct map groups;
+    struct list mirrors;          /* the streams that are mirrors */
     char *names[NODE_ID_MAX + 1]; /* member names by node ID, loaded once a stream exists; owned */
     uint32_t members;
     uint64_t min_replicas;

@@ -4,6 +4,10 @@
 #include "node/node_ext.h"
 #include "stream/stream_origin.h"
 
+enum {
+    ALTERNATE_MIRRORS_MAX = 256
+};
+
 /* ---- the configuration ----------------------------------------------------------------------- */
 
 static const char *read_origin(json_t *object, struct writer *w, bool *ok)
@@ -149,4 +153,39 @@ void js_out_origin_states(struct json_out *out, const struct js_request *request
         out_origin_state(out, request, entry->id, &origin);
     }
     end_origins(out, &entry->config);
+}
+
+/* ---- a stream's mirrors ---------------------------------------------------------------------- */
+
+static void out_alternate(struct json_out *out, const struct js_edge *edge, struct bytes name)
+{
+    json_out_object(out);
+    json_out_field_bytes(out, "name", name);
+    json_out_field_str(out, "cluster", node_config(edge->node)->datacenter);
+    json_out_object_end(out);
+}
+
+void js_out_alternates(struct json_out *out, const struct js_request *request)
+{
+    struct js_edge *edge = request->edge;
+    size_t count = 0;
+    if (edge->directory.members <= 1) {
+        return;
+    }
+    LIST_FOREACH_ENTRY (struct js_stream, mirror, &edge->directory.mirrors, in_mirrors) {
+        struct stream_origin origin;
+        if (count == ALTERNATE_MIRRORS_MAX ||
+            !stream_origin_at(mirror->config.origins, 0, &origin) ||
+            !bytes_eq(origin.name, request->stream->name)) {
+            continue;
+        }
+        if (count++ == 0) {
+            json_out_field_array(out, "alternates");
+            out_alternate(out, edge, origin.name);
+        }
+        out_alternate(out, edge, mirror->name);
+    }
+    if (count > 0) {
+        json_out_array_end(out);
+    }
 }
