@@ -166,10 +166,41 @@ def unusable_origins_are_rejected() -> None:
                          (INVALID, {"mirror": origin, "subject_delete_marker_ttl": 10**9}),
                          (INVALID, {"sources": [{"name": "work"}]}), (INVALID, {"mirror": origin | {"filter_subject": "a..b"}}),
                          (INVALID, {"mirror": origin | {"external": {"api": "$JS.hub.API"}}}),
-                         (INVALID, {"sources": [origin | {"subject_transforms": [{"src": "a", "dest": "b"}]}]}),
                          (INVALID, {"sources": [origin], "republish": {"src": ">", "dest": "again.>"}}),
                          (INVALID, {"sources": [{"name": f"s{number}"} for number in range(257)]})):
         check(error_of(answer := configure(node, "bad", **config)) == code, f"{config}: {answer}")
+
+
+def subject_transforms_select_and_rename_messages() -> None:
+    """nats-server 2.9.10 has no subject_transforms, so the expected values are those of 2.10."""
+    node = CLUSTER.nodes[0]
+    create(node, "T", subjects=["t.>"])
+    for subject in ("t.a.x", "t.skipped", "t.b.y", "t.a.y", "t.kept"):
+        publish(node, subject, subject)
+    origin = {"name": "T", "subject_transforms": [{"src": "t.a.*", "dest": "first.{{ wildcard(1) }}"}, {"src": "t.*.y", "dest": "second.$1"},
+                                                  {"src": "t.kept", "dest": ""}]}
+    renamed = ["first.x", "second.b", "first.y", "t.kept"]
+    check(create(node, "TM", mirror=origin)["config"]["mirror"] == origin, "the configuration differs")
+    check(wait_copied(node, "TM", 4)["mirror"]["subject_transforms"] == origin["subject_transforms"], "the state has other transforms")
+    check((found := [(one["seq"], one["subject"]) for one in messages(node, "TM")]) == list(zip((1, 3, 4, 5), renamed)), found)
+    config = {"subject_transform": {"dest": "all.>"}, "duplicate_window": 1}
+    create(node, "TS", sources=[origin], **config)
+    wait_copied(node, "TS", 4)
+    twins = [{"name": "T", "subject_transforms": [{"src": "t.skipped", "dest": dest}]} for dest in ("left", "right")]
+    for count in (1, 2):
+        configure(node, "TS", "UPDATE", sources=[origin, *twins[:count]], **config)
+        wait_copied(node, "TS", 4 + count)
+    check((found := [one["subject"] for one in messages(node, "TS")]) == [f"all.{one}" for one in (*renamed, "left", "right")], found)
+
+
+def invalid_subject_transforms_are_rejected() -> None:
+    for codes, transforms, more in (((10150, 10144), [{"src": "a"}], {"filter_subject": "a"}), ((10151, 10145), [{"src": "a b"}], {}),
+                                    ((10154, 10146), [{"src": "a.*", "dest": "b.$2"}], {}), ((10152, 10147), [{"src": "a.b"}, {"src": "a.*"}], {}),
+                                    ((10025, 10025), ["a"], {}), ((INVALID, INVALID), [{"src": f"s{number}"} for number in range(65)], {}),
+                                    ((INVALID, INVALID), [{"src": "a" * 1025}], {}), ((INVALID, INVALID), [{"src": "a", "dest": "b" * 2048}], {})):
+        origin = {"name": "any", "subject_transforms": transforms, **more}
+        answers = [configure(CLUSTER.nodes[1], "bad", mirror=origin), configure(CLUSTER.nodes[1], "bad", sources=[origin])]
+        check(tuple(map(error_of, answers)) == codes, answers)
 
 
 def a_full_stream_reports_its_lag_and_continues_when_it_has_room() -> None:
@@ -372,6 +403,7 @@ def all_nodes_stop_cleanly() -> None:
 
 
 CASES = [copies_and_errors_equal_those_of_nats_server, alternates_equal_those_of_nats_server,
+         subject_transforms_select_and_rename_messages, invalid_subject_transforms_are_rejected,
          unusable_origins_are_rejected, a_full_stream_reports_its_lag_and_continues_when_it_has_room,
          sources_can_be_added_removed_and_created_again, each_message_is_copied_once_and_in_order_through_crashes, all_nodes_stop_cleanly,
          a_restored_stream_continues_at_its_position, a_copy_that_is_restored_ahead_of_its_origin_misses_nothing,

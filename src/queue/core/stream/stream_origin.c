@@ -26,6 +26,7 @@ void stream_origin_write(struct writer *w, const struct stream_origin *origin)
 {
     write_blob(w, origin->name);
     write_blob(w, origin->filter);
+    write_blob(w, origin->destinations);
     write_varint(w, origin->start_sequence);
     write_varint(w, origin->start_time_ns);
 }
@@ -35,6 +36,7 @@ bool stream_origin_next(struct bytes *list, struct stream_origin *ret_origin)
     struct reader r = reader_of(*list);
     struct stream_origin origin = {.name = read_blob(&r, STREAM_NAME_MAX)};
     origin.filter = read_blob(&r, STREAM_ORIGIN_FILTER_MAX);
+    origin.destinations = read_blob(&r, STREAM_ORIGIN_DESTINATIONS_MAX);
     origin.start_sequence = read_varint(&r);
     origin.start_time_ns = read_varint(&r);
     if (!reader_ok(&r)) {
@@ -55,10 +57,11 @@ bool stream_origin_at(struct bytes list, uint64_t index, struct stream_origin *r
     return false;
 }
 
-bool stream_origins_have(struct bytes list, struct bytes name, struct bytes filter)
+bool stream_origins_have(struct bytes list, const struct stream_origin *wanted)
 {
     for (struct stream_origin origin; stream_origin_next(&list, &origin);) {
-        if (bytes_eq(origin.name, name) && bytes_eq(origin.filter, filter)) {
+        if (bytes_eq(origin.name, wanted->name) && bytes_eq(origin.filter, wanted->filter) &&
+            bytes_eq(origin.destinations, wanted->destinations)) {
             return true;
         }
     }
@@ -84,6 +87,20 @@ static enum err judge_mirror(const struct stream_config *config, struct stream_r
                : ERR_OK;
 }
 
+static bool has_valid_filters(const struct stream_origin *origin)
+{
+    if (origin->destinations.len == 0) {
+        return origin->filter.len == 0 || subject_is_filter(origin->filter);
+    }
+    struct bytes filter;
+    for (struct bytes list = origin->filter; stream_list_next(&list, &filter);) {
+        if (!subject_is_filter(filter)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Checks one origin, which does not have to exist yet. */
 static enum err judge_origin(struct table_txn *txn, const struct stream_config *config,
                              const struct stream_origin *origin, struct stream_result *result)
@@ -94,7 +111,7 @@ static enum err judge_origin(struct table_txn *txn, const struct stream_config *
                    ? stream_refuse(result, 400, E_MIRROR_NAME, "mirrored stream name is invalid")
                    : stream_refuse(result, 400, E_SOURCE_NAME, "sourced stream name is invalid");
     }
-    if (origin->filter.len > 0 && !subject_is_filter(origin->filter)) {
+    if (!has_valid_filters(origin)) {
         return stream_refuse(result, 500, STREAM_E_CONFIG,
                              "the filter_subject of a mirror or source is not a valid subject");
     }
@@ -157,7 +174,7 @@ enum err stream_origins_judge(struct table_txn *txn, const struct stream_config 
     struct stream_origin origin;
     for (size_t i = 0;
          result->error == 0 && i < STREAM_ORIGINS_MAX && stream_origin_next(&list, &origin); i++) {
-        if (stream_origins_have(list, origin.name, origin.filter)) {
+        if (stream_origins_have(list, &origin)) {
             return stream_refuse(result, 400, E_SOURCE_TWICE,
                                  "duplicate source configuration detected");
         }

@@ -10,7 +10,8 @@
  * includes the origin's history (stream_history.h), and moves back to where that history and the
  * one in a relay operation diverge.
  *
- *   stream_config.origins:  {name blob | filter blob | start sequence | start time} ...
+ *   stream_config.origins:  {name blob | filter blob | destinations blob | start sequence |
+ *                            start time} ...
  *   position row:           origin ID | sequence | lag | the two flags, u8 each | history */
 #ifndef STREAM_STREAM_ORIGIN_H
 #define STREAM_STREAM_ORIGIN_H
@@ -20,6 +21,7 @@
 enum {
     STREAM_ORIGINS_MAX = 256,
     STREAM_ORIGIN_FILTER_MAX = 1024,
+    STREAM_ORIGIN_DESTINATIONS_MAX = 2048,
     STREAM_RELAY_MESSAGES = 256 /* most messages in one relay operation */
 };
 
@@ -29,7 +31,9 @@ enum {
 /* One origin in a stream's configuration. */
 struct stream_origin {
     struct bytes name;
-    struct bytes filter;     /* empty means all subjects */
+    struct bytes filter; /* space-separated; empty means all subjects */
+    /* With subject transforms: one blob for each filter, which only the frontend interprets. */
+    struct bytes destinations;
     uint64_t start_sequence; /* 0 if not set */
     uint64_t start_time_ns;  /* a date; 0 if not set; ignored if start_sequence is set */
 };

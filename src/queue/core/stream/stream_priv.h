@@ -17,7 +17,8 @@
  *                                                      those whose next u64 is below this value
  *     'x' id                                        -> empty: the stream was dropped recently
  *     'p' id 'c'                                    -> copy of the directory entry
- *     'p' id 'f' origin's name, ' ', filter         -> struct stream_position
+ *     'p' id 'f' origin's name, ' ', filter, LF,
+ *                destinations                       -> struct stream_position
  *     'p' id 'h'                                    -> the epochs of an origin (stream_history.c)
  *     'p' id 'l'                                    -> Nats-Msg-Id of the last message
  *     'p' id 'm' generation, Nats-Msg-Id            -> sequence, time in ms
@@ -454,8 +455,8 @@ ERR_CHECKED enum err stream_epoch_apply(struct stream_open *open, struct bytes b
 
 /* ---- stream_origin.c, stream_relay.c --------------------------------------------------------- */
 
-/* True if the encoded list has an origin with this name and filter. */
-bool stream_origins_have(struct bytes list, struct bytes name, struct bytes filter);
+/* True if the encoded list has an origin with the same name, filter and destinations. */
+bool stream_origins_have(struct bytes list, const struct stream_origin *wanted);
 /* Validates the origins of a new or updated configuration against the directory. `old` is NULL for
  * a new stream. Leaves `result` unchanged if the origins are valid. */
 ERR_CHECKED enum err stream_origins_judge(struct table_txn *txn, const struct stream_config *old,

@@ -16,7 +16,17 @@ static struct bytes position_key(struct stream_key *key, uint64_t id,
     stream_key_own(key, id, STREAM_OWN_POSITION);
     stream_key_text(key, origin->name);
     stream_key_text(key, BYTES_LITERAL(" "));
-    return stream_key_text(key, origin->filter);
+    stream_key_text(key, origin->filter);
+    stream_key_text(key, BYTES_LITERAL("\n"));
+    return stream_key_text(key, origin->destinations);
+}
+
+/* Removes the bytes up to the first `separator` from *rest, and returns them without it. */
+static struct bytes take_until(struct bytes *rest, uint8_t separator)
+{
+    struct bytes part = bytes_of(rest->data, bytes_find(*rest, separator));
+    *rest = bytes_from(*rest, min_u64(part.len + 1, rest->len));
+    return part;
 }
 
 bool stream_position_decode(struct bytes value, struct stream_position *ret_position)
@@ -68,12 +78,12 @@ static enum err visit_position(void *context, struct bytes key, struct bytes val
 {
     struct position_search *search = context;
     struct bytes rest = bytes_from(key, STREAM_OWN_BYTES);
-    size_t end = bytes_find(rest, ' ');
+    struct stream_origin origin = {.name = take_until(&rest, ' ')};
+    origin.filter = take_until(&rest, '\n');
+    origin.destinations = rest;
     (void)value;
     search->count++;
-    if (search->unused.len == 0 && end < rest.len &&
-        !stream_origins_have(search->origins, bytes_of(rest.data, end),
-                             bytes_from(rest, end + 1))) {
+    if (search->unused.len == 0 && !stream_origins_have(search->origins, &origin)) {
         stream_key_text(&search->unused, key);
     }
     return ERR_OK;

@@ -90,9 +90,19 @@
       "consumer with multiple subject filters cannot use subject based API")                       \
     X(FILTERS_OVERLAP,      10138, 400, "consumer subject filters cannot overlap")                 \
     X(FILTER_EMPTY,         10139, 400, "consumer filter in FilterSubjects cannot be empty")       \
+    X(SOURCE_FILTER_TWICE,  10144, 400,                                                            \
+      "source with multiple subject transforms cannot also have a single subject filter")          \
+    X(SOURCE_FILTER,        10145, 400, "source transform source: invalid subject")                \
+    X(SOURCE_DESTINATION,   10146, 400, "source transform: invalid mapping destination")           \
+    X(SOURCE_OVERLAP,       10147, 400, "source filters can not overlap")                          \
     X(CONSUMER_EXISTS,      10148, 400, "consumer already exists")                                 \
     X(CONSUMER_MISSING,     10149, 400, "consumer does not exist")                                 \
+    X(MIRROR_FILTER_TWICE,  10150, 400,                                                            \
+      "mirror with multiple subject transforms cannot also have a single subject filter")          \
+    X(MIRROR_FILTER,        10151, 400, "mirror transform source: invalid subject")                \
+    X(MIRROR_OVERLAP,       10152, 400, "mirror subject filters can not overlap")                  \
     X(INACTIVE_EXCEEDS,     10153, 400, "consumer inactive threshold exceeds system limit")        \
+    X(MIRROR_DESTINATION,   10154, 400, "mirror transform: invalid mapping destination")           \
     X(NO_MESSAGE_TTL,       10166, 400, "per-message TTL is disabled")
 
 /* clang-format on */

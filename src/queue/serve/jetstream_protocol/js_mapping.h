@@ -1,4 +1,5 @@
-/* Maps one subject to another, for a stream's `republish` and `subject_transform` settings.
+/* Maps one subject to another, for a stream's `republish` and `subject_transform` settings and for
+ * the `subject_transforms` of its origins.
  *
  * These functions are pure. `from` is a subject filter. Each token of `to` is literal text or one
  * of:

@@ -176,7 +176,7 @@ struct config_draft {
     int64_t window;
     int64_t marker_ttl;
     int64_t replicas;
-    const char *origins_fault;
+    struct js_origins_fault origins_fault;
     bool has_bad_subject;
 };
 
@@ -195,7 +195,7 @@ static void read_stream_subjects(struct js_config *read, struct config_draft *dr
     read->config.subjects = buf_bytes(&read->subjects);
 }
 
-static void read_stream_mapping(const json_t *object, struct js_mapping *mapping, bool *ok)
+void js_field_mapping(const json_t *object, struct js_mapping *mapping, bool *ok)
 {
     js_field_text(object, "src", &mapping->from, ok);
     js_field_text(object, "dest", &mapping->to, ok);
@@ -214,10 +214,10 @@ static uint64_t read_stream_limit(const json_t *object, const char *key, bool *o
 static void read_stream_extra(json_t *root, struct config_draft *draft, bool *ok)
 {
     const json_t *republish = js_field_of_type(root, "republish", JSON_OBJECT, ok);
-    read_stream_mapping(republish, &draft->extra.republish, ok);
+    js_field_mapping(republish, &draft->extra.republish, ok);
     js_field_flag(republish, "headers_only", &draft->extra.headers_only, ok);
-    read_stream_mapping(js_field_of_type(root, "subject_transform", JSON_OBJECT, ok),
-                        &draft->extra.transform, ok);
+    js_field_mapping(js_field_of_type(root, "subject_transform", JSON_OBJECT, ok),
+                     &draft->extra.transform, ok);
     js_field_text(root, "description", &draft->extra.description, ok);
     draft->extra.compressed = js_field_word(root, "compression", COMPRESSION_WORDS, ok) == 1;
     draft->metadata = js_field_metadata(root, ok);
@@ -318,9 +318,6 @@ static const char *fault_of_draft(const struct stream_config *config,
     if (draft->marker_ttl < 0) {
         return "subject delete marker TTL must not be negative";
     }
-    if (draft->origins_fault != NULL) {
-        return draft->origins_fault;
-    }
     return draft->has_bad_subject ? "invalid subject" : fault_of_mappings(config, &draft->extra);
 }
 
@@ -386,6 +383,10 @@ bool js_config_read(const struct js_request *request, struct js_config *ret_conf
         js_refuse(request, JS_ERR_NEGATIVE_REPLICAS, NULL);
     } else if (refuse_lacking(request, ret_config->root)) {
         return false;
+    } else if (draft.origins_fault.text != NULL) {
+        js_refuse(request, draft.origins_fault.error, "%s", draft.origins_fault.text);
+    } else if (draft.origins_fault.error != 0) {
+        js_refuse(request, draft.origins_fault.error, NULL);
     } else if (fault != NULL) {
         js_refuse(request, JS_ERR_STREAM_CONFIG, "%s", fault);
     } else if (!pack_stream_extra(ret_config, &draft)) {

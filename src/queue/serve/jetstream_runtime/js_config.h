@@ -64,6 +64,8 @@ void js_field_time(const json_t *object, const char *key, uint64_t *value, bool 
 /* Returns the field `key` if it exists and has the given type, else NULL. A field of another type
  * sets `*ok` to false. */
 const json_t *js_field_of_type(const json_t *object, const char *key, json_type type, bool *ok);
+/* Reads the fields "src" and "dest". If only "dest" is set, "src" is ">". */
+void js_field_mapping(const json_t *object, struct js_mapping *mapping, bool *ok);
 /* Returns the index of the field's value in the NULL-terminated list `words`, or 0 if the field is
  * missing. */
 unsigned js_field_word(const json_t *object, const char *key, const char *const *words, bool *ok);
@@ -78,9 +80,20 @@ bool js_is_default(json_t *value);
 
 /* ---- mirrors and sources (js_origins.c) ------------------------------------------------------ */
 
-/* Reads the origins in read->root into read->config. A field of the wrong type sets `*ok` to false.
- * Returns an error text if the origins cannot be used, otherwise NULL. */
-const char *js_origins_read(struct js_config *read, bool *ok);
+/* The reason why a stream's origins cannot be used. */
+struct js_origins_fault {
+    enum js_error error; /* 0 if they can be used */
+    const char *text;    /* NULL means the error's standard text */
+};
+
+/* Reads the origins in read->root into read->config. A field of the wrong type sets `*ok` to
+ * false. */
+struct js_origins_fault js_origins_read(struct js_config *read, bool *ok);
+/* Applies the origin's first matching subject transform. Returns `subject` if there is none or the
+ * result is not a usable subject, and otherwise a slice of `dest`. */
+struct stream_origin;
+struct bytes js_origin_subject(const struct stream_origin *origin, struct bytes subject,
+                               uint8_t dest[JS_MAPPING_MAX]);
 /* Writes the configuration's JSON field "mirror" or "sources", if the stream has origins. */
 void js_out_origins(struct json_out *out, const struct stream_config *config);
 /* Writes the stream info's JSON field "mirror" or "sources", if the stream has origins.

@@ -3,50 +3,163 @@
 #include "jetstream_runtime/js_publish.h"
 #include "node/node_ext.h"
 #include "stream/stream_origin.h"
+#include "subject/subject.h"
 
 enum {
+    TRANSFORMS_MAX = 64, /* per origin */
     ALTERNATE_MIRRORS_MAX = 256
 };
 
+/* ---- subject transforms ---------------------------------------------------------------------- */
+
+/* Removes the first transform from *rest. Its `to` is empty if the transform only filters. Returns
+ * false if there is none. */
+static bool next_transform(struct stream_origin *rest, struct js_mapping *ret_mapping)
+{
+    struct reader r = reader_of(rest->destinations);
+    ret_mapping->to = read_blob(&r, STREAM_ORIGIN_DESTINATIONS_MAX);
+    if (!reader_ok(&r)) {
+        return false;
+    }
+    rest->destinations = read_raw(&r, reader_left(&r));
+    return stream_list_next(&rest->filter, &ret_mapping->from);
+}
+
+struct bytes js_origin_subject(const struct stream_origin *origin, struct bytes subject,
+                               uint8_t dest[JS_MAPPING_MAX])
+{
+    struct js_mapping mapping;
+    for (struct stream_origin rest = *origin; next_transform(&rest, &mapping);) {
+        if (subject_matches(mapping.from, subject)) {
+            struct bytes mapped = js_mapping_apply(&mapping, subject, dest);
+            return subject_is_filter(mapped) ? mapped : subject;
+        }
+    }
+    return subject;
+}
+
+/* Validates a transform against the filters of the earlier ones. Returns 0 if it is valid. */
+static enum js_error error_of_transform(const struct js_mapping *mapping, struct bytes earlier,
+                                        bool is_mirror)
+{
+    if (!subject_is_filter(mapping->from)) {
+        return is_mirror ? JS_ERR_MIRROR_FILTER : JS_ERR_SOURCE_FILTER;
+    }
+    if (mapping->to.len > 0 && !js_mapping_is_valid(mapping)) {
+        return is_mirror ? JS_ERR_MIRROR_DESTINATION : JS_ERR_SOURCE_DESTINATION;
+    }
+    for (struct bytes other; stream_list_next(&earlier, &other);) {
+        if (subject_is_subset(other, mapping->from) || subject_is_subset(mapping->from, other)) {
+            return is_mirror ? JS_ERR_MIRROR_OVERLAP : JS_ERR_SOURCE_OVERLAP;
+        }
+    }
+    return 0;
+}
+
+static struct js_origins_fault invalid_config(const char *text)
+{
+    return (struct js_origins_fault){.error = JS_ERR_STREAM_CONFIG, .text = text};
+}
+
+/* Appends an origin that has the subject transforms in `list`. */
+static struct js_origins_fault write_with_transforms(struct writer *w, struct stream_origin origin,
+                                                     const json_t *list, bool is_mirror, bool *ok)
+{
+    struct js_origins_fault fault = {.text = NULL};
+    struct buf filters;
+    struct buf destinations;
+    buf_init(&filters, STREAM_ORIGIN_FILTER_MAX);
+    buf_init(&destinations, STREAM_ORIGIN_DESTINATIONS_MAX);
+    struct writer from = writer_of(&filters);
+    struct writer to = writer_of(&destinations);
+    if (origin.filter.len > 0) {
+        fault.error = is_mirror ? JS_ERR_MIRROR_FILTER_TWICE : JS_ERR_SOURCE_FILTER_TWICE;
+    }
+    for (size_t i = 0; i < json_array_size(list) && fault.error == 0; i++) {
+        struct js_mapping mapping = {.from = {NULL, 0}};
+        *ok = *ok && json_is_object(json_array_get(list, i));
+        js_field_mapping(json_array_get(list, i), &mapping, ok);
+        mapping.from = mapping.from.len > 0 ? mapping.from : BYTES_LITERAL(">");
+        fault.error = error_of_transform(&mapping, buf_bytes(&filters), is_mirror);
+        write_raw(&from, bytes_of(" ", i > 0 ? 1 : 0));
+        write_raw(&from, mapping.from);
+        write_blob(&to, mapping.to);
+        if (i == TRANSFORMS_MAX || from.err != ERR_OK || to.err != ERR_OK) {
+            fault =
+                invalid_config("a mirror or source can have at most 64 subject_transforms, with "
+                               "1 KiB of src and 2 KiB of dest in total");
+        }
+    }
+    origin.filter = buf_bytes(&filters);
+    origin.destinations = buf_bytes(&destinations);
+    stream_origin_write(w, &origin);
+    buf_done(&filters);
+    buf_done(&destinations);
+    return fault;
+}
+
+static void out_transforms(struct json_out *out, const struct stream_origin *origin)
+{
+    struct js_mapping mapping;
+    json_out_field_array(out, "subject_transforms");
+    for (struct stream_origin rest = *origin; next_transform(&rest, &mapping);) {
+        json_out_object(out);
+        json_out_field_bytes(out, "src", mapping.from);
+        json_out_field_bytes(out, "dest", mapping.to);
+        json_out_object_end(out);
+    }
+    json_out_array_end(out);
+}
+
 /* ---- the configuration ----------------------------------------------------------------------- */
 
-static const char *read_origin(json_t *object, struct writer *w, bool *ok)
+static struct js_origins_fault read_origin(json_t *object, bool is_mirror, struct writer *w,
+                                           bool *ok)
 {
     struct stream_origin origin = {.start_sequence = 0};
+    struct js_origins_fault fault = {.text = NULL};
     *ok = *ok && json_is_object(object);
     js_field_text(object, "name", &origin.name, ok);
     js_field_text(object, "filter_subject", &origin.filter, ok);
     js_field_count(object, "opt_start_seq", &origin.start_sequence, ok);
     js_field_time(object, "opt_start_time", &origin.start_time_ns, ok);
-    stream_origin_write(w, &origin);
+    const json_t *transforms = js_field_of_type(object, "subject_transforms", JSON_ARRAY, ok);
     if (!js_is_default(json_object_get(object, "external")) ||
         !js_is_default(json_object_get(object, "domain"))) {
-        return "a mirror or source in another domain or account is not supported by this server";
-    }
-    if (!js_is_default(json_object_get(object, "subject_transforms"))) {
-        return "subject_transforms of a mirror or source is not supported by this server";
+        return invalid_config(
+            "a mirror or source in another domain or account is not supported by this server");
     }
     if (origin.name.len > STREAM_NAME_MAX || origin.filter.len > STREAM_ORIGIN_FILTER_MAX) {
-        return "a mirror or source can have a name of 255 bytes and a filter of 1024 bytes at most";
+        return invalid_config(
+            "a mirror or source can have a name of 255 bytes and a filter of 1024 bytes at most");
     }
-    return w->err != ERR_OK ? "stream sources exceed the maximum size of 64KB" : NULL;
+    if (json_array_size(transforms) > 0) {
+        fault = write_with_transforms(w, origin, transforms, is_mirror, ok);
+    } else {
+        stream_origin_write(w, &origin);
+    }
+    return w->err != ERR_OK ? invalid_config("stream sources exceed the maximum size of 64KB")
+                            : fault;
 }
 
-const char *js_origins_read(struct js_config *read, bool *ok)
+struct js_origins_fault js_origins_read(struct js_config *read, bool *ok)
 {
     struct stream_config *config = &read->config;
+    struct js_origins_fault fault = {.text = NULL};
     json_t *mirror = json_object_get(read->root, "mirror");
     const json_t *sources = js_field_of_type(read->root, "sources", JSON_ARRAY, ok);
     struct writer w = writer_of(&read->origins);
     js_field_flag(read->root, "mirror_direct", &config->mirror_direct, ok);
     config->is_mirror = !js_is_default(mirror);
-    const char *fault = config->is_mirror ? read_origin(mirror, &w, ok) : NULL;
-    for (size_t i = 0; i < json_array_size(sources) && fault == NULL; i++) {
-        fault = read_origin(json_array_get(sources, i), &w, ok);
+    if (config->is_mirror) {
+        fault = read_origin(mirror, true, &w, ok);
+    }
+    for (size_t i = 0; i < json_array_size(sources) && fault.error == 0; i++) {
+        fault = read_origin(json_array_get(sources, i), false, &w, ok);
     }
     config->origins = buf_bytes(&read->origins);
     return config->mirror_direct && !config->is_mirror
-               ? "stream has no mirror but does have mirror direct"
+               ? invalid_config("stream has no mirror but does have mirror direct")
                : fault;
 }
 
@@ -73,7 +186,9 @@ static void begin_origin(struct json_out *out, const struct stream_origin *origi
 {
     json_out_object(out);
     json_out_field_bytes(out, "name", origin->name);
-    if (origin->filter.len > 0) {
+    if (origin->destinations.len > 0) {
+        out_transforms(out, origin);
+    } else if (origin->filter.len > 0) {
         json_out_field_bytes(out, "filter_subject", origin->filter);
     }
 }

@@ -175,8 +175,8 @@ static void on_relayed(struct js_edge *edge, const struct js_outcome *outcome)
     wake_relay(relay);
 }
 
-/* Proposes the operation that was written, with result `err`, after js_op_begin. The caller sets the
- * note's `size` and `in_memory`. */
+/* Proposes the operation that was written, with result `err`, after js_op_begin. The caller sets
+ * the note's `size` and `in_memory`. */
 static enum err end_operation(struct relay *relay, enum err err, struct relay_note note)
 {
     struct js_home *home = relay->home;
@@ -195,7 +195,8 @@ static enum err propose_epoch(struct relay *relay)
 {
     struct js_edge *edge = relay->home->edge;
     uint64_t epoch = rnd_u64(loop_rnd(edge->loop)) | 1;
-    enum err err = stream_write_epoch(js_op_begin(edge, relay->home->group), relay->key.origin, epoch);
+    enum err err =
+        stream_write_epoch(js_op_begin(edge, relay->home->group), relay->key.origin, epoch);
     return end_operation(relay, err, (struct relay_note){.size = 0});
 }
 
@@ -209,7 +210,8 @@ static enum err propose_relay(struct relay *relay, const struct js_stream *targe
     op.index = relay->key.index;
     op.origin = relay->key.origin;
     op.after = relay->position;
-    enum err err = stream_write_relay(js_op_begin(relay->home->edge, target->group), target->id, &op);
+    enum err err =
+        stream_write_relay(js_op_begin(relay->home->edge, target->group), target->id, &op);
     TRY(end_operation(relay, err, note));
     relay->lag = op.lag;
     return ERR_OK;
@@ -244,15 +246,17 @@ static struct bytes sourced_headers(struct js_edge *edge, struct bytes headers, 
 
 /* Appends message `i` of the load to an operation's messages, as the target will store it. */
 static void add_relayed(const struct relay_load *load, uint32_t i, const struct js_stream *target,
-                        struct bytes origin_name, struct writer *w)
+                        const struct stream_origin *origin, struct writer *w)
 {
     const struct js_home *home = load->relay->home;
+    uint8_t transformed[JS_MAPPING_MAX];
     uint8_t mapped[JS_MAPPING_MAX];
     struct stream_message message;
     if (!stream_message_decode(load->items[i].message, &message)) {
         w->err = ERR_CORRUPT;
         return;
     }
+    message.subject = js_origin_subject(origin, message.subject, transformed);
     const struct stream_publish asked =
         js_publish_of(message.subject, message.headers, message.data);
     struct stream_publish publish = {
@@ -268,7 +272,7 @@ static void add_relayed(const struct relay_load *load, uint32_t i, const struct 
         sourced.msg_id = asked.msg_id;
         sourced.message.subject = js_stored_subject(target, message.subject, mapped);
         sourced.message.headers =
-            sourced_headers(home->edge, message.headers, origin_name, publish.copy_sequence);
+            sourced_headers(home->edge, message.headers, origin->name, publish.copy_sequence);
     }
     /* A message that has no room for another header is copied unchanged. */
     stream_relay_add(w, stream_publish_fits(&sourced) ? &sourced : &publish);
@@ -306,7 +310,7 @@ static enum err propose_load(struct relay_load *load)
             (messages.len > 0 && messages.len + item->message.len > RELAY_BYTES)) {
             break;
         }
-        add_relayed(load, taken, target, origin.name, &w);
+        add_relayed(load, taken, target, &origin, &w);
     }
     enum err err = taken == 0 ? ERR_CORRUPT : w.err;
     if (err == ERR_OK) {
