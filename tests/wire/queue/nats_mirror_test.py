@@ -111,8 +111,10 @@ def observe(node: rig.Node) -> Json:
     times = {one["data"]: one["time"] for one in messages(node, "O")}
     for name, (_, count) in streams.items():
         info = wait_copied(node, name, count)
+        # A sourcing stream can store its copy of m7 in the same millisecond as the origin.
+        timed = times.keys() - (set() if "mirror" in info else {"m7"})
         seen[name] = [[(one["name"], one["lag"], one["active"] >= 0) for one in origins_of(info)], info["state"]["bytes"],
-                      [one | {"time": one["time"] == times[one["data"]]} for one in messages(node, name)]]
+                      [one | {"time": one["data"] in timed and one["time"] == times[one["data"]]} for one in messages(node, name)]]
     mistakes = [("E", "CREATE", {"mirror": origin, "subjects": ["e"]}), ("E", "CREATE", {"mirror": origin, "sources": [origin]}),
                 ("E", "CREATE", {"mirror": {"name": "E"}}), ("E", "CREATE", {"sources": [{"name": "E"}]}),
                 ("E", "CREATE", {"mirror": origin, "max_msg_size": 10}), ("E", "CREATE", {"sources": [origin], "max_msg_size": 10}),
