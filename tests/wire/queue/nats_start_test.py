@@ -7,6 +7,7 @@ usage: nats_start_test.py [--real] FLOTILLA [CASE...]     --real: runs the share
 import contextlib
 import json
 import pathlib
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -33,12 +34,14 @@ class Server(rig.Node):
         self.nats = self.gateway
         self.file = folder / "nats.conf"
         self.routes: list[Server] = []
+        self.name = f"s{number}"
+        self.store = ["-js", f"-sd={self.directory}"]
 
     def arguments(self) -> list[str]:
         own = [str(PROGRAM), "nats-server", f"--flotilla=http=127.0.0.1:{self.http}", "--flotilla=edges=2"]
         routes = ",".join(f"nats://127.0.0.1:{other.peer}" for other in self.routes)
-        return [*([str(nats_rig.SERVER)] if IS_REAL else own), "-c", str(self.file), "-js", f"-sd={self.directory}",
-                "-a=127.0.0.1", f"-p={self.nats}", f"-n=s{self.number}", "--cluster_name=mesh",
+        return [*([str(nats_rig.SERVER)] if IS_REAL else own), "-c", str(self.file), *self.store,
+                "-a=127.0.0.1", f"-p={self.nats}", f"-n={self.name}", "--cluster_name=mesh",
                 f"--cluster=nats://127.0.0.1:{self.peer}", *([f"--routes={routes}"] if routes else [])]
 
 
@@ -69,11 +72,16 @@ def start(servers: Iterable[Server]) -> None:
         server.start()
 
 
-def wait_one_cluster(servers: list[Server], streams: bool = True) -> None:
-    def urls(server: Server) -> set[str]:
-        with Link(server.nats) as link:
-            return set(link.info.get("connect_urls", []))
+def urls(server: Server) -> set[str]:
+    with Link(server.nats) as link:
+        return set(link.info.get("connect_urls", []))
 
+
+def wait_listening(server: Server) -> None:
+    wait_until("the server listens", lambda: Link(server.nats), START_LIMIT_S).close()
+
+
+def wait_one_cluster(servers: list[Server], streams: bool = True) -> None:
     wanted = {f"127.0.0.1:{server.nats}" for server in servers}
     wait_until("connect_urls lists every server", lambda: all(urls(one) == wanted for one in servers), START_LIMIT_S)
     nats_rig.wait_serving([server.nats for server in servers], streams)
@@ -111,7 +119,7 @@ def a_late_server_does_not_bootstrap_a_second_cluster() -> None:
             check(server.stop() == 0, server.log())
         for server in servers[0], servers[2]:
             server.start()
-            wait_until("the server listens", lambda s=server: Link(s.nats).close() is None, START_LIMIT_S)
+            wait_listening(server)
         wait_until("the late server still waits", lambda: "peers_awaited" in servers[0].log(), START_LIMIT_S)
         servers[1].start()
         wait_one_cluster(servers, streams=False)
@@ -177,6 +185,91 @@ def the_first_update_lists_the_joining_server() -> None:
             check(f"127.0.0.1:{joiner.nats}" in update.get("connect_urls", []), str(update))
 
 
+def a_joining_server_is_listed_when_it_accepts_clients() -> None:
+    """The wait for the listing is bounded, so a slow machine may need several attempts."""
+    def is_listed_at_once() -> bool:
+        with mesh(2) as (seed, joiner):
+            seed.routes = []
+            seed.start()
+            nats_rig.wait_serving([seed.nats], True)
+            joiner.start()
+            wait_until("the server is ready", lambda: "Server is ready" in joiner.log(), START_LIMIT_S)
+            return f"127.0.0.1:{joiner.nats}" in urls(joiner)
+
+    wait_until("the first INFO lists the new server", is_listed_at_once, START_LIMIT_S)
+
+
+def connect_urls_follow_the_servers_without_a_quorum() -> None:
+    with mesh(3) as servers:
+        start(servers)
+        wait_one_cluster(servers, streams=False)
+        for server in servers[:2]:
+            server.kill()
+        last = servers[2]
+        wait_until("only the last server is listed", lambda: urls(last) == {f"127.0.0.1:{last.nats}"}, START_LIMIT_S)
+        last.kill()
+        last.start()
+        wait_listening(last)
+        start(servers[:2])
+        wait_one_cluster(servers, streams=False)
+
+
+def a_server_without_a_store_does_not_inherit_a_cluster() -> None:
+    with mesh(3) as (seed, server, other_seed):
+        folder = server.file.parent
+        seed.routes, server.routes, other_seed.routes = [], [seed], []
+        seed.store, server.store, other_seed.store = [f"-sd={seed.directory}"], [], [f"-sd={other_seed.directory}"]
+
+        def restart() -> None:
+            server.kill()
+            starts = server.log().count("Server is ready")
+            server.start(prefix=["env", f"TMPDIR={folder}"])
+            wait_until("the server is ready", lambda: server.log().count("Server is ready") > starts, START_LIMIT_S)
+
+        start([seed, other_seed])
+        restart()
+        wait_one_cluster([seed, server], streams=False)
+        server.name = "renamed"
+        restart()
+        wait_one_cluster([seed, server], streams=False)
+        check(not list(folder.glob("*.old-*")), "a renamed server keeps its directory")
+        seed.kill()
+        server.name, server.routes = "another", [other_seed]
+        restart()
+        wait_one_cluster([other_seed, server], streams=False)
+        check(IS_REAL or len(list(folder.glob("*.old-*/identity"))) == 1, "the former data is kept")
+
+
+def a_second_cluster_is_reported_and_the_first_is_recovered() -> None:
+    """Two servers lose their stores while the third is down. The steps are those of the migration guide."""
+    with mesh(3) as servers:
+        *emptied, survivor = servers
+
+        def empty_two_stores() -> None:
+            for server in servers:
+                server.kill()
+            for server in emptied:
+                shutil.rmtree(server.directory)
+
+        start(servers)
+        wait_one_cluster(servers, streams=False)
+        wait_until("the key is written", lambda: survivor.put("kept", b"1") and survivor.get("kept"), START_LIMIT_S)
+        wait_until("the server has saved its peers", (survivor.directory / "flotilla/peers").exists, START_LIMIT_S)
+        empty_two_stores()
+        start(emptied)
+        wait_one_cluster(emptied, streams=False)
+        survivor.start()
+        wait_until("all servers report it", lambda: all("clusters cannot merge" in one.log() for one in servers),
+                   START_LIMIT_S)
+        empty_two_stores()
+        subprocess.run([PROGRAM, "recover", "--data", survivor.directory / "flotilla", "--i-accept-data-loss"],
+                       capture_output=True, check=True)
+        survivor.start()
+        wait_until("the survivor leads", survivor.leads, START_LIMIT_S)
+        start(emptied)
+        wait_until("all have the key", lambda: all(one.get("kept") == b"1" for one in servers), START_LIMIT_S)
+
+
 def the_ports_file_lists_four_different_ports() -> None:
     with mesh(1, "http: 127.0.0.1:-1\nwebsocket { listen: 127.0.0.1:-1, no_tls: true }") as (server,):
         folder = server.file.parent
@@ -191,11 +284,13 @@ def the_ports_file_lists_four_different_ports() -> None:
 
 
 SHARED: list[Callable[[], None]] = [
-    full_meshes_of_two_and_four_start, two_of_three_servers_serve_streams, messages_of_64_mib_cross_the_cluster_in_order]
+    full_meshes_of_two_and_four_start, two_of_three_servers_serve_streams, messages_of_64_mib_cross_the_cluster_in_order,
+    connect_urls_follow_the_servers_without_a_quorum, a_server_without_a_store_does_not_inherit_a_cluster]
 OWN: list[Callable[[], None]] = [
     a_late_server_does_not_bootstrap_a_second_cluster, servers_with_different_routes_wait_for_their_seed,
     values_out_of_range_are_capped_with_their_line, the_ports_file_lists_four_different_ports,
-    the_first_update_lists_the_joining_server]
+    the_first_update_lists_the_joining_server, a_joining_server_is_listed_when_it_accepts_clients,
+    a_second_cluster_is_reported_and_the_first_is_recovered]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in SHARED + ([] if IS_REAL else OWN) if not ARGS[1:] or case.__name__ in ARGS[1:]]))

@@ -165,6 +165,7 @@ static void say_ready(struct server_owner *owner)
 {
     struct stand_in *it = CONTAINER_OF(owner, struct stand_in, owner);
     char addr[NET_ADDR_TEXT_MAX];
+    nats_conf_mark_store(&it->conf);
     if (it->conf.ports_dir != NULL) {
         write_ports_file(it);
     }

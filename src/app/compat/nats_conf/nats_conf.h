@@ -65,8 +65,9 @@ struct nats_conf {
     const struct conf_value *routes;
 
     /* Private results of planning. */
-    bool has_founders;  /* config.peers was derived from the routes of a new cluster */
-    uint16_t picked[4]; /* the ports picked for -1: client, monitoring, WebSocket and cluster */
+    bool has_founders;      /* config.peers was derived from the routes of a new cluster */
+    bool has_default_store; /* config.data was derived from the client port */
+    uint16_t picked[4];     /* the ports picked for -1: client, monitoring, WebSocket and cluster */
     size_t picked_count;
 
     /* Root of the parsed configuration tree. Private. */
@@ -96,5 +97,7 @@ bool nats_conf_is_fleeting(const struct nats_conf *conf);
  * route has a cluster. */
 ERR_CHECKED enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan,
                                     struct err_note *note);
+/* Records in the default data directory which server uses it. Call it once the server runs. */
+void nats_conf_mark_store(const struct nats_conf *conf);
 
 #endif

@@ -409,6 +409,8 @@ static enum err plan_store(struct nats_conf *conf, uint16_t port, struct err_not
             return err_note_set(note, ERR_DENIED, "%s belongs to another user: set --store_dir",
                                 path);
         }
+        conf->has_default_store = true;
+        TRY(conf->test ? ERR_OK : conf_vacate_store(conf, path, note));
     }
     if (conf->config.cluster.data == NULL) {
         conf->config.cluster.data = conf_keep(conf, bytes_of_str(path));
@@ -533,6 +535,7 @@ enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan, st
     ret_plan->queue.nats.name = conf->name;
     ret_plan->queue.nats.account = conf->account;
     ret_plan->queue.nats.no_jetstream = conf->no_jetstream;
+    ret_plan->queue.nats.listens_late = config->cluster.join != NULL && !config->cluster.take_over;
     ret_plan->cluster.node.tolerates_absence = conf->has_founders;
     ret_plan->cluster.http_unnamed = !has_http;
     ret_plan->cluster.peer_unnamed = is_alone && config->cluster.join == NULL;

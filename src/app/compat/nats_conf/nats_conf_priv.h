@@ -64,6 +64,11 @@ ERR_CHECKED enum err conf_time(const struct conf_value *value, uint64_t *ret_ms,
 ERR_CHECKED enum err conf_take_keys(struct nats_conf *conf, struct err_note *note);
 ERR_CHECKED enum err conf_take_users(struct nats_conf *conf, struct err_note *note);
 
+/* Renames the default data directory `path` if it belongs to another, stopped server that did not
+ * enable JetStream. */
+ERR_CHECKED enum err conf_vacate_store(const struct nats_conf *conf, const char *path,
+                                       struct err_note *note);
+
 /* A server and the servers of its routes. */
 struct conf_mesh {
     const struct net_addr *all; /* sorted; 2 to 64 addresses */

@@ -197,4 +197,18 @@ void broker_watch_add(struct broker *broker, struct broker_watch *watch, struct 
 /* Stops the watch. Does nothing if the watch was not added. */
 void broker_watch_remove(struct broker *broker, struct broker_watch *watch);
 
+/* ---- other nodes ----------------------------------------------------------------------------- */
+
+enum broker_reach {
+    BROKER_UNKNOWN, /* this edge has not been connected to the node yet */
+    BROKER_CONNECTED,
+    BROKER_LOST
+};
+
+/* Returns whether this edge exchanges messages with another node. This needs no quorum. */
+enum broker_reach broker_reach_of(struct broker *broker, uint32_t node);
+/* Sets the one function that is called when a result of broker_reach_of may have changed. The
+ * function must not call the broker. NULL removes it. */
+void broker_on_reach(struct broker *broker, void (*changed)(void *self), void *self);
+
 #endif

@@ -499,6 +499,31 @@ static void forget_peer(struct broker *broker, struct broker_peer *peer)
     buf_done(&peer->parts);
 }
 
+enum broker_reach broker_reach_of(struct broker *broker, uint32_t node)
+{
+    enum broker_reach reach = BROKER_UNKNOWN;
+    LIST_FOREACH_ENTRY (const struct broker_peer, peer, &broker->peers, link) {
+        if (peer->at.node == node && peer->is_heard) {
+            return BROKER_CONNECTED;
+        }
+        reach = peer->at.node == node && peer->was_heard ? BROKER_LOST : reach;
+    }
+    return reach;
+}
+
+void broker_on_reach(struct broker *broker, void (*changed)(void *self), void *self)
+{
+    broker->on_reach = changed;
+    broker->on_reach_self = self;
+}
+
+static void report_reach(const struct broker *broker)
+{
+    if (broker->on_reach != NULL) {
+        broker->on_reach(broker->on_reach_self);
+    }
+}
+
 static void on_lane_lost(struct lanes_handler *handler, raft_node_id node)
 {
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
@@ -507,6 +532,7 @@ static void on_lane_lost(struct lanes_handler *handler, raft_node_id node)
             forget_peer(broker, peer);
         }
     }
+    report_reach(broker);
     wake_clients(broker);
 }
 
@@ -544,6 +570,8 @@ static void take_hello(struct broker *broker, struct broker_peer *peer, struct r
         return;
     }
     peer->is_heard = true;
+    peer->was_heard = true;
+    report_reach(broker);
     end_hold(broker, peer); /* a GO record may have been lost */
     peer->round++;
     peer->marked = peer->seen; /* a SEEN record may have been lost */

@@ -44,7 +44,8 @@ struct broker_peer {
     struct list link;
     struct lanes_at at;
     /* State received from the peer: */
-    bool is_heard; /* its HELLO has arrived and the lane has not been lost since */
+    bool is_heard;  /* its HELLO has arrived and the lane has not been lost since */
+    bool was_heard; /* its HELLO has arrived at least once */
     uint32_t round;
     struct list claims;
     uint64_t hold; /* incremented whenever the peer resumes publishers; never 0 */
@@ -114,6 +115,8 @@ struct broker {
 
     struct lanes_handler handler;
     struct list peers;
+    void (*on_reach)(void *self); /* see broker_on_reach */
+    void *on_reach_self;
     struct loop_call flush;
     struct list waiting; /* paused clients */
     struct broker_source *source;

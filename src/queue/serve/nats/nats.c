@@ -4,7 +4,11 @@
 #include "mutex/mutex.h"
 #include "nats/nats_priv.h"
 
+#include <poll.h>
 #include <stdio.h>
+
+#define ANNOUNCE_WAIT     CLK_S(1)
+#define ANNOUNCE_PAUSE_MS 5
 
 #define DAY_MS (86400 * 1000ULL)
 #define TIB    (1ULL << 40)
@@ -173,6 +177,37 @@ enum err nats_start(struct node *node, const struct nats_cfg *cfg, const struct 
         register_metrics(&nats->edges[i], node_metrics(node));
     }
     *ret_nats = nats;
+    return ERR_OK;
+}
+
+static void check_announced(void *self)
+{
+    struct nats_edge *edge = self;
+    edge->nats->is_announced = edge->nats->is_announced && edge->is_announced;
+    nats_answered(edge->nats);
+}
+
+static void listen_on_edge(void *self)
+{
+    struct nats_edge *edge = self;
+    nats_edge_listen(edge);
+    nats_answered(edge->nats);
+}
+
+enum err nats_listen_late(struct nats *nats, struct err_note *note)
+{
+    CHECK(nats->cfg.listens_late);
+    clk_ns until = loop_clock() + ANNOUNCE_WAIT;
+    while (!nats->is_announced && loop_clock() < until) {
+        (void)poll(NULL, 0, ANNOUNCE_PAUSE_MS);
+        nats->is_announced = true;
+        run_on_edges(nats, check_announced);
+    }
+    run_on_edges(nats, listen_on_edge);
+    if (nats->err != ERR_OK) {
+        *note = nats->note;
+        return err_note_wrap(note, nats->err, "nats");
+    }
     return ERR_OK;
 }
 

@@ -33,6 +33,10 @@ struct nats_beside {
 ERR_CHECKED enum err nats_start(struct node *node, const struct nats_cfg *cfg,
                                 const struct nats_beside *beside, struct nats **ret_nats,
                                 struct err_note *note);
+/* Opens the client ports; cfg.listens_late must be set. Waits up to a second for this node to
+ * appear in the connect_urls of its cluster, so the members controller must be running. Blocks and
+ * fails like nats_start, but the caller must stop the frontend after a failure. */
+ERR_CHECKED enum err nats_listen_late(struct nats *nats, struct err_note *note);
 /* Reloads the users and reauthorizes the open connections. On failure nothing changes. Blocks like
  * nats_start. */
 ERR_CHECKED enum err nats_reload(struct nats *nats, struct err_note *note);

@@ -31,17 +31,27 @@ struct listing {
     const struct nats_edge *edge;
     struct json_out out;
     bool has_others;
+    bool has_self;     /* the member table has this node's current address */
+    bool is_connected; /* to at least one other member */
 };
 
 static enum err list_member(void *context, const struct member *member)
 {
     struct listing *listing = context;
     const struct nats_edge *edge = listing->edge;
-    bool is_self = member->node == node_config(edge->nats->node)->id;
+    const struct node_cfg *cfg = node_config(edge->nats->node);
+    bool is_self = member->node == cfg->id;
+    enum broker_reach reach = broker_reach_of(edge->broker, member->node);
+    bool is_alive = member->state == MEMBER_ALIVE;
+    if (is_self) {
+        listing->has_self = is_alive && bytes_eq_str(member->nats_address, cfg->nats_advertised);
+    } else if (reach == BROKER_CONNECTED) {
+        listing->is_connected = true;
+    }
     /* A joining member has no address yet, and must not cause an update that adds nothing. */
     listing->has_others = listing->has_others || (!is_self && member->nats_address.len > 0);
     if (member->nats_address.len > 0 &&
-        (is_self ? !edge->is_lame : member->state == MEMBER_ALIVE)) {
+        (is_self ? !edge->is_lame : is_alive && reach != BROKER_LOST)) {
         json_out_bytes(&listing->out, member->nats_address);
     }
     return ERR_OK;
@@ -54,7 +64,8 @@ static enum err list_members(void *context, struct table_txn *txn)
 
 static void on_urls_due(struct loop_timer *timer);
 
-/* Rebuilds edge->urls from the member table. Returns true if the list changed. */
+/* Rebuilds edge->urls from the member table, without the members whose connection has ended.
+ * Returns true if the list changed. */
 static bool read_urls(struct nats_edge *edge)
 {
     struct listing listing = {.edge = edge};
@@ -67,6 +78,7 @@ static bool read_urls(struct nats_edge *edge)
     if (err != ERR_OK) {
         loop_timer_after(edge->loop, &edge->look_later, LOOK_AGAIN, on_urls_due);
     }
+    edge->is_announced = listing.has_self && listing.is_connected;
     if (!listing.has_others || bytes_eq_str(buf_bytes(&urls), "[]") || listing.out.err != ERR_OK) {
         buf_clear(&urls);
     }
@@ -96,17 +108,22 @@ static void look_at_members(struct loop_call *call)
     loop_timer_after(edge->loop, &edge->look_later, LOOK_AGAIN, on_urls_due);
 }
 
+static void look_at_members_soon(void *self)
+{
+    struct nats_edge *edge = self;
+    loop_defer(edge->loop, &edge->look, look_at_members);
+}
+
 static void on_members_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct nats_edge *edge = CONTAINER_OF(watch, struct nats_edge, members);
     (void)change;
-    loop_defer(edge->loop, &edge->look, look_at_members);
+    look_at_members_soon(CONTAINER_OF(watch, struct nats_edge, members));
 }
 
 static void on_nats_node_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        on_members_changed(&CONTAINER_OF(listener, struct nats_edge, events)->members, NULL);
+        look_at_members_soon(CONTAINER_OF(listener, struct nats_edge, events));
     }
 }
 
@@ -168,6 +185,12 @@ static void listen_for_clients(struct nats_edge *edge, bool is_websocket)
     }
 }
 
+void nats_edge_listen(struct nats_edge *edge)
+{
+    listen_for_clients(edge, false);
+    listen_for_clients(edge, true);
+}
+
 void nats_edge_open(struct nats_edge *edge)
 {
     struct nats *nats = edge->nats;
@@ -195,10 +218,12 @@ void nats_edge_open(struct nats_edge *edge)
             node_watch_add(edge->node, &edge->members, TABLE_MEMBERS, bytes_of(NULL, 0), true);
     }
     if (nats->err == ERR_OK) {
+        broker_on_reach(edge->broker, look_at_members_soon, edge);
         look_at_members(&edge->look);
     }
-    listen_for_clients(edge, false);
-    listen_for_clients(edge, true);
+    if (!nats->cfg.listens_late) {
+        nats_edge_listen(edge);
+    }
 }
 
 static void end_nats_edge(struct loop_call *call)
@@ -211,6 +236,7 @@ static void end_nats_edge(struct loop_call *call)
     loop_call_cancel(&edge->awake);
     loop_hook_remove(&edge->hook);
     nats_passwords_end(edge);
+    broker_on_reach(edge->broker, NULL, NULL);
     node_unlisten(edge->node, &edge->events);
     node_watch_remove(edge->node, &edge->members);
     if (atomic_fetch_sub(&nats->running, 1) == 1) {

@@ -271,7 +271,8 @@ struct nats_edge {
         bool is_websocket;
     } listeners[2];
 
-    size_t listening; /* number of open listeners */
+    size_t listening;  /* number of open listeners */
+    bool is_announced; /* this node is a connected member, and its client address is published */
     bool is_lame;
     bool is_empty; /* in lame duck mode with no clients left, and this has been reported */
     bool is_stopping;
@@ -312,7 +313,8 @@ struct nats {
     _Atomic uint32_t filled;  /* number of edge threads that have not finished draining */
     _Atomic uint32_t running; /* number of edge threads that have not stopped */
     sem_t answered;
-    enum err err; /* result of startup */
+    bool is_announced; /* on all edge threads; used only by nats_listen_late */
+    enum err err;      /* result of startup */
     struct err_note note;
     void (*on_empty)(void *self);
     void *on_empty_self;
@@ -327,6 +329,8 @@ struct nats {
 /* Starts the frontend on this edge thread and reports failure in nats->err and nats->note.
  * nats_edge_stop must be called later, even after a failure. */
 void nats_edge_open(struct nats_edge *edge);
+/* Opens the client listeners, and reports failure like nats_edge_open. */
+void nats_edge_listen(struct nats_edge *edge);
 /* Enters lame duck mode and disconnects this edge thread's clients within the given time. */
 void nats_edge_drain(struct nats_edge *edge, clk_ns within);
 void nats_edge_stop(struct nats_edge *edge);

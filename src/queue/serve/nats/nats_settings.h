@@ -90,6 +90,7 @@ struct nats_cfg {
     bool monitor_tls;
     struct net_addr websocket; /* WebSocket port; length 0 disables it */
     bool websocket_tls;
+    bool listens_late; /* nats_listen_late opens the client ports, instead of nats_start */
     /* Origins whose pages may open a WebSocket, in the format of --nats-websocket-origins. NULL
      * allows only pages from this machine. Borrowed. */
     const char *origins;

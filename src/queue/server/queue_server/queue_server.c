@@ -219,6 +219,12 @@ static void mount_jetstream(void *self, struct web *web, const char *server_id)
     jetstream_mount(self, web, server_id);
 }
 
+static void log_client_ports(const struct nats_cfg *cfg)
+{
+    listeners_log("nats", &cfg->addr);
+    listeners_log("nats-websocket", &cfg->websocket);
+}
+
 static enum err start_nats(void *state, struct err_note *note)
 {
     struct queue_server *self = state;
@@ -229,9 +235,20 @@ static enum err start_nats(void *state, struct err_note *note)
         return ERR_OK;
     }
     TRY(nats_start(self->cluster->node, self->cfg, &beside, &self->nats, note));
-    listeners_log("nats", &self->cfg->addr);
-    listeners_log("nats-websocket", &self->cfg->websocket);
+    if (!self->cfg->listens_late) {
+        log_client_ports(self->cfg);
+    }
     listeners_log("nats-monitor", &self->cfg->monitor);
+    return ERR_OK;
+}
+
+static enum err open_late_ports(void *state, struct err_note *note)
+{
+    struct queue_server *self = state;
+    if (self->nats != NULL && self->cfg->listens_late) {
+        TRY(nats_listen_late(self->nats, note));
+        log_client_ports(self->cfg);
+    }
     return ERR_OK;
 }
 
@@ -316,6 +333,7 @@ static const struct listener LISTENERS[] = {
 static const struct component COMPONENTS[] = {
     {320, "jetstream", COMPONENT_FRONTEND, start_jetstream, stop_jetstream, .release = release_jetstream},
     {390, "nats", COMPONENT_FRONTEND, start_nats, stop_nats, release_nats, .reload = reload_nats},
+    {910, "nats ports", COMPONENT_FRONTEND, .start = open_late_ports},
 };
 
 static const struct frontend FRONTENDS[] = {

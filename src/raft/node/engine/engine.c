@@ -240,8 +240,9 @@ enum err engine_peer_up(struct engine *engine, clk_ns now, const struct engine_h
     if (hello->cluster_id != 0 && engine->cfg.cluster_id != 0 &&
         hello->cluster_id != engine->cfg.cluster_id) {
         return err_note_set(note, ERR_MISMATCH,
-                            "node %u belongs to cluster %016llx, this node to %016llx", hello->node,
-                            (unsigned long long)hello->cluster_id,
+                            "node %u belongs to cluster %016llx, this node to %016llx; clusters "
+                            "cannot merge, so stop the wrong one",
+                            hello->node, (unsigned long long)hello->cluster_id,
                             (unsigned long long)engine->cfg.cluster_id);
     }
     if (hello->level < engine->level) {

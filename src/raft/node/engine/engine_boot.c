@@ -24,7 +24,7 @@ enum {
 };
 
 #define BOOTSTRAP_EVERY CLK_MS(100)
-#define ABSENCE_GRACE   CLK_S(2) /* how long a bootstrap waits for an absent initial voter */
+#define ABSENCE_GRACE   CLK_S(1) /* how long a bootstrap waits for an absent initial voter */
 
 /* ---- birth ----------------------------------------------------------------------------------- */
 
