@@ -614,7 +614,7 @@ static void take_passed(struct broker *broker, struct broker_peer *peer, struct 
         return;
     }
     struct bytes queue = next_text(&at, get_u16(head));
-    struct broker_msg msg;
+    struct broker_msg msg = {0};
     msg.subject = next_text(&at, get_u16(head + 2));
     msg.shown = next_text(&at, get_u16(head + 4));
     msg.reply = next_text(&at, get_u16(head + 6));
