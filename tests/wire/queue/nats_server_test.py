@@ -165,6 +165,32 @@ def a_disabled_jetstream_has_no_responders_and_keeps_its_streams() -> None:
         check(status == 0 and "ignored: jetstream" in said, said)
 
 
+def a_disabled_jetstream_delivers_nothing() -> None:
+    """Acks have no responders, so a delivery would only use up max_deliver."""
+    config = {"durable_name": "c", "ack_policy": "explicit", "deliver_subject": "pushed", "max_deliver": 1}
+    with workplace() as folder:
+        file = folder / "a.conf"
+        file.write_text("jetstream: disabled")
+        with Server(folder, "before", "-sd", folder / "store") as server:
+            nats_rig.wait_serving([server.nats])
+            with Link(server.nats) as link:
+                link.api("STREAM.CREATE.kept", {"name": "kept"})
+                link.api("CONSUMER.CREATE.kept.c", {"stream_name": "kept", "config": config})
+                link.request("kept", "one")
+        with Server(folder, "disabled", "-c", file, "-sd", folder / "store", "-m", (port := rig.free_ports(1)[0])) as server:
+            server.wait_ready()
+            with Link(server.nats) as link:
+                link.send("SUB pushed 1\r\n")
+                heard = link.flush()
+                rig.wait_until("the stream is open", lambda: rig.ask(port, "GET", "/jsz").json()["messages"] == 1)
+                same(heard + link.flush(), [])
+        with Server(folder, "after", "-sd", folder / "store") as server:
+            nats_rig.wait_serving([server.nats])
+            with Link(server.nats) as link:
+                link.send("SUB pushed 1\r\n")
+                same(link.hear().data, b"one")
+
+
 def a_wait_for_the_name_of_a_route_is_told():
     """No query is made for a name with an empty label."""
     with workplace() as folder:
@@ -326,7 +352,7 @@ def routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again():
 
 CASES = [files_are_judged_with_their_lines, flags_count_more_than_the_file_and_nothing_stays_without_a_store,
          js_counts_more_than_the_file_and_a_store_of_nats_server_is_named, a_wait_for_the_name_of_a_route_is_told,
-         a_disabled_jetstream_has_no_responders_and_keeps_its_streams,
+         a_disabled_jetstream_has_no_responders_and_keeps_its_streams, a_disabled_jetstream_delivers_nothing,
          the_files_users_have_their_permissions_also_after_a_reload, the_clusters_tokens_are_let_in_beside_a_hashed_one,
          wrong_passwords_keep_no_other_user_or_machine_waiting,
          who_is_greeted_before_a_majority_runs_is_judged_before_anything_is_done, certificates_name_users_and_the_monitoring_port_speaks_tls,

@@ -324,6 +324,9 @@ void outlet_pause(struct outlet *outlet)
 
 void outlet_step(struct outlet *outlet)
 {
+    if (outlet_edge(outlet)->is_disabled) {
+        return; /* clients could neither ack a delivery nor keep the consumer active */
+    }
     barriers_prepare(outlet);
     enum err err = js_home_peek(outlet->feed->home->home, outlet_see, outlet);
     clk_ns now = loop_now(outlet_edge(outlet)->loop);
