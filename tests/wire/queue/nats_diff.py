@@ -201,17 +201,25 @@ def dig(value, *keys):
     return value
 
 
+def has_wildcard(config: dict[str, object]) -> bool:
+    return bool({"*", ">"} & set(str(config.get("filter_subject", "")).split(".")))
+
+
 class Consumer:
     def __init__(self, config):
         self.config, self.naked, self.acked = config, {}, (0, 0)  # naked: deliveries by sequence, in the order of the NAKs
         self.got, self.facts = set(), {f"acks_{config['ack_policy']}", f"from_{config['deliver_policy']}"}
+        self.began_with_wildcard = has_wildcard(config)
 
     def note_config(self, config):
         self.facts |= {"refiltered"} if config.get("filter_subject") != self.config.get("filter_subject") else set()
         self.config = config
         self.facts |= {"filter"} if "filter_subject" in config else set()
+        self.facts -= {"late_wildcard"}
+        self.facts |= {"late_wildcard"} if has_wildcard(config) and not self.began_with_wildcard else set()
         self.facts |= {"window"} if 0 < config.get("max_ack_pending", 0) < 1000 else set()
-        self.facts |= {"spent"} if any(0 < config["max_deliver"] <= count for count in self.naked.values()) else set()
+        if "acks_none" not in self.facts and any(0 < config["max_deliver"] <= count for count in self.naked.values()):
+            self.facts.add("spent")
 
     def note_pull(self, messages):
         self.facts |= {"naks_crossed"} if list(self.naked) != sorted(self.naked) else set()
@@ -279,6 +287,8 @@ class Facts:
             pending = min((int(one["reply"]["pending"]) for one in ours if dig(one, "reply", "pending")), default=None)
         if pending is not None and name in self.consumers and pending == self.real.count_pending(name):
             self.now.add("recounted")
+        if name in self.consumers:
+            self.examine_consumer(name, real, ours)
         removed = [dig(answer, "data", "purged") or (".MSG.DELETE." in str(subject) and dig(answer, "data", "success")) or 0 for answer in (real, ours)]
         state = self.real.state(0, subjects_filter=">", deleted_details=True)
         more = state.get("messages", math.nan) + removed[0] - self.ours.state(0).get("messages", math.nan) - removed[1]
@@ -304,6 +314,20 @@ class Facts:
             size = (34 if rest[1] else 30) + len((subject + rest[0] + (block if rest[1] else "")).replace("@", self.ours.name))
             if 0 < self.config.get("max_bytes", 0) < size + (self.ours.state(0).get("bytes", 0) if self.config["discard"] == "new" else 0):
                 self.now.add("does_not_fit")
+
+    def examine_consumer(self, name: str, real: object, ours: object) -> None:
+        """Adds the facts about the consumer that the step names."""
+        config = self.consumers[name].config
+        wanted = config.get("filter_subject")
+        if any({wanted, other.config.get("filter_subject")} in nats_story.CROSSING_FILTERS for other in self.consumers.values()):
+            self.now.add("filters_cross")
+        their_floor, our_floor = (dig(answer, "data", "ack_floor", "stream_seq") for answer in (real, ours))
+        if wanted and their_floor and our_floor and our_floor == dig(ours, "data", "delivered", "stream_seq"):
+            if not 0 < self.real.find(seq=their_floor + 1, next_by_subj=wanted) <= our_floor:
+                self.now.add("no_match_between")
+        info = self.ours.links[0].api(f"CONSUMER.INFO.{self.ours.name}.{name}")
+        if "max_ack_pending" in config and info.get("num_ack_pending") == config["max_ack_pending"]:
+            self.now.add("window_full")
 
     def of(self, step):
         """Those of the stream, and of the consumer that the step names, or else of all."""

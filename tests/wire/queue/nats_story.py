@@ -11,6 +11,8 @@ OPTIONS = [{}, {"verbose": True}, {"echo": False}, {"pedantic": True, "verbose":
            {"headers": False, "no_responders": False}]
 SUBJECTS = ["@.a", "@.b", "@.a.x", "@.a.y", "@.b.x", "@.c"]
 FILTERS = [*SUBJECTS, "@.*", "@.>", "@.a.*", "@.*.x", "@.a.>"]
+# The pairs of FILTERS that share a subject although neither filter includes the other.
+CROSSING_FILTERS = [{"@.*.x", "@.a.*"}, {"@.*.x", "@.a.>"}]
 ODD = ["@..a", "@.a.", "@.>.a", "@.a*", "@.*", "@.>"]
 
 
