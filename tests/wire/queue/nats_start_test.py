@@ -240,6 +240,28 @@ def a_server_without_a_store_does_not_inherit_a_cluster() -> None:
         check(IS_REAL or len(list(folder.glob("*.old-*/identity"))) == 1, "the former data is kept")
 
 
+def a_server_without_a_store_keeps_its_streams() -> None:
+    """Flotilla serves JetStream without -js, so a new name and new routes must not hide the messages."""
+    with mesh(2) as (server, absent):
+        prefix = ["env", f"TMPDIR={server.file.parent}"]
+        server.store, server.routes = [], []
+        server.start(prefix=prefix)
+        nats_rig.wait_serving([server.nats], True)
+        with Link(server.nats) as link:
+            check("config" in link.api("STREAM.CREATE.kept", {"name": "kept"}), "the stream is created")
+            check(json.loads(link.request("kept", b"1").data)["seq"] == 1, "the message is acknowledged")
+        wait_until("the server is ready", lambda: "Server is ready" in server.log(), START_LIMIT_S)
+        server.kill()
+        server.name, server.routes = "another", [absent]
+        server.start(prefix=prefix)
+        wait_until("the server warns", lambda: "warning: " in server.log(), START_LIMIT_S)
+        check("contains queues" in server.log(), server.log())
+        nats_rig.wait_serving([server.nats], True)
+        with Link(server.nats) as link:
+            wait_until("the message is kept", lambda: link.api("STREAM.INFO.kept").get("state", {}).get("messages") == 1,
+                       START_LIMIT_S)
+
+
 def a_second_cluster_is_reported_and_the_first_is_recovered() -> None:
     """Two servers lose their stores while the third is down. The steps are those of the migration guide."""
     with mesh(3) as servers:
@@ -290,7 +312,7 @@ OWN: list[Callable[[], None]] = [
     a_late_server_does_not_bootstrap_a_second_cluster, servers_with_different_routes_wait_for_their_seed,
     values_out_of_range_are_capped_with_their_line, the_ports_file_lists_four_different_ports,
     the_first_update_lists_the_joining_server, a_joining_server_is_listed_when_it_accepts_clients,
-    a_second_cluster_is_reported_and_the_first_is_recovered]
+    a_second_cluster_is_reported_and_the_first_is_recovered, a_server_without_a_store_keeps_its_streams]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in SHARED + ([] if IS_REAL else OWN) if not ARGS[1:] or case.__name__ in ARGS[1:]]))

@@ -65,7 +65,7 @@ ERR_CHECKED enum err conf_take_keys(struct nats_conf *conf, struct err_note *not
 ERR_CHECKED enum err conf_take_users(struct nats_conf *conf, struct err_note *note);
 
 /* Renames the default data directory `path` if it belongs to another, stopped server that did not
- * enable JetStream. */
+ * enable JetStream and stored no user data. */
 ERR_CHECKED enum err conf_vacate_store(const struct nats_conf *conf, const char *path,
                                        struct err_note *note);
 

@@ -3,11 +3,13 @@
  * A nats-server without JetStream stores nothing, so its users do not expect a default data
  * directory. Such a cluster member leaves a mark with checksums of its names and of its routes. A
  * later server is another one if both checksums differ. One difference is not enough, because a
- * member must survive a rename or a new route. */
+ * member must survive a rename or a new route. Flotilla stores streams and keys even if JetStream
+ * is not enabled, so a directory with user data always stays in place. */
 #include "nats_conf/nats_conf_priv.h"
 
 #include "crc/crc32c.h"
 #include "file/file.h"
+#include "local_node/local_node.h"
 #include "process/process.h"
 
 #include <errno.h>
@@ -85,6 +87,15 @@ enum err conf_vacate_store(const struct nats_conf *conf, const char *path, struc
     (void)snprintf(other, sizeof(other), "%s/flotilla.pid", path);
     if (!is_of_another_server(conf, path) || process_lock_take(&lock, other, &unused) != ERR_OK) {
         return ERR_OK; /* a directory that is in use is reported when the node starts */
+    }
+    const char *use = local_node_member_use(path);
+    if (use != NULL) {
+        process_lock_release(&lock);
+        (void)fprintf(stderr,
+                      "warning: the server's name and routes have changed, but %s contains %s, so "
+                      "the server stays in its cluster; to start empty, set --store_dir\n",
+                      path, use);
+        return ERR_OK;
     }
     (void)snprintf(other, sizeof(other), "%s.old-XXXXXX", path);
     int cause = mkdtemp(other) != NULL && rename(path, other) == 0 ? 0 : errno;

@@ -105,6 +105,9 @@ void local_node_unit_find(struct local_node *site);
  * is no user data or no node. The result is reliable only while no server is running, because a
  * server modifies the files as they are read. */
 const char *local_node_use(const struct local_node *site);
+/* Like local_node_use for the data directory of a stopped server, but membership in a cluster does
+ * not count as user data. */
+const char *local_node_member_use(const char *data);
 /* Returns whether an earlier local_node_clear was interrupted. */
 bool local_node_is_half_cleared(const struct local_node *site);
 /* Removes the node from the data directory and stops its services. Unrelated files stay. If `keep`

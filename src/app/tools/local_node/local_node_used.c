@@ -71,14 +71,22 @@ static bool is_housekeeping(const struct machine_command *command)
            command->kind == TREE_CMD_END_SESSION;
 }
 
-static const char *use_of_entry(const struct wal_seen *seen)
+/* True for the commands that the members of an unused cluster write. */
+static bool is_membership(const struct machine_command *command, struct bytes name)
+{
+    return bytes_has_prefix(name, BYTES_LITERAL("member_")) ||
+           (bytes_has_prefix(command->principal, BYTES_LITERAL("system:")) &&
+            !bytes_has_prefix(name, BYTES_LITERAL("stream_")));
+}
+
+static const char *use_of_entry(const struct wal_seen *seen, bool ignores_members)
 {
     struct machine_command command;
     struct raft_config config;
     enum raft_entry_kind kind = wal_record_entry_kind(&seen->record);
     if (kind == RAFT_ENTRY_CONFIG) {
         bool is_alone = raft_config_decode(seen->payload, &config) == ERR_OK && config.count == 1;
-        return is_alone ? NULL : "other members";
+        return is_alone || ignores_members ? NULL : "other members";
     }
     if (kind != RAFT_ENTRY_COMMAND) {
         return NULL;
@@ -86,10 +94,10 @@ static const char *use_of_entry(const struct wal_seen *seen)
     if (machine_command_decode(seen->payload, &command) != ERR_OK) {
         return UNREADABLE;
     }
-    if (is_housekeeping(&command)) {
+    struct bytes name = bytes_of_str(machine_kind_name(&APP_MACHINE, command.kind));
+    if (is_housekeeping(&command) || (ignores_members && is_membership(&command, name))) {
         return NULL;
     }
-    struct bytes name = bytes_of_str(machine_kind_name(&APP_MACHINE, command.kind));
     for (size_t i = 0; i < COUNT_OF(USES); i++) {
         if (bytes_has_prefix(name, bytes_of_str(USES[i].kinds))) {
             return USES[i].use;
@@ -102,13 +110,14 @@ struct used_log {
     const char *use;
     bool has_beginning; /* true if the log still has the cluster's first entry */
     bool has_groups;
+    bool ignores_members;
 };
 
 static void on_used_record(void *context, const struct wal_seen *seen)
 {
     struct used_log *log = context;
     if (log->use == NULL && seen->state == WAL_SEEN_WHOLE && wal_record_is_entry(&seen->record)) {
-        log->use = use_of_entry(seen);
+        log->use = use_of_entry(seen, log->ignores_members);
         log->has_beginning =
             log->has_beginning || (seen->record.group == META_GROUP && seen->record.index == 1);
     }
@@ -136,9 +145,9 @@ static void on_used_group(void *context, const struct wal_group_seen *group)
 /* Returns a description of the user data in the write-ahead log, or NULL. Snapshots are no evidence
  * of use, since every backup creates some. The entries that a snapshot covers remain until their
  * segment is deleted. */
-static const char *use_of_log(struct disk *disk)
+static const char *inspect_log(struct disk *disk, bool ignores_members)
 {
-    struct used_log log = {.use = NULL};
+    struct used_log log = {.ignores_members = ignores_members};
     const struct wal_inspector inspector = {on_used_record, on_used_damage, on_used_torn,
                                             on_used_group, &log};
     struct wal_report report;
@@ -149,6 +158,16 @@ static const char *use_of_log(struct disk *disk)
     }
     bool is_whole = report.first_segment == 1 && (log.has_beginning || !log.has_groups);
     return log.use != NULL || is_whole ? log.use : "data";
+}
+
+static const char *use_of_log(struct disk *disk)
+{
+    return inspect_log(disk, false);
+}
+
+static const char *use_of_member_log(struct disk *disk)
+{
+    return inspect_log(disk, true);
 }
 
 /* ---- log lines ------------------------------------------------------------------------------- */
@@ -219,20 +238,31 @@ static const char *use_in(const char *path, const char *(*use_of)(struct disk *d
     return use;
 }
 
-const char *local_node_use(const struct local_node *site)
+static const char *use_of_directory(const char *data, const char *(*of_log)(struct disk *disk))
 {
     char path[PATH_MAX];
     struct stat soft;
-    local_node_act_as_owner(site, true);
-    const char *use = use_in(site->config.cluster.data, use_of_log);
-    (void)snprintf(path, sizeof(path), "%s/" GOSSIP_FILE, site->config.cluster.data);
+    const char *use = use_in(data, of_log);
+    (void)snprintf(path, sizeof(path), "%s/" GOSSIP_FILE, data);
     if (stat(path, &soft) == 0 && soft.st_size > SOFT_HEAD_BYTES) {
         use = surer_use(use, "services");
     }
-    (void)snprintf(path, sizeof(path), "%s/logs", site->config.cluster.data);
+    (void)snprintf(path, sizeof(path), "%s/logs", data);
     if (use == NULL || strcmp(use, UNREADABLE) == 0) {
         use = surer_use(use, use_in(path, use_of_lines));
     }
+    return use;
+}
+
+const char *local_node_member_use(const char *data)
+{
+    return use_of_directory(data, use_of_member_log);
+}
+
+const char *local_node_use(const struct local_node *site)
+{
+    local_node_act_as_owner(site, true);
+    const char *use = use_of_directory(site->config.cluster.data, use_of_log);
     local_node_act_as_owner(site, false);
     long holder = local_node_holder(site);
     bool is_changing = holder != 0 && holder != getpid();
