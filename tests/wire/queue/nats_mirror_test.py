@@ -8,6 +8,7 @@ import base64
 import http.client
 import http.server
 import json
+import os
 import pathlib
 import shutil
 import subprocess
@@ -400,6 +401,40 @@ def origins_wait_for_feature_version_3() -> None:
             check("requires feature version 3" in str(answer := configure(node, name, verb, sources=[{"name": "other"}])), answer)
 
 
+def a_backup_with_newer_rows_waits_for_feature_version_3() -> None:
+    """Released nodes would reject these rows, and their state would differ from that of newer nodes."""
+    def keep_only_the_epochs() -> None:
+        create(node, "copy", mirror={"name": "a"})
+        wait_copied(node, "copy", 1)
+        api(node, "STREAM.DELETE.copy")
+        wait_until("the mirror is gone", lambda: error_of(api(node, "STREAM.INFO.copy")) == NOT_FOUND)
+
+    def restore_in_older(file: pathlib.Path) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([PROGRAM, "snapshot", "restore", file, f"--addr=127.0.0.1:{older.http}"], capture_output=True, text=True,
+                              env={**os.environ, "FLOTILLA_TOKEN": seen["keys"]["token"]})
+
+    paused = {"stream_name": "a", "config": {"durable_name": "c", "pause_until": "2200-01-01T00:00:00Z"}}
+    changes: dict[str, Callable[[], object]] = {
+        "a source": lambda: create(node, "copy", sources=[{"name": "absent"}]), "a former origin": keep_only_the_epochs,
+        "delete markers": lambda: create(node, "marked", subject_delete_marker_ttl=10**9),
+        "a paused consumer": lambda: api(node, "CONSUMER.DURABLE.CREATE.a.c", paused)}
+    with nats_rig.Cluster(PROGRAM, 1) as new, nats_rig.Cluster(PROGRAM, 1, start=False) as old:
+        node, older, plain = new.nodes[0], old.nodes[0], new.root / "plain"
+        older.directory, _, seen = released.unpack(old.root, released.SECOND)
+        older.start()
+        wait_until("all groups serve", lambda: older.status() and released.serving_groups(older), rig.START_LIMIT_S)
+        new.wait_ready()
+        create(node, "a")
+        publish(node, "a", "kept")
+        snapshot(node.http, "save", plain)
+        for name, change in changes.items():
+            change()
+            snapshot(node.http, "save", new.root / name)
+            check("requires feature version 3" in (done := restore_in_older(new.root / name)).stderr, f"{name}: {done}")
+            snapshot(node.http, "restore", plain)
+        check((done := restore_in_older(plain)).returncode == 0, done)
+
+
 def all_nodes_stop_cleanly() -> None:
     check([node.stop() for node in CLUSTER.nodes] == [0] * 3, "a node has failed")
 
@@ -409,7 +444,8 @@ CASES = [copies_and_errors_equal_those_of_nats_server, alternates_equal_those_of
          unusable_origins_are_rejected, a_full_stream_reports_its_lag_and_continues_when_it_has_room,
          sources_can_be_added_removed_and_created_again, each_message_is_copied_once_and_in_order_through_crashes, all_nodes_stop_cleanly,
          a_restored_stream_continues_at_its_position, a_copy_that_is_restored_ahead_of_its_origin_misses_nothing,
-         a_restored_copy_misses_nothing_whatever_the_timestamps, origins_wait_for_feature_version_3]
+         a_restored_copy_misses_nothing_whatever_the_timestamps, origins_wait_for_feature_version_3,
+         a_backup_with_newer_rows_waits_for_feature_version_3]
 
 if __name__ == "__main__":
     with CLUSTER:

@@ -425,9 +425,11 @@ ERR_CHECKED enum err consumer_count_soon(struct table_txn *view, const struct co
                                          struct consumer_tally *tally, uint32_t *extra_steps,
                                          uint64_t *ret_count);
 
-/* ---- entry point for the machine module ------------------------------------------------------ */
+/* ---- entry points for the machine module ----------------------------------------------------- */
 
 /* Applies a stream command, including the consumer operations that it contains. */
 ERR_CHECKED enum err consumer_apply(struct apply *a, uint16_t kind, struct bytes body);
+/* Like stream_row_needs_level_3, for the rows of consumers. */
+bool consumer_row_needs_level_3(enum table_id table, struct bytes key, struct bytes value);
 
 #endif

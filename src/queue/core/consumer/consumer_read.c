@@ -103,6 +103,13 @@ enum err consumer_state_put(struct apply *a, const struct consumer *consumer)
     return w.err == ERR_OK ? apply_put(a, TABLE_CONSUMERS, key, buf_bytes(a->record)) : w.err;
 }
 
+bool consumer_row_needs_level_3(enum table_id table, struct bytes key, struct bytes value)
+{
+    return table == TABLE_CONSUMERS && key.len > CONSUMER_KEY_HEAD &&
+           key.data[CONSUMER_KEY_HEAD - 1] == CONSUMER_ROW_STATE && value.len > 1 &&
+           (value.data[1] & STATE_HAS_PAUSE) != 0;
+}
+
 enum err consumer_config_row(struct table_txn *txn, uint64_t stream, struct bytes name,
                              struct bytes *ret_row)
 {

@@ -3,6 +3,7 @@
 #include "queue_machine/queue_machine.h"
 
 #include "consumer/consumer.h"
+#include "level/level.h"
 #include "machine_hooks/machine_hooks.h"
 #include "restore/restore_rows.h"
 
@@ -28,6 +29,10 @@ static enum err encode_queue_row(struct restore_rows *rows, enum table_id table,
     if (weight > 0) {
         rows->count += weight - 1; /* the caller counts the command as one more row */
         *ret_kind = STREAM_CMD_AGAIN;
+        if (stream_row_needs_level_3(table, key, value) ||
+            consumer_row_needs_level_3(table, key, value)) {
+            rows->body.data[0] = LEVEL_THIRD; /* the body's version; see machine_level */
+        }
     }
     return ERR_OK;
 }

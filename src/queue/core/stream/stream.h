@@ -588,6 +588,9 @@ ERR_CHECKED enum err stream_cursor_next(struct stream_cursor *cursor, struct str
  * row is derived from other rows. Errors: ERR_CORRUPT, ERR_FULL. */
 ERR_CHECKED enum err stream_again_encode(enum table_id table, struct bytes key, struct bytes value,
                                          struct buf *to, uint32_t *ret_rows);
+/* True if nodes below feature level 3 cannot read this row. The body of the command that restores
+ * such a row must have version 3. */
+bool stream_row_needs_level_3(enum table_id table, struct bytes key, struct bytes value);
 /* Encodes a command that restores the payload of a live message, after all rows have been restored.
  * The command changes no row; it passes the message to apply_sink.message. */
 ERR_CHECKED enum err stream_message_again_encode(uint64_t stream, uint64_t sequence,

@@ -15,7 +15,9 @@
  *
  * Command bodies, after version u8 = 1:
  *   again:    table u8 | key blob | value
- *   message:  stream u64 | sequence u64 | the stored form */
+ *   message:  stream u64 | sequence u64 | the stored form
+ *
+ * `again` has version 3 instead if its row needs feature level 3. */
 #include "stream/stream_priv.h"
 #include "subject/subject.h"
 
@@ -46,6 +48,24 @@ enum err stream_again_encode(enum table_id table, struct bytes key, struct bytes
                     key.data[STREAM_SHELF_BYTES - 1] == STREAM_SHELF_RANGE;
     *ret_rows = is_range ? RANGE_WEIGHT : 1;
     return w.err;
+}
+
+bool stream_row_needs_level_3(enum table_id table, struct bytes key, struct bytes value)
+{
+    const bool is_own = table == TABLE_STREAM_PARTS && key.len >= STREAM_OWN_BYTES &&
+                        key.data[0] == STREAM_PART_OWN;
+    const uint8_t what = is_own ? key.data[STREAM_OWN_BYTES - 1] : 0;
+    if (table == TABLE_STREAM_NAMES || what == STREAM_OWN_ENTRY) {
+        struct stream_entry entry;
+        return stream_entry_decode(value, &entry) &&
+               (entry.config.origins.len > 0 || entry.config.marker_ttl_ns > 0);
+    }
+    if (what == STREAM_OWN_SHELF && key.len > STREAM_SHELF_BYTES &&
+        key.data[STREAM_SHELF_BYTES - 1] == STREAM_SHELF_TOPIC) {
+        struct stream_topic topic;
+        return stream_topic_decode(value, &topic) && (topic.marker > 0 || topic.tombstone > 0);
+    }
+    return what == STREAM_OWN_HISTORY || what == STREAM_OWN_POSITION;
 }
 
 enum err stream_message_again_encode(uint64_t stream, uint64_t sequence, struct bytes stored,

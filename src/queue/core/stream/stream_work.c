@@ -2,6 +2,7 @@
  * group. */
 #include "stream/stream_work.h"
 
+#include "level/level.h"
 #include "stream/stream_priv.h"
 
 enum {
@@ -264,7 +265,9 @@ enum err stream_apply(struct apply *a, uint16_t kind, struct bytes body,
 {
     struct reader r;
     bool known = kind >= STREAM_CMD_CREATE && kind <= STREAM_CMD_MESSAGE_AGAIN;
-    TRY(known ? apply_body_open(body, &r) : ERR_UNSUPPORTED);
+    const uint8_t newest = kind == STREAM_CMD_AGAIN ? LEVEL_THIRD : APPLY_BODY_VERSION;
+    uint8_t version = 0;
+    TRY(known ? apply_body_open_up_to(newest, body, &r, &version) : ERR_UNSUPPORTED);
     if (kind >= STREAM_CMD_AGAIN) {
         return stream_again_apply(a, kind, &r, hooks, self);
     }
