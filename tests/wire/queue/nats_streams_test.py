@@ -147,6 +147,17 @@ def what_is_acknowledged_outlives_the_leader_in_its_order():
         check(message(link, "life", seq - 1) != b"alone", "what was refused is stored")
 
 
+def a_new_server_with_a_slow_disk_soon_serves_streams() -> None:
+    """A group's first commit raises no event, so the controller must not wait for its idle pass after ten seconds."""
+    with Disks(PROGRAM, 1, start=False) as single:
+        node = single.nodes[0]
+        node.disk.stall(150)
+        node.start()
+        wait_until("the groups are founded", lambda: "order=found" in node.log(), rig.START_LIMIT_S)
+        wait_until("a group serves", lambda: any(
+            row["state"] == "serving" for row in rig.ask(node.http, "GET", "/v1/flotilla/groups").json()["groups"]), 7)
+
+
 def publishers_wait_for_slow_disks_and_full_ones_refuse():
     home, _ = create("flood", num_replicas=3, max_msgs=10)
     count, body = 100, bytes(100 * 1024)
@@ -423,7 +434,7 @@ CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_the
          what_is_acknowledged_outlives_the_leader_in_its_order,
          publishers_wait_for_slow_disks_and_full_ones_refuse, requests_that_wait_for_slow_disks_count_whole,
          all_nodes_stop_cleanly, a_new_stream_is_known_at_all_edges_of_a_node_that_has_more, streams_wait_for_the_level,
-         markers_and_pauses_wait_for_level_3]
+         markers_and_pauses_wait_for_level_3, a_new_server_with_a_slow_disk_soon_serves_streams]
 WITH_STOPS = [what_is_acknowledged_outlives_the_leader_in_its_order, *CASES[CASES.index(all_nodes_stop_cleanly):]]
 
 if __name__ == "__main__":

@@ -73,6 +73,9 @@ static enum err take_row(void *context, const struct group *row)
     groups_follow(&all->look, row, replica);
     if (replica != NULL && replica->role == RAFT_LEADER && replica->leads_safely) {
         groups_lead(&all->look, row, replica);
+    } else if (replica != NULL && replica->role == RAFT_LEADER) {
+        /* No event tells when a new leader has committed its first entry. */
+        all->look.again = true;
     } else if (replica != NULL && replica->repairing) {
         groups_lead_none(&all->look, row);
     }
