@@ -1,0 +1,64 @@
+"""Passes headline figures from a benchmark script to `make bench`, which writes them into the documentation.
+
+`make bench` runs each script with the single argument `--headline`. The script then measures its headline figures with
+default settings, within 60 s, and calls `report` as soon as it has each figure:
+
+    headline.report(headline.Figure(
+        key="write-100", measurement="Durable writes per second", conditions="100-byte values, 4,096 in flight",
+        value=94078, peers={"ZooKeeper": 16865, "etcd": 13011}, ratio=5.6, goal=headline.Goal("ratio", ">=", 10)))
+"""
+
+import dataclasses
+import json
+import os
+from typing import Literal
+
+FILE_VARIABLE = "FLOTILLA_HEADLINE_FILE"
+
+
+@dataclasses.dataclass(frozen=True)
+class Goal:
+    """A limit on a figure's value or on its ratio."""
+
+    of: Literal["value", "ratio"]
+    relation: Literal[">=", "<="]
+    limit: float
+
+
+@dataclasses.dataclass(frozen=True)
+class Figure:
+    """One row of the headline table. Numbers are not rounded, and the value and the peers have the same unit."""
+
+    key: str  # identifies the row; it stays the same when the wording changes
+    measurement: str
+    conditions: str
+    value: float
+    unit: str = ""  # such as "ms" or "MiB"; empty for a count or a rate
+    peers: dict[str, float] = dataclasses.field(default_factory=dict)  # other systems or probes, in the same run
+    ratio: float | None = None  # Flotilla's value divided by the best peer's value
+    lower_is_better: bool = False
+    goal: Goal | None = None
+
+    def meets_goal(self) -> bool:
+        """Returns whether the goal is met. A figure without a goal meets it."""
+        if self.goal is None:
+            return True
+        seen = self.value if self.goal.of == "value" else self.ratio
+        if seen is None:
+            return False
+        return seen >= self.goal.limit if self.goal.relation == ">=" else seen <= self.goal.limit
+
+
+def report(figure: Figure) -> None:
+    """Prints the figure. Under `make bench`, also saves it at once, so that a later failure does not lose it."""
+    line = json.dumps(dataclasses.asdict(figure), allow_nan=False)
+    print(line, flush=True)
+    if path := os.environ.get(FILE_VARIABLE):
+        with open(path, "a", encoding="utf-8") as file:
+            print(line, file=file)
+
+
+def parse(line: str) -> Figure:
+    """Returns the figure that `report` saved as this line."""
+    fields = json.loads(line)
+    return Figure(**fields | {"goal": fields["goal"] and Goal(**fields["goal"])})
