@@ -18,7 +18,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop instruction-baseline bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -47,6 +47,7 @@ help:
 	@echo 'make chaos-fleet   releases come and go under load for MINUTES=10 while servers, shims, processes and machines die'
 	@echo 'make chaos-containers   PostgreSQL, Redis, Python and Node.js in containers while servers, shims, runc and machines are killed, ROUNDS=5 times'
 	@echo 'make chaos-mutants   bugs put in on purpose must be found by chaos in MUTANT_MINUTES=2 each'
+	@echo 'make instruction-baseline   accept the current instruction counts, which ./test instructions compares'
 	@echo 'make bench      the benchmarks, beside nginx and HAProxy'
 	@echo 'make bench-raft   writes and reads on three nodes, beside ZooKeeper, etcd and libraft (about 15 minutes)'
 	@echo 'make bench-zookeeper   the ZooKeeper port beside ZooKeeper: writes, reads, watches, sessions, memory'
@@ -169,6 +170,11 @@ chaos-containers: $(MESON_BUILD)
 
 chaos-mutants:
 	tools/sim-mutants --chaos --minutes $(MUTANT_MINUTES)
+
+instruction-baseline: $(MESON_BUILD)
+	tools/bootstrap --test
+	ninja -C build flotilla tests/instructions/lockstep.so
+	tests/instructions/instructions_test.py build/flotilla build/tests/instructions/lockstep.so --update
 
 bench: $(MESON_BUILD)
 	tools/bootstrap --bench

@@ -1,5 +1,5 @@
-# Suites: unit, gate, sim, wire, explore, chaos, fuzz-smoke (docs/internals/testing.md). A test that cannot run here exits with 77, or
-# says so in TAP, and is named, with its reason, in tests/skipped.txt.
+# Suites: unit, gate, sim, wire, explore, instructions, chaos, fuzz-smoke (docs/internals/testing.md). A test that cannot run here exits
+# with 77, or says so in TAP, and is named, with its reason, in tests/skipped.txt.
 # Unit, wire, simulator and fuzz tests are also in a suite named after their subsystem.
 test_lib_inc = include_directories('lib')
 subdir('lib')
@@ -7,6 +7,7 @@ subdir('gates')
 subdir('unit')
 subdir('fuzz')
 subdir('chaos')
+subdir('instructions')
 subdir('witness')
 # The simulator, all profiles: seeds that stay the same, and others that FLOTILLA_TEST_SEED chooses.
 test('sim_fixed', sim_exe, args: ['--seeds', '100'], suite: ['sim', 'raft'], timeout: 300)

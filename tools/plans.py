@@ -8,7 +8,7 @@ import random
 from collections.abc import Sequence
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-SUITES = ("gate", "unit", "sim", "wire", "explore", "chaos", "fuzz-smoke")
+SUITES = ("gate", "unit", "sim", "wire", "explore", "instructions", "chaos", "fuzz-smoke")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -88,6 +88,7 @@ ALL = Plan(budget_s=35 * 60, builds_everything=True, steps=[
     SANITIZED_WIRE,
     Step(RELEASE, "wire", 30, leaves_idle_time=True, tag="unsanitized"),
     EXPLORE,
+    Step(RELEASE, "instructions", 60, leaves_idle_time=True),
     Step(RELEASE, "chaos", 200, leaves_idle_time=True),
     Step(TSAN, "unit", 240, per_core=3, leaves_idle_time=True),
     Step(TSAN, "wire", 60),
@@ -107,7 +108,7 @@ def parse_arguments(words: Sequence[str] | None = None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="./test", description="Build and run the tests; see docs/internals/testing.md.")
     tier = parser.add_mutually_exclusive_group()
     tier.add_argument("--all", action="store_true",
-                      help="add clang-tidy, all wire tests with sanitizers, ThreadSanitizer, random seeds, chaos and fuzzing")
+                      help="add clang-tidy, all wire tests with sanitizers, ThreadSanitizer, random seeds, instruction counts, chaos and fuzzing")
     tier.add_argument("--quick", action="store_true", help="run only the gates and unit tests")
     tier.add_argument("--changed", nargs="?", const="origin/main", metavar="COMMIT",
                       help="run at most two minutes of the tests nearest to the changes since COMMIT (default: origin/main)")

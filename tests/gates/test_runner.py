@@ -170,7 +170,7 @@ def wire_test_is_touched_by_its_subsystem_and_what_it_imports() -> None:
 TESTS = {"gate_style": ["gate"], "core_kv": ["unit", "kv"], "core_stream": ["unit", "queue"], "sim_fixed": ["sim", "raft"],
          "sim_random": ["sim", "raft"], "golden": ["explore", "raft"], "wire_kv": ["wire", "kv", "smoke"],
          "wire_queue": ["wire", "queue", "unsanitized"], "wire_clocks": ["wire", "cluster", "released"], "gate_lint": ["gate"],
-         "failover": ["chaos"], "fuzz_jute": ["fuzz-smoke", "zookeeper"]}
+         "failover": ["chaos"], "instruction_counts": ["instructions"], "fuzz_jute": ["fuzz-smoke", "zookeeper"]}
 
 
 def _events(*words: str) -> list[str]:
