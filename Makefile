@@ -18,7 +18,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop instruction-baseline bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -48,7 +48,8 @@ help:
 	@echo 'make chaos-containers   PostgreSQL, Redis, Python and Node.js in containers while servers, shims, runc and machines are killed, ROUNDS=5 times'
 	@echo 'make chaos-mutants   bugs put in on purpose must be found by chaos in MUTANT_MINUTES=2 each'
 	@echo 'make instruction-baseline   accept the current instruction counts, which ./test instructions compares'
-	@echo 'make bench      the benchmarks, beside nginx and HAProxy'
+	@echo 'make bench      measure the headline figures, and write them into the READMEs and docs/performance.md (8 minutes)'
+	@echo 'make bench-general   writes on both I/O backends, the cost of TLS, the gateway, and single modules'
 	@echo 'make bench-raft   writes and reads on three nodes, beside ZooKeeper, etcd and libraft (about 15 minutes)'
 	@echo 'make bench-zookeeper   the ZooKeeper port beside ZooKeeper: writes, reads, watches, sessions, memory'
 	@echo 'make bench-queue   the NATS port beside nats-server: messages, requests, streams on one node and on three'
@@ -176,7 +177,14 @@ instruction-baseline: $(MESON_BUILD)
 	ninja -C build flotilla tests/instructions/lockstep.so
 	tests/instructions/instructions_test.py build/flotilla build/tests/instructions/lockstep.so --update
 
+# Meson looks again for the libraries of the load generators, which tools/bootstrap may just have installed.
 bench: $(MESON_BUILD)
+	tools/bootstrap --bench --test
+	meson setup --reconfigure build >build/reconfigure.log
+	ninja -C build flotilla tests/chaos/fabric $$(ninja -C build -t targets all | sed -n 's|^\(bench/.*\): c_LINKER.*|\1|p')
+	bench/report
+
+bench-general: $(MESON_BUILD)
 	tools/bootstrap --bench
 	ninja -C build
 	bench/run

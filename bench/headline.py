@@ -1,7 +1,7 @@
 """Passes headline figures from a benchmark script to `make bench`, which writes them into the documentation.
 
 `make bench` runs each script with the single argument `--headline`. The script then measures its headline figures with
-default settings, within 60 s, and calls `report` as soon as it has each figure:
+default settings, within its time in headline_run.py, and calls `report` as soon as it has each figure:
 
     headline.report(headline.Figure(
         key="write-100", measurement="Durable writes per second", conditions="100-byte values, 4,096 in flight",
@@ -47,6 +47,19 @@ class Figure:
         if seen is None:
             return False
         return seen >= self.goal.limit if self.goal.relation == ">=" else seen <= self.goal.limit
+
+    def with_unit(self, number: float) -> str:
+        return f"{rounded(number)} {self.unit}".rstrip()
+
+    def goal_text(self) -> str:
+        """Returns a text such as "≥ 10×" or "≤ 150 ms". The figure must have a goal."""
+        unit = "×" if self.goal.of == "ratio" else f" {self.unit}".rstrip()
+        return f"{'≥' if self.goal.relation == '>=' else '≤'} {self.goal.limit:,g}{unit}"
+
+
+def rounded(number: float) -> str:
+    """Returns the number with at least three significant digits, or with two decimals if it is below 1."""
+    return f"{number:,.{0 if number >= 100 else 1 if number >= 10 else 2}f}"
 
 
 def report(figure: Figure) -> None:

@@ -27,3 +27,5 @@ test('runner_counts', python, args: [files('test_runner.py')], suite: 'gate', pr
   env: {'PYTHONDONTWRITEBYTECODE': '1'})
 test('runner_retries', python, args: [files('test_retries.py')], suite: 'gate', protocol: 'tap', timeout: 90,
   env: {'PYTHONDONTWRITEBYTECODE': '1'})
+test('bench_report', python, args: [files('test_bench_report.py')], suite: 'gate', protocol: 'tap', timeout: 180,
+  env: {'PYTHONDONTWRITEBYTECODE': '1'})

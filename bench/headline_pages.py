@@ -1,0 +1,81 @@
+"""Writes the headline table between the markers of the READMEs and docs/performance.md, and writes the chart."""
+
+import dataclasses
+import pathlib
+import textwrap
+from collections.abc import Callable
+
+import headline
+import headline_chart
+import headline_chinese
+
+BEGIN, END = "<!-- make bench: begin -->", "<!-- make bench: end -->"
+CHART = "docs/pictures/performance.svg"
+COLUMNS = ("Measurement", "Conditions", "Flotilla", "Compared with", "Ratio", "Goal")
+ORIGIN = ("`make bench` measured commit `{commit}` on {date}. The machine had {cores} cores ({cpu}), {memory} GiB of memory, "
+          "Linux {kernel}, and a load average of {load} at the start.")
+FAILURE = "**This run is incomplete: {scripts} failed.**"
+# The section of docs/performance.md that has the method, by the beginning of a figure's key. The first match counts.
+METHODS = {"write": "writes", "read": "reads", "memory": "memory", "failover": "failover", "proxy": "gateway",
+           "publish-disk": "bytes-written", "publish": "streams", "log": "logs"}
+
+
+@dataclasses.dataclass(frozen=True)
+class Run:
+    facts: dict[str, str]  # the fields of ORIGIN
+    figures: list[headline.Figure]
+    failed: list[str]  # names of scripts
+
+
+@dataclasses.dataclass(frozen=True)
+class Page:
+    path: str
+    chart: str  # relative to the page
+    translate: Callable[[str], str] = str
+    links_methods: bool = False
+
+
+PAGES = (Page("README.md", CHART),
+         Page("README.zh-CN.md", CHART, translate=headline_chinese.translate),
+         Page("docs/performance.md", CHART.removeprefix("docs/"), links_methods=True))
+
+
+def goal_cell(figure: headline.Figure, page: Page) -> str:
+    if figure.goal is None:
+        return ""
+    verdict = page.translate("met") if figure.meets_goal() else f"**{page.translate('missed')}**"
+    return f"{figure.goal_text()}: {verdict}"
+
+
+def row(figure: headline.Figure, page: Page) -> list[str]:
+    name = page.translate(figure.measurement)
+    method = next((anchor for start, anchor in METHODS.items() if figure.key.startswith(start)), None)
+    return [f"[{name}](#{method})" if page.links_methods and method else name,
+            page.translate(figure.conditions),
+            figure.with_unit(figure.value),
+            "; ".join(f"{page.translate(peer)} {figure.with_unit(value)}" for peer, value in figure.peers.items()),
+            "" if figure.ratio is None else f"{headline.rounded(figure.ratio)}×",
+            goal_cell(figure, page)]
+
+
+def section(run: Run, page: Page) -> str:
+    """Returns the Markdown that belongs between the page's markers."""
+    rows = [list(map(page.translate, COLUMNS)), *(row(figure, page) for figure in run.figures)]
+    table = ["| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |" for cells in rows]
+    table.insert(1, "|---" * len(COLUMNS) + "|")
+    blocks = [f"![{page.translate('Bar charts of the figures in the table below')}]({page.chart})", "\n".join(table),
+              textwrap.fill(page.translate(ORIGIN).format(**run.facts), 120, break_long_words=False, break_on_hyphens=False)]
+    if run.failed:
+        blocks.append(page.translate(FAILURE).format(scripts=", ".join(f"`bench/{name}`" for name in run.failed)))
+    return "\n\n".join(blocks)
+
+
+def write(root: pathlib.Path, run: Run) -> None:
+    (root / CHART).write_text(headline_chart.draw(run.figures), encoding="utf-8")
+    for page in PAGES:
+        path = root / page.path
+        before, _, rest = path.read_text(encoding="utf-8").partition(BEGIN)
+        _, end, after = rest.partition(END)
+        if not end:
+            raise SystemExit(f"bench/report: {page.path} needs the lines {BEGIN} and {END}: add them, and run bench/report --resume")
+        path.write_text(f"{before}{BEGIN}\n\n{section(run, page)}\n\n{END}{after}", encoding="utf-8")

@@ -1,0 +1,91 @@
+#!/usr/bin/env python3
+"""Tests bench/report with scripts that stand in for the benchmarks, on copies of the real pages."""
+
+import contextlib
+import io
+import pathlib
+import shutil
+import sys
+import tempfile
+import unittest.mock
+import xml.etree.ElementTree
+from collections.abc import Iterator
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path[:0] = [str(ROOT / "bench"), str(ROOT / "tests" / "lib")]
+import headline_pages  # noqa: E402
+import headline_run  # noqa: E402
+import rig  # noqa: E402
+
+
+def put_script(root: pathlib.Path, name: str, value: int = 30, ending: str = "") -> None:
+    script = root / "bench" / name
+    script.write_text(f"""#!{sys.executable}
+import signal, sys
+sys.path.insert(0, {str(ROOT / "bench")!r})
+from headline import Figure, Goal, report
+report(Figure("{name}", "Rate of {name}", "a < b", {value}, peers={{"etcd": 10}}, ratio={value / 10}, goal=Goal("ratio", ">=", 2)))
+{ending}
+""")
+    script.chmod(0o755)
+
+
+@contextlib.contextmanager
+def project() -> Iterator[pathlib.Path]:
+    with tempfile.TemporaryDirectory() as folder:
+        root = pathlib.Path(folder)
+        for name in ("bench", "docs/pictures"):
+            (root / name).mkdir(parents=True)
+        for page in headline_pages.PAGES:
+            shutil.copy(ROOT / page.path, root / page.path)
+        for name in headline_run.SCRIPTS:
+            put_script(root, name)
+        yield root
+
+
+def report(root: pathlib.Path, *words: str) -> tuple[int, str]:
+    """Returns the exit status and the README."""
+    with contextlib.redirect_stdout(io.StringIO()), contextlib.redirect_stderr(io.StringIO()), unittest.mock.patch("os.sync"):
+        return headline_run.main(list(words), root), (root / "README.md").read_text()
+
+
+def outside_markers(path: pathlib.Path) -> tuple[str, str]:
+    text = path.read_text()
+    return text.partition(headline_pages.BEGIN)[0], text.partition(headline_pages.END)[2]
+
+
+def every_page_gets_the_figures_and_keeps_its_other_text() -> None:
+    with project() as root:
+        put_script(root, "logs", value=15)
+        status, readme = report(root)
+        assert status == 0 and "incomplete" not in readme, readme
+        assert "| Rate of raft | a < b | 30.0 | etcd 10.0 | 3.00× | ≥ 2×: met |" in readme, readme
+        assert "| 1.50× | ≥ 2×: **missed** |" in readme, readme
+        for page in headline_pages.PAGES:
+            assert (root / page.path).read_text().count("Rate of") == len(headline_run.SCRIPTS), page.path
+            assert outside_markers(root / page.path) == outside_markers(ROOT / page.path), page.path
+        assert "a < b" in xml.etree.ElementTree.parse(root / headline_pages.CHART).getroot().itertext()
+
+
+def failed_scripts_lose_no_reported_figure_and_can_be_repeated() -> None:
+    with project() as root:
+        put_script(root, "raft", ending="sys.exit(3)")
+        (root / "bench" / "queue").unlink()
+        status, readme = report(root)
+        assert status == 1 and "`bench/raft`, `bench/queue` failed" in readme, readme
+        assert "Rate of raft" in readme and "Rate of logs" in readme and "Rate of queue" not in readme, readme
+        for name in headline_run.SCRIPTS:
+            put_script(root, name, value=77)
+        status, readme = report(root, "--resume")
+        assert status == 0 and readme.count("| 77.0 |") == 2 and readme.count("| 30.0 |") == len(headline_run.SCRIPTS) - 2, readme
+
+
+def script_that_hangs_is_stopped() -> None:
+    with project() as root:
+        put_script(root, "raft", ending="signal.pause()")
+        failure = headline_run.run_script(root, root, "raft", limit_s=1)
+        assert failure == "was stopped after 1 s", failure
+
+
+sys.exit(rig.run_cases([every_page_gets_the_figures_and_keeps_its_other_text,
+                        failed_scripts_lose_no_reported_figure_and_can_be_repeated, script_that_hangs_is_stopped]))
