@@ -5,7 +5,7 @@ import html
 import headline
 
 COLUMNS, PANEL_WIDTH, MARGIN = 2, 420, 20
-LABEL_WIDTH, BAR_WIDTH = 130, 190
+LABEL_WIDTH, BAR_WIDTH = 160, 160
 HEADING_HEIGHT, BAR_PITCH, BAR_HEIGHT, PANEL_GAP = 40, 18, 12, 18
 # The image has its own background, because a page's theme need not be the one that the browser reports to an image.
 STYLE = """
@@ -40,7 +40,7 @@ def panel(figure: headline.Figure, x: float, y: float) -> list[str]:
     bars, goal = [("Flotilla", figure.value), *figure.peers.items()], goal_value(figure)
     scale = BAR_WIDTH / (max(goal or 0, *(value for _, value in bars)) or 1)
     shapes = [text(x, y + 13, f"{figure.measurement} {'↓' if figure.lower_is_better else '↑'}", "title"),
-              text(x, y + 30, figure.conditions, "note")]
+              text(x, y + 30, figure.conditions.replace("`", ""), "note")]
     left = x + LABEL_WIDTH
     for position, (name, value) in enumerate(bars):
         top = y + HEADING_HEIGHT + position * BAR_PITCH
