@@ -38,22 +38,27 @@ struct bytes js_origin_subject(const struct stream_origin *origin, struct bytes 
     return subject;
 }
 
-/* Validates a transform against the filters of the earlier ones. Returns 0 if it is valid. */
-static enum js_error error_of_transform(const struct js_mapping *mapping, struct bytes earlier,
-                                        bool is_mirror)
+static struct js_origins_fault fault_of(enum js_error error)
+{
+    return (struct js_origins_fault){.error = error};
+}
+
+/* Validates a transform against the filters of the earlier ones. */
+static struct js_origins_fault check_transform(const struct js_mapping *mapping,
+                                               struct bytes earlier, bool is_mirror)
 {
     if (!subject_is_filter(mapping->from)) {
-        return is_mirror ? JS_ERR_MIRROR_FILTER : JS_ERR_SOURCE_FILTER;
+        return fault_of(is_mirror ? JS_ERR_MIRROR_FILTER : JS_ERR_SOURCE_FILTER);
     }
     if (mapping->to.len > 0 && !js_mapping_is_valid(mapping)) {
-        return is_mirror ? JS_ERR_MIRROR_DESTINATION : JS_ERR_SOURCE_DESTINATION;
+        return fault_of(is_mirror ? JS_ERR_MIRROR_DESTINATION : JS_ERR_SOURCE_DESTINATION);
     }
     for (struct bytes other; stream_list_next(&earlier, &other);) {
         if (subject_is_subset(other, mapping->from) || subject_is_subset(mapping->from, other)) {
-            return is_mirror ? JS_ERR_MIRROR_OVERLAP : JS_ERR_SOURCE_OVERLAP;
+            return fault_of(is_mirror ? JS_ERR_MIRROR_OVERLAP : JS_ERR_SOURCE_OVERLAP);
         }
     }
-    return 0;
+    return (struct js_origins_fault){.text = NULL};
 }
 
 static struct js_origins_fault invalid_config(const char *text)
@@ -80,7 +85,7 @@ static struct js_origins_fault write_with_transforms(struct writer *w, struct st
         *ok = *ok && json_is_object(json_array_get(list, i));
         js_field_mapping(json_array_get(list, i), &mapping, ok);
         mapping.from = mapping.from.len > 0 ? mapping.from : BYTES_LITERAL(">");
-        fault.error = error_of_transform(&mapping, buf_bytes(&filters), is_mirror);
+        fault = check_transform(&mapping, buf_bytes(&filters), is_mirror);
         write_raw(&from, bytes_of(" ", i > 0 ? 1 : 0));
         write_raw(&from, mapping.from);
         write_blob(&to, mapping.to);
