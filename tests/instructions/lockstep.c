@@ -12,8 +12,6 @@
 #include <sys/epoll.h>
 #include <sys/random.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
@@ -147,15 +145,4 @@ ssize_t getrandom(void *buffer, size_t length, unsigned int flags)
         ((uint8_t *)buffer)[i] = (uint8_t)(bits >> 56);
     }
     return (ssize_t)length;
-}
-
-/* Hides support for direct I/O, so that the node takes the same path on every file system. */
-int statx(int dirfd, const char *restrict path, int flags, unsigned int mask,
-          struct statx *restrict buf)
-{
-    const int rc = (int)syscall(SYS_statx, dirfd, path, flags, mask, buf);
-    if (rc == 0) {
-        buf->stx_mask &= ~STATX_DIOALIGN;
-    }
-    return rc;
 }
