@@ -1,6 +1,7 @@
 # The modules of format: parsers of data formats.
 modules = [
   'proto/protobuf',
+  'proto/request_pack',
   'core/cron',
   'core/hcl',
   'core/shape',

@@ -1,5 +1,6 @@
 # Unit tests of format. tests/unit/meson.build describes the table.
 rows = [
+  {'layer': 'proto', 'names': ['request_pack']},
   {'layer': 'core', 'names': ['timezone']},
   {'layer': 'lib', 'names': ['json_in', 'decompress'], 'timeout': 180},
 ]

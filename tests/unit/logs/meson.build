@@ -4,7 +4,7 @@ rows = [
   {'layer': 'lib', 'names': ['logql_pipeline'], 'timeout': 180},
   {'layer': 'lib', 'names': ['logql_eval'], 'with': logql_rig_dep, 'timeout': 180},
   {'layer': 'lib', 'names': ['trace']},
-  {'layer': 'io', 'names': ['part'], 'with': wal_rig, 'timeout': 120},
+  {'layer': 'io', 'names': ['part', 'part_packs'], 'with': wal_rig, 'timeout': 120},
   {'layer': 'node', 'names': ['logstore'], 'with': [node_rigs, mem_disk_dep], 'timeout': 30},
   {'layer': 'control', 'names': ['ingest', 'tails'], 'with': logs_node_rig, 'backend': 'epoll', 'timeout': 600},
   {'layer': 'control', 'names': ['search'],

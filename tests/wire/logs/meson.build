@@ -1,5 +1,6 @@
 # Wire tests of logs. tests/wire/meson.build describes the table.
 rows = {
+  'wire_access_log': {'tags': ['released'], 'timeout': 1200},
   'wire_alerts': {'timeout': 600},
   'wire_alerts_upgrade': {'tags': ['released'], 'timeout': 1200},
   'wire_builtin_rules': {},

@@ -1,18 +1,15 @@
 /* The access log: one JSON object per request.
  *
- * Place: proxy/report. Lines gather in a page, which goes to the file's thread when it is full, or
- * a tenth of a second after its first line. */
+ * Entries gather in a page in their binary form (request_pack.h). The page goes to the log store
+ * and the file's thread when it is full, or a tenth of a second after its first entry. */
 #include "access_log/log.h"
 
 #include "access_log/log_file.h"
 #include "check/check.h"
-#include "mem/mem.h"
 #include "proxy_headers/identity.h"
 #include "proxy_headers/ids.h"
-#include "proxy_io/pen.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
-#include "text/text.h"
 #include "upstream/endpoint.h"
 #include "upstream/service.h"
 #include "json/json_out.h"
@@ -22,15 +19,14 @@
 enum {
     METHOD_MAX = 32,
     HOST_MAX = 255,
-    LOGGED_PATH_MAX = 256,
-    LINE_MAX_BYTES = 10240
+    LOGGED_PATH_MAX = 256
 };
 
-/* All texts, six times escaped ("\\u0001"), and the rest of a line. */
+/* All texts, six times escaped ("\\u0001"), and the addresses and codes. */
 _Static_assert(6 * (GW_REQUEST_ID_MAX + METHOD_MAX + HOST_MAX + LOGGED_PATH_MAX + ROUTE_ID_MAX +
                     GW_SERVICE_NAME_MAX + AUTH_SUBJECT_MAX) +
                        1024 <=
-                   LINE_MAX_BYTES,
+                   REQUEST_TEXTS_BYTES_MAX,
                "a line always fits");
 
 static void give_page(struct gateway_edge *edge)
@@ -51,24 +47,13 @@ static void on_timer(struct loop_timer *timer)
 void gw_log_init(struct gateway_edge *edge, struct gateway_log *to)
 {
     edge->log.to = to;
-    buf_init(&edge->log.quoted, LINE_MAX_BYTES);
+    buf_init(&edge->log.quoted, REQUEST_TEXTS_BYTES_MAX);
 }
 
 void gw_log_done(struct gateway_edge *edge)
 {
     give_page(edge);
     buf_done(&edge->log.quoted);
-}
-
-static struct bytes log_stamp(struct gateway_edge *edge)
-{
-    struct gw_log *log = &edge->log;
-    clk_ms now = loop_wall_ms(edge->loop);
-    if (log->stamp_ms != now) {
-        log->stamp_ms = now;
-        text_utc(now, log->stamp);
-    }
-    return bytes_of(log->stamp, sizeof(log->stamp) - 1);
 }
 
 /* The highest bit of a byte is set where it, or one before it, is no plain one: a control, a quote,
@@ -87,7 +72,9 @@ static bool is_plain(struct bytes text)
     uint64_t eight = UINT64_C(0x6161616161616161);
     uint64_t found = 0;
     if (text.len < sizeof(eight)) {
-        memcpy(&eight, text.len > 0 ? text.data : (const void *)"", text.len);
+        for (size_t i = 0; i < text.len; i++) {
+            eight = eight << 8 | text.data[i];
+        }
         return not_plain(eight) == 0;
     }
     for (size_t i = 0; i + sizeof(eight) < text.len; i += sizeof(eight)) {
@@ -98,118 +85,91 @@ static bool is_plain(struct bytes text)
     return (found | not_plain(eight)) == 0;
 }
 
-/* Between quotes. Long ones are cut: a line always fits. */
-static void put_text(struct gateway_edge *edge, struct pen *pen, struct bytes text, size_t max)
+/* Returns the first `max` bytes of the text as the contents of a JSON string. The result is valid
+ * until `quoted` is cleared. */
+static struct bytes escaped(struct buf *quoted, struct bytes text, size_t max)
 {
     text.len = text.len < max ? text.len : max;
     if (is_plain(text)) {
-        pen_put(pen, text);
-        return;
+        return text;
     }
-    struct buf *quoted = &edge->log.quoted;
+    /* The buffer must not move, because the entry's other texts may point into it. */
+    const size_t start = quoted->len;
+    CHECK_OK(buf_reserve(quoted, quoted->max - start));
     struct json_out out;
-    buf_clear(quoted);
     json_out_init(&out, quoted, false);
     json_out_bytes(&out, text);
     CHECK(out.err == ERR_OK);
-    pen_put(pen, bytes_of(quoted->data + 1, quoted->len - 2));
+    return bytes_of(quoted->data + start + 1, quoted->len - start - 2);
 }
 
-static void put_number(struct pen *pen, uint64_t value)
+/* Sets the flags, and the IDs that make the entry a span of its trace. */
+static void set_ids(struct request_entry *entry, const struct gw_exchange *ex)
 {
-    char digits[TEXT_U64_MAX];
-    pen_put(pen, text_u64(value, digits));
+    entry->flags = (ex->sampled ? REQUEST_IS_SAMPLED : 0u) |
+                   (ex->has_grpc_status ? REQUEST_HAS_GRPC_STATUS : 0u);
+    if (ex->trace_id.len == 0) {
+        return;
+    }
+    entry->flags |= REQUEST_HAS_TRACE;
+    request_id_from_hex(ex->trace_id.data, sizeof(entry->trace_id), entry->trace_id);
+    request_id_from_hex(ex->span_id, sizeof(entry->span_id), entry->span_id);
+    if (!ex->trace_is_ours) {
+        entry->flags |= REQUEST_HAS_PARENT;
+        request_id_from_hex(ex->parent_id, sizeof(entry->parent_id), entry->parent_id);
+    }
+    entry->flags |= bytes_eq(ex->request_id, ex->trace_id) ? REQUEST_ID_IS_TRACE_ID : 0u;
 }
 
-/* Writes the fields that make the line a span of its trace. */
-static void put_span(struct pen *pen, const struct gw_exchange *ex)
+static void set_texts(struct request_entry *entry, const struct gw_exchange *ex)
 {
-    PEN_PUT(pen, "\",\"trace_id\":\"");
-    pen_put(pen, ex->trace_id);
-    PEN_PUT(pen, "\",\"span_id\":\"");
-    pen_put(pen, bytes_of(ex->span_id, ex->trace_id.len > 0 ? sizeof(ex->span_id) : 0));
-    if (ex->trace_id.len > 0 && !ex->trace_is_ours) {
-        PEN_PUT(pen, "\",\"parent_id\":\"");
-        pen_put(pen, bytes_of(ex->parent_id, sizeof(ex->parent_id)));
-    }
-    pen_put(pen, ex->sampled ? BYTES_LITERAL("\",\"sampled\":true")
-                             : BYTES_LITERAL("\",\"sampled\":false"));
+    const struct bytes none = {NULL, 0};
+    struct bytes *texts = entry->texts;
+    struct buf *quoted = &ex->edge->log.quoted;
+    buf_clear(quoted);
+    texts[REQUEST_ID] = (entry->flags & REQUEST_ID_IS_TRACE_ID) != 0
+                            ? none
+                            : escaped(quoted, ex->request_id, GW_REQUEST_ID_MAX);
+    texts[REQUEST_CLIENT] = ex->ip;
+    texts[REQUEST_METHOD] = escaped(quoted, ex->method, METHOD_MAX);
+    texts[REQUEST_HOST] = escaped(quoted, ex->host, HOST_MAX);
+    texts[REQUEST_PATH] = escaped(quoted, ex->path, LOGGED_PATH_MAX);
+    texts[REQUEST_REASON] = ex->reason != NULL ? bytes_of_str(ex->reason) : none;
+    texts[REQUEST_SUBJECT] = escaped(quoted, gw_identity_subject(ex), AUTH_SUBJECT_MAX);
+    texts[REQUEST_ROUTE] =
+        ex->match.rule != NULL ? escaped(quoted, ex->match.rule->route.id, ROUTE_ID_MAX) : none;
+    texts[REQUEST_SERVICE] = escaped(quoted, ex->service_name, GW_SERVICE_NAME_MAX);
+    texts[REQUEST_ENDPOINT] = ex->endpoint != NULL ? bytes_of_str(ex->endpoint->addr_text) : none;
+    texts[REQUEST_BREAKER] = ex->reason != NULL && ex->service != NULL
+                                 ? bytes_of_str(breaker_state_name(ex->judge->breaker.own.state))
+                                 : none;
 }
 
-static void put_what(struct gateway_edge *edge, struct pen *pen, const struct gw_exchange *ex)
+static void set_numbers(struct request_entry *entry, const struct gw_exchange *ex)
 {
-    PEN_PUT(pen, "{\"time\":\"");
-    pen_put(pen, log_stamp(edge));
-    PEN_PUT(pen, "\",\"request_id\":\"");
-    put_text(edge, pen, ex->request_id, GW_REQUEST_ID_MAX);
-    put_span(pen, ex);
-    PEN_PUT(pen, ",\"client\":\"");
-    pen_put(pen, ex->ip);
-    PEN_PUT(pen, "\",\"method\":\"");
-    put_text(edge, pen, ex->method, METHOD_MAX);
-    PEN_PUT(pen, "\",\"host\":\"");
-    put_text(edge, pen, ex->host, HOST_MAX);
-    PEN_PUT(pen, "\",\"path\":\"");
-    put_text(edge, pen, ex->path, LOGGED_PATH_MAX);
-    PEN_PUT(pen, "\",\"status\":");
-    put_number(pen, ex->status);
-    if (ex->has_grpc_status) {
-        PEN_PUT(pen, ",\"grpc_status\":");
-        put_number(pen, ex->grpc_status);
-    }
-    PEN_PUT(pen, ",\"reason\":\"");
-    pen_put(pen, bytes_of_str(ex->reason != NULL ? ex->reason : ""));
-}
-
-static void put_who(struct gateway_edge *edge, struct pen *pen, const struct gw_exchange *ex)
-{
-    const struct bytes subject = gw_identity_subject(ex);
-    if (subject.len > 0) {
-        PEN_PUT(pen, "\",\"subject\":\"");
-        put_text(edge, pen, subject, AUTH_SUBJECT_MAX);
-    }
-    PEN_PUT(pen, "\",\"route\":\"");
-    if (ex->match.rule != NULL) {
-        put_text(edge, pen, ex->match.rule->route.id, ROUTE_ID_MAX);
-    }
-    PEN_PUT(pen, "\",\"service\":\"");
-    put_text(edge, pen, ex->service_name, GW_SERVICE_NAME_MAX);
-    PEN_PUT(pen, "\",\"endpoint\":\"");
-    pen_put(pen, bytes_of_str(ex->endpoint != NULL ? ex->endpoint->addr_text : ""));
-    PEN_PUT(pen, "\",\"attempts\":");
-    put_number(pen, ex->attempts);
-    if (ex->reason != NULL && ex->service != NULL) {
-        PEN_PUT(pen, ",\"breaker\":\"");
-        pen_put(pen, bytes_of_str(breaker_state_name(ex->judge->breaker.own.state)));
-        PEN_PUT(pen, "\"");
-    }
-}
-
-static void put_measures(struct pen *pen, const struct gw_exchange *ex)
-{
-    clk_ns now = loop_now(ex->edge->loop);
-    PEN_PUT(pen, ",\"duration_us\":");
-    put_number(pen, (now - ex->since) / 1000);
-    PEN_PUT(pen, ",\"first_byte_us\":");
-    put_number(pen, ((ex->answered > 0 ? ex->answered : now) - ex->since) / 1000);
-    PEN_PUT(pen, ",\"upstream_us\":");
-    put_number(pen, ex->upstream_time / 1000);
-    PEN_PUT(pen, ",\"bytes_in\":");
-    put_number(pen, ex->bytes_in);
-    PEN_PUT(pen, ",\"bytes_out\":");
-    put_number(pen, ex->bytes_out);
-    PEN_PUT(pen, "}\n");
+    const clk_ns now = loop_now(ex->edge->loop);
+    uint64_t *numbers = entry->numbers;
+    entry->time_ms = loop_wall_ms(ex->edge->loop);
+    numbers[REQUEST_STATUS] = ex->status;
+    numbers[REQUEST_GRPC_STATUS] = ex->has_grpc_status ? ex->grpc_status : 0;
+    numbers[REQUEST_ATTEMPTS] = ex->attempts;
+    numbers[REQUEST_DURATION_US] = (now - ex->since) / 1000;
+    numbers[REQUEST_FIRST_BYTE_US] = ((ex->answered > 0 ? ex->answered : now) - ex->since) / 1000;
+    numbers[REQUEST_UPSTREAM_US] = ex->upstream_time / 1000;
+    numbers[REQUEST_BYTES_IN] = ex->bytes_in;
+    numbers[REQUEST_BYTES_OUT] = ex->bytes_out;
 }
 
 /* The one that has room for a line. */
 static struct gw_page *page_of(struct gateway_edge *edge)
 {
     struct gw_log *log = &edge->log;
-    if (log->page != NULL && GW_PAGE_BYTES - log->page->len < LINE_MAX_BYTES) {
+    if (log->page != NULL &&
+        log->page->bytes + GW_PAGE_BYTES - log->page->packer.end < REQUEST_PACK_GROWTH_MAX) {
         give_page(edge);
     }
     if (log->page == NULL) {
-        log->page = mem_alloc(sizeof(*log->page));
+        log->page = gw_page_new();
         loop_timer_set(edge->loop, &log->timer, loop_now(edge->loop) + PAGE_TIME, on_timer);
     }
     return log->page;
@@ -231,10 +191,10 @@ void gw_log_exchange(const struct gw_exchange *ex)
         return;
     }
     struct gw_page *page = page_of(edge);
-    struct pen pen = {page->bytes + page->len, page->bytes + GW_PAGE_BYTES};
-    put_what(edge, &pen, ex);
-    put_who(edge, &pen, ex);
-    put_measures(&pen, ex);
-    page->len = (size_t)(pen.at - page->bytes);
+    struct request_entry entry;
+    set_ids(&entry, ex);
+    set_texts(&entry, ex);
+    set_numbers(&entry, ex);
+    request_packer_add(&page->packer, &entry);
     page->lines++;
 }

@@ -25,21 +25,48 @@ struct gateway_log {
     struct metric_entry entry;
 };
 
-/* Returns how many lines the file did not take. */
-static uint32_t write_page(int fd, const struct gw_page *page)
+static struct bytes packs_of(const struct gw_page *page)
+{
+    return bytes_of(page->bytes, (size_t)(page->packer.end - page->bytes));
+}
+
+/* Writes and empties `text`. Returns how many lines the file did not take. */
+static uint32_t write_lines(int fd, struct buf *text)
 {
     size_t done = 0;
     uint32_t lost = 0;
-    while (done < page->len) {
-        ssize_t n = write(fd, page->bytes + done, page->len - done);
+    while (done < text->len) {
+        ssize_t n = write(fd, text->data + done, text->len - done);
         if (n <= 0 && errno != EINTR) {
             break;
         }
         done += n > 0 ? (size_t)n : 0;
     }
-    for (size_t i = done; i < page->len; i++) {
-        lost += page->bytes[i] == '\n' ? 1 : 0;
+    for (size_t i = done; i < text->len; i++) {
+        lost += text->data[i] == '\n' ? 1 : 0;
     }
+    buf_clear(text);
+    return lost;
+}
+
+/* Returns how many lines the file did not take. */
+static uint32_t write_page(int fd, const struct gw_page *page)
+{
+    uint32_t lost = 0;
+    struct buf text;
+    buf_init(&text, GW_PAGE_BYTES);
+    CHECK_OK(buf_reserve(&text, GW_PAGE_BYTES));
+    struct request_pack pack;
+    for (struct bytes packs = packs_of(page); request_pack_next(&packs, &pack);) {
+        struct request_cursor cursor;
+        for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor);) {
+            lost += GW_PAGE_BYTES - text.len <= REQUEST_LINE_BYTES_MAX ? write_lines(fd, &text) : 0;
+            text.len += request_line_render(&cursor.entry, text.data + text.len).len;
+            text.data[text.len++] = '\n';
+        }
+    }
+    lost += write_lines(fd, &text);
+    buf_done(&text);
     return lost;
 }
 
@@ -103,10 +130,19 @@ void gateway_log_add_metrics(struct gateway_log *log, struct metrics_set *set)
     metrics_add(set, &log->entry);
 }
 
+struct gw_page *gw_page_new(void)
+{
+    struct gw_page *page = mem_resize(NULL, sizeof(*page));
+    list_init(&page->link);
+    page->packer = request_packer_at(page->bytes);
+    page->lines = 0;
+    return page;
+}
+
 void gw_page_give(struct gateway_log *log, struct gw_page *page)
 {
     if (log->reader.read != NULL) {
-        log->reader.read(log->reader.self, bytes_of(page->bytes, page->len));
+        log->reader.read(log->reader.self, packs_of(page));
     }
     if (log->fd < 0) {
         mem_free(page);

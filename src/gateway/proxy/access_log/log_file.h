@@ -1,14 +1,15 @@
 /* Writes the access log file on a dedicated thread.
  *
- * Edge threads collect lines in pages and hand the pages to the writer thread, so a slow disk or an
- * unread pipe delays no request. At most GW_PAGES_MAX pages wait; further lines are dropped and
- * counted. A page holds only whole lines and is written with one write(2), so several processes may
- * share a file that is opened for appending. */
+ * Edge threads collect packs of entries (request_pack.h) in pages and hand the pages to the writer
+ * thread, so a slow disk or an unread pipe delays no request. At most GW_PAGES_MAX pages wait;
+ * further lines are dropped and counted. The writer thread renders the entries, and each write(2)
+ * holds only whole lines, so several processes may share a file that is opened for appending. */
 #ifndef ACCESS_LOG_LOG_FILE_H
 #define ACCESS_LOG_LOG_FILE_H
 
 #include "bytes/bytes.h"
 #include "list/list.h"
+#include "request_pack/request_pack.h"
 
 #include <stddef.h>
 #include <stdint.h>
@@ -23,15 +24,15 @@ enum {
 
 struct gw_page {
     struct list link;
-    size_t len;
+    struct request_packer packer; /* writes to `bytes` */
     uint32_t lines;
     uint8_t bytes[GW_PAGE_BYTES];
 };
 
-/* An additional consumer of the access log. `read` gets the lines of each page, borrowed, on the
+/* An additional consumer of the access log. `read` gets the packs of each page, borrowed, on the
  * thread that submits the page. */
 struct gateway_log_reader {
-    void (*read)(void *self, struct bytes lines); /* NULL if there is no such consumer */
+    void (*read)(void *self, struct bytes packs); /* NULL if there is no such consumer */
     void *self;
 };
 
@@ -44,7 +45,9 @@ struct gateway_log *gateway_log_new(int fd, struct gateway_log_reader reader);
 void gateway_log_free(struct gateway_log *log);
 void gateway_log_add_metrics(struct gateway_log *log, struct metrics_set *set);
 
-/* Submits a page for writing and takes ownership of it; it must come from mem_alloc. May be called
+/* Creates an empty page; the caller owns it. */
+struct gw_page *gw_page_new(void);
+/* Submits a page for writing and takes ownership of it. May be called
  * on any thread, and does not wait for the file. */
 void gw_page_give(struct gateway_log *log, struct gw_page *page);
 

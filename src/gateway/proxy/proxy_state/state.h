@@ -43,9 +43,7 @@ struct gw_log {
     struct gateway_log *to; /* the shared log; NULL if logging is off */
     struct gw_page *page;   /* the page being filled, or NULL */
     struct loop_timer timer;
-    clk_ms stamp_ms; /* the time that `stamp` shows */
-    char stamp[25];
-    struct buf quoted; /* scratch buffer for escaping text */
+    struct buf quoted; /* the escaped texts of the current entry */
 };
 
 /* The metrics of one edge thread. */

@@ -2,34 +2,33 @@
  * See journal.h. */
 #include "journal/journal.h"
 
+#include "level/level.h"
+#include "lines/packed.h"
 #include "log/log_tap.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
 #include "mutex/mutex.h"
+#include "request_pack/request_pack.h"
 #include "text/text.h"
 
 #include <pthread.h>
 
-#define GATHER_TIME CLK_MS(250) /* buffering delay, so that a burst of events needs only one sync */
+/* buffering delay, so that a burst of events needs only one sync */
+#define GATHER_TIME      CLK_MS(250)
+#define REQUESTS_SERVICE BYTES_LITERAL("flotilla-gateway")
 
 enum {
     STAMP_BYTES = 24,
     /* with this many bytes buffered, lines are pushed without further delay */
-    HURRY_BYTES = 256 * 1024
+    HURRY_BYTES = 256 * 1024,
+    /* limit on the lines of the buffered packs, so that they also fit in one batch as text */
+    RENDERED_BYTES_MAX = 12 * 1024 * 1024
 };
 
 enum journal_source {
     JOURNAL_EVENTS,
     JOURNAL_REQUESTS,
     JOURNAL_SOURCES
-};
-
-static const struct {
-    const char *service;
-    size_t stamp_at; /* offset of the timestamp in each line */
-} SOURCES[JOURNAL_SOURCES] = {
-    [JOURNAL_EVENTS] = {"flotilla", 0},
-    [JOURNAL_REQUESTS] = {"flotilla-gateway", sizeof("{\"time\":\"") - 1},
 };
 
 struct journal {
@@ -45,7 +44,8 @@ struct journal {
     pthread_mutex_t lock; /* guards all fields below */
     /* the controller thread; NULL if the journal is not started */
     struct node_edge *controller_thread;
-    struct buf lines[JOURNAL_SOURCES];
+    struct buf lines[JOURNAL_SOURCES]; /* events as lines of text, requests as packs */
+    size_t rendered_bytes;             /* total length of the lines of the buffered packs */
     struct metric_counter lost;
     struct metric_entry entry;
 };
@@ -69,26 +69,54 @@ static struct bytes next_own_line(struct bytes *lines)
 
 static void plan_journal_push(void *self);
 
-static void write_own_lines(struct journal *journal, enum journal_source source, struct bytes lines)
+static void begin_stream(struct journal *journal, struct bytes service, bool is_packed)
 {
-    struct batch_writer *writer = &journal->push.writer;
     struct label labels[] = {
-        {LABEL_SERVICE, bytes_of_str(SOURCES[source].service)},
-        {BYTES_LITERAL("node"), bytes_of_str(node_config(journal->node)->name)}};
-    struct bytes last_stamp = {NULL, 0};
+        {LABEL_SERVICE, service},
+        {BYTES_LITERAL("node"), bytes_of_str(node_config(journal->node)->name)},
+        LABEL_PACKED};
+    batch_stream_as_is(&journal->push.writer, labels, COUNT_OF(labels) - (is_packed ? 0 : 1));
+}
+
+static void write_events(struct journal *journal, struct bytes lines)
+{
     uint64_t time = 0;
-    batch_stream(writer, labels, COUNT_OF(labels));
+    begin_stream(journal, BYTES_LITERAL("flotilla"), false);
     while (lines.len > 0) {
         const struct bytes line = next_own_line(&lines);
-        CHECK(line.len > SOURCES[source].stamp_at + STAMP_BYTES);
-        const struct bytes stamp = bytes_of(line.data + SOURCES[source].stamp_at, STAMP_BYTES);
-        if (!bytes_eq(stamp, last_stamp) && text_parse_utc_ns(stamp, &time) == ERR_OK) {
-            last_stamp = stamp;
-        }
+        CHECK(line.len > STAMP_BYTES);
+        uint64_t stamp = 0;
+        time = text_parse_utc_ns(bytes_of(line.data, STAMP_BYTES), &stamp) == ERR_OK ? stamp : time;
         /* An event is stored without its leading timestamp, because every log viewer shows the time
          * anyway. */
-        batch_line(writer, (int64_t)time,
-                   source == JOURNAL_EVENTS ? bytes_from(line, STAMP_BYTES + 1) : line, NULL, 0);
+        batch_line(&journal->push.writer, (int64_t)time, bytes_from(line, STAMP_BYTES + 1), NULL,
+                   0);
+    }
+}
+
+static void write_packs(struct journal *journal, struct bytes packs)
+{
+    struct batch_writer *writer = &journal->push.writer;
+    begin_stream(journal, REQUESTS_SERVICE, true);
+    for (struct request_pack pack; request_pack_next(&packs, &pack);) {
+        const uint32_t before = writer->lines;
+        batch_line(writer, (int64_t)CLK_MS(pack.time_ms), pack.whole, NULL, 0);
+        /* The metrics count entries, not packs. */
+        *(writer->lines > before ? &writer->lines : &writer->refused) += pack.count - 1;
+    }
+}
+
+/* Writes the access log as text, which nodes below feature level 3 can read. */
+static void write_rendered(struct journal *journal, struct bytes packs)
+{
+    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    begin_stream(journal, REQUESTS_SERVICE, false);
+    for (struct request_pack pack; request_pack_next(&packs, &pack);) {
+        struct request_cursor cursor;
+        for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor);) {
+            batch_line(&journal->push.writer, (int64_t)CLK_MS(pack.time_ms),
+                       request_line_render(&cursor.entry, room), NULL, 0);
+        }
     }
 }
 
@@ -120,9 +148,15 @@ static bool push_own_lines(struct journal *journal)
         taken[i] = journal->lines[i];
         buf_init(&journal->lines[i], taken[i].max);
     }
+    journal->rendered_bytes = 0;
     mutex_unlock(&journal->lock);
-    for (enum journal_source i = 0; i < JOURNAL_SOURCES; i++) {
-        write_own_lines(journal, i, buf_bytes(&taken[i]));
+    write_events(journal, buf_bytes(&taken[JOURNAL_EVENTS]));
+    if (node_level(journal->node) >= LEVEL_THIRD) {
+        write_packs(journal, buf_bytes(&taken[JOURNAL_REQUESTS]));
+    } else {
+        write_rendered(journal, buf_bytes(&taken[JOURNAL_REQUESTS]));
+    }
+    for (size_t i = 0; i < JOURNAL_SOURCES; i++) {
         buf_done(&taken[i]);
     }
     journal->pushed = journal->push.writer.lines + journal->push.writer.refused;
@@ -179,31 +213,46 @@ static void post_to_journal(struct journal *journal, void (*fn)(void *self))
     NODE_EDGE_MUST_POST(journal->controller_thread, fn, journal);
 }
 
-static void gather_own_lines(struct journal *journal, enum journal_source source,
-                             struct bytes lines)
+/* Buffers the bytes, or returns false if they do not fit. The caller holds the lock. */
+static bool gather(struct journal *journal, enum journal_source source, struct bytes more)
 {
-    mutex_lock(&journal->lock);
     const size_t before = gathered_bytes(journal);
-    if (buf_append(&journal->lines[source], lines) != ERR_OK) {
-        while (lines.len > 0) {
-            (void)next_own_line(&lines);
-            metric_add(&journal->lost, 1);
-        }
-    } else if (journal->controller_thread != NULL &&
-               (before == 0 || (before < HURRY_BYTES && before + lines.len >= HURRY_BYTES))) {
+    if (buf_append(&journal->lines[source], more) != ERR_OK) {
+        return false;
+    }
+    if (journal->controller_thread != NULL &&
+        (before == 0 || (before < HURRY_BYTES && before + more.len >= HURRY_BYTES))) {
         post_to_journal(journal, plan_journal_push);
     }
-    mutex_unlock(&journal->lock);
+    return true;
 }
 
 static void gather_event(void *self, struct bytes line)
 {
-    gather_own_lines(self, JOURNAL_EVENTS, line);
+    struct journal *journal = self;
+    mutex_lock(&journal->lock);
+    metric_add(&journal->lost, gather(journal, JOURNAL_EVENTS, line) ? 0 : 1);
+    mutex_unlock(&journal->lock);
 }
 
-void journal_add_requests(void *journal, struct bytes lines)
+void journal_add_requests(void *self, struct bytes packs)
 {
-    gather_own_lines(journal, JOURNAL_REQUESTS, lines);
+    struct journal *journal = self;
+    size_t count = 0;
+    size_t line_bytes = 0;
+    struct request_pack pack;
+    for (struct bytes rest = packs; request_pack_next(&rest, &pack);) {
+        count += pack.count;
+        line_bytes += pack.line_bytes;
+    }
+    mutex_lock(&journal->lock);
+    if (journal->rendered_bytes + line_bytes <= RENDERED_BYTES_MAX &&
+        gather(journal, JOURNAL_REQUESTS, packs)) {
+        journal->rendered_bytes += line_bytes;
+    } else {
+        metric_add(&journal->lost, count);
+    }
+    mutex_unlock(&journal->lock);
 }
 
 struct journal *journal_new(void)

@@ -25,8 +25,8 @@ void journal_free(struct journal *journal);
 void journal_start(struct journal *journal, struct node *node, struct ingest *ingest);
 void journal_stop(struct journal *journal, void (*on_stopped)(void *self), void *self);
 
-/* Copies complete lines of the access log into the journal. `journal` points to a struct journal.
- * May be called on any thread. */
-void journal_add_requests(void *journal, struct bytes lines);
+/* Copies packs of access log entries (request_pack.h) into the journal. `self` points to a struct
+ * journal. May be called on any thread. */
+void journal_add_requests(void *self, struct bytes packs);
 
 #endif

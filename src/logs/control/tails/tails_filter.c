@@ -1,6 +1,8 @@
 /* Implements the worker thread's job for live tails: from each batch of new log lines, selects the
  * streams that other nodes subscribe to, and the lines that match the local queries. */
+#include "lines/packed.h"
 #include "map/map_hashed.h"
+#include "request_pack/request_pack.h"
 #include "tails/tails_priv.h"
 
 #include <time.h>
@@ -126,7 +128,7 @@ static void feed_peer(struct tails *tails, struct tails_peer *peer, const struct
     struct bytes labels;
     struct bytes lines;
     for (struct bytes rest = batch_of_piece(piece); batch_next_stream(&rest, &labels, &lines);) {
-        lines.len = feed_wants(&peer->feed, labels) ? lines.len : 0;
+        lines.len = feed_wants(&peer->feed, labels_shown(labels)) ? lines.len : 0;
         while (lines.len > 0) {
             struct bytes some = lines;
             struct line line;
@@ -206,23 +208,50 @@ static bool sift_goes_on(const struct tail_maker *maker, struct err_note *note)
     return !progress_is_canceled(&sift->job.progress);
 }
 
+static void sift_one(struct tail_maker *maker, struct bytes labels, const struct line *line,
+                     struct err_note *note)
+{
+    struct logql_pipeline_out out;
+    if (logql_pipeline_run(maker->query->pipeline, labels, line, &out,
+                           note->text[0] == '\0' ? note : NULL) == ERR_OK &&
+        out.passes) {
+        tail_maker_add(maker, &(struct search_line){.time = line->time,
+                                                    .text = out.text,
+                                                    .stream = out.stream,
+                                                    .metadata = out.metadata,
+                                                    .parsed = out.parsed});
+    }
+    maker->query->spent += sift_charge(maker->tails->sift);
+}
+
+static void sift_pack(struct tail_maker *maker, struct bytes labels, struct line line,
+                      struct err_note *note)
+{
+    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    struct request_pack pack;
+    struct request_cursor cursor;
+    if (!request_pack_next(&line.text, &pack)) {
+        return;
+    }
+    request_cursor_init(&cursor, &pack);
+    while (request_cursor_next(&cursor) && sift_goes_on(maker, note)) {
+        line.text = request_line_render(&cursor.entry, room);
+        sift_one(maker, labels, &line, note);
+    }
+}
+
 /* Runs the query's pipeline on the lines of one stream, and passes the matches to `maker`. If lines
  * are skipped, `note` gives the reason. */
 static void sift_lines(struct tail_maker *maker, struct bytes labels, struct bytes lines,
                        struct err_note *note)
 {
+    const bool is_packed = labels_are_packed(labels);
     for (struct line line; batch_next_line(&lines, &line) && sift_goes_on(maker, note);) {
-        struct logql_pipeline_out out;
-        if (logql_pipeline_run(maker->query->pipeline, labels, &line, &out,
-                               note->text[0] == '\0' ? note : NULL) == ERR_OK &&
-            out.passes) {
-            tail_maker_add(maker, &(struct search_line){.time = line.time,
-                                                        .text = out.text,
-                                                        .stream = out.stream,
-                                                        .metadata = out.metadata,
-                                                        .parsed = out.parsed});
+        if (is_packed) {
+            sift_pack(maker, labels_shown(labels), line, note);
+        } else {
+            sift_one(maker, labels, &line, note);
         }
-        maker->query->spent += sift_charge(maker->tails->sift);
     }
 }
 
@@ -235,7 +264,7 @@ static void sift_for_query(struct tail_maker *maker, const struct tails_piece *p
     logql_pipeline_heed(maker->query->pipeline, &maker->tails->sift->job.progress);
     for (struct bytes rest = batch_of_piece(piece);
          batch_next_stream(&rest, &labels, &lines) && sift_goes_on(maker, &note);) {
-        if (logql_pipeline_selects(maker->query->pipeline, labels) &&
+        if (logql_pipeline_selects(maker->query->pipeline, labels_shown(labels)) &&
             !piece_is_repeated(maker->tails->sift, piece)) {
             sift_lines(maker, labels, lines, &note);
         }

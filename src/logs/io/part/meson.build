@@ -2,6 +2,7 @@ io_sources += files(
   'part_block.c',
   'part_chunks.c',
   'part_filter.c',
+  'part_packs.c',
   'part_purge.c',
   'part_read.c',
   'part_samples_read.c',

@@ -8,7 +8,9 @@
  *   1. Scanning a part yields the same lines as scanning its segment. In both, a duplicate batch
  *      appears only once.
  *   2. Filters only save work: they never cause a matching line to be skipped.
- *   3. Every byte is verified before it is used. */
+ *   3. Every byte is verified before it is used.
+ *   4. A pack of access log entries (packed.h) is scanned and counted as the lines that it
+ *      holds. */
 #ifndef PART_PART_H
 #define PART_PART_H
 
@@ -87,6 +89,8 @@ struct part_scan {
     int64_t to;
     bool backward; /* read the file roughly newest first; the order of lines is never guaranteed */
     bool in_file_order; /* read the blocks of a section in their stored order, not by time */
+    /* Deliver each pack (packed.h) as one line, with its stored labels. Needs empty hints. */
+    bool keeps_packs;
     struct part_hints hints;
     struct progress *progress; /* counts the bytes of lines examined */
     /* Returns whether the stream's lines are wanted. Called only for streams that overlap the time

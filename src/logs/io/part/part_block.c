@@ -17,6 +17,7 @@ struct part_blocks {
     struct part_keys *keys[PART_FILTERS];
     uint32_t batch; /* batch number of the block's last line */
     uint32_t lines;
+    bool is_packed; /* the lines are packs, which have no tokens */
     int64_t times[PART_BLOCK_LINES_MAX];
 };
 
@@ -89,8 +90,10 @@ void part_write_times(const int64_t *times, uint32_t count, struct buf *column, 
 static void block_flush(struct part_blocks *blocks)
 {
     part_write_times(blocks->times, blocks->lines, &blocks->columns[PART_TIMES], &blocks->table);
-    part_keys_add_text(blocks->keys[PART_TOKENS], blocks->keys[PART_GRAMS],
-                       buf_bytes(&blocks->columns[PART_TEXT]));
+    if (!blocks->is_packed) {
+        part_keys_add_text(blocks->keys[PART_TOKENS], blocks->keys[PART_GRAMS],
+                           buf_bytes(&blocks->columns[PART_TEXT]));
+    }
     for (enum part_filter kind = 0; kind < PART_FILTERS; kind++) {
         struct writer filters = writer_of(&blocks->filters[kind]);
         part_keys_flush(blocks->keys[kind], kind, &filters);
@@ -101,6 +104,15 @@ static void block_flush(struct part_blocks *blocks)
     }
     blocks->lines = 0;
     blocks->batch = 0;
+}
+
+struct part_keys *part_blocks_begin_stream(struct part_blocks *blocks, bool is_packed)
+{
+    if (blocks->lines > 0 && blocks->is_packed != is_packed) {
+        block_flush(blocks);
+    }
+    blocks->is_packed = is_packed;
+    return blocks->keys[PART_VALUES];
 }
 
 void part_blocks_add(struct part_blocks *blocks, const struct line *line, uint32_t batch)

@@ -193,11 +193,16 @@ void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struc
     tokens->count = count;
 }
 
+void part_keys_add_value(struct part_keys *values, struct bytes value)
+{
+    values->count = keys_add(values, values->count, value_key(value));
+}
+
 void part_keys_add_values(struct part_keys *values, struct bytes metadata)
 {
     struct label label;
     while (labels_next(&metadata, &label)) {
-        values->count = keys_add(values, values->count, value_key(label.value));
+        part_keys_add_value(values, label.value);
     }
 }
 

@@ -17,8 +17,10 @@
 #ifndef PART_PART_PRIV_H
 #define PART_PART_PRIV_H
 
+#include "lines/packed.h"
 #include "map/map.h"
 #include "part/part.h"
+#include "request_pack/request_pack.h"
 #include "segment/segment.h"
 
 #include <zstd.h>
@@ -189,6 +191,7 @@ struct part_keys;
 struct part_keys *part_keys_new(size_t bytes_max);
 void part_keys_free(struct part_keys *keys);
 void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struct bytes text);
+void part_keys_add_value(struct part_keys *values, struct bytes value);
 void part_keys_add_values(struct part_keys *values, struct bytes metadata);
 /* Builds the Bloom filter, appends it to `to` as a blob, and clears the keys. */
 void part_keys_flush(struct part_keys *keys, enum part_filter kind, struct writer *to);
@@ -214,7 +217,8 @@ void part_templates_done(struct part_templates *templates);
 /* Discards the previous stream's templates and starts a new stream. `labels` is not copied and must
  * stay valid. */
 void part_templates_begin(struct part_templates *templates, struct bytes labels);
-void part_templates_add(struct part_templates *templates, const struct line *line);
+/* Counts the line, and returns the counts of its template; NULL in a stream of samples. */
+struct part_stream *part_templates_add(struct part_templates *templates, const struct line *line);
 
 /* ---- part_walk.c: iterating over a segment's intact lines, without duplicate batches --------- */
 
@@ -258,6 +262,9 @@ ERR_CHECKED enum err part_walk_again(struct part_walk *walk);
 struct part_blocks;
 struct part_blocks *part_blocks_new(struct part_output *output, uint64_t segment_bytes);
 void part_blocks_free(struct part_blocks *blocks);
+/* Starts a stream. Packs and other lines never share a block. Returns the keys of the current
+ * block's value filter, which stay valid until the blocks are freed. */
+struct part_keys *part_blocks_begin_stream(struct part_blocks *blocks, bool is_packed);
 void part_blocks_add(struct part_blocks *blocks, const struct line *line, uint32_t batch);
 /* Flushes the last block, then writes the filters of all blocks, the given template and stream
  * tables, and the block table. */
@@ -301,6 +308,7 @@ struct part_reader {
     struct buf filter;
     struct buf ids;
     struct buf sample_table;
+    struct bytes id; /* part_id_of_hints of the current scan */
     /* The fields below are used only to scan segments. */
     struct buf window;
     struct part_set batches;
@@ -327,6 +335,31 @@ bool part_labels_have_value(struct bytes labels, struct bytes value);
  * does not need. */
 ERR_CHECKED enum err part_read(struct part_reader *reader, struct disk_file *file,
                                struct part_scan *scan, bool with_filters, struct err_note *note);
+
+/* ---- part_packs.c: the stored lines of a packed stream --------------------------------------- */
+
+enum {
+    PART_ID_BYTES = 2 * REQUEST_TRACE_ID_BYTES
+};
+
+/* Returns an ID that every matching line contains, or an empty slice. */
+struct bytes part_id_of_hints(const struct part_hints *hints);
+/* These two return false if the line is not exactly one pack. Neither reads the entries. */
+bool part_pack_of(const struct line *line, struct request_pack *ret_pack);
+bool part_stream_count_pack(struct part_stream *stream, const struct line *line);
+/* Adds the entries of a pack to `templates`, and their IDs to `values`, which may be NULL. */
+void part_pack_index(const struct line *line, struct part_templates *templates,
+                     struct part_keys *values);
+/* Passes the entries of a pack that match the scan to its line callback, and returns that
+ * callback's error. Sets `*ret_is_malformed` if some entries cannot be read. */
+ERR_CHECKED enum err part_pack_give(struct part_reader *reader, struct part_scan *scan,
+                                    const struct part_line *stored, bool *ret_is_malformed);
+
+/* Returns the labels of a stream as the scan's callbacks get them. */
+static inline struct bytes part_labels_for(const struct part_scan *scan, struct bytes stored)
+{
+    return scan->keeps_packs ? stored : labels_shown(stored);
+}
 
 /* ---- part_samples_write.c, part_samples_read.c: the sample sections -------------------------- */
 

@@ -71,6 +71,7 @@ struct rebuilding {
     struct disk_file file;
     struct deletion_filter *filter;
     struct buf batches; /* array of struct rebuilt_batch, by batch number */
+    uint8_t *pack;      /* BATCH_TEXT_MAX bytes for the rest of a pack */
     uint8_t *segment;
     size_t size;
 };
@@ -78,7 +79,7 @@ struct rebuilding {
 static bool rebuilding_stream(struct part_scan *scan, const struct part_stream *stream)
 {
     struct rebuilding *self = CONTAINER_OF(scan, struct rebuilding, scan);
-    (void)deletion_filter_select(self->filter, stream->labels);
+    (void)deletion_filter_select(self->filter, labels_shown(stream->labels));
     return true;
 }
 
@@ -115,10 +116,36 @@ static enum err rebuilding_measure(struct part_scan *scan, const struct part_lin
                                                                                 : ERR_CORRUPT;
 }
 
+/* Replaces `*text`, the pack of `line`, by a pack of the entries that are not deleted. That pack is
+ * never larger, and is empty if no entry remains. */
+static enum err rebuild_pack(struct rebuilding *self, const struct part_line *line,
+                             struct bytes *text)
+{
+    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    struct request_packer packer = request_packer_at(self->pack);
+    struct line entry = line->line;
+    struct request_pack pack;
+    struct request_cursor cursor;
+    CHECK(part_pack_of(&line->line, &pack));
+    for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor);) {
+        entry.text = request_line_render(&cursor.entry, room);
+        if (!deletion_filter_covers(self->filter, line->stream, labels_shown(line->labels),
+                                    &entry)) {
+            request_packer_add(&packer, &cursor.entry);
+        }
+    }
+    *text = bytes_of(self->pack, (size_t)(packer.end - self->pack));
+    return request_cursor_ok(&cursor) ? ERR_OK : ERR_CORRUPT;
+}
+
 static enum err rebuilding_write(struct part_scan *scan, const struct part_line *line)
 {
     struct rebuilding *self = CONTAINER_OF(scan, struct rebuilding, scan);
-    if (deletion_filter_covers(self->filter, line->stream, line->labels, &line->line)) {
+    const bool is_packed = labels_are_packed(line->labels);
+    struct bytes text = line->line.text;
+    TRY(is_packed ? rebuild_pack(self, line, &text) : ERR_OK);
+    if (is_packed ? text.len == 0
+                  : deletion_filter_covers(self->filter, line->stream, line->labels, &line->line)) {
         return ERR_OK;
     }
     if (line->batch >= self->batches.len / sizeof(struct rebuilt_batch)) {
@@ -137,7 +164,7 @@ static enum err rebuilding_write(struct part_scan *scan, const struct part_line 
         batch->lines_at = (uint32_t)record.len;
     }
     write_u64(&to, (uint64_t)line->line.time);
-    write_blob(&to, line->line.text);
+    write_blob(&to, text);
     write_blob(&to, line->line.metadata);
     if (to.err != ERR_OK) {
         return ERR_CORRUPT;
@@ -212,14 +239,17 @@ enum err part_purge(struct disk_file *part, struct deletion_filter *filter, stru
     TRY(part_summary_read(part, &summary, note));
     struct rebuilding self = {.scan = {.to = INT64_MAX,
                                        .in_file_order = true,
+                                       .keeps_packs = true,
                                        .progress = progress,
                                        .stream = rebuilding_stream},
-                              .filter = filter};
+                              .filter = filter,
+                              .pack = mem_resize(NULL, BATCH_TEXT_MAX)};
     buf_init(&self.batches, SEGMENT_BYTES_MAX / SEGMENT_HEAD_BYTES * sizeof(struct rebuilt_batch));
     struct part_reader *reader = part_reader_new();
     enum err err = rebuild_segment(&self, reader, part, note);
     part_reader_free(reader);
     buf_done(&self.batches);
+    mem_free(self.pack);
     if (err == ERR_CORRUPT) {
         (void)err_note_set(note, err, "%s is corrupt, so its deleted entries cannot be removed",
                            part->name);

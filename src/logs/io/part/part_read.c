@@ -20,6 +20,7 @@ struct wanted_stream {
     uint32_t number;
     uint32_t first_line; /* line number within the section */
     uint32_t end_line;
+    bool is_packed;
 };
 
 struct wanted_block {
@@ -29,6 +30,7 @@ struct wanted_block {
     /* [first_stream, end_stream) are the wanted streams with lines in this block */
     uint32_t first_stream;
     uint32_t end_stream;
+    bool is_packed;
 };
 
 struct reading {
@@ -36,6 +38,7 @@ struct reading {
     struct part_input *input;
     struct part_scan *scan;
     bool asks[PART_FILTERS];
+    bool with_filters;
     bool is_damaged;
     bool has_ids;
     uint32_t streams_wanted; /* number of wanted streams found so far */
@@ -87,7 +90,17 @@ static bool read_table_row(struct reader *from, size_t name_max, struct part_str
     ret_row->text_bytes = read_varint(from);
     return reader_ok(from) && ret_row->oldest >= 0 && ret_row->newest >= ret_row->oldest &&
            ret_row->lines > 0 && ret_row->lines <= SECTION_LINES_MAX &&
-           ret_row->text_bytes <= SEGMENT_BYTES_MAX;
+           ret_row->text_bytes <= SEGMENT_BYTES_MAX + ret_row->lines * REQUEST_LINE_BYTES_MAX;
+}
+
+/* Reads a row of the stream table, and the number of stored lines or packs of that stream. */
+static bool read_stream_row(struct reader *from, struct part_stream *ret_row, uint64_t *ret_stored)
+{
+    if (!read_table_row(from, BATCH_LABELS_BYTES_MAX, ret_row)) {
+        return false;
+    }
+    *ret_stored = labels_are_packed(ret_row->labels) ? read_varint(from) : ret_row->lines;
+    return *ret_stored > 0 && *ret_stored <= ret_row->lines;
 }
 
 /* Reads the next stream's templates and passes them to the template callback. `labels` is NULL if
@@ -118,10 +131,11 @@ static uint32_t count_stream_rows(const struct reading *self, struct reader from
     uint32_t count = 0;
     uint64_t lines = 0;
     for (struct part_stream row; reader_left(&from) > 0; count++) {
-        if (!read_table_row(&from, BATCH_LABELS_BYTES_MAX, &row)) {
+        uint64_t stored = 0;
+        if (!read_stream_row(&from, &row, &stored)) {
             return 0;
         }
-        lines += row.lines;
+        lines += stored;
     }
     return lines == self->line_count ? count : 0;
 }
@@ -146,13 +160,16 @@ static enum err choose_streams(struct reading *self)
     struct reader templates = reader_of(buf_bytes(&tables[PART_TEMPLATES]));
     self->streams = mem_alloc_array(count, sizeof(*self->streams));
     struct part_stream row;
-    for (uint32_t line = 0; err == ERR_OK && read_table_row(&rows, BATCH_LABELS_BYTES_MAX, &row);
-         line += (uint32_t)row.lines) {
+    uint64_t stored = 0;
+    for (uint32_t line = 0; err == ERR_OK && read_stream_row(&rows, &row, &stored);
+         line += (uint32_t)stored) {
+        const bool is_packed = labels_are_packed(row.labels);
+        row.labels = part_labels_for(scan, row.labels);
         const bool is_wanted =
             part_overlaps(scan, row.oldest, row.newest) && scan->stream(scan, &row);
         if (is_wanted) {
             self->streams[self->stream_count++] = (struct wanted_stream){
-                row.labels, self->streams_wanted++, line, line + (uint32_t)row.lines};
+                row.labels, self->streams_wanted++, line, line + (uint32_t)stored, is_packed};
         }
         if (has_templates) {
             err = read_templates(self, &templates, is_wanted ? &row.labels : NULL);
@@ -176,6 +193,15 @@ static bool block_may_have_value(const struct reading *self, const struct wanted
     return may;
 }
 
+static bool block_asks(const struct reading *self, const struct wanted_block *block,
+                       enum part_filter kind)
+{
+    if (!block->is_packed || self->with_filters) {
+        return self->asks[kind];
+    }
+    return kind == PART_VALUES && (self->asks[kind] || self->reader->id.len > 0);
+}
+
 static bool block_passes(struct reading *self, const struct wanted_block *block,
                          enum part_filter kind, enum err *ret_err)
 {
@@ -183,10 +209,12 @@ static bool block_passes(struct reading *self, const struct wanted_block *block,
     struct buf *filter = &self->reader->filter;
     const uint32_t chunk =
         self->first_chunk + self->block_count * (PART_COLUMNS + kind) + block->number;
-    if (!read_chunk(self, chunk, filter, ret_err)) {
+    if (!block_asks(self, block, kind) || !read_chunk(self, chunk, filter, ret_err)) {
         return true;
     }
-    bool may = true;
+    const struct bytes id = self->reader->id;
+    bool may =
+        !block->is_packed || id.len == 0 || part_filter_may_have_value(buf_bytes(filter), id);
     for (size_t i = 0; kind == PART_VALUES && may && i < hints->label_count; i++) {
         may = block_may_have_value(self, block, hints->labels[i].value);
     }
@@ -204,9 +232,6 @@ static enum err filter_blocks(struct reading *self)
     static const enum part_filter kinds[] = {PART_VALUES, PART_GRAMS, PART_TOKENS};
     enum err err = ERR_OK;
     for (size_t k = 0; k < PART_FILTERS; k++) {
-        if (!self->asks[kinds[k]]) {
-            continue;
-        }
         uint32_t kept = 0;
         for (uint32_t i = 0; i < self->candidate_count && err == ERR_OK; i++) {
             if (block_passes(self, &self->blocks[i], kinds[k], &err)) {
@@ -237,6 +262,7 @@ static void choose_blocks(struct reading *self)
         }
         if (block.end_stream > stream &&
             part_overlaps(self->scan, block.block.oldest, block.block.newest)) {
+            block.is_packed = self->streams[stream].is_packed;
             self->blocks[self->candidate_count++] = block;
         }
     }
@@ -264,7 +290,8 @@ static bool open_block(struct reading *self, const struct wanted_block *block,
     struct buf *columns = self->reader->columns;
     const uint32_t chunk = self->first_chunk + block->number * PART_COLUMNS;
     *cursor = (struct part_cursor){.block = block->block,
-                                   .has_text = !hints->no_text || hints->needle_count > 0,
+                                   .has_text = block->is_packed || !hints->no_text ||
+                                               hints->needle_count > 0,
                                    .has_metadata = !hints->no_metadata || hints->label_count > 0};
     buf_clear(&columns[PART_TEXT]);
     buf_clear(&columns[PART_METADATA]);
@@ -272,7 +299,9 @@ static bool open_block(struct reading *self, const struct wanted_block *block,
         return false;
     }
     *ret_err = part_advance(self->scan->progress, columns[PART_TEXT].len);
-    if (*ret_err != ERR_OK || !part_sieve_init(sieve, self->scan, buf_bytes(&columns[PART_TEXT]))) {
+    if (*ret_err != ERR_OK ||
+        (!block->is_packed &&
+         !part_sieve_init(sieve, self->scan, buf_bytes(&columns[PART_TEXT])))) {
         return false;
     }
     for (uint32_t i = 0; i < PART_COLUMNS; i++) {
@@ -289,10 +318,25 @@ static bool open_block(struct reading *self, const struct wanted_block *block,
     return *ret_err == ERR_OK;
 }
 
+/* Delivers the entries of a pack, and counts the bytes that rendering adds to it as examined. */
+static enum err give_pack(struct reading *self, const struct part_line *line)
+{
+    bool is_malformed = false;
+    const enum err err = part_pack_give(self->reader, self->scan, line, &is_malformed);
+    if (is_malformed) {
+        note_malformed(self, "a pack of access log entries");
+    }
+    struct request_pack pack;
+    if (err != ERR_OK || !part_pack_of(&line->line, &pack) || pack.line_bytes < pack.whole.len) {
+        return err;
+    }
+    return part_advance(self->scan->progress, pack.line_bytes - pack.whole.len);
+}
+
 static enum err give_block(struct reading *self, const struct wanted_block *block)
 {
     struct part_cursor cursor;
-    struct part_sieve sieve;
+    struct part_sieve sieve = {.scan = self->scan};
     enum err err = ERR_OK;
     if (!open_block(self, block, &cursor, &sieve, &err)) {
         return err;
@@ -310,13 +354,17 @@ static enum err give_block(struct reading *self, const struct wanted_block *bloc
         }
         unread_bytes += cursor.has_text ? 0 : line.line.text.len;
         stream += i == stream->end_line;
+        if (stream->is_packed != block->is_packed) {
+            note_malformed(self, "a table of streams");
+            break;
+        }
         line.labels = stream->labels;
-        if (i >= stream->first_line && part_sieve_passes(&sieve, &line)) {
+        if (i >= stream->first_line && (block->is_packed || part_sieve_passes(&sieve, &line))) {
             line.stream = stream->number;
             line.batch = (uint32_t)cursor.batch;
             line.id = (const void *)(ids.data + cursor.batch * BATCH_ID_BYTES);
             line.order = UINT32_MAX - self->lines_behind - self->line_count + i;
-            err = self->scan->line(self->scan, &line);
+            err = block->is_packed ? give_pack(self, &line) : self->scan->line(self->scan, &line);
         }
     }
     return err != ERR_OK ? err : part_advance(self->scan->progress, unread_bytes);
@@ -402,8 +450,10 @@ static enum err read_samples(struct reading *self, bool with_filters)
 enum err part_read(struct part_reader *reader, struct disk_file *file, struct part_scan *scan,
                    bool with_filters, struct err_note *note)
 {
-    struct reading self = {.reader = reader, .input = &reader->input, .scan = scan};
+    struct reading self = {
+        .reader = reader, .input = &reader->input, .scan = scan, .with_filters = with_filters};
     const struct part_hints *hints = &scan->hints;
+    reader->id = part_id_of_hints(hints);
     self.asks[PART_TOKENS] = self.asks[PART_GRAMS] = with_filters;
     self.asks[PART_VALUES] = with_filters || hints->label_count > 0;
     for (size_t i = 0; i < hints->needle_count; i++) {

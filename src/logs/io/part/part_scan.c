@@ -131,16 +131,22 @@ struct segment_scan {
     /* stream numbers assigned before the stream set was last cleared for being full */
     uint32_t streams_before;
     uint32_t lines;
+    bool has_malformed_pack;
 };
 
 static enum err scan_run_templates(struct segment_scan *self, const struct part_run *run)
 {
     struct part_templates *templates = &self->reader->templates;
-    part_templates_begin(templates, run->stream.labels);
+    const bool is_packed = labels_are_packed(run->stream.labels);
+    part_templates_begin(templates, part_labels_for(self->scan, run->stream.labels));
     struct bytes rest = run->lines;
     struct line line;
     while (batch_next_line(&rest, &line)) {
-        part_templates_add(templates, &line);
+        if (is_packed) {
+            part_pack_index(&line, templates, NULL);
+        } else {
+            part_templates_add(templates, &line);
+        }
     }
     for (uint32_t i = 0; i < templates->texts.count; i++) {
         const struct part_stream *lines = &templates->lines[i];
@@ -153,8 +159,9 @@ static enum err scan_run_templates(struct segment_scan *self, const struct part_
 
 static enum err scan_run_lines(struct segment_scan *self, const struct part_run *run)
 {
-    struct part_sieve sieve;
-    if (!part_sieve_init(&sieve, self->scan, run->lines)) {
+    const bool is_packed = labels_are_packed(run->stream.labels);
+    struct part_sieve sieve = {.scan = self->scan};
+    if (!is_packed && !part_sieve_init(&sieve, self->scan, run->lines)) {
         return ERR_OK;
     }
     struct part_set *streams = &self->reader->streams;
@@ -165,9 +172,12 @@ static enum err scan_run_lines(struct segment_scan *self, const struct part_run 
         CHECK(part_set_add(streams, line.labels, &line.stream));
     }
     line.stream += self->streams_before;
+    line.labels = part_labels_for(self->scan, line.labels);
     for (struct bytes rest = run->lines; batch_next_line(&rest, &line.line);) {
         line.order = self->lines++;
-        if (part_sieve_passes(&sieve, &line)) {
+        if (is_packed) {
+            TRY(part_pack_give(self->reader, self->scan, &line, &self->has_malformed_pack));
+        } else if (part_sieve_passes(&sieve, &line)) {
             TRY(self->scan->line(self->scan, &line));
         }
     }
@@ -178,8 +188,10 @@ static enum err scan_run(struct part_walk *walk, const struct part_run *run)
 {
     struct segment_scan *self = (void *)walk;
     struct part_scan *scan = self->scan;
-    const bool is_wanted = part_overlaps(scan, run->stream.oldest, run->stream.newest) &&
-                           scan->stream(scan, &run->stream);
+    struct part_stream stream = run->stream;
+    stream.labels = part_labels_for(scan, stream.labels);
+    const bool is_wanted =
+        part_overlaps(scan, stream.oldest, stream.newest) && scan->stream(scan, &stream);
     enum err err = part_advance(scan->progress, is_wanted ? run->stream.text_bytes : 0);
     if (err == ERR_OK && is_wanted && scan->template != NULL) {
         err = scan_run_templates(self, run);
@@ -206,10 +218,11 @@ enum err part_scan(struct part_reader *reader, const struct part_file *file, str
                                          .ids = &reader->batches},
                                 .reader = reader,
                                 .scan = scan};
+    reader->id = part_id_of_hints(&scan->hints);
     const enum err err = part_walk(&self.walk);
     part_set_clear(&reader->batches);
     part_set_clear(&reader->streams);
-    if (err == ERR_OK && self.walk.damaged_bytes > 0) {
+    if (err == ERR_OK && (self.walk.damaged_bytes > 0 || self.has_malformed_pack)) {
         return err_note_set(note, ERR_CORRUPT, "%s has corrupt records", file->file->name);
     }
     return err;

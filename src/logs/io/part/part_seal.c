@@ -52,6 +52,9 @@ struct sealing {
     struct part_samples *samples;
     struct buf template_table;
     struct buf stream_table;
+    /* If the current stream is packed: where its IDs go, and its number of packs so far. */
+    struct part_keys *pack_ids;
+    uint64_t packs;
     uint32_t run_count;
     struct gathered_stream *gathered;
     struct gathered_run *runs;
@@ -75,6 +78,15 @@ static int gathered_by_labels(const void *left, const void *right, void *streams
     return bytes_cmp(part_set_key(streams, a->number), part_set_key(streams, b->number));
 }
 
+static void seal_pack(struct sealing *self, const struct line *line, uint32_t batch,
+                      struct part_stream *stream)
+{
+    part_pack_index(line, &self->templates, self->pack_ids);
+    part_blocks_add(self->blocks, line, batch);
+    CHECK(part_stream_count_pack(stream, line) && part_stream_count_pack(&self->all, line));
+    self->packs++;
+}
+
 /* Sorts the first `count` entries of `self->lines` by time, writes them to blocks, and adds them to
  * the statistics in `stream`. */
 static enum err seal_lines(struct sealing *self, size_t count, struct part_stream *stream)
@@ -91,6 +103,10 @@ static enum err seal_lines(struct sealing *self, size_t count, struct part_strea
         struct bytes rest = bytes_from(buf_bytes(&self->segment), self->lines[i].at);
         struct line line;
         CHECK(batch_next_line(&rest, &line));
+        if (self->pack_ids != NULL) {
+            seal_pack(self, &line, self->lines[i].batch, stream);
+            continue;
+        }
         part_blocks_add(self->blocks, &line, self->lines[i].batch);
         part_templates_add(&self->templates, &line);
         part_stream_count(stream, &line);
@@ -126,6 +142,9 @@ static void seal_rows(struct sealing *self, const struct part_stream *stream)
     struct writer templates = writer_of(&self->template_table);
     const struct part_set *texts = &self->templates.texts;
     seal_row(&streams, stream->labels, stream);
+    if (self->pack_ids != NULL) {
+        write_varint(&streams, self->packs);
+    }
     write_varint(&templates, texts->count);
     for (uint32_t i = 0; i < texts->count; i++) {
         seal_row(&templates, part_set_key(texts, i), &self->templates.lines[i]);
@@ -138,6 +157,10 @@ static void seal_rows(struct sealing *self, const struct part_stream *stream)
 static enum err seal_stream(struct sealing *self, const struct gathered_stream *gathered)
 {
     struct part_stream stream = part_stream_of(part_set_key(&self->streams, gathered->number));
+    const bool is_packed = labels_are_packed(stream.labels);
+    struct part_keys *values = part_blocks_begin_stream(self->blocks, is_packed);
+    self->pack_ids = is_packed ? values : NULL;
+    self->packs = 0;
     part_templates_begin(&self->templates, stream.labels);
     size_t count = 0;
     enum err err = ERR_OK;

@@ -194,10 +194,10 @@ void part_templates_begin(struct part_templates *templates, struct bytes labels)
     templates->is_of_samples = labels_get(labels, LABEL_METRIC).len > 0;
 }
 
-void part_templates_add(struct part_templates *templates, const struct line *line)
+struct part_stream *part_templates_add(struct part_templates *templates, const struct line *line)
 {
     if (templates->is_of_samples) {
-        return;
+        return NULL;
     }
     struct part_set *texts = &templates->texts;
     uint8_t room[PART_TEMPLATE_BYTES_MAX];
@@ -212,4 +212,5 @@ void part_templates_add(struct part_templates *templates, const struct line *lin
         templates->lines[number] = part_stream_of(templates->labels);
     }
     part_stream_count(&templates->lines[number], line);
+    return &templates->lines[number];
 }

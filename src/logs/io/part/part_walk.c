@@ -55,6 +55,7 @@ static enum err walk_view(struct part_walk *walk, uint64_t at, uint64_t end, uin
  * added to `damaged_bytes`. */
 static enum err walk_lines(struct part_walk *walk, struct part_run *run, uint64_t at, uint64_t end)
 {
+    const bool is_packed = labels_are_packed(run->stream.labels);
     while (at < end) {
         struct bytes rest;
         TRY(walk_view(walk, at, end, LINE_BYTES_MAX, &rest));
@@ -63,7 +64,11 @@ static enum err walk_lines(struct part_walk *walk, struct part_run *run, uint64_
         struct line line;
         while (batch_next_line(&rest, &line) && line.text.len <= BATCH_TEXT_MAX &&
                line.metadata.len <= BATCH_METADATA_BYTES_MAX) {
-            part_stream_count(&run->stream, &line);
+            if (!is_packed) {
+                part_stream_count(&run->stream, &line);
+            } else if (!part_stream_count_pack(&run->stream, &line)) {
+                break;
+            }
             run->lines.len = (size_t)(rest.data - run->lines.data);
         }
         if (run->lines.len == 0) {

@@ -158,9 +158,8 @@ static void a_log_that_is_stuck_loses_lines_and_holds_nobody_up(void **state)
     metrics_init(&set);
     gateway_log_add_metrics(log, &set);
     for (size_t i = 0; i < GW_PAGES_MAX + 3; i++) {
-        struct gw_page *page = mem_alloc(sizeof(*page));
-        page->bytes[0] = '\n';
-        page->len = 1;
+        struct gw_page *page = gw_page_new();
+        request_packer_add(&page->packer, &(struct request_entry){.time_ms = 1});
         page->lines = 7;
         gw_page_give(log, page);
     }

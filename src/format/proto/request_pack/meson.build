@@ -1,0 +1,1 @@
+proto_sources += files('request_line.c', 'request_pack.c')

@@ -1,0 +1,131 @@
+/* Indexes and expands the stored lines that are packs of access log entries (packed.h).
+ *
+ * Packs are not tokenized. Instead, the value filter of their block holds every ID: each run of
+ * PART_ID_BYTES lower-case hexadecimal digits and hyphens in the rendered lines. Such a run can
+ * only be a trace ID or lie inside one text of an entry, because the other values are shorter. */
+#include "part/part_priv.h"
+
+/* Finds the next ID in `text` that ends after offset `*end`. `*run` is the number of ID characters
+ * before that offset. Both start at 0. */
+static bool next_id(struct bytes text, size_t *end, size_t *run, struct bytes *ret_id)
+{
+    while (*run + text.len - *end >= PART_ID_BYTES && *end < text.len) {
+        const uint8_t c = text.data[(*end)++];
+        *run = (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f') || c == '-' ? *run + 1 : 0;
+        if (*run >= PART_ID_BYTES) {
+            *ret_id = bytes_of(text.data + *end - PART_ID_BYTES, PART_ID_BYTES);
+            return true;
+        }
+    }
+    return false;
+}
+
+struct bytes part_id_of_hints(const struct part_hints *hints)
+{
+    struct bytes id = {NULL, 0};
+    for (size_t i = 0; i < hints->needle_count && id.len == 0; i++) {
+        size_t end = 0;
+        size_t run = 0;
+        (void)next_id(hints->needles[i], &end, &run, &id);
+    }
+    return id;
+}
+
+bool part_pack_of(const struct line *line, struct request_pack *ret_pack)
+{
+    struct bytes rest = line->text;
+    return request_pack_next(&rest, ret_pack) && rest.len == 0;
+}
+
+bool part_stream_count_pack(struct part_stream *stream, const struct line *line)
+{
+    struct request_pack pack;
+    if (!part_pack_of(line, &pack)) {
+        return false;
+    }
+    part_stream_count(stream, &(struct line){.time = line->time, .text.len = pack.line_bytes});
+    stream->lines += pack.count - 1;
+    return true;
+}
+
+static void add_ids(struct part_keys *values, const struct request_cursor *cursor)
+{
+    if ((cursor->entry.flags & REQUEST_HAS_TRACE) != 0) {
+        uint8_t digits[PART_ID_BYTES];
+        request_id_to_hex(cursor->entry.trace_id, REQUEST_TRACE_ID_BYTES, digits);
+        part_keys_add_value(values, bytes_of(digits, sizeof(digits)));
+    }
+    for (unsigned rest = cursor->changed; rest != 0; rest &= rest - 1) {
+        size_t end = 0;
+        size_t run = 0;
+        for (struct bytes id; next_id(cursor->entry.texts[__builtin_ctz(rest)], &end, &run, &id);) {
+            part_keys_add_value(values, id);
+        }
+    }
+}
+
+void part_pack_index(const struct line *line, struct part_templates *templates,
+                     struct part_keys *values)
+{
+    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    /* A template hides all strings and numbers, so one line of each shape is enough to find it. */
+    struct part_stream *of_shape[REQUEST_SHAPES] = {NULL};
+    struct request_pack pack;
+    struct request_cursor cursor;
+    CHECK(part_pack_of(line, &pack));
+    request_cursor_init(&cursor, &pack);
+    while (request_cursor_next(&cursor)) {
+        struct part_stream **counts = &of_shape[request_line_shape(&cursor.entry)];
+        struct line entry = {.time = line->time};
+        if (*counts == NULL) {
+            entry.text = request_line_render(&cursor.entry, room);
+            *counts = part_templates_add(templates, &entry);
+        } else {
+            entry.text.len = request_line_bytes(&cursor.entry);
+            part_stream_count(*counts, &entry);
+        }
+        if (values != NULL) {
+            add_ids(values, &cursor);
+        }
+    }
+}
+
+static bool may_have_id(struct bytes pack, struct bytes id)
+{
+    uint8_t binary[REQUEST_TRACE_ID_BYTES];
+    request_id_from_hex(id.data, sizeof(binary), binary);
+    return memmem(pack.data, pack.len, binary, sizeof(binary)) != NULL ||
+           memmem(pack.data, pack.len, id.data, id.len) != NULL;
+}
+
+enum err part_pack_give(struct part_reader *reader, struct part_scan *scan,
+                        const struct part_line *stored, bool *ret_is_malformed)
+{
+    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    struct request_pack pack;
+    if (!part_pack_of(&stored->line, &pack)) {
+        *ret_is_malformed = true;
+        return ERR_OK;
+    }
+    if (!part_overlaps(scan, stored->line.time, stored->line.time) ||
+        (reader->id.len > 0 && !may_have_id(pack.whole, reader->id))) {
+        return ERR_OK;
+    }
+    if (scan->keeps_packs) {
+        return scan->line(scan, stored);
+    }
+    const bool has_text = !scan->hints.no_text || scan->hints.needle_count > 0;
+    struct part_line line = *stored;
+    line.order = stored->order * REQUEST_PACK_ENTRIES_MAX;
+    struct request_cursor cursor;
+    for (request_cursor_init(&cursor, &pack); request_cursor_next(&cursor); line.order++) {
+        line.line.text = has_text ? request_line_render(&cursor.entry, room)
+                                  : bytes_of(NULL, request_line_bytes(&cursor.entry));
+        struct part_sieve sieve;
+        if (part_sieve_init(&sieve, scan, line.line.text) && part_sieve_passes(&sieve, &line)) {
+            TRY(scan->line(scan, &line));
+        }
+    }
+    *ret_is_malformed |= !request_cursor_ok(&cursor);
+    return ERR_OK;
+}
