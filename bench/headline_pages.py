@@ -15,9 +15,11 @@ COLUMNS = ("Measurement", "Conditions", "Flotilla", "Compared with", "Ratio", "G
 ORIGIN = ("`make bench` measured commit `{commit}` on {date}. The machine had {cores} cores ({cpu}), {memory} GiB of memory, "
           "Linux {kernel}, and a load average of {load} at the start.")
 FAILURE = "**This run is incomplete: {scripts} failed.**"
-# The section of docs/performance.md that has the method, by the beginning of a figure's key. The first match counts.
-METHODS = {"write": "writes", "read": "reads", "memory": "memory", "failover": "failover", "proxy": "gateway",
-           "publish-disk": "bytes-written", "publish": "streams", "log": "logs"}
+# The keys of the figures in the order of the table, each with the section of docs/performance.md that has its method.
+METHODS = {"write-100": "writes", "write-1k": "writes", "write-latency": "writes", "memory": "memory",
+           "read-stale": "reads", "read-linearizable": "reads", "failover-median": "failover", "failover-worst": "failover",
+           "proxy": "gateway", "proxy-3": "gateway", "proxy-logged": "gateway", "log-ingest": "logs",
+           "publish": "streams", "publish-1": "streams", "publish-disk": "bytes-written"}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -40,6 +42,11 @@ PAGES = (Page("README.md", CHART),
          Page("docs/performance.md", CHART.removeprefix("docs/"), links_methods=True))
 
 
+def position(figure: headline.Figure) -> int:
+    """Returns the figure's place in the table. Figures with other keys come last."""
+    return list(METHODS).index(figure.key) if figure.key in METHODS else len(METHODS)
+
+
 def goal_cell(figure: headline.Figure, page: Page) -> str:
     if figure.goal is None:
         return ""
@@ -49,7 +56,7 @@ def goal_cell(figure: headline.Figure, page: Page) -> str:
 
 def row(figure: headline.Figure, page: Page) -> list[str]:
     name = page.translate(figure.measurement)
-    method = next((anchor for start, anchor in METHODS.items() if figure.key.startswith(start)), None)
+    method = METHODS.get(figure.key)
     return [f"[{name}](#{method})" if page.links_methods and method else name,
             page.translate(figure.conditions),
             figure.with_unit(figure.value),

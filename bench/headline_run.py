@@ -17,7 +17,7 @@ import clusters
 import headline
 import headline_pages
 
-# The scripts in the order of the table, with the seconds that each is meant to take at most.
+# The scripts, with the seconds that each is meant to take at most.
 SCRIPTS = {"raft": 60, "failover": 120, "gateway": 60, "queue": 60, "logs": 60}
 TOTAL_S = 8 * 60
 CLEAN_UP_S = 5
@@ -62,7 +62,7 @@ def run_script(root: pathlib.Path, results: pathlib.Path, name: str, limit_s: fl
         try:
             script = subprocess.Popen([root / "bench" / name, "--headline"], cwd=root, stdin=subprocess.DEVNULL, stdout=log,
                                       stderr=log, env=os.environ | {headline.FILE_VARIABLE: str(figures)},
-                                      start_new_session=True, preexec_fn=prepare_script)
+                                      process_group=0, preexec_fn=prepare_script)
         except OSError as error:
             return f"could not start: {error}"
     try:
@@ -94,7 +94,8 @@ def load(results: pathlib.Path) -> headline_pages.Run:
     saved = [path for name in SCRIPTS if (path := results / f"{name}.jsonl").exists()]
     return headline_pages.Run(
         facts=json.loads((results / "run.json").read_text()),
-        figures=[headline.parse(line) for path in saved for line in path.read_text().splitlines()],
+        figures=sorted((headline.parse(line) for path in saved for line in path.read_text().splitlines()),
+                       key=headline_pages.position),
         failed=[name for name in SCRIPTS if not (results / f"{name}.done").exists()])
 
 
