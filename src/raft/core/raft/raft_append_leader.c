@@ -215,6 +215,7 @@ static void note_round(struct raft_group *g, struct raft_progress *p, uint64_t t
     }
     /* Only appends sent after the round was minted carry its token, and their answers return it. */
     p->token_acked = token;
+    raft_reads_note_quick(g, p);
     raft_reads_confirm(g);
     raft_repair_confirm(g);
 }

@@ -154,6 +154,9 @@ static uint64_t peer_hash(const struct raft_group *g, const struct raft_progress
              p->commit_sent, p->snapshot_index, p->repair_index, p->repair_token, p->token_min,
              p->token_acked, p->round_target, p->round_start, p->round_fast, p->last_heard,
              p->heartbeat_at, p->out_count, p->out_bytes, p->repairing ? p->repair_at : 0);
+    if (g->host->now < g->reads.broadcast_at) {
+        h = HASH(h, p->quick);
+    }
     for (uint32_t i = 0; i < p->out_count; i++) {
         const struct raft_in_flight *out = &p->out[(p->out_head + i) % p->out_cap];
         h = HASH(h, out->last, out->bytes);
@@ -166,6 +169,9 @@ static uint64_t reads_hash(uint64_t h, const struct raft_group *g,
 {
     const struct raft_read_queue *q = &g->reads;
     h = HASH(h, q->count, q->sent, q->done);
+    if (g->host->now < q->broadcast_at) {
+        h = HASH(h, q->broadcast_at, q->broadcast_token);
+    }
     for (uint32_t i = 0; i < q->count; i++) {
         const struct raft_read *read = &q->ring[(q->head + i) % q->cap];
         h = HASH(h, read->tag, name_of(names, read->from), read->asker_token,

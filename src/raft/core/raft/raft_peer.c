@@ -116,6 +116,7 @@ void raft_peers_reset_for_term(struct raft_group *g, clk_ns now)
         p->match = 0;
         raft_peer_probe(p, g->log.last + 1); /* Figure 2, "reinitialized after election" */
         p->force = false;
+        p->quick = false;
         p->repairing = false;
         p->repair_index = 0;
         p->repair_token = 0;

@@ -170,6 +170,7 @@ struct raft_progress {
     bool paused;
     /* Send an append even if it is empty, for a heartbeat, a read round or a new commit index. */
     bool force;
+    bool quick;    /* part of the first quorum that confirmed the last broadcast read round */
     bool awaiting; /* the engine has yet to call raft_sent for an append to this peer */
     bool want;     /* RAFT_FX_SNAP_WANT must be emitted for this peer */
     /* The peer lost acknowledged entries, so its responses do not count toward a commit. */
@@ -226,6 +227,10 @@ struct raft_read_queue {
     uint32_t count;
     uint32_t sent;
     uint32_t done;
+    /* On the leader: the last round that was sent to all voters to find the quick ones, and the
+     * time from which the next round does so again. */
+    uint64_t broadcast_token;
+    clk_ns broadcast_at;
 };
 
 /* Disk writes in progress, and the sizes of uncommitted proposals, are tracked in small bounded
@@ -559,6 +564,8 @@ enum err raft_on_read_reply(struct raft_group *g, clk_ns now, const struct raft_
 void raft_reads_flush(struct raft_group *g, clk_ns now);
 /* Completes the reads whose round a quorum has confirmed. */
 void raft_reads_confirm(struct raft_group *g);
+/* On the leader: call this after `p` has acknowledged a newer round. */
+void raft_reads_note_quick(struct raft_group *g, struct raft_progress *p);
 void raft_reads_fail(struct raft_group *g);
 void raft_reads_retry(struct raft_group *g, clk_ns now);
 /* Turns the oldest completed read into an effect. Returns false if there is none. */

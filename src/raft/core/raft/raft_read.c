@@ -7,11 +7,20 @@
  * then confirm the second. Appends carry the newest token, answers return it, so a round is
  * confirmed only by a majority that heard from this leader after the round began.
  *
+ * When rounds follow each other closely, the leader sends them at once only to the voters that
+ * confirmed its last broadcast round first and that form a quorum with it. The other voters get the
+ * newest token with an early heartbeat, so a failure of a quick voter delays a read by at most a
+ * tenth of the heartbeat interval. The clock selects the receivers, never what confirms a round.
+ *
  * A leader with a lease (raft_lease.c) knows without a round that it leads, and answers at once.
  *
  * On a follower the round goes to the leader as RAFT_MSG_READ; its tokens carry the boot count, so
  * an answer to an earlier life of this node fits none of its reads. */
 #include "raft/raft_priv.h"
+
+enum {
+    BROADCASTS_PER_HEARTBEAT = 10
+};
 
 static struct raft_read *read_at(struct raft_group *g, uint32_t place)
 {
@@ -99,11 +108,40 @@ static void ask_leader(struct raft_group *g, clk_ns now)
     g->read_retry_at = now + 2 * g->host->cfg.heartbeat;
 }
 
-static void force_round(struct raft_group *g)
+static uint64_t value_quick(const struct raft_progress *p)
 {
+    return p->quick && p->counts && !p->repairing ? 1 : 0;
+}
+
+static bool has_quick_quorum(const struct raft_group *g)
+{
+    return raft_quorum_reached(g, 1, value_quick) == 1;
+}
+
+void raft_reads_note_quick(struct raft_group *g, struct raft_progress *p)
+{
+    if (!p->quick && p->token_acked >= g->reads.broadcast_token && !has_quick_quorum(g)) {
+        p->quick = true;
+    }
+}
+
+static void send_round(struct raft_group *g, clk_ns now)
+{
+    struct raft_read_queue *q = &g->reads;
+    if (now >= q->broadcast_at) {
+        q->broadcast_at = now + g->host->cfg.heartbeat / BROADCASTS_PER_HEARTBEAT;
+        q->broadcast_token = g->token;
+        for (uint32_t i = 0; i < g->peer_count; i++) {
+            g->peers[i].quick = false;
+        }
+    }
+    bool to_all = !has_quick_quorum(g);
     for (uint32_t i = 0; i < g->peer_count; i++) {
-        if (g->peers[i].counts) {
-            g->peers[i].force = true;
+        struct raft_progress *p = &g->peers[i];
+        if (p->counts && (to_all || p->quick)) {
+            p->force = true;
+        } else if (p->counts) {
+            p->heartbeat_at = min_u64(p->heartbeat_at, q->broadcast_at);
         }
     }
 }
@@ -132,7 +170,7 @@ void raft_reads_flush(struct raft_group *g, clk_ns now)
         q->done = q->sent; /* also those whose round is under way */
     } else if (leads) {
         raft_lease_note(g, now);
-        force_round(g);
+        send_round(g, now);
         raft_reads_confirm(g); /* a single voter is its own majority */
     } else {
         ask_leader(g, now);

@@ -675,6 +675,65 @@ static void reads_of_one_drain_share_a_round(void **state)
     lone_free(l);
 }
 
+/* Returns a leader whose last read round node 3 confirmed before node 2. */
+static struct lone *leader_with_quick_voter(void)
+{
+    struct lone *l = reading_leader();
+    assert_int_equal(lone_read(l, 5), ERR_OK);
+    assert_int_equal(lone_ack(l, 3, 2, newest_token(l, 3)), ERR_OK);
+    assert_int_equal(lone_ack(l, 2, 2, newest_token(l, 2)), ERR_OK);
+    lone_clear(l);
+    return l;
+}
+
+static void close_rounds_go_to_the_quickest_quorum(void **state)
+{
+    (void)state;
+    struct lone *l = leader_with_quick_voter();
+    assert_int_equal(lone_read(l, 6), ERR_OK);
+    assert_null(lone_sent(l, RAFT_MSG_APPEND, 2));
+    assert_null(lone_find(l, RAFT_FX_READ_OK));
+    assert_int_equal(lone_ack(l, 3, 2, newest_token(l, 3)), ERR_OK);
+    assert_int_equal(lone_find(l, RAFT_FX_READ_OK)->tag, 6);
+
+    /* A later round is a broadcast again, and this time node 2 is quicker. */
+    lone_pass_ms(l, 5);
+    lone_clear(l);
+    assert_int_equal(lone_read(l, 7), ERR_OK);
+    assert_int_equal(lone_ack(l, 2, 2, newest_token(l, 2)), ERR_OK);
+    assert_int_equal(lone_ack(l, 3, 2, newest_token(l, 3)), ERR_OK);
+    lone_clear(l);
+    assert_int_equal(lone_read(l, 8), ERR_OK);
+    assert_non_null(lone_sent(l, RAFT_MSG_APPEND, 2));
+    assert_null(lone_sent(l, RAFT_MSG_APPEND, 3));
+    lone_free(l);
+}
+
+static void silent_quick_voter_delays_a_read_by_a_tenth_of_a_heartbeat(void **state)
+{
+    (void)state;
+    struct lone *l = leader_with_quick_voter();
+    assert_int_equal(lone_read(l, 6), ERR_OK);
+    assert_null(lone_sent(l, RAFT_MSG_APPEND, 2));
+    lone_pass_ms(l, 5);
+    assert_null(lone_find(l, RAFT_FX_READ_OK));
+    assert_int_equal(lone_ack(l, 2, 2, newest_token(l, 2)), ERR_OK);
+    assert_int_equal(lone_find(l, RAFT_FX_READ_OK)->tag, 6);
+    lone_free(l);
+}
+
+static void round_goes_to_all_when_the_quick_voter_stops_counting(void **state)
+{
+    (void)state;
+    struct lone *l = leader_with_quick_voter();
+    assert_int_equal(lone_peer(l, 3, 77, true), ERR_OK);
+    lone_clear(l);
+    assert_int_equal(lone_read(l, 6), ERR_OK);
+    assert_int_equal(lone_ack(l, 2, 2, newest_token(l, 2)), ERR_OK);
+    assert_int_equal(lone_find(l, RAFT_FX_READ_OK)->tag, 6);
+    lone_free(l);
+}
+
 static void refused_append_confirms_leadership_too(void **state)
 {
     (void)state;
@@ -893,6 +952,9 @@ int main(void)
         cmocka_unit_test(read_waits_for_a_commit_of_the_own_term),
         cmocka_unit_test(read_is_confirmed_only_by_answers_to_later_appends),
         cmocka_unit_test(reads_of_one_drain_share_a_round),
+        cmocka_unit_test(close_rounds_go_to_the_quickest_quorum),
+        cmocka_unit_test(silent_quick_voter_delays_a_read_by_a_tenth_of_a_heartbeat),
+        cmocka_unit_test(round_goes_to_all_when_the_quick_voter_stops_counting),
         cmocka_unit_test(refused_append_confirms_leadership_too),
         cmocka_unit_test(single_voter_reads_without_a_round),
         cmocka_unit_test(other_disks_do_not_confirm_reads),
