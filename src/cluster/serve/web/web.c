@@ -60,13 +60,20 @@ static struct bytes without_slashes(struct bytes path)
     return path;
 }
 
+/* Most prefixes begin with "/v1/", so their last byte rules them out soonest. */
+static bool is_below(struct bytes path, const struct web_mount *mount)
+{
+    size_t last = mount->prefix.len - 1;
+    return last < path.len && path.data[last] == mount->prefix.data[last] &&
+           bytes_has_prefix(path, mount->prefix);
+}
+
 static struct web_frontend *door_of(const struct web *web, struct bytes path)
 {
     const struct web_mount *best = NULL;
     for (size_t i = 0; i < web->mount_count; i++) {
         const struct web_mount *mount = &web->mounts[i];
-        if (bytes_has_prefix(path, mount->prefix) &&
-            (best == NULL || mount->prefix.len > best->prefix.len)) {
+        if ((best == NULL || mount->prefix.len > best->prefix.len) && is_below(path, mount)) {
             best = mount;
         }
     }
@@ -227,7 +234,7 @@ void web_open(struct web *web, struct node_edge *edge, const struct web_config *
 
 void web_mount(struct web *web, struct bytes prefix, struct web_frontend *door)
 {
-    CHECK(web->mount_count < WEB_MOUNTS_MAX);
+    CHECK(web->mount_count < WEB_MOUNTS_MAX && prefix.len > 0);
     for (size_t i = 0; i < door->route_count; i++) {
         CHECK(door->routes[i].verb != 0); /* a route says who may use it */
     }

@@ -223,12 +223,10 @@ enum err http1_head_parse(struct http1_head *head, const uint8_t *data, size_t l
 
 struct bytes http1_head_find(const struct http1_head *head, const uint8_t *data, struct bytes name)
 {
-    enum http1_header id = http1_header_of(name);
-    if (id != HTTP1_HEADER_OTHER)
-        return http1_head_value(head, data, id);
+    /* The length rules out nearly every field, which costs less than recognising the name. */
     for (size_t i = 0; i < head->field_count; ++i) {
         const struct http1_field *field = &head->fields[i];
-        if (field->id == HTTP1_HEADER_OTHER &&
+        if (field->name.len == name.len &&
             bytes_eq_nocase(http1_span_bytes(field->name, data), name))
             return http1_span_bytes(field->value, data);
     }

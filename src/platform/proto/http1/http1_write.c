@@ -59,26 +59,78 @@ void http1_write_status_line(struct writer *w, uint16_t status)
     (void)put(at, HTTP1_CRLF);
 }
 
-/* A line with a name that is known to be a token. Heads are mostly such lines: one look at the room
- * for all of it. */
-static void write_line(struct writer *w, struct bytes name, struct bytes value)
+/* Sixteen bytes that the compiler handles with the vector instructions of the target. */
+typedef uint8_t block __attribute__((vector_size(16)));
+typedef uint32_t block_of_4 __attribute__((vector_size(16)));
+typedef uint64_t block_of_8 __attribute__((vector_size(16)));
+
+/* Returns nonzero for each byte that needs a closer look: in a name, all but letters, digits and
+ * '-'; in a value, control bytes. */
+static inline block unusual_in(block bytes, bool is_name)
 {
-    if (!http1_is_field_value(value))
-        fail(w, ERR_BAD_INPUT);
-    uint8_t *at = writer_take(w, name.len + value.len + 4);
-    if (at == NULL)
-        return;
-    at = put(at, name);
-    at = put(at, BYTES_LITERAL(": "));
-    at = put(at, value);
-    (void)put(at, HTTP1_CRLF);
+    if (!is_name)
+        return (block)((bytes < ' ') | (bytes == 0x7f));
+    block letter = (bytes | 0x20) - 'a';
+    block digit = bytes - '0';
+    return (block)((letter > 'z' - 'a') & (digit > 9) & (bytes != '-'));
+}
+
+/* Copies `text` and checks it with unusual_in in the same pass. Names and values are short, so
+ * overlapping loads and stores of a fixed size cost less than memcpy and a loop over the bytes. */
+__attribute__((always_inline)) static inline block put_checked(uint8_t *to, struct bytes text,
+                                                               bool is_name)
+{
+    const uint8_t *from = text.data;
+    size_t len = text.len;
+    block unusual = {0};
+    if (len >= sizeof(block)) {
+        block bytes;
+        size_t last = len - sizeof(bytes);
+        for (size_t at = 0; at < last; at += sizeof(bytes)) {
+            memcpy(&bytes, from + at, sizeof(bytes));
+            memcpy(to + at, &bytes, sizeof(bytes));
+            unusual |= unusual_in(bytes, is_name);
+        }
+        memcpy(&bytes, from + last, sizeof(bytes));
+        memcpy(to + last, &bytes, sizeof(bytes));
+        unusual |= unusual_in(bytes, is_name);
+    } else if (len >= 8) {
+        uint64_t first = get_u64(from);
+        uint64_t last = get_u64(from + len - 8);
+        put_u64(to, first);
+        put_u64(to + len - 8, last);
+        unusual = unusual_in((block)(block_of_8){first, last}, is_name);
+    } else if (len >= 4) {
+        uint32_t first = get_u32(from);
+        uint32_t last = get_u32(from + len - 4);
+        put_u32(to, first);
+        put_u32(to + len - 4, last);
+        unusual = unusual_in((block)(block_of_4){first, last, first, last}, is_name);
+    } else if (len > 0) {
+        uint32_t all = from[0] * UINT32_C(0x0101) | (uint32_t)from[len / 2] << 16 |
+                       (uint32_t)from[len - 1] << 24;
+        to[0] = from[0];
+        to[len / 2] = from[len / 2];
+        to[len - 1] = from[len - 1];
+        unusual = unusual_in((block)(block_of_4){all, all, all, all}, is_name);
+    }
+    return unusual;
 }
 
 void http1_write_field(struct writer *w, struct bytes name, struct bytes value)
 {
-    if (http1_is_token(name)) {
-        write_line(w, name, value);
-    } else {
+    size_t len = name.len + value.len + 4;
+    uint8_t *at = writer_take(w, len);
+    if (at == NULL)
+        return;
+    block_of_8 unusual =
+        (block_of_8)(put_checked(at, name, true) | put_checked(at + name.len + 2, value, false));
+    (void)put(at + name.len, BYTES_LITERAL(": "));
+    (void)put(at + len - 2, HTTP1_CRLF);
+    bool is_plain = (unusual[0] | unusual[1]) == 0 && name.len > 0 && value.len > 0 &&
+                    value.data[0] != ' ' && value.data[value.len - 1] != ' ';
+    if (!is_plain && !(http1_is_token(name) && http1_is_field_value(value))) {
+        w->to->len -= len;
         fail(w, ERR_BAD_INPUT);
     }
 }
@@ -86,7 +138,7 @@ void http1_write_field(struct writer *w, struct bytes name, struct bytes value)
 void http1_write_header(struct writer *w, enum http1_header id, struct bytes value)
 {
     CHECK(id != HTTP1_HEADER_OTHER);
-    write_line(w, http1_header_name(id), value);
+    http1_write_field(w, http1_header_name(id), value);
 }
 
 void http1_write_header_u64(struct writer *w, enum http1_header id, uint64_t value)

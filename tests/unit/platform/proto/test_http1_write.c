@@ -94,6 +94,40 @@ static void nothing_that_splits_a_message_is_written(void **state)
     assert_false(http1_is_field_value((struct bytes){(const uint8_t *)"a\0b", 3}));
 }
 
+static void expect_field(struct bytes name, struct bytes value)
+{
+    struct sink sink;
+    sink_init(&sink);
+    http1_write_field(&sink.w, name, value);
+    bool is_valid = http1_is_token(name) && http1_is_field_value(value);
+    assert_int_equal(sink.w.err, is_valid ? ERR_OK : ERR_BAD_INPUT);
+    assert_int_equal(sink.buf.len, is_valid ? name.len + value.len + 4 : 0);
+    if (is_valid) {
+        assert_memory_equal(sink.buf.data, name.data, name.len);
+        assert_memory_equal(sink.buf.data + name.len, ": ", 2);
+        assert_memory_equal(sink.buf.data + name.len + 2, value.data, value.len);
+        assert_memory_equal(sink.buf.data + sink.buf.len - 2, "\r\n", 2);
+    }
+    buf_done(&sink.buf);
+}
+
+static void every_byte_of_a_field_is_checked_and_copied_at_every_length(void **state)
+{
+    (void)state;
+    uint8_t text[] = "abcdefghijklmnopqrstuvwxyz-0123456";
+    for (size_t len = 1; len < sizeof(text); ++len) {
+        for (size_t at = 0; at < len; ++at) {
+            uint8_t kept = text[at];
+            for (unsigned byte = 0; byte <= UINT8_MAX; ++byte) {
+                text[at] = (uint8_t)byte;
+                expect_field(bytes_of(text, len), BYTES_LITERAL("value"));
+                expect_field(BYTES_LITERAL("Name"), bytes_of(text, len));
+            }
+            text[at] = kept;
+        }
+    }
+}
+
 static void chunks_are_written_and_decode_back(void **state)
 {
     (void)state;
@@ -301,6 +335,7 @@ int main(void)
         cmocka_unit_test(a_request_head_is_written_and_parses_back),
         cmocka_unit_test(a_status_line_has_the_registered_phrase),
         cmocka_unit_test(nothing_that_splits_a_message_is_written),
+        cmocka_unit_test(every_byte_of_a_field_is_checked_and_copied_at_every_length),
         cmocka_unit_test(chunks_are_written_and_decode_back),
         cmocka_unit_test(a_chunk_head_is_as_short_as_its_number),
         cmocka_unit_test(dates_are_in_the_fixed_format),
