@@ -62,6 +62,7 @@ static void open_member(struct member *member, uint32_t id, struct soft_now now)
     *member = (struct member){.id = id, .soft = soft_new(&cfg, &env, now)};
     buf_init(&member->sent, SIZE_MAX);
     soft_set_members(member->soft, now, all, 3);
+    soft_allow_short_beats(member->soft);
 }
 
 /* Returns its digest. */

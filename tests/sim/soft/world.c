@@ -269,6 +269,9 @@ void host_start(struct host *host)
     const struct soft_env env = {host, send_message, check_change, check_due};
     world_trace(world, "n%u starts", host->id);
     host->soft = soft_new(&cfg, &env, host_now(host));
+    if (soft_last(host->soft).incarnation % 8 != 0) { /* else it beats like a released version */
+        soft_allow_short_beats(host->soft);
+    }
     host->turned = world->now;
     host->resumed = 0;
     load_file(host);

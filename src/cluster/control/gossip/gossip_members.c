@@ -168,6 +168,9 @@ void gossip_members_round(struct gossip *gossip, const struct soft_counts *count
     if (node_level(gossip->controller.node) == LEVEL_FIRST) {
         gossip->level_1_until = loop_now(gossip->controller.loop) + SOFT_SILENCE + SOFT_ROUND;
     }
+    if (node_level(gossip->controller.node) >= LEVEL_THIRD) {
+        soft_allow_short_beats(gossip->soft);
+    }
     if (loop_now(gossip->controller.loop) >= gossip->members_at) {
         read_who_belongs(gossip);
     }

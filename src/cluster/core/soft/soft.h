@@ -174,6 +174,9 @@ enum soft_sight {
 
 /* Sets the list of cluster members. This node is always a member, even if it is not listed. */
 void soft_set_members(struct soft *soft, struct soft_now now, const uint32_t *nodes, size_t count);
+/* Lets this node send short heartbeats to the members that are in the same state. Call it only when
+ * all members understand them (feature level 3). Every node accepts them without this call. */
+void soft_allow_short_beats(struct soft *soft);
 /* Returns the reachability of `node` as of the last soft_turn. */
 enum soft_sight soft_sight(const struct soft *soft, uint32_t node);
 /* Records this node's position in a sequence that all members go through, such as a log. A mark

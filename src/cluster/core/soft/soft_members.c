@@ -3,6 +3,9 @@
 #include "mem/mem.h"
 #include "soft/soft_priv.h"
 
+/* a member that has sent nothing for this long has missed a heartbeat */
+#define LATE_AFTER (2 * SOFT_ROUND)
+
 void soft_peer_free(struct soft_peer *peer)
 {
     soft_vector_clear(&peer->vector);
@@ -170,15 +173,62 @@ static void look_at_members(struct soft *soft)
 
 /* ---- heartbeats ------------------------------------------------------------------------------ */
 
+/* A full heartbeat has a vector line, a digest and a sign of life for every member, so its size
+ * grows with the cluster. Two nodes with the same summary would learn nothing from these parts, and
+ * omit them (docs/adr/0104-short-heartbeats.md).
+ *
+ * Returns a hash of the vector, the digests and the set of nodes that have recently sent a message.
+ * Returns 0 if a node shows signs of life without such a message, since signs of life must then be
+ * relayed. */
+static uint64_t summarize(const struct soft *soft)
+{
+    uint64_t sum = 0;
+    for (uint32_t node = 1; node <= SOFT_NODE_MAX; node++) {
+        const struct soft_peer *peer = soft->peers[node];
+        if (node == soft->cfg.node || (peer != NULL && soft->now - peer->heard < LATE_AFTER)) {
+            sum += hash_u64(node);
+        } else if (is_heard_lately(soft, soft->pulses[node].rose)) {
+            return 0;
+        }
+    }
+    for (uint32_t i = 0; i < soft->vector.count; i++) {
+        const struct soft_line *line = &soft->vector.lines[i];
+        sum += hash_u64(soft_line_hash(line) ^ soft->store.digests[line->owner]);
+    }
+    return sum;
+}
+
+void soft_allow_short_beats(struct soft *soft)
+{
+    soft->has_short_beats = true;
+}
+
+/* Sends the message either to the members that have this summary, or to the other members. */
+static void send_beat(struct soft *soft, const struct writer *w, uint64_t summary, bool to_equal)
+{
+    for (uint32_t i = 0; i < soft->member_count; i++) {
+        const struct soft_peer *peer = soft->peers[soft->members[i]];
+        if ((summary != 0 && peer->summary == summary) == to_equal) {
+            soft_send(soft, peer, w);
+        }
+    }
+}
+
 static void send_beats(struct soft *soft)
 {
     soft_flush(soft); /* otherwise peers would pull records that are about to be pushed */
     soft->beat_at = soft->now + SOFT_ROUND;
     soft->pulses[soft->cfg.node] = (struct soft_pulse){soft_clock(soft), soft->now};
-    struct writer w = soft_begin(soft, &soft->message, SOFT_BEAT);
+    const uint64_t summary = soft->has_short_beats ? summarize(soft) : 0;
+    struct writer w =
+        soft_begin(soft, &soft->message, soft->has_short_beats ? SOFT_SUMMARY : SOFT_BEAT);
+    if (soft->has_short_beats) {
+        write_u64(&w, summary);
+    }
     soft_set_write(&w, &soft->hears);
     soft_set_write(&w, &soft->unsure);
     write_varint(&w, soft->mark);
+    send_beat(soft, &w, summary, true);
     soft_vector_write(&w, &soft->vector);
     for (uint32_t i = 0; i < soft->vector.count; i++) {
         write_u64(&w, soft->store.digests[soft->vector.lines[i].owner]);
@@ -189,19 +239,13 @@ static void send_beats(struct soft *soft)
             write_varint(&w, soft->pulses[node].clock);
         }
     }
-    for (uint32_t i = 0; i < soft->member_count; i++) {
-        soft_send(soft, soft->peers[soft->members[i]], &w);
-    }
+    send_beat(soft, &w, summary, false);
 }
 
-static void take_pulses(struct soft *soft, struct reader *r)
+static void take_pulse(struct soft *soft, uint32_t node, clk_ms clock)
 {
-    while (reader_left(r) > 0) {
-        struct soft_pulse *pulse = &soft->pulses[read_u8(r)];
-        clk_ms clock = read_varint(r);
-        if (clock > pulse->clock) {
-            *pulse = (struct soft_pulse){clock, soft->now};
-        }
+    if (clock > soft->pulses[node].clock) {
+        soft->pulses[node] = (struct soft_pulse){clock, soft->now};
     }
 }
 
@@ -217,46 +261,101 @@ static void note_mark(const struct soft *soft, struct soft_peer *peer, uint64_t 
     peer->mark = mark;
 }
 
-bool soft_take_beat(struct soft *soft, struct soft_peer *peer, struct reader *r)
-{
+/* A received heartbeat. Its vector is in soft->said. */
+struct beat {
     struct soft_set hears;
     struct soft_set unsure;
-    struct soft_set odd = {{0}};
-    uint64_t sum = 0;
-    soft_set_read(r, &hears);
-    soft_set_read(r, &unsure);
-    const uint64_t mark = read_varint(r);
+    uint64_t mark;
+    uint64_t digest;     /* the sum of the digests of all owners */
+    struct soft_set odd; /* owners whose digests differ from this node's */
+};
+
+static struct beat read_beat_head(struct reader *r)
+{
+    struct beat beat = {.digest = 0};
+    soft_set_read(r, &beat.hears);
+    soft_set_read(r, &beat.unsure);
+    beat.mark = read_varint(r);
+    return beat;
+}
+
+static bool read_beat_rest(struct soft *soft, struct reader *r, struct beat *beat)
+{
     if (!soft_vector_read(r, &soft->said)) {
         return false;
     }
     for (uint32_t i = 0; i < soft->said.count; i++) {
         uint32_t owner = soft->said.lines[i].owner;
         uint64_t digest = read_u64(r);
-        sum += digest;
+        beat->digest += digest;
         if (digest != soft->store.digests[owner]) {
-            soft_set_add(&odd, owner);
+            soft_set_add(&beat->odd, owner);
         }
     }
-    take_pulses(soft, r);
-    if (!reader_ok(r)) {
-        return false;
+    while (reader_left(r) > 0) {
+        const uint32_t node = read_u8(r);
+        take_pulse(soft, node, read_varint(r));
     }
-    if (!peer->has_beaten || memcmp(&hears, &peer->hears, sizeof(hears)) != 0 ||
-        memcmp(&unsure, &peer->unsure, sizeof(unsure)) != 0) {
+    return reader_ok(r);
+}
+
+static void note_reach(struct soft *soft, struct soft_peer *peer, const struct beat *beat)
+{
+    if (!peer->has_beaten || memcmp(&beat->hears, &peer->hears, sizeof(peer->hears)) != 0 ||
+        memcmp(&beat->unsure, &peer->unsure, sizeof(peer->unsure)) != 0) {
         soft->look_at = 0;
     }
-    note_mark(soft, peer, mark);
+    peer->hears = beat->hears;
+    peer->unsure = beat->unsure;
+}
+
+static void note_beat(struct soft *soft, struct soft_peer *peer, const struct beat *beat)
+{
+    note_reach(soft, peer, beat);
+    note_mark(soft, peer, beat->mark);
     const struct soft_vector before = peer->vector;
     peer->vector = soft->said;
     soft->said = before;
     peer->has_beaten = true;
-    peer->hears = hears;
-    peer->unsure = unsure;
-    peer->digest = sum;
+    peer->digest = beat->digest;
     soft_outlive_vector(soft, &peer->vector);
     soft->vector_unsaved |= soft_vector_join_names(&soft->vector, &peer->vector);
     soft_pull_if_behind(soft, peer, &before);
-    soft_audit_if_odd(soft, peer, &odd);
+    soft_audit_if_odd(soft, peer, &beat->odd);
+}
+
+bool soft_take_beat(struct soft *soft, struct soft_peer *peer, struct reader *r)
+{
+    struct beat beat = read_beat_head(r);
+    if (!read_beat_rest(soft, r, &beat)) {
+        return false;
+    }
+    note_beat(soft, peer, &beat);
+    return true;
+}
+
+bool soft_take_summary(struct soft *soft, struct soft_peer *peer, clk_ms clock, struct reader *r)
+{
+    const uint64_t summary = read_u64(r);
+    struct beat beat = read_beat_head(r);
+    const bool is_full = reader_left(r) > 0;
+    if (is_full ? !read_beat_rest(soft, r, &beat) : !reader_ok(r) || summary == 0) {
+        return false;
+    }
+    peer->summary = summary;
+    take_pulse(soft, peer->node, clock);
+    if (is_full) {
+        note_beat(soft, peer, &beat);
+    } else if (summary == summarize(soft)) {
+        soft_vector_copy(&soft->said, &soft->vector);
+        for (uint32_t i = 0; i < soft->said.count; i++) {
+            beat.digest += soft->store.digests[soft->said.lines[i].owner];
+        }
+        note_beat(soft, peer, &beat);
+    } else if (peer->has_beaten) {
+        /* This node has changed since its last heartbeat, so the next heartbeats are full. */
+        note_reach(soft, peer, &beat);
+    }
     return true;
 }
 

@@ -34,7 +34,8 @@ enum soft_message {
     SOFT_PAGE,
     SOFT_TOUCH,
     SOFT_AUDIT,
-    SOFT_VERDICT
+    SOFT_VERDICT,
+    SOFT_SUMMARY /* a heartbeat that begins with a summary, and may omit what the summary covers */
 };
 
 struct soft_entry {
@@ -81,6 +82,7 @@ struct soft_peer {
     struct soft_set hears;
     struct soft_set unsure; /* nodes that the peer has not yet had time to receive a message from */
     uint64_t digest;
+    uint64_t summary; /* 0 if the peer needs full heartbeats */
     uint64_t mark;
     /* `mark` of the peer's last heartbeat whose vector this node is known to cover */
     uint64_t mark_had;
@@ -163,6 +165,7 @@ struct soft {
     uint32_t paging_from; /* the peer from which a multi-page pull is in progress */
     clk_ns paging_until;  /* pulls from other peers wait until this time */
     bool is_busy;
+    bool has_short_beats;
     bool has_touches;
     struct buf outbox; /* the push message that is being filled */
     struct buf message;
@@ -236,6 +239,8 @@ void soft_peer_free(struct soft_peer *peer);
 void soft_peer_heard(struct soft *soft, struct soft_peer *peer, uint64_t incarnation);
 bool soft_can_reach(const struct soft *soft, struct soft_dot dot);
 bool soft_take_beat(struct soft *soft, struct soft_peer *peer, struct reader *r);
+/* Like soft_take_beat, for SOFT_SUMMARY. `clock` is from the message's header. */
+bool soft_take_summary(struct soft *soft, struct soft_peer *peer, clk_ms clock, struct reader *r);
 /* Updates the members' reachability and sends heartbeats, when these are due. */
 void soft_members_turn(struct soft *soft);
 

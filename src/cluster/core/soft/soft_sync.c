@@ -433,5 +433,7 @@ enum err soft_receive(struct soft *soft, struct soft_now now, uint32_t from, str
     }
     soft_clock_meet(soft, clock);
     soft_peer_heard(soft, peer, incarnation);
-    return take_by_type(soft, peer, type, &r) ? ERR_OK : ERR_BAD_INPUT;
+    const bool is_valid = type == SOFT_SUMMARY ? soft_take_summary(soft, peer, clock, &r)
+                                               : take_by_type(soft, peer, type, &r);
+    return is_valid ? ERR_OK : ERR_BAD_INPUT;
 }

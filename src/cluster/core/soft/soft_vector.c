@@ -36,6 +36,16 @@ void soft_vector_clear(struct soft_vector *vector)
     *vector = (struct soft_vector){0};
 }
 
+void soft_vector_copy(struct soft_vector *vector, const struct soft_vector *other)
+{
+    soft_vector_clear(vector);
+    if (other->count > 0) {
+        const size_t size = other->count * sizeof(*other->lines);
+        *vector = *other;
+        vector->lines = memcpy(mem_alloc(size), other->lines, size);
+    }
+}
+
 const struct soft_line *soft_vector_line(const struct soft_vector *vector, uint32_t owner)
 {
     static const struct soft_line empty;
@@ -166,6 +176,20 @@ static bool is_later_span(struct soft_span a, struct soft_span b)
 static bool line_has_name(const struct soft_line *line)
 {
     return soft_line_counter(line, line->named.incarnation) < line->named.counter;
+}
+
+static uint64_t hash_span(uint64_t hash, struct soft_span span)
+{
+    return hash_u64(hash_u64(hash ^ span.incarnation) ^ span.counter);
+}
+
+uint64_t soft_line_hash(const struct soft_line *line)
+{
+    uint64_t hash = hash_u64(hash_u64(line->owner | line->count << 8) ^ line->floor);
+    for (uint32_t i = 0; i < line->count; i++) {
+        hash = hash_span(hash, line->spans[i]);
+    }
+    return line_has_name(line) ? hash_span(hash, line->named) : hash;
 }
 
 bool soft_vector_name(struct soft_vector *vector, struct soft_dot dot)

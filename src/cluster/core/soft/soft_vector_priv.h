@@ -56,6 +56,10 @@ struct soft_vector {
 
 /* Frees the vector's memory and resets it to cover nothing. */
 void soft_vector_clear(struct soft_vector *vector);
+/* Replaces the contents of `vector` with those of `other`. */
+void soft_vector_copy(struct soft_vector *vector, const struct soft_vector *other);
+/* Returns a hash of everything that soft_vector_write would write of the line. */
+uint64_t soft_line_hash(const struct soft_line *line);
 /* Returns the vector's line for `owner`, or an empty line if there is none. Never returns NULL. */
 const struct soft_line *soft_vector_line(const struct soft_vector *vector, uint32_t owner);
 /* Returns the counter up to which the line covers `incarnation`, or UINT64_MAX if it covers the

@@ -6,8 +6,8 @@
 #include <stdio.h>
 
 enum {
-    NODES_MAX = 5,
-    MESSAGE_TYPES = 7,
+    NODES_MAX = 32,
+    MESSAGE_TYPES = 8,
     LEASE_MS = 10000
 };
 
@@ -17,6 +17,7 @@ struct host {
     uint32_t id;
     struct soft *soft; /* NULL: down */
     bool paused;
+    bool is_released; /* sends only the heartbeats of the released versions */
     int64_t skew_ms;
     struct buf inbox; /* sender, message */
     struct buf file;
@@ -84,7 +85,10 @@ static uint64_t on_due(void *self, const struct soft_record *record)
 
 static void tell_members(uint32_t id)
 {
-    static const uint32_t all[] = {1, 2, 3, 4, 5};
+    uint32_t all[NODES_MAX];
+    for (uint32_t i = 0; i < NODES_MAX; i++) {
+        all[i] = i + 1;
+    }
     soft_set_members(at(id), now_at(id), all + net.left, net.count - net.left);
 }
 
@@ -97,6 +101,9 @@ static void start(uint32_t id)
     struct reader r = reader_of(buf_bytes(&host->file));
     while (reader_left(&r) > 0) {
         assert_int_equal(soft_load(host->soft, now_at(id), read_blob(&r, SIZE_MAX), false), ERR_OK);
+    }
+    if (!host->is_released) {
+        soft_allow_short_beats(host->soft);
     }
     tell_members(id);
 }
@@ -844,6 +851,57 @@ static void many_records_are_taken_over_in_steps(void **state)
     assert_int_equal(counts_at(3).digest, counts_at(2).digest);
 }
 
+/* ---- short heartbeats ------------------------------------------------------------------------ */
+
+/* Returns the mean size of the heartbeats between `running` nodes, once they have settled. */
+static uint64_t settled_beat_bytes(uint64_t running)
+{
+    run(3000);
+    net.sent_bytes = 0;
+    run(1000);
+    return net.sent_bytes / (4 * running * running);
+}
+
+static void idle_heartbeats_do_not_grow_with_the_cluster(void **state)
+{
+    (void)state;
+    char key[32];
+    begin(NODES_MAX);
+    for (uint32_t id = 1; id <= NODES_MAX; id++) {
+        (void)snprintf(key, sizeof(key), "key-%u", id);
+        put(id, key, "value", 0);
+    }
+    assert_in_range(settled_beat_bytes(NODES_MAX), 20, 40);
+    crash(NODES_MAX);
+    assert_in_range(settled_beat_bytes(NODES_MAX - 1), 20, 80); /* with full ones to the dead */
+    assert_int_equal(soft_sight(at(1), NODES_MAX), SOFT_DEAD);
+}
+
+static void short_heartbeats_carry_marks_and_stand_for_the_vector(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", 0);
+    assert_in_range(settled_beat_bytes(3), 15, 25);
+    soft_mark(at(1), 7);
+    soft_mark(at(2), 7);
+    run(260);
+    assert_int_equal(soft_lacks_before(at(3), 7), 0);
+    assert_int_equal(soft_digest_at(at(3), 2), counts_at(2).digest);
+}
+
+static void a_node_without_short_heartbeats_gets_full_ones(void **state)
+{
+    (void)state;
+    net.hosts[3].is_released = true;
+    begin(3);
+    net.cut[1][3] = true;
+    put(1, "a", "1", 0);
+    run(600);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(soft_sight(at(3), 2), SOFT_HEARD);
+}
+
 /* ---- bytes ----------------------------------------------------------------------------------- */
 
 static void assert_hex(struct bytes bytes, const char *hex)
@@ -881,8 +939,12 @@ static void messages_and_pieces_keep_their_bytes(void **state)
         "0626b7038056febc18bce795ffbc31016a090e8056febc180101610002",
         /* verdict */
         "076a090e8056febc18bde795ffbc31016a090e8056febc18010161016a090e8056febc18010002",
+        /* summary */
+        "086a090e8056febc18aaed95ffbc316a2cb88d300478de01040000010100016a090e8056febc180300000000"
+        "0000000001aaed95ffbc3102afeb95ffbc31",
     };
     net.records_max = 1;
+    net.hosts[1].is_released = net.hosts[2].is_released = true;
     begin(2);
     put(1, "a", "1", LEASE_MS);
     run(1);
@@ -897,6 +959,8 @@ static void messages_and_pieces_keep_their_bytes(void **state)
     run(1000);
     assert_true(all_have("a", NULL));
     assert_hex(buf_bytes(&net.hosts[1].file), golden[0]);
+    soft_allow_short_beats(at(1));
+    run(250);
     for (size_t type = 1; type <= MESSAGE_TYPES; type++) {
         assert_hex(bytes_of(net.samples[type].data, net.samples[type].len), golden[type]);
     }
@@ -940,6 +1004,9 @@ int main(void)
         CASE(a_large_map_comes_in_pages_and_from_one_node_only),
         CASE(a_busy_node_pulls_afterwards_what_it_has_passed_over),
         CASE(many_records_are_taken_over_in_steps),
+        CASE(idle_heartbeats_do_not_grow_with_the_cluster),
+        CASE(short_heartbeats_carry_marks_and_stand_for_the_vector),
+        CASE(a_node_without_short_heartbeats_gets_full_ones),
         CASE(messages_and_pieces_keep_their_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
