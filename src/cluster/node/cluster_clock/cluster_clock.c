@@ -53,6 +53,7 @@ struct cluster_clock {
     atomic_bool is_usable;
     atomic_bool has_leads;
     struct loop_timer timer;
+    uint64_t ticks;
     int64_t reported_offset_ms;
 
     bool is_from_file;
@@ -270,8 +271,9 @@ static void on_clock_tick(struct loop_timer *timer)
     update_clocks(self, now);
     report_clocks(self);
     save_if_due(self, now);
+    const bool asks_all = self->ticks++ % CLOCKS_CALM_TICKS == 0;
     for (raft_node_id id = 1; id < CLOCKS_NODES; id++) {
-        if (self->is_connected[id]) {
+        if (self->is_connected[id] && (asks_all || clocks_need_sample(&self->clocks, id))) {
             ask_for_clocks(self, id);
         }
     }

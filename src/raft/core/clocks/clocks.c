@@ -259,6 +259,31 @@ void clocks_forget(struct clocks *clocks, uint32_t node)
     clocks->nodes[node] = (struct clocks_peer){.is_voter = clocks->nodes[node].is_voter};
 }
 
+static bool is_in_step(const struct clocks *clocks, const struct clocks_peer *node)
+{
+    const int64_t most_us = CLOCKS_SKEW_MS * US_PER_MS / 2;
+    return node->has_sample && node->is_confirmed &&
+           distance(node->cluster_base, clocks->cluster_base) < most_us &&
+           distance(node->wall_base, clocks->wall_base) < most_us;
+}
+
+/* An old sample stays valid unless this machine's uptime has stopped. The voters' samples reveal
+ * that, so non-voters can wait while a quorum of voters, without this node, agrees with it. */
+bool clocks_need_sample(const struct clocks *clocks, uint32_t node)
+{
+    CHECK(node < CLOCKS_NODES);
+    if (clocks->nodes[node].is_voter || !clocks->is_confirmed ||
+        !is_in_step(clocks, &clocks->nodes[node])) {
+        return true;
+    }
+    size_t agreeing = 0;
+    for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
+        const struct clocks_peer *other = &clocks->nodes[id];
+        agreeing += other->is_voter && id != clocks->self && is_in_step(clocks, other) ? 1 : 0;
+    }
+    return 2 * agreeing <= count_voters(clocks);
+}
+
 bool clocks_are_usable(const struct clocks *clocks)
 {
     return clocks->is_confirmed || has_silent_peer(clocks);

@@ -36,6 +36,7 @@ enum {
     CLOCKS_MESSAGE_BYTES = 34,
     CLOCKS_FILE_BYTES_MAX = 64 + 12 * CLOCKS_LEADS_MAX,
     CLOCKS_TICK_MS = 500,   /* how often to poll the peers and call clocks_update */
+    CLOCKS_CALM_TICKS = 10, /* a non-voter whose clocks agree is polled once in this many ticks */
     CLOCKS_HURRY_MS = 50,   /* the polling interval while the clocks are not usable */
     CLOCKS_SKEW_MS = 1000,  /* a wall clock this far from the majority's is reported */
     CLOCKS_APART_MS = 2000, /* a smaller clock difference is corrected gradually, never by a step */
@@ -96,6 +97,9 @@ void clocks_assume_offset(struct clocks *clocks, int64_t offset_ms);
 void clocks_update(struct clocks *clocks, struct clocks_reading now);
 /* Forgets the samples of a peer whose connection has ended. */
 void clocks_forget(struct clocks *clocks, uint32_t node);
+
+/* True if `node` must be polled at every tick, and not only once in CLOCKS_CALM_TICKS. */
+bool clocks_need_sample(const struct clocks *clocks, uint32_t node);
 
 /* True if log entries may be timestamped: either cluster time is confirmed, or peers of an older
  * version are connected, which cannot confirm it and also rely on their own clocks. */

@@ -71,6 +71,7 @@ struct flow {
 struct lanes_conn {
     struct conn net;
     struct list link;
+    bool is_idle; /* true if there is neither data nor credit to send */
     struct lanes *lanes;
     struct peers_lane lane;
     bool closing;
@@ -150,6 +151,7 @@ static void fail(struct lanes_conn *conn, const char *reason)
 static void begin_frame(struct lanes_conn *conn)
 {
     CHECK_OK(buf_reserve(&conn->out, FRAME_HEAD));
+    conn->is_idle = false;
     conn->has_frame = true;
     conn->frame_at = conn->out.len;
     conn->out.len += FRAME_HEAD;
@@ -206,6 +208,7 @@ enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_kind k
         return ERR_FULL;
     }
     flow->sent += HEAD + body.len;
+    conn->is_idle = false;
     /* the lanes' end-of-turn hook may already have run in this turn */
     lanes_turn_again(conn->lanes);
     if (body.len <= SLICE && list_empty(&flow->late)) {
@@ -295,6 +298,7 @@ static void flush(struct lanes_conn *conn)
     append_credit(conn);
     append_slices(conn);
     if (conn->out.len == 0) {
+        conn->is_idle = !lanes_are_behind(conn->lanes);
         return;
     }
     end_frame(conn);
@@ -307,7 +311,10 @@ static void flush(struct lanes_conn *conn)
 void lanes_conns_flush(struct lanes *lanes)
 {
     LIST_FOREACH_SAFE (link, after, &lanes->conns) {
-        flush(CONTAINER_OF(link, struct lanes_conn, link));
+        struct lanes_conn *conn = CONTAINER_OF(link, struct lanes_conn, link);
+        if (!conn->is_idle) {
+            flush(conn);
+        }
     }
 }
 
@@ -356,6 +363,7 @@ static bool take_message(struct lanes_conn *conn, const uint8_t *head, struct by
         return true;
     }
     flow->taken += HEAD + body.len;
+    conn->is_idle = false;
     bool allowed = flow->taken - flow->told <= row->window;
     if (allowed) {
         const struct lanes_head from = {.node = conn->lane.node, .from = head[6], .kind = kind};

@@ -379,6 +379,41 @@ static void cluster_time_never_jumps_through_random_steps_and_reboots(void **sta
     }
 }
 
+/* Gives node 1 a sample of a non-voter that agrees with it now, and returns the non-voter's id. */
+static uint32_t add_non_voter(void)
+{
+    const uint32_t id = MACHINES + 1;
+    run_for(2 * SECOND);
+    assert_true(clocks_need_sample(clocks_of(1), id));
+    clocks_of(1)->nodes[id] = clocks_of(1)->nodes[2];
+    clocks_of(1)->nodes[id].is_voter = false;
+    assert_false(clocks_need_sample(clocks_of(1), id));
+    assert_true(clocks_need_sample(clocks_of(1), 2));
+    return id;
+}
+
+static void non_voters_are_polled_at_once_when_this_machine_was_paused(void **state)
+{
+    (void)state;
+    const uint32_t id = add_non_voter();
+    world->now_us += HOUR;
+    world->at[1].booted_us += HOUR;
+    world->at[1].skew_us -= HOUR;
+    exchange(1, 2);
+    assert_true(clocks_need_sample(clocks_of(1), id));
+}
+
+static void non_voters_are_polled_at_once_when_the_date_has_stepped(void **state)
+{
+    (void)state;
+    const uint32_t id = add_non_voter();
+    for (uint32_t voter = 1; voter <= MACHINES; voter++) {
+        world->at[voter].skew_us = HOUR;
+    }
+    run_for(SECOND);
+    assert_true(clocks_need_sample(clocks_of(1), id));
+}
+
 #define CLOCKS_TEST(test) cmocka_unit_test_setup_teardown(test, set_up, tear_down)
 
 int main(void)
@@ -396,6 +431,8 @@ int main(void)
         CLOCKS_TEST(a_paused_machine_catches_up_and_loses_its_false_leads),
         CLOCKS_TEST(a_lead_grows_only_by_more_than_clocks_differ_and_is_saved),
         CLOCKS_TEST(peers_of_a_released_version_leave_a_node_to_its_own_clock),
+        CLOCKS_TEST(non_voters_are_polled_at_once_when_this_machine_was_paused),
+        CLOCKS_TEST(non_voters_are_polled_at_once_when_the_date_has_stepped),
         CLOCKS_TEST(corrupt_files_and_messages_are_rejected),
         CLOCKS_TEST(cluster_time_never_jumps_through_random_steps_and_reboots),
     };
