@@ -5,6 +5,7 @@ agent_test.py FLOTILLA: prints TAP. Standard library only.
 """
 
 import concurrent.futures
+import contextlib
 import json
 import pathlib
 import select
@@ -215,6 +216,19 @@ def waits(server):
     return any(line.startswith("flotilla_http_waiting") and not line.endswith(" 0") for line in server.ask("GET", "/metrics").text().splitlines())
 
 
+def agents_that_join_one_server_spread_over_all() -> None:
+    """By chance, all twelve agents choose the first server in one of 500,000 runs."""
+    agents = [YARD.add(f"spread{number}", "-encrypt", KEY, "-retry-join", SERVERS[0].door()).start() for number in range(12)]
+    with contextlib.ExitStack() as links:
+        for one in agents:
+            one.wait("it has joined", lambda: "agent_joined" in one.log())
+            index = one.wait("it reads", lambda: one.ask("GET", "/v1/kv/unchanged").headers.get("X-Consul-Index"))
+            link = links.enter_context(socket.create_connection(("127.0.0.1", one.http), 20))
+            link.sendall(f"GET /v1/kv/unchanged?index={index}&wait=5m HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n".encode())
+        rig.wait_until("a query waits at another server", lambda: any(map(waits, SERVERS[1:])), 60, 0.1)
+    equal([one.stop() for one in agents], [0] * len(agents))
+
+
 def the_consoles_feed_is_a_wait_too():
     """What is no wait has 30 s, after which the server counts as lost; and it goes on without its client."""
     one = agent("i")
@@ -258,5 +272,6 @@ if __name__ == "__main__":
             each_process_tells_its_own_settings, the_version_is_told_as_scripts_read_it, an_empty_file_is_taken_with_a_warning,
             it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files,
             its_services_fail_when_it_dies_and_come_back_without_its_disk, a_wait_goes_on_while_each_server_dies_or_hangs,
-            servers_that_started_without_names_tell_of_each_other, the_consoles_feed_is_a_wait_too, tokens_decide_as_at_a_server])
+            servers_that_started_without_names_tell_of_each_other, agents_that_join_one_server_spread_over_all,
+            the_consoles_feed_is_a_wait_too, tokens_decide_as_at_a_server])
     sys.exit(status)

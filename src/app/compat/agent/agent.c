@@ -168,11 +168,12 @@ static bool agent_on_round(void *self)
 }
 
 /* Refetches the checks after each round of the syncer, which may have registered something or
- * reloaded the allowed scripts. */
+ * reloaded the allowed scripts. The round may also have found more servers. */
 static void agent_on_turn_end(struct loop_hook *hook)
 {
     struct agent *agent = CONTAINER_OF(hook, struct agent, hook);
     if (atomic_exchange(&agent->told, false)) {
+        agent_link_spread(agent);
         agent->known[0] = '\0';
         agent_checks_look(agent);
     }

@@ -19,10 +19,23 @@ static void link_choose(struct agent *agent)
         at = (at + 1) % count;
     }
     agent->server = count > 0 ? doors[at] : (struct net_addr){.len = 0};
+    agent->choices = count;
 }
 
-/* Marks the current server as failed, chooses another, and retries the idempotent requests that are
- * pending there. Blocking queries would otherwise not notice that the machine is gone. */
+/* Retries the idempotent requests that are pending at a server which the agent no longer uses.
+ * Blocking queries would otherwise not notice that the machine is gone. Other requests finish at
+ * that server unless it has failed. */
+static void link_leave(struct agent *agent, const struct net_addr *frontend, bool has_failed)
+{
+    LIST_FOREACH_ENTRY (struct agent_ask, ask, &agent->asks, link) {
+        if (ask->is_out && ask->repeatable && net_addr_eq(&ask->fetch.addr, frontend) &&
+            (has_failed || ask->began < ask->waits_until)) {
+            http_fetch_cancel(&ask->fetch);
+        }
+    }
+}
+
+/* Marks the current server as failed, and moves to another. */
 static void link_lose(struct agent *agent, const struct net_addr *frontend)
 {
     if (!net_addr_eq(frontend, &agent->server)) {
@@ -35,11 +48,21 @@ static void link_lose(struct agent *agent, const struct net_addr *frontend)
     if (agent->server.len == 0) {
         agent_sync_wake(agent->syncer);
     }
-    LIST_FOREACH_ENTRY (struct agent_ask, ask, &agent->asks, link) {
-        if (ask->is_out && ask->repeatable && net_addr_eq(&ask->fetch.addr, frontend)) {
-            http_fetch_cancel(&ask->fetch);
+    link_leave(agent, frontend, true);
+}
+
+void agent_link_spread(struct agent *agent)
+{
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    const size_t count = roster_frontends(&agent->roster, true, doors);
+    if (count > agent->choices && agent->server.len > 0) {
+        const struct net_addr old = agent->server;
+        agent->server = doors[rnd_below(loop_rnd(agent->loop), count)];
+        if (!net_addr_eq(&old, &agent->server)) {
+            link_leave(agent, &old, false);
         }
     }
+    agent->choices = count;
 }
 
 static void link_end(struct agent_ask *ask, enum err err)

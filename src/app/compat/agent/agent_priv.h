@@ -55,6 +55,9 @@ void agent_ask_start(struct agent *agent, struct agent_ask *ask);
 /* Cancels the request; its on_done callback is called soon afterwards. Does nothing if the request
  * is not in progress. */
 void agent_ask_cancel(struct agent_ask *ask);
+/* Chooses a server again if more have become available. Otherwise all agents would stay with the
+ * server that they joined, or with the first server that returned after an outage. */
+void agent_link_spread(struct agent *agent);
 
 static inline bool agent_ask_is_on(const struct agent_ask *ask)
 {
@@ -140,6 +143,7 @@ struct agent {
     struct keyring *keyring;
     struct tls_context *keys; /* NULL if connections are unencrypted */
     struct net_addr server;   /* the current server; len is 0 if none is chosen */
+    size_t choices; /* the number of available servers at the last look */
     struct list asks;
     struct http_field own_fields[2]; /* headers with the agent's name and token */
     struct bytes default_token;      /* used for clients that send no token */
