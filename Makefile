@@ -18,7 +18,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -87,6 +87,7 @@ help:
 	@echo 'make bench-removals   what a delete of a million keys, and other large removals, cost a client that writes'
 	@echo 'make bench-console   how soon each page of the console is on the screen, beside 10,000 services'
 	@echo 'make bench-groups    what 4000 data groups that nobody uses cost each node'
+	@echo 'make bench-scale   3, 9 and 32 nodes with 200 agents: idle cost, propagation of changes, recovery (needs root and 4 cores)'
 	@echo 'make witness    programs made for Consul and ZooKeeper work here while the leader is killed (docs/reference/compatibility.md); PROGRAMS="npm vault": these only'
 	@echo 'make deb        the Debian package of the last commit, into build/deb; ARCH=arm64: for that'
 	@echo 'make static     build-static/flotilla: one file that needs no libraries, for other distributions'
@@ -376,6 +377,10 @@ bench-removals: $(MESON_BUILD)
 bench-console: $(MESON_BUILD)
 	ninja -C build flotilla
 	bench/console build/flotilla --services 10000
+
+bench-scale: $(MESON_BUILD)
+	ninja -C build flotilla bench/fleet_service
+	bench/scale
 
 bench-groups: $(MESON_BUILD)
 	ninja -C build flotilla

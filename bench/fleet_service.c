@@ -1,7 +1,8 @@
-/* What bench/fleet deploys: a service whose own start and memory are next to nothing.
+/* What bench/fleet and bench/scale deploy: a service with almost no startup time or memory.
  *
- * It listens on $PORT of 127.0.0.1, answers each connection's first request with $WORD, and closes.
- * It is no server: what is not a bench's request is not its concern. */
+ * It listens on $PORT of $HOST (default 127.0.0.1), responds to each connection's first request
+ * with $WORD, and closes the connection. It does not parse requests. */
+#include <arpa/inet.h>
 #include <netinet/in.h>
 #include <signal.h>
 #include <stdint.h>
@@ -14,6 +15,7 @@
 int main(void)
 {
     const char *port = secure_getenv("PORT");
+    const char *host = secure_getenv("HOST");
     const char *word = secure_getenv("WORD");
     if (port == NULL || word == NULL) {
         (void)fputs("fleet_service: it needs $PORT and $WORD\n", stderr);
@@ -21,7 +23,8 @@ int main(void)
     }
     const struct sockaddr_in addr = {.sin_family = AF_INET,
                                      .sin_port = htons((uint16_t)strtoul(port, NULL, 10)),
-                                     .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+                                     .sin_addr.s_addr =
+                                         inet_addr(host != NULL ? host : "127.0.0.1")};
     const int yes = 1;
     const int frontend = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (frontend < 0 || setsockopt(frontend, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof(yes)) != 0 ||
