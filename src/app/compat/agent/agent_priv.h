@@ -143,7 +143,7 @@ struct agent {
     struct keyring *keyring;
     struct tls_context *keys; /* NULL if connections are unencrypted */
     struct net_addr server;   /* the current server; len is 0 if none is chosen */
-    size_t choices; /* the number of available servers at the last look */
+    size_t choices;           /* the number of available servers at the last look */
     struct list asks;
     struct http_field own_fields[2]; /* headers with the agent's name and token */
     struct bytes default_token;      /* used for clients that send no token */
