@@ -1,4 +1,5 @@
 /* Tests of base/map: the hash map against a naive model, and the hash functions. */
+#include "map/hash_twin.h"
 #include "map/map.h"
 
 #include "death.h"
@@ -183,6 +184,27 @@ static void slices_that_differ_in_length_or_a_bit_hash_apart(void **state)
     assert_true(hash_bytes(seed, (struct bytes){NULL, 0}) == seen[0]);
 }
 
+static void twins_equal_single_hashes_for_all_pairs_of_lengths(void **state)
+{
+    (void)state;
+    uint8_t input[100];
+    for (size_t i = 0; i < sizeof(input); i++) {
+        input[i] = (uint8_t)hash_u64(i);
+    }
+    struct hash_twin twins[2] = {{.seeds = {{1, 2}, {3, 4}}}, {.seeds = {{5, 6}, {7, 8}}}};
+    for (size_t first = 0; first <= 50; first++) {
+        for (size_t second = 0; second <= 50; second++) {
+            uint64_t hashes[4];
+            twins[0].slice = bytes_of(first > 0 ? input : NULL, first);
+            twins[1].slice = bytes_of(input + sizeof(input) - second, second);
+            hash_twins(&twins[0], &twins[1], hashes);
+            for (size_t i = 0; i < 4; i++) {
+                assert_true(hashes[i] == hash_bytes(twins[i / 2].seeds[i % 2], twins[i / 2].slice));
+            }
+        }
+    }
+}
+
 static void sequential_integers_spread_over_buckets(void **state)
 {
     (void)state;
@@ -206,6 +228,7 @@ int main(void)
         cmocka_unit_test(siphash_agrees_with_another_implementation),
         cmocka_unit_test(siphash_uses_both_halves_of_its_seed),
         cmocka_unit_test(slices_that_differ_in_length_or_a_bit_hash_apart),
+        cmocka_unit_test(twins_equal_single_hashes_for_all_pairs_of_lengths),
         cmocka_unit_test(sequential_integers_spread_over_buckets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

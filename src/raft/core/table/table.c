@@ -12,7 +12,7 @@
 #include "table/table.h"
 
 #include "check/check.h"
-#include "map/map.h"
+#include "map/hash_twin.h"
 #include "mem/mem.h"
 #include "table/table_priv.h"
 
@@ -88,17 +88,6 @@ static enum err split_long(struct bytes stored, struct bytes *ret_key, struct by
 
 /* ---- digest ---------------------------------------------------------------------------------- */
 
-static void digest_row(enum table_id table, struct bytes key, struct bytes value,
-                       struct table_digest *ret_row)
-{
-    struct hash_seed low = {seeds[0].k0 ^ (uint64_t)table, seeds[0].k1};
-    struct hash_seed high = {seeds[1].k0 ^ (uint64_t)table, seeds[1].k1};
-    low = (struct hash_seed){hash_bytes(low, key), seeds[2].k0};
-    high = (struct hash_seed){hash_bytes(high, key), seeds[3].k0};
-    ret_row->low = hash_bytes(low, value);
-    ret_row->high = hash_bytes(high, value);
-}
-
 static void digest_add(struct table_digest *sum, const struct table_digest *row)
 {
     sum->low += row->low;
@@ -112,17 +101,28 @@ static void digest_subtract(struct table_digest *sum, const struct table_digest 
     sum->high -= row->high + borrow;
 }
 
+/* Each half of a row's hash is the hash of its value, seeded with a hash of its table and key. */
 void table_digest_change(struct table_digest *digest, enum table_id number, struct bytes key,
                          const struct bytes *gone, const struct bytes *come)
 {
-    struct table_digest row;
+    if (gone == NULL && come == NULL) {
+        return;
+    }
+    uint64_t hashes[4];
+    const struct hash_twin of_key = {.slice = key,
+                                     .seeds = {{seeds[0].k0 ^ (uint64_t)number, seeds[0].k1},
+                                               {seeds[1].k0 ^ (uint64_t)number, seeds[1].k1}}};
+    hash_twins(&of_key, &of_key, hashes);
+    const struct hash_twin before = {.slice = gone != NULL ? *gone : *come,
+                                     .seeds = {{hashes[0], seeds[2].k0}, {hashes[1], seeds[3].k0}}};
+    struct hash_twin after = before;
+    after.slice = come != NULL ? *come : *gone;
+    hash_twins(&before, gone != NULL && come != NULL ? &after : &before, hashes);
     if (gone != NULL) {
-        digest_row(number, key, *gone, &row);
-        digest_subtract(digest, &row);
+        digest_subtract(digest, &(struct table_digest){.low = hashes[0], .high = hashes[1]});
     }
     if (come != NULL) {
-        digest_row(number, key, *come, &row);
-        digest_add(digest, &row);
+        digest_add(digest, &(struct table_digest){.low = hashes[2], .high = hashes[3]});
     }
 }
 
