@@ -7,8 +7,8 @@
  * they must be deterministic, and their errors are those of the table functions unless stated
  * otherwise.
  *
- * Several subsystems may set gc, encode_start, encode_row and keep. Each of the other callbacks may
- * be set by one subsystem only, because its callers use a single result. */
+ * Several subsystems may set gc, expected_row, encode_start, encode_row and keep. Each of the other
+ * callbacks may be set by one subsystem only, because its callers use a single result. */
 #ifndef MACHINE_HOOKS_MACHINE_HOOKS_H
 #define MACHINE_HOOKS_MACHINE_HOOKS_H
 
@@ -32,6 +32,13 @@ struct machine_hooks {
     /* Indexed by rank. A garbage collection step runs the sources of all subsystems in order of
      * rank, so the rank of a released source must not change. */
     struct machine_gc gc[MACHINE_GC_RANKS];
+
+    /* ---- prefetching (store_write_prefetch) ---- */
+
+    /* Names the row that a command is expected to change, or returns false. The result is only a
+     * hint, and the body has not been validated. */
+    bool (*expected_row)(uint16_t kind, struct bytes body, enum table_id *ret_table,
+                         struct bytes *ret_key);
 
     /* ---- converting a backup to commands (restore_rows.h) ---- */
 

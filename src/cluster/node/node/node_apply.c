@@ -8,6 +8,7 @@
 #include "check/check.h"
 #include "clk/clk_now.h"
 #include "log/log.h"
+#include "machine_hooks/machine_hooks.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
 #include "terms/terms.h"
@@ -18,7 +19,10 @@ enum {
     BATCH_BYTES_MAX = 256 * 1024 * 1024,
     /* One command may delete any number of keys: above this its edges re-read everything. */
     BATCH_CHANGES_MAX = 32 * 1024 * 1024,
-    DROP_ROWS = 1000 /* a few milliseconds */
+    CACHE_LINE = 64,
+    ROW_AHEAD = 2,     /* entries between the prefetch of a row and its change */
+    COMMAND_AHEAD = 4, /* the same for a command, which the core thread wrote */
+    DROP_ROWS = 1000   /* a few milliseconds */
 };
 
 #define RETRY_EVERY CLK_MS(10)
@@ -353,6 +357,32 @@ static enum err bind_tables(struct node *node, raft_group_id group)
     return err;
 }
 
+/* Starts the memory loads for the entries that follow the current one (ADR 0098). */
+static void prefetch_ahead(struct node *node)
+{
+    struct node_apply *apply = &node->apply;
+    const struct engine_entry *entries = &apply->work->entries[apply->work_at];
+    uint32_t left = apply->work->count - apply->work_at;
+    if (left > COMMAND_AHEAD && entries[COMMAND_AHEAD].payload.len > 0) {
+        const struct bytes payload = entries[COMMAND_AHEAD].payload;
+        __builtin_prefetch(payload.data);
+        __builtin_prefetch(payload.data + (payload.len > CACHE_LINE ? CACHE_LINE : 0));
+    }
+    struct machine_command command;
+    if (left <= ROW_AHEAD || entries[ROW_AHEAD].kind != RAFT_ENTRY_COMMAND ||
+        machine_command_decode(entries[ROW_AHEAD].payload, &command) != ERR_OK) {
+        return;
+    }
+    MACHINE_HOOKS_FOREACH (hooks, node->cfg.machine, expected_row) {
+        enum table_id table;
+        struct bytes key;
+        if (hooks->expected_row(command.kind, command.body, &table, &key)) {
+            (void)store_write_prefetch(node->store, &apply->tables, table, key);
+            return;
+        }
+    }
+}
+
 /* The rest of the current work, at most so many entries. */
 static enum err apply_work(struct node *node, uint32_t most, uint32_t *ret_count)
 {
@@ -362,6 +392,7 @@ static enum err apply_work(struct node *node, uint32_t most, uint32_t *ret_count
     uint32_t count = 0;
     while (err == ERR_OK && count < most && apply->work_at < work->count &&
            loop_clock() < apply->until) {
+        prefetch_ahead(node);
         const struct engine_entry *entry = &work->entries[apply->work_at++];
         err = apply_entry(node, entry);
         if (err == ERR_OK && entry->index % ENGINE_MARK_EVERY == 0) {

@@ -78,10 +78,18 @@ static enum err keep_zxid(struct apply *a, bool spares_members)
     return tree_keep_zxid(a);
 }
 
+static bool expected_row(uint16_t kind, struct bytes body, enum table_id *ret_table,
+                         struct bytes *ret_key)
+{
+    *ret_table = TABLE_KV;
+    return kind >> 8 == KV_CMD_PUT >> 8 && kv_command_key(body, ret_key);
+}
+
 static const struct machine_hooks HOOKS = {
     .gc[0] = {shared_config_is_joining, shared_config_join_on},
     .gc[2] = {kv_is_untidy, kv_tidy},
     .gc[3] = {tree_is_untidy, tree_tidy},
+    .expected_row = expected_row,
     .encode_start = encode_zxid,
     .encode_row = encode_kv_row,
     .keep = keep_zxid,

@@ -18,6 +18,7 @@ io_sources += files(
   'store_dir.c',
   'store_fs.c',
   'store_mark.c',
+  'store_prefetch.c',
   'store_space.c',
   'store_txn.c',
 )

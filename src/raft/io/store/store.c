@@ -251,6 +251,11 @@ static enum err cut_file(int fd, uint64_t used_bytes, uint64_t *ret_allocated_by
     return ERR_OK;
 }
 
+static int compare_keys(const MDB_val *a, const MDB_val *b)
+{
+    return store_key_cmp(bytes_of(a->mv_data, a->mv_size), bytes_of(b->mv_data, b->mv_size));
+}
+
 /* Binds the one unnamed database and starts the space accounting. */
 static enum err open_database(struct store *store, struct err_note *note)
 {
@@ -259,6 +264,7 @@ static enum err open_database(struct store *store, struct err_note *note)
     int rc = mdb_txn_begin(store->env, NULL, MDB_RDONLY, &txn);
     if (rc == MDB_SUCCESS) {
         rc = mdb_dbi_open(txn, NULL, 0, &store->dbi);
+        rc = rc == MDB_SUCCESS ? mdb_set_compare(txn, store->dbi, compare_keys) : rc;
         rc = rc == MDB_SUCCESS ? mdb_stat(txn, store->dbi, &stat) : rc;
         mdb_txn_abort(txn);
     }

@@ -89,6 +89,12 @@ ERR_CHECKED enum err store_write_begin(struct store *store, struct err_note *not
 /* Binds *ret_txn to one group's tables in the open write transaction; it is valid until commit or
  * abort. Several groups may be bound, but only one of them may have scans open at a time. */
 void store_write_tables(struct store *store, uint32_t group, struct table_txn *ret_txn);
+/* Announces that the open write transaction will soon change this row of `txn`, so that its page is
+ * loaded into the processor's cache meanwhile. Each call completes the prefetch that the previous
+ * call began, so announce a row two changes ahead. `table` must be a table that has sides. Returns
+ * the address of the page, or NULL if nothing is prefetched, as for a small state. */
+const void *store_write_prefetch(struct store *store, const struct table_txn *txn,
+                                 enum table_id table, struct bytes key);
 /* Commits the write transaction, making it visible to reads that begin from now on. If a put or
  * delete has failed, aborts instead and returns that error with its note. The caller must first
  * call table_txn_finish on every table_txn that it bound. */

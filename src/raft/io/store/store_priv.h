@@ -79,6 +79,21 @@ struct store_view {
     struct store_cursor cursors[TABLE_CURSORS];
 };
 
+/* The writer's cursor for single rows. Nearly every put follows a get of the same key, and then
+ * needs no search of its own. */
+struct store_point {
+    MDB_cursor *cursor;
+    struct bytes key; /* the cursor's row, inside its page; empty after a miss or any write */
+};
+
+/* The tree of the last committed transaction, as store_prefetch.c sees it. */
+struct store_prefetch {
+    const uint8_t *map;  /* the address of page 0; NULL until it is needed */
+    uint64_t root;       /* a page number */
+    uint32_t depth;      /* 0 if the running transaction does not prefetch */
+    const uint8_t *leaf; /* the leaf whose header was requested last, or NULL */
+};
+
 struct store_reader_slot {
     /* 1 + the commit count when the open snapshot was taken; 0 if none is open */
     _Atomic uint64_t began;
@@ -98,6 +113,8 @@ struct store {
     atomic_bool unreliable; /* LMDB reported corruption or an I/O error, so write no clean mark */
     struct store_space space;
     struct store_view writer;
+    struct store_point point;
+    struct store_prefetch prefetch;
     enum err failed; /* first failure of the running write transaction */
     struct err_note failed_note;
     struct store_reader_slot *slots; /* an array of cfg.readers_max slots */
@@ -123,11 +140,35 @@ static inline uint64_t store_row_bytes(const MDB_stat *stat)
     return pages * stat->ms_psize;
 }
 
+/* Orders stored keys exactly as LMDB's default function does. It compares eight bytes at a time,
+ * which for short keys is faster than a call of memcmp. */
+static inline int store_key_cmp(struct bytes a, struct bytes b)
+{
+    size_t common = a.len < b.len ? a.len : b.len;
+    if (common < sizeof(uint64_t)) {
+        return bytes_cmp(a, b);
+    }
+    size_t last = common - sizeof(uint64_t); /* this word may overlap the one before it */
+    size_t at = 0;
+    while (at < last && get_u64(a.data + at) == get_u64(b.data + at)) {
+        at += sizeof(uint64_t);
+    }
+    at = at < last ? at : last;
+    uint64_t x = get_u64_be(a.data + at);
+    uint64_t y = get_u64_be(b.data + at);
+    return x != y ? (x > y) - (x < y) : (a.len > b.len) - (a.len < b.len);
+}
+
 /* Converts an LMDB return code to an enum err. Corruption and I/O errors also mark the store as
  * unreliable. */
 enum err store_err(struct store *store, int rc);
 /* Returns a static message for an LMDB return code or an errno. */
 const char *store_err_text(int rc);
+
+/* ---- prefetching (store_prefetch.c) ---------------------------------------------------------- */
+
+/* Call when a write transaction has begun, after space_begin and before any write. */
+void prefetch_begin(struct store *store, const MDB_stat *stat);
 
 /* ---- large changes (store_bulk.c) ------------------------------------------------------------ */
 

@@ -63,6 +63,20 @@ static MDB_stat stat_of(struct store_view *view)
 
 /* ---- the backend: reading -------------------------------------------------------------------- */
 
+/* LMDB frees this cursor when the transaction ends. */
+static int point_open(struct store *store)
+{
+    store->point = (struct store_point){.cursor = NULL};
+    return mdb_cursor_open(store->writer.txn, store->dbi, &store->point.cursor);
+}
+
+static int point_get(struct store_point *point, MDB_val *key, MDB_val *value)
+{
+    int rc = mdb_cursor_get(point->cursor, key, value, MDB_SET_KEY);
+    point->key = rc == MDB_SUCCESS ? bytes_of_val(*key) : bytes_of(NULL, 0);
+    return rc;
+}
+
 static enum err backend_get(void *self, struct bytes key, struct bytes *ret_value)
 {
     struct store_view *view = view_of(self);
@@ -72,7 +86,8 @@ static enum err backend_get(void *self, struct bytes key, struct bytes *ret_valu
     }
     MDB_val k = val_of(key);
     MDB_val v = {0};
-    int rc = mdb_get(view->txn, view->store->dbi, &k, &v);
+    int rc = view->writing ? point_get(&view->store->point, &k, &v)
+                           : mdb_get(view->txn, view->store->dbi, &k, &v);
     if (rc != MDB_SUCCESS) {
         return store_err(view->store, rc);
     }
@@ -219,7 +234,9 @@ static enum err backend_put(void *self, struct bytes key, struct bytes value)
     }
     MDB_val k = val_of(key);
     MDB_val v = val_of(value);
-    int rc = mdb_put(view->txn, store->dbi, &k, &v, 0);
+    unsigned flags = bytes_eq(store->point.key, key) ? MDB_CURRENT : 0;
+    store->point.key.len = 0;
+    int rc = mdb_cursor_put(store->point.cursor, &k, &v, flags);
     if (rc != MDB_SUCCESS) {
         return fail_write(store, rc);
     }
@@ -227,6 +244,15 @@ static enum err backend_put(void *self, struct bytes key, struct bytes value)
     space_note_growth(&store->space, &stat);
     view->writes++;
     return ERR_OK;
+}
+
+/* A delete can merge pages anywhere near the cursor, so the cursor starts again from the root. */
+static int point_del(struct store *store, MDB_val *key)
+{
+    mdb_cursor_close(store->point.cursor);
+    int rc = mdb_del(store->writer.txn, store->dbi, key, NULL);
+    int opened = point_open(store);
+    return opened != MDB_SUCCESS ? opened : rc;
 }
 
 static enum err backend_del(void *self, struct bytes key)
@@ -244,7 +270,7 @@ static enum err backend_del(void *self, struct bytes key)
         return fail_reserve(store, err);
     }
     MDB_val k = val_of(key);
-    int rc = mdb_del(view->txn, store->dbi, &k, NULL);
+    int rc = point_del(store, &k);
     if (rc == MDB_NOTFOUND) {
         return ERR_NOT_FOUND;
     }
@@ -268,6 +294,19 @@ const struct table_backend store_write_backend = {.get = backend_get,
 
 /* ---- the write transaction ------------------------------------------------------------------- */
 
+static int begin_with_cursor(struct store *store)
+{
+    int rc = mdb_txn_begin(store->env, NULL, 0, &store->writer.txn);
+    if (rc != MDB_SUCCESS) {
+        return rc;
+    }
+    rc = point_open(store);
+    if (rc != MDB_SUCCESS) {
+        mdb_txn_abort(store->writer.txn);
+    }
+    return rc;
+}
+
 enum err store_write_begin(struct store *store, struct err_note *note)
 {
     CHECK(store->magic == STORE_MAGIC);
@@ -284,7 +323,7 @@ enum err store_write_begin(struct store *store, struct err_note *note)
     struct store_view *view = &store->writer;
     int rc = mdb_env_info(store->env, &info);
     if (rc == MDB_SUCCESS) {
-        rc = mdb_txn_begin(store->env, NULL, 0, &view->txn);
+        rc = begin_with_cursor(store);
     }
     if (rc != MDB_SUCCESS) {
         return err_note_set(note, store_err(store, rc), "%s: cannot write: %s", store->dir,
@@ -297,6 +336,7 @@ enum err store_write_begin(struct store *store, struct err_note *note)
     store->failed = ERR_OK;
     MDB_stat stat = stat_of(view);
     space_begin(&store->space, &stat, info.me_last_pgno + 1);
+    prefetch_begin(store, &stat);
     return ERR_OK;
 }
 

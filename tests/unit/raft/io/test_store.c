@@ -395,6 +395,93 @@ static void store_behaves_as_the_memory_backend(void **state)
     test_free(filler);
 }
 
+enum {
+    DEEP_KEYS = 8000,
+    DEEP_KEY_MAX = 60,
+    DEEP_VALUE_MAX = 400
+};
+
+/* The keys have all lengths, are often prefixes of each other, and differ in one or two bytes at
+ * any position. */
+static struct bytes deep_key(uint32_t number, uint8_t dest[DEEP_KEY_MAX])
+{
+    size_t len = 2 + number % (DEEP_KEY_MAX - 1);
+    memset(dest, 'k', len);
+    dest[1 + number / 7 % (len - 1)] = (uint8_t)(number / DEEP_KEY_MAX * 37);
+    dest[len - 1] ^= (uint8_t)(number % 2 << 7);
+    return bytes_of(dest, len);
+}
+
+static void write_deep_row(struct table_txn *txn, struct bytes key, uint32_t number, bool deletes)
+{
+    uint8_t value[DEEP_VALUE_MAX];
+    memset(value, (int)(number % 251), sizeof(value));
+    size_t len = number % 2 == 0 ? 200 : 1 + number % DEEP_VALUE_MAX;
+    enum err err = deletes ? table_delete(txn, TABLE_KV, key)
+                           : table_put(txn, TABLE_KV, key, bytes_of(value, len));
+    assert_true(err == ERR_OK || (deletes && err == ERR_NOT_FOUND));
+}
+
+static void deep_tree_grows_and_shrinks_as_the_memory_backend(void **state)
+{
+    struct fixture *f = *state;
+    struct store *store = open_store(f->dir, false);
+    struct table_mem *mem = table_mem_new();
+    struct table_txn model;
+    struct rnd rnd;
+    rnd_init(&rnd, 12);
+    table_txn_init(&model, table_mem_backend(), mem, GROUP, false);
+    for (uint32_t round = 0; round < 20; round++) {
+        struct table_txn txn;
+        write_begin(store, GROUP, &txn);
+        uint32_t number = 0;
+        for (int i = 0; i < DEEP_KEYS / 4; i++) {
+            uint8_t raw[DEEP_KEY_MAX];
+            /* Half of the writes repeat the last key, or take one that lies close to it. */
+            number = i % 2 == 0 ? (uint32_t)rnd_below(&rnd, DEEP_KEYS)
+                                : (number + (uint32_t)rnd_below(&rnd, 2)) % DEEP_KEYS;
+            struct bytes key = deep_key(number, raw);
+            bool deletes = rnd_below(&rnd, 10) < (round < 10 ? 1U : 9U);
+            (void)store_write_prefetch(store, &txn, TABLE_KV, key);
+            write_deep_row(&txn, key, number + round * round + (uint32_t)i / 2, deletes);
+            write_deep_row(&model, key, number + round * round + (uint32_t)i / 2, deletes);
+        }
+        expect_same_rows(&txn, &model);
+        write_commit(store, &txn);
+    }
+    table_mem_free(mem);
+    close_store(store, false);
+}
+
+static void prefetch_finds_the_page_of_each_row(void **state)
+{
+    struct fixture *f = *state;
+    struct store *store = open_store(f->dir, false);
+    struct table_txn txn;
+    uint8_t raw[DEEP_KEY_MAX];
+    write_begin(store, GROUP, &txn);
+    assert_null(store_write_prefetch(store, &txn, TABLE_KV, BYTES_LITERAL("k")));
+    for (uint32_t i = 0; i < DEEP_KEYS; i++) {
+        write_deep_row(&txn, deep_key(i, raw), i, false);
+    }
+    write_commit(store, &txn);
+    const uintptr_t page_bytes = (uintptr_t)sysconf(_SC_PAGESIZE);
+    /* LMDB alternates between two meta pages. With larger pages, these rows are a small state. */
+    for (uint32_t round = 0; round < 2 && page_bytes == 4096; round++) {
+        write_begin(store, GROUP, &txn);
+        for (uint32_t i = 0; i < DEEP_KEYS; i++) {
+            struct bytes key = deep_key(i, raw);
+            struct bytes value;
+            uintptr_t page = (uintptr_t)store_write_prefetch(store, &txn, TABLE_KV, key);
+            assert_int_equal(table_get(&txn, TABLE_KV, key, &value), ERR_OK);
+            assert_in_range((uintptr_t)value.data, page, page + page_bytes - 1);
+        }
+        write_deep_row(&txn, deep_key(round, raw), round + 100, false);
+        write_commit(store, &txn);
+    }
+    close_store(store, false);
+}
+
 static void scan_goes_on_after_writes_to_its_rows(void **state)
 {
     struct fixture *f = *state;
@@ -936,6 +1023,8 @@ int main(void)
         CASE(unusable_directory_is_named),
         CASE(a_store_keeps_its_trust_under_another_name),
         CASE(store_behaves_as_the_memory_backend),
+        CASE(deep_tree_grows_and_shrinks_as_the_memory_backend),
+        CASE(prefetch_finds_the_page_of_each_row),
         CASE(scan_goes_on_after_writes_to_its_rows),
         CASE(aborted_writes_are_gone),
         CASE(groups_share_a_transaction),
