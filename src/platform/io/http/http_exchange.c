@@ -1,6 +1,8 @@
 /* Exchanges: a request, its answer and all their memory, recycled. */
 #include "http/http_priv.h"
 
+#define TRIM_AFTER CLK_S(1)
+
 static struct http_exchange *exchange_new(struct http_server *server)
 {
     struct http_exchange *exchange = mem_alloc(sizeof(*exchange));
@@ -29,7 +31,9 @@ static void exchange_free(struct http_exchange *exchange)
 /* The memory that it holds while it waits for reuse. */
 static size_t exchange_bytes(const struct http_exchange *exchange)
 {
-    size_t arena = exchange->arena.first != NULL ? HTTP_KEEP_BYTES : 0; /* at most */
+    /* An upper bound: any two neighbouring chunks held more than one chunk's worth of objects. */
+    size_t arena = exchange->arena_peak > 0 ? HTTP_ARENA_CHUNK : 0;
+    arena += exchange->arena_peak > HTTP_ARENA_CHUNK ? 2 * exchange->arena_peak : 0;
     return sizeof(*exchange) + sizeof(*exchange->head) + exchange->head_bytes.cap +
            exchange->content.cap + exchange->out_head.cap + exchange->out.cap + arena;
 }
@@ -43,6 +47,7 @@ struct http_exchange *http_exchange_get(struct http_conn *conn)
         exchange = exchange_new(server);
     } else {
         exchange = CONTAINER_OF(link, struct http_exchange, link);
+        loop_timer_cancel(server->loop, &exchange->trim);
         server->free_exchange_count--;
         server->free_bytes -= exchange_bytes(exchange);
     }
@@ -129,10 +134,18 @@ static void exchange_clean(struct http_exchange *exchange)
     buf_recycle(&exchange->out, HTTP_KEEP_BYTES);
     if (exchange->arena.used > HTTP_KEEP_BYTES) {
         arena_done(&exchange->arena);
+        exchange->arena_peak = 0;
     } else {
+        size_t used = exchange->arena.used;
+        exchange->arena_peak = used > exchange->arena_peak ? used : exchange->arena_peak;
         arena_reset(&exchange->arena);
     }
     exchange->conn = NULL;
+}
+
+static void on_trim(struct loop_timer *timer)
+{
+    http_exchanges_free(CONTAINER_OF(timer, struct http_exchange, trim)->request.server);
 }
 
 void http_exchange_put(struct http_server *server, struct http_exchange *exchange)
@@ -147,6 +160,10 @@ void http_exchange_put(struct http_server *server, struct http_exchange *exchang
     } else {
         list_push_front(&server->free_exchanges, &exchange->link);
         server->free_exchange_count++;
+        if (server->free_bytes <= HTTP_FREE_BYTES_IDLE &&
+            server->free_bytes + bytes > HTTP_FREE_BYTES_IDLE) {
+            loop_timer_after(server->loop, &exchange->trim, TRIM_AFTER, on_trim);
+        }
         server->free_bytes += bytes;
     }
     http_server_check_end(server);
@@ -156,7 +173,9 @@ void http_exchanges_free(struct http_server *server)
 {
     struct list *link;
     while ((link = list_pop_front(&server->free_exchanges)) != NULL) {
-        exchange_free(CONTAINER_OF(link, struct http_exchange, link));
+        struct http_exchange *exchange = CONTAINER_OF(link, struct http_exchange, link);
+        loop_timer_cancel(server->loop, &exchange->trim);
+        exchange_free(exchange);
     }
     server->free_exchange_count = 0;
     server->free_bytes = 0;

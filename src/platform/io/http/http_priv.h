@@ -50,7 +50,9 @@ enum {
     /* arena chunk size; one chunk is enough for a read request while it waits */
     HTTP_ARENA_CHUNK = 1536,
     /* total buffer bytes in exchanges that are kept for reuse */
-    HTTP_FREE_BYTES_MAX = 4 * 1024 * 1024,
+    HTTP_FREE_BYTES_MAX = 8 * 1024 * 1024,
+    /* if their total stays above this for a second, they are all freed */
+    HTTP_FREE_BYTES_IDLE = 256 * 1024,
     HTTP_FREE_CONNS_MAX = 256,
     /* connections over the limit that are accepted in order to respond with 503 */
     HTTP_BUSY_EXTRA = 64,
@@ -111,6 +113,9 @@ struct http_conn {
 struct http_exchange {
     struct http_request request;
     struct list link; /* in conn->sending or server->free_exchanges */
+    /* Set while this exchange is the one that took server->free_bytes above HTTP_FREE_BYTES_IDLE.
+     * The free list is a stack, so this exchange is reused just when the total falls back. */
+    struct loop_timer trim;
     struct http_conn *conn;
     struct http_grpc_call *call; /* set for a gRPC call while its stream is open */
     /* NULL in a recycled exchange whose head had been shrunk (head_is_cut) */
@@ -124,6 +129,7 @@ struct http_exchange {
     struct buf out;         /* the response body; for a streamed response, the data being sent */
     struct http_loan *loan; /* a borrowed response body that is sent instead of `out`, or NULL */
     struct arena arena;
+    size_t arena_peak; /* the most that a request has used of the chunks that `arena` keeps */
     struct tcp_send_req send;
     struct tcp_send_req interim; /* send request for the 100 (Continue) response */
     struct iovec iov[2];

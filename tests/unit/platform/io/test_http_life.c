@@ -281,6 +281,49 @@ static void warm_server_allocates_nothing(void **state)
     web_close();
 }
 
+static uint8_t one_lane(const struct http_request *request)
+{
+    (void)request;
+    return 1;
+}
+
+static void requests_of_a_burst_are_kept_for_reuse_and_then_freed(void **state)
+{
+    (void)state;
+
+    enum {
+        CLIENTS = 10,
+        EACH = 16
+    };
+
+    web_open();
+    http_server_lanes(&web.server, one_lane);
+    struct raw raws[CLIENTS];
+    struct http_request *held[CLIENTS * EACH];
+    size_t count = 0;
+    for (size_t i = 0; i < CLIENTS; i++) {
+        raws[i] = raw_open();
+        for (size_t k = 0; k < EACH; k++) {
+            raw_say(&raws[i], "PUT /hold HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n");
+        }
+        LOOP_UNTIL(web.loop, web.held_count == EACH);
+        while (web.held_count > 0) {
+            held[count++] = web.held[--web.held_count];
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        assert_non_null(arena_alloc(held[i]->arena, 100));
+        http_respond_text(held[i], 200, "done");
+    }
+    LOOP_UNTIL(web.loop, web.server.exchange_count == 0);
+    assert_true(web.server.free_bytes < count * 8 * 1024);
+    LOOP_UNTIL(web.loop, web.server.free_bytes <= 256 * 1024);
+    for (size_t i = 0; i < CLIENTS; i++) {
+        raw_close(&raws[i]);
+    }
+    web_close();
+}
+
 static void large_buffers_are_given_back(void **state)
 {
     (void)state;
@@ -688,6 +731,7 @@ int main(void)
         cmocka_unit_test(crowd_beyond_all_limits_waits_in_the_backlog),
         cmocka_unit_test(answer_over_the_limit_becomes_500),
         cmocka_unit_test(warm_server_allocates_nothing),
+        cmocka_unit_test(requests_of_a_burst_are_kept_for_reuse_and_then_freed),
         cmocka_unit_test(large_buffers_are_given_back),
         cmocka_unit_test(drain_answers_what_runs_and_closes_what_idles),
         cmocka_unit_test(drain_answers_the_first_request_of_who_has_just_come),
