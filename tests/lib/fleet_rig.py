@@ -40,7 +40,9 @@ def signal_shims(directory, number, prefix=""):
         except OSError:  # it has ended, or is another user's
             pass
     for handle in ended:
-        select.select([handle], [], [], 30)
+        poll = select.poll()  # select() rejects descriptors above 1,023
+        poll.register(handle)
+        poll.poll(30000)
         os.close(handle)
     return len(ended)
 
