@@ -15,17 +15,17 @@ uint64_t read_varint(struct reader *r)
         return *r->at++;
     }
     uint64_t value = 0;
-    for (unsigned shift = 0; shift < 64; shift += 7) {
-        uint8_t byte = read_u8(r);
-        if (r->failed) {
-            return 0;
-        }
+    const uint8_t *at = r->at;
+    const uint8_t *end = r->failed ? at : r->end;
+    for (unsigned shift = 0; shift < 64 && at != end; shift += 7) {
+        uint8_t byte = *at++;
         /* The tenth byte carries bit 63 alone. */
         if (shift == 63 && byte > 1) {
             break;
         }
         value |= (uint64_t)(byte & 0x7fu) << shift;
         if ((byte & 0x80u) == 0) {
+            r->at = at;
             return value;
         }
     }

@@ -121,13 +121,21 @@ void write_raw(struct writer *w, struct bytes slice)
 void write_varint(struct writer *w, uint64_t v)
 {
     uint8_t raw[10];
+    struct buf *to = w->to;
+    /* Encodes in place if the longest varint fits, which saves a call of memcpy. */
+    const bool fits = w->err == ERR_OK && to->cap - to->len >= sizeof(raw);
+    uint8_t *out = fits ? to->data + to->len : raw;
     size_t len = 0;
     while (v >= 0x80) {
-        raw[len++] = (uint8_t)(v | 0x80);
+        out[len++] = (uint8_t)(v | 0x80);
         v >>= 7;
     }
-    raw[len++] = (uint8_t)v;
-    write_raw(w, bytes_of(raw, len));
+    out[len++] = (uint8_t)v;
+    if (fits) {
+        to->len += len;
+    } else {
+        write_raw(w, bytes_of(raw, len));
+    }
 }
 
 void write_blob(struct writer *w, struct bytes slice)

@@ -29,6 +29,12 @@ struct part_summary {
     uint64_t damaged_bytes; /* corrupt bytes of the segment that were skipped */
 };
 
+struct part_file {
+    struct disk_file *file;
+    bool is_sealed;
+    uint64_t size; /* for a segment: the number of bytes to read */
+};
+
 /* Converts the first `size` bytes of `segment` to a part and writes it to the empty file `to`,
  * without syncing. Corrupt data is skipped and reported only in the summary. A last record that
  * extends beyond `size` does not count as corrupt, here or in a scan. `progress` may be NULL in all
@@ -36,6 +42,11 @@ struct part_summary {
 ERR_CHECKED enum err part_seal(struct disk_file *segment, uint64_t size, struct disk_file *to,
                                struct progress *progress, struct part_summary *ret_summary,
                                struct err_note *note);
+/* Works like part_seal, but reads the segment into `memory`, whose size limit must be
+ * SEGMENT_BYTES_MAX. Reusing that buffer for the next segment avoids thousands of page faults. */
+ERR_CHECKED enum err part_seal_using(struct buf *memory, const struct part_file *segment,
+                                     struct disk_file *to, struct progress *progress,
+                                     struct part_summary *ret_summary, struct err_note *note);
 /* Reads a part's summary with one small read. Returns ERR_CORRUPT, ERR_MISMATCH (a newer format
  * version) or ERR_IO on failure. */
 ERR_CHECKED enum err part_summary_read(struct disk_file *part, struct part_summary *ret_summary,
@@ -54,12 +65,6 @@ enum {
 struct bytes part_template_of(struct bytes line, uint8_t room[PART_TEMPLATE_BYTES_MAX]);
 
 /* ---- reading --------------------------------------------------------------------------------- */
-
-struct part_file {
-    struct disk_file *file;
-    bool is_sealed;
-    uint64_t size; /* for a segment: the number of bytes to scan */
-};
 
 /* Describes a stream's lines within one file. A scan may report the same labels many times. */
 struct part_stream {

@@ -31,6 +31,7 @@ enum {
      * the view. */
     STRIDE = 48,
     SEEN_BITS = 15,
+    PENDING_KEYS = 1024,
     FILTER_BYTES_MIN = 32
 };
 
@@ -49,6 +50,7 @@ struct part_keys {
     /* last key seen, indexed by its upper bits; filters out most duplicates */
     uint32_t seen[1 << SEEN_BITS];
     size_t count;
+    size_t sifted; /* this many keys at the start of `list` have been compared with `seen` */
     uint32_t list[];
 };
 
@@ -138,16 +140,41 @@ void part_keys_free(struct part_keys *keys)
     mem_free(keys);
 }
 
-/* Appends `key` unless it was seen recently, and returns the new count. Avoids a branch, which
- * would often be mispredicted. No bounds check is needed, because the list can hold one key per
- * byte of a column. */
+/* Appends `key` and returns the new count. Duplicates are removed later, many at a time: waiting
+ * here for each key's slot of `seen` would take half of the time. No bounds check is needed,
+ * because the list can hold one key per byte of a column. */
 static inline size_t keys_add(struct part_keys *keys, size_t count, uint32_t key)
 {
-    uint32_t *seen = &keys->seen[key >> (32 - SEEN_BITS)];
-    const bool is_new = *seen != key;
-    *seen = key;
     keys->list[count] = key;
-    return count + is_new;
+    return count + 1;
+}
+
+/* Removes the keys that were seen recently from the first `count` keys, and returns the new count.
+ * A bit mask takes the place of a branch, which would often be mispredicted. */
+static size_t keys_sift(struct part_keys *keys, size_t count)
+{
+    size_t kept = keys->sifted;
+    for (size_t at = kept; at < count; at += 64) {
+        const uint32_t *group = &keys->list[at];
+        const size_t size = min_u64(count - at, 64);
+        uint64_t are_new = 0;
+        for (size_t i = size; i-- > 0;) {
+            const uint32_t key = group[i];
+            uint32_t *seen = &keys->seen[key >> (32 - SEEN_BITS)];
+            are_new = 2 * are_new + (*seen != key);
+            *seen = key;
+        }
+        for (; are_new != 0; are_new &= are_new - 1) {
+            keys->list[kept++] = group[__builtin_ctzll(are_new)];
+        }
+    }
+    keys->sifted = kept;
+    return kept;
+}
+
+static inline size_t keys_sift_if_due(struct part_keys *keys, size_t count)
+{
+    return count - keys->sifted < PENDING_KEYS ? count : keys_sift(keys, count);
 }
 
 static void keys_add_grams(struct part_keys *grams, struct bytes text, size_t start)
@@ -157,7 +184,7 @@ static void keys_add_grams(struct part_keys *grams, struct bytes text, size_t st
     for (size_t at = start; at + GRAM_BYTES <= end; at++) {
         count = keys_add(grams, count, gram_key(text.data + at));
     }
-    grams->count = count;
+    grams->count = keys_sift_if_due(grams, count);
 }
 
 void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struct bytes text)
@@ -189,13 +216,14 @@ void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struc
                 keys_add_grams(grams, text, at + start);
             }
         }
+        count = keys_sift_if_due(tokens, count);
     }
     tokens->count = count;
 }
 
 void part_keys_add_value(struct part_keys *values, struct bytes value)
 {
-    values->count = keys_add(values, values->count, value_key(value));
+    values->count = keys_sift_if_due(values, keys_add(values, values->count, value_key(value)));
 }
 
 void part_keys_add_values(struct part_keys *values, struct bytes metadata)
@@ -208,6 +236,7 @@ void part_keys_add_values(struct part_keys *values, struct bytes metadata)
 
 void part_keys_flush(struct part_keys *keys, enum part_filter kind, struct writer *to)
 {
+    keys->count = keys_sift(keys, keys->count);
     size_t size = keys->count * filter_shapes[kind].bits_per_key / 8 + FILTER_BYTES_MIN;
     size = keys->count == 0 ? 0 : size < PART_FILTER_BYTES_MAX ? size : PART_FILTER_BYTES_MAX;
     write_varint(to, size);
@@ -222,7 +251,7 @@ void part_keys_flush(struct part_keys *keys, enum part_filter kind, struct write
             filter[bit / 8] |= (uint8_t)(1u << bit % 8);
         }
     }
-    keys->count = 0;
+    keys->count = keys->sifted = 0;
 }
 
 /* ---- querying -------------------------------------------------------------------------------- */

@@ -73,6 +73,7 @@ enum {
     /* total label bytes of the distinct streams tracked at one time */
     PART_LABELS_BYTES_MAX = 4 * 1024 * 1024,
     PART_STREAMS_MAX = 64 * 1024,
+    PART_TEMPLATES_RECENT = 1024,
     PART_TEMPLATES_MAX = 256 /* templates per stream, not counting the catch-all template */
 };
 
@@ -208,6 +209,7 @@ bool part_filter_may_have_value(struct bytes filter, struct bytes value);
 struct part_templates {
     struct part_set texts;
     struct part_stream lines[PART_TEMPLATES_MAX + 1];
+    uint8_t recent[PART_TEMPLATES_RECENT]; /* by CRC: the probable number of a template */
     bool is_of_samples;
     struct bytes labels;
 };
@@ -223,7 +225,7 @@ struct part_stream *part_templates_add(struct part_templates *templates, const s
 /* ---- part_walk.c: iterating over a segment's intact lines, without duplicate batches --------- */
 
 /* Consecutive, well-formed lines of one batch and stream. The data is valid only during the
- * callback. If the read window holds the whole segment, `lines` stays valid as long as the window
+ * callback. With `part_walk.keeps_all`, `lines` stays valid as long as the window
  * does. */
 struct part_run {
     struct part_stream stream;
@@ -239,6 +241,9 @@ struct part_walk {
     const struct part_scan *times;
     struct buf *window; /* read buffer; its size limit must be at least PART_WINDOW_BYTES */
     size_t ahead_bytes; /* minimum size of a read */
+    /* Keeps all that was read in `window`, at its file offset and without moving it. The window's
+     * size limit must be SEGMENT_BYTES_MAX. */
+    bool keeps_all;
     enum err (*run)(struct part_walk *walk, const struct part_run *run);
     struct err_note *note;
     struct part_set *ids;   /* IDs of the batches delivered so far; must be empty at the start */
@@ -254,7 +259,7 @@ enum {
 /* Calls `walk->run` for each run of lines in the segment. Returns ERR_IO or the callback's error on
  * failure. */
 ERR_CHECKED enum err part_walk(struct part_walk *walk);
-/* Repeats a forward walk whose window holds the whole segment, without reading the file. */
+/* Repeats a forward walk that has `keeps_all`, without reading the file. */
 ERR_CHECKED enum err part_walk_again(struct part_walk *walk);
 
 /* ---- part_block.c: writing and reading the blocks of a section ------------------------------- */

@@ -14,6 +14,7 @@ enum {
     RUNS_MAX = 256 * 1024,
     SORTED_MAX = 128 * 1024,
     NO_RUN = RUNS_MAX,
+    READ_AHEAD_BYTES = 64 * 1024, /* small, so that a batch is verified while it is in the cache */
     CACHE_LINE_BYTES = 64,
     FETCH_AHEAD_BYTES = 2048
 };
@@ -291,21 +292,24 @@ static void *seal_array(uint64_t segment_bytes, size_t count_max, size_t size)
     return mem_resize(NULL, (lines < count_max ? lines : count_max) * size);
 }
 
-enum err part_seal(struct disk_file *segment, uint64_t size, struct disk_file *to,
-                   struct progress *progress, struct part_summary *ret_summary,
-                   struct err_note *note)
+enum err part_seal_using(struct buf *memory, const struct part_file *segment, struct disk_file *to,
+                         struct progress *progress, struct part_summary *ret_summary,
+                         struct err_note *note)
 {
+    CHECK(!segment->is_sealed && memory->max == SEGMENT_BYTES_MAX);
+    const uint64_t size = segment->size;
     struct sealing *self = mem_alloc(sizeof(*self));
-    self->walk = (struct part_walk){.file = segment,
+    self->walk = (struct part_walk){.file = segment->file,
                                     .size = size,
                                     .window = &self->segment,
-                                    .ahead_bytes = SEGMENT_BYTES_MAX,
+                                    .ahead_bytes = READ_AHEAD_BYTES,
+                                    .keeps_all = true,
                                     .run = seal_gather,
                                     .note = note,
                                     .ids = &self->ids};
     self->progress = progress;
     self->all = part_stream_of((struct bytes){0});
-    buf_init(&self->segment, SEGMENT_BYTES_MAX);
+    self->segment = *memory;
     buf_init(&self->template_table, PART_CHUNK_BYTES_MAX);
     buf_init(&self->stream_table, PART_CHUNK_BYTES_MAX);
     part_set_init(&self->ids, UINT32_MAX, PART_IDS_BYTES_MAX);
@@ -329,7 +333,19 @@ enum err part_seal(struct disk_file *segment, uint64_t size, struct disk_file *t
     part_set_done(&self->ids);
     buf_done(&self->stream_table);
     buf_done(&self->template_table);
-    buf_done(&self->segment);
+    *memory = self->segment;
     mem_free(self);
+    return err;
+}
+
+enum err part_seal(struct disk_file *segment, uint64_t size, struct disk_file *to,
+                   struct progress *progress, struct part_summary *ret_summary,
+                   struct err_note *note)
+{
+    struct buf memory;
+    buf_init(&memory, SEGMENT_BYTES_MAX);
+    const struct part_file file = {.file = segment, .size = size};
+    const enum err err = part_seal_using(&memory, &file, to, progress, ret_summary, note);
+    buf_done(&memory);
     return err;
 }

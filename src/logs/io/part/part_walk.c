@@ -24,6 +24,23 @@ struct walk_stretch {
     int64_t newest;
 };
 
+/* Appends the next `size` bytes of the file to the window. */
+static enum err walk_read(struct part_walk *walk, size_t size)
+{
+    struct buf *window = walk->window;
+    size_t got = 0;
+    CHECK(buf_reserve(window, size) == ERR_OK);
+    TRY(disk_read(walk->file, walk->window_at + window->len, window->data + window->len, size, &got,
+                  walk->note));
+    window->len += got;
+    if (got < size) {
+        (void)err_note_set(walk->note, ERR_IO, "%s was truncated while being read",
+                           walk->file->name);
+        return ERR_IO;
+    }
+    return ERR_OK;
+}
+
 /* Returns a view of the file that starts at `at` and does not extend past `end`, reading from disk
  * if needed. The view has at least `least` bytes if the range is that long, and more if they are
  * already buffered. */
@@ -32,19 +49,16 @@ static enum err walk_view(struct part_walk *walk, uint64_t at, uint64_t end, uin
 {
     struct buf *window = walk->window;
     least = least < end - at ? least : end - at;
-    if (at < walk->window_at || at + least > walk->window_at + window->len) {
+    if (walk->keeps_all && at + least > window->len) {
+        const uint64_t until = min_u64(at + least + walk->ahead_bytes, walk->size);
+        TRY(walk_read(walk, until - window->len));
+    } else if (at < walk->window_at || at + least > walk->window_at + window->len) {
         uint64_t size = end - at > walk->ahead_bytes ? end - at : walk->ahead_bytes;
         size = size < walk->size - at ? size : walk->size - at;
         size = size < window->max ? size : window->max;
         buf_clear(window);
         walk->window_at = at;
-        CHECK(buf_reserve(window, size) == ERR_OK);
-        TRY(disk_read(walk->file, at, window->data, size, &window->len, walk->note));
-        if (window->len < size) {
-            (void)err_note_set(walk->note, ERR_IO, "%s was truncated while being read",
-                               walk->file->name);
-            return ERR_IO;
-        }
+        TRY(walk_read(walk, size));
     }
     *ret_view = bytes_from(buf_bytes(window), at - walk->window_at);
     ret_view->len = ret_view->len < end - at ? ret_view->len : end - at;
@@ -195,12 +209,13 @@ enum err part_walk(struct part_walk *walk)
         walk->damaged_bytes += walk->size - there;
         walk->size = there;
     }
+    CHECK(!walk->keeps_all || buf_reserve(walk->window, walk->size) == ERR_OK);
     return walk->times != NULL && walk->times->backward ? walk_backward(walk)
                                                         : walk_forward(walk, 0, walk->size);
 }
 
 enum err part_walk_again(struct part_walk *walk)
 {
-    CHECK(walk->window_at == 0 && walk->window->len == walk->size && walk->ids->count == 0);
+    CHECK(walk->keeps_all && walk->ids->count == 0);
     return walk_forward(walk, 0, walk->size);
 }

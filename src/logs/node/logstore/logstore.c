@@ -126,6 +126,7 @@ enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env 
     list_init(&store->sends);
     list_init(&store->chores);
     list_init(&store->inlets);
+    buf_init(&store->seal_memory, SEGMENT_BYTES_MAX);
     buf_init(&store->message, MESSAGE_BYTES_MAX);
     buf_init(&store->purging.list, DELETION_LIST_BYTES_MAX);
     puts_init(store);
@@ -173,6 +174,7 @@ void logstore_free(struct logstore *store)
     }
     disk_close(store->chore.file);
     buf_done(&store->chore.deletions);
+    buf_done(&store->seal_memory);
     buf_done(&store->purging.list);
     inlets_free(store);
     units_free(store);

@@ -310,8 +310,9 @@ static enum err seal_unit(struct chore *chore)
         err = files_create(chore->disk, chore->key, FILE_OF_DRAFT, &chore->file, note);
     }
     if (err == ERR_OK) {
-        err = part_seal(segment, chore->facts.copy.covers, chore->file, &chore->job.progress,
-                        &summary, note);
+        const struct part_file file = {.file = segment, .size = chore->facts.copy.covers};
+        err = part_seal_using(&chore->store->seal_memory, &file, chore->file, &chore->job.progress,
+                              &summary, note);
     }
     disk_close(segment);
     err = err == ERR_OK ? read_part_facts(chore->file, &chore->facts, note) : err;

@@ -4,6 +4,9 @@
  * While a unit has a chore, no other operation may use the unit. */
 #include "logstore/logstore_priv.h"
 
+/* how long the memory for sealing is kept for the next segment */
+#define SEAL_MEMORY_KEPT CLK_S(3)
+
 void chores_add(struct logstore *store, struct unit *unit, enum chore_kind kind)
 {
     CHECK(unit->chore == CHORE_NONE);
@@ -23,6 +26,7 @@ static void after_chore(struct logstore *store, const struct chore *chore, struc
     }
     if (chore->kind == CHORE_SEAL) {
         store->counts.seals++;
+        store->sealed_at = store->now;
     }
     if (chore->kind != CHORE_CHECK && chore->kind != CHORE_SCRAP) {
         unit->is.is_fresh = chore->kind == CHORE_SEAL;
@@ -164,6 +168,9 @@ static void scrub_next_part(struct logstore *store)
 
 void chores_turn(struct logstore *store)
 {
+    if (store->chore.kind == CHORE_NONE && store->now >= store->sealed_at + SEAL_MEMORY_KEPT) {
+        buf_done(&store->seal_memory);
+    }
     if (store->chore.kind != CHORE_NONE || store->is_stopping || store->now < store->chores_from) {
         return;
     }

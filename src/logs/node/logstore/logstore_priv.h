@@ -255,6 +255,10 @@ struct logstore {
 
     struct list chores;
     struct chore chore;
+    /* The buffer into which CHORE_SEAL reads a segment. The worker thread owns it during a
+     * chore. */
+    struct buf seal_memory;
+    clk_ns sealed_at;
     bool wants_disk;
     clk_ns chores_from;
     struct segment_placement_key scrubbed;

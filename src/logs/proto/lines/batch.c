@@ -345,7 +345,7 @@ bool batch_next_stream(struct bytes *batch, struct bytes *ret_labels, struct byt
     return true;
 }
 
-bool batch_next_line(struct bytes *lines, struct line *ret_line)
+static __attribute__((noinline)) bool read_any_line(struct bytes *lines, struct line *ret_line)
 {
     struct reader from = reader_of(*lines);
     struct line line = {.time = (int64_t)read_u64(&from)};
@@ -355,5 +355,33 @@ bool batch_next_line(struct bytes *lines, struct line *ret_line)
     }
     *lines = bytes_of(from.at, reader_left(&from));
     *ret_line = line;
+    return true;
+}
+
+/* Every line is read several times before it is sealed, so the usual line has a fast path: under
+ * 16 KiB of text, and under 128 bytes of metadata. */
+bool batch_next_line(struct bytes *lines, struct line *ret_line)
+{
+    const uint8_t *data = lines->data;
+    const size_t size = lines->len;
+    if (size < sizeof(int64_t) + 2) {
+        return false;
+    }
+    const int64_t time = (int64_t)get_u64(data);
+    const size_t low = data[sizeof(int64_t)];
+    const size_t has_high = low >> 7;
+    const size_t high = data[sizeof(int64_t) + 1] & (0 - has_high);
+    const size_t text_at = sizeof(int64_t) + 1 + has_high;
+    const size_t text_end = text_at + ((low & 0x7f) | high << 7);
+    if (time < 0 || high >= 0x80 || text_end >= size || data[text_end] >= 0x80 ||
+        data[text_end] >= size - text_end) {
+        return read_any_line(lines, ret_line);
+    }
+    const size_t metadata_bytes = data[text_end];
+    const size_t end = text_end + 1 + metadata_bytes;
+    *ret_line = (struct line){.time = time,
+                              .text = bytes_of(data + text_at, text_end - text_at),
+                              .metadata = bytes_of(data + text_end + 1, metadata_bytes)};
+    *lines = bytes_of(data + end, size - end);
     return true;
 }

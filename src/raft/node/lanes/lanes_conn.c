@@ -23,7 +23,7 @@
  *
  * Small messages are copied once, directly into the frames that are sent at the end of the loop
  * turn, or when the previous write has completed. Each such write also carries one slice per kind
- * of the long messages. */
+ * of the long messages, or LOGS_SLICES of log files. */
 #include "lanes/lanes_priv.h"
 
 #include "check/check.h"
@@ -39,6 +39,7 @@ enum {
     FRAME_MAX = 16 * 1024,
     HEAD = 8, /* size of a message's header */
     SLICE = FRAME_MAX - FRAME_HEAD - HEAD,
+    LOGS_SLICES = 4, /* slices per write of LANES_LOGS, whose cost per byte matters most */
     MORE = 1,
     CREDIT_BYTES = 9,
     KEEP = 64 * 1024,           /* larger buffers are freed when they become empty */
@@ -240,14 +241,14 @@ static size_t append_part(struct lanes_conn *conn, uint8_t kind, size_t room)
     return part.len;
 }
 
-/* Appends at most one slice of queued data per kind, so that the next turn's messages wait no
+/* Appends a limited number of queued slices per kind, so that the next turn's messages wait no
  * longer than that. */
 static void append_slices(struct lanes_conn *conn)
 {
     for (uint8_t kind = LANES_OWN + 1; kind < (uint8_t)LANES_KINDS; kind++) {
-        size_t room = SLICE;
+        size_t room = kind == LANES_LOGS ? LOGS_SLICES * SLICE : SLICE;
         while (room > 0 && !list_empty(&conn->flows[kind].late)) {
-            size_t used = append_part(conn, kind, room);
+            size_t used = append_part(conn, kind, min_u64(room, SLICE));
             room -= used + HEAD < room ? used + HEAD : room;
         }
     }

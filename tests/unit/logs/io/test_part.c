@@ -562,6 +562,41 @@ static void templates_keep_what_has_happened(void **state)
     mem_free(seen);
 }
 
+/* A line under 16 bytes is read byte by byte. A prefix moves the same text into the bitmaps, across
+ * their end, and beyond them. */
+static void a_template_does_not_depend_on_the_offset_in_the_line(void **state)
+{
+    static const char *const patterns[] = {"a#b1 c", "a1#b", "k=#a b", "\"a#b\" c", "ms#=\"a 1\""};
+    static const size_t offsets[] = {12, 16, 61, 1019, 1022, 1100};
+    (void)state;
+    for (size_t i = 0; i < 256 * COUNT_OF(patterns) * COUNT_OF(offsets); i++) {
+        const struct bytes pattern = bytes_of_str(patterns[i / 256 % COUNT_OF(patterns)]);
+        const size_t offset = offsets[i / 256 / COUNT_OF(patterns)];
+        uint8_t line[1200] = "k=";
+        memset(line + 2, 'x', offset - 3);
+        line[offset - 1] = ' ';
+        bytes_copy(line + offset, pattern);
+        line[offset + bytes_find(pattern, '#')] = (uint8_t)i;
+        uint8_t rooms[2][PART_TEMPLATE_BYTES_MAX];
+        const struct bytes alone = part_template_of(bytes_of(line + offset, pattern.len), rooms[0]);
+        const struct bytes moved = part_template_of(bytes_of(line, offset + pattern.len), rooms[1]);
+        assert_true(bytes_has_prefix(moved, BYTES_LITERAL("k=<_> ")));
+        assert_true(bytes_eq(bytes_from(moved, 6), alone));
+    }
+}
+
+static void only_whole_keys_describe_the_event(void **state)
+{
+    const struct bytes kept =
+        BYTES_LITERAL("msg=a ERR=a lvl=a log=a body=a Level=a error=a event=a "
+                      "message=a severity=a exception=a");
+    uint8_t room[PART_TEMPLATE_BYTES_MAX];
+    (void)state;
+    assert_true(bytes_eq(part_template_of(kept, room), kept));
+    assert_true(bytes_eq_str(part_template_of(BYTES_LITERAL("sg=a blog=a label=a g=a"), room),
+                             "sg=<_> blog=<_> label=<_> g=<_>"));
+}
+
 /* ---- faults ---------------------------------------------------------------------------------- */
 
 /* All of one size, which is returned. */
@@ -906,6 +941,8 @@ int main(void)
         CASE(any_number_of_streams_is_kept),
         CASE(lines_are_sorted_and_those_of_one_time_keep_their_order),
         CASE(templates_keep_what_has_happened),
+        CASE(a_template_does_not_depend_on_the_offset_in_the_line),
+        CASE(only_whole_keys_describe_the_event),
         CASE(a_damaged_record_costs_only_itself),
         CASE(a_record_that_is_cut_is_not_there_but_a_short_file_is_damaged),
         CASE(every_damaged_byte_of_a_part_is_found),

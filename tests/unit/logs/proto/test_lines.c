@@ -230,6 +230,33 @@ static void what_is_no_exposition_is_refused_by_its_line(void **state)
     buf_done(&batch);
 }
 
+static void lines_are_read_with_lengths_of_one_two_and_three_bytes(void **state)
+{
+    static const size_t sizes[] = {0, 1, 127, 128, 16383, 16384};
+    static const uint8_t zeros[16384];
+    (void)state;
+    struct buf encoded;
+    buf_init(&encoded, 3 * sizeof(zeros));
+    for (size_t i = 0; i < COUNT(sizes) * COUNT(sizes); i++) {
+        const size_t text_bytes = sizes[i / COUNT(sizes)];
+        const size_t metadata_bytes = sizes[i % COUNT(sizes)];
+        struct writer to = writer_from_start(&encoded);
+        write_u64(&to, i);
+        write_blob(&to, bytes_of(zeros, text_bytes));
+        write_blob(&to, bytes_of(zeros, metadata_bytes));
+        struct line line;
+        struct bytes rest = bytes_of(encoded.data, encoded.len - 1);
+        assert_false(batch_next_line(&rest, &line));
+        rest = buf_bytes(&encoded);
+        assert_true(batch_next_line(&rest, &line));
+        assert_int_equal(line.time, i);
+        assert_int_equal(line.text.len, text_bytes);
+        assert_int_equal(line.metadata.len, metadata_bytes);
+        assert_int_equal(rest.len, 0);
+    }
+    buf_done(&encoded);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -237,6 +264,7 @@ int main(void)
         cmocka_unit_test(a_batch_has_clean_names_a_service_and_no_empty_stream),
         cmocka_unit_test(what_is_beyond_a_limit_is_left_out_and_the_rest_goes_on),
         cmocka_unit_test(a_full_buffer_and_a_cut_batch_are_noticed_at_every_byte),
+        cmocka_unit_test(lines_are_read_with_lengths_of_one_two_and_three_bytes),
         cmocka_unit_test(an_exposition_becomes_samples_with_the_labels_of_its_target),
         cmocka_unit_test(labels_and_timestamps_are_read_as_prometheus_reads_them),
         cmocka_unit_test(what_is_no_exposition_is_refused_by_its_line),
