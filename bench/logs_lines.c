@@ -183,7 +183,8 @@ static void begin_request(struct rnd *rnd, struct lines_stream *stream)
     for (size_t i = 1; story->lines[i] != NULL; i++) {
         pause_ns += GAP_NS - STEP_NS;
     }
-    stream->now_ns += (int64_t)skewed(rnd, 4 * pause_ns);
+    /* Each request has a later timestamp, because the store keeps equal entries only once. */
+    stream->now_ns += services[stream->service].unit_ns + (int64_t)skewed(rnd, 4 * pause_ns);
     stream->order += rnd_below(rnd, 16);
     /* Some hundred users are there at a time, each for some minutes. */
     const uint64_t visit = (uint64_t)stream->now_ns / 1000000000 + skewed(rnd, 300);
