@@ -14,6 +14,7 @@ rows = [
   {'layer': 'node', 'names': ['transfer'],
     'with': node_rigs, 'backends': node_backends, 'timeout': 600, 'link_args': '-Wl,--wrap=snapshot_sink_write'},
   {'layer': 'node', 'names': ['engine_cache'], 'timeout': 30},
-  {'layer': 'node', 'names': ['engine_boot', 'engine_groups', 'engine_idle', 'engine_level', 'engine_trust'],
+  {'layer': 'node', 'names': ['engine_boot', 'engine_groups', 'engine_idle', 'engine_level', 'engine_notices',
+    'engine_trust'],
     'with': [node_rigs, mem_disk_dep], 'timeout': 30},
 ]

@@ -2,8 +2,8 @@
  *
  *   apply --> edge thread 0: merges writes into `pending` --> controller thread: history entries
  *
- * An edge thread receives every change anyway, so watching there adds no work to the apply thread
- * and wakes no other thread. The controller thread collects `pending` once a second, and before
+ * An edge thread receives every change anyway, so a lazy watch there adds no work to the apply
+ * thread and no wake-up. The controller thread collects `pending` once a second, and before
  * each scan.
  *
  * Invariants:
@@ -15,6 +15,7 @@
 
 #include "check/check.h"
 #include "mutex/mutex.h"
+#include "node/node_ext.h"
 #include "text/text.h"
 
 #include <stdlib.h>
@@ -112,12 +113,12 @@ void changes_watch_keys(struct changes *changes, struct node_edge *edge)
 {
     changes->keys.loop = node_edge_loop(edge);
     changes->keys.watch.changed = on_key;
-    CHECK_OK(node_watch_add(edge, &changes->keys.watch, TABLE_KV, bytes_of(NULL, 0), true));
+    CHECK_OK(node_lazy_watch_add(edge, &changes->keys.watch, TABLE_KV));
 }
 
 void changes_unwatch_keys(struct changes *changes, struct node_edge *edge)
 {
-    node_watch_remove(edge, &changes->keys.watch);
+    node_lazy_watch_remove(edge, &changes->keys.watch);
 }
 
 /* ---- controller thread ----------------------------------------------------------------------- */

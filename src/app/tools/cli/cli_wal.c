@@ -137,7 +137,9 @@ static void describe(const struct wal_seen *seen, char *dest, size_t size)
                        record->detail != 0 ? "the log is replaced" : "the log continues", members);
         break;
     case WAL_SEAL:
-        (void)snprintf(dest, size, "all earlier records are durable");
+        (void)snprintf(dest, size, "%s",
+                       record->length > 0 ? "padding up to the end of the page"
+                                          : "all earlier records are durable");
         break;
     case WAL_DROP:
         (void)snprintf(dest, size, "replica removed; %s",

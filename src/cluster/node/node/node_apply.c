@@ -74,6 +74,7 @@ static void on_change(struct apply_sink *sink, const struct apply_change *change
             batch->lost_changes = true;
         } else {
             node_feed_put_change(batch, apply->bound, change);
+            batch->is_urgent = batch->is_urgent || node_feed_is_awaited(&node->edges[i], change);
         }
     }
 }
@@ -162,7 +163,8 @@ static void push_batches(struct node *node, uint64_t number)
         struct batch *batch = node->apply.open[i];
         node->apply.open[i] = NULL;
         if (batch != NULL) {
-            node->apply.told[i] = true;
+            node->apply.told[i] = node->apply.told[i] || batch->is_urgent || batch->lost_changes;
+            node->apply.told_lazily[i] = true;
             batch->number = number;
             if (!merged(&node->apply.waiting[i], batch)) {
                 (void)atomic_fetch_add_explicit(&edge->backlog, 1, memory_order_relaxed);
@@ -185,7 +187,10 @@ static void wake_edges(struct node *node)
         if (node->apply.told[i] || atomic_load_explicit(&edge->waits, memory_order_relaxed)) {
             node->apply.told[i] = false;
             inbox_wake(&edge->from_apply);
+        } else if (node->apply.told_lazily[i]) {
+            inbox_wake_soon(&edge->from_apply);
         }
+        node->apply.told_lazily[i] = false;
     }
 }
 
@@ -202,11 +207,16 @@ static void on_retry(struct loop_timer *timer)
 
 static void tell_core(struct node *node, struct core_msg *msg)
 {
+    bool may_wait = msg->kind == CORE_APPLIED;
     enum err err = inbox_push(&node->core.from_apply, msg);
     /* One per work item, per ENGINE_MARK_EVERY entries and per TXN_TIME, and there are fewer of
      * those than the inbox holds: core would have to stand still for minutes. */
     CHECK(err == ERR_OK);
-    inbox_wake(&node->core.from_apply);
+    if (may_wait) {
+        inbox_wake_soon(&node->core.from_apply);
+    } else {
+        inbox_wake(&node->core.from_apply);
+    }
 }
 
 static void tell_applied(struct node *node, raft_group_id group, raft_index index)

@@ -603,6 +603,9 @@ static void on_turn_end(struct loop_hook *hook)
     }
     flush_works(node);
     flush_edges(node);
+    if (engine_has_waiting_reads(node->engine)) {
+        inbox_end_polling(&core->from_apply); /* the next CORE_APPLIED may complete them */
+    }
     if (now >= core->published_at + PUBLISH_EVERY) {
         node_status_publish(node);
     }

@@ -38,8 +38,15 @@ void node_feed_put_change(struct batch *batch, raft_group_id group,
     CHECK(w.err == ERR_OK);
 }
 
+bool node_feed_is_awaited(const struct node_edge *edge, const struct apply_change *change)
+{
+    return change->table == 0 ||
+           atomic_load_explicit(&edge->urgent_watches[change->table], memory_order_relaxed) > 0;
+}
+
 void node_feed_put_replaced(struct batch *batch, raft_group_id group, uint64_t index)
 {
+    batch->is_urgent = true;
     struct writer w = writer_of(&batch->items);
     write_u8(&w, ITEM_REPLACED);
     write_u32(&w, group);
@@ -52,6 +59,7 @@ void node_feed_put_result(struct batch *batch, uint64_t tag, uint64_t index,
 {
     size_t reason_len = strlen(result->result.reason);
     CHECK(reason_len < APPLY_REASON_MAX);
+    batch->is_urgent = true;
     struct writer w = writer_of(&batch->items);
     write_u8(&w, ITEM_RESULT);
     write_u64(&w, tag);
@@ -326,6 +334,11 @@ static void follow(struct node_edge *edge, enum table_id table)
     }
 }
 
+static void count_urgent(struct node_edge *edge, enum table_id table, int difference)
+{
+    (void)atomic_fetch_add_explicit(&edge->urgent_watches[table], difference, memory_order_relaxed);
+}
+
 enum err node_watch_add(struct node_edge *edge, struct node_watch *watch, enum table_id table,
                         struct bytes key, bool prefix)
 {
@@ -357,6 +370,7 @@ enum err node_watch_add(struct node_edge *edge, struct node_watch *watch, enum t
     watch->told = edge->changes_told;
     list_push_back(&set->watches, &watch->link);
     edge->watch_count++;
+    count_urgent(edge, table, 1);
     return ERR_OK;
 }
 
@@ -369,7 +383,23 @@ void node_watch_remove(struct node_edge *edge, struct node_watch *watch)
     watch->set = NULL;
     list_remove(&watch->link);
     edge->watch_count--;
+    count_urgent(edge, set->table, -1);
     free_if_empty(edge, set);
+}
+
+enum err node_lazy_watch_add(struct node_edge *edge, struct node_watch *watch, enum table_id table)
+{
+    TRY(node_watch_add(edge, watch, table, bytes_of(NULL, 0), true));
+    count_urgent(edge, table, -1);
+    return ERR_OK;
+}
+
+void node_lazy_watch_remove(struct node_edge *edge, struct node_watch *watch)
+{
+    if (watch->set != NULL) {
+        count_urgent(edge, watch->set->table, 1);
+        node_watch_remove(edge, watch);
+    }
 }
 
 void node_watch_done(struct node_edge *edge)

@@ -181,6 +181,7 @@ struct batch {
     struct list link;
     uint64_t number; /* the transaction's number */
     bool lost_changes;
+    bool is_urgent;   /* has a result, or a change that a watch other than a lazy one may want */
     struct buf items; /* encoded as described in node_feed.c */
 };
 
@@ -251,6 +252,8 @@ struct node_edge {
     struct watch_lengths prefix_lengths[TABLE_LAST + 1];
     uint64_t changes_told;
     uint32_t watch_count;
+    /* by table: the number of watches that are not lazy; the apply thread reads it */
+    atomic_int urgent_watches[TABLE_LAST + 1];
     struct hash_seed seed;
     struct list listeners;
     struct changes *changes;
@@ -319,9 +322,10 @@ struct node_apply {
     clk_ms time_ms;                /* time of the entry that is being applied */
     struct batch *open[EDGES_MAX]; /* each edge's batch for the current transaction */
     struct list waiting[EDGES_MAX];
-    bool told[EDGES_MAX];    /* the edge has been sent something since it was last woken */
-    struct loop_timer retry; /* set while messages are waiting to be sent */
-    struct apply_work *work; /* the work item that is partly applied */
+    bool told[EDGES_MAX]; /* the edge has been sent something urgent since it was last woken */
+    bool told_lazily[EDGES_MAX]; /* the edge has been sent anything since it was last woken */
+    struct loop_timer retry;     /* set while messages are waiting to be sent */
+    struct apply_work *work;     /* the work item that is partly applied */
     uint32_t work_at;
     struct table_txn tables; /* the current transaction's view of the group `bound` */
     raft_group_id bound;
@@ -648,6 +652,9 @@ void node_edge_event(struct node_edge *edge, enum node_event event);
 /* node_feed.c */
 void node_feed_put_change(struct batch *batch, raft_group_id group,
                           const struct apply_change *change);
+/* True if the edge must be woken at once for this change. A watch that is being added meanwhile may
+ * be missed; its callback is then at most INBOX_POLL_EVERY late. */
+bool node_feed_is_awaited(const struct node_edge *edge, const struct apply_change *change);
 /* Adds to the batch a notice that all rows of a data group were replaced or removed. */
 void node_feed_put_replaced(struct batch *batch, raft_group_id group, uint64_t index);
 void node_feed_put_result(struct batch *batch, uint64_t tag, uint64_t index,

@@ -40,6 +40,18 @@ void inbox_wake(struct loop_inbox *inbox)
     loop_wake(inbox->loop);
 }
 
+void inbox_wake_soon(struct loop_inbox *inbox)
+{
+    if (atomic_exchange(&inbox->loop->poll_state, LOOP_POLL_DUE) == LOOP_POLL_OFF) {
+        loop_wake(inbox->loop);
+    }
+}
+
+void inbox_end_polling(struct loop_inbox *inbox)
+{
+    loop_end_polling(inbox->loop);
+}
+
 void *inbox_pop(struct loop_inbox *inbox)
 {
     return spsc_pop(&inbox->queue);

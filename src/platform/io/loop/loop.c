@@ -58,6 +58,7 @@ enum err loop_new(const struct loop_config *config, struct loop **ret_loop, stru
     list_init(&loop->inboxes);
     rnd_init(&loop->rnd, config->seed);
     loop->now = loop_clock();
+    loop->poll_at = CLK_NEVER;
     uint32_t chunks = config->recv_chunks != 0 ? config->recv_chunks : LOOP_CHUNKS_DEFAULT;
     uint32_t size =
         config->recv_chunk_size != 0 ? config->recv_chunk_size : LOOP_CHUNK_SIZE_DEFAULT;
@@ -239,13 +240,28 @@ static clk_ns wait_time(struct loop *loop, clk_ns max_wait)
         return 0;
     }
     const struct heap_node *node = heap_min(&loop->timers);
-    if (node == NULL || node->key == CLK_NEVER) {
+    clk_ns at = node != NULL && node->key < loop->poll_at ? node->key : loop->poll_at;
+    if (at == CLK_NEVER) {
         return max_wait;
     }
     /* The turn itself took time: a sleep measured from its start would end late. */
     clk_ns now = loop_clock();
-    clk_ns left = node->key > now ? node->key - now : 0;
+    clk_ns left = at > now ? at - now : 0;
     return left < max_wait ? left : max_wait;
+}
+
+/* Returns true if inbox_wake_soon was called since the last poll. */
+static bool poll_news(struct loop *loop)
+{
+    if (atomic_load_explicit(&loop->poll_state, memory_order_relaxed) == LOOP_POLL_DUE) {
+        (void)atomic_exchange(&loop->poll_state, LOOP_POLL_ON);
+        loop->poll_at = loop->now + INBOX_POLL_EVERY;
+        return true;
+    }
+    if (loop->now >= loop->poll_at) {
+        loop_end_polling(loop);
+    }
+    return false;
 }
 
 void loop_turn(struct loop *loop, clk_ns max_wait)
@@ -273,7 +289,7 @@ void loop_turn(struct loop *loop, clk_ns max_wait)
     if (notified && loop->ops->collect != NULL) {
         loop->ops->collect(loop);
     }
-    if (notified || loop->inbox_left) {
+    if (poll_news(loop) || notified || loop->inbox_left) {
         run_inboxes(loop);
     }
     run_timers(loop);
@@ -317,6 +333,14 @@ void loop_wake(struct loop *loop)
      * then. */
     CHECK(rc == (ssize_t)sizeof(one) || errno == EAGAIN);
     atomic_fetch_add_explicit(&loop->wakes_written, 1, memory_order_relaxed);
+}
+
+void loop_end_polling(struct loop *loop)
+{
+    loop->poll_at = CLK_NEVER;
+    if (atomic_exchange(&loop->poll_state, LOOP_POLL_OFF) == LOOP_POLL_DUE) {
+        loop_wake(loop);
+    }
 }
 
 /* --- timers, deferred calls, hooks --- */

@@ -39,6 +39,13 @@ enum loop_wake_state {
     LOOP_NOTIFIED
 };
 
+/* The state of inbox_wake_soon. Other threads only set LOOP_POLL_DUE. */
+enum loop_poll_state {
+    LOOP_POLL_OFF,
+    LOOP_POLL_ON, /* the loop runs an iteration by `poll_at` */
+    LOOP_POLL_DUE /* there is news; the loop was woken, or runs an iteration by `poll_at` */
+};
+
 /* --- receive chunks --- */
 
 #define CHUNK_ON_HEAP UINT32_MAX
@@ -141,10 +148,15 @@ struct loop {
     /* the inbox whose on_items is running; NULL if it was removed meanwhile */
     struct loop_inbox *inbox_running;
     int wake_fd;
+    clk_ns poll_at; /* CLK_NEVER unless the loop is polling */
     _Alignas(64) _Atomic int wake_state;
+    _Atomic int poll_state;
     _Atomic bool stop;
     _Atomic uint64_t wakes_written;
 };
+
+/* Sets the poll state to LOOP_POLL_OFF. If there is news, the next iteration does not wait. */
+void loop_end_polling(struct loop *loop);
 
 /* --- functions that backends call --- */
 

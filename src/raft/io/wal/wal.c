@@ -13,6 +13,11 @@
 #include "mem/mem.h"
 #include "wal/wal_priv.h"
 
+enum {
+    PAGE_BYTES = 4096,
+    PADDED_BATCH_MAX = 512 /* limits the padding to about an eighth of the log */
+};
+
 struct wal_config wal_config_default(uint64_t storage_id)
 {
     return (struct wal_config){.storage_id = storage_id,
@@ -412,6 +417,21 @@ static void on_written(struct disk_op *op, enum err err, size_t bytes)
     tell_dropped(wal);
 }
 
+/* The disk writes whole pages, so a small write that crosses a page boundary costs two. If another
+ * write of this batch's size would cross one, a seal record fills the rest of the page. */
+static void pad_page(struct wal *wal, struct wal_batch *batch)
+{
+    size_t left = PAGE_BYTES - wal->tail_offset % PAGE_BYTES;
+    bool next_fits = left == batch->len || left > batch->len + WAL_HEADER_BYTES;
+    if (batch != batch_last(wal) || batch->wal_seq == 0 || batch->len > PADDED_BATCH_MAX ||
+        next_fits || left <= WAL_HEADER_BYTES || left > wal->tail_size - wal->tail_offset ||
+        batch->len + left > wal->config.batch_bytes) {
+        return;
+    }
+    struct wal_record record = {.kind = WAL_SEAL};
+    record_place(wal, NULL, &record, bytes_of(wal->zeros, left - WAL_HEADER_BYTES));
+}
+
 static void write_next(struct wal *wal)
 {
     if (wal->failed != ERR_OK || wal->writing != NULL || list_empty(&wal->pending)) {
@@ -428,6 +448,7 @@ static void write_next(struct wal *wal)
         return;
     }
     wal->waits = false;
+    pad_page(wal, batch);
     list_remove(&batch->link);
     wal->writing = batch;
     wal->write_iov = (struct iovec){.iov_base = batch->data, .iov_len = batch->len};

@@ -24,7 +24,7 @@
  *   ENTRY       index            term           raft_entry_kind  command or configuration
  *   TRUNCATE    first removed    0              0                -
  *   SNAPSHOT    snapshot index   snapshot term  1: log replaced  config index (8), configuration
- *   SEAL        0                0              0                -
+ *   SEAL        0                0              0                -, or zeros that fill a page
  *   DROP        0                0              1: forgotten     -
  *   CARRIED     index            term           kind, flags      as in the original ENTRY
  *

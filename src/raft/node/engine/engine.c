@@ -501,6 +501,10 @@ clk_ns engine_deadline(const struct engine *engine)
     if (engine->bootstrap_at < earliest) {
         earliest = engine->bootstrap_at;
     }
+    clk_ns send_at = engine_send_deadline(engine);
+    if (send_at < earliest) {
+        earliest = send_at;
+    }
     clk_ns tell_at = engine_trust_deadline(engine);
     return tell_at < earliest ? tell_at : earliest;
 }

@@ -53,6 +53,9 @@ enum {
         9 * 1024 * 1024, /* maximum frame size, enough for the largest command and its headers */
 };
 
+/* The longest time for which a leader delays telling a follower about a commit. */
+#define ENGINE_NOTICE_DELAY CLK_MS(1)
+
 /* A committed entry, as passed to the state machine. The payload is borrowed until engine_applied
  * covers the entry. */
 struct engine_entry {
@@ -437,6 +440,8 @@ ERR_CHECKED enum err engine_view(const struct engine *engine, raft_group_id grou
 /* True if this node leads the group and accepts proposals, which it does once its no-op is applied.
  * For status and tests. */
 bool engine_accepts(const struct engine *engine, raft_group_id group);
+/* True if a read waits for engine_applied. Other work tolerates a short delay of that call. */
+bool engine_has_waiting_reads(const struct engine *engine);
 struct raft_host *engine_raft(struct engine *engine);
 uint64_t engine_cluster_id(const struct engine *engine);
 /* CHECKs the invariants of the engine and the Raft core. */

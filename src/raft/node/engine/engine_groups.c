@@ -65,7 +65,7 @@ static void drop(struct engine *engine, struct map *from, struct engine_group *g
     list_remove(&group->busy);
     list_remove(&group->proposing);
     heap_remove(&engine->timers, &group->timer);
-    engine_reads_done(group);
+    engine_reads_done(engine, group);
     engine_cache_empty(&group->cache);
     engine_stream_forget(group);
     engine_digest_forget(group);

@@ -175,6 +175,16 @@ struct fetch {
     raft_index last;
 };
 
+/* Decides whether commit notices to a peer wait for the next entries; see engine_send.c. */
+struct notices {
+    clk_ns last_at;      /* when the newest notice was built */
+    bool entries_follow; /* entries followed the previous notice within ENGINE_NOTICE_DELAY */
+    clk_ns urgent_until; /* until then the peer probably waits for its own proposals to commit */
+    uint64_t token;      /* the highest token in any append to the peer */
+    size_t delayed_len;  /* length of the start of the peer's frame that has only notices */
+    clk_ns send_at;      /* when the delayed notices are sent, if delayed_len > 0 */
+};
+
 struct engine_peer {
     /* NULL until engine_peer_of; the peer is then not up and has no buffers */
     struct engine *engine;
@@ -194,6 +204,7 @@ struct engine_peer {
     uint64_t told_boot_count;
     uint64_t told_durable_seq;
     struct buf frame; /* the frame to send at the end of the turn */
+    struct notices notices;
     /* Messages that wait for a WAL write (their gate), as records {gate u64, length u32, message}
      * in order of gates. */
     struct buf gated;
@@ -222,6 +233,7 @@ struct engine {
     struct map groups;
     struct map closing; /* groups being closed; they are in no other list or map */
     bool closing_news;
+    uint32_t waiting_reads; /* reads of all groups that wait for their index to be applied */
     struct list busy;
     /* Sentinel in `busy` at the end of a turn. Groups queued after it wait for the next turn. */
     struct list busy_end;
@@ -286,6 +298,10 @@ void engine_send_msg(struct engine *engine, const struct raft_effect *effect);
 /* Moves the messages whose required WAL write is now durable into the peers' frames, then sends the
  * frames. */
 void engine_send_frames(struct engine *engine);
+/* Returns the time at which a delayed commit notice must be sent, or CLK_NEVER. */
+clk_ns engine_send_deadline(const struct engine *engine);
+/* Notes that the peer has sent proposals, so that it learns of their commit without delay. */
+void engine_send_note_proposals(struct engine *engine, raft_node_id from);
 /* Appends a finished message to the peer's frame; drops it when the peer is not up. */
 void engine_send_now(struct engine *engine, raft_node_id to, struct bytes message);
 /* Appends a message to the peer's frame once all writes up to after_wal_seq are durable. */
@@ -322,7 +338,7 @@ void engine_reads_applied(struct engine *engine, struct engine_group *group);
 /* Fails the reads that wait for an index above `after`, so that their callers retry. */
 void engine_reads_fail(struct engine *engine, struct engine_group *group, raft_index after);
 /* Frees the group's waiting reads without notifying their callers. */
-void engine_reads_done(struct engine_group *group);
+void engine_reads_done(struct engine *engine, struct engine_group *group);
 
 /* engine_keep.c */
 /* True if the log has grown enough for a snapshot to be due. */

@@ -21,6 +21,7 @@ static void answer(struct engine *engine, struct engine_group *group, struct lis
     struct waiting_read *read = CONTAINER_OF(link, struct waiting_read, link);
     list_remove(link);
     group->read_count--;
+    engine->waiting_reads--;
     engine->env.read_done(engine->env.self, read->tag, err, err == ERR_OK ? read->index : 0);
     mem_free(read);
 }
@@ -48,6 +49,12 @@ void engine_read_known(struct engine *engine, struct engine_group *group, uint64
     read->index = index;
     list_push_back(&group->reads, &read->link);
     group->read_count++;
+    engine->waiting_reads++;
+}
+
+bool engine_has_waiting_reads(const struct engine *engine)
+{
+    return engine->waiting_reads > 0;
 }
 
 void engine_reads_applied(struct engine *engine, struct engine_group *group)
@@ -66,8 +73,9 @@ void engine_reads_fail(struct engine *engine, struct engine_group *group, raft_i
     }
 }
 
-void engine_reads_done(struct engine_group *group)
+void engine_reads_done(struct engine *engine, struct engine_group *group)
 {
+    engine->waiting_reads -= group->read_count;
     struct list *link = NULL;
     while ((link = list_pop_front(&group->reads)) != NULL) {
         mem_free(CONTAINER_OF(link, struct waiting_read, link));

@@ -1,6 +1,10 @@
 /* Engine: messages to peers. One frame per peer and turn, gates, entries that only the WAL still
  * has.
  *
+ * A commit notice is an append without entries and without a new token. While writes follow each
+ * other closely, a notice stays in the peer's frame for up to ENGINE_NOTICE_DELAY and leaves with
+ * the next message. That saves the peer a wake-up and a reply per write.
+ *
  * Frame:    version u8 = 1 | durable WAL record of the sender u64 | messages
  * Message:  kind u8 | length u32 | body          (little-endian)
  *   RAFT           struct raft_msg (RAFT_MSG_BYTES) | for APPEND: count u32, then per entry
@@ -11,6 +15,9 @@
 #include "mem/mem.h"
 
 #include <string.h>
+
+/* How long after its last proposal a peer gets its commit notices without delay. */
+#define PROPOSER_WAITS CLK_MS(100)
 
 enum {
     FRAME_VERSION = 1,
@@ -31,6 +38,7 @@ static void hand_out(struct engine *engine, struct engine_peer *peer)
         (void)engine->env.send(engine->env.self, peer->id, buf_bytes(&peer->frame));
     }
     buf_recycle(&peer->frame, KEEP_BYTES);
+    peer->notices.delayed_len = 0;
 }
 
 void engine_send_now(struct engine *engine, raft_node_id to, struct bytes message)
@@ -57,6 +65,7 @@ void engine_send_now(struct engine *engine, raft_node_id to, struct bytes messag
 void engine_send_drop(struct engine_peer *peer)
 {
     buf_clear(&peer->frame);
+    peer->notices = (struct notices){0};
     buf_clear(&peer->gated);
     struct list *link = NULL;
     while ((link = list_pop_front(&peer->fetches)) != NULL) {
@@ -125,9 +134,49 @@ void engine_send_frames(struct engine *engine)
     for (uint32_t i = 0; i < engine->peers_seen_count; i++) {
         struct engine_peer *peer = &engine->peers[engine->peers_seen[i]];
         open_gates(engine, peer);
-        hand_out(engine, peer);
+        if (peer->frame.len != peer->notices.delayed_len) {
+            hand_out(engine, peer);
+        } else if (peer->frame.len > 0 && engine->now >= peer->notices.send_at) {
+            peer->notices.entries_follow = false;
+            hand_out(engine, peer);
+        }
     }
     buf_recycle(&engine->message, KEEP_BYTES);
+}
+
+/* ---- commit notices -------------------------------------------------------------------------- */
+
+static void send_notice(struct engine *engine, struct engine_peer *peer, struct bytes message)
+{
+    struct notices *notices = &peer->notices;
+    bool may_wait = notices->entries_follow && engine->now >= notices->urgent_until &&
+                    peer->frame.len == notices->delayed_len;
+    notices->last_at = engine->now;
+    engine_send_now(engine, peer->id, message);
+    if (!may_wait) {
+        return;
+    }
+    if (notices->delayed_len == 0) {
+        notices->send_at = engine->now + ENGINE_NOTICE_DELAY;
+    }
+    notices->delayed_len = peer->frame.len;
+}
+
+void engine_send_note_proposals(struct engine *engine, raft_node_id from)
+{
+    engine->peers[from].notices.urgent_until = engine->now + PROPOSER_WAITS;
+}
+
+clk_ns engine_send_deadline(const struct engine *engine)
+{
+    clk_ns earliest = CLK_NEVER;
+    for (uint32_t i = 0; i < engine->peers_seen_count; i++) {
+        const struct notices *notices = &engine->peers[engine->peers_seen[i]].notices;
+        if (notices->delayed_len > 0 && notices->send_at < earliest) {
+            earliest = notices->send_at;
+        }
+    }
+    return earliest;
 }
 
 /* ---- appends --------------------------------------------------------------------------------- */
@@ -306,6 +355,7 @@ static void send_append(struct engine *engine, struct engine_group *group,
     struct engine_peer *peer = engine_peer_of(engine, effect->msg.to);
     raft_index last = 0;
     uint64_t bytes = 0;
+    peer->notices.entries_follow = engine->now < peer->notices.last_at + ENGINE_NOTICE_DELAY;
     if (engine_cache_at(&group->cache, effect->first) == NULL || peer->fetch_count > 0) {
         last = fetch_last(effect);
         if (!fetch(peer, effect, last)) {
@@ -325,8 +375,15 @@ void engine_send_msg(struct engine *engine, const struct raft_effect *effect)
 {
     CHECK(effect->msg.to > 0 && effect->msg.to < NODE_IDS);
     struct engine_group *group = engine_group_of(engine, effect->group);
+    struct engine_peer *peer = engine_peer_of(engine, effect->msg.to);
+    /* The leader waits for the reply to a new token, for example to confirm reads. */
+    bool begins_round =
+        effect->msg.type == RAFT_MSG_APPEND && effect->msg.token > peer->notices.token;
+    if (begins_round) {
+        peer->notices.token = effect->msg.token;
+    }
+    CHECK(effect->msg.type != RAFT_MSG_APPEND || effect->after_wal_seq == 0);
     if (effect->msg.type == RAFT_MSG_APPEND && effect->first > 0) {
-        CHECK(effect->after_wal_seq == 0);
         send_append(engine, group, effect);
         return;
     }
@@ -335,6 +392,10 @@ void engine_send_msg(struct engine *engine, const struct raft_effect *effect)
         struct writer w = writer_of(&engine->message);
         write_u32(&w, 0);
         CHECK(w.err == ERR_OK);
+    }
+    if (effect->msg.type == RAFT_MSG_APPEND && !begins_round) {
+        send_notice(engine, peer, end_message(engine));
+        return;
     }
     engine_send_gated(engine, effect->msg.to, effect->after_wal_seq, end_message(engine));
 }

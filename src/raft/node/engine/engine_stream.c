@@ -592,6 +592,7 @@ enum err engine_stream_receive(struct engine *engine, raft_node_id from, struct 
         answer(engine, group, from, accepted, NO_MEMBER);
         return ERR_OK;
     }
+    engine_send_note_proposals(engine, from);
     bool busy = false;
     bool gap = sequence > accepted->next;
     for (uint32_t i = 0; i < count && !busy && !gap; i++, sequence++) {

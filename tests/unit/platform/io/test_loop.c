@@ -408,6 +408,64 @@ static void pop_one(struct loop_inbox *inbox)
     }
 }
 
+static void push_soon(struct loop_inbox *inbox)
+{
+    pops_left++;
+    assert_int_equal(inbox_push(inbox, inbox), ERR_OK);
+    inbox_wake_soon(inbox);
+}
+
+/* The loop has no timer, so a turn that is neither woken nor polling would wait for ever. */
+static void news_that_may_wait_is_polled_and_never_lost(void **state)
+{
+    (void)state;
+    struct loop *loop = test_loop();
+    struct loop_inbox inbox;
+    inbox_init(&inbox, loop, 4, pop_one);
+    pops_left = 0;
+    for (int round = 0; round < 8; round++) {
+        if (round == 2) {
+            inbox_end_polling(&inbox);
+        }
+        if (round == 4) {
+            loop_turn(loop, CLK_NEVER); /* a poll that finds nothing */
+        }
+        push_soon(&inbox);
+        if (round == 6) {
+            inbox_end_polling(&inbox);
+        }
+        loop_turn(loop, CLK_NEVER);
+        assert_int_equal(pops_left, 0);
+    }
+    inbox_done(&inbox);
+    loop_free(loop);
+}
+
+static void *wake_soon_often(void *inbox)
+{
+    for (int i = 0; i < 1000; i++) {
+        inbox_wake_soon(inbox);
+    }
+    return NULL;
+}
+
+static void polling_loop_is_not_woken(void **state)
+{
+    (void)state;
+    struct loop *loop = test_loop();
+    struct loop_inbox inbox;
+    inbox_init(&inbox, loop, 4, pop_one);
+    inbox_wake_soon(&inbox);
+    loop_turn(loop, CLK_NEVER);
+    pthread_t thread;
+    assert_int_equal(pthread_create(&thread, NULL, wake_soon_often, &inbox), 0);
+    loop_turn(loop, CLK_NEVER);
+    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(loop_stats(loop).wakes_written, 0);
+    inbox_done(&inbox);
+    loop_free(loop);
+}
+
 static void items_left_in_an_inbox_are_offered_again(void **state)
 {
     (void)state;
@@ -561,6 +619,8 @@ int main(void)
         cmocka_unit_test(watching_a_descriptor_that_is_not_open_fails),
         cmocka_unit_test(two_threads_storm_the_loop_and_nothing_is_lost),
         cmocka_unit_test(wake_of_an_awake_loop_writes_nothing),
+        cmocka_unit_test(news_that_may_wait_is_polled_and_never_lost),
+        cmocka_unit_test(polling_loop_is_not_woken),
         cmocka_unit_test(items_left_in_an_inbox_are_offered_again),
         cmocka_unit_test(stop_from_another_thread_ends_the_run),
         cmocka_unit_test(loop_made_by_one_thread_runs_on_another),

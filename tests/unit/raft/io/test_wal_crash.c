@@ -83,6 +83,38 @@ static void every_byte_of_a_rotation_is_a_safe_crash_point(void **state)
     rig_free(rig);
 }
 
+/* Returns the number of the 4 KiB page that holds the header of the segment's last record. */
+static size_t page_of_last_record(struct bytes segment)
+{
+    size_t last = 0;
+    for (size_t at = 0; at + 12 <= segment.len; at += 8) {
+        last = memcmp(segment.data + at + 8, "FWAL", 4) == 0 ? at : last;
+    }
+    return last / 4096;
+}
+
+static void small_writes_are_padded_to_stay_within_one_page(void **state)
+{
+    (void)state;
+    struct wal_rig *rig = rig_new(33, SEGMENT);
+    rig_entries(rig, 1, 1, 200, 1);
+    rig_settle(rig);
+    struct bytes segment = mem_disk_content(rig->disk, "wal-00000001");
+    for (uint64_t seed = 0; page_of_last_record(segment) < 3; seed++) {
+        size_t page = page_of_last_record(segment);
+        rig_entries(rig, 1, 1, 200, 1);
+        wal_flush(rig->wal);
+        crash_and_check(rig, MEM_DISK_TORN_512, seed);
+        rig_settle(rig);
+        segment = mem_disk_content(rig->disk, "wal-00000001");
+        if (page_of_last_record(segment) > page) {
+            assert_memory_equal(segment.data + (page + 1) * 4096 + 8, "FWAL", 4);
+        }
+    }
+    crash_and_check(rig, MEM_DISK_LOST, 0);
+    rig_free(rig);
+}
+
 /* One long run with crashes of every kind tried at many points, on copies. */
 static void random_run_with_crashes(uint64_t seed, int steps)
 {
@@ -208,6 +240,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_byte_of_an_unfinished_write_is_a_safe_crash_point),
         cmocka_unit_test(every_byte_of_a_rotation_is_a_safe_crash_point),
+        cmocka_unit_test(small_writes_are_padded_to_stay_within_one_page),
         cmocka_unit_test(torn_sectors_and_lost_names_leave_a_prefix),
         cmocka_unit_test(what_is_found_after_a_crash_survives_the_next_ones),
         cmocka_unit_test(a_failed_sync_never_becomes_a_success),
