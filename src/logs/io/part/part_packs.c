@@ -5,6 +5,11 @@
  * only be a trace ID or lie inside one text of an entry, because the other values are shorter. */
 #include "part/part_priv.h"
 
+static bool has_piece(struct bytes whole, struct bytes piece)
+{
+    return memmem(whole.data, whole.len, piece.data, piece.len) != NULL;
+}
+
 /* Finds the next ID in `text` that ends after offset `*end`. `*run` is the number of ID characters
  * before that offset. Both start at 0. */
 static bool next_id(struct bytes text, size_t *end, size_t *run, struct bytes *ret_id)
@@ -20,15 +25,52 @@ static bool next_id(struct bytes text, size_t *end, size_t *run, struct bytes *r
     return false;
 }
 
-struct bytes part_id_of_hints(const struct part_hints *hints)
+/* Returns whether `piece`, which has no quote, could be part of a rendered time, ID or number. */
+static bool may_be_in_number(struct bytes piece)
 {
-    struct bytes id = {NULL, 0};
-    for (size_t i = 0; i < hints->needle_count && id.len == 0; i++) {
+    const struct bytes characters = BYTES_LITERAL("0123456789abcdef-:.TZ,}");
+    size_t dots = 0;
+    for (size_t i = 0; i < piece.len; i++) {
+        dots += piece.data[i] == '.';
+        if (dots > 1 || bytes_find(characters, piece.data[i]) == characters.len) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Returns whether `piece` could be part of a field name or of the value of "sampled". */
+static bool may_be_in_name(struct bytes piece)
+{
+    uint8_t room[REQUEST_LINE_BYTES_MAX];
+    struct request_entry entry = {
+        .texts = {[REQUEST_SUBJECT] = BYTES_LITERAL("0"), [REQUEST_BREAKER] = BYTES_LITERAL("0")},
+        .flags = REQUEST_HAS_PARENT | REQUEST_HAS_GRPC_STATUS};
+    const bool is_in_unsampled = has_piece(request_line_render(&entry, room), piece);
+    entry.flags |= REQUEST_IS_SAMPLED;
+    return is_in_unsampled || has_piece(request_line_render(&entry, room), piece);
+}
+
+struct part_pack_hints part_pack_hints_of(const struct part_hints *hints)
+{
+    struct part_pack_hints found = {.id = {NULL, 0}};
+    for (size_t i = 0; i < hints->needle_count; i++) {
+        struct bytes rest = hints->needles[i];
         size_t end = 0;
         size_t run = 0;
-        (void)next_id(hints->needles[i], &end, &run, &id);
+        if (found.id.len == 0) {
+            (void)next_id(rest, &end, &run, &found.id);
+        }
+        /* Quotes enclose each text, so a piece without quotes is either inside or outside it. */
+        while (rest.len > 0) {
+            const struct bytes piece = bytes_of(rest.data, bytes_find(rest, '"'));
+            if (piece.len > found.text.len && !may_be_in_number(piece) && !may_be_in_name(piece)) {
+                found.text = piece;
+            }
+            rest = bytes_from(rest, piece.len + (piece.len < rest.len));
+        }
     }
-    return id;
+    return found;
 }
 
 bool part_pack_of(const struct line *line, struct request_pack *ret_pack)
@@ -90,12 +132,14 @@ void part_pack_index(const struct line *line, struct part_templates *templates,
     }
 }
 
-static bool may_have_id(struct bytes pack, struct bytes id)
+static bool pack_may_match(struct bytes pack, const struct part_pack_hints *hints)
 {
+    if (hints->id.len == 0) {
+        return hints->text.len == 0 || has_piece(pack, hints->text);
+    }
     uint8_t binary[REQUEST_TRACE_ID_BYTES];
-    request_id_from_hex(id.data, sizeof(binary), binary);
-    return memmem(pack.data, pack.len, binary, sizeof(binary)) != NULL ||
-           memmem(pack.data, pack.len, id.data, id.len) != NULL;
+    request_id_from_hex(hints->id.data, sizeof(binary), binary);
+    return has_piece(pack, bytes_of(binary, sizeof(binary))) || has_piece(pack, hints->id);
 }
 
 enum err part_pack_give(struct part_reader *reader, struct part_scan *scan,
@@ -108,7 +152,7 @@ enum err part_pack_give(struct part_reader *reader, struct part_scan *scan,
         return ERR_OK;
     }
     if (!part_overlaps(scan, stored->line.time, stored->line.time) ||
-        (reader->id.len > 0 && !may_have_id(pack.whole, reader->id))) {
+        !pack_may_match(pack.whole, &reader->packs)) {
         return ERR_OK;
     }
     if (scan->keeps_packs) {

@@ -306,6 +306,12 @@ bool part_cursor_next(struct part_cursor *cursor, struct line *ret_line);
 
 /* ---- part_scan.c, part_read.c: scanning a segment or a part ---------------------------------- */
 
+/* Pieces of a scan's needles that exclude a pack without rendering it. Either may be empty. */
+struct part_pack_hints {
+    struct bytes id;   /* an ID that every matching line contains */
+    struct bytes text; /* bytes that every matching entry has in one of its stored texts */
+};
+
 struct part_reader {
     struct part_input input;
     struct buf columns[PART_COLUMNS];
@@ -313,7 +319,7 @@ struct part_reader {
     struct buf filter;
     struct buf ids;
     struct buf sample_table;
-    struct bytes id; /* part_id_of_hints of the current scan */
+    struct part_pack_hints packs; /* of the current scan */
     /* The fields below are used only to scan segments. */
     struct buf window;
     struct part_set batches;
@@ -347,8 +353,7 @@ enum {
     PART_ID_BYTES = 2 * REQUEST_TRACE_ID_BYTES
 };
 
-/* Returns an ID that every matching line contains, or an empty slice. */
-struct bytes part_id_of_hints(const struct part_hints *hints);
+struct part_pack_hints part_pack_hints_of(const struct part_hints *hints);
 /* These two return false if the line is not exactly one pack. Neither reads the entries. */
 bool part_pack_of(const struct line *line, struct request_pack *ret_pack);
 bool part_stream_count_pack(struct part_stream *stream, const struct line *line);

@@ -199,7 +199,7 @@ static bool block_asks(const struct reading *self, const struct wanted_block *bl
     if (!block->is_packed || self->with_filters) {
         return self->asks[kind];
     }
-    return kind == PART_VALUES && (self->asks[kind] || self->reader->id.len > 0);
+    return kind == PART_VALUES && (self->asks[kind] || self->reader->packs.id.len > 0);
 }
 
 static bool block_passes(struct reading *self, const struct wanted_block *block,
@@ -212,7 +212,7 @@ static bool block_passes(struct reading *self, const struct wanted_block *block,
     if (!block_asks(self, block, kind) || !read_chunk(self, chunk, filter, ret_err)) {
         return true;
     }
-    const struct bytes id = self->reader->id;
+    const struct bytes id = self->reader->packs.id;
     bool may =
         !block->is_packed || id.len == 0 || part_filter_may_have_value(buf_bytes(filter), id);
     for (size_t i = 0; kind == PART_VALUES && may && i < hints->label_count; i++) {
@@ -453,7 +453,7 @@ enum err part_read(struct part_reader *reader, struct disk_file *file, struct pa
     struct reading self = {
         .reader = reader, .input = &reader->input, .scan = scan, .with_filters = with_filters};
     const struct part_hints *hints = &scan->hints;
-    reader->id = part_id_of_hints(hints);
+    reader->packs = part_pack_hints_of(hints);
     self.asks[PART_TOKENS] = self.asks[PART_GRAMS] = with_filters;
     self.asks[PART_VALUES] = with_filters || hints->label_count > 0;
     for (size_t i = 0; i < hints->needle_count; i++) {

@@ -218,7 +218,7 @@ enum err part_scan(struct part_reader *reader, const struct part_file *file, str
                                          .ids = &reader->batches},
                                 .reader = reader,
                                 .scan = scan};
-    reader->id = part_id_of_hints(&scan->hints);
+    reader->packs = part_pack_hints_of(&scan->hints);
     const enum err err = part_walk(&self.walk);
     part_set_clear(&reader->batches);
     part_set_clear(&reader->streams);

@@ -269,6 +269,36 @@ static void a_search_for_an_id_reads_one_block(void **state)
     }
 }
 
+static void every_piece_of_a_line_finds_that_line(void **state)
+{
+    struct files *files = *state;
+    static uint8_t room[REQUEST_LINE_BYTES_MAX];
+    const struct request_entry entry = {.time_ms = T0_MS + 123,
+                                        .texts = {[REQUEST_CLIENT] = BYTES_LITERAL("10.0.0.7"),
+                                                  [REQUEST_PATH] = BYTES_LITERAL("/a\\\"b"),
+                                                  [REQUEST_SUBJECT] = BYTES_LITERAL("u"),
+                                                  [REQUEST_BREAKER] = BYTES_LITERAL("open")},
+                                        .numbers = {504, 4, 2, 56789, 1, 1, 1, 98},
+                                        .trace_id = {0xab, 0xcd, 0xef},
+                                        .flags = REQUEST_HAS_TRACE | REQUEST_HAS_PARENT |
+                                                 REQUEST_HAS_GRPC_STATUS | REQUEST_IS_SAMPLED};
+    struct request_packer packer = request_packer_at(room);
+    request_packer_add(&packer, &entry);
+    buf_clear(&files->segments[AS_PACKS]);
+    add_record(&files->segments[AS_PACKS], AS_PACKS, bytes_of(room, (size_t)(packer.end - room)),
+               0);
+    (void)seal(files, AS_PACKS);
+    const struct bytes line = request_line_render(&entry, room);
+    for (size_t len = 2; len <= 10; len += 4) {
+        for (size_t at = 0; at + len <= line.len; at++) {
+            const struct bytes needle = bytes_of(line.data + at, len);
+            const struct part_scan scan = {.from = (T0_MS + 1) * NS_PER_MS,
+                                           .hints = {.needles = &needle, .needle_count = 1}};
+            assert_int_equal(scan_file(files, AS_PACKS, at % 2, scan, ERR_OK).lines, 1);
+        }
+    }
+}
+
 static void purge(struct files *files, enum form form, const char *query)
 {
     struct buf list;
@@ -322,6 +352,10 @@ static void a_malformed_pack_is_reported_and_costs_only_itself(void **state)
         const struct seen seen =
             scan_file(files, AS_PACKS, is_sealed, (struct part_scan){.from = 0}, ERR_CORRUPT);
         assert_int_equal(seen.lines, BATCHES * (BATCH_ENTRIES + 2) + 2);
+        /* A search for a path does not decode the packs that lack it. */
+        const struct part_scan path = {
+            .hints = {.needles = &BYTES_LITERAL("\"path\":\"/blobs/"), .needle_count = 1}};
+        assert_int_equal(scan_file(files, AS_PACKS, is_sealed, path, ERR_OK).lines, 1);
     }
 }
 
@@ -353,6 +387,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         CASE(lines_streams_and_templates_equal_those_of_the_text),
         CASE(a_search_for_an_id_reads_one_block),
+        CASE(every_piece_of_a_line_finds_that_line),
         CASE(a_purge_removes_single_entries_of_a_pack),
         CASE(a_malformed_pack_is_reported_and_costs_only_itself),
         cmocka_unit_test(a_sender_cannot_mark_a_stream_as_packed),
