@@ -6,6 +6,7 @@ See "Instruction counts" in docs/internals/testing.md.
 
 import argparse
 import json
+import os
 import pathlib
 import re
 import shutil
@@ -75,8 +76,9 @@ def count_on_new_cluster(program: pathlib.Path, library: pathlib.Path, profiles:
     with nats_rig.Cluster(program, start=False, **FLAGS) as cluster:
         try:
             for node in cluster.nodes:
-                node.start(["prlimit", f"--as={ADDRESS_SPACE_BYTES}",
-                            "env", f"LD_PRELOAD={library}", f"LOCKSTEP_SOCKET={scheduler.address}", f"LOCKSTEP_SEED={node.number}",
+                # The environment is cleared, because variables such as Meson's MALLOC_PERTURB_ change the C library's work.
+                node.start(["prlimit", f"--as={ADDRESS_SPACE_BYTES}", "env", "-i", f"PATH={os.environ['PATH']}",
+                            f"LD_PRELOAD={library}", f"LOCKSTEP_SOCKET={scheduler.address}", f"LOCKSTEP_SEED={node.number}",
                             "valgrind", "--tool=callgrind", "--quiet", "--vgdb=no", "--instr-atstart=no",
                             f"--callgrind-out-file={profiles}/dump-n{node.number}"])
                 scheduler.add(node.process.pid)
