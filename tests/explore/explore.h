@@ -28,7 +28,9 @@
  *   - Two states are equal when their 64-bit hashes are. Of n states a pair collides with
  *     probability n^2 / 2^65: 3 in a million for ten million states.
  *
- * Deliberately absent: membership changes, snapshots, damaged disks (the simulator has them). */
+ * Deliberately absent: membership changes, snapshots, damaged disks (the simulator has them). The
+ * rules of raft_rivals.c are disabled, because they depend on node IDs. Their effects are a lost
+ * message, a duplicated message, and an early or late timeout, all of which are explored. */
 #ifndef EXPLORE_H
 #define EXPLORE_H
 

@@ -8,6 +8,7 @@
 #include "map/map.h"
 #include "mem/mem.h"
 #include "raft/raft_canon.h"
+#include "raft/raft_rivals.h"
 
 #include <string.h>
 
@@ -245,6 +246,7 @@ static void start(raft_node_id self, uint32_t boot_count, const struct disk *dis
     bool before = in_arena;
     in_arena = true;
     n->host = raft_host_new(&cfg);
+    raft_rivals_disable(n->host);
     open_group(n);
     for (raft_node_id peer = 1; peer <= EX_NODES; peer++) {
         if (peer != self) {

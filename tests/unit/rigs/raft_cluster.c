@@ -3,6 +3,7 @@
 
 #include "check/check.h"
 #include "mem/mem.h"
+#include "raft/raft_rivals.h"
 #include "test.h"
 
 enum {
@@ -231,7 +232,10 @@ static void transmit(struct rc *c, struct rc_message *message)
         mem_free(message);
         return;
     }
-    put_in_flight(c, message, c->now + CLK_US(up_to(c, c->options.delay_max_us, 500)));
+    clk_ns at = c->now + CLK_US(c->options.latency_us + up_to(c, c->options.delay_max_us, 500));
+    clk_ns *last = &c->last_arrival[msg->from][msg->to];
+    *last = c->options.ordered && *last > at ? *last : at;
+    put_in_flight(c, message, *last);
 }
 
 static void open_gates(struct rc *c, raft_node_id id)
@@ -925,6 +929,9 @@ void rc_start(struct rc *c, raft_node_id node)
         .quiet_after = CLK_MS(c->options.quiet_after_ms),
     };
     n->host = raft_host_new(&cfg);
+    if (c->options.timeouts_only[node]) {
+        raft_rivals_disable(n->host);
+    }
     n->writes_end = &n->writes;
     n->gated_end = &n->gated;
     n->durable = 0;

@@ -102,10 +102,13 @@ struct rc_options {
     uint32_t drop_ppm;
     uint32_t duplicate_ppm;
     uint32_t delay_max_us; /* 0: 500 */
+    uint32_t latency_us;   /* added to the delay of every message */
+    bool ordered;          /* messages from one node to another arrive in order, as over TCP */
     uint32_t disk_max_us;  /* 0: 300 */
     uint32_t window_bytes; /* 0: 40 entries of 8 bytes */
     bool no_bootstrap;
     uint32_t reluctance[RC_NODES_MAX + 1]; /* by node id */
+    bool timeouts_only[RC_NODES_MAX + 1];  /* by node id; see raft_rivals_disable */
     uint32_t lease_drift_percent;
     uint32_t quiet_after_ms; /* 0: groups are never quiet */
 };
@@ -116,8 +119,9 @@ struct rc {
     clk_ns now;
     struct raft_config configs[RC_CONFIGS_MAX]; /* 0: the founding one */
     uint32_t config_count;
-    struct rc_node nodes[RC_NODES_MAX + 1];       /* by node id */
-    bool cut[RC_NODES_MAX + 1][RC_NODES_MAX + 1]; /* from, to */
+    struct rc_node nodes[RC_NODES_MAX + 1];                  /* by node id */
+    bool cut[RC_NODES_MAX + 1][RC_NODES_MAX + 1];            /* from, to */
+    clk_ns last_arrival[RC_NODES_MAX + 1][RC_NODES_MAX + 1]; /* from, to */
     struct rc_message *flight[RC_FLIGHT_MAX];
     uint32_t flight_count;
     uint64_t next_order;

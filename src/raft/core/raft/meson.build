@@ -15,6 +15,7 @@ core_sources += files(
   'raft_quiet.c',
   'raft_read.c',
   'raft_repair.c',
+  'raft_rivals.c',
   'raft_room.c',
   'raft_snapshot.c',
   'raft_transfer.c',

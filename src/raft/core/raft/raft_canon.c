@@ -10,6 +10,8 @@
  *     reluctance and no lease reads (checked). Leases rest on clocks, of which an exploration
  *     assumes nothing;
  *   - what is about quiet groups, for they have none (checked);
+ *   - the state of raft_rivals.c, whose rules are disabled (checked): its tie-break depends on node
+ *     IDs, so hosts that differ only in their names would not be equivalent;
  *   - the order of members and of peers: majorities and messages do not depend on it.
  * The exploration's audit runs hosts of equal hash side by side and compares what they do. */
 #include "raft/raft_canon.h"
@@ -72,7 +74,7 @@ uint64_t raft_canon_rebase(struct raft_host *host, clk_ns now)
 {
     CHECK(list_empty(&host->dirty) && host->awaiting == 0);
     CHECK(host->cfg.reluctance == 0 && host->cfg.lease_drift_percent == 0);
-    CHECK(host->cfg.quiet_after == 0);
+    CHECK(host->cfg.quiet_after == 0 && host->timeouts_only);
     struct rebase r = {.from = host->now,
                        .to = now,
                        .age_max = AGE_ELECTIONS * host->cfg.election_max,

@@ -12,7 +12,7 @@
  *      +---- append of this term, or a higher term; LEADER also: no contact with a majority
  *
  * Each of the three has stopped clusters of others when combined carelessly. What keeps them live:
- *   1. Granting a pre-vote changes nothing at the grantor, its timer included.
+ *   1. Granting a pre-vote changes neither the grantor's term, nor its vote, nor its timer.
  *   2. Starting a pre-vote, or losing leadership, forgets the leader: an ex-leader grants
  *      pre-votes.
  *   3. A pre-vote that is refused for its low term is answered with the higher term, which the
@@ -91,8 +91,10 @@ static bool hears_a_leader(const struct raft_group *g, clk_ns now)
 static void ask_voters(struct raft_group *g)
 {
     g->ballot = raft_mint_token(g);
+    g->contested = false;
     for (uint32_t i = 0; i < g->peer_count; i++) {
         g->peers[i].granted = false;
+        g->peers[i].rejected = false;
         g->peers[i].ask = g->peers[i].votes;
     }
 }
@@ -279,24 +281,26 @@ enum err raft_on_prevote(struct raft_group *g, clk_ns now, const struct raft_msg
     reply.reject = !grant;
     reply.token = msg->token;
     raft_post(g, &reply);
+    raft_rival_prevote(g, now, msg, grant);
     return ERR_OK;
 }
 
 enum err raft_on_prevote_reply(struct raft_group *g, clk_ns now, const struct raft_msg *msg)
 {
-    if (msg->reject) {
-        if (msg->term > g->term) {
-            raft_become_follower(g, now, msg->term, 0);
-        }
+    if (msg->reject && msg->term > g->term) {
+        raft_become_follower(g, now, msg->term, 0);
         return ERR_OK;
     }
     struct raft_progress *p = raft_peer_find(g, msg->from);
-    bool mine = msg->term == g->term + 1 && msg->token == g->ballot;
-    if (g->role != RAFT_PRECANDIDATE || !mine || p == NULL) {
+    if (g->role != RAFT_PRECANDIDATE || msg->token != g->ballot || p == NULL) {
         return ERR_OK;
     }
-    p->granted = true;
-    raft_election_tally(g, now);
+    if (msg->reject) {
+        p->rejected = true;
+    } else if (msg->term == g->term + 1) {
+        p->granted = true;
+        raft_election_tally(g, now);
+    }
     return ERR_OK;
 }
 
@@ -326,6 +330,7 @@ enum err raft_on_vote(struct raft_group *g, clk_ns now, const struct raft_msg *m
     reply.reject = !grant;
     reply.token = msg->token;
     raft_post(g, &reply);
+    raft_rival_vote(g, now, msg);
     return ERR_OK;
 }
 
@@ -340,10 +345,15 @@ enum err raft_on_vote_reply(struct raft_group *g, clk_ns now, const struct raft_
      * elections having an end. */
     bool in_time = g->role == RAFT_CANDIDATE && now < g->election_at;
     bool mine = msg->term == g->term && msg->token == g->ballot;
-    if (!in_time || !mine || msg->reject || p == NULL) {
+    if (!in_time || !mine || p == NULL) {
         return ERR_OK;
     }
-    p->granted = true;
-    raft_election_tally(g, now);
+    if (msg->reject) {
+        p->rejected = true;
+    } else {
+        p->granted = true;
+        raft_election_tally(g, now);
+    }
+    raft_retry_split_vote(g, now);
     return ERR_OK;
 }

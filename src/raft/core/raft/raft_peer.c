@@ -274,8 +274,9 @@ enum err raft_on_peer_up(struct raft_host *host, clk_ns now, const struct raft_i
     return ERR_OK;
 }
 
-/* Up to a heartbeat, in steps: when a thousand groups have lost their leader, those of one step
- * share frames and disk writes. */
+/* Returns a follower's wait after its leader's connection was reset: up to a fifth of a heartbeat
+ * interval, or a whole interval if a tie would cost an election timeout. The wait has steps, so
+ * that many groups that have lost their leader share frames and disk writes. */
 static clk_ns random_step(struct raft_host *host)
 {
     enum {
@@ -283,7 +284,8 @@ static clk_ns random_step(struct raft_host *host)
     };
 
     clk_ns step = host->cfg.heartbeat / STEPS + 1;
-    return rnd_below(&host->rnd, host->cfg.heartbeat) / step * step;
+    clk_ns wait = rnd_below(&host->rnd, host->cfg.heartbeat);
+    return (host->timeouts_only ? wait : wait / 5) / step * step;
 }
 
 void raft_on_peer_down(struct raft_host *host, clk_ns now, raft_node_id node_id)

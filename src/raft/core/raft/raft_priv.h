@@ -4,6 +4,7 @@
  * To learn Raft from the code, read in this order:
  *   raft_log.c              the in-memory summary of a log: runs of equal terms
  *   raft_election.c         pre-vote, votes, becoming leader or follower
+ *   raft_rivals.c           preventing and resolving split votes
  *   raft_append_leader.c    replication on the leader, and the commit rule
  *   raft_append_follower.c  the consistency check, and what an acknowledgement guarantees
  *   raft_snapshot.c         compaction, and replacing a log by a snapshot
@@ -162,8 +163,9 @@ struct raft_progress {
     /* Counts toward a quorum: the peer is a voter, is trusted, and has the storage id that the
      * configuration requires. */
     bool counts;
-    bool ask;     /* a vote or pre-vote request must be sent to this peer */
-    bool granted; /* the peer granted its vote in the current election or pre-vote */
+    bool ask;      /* a vote or pre-vote request must be sent to this peer */
+    bool granted;  /* the peer granted its vote in the current election or pre-vote */
+    bool rejected; /* the peer rejected the request of the current election or pre-vote */
     /* Replication state. */
     enum raft_progress_state state;
     /* In PROBE state: a message is in flight, so wait for its response or the next heartbeat. */
@@ -316,6 +318,7 @@ struct raft_group {
     uint64_t token; /* token of the newest read or heartbeat round */
     /* Identifies this candidacy, so that responses to an earlier candidacy are ignored. */
     uint64_t ballot;
+    bool contested;           /* candidate: another candidate has requested a vote in this term */
     raft_node_id handed_by;   /* candidate: the leader that requested this election, or 0 */
     raft_node_id transfer_to; /* leader: the target of the leadership transfer, or 0 */
     clk_ns transfer_until;    /* deadline of the leadership transfer */
@@ -398,6 +401,7 @@ struct raft_host {
     struct list writing;
     uint32_t group_count;
     bool retires;         /* RAFT_IN_RETIRE has been fed */
+    bool timeouts_only;   /* raft_rivals_disable has been called */
     uint32_t awaiting;    /* appends for which the engine has yet to call raft_sent */
     uint64_t wal_seq;     /* sequence of the newest WAL write that was emitted */
     uint64_t wal_durable; /* sequence of the newest WAL write known to be durable */
@@ -504,6 +508,19 @@ enum err raft_on_prevote(struct raft_group *g, clk_ns now, const struct raft_msg
 enum err raft_on_vote(struct raft_group *g, clk_ns now, const struct raft_msg *msg);
 enum err raft_on_prevote_reply(struct raft_group *g, clk_ns now, const struct raft_msg *msg);
 enum err raft_on_vote_reply(struct raft_group *g, clk_ns now, const struct raft_msg *msg);
+
+/* ---- raft_rivals.c ------------------------------------------------------------------------- */
+
+/* Call after responding to a pre-vote request. A pre-candidate may withdraw, or repeat its own
+ * request. */
+void raft_rival_prevote(struct raft_group *g, clk_ns now, const struct raft_msg *request,
+                        bool granted);
+/* Call after responding to a vote request. A candidate of the same term notes its rival, and a
+ * follower delays its own campaign. */
+void raft_rival_vote(struct raft_group *g, clk_ns now, const struct raft_msg *request);
+/* Call after counting a response to a vote request. Shortens the election timeout of a candidate
+ * whose vote appears to be split. */
+void raft_retry_split_vote(struct raft_group *g, clk_ns now);
 
 /* ---- raft_members.c ------------------------------------------------------------------------ */
 

@@ -121,6 +121,20 @@ static void mix(uint64_t *hash, uint64_t value)
     *hash = hash_u64(*hash ^ value) + 0x9e3779b97f4a7c15u;
 }
 
+static void mix_peer(uint64_t *hash, const struct raft_progress *p)
+{
+    const uint64_t facts[] = {
+        p->node,       p->state,        p->match,        p->next,        p->paused,
+        p->force,      p->granted,      p->counts,       p->repairing,   p->token_acked,
+        p->last_heard, p->heartbeat_at, p->out_count,    p->out_bytes,   p->commit_sent,
+        p->role,       p->role_old,     p->round_target, p->round_start, p->round_fast,
+        p->rejected,
+    };
+    for (size_t k = 0; k < sizeof(facts) / sizeof(facts[0]); k++) {
+        mix(hash, facts[k]);
+    }
+}
+
 static uint64_t group_fingerprint(const struct raft_group *g)
 {
     uint64_t h = g->id;
@@ -144,6 +158,7 @@ static uint64_t group_fingerprint(const struct raft_group *g)
         g->quiet,
         g->term_start,
         g->ballot,
+        g->contested,
         g->handed_by,
         g->transfer_to,
         g->transfer_until,
@@ -179,16 +194,7 @@ static uint64_t group_fingerprint(const struct raft_group *g)
         mix(&h, numbers[i]);
     }
     for (uint32_t i = 0; i < g->peer_count; i++) {
-        const struct raft_progress *p = &g->peers[i];
-        const uint64_t facts[] = {
-            p->node,       p->state,        p->match,        p->next,        p->paused,
-            p->force,      p->granted,      p->counts,       p->repairing,   p->token_acked,
-            p->last_heard, p->heartbeat_at, p->out_count,    p->out_bytes,   p->commit_sent,
-            p->role,       p->role_old,     p->round_target, p->round_start, p->round_fast,
-        };
-        for (size_t k = 0; k < sizeof(facts) / sizeof(facts[0]); k++) {
-            mix(&h, facts[k]);
-        }
+        mix_peer(&h, &g->peers[i]);
     }
     return h;
 }

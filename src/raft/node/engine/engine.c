@@ -7,6 +7,7 @@
 #include "level/level.h"
 #include "map/map.h"
 #include "mem/mem.h"
+#include "raft/raft_rivals.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -65,7 +66,11 @@ static struct raft_host *new_host(const struct engine_cfg *cfg)
         .lease_drift_percent = cfg->lease_drift_percent,
         .quiet_after = cfg->quiet_after,
     };
-    return raft_host_new(&raft_cfg);
+    struct raft_host *host = raft_host_new(&raft_cfg);
+    if (cfg->program_level < LEVEL_THIRD) {
+        raft_rivals_disable(host); /* the simulator models an older binary */
+    }
+    return host;
 }
 
 /* Most ids are never used, and their pages never written. */

@@ -108,7 +108,7 @@ static void told_of_the_leaders_death_the_rest_elects_at_once(void **state)
         worst = c->now - start > worst ? c->now - start : worst;
         rc_free(c);
     }
-    assert_true(worst < CLK_MS(800)); /* a tie costs one timeout */
+    assert_true(worst < CLK_MS(100));
 }
 
 /* Two of three nodes see only the third one (Howard and Abraham, "Raft does not Guarantee Liveness

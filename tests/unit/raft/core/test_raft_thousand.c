@@ -306,7 +306,7 @@ static void groups_that_lose_their_leader_at_once_find_others_at_once(void **sta
                   "turns in all\n",
                   found, left, (double)t->sent / left, (unsigned)t->wakes);
     assert_true(left > GROUPS / 10);
-    assert_true(found >= left - left / 20); /* two that stand at once need another timeout */
+    assert_int_equal(found, left);
     run(t, CLK_S(2));
     assert_int_equal(count_if(t, GROUPS, leads), GROUPS);
     trio_free(t);
