@@ -24,6 +24,7 @@ static enum err env_up(void *self, const struct engine_hello *hello, bool *ret_t
     struct end *end = self;
     assert_false(end->up[hello->node]);
     if (end->refuses) {
+        end->refusals++;
         return err_note_set(note, ERR_DENIED, "node %u wants nobody", end->id);
     }
     bool both_belong = hello->cluster_id != 0 && end->hello.cluster_id != 0;

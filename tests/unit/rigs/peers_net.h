@@ -38,6 +38,7 @@ struct end {
     uint32_t last_crc;
     bool closed;
     bool refuses;
+    int refusals; /* hellos that were rejected because of `refuses` */
     bool distrusts;
     enum peers_join_status join_status; /* what those who ask to join are told */
     uint32_t joins_asked;

@@ -56,7 +56,8 @@
  *   3. A connection that broke, was rejected or got no response is dialled again after 20 ms,
  *      doubling to 500 ms (10 s after 20 rejections), with jitter. A reset by the peer's machine
  *      is reported at once (env->down), so that Raft stops waiting for a dead leader. The node
- *      with the higher id dials once a second, and every 3 s after a rejection.
+ *      with the higher id dials once a second, and every 3 s after a rejection. When a peer goes
+ *      down, the backoff for all other peers ends, because a quorum may now need them.
  *   4. Only the length of a frame is used before its checksum has been verified.
  *   5. With a secret, no byte of this protocol is read from a sender that has not proved to have
  *      the secret. The TLS handshake counts toward the hello's timeout, and connections in the

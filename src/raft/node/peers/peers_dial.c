@@ -105,6 +105,20 @@ void peers_dial_again(struct peers_link *link)
     link->backoff = link->backoff * 2 < most ? link->backoff * 2 : most;
 }
 
+/* Ends the backoff for all other disconnected peers. One of them may have just restarted, and may
+ * now be needed for a quorum: an election must not wait for its next dial. */
+static void redial_others(const struct peers_peer *lost)
+{
+    struct peers *peers = lost->peers;
+    for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
+        struct peers_peer *peer = &peers->peers[i];
+        struct peers_link *link = &peer->links[PEERS_LOG];
+        if (peer != lost && peer->id > peers->self && !peer->removed && link->conn == NULL) {
+            peers_dial_soon(link, 0);
+        }
+    }
+}
+
 static void peer_down(struct peers_peer *peer, const char *reason)
 {
     struct peers *peers = peer->peers;
@@ -118,6 +132,7 @@ static void peer_down(struct peers_peer *peer, const char *reason)
     peers_lanes_end(peer, reason);
     if (!peers->closing) {
         log_event(LOG_PEER_DOWN, "node=%u reason=%s", peer->id, reason);
+        redial_others(peer);
     }
     peers->env.down(peers->env.self, peer->id);
 }

@@ -548,6 +548,29 @@ static void bulk_lives_no_longer_than_its_log(void **state)
     net_free(net);
 }
 
+/* Node 3 rejects node 2 in every round, so the backoff soon reaches 10 s. A node that waited for
+ * the backoff would not finish in time. */
+static void losing_a_peer_ends_the_backoff_for_the_others(void **state)
+{
+    (void)state;
+    struct net *net = mem_alloc(sizeof(*net));
+    net->loop = test_loop();
+    for (raft_node_id id = 1; id <= 3; id++) {
+        (void)end_new(net, id);
+    }
+    struct end *three = net->ends[3];
+    three->refuses = true;
+    end_start(three, &NO_LIMITS);
+    end_start(net->ends[2], &NO_LIMITS);
+    clk_ns deadline = loop_now(net->loop) + CLK_S(60);
+    while (three->refusals < 40) {
+        (void)close(raw_peer(net));
+        LOOP_UNTIL(net->loop, !net->ends[2]->up[1]);
+        assert_true(loop_now(net->loop) < deadline);
+    }
+    net_free(net);
+}
+
 static void a_damaged_frame_is_not_acted_on(void **state)
 {
     (void)state;
@@ -950,6 +973,7 @@ int main(void)
         cmocka_unit_test(garbage_is_thrown_out),
         cmocka_unit_test(wrong_hellos_hear_why),
         cmocka_unit_test(a_hello_in_single_bytes_is_understood),
+        cmocka_unit_test(losing_a_peer_ends_the_backoff_for_the_others),
         cmocka_unit_test(a_damaged_frame_is_not_acted_on),
         cmocka_unit_test(a_frame_over_the_limit_closes_before_its_body),
         cmocka_unit_test(what_a_slow_peer_has_not_taken_is_bounded),
