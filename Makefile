@@ -18,7 +18,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -79,6 +79,7 @@ help:
 	@echo 'make bench-consul   the API of Consul beside Consul: queries, 10,000 watchers, memory'
 	@echo 'make consul-stories   STORIES=200 random stories are told to Consul and to three nodes, and their answers compared'
 	@echo 'make bench-failover   time to the next write after a fault of the leader, beside etcd and ZooKeeper'
+	@echo 'make bench-delay   writes and failover with 2 ms and 30 ms of network delay between the nodes'
 	@echo 'make bench-restart   a node with 256 MB starts after a clean stop and after kill -9'
 	@echo 'make bench-restore   256 MB are restored into three running nodes'
 	@echo 'make bench-blocks   a stream of GB=10 on three nodes: a replica catches up, kill -9, a purge (needs 3.5 times that on the disk)'
@@ -349,6 +350,13 @@ bench-failover: $(MESON_BUILD)
 	tools/bootstrap --bench --test
 	ninja -C build
 	bench/failover
+
+bench-delay: $(MESON_BUILD)
+	tools/bootstrap --bench --test
+	ninja -C build
+	bench/delay
+	bench/failover --delay 2 --kinds SIGKILL --faults 50 --peer-faults 3
+	bench/failover --delay 30 --kinds SIGKILL --faults 50 --peer-faults 3
 
 bench-restart: $(MESON_BUILD)
 	ninja -C build flotilla
