@@ -162,6 +162,8 @@ static void push_batches(struct node *node, uint64_t number)
         struct node_edge *edge = &node->edges[i];
         struct batch *batch = node->apply.open[i];
         node->apply.open[i] = NULL;
+        /* The edge may have emptied its inbox and gone to sleep while these batches waited. */
+        node->apply.told[i] = node->apply.told[i] || !list_empty(&node->apply.waiting[i]);
         if (batch != NULL) {
             node->apply.told[i] = node->apply.told[i] || batch->is_urgent || batch->lost_changes;
             node->apply.told_lazily[i] = true;

@@ -14,7 +14,8 @@
 
 enum {
     ROUNDS = 50,
-    MANY = 4500 /* transactions: more than the backlog that an edge may have */
+    OVERFLOW = 1100, /* transactions: more than the inbox of the controller thread holds */
+    MANY = 4500      /* transactions: more than the backlog that an edge may have */
 };
 
 /* One connection's worth of state; everything on one edge's thread. */
@@ -329,12 +330,17 @@ static void run_edge_call(void *self)
     (void)sem_post(&call->done);
 }
 
-static void run_on(struct node *node, uint32_t edge, void (*fn)(void *self), void *self)
+static void run_on_edge(struct node_edge *edge, void (*fn)(void *self), void *self)
 {
     struct edge_call call = {.fn = fn, .self = self};
     (void)sem_init(&call.done, 0, 0);
-    assert_int_equal(node_edge_post(node_edge_at(node, edge), run_edge_call, &call), ERR_OK);
+    assert_int_equal(node_edge_post(edge, run_edge_call, &call), ERR_OK);
     (void)sem_wait(&call.done);
+}
+
+static void run_on(struct node *node, uint32_t edge, void (*fn)(void *self), void *self)
+{
+    run_on_edge(node_edge_at(node, edge), fn, self);
 }
 
 static void block(void *self)
@@ -388,6 +394,46 @@ static void an_edge_that_does_not_take_its_changes_is_told_that_it_lagged(void *
     test_cluster_done(&cluster);
 }
 
+static void on_counted(struct node_watch *watch, const struct apply_change *change)
+{
+    struct client *client = CONTAINER_OF(watch, struct client, watch);
+    (void)change;
+    if (++client->changes == OVERFLOW) {
+        (void)sem_post(&client->done);
+    }
+}
+
+static void begin_counting(void *self)
+{
+    struct client *client = self;
+    begin(client);
+    client->watch.changed = on_counted;
+}
+
+static void changes_that_did_not_fit_into_the_inbox_are_told_later(void **state)
+{
+    (void)state;
+    struct test_cluster cluster;
+    test_cluster_init(&cluster, 1);
+    cluster.edge_count = 1;
+    test_cluster_start_all(&cluster);
+    struct node *node = cluster.nodes[0];
+    struct client slow = {.edge = node_duties(node)};
+    struct client fast = {.edge = node_edge_at(node, 0), .rounds = OVERFLOW};
+    sem_t gate;
+    (void)sem_init(&gate, 0, 0);
+    (void)sem_init(&slow.done, 0, 0);
+    (void)sem_init(&fast.done, 0, 0);
+    run_on_edge(slow.edge, begin_counting, &slow);
+    assert_int_equal(node_edge_post(slow.edge, block, &gate), ERR_OK);
+    run_on(node, 0, begin_many, &fast);
+    (void)sem_wait(&fast.done);
+    (void)sem_post(&gate);
+    (void)sem_wait(&slow.done);
+    run_on_edge(slow.edge, end, &slow);
+    test_cluster_done(&cluster);
+}
+
 int main(void)
 {
     test_skip_without_backend();
@@ -396,6 +442,7 @@ int main(void)
         cmocka_unit_test(a_read_that_is_cancelled_while_changes_are_told_does_not_call_back),
         cmocka_unit_test(a_change_is_told_once_to_the_watches_of_its_key_and_of_its_prefixes),
         cmocka_unit_test(an_edge_that_does_not_take_its_changes_is_told_that_it_lagged),
+        cmocka_unit_test(changes_that_did_not_fit_into_the_inbox_are_told_later),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
