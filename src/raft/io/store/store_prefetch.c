@@ -29,23 +29,33 @@ enum {
     LEAVES_CACHED = 128 /* a smaller tree stays in the processor's cache anyway */
 };
 
-/* Returns the address of the map, which LMDB does not reveal, or NULL. A key lies inside its leaf,
- * and a page begins with its number. */
-static const uint8_t *find_map(struct store *store)
+/* Derives the address of the map from the first or last leaf, or returns NULL. A key lies inside
+ * its leaf, and a page begins with its number. */
+static const uint8_t *map_by_leaf(struct store *store, MDB_cursor_op which)
 {
-    int major = 0;
-    int minor = 0;
-    (void)mdb_version(&major, &minor, NULL);
     MDB_val key = {0};
     MDB_val value = {0};
-    if (major != 0 || minor != 9 || sizeof(size_t) != sizeof(uint64_t) ||
-        mdb_cursor_get(store->point.cursor, &key, &value, MDB_FIRST) != MDB_SUCCESS) {
+    if (mdb_cursor_get(store->point.cursor, &key, &value, which) != MDB_SUCCESS) {
         return NULL;
     }
     const uint8_t *page =
         (const uint8_t *)key.mv_data - (uintptr_t)key.mv_data % store->space.page_bytes;
     uint64_t number = get_u64(page);
     return number < store->space.base ? page - number * store->space.page_bytes : NULL;
+}
+
+/* Returns the address of the map, which LMDB does not reveal, or NULL. Two leaves must agree,
+ * because a corrupt page number would move every later read. */
+static const uint8_t *find_map(struct store *store)
+{
+    int major = 0;
+    int minor = 0;
+    (void)mdb_version(&major, &minor, NULL);
+    if (major != 0 || minor != 9 || sizeof(size_t) != sizeof(uint64_t)) {
+        return NULL;
+    }
+    const uint8_t *map = map_by_leaf(store, MDB_FIRST);
+    return map == map_by_leaf(store, MDB_LAST) ? map : NULL;
 }
 
 void prefetch_begin(struct store *store, const MDB_stat *stat)
