@@ -355,6 +355,7 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
     struct agent *agent = mem_alloc(sizeof(*agent));
     struct loop_config loop = {.backend = (enum loop_backend)settings->cluster.node.loop_backend,
                                .recv_chunks = 32};
+    const struct loop_config syncer_loop = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 8};
     const struct tls_trust trust = {.authorities = settings->cluster.tls_servers};
     struct agent_sync_cfg cfg = {.conf = conf,
                                  .plan = plan,
@@ -370,6 +371,7 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
     enum err err = tls_context_trust(&trust, &agent->trust, &note);
     err = err == ERR_OK ? keyring_open(conf, plan, &agent->keyring, &note) : err;
     cfg.keyring = agent->keyring;
+    err = err == ERR_OK ? loop_new(&syncer_loop, &cfg.loop, &note) : err;
     err = err == ERR_OK ? loop_new(&loop, &agent->loop, &note) : err;
     err =
         err == ERR_OK ? process_signals_start(&agent->signals, agent->loop, agent_on_signal) : err;
@@ -379,6 +381,7 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
                       note.text[0] == '\0' ? err_text(err) : note.text);
     }
     loop_free(agent->loop);
+    loop_free(cfg.loop);
     tls_context_free(agent->trust);
     tls_context_free(agent->keys);
     tls_context_free(agent->certificate);

@@ -49,6 +49,7 @@ struct host {
     bool founds;
     clk_ns serves_since;
     struct agent_sync *syncer;
+    struct loop *syncer_loop;
     struct roster_cluster cluster; /* owned by the syncer thread until `runs` is set */
     atomic_bool runs;
     struct buf doors; /* contents of the file `doors` (known servers); owned by the syncer thread */
@@ -531,6 +532,7 @@ static enum err host_live(struct host *host, int argc, char **argv, int *ret_cod
     bool waits = !atomic_load(&host->runs);
     const struct agent_sync_cfg cfg = {.conf = host->conf,
                                        .plan = host->plan,
+                                       .loop = host->syncer_loop,
                                        .roster = &host->roster,
                                        .keyring = host->keyring,
                                        .argc = argc,
@@ -584,11 +586,13 @@ int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int ar
     buf_init(&host->doors, ROSTER_FILE_MAX);
     roster_init(&host->roster, &self, conf->config.cluster.datacenter);
     enum err err = loop_new(&loop, &host->loop, &note);
+    err = err == ERR_OK ? loop_new(&loop, &host->syncer_loop, &note) : err;
     err = err == ERR_OK ? host_live(host, argc, argv, &code, &note) : err;
     if (err != ERR_OK) {
         (void)fprintf(stderr, "flotilla consul agent: cannot start: %s\n",
                       note.text[0] == '\0' ? err_text(err) : note.text);
     }
+    loop_free(host->syncer_loop);
     loop_free(host->loop);
     buf_done(&settings);
     buf_done(&host->doors);

@@ -103,6 +103,18 @@ static void agent_sync_hear(struct agent_sync *syncer, const struct net_addr *fr
     }
 }
 
+/* Returns the caller whose connections use `keys`. Connections are kept between rounds, because a
+ * TLS handshake costs far more than a greeting, and every agent greets every server. */
+static struct http_caller *agent_sync_caller(struct agent_sync *syncer, const struct tls_keys *keys)
+{
+    if (syncer->caller == NULL || memcmp(keys, &syncer->caller_keys, sizeof(*keys)) != 0) {
+        http_caller_free(syncer->caller);
+        syncer->caller = http_caller_new(syncer->cfg.loop, keys->count > 0 ? keys : NULL);
+        syncer->caller_keys = *keys;
+    }
+    return syncer->caller;
+}
+
 /* Sends a greeting (discovery request) to every known server. Returns true if the responses
  * revealed more servers. If a server did not respond, `note` says why. */
 static bool agent_sync_greet(struct agent_sync *syncer, struct err_note *note)
@@ -141,7 +153,7 @@ static bool agent_sync_greet(struct agent_sync *syncer, struct err_note *note)
                                              .timeout = GREETING_TIMEOUT,
                                              .body_max = ROSTER_MESSAGE_MAX};
     }
-    http_call_all(calls, called, results);
+    http_caller_run(agent_sync_caller(syncer, &keys), calls, called, results);
     for (size_t i = 0; i < called; i++) {
         agent_sync_hear(syncer, &calls[i].addr, &results[i], note);
         http_reply_done(&results[i].reply);
@@ -227,13 +239,15 @@ static void *agent_sync_run(void *self)
         (void)pthread_mutex_unlock(&syncer->lock);
         clk_ns pause = agent_sync_round(syncer, reloads, serves);
         clk_ns until = loop_clock() + pause;
-        const struct timespec at = {(time_t)(until / CLK_S(1)), (long)(until % CLK_S(1))};
         (void)pthread_mutex_lock(&syncer->lock);
-        while (!syncer->due &&
-               pthread_cond_clockwait(&syncer->woken, &syncer->lock, CLOCK_MONOTONIC, &at) == 0) {
+        for (clk_ns now = loop_clock(); !syncer->due && now < until; now = loop_clock()) {
+            (void)pthread_mutex_unlock(&syncer->lock);
+            loop_turn(syncer->cfg.loop, until - now);
+            (void)pthread_mutex_lock(&syncer->lock);
         }
     }
     (void)pthread_mutex_unlock(&syncer->lock);
+    http_caller_free(syncer->caller);
     return NULL;
 }
 
@@ -242,7 +256,6 @@ struct agent_sync *agent_sync_start(const struct agent_sync_cfg *cfg)
     struct agent_sync *syncer = mem_alloc(sizeof(*syncer));
     *syncer = (struct agent_sync){.cfg = *cfg,
                                   .lock = PTHREAD_MUTEX_INITIALIZER,
-                                  .woken = PTHREAD_COND_INITIALIZER,
                                   .joins = json_array(),
                                   .joined = json_object(),
                                   .joins_at = json_object()};
@@ -262,7 +275,7 @@ static void agent_sync_tell(struct agent_sync *syncer, bool *flag)
     (void)pthread_mutex_lock(&syncer->lock);
     *flag = true;
     syncer->due = true;
-    (void)pthread_cond_signal(&syncer->woken);
+    loop_wake(syncer->cfg.loop);
     (void)pthread_mutex_unlock(&syncer->lock);
 }
 

@@ -18,6 +18,7 @@ struct http_request;
 struct agent_sync_cfg {
     const struct agent_conf *conf; /* must have passed agent_conf_plan */
     const struct agent_conf_plan *plan;
+    struct loop *loop; /* a new loop, which only the syncer thread runs */
     struct roster *roster;
     struct keyring *keyring;
     int argc; /* the arguments from which the configuration was read */

@@ -14,7 +14,6 @@ struct agent_sync {
     json_t *defined_at_start; /* `registered` before the thread started */
 
     pthread_mutex_t lock; /* guards the members from here to `wanted` */
-    pthread_cond_t woken;
     bool due;
     bool stopping;
     bool serves;
@@ -39,6 +38,8 @@ struct agent_sync {
     json_t *registered;
     /* Maps a server's address to the set of join addresses that resolved to it in this round. */
     json_t *joins_at;
+    struct http_caller *caller; /* the connections to the servers; NULL before the first greeting */
+    struct tls_keys caller_keys;
     bool first_token_due;
     clk_ns pause;            /* current retry delay; 0 if the last round left no work */
     struct err_note trouble; /* the last logged error from contacting the servers */

@@ -1,4 +1,4 @@
-/* Blocking requests: a loop, a client and their fetches live as long as the call. */
+/* Makes blocking requests by running a loop until their fetches are done. */
 #include "http/http_call.h"
 
 #include "http/http_priv.h"
@@ -8,8 +8,9 @@ enum {
     BODY_MAX_DEFAULT = 64 * 1024 * 1024
 };
 
-struct call_run {
+struct http_caller {
     struct loop *loop;
+    bool keeps_connections;
     struct tls_context *tls; /* NULL: nobody wants it */
     struct http_client client;
     size_t left; /* fetches that are not done */
@@ -18,7 +19,7 @@ struct call_run {
 
 struct call_fetch {
     struct http_fetch fetch;
-    struct call_run *run;
+    struct http_caller *run;
     const struct http_call *call;
     struct http_result *result;
 };
@@ -79,7 +80,7 @@ static enum err call_take(struct http_fetch *fetch, struct bytes piece)
 
 static void call_on_closed(struct http_client *client)
 {
-    CONTAINER_OF(client, struct call_run, client)->closed = true;
+    CONTAINER_OF(client, struct http_caller, client)->closed = true;
 }
 
 static void call_start(struct call_fetch *one)
@@ -98,7 +99,7 @@ static void call_start(struct call_fetch *one)
         .body = call->body,
         .timeout = call->timeout,
         .body_max = call->body_max > 0 ? call->body_max : BODY_MAX_DEFAULT,
-        .fresh = true,
+        .fresh = !one->run->keeps_connections,
         .tls = call->trust != NULL || call->keys != NULL ? one->run->tls : NULL,
         .keyed = call->keys != NULL,
         .server_name = call->server_name,
@@ -108,11 +109,12 @@ static void call_start(struct call_fetch *one)
     http_fetch_start(&one->run->client, &one->fetch);
 }
 
-static enum err run_open(struct call_run *run, const struct http_call *calls, struct err_note *note)
+static enum err run_open(struct http_caller *run, const struct http_call *calls, size_t count,
+                         struct err_note *note)
 {
     struct loop_config config = {.recv_chunks = 8};
     enum err err = ERR_OK;
-    for (size_t i = 0; i < run->left && run->tls == NULL && err == ERR_OK; i++) {
+    for (size_t i = 0; i < count && run->tls == NULL && err == ERR_OK; i++) {
         run->tls = calls[i].keys == NULL ? NULL : tls_context_new(calls[i].keys, 0);
         err = calls[i].trust == NULL ? ERR_OK : tls_context_trust(calls[i].trust, &run->tls, note);
     }
@@ -125,35 +127,70 @@ static enum err run_open(struct call_run *run, const struct http_call *calls, st
     return err;
 }
 
-void http_call_all(const struct http_call *calls, size_t count, struct http_result *ret_results)
+static void run_close(struct http_caller *run)
 {
-    struct call_run run = {.left = count};
-    struct err_note note = {{0}};
-    enum err err = run_open(&run, calls, &note);
-    for (size_t i = 0; i < count; i++) {
-        ret_results[i] = (struct http_result){.err = err, .note = note};
+    http_client_close(&run->client, call_on_closed);
+    while (!run->closed) {
+        loop_turn(run->loop, CLK_NEVER);
     }
-    if (err != ERR_OK) {
-        return;
+    tls_context_free(run->tls);
+}
+
+struct http_caller *http_caller_new(struct loop *loop, const struct tls_keys *keys)
+{
+    struct http_caller *caller = mem_alloc(sizeof(*caller));
+    *caller = (struct http_caller){.loop = loop,
+                                   .keeps_connections = true,
+                                   .tls = keys == NULL ? NULL : tls_context_new(keys, 0)};
+    http_client_init(&caller->client, loop, &HTTP_CLIENT_LIMITS_DEFAULT);
+    return caller;
+}
+
+void http_caller_free(struct http_caller *caller)
+{
+    if (caller != NULL) {
+        run_close(caller);
+        mem_free(caller);
     }
+}
+
+void http_caller_run(struct http_caller *caller, const struct http_call *calls, size_t count,
+                     struct http_result *ret_results)
+{
     struct call_fetch *fetches = mem_alloc_array(count, sizeof(*fetches));
-    http_client_init(&run.client, run.loop, &HTTP_CLIENT_LIMITS_DEFAULT);
+    if (caller->keeps_connections) {
+        /* Updates the loop's clock, from which the timeouts count. */
+        loop_turn(caller->loop, 0);
+    }
+    caller->left = count;
     for (size_t i = 0; i < count; i++) {
-        fetches[i].run = &run;
+        ret_results[i] = (struct http_result){.err = ERR_OK};
+        fetches[i].run = caller;
         fetches[i].call = &calls[i];
         fetches[i].result = &ret_results[i];
         call_start(&fetches[i]);
     }
-    while (run.left > 0) {
-        loop_turn(run.loop, CLK_NEVER);
+    while (caller->left > 0) {
+        loop_turn(caller->loop, CLK_NEVER);
     }
-    http_client_close(&run.client, call_on_closed);
-    while (!run.closed) {
-        loop_turn(run.loop, CLK_NEVER);
-    }
-    loop_free(run.loop);
-    tls_context_free(run.tls);
     mem_free(fetches);
+}
+
+void http_call_all(const struct http_call *calls, size_t count, struct http_result *ret_results)
+{
+    struct http_caller run = {.keeps_connections = false};
+    struct err_note note = {{0}};
+    enum err err = run_open(&run, calls, count, &note);
+    if (err != ERR_OK) {
+        for (size_t i = 0; i < count; i++) {
+            ret_results[i] = (struct http_result){.err = err, .note = note};
+        }
+        return;
+    }
+    http_client_init(&run.client, run.loop, &HTTP_CLIENT_LIMITS_DEFAULT);
+    http_caller_run(&run, calls, count, ret_results);
+    run_close(&run);
+    loop_free(run.loop);
 }
 
 enum err http_call(const struct http_call *call, struct http_reply *ret_reply,

@@ -58,6 +58,20 @@ struct http_result {
 /* Makes all requests concurrently, and returns when the slowest has finished. `count` must be at
  * most 1024. `ret_results` gets one entry per request. */
 void http_call_all(const struct http_call *calls, size_t count, struct http_result *ret_results);
+
+/* Makes blocking requests like http_call_all, but keeps their connections for later requests. */
+struct http_caller;
+
+/* Creates a caller on `loop`, which must be the calling thread's only loop. The owner should run
+ * the loop between requests, so that closed connections are released. `keys` are the pre-shared TLS
+ * keys of all requests, or NULL for plain HTTP; they are copied. */
+struct http_caller *http_caller_new(struct loop *loop, const struct tls_keys *keys);
+/* Closes the connections, which runs the loop, and frees the caller. Accepts NULL. */
+void http_caller_free(struct http_caller *caller);
+/* Like http_call_all. The calls must have the caller's `keys`, and neither `trust` nor `take`. */
+void http_caller_run(struct http_caller *caller, const struct http_call *calls, size_t count,
+                     struct http_result *ret_results);
+
 /* Returns the value of the first response header called `name` (ignoring case), or {NULL, 0} if
  * there is none. */
 struct bytes http_reply_header(const struct http_reply *reply, struct bytes name);

@@ -109,6 +109,30 @@ static void call_returns_the_answer_or_says_why_not(void **state)
     loop_free(web.loop);
 }
 
+static void a_caller_reuses_its_connection(void **state)
+{
+    (void)state;
+    web_open();
+    pthread_t thread;
+    assert_int_equal(pthread_create(&thread, NULL, serve, web.loop), 0);
+    struct loop *loop = test_loop();
+    struct http_caller *caller = http_caller_new(loop, NULL);
+    const struct http_call call = call_of(HTTP1_METHOD_GET, "/status?code=404");
+    for (int i = 0; i < 3; i++) {
+        struct http_result result;
+        http_caller_run(caller, &call, 1, &result);
+        assert_int_equal(result.err, ERR_OK);
+        assert_int_equal(result.reply.status, 404);
+        http_reply_done(&result.reply);
+    }
+    http_caller_free(caller);
+    loop_free(loop);
+    loop_stop(web.loop);
+    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(metric_get(&web.server.stats.connections), 1);
+    loop_free(web.loop);
+}
+
 static void call_to_nobody_is_refused(void **state)
 {
     (void)state;
@@ -131,6 +155,7 @@ int main(void)
     test_skip_without_backend();
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(call_returns_the_answer_or_says_why_not),
+        cmocka_unit_test(a_caller_reuses_its_connection),
         cmocka_unit_test(call_to_nobody_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
