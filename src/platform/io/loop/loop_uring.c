@@ -18,13 +18,27 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+/* Lets the kernel hold more buffers while many connections receive short messages. A receive that
+ * finds no buffer ends, and restarting it costs two submissions. */
+static void adapt_buffers(struct loop *loop)
+{
+    struct uring *u = uring_of(loop);
+    if (u->got_long) {
+        u->buffers_wanted = URING_BUFFERS_USUAL;
+    } else if (u->lacked_buffer && u->buffers_wanted < loop->chunks.count) {
+        u->buffers_wanted *= 2;
+    }
+    u->got_long = false;
+    u->lacked_buffer = false;
+}
+
 /* Few at a time: the kernel takes them in the order in which it got them, so that all that it ever
  * had are touched in turn, and one connection may fill all that it has. */
 static void give_buffers(struct loop *loop)
 {
     struct uring *u = uring_of(loop);
     int given = 0;
-    while (u->buffers_given < URING_BUFFERS_MAX && loop->chunks.free_list != NULL) {
+    while (u->buffers_given < u->buffers_wanted && loop->chunks.free_list != NULL) {
         const struct tcp_chunk *chunk = chunk_take(&loop->chunks);
         io_uring_buf_ring_add(u->buffers, chunk->data, loop->chunks.size,
                               (unsigned short)chunk->index,
@@ -112,6 +126,7 @@ static enum err uring_open(struct loop *loop, struct err_note *note)
     struct uring *u = mem_alloc_sparse(sizeof(*u));
     list_init(&u->want_send);
     list_init(&u->want_recv);
+    u->buffers_wanted = URING_BUFFERS_USUAL;
     int rc = open_ring(u);
     if (rc < 0) {
         mem_free(u);
@@ -189,6 +204,7 @@ static void uring_wait(struct loop *loop, clk_ns timeout)
     struct uring *u = uring_of(loop);
     uring_build_sends(loop);
     uring_build_recvs(loop);
+    adapt_buffers(loop);
     give_buffers(loop);
     int rc;
     if (timeout == 0) {

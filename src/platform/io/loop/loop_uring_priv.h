@@ -15,8 +15,9 @@ enum {
     URING_SQ_ENTRIES = 1024,
     URING_CQ_ENTRIES = 8192,
     URING_BUFFER_GROUP = 1,
-    /* receive buffers that the kernel holds at a time; one connection may fill them all */
-    URING_BUFFERS_MAX = 32,
+    /* receive buffers that the kernel normally holds; one connection may fill them all */
+    URING_BUFFERS_USUAL = 32,
+    URING_SHORT_BYTES = 4096, /* a longer message touches more than one page of its buffer */
     URING_SCRATCH_MSGS = 64,
     URING_SCRATCH_IOVS = 1024,
 };
@@ -45,6 +46,9 @@ struct uring {
     struct io_uring_buf_ring *buffers;
     size_t buffers_size;
     uint32_t buffers_given; /* receive buffers that the kernel currently holds */
+    uint32_t buffers_wanted;
+    bool lacked_buffer; /* a receive of this loop iteration found no buffer */
+    bool got_long;      /* a receive of this loop iteration brought more than URING_SHORT_BYTES */
     struct list want_send;
     struct list want_recv;
     /* Scratch space for the msghdr and iovec structs of vectored sends. The kernel reads them at

@@ -7,7 +7,7 @@
  * A receive is multishot: short messages need no new request. But the kernel then fills chunks as
  * fast as the peer sends, also after the receiver was stopped and before it can be told. So:
  *   1. nothing is received while chunks wait (tcp_conn.parked): what one turn brings, at most
- *      URING_BUFFERS_MAX chunks, is all that can ever wait;
+ *      the chunks that the kernel holds, is all that can ever wait;
  *   2. a connection for which SLOW_CHUNKS have waited at once gets one chunk per request
  *      (TCP_RECV_SINGLE), until the peer has no more to send. Fewer are ordinary: a receiver stops
  *      for the rest of a turn when it has enough to send on;
@@ -111,6 +111,7 @@ static bool is_slow(const struct tcp_conn *conn)
 static void took_bytes(struct tcp_conn *conn, struct tcp_chunk *chunk, uint32_t len)
 {
     bool more = len == conn->loop->chunks.size;
+    uring_of(conn->loop)->got_long |= len > URING_SHORT_BYTES;
     tcp_received(conn, chunk, len);
     if (is_slow(conn)) {
         conn->flags |= TCP_RECV_SINGLE;
@@ -131,6 +132,7 @@ void uring_on_recv(struct tcp_conn *conn, int res, uint32_t flags)
     } else if (res == 0) {
         tcp_recv_ended(conn, ERR_OK);
     } else if (res == -ENOBUFS) {
+        uring_of(conn->loop)->lacked_buffer = true;
         conn->flags |= TCP_RECV_SINGLE;
     } else if (res != -ECANCELED && res != -EINTR && res != -EAGAIN) {
         tcp_recv_ended(conn, net_err_from_errno(-res));

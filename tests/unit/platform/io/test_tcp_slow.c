@@ -417,6 +417,45 @@ static void a_short_message_is_read_among_many_that_flood(void **state)
     loop_free(loop);
 }
 
+/* Returns how many loop iterations it takes to receive one byte on each of many connections. */
+static uint64_t turns_for_a_crowd(struct loop *loop)
+{
+    struct end *ends = mem_alloc_array(CROWD, sizeof(*ends));
+    int others[CROWD];
+    for (int i = 0; i < CROWD; i++) {
+        int fds[2];
+        connect_sockets(fds, KERNEL_BUFFER);
+        others[i] = fds[0];
+        assert_int_equal(write(others[i], "x", 1), 1);
+        open_end(loop, &ends[i], fds[1]);
+        tcp_recv_start(&ends[i].conn, on_some);
+    }
+    const uint64_t before = loop_stats(loop).turns;
+    for (int i = 0; i < CROWD; i++) {
+        while (ends[i].received == 0) {
+            loop_turn(loop, CLK_S(1));
+        }
+    }
+    const uint64_t turns = loop_stats(loop).turns - before;
+    for (int i = 0; i < CROWD; i++) {
+        tcp_close(&ends[i].conn, on_closed);
+        LOOP_UNTIL(loop, ends[i].closed);
+        assert_int_equal(close(others[i]), 0);
+    }
+    mem_free(ends);
+    return turns;
+}
+
+/* On io_uring, the kernel starts with buffers for only a third of the connections. */
+static void short_messages_of_many_connections_arrive_together(void **state)
+{
+    (void)state;
+    struct loop *loop = test_loop();
+    (void)turns_for_a_crowd(loop);
+    assert_in_range(turns_for_a_crowd(loop), 1, 2);
+    loop_free(loop);
+}
+
 int main(void)
 {
     test_skip_without_backend();
@@ -427,6 +466,7 @@ int main(void)
         cmocka_unit_test(a_part_of_a_message_is_acknowledged_at_once),
         cmocka_unit_test(what_came_before_a_reset_is_received),
         cmocka_unit_test(a_short_message_is_read_among_many_that_flood),
+        cmocka_unit_test(short_messages_of_many_connections_arrive_together),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
