@@ -522,6 +522,10 @@ ERR_CHECKED enum err registry_node_instances(struct table_txn *txn, uint32_t nod
 /* Visits all instances, grouped by service. */
 ERR_CHECKED enum err registry_instances(struct table_txn *txn, registry_instance_fn *visit,
                                         void *context);
+typedef enum err registry_definition_fn(void *context, const struct registry_instance *instance);
+/* Like registry_instances, but without the statuses, which cost several lookups per instance. */
+ERR_CHECKED enum err registry_definitions(struct table_txn *txn, registry_definition_fn *visit,
+                                          void *context);
 
 ERR_CHECKED enum err registry_check_get(struct table_txn *txn, uint32_t node, struct bytes check_id,
                                         struct registry_check *ret_check);

@@ -468,6 +468,27 @@ enum err registry_instances(struct table_txn *txn, registry_instance_fn *visit, 
     return table_each(txn, TABLE_INSTANCES, no_bytes, visit_instance_row, &each);
 }
 
+struct each_definition {
+    struct table_txn *txn;
+    registry_definition_fn *visit;
+    void *context;
+};
+
+static enum err visit_definition_row(void *context, struct bytes key, struct bytes value)
+{
+    (void)key;
+    struct registry_instance instance;
+    const struct each_definition *each = context;
+    TRY(read_instance(each->txn, value, &instance));
+    return each->visit(each->context, &instance);
+}
+
+enum err registry_definitions(struct table_txn *txn, registry_definition_fn *visit, void *context)
+{
+    struct each_definition each = {.txn = txn, .visit = visit, .context = context};
+    return table_each(txn, TABLE_INSTANCES, no_bytes, visit_definition_row, &each);
+}
+
 /* ---- indices --------------------------------------------------------------------------------- */
 
 enum err registry_index_of_service(struct table_txn *txn, struct bytes service, uint64_t *ret_index)

@@ -3,6 +3,7 @@
 #include "scrape/scrape_targets.h"
 
 #include "catalog/catalog.h"
+#include "catalog/catalog_instance_key.h"
 #include "crc/crc32c.h"
 #include "text/text.h"
 #include "url_fetch/url_fetch.h"
@@ -77,16 +78,20 @@ static raft_node_id asker_of(const struct controller_heard *heard, uint32_t home
     return best;
 }
 
-static enum err add_target(void *context, const struct registry_instance *instance,
-                           enum registry_status status)
+/* Unhealthy instances are scraped too, since their metrics matter most. */
+static enum err add_target(void *context, const struct registry_instance *instance)
 {
-    (void)status; /* Unhealthy instances are scraped too, since their metrics matter most. */
     const struct target_search *search = context;
     char digits[TEXT_U64_MAX];
     struct bytes parts[OFFER_PARTS] = {[OFFER_PATH] = BYTES_LITERAL("/metrics"),
                                        [OFFER_PORT] = text_u64(instance->port, digits),
                                        [OFFER_SCHEME] = BYTES_LITERAL("http")};
     if (!read_offer(instance, parts)) {
+        return ERR_OK;
+    }
+    bool is_shown = false;
+    TRY(catalog_is_shown(search->txn, instance, &is_shown));
+    if (!is_shown) {
         return ERR_OK;
     }
     struct bytes host = {NULL, 0};
@@ -117,8 +122,7 @@ enum err scrape_targets_find(struct table_txn *catalog, const struct controller_
                              struct buf *to)
 {
     struct target_search search = {catalog, heard, to};
-    return catalog_all_instances(catalog,
-                                 &(struct catalog_ask){.visit = add_target, .context = &search});
+    return registry_definitions(catalog, add_target, &search);
 }
 
 bool scrape_target_next(struct reader *from, struct scrape_target *ret_target)
