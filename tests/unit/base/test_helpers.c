@@ -1,4 +1,5 @@
-/* Tests of the inline helpers of base/list and base/text. */
+/* Tests of the inline helpers of base/clk, base/list and base/text. */
+#include "clk/clk.h"
 #include "list/list.h"
 #include "text/text.h"
 
@@ -38,11 +39,28 @@ static void truncation_does_not_split_a_character(void **state)
     assert_int_equal(text_truncate(text, 4).len, 3);
 }
 
+static void rounds_fall_on_multiples_of_their_period(void **state)
+{
+    (void)state;
+    assert_int_equal(clk_until_round(7000, CLK_MS(250)), CLK_MS(250));
+    assert_int_equal(clk_until_round(7003, CLK_MS(250)), CLK_MS(247));
+    assert_int_equal(clk_until_round(7200, CLK_MS(250)), CLK_MS(50));
+    assert_int_equal(clk_until_round(7200, CLK_S(1)), CLK_MS(800));
+}
+
+static void a_slightly_early_round_is_not_repeated(void **state)
+{
+    (void)state;
+    assert_int_equal(clk_until_round(7249, CLK_MS(250)), CLK_MS(250));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(draining_also_visits_objects_that_the_body_adds),
         cmocka_unit_test(truncation_does_not_split_a_character),
+        cmocka_unit_test(rounds_fall_on_multiples_of_their_period),
+        cmocka_unit_test(a_slightly_early_round_is_not_repeated),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -177,7 +177,7 @@ static void on_gossip_round(struct loop_timer *timer)
                   (unsigned long long)counts.refused, (unsigned long long)counts.forgotten_early);
     }
     gossip->told = counts;
-    loop_timer_after(gossip->controller.loop, timer, SOFT_ROUND, on_gossip_round);
+    loop_timer_round(gossip->controller.loop, timer, SOFT_ROUND, on_gossip_round);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */

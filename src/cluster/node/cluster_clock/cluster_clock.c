@@ -236,9 +236,11 @@ static void update_clocks(struct cluster_clock *self, struct clocks_reading now)
 {
     const bool was_confirmed = self->clocks.is_confirmed;
     const bool was_usable = atomic_load(&self->is_usable);
+    bool votes[RAFT_NODE_ID_MAX + 1] = {false};
+    self->env.mark_voters(self->env.self, votes);
     mutex_lock(&self->lock);
     for (raft_node_id id = 1; id < CLOCKS_NODES; id++) {
-        self->clocks.nodes[id].is_voter = self->env.is_voter(self->env.self, id);
+        self->clocks.nodes[id].is_voter = votes[id];
     }
     clocks_update(&self->clocks, now);
     mutex_unlock(&self->lock);

@@ -21,7 +21,8 @@ struct cluster_clock_env {
     struct jobs *jobs;
     struct store *store;
     const bool *stopping; /* the exchange with peers ends when this flag is set */
-    bool (*is_voter)(void *self, raft_node_id id);
+    /* Sets votes[id] for each voter. All entries are false before the call. */
+    void (*mark_voters)(void *self, bool votes[RAFT_NODE_ID_MAX + 1]);
     /* Returns the time of the group's last applied entry, or 0 if there is none. */
     clk_ms (*applied_time)(void *self, raft_group_id group);
     /* Called when the result of cluster_clock_is_usable has changed. */

@@ -71,18 +71,16 @@ void node_level_rose(struct node *node, uint32_t level)
 /* ---- time ------------------------------------------------------------------------------------ */
 
 /* Until the cluster has formed, the configured founders count as the voters. */
-static bool is_clock_voter(void *self, raft_node_id id)
+static void mark_clock_voters(void *self, bool votes[RAFT_NODE_ID_MAX + 1])
 {
     const struct node *node = self;
     const struct raft_config *config = &node->core.status.meta.config;
-    bool votes = false;
     for (uint32_t i = 0; i < config->count; i++) {
-        votes = votes || (config->members[i].node == id && raft_member_votes(&config->members[i]));
+        votes[config->members[i].node] = raft_member_votes(&config->members[i]);
     }
     for (uint32_t i = 0; config->count == 0 && i < node->cfg.peer_count; i++) {
-        votes = votes || node->cfg.peers[i].id == id;
+        votes[node->cfg.peers[i].id] = true;
     }
-    return votes;
 }
 
 /* Republishes the status now, since a leader starts its work only with a usable clock. */
@@ -99,7 +97,7 @@ void node_clock_start(struct node *node)
                                           .jobs = node->jobs,
                                           .store = node->store,
                                           .stopping = &node->core.stopping,
-                                          .is_voter = is_clock_voter,
+                                          .mark_voters = mark_clock_voters,
                                           .applied_time = node_core_applied_time,
                                           .usable_changed = on_clock_usable_changed,
                                           .self = node};

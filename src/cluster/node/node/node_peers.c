@@ -7,8 +7,8 @@
  *   peers:  the line "flotilla peers 1\n", then one for each node, most often this one too:
  *           "ID HOST:PORT\n"
  *
- * Nodes send each other the same text every second (PEERS_FRAME_BOOK), with their own current
- * address and those of their connected peers. So addresses spread even without a leader.
+ * Every second, a node sends the same text to a few peers (PEERS_FRAME_BOOK), with its own current
+ * address and those of its connected peers. So addresses spread even without a leader.
  *
  * The file is a hint and no truth: who belongs to the cluster says Raft's configuration. It is
  * written in the background when something has changed. */
@@ -33,7 +33,8 @@
 #define TELL_EVERY  CLK_S(3)
 
 enum {
-    FILE_BYTES_MAX = 16 * 1024
+    FILE_BYTES_MAX = 16 * 1024,
+    BOOKS_PER_ROUND = 4
 };
 
 struct node_peers_file {
@@ -45,6 +46,7 @@ struct node_peers_file {
     struct buf text;         /* the job's */
     struct buf book;         /* what the others are told */
     clk_ns book_at;
+    uint32_t books_sent;
     clk_ns ask_at;
     clk_ns tell_at;  /* 0: not set */
     clk_ns await_at; /* when it is said who is missing; 0: not set, CLK_NEVER: no more */
@@ -457,9 +459,11 @@ void node_peers_turn(struct node *node, clk_ns now)
     encode_book(node);
     raft_node_id ids[RAFT_PEERS_MAX];
     uint32_t count = peers_list(node->peers, ids);
-    for (uint32_t i = 0; i < count; i++) {
+    /* The book grows with the cluster, so the peers take turns. Nodes start at different peers. */
+    for (uint32_t i = 0; i < count && i < BOOKS_PER_ROUND; i++) {
+        raft_node_id to = ids[(node->cfg.id + file->books_sent++) % count];
         /* Those who are not connected get it another time. */
-        (void)peers_send(node->peers, ids[i], PEERS_LOG, PEERS_FRAME_BOOK, buf_bytes(&file->book));
+        (void)peers_send(node->peers, to, PEERS_LOG, PEERS_FRAME_BOOK, buf_bytes(&file->book));
     }
 }
 

@@ -188,7 +188,8 @@ clk_ns logstore_turn(struct logstore *store)
     read_own_clock(store);
     const bool is_round = store->now >= store->round_at;
     if (is_round) {
-        store->round_at = store->now + LOGSTORE_ROUND;
+        store->round_at =
+            store->now + clk_until_round(store->env.cluster_ms(store->env.self), LOGSTORE_ROUND);
         move_horizon(store);
         buf_recycle(&store->message, MESSAGE_BYTES_KEPT);
     } else if (store->view.self.horizon != 0 &&

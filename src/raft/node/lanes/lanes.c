@@ -338,7 +338,7 @@ static void on_tick(struct loop_timer *timer)
 {
     struct lanes *lanes = CONTAINER_OF(timer, struct lanes, tick);
     lanes_conns_tick(lanes);
-    loop_timer_after(lanes->cfg.loop, timer, CLK_S(1), on_tick);
+    loop_timer_round(lanes->cfg.loop, timer, CLK_S(1), on_tick);
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
@@ -349,6 +349,7 @@ struct lanes *lanes_new(const struct lanes_cfg *cfg)
     struct lanes *lanes = mem_alloc(sizeof(*lanes));
     lanes->cfg = *cfg;
     list_init(&lanes->conns);
+    list_init(&lanes->busy);
     for (uint32_t i = 0; i < LANES_EDGES_MAX; i++) {
         list_init(&lanes->behind[i]);
     }

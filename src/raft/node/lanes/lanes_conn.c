@@ -72,7 +72,7 @@ struct flow {
 struct lanes_conn {
     struct conn net;
     struct list link;
-    bool is_idle; /* true if there is neither data nor credit to send */
+    struct list busy; /* in lanes->busy while there may be data or credit to send */
     struct lanes *lanes;
     struct peers_lane lane;
     bool closing;
@@ -113,6 +113,7 @@ static bool free_conn(struct lanes_conn *conn)
     buf_done(&conn->wire);
     buf_done(&conn->in);
     list_remove(&conn->link);
+    list_remove(&conn->busy);
     mem_free(conn);
     lanes_maybe_closed(lanes);
     return true;
@@ -149,10 +150,17 @@ static void fail(struct lanes_conn *conn, const char *reason)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
+static void mark_busy(struct lanes_conn *conn)
+{
+    if (!list_linked(&conn->busy)) {
+        list_push_back(&conn->lanes->busy, &conn->busy);
+    }
+}
+
 static void begin_frame(struct lanes_conn *conn)
 {
     CHECK_OK(buf_reserve(&conn->out, FRAME_HEAD));
-    conn->is_idle = false;
+    mark_busy(conn);
     conn->has_frame = true;
     conn->frame_at = conn->out.len;
     conn->out.len += FRAME_HEAD;
@@ -209,7 +217,7 @@ enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_kind k
         return ERR_FULL;
     }
     flow->sent += HEAD + body.len;
-    conn->is_idle = false;
+    mark_busy(conn);
     /* the lanes' end-of-turn hook may already have run in this turn */
     lanes_turn_again(conn->lanes);
     if (body.len <= SLICE && list_empty(&flow->late)) {
@@ -299,7 +307,9 @@ static void flush(struct lanes_conn *conn)
     append_credit(conn);
     append_slices(conn);
     if (conn->out.len == 0) {
-        conn->is_idle = !lanes_are_behind(conn->lanes);
+        if (!lanes_are_behind(conn->lanes)) {
+            list_remove(&conn->busy);
+        }
         return;
     }
     end_frame(conn);
@@ -311,11 +321,8 @@ static void flush(struct lanes_conn *conn)
 
 void lanes_conns_flush(struct lanes *lanes)
 {
-    LIST_FOREACH_SAFE (link, after, &lanes->conns) {
-        struct lanes_conn *conn = CONTAINER_OF(link, struct lanes_conn, link);
-        if (!conn->is_idle) {
-            flush(conn);
-        }
+    LIST_FOREACH_SAFE (link, after, &lanes->busy) {
+        flush(CONTAINER_OF(link, struct lanes_conn, busy));
     }
 }
 
@@ -364,7 +371,7 @@ static bool take_message(struct lanes_conn *conn, const uint8_t *head, struct by
         return true;
     }
     flow->taken += HEAD + body.len;
-    conn->is_idle = false;
+    mark_busy(conn);
     bool allowed = flow->taken - flow->told <= row->window;
     if (allowed) {
         const struct lanes_head from = {.node = conn->lane.node, .from = head[6], .kind = kind};
@@ -488,6 +495,7 @@ void lanes_take(struct lanes *lanes, const struct peers_lane *lane)
         buf_init(&conn->flows[kind].parts, lanes_row(kind)->max);
     }
     list_push_back(&lanes->conns, &conn->link);
+    list_push_back(&lanes->busy, &conn->busy);
     conn_open(&conn->net, lanes->cfg.loop, lane->fd, lane->tls);
     conn_recv_start(&conn->net, on_recv);
     if (lane->number == lanes->cfg.edge) {

@@ -69,6 +69,7 @@ struct lanes {
     uint32_t behind_count;
     struct lanes_handler *handlers[LANES_KINDS];
     struct list conns;
+    struct list busy; /* the connections that may have something to send */
     /* by node id, the connection on which this edge thread sends */
     struct lanes_conn *to[RAFT_NODE_ID_MAX + 1];
     bool closing;

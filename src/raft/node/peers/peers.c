@@ -24,15 +24,7 @@ struct peers_peer *peers_find(struct peers *peers, raft_node_id id)
 /* Everything that was queued in this turn leaves now. */
 static void on_turn_end(struct loop_hook *hook)
 {
-    struct peers *peers = CONTAINER_OF(hook, struct peers, hook);
-    for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
-        for (int c = 0; c < PEERS_CHANNEL_COUNT; c++) {
-            struct peers_conn *conn = peers->peers[i].links[c].conn;
-            if (conn != NULL) {
-                peers_conn_flush(conn);
-            }
-        }
-    }
+    peers_flush_busy(CONTAINER_OF(hook, struct peers, hook));
 }
 
 static void look_after(struct peers_conn *conn, clk_ns now)
@@ -54,7 +46,7 @@ static void on_tick(struct loop_timer *timer)
 {
     struct peers *peers = CONTAINER_OF(timer, struct peers, tick);
     clk_ns now = loop_now(peers->loop);
-    loop_timer_set(peers->loop, &peers->tick, now + CLK_MS(PEERS_ALIVE_MS), on_tick);
+    loop_timer_round(peers->loop, &peers->tick, CLK_MS(PEERS_ALIVE_MS), on_tick);
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         if (peers->peers[i].id != 0 && peers->peers[i].id < peers->self) {
             peers_dial_lower(&peers->peers[i]);
@@ -123,6 +115,7 @@ struct peers *peers_alloc(struct loop *loop, const struct peers_cfg *cfg)
     CHECK(peers->frame_bytes_max >= PEERS_JOINED_BYTES_MAX);
     CHECK(peers->frame_bytes_max <= peers->queue_bytes_max / 2);
     list_init(&peers->conns);
+    list_init(&peers->busy);
     list_init(&peers->seeds);
     peers_secure_init(peers, cfg->secret);
     return peers;

@@ -29,6 +29,7 @@ struct peers_conn *peers_conn_new(struct peers *peers)
     buf_init(&conn->in, (size_t)peers->frame_bytes_max + PEERS_HEAD_BYTES);
     conn->heard_at = loop_now(peers->loop);
     list_push_back(&peers->conns, &conn->link_all);
+    list_push_back(&peers->busy, &conn->link_busy);
     return conn;
 }
 
@@ -39,6 +40,7 @@ void peers_conn_free(struct peers_conn *conn)
     struct peers *peers = conn->peers;
     CHECK(conn->closing && !conn->sending);
     list_remove(&conn->link_all);
+    list_remove(&conn->link_busy);
     buf_done(&conn->out[0]);
     buf_done(&conn->out[1]);
     buf_done(&conn->in);
@@ -153,6 +155,18 @@ void peers_conn_refuse(struct peers_conn *conn, const char *reason)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
+static void mark_busy(struct peers_conn *conn)
+{
+    if (!list_linked(&conn->link_busy)) {
+        list_push_back(&conn->peers->busy, &conn->link_busy);
+    }
+}
+
+static bool has_output(const struct peers_conn *conn)
+{
+    return conn->out[conn->filling].len > 0 || peers_secure_has_more(conn);
+}
+
 bool peers_conn_queue(struct peers_conn *conn, uint8_t kind, struct bytes body)
 {
     CHECK(body.len <= conn->peers->frame_bytes_max);
@@ -170,6 +184,7 @@ bool peers_conn_queue(struct peers_conn *conn, uint8_t kind, struct bytes body)
         memcpy(head + PEERS_HEAD_BYTES, body.data, body.len);
     }
     out->len += size;
+    mark_busy(conn);
     conn->sent_at = loop_now(conn->peers->loop);
     return true;
 }
@@ -199,8 +214,7 @@ static void on_sent(struct tcp_send_req *req, enum err err)
 void peers_conn_flush(struct peers_conn *conn)
 {
     struct buf *out = &conn->out[conn->filling];
-    bool waits = out->len > 0 || peers_secure_has_more(conn);
-    if (conn->sending || conn->closing || !waits || conn->state == PEERS_CONNECTING) {
+    if (conn->sending || conn->closing || !has_output(conn) || conn->state == PEERS_CONNECTING) {
         return;
     }
     if (conn->state == PEERS_OPEN && conn->link != NULL &&
@@ -218,6 +232,18 @@ void peers_conn_flush(struct peers_conn *conn)
     conn->sending = true;
     conn->iov = (struct iovec){.iov_base = out->data, .iov_len = out->len};
     tcp_send(&conn->tcp, &conn->req, &conn->iov, 1, on_sent);
+}
+
+void peers_flush_busy(struct peers *peers)
+{
+    LIST_FOREACH_ENTRY_SAFE (struct peers_conn, conn, &peers->busy, link_busy) {
+        if (conn->link != NULL && conn->link->channel < PEERS_CHANNEL_COUNT) {
+            peers_conn_flush(conn);
+        }
+        if (!has_output(conn)) {
+            list_remove(&conn->link_busy);
+        }
+    }
 }
 
 /* ---- receiving ------------------------------------------------------------------------------- */
@@ -394,6 +420,7 @@ static void on_recv(struct tcp_conn *tcp, enum err err, struct bytes data)
     }
     if (conn->tls != NULL) {
         if (conn->state != PEERS_REFUSING) {
+            mark_busy(conn); /* TLS may respond to a record */
             peers_secure_receive(conn, data);
         }
     } else if (!peers_secure_meets_tls(conn, data)) {

@@ -109,6 +109,7 @@ struct peers_peer {
 struct peers_conn {
     struct tcp_conn tcp;
     struct list link_all;
+    struct list link_busy; /* in peers->busy while the connection may have output */
     struct peers *peers;
     struct peers_link *link;
     enum peers_conn_state state;
@@ -166,8 +167,9 @@ struct peers {
     struct loop_timer search;
     struct peers_asker *teller; /* the request of peers_tell_address; owned, or NULL */
     struct list seeds;          /* struct peers_seed */
-    struct resolver *names;  /* the resolver; NULL before the first lookup and after it is closed */
-    struct list conns;       /* all connections that have not been freed yet */
+    struct resolver *names; /* the resolver; NULL before the first lookup and after it is closed */
+    struct list conns;      /* all connections that have not been freed yet */
+    struct list busy;
     struct tls_context *tls; /* NULL if the cluster has no secret */
     uint32_t stranger_count;
     clk_ns log_window; /* rate-limit window for log lines about unidentified connections */
@@ -196,6 +198,8 @@ void peers_conn_wait(struct peers_conn *conn, clk_ns limit);
 /* Queues a frame, whatever the connection's state. Returns false if the queue is full. */
 bool peers_conn_queue(struct peers_conn *conn, uint8_t kind, struct bytes body);
 void peers_conn_flush(struct peers_conn *conn);
+/* Sends the output of all connections that belong to a peer's channel. */
+void peers_flush_busy(struct peers *peers);
 /* Processes received bytes, which may hold whole or partial frames. Returns at once if the
  * connection starts closing. */
 void peers_conn_take(struct peers_conn *conn, struct bytes data);
