@@ -6,8 +6,10 @@ agent_test.py FLOTILLA: prints TAP. Standard library only.
 
 import concurrent.futures
 import contextlib
+import http.client
 import json
 import pathlib
+import resource
 import select
 import shutil
 import signal
@@ -264,6 +266,26 @@ def tokens_decide_as_at_a_server():
     SERVERS[0].wait("with nothing but its files' it leaves", lambda: SERVERS[0].get("/v1/catalog/node/f", root) is None)
 
 
+def a_server_keeps_connections_for_greetings_only_while_it_has_descriptors_to_spare() -> None:
+    def is_kept() -> bool:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", server.serf, timeout=30)) as connection:
+            connection.request("GET", "/v1/flotilla/meeting", json.dumps({"datacenter": "dc1"}))
+            response = connection.getresponse()
+            check(response.status == 200, f"the greeting got status {response.status}")
+            return not response.will_close
+
+    server = YARD.add("alone", "-server", "-bootstrap-expect", "1", "-bind", "127.0.0.1").start()
+    server.wait_settled(1)
+    resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE, (1024, 1024))
+    check(is_kept(), "an idle server closes the connection")
+    with contextlib.ExitStack() as stack:
+        for _ in range(300):
+            stack.enter_context(socket.create_connection(("127.0.0.1", server.http)))
+        server.wait("it closes the connection", lambda: not is_kept())
+    server.wait("it keeps the connection again", is_kept)
+    server.kill()
+
+
 if __name__ == "__main__":
     with consul_agent.Yard(PROGRAM) as YARD:
         SERVERS = YARD.servers("-encrypt", KEY)
@@ -273,5 +295,6 @@ if __name__ == "__main__":
             it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files,
             its_services_fail_when_it_dies_and_come_back_without_its_disk, a_wait_goes_on_while_each_server_dies_or_hangs,
             servers_that_started_without_names_tell_of_each_other, agents_that_join_one_server_spread_over_all,
-            the_consoles_feed_is_a_wait_too, tokens_decide_as_at_a_server])
+            the_consoles_feed_is_a_wait_too, tokens_decide_as_at_a_server,
+            a_server_keeps_connections_for_greetings_only_while_it_has_descriptors_to_spare])
     sys.exit(status)

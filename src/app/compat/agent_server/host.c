@@ -15,6 +15,7 @@
 #include "file/file.h"
 #include "log/log.h"
 #include "member/member.h"
+#include "net/fd_share.h"
 #include "ports/ports.h"
 #include "process/process.h"
 #include "token_cache/token_cache_local.h"
@@ -97,7 +98,8 @@ static void host_meet(struct host *host, struct http_request *request,
                                                 .fields = &field,
                                                 .field_count = 1,
                                                 .content_type = BYTES_LITERAL("application/json"),
-                                                .body = buf_bytes(request->out)});
+                                                .body = buf_bytes(request->out),
+                                                .closes = fd_shares_are_scarce()});
 }
 
 /* Handles a join request. A server that is still waiting for its cluster responds immediately,

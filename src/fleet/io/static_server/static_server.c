@@ -200,8 +200,12 @@ static void send_error(struct http_request *request, uint16_t status, const char
 {
     const struct http_field fields[] = {{BYTES_LITERAL("Cache-Control"), BYTES_LITERAL("no-store")},
                                         {BYTES_LITERAL("Allow"), BYTES_LITERAL("GET, HEAD")}};
-    http_respond(request, &(struct http_answer){status, BYTES_LITERAL("text/plain; charset=utf-8"),
-                                                fields, status == 405 ? 2 : 1, bytes_of_str(text)});
+    http_respond(request,
+                 &(struct http_answer){.status = status,
+                                       .content_type = BYTES_LITERAL("text/plain; charset=utf-8"),
+                                       .fields = fields,
+                                       .field_count = status == 405 ? 2 : 1,
+                                       .body = bytes_of_str(text)});
 }
 
 static void send_read_error(struct http_request *request)

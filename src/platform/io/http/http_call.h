@@ -62,7 +62,7 @@ void http_call_all(const struct http_call *calls, size_t count, struct http_resu
 /* Makes blocking requests like http_call_all, but keeps their connections for later requests. */
 struct http_caller;
 
-/* Creates a caller on `loop`, which must be the calling thread's only loop. The owner should run
+/* Creates a caller on `loop`, which only the calling thread may run. The owner should run
  * the loop between requests, so that closed connections are released. `keys` are the pre-shared TLS
  * keys of all requests, or NULL for plain HTTP; they are copied. */
 struct http_caller *http_caller_new(struct loop *loop, const struct tls_keys *keys);

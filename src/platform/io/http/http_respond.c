@@ -210,7 +210,7 @@ void http_respond(struct http_request *request, const struct http_answer *answer
     if (end_without_connection(exchange)) {
         return;
     }
-    exchange->keep_alive = conn_goes_on(exchange);
+    exchange->keep_alive = conn_goes_on(exchange) && !answer->closes;
     enum err err = try_answer(exchange, answer);
     if (err == ERR_FULL) {
         answer_refusal(exchange, 500, "answer_too_large", "the response is too large");

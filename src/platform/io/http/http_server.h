@@ -233,6 +233,7 @@ struct http_answer {
     size_t field_count;
     /* either the entire contents of request->out, or any other bytes, which are copied */
     struct bytes body;
+    bool closes; /* http_respond closes the connection after this response */
 };
 
 /* Sends the response and ends the request, which is invalid afterwards. `answer` is needed only

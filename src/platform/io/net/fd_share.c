@@ -118,6 +118,11 @@ void fd_share_count_rejection(struct fd_share *share)
     share->rejected++;
 }
 
+bool fd_shares_are_scarce(void)
+{
+    return all.capacity > 0 && all.pooled > all.capacity / 4;
+}
+
 size_t fd_shares_stats(struct fd_share_stats ret_stats[FD_SHARES_MAX])
 {
     size_t count = all.count;

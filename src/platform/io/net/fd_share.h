@@ -49,6 +49,10 @@ void fd_share_give(struct fd_share *share);
 /* Counts a connection that a listener has dropped by a limit of its own. */
 void fd_share_count_rejection(struct fd_share *share);
 
+/* Returns whether a quarter of the descriptors for connections are in use. Connections that are
+ * kept only to save time should then be closed. */
+bool fd_shares_are_scarce(void);
+
 /* Fills ret_stats and returns the number of shares. A share keeps its position. */
 size_t fd_shares_stats(struct fd_share_stats ret_stats[FD_SHARES_MAX]);
 
