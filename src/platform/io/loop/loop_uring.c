@@ -32,8 +32,8 @@ static void adapt_buffers(struct loop *loop)
     u->lacked_buffer = false;
 }
 
-/* Few at a time: the kernel takes them in the order in which it got them, so that all that it ever
- * had are touched in turn, and one connection may fill all that it has. */
+/* The kernel gets no more buffers than it needs. It uses them in turn, so all of them become
+ * resident, and one connection may fill them all. */
 static void give_buffers(struct loop *loop)
 {
     struct uring *u = uring_of(loop);

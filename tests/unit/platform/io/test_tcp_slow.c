@@ -133,12 +133,9 @@ static void flood(struct end *end)
 
 /* As a proxy reads whose client is slower than its server: a few chunks, then it stops for a
  * while. */
-static void little_waits_for_a_receiver_that_stops_and_goes_on(void **state)
+static void check_what_waits(struct loop *loop, uint64_t in_the_loop)
 {
-    (void)state;
     const uint64_t in_the_kernel = 2 * 2 * KERNEL_BUFFER; /* which takes twice what it is told */
-    const uint64_t in_the_loop = 32 * 16 * 1024;
-    struct loop *loop = test_loop();
     struct end from;
     struct end to;
     open_ends(loop, &from, &to, KERNEL_BUFFER);
@@ -154,6 +151,13 @@ static void little_waits_for_a_receiver_that_stops_and_goes_on(void **state)
         }
     }
     close_ends(loop, &from, &to);
+}
+
+static void little_waits_for_a_receiver_that_stops_and_goes_on(void **state)
+{
+    (void)state;
+    struct loop *loop = test_loop();
+    check_what_waits(loop, 512 * 1024);
     loop_free(loop);
 }
 
@@ -453,6 +457,7 @@ static void short_messages_of_many_connections_arrive_together(void **state)
     struct loop *loop = test_loop();
     (void)turns_for_a_crowd(loop);
     assert_in_range(turns_for_a_crowd(loop), 1, 2);
+    check_what_waits(loop, 2 * 1024 * 1024);
     loop_free(loop);
 }
 
