@@ -217,7 +217,9 @@ static void send_beat(struct soft *soft, const struct writer *w, uint64_t summar
 static void send_beats(struct soft *soft)
 {
     soft_flush(soft); /* otherwise peers would pull records that are about to be pushed */
-    soft->beat_at = soft->now + clk_until_round(soft_clock(soft), SOFT_ROUND);
+    soft->beat_at =
+        soft->now +
+        (soft->has_short_beats ? clk_until_round(soft_clock(soft), SOFT_ROUND) : SOFT_ROUND);
     soft->pulses[soft->cfg.node] = (struct soft_pulse){soft_clock(soft), soft->now};
     const uint64_t summary = soft->has_short_beats ? summarize(soft) : 0;
     struct writer w =

@@ -46,7 +46,7 @@ struct node_peers_file {
     struct buf text;         /* the job's */
     struct buf book;         /* what the others are told */
     clk_ns book_at;
-    uint32_t books_sent;
+    uint32_t book_turn;
     clk_ns ask_at;
     clk_ns tell_at;  /* 0: not set */
     clk_ns await_at; /* when it is said who is missing; 0: not set, CLK_NEVER: no more */
@@ -459,11 +459,14 @@ void node_peers_turn(struct node *node, clk_ns now)
     encode_book(node);
     raft_node_id ids[RAFT_PEERS_MAX];
     uint32_t count = peers_list(node->peers, ids);
-    /* The book grows with the cluster, so the peers take turns. Nodes start at different peers. */
-    for (uint32_t i = 0; i < count && i < BOOKS_PER_ROUND; i++) {
-        raft_node_id to = ids[(node->cfg.id + file->books_sent++) % count];
-        /* Those who are not connected get it another time. */
-        (void)peers_send(node->peers, to, PEERS_LOG, PEERS_FRAME_BOOK, buf_bytes(&file->book));
+    /* The book grows with the cluster, so the connected peers take turns. Nodes start at different
+     * peers. */
+    uint32_t sent = 0;
+    for (uint32_t i = 0; i < count && sent < BOOKS_PER_ROUND; i++) {
+        raft_node_id to = ids[(node->cfg.id + file->book_turn++) % count];
+        if (peers_send(node->peers, to, PEERS_LOG, PEERS_FRAME_BOOK, buf_bytes(&file->book))) {
+            sent++;
+        }
     }
 }
 

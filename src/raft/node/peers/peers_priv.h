@@ -167,9 +167,9 @@ struct peers {
     struct loop_timer search;
     struct peers_asker *teller; /* the request of peers_tell_address; owned, or NULL */
     struct list seeds;          /* struct peers_seed */
-    struct resolver *names; /* the resolver; NULL before the first lookup and after it is closed */
-    struct list conns;      /* all connections that have not been freed yet */
-    struct list busy;
+    struct resolver *names;  /* the resolver; NULL before the first lookup and after it is closed */
+    struct list conns;       /* all connections that have not been freed yet */
+    struct list busy;        /* the connections that may have output */
     struct tls_context *tls; /* NULL if the cluster has no secret */
     uint32_t stranger_count;
     clk_ns log_window; /* rate-limit window for log lines about unidentified connections */
