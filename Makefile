@@ -88,7 +88,7 @@ help:
 	@echo 'make bench-removals   what a delete of a million keys, and other large removals, cost a client that writes'
 	@echo 'make bench-console   how soon each page of the console is on the screen, beside 10,000 services'
 	@echo 'make bench-groups    what 4000 data groups that nobody uses cost each node'
-	@echo 'make bench-scale   3, 9 and 32 nodes with 200 agents: idle cost, propagation of changes, recovery (needs root and 4 cores)'
+	@echo 'make bench-scale   3, 9 and 32 nodes with 200 agents: idle cost, propagation of changes, recovery (needs root)'
 	@echo 'make witness    programs made for Consul and ZooKeeper work here while the leader is killed (docs/reference/compatibility.md); PROGRAMS="npm vault": these only'
 	@echo 'make deb        the Debian package of the last commit, into build/deb; ARCH=arm64: for that'
 	@echo 'make static     build-static/flotilla: one file that needs no libraries, for other distributions'
