@@ -10,7 +10,9 @@
 #define CALM       (LOOK_EVERY / 20) /* CPU time of all threads between two looks, at most */
 
 enum {
-    CALM_LOOKS = 2
+    CALM_LOOKS = 2,
+    /* Caches are freed after two idle seconds too, which can be just after the first return. */
+    CALM_LOOKS_LAST = 4
 };
 
 static clk_ns cpu_time(void)
@@ -27,7 +29,7 @@ static void on_look(struct loop_timer *timer)
     clk_ns now = cpu_time();
     quiet->calm_for = now - quiet->cpu > CALM ? 0 : quiet->calm_for + 1;
     quiet->cpu = now;
-    if (quiet->calm_for == CALM_LOOKS) {
+    if (quiet->calm_for >= CALM_LOOKS && quiet->calm_for <= CALM_LOOKS_LAST) {
         mem_give_back();
     }
     loop_timer_set(quiet->loop, timer, loop_now(quiet->loop) + LOOK_EVERY, on_look);
