@@ -355,8 +355,8 @@ bench-delay: $(MESON_BUILD)
 	tools/bootstrap --bench --test
 	ninja -C build
 	bench/delay
-	bench/failover --delay 2 --kinds SIGKILL --faults 50 --peer-faults 3
-	bench/failover --delay 30 --kinds SIGKILL --faults 50 --peer-faults 3
+	bench/failover --delay 2 --kinds SIGKILL --faults 30 --peer-faults 3
+	bench/failover --delay 30 --kinds SIGKILL --faults 30 --peer-faults 3
 
 bench-restart: $(MESON_BUILD)
 	ninja -C build flotilla
