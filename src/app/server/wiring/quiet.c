@@ -11,7 +11,8 @@
 
 enum {
     CALM_LOOKS = 2,
-    /* Caches are freed after two idle seconds too, which can be just after the first return. */
+    /* The Raft entry cache is also freed after two idle seconds, possibly just after the heap was
+     * trimmed. The heap is therefore trimmed on the next two checks as well. */
     CALM_LOOKS_LAST = 4
 };
 

@@ -217,6 +217,7 @@ static void send_beat(struct soft *soft, const struct writer *w, uint64_t summar
 static void send_beats(struct soft *soft)
 {
     soft_flush(soft); /* otherwise peers would pull records that are about to be pushed */
+    /* Below feature level 3, heartbeats keep the timing of the released versions. */
     soft->beat_at =
         soft->now +
         (soft->has_short_beats ? clk_until_round(soft_clock(soft), SOFT_ROUND) : SOFT_ROUND);

@@ -459,8 +459,8 @@ void node_peers_turn(struct node *node, clk_ns now)
     encode_book(node);
     raft_node_id ids[RAFT_PEERS_MAX];
     uint32_t count = peers_list(node->peers, ids);
-    /* The book grows with the cluster, so the connected peers take turns. Nodes start at different
-     * peers. */
+    /* The address book lists every member, so each round sends it to only a few connected peers.
+     * Adding the node ID makes different nodes choose different peers. */
     uint32_t sent = 0;
     for (uint32_t i = 0; i < count && sent < BOOKS_PER_ROUND; i++) {
         raft_node_id to = ids[(node->cfg.id + file->book_turn++) % count];

@@ -1,7 +1,7 @@
 /* Makes blocking HTTP requests, for the CLI and for tools.
  *
- * Each call runs http_client.h on a private event loop. Never call these functions on a thread that
- * already runs a loop. */
+ * Each call runs http_client.h on a private event loop, or on the loop of an http_caller. Never
+ * call these functions from a callback of a loop, because they block until the response arrives. */
 #ifndef HTTP_HTTP_CALL_H
 #define HTTP_HTTP_CALL_H
 

@@ -92,7 +92,7 @@ static void allow(SSL_CTX *ctx)
     check_allocated(ok); /* OpenSSL 3 supports all of this */
     (void)SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION);
     (void)SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
-    /* A node has an idle connection from every client agent. */
+    /* Frees the buffers of idle connections, because a server has one for every client agent. */
     (void)SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_psk_use_session_callback(ctx, on_offer);
     SSL_CTX_set_psk_find_session_callback(ctx, on_find);
