@@ -10,6 +10,7 @@ import itertools
 import os
 import pathlib
 import pwd
+import re
 import shlex
 import shutil
 import subprocess
@@ -343,7 +344,7 @@ def a_released_node_that_was_set_up_by_hand_goes_over():
     wait("its data", lambda: rig.ask(API, "GET", "/v1/kv/old?raw").text() == "kept")
     check(os.path.samefile(f"/proc/{server()}/exe", "/usr/bin/flotilla") and "n7" in sh("flotilla status"), "the same node, by the package")
     sh("systemctl start flotilla-backup")
-    wait("the level rises", lambda: "feature version 3 of" in sh("flotilla members level --raise", code=None))
+    wait("the level rises", lambda: re.match(r"feature version (\d+) of \1\b", sh("flotilla members level --raise", code=None)))
     sh("flotilla deploy /usr/share/flotilla/examples/fleet/hello --timeout 120")
     return None
 

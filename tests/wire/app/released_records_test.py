@@ -18,11 +18,10 @@ import nats_rig  # noqa: E402
 import released  # noqa: E402
 import released_records as records  # noqa: E402
 import rig  # noqa: E402
-from released import FIRST, SECOND, ask  # noqa: E402
+from released import FIRST, NEWEST, SECOND, ask  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
-NEWEST = 3
 NO_HISTORY = "the history does not have the released versions"
 
 

@@ -18,12 +18,12 @@ import released  # noqa: E402
 import rig  # noqa: E402
 import zookeeper_rig  # noqa: E402
 from members_test import Writers  # noqa: E402
+from released import NEWEST  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 from upgrade_test import Load, Node, running  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 FOUNDED_AT = 1  # the level of the stored directory
-NEWEST = 3
 
 
 def level(node, *flags):

@@ -346,7 +346,7 @@ def after_an_upgrade_containers_and_volumes_need_one_restart():
         node.start(["setpriv", f"--reuid={OWNER.pw_uid}", f"--regid={OWNER.pw_gid}", "--clear-groups", "--pdeathsig=KILL"],
                    take_over="true")  # as a reload does: the old spawner stays
         check(before.wait(60) == 0, node.log()[-2000:])
-        wait_until("the node has reported its version", lambda: node.wait_status()["level"]["known"] == 3)
+        wait_until("the node has reported its version", lambda: node.wait_status()["level"]["known"] == released.NEWEST)
         flotilla(fleet, "members", "level", "--raise")
         service = {"image": saying(fleet, "upgraded").reference, "volumes": "data:/data"}
         deploy(fleet, service, "--detach")

@@ -123,9 +123,9 @@ def new_keys_work_once_the_feature_version_is_raised() -> None:
     node, pids = fleet.nodes[0], kept_pids()
     for other in fleet.nodes[1:]:
         upgrade(other)
-    wait_until("all nodes have reported their version", lambda: node.wait_status()["level"]["known"] == 3)
+    wait_until("all nodes have reported their version", lambda: node.wait_status()["level"]["known"] == released.NEWEST)
     cli(NEW, node, "members", "level", "--raise")
-    wait_until("it is raised", lambda: node.wait_status()["level"]["level"] == 3)
+    wait_until("it is raised", lambda: node.wait_status()["level"]["level"] == released.NEWEST)
     check("migrated" in cli(NEW, node, "deploy", project("newer", release="echo migrated", limit={"files": 100})), "no release command")
     check("from-the-file word" in cli(NEW, node, "job", "run", "task", "--", "word"), "the argument is missing")
     check("nothing has changed" in cli(OLD, node, "deploy", kept()) and kept_pids() == pids, "the old service has changed")

@@ -367,7 +367,7 @@ def the_spawner_of_the_released_version_starts_a_site():
         return "needs root and the released version"
     with owned_node(old) as fleet:
         upgrade(fleet)
-        wait_until("the node has reported its version", lambda: fleet.nodes[0].wait_status()["level"]["known"] == 3)
+        wait_until("the node has reported its version", lambda: fleet.nodes[0].wait_status()["level"]["known"] == released.NEWEST)
         flotilla(fleet, "members", "level", "--raise")
         deploy(fleet, "site", write_site(fleet, "site", {"index.html": "home"}))
         wait_other_process(fleet, None)
