@@ -29,8 +29,8 @@ help:
 	@echo 'make run        ./run: three nodes and a demo'
 	@echo 'make test       ./test: the default tier of tests (./test --all runs everything)'
 	@echo 'make test-shop  examples/shop is broken in all its ways, also those that take too long for ./test --all'
-	@echo 'make gates      layers, subsystems, style, format, lint, pages, purity'
-	@echo 'make pages      write the pages of log events and metrics, and the picture of the layers, anew, of their tables'
+	@echo 'make gates      layers, subsystems, style, format, lint, pages, limits, purity'
+	@echo 'make pages      regenerate the pages of log events, metrics and limits, and the diagram of the layers'
 	@echo 'make pictures   take the pictures of the console in docs/pictures anew, over the shop'
 	@echo 'make format     rewrite the C files as clang-format 14 does'
 	@echo 'make sim        the simulator, SEEDS=1000 of them'
@@ -434,6 +434,7 @@ format:
 
 pages:
 	python3 tools/check_pages.py --write
+	python3 tools/check_limits.py --write
 	python3 tools/check_layers.py --write
 
 pictures: $(MESON_BUILD)

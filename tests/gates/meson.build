@@ -1,7 +1,7 @@
 # The gates over this tree, and their negative tests: a gate that nobody has seen refuse is not a gate.
 python = find_program('python3')
 gates_test = files('test_gates.py')
-foreach gate : ['layers', 'subsystems', 'style', 'format', 'docs', 'pages', 'terms', 'translations']
+foreach gate : ['layers', 'subsystems', 'style', 'format', 'docs', 'pages', 'limits', 'terms', 'translations']
   test('gate_' + gate, python, args: [files('../../tools/check_' + gate + '.py')], suite: 'gate', timeout: 180)
   negative = gate == 'subsystems' ? files('test_subsystems.py') : [gates_test, gate]
   test('gate_' + gate + '_refuses', python, args: negative, suite: 'gate', protocol: 'tap', timeout: 180)

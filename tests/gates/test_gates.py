@@ -4,7 +4,7 @@
 Every case starts from a small good tree, which the gate accepts, and spoils one thing in it: so a refusal has
 the reason that the case is about. Output is TAP.
 
-usage: test_gates.py layers|style|format|lint|docs|pages|purity
+usage: test_gates.py layers|style|format|lint|docs|pages|limits|purity
 """
 
 import os
@@ -27,6 +27,7 @@ serve: base core io
 """
 
 sys.path.insert(0, str(TOOLS))
+import check_limits  # noqa: E402
 import check_pages  # noqa: E402
 
 HEAD = "/* A file of the small tree that the gates are tried on.\n * Place: anywhere. */\n"
@@ -40,7 +41,13 @@ def header(path, body=""):
 EVENTS = header("log/events.h", '/* clang-format off */\n#define LOG_EVENTS(X) \\\n    /* disk */ \\\n    X(LOG_A, "a", INFO, "It " \\\n'
                 '      "is.")\n/* clang-format on */\n')
 
+LIMITS = header("mem/size.h", "\nenum {\n    MEM_PAGE = 1 << 10,\n    /* Limit (bytes): A block. */\n    MEM_MAX = 4 * MEM_PAGE\n};\n")
+
 GOOD = {
+    "src/base/mem/size.h": LIMITS,
+    "docs/reference/limits.md": check_limits.INTRODUCTION + "\n## General\n\n| Limit | Value | Constant |\n|---|---|---|\n"
+                                "| A block | 4 KiB | `MEM_MAX` |\n",
+    "tests/lib/sizes.h": HEAD + "/* Tests the limit MEM_MAX. */\n",
     "src/base/log/events.h": EVENTS,
     "docs/reference/events.md": check_pages.events_page(EVENTS),
     "tools/layers.txt": LAYERS,
@@ -207,6 +214,15 @@ CASES = {
         ("missing_page_is_refused", {"docs/reference/events.md": None}, "docs/reference/events.md: does not match"),
         ("row_that_is_not_read_is_refused", {"src/base/log/events.h": EVENTS.replace('"a"', "NAME")}, "has rows that cannot be parsed"),
         ("tree_without_tables_is_refused", None, "nothing to check"),
+    ],
+    "limits": [
+        ("changed_value_is_refused", {"src/base/mem/size.h": LIMITS.replace("10", "11")}, "docs/reference/limits.md: does not match"),
+        ("limit_without_a_test_is_refused", {"tests/lib/sizes.h": None}, "size.h:8: MEM_MAX has no test"),
+        ("python_test_is_accepted", {"tests/lib/sizes.h": None, "tests/wire/a.py": 'import limits\nlimits.value("MEM_MAX")\n'}, None),
+        ("unknown_unit_is_refused", {"src/base/mem/size.h": LIMITS.replace("bytes", "pages")}, "directly above a constant"),
+        ("unknown_value_is_refused", {"src/base/mem/size.h": LIMITS.replace("4 *", "1.5 *")}, "not an integer expression"),
+        ("repeated_name_is_refused", {"src/base/mem/other.h": LIMITS}, "MEM_MAX is also a limit in other.h"),
+        ("tree_without_limits_is_refused", None, "nothing to check"),
     ],
     "terms": [
         ("retired_term_in_a_page_is_refused", {"docs/guides/a.md": "# A\n\nOpen the Door.\n"}, 'docs/guides/a.md:3: "Door"'),

@@ -50,7 +50,7 @@ static const struct fleet_column SERVICE[] = {
 };
 static const struct fleet_column RELEASE[] = {
     COLUMN(release.hash, FLEET_HASH_BYTES), COLUMN(release.manifest, SHAPE_BYTES_MAX),
-    COLUMN(release.artifact, FLEET_HASH_BYTES), COLUMN(release.secrets, SHAPE_BYTES_MAX),
+    COLUMN(release.artifact, FLEET_HASH_BYTES), COLUMN(release.secrets, SHAPE_WAS_BYTES_MAX),
     NUMBER(release.again), TEXT(release.who), NUMBER(release.made_ms),
     COLUMN(release.phase, FLEET_PHASES - 1), NUMBER(release.phase_ms), TEXT(release.reason),
 };

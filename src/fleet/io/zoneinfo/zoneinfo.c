@@ -53,7 +53,7 @@ enum err zoneinfo_resolve(struct manifest *manifest, struct bytes *fields, struc
     enum err err = read_zone_rules(manifest->job.timezone, &rules, note);
     const size_t len = fields->len + FIELD_HEADER_BYTES + rules.len;
     if (err == ERR_OK && len > SHAPE_BYTES_MAX) {
-        err = err_note_set(note, ERR_TOO_LARGE, "the service file exceeds the limit of 60 KiB");
+        err = err_note_set(note, ERR_TOO_LARGE, "the service file exceeds the limit of 1 MiB");
     }
     uint8_t *row = err == ERR_OK ? arena_alloc(arena, len) : NULL;
     if (row != NULL) {

@@ -112,7 +112,7 @@ static enum err read_manifest(struct doc *root, struct arena *arena, struct byte
 static enum err explain_size(enum err err, struct err_note *note)
 {
     return err == ERR_FULL || err == ERR_TOO_LARGE
-               ? err_note_set(note, ERR_TOO_LARGE, "the service file exceeds the limit of 60 KiB")
+               ? err_note_set(note, ERR_TOO_LARGE, "the service file exceeds the limit of 1 MiB")
                : err;
 }
 

@@ -32,6 +32,10 @@ bool shape_next(const struct shape *shape, struct reader *r, const struct shape_
     }
     uint8_t number = read_u8(r);
     size_t len = read_u16(r);
+    if (len == UINT16_MAX) {
+        len = read_u32(r);
+        r->failed |= len < UINT16_MAX; /* each length has one encoding */
+    }
     *ret_value = read_raw(r, len);
     for (size_t i = 0; i < shape->count && reader_ok(r); i++) {
         if (shape->fields[i].number == number) {
@@ -191,28 +195,4 @@ enum err shape_load(const struct shape *shape, struct bytes row, struct arena *a
         last = field->number;
     }
     return err == ERR_OK && !reader_ok(&r) ? ERR_BAD_INPUT : err;
-}
-
-static bool is_newer(const struct shape_field *field, struct bytes value, uint32_t level)
-{
-    bool newer = field->was_fault == NULL;
-    struct reader r = reader_of(value);
-    while (field->level > level && !newer && reader_left(&r) > 0) {
-        newer = field->was_fault(read_blob(&r, reader_left(&r))) != NULL;
-    }
-    return field->level > level && newer;
-}
-
-const struct shape_field *shape_newer(const struct shape *shape, struct bytes row, uint32_t level)
-{
-    const struct shape_field *field = NULL;
-    const struct shape_field *newer = NULL;
-    struct bytes value;
-    struct reader r = reader_of(row);
-    while (newer == NULL && shape_next(shape, &r, &field, &value)) {
-        newer = is_newer(field, value, level) ? field
-                : field->kind == SHAPE_PART   ? shape_newer(field->part, value, level)
-                                              : NULL;
-    }
-    return newer;
 }

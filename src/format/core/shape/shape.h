@@ -7,11 +7,19 @@
  * A row is the serialized form of an object. It contains the fields that are set, ordered by field
  * number, each at most once:
  *   {number u8 | length u16 | value} ...
+ *   A value of 65,535 bytes or more has the length 0xffff, followed by its length as a u32.
  *   TEXT: its bytes | numbers, FLAG, TIME (in ms), CHOICE, SET: varint | TEXTS: blobs
  *   MAP: {name blob | text blob, or varint} ... | PART: the fields of the nested struct
  * In a MAP of PARTs each text is a row of the field's `part`, which the owner loads and validates.
  * Loading a row leaves the fields that it does not set unchanged, so one row can be loaded over
- * another. */
+ * another.
+ *
+ * To raise a limit of a released field, keep the released value in `was_items` or `was_most`:
+ *   {..., .items = ROUTE_MATCH_MAX, .was_items = 16}
+ *   {..., .most = ROUTE_VALUE_MAX, .was_most = 2048}
+ * shape_load and doc_row accept the larger values at every feature level. Below SHAPE_LARGE_LEVEL,
+ * shape_newer and shape_check_level report them, and also a row above SHAPE_WAS_BYTES_MAX. Call one
+ * of the two before proposing a row, and when applying a command of a released version. */
 #ifndef SHAPE_SHAPE_H
 #define SHAPE_SHAPE_H
 
@@ -26,7 +34,11 @@
 struct json_out;
 
 enum {
-    SHAPE_BYTES_MAX = 60 * 1024 /* maximum size of a serialized object */
+    /* Limit (bytes): All settings of one service, one route, or the gateway's defaults, encoded. */
+    SHAPE_BYTES_MAX = 1024 * 1024,
+    SHAPE_WAS_BYTES_MAX = 60 * 1024, /* the same below SHAPE_LARGE_LEVEL */
+    /* the feature level from which `was_items`, `was_most` and SHAPE_WAS_BYTES_MAX do not apply */
+    SHAPE_LARGE_LEVEL = 4
 };
 
 enum shape_kind {
@@ -88,7 +100,9 @@ struct shape_field {
     /* maximum value (in ms for TIME), or maximum length of a string in bytes; 0 means the limit of
      * the type */
     uint64_t most;
-    uint32_t items; /* maximum number of items in a TEXTS or MAP field */
+    uint64_t was_most;  /* if not 0, replaces `most` below SHAPE_LARGE_LEVEL */
+    uint32_t items;     /* maximum number of items in a TEXTS or MAP field */
+    uint32_t was_items; /* if not 0, replaces `items` below SHAPE_LARGE_LEVEL */
     /* for a MAP of numbers, the default for a key written without a value; 0 if a value is
      * required */
     uint32_t alone;
@@ -126,9 +140,18 @@ ERR_CHECKED enum err shape_load(const struct shape *shape, struct bytes row, str
 /* Serializes `object` and appends the row to `to`. Omits values that a row cannot represent, such
  * as empty strings and out-of-range numbers. Returns ERR_FULL if the row does not fit. */
 ERR_CHECKED enum err shape_store(const struct shape *shape, const void *object, struct buf *to);
-/* Returns the first field of a valid row that a cluster at feature level `level` does not support,
- * or NULL if it supports all of them. */
+/* Appends the header of a field. The caller appends the value, and then calls shape_field_end with
+ * the returned offset. Errors are recorded in `w`. */
+size_t shape_field_begin(const struct shape_field *field, struct writer *w);
+void shape_field_end(size_t value_offset, struct writer *w);
+/* Returns the first field of a valid row, at any depth, that a cluster at feature level `level`
+ * does not support, or NULL if it supports the row. If only the size of the row is unsupported,
+ * returns its largest field. */
 const struct shape_field *shape_newer(const struct shape *shape, struct bytes row, uint32_t level);
+/* Returns ERR_UNSUPPORTED if shape_newer finds a field. The note names the field, the limit if one
+ * is exceeded, and the feature version that is required. */
+ERR_CHECKED enum err shape_check_level(const struct shape *shape, struct bytes row, uint32_t level,
+                                       struct err_note *note);
 /* Returns the name of the field for error messages and hints. */
 const char *shape_standard_name(const struct shape_field *field);
 /* True if `number` is within the field's allowed range. */

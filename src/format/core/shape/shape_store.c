@@ -52,20 +52,39 @@ static bool says_something(const struct shape_field *field, size_t len)
     return len > 0 || field->kind == SHAPE_TEXTS;
 }
 
+size_t shape_field_begin(const struct shape_field *field, struct writer *w)
+{
+    write_u8(w, field->number);
+    write_u16(w, 0);
+    return w->to->len;
+}
+
+void shape_field_end(size_t value_offset, struct writer *w)
+{
+    const size_t len = w->to->len - value_offset;
+    if (len >= UINT16_MAX) {
+        write_u32(w, 0); /* makes room for the long length */
+    }
+    if (w->err != ERR_OK) {
+        return;
+    }
+    uint8_t *value = w->to->data + value_offset;
+    put_u16(value - sizeof(uint16_t), len < UINT16_MAX ? (uint16_t)len : UINT16_MAX);
+    if (len >= UINT16_MAX) {
+        memmove(value + sizeof(uint32_t), value, len);
+        put_u32(value, (uint32_t)len);
+    }
+}
+
 enum err shape_store(const struct shape *shape, const void *object, struct buf *to)
 {
     struct writer w = writer_of(to);
-    for (size_t i = 0; i < shape->count; i++) {
+    for (size_t i = 0; i < shape->count && w.err == ERR_OK; i++) {
         const size_t begin = to->len;
-        write_u8(&w, shape->fields[i].number);
-        write_u16(&w, 0);
-        const size_t value = to->len;
+        const size_t value = shape_field_begin(&shape->fields[i], &w);
         store_value(&shape->fields[i], object, &w);
-        if (w.err != ERR_OK || to->len - value > UINT16_MAX) {
-            return ERR_FULL;
-        }
-        put_u16(to->data + begin + 1, (uint16_t)(to->len - value));
+        shape_field_end(value, &w);
         to->len = says_something(&shape->fields[i], to->len - value) ? to->len : begin;
     }
-    return ERR_OK;
+    return w.err;
 }

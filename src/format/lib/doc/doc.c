@@ -4,6 +4,7 @@
 #include "text/text.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <yaml.h>
 
 enum {
@@ -39,6 +40,70 @@ const struct doc *doc_find(const struct doc *map, const char *name)
         }
     }
     return NULL;
+}
+
+struct sorted_key {
+    const struct doc *value;
+    size_t position;
+    bool ignore_case;
+};
+
+static int lower(uint8_t c)
+{
+    return c >= 'A' && c <= 'Z' ? c | 0x20 : c;
+}
+
+static int compare_names(const struct sorted_key *a, const struct sorted_key *b)
+{
+    const struct bytes x = a->value->name->text;
+    const struct bytes y = b->value->name->text;
+    int order = (x.len > y.len) - (x.len < y.len);
+    for (size_t i = 0; i < x.len && order == 0; i++) {
+        order = a->ignore_case ? lower(x.data[i]) - lower(y.data[i]) : x.data[i] - y.data[i];
+    }
+    return order;
+}
+
+static int compare_keys(const void *left, const void *right)
+{
+    const struct sorted_key *a = left;
+    const struct sorted_key *b = right;
+    const int order = compare_names(a, b);
+    return order != 0 ? order : (a->position > b->position) - (a->position < b->position);
+}
+
+/* Returns the keys of a mapping sorted by name and then by position. The caller frees them. */
+static struct sorted_key *sort_keys(const struct doc *map, bool ignore_case, size_t *ret_count)
+{
+    size_t count = 0;
+    for (const struct doc *at = map->first; at != NULL; at = at->next) {
+        count++;
+    }
+    struct sorted_key *keys = mem_alloc_array(count, sizeof(*keys));
+    size_t position = 0;
+    for (const struct doc *at = map->first; at != NULL; at = at->next, position++) {
+        keys[position] = (struct sorted_key){at, position, ignore_case};
+    }
+    qsort(keys, count, sizeof(*keys), compare_keys);
+    *ret_count = count;
+    return keys;
+}
+
+const struct doc *doc_find_repeated(const struct doc *map, bool ignore_case)
+{
+    if (map->kind != DOC_MAP) {
+        return NULL;
+    }
+    size_t count = 0;
+    struct sorted_key *keys = sort_keys(map, ignore_case, &count);
+    struct sorted_key first = {.position = SIZE_MAX};
+    for (size_t i = 1; i < count; i++) {
+        if (keys[i].position < first.position && compare_names(&keys[i - 1], &keys[i]) == 0) {
+            first = keys[i];
+        }
+    }
+    mem_free(keys);
+    return first.value;
 }
 
 static enum err refuse_at(struct build *build, const yaml_mark_t *mark, const char *text)

@@ -13,7 +13,8 @@
 #include "mem/mem.h"
 
 enum {
-    DOC_DEPTH_MAX = 16 /* maximum nesting depth of lists and mappings */
+    /* Limit (count): The nesting depth of lists and mappings in a YAML or HCL file. */
+    DOC_DEPTH_MAX = 16
 };
 
 enum doc_kind {
@@ -54,5 +55,8 @@ enum err doc_refuse(const struct doc *at, struct err_note *note);
 /* Returns the value of the key `name` in a mapping, or NULL if the key is missing. Keys are
  * compared with text_same_name. */
 const struct doc *doc_find(const struct doc *map, const char *name);
+/* Returns the first value of a mapping whose key equals an earlier key. Returns NULL if there is
+ * none, or if `map` is not a mapping. */
+const struct doc *doc_find_repeated(const struct doc *map, bool ignore_case);
 
 #endif

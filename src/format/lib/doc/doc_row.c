@@ -27,8 +27,8 @@ static enum err refuse(const struct doc *at, struct err_note *note, const char *
 static enum err refuse_count(const struct shape_field *field, const struct doc *at,
                              struct err_note *note)
 {
-    (void)err_note_set(note, ERR_BAD_INPUT, "too many items: the limit is %u",
-                       (unsigned)field->items);
+    (void)err_note_set(note, ERR_BAD_INPUT, "\"%s\" has too many items: the limit is %u",
+                       shape_standard_name(field), (unsigned)field->items);
     return doc_refuse(at, note);
 }
 
@@ -93,12 +93,11 @@ static bool is_known(const char *const *known, size_t count, struct bytes name)
     return false;
 }
 
-/* Of two values one would win without a word. */
-static enum err check_once(const struct doc *map, const struct doc *value,
-                           bool (*same)(struct bytes a, struct bytes b), struct err_note *note)
+/* Rejects `value` if an earlier key of `map` has the same name. */
+static enum err check_once(const struct doc *map, const struct doc *value, struct err_note *note)
 {
     for (const struct doc *other = map->first; other != value; other = other->next) {
-        if (same(other->name->text, value->name->text)) {
+        if (text_same_name(other->name->text, value->name->text)) {
             return refuse_text(value->name, note, "is set twice");
         }
     }
@@ -112,7 +111,7 @@ static enum err check_known(const struct doc *map, const char *const *known, siz
     enum err err = ERR_OK;
     for (const struct doc *at = map->first; at != NULL && err == ERR_OK; at = at->next) {
         err = is_known(known, count, at->name->text)
-                  ? check_once(map, at, text_same_name, note)
+                  ? check_once(map, at, note)
                   : refuse_name(at->name, known, suggested, note);
     }
     return err;
@@ -163,11 +162,33 @@ static enum err find_value(const struct shape_field *field, const struct doc *ma
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-static enum err put_text(const struct doc *node, uint8_t form, shape_fault_fn *fault, uint64_t most,
-                         struct buf *to, struct err_note *note)
+/* The rules for one string of a field. */
+struct text_rules {
+    const char *field_name;
+    uint8_t form;
+    shape_fault_fn *fault;
+    uint64_t most; /* 0 for no limit */
+};
+
+/* Returns the rules for the strings of a TEXT or TEXTS field, or for the keys of a MAP. */
+static struct text_rules rules_of(const struct shape_field *field)
+{
+    return (struct text_rules){shape_standard_name(field), field->form, field->fault,
+                               field->kind == SHAPE_MAP ? UINT16_MAX : field->most};
+}
+
+static enum err put_text(const struct doc *node, struct text_rules rules, struct buf *to,
+                         struct err_note *note)
 {
     if (node->kind != DOC_TEXT) {
         return refuse(node, note, "expected a single string");
+    }
+    if (rules.most > 0 && node->text.len > rules.most) {
+        (void)err_note_set(
+            note, ERR_BAD_INPUT,
+            "a string of \"%s\" is too long: it has %zu bytes, and the limit is %zu bytes",
+            rules.field_name, node->text.len, (size_t)rules.most);
+        return doc_refuse(node, note);
     }
     size_t at = to->len;
     struct writer w = writer_of(to);
@@ -176,29 +197,24 @@ static enum err put_text(const struct doc *node, uint8_t form, shape_fault_fn *f
         return w.err;
     }
     struct bytes text = bytes_of(to->data + at, node->text.len);
-    size_t end = form == SHAPE_LOWER        ? text.len
-                 : form == SHAPE_LOWER_HOST ? bytes_find(text, '/')
-                                            : 0;
+    size_t end = rules.form == SHAPE_LOWER        ? text.len
+                 : rules.form == SHAPE_LOWER_HOST ? bytes_find(text, '/')
+                                                  : 0;
     for (size_t i = at; i < at + end; i++) {
         uint8_t c = to->data[i];
         to->data[i] = c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c;
     }
-    if (most > 0 && text.len > most) {
-        (void)err_note_set(note, ERR_BAD_INPUT, "the string is too long: the limit is %zu bytes",
-                           (size_t)most);
-        return doc_refuse(node, note);
-    }
-    const char *why = fault != NULL ? fault(text) : NULL;
+    const char *why = rules.fault != NULL ? rules.fault(text) : NULL;
     return why != NULL ? refuse(node, note, why) : ERR_OK;
 }
 
 /* The same as a blob. */
-static enum err put_blob(const struct doc *node, uint8_t form, shape_fault_fn *fault, uint64_t most,
-                         struct buf *to, struct err_note *note)
+static enum err put_blob(const struct doc *node, struct text_rules rules, struct buf *to,
+                         struct err_note *note)
 {
     struct writer w = writer_of(to);
     write_varint(&w, node->text.len);
-    return w.err == ERR_OK ? put_text(node, form, fault, most, to, note) : w.err;
+    return w.err == ERR_OK ? put_text(node, rules, to, note) : w.err;
 }
 
 /* With the limits of the field, written as in files. */
@@ -300,9 +316,8 @@ static enum err put_texts(const struct shape_field *field, const struct doc *nod
     enum err err = node->kind == DOC_MAP ? refuse(node, note, "expected a list") : ERR_OK;
     for (const struct doc *at = first_of(node); at != NULL && err == ERR_OK;
          at = next_of(node, at)) {
-        err = count++ == field->items
-                  ? refuse_count(field, at, note)
-                  : put_blob(at, field->form, field->fault, field->most, to, note);
+        err = count++ == field->items ? refuse_count(field, at, note)
+                                      : put_blob(at, rules_of(field), to, note);
     }
     return err;
 }
@@ -314,7 +329,7 @@ static enum err put_lone_name(const struct shape_field *field, const struct doc 
     if (field->alone == 0) {
         return refuse(name, note, "expected a mapping of keys to values");
     }
-    enum err err = put_blob(name, field->form, field->fault, 0, to, note);
+    enum err err = put_blob(name, rules_of(field), to, note);
     struct writer w = writer_of(to);
     if (err == ERR_OK) {
         write_varint(&w, field->alone);
@@ -338,7 +353,7 @@ static enum err put_part_blob(const struct shape_field *field, const struct doc 
 static enum err put_pair(const struct shape_field *field, const struct doc *value, struct buf *to,
                          struct err_note *note)
 {
-    enum err err = put_blob(value->name, field->form, field->fault, 0, to, note);
+    enum err err = put_blob(value->name, rules_of(field), to, note);
     if (err != ERR_OK) {
         return err;
     }
@@ -347,31 +362,28 @@ static enum err put_pair(const struct shape_field *field, const struct doc *valu
     }
     struct doc text = *value; /* "Origin: null" is a header */
     text.text = value->null.len > 0 ? value->null : value->text;
-    return field->of == SHAPE_TEXT
-               ? put_blob(&text, SHAPE_AS_IS, field->text_fault, field->most, to, note)
-               : put_number(field, field->of, value, to, note);
+    const struct text_rules rules = {shape_standard_name(field), SHAPE_AS_IS, field->text_fault,
+                                     field->most};
+    return field->of == SHAPE_TEXT ? put_blob(&text, rules, to, note)
+                                   : put_number(field, field->of, value, to, note);
 }
 
 static enum err put_map(const struct shape_field *field, const struct doc *node, struct buf *to,
                         struct err_note *note)
 {
+    const struct doc *repeated = doc_find_repeated(node, field->form != SHAPE_CASED);
     uint32_t count = 0;
-    enum err err = ERR_OK;
-    for (const struct doc *at = first_of(node); at != NULL && err == ERR_OK;
-         at = next_of(node, at)) {
+    for (const struct doc *at = first_of(node); at != NULL; at = next_of(node, at)) {
         if (count++ == field->items) {
             return refuse_count(field, at, note);
         }
-        err = node->kind == DOC_MAP
-                  ? check_once(node, at, field->form == SHAPE_CASED ? bytes_eq : bytes_eq_nocase,
-                               note)
-                  : ERR_OK;
-        if (err == ERR_OK) {
-            err = node->kind == DOC_MAP ? put_pair(field, at, to, note)
-                                        : put_lone_name(field, at, to, note);
+        if (at == repeated) {
+            return refuse_text(at->name, note, "is set twice");
         }
+        TRY(node->kind == DOC_MAP ? put_pair(field, at, to, note)
+                                  : put_lone_name(field, at, to, note));
     }
-    return err;
+    return ERR_OK;
 }
 
 static enum err put_value(const struct shape_field *field, const struct doc *node, struct buf *to,
@@ -379,7 +391,7 @@ static enum err put_value(const struct shape_field *field, const struct doc *nod
 {
     switch (field->kind) {
     case SHAPE_TEXT:
-        return put_text(node, field->form, field->fault, field->most, to, note);
+        return put_text(node, rules_of(field), to, note);
     case SHAPE_SET:
         return put_set(field, node, to, note);
     case SHAPE_TEXTS:
@@ -399,18 +411,16 @@ static enum err put_field(const struct shape_field *field, const struct doc *nod
                           struct err_note *note)
 {
     struct writer w = writer_of(to);
-    write_u8(&w, field->number);
-    write_u16(&w, 0);
-    size_t begin = to->len;
-    enum err err = w.err == ERR_OK ? put_value(field, node, to, note) : w.err;
-    if (err != ERR_OK) {
-        return err;
+    const size_t value = shape_field_begin(field, &w);
+    w.err = w.err == ERR_OK ? put_value(field, node, to, note) : w.err;
+    shape_field_end(value, &w);
+    if (w.err == ERR_FULL) {
+        (void)err_note_set(note, ERR_BAD_INPUT,
+                           "\"%s\" makes this entry too large: the limit is %zu bytes when encoded",
+                           shape_standard_name(field), to->max);
+        return doc_refuse(node, note);
     }
-    if (to->len - begin > UINT16_MAX) {
-        return refuse(node, note, "the value is too large: the limit is 64 KiB");
-    }
-    put_u16(to->data + begin - 2, (uint16_t)(to->len - begin));
-    return ERR_OK;
+    return w.err;
 }
 
 enum err doc_row(const struct shape *shape, const struct doc *map, const char *but, struct buf *to,

@@ -11,7 +11,7 @@
 
 /* Serializes `map` and appends the row to `to`. `but` is an additional key that is allowed and
  * ignored because the caller handles it; it may be NULL. Returns ERR_BAD_INPUT with a note that
- * gives the line and column, or ERR_FULL if the buffer is full. */
+ * gives the line and column; also if the row exceeds the limit of the buffer. */
 ERR_CHECKED enum err doc_row(const struct shape *shape, const struct doc *map, const char *but,
                              struct buf *to, struct err_note *note);
 /* Checks that every key of `map` is in `known` and appears at most once. Otherwise returns

@@ -32,20 +32,13 @@ static enum err refuse(const struct doc *at, struct err_note *note, const char *
     return doc_refuse(at, note);
 }
 
-/* A program of before would not know what the row means. */
+/* Rejects a row that nodes at the cluster's feature level would not understand. */
 static enum err check_level(enum table_id table, const struct doc *node, struct bytes fields,
                             uint32_t level, struct err_note *note)
 {
-    const struct shape_field *newer = traffic_newer(table, fields, level);
-    if (newer == NULL) {
-        return ERR_OK;
-    }
-    (void)err_note_set(
-        note, ERR_BAD_INPUT,
-        "%s\"%s\" requires feature version %u, but the cluster is at %u: see \"flotilla status\"",
-        newer->was_fault != NULL ? "this value of " : "", shape_standard_name(newer), newer->level,
-        level);
-    return doc_refuse(node, note);
+    const struct shape *shape = table == TABLE_ROUTES ? &ROUTE_SHAPE : &POLICY_SHAPE;
+    return shape_check_level(shape, fields, level, note) == ERR_OK ? ERR_OK
+                                                                   : doc_refuse(node, note);
 }
 
 /* ---- what can never be ----------------------------------------------------------------------- */
@@ -155,21 +148,11 @@ static enum err read_object(enum table_id table, const struct doc *node, uint32_
     size_t begin = to->len;
     bool is_route = table == TABLE_ROUTES;
     TRY(is_route ? doc_check_allow(node, note) : doc_check_auth(node, note));
-    enum err err =
-        doc_row(is_route ? &ROUTE_SHAPE : &POLICY_SHAPE, node, is_route ? "id" : NULL, to, note);
-    if (err == ERR_FULL) {
-        (void)err_note_set(note, ERR_BAD_INPUT,
-                           "this entry is too large: the limit is %d bytes when encoded",
-                           SHAPE_BYTES_MAX);
-        return doc_refuse(node, note);
-    }
-    if (err != ERR_OK) {
-        return err;
-    }
+    TRY(doc_row(is_route ? &ROUTE_SHAPE : &POLICY_SHAPE, node, is_route ? "id" : NULL, to, note));
     struct bytes fields = bytes_from(buf_bytes(to), begin);
     arena_init(&scratch, CHUNK_BYTES, SCRATCH_BYTES_MAX);
-    err = is_route ? route_load(fields, &scratch, &route, &reason)
-                   : policy_load(fields, &scratch, &policy, &reason);
+    enum err err = is_route ? route_load(fields, &scratch, &route, &reason)
+                            : policy_load(fields, &scratch, &policy, &reason);
     err =
         err == ERR_OK ? check_level(table, node, fields, level, note) : refuse(node, note, reason);
     if (err == ERR_OK && is_route) {
