@@ -33,7 +33,7 @@ void gw_auth_refuse(struct gw_exchange *ex, enum gateway_reason reason, const ch
     struct buf challenge;
     buf_init(&challenge, CHALLENGE_MAX);
     if (gateway_reason_status(reason) == 401 || reason == GATEWAY_REASON_SCOPE_MISSING) {
-        CHECK_OK(write_challenge(ex->match.rule->auth, reason, &challenge)); /* names are short */
+        CHECK_OK(write_challenge(ex->guard->auth, reason, &challenge)); /* names are short */
     }
     ex->challenge = buf_bytes(&challenge);
     gw_exchange_refuse(ex, reason, detail);
@@ -88,7 +88,7 @@ static bool is_allowed(const struct shape_list *networks, struct bytes ip)
 
 bool gw_auth_admits_address(struct gw_exchange *ex)
 {
-    const struct traffic_rule *rule = ex->match.rule;
+    const struct traffic_rule *rule = ex->guard;
     if (is_allowed(&rule->route.allow, ex->ip) &&
         (rule->auth == NULL || is_allowed(&rule->auth->allow, ex->ip))) {
         return true;
@@ -149,7 +149,7 @@ static struct gw_identity *verify(struct gw_auth_ask *ask)
 
 bool gw_auth_verifies(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
 {
-    const struct traffic_rule *rule = ex->match.rule;
+    const struct traffic_rule *rule = ex->guard;
     struct gw_auth_ask ask = {.ex = ex, .policy = rule->auth, .head = head, .data = data};
     if (rule->auth == NULL && rule->route.auth.len > 0) {
         gw_exchange_refuse(ex, GATEWAY_REASON_AUTH_MISCONFIGURED,

@@ -266,6 +266,7 @@ void gw_exchange_route_again(struct gw_exchange *ex, const struct http1_head *he
     gw_table_unref(ex->table);
     ex->table = NULL;
     ex->match = (struct traffic_match){NULL, NULL};
+    ex->guard = NULL;
     ex->origin = (struct bytes){NULL, 0};
     route_and_enter(ex, head, data);
 }

@@ -93,7 +93,7 @@ void gw_identity_drop(const struct gw_exchange *ex, const struct http1_head *hea
         }
     }
     if (ex->identity != NULL) {
-        drop_for_policy(ex->match.rule->auth, head, data, drop);
+        drop_for_policy(ex->guard->auth, head, data, drop);
     }
 }
 

@@ -91,6 +91,9 @@ struct gw_exchange {
     struct gw_table *table;
     /* `match.rule` is NULL if the client addressed the service by name */
     struct traffic_match match;
+    /* The route whose `auth` and address lists are applied, or NULL. It is not `match.rule` if the
+     * request could reach a resource that another route protects. */
+    const struct traffic_rule *guard;
     /* the policy that applies; set together with `service` */
     const struct traffic_service *traffic;
     struct gw_out *request;     /* the rebuilt request head, kept after it is sent */
@@ -177,18 +180,19 @@ struct gw_exchange {
     bool retries_timeouts; /* see policy.retries_timeouts */
     uint8_t grpc_status;   /* enum grpc_status, if `has_grpc_status` */
     bool has_grpc_status;
-    bool grpc;          /* the request is a gRPC call */
-    bool multiplexed;   /* this attempt uses HTTP/2 */
-    bool verdict_due;   /* the breakers get this attempt's result when the call ends */
-    bool awaited_keys;  /* the request has waited for the keys of a token's issuer */
-    bool rate_taken;    /* the request has been counted against the route's rate limit */
-    bool takes_detour;  /* the next attempt goes to the next address of the same host name */
-    bool retries_spent; /* a retry was needed, but the retry budget was exhausted */
-    bool fallen;        /* the request was passed to the route's fallback service */
-    bool entered;       /* counts toward the service's limit of requests in flight */
-    bool long_lived;    /* the response is still open but no longer counts toward that limit */
-    bool event_stream;  /* see gw_is_event_stream */
-    bool keep_alive;    /* the client connection may be reused afterwards */
+    bool grpc;             /* the request is a gRPC call */
+    bool multiplexed;      /* this attempt uses HTTP/2 */
+    bool verdict_due;      /* the breakers get this attempt's result when the call ends */
+    bool awaited_keys;     /* the request has waited for the keys of a token's issuer */
+    bool rate_taken;       /* the request has been counted against the route's rate limit */
+    bool guard_rate_taken; /* the same for the rate limit of `guard` */
+    bool takes_detour;     /* the next attempt goes to the next address of the same host name */
+    bool retries_spent;    /* a retry was needed, but the retry budget was exhausted */
+    bool fallen;           /* the request was passed to the route's fallback service */
+    bool entered;          /* counts toward the service's limit of requests in flight */
+    bool long_lived;       /* the response is still open but no longer counts toward that limit */
+    bool event_stream;     /* see gw_is_event_stream */
+    bool keep_alive;       /* the client connection may be reused afterwards */
     bool http10;
     bool inside;    /* the client may address services by name */
     bool by_tls;    /* the client used HTTPS */

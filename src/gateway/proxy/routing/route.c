@@ -333,6 +333,7 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
             return false;
         }
         const bool is_guarded = route_is_guarded(&decision.match.rule->route);
+        ex->guard = is_guarded ? decision.match.rule : NULL;
         if (is_guarded && !gw_auth_admits_address(ex)) {
             return false;
         }
