@@ -61,6 +61,27 @@ async function settled(all, subject) {
 }
 
 const cases = {
+  async a_nak_counts_after_in_progress_at_every_node() {
+    const { jsm, js } = await stream("order");
+    const jobs = count(50);
+    await Promise.all(jobs.map((i) => js[0].publish("order.job", `${i}`)));
+    for (const [node, client] of js.entries()) {
+      await jsm.consumers.add("order", { durable_name: `w${node}`, ack_policy: "explicit", ack_wait: nanos(3600000) });
+      const repeated = new Set();
+      const worker = await (await client.consumers.get("order", `w${node}`)).consume({ callback: (m) => {
+        m.working();
+        if (m.redelivered) {
+          repeated.add(m.seq);
+          m.ack();
+        } else {
+          m.nak();
+        }
+      } });
+      await until(() => repeated.size === jobs.length, `all jobs of node ${node + 1} are delivered again`);
+      worker.stop();
+    }
+  },
+
   async messages_reach_other_nodes_in_order_with_headers() {
     const [a, b, c] = await clients();
     const subs = [b.subscribe("news.*.eu"), c.subscribe("news.>")];

@@ -3,6 +3,7 @@ rows = {
   'wire_blocks': {'args': [flotilla_exe, faultfs_lib]},
   'wire_full_queue': {'args': [flotilla_exe, faultfs_lib]},
   'wire_import_nats': {'timeout': 400},
+  'wire_nats_ack_order': {'tags': ['released'], 'timeout': 1200},
   'wire_nats_c': {'tags': ['smoke'], 'script': 'nats_clients_test.py', 'args': [flotilla_exe, 'c', wire_build],
     'depends': nats_c, 'timeout': 400},
   'wire_nats_consumers': {'tags': ['smoke']},

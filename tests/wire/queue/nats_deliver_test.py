@@ -17,6 +17,7 @@ from collections.abc import Callable
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 
+import limits
 import nats_rig
 import rig
 
@@ -580,6 +581,20 @@ def the_last_refusal_moves_a_message_into_the_dead_stream(s):
     same((first.subject, first.data), (f"$DEAD.{s.name}.c", b"1"))
     same(fields(first), {**{f"Flotilla-Dead-{name}": value for name, value in about.items()}, "Own": "mine"})
     same([fields(second)[f"Flotilla-Dead-{name}"] for name in ("Reason", "Detail")], ["terminated", "no such user"])
+
+
+@ours
+def a_reason_past_the_limit_says_that_it_was_shortened(s: Stream) -> None:
+    most = limits.value("ACK_REASON_MAX")
+    s.consumer(metadata={"dead_letter": "true"})
+    s.listen("ADVISORY.CONSUMER.MSG_TERMINATED")
+    s.put("1", "2")
+    s.pull("2")
+    note = f" [truncated: a reason may have at most {most} bytes]"
+    for seq, (msg, wanted) in enumerate(zip(s.take(2), ('"' * most, '"' * (most - len(note)) + note)), 1):
+        s.answer(msg, "+TERM " + '"' * (most + seq - 1))
+        same(s.advisory("ADVISORY.CONSUMER.MSG_TERMINATED")["reason"], wanted)
+        same(fields(s.message(f"{s.name}-dead", seq))["Flotilla-Dead-Detail"], wanted)
 
 
 @ours

@@ -30,6 +30,9 @@ void deliver_homes_changed(struct js_edge *edge);
 void deliver_on_pull(const struct js_request *request);
 void deliver_on_ack(const struct js_request *request);
 void deliver_on_flow(const struct js_request *request);
+/* Handles a home edge's response to an acknowledgement that this edge has forwarded. Returns false
+ * if `to` is not the reply subject of such an acknowledgement. */
+bool deliver_on_response(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
 
 struct dead_names {
     char name[STREAM_NAME_MAX + sizeof("-dead")];

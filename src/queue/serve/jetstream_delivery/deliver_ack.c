@@ -7,20 +7,27 @@
  * it would let a client that may publish to $JS.ACK.mine.> name any stream.
  *
  * An ack or +WPI is proposed by the edge thread that received it. NAK and TERM are forwarded to the
- * stream's home edge, which may have to write a dead letter. A client that requests a reply gets it
- * after the commit, and gets none if the outcome is unknown. Source: NATS ADR-15. */
+ * stream's home edge, which may have to write a dead letter; deliver_order.c keeps the two paths in
+ * order. A client that requests a reply gets it after the commit, and gets none if the outcome is
+ * unknown. Source: NATS ADR-15. */
+#include "clk/clk_now.h"
 #include "jetstream_delivery/deliver_priv.h"
 #include "jetstream_runtime/js_suspend.h"
 #include "mem/mem.h"
 #include "natsmsg/natsmsg_header.h"
 
+#include <stdio.h>
+
 enum {
     ACK_TOKENS = 9,
-    ACK_BODY_MAX = 8192,  /* longer bodies are truncated; a pull request of this size is rejected */
-    ACK_REASON_MAX = 1024 /* longer reasons are truncated */
+    /* Limit (bytes): The reason that a client gives when it terminates a message. A longer reason
+     * is shortened, and ends with a note that says so. */
+    ACK_REASON_MAX = 16 * 1024,
+    ACK_BODY_MAX = sizeof("+TERM ") - 1 + ACK_REASON_MAX
 };
 
-/* request->memo of an ack that changed nothing, and only needs its reply from the home edge */
+/* request->memo of an ack that changed nothing, and only needs its reply from the home edge. A
+ * higher value is the deadline of a forwarded NAK or TERM; feature level 3 sends 0 instead. */
 #define ACK_HAD_NO_EFFECT 1
 
 static uint8_t *ack_put_token(uint8_t *at, struct bytes token)
@@ -51,7 +58,7 @@ static uint64_t ack_delay_ms(struct bytes text)
     uint64_t delay_ms = 0;
     json_t *object = NULL;
     struct err_note note;
-    if (text.len == 0 || text.len > ACK_REASON_MAX) {
+    if (text.len == 0) {
         return 0;
     }
     if (text.data[0] != '{') {
@@ -89,7 +96,7 @@ static void ack_parse_body(struct bytes body, struct ack *ack)
         ack->kind = CONSUMER_OP_PROGRESS;
     } else if (ack_has_word(body, BYTES_LITERAL("+TERM"), &rest)) {
         ack->kind = CONSUMER_OP_TERM;
-        ack->of.reason = bytes_of(rest.data, rest.len < ACK_REASON_MAX ? rest.len : ACK_REASON_MAX);
+        ack->of.reason = rest;
     }
 }
 
@@ -136,16 +143,39 @@ static void ack_tell(struct js_edge *edge, const struct js_msg *msg,
     }
 }
 
-/* Completion callback for an ack that needs no reply. outcome->note holds the ack subject. */
+/* The callback data of an ack that needs no reply. */
+struct plain_note {
+    struct ack_order *order;
+    uint8_t subject[];
+};
+
 static void ack_on_plain(struct js_edge *edge, const struct js_outcome *outcome)
 {
+    const struct plain_note *note = (const void *)outcome->note.data;
     struct consumer_result result;
     if (outcome_result(outcome, &result) == ERR_OK && result.verdict == CONSUMER_DONE) {
         metric_add(&edge->counts.acked, 1);
         if (result.sampled_ms != 0) {
-            ack_tell(edge, &(struct js_msg){.subject = outcome->note}, &result);
+            const struct bytes subject = bytes_from(outcome->note, sizeof(*note));
+            ack_tell(edge, &(struct js_msg){.subject = subject}, &result);
         }
     }
+    order_on_completed(note->order);
+}
+
+/* Proposes an ack that needs no reply. If it is lost, the message is only delivered again. */
+static bool ack_propose_plain(const struct js_request *request, const struct address *address,
+                              struct consumer_op op, struct ack_order *order)
+{
+    const struct bytes subject = request->msg.subject;
+    enum err err = address_write(request->edge, address, op);
+    struct plain_note *note =
+        js_op_end_noted(request->edge, err, ack_on_plain, sizeof(*note) + subject.len, &err);
+    if (note != NULL) {
+        note->order = order;
+        memcpy(note->subject, subject.data, subject.len);
+    }
+    return note != NULL;
 }
 
 /* Replies to an ack that changed nothing. The reply depends on the consumer's ack policy, which the
@@ -190,6 +220,7 @@ struct ack_note {
     enum consumer_op_kind kind;
     uint64_t id; /* ID of the consumer whose outlet->refusals counts this NAK; 0 if none */
     struct address address;
+    struct ack_order *order;
 };
 
 static void ack_on_applied(struct js_edge *edge, const struct js_outcome *outcome)
@@ -215,10 +246,11 @@ static void ack_on_applied(struct js_edge *edge, const struct js_outcome *outcom
         js_answer_raw(note->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
     }
     mem_free(note->request);
+    order_on_completed(note->order);
 }
 
-void ack_propose(const struct js_request *request, const struct ack *ack,
-                 const struct address *address)
+bool ack_propose(const struct js_request *request, const struct ack *ack,
+                 const struct address *address, struct ack_order *order)
 {
     struct js_edge *edge = request->edge;
     const struct consumer_op op = {.kind = ack->kind,
@@ -226,9 +258,7 @@ void ack_propose(const struct js_request *request, const struct ack *ack,
                                    .consumer_seq = ack->of.consumer_seq,
                                    .delay_ms = ack->delay_ms};
     if (ack->kind == CONSUMER_OP_ACK && (request->msg.reply.len == 0 || ack->wants_next)) {
-        enum err err = address_propose(edge, address, op, ack_on_plain, request->msg.subject);
-        (void)err; /* a lost ack only causes a redelivery */
-        return;
+        return ack_propose_plain(request, address, op, order);
     }
     struct outlet *outlet = ack->kind == CONSUMER_OP_NAK ? outlet_at(edge, address) : NULL;
     /* The note is enlarged by the request's size, so that the retained request counts against the
@@ -238,15 +268,17 @@ void ack_propose(const struct js_request *request, const struct ack *ack,
         js_op_end_noted(edge, err, ack_on_applied, sizeof(*note) + js_request_size(request), &err);
     if (note == NULL) {
         js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
-        return;
+        return false;
     }
     *note = (struct ack_note){.request = js_request_keep(request),
                               .kind = ack->kind,
                               .id = outlet != NULL ? outlet->id : 0,
-                              .address = *address};
+                              .address = *address,
+                              .order = order};
     if (outlet != NULL && note->id != 0) {
         outlet->refusals++;
     }
+    return true;
 }
 
 static void ack_take(const struct js_request *request)
@@ -270,16 +302,13 @@ static void ack_take(const struct js_request *request)
         ack_pass_ineffective(request, stream->id);
         return;
     }
-    bool is_refusal = ack.kind == CONSUMER_OP_NAK || ack.kind == CONSUMER_OP_TERM;
-    if (is_refusal && request->home == NULL) {
-        js_home_pass(request, stream);
-        return;
-    }
-    if (!is_refusal || !burial_take(request, &ack, &address)) {
-        ack_propose(request, &ack, &address);
-    }
-    if (ack.wants_next) {
-        ticket_take(request, stream, ack.of.consumer, ack.next);
+    if (request->home == NULL) {
+        order_take(request, &ack, &address);
+    } else if (request->memo != 0 && clk_cluster_ms() > request->memo) {
+        /* The client's edge proposes it instead, or has done so and gone on to later acks. */
+        js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
+    } else if (!ack_is_for_home(&ack) || !burial_take(request, &ack, &address)) {
+        (void)ack_propose(request, &ack, &address, NULL);
     }
 }
 
@@ -289,6 +318,16 @@ void deliver_on_ack(const struct js_request *request)
 {
     struct js_request lean = *request;
     lean.msg.headers = (struct bytes){0};
-    lean.msg.data.len = lean.msg.data.len < ACK_BODY_MAX ? lean.msg.data.len : ACK_BODY_MAX;
+    uint8_t *body = NULL;
+    if (lean.msg.data.len > ACK_BODY_MAX) {
+        char note[64];
+        const size_t len = (size_t)snprintf(
+            note, sizeof(note), " [truncated: a reason may have at most %d bytes]", ACK_REASON_MAX);
+        body = mem_alloc(ACK_BODY_MAX);
+        memcpy(body, lean.msg.data.data, ACK_BODY_MAX - len);
+        memcpy(body + ACK_BODY_MAX - len, note, len);
+        lean.msg.data = bytes_of(body, ACK_BODY_MAX);
+    }
     ack_take(&lean);
+    mem_free(body);
 }

@@ -96,7 +96,7 @@ static void grave_free(struct js_edge *edge, struct grave *grave, bool has_faile
     }
     if (has_failed && grave->request != NULL) {
         const struct ack ack = grave_ack(grave);
-        ack_propose(grave->request, &ack, &grave->address);
+        (void)ack_propose(grave->request, &ack, &grave->address, NULL);
     }
     metric_add(&edge->counts.refused, has_failed);
     list_remove(&grave->link);

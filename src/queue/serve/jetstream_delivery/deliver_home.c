@@ -678,6 +678,7 @@ void deliver_open(struct js_edge *edge)
 void deliver_close(struct js_edge *edge)
 {
     struct deliver *deliver = edge->deliver;
+    orders_close(deliver);
     barriers_close(deliver);
     tickets_close(deliver);
     pulls_close(deliver);

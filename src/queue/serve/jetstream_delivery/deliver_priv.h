@@ -3,9 +3,8 @@
  *   the client's edge                      the group's home
  *   ticket (deliver_ticket.c) <--lane--> pull (deliver_pull.c) --+
  *   subscriber <------broker------------ push (deliver_push.c) --+-- outlet (deliver_outlet.c)
- *   ack (deliver_ack.c) --NAK, TERM----> grave (deliver_dead_letter.c) -+      | round
- *   (deliver_round.c)
- *          \--------------------------------> the log <-----------------+
+ *   ack (deliver_order.c) --NAK, TERM--> grave (deliver_dead_letter.c)   | round (deliver_round.c)
+ *          \--------------------------------> the log <------------------+
  *
  * Terms:
  *   home    the edge thread, on the group's leader, that serves the group's streams (js_home.h)
@@ -80,6 +79,12 @@ struct deliver {
     size_t ticket_bytes;
     uint64_t next_ticket;
     struct loop_timer resend;
+
+    /* State for the acknowledgements of this edge's own clients. */
+    struct map orders;     /* a struct ack_order per message with acknowledgements in flight */
+    uint32_t acks_waiting; /* number of acknowledgements that wait for earlier ones */
+    size_t kept_bytes;     /* memory of the waiting and the forwarded acknowledgements */
+    struct broker_gate kept_gate;
 
     /* State for the barriers of this edge's own clients. */
     struct broker_source source;
@@ -489,15 +494,36 @@ void barriers_settle(struct outlet *outlet);
 /* Passes all barriers of a push consumer that is about to be freed. */
 void barriers_drop(struct push *push);
 
+/* ---- deliver_order.c ------------------------------------------------------------------------- */
+
+struct ack_order;
+
+/* Accepts an acknowledgement from a client of this edge. Call it inside the broker's delivery
+ * callback. */
+void order_take(const struct js_request *request, const struct ack *ack,
+                const struct address *address);
+/* Call when an operation of ack_propose has completed. `order` may be NULL. */
+void order_on_completed(struct ack_order *order);
+/* Proposes the acknowledgements that were forwarded to `node`, after the lane to it was lost. */
+void orders_lost(struct deliver *deliver, raft_node_id node);
+void orders_close(struct deliver *deliver);
+
 /* ---- deliver_ack.c --------------------------------------------------------------------------- */
 
 /* Builds a message's ack subject in `dest` and returns a view of it. `numbers` holds the delivery
  * count, stream sequence, consumer sequence, timestamp and pending count. */
 struct bytes ack_subject(const struct outlet *outlet, const uint64_t numbers[ACK_NUMBERS],
                          uint8_t dest[ACK_SUBJECT_MAX]);
-/* Proposes the acknowledgement, and replies to the request after it is committed. */
-void ack_propose(const struct js_request *request, const struct ack *ack,
-                 const struct address *address);
+/* Proposes the acknowledgement. After the commit, replies to the request and calls
+ * order_on_completed for `order`. Returns false if nothing was proposed. */
+bool ack_propose(const struct js_request *request, const struct ack *ack,
+                 const struct address *address, struct ack_order *order);
+
+/* True if the stream's home edge handles the acknowledgement, since it may need a dead letter. */
+static inline bool ack_is_for_home(const struct ack *ack)
+{
+    return ack->kind == CONSUMER_OP_NAK || ack->kind == CONSUMER_OP_TERM;
+}
 
 /* ---- deliver_dead_letter.c ------------------------------------------------------------------- */
 

@@ -11,6 +11,7 @@
  *
  * Source: NATS ADR-13, and the responses of nats-server 2.9.10. */
 #include "jetstream_delivery/deliver_priv.h"
+#include "jetstream_runtime/js_suspend.h"
 #include "mem/mem.h"
 #include "natsmsg/natsmsg_header.h"
 
@@ -542,8 +543,22 @@ void ticket_take(const struct js_request *request, const struct js_stream *strea
     }
 }
 
-void deliver_on_pull(const struct js_request *request)
+static void take_pull(const struct js_request *request)
 {
     ticket_take(request, js_stream_named(request->edge, request->stream_name),
                 request->consumer_name, request->msg.data);
+}
+
+/* A NAK may be waiting for an earlier operation of this edge. The pull then waits for the same
+ * operations, so that it finds the message that the client has just given back. */
+void deliver_on_pull(const struct js_request *request)
+{
+    struct js_edge *edge = request->edge;
+    const struct js_stream *stream =
+        edge->deliver->acks_waiting > 0 ? js_stream_named(edge, request->stream_name) : NULL;
+    if (stream != NULL) {
+        js_hold_behind(request, stream->place, take_pull);
+    } else {
+        take_pull(request);
+    }
 }

@@ -9,7 +9,7 @@
 enum {
     ADVISORY_ID_LEN = 22,
     ADVISORY_SUBJECT_MAX = 64 + 2 * STREAM_NAME_MAX,
-    ADVISORY_BODY_MAX = 16 * 1024
+    ADVISORY_BODY_MAX = 128 * 1024 /* fits the longest reason of a TERM, with every byte escaped */
 };
 
 struct advisory {

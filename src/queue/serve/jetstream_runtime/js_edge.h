@@ -124,6 +124,8 @@ struct js_hooks {
     enum err (*home_open)(struct js_home *home);
     void (*home_close)(struct js_home *home);
     void (*homes_changed)(struct js_edge *edge);
+    /* deliver_on_response in deliver.h */
+    bool (*on_response)(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
 };
 
 struct js_edge {

@@ -49,7 +49,7 @@ void js_tell(struct js_edge *edge, struct bytes to, const struct js_msg *msg)
                                    .reply = msg->reply,
                                    .headers = msg->headers,
                                    .data = msg->data};
-    if (!js_survey_hear(edge, to, msg->data)) {
+    if (!js_survey_hear(edge, to, msg->data) && !edge->hooks->on_response(edge, to, msg)) {
         (void)broker_publish(edge->broker, NULL, &out);
     }
 }
