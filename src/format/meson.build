@@ -9,6 +9,7 @@ modules = [
   'lib/archive',
   'lib/decompress',
   'lib/doc',
+  'lib/idna',
   'lib/json_in',
   'lib/jwt',
   'lib/regex',

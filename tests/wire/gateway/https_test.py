@@ -99,6 +99,48 @@ def every_node_chooses_the_certificate_by_name():
     check("no such certificate" in run("certificate", "rm", "one.apps.example", expected=1), "it is gone")
 
 
+def a_client_without_sni_gets_a_default_certificate():
+    store("first", "*.a.example")
+    store("chosen", "*.xn--bcher-kva.example")
+    nameless = certificates.client(CA)
+    nameless.check_hostname = False
+    seen = [shown(node, None, nameless) for node in NODES]
+    check(seen == ["file", "first", "first"], f"{seen}")
+    check(secure(NODES[1], "127.0.0.1", nameless).status == 200, "the request is routed")
+    by_address = subprocess.run(["openssl", "s_client", "-connect", f"127.0.0.1:{TLS_PORTS[1]}", "-servername", "10.0.0.1"],
+                                stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60)
+    check("CN = first" in by_address.stdout, f"an address in SNI names no host: {by_address}")
+    said = run("gateway", "apply", "-f", "-", text=ROUTES + "certificates: {default: missing.example}")
+    check("certificates.default is missing.example, but" in said, said)
+    said = run("gateway", "apply", "-f", "-", text=ROUTES + "certificates: {default: www.Bücher.example}")
+    check("certificates.default is" not in said, said)
+    for node in NODES:
+        wait_until("the configured default is used", lambda n=node: {shown(n, host, nameless) for host in (None, "unknown.example")} == {"chosen"})
+    check(shown(NODES[0], "file.example") == "file", "a file that covers the name takes precedence")
+    run("gateway", "apply", "-f", "-", text=ROUTES)
+
+
+def international_host_names_are_converted_to_ascii():
+    files = issue("street", "xn--strae-oqa.example")
+    check("xn--strae-oqa.example" in run("certificate", "set", "Straße.example", "--cert", files["pem"], "--key", files["key"]), "the stored name")
+    route = "{match: ['https://STRAßE。example', '*.例え.example/ü/*'], cors: 'https://bücher.example:443', redirect: 'https://bu\u0308cher.example/new'}"
+    run("gateway", "apply", "-f", "-", text=ROUTES.replace("routes: [", f"routes: [{route}, "))
+    for _ in range(2):
+        run("route", "add", "--host", "пример.example", "--service", "web")
+    stored = run("route", "ls", "--json")
+    for text in ("xn--strae-oqa.example/*", "*.xn--r8jz45g.example/%C3%BC/*", '"https://xn--bcher-kva.example"', '"xn--bcher-kva.example"'):
+        check(text in stored, f"{text}: {stored}")
+    check(stored.count("xn--e1afmkfd.example/*") == 1, stored)
+    for words in (["http://пример.example:8080/"], ["/", "-H", "Host: пример.example"]):
+        wait_until("the route matches", lambda w=words: "Route xn-e1afmkfd.example handles" in run("route", "explain", "GET", *w))
+    for host in ("a／b.example", "ü\u00a0.example", "ü" * 70 + ".example", "-ü.example"):
+        said = run("gateway", "apply", "-f", "-", text=f"routes:\n  - {{match: '{host}', to: web}}", expected=1)
+        check("invalid international host name" in said and "2" in said, said)
+        check("invalid international host name" in run("route", "add", f"--host={host}", "--service", "web", expected=2), host)
+    check(rig.ask(NODES[0].http, "DELETE", "/v1/flotilla/certificates/stra%C3%9Fe.example").status == 200, "the API converts the name")
+    run("gateway", "apply", "-f", "-", text=ROUTES)
+
+
 def a_replacement_fails_no_handshake():
     store("round0", "shop.example")
     seen, stop = [], threading.Event()
@@ -271,6 +313,8 @@ def client_certificates_are_still_required():
 
 CASES = [
     every_node_chooses_the_certificate_by_name,
+    a_client_without_sni_gets_a_default_certificate,
+    international_host_names_are_converted_to_ascii,
     a_replacement_fails_no_handshake,
     unusable_certificates_are_rejected_with_the_cause,
     pem_files_may_be_saved_or_pasted_in_other_ways,

@@ -2,6 +2,7 @@
  * status`, and the warning about hosts that get no certificate. */
 #include "certificate/certificate.h"
 #include "file/file.h"
+#include "gateway_api/gateway_api.h"
 #include "gateway_cli/gateway_cli.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
@@ -10,7 +11,6 @@
 #include "text/text.h"
 #include "tls/tls_identity.h"
 
-#include <ctype.h>
 #include <stdio.h>
 
 #define CERTIFICATES "/v1/flotilla/certificates"
@@ -83,29 +83,51 @@ static void check_hosts(struct host_check *check, const json_t *match)
     }
 }
 
+static void check_default(const struct host_check *check, struct bytes name)
+{
+    uint8_t room[CERTIFICATE_NAME_MAX];
+    if (name.len > 0 && !is_settled(check, name) &&
+        !is_settled(check, certificate_wildcard_of(name, room))) {
+        (void)client_fail(check->client, CLIENT_OK,
+                          "warning: certificates.default is %.*s, but no certificate is stored for "
+                          "that name yet; the setting has no effect until there is one",
+                          BYTES_PRINT(name));
+    }
+}
+
+static void check_routes(struct host_check *check)
+{
+    json_t *all = try_get(check->client, "/v1/flotilla/routes?stale");
+    JSON_IN_FOREACH (route, json_object_get(all, "routes")) {
+        if (strcmp(client_text(route, "scheme"), "http") != 0) {
+            check_hosts(check, json_object_get(route, "match"));
+        }
+    }
+    json_decref(all);
+}
+
 void cli_warn_of_certificates(const struct client *client, const json_t *match)
 {
     json_t *gateway = try_get(client, "/v1/flotilla/gateway?stale");
     const json_t *section = json_object_get(json_object_get(gateway, "defaults"), "certificates");
     const struct bytes directory = bytes_of_str(client_text(section, "directory"));
-    if (directory.len == 0 && client_text(section, "email")[0] == '\0') {
-        json_decref(gateway);
-        return;
-    }
-    struct host_check check = {client, directory.len == 0 || renewal_is_public_ca(directory),
-                               json_object(), 0};
-    json_t *stored = try_get(client, CERTIFICATES "?stale");
-    json_t *all = match == NULL ? try_get(client, "/v1/flotilla/routes?stale") : NULL;
+    const bool has_acme = directory.len > 0 || client_text(section, "email")[0] != '\0';
+    struct host_check check = {.client = client,
+                               .is_public_ca =
+                                   directory.len == 0 || renewal_is_public_ca(directory),
+                               .settled = json_object()};
+    json_t *stored = section != NULL ? try_get(client, CERTIFICATES "?stale") : NULL;
     JSON_IN_FOREACH (row, json_object_get(stored, "certificates")) {
         (void)json_object_set(check.settled, client_text(row, "name"), json_true());
     }
-    check_hosts(&check, match);
-    JSON_IN_FOREACH (route, json_object_get(all, "routes")) {
-        if (strcmp(client_text(route, "scheme"), "http") != 0) {
-            check_hosts(&check, json_object_get(route, "match"));
-        }
+    if (match == NULL) {
+        check_default(&check, bytes_of_str(client_text(section, "default")));
     }
-    json_decref(all);
+    if (has_acme && match != NULL) {
+        check_hosts(&check, match);
+    } else if (has_acme) {
+        check_routes(&check);
+    }
     json_decref(stored);
     json_decref(check.settled);
     json_decref(gateway);
@@ -185,17 +207,14 @@ enum err cli_certificates_add_status(const struct client *client, struct buf *to
 
 /* ---- setting and removing -------------------------------------------------------------------- */
 
-/* Builds the request target for a name, and writes the name in lower case to `name`. */
+/* Builds the request target for a name, and writes the name as it is stored to `name`. */
 static int certificate_target(const struct cli_work *work, struct bytes given,
                               char name[CERTIFICATE_NAME_MAX + 1], char *target)
 {
-    const bool fits = bytes_to_cstr(given, name, CERTIFICATE_NAME_MAX + 1) == ERR_OK;
-    for (size_t i = 0; fits && i < given.len; i++) {
-        name[i] = (char)tolower((unsigned char)name[i]);
-    }
-    return fits && certificate_name_is_valid(bytes_of(name, given.len))
+    struct err_note note = {{0}};
+    return api_certificate_name(given, name, &note) == ERR_OK
                ? cli_target(work, CERTIFICATES "/", name, "", target)
-               : cli_usage(work->call, CERTIFICATE_NAME_RULE);
+               : cli_usage(work->call, "%s", note.text);
 }
 
 static int append_pem_file(const struct cli_work *work, const char *path, struct buf *pem)

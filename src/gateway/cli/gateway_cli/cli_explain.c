@@ -1,6 +1,8 @@
 /* flotilla route explain: a request's way through the gateway, step by step. The server decides;
  * here the request's head is made, and the answer is told. */
 #include "gateway_cli/gateway_cli.h"
+#include "idna/idna.h"
+#include "text/text.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -22,9 +24,17 @@ static bool names_host(const struct flag_texts *headers)
     return false;
 }
 
+/* Appends a Host header, with an international name in the form that clients send. */
+static enum err write_host(struct bytes host, struct buf *to, struct err_note *note)
+{
+    TRY(buf_append(to, BYTES_LITERAL("Host: ")));
+    TRY(idna_to_ascii(text_trim(host), to, note));
+    return buf_append(to, BYTES_LITERAL("\r\n"));
+}
+
 /* METHOD PATH, and the host of the URL unless a header names one. Without any host it is a request
  * of HTTP/1.0, which may have none. */
-static enum err write_head(const struct cli_work *work, struct buf *to)
+static enum err write_head(const struct cli_work *work, struct buf *to, struct err_note *note)
 {
     const struct flag_texts *headers = &gateway_options(work)->headers;
     struct bytes rest = bytes_of_str(work->words.at[1]);
@@ -39,10 +49,12 @@ static enum err write_head(const struct cli_work *work, struct buf *to)
     enum err err = buf_printf(to, "%s %.*s HTTP/1.%d\r\n", work->words.at[0], BYTES_PRINT(path),
                               named || host.len > 0 ? 1 : 0);
     if (err == ERR_OK && !named && host.len > 0) {
-        err = buf_printf(to, "Host: %.*s\r\n", BYTES_PRINT(host));
+        err = write_host(host, to, note);
     }
     for (size_t i = 0; i < headers->count && err == ERR_OK; i++) {
-        err = buf_printf(to, "%s\r\n", headers->at[i]);
+        err = strncasecmp(headers->at[i], "host:", 5) == 0
+                  ? write_host(bytes_of_str(headers->at[i] + 5), to, note)
+                  : buf_printf(to, "%s\r\n", headers->at[i]);
     }
     return err == ERR_OK ? buf_append(to, BYTES_LITERAL("\r\n")) : err;
 }
@@ -287,7 +299,10 @@ int cli_route_explain(const struct cli_call *call)
     bool by_tls = strncasecmp(work.words.at[1], "https://", 8) == 0;
     const char *target = by_tls ? "/v1/flotilla/explain?https" : "/v1/flotilla/explain";
     buf_init(&head, HEAD_MAX);
-    code = write_head(&work, &head) == ERR_OK
+    struct err_note note = {{0}};
+    const enum err err = write_head(&work, &head, &note);
+    code = err == ERR_BAD_INPUT ? cli_usage(call, "%s", note.text)
+           : err == ERR_OK
                ? client_ask_json(&work.client, HTTP1_METHOD_POST, bytes_of_str(target),
                                  buf_bytes(&head), &answer)
                : cli_usage(call,

@@ -1,6 +1,7 @@
 /* flotilla route: single routes, over /v1/flotilla/routes. */
 #include "gateway_cli/gateway_cli.h"
 #include "grid/grid.h"
+#include "idna/idna.h"
 #include "route/route.h"
 #include "text/text.h"
 #include "json/json_out.h"
@@ -80,7 +81,7 @@ int cli_route_ls(const struct cli_call *call)
 
 /* HOST/PATH and a star, which the path may have already; "*" is every host, which has no name. */
 static enum err print_match(const struct gateway_cli_options *options, struct bytes host,
-                            struct buf *to)
+                            struct buf *to, struct err_note *note)
 {
     struct bytes path = bytes_of_str(options->path);
     path.len -= path.len > 1 && bytes_eq_str(bytes_from(path, path.len - 2), "/*") ? 1 : 0;
@@ -89,8 +90,8 @@ static enum err print_match(const struct gateway_cli_options *options, struct by
     buf_clear(to);
     const char *last = strrchr(options->path, '/');
     bool has_suffix = last != NULL && last[1] == '*' && last[2] != '\0';
-    return buf_printf(to, "%.*s%.*s%s", BYTES_PRINT(host), BYTES_PRINT(path),
-                      has_suffix ? "" : "/*");
+    TRY(idna_to_ascii(host, to, note));
+    return buf_printf(to, "%.*s%s", BYTES_PRINT(path), has_suffix ? "" : "/*");
 }
 
 /* "orders", or "orders=90,orders-v2=10" with weights. */
@@ -130,18 +131,19 @@ static int encode_route(const struct cli_work *work, const char *id, struct buf 
     struct bytes rest = bytes_of_str(options->host);
     struct buf text;
     struct json_out out;
+    struct err_note note = {{0}};
     uint8_t made[ROUTE_ID_MAX];
     buf_init(&text, BODY_MAX);
     json_out_init(&out, to, false);
     json_out_object(&out);
-    enum err err = print_match(options, bytes_of(rest.data, bytes_find(rest, ',')), &text);
+    enum err err = print_match(options, bytes_of(rest.data, bytes_find(rest, ',')), &text, &note);
     json_out_field_bytes(&out, "id",
                          id != NULL ? bytes_of_str(id) : route_id_made(buf_bytes(&text), made));
     json_out_key(&out, "match");
     json_out_array(&out);
     do {
         size_t comma = bytes_find(rest, ',');
-        err = err == ERR_OK ? print_match(options, bytes_of(rest.data, comma), &text) : err;
+        err = err == ERR_OK ? print_match(options, bytes_of(rest.data, comma), &text, &note) : err;
         json_out_bytes(&out, buf_bytes(&text));
         rest = bytes_from(rest, comma < rest.len ? comma + 1 : comma);
     } while (rest.len > 0);
@@ -149,7 +151,8 @@ static int encode_route(const struct cli_work *work, const char *id, struct buf 
     int code = encode_service(work, &out);
     json_out_object_end(&out);
     buf_done(&text);
-    return code != CLIENT_OK ? code
+    return code != CLIENT_OK      ? code
+           : err == ERR_BAD_INPUT ? cli_usage(work->call, "--host: %s", note.text)
            : err == ERR_OK && out.err == ERR_OK
                ? CLIENT_OK
                : cli_usage(work->call, "the route is too long: the limit is %d KiB of JSON",

@@ -5,6 +5,7 @@
 #include "policy/policy.h"
 
 #include "auth_policy/auth_set.h"
+#include "certificate/certificate.h"
 #include "map/map.h"
 #include "route/route.h"
 #include "route/route_error_page.h"
@@ -98,6 +99,13 @@ static const char *directory_fault(struct bytes url)
                : "expected the URL of an ACME directory, such as https://ca.example/directory";
 }
 
+static const char *certificate_name_fault(struct bytes name)
+{
+    return certificate_name_is_valid(name)
+               ? NULL
+               : "expected a host name such as shop.example.com or *.example.com";
+}
+
 const char *const POLICY_GATEWAY_WIDE[POLICY_GATEWAY_WIDE_MAX + 1] = {"auth", "certificates"};
 
 /* clang-format off */
@@ -185,6 +193,8 @@ static const struct shape_field CERTIFICATES_FIELDS[] = {
      .most = UINT64_C(730) * 86400000, .at = offsetof(struct certificates_cfg, hsts)},
     {.name = "redirect", .number = 5, .kind = SHAPE_FLAG,
      .at = offsetof(struct certificates_cfg, redirect)},
+    {.name = "default", .number = 6, .level = 4, .kind = SHAPE_TEXT, .form = SHAPE_LOWER,
+     .fault = certificate_name_fault, .at = offsetof(struct certificates_cfg, default_name)},
 };
 static const struct shape CERTIFICATES = SHAPE_OF(CERTIFICATES_FIELDS);
 

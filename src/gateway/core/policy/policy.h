@@ -51,6 +51,12 @@ enum policy_buffer {
     POLICY_BUFFER_NEVER
 };
 
+/* The ACME challenge for hosts that are not wildcards. */
+enum policy_challenge {
+    POLICY_CHALLENGE_HTTP,
+    POLICY_CHALLENGE_DNS
+};
+
 /* How the gateway obtains certificates and uses HTTPS. Set only in the policy for all services. */
 struct certificates_cfg {
     struct bytes email;     /* contact address of the ACME account */
@@ -58,6 +64,12 @@ struct certificates_cfg {
     struct bytes ca_pem;    /* CA certificates of the ACME server; empty for the node's CAs */
     clk_ns hsts;            /* max-age of Strict-Transport-Security; 0 for no such header */
     bool redirect;          /* redirect HTTP to HTTPS for hosts that have a certificate */
+    uint8_t challenge;      /* enum policy_challenge */
+    /* The host whose certificate a client gets if nothing covers the name that it requests. */
+    struct bytes default_name;
+    /* External account binding: the CA's key ID, and a reference to the secret with the MAC key. */
+    struct bytes eab_key_id;
+    struct bytes eab_hmac_key;
 };
 
 /* The TCP port that the gateway routes to a service. */

@@ -209,7 +209,7 @@ static enum err read_policy(struct reading *reading, struct doc *node, struct by
         }
     }
     buf_clear(&reading->fields);
-    enum err err = doc_written_service(node, reading->tree);
+    enum err err = doc_written_service(node, reading->tree, reading->note);
     if (err == ERR_OK) {
         err = read_object(TABLE_POLICIES, node, reading->level, &reading->fields, reading->note);
     }
@@ -257,7 +257,7 @@ static enum err read_route(struct reading *reading, struct doc *node)
     uint8_t made[ROUTE_ID_MAX];
     buf_clear(&reading->fields);
     reading->drops_scheme = doc_written_drops_scheme(node, "match");
-    enum err err = doc_written_route(node, reading->tree);
+    enum err err = doc_written_route(node, reading->tree, reading->note);
     if (err == ERR_OK) {
         err = read_object(TABLE_ROUTES, node, reading->level, &reading->fields, reading->note);
     }
@@ -377,7 +377,7 @@ enum err doc_route(struct bytes text, struct bytes id, uint32_t level, struct bu
         err = refuse(given, note, "\"id\" does not match the route id in the request");
     }
     if (err == ERR_OK) {
-        err = doc_written_route(root, &tree);
+        err = doc_written_route(root, &tree, note);
     }
     if (err == ERR_OK) {
         err = read_object(TABLE_ROUTES, root, level, ret_fields, note);

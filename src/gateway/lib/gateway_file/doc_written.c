@@ -10,6 +10,7 @@
  *   upstreams: http://app:8080/         app:8080
  *   to: orders=90, orders-v2=10         {orders: 90, orders-v2: 10}
  *   match: https://shop.example/a b     shop.example/a%20b
+ *   match: bücher.example               xn--bcher-kva.example, also in other host names
  *   redirect: https://shop.example/new  {scheme: https, host: shop.example, path: /new}
  *   cors: on, sticky: on                {origins: "*"}, flotilla
  *   log: off, slow_start: off           0%, 0s
@@ -26,6 +27,7 @@
 #include "gateway_file/doc_written.h"
 
 #include "breaker/breaker.h"
+#include "idna/idna.h"
 #include "text/text.h"
 
 #include <string.h>
@@ -38,6 +40,8 @@ enum {
 struct writing {
     struct arena *tree;
     bool full;
+    struct err_note *note;
+    enum err err; /* of the first value that was rejected */
 };
 
 typedef void write_fn(struct writing *w, struct doc *value);
@@ -173,6 +177,22 @@ static bool has_scheme(struct bytes *text, const char *scheme)
     bool has = text->len > begin.len && bytes_eq_nocase(bytes_of(text->data, begin.len), begin);
     *text = has ? bytes_from(*text, begin.len) : *text;
     return has;
+}
+
+/* Converts an international host name in `value`, which may be NULL, to ASCII. */
+static void write_host(struct writing *w, struct doc *value)
+{
+    if (value == NULL || !is_text(value) || w->err != ERR_OK) {
+        return;
+    }
+    struct buf ascii;
+    buf_init(&ascii, value->text.len + ADDRESS_MAX);
+    if (idna_to_ascii(value->text, &ascii, w->note) != ERR_OK) {
+        w->err = doc_refuse(value, w->note);
+    } else if (!bytes_eq(buf_bytes(&ascii), value->text)) {
+        set_text(w, value, buf_bytes(&ascii));
+    }
+    buf_done(&ascii);
 }
 
 /* ---- services -------------------------------------------------------------------------------- */
@@ -366,6 +386,7 @@ static enum err escape(struct bytes path, struct buf *to)
 
 static void write_place(struct writing *w, struct doc *value)
 {
+    write_host(w, value);
     struct bytes text = value->text;
     if (!has_scheme(&text, "http://")) {
         (void)has_scheme(&text, "https://");
@@ -503,6 +524,7 @@ static void write_names(struct writing *w, struct doc *value)
  * slash and without the scheme's default port. */
 static void write_origin(struct writing *w, struct doc *value)
 {
+    write_host(w, value);
     struct bytes text = value->text;
     struct bytes rest = text;
     struct bytes port =
@@ -548,6 +570,7 @@ static void write_fallback(struct writing *w, struct doc *value)
 
 static void write_redirect(struct writing *w, struct doc *value)
 {
+    write_host(w, is_text(value) ? value : value_of(value, "host"));
     struct bytes text = value->text;
     bool tls = has_scheme(&text, "https://");
     bool url = tls || has_scheme(&text, "http://");
@@ -585,9 +608,10 @@ static bool is_left_out(const struct doc *value)
     return false;
 }
 
-static enum err write_all(struct doc *map, struct arena *tree, const struct way *ways, size_t count)
+static enum err write_all(struct doc *map, struct arena *tree, const struct way *ways, size_t count,
+                          struct err_note *note)
 {
-    struct writing w = {.tree = tree};
+    struct writing w = {.tree = tree, .note = note};
     struct doc **end = &map->first;
     while (map->kind == DOC_MAP && *end != NULL) {
         struct doc *at = *end;
@@ -603,10 +627,10 @@ static enum err write_all(struct doc *map, struct arena *tree, const struct way 
         }
         end = &at->next;
     }
-    return w.full ? ERR_TOO_LARGE : ERR_OK;
+    return w.full ? ERR_TOO_LARGE : w.err;
 }
 
-enum err doc_written_route(struct doc *route, struct arena *tree)
+enum err doc_written_route(struct doc *route, struct arena *tree, struct err_note *note)
 {
     static const struct way ways[] = {
         {"match", write_match},         {"to", write_to},         {"redirect", write_redirect},
@@ -614,7 +638,7 @@ enum err doc_written_route(struct doc *route, struct arena *tree)
         {"fallback", write_fallback},   {"methods", write_names}, {"request", write_changes},
         {"response", write_changes},    {"buffer", write_buffer},
     };
-    return write_all(route, tree, ways, COUNT_OF(ways));
+    return write_all(route, tree, ways, COUNT_OF(ways), note);
 }
 
 static void write_tcp(struct writing *w, struct doc *value)
@@ -625,14 +649,28 @@ static void write_tcp(struct writing *w, struct doc *value)
     write_names(w, value_of(value, "allow"));
 }
 
-enum err doc_written_service(struct doc *service, struct arena *tree)
+static void write_certificates(struct writing *w, struct doc *value)
+{
+    write_host(w, value_of(value, "default"));
+}
+
+enum err doc_written_service(struct doc *service, struct arena *tree, struct err_note *note)
 {
     static const struct way ways[] = {
-        {"upstreams", write_upstreams}, {"at", write_upstreams}, {"breaker", write_breaker},
-        {"retries", write_retries},     {"limit", write_limit},  {"hash", write_hash},
-        {"sticky", write_sticky},       {"tls", write_tls},      {"tcp", write_tcp},
-        {"log", write_share},           {"trace", write_share},  {"slow_start", write_slow_start},
+        {"upstreams", write_upstreams},
+        {"at", write_upstreams},
+        {"breaker", write_breaker},
+        {"retries", write_retries},
+        {"limit", write_limit},
+        {"hash", write_hash},
+        {"sticky", write_sticky},
+        {"tls", write_tls},
+        {"tcp", write_tcp},
+        {"log", write_share},
+        {"trace", write_share},
+        {"slow_start", write_slow_start},
         {"buffer", write_buffer},
+        {"certificates", write_certificates},
     };
     struct writing w = {.tree = tree};
     struct doc *upstreams = value_of(service, "upstreams");
@@ -643,7 +681,7 @@ enum err doc_written_service(struct doc *service, struct arena *tree)
             add_named(&w, service, "tls", BYTES_LITERAL("true"));
         }
     }
-    return write_all(service, tree, ways, COUNT_OF(ways));
+    return write_all(service, tree, ways, COUNT_OF(ways), note);
 }
 
 /* ---- service files --------------------------------------------------------------------------- */
@@ -730,7 +768,7 @@ static void write_rollout(struct writing *w, struct doc *value)
     }
 }
 
-enum err doc_written_manifest(struct doc *file, struct arena *tree)
+enum err doc_written_manifest(struct doc *file, struct arena *tree, struct err_note *note)
 {
     static const struct way ways[] = {
         {"route", write_match},   {"env", write_variables},   {"needs", split_all},
@@ -739,7 +777,7 @@ enum err doc_written_manifest(struct doc *file, struct arena *tree)
         {"scale", write_scale},   {"rollout", write_rollout}, {"build", write_build},
         {"static", write_static},
     };
-    return write_all(file, tree, ways, COUNT_OF(ways));
+    return write_all(file, tree, ways, COUNT_OF(ways), note);
 }
 
 enum err doc_written_parse(struct bytes text, struct arena *tree, struct doc **ret_root,

@@ -12,10 +12,14 @@
 ERR_CHECKED enum err doc_written_parse(struct bytes text, struct arena *tree, struct doc **ret_root,
                                        struct err_note *note);
 /* Normalize, in place, the values of a route, a gateway service or a service file. `tree` is the
- * arena that holds the document. They return ERR_TOO_LARGE if the arena is full. */
-ERR_CHECKED enum err doc_written_route(struct doc *route, struct arena *tree);
-ERR_CHECKED enum err doc_written_service(struct doc *service, struct arena *tree);
-ERR_CHECKED enum err doc_written_manifest(struct doc *file, struct arena *tree);
+ * arena that holds the document. They return ERR_TOO_LARGE if the arena is full, and ERR_BAD_INPUT
+ * with a note for an invalid international host name. */
+ERR_CHECKED enum err doc_written_route(struct doc *route, struct arena *tree,
+                                       struct err_note *note);
+ERR_CHECKED enum err doc_written_service(struct doc *service, struct arena *tree,
+                                         struct err_note *note);
+ERR_CHECKED enum err doc_written_manifest(struct doc *file, struct arena *tree,
+                                          struct err_note *note);
 /* True if a route or a service file, before it is normalized, has a URL scheme in the patterns
  * under `key`, but no key `scheme`. */
 bool doc_written_drops_scheme(const struct doc *route, const char *key);

@@ -4,6 +4,7 @@
 
 #include "clk/clk_now.h"
 #include "mem/mem.h"
+#include "net/net.h"
 #include "proxy_headers/reply.h"
 #include "proxy_io/downstream.h"
 #include "proxy_state/exchange.h"
@@ -89,7 +90,8 @@ static int rank_of(const struct gateway_host *host, clk_ms now_ms)
     return 1 + (host->not_after_ms > now_ms ? 2 : 0) + (host->is_manual ? 1 : 0);
 }
 
-static const struct tls_identity *identity_of(const struct gateway_hosts *hosts, struct bytes name)
+const struct tls_identity *gateway_hosts_identity(const struct gateway_hosts *hosts,
+                                                  struct bytes name)
 {
     uint8_t room[CERTIFICATE_NAME_MAX];
     const clk_ms now_ms = clk_wall_ms();
@@ -100,10 +102,22 @@ static const struct tls_identity *identity_of(const struct gateway_hosts *hosts,
     return best != NULL ? best->identity : NULL;
 }
 
-const struct tls_identity *gateway_edge_identity(void *edge, struct bytes name)
+/* Without a configured default, a client that requests an unknown host gets no certificate. RFC
+ * 6066 forbids an address in SNI, but some clients send the address to which they connect. */
+const struct tls_identity *gateway_edge_identity(void *edge, struct bytes name,
+                                                 enum tls_identity_need need)
 {
     uint8_t room[CERTIFICATE_NAME_MAX];
-    return identity_of(((struct gateway_edge *)edge)->table->hosts, normal_host(name, room));
+    struct net_addr addr;
+    const struct gateway_hosts *hosts = ((struct gateway_edge *)edge)->table->hosts;
+    if (hosts == NULL || need == TLS_IDENTITY_FOR_NAME) {
+        return gateway_hosts_identity(hosts, normal_host(name, room));
+    }
+    if (hosts->configured_default != NULL || need != TLS_IDENTITY_LAST_RESORT) {
+        return hosts->configured_default;
+    }
+    const bool names_no_host = name.len == 0 || net_addr_make(name, 0, &addr) == ERR_OK;
+    return names_no_host && hosts->first != NULL ? hosts->first->identity : NULL;
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -168,7 +182,7 @@ static bool has_https(const struct gateway_hosts *hosts, const struct traffic_ru
     const struct bytes name = http1_span_bytes(asked->head->host_name, asked->data);
     return !asked->by_tls && hosts->https_port != 0 &&
            (rule == NULL || rule->route.scheme != ROUTE_SCHEME_HTTP) &&
-           identity_of(hosts, normal_host(name, room)) != NULL;
+           gateway_hosts_identity(hosts, normal_host(name, room)) != NULL;
 }
 
 bool gw_https_would_redirect(const struct gateway_hosts *hosts, const struct traffic_rule *rule,

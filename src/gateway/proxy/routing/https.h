@@ -31,6 +31,10 @@ struct gateway_host {
 struct gateway_hosts {
     struct map map;
     char thumbprint[CERTIFICATE_THUMBPRINT_BYTES]; /* of the ACME account, if a host is ordered */
+    /* The certificate that `certificates.default` selects, or NULL. Borrowed from `map`. */
+    const struct tls_identity *configured_default;
+    /* The first certificate by name that has not expired, or else the first; NULL if none loads. */
+    const struct gateway_host *first;
     uint16_t https_port; /* port of this node's TLS listener; 0 to send no redirects */
 };
 
@@ -40,6 +44,10 @@ struct gateway_host *gateway_hosts_find(const struct gateway_hosts *hosts, struc
 struct gateway_host *gateway_hosts_add(struct gateway_hosts *hosts, struct bytes name);
 /* Accepts NULL. */
 void gateway_hosts_free(struct gateway_hosts *hosts);
+
+/* Returns the best certificate for a name in lower case, or NULL. `hosts` may be NULL. */
+const struct tls_identity *gateway_hosts_identity(const struct gateway_hosts *hosts,
+                                                  struct bytes name);
 
 /* Chooses the certificate for a handshake. `edge` is the struct gateway_edge. */
 tls_identity_find_fn gateway_edge_identity;

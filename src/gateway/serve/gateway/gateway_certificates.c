@@ -17,8 +17,8 @@
 
 /* A key becomes readable without a change of its row when the node gets the right cluster
  * secret. */
-#define RETRY_UNUSABLE CLK_S(5)
-#define CHECK_EXPIRY   CLK_S(3600)
+#define RETRY_UNUSABLE  CLK_S(5)
+#define CHECK_EXPIRY_MS (UINT64_C(3600) * 1000)
 
 struct hosts_build {
     struct gateway_certificates *all;
@@ -44,6 +44,23 @@ static enum err load_identity(struct certificate_keys *keys, const struct certif
     return err;
 }
 
+/* Rows arrive in the order of their names, so all nodes choose the same default certificate. The
+ * choice is repeated when a certificate expires. */
+static void consider_as_default(const struct hosts_build *build, const struct gateway_host *host)
+{
+    const struct gateway_host *first = build->hosts->first;
+    const clk_ms now_ms = clk_wall_ms();
+    if (host->identity != NULL && (first == NULL || (first->state == CERTIFICATE_EXPIRED &&
+                                                     host->state != CERTIFICATE_EXPIRED))) {
+        build->hosts->first = host;
+    }
+    if (host->state != CERTIFICATE_EXPIRED) {
+        const clk_ms left_ms = host->not_after_ms - min_u64(host->not_after_ms, now_ms);
+        build->all->again_in =
+            min_u64(build->all->again_in, CLK_MS(min_u64(left_ms + 1, CHECK_EXPIRY_MS)));
+    }
+}
+
 static enum err add_certificate(void *context, const struct certificate *row)
 {
     const struct hosts_build *build = context;
@@ -62,7 +79,7 @@ static enum err add_certificate(void *context, const struct certificate *row)
     if (is_known && old->identity != NULL) {
         host->identity = tls_identity_share(old->identity);
     } else if (load_identity(build->all->keys, row, &host->identity, &note) != ERR_OK) {
-        build->all->again_in = RETRY_UNUSABLE;
+        build->all->again_in = min_u64(build->all->again_in, RETRY_UNUSABLE);
         if (!is_known) {
             log_event(LOG_CERTIFICATE_UNUSABLE, "name=%s detail=%s", host->name, note.text);
         }
@@ -72,6 +89,7 @@ static enum err add_certificate(void *context, const struct certificate *row)
         text_utc(row->not_after_ms, date);
         log_event(LOG_CERTIFICATE_EXPIRING, "name=%s not_after=%s", host->name, date);
     }
+    consider_as_default(build, host);
     return ERR_OK;
 }
 
@@ -109,8 +127,9 @@ enum err gateway_certificates_build(struct gateway_certificates *all, struct tab
     struct gateway_hosts *hosts = mem_alloc(sizeof(*hosts));
     struct hosts_build build = {all, all->newest != NULL ? all->newest->hosts : NULL, hosts};
     hosts->https_port = policy->certificates.redirect ? all->https_port : 0;
-    all->again_in = CHECK_EXPIRY;
+    all->again_in = CLK_MS(CHECK_EXPIRY_MS);
     const enum err err = certificate_each(txn, add_certificate, &build);
+    hosts->configured_default = gateway_hosts_identity(hosts, policy->certificates.default_name);
     if (account.chain.len > 0 && policy_acme_directory(policy).len > 0) {
         bytes_copy(hosts->thumbprint, account.chain);
         mark_ordered(hosts, traffic, renewal_is_public_ca(policy_acme_directory(policy)));

@@ -6,10 +6,13 @@
 #include "certificate_keys/certificate_keys.h"
 #include "clk/clk_now.h"
 #include "gateway_api/gateway_api.h"
+#include "idna/idna.h"
 #include "log/log.h"
 #include "secret_box/secret_box.h"
 #include "text/text.h"
 #include "tls/tls_identity.h"
+
+#include <ctype.h>
 
 static const char *const STATE_NAMES[] = {[CERTIFICATE_PENDING] = "pending",
                                           [CERTIFICATE_VALID] = "valid",
@@ -78,6 +81,27 @@ void api_certificates(const struct web_ask *ask)
 
 /* ---- setting and removing -------------------------------------------------------------------- */
 
+enum err api_certificate_name(struct bytes given, char dest[CERTIFICATE_NAME_MAX + 1],
+                              struct err_note *note)
+{
+    struct buf ascii;
+    buf_init(&ascii, CERTIFICATE_NAME_MAX);
+    enum err err = idna_to_ascii(given, &ascii, note);
+    for (size_t i = 0; i < ascii.len; i++) {
+        ascii.data[i] = (uint8_t)tolower(ascii.data[i]);
+    }
+    if (err == ERR_OK && certificate_name_is_valid(buf_bytes(&ascii))) {
+        err = bytes_to_cstr(buf_bytes(&ascii), dest, CERTIFICATE_NAME_MAX + 1);
+    } else if (err != ERR_BAD_INPUT) {
+        err = err_note_set(note, ERR_BAD_INPUT,
+                           "a certificate's name must be a host name of at most %d characters, "
+                           "such as shop.example.com or *.example.com",
+                           CERTIFICATE_NAME_MAX);
+    }
+    buf_done(&ascii);
+    return err;
+}
+
 static enum err check_identity(const struct tls_identity *identity, struct bytes name,
                                struct err_note *note)
 {
@@ -108,8 +132,9 @@ static enum err check_identity(const struct tls_identity *identity, struct bytes
     return tls_identity_check(identity, note);
 }
 
-static enum err encode_identity(const struct web_ask *ask, const struct tls_identity *identity,
-                                struct buf *command, struct err_note *note)
+static enum err encode_identity(const struct web_ask *ask, struct bytes name,
+                                const struct tls_identity *identity, struct buf *command,
+                                struct err_note *note)
 {
     struct buf chain;
     struct buf pem;
@@ -121,11 +146,10 @@ static enum err encode_identity(const struct web_ask *ask, const struct tls_iden
     if (tls_identity_write(identity, &chain, &pem) != ERR_OK) {
         err = err_note_set(note, ERR_TOO_LARGE,
                            "a chain may have at most 32 KiB, and a private key at most 8 KiB");
-    } else if (certificate_keys_seal(api_context(ask), ask->rest, buf_bytes(&pem), &boxes) !=
-               ERR_OK) {
+    } else if (certificate_keys_seal(api_context(ask), name, buf_bytes(&pem), &boxes) != ERR_OK) {
         err = err_note_set(note, ERR_CONFLICT, CERTIFICATE_KEYS_NO_SECRET);
     } else {
-        const struct certificate row = {.name = ask->rest,
+        const struct certificate row = {.name = name,
                                         .origin = CERTIFICATE_MANUAL,
                                         .chain = buf_bytes(&chain),
                                         .key = buf_bytes(&boxes),
@@ -139,15 +163,16 @@ static enum err encode_identity(const struct web_ask *ask, const struct tls_iden
     return err;
 }
 
-static enum err encode_set(const struct web_ask *ask, struct buf *command, struct err_note *note)
+static enum err encode_set(const struct web_ask *ask, struct bytes name, struct buf *command,
+                           struct err_note *note)
 {
     struct tls_identity *identity = NULL;
     if (ask->http->body.len > CERTIFICATE_COMMAND_MAX) {
         return err_note_set(note, ERR_TOO_LARGE, "the body must be one chain and its private key");
     }
     TRY(tls_identity_parse(ask->http->body, ask->http->body, &identity, note));
-    enum err err = check_identity(identity, ask->rest, note);
-    err = err == ERR_OK ? encode_identity(ask, identity, command, note) : err;
+    enum err err = check_identity(identity, name, note);
+    err = err == ERR_OK ? encode_identity(ask, name, identity, command, note) : err;
     tls_identity_free(identity);
     return err;
 }
@@ -155,15 +180,15 @@ static enum err encode_set(const struct web_ask *ask, struct buf *command, struc
 /* Allocated by web_op_new. */
 struct certificate_write {
     struct web_write write; /* must be the first member */
-    struct bytes name;
+    char name[CERTIFICATE_NAME_MAX + 1];
 };
 
 static void on_certificate_written(struct web_write *write, const struct node_result *result)
 {
     const struct node_call call = web_call(write->op.request);
-    log_event(LOG_CERTIFICATE_CHANGED, "change=%s name=%.*s who=%.*s",
+    log_event(LOG_CERTIFICATE_CHANGED, "change=%s name=%s who=%.*s",
               write->op.request->method == HTTP1_METHOD_DELETE ? "removed" : "set",
-              BYTES_PRINT(CONTAINER_OF(write, struct certificate_write, write)->name),
+              CONTAINER_OF(write, struct certificate_write, write)->name,
               BYTES_PRINT(call.principal));
     web_answer_index(write, result);
 }
@@ -173,19 +198,20 @@ void api_certificate(const struct web_ask *ask)
     const bool removes = ask->http->method == HTTP1_METHOD_DELETE;
     struct err_note note = {{0}};
     struct buf command;
-    if (!certificate_name_is_valid(ask->rest)) {
-        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, CERTIFICATE_NAME_RULE);
+    char name[CERTIFICATE_NAME_MAX + 1] = "";
+    if (api_certificate_name(ask->rest, name, &note) != ERR_OK) {
+        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "%s", note.text);
         return;
     }
     buf_init(&command, CERTIFICATE_COMMAND_MAX);
-    const enum err err = removes
-                             ? certificate_remove_encode(ask->rest, CERTIFICATE_MANUAL, &command)
-                             : encode_set(ask, &command, &note);
+    const enum err err =
+        removes ? certificate_remove_encode(bytes_of_str(name), CERTIFICATE_MANUAL, &command)
+                : encode_set(ask, bytes_of_str(name), &command, &note);
     struct certificate_write *put = NULL;
     if (note.text[0] != '\0') {
         web_refuse(ask->frontend, ask->http, err, "%s", note.text);
     } else if ((put = web_op_new(ask->frontend, ask->http, sizeof(*put))) != NULL) {
-        put->name = ask->rest;
+        memcpy(put->name, name, sizeof(name));
         put->write.done = on_certificate_written;
         web_write_start(&put->write, err, removes ? CERTIFICATE_CMD_REMOVE : CERTIFICATE_CMD_PUT,
                         buf_bytes(&command));

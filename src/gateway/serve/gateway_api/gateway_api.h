@@ -4,6 +4,7 @@
 #define GATEWAY_API_GATEWAY_API_H
 
 #include "api/api_read.h"
+#include "certificate/certificate.h"
 
 struct traffic_plan;
 
@@ -25,5 +26,10 @@ ERR_CHECKED enum err api_gateway_guards(const struct traffic_plan *plan, struct 
                                         struct json_out *out);
 void api_certificates(const struct web_ask *ask);
 void api_certificate(const struct web_ask *ask);
+
+/* Converts a certificate's name as a user writes it to the stored form, which is ASCII in lower
+ * case. Returns ERR_BAD_INPUT with a note. */
+ERR_CHECKED enum err api_certificate_name(struct bytes given, char dest[CERTIFICATE_NAME_MAX + 1],
+                                          struct err_note *note);
 
 #endif

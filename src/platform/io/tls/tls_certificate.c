@@ -66,18 +66,29 @@ static SSL_CTX *file_covering(const struct tls_context *context, const char *nam
     return NULL;
 }
 
+static const struct tls_identity *find_identity(const struct tls_context *context, const char *name,
+                                                enum tls_identity_need need)
+{
+    return context->find != NULL
+               ? context->find(context->find_self, bytes_of_str(name != NULL ? name : ""), need)
+               : NULL;
+}
+
 /* Chooses the certificate for the name that the client requests. */
 static int choose_certificate(SSL *ssl, int *ret_alert, void *self)
 {
     const struct tls *tls = SSL_get_app_data(ssl);
     const struct tls_context *context = tls->context;
     const char *name = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
-    const struct tls_identity *found = name != NULL && context->find != NULL
-                                           ? context->find(context->find_self, bytes_of_str(name))
-                                           : NULL;
+    const struct tls_identity *found = find_identity(context, name, TLS_IDENTITY_FOR_NAME);
     const bool is_valid = found != NULL && tls_identity_not_after(found) > clk_wall_ms();
     SSL_CTX *file = name != NULL && !is_valid ? file_covering(context, name) : NULL;
     (void)self;
+    if (found == NULL && file == NULL) {
+        found = find_identity(context, name,
+                              SSL_get_certificate(ssl) != NULL ? TLS_IDENTITY_BEFORE_FILES
+                                                               : TLS_IDENTITY_LAST_RESORT);
+    }
     if (file != NULL && file != context->ssl_ctx) {
         (void)SSL_set_SSL_CTX(ssl, file);
     }

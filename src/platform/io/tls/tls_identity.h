@@ -33,8 +33,17 @@ ERR_CHECKED enum err tls_identity_check(const struct tls_identity *identity, str
 ERR_CHECKED enum err tls_identity_write(const struct tls_identity *identity, struct buf *chain,
                                         struct buf *key);
 
-/* Returns the identity for the name that a client requests (SNI), or NULL. */
-typedef const struct tls_identity *tls_identity_find_fn(void *self, struct bytes name);
+/* What a handshake needs an identity for. */
+enum tls_identity_need {
+    TLS_IDENTITY_FOR_NAME,     /* to cover the name */
+    TLS_IDENTITY_BEFORE_FILES, /* nothing covers the name; the first file is the alternative */
+    TLS_IDENTITY_LAST_RESORT   /* nothing covers the name, and there is no file */
+};
+
+/* Returns the identity for a client, or NULL. `name` is the name that the client requests (SNI), or
+ * empty. */
+typedef const struct tls_identity *tls_identity_find_fn(void *self, struct bytes name,
+                                                        enum tls_identity_need need);
 /* Makes a context from tls_context_open call `find` in each handshake. The identity found takes
  * precedence over the context's files, unless it has expired and a file covers the name. The
  * callback survives tls_context_renew. */

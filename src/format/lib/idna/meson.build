@@ -1,0 +1,2 @@
+lib_sources += files('idna.c')
+lib_deps += dependency('libidn2')
