@@ -358,6 +358,13 @@ def access_lists_hold_as_at_the_port():
     anybody.close()
 
 
+def an_imported_row_of_an_unknown_version_is_rejected() -> None:
+    again, children_again, seen = 0x0904, 0x0905, 0x0906
+    for kind, version in ((again, 0), (again, 3), (children_again, 4), (seen, 2)):
+        refused(400, "bad_input", "PUT", "znodes", kind.to_bytes(2, "little") + bytes([1, version]))
+    CLUSTER.none_has_ended()
+
+
 # ---- tokens ----
 
 def token(rules):
@@ -421,7 +428,7 @@ def tokens_hold_in_the_tree_as_at_the_port():
 
 CASES = [the_list_tells_what_waits_and_since_when, messages_are_published_shown_in_bounds_and_purged, letters_go_back_once_as_they_were,
          a_stream_is_created_once, bad_requests_of_queues_do_nothing, users_of_a_nats_file_are_not_gone_round, keys_are_listed_by_folders_and_pages, an_odd_key_is_never_another_one,
-         nodes_are_read_by_pages_and_changed_by_version, access_lists_hold_as_at_the_port,
+         nodes_are_read_by_pages_and_changed_by_version, access_lists_hold_as_at_the_port, an_imported_row_of_an_unknown_version_is_rejected,
          queues_need_leave_to_publish_to_each_subject, keys_that_a_token_may_not_read_are_not_named, tokens_hold_in_the_tree_as_at_the_port]
 
 

@@ -9,7 +9,6 @@
  * taken, and deletions. All of it may be sent again. */
 #include "clk/clk_now.h"
 #include "kv_api/kv_api.h"
-#include "level/level.h"
 #include "tree/tree.h"
 #include "web_instances/web_instances.h"
 
@@ -45,7 +44,8 @@ struct row {
     struct bytes body;
 };
 
-/* Nodes stop when they meet a command of a newer version: it must not get into the log. */
+/* Nodes stop at a command whose body has a version that they cannot apply, so such a row must not
+ * get into the log. */
 static bool next_row(struct reader *r, struct row *ret_row)
 {
     ret_row->kind = read_u16(r);
@@ -53,7 +53,9 @@ static bool next_row(struct reader *r, struct row *ret_row)
     bool known = ret_row->kind == TREE_CMD_AGAIN || ret_row->kind == TREE_CMD_CHILDREN_AGAIN ||
                  ret_row->kind == TREE_CMD_SEEN ||
                  (ret_row->kind == TREE_CMD_CHANGE && tree_change_only_deletes(ret_row->body));
-    return reader_ok(r) && known && ret_row->body.len > 0 && ret_row->body.data[0] <= LEVEL_NEWEST;
+    const uint8_t newest = ret_row->kind == TREE_CMD_SEEN ? APPLY_BODY_VERSION : TREE_BODY_NEWEST;
+    const uint8_t version = ret_row->body.len > 0 ? ret_row->body.data[0] : 0;
+    return reader_ok(r) && known && version >= APPLY_BODY_VERSION && version <= newest;
 }
 
 /* 0: malformed, or too many, or none. */
