@@ -8,11 +8,14 @@ import fcntl
 import os
 import pathlib
 import shlex
+import signal
 import subprocess
 import sys
 import tempfile
+import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import leases  # noqa: E402
 import rig  # noqa: E402
 from rig import check  # noqa: E402
 
@@ -134,6 +137,42 @@ def the_newest_backups_stay_and_none_goes_for_one_that_failed():
         check((shelf / "other.part").stat().st_size == 0, "a link has been followed")
 
 
+def a_backup_that_is_moved_away_meanwhile_does_not_count_as_kept() -> None:
+    def move_away() -> None:
+        try:
+            rig.wait_until("the backup has begun", lambda: list(shelf.glob("*.part")))
+            oldest.unlink()
+            old.unlink()
+        finally:
+            node.process.send_signal(signal.SIGCONT)
+
+    def hold_the_download() -> None:
+        node.process.send_signal(signal.SIGSTOP)
+        threading.Thread(target=move_away).start()
+
+    with rig.Cluster(PROGRAM, 1) as cluster:
+        node, shelf = cluster.nodes[0], cluster.root / "backups"
+        shelf.mkdir()
+        oldest, older, old = (shelf / f"flotilla-200{year}0101T000000Z.snap" for year in range(3))
+        for path in (oldest, older, old):
+            path.touch()
+        rig.ask(node.http, "GET", "/v1/fleet/key")  # creates the file that the command reads before the download
+        done = leases.run_paused([PROGRAM, "backup", shelf, "--keep", "2", *at(node)], (node.directory / "fleet.key", hold_the_download))
+        check(done.returncode == 0 and older.exists() and len(names(shelf)) == 2, f"{done} {names(shelf)}")
+
+
+def doctor_finds_a_backup_that_replaces_another_meanwhile() -> None:
+    with rig.Cluster(PROGRAM, 1) as cluster:
+        node, shelf, new = cluster.nodes[0], cluster.root / "backups", cluster.root / "new.snap"
+        shelf.mkdir()
+        for path in (shelf / "old.snap", new):
+            run(PROGRAM, "snapshot", "save", path, *at(node))
+        done = leases.run_paused([PROGRAM, "doctor", "--json", "--config", cluster.root / "none.yaml", "--backups", shelf],
+                                 (shelf / "old.snap", lambda: (new.rename(shelf / new.name), (shelf / "old.snap").unlink())),
+                                 env={**os.environ, "FLOTILLA_ADDR": at(node)[1]})
+        says(done.stdout, "backup_fresh")
+
+
 def a_nodes_key_does_for_a_token_in_backups_and_nowhere_else():
     with rig.Cluster(PROGRAM, 3) as cluster:
         leader = cluster.wait_leader()
@@ -156,6 +195,8 @@ CASES = [
     a_purge_deletes_only_where_the_settings_surely_have_the_data,
     the_package_is_built_with_the_libraries_of_bootstrap,
     the_newest_backups_stay_and_none_goes_for_one_that_failed,
+    a_backup_that_is_moved_away_meanwhile_does_not_count_as_kept,
+    doctor_finds_a_backup_that_replaces_another_meanwhile,
     a_nodes_key_does_for_a_token_in_backups_and_nowhere_else,
 ]
 

@@ -16,8 +16,10 @@ import sys
 import tempfile
 import threading
 import zlib
+from collections.abc import Callable
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import leases  # noqa: E402
 import rig  # noqa: E402
 from rig import check  # noqa: E402
 
@@ -325,6 +327,53 @@ def unfinished_snapshots_are_passed_over_and_stay():
         has(inspect(data).stdout, "Total: 0 intact, 0 corrupt")
 
 
+def inspect_while_changed(data: pathlib.Path, *pauses: tuple[pathlib.Path, Callable[[], object]], intact: int) -> str:
+    done = leases.run_paused([PROGRAM, "snapshot", "inspect", data, "--rows", "--limit", "1"], *pauses)
+    check(done.returncode == 0 and not done.stderr and "CORRUPT" not in done.stdout, f"{done}")
+    has(done.stdout, "skipped: the file was deleted or replaced during the inspection", f"Total: {intact} intact, 0 corrupt")
+    return done.stdout
+
+
+def a_snapshot_that_is_deleted_meanwhile_is_skipped_and_its_successor_is_read() -> None:
+    with copied() as data:
+        path = snapshots(data)[-1]
+        # One file disappears between two reads of it, and one before its first read.
+        older = [path.with_name(f"snapshot-00000001-{index:016x}-{1:016x}") for index in (1, 2)]
+        for one in older:
+            os.link(path, one)
+        path.rename(data / "successor")
+
+        def supersede() -> None:
+            (data / "successor").rename(path)
+            for one in older:
+                one.unlink()
+
+        has(inspect_while_changed(data, (older[0], supersede), intact=1), *(f"{one}: skipped" for one in older), f"{path}: intact")
+
+
+def a_snapshot_that_is_replaced_meanwhile_is_read_again() -> None:
+    with copied() as data:
+        path = snapshots(data)[-1]
+        path.rename(data / "repaired")
+        path.write_bytes(bytes(4096))
+        has(inspect_while_changed(data, (path, lambda: (data / "repaired").rename(path)), intact=1), f"{path}: intact")
+
+
+def a_snapshot_that_is_deleted_before_its_rows_are_listed_is_not_corrupt() -> None:
+    with copied() as data:
+        path, twin = snapshots(data)[-1], data / "twin"
+        shutil.copy(path, twin)  # takes the second open(), which verifies the file
+        inspect_while_changed(data, (path, lambda: twin.rename(path)), (twin, path.unlink), intact=1)
+
+
+def a_link_to_a_missing_snapshot_is_unreadable() -> None:
+    with copied() as data:
+        path = snapshots(data)[-1]
+        path.unlink()
+        path.symlink_to("missing")
+        has(run("snapshot", "inspect", data, code=1).stdout, "Total: 0 intact, 1 corrupt or unreadable")
+
+
 def a_wrong_path_has_no_snapshots():
     folder = ROOT / "nothing"
     folder.mkdir()
@@ -356,6 +405,8 @@ CASES = [
     a_wrong_directory_is_refused, a_lost_or_damaged_identity_hides_nothing_else, an_unreadable_file_is_named,
     a_running_node_is_looked_at_and_goes_on, a_whole_snapshot_shows_what_is_in_it,
     rows_are_listed_by_prefix_and_up_to_a_limit, damage_of_a_snapshot_is_named,
+    a_snapshot_that_is_deleted_meanwhile_is_skipped_and_its_successor_is_read, a_snapshot_that_is_replaced_meanwhile_is_read_again,
+    a_snapshot_that_is_deleted_before_its_rows_are_listed_is_not_corrupt, a_link_to_a_missing_snapshot_is_unreadable,
     unfinished_snapshots_are_passed_over_and_stay, a_wrong_path_has_no_snapshots, a_wrong_command_line_is_exit_code_2,
 ]
 

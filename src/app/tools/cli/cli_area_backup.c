@@ -109,7 +109,7 @@ static const struct cli_command COMMANDS[] = {
     {"snapshot inspect", "FILE_OR_DIR", "Verify snapshot files and show their contents",
      "FILE_OR_DIR is a snapshot file, a directory of snapshot files, or a node's data directory. The\n"
      "command changes nothing. It reads every byte and verifies checksums, order, counts and the\n"
-     "digest.\n"
+     "digest. A file that the running node deletes meanwhile is skipped, and its successor is read.\n"
      "With --json it prints objects of type snapshot, table, row, damage, passed_over and total.\n"
      "Exit codes: 0 intact; 1 corrupt, unreadable or missing; 2 usage error.\n",
      "  flotilla snapshot inspect /var/lib/flotilla\n"

@@ -89,20 +89,20 @@ static int check_room(const struct shelf *shelf, const glob_t *before)
                        shelf->path);
 }
 
-static int delete_oldest(const struct shelf *shelf, const glob_t *before, const char *new_name,
+static int delete_oldest(const struct shelf *shelf, const glob_t *backups, const char *new_name,
                          uint64_t keep)
 {
     uint64_t kept = 1;
-    for (size_t i = before->gl_pathc; i-- > 0;) {
-        const char *name = strrchr(before->gl_pathv[i], '/') + 1;
+    for (size_t i = backups->gl_pathc; i-- > 0;) {
+        const char *name = strrchr(backups->gl_pathv[i], '/') + 1;
         if (strcmp(name, new_name) == 0) {
-            continue; /* the new backup replaced one taken in the same second */
+            continue;
         }
         if (kept < keep) {
             kept++;
-        } else if (unlink(before->gl_pathv[i]) == 0) {
+        } else if (unlink(backups->gl_pathv[i]) == 0) {
             (void)printf("deleted %s\n", name);
-        } else {
+        } else if (errno != ENOENT) {
             return client_fail(shelf->client, CLIENT_FAILED,
                                "cannot delete the old backup %s/%s: %s", shelf->path, name,
                                strerrordesc_np(errno));
@@ -122,10 +122,11 @@ static int add_backup(const struct shelf *shelf, uint64_t keep)
     text_utc(loop_wall_clock(), now);
     (void)snprintf(path, sizeof(path), "%s/flotilla-%.4s%.2s%.5s%.2s%.2sZ.snap", shelf->path, now,
                    now + 5, now + 8, now + 14, now + 17);
-    glob_t before;
+    glob_t backups;
     uint64_t lost = 0;
-    list_shelf(shelf, DATED_NAMES, &before);
-    int code = check_room(shelf, &before);
+    list_shelf(shelf, DATED_NAMES, &backups);
+    int code = check_room(shelf, &backups);
+    globfree(&backups);
     if (code == CLIENT_OK) {
         code = cli_backup_save(shelf->client, path, false, &lost);
     }
@@ -137,9 +138,11 @@ static int add_backup(const struct shelf *shelf, uint64_t keep)
                            "lists the lost groups, and flotilla groups remove GROUP abandons one");
     }
     if (code == CLIENT_OK) {
-        code = delete_oldest(shelf, &before, strrchr(path, '/') + 1, keep);
+        /* Another program may have moved backups away meanwhile. Those do not count as kept. */
+        list_shelf(shelf, DATED_NAMES, &backups);
+        code = delete_oldest(shelf, &backups, strrchr(path, '/') + 1, keep);
+        globfree(&backups);
     }
-    globfree(&before);
     return code;
 }
 

@@ -2,7 +2,10 @@
  *
  * Place: app/cli, over io/store's reader: the checks are those that a node makes before it takes
  * anything from a file. Each file is read once for the verdict and the counts, and once more to
- * list rows: no row is shown before the whole file is verified. Nothing is made or removed. */
+ * list rows: no row is shown before the whole file is verified. Nothing is made or removed.
+ *
+ * A running node deletes and replaces its files at any time. A listed file that changes in this way
+ * is skipped, and the directory is listed again for the file that superseded it. */
 #include "cli/cli_priv.h"
 #include "cli_common/cli_dump.h"
 #include "grid/grid.h"
@@ -40,7 +43,11 @@ struct inspection {
     const char *path; /* of the directory */
     char (*names)[SNAPSHOT_NAME_MAX];
     size_t name_count;
-    size_t left_out; /* names beyond NAMES_MAX */
+    size_t left_out;   /* names beyond NAMES_MAX */
+    size_t done_count; /* the first names, which earlier listings of the directory had */
+    bool is_listed;    /* the current file comes from a listing, not from the command line */
+    ino_t inode;       /* of the current file before it was read */
+    bool superseded;   /* the current file was skipped, because it was deleted or replaced */
     struct table_sum sums[TABLES_MAX];
     uint64_t matched; /* rows of this file that the prefix lets through */
     uint64_t shown;
@@ -62,6 +69,43 @@ static const char *table_shown(const struct inspection *at, enum table_id stored
         (void)snprintf(dest, 24, "%s%s", name, aside ? " aside" : "");
     }
     return dest;
+}
+
+/* ---- files that a running node changes ------------------------------------------------------- */
+
+/* Returns 0 if the directory has no such entry. */
+static ino_t inode_of(const struct inspection *at, const char *name)
+{
+    char path[PATH_MAX + SNAPSHOT_NAME_MAX];
+    struct stat status;
+    (void)snprintf(path, sizeof(path), "%s/%s", at->path, name);
+    if (lstat(path, &status) == 0) {
+        return status.st_ino;
+    }
+    return errno == ENOENT ? 0 : (ino_t)-1;
+}
+
+static void report_skipped(struct inspection *at, const char *name, const char *why)
+{
+    cli_dump_text(&at->dump, "%s/%s: skipped: %s\n", at->path, name, why);
+    if (at->dump.json) {
+        cli_dump_object(&at->dump, "passed_over");
+        json_out_field_str(&at->dump.out, "file", name);
+        json_out_field_str(&at->dump.out, "why", why);
+        cli_dump_object_end(&at->dump);
+    }
+}
+
+/* Call this after a failed read. Returns true if the failure says nothing about the directory,
+ * because the file is no longer in it. */
+static bool skip_if_superseded(struct inspection *at, const char *name)
+{
+    const ino_t now = inode_of(at, name);
+    at->superseded = at->is_listed && (now == 0 || now != at->inode);
+    if (at->superseded) {
+        report_skipped(at, name, "the file was deleted or replaced during the inspection");
+    }
+    return at->superseded;
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -117,7 +161,8 @@ static void show_rows(struct inspection *at, const char *name, const struct snap
     at->matched = 0;
     at->shown = 0;
     cli_dump_text(&at->dump, "\n  %-12s %8s  %s\n", "TABLE", "BYTES", "KEY");
-    if (snapshot_read_rows(at->dir, name, part, &rows, &info, &note) != ERR_OK) {
+    if (snapshot_read_rows(at->dir, name, part, &rows, &info, &note) != ERR_OK &&
+        !skip_if_superseded(at, name)) {
         at->bad++;
         (void)cli_dump_fail(&at->dump, "%s", note.text);
     }
@@ -254,6 +299,9 @@ static void inspect_part(struct inspection *at, const char *name, const struct s
     if (err == ERR_OK) {
         err = name_check(at, &info, &note);
     }
+    if (err != ERR_OK && skip_if_superseded(at, name)) {
+        return;
+    }
     if (err == ERR_CORRUPT || err == ERR_MISMATCH) {
         damaged(at, name, &note);
         return;
@@ -283,14 +331,19 @@ static void inspect_file(struct inspection *at, const char *name)
 {
     struct snapshot_parts parts = {0};
     struct err_note note = {{0}};
+    at->inode = inode_of(at, name);
+    at->superseded = false;
     enum err err = snapshot_parts_get(at->dir, name, &parts, &note);
+    if (err != ERR_OK && skip_if_superseded(at, name)) {
+        return;
+    }
     if (err == ERR_CORRUPT) {
         damaged(at, name, &note);
     } else if (err != ERR_OK) {
         at->bad++;
         (void)cli_dump_fail(&at->dump, "%s", note.text);
     }
-    for (uint32_t i = 0; i < parts.count; i++) {
+    for (uint32_t i = 0; i < parts.count && !at->superseded; i++) {
         inspect_part(at, name, &parts.list[i]);
     }
     snapshot_parts_done(&parts);
@@ -298,23 +351,24 @@ static void inspect_file(struct inspection *at, const char *name)
 
 /* ---- a directory ----------------------------------------------------------------------------- */
 
+static bool is_done(const struct inspection *at, const char *name)
+{
+    for (size_t i = 0; i < at->done_count; i++) {
+        if (strcmp(at->names[i], name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void on_name(void *context, const char *name)
 {
     struct inspection *at = context;
     enum snapshot_name_kind kind = snapshot_name_kind(name, NULL);
-    if (kind == SNAPSHOT_NAME_UNFINISHED) {
-        cli_dump_text(
-            &at->dump,
-            "%s/%s: skipped: the file is still being written or received, or is a leftover\n",
-            at->path, name);
-        if (at->dump.json) {
-            cli_dump_object(&at->dump, "passed_over");
-            json_out_field_str(&at->dump.out, "file", name);
-            cli_dump_object_end(&at->dump);
-        }
-        return;
+    if (kind == SNAPSHOT_NAME_UNFINISHED && at->done_count == 0) {
+        report_skipped(at, name, "the file is still being written or received, or is a leftover");
     }
-    if (kind != SNAPSHOT_NAME_FILE) {
+    if (kind != SNAPSHOT_NAME_FILE || is_done(at, name)) {
         return;
     }
     if (at->name_count == NAMES_MAX) {
@@ -345,11 +399,34 @@ static int total(struct inspection *at)
     return at->bad == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
+/* Inspects the files that are new in the last listing. Returns true if one was superseded. */
+static bool inspect_listed(struct inspection *at)
+{
+    bool any_superseded = false;
+    qsort(at->names + at->done_count, at->name_count - at->done_count, sizeof(*at->names),
+          name_order);
+    for (; at->done_count < at->name_count; at->done_count++) {
+        char *name = at->names[at->done_count];
+        cli_dump_text(&at->dump, "%s", at->done_count > 0 ? "\n" : "");
+        inspect_file(at, name);
+        if (at->superseded) {
+            name[0] = '\0'; /* its replacement may have the same name */
+            any_superseded = true;
+        }
+    }
+    return any_superseded;
+}
+
 /* may_be_empty: a node that has not needed a snapshot yet. */
 static int inspect_dir(struct inspection *at, bool may_be_empty)
 {
     at->names = mem_alloc_array(NAMES_MAX, sizeof(*at->names));
-    enum err err = snapshot_each_name(at->dir, on_name, at);
+    at->is_listed = true;
+    enum err err = ERR_OK;
+    do {
+        at->left_out = 0;
+        err = snapshot_each_name(at->dir, on_name, at);
+    } while (err == ERR_OK && inspect_listed(at));
     int code = CLIENT_OK;
     if (err != ERR_OK) {
         code = cli_dump_fail(&at->dump, "%s: %s", at->path, err_text(err));
@@ -357,11 +434,6 @@ static int inspect_dir(struct inspection *at, bool may_be_empty)
         code = client_next(cli_dump_fail(&at->dump, "%s has no snapshot files", at->path),
                            NAME_SNAPSHOT);
     } else {
-        qsort(at->names, at->name_count, sizeof(*at->names), name_order);
-        for (size_t i = 0; i < at->name_count; i++) {
-            cli_dump_text(&at->dump, "%s", i > 0 ? "\n" : "");
-            inspect_file(at, at->names[i]);
-        }
         code = total(at);
     }
     if (at->left_out > 0) {

@@ -353,6 +353,7 @@ static void total_json(struct wal_dump *wal, const struct wal_report *report, bo
     json_out_field_u64(out, "segments", report->segments);
     json_out_field_u64(out, "prepared", report->prepared);
     json_out_field_u64(out, "records", report->records);
+    json_out_field_u64(out, "restarts", report->restarts);
     json_out_field_u64(out, "shown", wal->shown);
     json_out_field_u64(out, "not_shown", wal->matched - wal->shown);
     json_out_field_u64(out, "damages", report->damages);
@@ -368,6 +369,10 @@ static void total_text(struct wal_dump *wal, const struct wal_report *report, bo
     if (report->segments > 0) {
         wal_segment_name(report->first_segment, first);
         wal_segment_name(report->last_segment, last);
+    }
+    if (report->restarts > 0) {
+        cli_dump_text(&wal->dump, "The node deleted old segments while the log was being read; the "
+                                  "summary covers the remaining segments\n");
     }
     if (wal->matched > wal->shown) {
         cli_dump_text(&wal->dump, "%llu more matching records are not shown (--limit)\n",
@@ -471,22 +476,6 @@ static enum err identity_look(struct wal_dump *wal, struct disk *disk, uint64_t 
     return ERR_OK;
 }
 
-/* A running node drops segments that it does not need: what was read then is not one log. */
-static bool changed_meanwhile(const struct wal_dump *wal, struct disk *disk, uint32_t first)
-{
-    char name[DISK_NAME_MAX];
-    struct disk_file *file = NULL;
-    if (wal->holder == 0 || first == 0) {
-        return false;
-    }
-    wal_segment_name(first, name);
-    enum err err = disk_open(disk, name, &file, NULL);
-    if (err == ERR_OK) {
-        disk_close(file);
-    }
-    return err == ERR_NOT_FOUND;
-}
-
 static int dump_log(struct wal_dump *wal, struct disk *disk)
 {
     const struct wal_inspector inspector = {.on_record = on_record,
@@ -503,15 +492,11 @@ static int dump_log(struct wal_dump *wal, struct disk *disk)
     }
     if (err != ERR_OK) {
         const int code = cli_dump_fail(&wal->dump, "%s: %s", wal->options.data, note.text);
-        return client_next(code, wal->holder != 0 && err == ERR_NOT_FOUND
-                                     ? "a process is using this directory: try again"
+        return client_next(code, err == ERR_CONFLICT
+                                     ? "write the output to a file, or stop the node first"
                                      : NAME_DATA);
     }
     bool damaged = wal->damaged || report.damages > 0 || report.damaged_groups > 0;
-    if (damaged && changed_meanwhile(wal, disk, report.first_segment)) {
-        return cli_dump_fail(&wal->dump, "the node deleted segments while they were being read: "
-                                         "try again, or stop the node first");
-    }
     if (wal->dump.json) {
         total_json(wal, &report, damaged);
     } else {

@@ -6,16 +6,23 @@
 #include "member/member_row.h"
 #include "store/snapshot_file.h"
 
+#include <errno.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
+
+enum {
+    LISTINGS_MAX = 3
+};
 
 struct shelf_search {
     const char *path;
     struct snapshot_dir *dir;
     uint64_t storage_id;
     struct doctor_backups *backups;
+    bool outdated; /* a listed file is gone, so a backup that is not listed may have replaced it */
 };
 
 static enum err find_own_disk(void *context, enum table_id table, struct bytes key,
@@ -55,8 +62,11 @@ static void on_shelf_name(void *context, const char *name)
     char path[PATH_MAX];
     struct stat file;
     (void)snprintf(path, sizeof(path), "%s/%s", search->path, name);
-    if ((ending != NULL && strcmp(ending, ".part") == 0) || stat(path, &file) != 0 ||
-        !S_ISREG(file.st_mode)) {
+    if (stat(path, &file) != 0) {
+        search->outdated = search->outdated || errno == ENOENT;
+        return;
+    }
+    if ((ending != NULL && strcmp(ending, ".part") == 0) || !S_ISREG(file.st_mode)) {
         return;
     }
     uint64_t age_s = now_s > (uint64_t)file.st_mtime ? now_s - (uint64_t)file.st_mtime : 0;
@@ -69,6 +79,8 @@ static void on_shelf_name(void *context, const char *name)
         backups->age_s = age_s;
     } else if (err == ERR_DENIED && backups->err != ERR_OK) {
         backups->err = err;
+    } else if (access(path, F_OK) != 0) {
+        search->outdated = true;
     }
 }
 
@@ -79,7 +91,8 @@ void doctor_measure_backups(const char *path, uint64_t storage_id, struct doctor
     (void)snprintf(backups->path, sizeof(backups->path), "%s", path);
     backups->err = ERR_NOT_FOUND;
     enum err err = snapshot_dir_look(path, &search.dir, &note);
-    if (err == ERR_OK) {
+    for (int i = 0; err == ERR_OK && i < LISTINGS_MAX && (i == 0 || search.outdated); i++) {
+        search.outdated = false;
         err = snapshot_each_name(search.dir, on_shelf_name, &search);
     }
     backups->err = err == ERR_OK ? backups->err : err;

@@ -5,6 +5,10 @@
 #include "mem/mem.h"
 #include "wal/wal_priv.h"
 
+enum {
+    SCANS_MAX = 16
+};
+
 static bool is_zero(const struct wal_scan *scan, size_t from)
 {
     size_t at = from;
@@ -92,8 +96,10 @@ static void report_fill(const struct wal_scan *scan, struct wal_report *report)
     report->damages = wal->recovery.damage_count;
 }
 
-enum err wal_inspect(struct disk *disk, uint64_t storage_id, const struct wal_inspector *inspector,
-                     struct wal_report *ret_report, struct err_note *note)
+/* Returns ERR_CONFLICT if a listed segment was deleted or recycled before it had been read. */
+static enum err scan_once(struct disk *disk, uint64_t storage_id,
+                          const struct wal_inspector *inspector, struct wal_report *ret_report,
+                          struct err_note *note)
 {
     struct wal_config config = wal_config_default(storage_id);
     config.groups_max = WAL_INSPECT_GROUPS_MAX;
@@ -101,9 +107,10 @@ enum err wal_inspect(struct disk *disk, uint64_t storage_id, const struct wal_in
     struct wal_scan scan = {.wal = wal, .inspector = inspector};
     struct wal_report report = {0};
     enum err err = wal_scan_find(&scan, note);
-    if (err == ERR_OK) {
+    if (err == ERR_OK && !scan.outdated) {
         err = wal_scan_run(&scan, note);
     }
+    err = scan.outdated ? ERR_CONFLICT : err;
     if (err == ERR_OK) {
         tell_torn(&scan, &report);
         tell_groups(&scan, &report);
@@ -113,6 +120,23 @@ enum err wal_inspect(struct disk *disk, uint64_t storage_id, const struct wal_in
     wal_scan_done(&scan);
     wal_free(wal);
     return err;
+}
+
+enum err wal_inspect(struct disk *disk, uint64_t storage_id, const struct wal_inspector *inspector,
+                     struct wal_report *ret_report, struct err_note *note)
+{
+    /* A node deletes the oldest segment first, so no scan repeats a record of an earlier scan. */
+    for (uint32_t restarts = 0; restarts < SCANS_MAX; restarts++) {
+        const enum err err = scan_once(disk, storage_id, inspector, ret_report, note);
+        if (err == ERR_OK) {
+            ret_report->restarts = restarts;
+        }
+        if (err != ERR_CONFLICT) {
+            return err;
+        }
+    }
+    return err_note_set(note, ERR_CONFLICT,
+                        "the node deletes segments of the log faster than they are read");
 }
 
 const char *wal_kind_name(enum wal_kind kind)

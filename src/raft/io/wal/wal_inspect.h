@@ -6,7 +6,9 @@
  * node is exactly what its next start will find.
  *
  * Nothing is written, removed or locked; a read-only disk (disk_look_open) is enough. On a running
- * node, the newest records may be missing or appear torn because they are being written.
+ * node, the newest records may be missing or appear torn because they are being written. If the
+ * node deletes a segment before it has been read, the scan starts again at the oldest segment that
+ * remains.
  *
  * Memory use: one segment, plus the log index that a start would build. */
 #ifndef WAL_WAL_INSPECT_H
@@ -79,13 +81,15 @@ struct wal_report {
     uint64_t bytes_read;
     uint64_t damages;
     size_t damaged_groups;
-    bool torn; /* the log certainly ends in an unfinished write */
+    bool torn;         /* the log certainly ends in an unfinished write */
+    uint32_t restarts; /* how often the scan started again; the other fields cover the last scan */
 };
 
 /* Scans the WAL and calls the inspector's callbacks. Blocks. A storage_id of 0 accepts the id found
  * in the segments. Corruption is not an error; it appears in the report. Errors: ERR_NOT_FOUND (no
  * segments), ERR_MISMATCH (a newer format or another storage id), ERR_FULL (more than
- * WAL_INSPECT_GROUPS_MAX groups), ERR_DENIED, ERR_CORRUPT, ERR_IO. */
+ * WAL_INSPECT_GROUPS_MAX groups), ERR_CONFLICT (segments keep disappearing), ERR_DENIED,
+ * ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err wal_inspect(struct disk *disk, uint64_t storage_id,
                                  const struct wal_inspector *inspector,
                                  struct wal_report *ret_report, struct err_note *note);

@@ -204,6 +204,7 @@ static enum err segments_find(struct wal_scan *scan, struct err_note *note)
         wal_segment_name(listing.numbers[i], name);
         found->number = listing.numbers[i];
         err = disk_open(wal->disk, name, &found->file, note);
+        scan->outdated = err == ERR_NOT_FOUND && scan->inspector != NULL;
         if (err == ERR_OK) {
             scan->found_count++;
             err = disk_size(found->file, &found->size, note);

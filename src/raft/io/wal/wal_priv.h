@@ -357,6 +357,8 @@ struct wal_scan {
     bool unfinished;   /* the directory has a segment that was still being zero-filled */
     /* Callbacks that are notified of everything the scan finds; NULL during a normal start. */
     const struct wal_inspector *inspector;
+    /* Only in an inspection: the running node has deleted or recycled a segment of `found`. */
+    bool outdated;
 
     size_t at; /* position in `found` of the segment being scanned */
     uint8_t *image;

@@ -33,6 +33,16 @@ static uint32_t salt_of(const struct wal_scan *scan, const struct wal_found *fou
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
 
+static bool has_lost_its_name(const struct wal_scan *scan, const struct wal_found *found)
+{
+    char name[DISK_NAME_MAX];
+    struct disk_file *file = NULL;
+    wal_segment_name(found->number, name);
+    const enum err err = disk_open(scan->wal->disk, name, &file, NULL);
+    disk_close(file);
+    return err == ERR_NOT_FOUND;
+}
+
 void wal_scan_load(struct wal_scan *scan, size_t at)
 {
     const struct wal_found *found = &scan->found[at];
@@ -61,6 +71,9 @@ void wal_scan_load(struct wal_scan *scan, size_t at)
         }
     }
     scan->wal->recovery.bytes_read += scan->image_len;
+    /* A node renames a segment before it writes to it again. So the image is valid if the file
+     * still has its name now. */
+    scan->outdated = scan->outdated || (scan->inspector != NULL && has_lost_its_name(scan, found));
 }
 
 /* A whole header at this offset of the image. SEGMENT records stand at the beginning only. */
@@ -575,6 +588,9 @@ enum err wal_scan_run(struct wal_scan *scan, struct err_note *note)
     scan->expected = 1;
     for (size_t at = 0; at < scan->used_count && !scan->ended; at++) {
         wal_scan_load(scan, at);
+        if (scan->outdated) {
+            return ERR_CONFLICT;
+        }
         scan->limit = limit_after(scan, at);
         size_t offset = 0;
         if (at == 0 && !scan->found[0].has_head) {

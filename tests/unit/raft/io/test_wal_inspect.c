@@ -239,6 +239,10 @@ struct busy_disk {
     size_t reads;
     bool at_header; /* writes once, after the first look at the second segment's header; else after
                        each read of the first segment */
+    /* Instead of those writes: before this segment is opened for the `opens`-th time, the node
+     * compacts its log and goes on writing. */
+    const char *compacts_at;
+    int opens;
 };
 
 static struct busy_disk *busy_of(struct disk *disk)
@@ -252,10 +256,23 @@ static enum err busy_list(struct disk *disk, disk_list_fn *each, void *context,
     return disk_list(mem_disk_base(busy_of(disk)->rig->disk), each, context, note);
 }
 
+static void fill_segments(struct wal_rig *rig, int count)
+{
+    for (int i = 0; i < 3 * count; i++) {
+        rig_entries(rig, 1, 1, 10000, 1);
+        rig_settle(rig);
+    }
+}
+
 static enum err busy_open(struct disk *disk, const char *name, bool create,
                           struct disk_file **ret_file, struct err_note *note)
 {
+    struct busy_disk *busy = busy_of(disk);
     assert_false(create);
+    if (busy->compacts_at != NULL && strcmp(name, busy->compacts_at) == 0 && --busy->opens == 0) {
+        rig_compact(busy->rig, 1, busy->rig->groups[1].last);
+        fill_segments(busy->rig, 5);
+    }
     enum err err = disk_open(mem_disk_base(busy_of(disk)->rig->disk), name, ret_file, note);
     if (err == ERR_OK) {
         (*ret_file)->disk = disk;
@@ -287,7 +304,8 @@ static enum err busy_read(struct disk_file *file, uint64_t offset, void *dest, s
     file->disk = &busy->base;
     bool is_image = strcmp(file->name, "wal-00000001") == 0 && size >= 4096;
     bool is_header = strcmp(file->name, "wal-00000002") == 0 && offset == 0 && size < 4096;
-    bool writes = busy->at_header ? is_header && busy->reads == 0 : is_image;
+    bool writes =
+        busy->compacts_at == NULL && (busy->at_header ? is_header && busy->reads == 0 : is_image);
     /* So much that it outruns the reader at a boundary of two reads. */
     for (int i = 0; writes && i < 4; i++) {
         rig_entries(busy->rig, 1, 1, 10000, 1);
@@ -344,6 +362,26 @@ static void a_segment_that_begins_meanwhile_is_not_damaged(void **state)
     assert_true(heard.report.last_segment >= 2);
     assert_true(heard.groups[0].last >= 4);
     rig_free(rig);
+}
+
+static void segments_that_are_recycled_meanwhile_are_not_damaged(void **state)
+{
+    (void)state;
+    static const struct busy_disk MOMENTS[] = {
+        {.compacts_at = "wal-00000001", .opens = 1}, /* after the listing */
+        {.compacts_at = "wal-00000004", .opens = 1}, /* after the first headers were read */
+        {.compacts_at = "wal-00000002", .opens = 2}, /* after the first records were reported */
+    };
+    for (size_t i = 0; i < COUNT_OF(MOMENTS); i++) {
+        struct busy_disk busy = MOMENTS[i];
+        busy.rig = rig_new(8, SEGMENT);
+        fill_segments(busy.rig, 4);
+        struct heard heard = look_at_busy(&busy);
+        assert_true(wal_stats(busy.rig->wal).segments_recycled > 0);
+        assert_int_equal(heard.report.restarts, 1);
+        assert_int_equal(heard.groups[0].last, busy.rig->groups[1].last);
+        rig_free(busy.rig);
+    }
 }
 
 static void a_missing_segment_is_told(void **state)
@@ -425,6 +463,7 @@ int main(void)
         cmocka_unit_test(old_bytes_behind_the_end_are_not_called_torn),
         cmocka_unit_test(a_log_that_grows_meanwhile_is_not_damaged),
         cmocka_unit_test(a_segment_that_begins_meanwhile_is_not_damaged),
+        cmocka_unit_test(segments_that_are_recycled_meanwhile_are_not_damaged),
         cmocka_unit_test(a_missing_segment_is_told),
         cmocka_unit_test(a_segment_that_is_being_filled_stays),
         cmocka_unit_test(the_verdicts_are_those_of_a_start),
