@@ -8,6 +8,13 @@ const isLoopback = host => /^(127\.|localhost$|\[::1\]$)/.test(host);
 const hostOf = (address = '') => address.replace(/:\d+$/, '');
 
 export const nameOf = member => member.name || `node ${member.id}`;
+export const buildOf = ({ version, commit }) => (commit ? `${version}+${commit}` : version);
+
+/* Includes the commit only while the nodes run different binaries. */
+export function versionOf(member, members) {
+  const differs = members.some(other => other.version && other.state !== 'left' && buildOf(other) !== buildOf(member));
+  return differs ? buildOf(member) : member.version;
+}
 
 /* Returns the URL of this page on another member, or null if this browser cannot reach that member. Members publish only their
  * plain HTTP address, so with TLS the member is assumed to use the same port as this node. */

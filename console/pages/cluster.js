@@ -3,7 +3,7 @@ import { actionButton } from '../lib/action.js';
 import { h } from '../lib/dom.js';
 import { bytes, count, duration, plural } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
-import { consoleAt, healthOf, nameOf, tunnelTo, watchStatuses } from '../lib/nodes.js';
+import { buildOf, consoleAt, healthOf, nameOf, tunnelTo, versionOf, watchStatuses } from '../lib/nodes.js';
 import { ago, badge, card, command, empty, facts, heading, link, notice, show, stat, tabs, tags } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import * as actions from './cluster_actions.js';
@@ -48,7 +48,7 @@ function nodes(page, { statusOf, roomOf }) {
       { name: 'Disk free', numeric: true, cell: member => diskOf(statusOf(member)), sort: member => statusOf(member)?.disk?.free },
       { name: 'Memory', numeric: true, wide: true, cell: member => bytes(statusOf(member)?.memory?.resident) },
       { name: 'Instances', numeric: true, wide: true, cell: member => count(roomOf(member)?.taken?.instances) },
-      { name: 'Version', wide: true, cell: member => member.version, sort: member => member.version },
+      { name: 'Version', wide: true, cell: member => versionOf(member, page.status.data.members), sort: buildOf },
       { name: 'Address', wide: true, class: 'mono', cell: member => addressOf(member, page.status.data) },
     ],
   });
@@ -138,7 +138,7 @@ function oneNode(page, { statusOf, roomOf }, services) {
     [status.members_wait, member.refused, room?.warning].map(text => text && notice('warn', text)),
     card(t`Member`, facts([
       [t`Role`, roleOf(member)], ['ID', member.id], [t`Time in state`, ago(healthOf(member, page.status).since, '')],
-      [t`Lag`, count(lagOf(member, own))], [t`Version`, member.version], [t`Boot count`, member.boot_count],
+      [t`Lag`, count(lagOf(member, own))], [t`Version`, buildOf(member)], [t`Boot count`, member.boot_count],
       [t`API address`, addressOf(member, status)], [t`Gateway address`, member.gateway_address],
       [t`Peer address`, member.peer_address], [t`Deployed instances`, room?.offers && plural(room.taken.instances, 'instance')], [t`Not schedulable`, room?.refusal],
     ]), tunnel && h('.stack.tight', h('p.muted', t`This node accepts only local connections. To open its console, forward its port:`), command(tunnel))),

@@ -7,6 +7,7 @@ released_records_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 import contextlib
 import json
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -18,7 +19,7 @@ import nats_rig  # noqa: E402
 import released  # noqa: E402
 import released_records as records  # noqa: E402
 import rig  # noqa: E402
-from released import FIRST, NEWEST, SECOND, ask  # noqa: E402
+from released import FIRST, NEWEST, SECOND, THIRD, ask  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
@@ -165,13 +166,14 @@ def this_version_applies_the_commands_of_level_1_alike() -> str | None:
     return compare_under_load(FIRST, SECOND, None)
 
 
-def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
-    def replace(node: records.Node, program: pathlib.Path) -> None:
-        check(node.stop() == 0, "it stops in order")
-        node.program = program
-        node.start()
-        cluster.wait_caught_up(node)
+def replace(cluster: records.Cluster, node: records.Node, program: pathlib.Path) -> None:
+    check(node.stop() == 0, "it stops in order")
+    node.program = program
+    node.start()
+    cluster.wait_caught_up(node)
 
+
+def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
     def check_raise_rejected(behind: records.Node) -> None:
         wait_until("the older member is named", lambda: f"node {behind.number} supports no higher" in level_of(new)["wait"])
         answer = rig.ask(new.http, "PUT", "/v1/flotilla/level", '{"raise": true}')
@@ -184,12 +186,12 @@ def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
         cluster.found(1)
         new, first, second = cluster.nodes
         check_raise_rejected(first)
-        replace(first, PROGRAM)
+        replace(cluster, first, PROGRAM)
         raise_level(new, 2)
         check_raise_rejected(second)
         check(second.put("a", "1"), "the node of level 2 still serves")
         new.cli("members", "level", "--keep")
-        replace(second, PROGRAM)
+        replace(cluster, second, PROGRAM)
         wait_until("the level is kept", lambda: "pinned" in level_of(new)["wait"])
         new.cli("members", "level", "--auto")
         wait_until("the raise is due in an hour", lambda: " min" in level_of(new)["wait"])
@@ -197,11 +199,33 @@ def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
     return None
 
 
+def status_shows_the_commits_while_nodes_differ() -> str | None:
+    def versions(*command: str) -> list[str]:
+        return re.findall(r"^(?:\d +)?n\d .* (\S+)$", new.cli(*command), re.M)
+
+    programs = [PROGRAM, released.program(SECOND), released.program(THIRD)]
+    if None in programs:
+        return NO_HISTORY
+    own = json.loads(subprocess.run([PROGRAM, "version", "--json"], capture_output=True, check=True).stdout)
+    with records.Cluster(programs) as cluster:
+        cluster.found(2)
+        new, *old = cluster.nodes
+        mixed = [f"{own['version']}+{own['commit']}", f"0.1.0+{SECOND}", f"0.1.0+{THIRD}"]
+        check_same([mixed, mixed], lambda: [versions("status"), versions("members", "ls")])
+        check_same({"version": own["version"], "commit": own["commit"]}, lambda: new.members()[0])
+        check(ask(new, "GET", "/v1/agent/self").json()["Member"]["Tags"]["build"] == own["version"], "Consul clients see no commit")
+        check(f'version="{own["version"]}"' in ask(new, "GET", "/metrics").text(), "the metric has no commit")
+        for node in old:
+            replace(cluster, node, PROGRAM)
+        check_same([own["version"]] * 3, lambda: versions("status"))
+    return None
+
+
 CASES = [the_stored_directory_is_read_whole_before_and_after_the_raise,
          the_stored_log_gives_the_digests_that_the_released_version_computed, the_stored_backup_is_restored_into_a_new_cluster,
          level_2_applies_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_2_alike,
          levels_1_and_2_apply_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_1_alike,
-         the_level_rises_to_what_the_oldest_member_knows]
+         the_level_rises_to_what_the_oldest_member_knows, status_shows_the_commits_while_nodes_differ]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))

@@ -1,5 +1,6 @@
 /* Starts the spawner, the monitor, a static site's file server, or a command (cli/cli.h). */
 #include "cli/cli.h"
+#include "cluster_server/build_version.h"
 #include "main/commit.h"
 #include "shim/spawner.h"
 #include "static_server/static_server.h"
@@ -12,6 +13,6 @@ int main(int argc, char **argv)
     orphans_monitor_main(argc, argv);
     static_server_main(argc, argv);
     rlimits_require_stack();
-    cli_commit = MAIN_COMMIT;
+    build_version_set_commit(MAIN_COMMIT);
     return cli_main(argc, argv);
 }

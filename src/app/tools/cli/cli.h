@@ -8,10 +8,6 @@
 
 #include "cli_common/cli_command.h"
 
-/* The abbreviated ID of the commit that the binary was built from, or "unknown". main() sets it, so
- * that a new commit changes no library. */
-extern const char *cli_commit;
-
 /* Runs the command that argv names; returns the program's exit code. */
 int cli_main(int argc, char **argv);
 

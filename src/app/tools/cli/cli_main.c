@@ -7,8 +7,6 @@
 #include <stdio.h>
 #include <string.h>
 
-const char *cli_commit = "unknown";
-
 /* The flags that may precede the command's name. They are passed on to the command, which parses
  * them and rejects those that it does not have. */
 /* clang-format off */

@@ -1,6 +1,7 @@
 /* flotilla server, dev, version: what does not ask a server. */
 #include "cli/cli.h"
 #include "cli/cli_priv.h"
+#include "cluster_server/build_version.h"
 #include "config/config.h"
 #include "dev/dev.h"
 #include "wiring/server.h"
@@ -129,6 +130,6 @@ int cli_version(const struct cli_call *call)
     }
     (void)printf(options.json ? "{\"version\": \"%s\", \"commit\": \"%s\"}\n"
                               : "flotilla %s (commit %s)\n",
-                 SERVER_VERSION, cli_commit);
+                 SERVER_VERSION, build_version_commit());
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }

@@ -526,8 +526,9 @@ static void add_address(struct grid *grid, const json_t *member)
 }
 
 /* Returns how many answered. */
-static size_t fill_grid(struct grid *grid, const json_t *rows, bool led)
+static size_t fill_grid(struct grid *grid, const json_t *first, const json_t *rows)
 {
+    const bool led = is_led(first);
     size_t answered = 0;
     uint64_t newest = newest_commit(rows);
     for (size_t i = 0; i < json_array_size(rows); i++) {
@@ -543,7 +544,7 @@ static size_t fill_grid(struct grid *grid, const json_t *rows, bool led)
         } else {
             add_silent(grid, row, led);
         }
-        cli_field_cell(grid, member, "version");
+        cli_version_cell(grid, member, json_object_get(first, "members"));
     }
     return answered;
 }
@@ -580,7 +581,7 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     const json_t *leader = find_leader(rows, &term);
     struct grid grid;
     grid_init(&grid, sizeof(HEADINGS) / sizeof(HEADINGS[0]), HEADINGS);
-    size_t answered = fill_grid(&grid, rows, is_led(first));
+    size_t answered = fill_grid(&grid, first, rows);
     struct buf text;
     buf_init(&text, GRID_BYTES_MAX);
     enum err err = buf_printf(&text, "leader %s, term %llu, %zu of %zu nodes reachable\n",

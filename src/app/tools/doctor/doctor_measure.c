@@ -3,6 +3,7 @@
 #include "doctor/doctor_priv.h"
 
 #include "client/client.h"
+#include "cluster_server/build_version.h"
 #include "container/container.h"
 #include "local_node/local_node.h"
 #include "peers/peers_join.h"
@@ -140,7 +141,9 @@ static void list_members(struct examination *e)
                                (unsigned)client_number(row, "id"));
             }
             COPY_TEXT(member->addr, client_text(row, "peer_address"));
-            COPY_TEXT(member->version, client_text(row, "version"));
+            const char *commit = client_text(row, "commit");
+            (void)snprintf(member->version, sizeof(member->version), "%s%s%s",
+                           client_text(row, "version"), commit[0] != '\0' ? "+" : "", commit);
             member->votes = strcmp(client_text(row, "role"), "voter") == 0;
             member->is_self =
                 client_number(row, "id") == client_number(json_object_get(e->status, "node"), "id");
@@ -385,7 +388,7 @@ void doctor_measure(const char *settings, const char *backups, struct doctor_fac
     struct examination *e = mem_alloc(sizeof(*e));
     e->facts = facts;
     COPY_TEXT(facts->settings, settings);
-    COPY_TEXT(facts->version, SERVER_VERSION);
+    COPY_TEXT(facts->version, build_version());
     facts->clock_is_synced = doctor_measure_clock();
     facts->settings_err = local_node_open(settings, &e->site, &facts->settings_why);
     if (facts->settings_err == ERR_OK) {

@@ -161,6 +161,9 @@ void cli_name_cell(struct grid *grid, const json_t *member);
  * leader, which keeps that table up to date. Without a leader the state may be stale and gets a "?"
  * suffix, but a member that has just responded (`answers`) is shown as alive. */
 void cli_state_cell(struct grid *grid, const json_t *member, bool led, bool answers);
+/* Adds a table cell with the member's version. It includes the commit, as in "0.4.0+1a2b3c4d", if
+ * the array `members` has a node that runs another binary. */
+void cli_version_cell(struct grid *grid, const json_t *member, const json_t *members);
 /* Appends a line with the reason for each rejected peer connection that a node's `status` reports,
  * in either direction. */
 enum err cli_add_refused(const json_t *status, struct buf *to);

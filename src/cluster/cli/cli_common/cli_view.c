@@ -38,6 +38,26 @@ void cli_name_cell(struct grid *grid, const json_t *member)
     }
 }
 
+static bool runs_other_binary(const json_t *member, const json_t *other)
+{
+    return client_text(other, "version")[0] != '\0' &&
+           strcmp(client_text(other, "state"), "left") != 0 &&
+           (strcmp(client_text(member, "version"), client_text(other, "version")) != 0 ||
+            strcmp(client_text(member, "commit"), client_text(other, "commit")) != 0);
+}
+
+void cli_version_cell(struct grid *grid, const json_t *member, const json_t *members)
+{
+    const char *commit = client_text(member, "commit");
+    for (size_t i = 0; commit[0] != '\0' && i < json_array_size(members); i++) {
+        if (runs_other_binary(member, json_array_get(members, i))) {
+            grid_cell(grid, "%s+%s", client_text(member, "version"), commit);
+            return;
+        }
+    }
+    cli_field_cell(grid, member, "version");
+}
+
 void cli_state_cell(struct grid *grid, const json_t *member, bool led, bool answers)
 {
     const char *state = client_text(member, "state");

@@ -126,7 +126,7 @@ static int print_table(const struct cli_work *work, const json_t *table, bool le
         cli_field_cell(&grid, row, "http_address");
         cli_field_cell(&grid, row, "peer_address");
         cli_field_cell(&grid, row, "boot_count");
-        cli_field_cell(&grid, row, "version");
+        cli_version_cell(&grid, row, rows);
     }
     int code = cli_print_grid(work, &grid);
     struct buf refused;

@@ -5,6 +5,7 @@
 #include "loop/inflow.h"
 #include "mem/mem.h"
 #include "member/member.h"
+#include "member/member_version.h"
 #include "metrics/metrics.h"
 #include "net/fd_share.h"
 #include "process/machine.h"
@@ -131,7 +132,7 @@ static void put_members(struct page *page, struct table_txn *txn)
     struct bytes version =
         member_get(txn, cfg->id, &self) == ERR_OK ? self.version : (struct bytes){NULL, 0};
     (void)snprintf(labels, sizeof(labels), "name=\"%s\",version=\"%.*s\"", cfg->name,
-                   BYTES_PRINT(version));
+                   BYTES_PRINT(member_version_number(version)));
     put_head(page, METRIC_NODE_INFO);
     put_one(page, METRIC_NODE_INFO, labels, 1);
     page->err = page->err == ERR_OK ? member_each(txn, count_member, counts) : page->err;

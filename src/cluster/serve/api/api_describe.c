@@ -4,6 +4,7 @@
 #include "clk/clk_now.h"
 #include "group/group.h"
 #include "level/level.h"
+#include "member/member_version.h"
 #include "setting/setting.h"
 #include "text/text.h"
 
@@ -32,6 +33,19 @@ enum raft_member_role api_member_role(const struct member *member, const struct 
     return settled || member->role == RAFT_VOTER ? RAFT_VOTER : RAFT_PROMOTABLE;
 }
 
+/* The releases that call themselves 0.1.0 report no commit, but each has its own feature level. */
+static struct bytes commit_of(const struct member *member, const struct node_status *status)
+{
+    static const char *const RELEASED[] = {
+        "", [LEVEL_FIRST] = "c1cb34ee", [LEVEL_SECOND] = "8efb36d0", [LEVEL_THIRD] = "472fc8fa"};
+    const struct node_peer_status *peer = node_status_peer(status, member->node);
+    if (bytes_eq_str(member->version, "0.1.0") && peer != NULL &&
+        peer->level < COUNT_OF(RELEASED)) {
+        return bytes_of_str(RELEASED[peer->level]);
+    }
+    return member_version_commit(member->version);
+}
+
 void api_write_member(struct json_out *out, const struct member *member,
                       const struct node_status *status)
 {
@@ -49,7 +63,8 @@ void api_write_member(struct json_out *out, const struct member *member,
     json_out_field_bytes(out, "peer_address", member->peer_address);
     json_out_field_bytes(out, "http_address", member->http_address);
     json_out_field_bytes(out, "gateway_address", member->gateway_address);
-    json_out_field_bytes(out, "version", member->version);
+    json_out_field_bytes(out, "version", member_version_number(member->version));
+    json_out_field_bytes(out, "commit", commit_of(member, status));
     json_out_field_u64(out, "boot_count", member->boot_count);
     api_write_hex(out, "storage_id", member->storage_id);
 }

@@ -4,6 +4,7 @@
 #include "api_relay/api_relay.h"
 #include "check/check.h"
 #include "cluster_api/cluster_api.h"
+#include "cluster_server/build_version.h"
 #include "cluster_server/cluster_server_priv.h"
 #include "expiry/expiry.h"
 #include "gossip/gossip.h"
@@ -196,7 +197,7 @@ static void mount_api(const struct frontend_edge *at)
 /* ---- tables ---------------------------------------------------------------------------------- */
 
 COMPONENT_START_STOP(cluster_server, gossip, &self->gossip)
-COMPONENT_START_STOP(cluster_server, members, FLOTILLA_VERSION,
+COMPONENT_START_STOP(cluster_server, members, build_version(),
                      self->plan->guest != NULL ? self->plan->guest->meta : bytes_of(NULL, 0),
                      &self->members)
 COMPONENT_START_STOP(cluster_server, api_relay, &self->plan->http, &self->api_relay)

@@ -9,6 +9,7 @@
 #include "consul_query/consul_query.h"
 #include "external_node/external_node_left.h"
 #include "map/map.h"
+#include "member/member_version.h"
 #include "text/text.h"
 #include "token_cache/token_cache.h"
 
@@ -53,7 +54,7 @@ static void write_member_tags(struct consul_view *view, const struct member *mem
     json_out_field_str(out, "vsn", "2");
     json_out_field_str(out, "raft_vsn", "3");
     json_out_field_bytes(out, "build",
-                         member->version.len > 0 ? member->version
+                         member->version.len > 0 ? member_version_number(member->version)
                                                  : BYTES_LITERAL(CONSUL_API_VERSION));
     json_out_object_end(out);
 }
@@ -195,7 +196,7 @@ static void write_stats(struct consul_view *view, const struct node_status *stat
     json_out_object(out);
     json_out_key(out, "flotilla");
     json_out_object(out);
-    json_out_field_bytes(out, "version", member->version);
+    json_out_field_bytes(out, "version", member_version_number(member->version));
     json_out_object_end(out);
     json_out_key(out, "consul");
     json_out_object(out);

@@ -44,6 +44,17 @@ def a_node_lists_its_instances_and_their_checks(world, tab):
         world.remove("cluster-placed")
 
 
+def versions_have_their_commits_only_while_nodes_differ(world, tab):
+    own = world.nodes[0].members()[0]
+    tab.open("/ui/cluster/1")
+    tab.see(f"{own['version']}+{own['commit']}" if own["commit"] else own["version"])
+    same = [{"version": "0.4.0", "commit": "a"}, {"version": "0.4.0", "commit": "a"}, {"version": "0.1.0", "state": "left"}, {"version": ""}]
+    mixed = [*same[:1], {"version": "0.4.0", "commit": "b"}, {"version": "0.1.0"}]
+    got = tab.js(f"""import('/ui/lib/nodes.js').then(({{ versionOf }}) =>
+      {json.dumps([same, mixed])}.map(members => members.map(member => versionOf(member, members))))""")
+    check(got == [["0.4.0", "0.4.0", "0.1.0", ""], ["0.4.0+a", "0.4.0+b", "0.1.0"]], got)
+
+
 def other_nodes_are_linked_only_where_the_browser_can_reach_them(world, tab):
     cases = [  # the page's origin, the other node's HTTP and peer hosts, the link's origin
         ("http://10.0.0.1:8500", "0.0.0.0", "10.0.0.2", "http://10.0.0.2:8501"),
@@ -149,6 +160,6 @@ def a_token_drains(world, tab):
 
 
 CASES = [nodes_and_groups_are_shown, a_setting_is_changed_by_keyboard_alone_and_by_its_command, a_node_lists_its_instances_and_their_checks,
-         other_nodes_are_linked_only_where_the_browser_can_reach_them]
+         other_nodes_are_linked_only_where_the_browser_can_reach_them, versions_have_their_commits_only_while_nodes_differ]
 HARMFUL = [a_node_is_demoted_promoted_and_drained, the_leader_hands_over_at_its_own_console]
 WITH_TOKENS = [a_token_sees_nodes_but_not_the_settings, a_token_drains]
