@@ -120,7 +120,7 @@ enum err config_read_text(struct config *config, struct bytes text, struct err_n
     struct arena tree;
     const struct doc *root = NULL;
     arena_init(&tree, CHUNK_BYTES, TREE_BYTES_MAX);
-    enum err err = doc_parse(text, &tree, &root, note);
+    enum err err = doc_parse_settings(text, &tree, &root, note);
     if (err == ERR_OK && root != NULL && root->kind != DOC_MAP) {
         err = refuse(
             root, note,

@@ -124,6 +124,21 @@ static bool differs_only_in(const struct doc *before, const struct doc *after,
     return same;
 }
 
+/* False for a mapping in braces, which starts before its first key, and for keys that were merged
+ * from another place. */
+static bool has_one_key_per_line(const struct doc *root)
+{
+    if (root == NULL || root->kind != DOC_MAP || root->first == NULL) {
+        return false;
+    }
+    bool ok = root->line == root->first->name->line;
+    for (const struct doc *at = root->first; ok && at != NULL; at = at->next) {
+        ok = at->name->column == root->column &&
+             (at->next == NULL || at->next->name->line > at->name->line);
+    }
+    return ok;
+}
+
 static enum err edit_text(struct buf *text, const struct local_node_setting *setting,
                           struct err_note *note)
 {
@@ -134,13 +149,10 @@ static enum err edit_text(struct buf *text, const struct local_node_setting *set
     arena_init(&tree, EDIT_CHUNK_BYTES, EDIT_TREE_MAX);
     buf_init(&next, text->max);
     enum err err = doc_parse(buf_bytes(text), &tree, &root, note);
-    /* Reject a mapping written in braces, which is recognized by starting before its first key. */
-    if (err == ERR_OK &&
-        (root == NULL || root->kind != DOC_MAP || root->first == NULL ||
-         root->line != root->first->name->line || root->column != root->first->name->column)) {
-        err = err_note_set(
-            note, ERR_BAD_INPUT,
-            "cannot edit the file: write it without braces, with one setting per line");
+    if (err == ERR_OK && !has_one_key_per_line(root)) {
+        err = err_note_set(note, ERR_BAD_INPUT,
+                           "cannot edit the file: write it without braces and without a top-level "
+                           "merge key (<<), with one setting per line");
     }
     if (err == ERR_OK) {
         err = edit_one(buf_bytes(text), root, setting, &next);
@@ -150,7 +162,8 @@ static enum err edit_text(struct buf *text, const struct local_node_setting *set
          edited->kind != DOC_MAP || !differs_only_in(root, edited, setting))) {
         err = err_note_set(note, ERR_BAD_INPUT,
                            "cannot change \"%s\" without affecting other settings: end every line, "
-                           "including the last, with LF or CR LF, and remove any trailing \"...\"",
+                           "including the last, with LF or CR LF, remove any trailing \"...\", and "
+                           "define no anchor in this setting",
                            setting->name);
     }
     arena_done(&tree);

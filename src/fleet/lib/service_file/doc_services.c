@@ -111,7 +111,7 @@ static enum err read_one_service(const struct doc *services, struct doc *map, st
     *service = (struct doc_service){.drops_scheme = doc_written_drops_scheme(map, "route")};
     TRY(take_strings(map, "env_file", &service->env_files, note));
     TRY(take_strings(map, "after", &after, note));
-    service->is_plain = services == NULL && map->count == keys;
+    service->is_plain = services == NULL && map->count == keys && !map->is_expanded;
     if (after != NULL && services == NULL) {
         return refuse_service_key(after, note,
                                   "\"after\" orders the services of one file: list them all under "

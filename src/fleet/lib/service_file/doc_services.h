@@ -14,8 +14,9 @@ enum {
 struct doc_service {
     struct bytes fields; /* a row of MANIFEST_SHAPE, without the variables of `env_files` */
     struct manifest manifest;
-    const struct doc *env_files;  /* first path of `env_file`, linked by `next`; NULL if none */
-    bool is_plain;                /* the file has none of the keys that only the CLI knows */
+    const struct doc *env_files; /* first path of `env_file`, linked by `next`; NULL if none */
+    /* the file has no anchors, and none of the keys that only the CLI knows */
+    bool is_plain;
     bool drops_scheme;            /* `route` has a URL scheme, which is ignored */
     bool after[DOC_SERVICES_MAX]; /* by index in the file: this service waits for that service */
 };

@@ -1,30 +1,10 @@
-/* Documents: the tree, built off libyaml's events. */
+/* Searches and merges the mappings of a document tree, and converts files to UTF-8. */
 #include "doc/doc.h"
 
+#include "doc/doc_priv.h"
 #include "text/text.h"
 
-#include <stdio.h>
 #include <stdlib.h>
-#include <yaml.h>
-
-enum {
-    WHY_MAX = 200
-};
-
-#define NO_BREAK      "\xc2\xa0"
-#define SAYS_NO_BREAK "unexpected no-break space: use a regular space"
-
-struct build {
-    struct arena *arena;
-    struct err_note *note;
-    yaml_parser_t parser;
-    struct doc *root;
-    struct doc *open[DOC_DEPTH_MAX];
-    struct doc *last[DOC_DEPTH_MAX]; /* child of each */
-    struct doc *name;                /* waits for its value */
-    uint32_t depth;
-    bool ended; /* the document */
-};
 
 enum err doc_refuse(const struct doc *at, struct err_note *note)
 {
@@ -106,239 +86,62 @@ const struct doc *doc_find_repeated(const struct doc *map, bool ignore_case)
     return first.value;
 }
 
-static enum err refuse_at(struct build *build, const yaml_mark_t *mark, const char *text)
-{
-    const struct doc at = {.line = (uint32_t)mark->line + 1, .column = (uint32_t)mark->column + 1};
-    (void)err_note_set(build->note, ERR_BAD_INPUT, "%s", text);
-    return doc_refuse(&at, build->note);
-}
+#define OVERRIDDEN UINT32_MAX
 
-static struct doc *node_new(struct build *build, const yaml_event_t *event, enum doc_kind kind)
+/* Moves the entries of all `sources` to the end of `map`. Returns the rank of each entry: 0 for the
+ * entries of `map`, 1 for those of the first source, and so on. The caller frees the result. */
+static uint32_t *concatenate(struct doc *map, struct doc *sources)
 {
-    struct doc *node = arena_alloc(build->arena, sizeof(*node));
-    if (node != NULL) {
-        *node = (struct doc){
-            .kind = (uint8_t)kind,
-            .line = (uint32_t)event->start_mark.line + 1,
-            .column = (uint32_t)event->start_mark.column + 1,
-        };
+    size_t count = map->count;
+    for (const struct doc *source = sources; source != NULL; source = source->next) {
+        count += source->count;
     }
-    return node;
-}
-
-/* Into the list or mapping that is open; in a mapping every other node is a name. */
-static enum err add(struct build *build, struct doc *node)
-{
-    if (build->depth == 0) {
-        build->root = node;
-        return ERR_OK;
-    }
-    struct doc *open = build->open[build->depth - 1];
-    if (open->kind == DOC_MAP && build->name == NULL) {
-        if (node->kind != DOC_TEXT) {
-            (void)err_note_set(build->note, ERR_BAD_INPUT, "expected a key");
-            return doc_refuse(node, build->note);
+    uint32_t *ranks = mem_alloc_array(count, sizeof(*ranks));
+    struct doc **end = &map->first;
+    size_t position = 0;
+    for (uint32_t rank = 0;; rank++, sources = sources->next) {
+        for (; *end != NULL; end = &(*end)->next) {
+            ranks[position++] = rank;
         }
-        build->name = node;
-        return ERR_OK;
-    }
-    struct doc *last = build->last[build->depth - 1];
-    node->name = build->name;
-    build->name = NULL;
-    *(last != NULL ? &last->next : &open->first) = node;
-    build->last[build->depth - 1] = node;
-    open->count++;
-    return ERR_OK;
-}
-
-static enum err open_node(struct build *build, const yaml_event_t *event, enum doc_kind kind)
-{
-    struct doc *node = node_new(build, event, kind);
-    enum err err = node != NULL ? add(build, node) : ERR_TOO_LARGE;
-    if (err == ERR_OK && build->depth == DOC_DEPTH_MAX) {
-        return refuse_at(build, &event->start_mark, "values are nested too deeply");
-    }
-    if (err == ERR_OK) {
-        build->open[build->depth] = node;
-        build->last[build->depth] = NULL;
-        build->depth++;
-    }
-    return err;
-}
-
-/* Text that was copied from a web page may have no-break spaces where YAML wants blanks. In bytes;
- * as long as the text: there is none. */
-static size_t find_no_break(struct bytes text)
-{
-    const uint8_t *at = memmem(text.data, text.len, ":" NO_BREAK, 3);
-    if (bytes_has_prefix(text, BYTES_LITERAL(NO_BREAK))) {
-        return 0;
-    }
-    return at != NULL ? (size_t)(at - text.data) + 1 : text.len;
-}
-
-/* YAML 1.1, "null", as a value: nothing is said. */
-static bool is_null(const struct build *build, const yaml_event_t *event, struct bytes text)
-{
-    bool name =
-        build->name == NULL && build->depth > 0 && build->open[build->depth - 1]->kind == DOC_MAP;
-    return !name && event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
-           (bytes_eq_str(text, "~") || bytes_eq_nocase(text, BYTES_LITERAL("null")));
-}
-
-static enum err add_text(struct build *build, const yaml_event_t *event)
-{
-    struct doc *node = node_new(build, event, DOC_TEXT);
-    struct bytes text = bytes_of(event->data.scalar.value, event->data.scalar.length);
-    if (event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE && find_no_break(text) < text.len) {
-        return refuse_at(build, &event->start_mark, SAYS_NO_BREAK);
-    }
-    uint8_t *copy = node != NULL ? arena_dup(build->arena, text) : NULL;
-    if (copy == NULL) {
-        return ERR_TOO_LARGE;
-    }
-    bool null = is_null(build, event, text);
-    *(null ? &node->null : &node->text) = bytes_of(copy, text.len);
-    return add(build, node);
-}
-
-static bool is_marked(const yaml_event_t *event)
-{
-    if (event->type == YAML_SCALAR_EVENT) {
-        return event->data.scalar.anchor != NULL || event->data.scalar.tag != NULL;
-    }
-    if (event->type == YAML_SEQUENCE_START_EVENT) {
-        return event->data.sequence_start.anchor != NULL || event->data.sequence_start.tag != NULL;
-    }
-    if (event->type == YAML_MAPPING_START_EVENT) {
-        return event->data.mapping_start.anchor != NULL || event->data.mapping_start.tag != NULL;
-    }
-    return event->type == YAML_ALIAS_EVENT;
-}
-
-static enum err take(struct build *build, const yaml_event_t *event)
-{
-    if (is_marked(event)) {
-        return refuse_at(build, &event->start_mark,
-                         "YAML anchors, aliases and tags are not supported; quote a string that "
-                         "begins with *, & or !");
-    }
-    switch ((int)event->type) {
-    case YAML_DOCUMENT_START_EVENT:
-        return build->ended
-                   ? refuse_at(build, &event->start_mark, "only one YAML document is allowed")
-                   : ERR_OK;
-    case YAML_DOCUMENT_END_EVENT:
-        build->ended = true;
-        return ERR_OK;
-    case YAML_SCALAR_EVENT:
-        return add_text(build, event);
-    case YAML_SEQUENCE_START_EVENT:
-        return open_node(build, event, DOC_LIST);
-    case YAML_MAPPING_START_EVENT:
-        return open_node(build, event, DOC_MAP);
-    case YAML_SEQUENCE_END_EVENT:
-    case YAML_MAPPING_END_EVENT:
-        build->depth--;
-        return ERR_OK;
-    default:
-        return ERR_OK;
+        if (sources == NULL) {
+            return ranks;
+        }
+        *end = sources->first;
     }
 }
 
-/* ---- faults ---------------------------------------------------------------------------------- */
-
-/* The text from here on (line and column from 0, in letters). */
-static struct bytes text_at(struct bytes text, size_t line, size_t column)
+void doc_merge(struct doc *map, struct doc *sources)
 {
-    size_t at = 0;
-    for (; line > 0 && at < text.len; line--) {
-        at += bytes_find(bytes_from(text, at), '\n');
-        at += at < text.len ? 1 : 0;
-    }
-    for (; column > 0 && at < text.len; column--) {
-        at++;
-        while (at < text.len && (text.data[at] & 0xc0) == 0x80) {
-            at++;
+    size_t count = 0;
+    uint32_t *ranks = concatenate(map, sources);
+    struct sorted_key *keys = sort_keys(map, false, &count);
+    /* A key that is repeated within one mapping stays repeated, so that the reader reports it. */
+    for (size_t i = 1, winner = 0; i < count; i++) {
+        if (compare_names(&keys[winner], &keys[i]) != 0) {
+            winner = i;
+        } else if (ranks[keys[i].position] != ranks[keys[winner].position]) {
+            ranks[keys[i].position] = OVERRIDDEN;
         }
     }
-    return bytes_from(text, at);
-}
-
-/* The first tab among the blanks with which a line begins. */
-static bool find_tab(struct bytes line, size_t *ret_column)
-{
-    for (size_t i = 0; i < line.len && (line.data[i] == ' ' || line.data[i] == '\t'); i++) {
-        if (line.data[i] == '\t') {
-            *ret_column = i;
-            return true;
+    struct doc **end = &map->first;
+    map->count = 0;
+    for (size_t i = 0; i < count && *end != NULL; i++) {
+        if (ranks[i] == OVERRIDDEN) {
+            *end = (*end)->next;
+        } else {
+            end = &(*end)->next;
+            map->count++;
         }
     }
-    return false;
+    mem_free(keys);
+    mem_free(ranks);
 }
 
-/* What the library could not read, in words that say what to write instead: it has no word for tabs
- * and for texts that begin or go on with YAML's own signs. */
-static enum err refuse_problem(struct build *build, struct bytes text)
+enum err doc_refuse_size(const struct arena *arena, struct err_note *note)
 {
-    yaml_mark_t mark = build->parser.problem_mark;
-    const char *problem = build->parser.problem != NULL ? build->parser.problem : "";
-    const yaml_mark_t *begin =
-        build->parser.context != NULL && strstr(build->parser.context, "while scanning a") != NULL
-            ? &build->parser.context_mark
-            : &mark;
-    struct bytes at = text_at(text, begin->line, begin->column);
-    uint8_t sign = at.len > 0 ? at.data[0] : 0;
-    char why[WHY_MAX];
-    for (size_t back = 0; back < 2 && back <= mark.line; back++) {
-        yaml_mark_t cause = {.line = mark.line - back};
-        struct bytes line = text_at(text, cause.line, 0);
-        line.len = bytes_find(line, '\n');
-        if (find_tab(line, &cause.column)) {
-            return refuse_at(build, &cause, "unexpected tab: indent with spaces only");
-        }
-        if (find_no_break(line) < line.len) {
-            return refuse_at(build, &cause, SAYS_NO_BREAK);
-        }
-    }
-    if (strstr(problem, "mapping values are not allowed") != NULL) {
-        return refuse_at(build, &mark,
-                         "unexpected key and value: check the indentation, and quote a string that "
-                         "contains \": \"");
-    }
-    if (sign != 0 && strchr("%@`*&!|>", sign) != NULL) {
-        (void)snprintf(why, sizeof(why), "a string that begins with %c must be quoted", sign);
-        return refuse_at(build, begin, why);
-    }
-    return refuse_at(build, &mark, problem[0] != '\0' ? problem : "invalid YAML");
-}
-
-static enum err read_events(struct build *build, struct bytes text)
-{
-    enum err err = ERR_OK;
-    bool more = true;
-    while (err == ERR_OK && more) {
-        yaml_event_t event;
-        if (yaml_parser_parse(&build->parser, &event) == 0) {
-            return refuse_problem(build, text);
-        }
-        err = take(build, &event);
-        more = event.type != YAML_STREAM_END_EVENT;
-        yaml_event_delete(&event);
-    }
-    return err;
-}
-
-static enum err parse_utf8(struct build *build, struct bytes text)
-{
-    if (yaml_parser_initialize(&build->parser) == 0) {
-        return err_note_set(build->note, ERR_FULL, "not enough memory to parse the document");
-    }
-    yaml_parser_set_encoding(&build->parser, YAML_UTF8_ENCODING);
-    yaml_parser_set_input_string(&build->parser, text.data, text.len);
-    enum err err = read_events(build, text);
-    yaml_parser_delete(&build->parser);
-    return err;
+    return err_note_set(note, ERR_TOO_LARGE,
+                        "the document is too large: the limit is %zu KiB of memory when parsed",
+                        arena->max / 1024);
 }
 
 enum err doc_utf8(struct bytes file, struct buf *scratch, struct bytes *ret_text,
@@ -353,23 +156,4 @@ enum err doc_utf8(struct bytes file, struct buf *scratch, struct bytes *ret_text
     const struct doc at = {.line = place.line, .column = place.column};
     (void)err_note_set(note, err, "invalid UTF-8 character: save the file as UTF-8");
     return doc_refuse(&at, note);
-}
-
-enum err doc_parse(struct bytes file, struct arena *arena, const struct doc **ret_root,
-                   struct err_note *note)
-{
-    struct build build = {.arena = arena, .note = note};
-    struct bytes text = {NULL, 0};
-    struct buf scratch;
-    buf_init(&scratch, file.len * 2 + 1); /* three bytes for two at most */
-    enum err err = doc_utf8(file, &scratch, &text, note);
-    if (err == ERR_OK && text.len > 0) { /* the library wants an address */
-        err = parse_utf8(&build, text);
-        err = err == ERR_TOO_LARGE ? err_note_set(note, err, "the document is too large") : err;
-    }
-    buf_done(&scratch);
-    if (err == ERR_OK) {
-        *ret_root = build.root;
-    }
-    return err;
 }

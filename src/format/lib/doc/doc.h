@@ -2,10 +2,11 @@
  * and column. Both the YAML and the HCL parser accept JSON.
  *
  * The tree has only what configuration needs: strings, lists, and mappings with string keys. YAML
- * anchors, tags and multiple documents are rejected. All scalars are strings: the caller decides
+ * aliases are replaced by copies and merge keys are applied, so readers see neither and may modify
+ * any node. Tags and multiple documents are rejected. All scalars are strings: the caller decides
  * whether "10" is a number, and parses it with text/text.h. Null becomes an empty string.
  *
- * Source: YAML 1.1 as libyaml reads it; HCL, version 1. */
+ * Source: YAML 1.1 as libyaml reads it, and https://yaml.org/type/merge.html; HCL, version 1. */
 #ifndef DOC_DOC_H
 #define DOC_DOC_H
 
@@ -14,7 +15,11 @@
 
 enum {
     /* Limit (count): The nesting depth of lists and mappings in a YAML or HCL file. */
-    DOC_DEPTH_MAX = 16
+    DOC_DEPTH_MAX = 64,
+    /* Limit (bytes): The data that the aliases of one YAML file copy. Each copied value counts as
+     * its key and text plus 64 bytes. */
+    DOC_EXPANSION_MAX = 16 * 1024 * 1024,
+    DOC_EXPANSION_PER_VALUE = 64
 };
 
 enum doc_kind {
@@ -35,6 +40,10 @@ struct doc {
     struct doc *next;       /* next sibling in the enclosing list or mapping */
     struct doc *first;      /* first child of a DOC_LIST or DOC_MAP node */
     uint32_t count;
+    bool has_anchor;
+    /* in the root: the file has anchors, merge keys or extension keys, which versions before 0.4.0
+     * reject */
+    bool is_expanded;
 };
 
 /* Converts a file's contents to UTF-8 with text_to_utf8. Returns ERR_BAD_INPUT with a note such as
@@ -46,6 +55,10 @@ ERR_CHECKED enum err doc_utf8(struct bytes file, struct buf *scratch, struct byt
  * ...", or ERR_TOO_LARGE if the arena is full. */
 ERR_CHECKED enum err doc_parse(struct bytes file, struct arena *arena, const struct doc **ret_root,
                                struct err_note *note);
+/* Like doc_parse, but removes the extension keys: the top-level keys that begin with "x-". As in
+ * Docker Compose, they only serve to hold anchors. */
+ERR_CHECKED enum err doc_parse_settings(struct bytes file, struct arena *arena,
+                                        const struct doc **ret_root, struct err_note *note);
 /* Like doc_parse, but for HCL or JSON as used in Consul's files. The root is a mapping, in which a
  * key may appear several times. `a "b" { ... }` is read as `a { b { ... } }`. */
 ERR_CHECKED enum err doc_parse_hcl(struct bytes file, struct arena *arena,

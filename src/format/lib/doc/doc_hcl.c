@@ -2,8 +2,7 @@
  *
  *   body  = { name ( "=" value | { label } "{" body "}" ) [ "," ] }
  *   value = text | "{" body "}" | "[" { value "," } [ value ] "]" */
-#include "doc/doc.h"
-
+#include "doc/doc_priv.h"
 #include "hcl/hcl.h"
 #include "text/text.h"
 
@@ -73,7 +72,7 @@ static enum err tree_add(struct hcl_tree *tree, const struct doc *name, enum doc
         return ERR_FULL;
     }
     if (kind != DOC_TEXT && tree->depth == DOC_DEPTH_MAX) {
-        return tree_refuse(tree, NULL, "values are nested too deeply", BYTES_LITERAL(""));
+        return tree_refuse(tree, NULL, DOC_TOO_DEEP, BYTES_LITERAL(""));
     }
     if (tree->hcl.sign == HCL_WORD && bytes_eq_str(node->text, "null")) {
         node->null = node->text;
@@ -217,5 +216,5 @@ enum err doc_parse_hcl(struct bytes file, struct arena *arena, const struct doc 
     if (err == ERR_OK) {
         *ret_root = tree.open[0].doc;
     }
-    return err == ERR_FULL ? err_note_set(note, ERR_TOO_LARGE, "the document is too large") : err;
+    return err == ERR_FULL ? doc_refuse_size(arena, note) : err;
 }

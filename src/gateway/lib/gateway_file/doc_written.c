@@ -788,7 +788,7 @@ enum err doc_written_parse(struct bytes text, struct arena *tree, struct doc **r
         struct doc *ours;
     } root = {NULL};
 
-    enum err err = doc_parse(text, tree, &root.read, note);
+    enum err err = doc_parse_settings(text, tree, &root.read, note);
     *ret_root = root.ours;
     return err == ERR_OK && root.ours == NULL
                ? err_note_set(note, ERR_BAD_INPUT, "the file is empty")

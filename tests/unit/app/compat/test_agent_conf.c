@@ -93,8 +93,11 @@ static void a_mistake_is_named_with_line_and_column(void **state)
         {"# why\rserver = true\r", "line 1, column 1: CR line endings are not supported"},
         {"a = <<E\nb\n", "line 1, column 5: unterminated heredoc"},
         {"{\"a\": 1}\n{}", "line 2, column 1: unexpected text after the closing bracket"},
-        {"a = [[[[[[[[[[[[[[[[[[1", "values are nested too deeply"},
-        {"a b c d e f g h i j k l m n o p q r s {}", "values are nested too deeply"},
+        {"a = [[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[1",
+         "values are nested too deeply: the limit is 64 levels"},
+        {"a a a a a a a a a a a a a a a a a a a a a a a a a a a a a a a a a "
+         "a a a a a a a a a a a a a a a a a a a a a a a a a a a a a a a a a {}",
+         "values are nested too deeply"},
         {"\nsever = true", "line 2, column 1: sever: unknown key: did you mean \"server\"?"},
         {"ports { http = 70000 }", "line 1, column 16: ports.http: the port must be from"},
         {"ports = 1", "line 1, column 9: ports: expected a block { ... }"},

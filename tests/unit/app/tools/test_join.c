@@ -62,6 +62,7 @@ static void settings_keep_what_their_writer_has_put_there(void **state)
 static void settings_with_which_no_server_would_start_are_not_made(void **state)
 {
     (void)state;
+    is_not_edited("x-common: &common\n  data: d\n<<: *common\n", "merge key");
     is_not_edited("{peers: 1=127.0.0.1:1, data: d}", "without braces");
     is_not_edited("{\n\"data\": \"d\"\n}\n", "without braces");
     is_not_edited("data: d\nadvertise: localhost\n",

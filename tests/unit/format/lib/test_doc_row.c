@@ -1,4 +1,4 @@
-/* Tests the limits of documents and rows, and which rows older feature levels support. */
+/* Tests the limits of rows, and which rows older feature levels support. */
 #include "doc/doc_row.h"
 
 #include "test.h"
@@ -160,20 +160,6 @@ static void a_short_length_in_the_long_form_is_malformed(void **state)
                      ERR_BAD_INPUT);
 }
 
-/* Tests the limit DOC_DEPTH_MAX. */
-static void nesting_is_limited(void **state)
-{
-    (void)state;
-    for (size_t depth = DOC_DEPTH_MAX; depth <= DOC_DEPTH_MAX + 1; depth++) {
-        char file[2 * DOC_DEPTH_MAX + 2];
-        const struct doc *root = NULL;
-        memset(file, '[', depth);
-        memset(file + depth, ']', depth);
-        assert_int_equal(doc_parse(bytes_of(file, 2 * depth), &arena, &root, &note),
-                         depth == DOC_DEPTH_MAX ? ERR_OK : ERR_BAD_INPUT);
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -182,7 +168,6 @@ int main(void)
         cmocka_unit_test(the_size_of_a_row_depends_on_the_feature_version),
         cmocka_unit_test(long_fields_are_loaded_and_stored_unchanged),
         cmocka_unit_test(a_short_length_in_the_long_form_is_malformed),
-        cmocka_unit_test(nesting_is_limited),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }

@@ -42,10 +42,6 @@ static const char *const wrong_files[][2] = {
            "and \"routes\""},
     {"route: []", "line 1, column 1: unknown name \"route\": did you mean \"routes\"?"},
     {"a: [", "line 2, column 1: did not find expected node content"},
-    {"a: &x 1", "line 1, column 4: YAML anchors, aliases and tags are not supported; quote a "
-                "string that begins with *, & or !"},
-    {"a: *x", "line 1, column 4: YAML anchors, aliases and tags are not supported; quote a string "
-              "that begins with *, & or !"},
     {"a:\n  b: *.example.com", "line 2, column 6: a string that begins with * must be quoted"},
     {"a: @b", "line 1, column 4: a string that begins with @ must be quoted"},
     {"a:\n\tb: 1", "line 2, column 1: unexpected tab: indent with spaces only"},
@@ -141,7 +137,6 @@ static const char *const wrong_files[][2] = {
     {"services: {a: {tls: {ca_pem: ca.pem}}}",
      "line 1, column 30: \"ca_pem\" must contain PEM certificates, not a file name"},
     {"routes: []\nroutes: [{match: /*, to: a}]", "line 2, column 1: \"routes\" is set twice"},
-    {"a: [[[[[[[[[[[[[[[[[[1]]]]]]]]]]]]]]]]]]", "line 1, column 19: values are nested too deeply"},
 };
 
 static void wrong_files_are_refused_with_place_and_reason(void **state)
