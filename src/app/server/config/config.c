@@ -9,7 +9,7 @@
 
 enum {
     TEXTS_CHUNK = 4096,
-    TEXTS_MAX = 256 * 1024,
+    TEXTS_MAX = 16 * 1024 * 1024,
     FLAGS_MAX = 256
 };
 
@@ -75,15 +75,16 @@ void config_done(struct config *config)
 enum err config_read(struct config *config, int argc, char **argv, struct flag_words *ret_words,
                      struct err_note *note)
 {
+    const struct flag_args args = {argc, argv, &config->texts};
     struct config first = *config; /* only to learn the file's name before its values are set */
-    enum err err = flags_read(CONFIG_FLAGS, argc, argv, &first, ret_words, note);
+    enum err err = flags_read(CONFIG_FLAGS, args, &first, ret_words, note);
     if (err != ERR_OK || ret_words->help) {
         return err;
     }
     if (first.cluster.config != NULL) {
         err = config_read_file(config, first.cluster.config, note);
     }
-    return err == ERR_OK ? flags_read(CONFIG_FLAGS, argc, argv, config, ret_words, note) : err;
+    return err == ERR_OK ? flags_read(CONFIG_FLAGS, args, config, ret_words, note) : err;
 }
 
 enum err config_plan(const struct config *config, struct server_plan *ret_plan,

@@ -7,6 +7,11 @@
 #include <stdio.h>
 #include <string.h>
 
+enum {
+    ARGUMENTS_CHUNK = 4096,
+    ARGUMENTS_BYTES_MAX = 256 * 1024 * 1024 /* more than the system's longest command line needs */
+};
+
 /* The flags that may precede the command's name. They are passed on to the command, which parses
  * them and rejects those that it does not have. */
 /* clang-format off */
@@ -49,7 +54,11 @@ static int misplaced_flag(char **argv)
     struct cli_options options = {.json = false};
     struct flag_words words;
     struct err_note note = {{0}};
-    const enum err err = flags_read(GLOBAL_FLAGS, 1, argv, &options, &words, &note);
+    struct arena arena;
+    arena_init(&arena, ARGUMENTS_CHUNK, ARGUMENTS_BYTES_MAX);
+    const enum err err =
+        flags_read(GLOBAL_FLAGS, (struct flag_args){1, argv, &arena}, &options, &words, &note);
+    arena_done(&arena);
     (void)fprintf(stderr, "flotilla: %s\n", err != ERR_OK ? note.text : "a command is required");
     return client_next(CLIENT_USAGE,
                        "put the command first and its own flags after it; see flotilla help");
@@ -102,14 +111,13 @@ static int run_command(const struct cli_command *command, int words, int argc, c
     if (table->defaults != NULL) {
         memcpy(options, table->defaults, table->options_size);
     }
-    const struct cli_call call = {&PROGRAM,
-                                  command,
-                                  title,
-                                  argc - words,
-                                  argv + words,
-                                  options,
-                                  cli_names_listed_by(command)};
+    struct arena arena;
+    arena_init(&arena, ARGUMENTS_CHUNK, ARGUMENTS_BYTES_MAX);
+    const struct cli_call call = {
+        &PROGRAM, command, title, argc - words, argv + words, options, cli_names_listed_by(command),
+        &arena};
     const int code = command->run(&call);
+    arena_done(&arena);
     mem_free(options);
     return code;
 }

@@ -79,7 +79,7 @@ int cli_dev(const struct cli_call *call)
     struct dev_options options = DEV_OPTIONS_DEFAULT;
     struct err_note note = {{0}};
     int code = CLIENT_OK;
-    if (!cli_read(call, &options, 0, FLAGS_WORDS_MAX, &options.files, &code)) {
+    if (!cli_read(call, &options, 0, FLAGS_ANY_COUNT, &options.files, &code)) {
         return code;
     }
     return dev_check(&options, &note) == ERR_OK ? dev_run(&options)
@@ -112,7 +112,7 @@ static int cut_named_nodes(const struct cli_call *call, size_t min, size_t max)
 
 int cli_dev_cut(const struct cli_call *call)
 {
-    return cut_named_nodes(call, 1, FLAGS_WORDS_MAX);
+    return cut_named_nodes(call, 1, FLAGS_ANY_COUNT);
 }
 
 int cli_dev_heal(const struct cli_call *call)

@@ -31,7 +31,8 @@ bool cli_read(const struct cli_call *call, void *options, size_t min, size_t max
 {
     struct err_note note = {{0}};
     enum err err =
-        flags_read(*call->command->flags, call->argc, call->argv, options, ret_words, &note);
+        flags_read(*call->command->flags, (struct flag_args){call->argc, call->argv, call->arena},
+                   options, ret_words, &note);
     if (err != ERR_OK) {
         *ret_code = cli_usage(call, "%s", note.text);
     } else if (ret_words->help) {

@@ -31,6 +31,7 @@ struct cli_call {
     char **argv;
     void *options;         /* a writable copy of the `defaults` in the command's table */
     const char *listed_by; /* command that lists the valid first arguments, or NULL */
+    struct arena *arena;   /* holds the lists of parsed arguments until the command ends */
 };
 
 struct cli_command {

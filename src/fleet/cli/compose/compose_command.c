@@ -21,7 +21,7 @@
 #define SERVICE_FILE "flotilla.yaml"
 
 enum {
-    ARGV_MAX = 2 * (FLAGS_WORDS_MAX + 2 * FLAG_TEXTS_MAX) + 8
+    FIXED_WORDS_MAX = 8 /* of Compose's command line: the program, its command, and NULL */
 };
 
 struct import_options {
@@ -32,7 +32,7 @@ struct import_options {
 };
 
 struct command_line {
-    const char *at[ARGV_MAX];
+    const char **at;
     size_t count;
 };
 
@@ -106,13 +106,17 @@ static void warn_of_profiles(struct command_line line, const struct import_optio
     buf_done(&names);
 }
 
-static int run_compose(const struct client *client, const struct flag_words *files,
-                       const struct import_options *options, struct buf *config)
+static int run_compose_in(const struct client *client, const struct flag_words *files,
+                          const struct import_options *options, struct command_line line,
+                          struct buf *config)
 {
     static const char *const VERSION[] = {"version", NULL};
-    struct command_line line = {{"docker", "compose"}, 2};
+    line.at[0] = "docker";
+    line.at[1] = "compose";
+    line.count = 2;
     if (!capture(line, VERSION, true, config)) {
-        line = (struct command_line){{"docker-compose"}, 1};
+        line.at[0] = "docker-compose";
+        line.count = 1;
         if (!capture(line, VERSION, true, config)) {
             return client_next(
                 client_fail(client, CLIENT_FAILED,
@@ -135,6 +139,17 @@ static int run_compose(const struct client *client, const struct flag_words *fil
     }
     warn_of_profiles(line, options);
     return CLIENT_OK;
+}
+
+static int run_compose(const struct client *client, const struct flag_words *files,
+                       const struct import_options *options, struct buf *config)
+{
+    const size_t flags = files->count + options->profiles.count + options->env_files.count;
+    void *words = mem_alloc_array(2 * flags + FIXED_WORDS_MAX, sizeof(char *));
+    const int code =
+        run_compose_in(client, files, options, (struct command_line){words, 0}, config);
+    mem_free(words);
+    return code;
 }
 
 static int read_config(const struct cli_call *call, const struct client *client,
@@ -258,7 +273,7 @@ static int import_compose(const struct cli_call *call)
     struct flag_words files;
     struct buf config;
     int code = CLIENT_OK;
-    if (!cli_read(call, &options, 0, FLAGS_WORDS_MAX, &files, &code)) {
+    if (!cli_read(call, &options, 0, FLAGS_ANY_COUNT, &files, &code)) {
         return code;
     }
     buf_init(&config, COMPOSE_BYTES_MAX);

@@ -143,8 +143,10 @@ __attribute__((noreturn)) static void follow_turn(struct releasing *r, size_t in
     r->watch.serving_fd = runs ? -1 : pipe_fd;
     int code = cli_fleet_follow(&r->watch, s->name, cli_fleet_count(turn->result, "release"));
     if (code == CLIENT_OK && runs) {
-        s->work.words = (struct flag_words){.at = {s->name}, .count = 1};
-        code = cli_fleet_job_run(&s->work);
+        const char *words[1 + FLAGS_PADDING] = {s->name};
+        struct cli_work running = s->work;
+        running.words = (struct flag_words){.at = words, .count = 1};
+        code = cli_fleet_job_run(&running);
     } else if (code == CLIENT_OK && r->watch.serving_fd >= 0 && is_awaited(r->d, index)) {
         code = await_instance(&r->watch, s);
     }

@@ -7,7 +7,7 @@
 #define CLI_VOLUMES "/v1/fleet/volumes"
 
 enum {
-    CLI_VOLUMES_MOVED_MAX = FLAGS_WORDS_MAX - 1
+    CLI_VOLUMES_MOVED_MAX = 128
 };
 
 extern const struct cli_topic CLI_TOPIC_VOLUMES;

@@ -101,7 +101,7 @@ static const struct cli_command COMMANDS[] = {
     {"config set", "PREFIX NAME=VALUE...", "Set several shared keys atomically",
      "VALUE is a literal string, - for standard input, or @FILE for a file.\n",
      "  flotilla config set config/orders/ db/pool=20 db/url=jdbc:postgresql://db2/orders\n",
-     FLAGS_OF(FLAGS_COMMON), CONFIG_ACTION(cli_config_set, 2, FLAGS_WORDS_MAX)},
+     FLAGS_OF(FLAGS_COMMON), CONFIG_ACTION(cli_config_set, 2, FLAGS_ANY_COUNT)},
     {"config history", "[PREFIX]", "List the changes to shared keys",
      "Shows the time, author and protocol of each change. Here and in config diff and config rollback,\n"
      "PREFIX selects all keys that start with it.\n",
@@ -125,7 +125,7 @@ static const struct cli_command COMMANDS[] = {
      "replaces the values.\n",
      "  flotilla config release config/orders/ db/pool=50 --label canary --service orders\n"
      "  flotilla config release config/orders/ data=@orders.yaml --label track=beta\n",
-     FLAGS_OF(FLAGS_RELEASE), CONFIG_ACTION(cli_config_release, 2, FLAGS_WORDS_MAX)},
+     FLAGS_OF(FLAGS_RELEASE), CONFIG_ACTION(cli_config_release, 2, FLAGS_ANY_COUNT)},
     {"config promote", "PREFIX", "Promote a configuration release to all instances", "",
      "  flotilla config promote config/orders/\n",
      FLAGS_OF(FLAGS_COMMON), CONFIG_ACTION(cli_config_promote, 1, 1)},

@@ -128,7 +128,7 @@ static const struct cli_command COMMANDS[] = {
      "Creates or replaces one rule for each alerting rule, named after its group and its alert.\n"
      "Lists everything that was skipped or ignored. Exit code 1 means that something was skipped.\n",
      "  flotilla rules import alerts.yml --receiver team\n",
-     FLAGS_OF(FLAGS_RULES_IMPORT), CLI_ACTION(cli_rules_import, 1, FLAGS_WORDS_MAX)},
+     FLAGS_OF(FLAGS_RULES_IMPORT), CLI_ACTION(cli_rules_import, 1, FLAGS_ANY_COUNT)},
     {"rules test", "NAME", "Send a test notification to a rule's receiver or webhook",
      "The contacted node sends one notification and reports whether it was accepted.\n",
      "  flotilla rules test down\n",
@@ -174,7 +174,7 @@ static const struct cli_command COMMANDS[] = {
      "A matcher is an alert's name, or LABEL=VALUE with =, !=, =~ or !~. An alert must match all\n"
      "matchers. Prints the ID of the silence.\n",
      "  flotilla silences add down job=shop --for 30m --comment 'database upgrade'\n",
-     FLAGS_OF(FLAGS_SILENCE), CLI_ACTION(cli_silences_add, 1, FLAGS_WORDS_MAX)},
+     FLAGS_OF(FLAGS_SILENCE), CLI_ACTION(cli_silences_add, 1, FLAGS_ANY_COUNT)},
     {"silences rm", "SILENCE", "End a silence", "Asks for confirmation on a terminal.\n",
      "  flotilla silences rm 3f9c01ab\n",
      FLAGS_OF(FLAGS_RULE_RM), CLI_ACTION(cli_silences_rm, 1, 1)},

@@ -1,6 +1,7 @@
 /* Reading arguments by a table. */
 #include "flags/flags.h"
 
+#include "check/check.h"
 #include "text/text.h"
 
 #include <limits.h>
@@ -96,15 +97,7 @@ static enum err set_value(const struct flag *flag, const char *text, void *objec
         *(const char **)to = text;
         return ERR_OK;
     }
-    if (flag->kind == FLAG_TEXTS) {
-        struct flag_texts *texts = to;
-        if (texts->count == FLAG_TEXTS_MAX) {
-            return err_note_set(note, ERR_BAD_INPUT, "specified too many times: the limit is %d",
-                                FLAG_TEXTS_MAX);
-        }
-        texts->at[texts->count++] = text;
-        return ERR_OK;
-    }
+    CHECK(flag->kind != FLAG_TEXTS);
     if (flag->kind == FLAG_SWITCH) {
         return text_read_flag(text_trim(bytes_of_str(text)), to) == ERR_OK
                    ? ERR_OK
@@ -143,9 +136,9 @@ struct scan {
     struct flag_table table;
     int argc;
     char **argv;
+    struct arena *arena;
     int next;
     void *object;
-    struct flag_words *words;
     struct err_note *note;
 };
 
@@ -176,6 +169,26 @@ static enum err unknown_flag(const struct scan *scan, const char *name)
     return err_note_set(scan->note, ERR_BAD_INPUT, "unknown flag --%s", name);
 }
 
+/* Allocates a zeroed list that can hold every argument. */
+static enum err new_list(const struct scan *scan, const char ***ret_list)
+{
+    const size_t size = ((size_t)scan->argc + FLAGS_PADDING) * sizeof(char *);
+    void *list = arena_alloc(scan->arena, size);
+    if (list == NULL) {
+        return err_note_set(scan->note, ERR_BAD_INPUT, "too many arguments: %d", scan->argc);
+    }
+    *ret_list = memset(list, 0, size);
+    return ERR_OK;
+}
+
+static enum err add_repeated(const struct scan *scan, const struct flag *flag, const char *text)
+{
+    struct flag_texts *texts = (void *)((uint8_t *)scan->object + flag->offset);
+    TRY(texts->count == 0 ? new_list(scan, &texts->at) : ERR_OK);
+    texts->at[texts->count++] = text;
+    return ERR_OK;
+}
+
 static enum err scan_flag(struct scan *scan, const char *text)
 {
     const char *equals = strchr(text, '=');
@@ -198,18 +211,9 @@ static enum err scan_flag(struct scan *scan, const char *text)
         }
         value = scan->argv[scan->next++];
     }
-    enum err err = set_value(flag, value, scan->object, scan->note);
+    enum err err = flag->kind == FLAG_TEXTS ? add_repeated(scan, flag, value)
+                                            : set_value(flag, value, scan->object, scan->note);
     return err == ERR_OK ? err : err_note_wrap(scan->note, err, "--%s", name);
-}
-
-static enum err scan_word(struct scan *scan, const char *text)
-{
-    if (scan->words->count == FLAGS_WORDS_MAX) {
-        return err_note_set(scan->note, ERR_BAD_INPUT, "too many arguments, starting at \"%s\"",
-                            text);
-    }
-    scan->words->at[scan->words->count++] = text;
-    return ERR_OK;
 }
 
 static bool asks_for_help(int argc, char **argv)
@@ -222,17 +226,17 @@ static bool asks_for_help(int argc, char **argv)
     return false;
 }
 
-enum err flags_read(struct flag_table table, int argc, char **argv, void *object,
+enum err flags_read(struct flag_table table, struct flag_args args, void *object,
                     struct flag_words *ret_words, struct err_note *note)
 {
-    *ret_words = (struct flag_words){.help = asks_for_help(argc, argv)};
-    struct scan scan = {table, argc, argv, 0, object, ret_words, note};
-    enum err err = ERR_OK;
+    *ret_words = (struct flag_words){.help = asks_for_help(args.argc, args.argv)};
+    struct scan scan = {table, args.argc, args.argv, args.arena, 0, object, note};
+    enum err err = new_list(&scan, &ret_words->at);
     bool only_words = false;
-    while (!ret_words->help && err == ERR_OK && scan.next < argc) {
-        const char *text = argv[scan.next++];
+    while (!ret_words->help && err == ERR_OK && scan.next < args.argc) {
+        const char *text = args.argv[scan.next++];
         if (only_words || text[0] != '-' || text[1] == '\0') {
-            err = scan_word(&scan, text);
+            ret_words->at[ret_words->count++] = text;
         } else if (strcmp(text, "--") == 0) {
             only_words = true;
         } else if (text[1] == '-') {

@@ -10,6 +10,7 @@
 
 #include "bytes/bytes.h"
 #include "err/err.h"
+#include "mem/mem.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -31,12 +32,8 @@ enum flag_kind {
     FLAG_HIDDEN,  /* another name for a flag; see FLAG_ALIAS */
 };
 
-enum {
-    FLAG_TEXTS_MAX = 16
-};
-
 struct flag_texts {
-    const char *at[FLAG_TEXTS_MAX]; /* borrowed from the arguments */
+    const char **at; /* in the arena of struct flag_args; NULL if `count` is 0 */
     size_t count;
 };
 
@@ -76,25 +73,36 @@ static inline struct flag_table flags_built(struct flag_table table)
     return table.build != NULL ? table.build() : table;
 }
 
-/* Maximum number of positional arguments. */
+/* The maximum of a command that takes any number of positional arguments. */
+#define FLAGS_ANY_COUNT SIZE_MAX
+
 enum {
-    FLAGS_WORDS_MAX = 16
+    FLAGS_PADDING = 16
+};
+
+struct flag_args {
+    int argc;
+    char **argv;
+    struct arena *arena; /* for the lists of positional arguments and of repeated flags */
 };
 
 struct flag_words {
-    const char *at[FLAGS_WORDS_MAX];
+    /* Followed by FLAGS_PADDING null pointers, so that a missing optional argument reads as
+     * NULL. */
+    const char **at;
     size_t count;
     bool help; /* --help or -h was among the arguments */
 };
 
-/* Parses argv[0..argc) into `object`, which must already hold the defaults. Returns ERR_BAD_INPUT
+/* Parses the arguments into `object`, which must already hold the defaults. Returns ERR_BAD_INPUT
  * with a note that names the offending flag. If --help is present, errors are not reported. */
-ERR_CHECKED enum err flags_read(struct flag_table table, int argc, char **argv, void *object,
+ERR_CHECKED enum err flags_read(struct flag_table table, struct flag_args args, void *object,
                                 struct flag_words *ret_words, struct err_note *note);
 /* Returns the flag called `name`, accepting _ in place of -. For an alias, returns the flag that it
  * stands for. If there is none, returns NULL with a note that suggests the most similar name. */
 const struct flag *flags_find(struct flag_table table, const char *name, struct err_note *note);
 /* Sets the flag `name` in `object` by parsing `text`, which must stay valid as long as `object`.
+ * The flag must not be of the kind FLAG_TEXTS.
  * Values may use the units and spellings of text/text.h. Returns ERR_NOT_FOUND for an unknown name
  * (with a note, as flags_find does), or ERR_BAD_INPUT for an invalid value. */
 ERR_CHECKED enum err flags_set(struct flag_table table, const char *name, const char *text,

@@ -329,7 +329,7 @@ static void count_words(const char *args, size_t *ret_min, size_t *ret_max)
             i++;
         } else {
             *ret_min += !is_open && word[0] != '.';
-            *ret_max += strstr(word, "...") != NULL ? FLAGS_WORDS_MAX : 1;
+            *ret_max += strstr(word, "...") != NULL ? UINT16_MAX : 1;
         }
     }
 }
@@ -343,7 +343,11 @@ static enum err read_example(const struct cli_command *command, int argc, char *
     size_t max = 0;
     memset(options, 0, sizeof(options));
     count_words(command->args, &min, &max);
-    enum err err = flags_read(*command->flags, argc, argv, options, &words, note);
+    struct arena arena;
+    arena_init(&arena, 4096, 1024 * 1024);
+    enum err err =
+        flags_read(*command->flags, (struct flag_args){argc, argv, &arena}, options, &words, note);
+    arena_done(&arena);
     if (err == ERR_OK && !words.help && (words.count < min || words.count > max)) {
         return err_note_set(note, ERR_BAD_INPUT, "%zu words for %s", words.count, command->args);
     }

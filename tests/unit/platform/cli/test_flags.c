@@ -9,6 +9,7 @@ struct object {
     const char *text;
     uint64_t number;
     bool on;
+    struct flag_texts tags;
 };
 
 static const struct flag ROWS[] = {
@@ -16,25 +17,31 @@ static const struct flag ROWS[] = {
     {"port-base", FLAG_NUMBER, "N", "a number", offsetof(struct object, number)},
     {"on", FLAG_SWITCH, NULL, "a switch", offsetof(struct object, on)},
     {"r", FLAG_SWITCH, NULL, "the same", offsetof(struct object, on)},
+    {"tag", FLAG_TEXTS, "TAG", "a repeatable flag", offsetof(struct object, tags)},
     FLAG_ALIAS("former", "text"),
     FLAG_ALIAS("o", "on"),
 };
 static const struct flag_table TABLE = FLAG_TABLE(ROWS);
 
+enum {
+    MANY = 1000
+};
+
+static struct arena arena;
 static struct object object;
 static struct flag_words words;
 static struct err_note note;
 
 static enum err read_all(int argc, const char *const *args)
 {
-    char *argv[24];
-    assert_in_range(argc, 0, 24);
+    static char *argv[3 * MANY];
+    assert_in_range(argc, 0, COUNT_OF(argv));
     for (int i = 0; i < argc; i++) {
         argv[i] = (char *)(uintptr_t)args[i];
     }
     object = (struct object){.text = "default", .number = 7};
     note = (struct err_note){{0}};
-    return flags_read(TABLE, argc, argv, &object, &words, &note);
+    return flags_read(TABLE, (struct flag_args){argc, argv, &arena}, &object, &words, &note);
 }
 
 #define READ(...)                                                                                  \
@@ -135,16 +142,19 @@ static void help_stops_all_complaints(void **state)
     assert_true(words.help);
 }
 
-static void too_many_words_are_refused(void **state)
+static void words_and_repeated_flags_have_no_limit(void **state)
 {
     (void)state;
-    assert_int_equal(
-        READ("1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15", "16"),
-        ERR_OK);
-    assert_int_equal(READ("1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14",
-                          "15", "16", "17"),
-                     ERR_BAD_INPUT);
-    assert_string_equal(note.text, "too many arguments, starting at \"17\"");
+    static const char *args[3 * MANY];
+    for (size_t i = 0; i < COUNT_OF(args); i++) {
+        args[i] = (const char *[]){"file", "--tag", "blue"}[i % 3];
+    }
+    assert_int_equal(read_all(COUNT_OF(args), args), ERR_OK);
+    assert_int_equal(words.count, MANY);
+    assert_string_equal(words.at[MANY - 1], "file");
+    assert_null(words.at[MANY]);
+    assert_int_equal(object.tags.count, MANY);
+    assert_string_equal(object.tags.at[MANY - 1], "blue");
 }
 
 static void names_are_set_as_files_do_it(void **state)
@@ -183,9 +193,12 @@ int main(void)
         cmocka_unit_test(a_misspelt_flag_is_refused_with_the_nearest_one),
         cmocka_unit_test(a_bad_value_is_refused_with_its_flag),
         cmocka_unit_test(help_stops_all_complaints),
-        cmocka_unit_test(too_many_words_are_refused),
+        cmocka_unit_test(words_and_repeated_flags_have_no_limit),
         cmocka_unit_test(names_are_set_as_files_do_it),
         cmocka_unit_test(flags_are_shown_as_they_are_typed),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    arena_init(&arena, 4096, 1024 * 1024);
+    const int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    arena_done(&arena);
+    return failed;
 }
