@@ -14,6 +14,7 @@ import sys
 
 COLUMNS = 100
 PREFIX = re.compile(r"^(\s*(?:/\*\*?|\*)?\s*)")
+LITERAL = re.compile(r""""(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)'""")
 # A line that starts like this begins something of its own; no overflow is put in front of it.
 STARTS_ANEW = re.compile(r"^\s*(?:/\*|\*/|\*?\s*(?:[-+|>=]|\d+\.|\(?[a-z0-9]\)|$))")
 
@@ -26,7 +27,7 @@ def inside_comment(lines):
         flags.append(starts)
         rest = line
         while rest:
-            at = rest.find("*/" if open_block else "/*")
+            at = rest.find("*/") if open_block else LITERAL.sub(lambda found: " " * len(found[0]), rest).find("/*")
             if at < 0:
                 break
             open_block = not open_block
