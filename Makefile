@@ -8,6 +8,7 @@ PROGRAMS ?=
 CHECKOUTS ?=
 KILLS ?= 20
 ROUNDS ?= 5
+TABLES ?= 1000000
 GB ?= 10
 MINUTES ?= 10
 MUTANT_MINUTES ?= 2
@@ -19,7 +20,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
-	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
+	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -72,6 +73,8 @@ help:
 	@echo 'make witness-dns   dig beside Consul; dig, glibc and systemd-resolved while the leader is killed'
 	@echo 'make witness-agent   the command line of Consul at flotilla consul agent, an import, 200 agents'
 	@echo 'make witness-dubbo   providers of Dubbo for Node.js are called, and seen from Consul and Eureka'
+	@echo 'make guard-property   no request without credentials reaches a protected resource, in TABLES=1000000 random route tables'
+	@echo 'make witness-spellings   Express, Django and Spring MVC judge which spellings of a path reach a protected resource'
 	@echo 'make witness-oidc   the gateway verifies tokens of oidc-provider, through an outage and a key rotation'
 	@echo 'make bench-auth   CPU time of a request with a known token, on a protected and on an open route'
 	@echo 'make witness-login witness-logql   the command line of Consul logs in here and at Consul; its auth methods are imported'
@@ -263,6 +266,15 @@ witness-dubbo: $(MESON_BUILD)
 	npm_config_nodedir=/usr npm install --no-audit --no-fund --prefix build/dubbo \
 	    apache-dubbo-registry@0.0.2 apache-dubbo-service@0.0.1 apache-dubbo-consumer@4.0.0
 	NODE_PATH=build/dubbo/node_modules python3 tests/witness/dubbo_witness.py build/flotilla
+
+guard-property: $(MESON_BUILD)
+	ninja -C build tests/unit/test_lib_guard_property
+	FLOTILLA_TEST_TABLES=$(TABLES) build/tests/unit/test_lib_guard_property
+
+witness-spellings: $(MESON_BUILD)
+	tools/bootstrap --test --witness
+	ninja -C build flotilla
+	python3 tests/witness/spellings_witness.py build/flotilla build/spellings
 
 witness-oidc: $(MESON_BUILD)
 	ninja -C build flotilla

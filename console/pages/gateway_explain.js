@@ -21,7 +21,8 @@ function headOf({ method, url, headers }) {
 const refusedBy = ({ refused }) => refused && notice('bad', h('strong', t`Rejected with ${refused.status}: `), refused.text, ' ', h('code.reason', refused.reason));
 
 function verdict(answer) {
-  const { services = [], fallback, redirect, fault } = answer;
+  const { services = [], fallback, redirect, respond, fault } = answer;
+  const guards = [answer, ...answer.inherited_guards ?? []];
   const refusals = [answer, ...services].filter(one => one.refused);
   const instead = typeof fallback === 'string' ? t`service ${fallback}` : t`status ${fallback}`;
   return [
@@ -29,7 +30,11 @@ function verdict(answer) {
     refusals.map(refusedBy),
     fault && notice('bad', t`Route ${answer.route} cannot be used: ${fault}`),
     fallback && services.some(one => one.refused) && notice('warn', t`The route’s fallback would be used instead: ${instead}.`),
-    refusals.length === 0 && notice('ok', redirect ? t`The request would be redirected with status ${redirect}.` : t`The request would go to ${services.map(one => one.name).join(t` or `)}.`),
+    guards.filter(guard => guard.auth || guard.allow || guard.deny).map(guard => notice('warn', guard.auth
+      ? t`Route ${guard.route} protects this path with the policy ${guard.auth.policy}.`
+      : t`Route ${guard.route} admits only some addresses to this path.`)),
+    refusals.length === 0 && respond && notice('ok', t`The gateway would send a fixed response with status ${respond}.`),
+    refusals.length === 0 && !respond && notice('ok', redirect ? t`The request would be redirected with status ${redirect}.` : t`The request would go to ${services.map(one => one.name).join(t` or `)}.`),
   ];
 }
 

@@ -20,7 +20,7 @@ function targets(route) {
   if (route.refused) return [badge('bad', t`rejected`), ' ', route.refused];
   const services = servicesOf(route);
   const weights = services.reduce((sum, [, weight]) => sum + weight, 0);
-  if (services.length === 0) return t`redirect`;
+  if (services.length === 0) return route.respond ? t`fixed response` : t`redirect`;
   return services.map(([name, weight]) => h('div', link(name, 'services', name), services.length > 1 && ` ${percent(weight / weights)}`));
 }
 
@@ -41,6 +41,9 @@ function routeOf({ host, path: prefix, service }) {
   return { match, to: Object.fromEntries(weights.map(([, name, weight = 1]) => [name, Number(weight)])) };
 }
 
+/* A route that replaces a protected route stays protected. */
+const guardOf = ({ auth, allow, deny } = {}) => ({ auth, allow, deny });
+
 function addAction(known) {
   return {
     title: t`Add a route`, verb: t`Add`,
@@ -50,9 +53,9 @@ function addAction(known) {
       { name: 'path', label: t`Path`, placeholder: '/', help: t`The route matches this path and all paths below it. Use * for one segment, as in /users/*/orders, or /*.js for a suffix.` },
       { name: 'service', label: t`Service`, required: true, help: t`To split traffic, list several services with weights: cart=90,cart-next=10.` },
     ],
-    danger: ({ id }) => known().some(route => route.id === id) && t`Route ${id} already exists. Adding it again replaces the route and all of its options.`,
+    danger: ({ id }) => known().some(route => route.id === id) && t`Route ${id} already exists. Adding it again replaces the route and all of its options, except auth, allow and deny.`,
     command: values => ['route', 'add', ...['id', 'host', 'path', 'service'].flatMap(name => flag(name, values[name]))],
-    run: async values => put(path`/v1/flotilla/routes/${values.id}`, routeOf(values)),
+    run: async values => put(path`/v1/flotilla/routes/${values.id}`, { ...routeOf(values), ...guardOf(known().find(route => route.id === values.id)) }),
     done: ({ version }, { id }) => t`Added route ${id} (configuration version ${version})`,
   };
 }

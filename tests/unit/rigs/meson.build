@@ -6,7 +6,7 @@ foreach name, rig : {
   'http1_feed_rig': [proto_dep, 'http1_feed.c'],
   'core_rigs': [core_dep, ['consumer_rig.c', 'raft_cluster.c', 'raft_lone.c', 'stream_test.c', 'traffic_rows.c',
     'tree_test.c', 'world.c', '../../lib/manifest_text.c']],
-  'traffic_text_rig': [lib_dep, '../../lib/traffic_text.c'],
+  'traffic_text_rig': [lib_dep, ['../../lib/guard_rig.c', '../../lib/traffic_text.c']],
   'wal_rig': [io_dep, '../../lib/wal_rig.c'],
   'gateway_rig': [proxy_dep, ['gateway_rig.c', '../../lib/traffic_text.c']],
   'node_rigs': [node_dep, ['engine_rig.c', 'node_test.c', 'peers_net.c']],

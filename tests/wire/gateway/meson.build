@@ -11,6 +11,7 @@ rows = {
   'wire_gateway_load': {},
   'wire_gateway_npm': {'script': 'gateway_test.py', 'args': [flotilla_exe, 'npm', wire_build / 'gateway_npm']},
   'wire_grpc': {},
+  'wire_guards': {'tags': ['smoke']},
   'wire_hostile': {'tags': ['smoke']},
   'wire_http2': {'tags': ['smoke']},
   'wire_https': {},

@@ -41,9 +41,9 @@ void cli_warn_of_auth(const struct cli_work *work, const json_t *answer)
                           policy);
         } else {
             (void)fprintf(stderr,
-                          "reaches service %s without \"auth\" or \"allow\", but route %s guards "
-                          "that service. Make sure that the open route exposes no protected "
-                          "path.\n",
+                          "lets anybody reach paths of service %s that route %s protects. If that "
+                          "is intended, add \"public: true\" to the route; otherwise give it "
+                          "\"auth\" or \"allow\".\n",
                           client_text(warning, "service"), client_text(warning, "guarded_by"));
         }
     }

@@ -273,7 +273,18 @@ static bool tell(const json_t *answer)
         (void)printf("Redirected with status %llu.\n",
                      (unsigned long long)client_number(answer, "redirect"));
     }
+    if (client_number(answer, "respond") > 0) {
+        (void)printf("The gateway sends a fixed response with status %llu.\n",
+                     (unsigned long long)client_number(answer, "respond"));
+    }
     cli_print_route_auth(answer);
+    const json_t *inherited = json_object_get(answer, "inherited_guards");
+    for (size_t i = 0; i < json_array_size(inherited); i++) {
+        const json_t *guard = json_array_get(inherited, i);
+        (void)printf("Route %s protects this path, so its guard applies too.\n",
+                     client_text(guard, "route"));
+        cli_print_route_auth(guard);
+    }
     tell_limits(answer);
     bool refused = !tell_services(answer);
     const json_t *fallback = json_object_get(answer, "fallback");

@@ -47,7 +47,8 @@ static void name_target(const json_t *route, char text[CELL_MAX])
         add_text(text, json_string_value(to), NULL);
     }
     if (text[0] == '\0') {
-        add_text(text, "redirect", NULL);
+        add_text(text, json_object_get(route, "respond") != NULL ? "fixed response" : "redirect",
+                 NULL);
     }
 }
 
@@ -220,7 +221,8 @@ static json_t *find_same(const json_t *routes, const json_t *route)
 /* " (replaces hello)", and what else it had; nothing when it is the same again. */
 static void print_replaced(json_t *old, const char *service)
 {
-    static const char *const SAID[] = {"id", "match", "to", "created", "changed", "refused"};
+    static const char *const SAID[] = {"id",      "match", "to",    "created", "changed",
+                                       "refused", "auth",  "allow", "deny"};
     char text[CELL_MAX];
     char more[CELL_MAX] = "";
     name_target(old, text);
@@ -238,6 +240,41 @@ static void print_replaced(json_t *old, const char *service)
     } else if (strcmp(text, service) != 0) {
         (void)printf(" (replaces %s)", text);
     }
+}
+
+/* The keys that protect a route. A route that replaces it keeps them. */
+static const char *const GUARD_KEYS[] = {"auth", "allow", "deny"};
+
+static void print_kept_guard(const json_t *old)
+{
+    char keys[CELL_MAX] = "";
+    for (size_t i = 0; i < COUNT_OF(GUARD_KEYS); i++) {
+        if (json_object_get(old, GUARD_KEYS[i]) != NULL) {
+            add_text(keys, GUARD_KEYS[i], NULL);
+        }
+    }
+    if (keys[0] != '\0') {
+        (void)printf(" (keeps %s; edit the gateway file to remove the protection)", keys);
+    }
+}
+
+static int append_json(const char *text, size_t len, void *to)
+{
+    return buf_append(to, bytes_of(text, len)) == ERR_OK ? 0 : -1;
+}
+
+/* Copies the guard of `old`, which may be NULL, into `route`, and encodes the route again. Returns
+ * false if the body is too long. */
+static bool keep_guard(const json_t *old, json_t *route, struct buf *body)
+{
+    for (size_t i = 0; i < COUNT_OF(GUARD_KEYS); i++) {
+        json_t *value = json_object_get(old, GUARD_KEYS[i]);
+        if (value != NULL && json_object_set(route, GUARD_KEYS[i], value) != 0) {
+            return false;
+        }
+    }
+    buf_clear(body);
+    return json_dump_callback(route, append_json, body, JSON_COMPACT) == 0;
 }
 
 /* Another route for the same requests, which is older, still gets them. */
@@ -284,6 +321,7 @@ static int put_route(const struct cli_work *work, const json_t *routes, const js
         (void)printf("route %s: %s%s -> %s", id, options->host, options->path, to);
         if (old != NULL) {
             print_replaced(old, to);
+            print_kept_guard(old);
         }
         (void)printf("\n");
     }
@@ -320,6 +358,11 @@ static int make_route(const struct cli_work *work, const json_t *routes, struct 
         buf_clear(body);
         code = encode_route(work, client_text(same, "id"), body);
         code = code == CLIENT_OK ? parse_route(work, body, ret_route) : code;
+    }
+    if (code == CLIENT_OK &&
+        !keep_guard(find_route(routes, client_text(*ret_route, "id")), *ret_route, body)) {
+        return cli_usage(work->call, "the route is too long: the limit is %d KiB of JSON",
+                         BODY_MAX / 1024);
     }
     return code;
 }

@@ -41,7 +41,8 @@ static const struct flag FLAGS_EXPLAIN[] = {
 static const struct cli_command COMMANDS[] = {
     {"route add", "--service NAME", "Route a host and path to a service",
      "The route takes effect on all nodes within milliseconds. The most specific host wins, then the\n"
-     "longest path. A route with the same host and path, or with the same ID, is replaced.\n",
+     "longest path. A route with the same host and path, or with the same ID, is replaced, but\n"
+     "keeps its auth, allow and deny.\n",
      "  flotilla route add --host '*' --path / --service hello\n"
      "  flotilla route add --host shop.example.com --path /api --service cart --id cart\n",
      FLAGS_OF(FLAGS_ROUTE_ADD), .run = cli_route_add},
@@ -186,7 +187,8 @@ static const struct cli_names NAMES[] = {
 #define NEXT_AUTH_DENIED "read the logs of the forward auth service"
 #define NEXT_AUTH_UNAVAILABLE "check the issuer or the forward auth service, and the event auth_unavailable"
 #define NEXT_AUTH_MISCONFIGURED "define the policy under auth in the gateway file, and store its secret"
-#define NEXT_PATH_AMBIGUOUS "send the path without double slashes, semicolons and escaped delimiters"
+#define NEXT_PATH_AMBIGUOUS "send the path as its route spells it; flotilla route explain lists the guards"
+#define NEXT_HTTPS_REQUIRED "use HTTPS; list a proxy that terminates TLS in --gateway-trusted-proxies"
 #define NEXT_CLIENT_CLOSED THE_CLIENT
 #define NEXT_CLIENT_STALLED THE_CLIENT
 #define NEXT_UPSTREAM_BROKEN INSTANCE

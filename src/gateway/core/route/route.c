@@ -57,9 +57,28 @@ static uint64_t weight_of(const struct shape_list *to)
     return sum;
 }
 
+static const char *respond_fault(const struct route *route)
+{
+    const struct route_response *respond = &route->respond;
+    const struct route_rewrite *rewrite = &route->rewrite;
+    const size_t rewritten = rewrite->host.len + rewrite->path.full.len + rewrite->path.prefix.len +
+                             rewrite->path.strip.len;
+    if (route->to.count + route->mirror.count + rewritten > 0 || route->redirect.given ||
+        route->fallback.given) {
+        return "a route with \"respond\" calls no service, so it cannot have \"to\", \"redirect\", "
+               "\"rewrite\", \"mirror\" or \"fallback\"";
+    }
+    return respond->body.len > 0 && (respond->status == 204 || respond->status == 304)
+               ? "a response with status 204 or 304 cannot have a body"
+               : NULL;
+}
+
 /* Who answers. */
 static const char *end_fault(const struct route *route)
 {
+    if (route->respond.given) {
+        return respond_fault(route);
+    }
     if (route->redirect.given != (route->to.count == 0)) {
         return "a route must have either \"to\" (the target service) or a redirect, but not both";
     }
@@ -102,6 +121,9 @@ static const char *fault_of(const struct route *route)
     if (route->rate.by == LIMIT_BY_SUBJECT && route->auth.len == 0) {
         return "a rate limit by subject requires \"auth\"";
     }
+    if (route->is_public && route->auth.len > 0) {
+        return "a route cannot have both \"public\" and \"auth\"";
+    }
     if (fallback->given && (fallback->service.len > 0) == (fallback->status > 0)) {
         return "a fallback must have either a service or a status, but not both";
     }
@@ -122,6 +144,9 @@ enum err route_load(struct bytes fields, struct arena *arena, struct route *ret_
         .buffer = ROUTE_BUFFER_OF_SERVICE,
     };
     enum err err = shape_load(&ROUTE_SHAPE, fields, arena, &route);
+    if (route.respond.given && route.respond.status == 0) {
+        route.respond.status = 200;
+    }
     const char *fault = err == ERR_OK ? fault_of(&route) : "the route is malformed";
     if (fault != NULL) {
         *ret_reason = fault;

@@ -43,6 +43,15 @@ enum {
 /* NULL-terminated list of method names ("GET", "HEAD", ...): the methods of RFC 9110 section 9.3,
  * and PATCH. */
 extern const char *const ROUTE_METHOD_NAMES[];
+
+/* Bits of some methods, by their position in ROUTE_METHOD_NAMES. */
+enum {
+    ROUTE_METHOD_GET = 1 << 0,
+    ROUTE_METHOD_HEAD = 1 << 1,
+    ROUTE_METHOD_OPTIONS = 1 << 6,
+    ROUTE_READING_METHODS = ROUTE_METHOD_GET | ROUTE_METHOD_HEAD | ROUTE_METHOD_OPTIONS
+};
+
 /* NULL-terminated list of the names of enum policy_buffer, which routes and policies share. */
 extern const char *const ROUTE_BUFFER_NAMES[];
 
@@ -106,6 +115,14 @@ struct route_fallback {
     struct bytes body;
 };
 
+/* A fixed response, which the gateway sends instead of calling a service. */
+struct route_response {
+    bool given;
+    uint32_t status;
+    struct bytes type; /* Content-Type; empty for plain text */
+    struct bytes body;
+};
+
 /* All settings of a route. Slices and lists are borrowed, either from the row and arena passed to
  * route_load or from the traffic table that contains the route. */
 struct route {
@@ -128,8 +145,10 @@ struct route {
      * service. */
     struct bytes breaker;
     struct route_redirect redirect;
+    struct route_response respond;
 
     /* Access control. */
+    bool is_public;          /* the route inherits no guard that covers all of its paths */
     struct bytes auth;       /* name of the authentication policy; empty for none */
     struct shape_list allow; /* networks that clients must be in; empty allows every address */
 
@@ -210,6 +229,9 @@ static inline bool route_place_has_pattern(const struct route_place *place)
     return place->pattern.len > 2;
 }
 
+/* Removes the first segment from `path`, which must begin with a slash, and returns it without that
+ * slash. */
+struct bytes route_take_segment(struct bytes *path);
 /* True if a place's `pattern` matches `path`, the part of a request's path after the place's own
  * `path`. That part must be empty or begin with a slash. */
 bool route_pattern_fits(struct bytes pattern, struct bytes path);

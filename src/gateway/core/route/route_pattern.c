@@ -18,8 +18,7 @@ struct segment {
     struct bytes text; /* without the slash and the star */
 };
 
-/* Removes the first segment from `path`, which must begin with a slash, and returns it. */
-static struct bytes take_text(struct bytes *path)
+struct bytes route_take_segment(struct bytes *path)
 {
     struct bytes text = bytes_from(*path, 1);
     text.len = bytes_find(text, '/');
@@ -32,7 +31,7 @@ static struct segment take_segment(struct bytes *pattern)
     if (pattern->len == 0) {
         return (struct segment){.kind = SEGMENT_END};
     }
-    struct bytes text = take_text(pattern);
+    struct bytes text = route_take_segment(pattern);
     if (text.len == 0 || text.data[0] != '*') {
         return (struct segment){SEGMENT_LITERAL, text};
     }
@@ -76,7 +75,7 @@ bool route_pattern_fits(struct bytes pattern, struct bytes path)
             return path.len > segment.text.len &&
                    bytes_eq(bytes_from(path, path.len - segment.text.len), segment.text);
         }
-        struct bytes text = take_text(&path);
+        struct bytes text = route_take_segment(&path);
         if (segment.kind == SEGMENT_ANY ? text.len == 0 : !bytes_eq(text, segment.text)) {
             return false;
         }

@@ -222,6 +222,16 @@ static const struct shape_field FALLBACK_FIELDS[] = {
 };
 static const struct shape FALLBACK = SHAPE_OF(FALLBACK_FIELDS);
 
+static const struct shape_field RESPOND_FIELDS[] = {
+    {.name = "status", .number = 1, .kind = SHAPE_COUNT, .least = 200, .most = 599,
+     .at = offsetof(struct route_response, status)},
+    {.name = "type", .number = 2, .kind = SHAPE_TEXT, .most = ROUTE_VALUE_MAX,
+     .fault = value_fault, .at = offsetof(struct route_response, type)},
+    {.name = "body", .number = 3, .kind = SHAPE_TEXT, .most = ROUTE_BODY_MAX,
+     .at = offsetof(struct route_response, body)},
+};
+static const struct shape RESPOND = SHAPE_OF(RESPOND_FIELDS);
+
 #define AUTH_FIELD                                                                                 \
     {.name = "auth", .number = 28, .level = 3, .kind = SHAPE_TEXT, .form = SHAPE_LOWER,            \
      .fault = route_id_fault, .at = offsetof(struct route, auth)}
@@ -280,6 +290,10 @@ static const struct shape_field FIELDS[] = {
      .fault = route_network_fault, .at = offsetof(struct route, allow)},
     {.name = "buffer", .number = 36, .level = 3, .kind = SHAPE_CHOICE,
      .names = ROUTE_BUFFER_NAMES, .at = offsetof(struct route, buffer)},
+    {.name = "public", .number = 38, .level = 4, .kind = SHAPE_FLAG,
+     .at = offsetof(struct route, is_public)},
+    {.name = "respond", .number = 39, .level = 4, .kind = SHAPE_PART, .part = &RESPOND,
+     .given = offsetof(struct route, respond.given), .at = offsetof(struct route, respond)},
 };
 
 /* clang-format on */

@@ -1,6 +1,8 @@
 core_sources += files(
   'traffic.c',
   'traffic_fleet.c',
+  'traffic_guard.c',
+  'traffic_guard_index.c',
   'traffic_history.c',
   'traffic_match.c',
   'traffic_order.c',

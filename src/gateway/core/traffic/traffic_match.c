@@ -292,7 +292,7 @@ static bool match_host(const struct traffic_index *index, struct bytes name, uin
 }
 
 /* Small letters, without a dot at the end; a longer one than there can be is none. */
-static struct bytes lower_host(struct bytes host, uint8_t to[ROUTE_HOST_MAX])
+struct bytes traffic_lower_host(struct bytes host, uint8_t to[ROUTE_HOST_MAX])
 {
     host.len -= host.len > 0 && host.data[host.len - 1] == '.' ? 1 : 0;
     host.len = host.len <= ROUTE_HOST_MAX ? host.len : 0;
@@ -307,7 +307,8 @@ bool traffic_index_match(const struct traffic_index *index, const struct traffic
                          struct traffic_match *ret_match)
 {
     uint8_t lower[ROUTE_HOST_MAX];
-    struct bytes host = index->named ? lower_host(ask->host, lower) : (struct bytes){NULL, 0};
+    struct bytes host =
+        index->named ? traffic_lower_host(ask->host, lower) : (struct bytes){NULL, 0};
     struct prefixes prefixes;
     hash_path(ask->path, index->depth, &prefixes);
     if (host.len > 0 && match_host(index, host, traffic_hash(host), ask, &prefixes, ret_match)) {

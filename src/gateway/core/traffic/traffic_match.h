@@ -26,6 +26,13 @@ void traffic_index_add(struct traffic_index *index, const struct traffic_rule *r
 bool traffic_index_match(const struct traffic_index *index, const struct traffic_ask *ask,
                          struct traffic_match *ret_match);
 
+/* Writes `host` to `to` in lower case and without a final dot. A name that is too long becomes
+ * empty. */
+struct bytes traffic_lower_host(struct bytes host, uint8_t to[ROUTE_HOST_MAX]);
+/* True if a route's host pattern matches `host`. */
+bool traffic_host_fits(struct bytes pattern, struct bytes host);
+/* True if any parameter of the query has the wanted name and value, ignoring case. */
+bool traffic_query_may_have(struct bytes query, const struct shape_item *wanted);
 /* True if the path of `place` matches a request's path. */
 bool traffic_path_fits(const struct route_place *place, struct bytes path);
 /* Checks the rule's scheme, method, header and query conditions against the request. Returns

@@ -10,7 +10,7 @@
 /* ---- conditions ------------------------------------------------------------------------------ */
 
 /* Whether the text of a query, decoded, is `plain`. */
-static bool decodes_to(struct bytes text, struct bytes plain)
+static bool decodes_to(struct bytes text, struct bytes plain, bool ignores_case)
 {
     size_t at = 0;
     for (size_t i = 0; i < text.len; i++, at++) {
@@ -20,7 +20,9 @@ static bool decodes_to(struct bytes text, struct bytes plain)
             c = (uint8_t)escape;
             i += 2;
         }
-        if (at >= plain.len || plain.data[at] != c) {
+        if (at >= plain.len ||
+            (plain.data[at] != c &&
+             !(ignores_case && bytes_eq_nocase(bytes_of(plain.data + at, 1), bytes_of(&c, 1))))) {
             return false;
         }
     }
@@ -34,13 +36,31 @@ static bool has_parameter(struct bytes query, const struct shape_item *wanted)
         size_t end = bytes_find(query, '&');
         struct bytes pair = bytes_of(query.data, end);
         size_t equals = bytes_find(pair, '=');
-        if (decodes_to(bytes_of(pair.data, equals), wanted->name)) {
+        if (decodes_to(bytes_of(pair.data, equals), wanted->name, false)) {
             struct bytes value = bytes_from(pair, equals < pair.len ? equals + 1 : equals);
-            return bytes_eq_str(wanted->text, "*") || decodes_to(value, wanted->text);
+            return bytes_eq_str(wanted->text, "*") || decodes_to(value, wanted->text, false);
         }
         query = bytes_from(query, end < query.len ? end + 1 : end);
     }
     return false;
+}
+
+bool traffic_query_may_have(struct bytes query, const struct shape_item *wanted)
+{
+    bool found = false;
+    while (query.len > 0 && !found) {
+        size_t end = 0;
+        while (end < query.len && query.data[end] != '&' && query.data[end] != ';') {
+            end++;
+        }
+        const struct bytes pair = bytes_of(query.data, end);
+        const size_t equals = bytes_find(pair, '=');
+        const struct bytes value = bytes_from(pair, equals < end ? equals + 1 : end);
+        found = decodes_to(bytes_of(pair.data, equals), wanted->name, true) &&
+                (bytes_eq_str(wanted->text, "*") || decodes_to(value, wanted->text, true));
+        query = bytes_from(query, end < query.len ? end + 1 : end);
+    }
+    return found;
 }
 
 static bool has_header(const struct traffic_ask *ask, const struct shape_item *wanted)
@@ -77,7 +97,7 @@ enum traffic_misfit traffic_conditions(const struct traffic_rule *rule,
 
 /* ---- places ---------------------------------------------------------------------------------- */
 
-static bool host_fits(struct bytes pattern, struct bytes host)
+bool traffic_host_fits(struct bytes pattern, struct bytes host)
 {
     host.len -= host.len > 0 && host.data[host.len - 1] == '.' ? 1 : 0;
     host.len = host.len <= ROUTE_HOST_MAX ? host.len : 0;
@@ -144,7 +164,7 @@ enum traffic_misfit traffic_rule_look(const struct traffic_rule *rule,
     enum traffic_misfit misfit = TRAFFIC_OTHER_HOST;
     for (uint32_t i = 0; i < rule->route.match.count; i++) {
         struct traffic_match match = {rule, &rule->places[i]};
-        if (!host_fits(match.place->host, ask->host)) {
+        if (!traffic_host_fits(match.place->host, ask->host)) {
             continue;
         }
         misfit = TRAFFIC_OTHER_PATH;

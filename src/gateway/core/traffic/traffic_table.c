@@ -8,7 +8,9 @@
 #include "traffic/traffic_table.h"
 
 #include "check/check.h"
+#include "traffic/traffic_guard.h"
 #include "traffic/traffic_match.h"
+#include "traffic/traffic_plan.h"
 #include "traffic/traffic_priv.h"
 
 enum {
@@ -26,6 +28,7 @@ struct named {
 struct traffic_table {
     struct arena arena;
     struct traffic_index index;
+    struct traffic_guard_index *guards;
     struct map names; /* struct named */
     struct named *first;
     struct named *last;
@@ -248,6 +251,19 @@ static void number_services(struct traffic_table *table)
     }
 }
 
+/* Completes a table whose rows were loaded with the result `err`, or frees it. */
+static enum err finish(struct traffic_table *table, enum err err, struct traffic_table **ret_table)
+{
+    if (err != ERR_OK) {
+        traffic_table_free(table);
+        return err;
+    }
+    number_services(table);
+    table->guards = traffic_guard_index_new(table);
+    *ret_table = table;
+    return ERR_OK;
+}
+
 static struct traffic_table *new_for(const struct traffic_state *state)
 {
     struct traffic_table *table = mem_alloc(sizeof(*table));
@@ -284,13 +300,49 @@ enum err traffic_table_build(struct table_txn *txn, struct traffic_table **ret_t
     if (err == ERR_OK) {
         err = traffic_each(txn, TABLE_ROUTES, add_route, table);
     }
-    if (err != ERR_OK) {
-        traffic_table_free(table);
-        return err;
+    return finish(table, err, ret_table);
+}
+
+static enum err add_deployed_route(void *context, const struct traffic_row *row)
+{
+    return traffic_is_fleets(TABLE_ROUTES, row->key) ? add_route(context, row) : ERR_OK;
+}
+
+static enum err load_defaults(void *context, const struct traffic_row *row)
+{
+    struct traffic_table *table = context;
+    return bytes_eq(row->key, POLICY_OF_ALL) ? load_policy(table, row, &table->policy) : ERR_OK;
+}
+
+static enum err each_planned(const struct traffic_plan *plan, enum table_id id,
+                             traffic_visit_fn *visit, struct traffic_table *table)
+{
+    for (const struct traffic_planned *at = plan->first; at != NULL; at = at->next) {
+        if (at->table == id) {
+            TRY(visit(table, &(const struct traffic_row){.key = at->key, .fields = at->fields}));
+        }
     }
-    number_services(table);
-    *ret_table = table;
     return ERR_OK;
+}
+
+static enum err load_plan(struct traffic_table *table, const struct traffic_plan *plan,
+                          struct table_txn *txn)
+{
+    TRY(each_planned(plan, TABLE_POLICIES, load_defaults, table));
+    table->others.policy = table->policy;
+    compile_auth(table);
+    TRY(each_planned(plan, TABLE_POLICIES, add_policy, table));
+    TRY(each_planned(plan, TABLE_ROUTES, add_route, table));
+    return traffic_each(txn, TABLE_ROUTES, add_deployed_route, table);
+}
+
+enum err traffic_table_of_plan(const struct traffic_plan *plan, struct table_txn *txn,
+                               struct traffic_table **ret_table)
+{
+    struct traffic_state state = {.routes = (uint32_t)plan->rows.count};
+    TRY(traffic_add_fleets(txn, &state.routes));
+    struct traffic_table *table = new_for(&state);
+    return finish(table, load_plan(table, plan, txn), ret_table);
 }
 
 void traffic_table_open_secrets(struct traffic_table *table, auth_open_fn *open, void *context)
@@ -304,6 +356,7 @@ void traffic_table_free(struct traffic_table *table)
         return;
     }
     auth_set_wipe(&table->auth);
+    traffic_guard_index_free(table->guards);
     traffic_index_done(&table->index);
     map_done(&table->names);
     mem_free(table->rules);
@@ -350,6 +403,11 @@ bool traffic_table_has_given(const struct traffic_table *table)
 const struct auth_set *traffic_table_auth(const struct traffic_table *table)
 {
     return &table->auth;
+}
+
+const struct traffic_guard_index *traffic_table_guards(const struct traffic_table *table)
+{
+    return table->guards;
 }
 
 bool traffic_table_has_error_pages(const struct traffic_table *table)

@@ -20,6 +20,8 @@
 #include "route/route.h"
 #include "traffic/traffic.h"
 
+struct traffic_guard_index;
+struct traffic_plan;
 struct traffic_table;
 
 /* A list item that holds an operator's override for the circuit breaker of a service or of one of
@@ -80,6 +82,10 @@ struct traffic_table *traffic_table_new(void);
 /* Builds a table from the stored configuration. The caller frees it with traffic_table_free. Can
  * return ERR_CORRUPT or ERR_IO. */
 ERR_CHECKED enum err traffic_table_build(struct table_txn *txn, struct traffic_table **ret_table);
+/* Builds the table that a plan would give together with the stored routes of deployed services. Its
+ * rules are not sorted, and it borrows nothing. Returns the errors of traffic_table_build. */
+ERR_CHECKED enum err traffic_table_of_plan(const struct traffic_plan *plan, struct table_txn *txn,
+                                           struct traffic_table **ret_table);
 /* Reads the secrets of the table's authentication policies. Call it before the table is shared. */
 void traffic_table_open_secrets(struct traffic_table *table, auth_open_fn *open, void *context);
 /* Frees the table. Accepts NULL. */
@@ -102,6 +108,8 @@ const struct traffic_service *traffic_table_find(const struct traffic_table *tab
  * route names its circuit breaker. */
 bool traffic_table_has_given(const struct traffic_table *table);
 const struct auth_set *traffic_table_auth(const struct traffic_table *table);
+/* Returns the index of the table's guards (traffic_guard.h), or NULL if it has none. */
+const struct traffic_guard_index *traffic_table_guards(const struct traffic_table *table);
 /* True if any route or policy has custom error pages. */
 bool traffic_table_has_error_pages(const struct traffic_table *table);
 /* Returns the list of rejected routes and policies, or NULL if there are none. */

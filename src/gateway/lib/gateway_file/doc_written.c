@@ -15,6 +15,7 @@
  *   cors: on, sticky: on                {origins: "*"}, flotilla
  *   log: off, slow_start: off           0%, 0s
  *   cors: https://shop.example:443/     {origins: https://shop.example}
+ *   respond: 404, respond: pong         {status: 404}, {body: pong}
  *   fallback: 503, fallback: spare      {status: 503}, {service: spare}
  *   scale: 3, restart: never            {min: 3}, {when: never}
  *   health: /ready, test: make check    {ready: {get: /ready}}, {gate: make check}
@@ -568,6 +569,14 @@ static void write_fallback(struct writing *w, struct doc *value)
     }
 }
 
+static void write_respond(struct writing *w, struct doc *value)
+{
+    uint64_t status = 0;
+    if (is_text(value)) {
+        wrap(w, value, text_read_count(value->text, &status) == ERR_OK ? "status" : "body");
+    }
+}
+
 static void write_redirect(struct writing *w, struct doc *value)
 {
     write_host(w, is_text(value) ? value : value_of(value, "host"));
@@ -636,7 +645,7 @@ enum err doc_written_route(struct doc *route, struct arena *tree, struct err_not
         {"match", write_match},         {"to", write_to},         {"redirect", write_redirect},
         {"retries", write_off_as_zero}, {"rate", write_rate},     {"cors", write_cors},
         {"fallback", write_fallback},   {"methods", write_names}, {"request", write_changes},
-        {"response", write_changes},    {"buffer", write_buffer},
+        {"response", write_changes},    {"buffer", write_buffer}, {"respond", write_respond},
     };
     return write_all(route, tree, ways, COUNT_OF(ways), note);
 }
@@ -717,24 +726,15 @@ static void write_health(struct writing *w, struct doc *value)
     write_probe(w, value_of(value, "live"));
 }
 
-static void write_restart(struct writing *w, struct doc *value)
+/* A text stands for the main key of these mappings. */
+static void write_main_key(struct writing *w, struct doc *value)
 {
-    if (is_text(value)) {
-        wrap(w, value, "when");
-    }
-}
-
-static void write_test(struct writing *w, struct doc *value)
-{
-    if (is_text(value)) {
-        wrap(w, value, "gate");
-    }
-}
-
-static void write_build(struct writing *w, struct doc *value)
-{
-    if (is_text(value)) {
-        wrap(w, value, "context");
+    static const char *const keys[][2] = {
+        {"restart", "when"}, {"test", "gate"}, {"build", "context"}, {"scale", "min"}};
+    for (size_t i = 0; i < COUNT_OF(keys) && is_text(value); i++) {
+        if (text_same_name(value->name->text, bytes_of_str(keys[i][0]))) {
+            wrap(w, value, keys[i][1]);
+        }
     }
 }
 
@@ -744,13 +744,6 @@ static void write_static(struct writing *w, struct doc *value)
     if (is_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
         begin_list(value, DOC_MAP);
         add_named(w, value, "spa", BYTES_LITERAL("false"));
-    }
-}
-
-static void write_scale(struct writing *w, struct doc *value)
-{
-    if (is_text(value)) {
-        wrap(w, value, "min");
     }
 }
 
@@ -771,10 +764,10 @@ static void write_rollout(struct writing *w, struct doc *value)
 enum err doc_written_manifest(struct doc *file, struct arena *tree, struct err_note *note)
 {
     static const struct way ways[] = {
-        {"route", write_match},   {"env", write_variables},   {"needs", split_all},
-        {"ports", split_all},     {"tags", split_all},        {"ignore", split_all},
-        {"health", write_health}, {"restart", write_restart}, {"test", write_test},
-        {"scale", write_scale},   {"rollout", write_rollout}, {"build", write_build},
+        {"route", write_match},    {"env", write_variables},    {"needs", split_all},
+        {"ports", split_all},      {"tags", split_all},         {"ignore", split_all},
+        {"health", write_health},  {"restart", write_main_key}, {"test", write_main_key},
+        {"scale", write_main_key}, {"rollout", write_rollout},  {"build", write_main_key},
         {"static", write_static},
     };
     return write_all(file, tree, ways, COUNT_OF(ways), note);

@@ -47,6 +47,11 @@ static void request_drops(const struct gw_exchange *ex, const struct http1_head 
     http1_hop_fields(head, data, drop);
     gw_forwarded_drop(ex, head, drop);
     gw_identity_drop(ex, head, data, drop);
+    if (ex->match.rule != NULL && ex->edge->has_guards) {
+        /* Some frameworks route by these headers instead of the path, which the guards checked. */
+        http1_field_set_add_token(drop, head, data, BYTES_LITERAL("X-Original-URL"));
+        http1_field_set_add_token(drop, head, data, BYTES_LITERAL("X-Rewrite-URL"));
+    }
     for (size_t i = 0; i < sizeof(replaced) / sizeof(replaced[0]); i++) {
         http1_field_set_add_name(drop, head, replaced[i]);
     }

@@ -70,6 +70,8 @@
       "the route's authentication policy is not defined, or its secret is unusable")               \
     X(PATH_AMBIGUOUS, "path_ambiguous", 400,                                                       \
       "a service could read this path as the path of a protected route")                           \
+    X(HTTPS_REQUIRED, "https_required", 403,                                                       \
+      "this path is protected and is served only over HTTPS")                                      \
     X(CLIENT_CLOSED, "client_closed", 0,                                                           \
       "the client disconnected before the response was complete")                                  \
     X(CLIENT_STALLED, "client_stalled", 0, "the client did not read the response in time")         \

@@ -85,6 +85,7 @@ struct gateway_edge {
     uint8_t path[HTTP1_START_LINE_MAX]; /* scratch space for normalizing a request's path */
     struct gw_table *table;
     const struct auth_set *auth_set; /* the authentication policies of `table` */
+    bool has_guards;                 /* a route of `table` is protected */
     struct gw_auth *auth;            /* NULL until there is a policy */
     clk_ns keepalive_timeout;        /* idle timeout of a client that has sent no request yet */
     clk_ns header_timeout;

@@ -8,10 +8,11 @@
 #include "proxy_headers/reply.h"
 #include "proxy_io/downstream.h"
 #include "proxy_state/exchange.h"
+#include "proxy_state/reason.h"
 #include "proxy_state/state.h"
 #include "routing/redirect.h"
 #include "routing/route.h"
-#include "traffic/traffic_table.h"
+#include "traffic/traffic_guard.h"
 
 #define CHALLENGE_PATH BYTES_LITERAL("/.well-known/acme-challenge/")
 
@@ -160,8 +161,8 @@ static void answer_challenge(struct gw_exchange *ex)
                                 .body = bytes_of(body, token.len + 1 + sizeof(hosts->thumbprint))});
 }
 
-/* True if a proxy in front may have received the request over HTTPS, so that a redirect could loop.
- * The header is believed from any client: a false claim only spares that client the redirect. */
+/* True if a proxy in front may have received the request over HTTPS, so that a redirect could
+ * loop. */
 static bool may_be_terminated(const struct gw_asked *asked, bool from_tls_proxy)
 {
     const struct bytes proto =
@@ -175,35 +176,52 @@ static bool may_be_terminated(const struct gw_asked *asked, bool from_tls_proxy)
            (forwarded.len > 0 && memmem(forwarded.data, forwarded.len, "proto=https", 11) != NULL);
 }
 
+/* A false claim of HTTPS only spares the client a redirect, so any client may make it for an open
+ * route. On a protected route, it would let credentials and private content travel in the clear. */
+static bool is_protected(const struct traffic_guards *guards)
+{
+    return guards != NULL && guards->count > 0;
+}
+
 static bool has_https(const struct gateway_hosts *hosts, const struct traffic_rule *rule,
-                      const struct gw_asked *asked)
+                      const struct traffic_guards *guards, const struct gw_asked *asked)
 {
     uint8_t room[CERTIFICATE_NAME_MAX];
     const struct bytes name = http1_span_bytes(asked->head->host_name, asked->data);
     return !asked->by_tls && hosts->https_port != 0 &&
-           (rule == NULL || rule->route.scheme != ROUTE_SCHEME_HTTP) &&
+           (rule == NULL || rule->route.scheme != ROUTE_SCHEME_HTTP ||
+            (guards != NULL && guards->needs_https)) &&
            gateway_hosts_identity(hosts, normal_host(name, room)) != NULL;
 }
 
 bool gw_https_would_redirect(const struct gateway_hosts *hosts, const struct traffic_rule *rule,
-                             const struct gw_asked *asked)
+                             const struct traffic_guards *guards, const struct gw_asked *asked)
 {
-    return hosts != NULL && !is_own_challenge(hosts, asked) && has_https(hosts, rule, asked) &&
-           !may_be_terminated(asked, false);
+    return hosts != NULL && !is_own_challenge(hosts, asked) &&
+           has_https(hosts, rule, guards, asked) &&
+           (is_protected(guards) || !may_be_terminated(asked, false));
 }
 
 bool gw_https_answers(struct gw_exchange *ex, const struct traffic_rule *rule,
-                      const struct http1_head *head, const uint8_t *data)
+                      const struct traffic_guards *guards, const struct gw_asked *asked)
 {
     const struct gateway_hosts *hosts = ex->table->hosts;
-    const struct gw_asked asked = {head, data, ex->path, false, ex->by_tls};
-    if (is_own_challenge(hosts, &asked)) {
+    const struct gw_peer *peer = ex->downstream->peer;
+    const struct http1_head *head = asked->head;
+    const uint8_t *data = asked->data;
+    if (is_own_challenge(hosts, asked)) {
         answer_challenge(ex);
         return true;
     }
-    if (ex->inside || !has_https(hosts, rule, &asked) ||
-        may_be_terminated(&asked, ex->downstream->peer->ends_tls)) {
+    if (ex->inside || !has_https(hosts, rule, guards, asked)) {
         return false;
+    }
+    if (may_be_terminated(asked, peer->ends_tls)) {
+        if (peer->trusted || peer->ends_tls || !is_protected(guards)) {
+            return false;
+        }
+        /* The access log then explains the redirect loop behind an unlisted proxy. */
+        ex->reason = gateway_reason_name(GATEWAY_REASON_HTTPS_REQUIRED);
     }
     /* A client that used port 80 may have come through address translation, and expects port
      * 443. */

@@ -13,6 +13,7 @@
 
 struct gw_asked;
 struct gw_exchange;
+struct traffic_guards;
 struct traffic_rule;
 
 /* A name that has a stored certificate, or a routed host for which the cluster orders one. */
@@ -53,12 +54,12 @@ const struct tls_identity *gateway_hosts_identity(const struct gateway_hosts *ho
 tls_identity_find_fn gateway_edge_identity;
 
 /* True if the request would be redirected to HTTPS when it comes directly from a remote client.
- * `hosts` and `rule`, the request's route, may be NULL. */
+ * `hosts`, the request's route `rule` and its `guards` may be NULL. */
 bool gw_https_would_redirect(const struct gateway_hosts *hosts, const struct traffic_rule *rule,
-                             const struct gw_asked *asked);
-/* Responds to an ACME challenge or redirects to HTTPS, and returns true if it did either. `rule` is
- * the request's route, or NULL. Call it only if the request's table has hosts. */
+                             const struct traffic_guards *guards, const struct gw_asked *asked);
+/* Responds to an ACME challenge or redirects to HTTPS, and returns true if it did either. `rule`
+ * and `guards` are as above. Call it only if the request's table has hosts. */
 bool gw_https_answers(struct gw_exchange *ex, const struct traffic_rule *rule,
-                      const struct http1_head *head, const uint8_t *data);
+                      const struct traffic_guards *guards, const struct gw_asked *asked);
 
 #endif

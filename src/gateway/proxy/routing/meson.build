@@ -1,2 +1,2 @@
-proxy_sources += files('ambiguous.c', 'https.c', 'mirror.c', 'rate.c', 'redirect.c', 'route.c',
+proxy_sources += files('guard.c', 'https.c', 'mirror.c', 'rate.c', 'redirect.c', 'respond.c', 'route.c',
                        'stick.c')

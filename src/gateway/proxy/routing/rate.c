@@ -35,10 +35,9 @@ static struct limit_table *table_of(struct gateway_edge *edge)
 }
 
 /* What the rate is kept by. */
-static struct bytes subject_of(const struct gw_exchange *ex, const struct http1_head *head,
-                               const uint8_t *data)
+static struct bytes subject_of(const struct gw_exchange *ex, const struct limit_rate *rate,
+                               const struct http1_head *head, const uint8_t *data)
 {
-    const struct limit_rate *rate = &ex->match.rule->route.rate;
     struct bytes value = {NULL, 0};
     if (rate->by == LIMIT_BY_CLIENT) {
         value = ex->ip;
@@ -53,25 +52,38 @@ static struct bytes subject_of(const struct gw_exchange *ex, const struct http1_
     return value;
 }
 
-bool gw_rate_allows(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
+/* Counts the request against the route's limit, and sets `*is_taken`; or rejects the request. */
+static bool take(struct gw_exchange *ex, const struct route *route, const struct http1_head *head,
+                 const uint8_t *data, bool *is_taken)
 {
     static const struct hash_seed same_everywhere = {0, 0};
     struct gateway_edge *edge = ex->edge;
-    if (ex->match.rule == NULL || ex->match.rule->route.rate.limit == 0 || ex->rate_taken) {
-        return true;
-    }
-    const struct route *route = &ex->match.rule->route;
     uint64_t key = hash_u64(hash_bytes(same_everywhere, route->id) ^
-                            hash_bytes(same_everywhere, subject_of(ex, head, data)));
+                            hash_bytes(same_everywhere, subject_of(ex, &route->rate, head, data)));
     clk_ns wait = 0;
     if (limit_take(table_of(edge), &route->rate, key, loop_now(edge->loop), &wait)) {
-        ex->rate_taken = true;
+        *is_taken = true;
         gw_tell(edge, false);
         return true;
     }
     ex->go_on_at = loop_now(edge->loop) + wait;
     gw_exchange_refuse(ex, GATEWAY_REASON_RATE_LIMITED, NULL);
     return false;
+}
+
+bool gw_rate_allows(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
+{
+    const struct traffic_rule *rule = ex->match.rule;
+    return rule == NULL || rule->route.rate.limit == 0 || ex->rate_taken ||
+           take(ex, &rule->route, head, data, &ex->rate_taken);
+}
+
+bool gw_guard_rate_allows(struct gw_exchange *ex, const struct http1_head *head,
+                          const uint8_t *data)
+{
+    const struct route *route = &ex->guard->route;
+    return route->rate.limit == 0 || ex->guard_rate_taken ||
+           take(ex, route, head, data, &ex->guard_rate_taken);
 }
 
 bool gw_rates_tell(struct gateway_edge *edge)

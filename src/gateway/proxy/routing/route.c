@@ -17,11 +17,12 @@
 #include "proxy_state/edge.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
-#include "routing/ambiguous.h"
+#include "routing/guard.h"
 #include "routing/https.h"
 #include "routing/mirror.h"
 #include "routing/rate.h"
 #include "routing/redirect.h"
+#include "routing/respond.h"
 #include "traffic/traffic_table.h"
 #include "upstream/service.h"
 
@@ -74,12 +75,11 @@ void gateway_edge_set_table(struct gateway_edge *edge, struct gateway_table *sha
     table->routes =
         mem_alloc_array(traffic_table_rules(shared->traffic), sizeof(struct gw_tally *));
     table->has_error_pages = traffic_table_has_error_pages(shared->traffic);
-    for (uint32_t i = 0; i < traffic_table_rules(shared->traffic); i++) {
-        table->has_guards |= route_is_guarded(&traffic_table_rule(shared->traffic, i)->route);
-    }
+    table->guards = traffic_table_guards(shared->traffic);
     table->refs = 1;
     gw_table_unref(edge->table);
     edge->table = table;
+    edge->has_guards = table->guards != NULL;
     edge->auth_set = traffic_table_auth(table->traffic);
     const struct policy *all = &traffic_table_others(table->traffic)->policy;
     edge->keepalive_timeout = gw_keepalive_of(edge, all);
@@ -305,11 +305,48 @@ static bool enter_rule(struct gw_exchange *ex)
     return true;
 }
 
-/* A rate limit per client address comes before authentication, so that it also slows guessing. */
-static bool passes_guard(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
+/* Handles a request that a route has won. Returns true if it goes on to a service. */
+static bool follow_route(struct gw_exchange *ex, const struct gw_asked *asked,
+                         const struct traffic_match *match)
 {
-    return (ex->match.rule->route.rate.by != LIMIT_BY_CLIENT || gw_rate_allows(ex, head, data)) &&
-           gw_auth_verifies(ex, head, data);
+    const struct http1_head *head = asked->head;
+    const uint8_t *data = asked->data;
+    struct traffic_guards found;
+    const struct traffic_guards *guards = NULL;
+    if (ex->table->guards != NULL) {
+        gw_guards_find(ex->table, asked, match, &found);
+        guards = &found;
+    }
+    if (ex->table->hosts != NULL && gw_https_answers(ex, match->rule, guards, asked)) {
+        return false;
+    }
+    ex->match = *match;
+    if (guards != NULL && guards->blocker != NULL) {
+        ex->match = (struct traffic_match){guards->blocker, guards->blocker->places};
+    }
+    const struct route *route = &ex->match.rule->route;
+    if (ex->match.rule->fault != NULL) {
+        gw_exchange_refuse(ex, GATEWAY_REASON_ROUTE_REFUSED, NULL);
+        return false;
+    }
+    if (guards != NULL && !gw_guards_admit(ex, guards)) {
+        return false;
+    }
+    gw_cors_note(ex, head, data);
+    gw_gzip_note(ex, head, data);
+    if (gw_cors_preflight(ex, head, data) || (ex->guard != NULL && !gw_guard_verifies(ex, asked))) {
+        return false;
+    }
+    if (route->to.count > 0) {
+        gw_mirror_note(ex);
+        return enter_rule(ex);
+    }
+    if (route->redirect.given) {
+        gw_redirect(ex, &route->redirect, head, data);
+    } else if (gw_rate_allows(ex, head, data)) {
+        gw_respond(ex);
+    }
+    return false;
 }
 
 bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
@@ -318,35 +355,10 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
     const struct gw_decision decision = gw_decide(ex->edge, &asked, ex->inside);
     ex->table = ex->edge->table;
     ex->table->refs++;
-    if (ex->table->hosts != NULL &&
-        gw_https_answers(ex, decision.by == GW_BY_ROUTE ? decision.match.rule : NULL, head, data)) {
-        return false;
-    }
     if (decision.by == GW_BY_ROUTE) {
-        ex->match = decision.match;
-        if (decision.match.rule->fault != NULL) {
-            gw_exchange_refuse(ex, GATEWAY_REASON_ROUTE_REFUSED, NULL);
-            return false;
-        }
-        if (ex->table->has_guards && gw_path_is_ambiguous(ex, &asked)) {
-            gw_exchange_refuse(ex, GATEWAY_REASON_PATH_AMBIGUOUS, NULL);
-            return false;
-        }
-        const bool is_guarded = route_is_guarded(&decision.match.rule->route);
-        ex->guard = is_guarded ? decision.match.rule : NULL;
-        if (is_guarded && !gw_auth_admits_address(ex)) {
-            return false;
-        }
-        gw_cors_note(ex, head, data);
-        gw_gzip_note(ex, head, data);
-        if (gw_cors_preflight(ex, head, data) || (is_guarded && !passes_guard(ex, head, data))) {
-            return false;
-        }
-        if (!decision.match.rule->route.redirect.given) {
-            gw_mirror_note(ex);
-            return enter_rule(ex);
-        }
-        gw_redirect(ex, &decision.match.rule->route.redirect, head, data);
+        return follow_route(ex, &asked, &decision.match);
+    }
+    if (ex->table->hosts != NULL && gw_https_answers(ex, NULL, NULL, &asked)) {
         return false;
     }
     if (decision.by == GW_BY_NOTHING) {

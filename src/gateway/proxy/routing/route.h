@@ -19,7 +19,7 @@ struct traffic_table;
 struct gw_table {
     uint32_t refs; /* held by the edge thread and by exchanges */
     bool has_error_pages;
-    bool has_guards; /* a route has `auth` or `allow` */
+    const struct traffic_guard_index *guards; /* NULL if no route is protected */
     struct gateway_table *shared;
     const struct traffic_table *traffic;
     const struct gateway_hosts *hosts; /* may be NULL */

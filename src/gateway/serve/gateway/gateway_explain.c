@@ -9,6 +9,7 @@
 #include "proxy_state/exchange.h"
 #include "proxy_state/reason.h"
 #include "proxy_state/state.h"
+#include "routing/guard.h"
 #include "routing/https.h"
 #include "routing/route.h"
 #include "traffic/traffic_table.h"
@@ -250,8 +251,32 @@ static void show_mirrors(struct json_out *out, const struct shape_list *mirrors)
     json_out_array_end(out);
 }
 
+/* Writes the request's guards, and whether they reject every client. */
+static void show_guards(struct json_out *out, const struct gateway_edge *edge,
+                        const struct traffic_rule *rule, const struct traffic_guards *guards)
+{
+    bool is_usable = gateway_auth_explain(out, rule);
+    json_out_key(out, "inherited_guards");
+    json_out_array(out);
+    for (uint32_t i = 0; i < guards->count; i++) {
+        if (guards->rules[i] != rule) {
+            json_out_object(out);
+            json_out_field_bytes(out, "route", guards->rules[i]->route.id);
+            is_usable = gateway_auth_explain(out, guards->rules[i]) && is_usable;
+            json_out_object_end(out);
+        }
+    }
+    json_out_array_end(out);
+    if (gw_guards_refusal(guards) != GATEWAY_REASON_NONE) {
+        show_refusal(out, edge, gw_guards_refusal(guards), NULL);
+    } else if (!is_usable) {
+        show_refusal(out, edge, GATEWAY_REASON_AUTH_MISCONFIGURED, NULL);
+    }
+}
+
 static void show_rule(struct json_out *out, struct gateway_edge *edge,
-                      const struct traffic_match *match, struct bytes path)
+                      const struct traffic_match *match, const struct traffic_guards *guards,
+                      struct bytes path)
 {
     const struct route *route = &match->rule->route;
     json_out_field_bytes(out, "route", route->id);
@@ -266,9 +291,10 @@ static void show_rule(struct json_out *out, struct gateway_edge *edge,
     if (route->redirect.given) {
         json_out_field_u64(out, "redirect", route->redirect.code);
     }
-    if (!gateway_auth_explain(out, match->rule)) {
-        show_refusal(out, edge, GATEWAY_REASON_AUTH_MISCONFIGURED, NULL);
+    if (route->respond.given) {
+        json_out_field_u64(out, "respond", route->respond.status);
     }
+    show_guards(out, edge, match->rule, guards);
     show_limits(out, route);
     show_fallback(out, &route->fallback);
     show_mirrors(out, &route->mirror);
@@ -288,14 +314,21 @@ static void show_decision(struct json_out *out, struct gateway_edge *edge,
                           const struct gw_asked *asked)
 {
     static const char *const ways[] = {"nothing", "x-service", "host", "path", "route"};
-    const struct gw_decision decision = gw_decide(edge, asked, true);
+    struct gw_decision decision = gw_decide(edge, asked, true);
+    struct traffic_guards guards = {.count = 0};
+    const struct traffic_rule *rule = decision.by == GW_BY_ROUTE ? decision.match.rule : NULL;
+    if (rule != NULL && edge->table->guards != NULL) {
+        gw_guards_find(edge->table, asked, &decision.match, &guards);
+    }
     json_out_field_str(out, "by", ways[decision.by]);
-    if (gw_https_would_redirect(edge->table->hosts,
-                                decision.by == GW_BY_ROUTE ? decision.match.rule : NULL, asked)) {
+    if (gw_https_would_redirect(edge->table->hosts, rule, &guards, asked)) {
         json_out_field_bool(out, "https_redirect", true);
     }
-    if (decision.by == GW_BY_ROUTE) {
-        show_rule(out, edge, &decision.match, asked->path);
+    if (guards.blocker != NULL) {
+        decision.match = (struct traffic_match){guards.blocker, guards.blocker->places};
+    }
+    if (rule != NULL) {
+        show_rule(out, edge, &decision.match, &guards, asked->path);
     } else if (decision.by == GW_BY_NOTHING) {
         show_refusal(out, edge, GATEWAY_REASON_NO_ROUTE, NULL);
     } else {

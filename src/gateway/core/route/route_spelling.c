@@ -1,0 +1,272 @@
+/* Computes the readings of a path, and compares areas; see route_spelling.h. */
+#include "route/route_spelling.h"
+
+#include "text/text.h"
+
+#define ANY_SEGMENT BYTES_LITERAL("\0")
+#define PHP         BYTES_LITERAL(".php")
+
+enum {
+    /* The changes that work on whole segments, after escapes are decoded. */
+    SEGMENT_CHANGES = ROUTE_READ_SCRIPT | ROUTE_READ_INDEX_PHP | ROUTE_READ_TRIMMED |
+                      ROUTE_READ_MERGED | ROUTE_READ_AUTHORITY
+};
+
+static bool has_suffix(struct bytes text, struct bytes suffix)
+{
+    return text.len >= suffix.len &&
+           bytes_eq_nocase(bytes_from(text, text.len - suffix.len), suffix);
+}
+
+/* ---- which changes affect a path ------------------------------------------------------------- */
+
+static bool is_asset_extension(struct bytes extension)
+{
+    static const char *const extensions[] = {"js",   "mjs", "css",  "map", "ico",  "svg",  "png",
+                                             "jpeg", "jpg", "webp", "gif", "woff", "woff2"};
+    for (size_t i = 0; i < COUNT_OF(extensions); i++) {
+        if (bytes_eq_nocase(extension, bytes_of_str(extensions[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static unsigned readings_of_dot(struct bytes path, size_t dot)
+{
+    size_t end = dot + 1;
+    while (end < path.len && strchr("./;%", path.data[end]) == NULL) {
+        end++;
+    }
+    const struct bytes name = bytes_of(path.data, end);
+    if (end == dot + 1) {
+        return ROUTE_READ_TRIMMED | ROUTE_READ_MERGED;
+    }
+    if (end == path.len && is_asset_extension(bytes_from(name, dot + 1))) {
+        return ROUTE_READ_ASSET;
+    }
+    return (end == path.len || path.data[end] != '.' ? ROUTE_READ_FORMAT : 0U) |
+           (end < path.len && has_suffix(name, PHP) ? ROUTE_READ_SCRIPT : 0U) |
+           (has_suffix(name, BYTES_LITERAL("index.php")) ? ROUTE_READ_INDEX_PHP : 0U);
+}
+
+static unsigned readings_of_escape(int value)
+{
+    if (value == '/') {
+        return ROUTE_READ_SLASH | ROUTE_READ_MERGED;
+    }
+    if (value == '\\') {
+        return ROUTE_READ_BACKSLASH | ROUTE_READ_MERGED;
+    }
+    return value <= ' ' ? ROUTE_READ_TRIMMED | ROUTE_READ_MERGED : 0;
+}
+
+unsigned route_readings_of(struct bytes path)
+{
+    unsigned readings = 0;
+    for (size_t i = 1; i < path.len; i++) {
+        const uint8_t c = path.data[i];
+        if (c > ';') {
+            continue;
+        }
+        if (c == '/' && path.data[i - 1] == '/') {
+            readings |= i == 1 ? ROUTE_READ_MERGED | ROUTE_READ_AUTHORITY : ROUTE_READ_MERGED;
+        } else if (c == ';') {
+            readings |= ROUTE_READ_PARAMETERS | ROUTE_READ_MERGED;
+        } else if (c == '.') {
+            readings |= readings_of_dot(path, i);
+        } else if (c == '%') {
+            readings |= readings_of_escape(text_escape_at(path, i));
+        }
+    }
+    return (readings & ROUTE_READ_ASSET) != 0 ? readings & ~(unsigned)ROUTE_READ_FORMAT : readings;
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+/* Folds the Latin, Greek and Cyrillic letters as Java and .NET do when they ignore case. */
+static uint32_t fold_letter(uint32_t letter)
+{
+    /* In each range, every `step`th letter is a capital whose small form is `shift` further on. */
+    static const struct {
+        uint16_t first, last, step;
+        int16_t shift;
+    } ranges[] = {
+        {0xc0, 0xd6, 1, 32},
+        {0xd8, 0xde, 1, 32},
+        {0x100, 0x12e, 2, 1},
+        {0x130, 0x130, 1, 'i' - 0x130},
+        {0x131, 0x131, 1, 'i' - 0x131},
+        {0x132, 0x136, 2, 1},
+        {0x139, 0x147, 2, 1},
+        {0x14a, 0x176, 2, 1},
+        {0x179, 0x17d, 2, 1},
+        {0x17f, 0x17f, 1, 's' - 0x17f},
+        {0x391, 0x3a9, 1, 32},
+        {0x400, 0x40f, 1, 80},
+        {0x410, 0x42f, 1, 32},
+    };
+
+    for (size_t i = 0; i < COUNT_OF(ranges); i++) {
+        if (letter >= ranges[i].first && letter <= ranges[i].last &&
+            (letter - ranges[i].first) % ranges[i].step == 0) {
+            return (uint32_t)((int32_t)letter + ranges[i].shift);
+        }
+    }
+    return letter;
+}
+
+/* Folds the UTF-8 letter that ends `text`, if one does. Returns the new length. */
+static size_t fold_last_letter(uint8_t *text, size_t len)
+{
+    if (has_suffix(bytes_of(text, len), BYTES_LITERAL("\u212a"))) { /* the Kelvin sign */
+        text[len - 3] = 'k';
+        return len - 2;
+    }
+    if (len < 2 || (text[len - 2] & 0xe0) != 0xc0 || !text_is_continuation(text[len - 1])) {
+        return len;
+    }
+    const uint32_t letter = fold_letter((text[len - 2] & 0x1fU) << 6 | (text[len - 1] & 0x3fU));
+    if (letter < 0x80) {
+        text[len - 2] = (uint8_t)letter;
+        return len - 1;
+    }
+    text[len - 2] = (uint8_t)(0xc0 | letter >> 6);
+    text[len - 1] = (uint8_t)(0x80 | (letter & 0x3f));
+    return len;
+}
+
+/* Decodes escapes, folds case and strips parameters. Returns the length. */
+static size_t read_bytes(struct bytes path, unsigned reading, uint8_t *dest)
+{
+    size_t len = 0;
+    for (size_t i = 0; i < path.len; i++) {
+        uint8_t c = path.data[i];
+        if (c == ';' && (reading & ROUTE_READ_PARAMETERS) != 0) {
+            i += bytes_find(bytes_from(path, i), '/') - 1;
+            continue;
+        }
+        const int value = c == '%' ? text_escape_at(path, i) : -1;
+        if (value > 0 && (value != '/' || (reading & ROUTE_READ_SLASH) != 0)) {
+            c = value == '\\' && (reading & ROUTE_READ_BACKSLASH) != 0 ? '/' : (uint8_t)value;
+            i += 2;
+        }
+        dest[len++] = c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c;
+        if (c >= 0x80) {
+            len = fold_last_letter(dest, len);
+        }
+    }
+    return len;
+}
+
+static struct bytes trim_segment(struct bytes segment)
+{
+    while (segment.len > 0 && segment.data[0] <= ' ') {
+        segment = bytes_from(segment, 1);
+    }
+    while (segment.len > 0 &&
+           (segment.data[segment.len - 1] <= ' ' || segment.data[segment.len - 1] == '.')) {
+        segment.len--;
+    }
+    return segment;
+}
+
+/* Applies SEGMENT_CHANGES in place. Returns the new length. */
+static size_t read_segments(uint8_t *text, size_t text_len, unsigned reading)
+{
+    struct bytes rest = bytes_of(text, text_len);
+    size_t len = 0;
+    if ((reading & ROUTE_READ_AUTHORITY) != 0 && bytes_has_prefix(rest, BYTES_LITERAL("//"))) {
+        while (rest.len > 0 && route_take_segment(&rest).len == 0) {
+        }
+    }
+    while (rest.len > 0) {
+        struct bytes segment = route_take_segment(&rest);
+        segment = (reading & ROUTE_READ_TRIMMED) != 0 ? trim_segment(segment) : segment;
+        if (((reading & ROUTE_READ_MERGED) != 0 && segment.len == 0) ||
+            ((reading & ROUTE_READ_INDEX_PHP) != 0 && bytes_eq_str(segment, "index.php"))) {
+            continue;
+        }
+        const bool is_last = (reading & ROUTE_READ_SCRIPT) != 0 && has_suffix(segment, PHP);
+        text[len++] = '/';
+        memmove(text + len, segment.data, segment.len);
+        len += segment.len;
+        if (is_last) {
+            break;
+        }
+    }
+    return len;
+}
+
+static struct bytes without_extension(struct bytes path)
+{
+    size_t dot = path.len;
+    while (dot > 0 && path.data[dot - 1] != '.' && path.data[dot - 1] != '/') {
+        dot--;
+    }
+    if (dot < 2 || path.data[dot - 1] != '.' || path.data[dot - 2] == '/') {
+        return path;
+    }
+    const struct bytes index = BYTES_LITERAL("/index");
+    path.len = dot - 1;
+    path.len -= has_suffix(path, index) ? index.len : 0;
+    return path;
+}
+
+struct bytes route_path_read(struct bytes path, unsigned reading, uint8_t *dest)
+{
+    size_t len = read_bytes(path, reading, dest);
+    if ((reading & SEGMENT_CHANGES) != 0) {
+        len = read_segments(dest, len, reading);
+    }
+    while (len > 0 && dest[len - 1] == '/') {
+        len--;
+    }
+    const bool has_format = (reading & (ROUTE_READ_FORMAT | ROUTE_READ_ASSET)) != 0;
+    return has_format ? without_extension(bytes_of(dest, len)) : bytes_of(dest, len);
+}
+
+/* ---- areas ----------------------------------------------------------------------------------- */
+
+struct route_area route_area_of(struct route_target start, struct bytes pattern, unsigned reading,
+                                uint8_t *dest)
+{
+    struct route_area area = {.tail = ROUTE_TAIL_NOTHING};
+    size_t len = start.head.len + start.rest.len;
+    size_t last = pattern.len;
+    while (last > 0 && pattern.data[last - 1] != '/') {
+        last--;
+    }
+    if (last < pattern.len && pattern.data[last] == '*') {
+        area.suffix = route_path_read(bytes_from(pattern, last + 1), 0, dest + len + last);
+        area.tail = area.suffix.len > 0 ? ROUTE_TAIL_SUFFIX : ROUTE_TAIL_ANYTHING;
+        pattern.len = last;
+    }
+    bytes_copy(dest, start.head);
+    bytes_copy(dest + start.head.len, start.rest);
+    for (size_t i = 0; i < pattern.len; i++) {
+        dest[len++] = pattern.data[i] == '*' ? ANY_SEGMENT.data[0] : pattern.data[i];
+    }
+    area.segments = route_path_read(bytes_of(dest, len), reading | ROUTE_READ_MERGED, dest);
+    return area;
+}
+
+bool route_area_covers(const struct route_area *outer, const struct route_area *inner)
+{
+    struct bytes rest = inner->segments;
+    for (struct bytes wanted = outer->segments; wanted.len > 0;) {
+        if (rest.len == 0) {
+            return false;
+        }
+        const struct bytes segment = route_take_segment(&wanted);
+        const struct bytes found = route_take_segment(&rest);
+        if (!bytes_eq(segment, found) && !bytes_eq(segment, ANY_SEGMENT)) {
+            return false;
+        }
+    }
+    if (outer->tail == ROUTE_TAIL_SUFFIX) {
+        return has_suffix(inner->tail == ROUTE_TAIL_NOTHING ? rest : inner->suffix, outer->suffix);
+    }
+    return outer->tail == ROUTE_TAIL_ANYTHING ||
+           (inner->tail == ROUTE_TAIL_NOTHING && rest.len == 0);
+}

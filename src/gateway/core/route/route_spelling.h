@@ -1,0 +1,55 @@
+/* Compares paths as services do, which is less exact than the gateway's route matching.
+ *
+ * Express ignores case and a final slash, WSGI servers decode every escape, and servlet containers
+ * strip path parameters. A *reading* is a set of such changes. Every reading folds case, decodes
+ * escapes and drops final slashes, because those changes never make a path leave a pattern. The
+ * other changes can, so a caller has to try each combination of them.
+ *
+ * An *area* is the set of paths that one route pattern stands for, in the form that readings
+ * have. */
+#ifndef ROUTE_ROUTE_SPELLING_H
+#define ROUTE_ROUTE_SPELLING_H
+
+#include "route/route.h"
+
+enum route_reading {
+    ROUTE_READ_FORMAT = 1 << 0,    /* /a.json is /a (Rails); /a/index.html is /a (file servers) */
+    ROUTE_READ_ASSET = 1 << 1,     /* the same for the extension of a script, style or image */
+    ROUTE_READ_SCRIPT = 1 << 2,    /* /a.php/b is /a.php (CGI's PATH_INFO) */
+    ROUTE_READ_INDEX_PHP = 1 << 3, /* /index.php/a is /a (PHP frameworks) */
+    ROUTE_READ_TRIMMED = 1 << 4,   /* a segment loses outer white space and final dots */
+    ROUTE_READ_MERGED = 1 << 5,    /* //a is /a (nginx) */
+    ROUTE_READ_AUTHORITY = 1 << 6, /* //host/a is /a (URL parsers) */
+    ROUTE_READ_SLASH = 1 << 7,     /* %2F separates segments (WSGI) */
+    ROUTE_READ_BACKSLASH = 1 << 8, /* %5C separates segments (IIS) */
+    ROUTE_READ_PARAMETERS = 1 << 9 /* /a;b is /a (servlet containers) */
+};
+
+/* Returns the changes that can affect a normalized path. */
+unsigned route_readings_of(struct bytes path);
+/* Writes one reading of a normalized path to `dest`, which holds `path.len` bytes and may be the
+ * path's own memory. The root is the empty text. */
+struct bytes route_path_read(struct bytes path, unsigned reading, uint8_t *dest);
+
+/* What may follow the segments of an area. */
+enum route_tail {
+    ROUTE_TAIL_NOTHING,
+    ROUTE_TAIL_ANYTHING,
+    ROUTE_TAIL_SUFFIX
+};
+
+/* A single path is the area with these `segments` and no tail. */
+struct route_area {
+    struct bytes segments; /* each begins with a slash; a NUL byte stands for any one segment */
+    struct bytes suffix;
+    enum route_tail tail;
+};
+
+/* Returns the area of the paths that begin with `start` and continue as a place's `pattern` says.
+ * The area borrows `dest`, which must hold as many bytes as both arguments have. */
+struct route_area route_area_of(struct route_target start, struct bytes pattern, unsigned reading,
+                                uint8_t *dest);
+/* True if every path of `inner` is in `outer`. */
+bool route_area_covers(const struct route_area *outer, const struct route_area *inner);
+
+#endif

@@ -1,0 +1,78 @@
+/* Finds the guards that a request must pass, whichever route wins it (ADR 0111).
+ *
+ * A *guard* is a route with `auth`, `allow` or `deny`. It protects its paths twice: on its hosts,
+ * as clients write them (*outer* paths), and at its services, as they are after `rewrite` (*inner*
+ * paths). A request inherits a guard if any reading of its path (route_spelling.h) is protected,
+ * unless the operator has made the winning route an exception:
+ *
+ *   Paths of the winning route   The guard covers the host        The guard has the same service
+ *   strictly narrower            exception                        exception
+ *   the same                     inherited (but see below)        exception
+ *   broader, or overlapping      inherited                        inherited
+ *
+ * A route with the same paths is an exception if it is `public`, if it has a guard of its own, or
+ * if it sends a narrower host to other services. A guard's conditions do not limit what it
+ * protects, except that a guard for writing methods leaves reads open.
+ *
+ * A route with a fixed 4xx response, and a route that this version rejects, also take the other
+ * spellings of their paths.
+ *
+ * A search costs one hash lookup per path segment that a guard has, for each reading. */
+#ifndef TRAFFIC_TRAFFIC_GUARD_H
+#define TRAFFIC_TRAFFIC_GUARD_H
+
+#include "traffic/traffic_table.h"
+
+enum {
+    /* A request that could reach the resources of more routes is ambiguous. */
+    TRAFFIC_GUARDS_MAX = 16
+};
+
+struct traffic_guard_index;
+
+/* Indexes the guards of a table whose rules are complete. Returns NULL if it has none. */
+struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *table);
+/* Accepts NULL. */
+void traffic_guard_index_free(struct traffic_guard_index *index);
+
+/* A request, as guards see it. */
+struct traffic_guard_request {
+    struct traffic_ask ask;
+    uint32_t method; /* the request's own method; in `ask`, a CORS preflight has another */
+    /* True if any header with this name has this value, ignoring case. "*" is any value. It gets
+     * `ask.context`. */
+    bool (*has_header)(const void *context, struct bytes name, struct bytes value);
+};
+
+struct traffic_guards {
+    /* The routes whose address lists the client must pass. */
+    const struct traffic_rule *rules[TRAFFIC_GUARDS_MAX];
+    uint32_t count;
+    /* The route among `rules` whose policy verifies credentials, or NULL. */
+    const struct traffic_rule *verifier;
+    /* The route that refuses the request in place of the winning route, or NULL. */
+    const struct traffic_rule *blocker;
+    bool needs_https; /* the request uses HTTP, but an inherited guard has `scheme: https` */
+    /* The request must be refused: it would need the credentials of two policies, or its path is
+     * protected only when it is split into other segments. */
+    bool is_ambiguous;
+};
+
+/* Finds the guards of a request that `match` has won, including the route's own guard. */
+void traffic_guards_find(const struct traffic_guard_index *index,
+                         const struct traffic_guard_request *request,
+                         const struct traffic_match *match, struct traffic_guards *ret_guards);
+
+/* An open route that is an exception to a guard of the same service. */
+struct traffic_exposure {
+    const struct traffic_rule *guard;
+    const struct traffic_service *service;
+};
+
+/* True if `rule` lets requests without credentials reach paths that a guard protects at the same
+ * service, and is not marked as `public`. */
+bool traffic_guards_find_exposure(const struct traffic_guard_index *index,
+                                  const struct traffic_rule *rule,
+                                  struct traffic_exposure *ret_exposure);
+
+#endif

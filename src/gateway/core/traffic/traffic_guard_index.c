@@ -1,0 +1,222 @@
+/* Builds the index of guards; see traffic_guard_priv.h. */
+#include "traffic/traffic_guard_priv.h"
+#include "traffic/traffic_match.h"
+
+enum {
+    CHUNK_BYTES = 64 * 1024
+};
+
+static void *allocate(struct traffic_guard_index *index, size_t size)
+{
+    void *object = arena_alloc(&index->arena, size > 0 ? size : 1);
+    CHECK(object != NULL); /* the arena has no limit; the configuration's size bounds it */
+    memset(object, 0, size);
+    return object;
+}
+
+/* ---- nodes ----------------------------------------------------------------------------------- */
+
+static bool node_eq(const struct map_node *found, const void *key)
+{
+    const struct guard_node *node = CONTAINER_OF_CONST(found, struct guard_node, by_name);
+    const struct guard_node *wanted = key;
+    return node->parent == wanted->parent && bytes_eq(node->name, wanted->name);
+}
+
+static uint64_t node_hash(const struct guard_node *parent, struct bytes name)
+{
+    return hash_u64(traffic_hash(name) + (parent != NULL ? parent->by_name.hash : 0));
+}
+
+const struct guard_node *guard_node_find(const struct traffic_guard_index *index,
+                                         const struct guard_node *parent, struct bytes name)
+{
+    const struct guard_node key = {.parent = parent, .name = name};
+    const struct map_node *found = map_find(&index->nodes, node_hash(parent, name), node_eq, &key);
+    return found != NULL ? CONTAINER_OF_CONST(found, struct guard_node, by_name) : NULL;
+}
+
+static struct guard_node *find_or_add_node(struct traffic_guard_index *index,
+                                           const struct guard_node *parent, struct bytes name)
+{
+    const struct guard_node key = {.parent = parent, .name = name};
+    struct map_node *found = map_find(&index->nodes, node_hash(parent, name), node_eq, &key);
+    if (found != NULL) {
+        return CONTAINER_OF(found, struct guard_node, by_name);
+    }
+    struct guard_node *node = allocate(index, sizeof(*node));
+    *node = key;
+    map_insert(&index->nodes, &node->by_name, node_hash(parent, name));
+    return node;
+}
+
+/* ---- back ends ------------------------------------------------------------------------------- */
+
+/* Returns the representative of a set in a union-find forest. */
+static uint32_t find_set(uint32_t *parents, uint32_t item)
+{
+    while (parents[item] != item) {
+        parents[item] = parents[parents[item]];
+        item = parents[item];
+    }
+    return item;
+}
+
+/* An upstream address, and the first service that has it. */
+struct upstream {
+    struct guard_node key;
+    uint32_t service;
+};
+
+static void group_backends(struct traffic_guard_index *index, const struct traffic_table *table)
+{
+    const uint32_t count = traffic_table_services(table);
+    uint32_t *parents = allocate(index, count * sizeof(*parents));
+    struct guard_node *roots = allocate(index, count * sizeof(*roots));
+    struct map upstreams = {0};
+    for (uint32_t i = 0; i < count; i++) {
+        const struct shape_list *addresses = &traffic_table_service(table, i)->policy.at;
+        parents[i] = i;
+        roots[i].by_name.hash = hash_u64(i + 1);
+        for (uint32_t k = 0; k < addresses->count; k++) {
+            const struct guard_node key = {.name = addresses->at[k].name};
+            const uint64_t hash = node_hash(NULL, key.name);
+            const struct map_node *found = map_find(&upstreams, hash, node_eq, &key);
+            if (found != NULL) {
+                const uint32_t other =
+                    CONTAINER_OF_CONST(found, struct upstream, key.by_name)->service;
+                const uint32_t set = find_set(parents, other);
+                parents[find_set(parents, i)] = set;
+            } else {
+                struct upstream *upstream = allocate(index, sizeof(*upstream));
+                *upstream = (struct upstream){key, i};
+                map_insert(&upstreams, &upstream->key.by_name, hash);
+            }
+        }
+    }
+    map_done(&upstreams);
+    index->backends = allocate(index, count * sizeof(struct guard_node *));
+    for (uint32_t i = 0; i < count; i++) {
+        index->backends[i] = &roots[find_set(parents, i)];
+    }
+}
+
+/* ---- areas ----------------------------------------------------------------------------------- */
+
+static struct route_area area_of(struct traffic_guard_index *index,
+                                 const struct traffic_match *match, bool is_inner, unsigned reading)
+{
+    const struct route_path unchanged = {.full = {NULL, 0}};
+    const struct route_path *rewrite = is_inner ? &match->rule->route.rewrite.path : &unchanged;
+    const struct route_target start = route_new_path(rewrite, match->place, match->place->path);
+    const struct bytes pattern =
+        rewrite->full.len > 0 ? (struct bytes){NULL, 0} : match->place->pattern;
+    return route_area_of(start, pattern, reading,
+                         allocate(index, start.head.len + start.rest.len + pattern.len));
+}
+
+static void add_area(struct traffic_guard_index *index, struct guard_node *node,
+                     const struct route_area *area, const struct traffic_match *match)
+{
+    struct bytes literal = bytes_of(area->segments.data, bytes_find(area->segments, '\0'));
+    literal.len -= literal.len < area->segments.len ? 1 : 0; /* the slash before the star */
+    while (literal.len > 0) {
+        node = find_or_add_node(index, node, route_take_segment(&literal));
+    }
+    struct guard_area *found = node->areas;
+    while (found != NULL &&
+           !(route_area_covers(&found->area, area) && route_area_covers(area, &found->area))) {
+        found = found->next;
+    }
+    if (found == NULL) {
+        found = allocate(index, sizeof(*found));
+        *found = (struct guard_area){.area = *area, .next = node->areas};
+        node->areas = found;
+    }
+    struct guard_pattern *pattern = allocate(index, sizeof(*pattern));
+    *pattern = (struct guard_pattern){*match, found->patterns};
+    found->patterns = pattern;
+}
+
+/* A guard's own pattern can have other spellings too: a file server sends /a.html for /a, and a
+ * WSGI application cannot tell /a%2Fb from /a/b. */
+static void add_pattern(struct traffic_guard_index *index, struct guard_node *root,
+                        const struct traffic_match *match, bool is_inner)
+{
+    const struct pattern_areas *areas = guard_areas_of(index, match);
+    const struct route_area *area = is_inner ? &areas->inner : &areas->outer;
+    const struct route_area pages[] = {
+        {.suffix = BYTES_LITERAL(".html"), .tail = ROUTE_TAIL_SUFFIX},
+        {.suffix = BYTES_LITERAL("/index.php"), .tail = ROUTE_TAIL_SUFFIX}};
+    const bool is_page = area->tail == ROUTE_TAIL_NOTHING &&
+                         (route_area_covers(&pages[0], area) || route_area_covers(&pages[1], area));
+    add_area(index, root, area, match);
+    if (is_page || bytes_find(area->segments, '%') < area->segments.len) {
+        const struct route_area other =
+            area_of(index, match, is_inner, ROUTE_READ_SLASH | (is_page ? ROUTE_READ_FORMAT : 0U));
+        add_area(index, root, &other, match);
+    }
+}
+
+static void add_guard(struct traffic_guard_index *index, const struct traffic_match *match)
+{
+    const struct bytes host = match->place->host;
+    add_pattern(index, find_or_add_node(index, NULL, host), match, false);
+    index->has_hosts = index->has_hosts || host.len > 0;
+    index->has_wildcards = index->has_wildcards || (host.len > 0 && host.data[0] == '*');
+    for (uint32_t i = 0; i < match->rule->route.to.count; i++) {
+        const struct traffic_service *service = match->rule->to[i].service;
+        struct guard_node *root = index->backends[service->number];
+        root->name = service->name;
+        add_pattern(index, root, match, true);
+    }
+}
+
+static bool is_indexed(const struct traffic_rule *rule)
+{
+    return route_is_guarded(&rule->route) || guard_is_blocker(rule);
+}
+
+static void add_rule(struct traffic_guard_index *index, const struct traffic_rule *rule)
+{
+    struct pattern_areas *areas = allocate(index, rule->route.match.count * sizeof(*areas));
+    index->areas[rule->number] = areas;
+    for (uint32_t i = 0; i < rule->route.match.count; i++) {
+        const struct traffic_match match = {rule, &rule->places[i]};
+        areas[i] = (struct pattern_areas){area_of(index, &match, false, 0),
+                                          area_of(index, &match, true, 0)};
+        if (is_indexed(rule)) {
+            add_guard(index, &match);
+        }
+    }
+}
+
+struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *table)
+{
+    const uint32_t count = traffic_table_rules(table);
+    uint32_t first = 0;
+    while (first < count && !is_indexed(traffic_table_rule(table, first))) {
+        first++;
+    }
+    if (first == count) {
+        return NULL;
+    }
+    struct traffic_guard_index *index = mem_alloc(sizeof(*index));
+    arena_init(&index->arena, CHUNK_BYTES, SIZE_MAX / 2);
+    group_backends(index, table);
+    index->areas = allocate(index, count * sizeof(struct pattern_areas *));
+    for (uint32_t i = 0; i < count; i++) {
+        add_rule(index, traffic_table_rule(table, i));
+    }
+    index->any_host = guard_node_find(index, NULL, (struct bytes){NULL, 0});
+    return index;
+}
+
+void traffic_guard_index_free(struct traffic_guard_index *index)
+{
+    if (index != NULL) {
+        map_done(&index->nodes);
+        arena_done(&index->arena);
+        mem_free(index);
+    }
+}

@@ -1,0 +1,81 @@
+/* Applies the guards that traffic_guard.h finds for a request. */
+#include "routing/guard.h"
+
+#include "auth/auth.h"
+#include "proxy_state/exchange.h"
+#include "routing/rate.h"
+#include "routing/route.h"
+#include "text/text.h"
+
+static bool has_item(struct bytes list, struct bytes wanted)
+{
+    struct bytes item;
+    bool found = bytes_eq_str(wanted, "*") || bytes_eq_nocase(list, wanted);
+    while (!found && text_next_item(&list, &item)) {
+        found = bytes_eq_nocase(item, wanted);
+    }
+    return found;
+}
+
+static bool has_header(const void *context, struct bytes name, struct bytes value)
+{
+    const struct gw_asked *asked = context;
+    for (uint32_t i = 0; i < asked->head->field_count; i++) {
+        const struct http1_field *field = &asked->head->fields[i];
+        if (text_same_name(http1_span_bytes(field->name, asked->data), name) &&
+            has_item(http1_span_bytes(field->value, asked->data), value)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void gw_guards_find(const struct gw_table *table, const struct gw_asked *asked,
+                    const struct traffic_match *match, struct traffic_guards *ret_guards)
+{
+    struct traffic_guard_request request = {.ask = gw_traffic_ask(asked), .has_header = has_header};
+    const bool is_options = asked->head->method == HTTP1_METHOD_OPTIONS;
+    request.method = is_options ? ROUTE_METHOD_OPTIONS : request.ask.method;
+    traffic_guards_find(table->guards, &request, match, ret_guards);
+}
+
+enum gateway_reason gw_guards_refusal(const struct traffic_guards *guards)
+{
+    if (guards->is_ambiguous) {
+        return GATEWAY_REASON_PATH_AMBIGUOUS;
+    }
+    return guards->needs_https ? GATEWAY_REASON_HTTPS_REQUIRED : GATEWAY_REASON_NONE;
+}
+
+bool gw_guards_admit(struct gw_exchange *ex, const struct traffic_guards *guards)
+{
+    const enum gateway_reason reason = gw_guards_refusal(guards);
+    if (reason != GATEWAY_REASON_NONE) {
+        gw_exchange_refuse(ex, reason, NULL);
+        return false;
+    }
+    for (uint32_t i = 0; i < guards->count; i++) {
+        ex->guard = guards->rules[i];
+        if (!gw_auth_admits_address(ex)) {
+            return false;
+        }
+    }
+    ex->guard = guards->verifier;
+    return true;
+}
+
+/* A rate limit per client address comes before authentication, so that it also slows guessing. An
+ * inherited policy brings that limit along. */
+bool gw_guard_verifies(struct gw_exchange *ex, const struct gw_asked *asked)
+{
+    const struct route *own = &ex->match.rule->route;
+    const struct route *guard = &ex->guard->route;
+    if (own->rate.by == LIMIT_BY_CLIENT && !gw_rate_allows(ex, asked->head, asked->data)) {
+        return false;
+    }
+    if (guard != own && guard->rate.by == LIMIT_BY_CLIENT &&
+        !gw_guard_rate_allows(ex, asked->head, asked->data)) {
+        return false;
+    }
+    return gw_auth_verifies(ex, asked->head, asked->data);
+}

@@ -1,0 +1,399 @@
+/* A property test: for random route tables and request spellings, no request without credentials
+ * reaches a resource that a route protects.
+ *
+ * The judge shares no code with the search for guards. It has a model of each common back end,
+ * which maps a path to a resource, and it treats a pattern as the set of the resources that it
+ * matches in a small universe. `make witness-spellings` checks real back ends.
+ *
+ * FLOTILLA_TEST_SEED chooses the first table, and FLOTILLA_TEST_TABLES their number. */
+#include "guard_rig.h"
+#include "rnd/rnd.h"
+#include "test.h"
+#include "text/text.h"
+#include "traffic_text.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    TABLES_DEFAULT = 3000,
+    REQUESTS_PER_TABLE = 48,
+    ROUTES_MAX = 6,
+    TEXT_MAX = GUARD_RIG_PATH_MAX + 8,
+    DEPTH_MAX = 4 /* of a pattern, after a rewrite */
+};
+
+/* Tables and requests use all but the last two, which stand for every other segment. */
+static const char *const SEGMENTS[] = {"admin", "api", "a:b",   "x.php",
+                                       "y.css", "z",   "z.css", "z.php"};
+static const char *const PATTERNS[] = {"/*",           "/*",       "/*",           "/",
+                                       "/admin",       "/admin/*", "/admin/*",     "/admin/api",
+                                       "/admin/api/*", "/api/*",   "/api/admin/*", "/api/*/admin",
+                                       "/*/admin/*",   "/*.css",   "/*.php",       "/admin/*.css",
+                                       "/x.php",       "/a:b/*"};
+static const char *const HOSTS[] = {"", "", "*.test", "a.test", "a.test", "b.test"};
+static const char *const CONDITIONS[] = {"",
+                                         "",
+                                         "",
+                                         "",
+                                         "scheme: https, ",
+                                         "scheme: http, ",
+                                         "methods: GET, ",
+                                         "methods: POST, ",
+                                         "headers: {X-V: 1}, ",
+                                         "query: {v: 1}, "};
+static const char *const GUARDS[] = {
+    "", "", "", "public: true, ", "auth: p, ", "auth: q, ", "allow: 10.0.0.1, "};
+
+#define PICK(rnd, array) ((array)[rnd_below(rnd, COUNT_OF(array))])
+#define FORMAT(dest, ...)                                                                          \
+    assert_in_range(snprintf(dest, sizeof(dest), __VA_ARGS__), 0, sizeof(dest) - 1)
+
+/* ---- patterns as sets ------------------------------------------------------------------------ */
+
+static bool ends_with(const char *text, const char *end)
+{
+    return strlen(text) >= strlen(end) && strcmp(text + strlen(text) - strlen(end), end) == 0;
+}
+
+/* The root resource is "". */
+static bool pattern_has(const char *pattern, const char *resource)
+{
+    while (*pattern != '\0' && strcmp(pattern, "/") != 0) {
+        const size_t len = 1 + strcspn(pattern + 1, "/");
+        if (pattern[1] == '*' && pattern[len] == '\0') {
+            return ends_with(resource, pattern + 2);
+        }
+        const size_t found = *resource == '\0' ? 0 : 1 + strcspn(resource + 1, "/");
+        if (pattern[1] == '*' ? found < 2 : len != found || strncmp(pattern, resource, len) != 0) {
+            return false;
+        }
+        pattern += len;
+        resource += found;
+    }
+    return *resource == '\0';
+}
+
+static bool is_subset_by_enumeration(const char *inner, const char *outer)
+{
+    size_t count = 1;
+    for (size_t depth = 0; depth <= DEPTH_MAX + 1; depth++, count *= COUNT_OF(SEGMENTS)) {
+        for (size_t number = 0; number < count; number++) {
+            char resource[TEXT_MAX] = "";
+            char *end = resource;
+            for (size_t i = 0, rest = number; i < depth; i++, rest /= COUNT_OF(SEGMENTS)) {
+                *end++ = '/';
+                end = stpncpy(end, SEGMENTS[rest % COUNT_OF(SEGMENTS)], 8);
+            }
+            if (pattern_has(inner, resource) && !pattern_has(outer, resource)) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+/* All patterns that routes have, before and after rewrites. */
+static struct {
+    char texts[3 * COUNT_OF(PATTERNS)][32];
+    size_t count;
+    signed char subsets[3 * COUNT_OF(PATTERNS)][3 * COUNT_OF(PATTERNS)]; /* 0: not yet known */
+} known;
+
+static size_t pattern_number(const char *prefix, const char *pattern)
+{
+    char text[sizeof(known.texts[0])];
+    FORMAT(text, "%s%s", prefix, pattern);
+    size_t i = 0;
+    while (i < known.count && strcmp(known.texts[i], text) != 0) {
+        i++;
+    }
+    if (i == known.count) {
+        memcpy(known.texts[known.count++], text, sizeof(text));
+    }
+    return i;
+}
+
+static bool is_subset(size_t inner, size_t outer)
+{
+    signed char *result = &known.subsets[inner][outer];
+    if (*result == 0) {
+        *result = is_subset_by_enumeration(known.texts[inner], known.texts[outer]) ? 1 : -1;
+    }
+    return *result > 0;
+}
+
+/* ---- back ends ------------------------------------------------------------------------------- */
+
+struct backend {
+    const char *name;
+    bool strips_parameters, decodes, merges_slashes, ignores_case, ignores_final_slash;
+    bool ignores_final_newline, has_formats, runs_php;
+};
+
+static const struct backend BACKENDS[] = {
+    {"Express", .ignores_case = true, .ignores_final_slash = true},
+    {"Django", .decodes = true, .ignores_final_newline = true},
+    {"Spring MVC", .strips_parameters = true, .decodes = true, .merges_slashes = true,
+     .ignores_final_slash = true},
+    {"ASP.NET", .decodes = true, .ignores_case = true, .ignores_final_slash = true},
+    {"Rails", .merges_slashes = true, .ignores_final_slash = true, .has_formats = true},
+    {"PHP behind nginx", .decodes = true, .merges_slashes = true, .runs_php = true},
+};
+
+static void find_resource(const struct backend *backend, const char *path, char resource[TEXT_MAX])
+{
+    size_t len = 0;
+    for (const char *at = path; *at != '\0'; at++) {
+        int c = (unsigned char)*at;
+        if (c == ';' && backend->strips_parameters) {
+            at += strcspn(at, "/") - 1;
+            continue;
+        }
+        if (c == '%' && backend->decodes) {
+            c = text_escape_at(bytes_of_str(at), 0);
+            at += 2;
+        }
+        if (c != '/' || !backend->merges_slashes || len == 0 || resource[len - 1] != '/') {
+            resource[len++] = (char)(backend->ignores_case ? tolower(c) : c);
+        }
+    }
+    len -= backend->ignores_final_newline && resource[len - 1] == '\n' ? 1 : 0;
+    len -= (backend->ignores_final_slash || len == 1) && resource[len - 1] == '/' ? 1 : 0;
+    resource[len] = '\0';
+    if (backend->has_formats && ends_with(resource, ".json")) {
+        resource[len - strlen(".json")] = '\0';
+    }
+    char *script = backend->runs_php ? strstr(resource, ".php/") : NULL;
+    if (script != NULL && strncmp(resource, "/index.php/", strlen("/index.php/")) == 0) {
+        memmove(resource, script + strlen(".php"), strlen(script + strlen(".php")) + 1);
+    } else if (script != NULL) {
+        script[strlen(".php")] = '\0';
+    }
+}
+
+/* ---- tables and requests --------------------------------------------------------------------- */
+
+struct model_route {
+    const char *host, *conditions, *guard, *service;
+    const char *added; /* the prefix that a rewrite adds */
+    size_t removed;    /* the length of the prefix that a rewrite strips */
+    size_t outer, inner;
+};
+
+struct model {
+    struct model_route routes[ROUTES_MAX];
+    size_t count;
+    struct buf file;
+};
+
+struct request {
+    const char *host;
+    bool only_reads;
+    char line[2 * TEXT_MAX];
+};
+
+static void add_route(struct model *model, struct rnd *rnd)
+{
+    struct model_route *route = &model->routes[model->count];
+    const char *pattern = PICK(rnd, PATTERNS);
+    const char *rewrite = "";
+    *route = (struct model_route){.host = PICK(rnd, HOSTS), .added = ""};
+    route->conditions = PICK(rnd, CONDITIONS);
+    route->guard = PICK(rnd, GUARDS);
+    route->service = rnd_below(rnd, 4) == 0 ? "other" : "app";
+    if (strncmp(pattern, "/api/", strlen("/api/")) == 0 && rnd_below(rnd, 2) == 0) {
+        rewrite = "rewrite: {strip: /api}, ";
+        route->removed = strlen("/api");
+    } else if (strcmp(pattern, "/*") == 0 && rnd_below(rnd, 6) == 0) {
+        rewrite = "rewrite: {prefix: /api}, ";
+        route->added = "/api";
+    }
+    route->outer = pattern_number("", pattern);
+    route->inner = pattern_number(route->added, pattern + route->removed);
+    assert_int_equal(buf_printf(&model->file, "- {id: r%zu, match: '%s%s', %s%s%sto: %s}\n",
+                                model->count++, route->host, pattern, route->conditions,
+                                route->guard, rewrite, route->service),
+                     ERR_OK);
+}
+
+static void write_path(struct rnd *rnd, struct writer *w)
+{
+    static const char *const separators[] = {"//", "%2F", "/./", "/;p/", "/q/../", "/%2f", ";p/"};
+    static const char *const endings[] = {"/",     "//",     ";p",  ";.css", "%0A",
+                                          ".json", "/y.css", "%2F", ";/",    ".json/"};
+    write_raw(w, bytes_of_str(rnd_below(rnd, 12) == 0 ? "/index.php/" : "/"));
+    for (uint64_t left = rnd_below(rnd, 4); left > 0; left--) {
+        const uint64_t style = rnd_below(rnd, 8);
+        for (const char *at =
+                 SEGMENTS[rnd_below(rnd, 2) == 0 ? rnd_below(rnd, 2) : rnd_below(rnd, 5)];
+             *at != '\0'; at++) {
+            const bool is_changed = style < 2 && rnd_below(rnd, 2) == 0;
+            w->err = is_changed && style == 0
+                         ? buf_printf(w->to, "%%%02x", (unsigned)*at)
+                         : buf_printf(w->to, "%c", is_changed ? toupper(*at) : *at);
+        }
+        if (left > 1) {
+            write_raw(w, bytes_of_str(rnd_below(rnd, 4) == 0 ? PICK(rnd, separators) : "/"));
+        }
+    }
+    write_raw(w, bytes_of_str(rnd_below(rnd, 3) == 0 ? PICK(rnd, endings) : ""));
+}
+
+static void make_request(struct rnd *rnd, struct request *request)
+{
+    static const char *const hosts[][2] = {{"a.test", "a.test"},
+                                           {"A.Test.", "a.test"},
+                                           {"b.test", "b.test"},
+                                           {"c.test", "c.test"},
+                                           {"10.0.0.9", "10.0.0.9"}};
+    static const char *const methods[] = {"GET", "GET", "HEAD", "POST", "DELETE"};
+    static const char *const extras[] = {
+        "", "", "", "?v=1", "?v=2&v=1", " X-V:1", "?_method=POST", " X-HTTP-Method-Override:POST"};
+    const char *const *host = PICK(rnd, hosts);
+    const char *method = PICK(rnd, methods);
+    const char *extra = PICK(rnd, extras);
+    uint8_t text[TEXT_MAX];
+    struct buf path = {.data = text, .cap = sizeof(text), .max = sizeof(text)};
+    struct writer w = writer_of(&path);
+    write_path(rnd, &w);
+    assert_int_equal(w.err, ERR_OK);
+    request->host = host[1];
+    request->only_reads = strchr("GH", method[0]) != NULL && strstr(extra, "POST") == NULL;
+    FORMAT(request->line, "%s %s://%s%.*s%s", method, rnd_below(rnd, 2) == 0 ? "http" : "https",
+           host[0], BYTES_PRINT(buf_bytes(&path)), extra);
+}
+
+/* ---- the judge ------------------------------------------------------------------------------- */
+
+static bool host_has(const char *pattern, const char *host)
+{
+    return pattern[0] == '\0' || strcmp(pattern, host) == 0 ||
+           (pattern[0] == '*' && ends_with(host, pattern + 1));
+}
+
+/* True if the operator has opened `resource` by the route, whose paths are `opened`. */
+static bool is_exception(size_t opened, size_t protected_paths, const char *resource)
+{
+    const char *pattern = known.texts[opened];
+    const char *star = strchr(pattern, '*');
+    return is_subset(opened, protected_paths) &&
+           (star == NULL || star[1] == '\0' || pattern_has(pattern, resource));
+}
+
+/* True if `guard` protects what the back end makes of a request that the open route has won. */
+static bool is_protected(const struct model_route *guard, const struct model_route *open,
+                         const struct request *request, const char *const resources[2])
+{
+    const bool is_same_service = strcmp(guard->service, open->service) == 0;
+    if (guard->guard[0] != 'a' || (request->only_reads && strstr(guard->conditions, "POST"))) {
+        return false;
+    }
+    if (is_same_service && pattern_has(known.texts[guard->inner], resources[1]) &&
+        !is_exception(open->inner, guard->inner, resources[1])) {
+        return true;
+    }
+    if (!host_has(guard->host, request->host) ||
+        !pattern_has(known.texts[guard->outer], resources[0])) {
+        return false;
+    }
+    const bool is_other_site = !is_same_service && !host_has(open->host, guard->host);
+    return !is_exception(open->outer, guard->outer, resources[0]) ||
+           (is_subset(guard->outer, open->outer) && open->guard[0] != 'p' && !is_other_site);
+}
+
+/* Returns the name of a back end at which the request reaches a protected resource, or NULL. */
+static const char *judge(const struct model *model, const struct request *request,
+                         const struct guard_verdict *verdict)
+{
+    const struct model_route *open = &model->routes[verdict->match.rule->route.id.data[1] - '0'];
+    char rewritten[TEXT_MAX];
+    const char *rest = verdict->path + open->removed;
+    FORMAT(rewritten, "%s%s", open->added, rest[0] != '\0' ? rest : "/");
+    for (size_t i = 0; i < COUNT_OF(BACKENDS); i++) {
+        char outer[TEXT_MAX];
+        char inner[TEXT_MAX];
+        const char *const resources[] = {outer, inner};
+        find_resource(&BACKENDS[i], verdict->path, outer);
+        find_resource(&BACKENDS[i], rewritten, inner);
+        for (size_t k = 0; k < model->count; k++) {
+            if (is_protected(&model->routes[k], open, request, resources)) {
+                return BACKENDS[i].name;
+            }
+        }
+    }
+    return NULL;
+}
+
+struct totals {
+    uint64_t open;      /* requests that passed without credentials */
+    uint64_t inherited; /* protected requests that an open route won, and that did not pass */
+};
+
+static void try_table(uint64_t seed, struct totals *totals)
+{
+    struct rnd rnd;
+    struct model model = {.count = 0};
+    rnd_init(&rnd, seed);
+    buf_init(&model.file, 4096);
+    assert_int_equal(buf_printf(&model.file, "auth: {p: {forward: {service: s}}, q: {forward: "
+                                             "{service: s}}}\nroutes:\n"),
+                     ERR_OK);
+    for (uint64_t left = rnd_range(&rnd, 2, ROUTES_MAX); left > 0; left--) {
+        add_route(&model, &rnd);
+    }
+    assert_int_equal(buf_append(&model.file, BYTES_LITERAL("\0")), ERR_OK);
+    struct traffic_table *table = traffic_text_table((const char *)model.file.data);
+    for (int i = 0; i < REQUESTS_PER_TABLE; i++) {
+        struct request request;
+        struct guard_verdict verdict;
+        make_request(&rnd, &request);
+        if (!guard_rig_request(table, request.line, &verdict) ||
+            route_is_guarded(&verdict.match.rule->route)) {
+            continue;
+        }
+        const bool passes = verdict.guards.count == 0 && !verdict.guards.is_ambiguous;
+        const char *backend = judge(&model, &request, &verdict);
+        if (passes && backend != NULL) {
+            fail_msg("seed %llu: %s reaches a protected resource of %s by route %.*s\n%s",
+                     (unsigned long long)seed, request.line, backend,
+                     BYTES_PRINT(verdict.match.rule->route.id), (const char *)model.file.data);
+        }
+        totals->open += passes ? 1 : 0;
+        totals->inherited += backend != NULL ? 1 : 0;
+    }
+    traffic_table_free(table);
+    buf_done(&model.file);
+}
+
+static uint64_t number_from(const char *variable, uint64_t otherwise)
+{
+    const char *text = getenv(variable);
+    return text != NULL ? strtoull(text, NULL, 10) : otherwise;
+}
+
+static void no_request_without_credentials_reaches_a_protected_resource(void **state)
+{
+    (void)state;
+    const uint64_t first = number_from("FLOTILLA_TEST_SEED", 1);
+    const uint64_t tables = number_from("FLOTILLA_TEST_TABLES", TABLES_DEFAULT);
+    struct totals totals = {0};
+    for (uint64_t i = 0; i < tables; i++) {
+        try_table(first + i, &totals);
+    }
+    print_message("%llu tables: %llu requests passed, and %llu inherited a guard\n",
+                  (unsigned long long)tables, (unsigned long long)totals.open,
+                  (unsigned long long)totals.inherited);
+    /* A gateway that refuses everything has the property too. */
+    assert_true(tables < TABLES_DEFAULT ||
+                (totals.open > 4 * tables && totals.inherited > tables / 4));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(no_request_without_credentials_reaches_a_protected_resource),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,219 @@
+/* Tests which guards a request inherits, and which open routes get a warning. */
+#include "guard_rig.h"
+#include "test.h"
+#include "traffic_text.h"
+
+#include <stdio.h>
+
+#define POLICIES "auth: {p: {forward: {service: login}}, q: {forward: {service: login}}}\n"
+#define SITE     "{id: site, match: /*, to: app}, "
+
+/* A request and its outcome: "open", a refusal, or the IDs of its guards. */
+struct example {
+    const char *request; /* METHOD URL, and optionally one header */
+    const char *outcome;
+};
+
+static struct traffic_table *table_of(const char *more, const char *routes)
+{
+    char text[2048];
+    assert_in_range(snprintf(text, sizeof(text), POLICIES "%s\nroutes: [%s]", more, routes), 1,
+                    sizeof(text) - 1);
+    return traffic_text_table(text);
+}
+
+static void describe(const struct guard_verdict *verdict, struct buf *to)
+{
+    const struct traffic_guards *guards = &verdict->guards;
+    struct writer w = writer_from_start(to);
+    if (guards->blocker != NULL) {
+        write_raw(&w, BYTES_LITERAL("blocked"));
+    } else if (guards->is_ambiguous || guards->needs_https) {
+        write_raw(&w, bytes_of_str(guards->is_ambiguous ? "ambiguous" : "https"));
+    } else if (guards->count == 0) {
+        write_raw(&w, BYTES_LITERAL("open"));
+    } else {
+        for (uint32_t i = 0; i < guards->count; i++) {
+            write_raw(&w, bytes_of_str(i > 0 ? " " : ""));
+            write_raw(&w, guards->rules[i]->route.id);
+        }
+    }
+    assert_int_equal(w.err, ERR_OK);
+}
+
+static void expect_all(struct traffic_table *table, const struct example *examples, size_t count)
+{
+    struct buf outcome;
+    buf_init(&outcome, 256);
+    for (size_t i = 0; i < count; i++) {
+        struct guard_verdict verdict;
+        assert_true(guard_rig_request(table, examples[i].request, &verdict));
+        describe(&verdict, &outcome);
+        if (!bytes_eq_str(buf_bytes(&outcome), examples[i].outcome)) {
+            fail_msg("%s: %.*s, expected %s", examples[i].request, BYTES_PRINT(buf_bytes(&outcome)),
+                     examples[i].outcome);
+        }
+    }
+    buf_done(&outcome);
+    traffic_table_free(table);
+}
+
+#define EXPECT_WITH(more, routes, ...)                                                             \
+    expect_all(table_of(more, routes), (const struct example[]){__VA_ARGS__},                      \
+               sizeof((const struct example[]){__VA_ARGS__}) / sizeof(struct example))
+#define EXPECT(routes, ...) EXPECT_WITH("", routes, __VA_ARGS__)
+
+/* clang-format off */
+static void other_spellings_of_a_protected_path_inherit_its_guard(void **state)
+{
+    (void)state;
+    EXPECT(SITE "{id: g, match: [/admin/*, /metrics, /login.php, /%C3%BCber, /a.html, /x%2Fy], to: app, auth: p}",
+           {"GET http://h/Admin/users", "g"},       {"GET http://h/metrics/", "g"},
+           {"GET http://h/METRICS//", "g"},         {"GET http://h/metrics%0A", "g"},
+           {"GET http://h/admin./x", "g"},          {"GET http://h/admin.json", "g"},
+           {"GET http://h/metrics.css", "g"},       {"POST http://h/admin.css", "g"},
+           {"GET http://h/metrics/index.html", "g"}, {"GET http://h/login.php/x", "g"},
+           {"GET http://h/index.php/admin", "g"},   {"GET http://h/%C3%9Cber", "g"},
+           {"GET http://h/adm%C4%B1n", "g"},        {"GET http://h/a", "g"},
+           {"GET http://h/x/y", "g"},               {"GET http://h//admin", "ambiguous"},
+           {"GET http://h/admin%2Fx", "ambiguous"}, {"GET http://h/admin;a/x", "ambiguous"},
+           {"GET http://h//host/admin", "ambiguous"}, {"GET http://h/admin%5Cx", "ambiguous"});
+}
+
+static void similar_public_paths_stay_open(void **state)
+{
+    (void)state;
+    EXPECT(SITE "{id: g, match: [/admin/*, /metrics], to: app, auth: p}",
+           {"GET http://h/administrator", "open"}, {"GET http://h/admin-guide", "open"},
+           {"GET http://h/admin.css", "open"},     {"GET http://h/metrics/x", "open"},
+           {"GET http://h/blog/Admin", "open"},    {"GET http://h/admin%20x", "open"},
+           {"GET http://h/img/https://a.example/b%20c%2Fd.html;e", "open"});
+}
+
+static void a_narrower_route_is_an_exception_for_its_own_paths_only(void **state)
+{
+    (void)state;
+    EXPECT("{id: g, match: /*, to: app, auth: p}, {match: [/health.json, /hooks/*, /*.css], to: app},"
+           "{id: deep, match: /hooks/secret, to: app, auth: q}",
+           {"GET http://h/health.json", "open"},  {"POST http://h/hooks/a%2Fb;c", "open"},
+           {"GET http://h/a/b.min.css", "open"},  {"GET http://h/admin;.css", "ambiguous"},
+           {"GET http://h/admin.php/a.css", "g"}, {"GET http://h/hooks/Secret", "deep"},
+           {"GET http://h/hooks/secret", "deep"}, {"GET http://h/Hooks/a", "g"});
+    EXPECT("{id: g, match: /*.pdf, to: app, auth: p}, {match: /docs/*, to: app}",
+           {"GET http://h/docs/a.pdf", "g"}, {"GET http://h/docs/a.txt", "open"});
+}
+
+static void conditions_do_not_limit_what_a_guard_protects(void **state)
+{
+    (void)state;
+    EXPECT(SITE "{id: get, match: /a/*, methods: GET, to: app, auth: p},"
+           "{id: head, match: /b/*, headers: {X-V: 2}, to: app, auth: p},"
+           "{id: query, match: /c/*, query: {v: 2}, to: app, allow: 10.0.0.0/8},"
+           "{id: tls, match: /d/*, scheme: https, to: app, auth: p}",
+           {"HEAD http://h/a", "get"},  {"POST http://h/a", "get"},  {"GET http://h/b", "head"},
+           {"GET http://h/c", "query"}, {"GET http://h/d", "https"}, {"GET https://h/D", "tls"});
+}
+
+static void a_guard_for_writes_leaves_reads_open(void **state)
+{
+    (void)state;
+    EXPECT(SITE "{id: g, match: /api/*, methods: [PUT, DELETE], to: app, auth: p}",
+           {"GET http://h/api/x", "open"}, {"OPTIONS http://h/api/x", "open"},
+           {"POST http://h/api/x", "g"},   {"delete http://h/api/x", "g"},
+           {"GET http://h/api/x?a=1&_method=DELETE", "g"},
+           {"GET http://h/api/x X-HTTP-Method-Override:DELETE", "g"});
+}
+
+static void a_route_for_the_same_paths_inherits_unless_it_is_public(void **state)
+{
+    (void)state;
+    EXPECT("{id: g, match: '*.test', to: app, auth: p}, {match: a.test, to: app, gzip: true},"
+           "{match: '*.test', headers: {X-Canary: '*'}, to: next}, {match: blog.test, to: blog},"
+           "{match: b.test, to: app, public: true}, {id: admin, match: /admin/*, to: app, allow: 10.0.0.1},"
+           "{id: lan, match: c.test, to: app, allow: 10.0.0.0/8}, {match: d.test, redirect: /x}",
+           {"GET http://a.test/", "g"},          {"GET http://x.test/ X-Canary:1", "g"},
+           {"GET http://blog.test/", "open"},    {"GET http://b.test/", "open"},
+           {"GET http://b.test/admin", "admin"}, {"GET http://blog.test/admin", "admin"},
+           {"GET http://c.test/", "lan g"},      {"GET http://d.test/admin", "open"});
+}
+
+static void guards_for_the_same_paths_are_alternatives(void **state)
+{
+    (void)state;
+    EXPECT("{id: users, match: /*, to: app, auth: p}, {id: delete, match: /*, methods: DELETE, to: app, auth: q},"
+           "{id: debug, match: /*, query: {debug: 'on'}, to: app, auth: q}",
+           {"POST http://h/", "users"},          {"DELETE http://h/", "delete"},
+           {"GET http://h/?debug=on", "debug"},  {"GET http://h/?debug=off", "users"},
+           {"GET http://h/?debug=off&debug=on", "ambiguous"},
+           {"POST http://h/?_method=DELETE", "ambiguous"});
+    EXPECT("{id: users, match: /*, to: app, auth: p}, {id: admins, match: /admin/*, to: app, auth: q}",
+           {"GET http://h/admin", "admins"}, {"GET http://h/Admin", "ambiguous"});
+}
+
+static void a_guard_protects_its_paths_at_its_service(void **state)
+{
+    (void)state;
+    EXPECT_WITH("services: {app: {upstreams: 'a:1'}, slow: {upstreams: ['b:1', 'a:1']}}",
+           "{id: g, match: shop.test/admin/*, to: app, auth: p}," SITE
+           "{match: a.test/v1/*, to: app, rewrite: {strip: /v1}}, {match: b.test, to: slow},"
+           "{match: c.test, to: blog}, {match: d.test, to: blog, fallback: app},"
+           "{id: lan, match: e.test, to: app, allow: 10.0.0.0/8}, {match: f.test/admin/*, to: app}",
+           {"GET http://10.0.0.1/admin", "g"},  {"GET http://a.test/v1/Admin", "g"},
+           {"GET http://a.test/v1/x", "open"},  {"GET http://b.test/admin", "g"},
+           {"GET http://c.test/admin", "open"}, {"GET http://d.test/admin", "g"},
+           {"GET http://e.test/admin", "lan"},  {"GET http://f.test/admin", "open"});
+}
+
+static void a_fixed_refusal_takes_the_other_spellings_of_its_path(void **state)
+{
+    (void)state;
+    EXPECT("{match: /*, respond: 404}, {match: h/*, to: app}, {match: h/.git/*, respond: 403},"
+           "{match: h/old, respond: moved}",
+           {"GET http://h/.GIT/config", "blocked"}, {"GET http://h//.git", "blocked"},
+           {"GET http://h/", "open"},               {"GET http://h/Old", "open"});
+}
+
+/* clang-format on */
+
+static void only_open_exceptions_at_the_same_service_get_a_warning(void **state)
+{
+    (void)state;
+    struct traffic_table *table =
+        table_of("", "{id: g, match: [a.test, b.test], to: app, auth: p},"
+                     "{id: warn-hook, match: [a.test/hook, b.test/hook], to: app},"
+                     "{id: warn-host, match: c.test, to: app},"
+                     "{id: marked, match: a.test/health, to: app, public: true},"
+                     "{id: gzip, match: a.test, scheme: https, to: app, gzip: true},"
+                     "{id: elsewhere, match: a.test/blog/*, to: blog},"
+                     "{id: shop, match: shop.test, to: shop},"
+                     "{id: shop-admin, match: shop.test/admin/*, to: shop, auth: p},"
+                     "{id: shop-writes, match: shop.test, methods: POST, to: shop, auth: p}");
+    for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
+        const struct traffic_rule *rule = traffic_table_rule(table, i);
+        struct traffic_exposure exposure;
+        const bool is_expected = bytes_has_prefix(rule->route.id, BYTES_LITERAL("warn-"));
+        if (traffic_guards_find_exposure(traffic_table_guards(table), rule, &exposure) !=
+            is_expected) {
+            fail_msg("route %.*s", BYTES_PRINT(rule->route.id));
+        }
+        assert_true(!is_expected || bytes_eq_str(exposure.guard->route.id, "g"));
+    }
+    traffic_table_free(table);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(other_spellings_of_a_protected_path_inherit_its_guard),
+        cmocka_unit_test(similar_public_paths_stay_open),
+        cmocka_unit_test(a_narrower_route_is_an_exception_for_its_own_paths_only),
+        cmocka_unit_test(conditions_do_not_limit_what_a_guard_protects),
+        cmocka_unit_test(a_guard_for_writes_leaves_reads_open),
+        cmocka_unit_test(a_route_for_the_same_paths_inherits_unless_it_is_public),
+        cmocka_unit_test(guards_for_the_same_paths_are_alternatives),
+        cmocka_unit_test(a_guard_protects_its_paths_at_its_service),
+        cmocka_unit_test(a_fixed_refusal_takes_the_other_spellings_of_its_path),
+        cmocka_unit_test(only_open_exceptions_at_the_same_service_get_a_warning),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
