@@ -140,7 +140,7 @@ function side() {
 function silence() {
   const { data, time } = status;
   const others = (data?.members ?? []).filter(member => member.id !== data.node.id && member.state !== 'left');
-  const links = others.filter(member => consoleAt(member, data)).slice(0, 7).map((member, i) =>
+  const links = others.filter(member => consoleAt(member, data)).map((member, i) =>
     [i > 0 && ', ', h('a', { href: consoleAt(member, data) }, `${member.name} (${new URL(consoleAt(member, data)).host})`)]);
   const tunnel = links.length === 0 && others.map(tunnelTo).find(Boolean);
   return notice('bad',

@@ -79,7 +79,8 @@ export function history(page, config, folder) {
   return () => {
     if (prefix()) {
       return [
-        card(t`History`, show(list, data => versions(page, prefix(), data))),
+        card(t`History`, show(list, data => [versions(page, prefix(), data),
+          data.versions.length === VERSIONS && h('p.muted.small', t`Showing the latest ${VERSIONS} versions. Run "flotilla config history --limit 1000" to see older ones.`)])),
         version() > 0 && card(t`Version ${version()}`, show(diff, data => difference(page, prefix(), data, { before: t`Before`, after: t`After` }))),
       ];
     }

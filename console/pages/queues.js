@@ -54,7 +54,8 @@ function all(page) {
       empty: empty(t`No streams yet. Create a stream here or with any NATS client, or import streams from a running NATS server:`, ['import', 'nats', '--help']),
       columns: [
         { name: 'Stream', sort: row => row.name,
-          cell: row => [h('span.name', link(row.name, 'queues', row.name)), !row.known && [' ', badge('warn', t`unavailable`)]] },
+          cell: row => [h('span.name', link(row.name, 'queues', row.name)), !row.known && [' ', badge('warn', t`unavailable`)],
+            row.consumers_omitted > 0 && [' ', badge('idle', t`totals omit ${count(row.consumers_omitted)} consumers`)]] },
         { name: 'Subjects', wide: true, cell: row => tags(row.subjects.length > 3 ? [...row.subjects.slice(0, 3), '…'] : row.subjects) },
         number('Messages', row => row.messages, true),
         { name: 'Size', numeric: true, wide: true, cell: row => bytes(row.bytes), sort: row => row.bytes },

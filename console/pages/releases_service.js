@@ -11,6 +11,8 @@ import { requestsCard, rolloutCard } from './releases_rollout.js';
 import { endOf, instanceBadge, phaseBadge, readyOf, scaleOf } from './releases_words.js';
 import { linesCard, watchLines } from './services_logs.js';
 
+const BREAKERS_SHOWN = 5;
+
 /* The first line of a reason is Flotilla's; further lines quote the service's output. */
 function reasonOf(text) {
   const [first, ...quoted] = text.split('\n');
@@ -23,13 +25,15 @@ function troubles(service, breakers) {
   const failure = release.phase === 'failed' ? t`Release ${release.number} failed ${ago(release.since)} (${stays}): `
     : t`Release ${release.number} was rolled back ${ago(release.since)} (${stays}): `;
   const whose = row => service.instances.find(one => one.alive && row.instance && one.address === row.instance)?.id ?? (row.instance || name);
+  const tripped = addUp(breakers).filter(row => row.service === name && (row.state !== 'closed' || row.order !== 'auto'));
   return [
     ['failed', 'rolled_back'].includes(release.phase) && notice('bad', h('strong', failure), reasonOf(release.reason)),
     problem === 'run_failed' && notice('bad', h('strong', t`Run ${run.number} failed ${ago(run.since)}: `), reasonOf(run.reason)),
     problem === 'failing' && notice('bad', h('strong', t`Instances are failing.`), ' ', t`See their last exits and the recent logs below.`),
     waiting && notice('warn', h('strong', t`Waiting for placement`), h('pre', waiting)),
-    addUp(breakers).filter(row => row.service === name && (row.state !== 'closed' || row.order !== 'auto')).slice(0, 5).map(row =>
+    tripped.slice(0, BREAKERS_SHOWN).map(row =>
       notice('warn', t`The circuit breaker for ${link(whose(row), 'gateway', '', { q: name })} is ${breakerBadge(row.state, row.order)}`)),
+    tripped.length > BREAKERS_SHOWN && notice('warn', link(t`and ${tripped.length - BREAKERS_SHOWN} more`, 'gateway', '', { q: name })),
   ];
 }
 

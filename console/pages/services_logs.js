@@ -17,7 +17,7 @@ export const watchLines = (page, wanted, every = RELOAD_MS) => page.watch(wanted
 
 function lineView({ ms, labels, text }) {
   const trace = labels.trace_id ?? text.match(/\b[\da-f]{32}\b/)?.[0];
-  return h('div', h('span.muted', `${clock(ms)} ${labels.instance ?? ''} `), text.slice(0, 1000), trace && [' ', link(t`Show trace`, 'traces', trace)]);
+  return h('div', h('span.muted', `${clock(ms)} ${labels.instance ?? ''} `), text.length > 1000 ? `${text.slice(0, 1000)}…` : text, trace && [' ', link(t`Show trace`, 'traces', trace)]);
 }
 
 export const linesCard = (title, source, { query, since }) => card({ title, actions: link(t`View all logs`, 'logs', '', { query, since }) },

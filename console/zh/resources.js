@@ -181,6 +181,8 @@ export default {
   'After rollback': '回滚后',
   '{0} will change for all readers. Changes made before you confirm are also reverted. You can undo the rollback with another rollback.': '所有读取方都会看到 {0}发生变化，确认之前发生的修改也会被撤销。再次回滚即可撤销本次回滚。',
   '{0} keys': '{0} 个键',
+  'Showing the latest {0} versions. Run "flotilla config history --limit 1000" to see older ones.': '仅显示最近 {0} 个版本。运行 "flotilla config history --limit 1000" 可查看更早的版本。',
+  'totals omit {0} consumers': '合计未包含 {0} 个消费者',
   'and {0} more': '另有 {0} 项',
   'Roll back to before version {0}': '回滚到版本 {0} 之前',
   'No changes recorded for this folder.': '此目录没有变更记录。',

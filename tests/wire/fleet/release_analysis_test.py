@@ -102,6 +102,22 @@ def a_queue_wakes_its_workers_and_gets_one_for_each_long_message():
     wait_asleep("worker", do_one)
 
 
+def the_backlog_of_a_stream_counts_every_consumer() -> None:
+    def request(subject: str, data: object) -> bool:
+        with contextlib.suppress(OSError), Link(nats_port, timeout_s=5) as link:
+            return "error" not in json.loads(link.request(subject, data, {"Nats-Msg-Id": subject}).data or '{"error": 1}')
+        return False
+
+    wait_until("the stream is made", lambda: request("$JS.API.STREAM.CREATE.crowd", {"name": "crowd", "subjects": ["crowd.*"]}), LIMIT_S, 0.25)
+    for name in (f"c{number:03}" for number in range(100)):
+        consumer = {"stream_name": "crowd", "config": {"durable_name": name, "ack_policy": "explicit", "filter_subject": f"crowd.{name}"}}
+        wait_until("the consumer is made", functools.partial(request, f"$JS.API.CONSUMER.CREATE.crowd.{name}", consumer), LIMIT_S, 0.25)
+    for subject in ("crowd.c098", "crowd.c099"):
+        wait_until("it is published", functools.partial(request, subject, "work"), LIMIT_S, 0.25)
+    deploy_first("last", listen="none", run=IDLE, scale={"min": 0, "max": 9, "on": {"queue": "crowd", "behind": "1s"}, **QUICK})
+    wait_count("last", 2, "backlog 2,")
+
+
 def the_number_of_a_query_scales_it():
     def say(number):
         line = [str(time.time_ns()), f"guests={number}"]
@@ -177,6 +193,7 @@ def without_requests_and_with_old_errors_it_is_promoted():
 
 
 CASES = [requests_wake_it_and_scale_it_up_and_without_any_it_sleeps, a_queue_wakes_its_workers_and_gets_one_for_each_long_message,
+         the_backlog_of_a_stream_counts_every_consumer,
          the_number_of_a_query_scales_it, cpu_scales_it, a_canary_is_rolled_back_for_its_errors, a_canary_is_rolled_back_for_its_latency,
          a_canary_is_rolled_back_for_an_error_that_the_stable_release_never_wrote, a_canary_is_rolled_back_when_its_query_finds_something,
          without_requests_and_with_old_errors_it_is_promoted]

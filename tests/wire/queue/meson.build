@@ -19,5 +19,6 @@ rows = {
   'wire_nats_streams': {'tags': ['smoke'], 'args': [flotilla_exe, faultfs_lib]},
   'wire_nats_websocket': {},
   'wire_queue': {'tags': ['smoke'], 'timeout': 400},
+  'wire_queue_limits': {'tags': ['released'], 'timeout': 1200},
   'wire_queue_recipes': {'args': [flotilla_exe, wire_build / 'queue_recipes'], 'timeout': 400},
 }

@@ -3,9 +3,7 @@
 #include "nats_conf/nats_conf_priv.h"
 
 enum {
-    ARENA_CHUNK = 16 * 1024,
-    ARENA_BYTES_MAX = 32 * 1024 * 1024,
-    PASSED_MAX = 1500
+    ARENA_CHUNK = 16 * 1024
 };
 
 static const struct server_flag {
@@ -67,8 +65,8 @@ void nats_conf_init(struct nats_conf *conf)
     conf->config.discovery.eureka = conf->config.zookeeper.addr = conf->config.discovery.dns.addr =
         "off";
     conf->config.logs.loki = conf->config.logs.syslog = "off";
-    arena_init(&conf->users->arena, ARENA_CHUNK, ARENA_BYTES_MAX);
-    buf_init(&conf->passed, PASSED_MAX);
+    arena_init(&conf->users->arena, ARENA_CHUNK, (size_t)CONF_MEMORY_MIB << 20);
+    buf_init(&conf->passed, SIZE_MAX); /* bounded by the size of the configuration */
     buf_init(&conf->capped, SIZE_MAX); /* one line for each of a few keys */
     conf->root = conf_alloc(conf, sizeof(*conf->root));
     CHECK(conf->root != NULL);

@@ -106,7 +106,9 @@ static const struct key {
 
 enum {
     KEY_COUNT = COUNT_OF(KEYS),
-    SERVER_NAME_MAX = 256
+    /* Limit (bytes): The `server_name` of a nats-server configuration. A longer name is shortened,
+     * with a warning. */
+    NATS_CONF_NAME_MAX = 256
 };
 
 /* ---- values ---------------------------------------------------------------------------------- */
@@ -157,9 +159,8 @@ enum err conf_time(const struct conf_value *value, uint64_t *ret_ms, struct err_
 
 void conf_pass_over(struct nats_conf *conf, const char *section, const struct conf_value *value)
 {
-    enum err err = buf_printf(&conf->passed, "%s%s%s%s", conf->passed.len > 0 ? ", " : "", section,
-                              section[0] != '\0' ? "." : "", value->name);
-    (void)err; /* if the buffer is full, the warning is long enough already */
+    CHECK_OK(buf_printf(&conf->passed, "%s%s%s%s", conf->passed.len > 0 ? ", " : "", section,
+                        section[0] != '\0' ? "." : "", value->name));
 }
 
 /* Parses "HOST:PORT", a port or a URL, and stores the host in texts[0] and the port in texts[1]. */
@@ -209,7 +210,7 @@ void conf_cap_limit(struct nats_conf *conf, const struct conf_value *value, uint
 /* Shortens a long server_name at a character boundary. */
 static void cap_server_name(struct nats_conf *conf)
 {
-    size_t len = SERVER_NAME_MAX;
+    size_t len = NATS_CONF_NAME_MAX;
     if (conf->name == NULL || strlen(conf->name) <= len) {
         return;
     }

@@ -4,6 +4,10 @@
 
 #include "nats_conf/nats_conf.h"
 
+enum {
+    CONF_MEMORY_MIB = 256 /* for the text and the parsed tree of all files */
+};
+
 enum conf_kind {
     CONF_TEXT,
     CONF_LIST,

@@ -21,10 +21,16 @@
 #define HARD_BLANK BYTES_LITERAL("\xc2\xa0")
 
 enum {
-    DEPTH_MAX = 32,
-    FILE_BYTES_MAX = 4 * 1024 * 1024,
-    FILES_MAX = 1024, /* limit on included files plus expanded environment variables */
-    MAP_ENTRIES_MAX = 2000,
+    /* Limit (count): The nesting of blocks, lists, includes and variables in a nats-server
+     * configuration file. */
+    NATS_CONF_DEPTH_MAX = 32,
+    /* Limit (bytes): One nats-server configuration file. */
+    NATS_CONF_FILE_MAX = 16 * 1024 * 1024,
+    /* Limit (count): The includes and references to environment variables in a nats-server
+     * configuration. */
+    NATS_CONF_INCLUDES_MAX = 16384,
+    /* Limit (count): The settings and variables in one block of a nats-server configuration. */
+    NATS_CONF_ENTRIES_MAX = 10000,
     PATH_BYTES_MAX = 4096
 };
 
@@ -46,7 +52,7 @@ struct parser {
     struct err_note *note;
     bool may_include;
     struct source in;
-    struct frame open[DEPTH_MAX];
+    struct frame open[NATS_CONF_DEPTH_MAX];
     size_t depth;
     size_t files;
     struct buf word;
@@ -80,7 +86,7 @@ enum err conf_put(struct conf_value *map, struct conf_value *value)
         }
     }
     *at = value;
-    return count < MAP_ENTRIES_MAX ? ERR_OK : ERR_FULL;
+    return count < NATS_CONF_ENTRIES_MAX ? ERR_OK : ERR_FULL;
 }
 
 bool conf_is_called(const struct conf_value *value, const char *names)
@@ -234,9 +240,9 @@ static enum err take_text(struct parser *p, const char *enders, bool has_escapes
 
 static enum err open_frame(struct parser *p, struct conf_value *value, uint8_t closer)
 {
-    if (p->depth == DEPTH_MAX) {
+    if (p->depth == NATS_CONF_DEPTH_MAX) {
         return refuse_over_limit(p, "brackets, includes or variables are nested too deeply",
-                                 DEPTH_MAX, "levels");
+                                 NATS_CONF_DEPTH_MAX, "levels");
     }
     p->open[p->depth++] = (struct frame){.value = value, .closer = closer, .outer = p->in};
     return ERR_OK;
@@ -261,7 +267,7 @@ static enum err open_file(struct parser *p, struct conf_value *map, const char *
 {
     struct err_note why = {{0}};
     struct buf text;
-    buf_init(&text, FILE_BYTES_MAX);
+    buf_init(&text, NATS_CONF_FILE_MAX);
     enum err err = file_read_text(path, &text, &why);
     err = err == ERR_OK ? open_text(p, map, path, buf_bytes(&text))
                         : err_note_set(p->note, err, "%s: %s", path, why.text);
@@ -277,13 +283,17 @@ static enum err include_file(struct parser *p, struct conf_value *map)
     const char *name = "";
     const char *slash = strrchr(p->in.file, '/');
     enum err err = take_text(p, " \t\r\n;,}", false, &name);
-    if (err != ERR_OK || !p->may_include || p->files++ == FILES_MAX) {
-        return err != ERR_OK ? err
-                             : refuse_over_limit(p, "too many files are included", FILES_MAX,
-                                                 "files and environment variables");
+    if (err != ERR_OK || !p->may_include || p->files++ == NATS_CONF_INCLUDES_MAX) {
+        return err != ERR_OK
+                   ? err
+                   : refuse_over_limit(p, "too many files are included", NATS_CONF_INCLUDES_MAX,
+                                       "files and environment variables");
     }
     int folder = slash == NULL || name[0] == '/' ? 0 : (int)(slash + 1 - p->in.file);
-    (void)snprintf(path, sizeof(path), "%.*s%s", folder, p->in.file, name);
+    if (snprintf(path, sizeof(path), "%.*s%s", folder, p->in.file, name) >= PATH_BYTES_MAX) {
+        return refuse_over_limit(p, "the path of the included file is too long", PATH_BYTES_MAX - 1,
+                                 "bytes");
+    }
     const char *kept = conf_keep(p->conf, bytes_of_str(path));
     return kept == NULL ? ERR_FULL : open_file(p, map, kept);
 }
@@ -322,7 +332,11 @@ static enum err take_variable(struct parser *p, struct conf_value *value, bool *
         value->first = known->first;
         return ERR_OK;
     }
-    if (text == NULL || p->files++ == FILES_MAX) {
+    if (text != NULL && p->files++ == NATS_CONF_INCLUDES_MAX) {
+        return refuse_over_limit(p, "too many environment variables are used",
+                                 NATS_CONF_INCLUDES_MAX, "files and environment variables");
+    }
+    if (text == NULL) {
         return conf_refuse(
             value, p->note,
             "undefined variable %s: it is neither an earlier setting nor an environment variable",
@@ -337,10 +351,13 @@ static enum err take_variable(struct parser *p, struct conf_value *value, bool *
     return ERR_OK;
 }
 
-static enum err add_to_frame(struct frame *frame, struct conf_value *value)
+static enum err add_to_frame(const struct parser *p, struct frame *frame, struct conf_value *value)
 {
     if (frame->value->kind == CONF_MAP) {
-        return conf_put(frame->value, value);
+        return conf_put(frame->value, value) == ERR_OK
+                   ? ERR_OK
+                   : refuse_over_limit(p, "the block is too large", NATS_CONF_ENTRIES_MAX,
+                                       "settings and variables");
     }
     *(frame->last == NULL ? &frame->value->first : &frame->last->next) = value;
     frame->last = value;
@@ -367,7 +384,7 @@ static enum err take_value(struct parser *p, struct conf_value *value)
             TRY(take_variable(p, value, &again));
         }
     }
-    return add_to_frame(around, value);
+    return add_to_frame(p, around, value);
 }
 
 static enum err take_entry(struct parser *p, struct frame *frame)
@@ -423,13 +440,15 @@ enum err conf_parse(struct nats_conf *conf, const char *path, struct bytes text,
 {
     struct parser p = {.conf = conf, .note = note, .may_include = path != NULL};
     p.in = (struct source){.file = path != NULL ? path : "text"};
-    buf_init(&p.word, FILE_BYTES_MAX);
+    buf_init(&p.word, NATS_CONF_FILE_MAX);
     enum err err =
         path != NULL ? open_file(&p, conf->root, path) : open_text(&p, conf->root, p.in.file, text);
     while (err == ERR_OK && p.depth > 0) {
         err = take_next(&p);
     }
     buf_done(&p.word);
-    return err == ERR_FULL && note->text[0] == '\0' ? refuse_here(&p, "the file is too large")
-                                                    : err;
+    return err == ERR_FULL && note->text[0] == '\0'
+               ? refuse_over_limit(&p, "the configuration is too large", CONF_MEMORY_MIB,
+                                   "MiB of memory")
+               : err;
 }

@@ -11,7 +11,8 @@
 
 enum {
     ANSWER_MS_DEFAULT = 120000,
-    USERS_MAX = 10000
+    /* Limit (count): The users in a nats-server configuration file. */
+    NATS_CONF_USERS_MAX = 10000
 };
 
 struct gathering {
@@ -133,8 +134,9 @@ static enum err add_user(struct gathering *g, const struct conf_value *at,
 {
     struct nats_users *users = g->conf->users;
     struct nats_user *kept = conf_alloc(g->conf, sizeof(*kept));
-    if (kept == NULL || g->count++ == USERS_MAX) {
-        return conf_refuse(at, g->note, "there are too many users: the limit is %d", USERS_MAX);
+    if (kept == NULL || g->count++ == NATS_CONF_USERS_MAX) {
+        return conf_refuse(at, g->note, "there are too many users: the limit is %d",
+                           NATS_CONF_USERS_MAX);
     }
     for (const struct nats_user *other = users->first; other != NULL; other = other->next) {
         if (bytes_eq(other->name, user->name)) {

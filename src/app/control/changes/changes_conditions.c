@@ -9,10 +9,6 @@
 #include "node/node_ext.h"
 #include "text/text.h"
 
-enum {
-    CONDITIONS_MAX = 1024 /* further conditions are recorded once others have ended */
-};
-
 struct condition {
     struct map_node by_key;
     enum news_topic topic;
@@ -68,7 +64,7 @@ static void note_reported(struct changes *c, enum news_topic topic, struct bytes
     struct map_node *node = map_find(&c->conditions, hash, is_condition, &wanted);
     if (node != NULL) {
         CONTAINER_OF(node, struct condition, by_key)->is_reported = true;
-    } else if (c->conditions.count < CONDITIONS_MAX && key.len > 0) {
+    } else if (key.len > 0) {
         struct condition *one = mem_alloc(sizeof(*one) + key.len);
         one->topic = topic;
         one->is_reported = true;

@@ -7,7 +7,8 @@
 #include <string.h>
 
 enum {
-    FILE_BYTES_MAX = 1024 * 1024,
+    /* Limit (bytes): The server's configuration file. */
+    CONFIG_FILE_BYTES_MAX = 1024 * 1024,
     CHUNK_BYTES = 16 * 1024,
     TREE_BYTES_MAX = 16 * 1024 * 1024
 };
@@ -49,7 +50,7 @@ static enum err read_value(struct config *config, const struct doc *value, const
                            char **ret_text, struct err_note *note)
 {
     struct buf joined;
-    buf_init(&joined, FILE_BYTES_MAX);
+    buf_init(&joined, CONFIG_FILE_BYTES_MAX);
     bool many = flag->kind == FLAG_LIST || flag->kind == FLAG_PAIRS;
     bool list =
         (value->kind == DOC_LIST && many) || (value->kind == DOC_MAP && flag->kind == FLAG_PAIRS);
@@ -138,7 +139,7 @@ enum err config_read_text(struct config *config, struct bytes text, struct err_n
 enum err config_read_file(struct config *config, const char *path, struct err_note *note)
 {
     struct buf text;
-    buf_init(&text, FILE_BYTES_MAX);
+    buf_init(&text, CONFIG_FILE_BYTES_MAX);
     enum err err = file_read(path, &text, note);
     if (err != ERR_OK) {
         err = err_note_wrap(note, err, "configuration file %s", path);

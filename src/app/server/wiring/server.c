@@ -39,8 +39,7 @@
 
 enum {
     RUNS_MAX = 10, /* a state that is wrong again and again is for a person to look at */
-    STARTS_MAX = 3,
-    ARGS_MAX = 128
+    STARTS_MAX = 3
 };
 
 const char SERVER_VERSION[] = FLOTILLA_VERSION;
@@ -204,13 +203,10 @@ static enum err start_next(struct server *server, const char *program, struct er
                             "server with --take-over (flotilla dev does so on SIGHUP)",
                             (int)getppid());
     }
-    const char *argv[ARGS_MAX] = {program, plan->again.command, plan->again.word};
-    if (plan->again.argc + 5 > ARGS_MAX) {
-        return err_note_set(note, ERR_FULL,
-                            "the server has too many arguments to start a new process (the limit "
-                            "is %d): move flags to a config file",
-                            ARGS_MAX - 5);
-    }
+    const char **argv = mem_alloc_array((size_t)plan->again.argc + 5, sizeof(*argv));
+    argv[0] = program;
+    argv[1] = plan->again.command;
+    argv[2] = plan->again.word;
     size_t count = plan->again.word != NULL ? 3 : 2;
     argv[count++] = plan->again.take_over;
     for (int i = 0; i < plan->again.argc; i++) {
@@ -222,6 +218,7 @@ static enum err start_next(struct server *server, const char *program, struct er
     const struct process_spec spec = {.argv = argv, .beside = true};
     enum err err = process_spawn(&server->child, server->loop, &spec, on_child_ended, note);
     server->child_runs = err == ERR_OK;
+    mem_free(argv);
     return err;
 }
 

@@ -10,6 +10,7 @@
 #define DOCTOR_DOCTOR_H
 
 #include "err/err.h"
+#include "tls/tls.h"
 
 #include <stddef.h>
 #include <stdint.h>
@@ -19,8 +20,8 @@ enum {
     DOCTOR_NAME_MAX = 64,
     DOCTOR_PORTS_MAX = 16,
     DOCTOR_MEMBERS_MAX = 32,
-    DOCTOR_CERTIFICATES_MAX = 64,
-    DOCTOR_FINDINGS_MAX = 256 /* more than any set of facts can produce */
+    DOCTOR_CERTIFICATES_MAX = TLS_CERTIFICATES_MAX,
+    DOCTOR_FINDINGS_MAX = 192 + DOCTOR_CERTIFICATES_MAX /* more than any facts can produce */
 };
 
 enum doctor_answer {

@@ -11,16 +11,12 @@
 #include <string.h>
 #include <unistd.h>
 
-enum {
-    OFFERED_MAX = 16
-};
-
 /* Collects the interface addresses of `family` that other machines may be able to reach, and
- * returns their count. */
+ * returns their count. `ret_addrs` has space for every entry of `all`. */
 static size_t list_addresses(const struct ifaddrs *all, int family, struct net_addr *ret_addrs)
 {
     size_t count = 0;
-    for (const struct ifaddrs *at = all; at != NULL && count < OFFERED_MAX; at = at->ifa_next) {
+    for (const struct ifaddrs *at = all; at != NULL; at = at->ifa_next) {
         if (at->ifa_addr == NULL || at->ifa_addr->sa_family != family ||
             (at->ifa_flags & (IFF_RUNNING | IFF_LOOPBACK)) != IFF_RUNNING) {
             continue;
@@ -38,16 +34,21 @@ static size_t list_addresses(const struct ifaddrs *all, int family, struct net_a
  * choose, since one of the addresses may be public. */
 static int find_only_address(const struct join_work *work, struct net_addr *ret_addr)
 {
-    struct net_addr addrs[OFFERED_MAX];
+    struct net_addr *addrs = NULL;
     struct ifaddrs *all = NULL;
     size_t count = 0;
     if (getifaddrs(&all) == 0) {
+        for (const struct ifaddrs *at = all; at != NULL; at = at->ifa_next) {
+            count++;
+        }
+        addrs = mem_alloc_array(count, sizeof(*addrs));
         count = list_addresses(all, AF_INET, addrs);
         count = count > 0 ? count : list_addresses(all, AF_INET6, addrs);
         freeifaddrs(all);
     }
     if (count == 1) {
         *ret_addr = addrs[0];
+        mem_free(addrs);
         return CLIENT_OK;
     }
     int code =
@@ -59,6 +60,7 @@ static int find_only_address(const struct join_work *work, struct net_addr *ret_
         (void)fprintf(stderr, "  flotilla invite --peer-listen %s\n",
                       count > 0 ? net_ip_format(&addrs[i], ip) : "ADDRESS");
     }
+    mem_free(addrs);
     return code;
 }
 

@@ -16,7 +16,9 @@
 #include <jansson.h>
 
 enum {
-    NATS_CLIENT_SERVERS_MAX = 8,
+    /* Limit (count): The servers in a NATS URL list of `flotilla queue` or `flotilla import nats`.
+     * */
+    NATS_CLIENT_SERVERS_MAX = 32,
     NATS_CLIENT_HOST_MAX = 256,
     NATS_CLIENT_SECRET_MAX = 1024,
     NATS_CLIENT_ANSWER_MAX = 96 * 1024 * 1024 /* fits nats-server's largest message in base64 */

@@ -59,11 +59,20 @@ static void show_add(char dest[WORDS_MAX], const char *text, const char *unit)
 static void show_list(struct grid *grid, const json_t *texts, const char *none)
 {
     char words[WORDS_MAX] = "";
-    for (size_t i = 0; i < json_array_size(texts); i++) {
-        const char *text = json_string_value(json_array_get(texts, i));
-        show_add(words, text != NULL ? text : "?", "");
+    size_t shown = 0;
+    for (; shown < json_array_size(texts); shown++) {
+        const json_t *text = json_array_get(texts, shown);
+        if (strlen(words) + sizeof(", ?") + json_string_length(text) > WORDS_MAX) {
+            break;
+        }
+        show_add(words, json_is_string(text) ? json_string_value(text) : "?", "");
     }
-    grid_cell(grid, "%s", words[0] != '\0' ? words : none);
+    if (shown < json_array_size(texts)) {
+        grid_cell(grid, "%s%s%zu more (--json lists all)", words, shown > 0 ? " and " : "",
+                  json_array_size(texts) - shown);
+    } else {
+        grid_cell(grid, "%s", words[0] != '\0' ? words : none);
+    }
 }
 
 static int show_streams(const struct cli_work *work, const json_t *streams)

@@ -8,6 +8,7 @@
 #include "consumer/consumer.h"
 #include "group/group.h"
 #include "lanes/lanes.h"
+#include "log/log.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
 
@@ -15,8 +16,9 @@ enum {
     BACKLOG_QUESTION = 'q',
     BACKLOG_ANSWER = 'a',
     BACKLOG_MESSAGE_MAX = 1024,
-    BACKLOG_CONSUMERS_MAX = 64, /* most consumers of one stream that are counted */
-    BACKLOG_TALLIES = 256
+    /* Time for counting all consumers of a stream. The next request continues from the tallies. */
+    BACKLOG_COUNT_MS = 250,
+    BACKLOG_TALLIES = 4096
 };
 
 struct backlogs {
@@ -25,6 +27,7 @@ struct backlogs {
     backlog_told_fn *told;
     void *self;
     struct buf message;
+    clk_ns quiet_until; /* a count that takes too long is not logged before this time */
 
     /* Cached message counts, indexed by a hash of stream and consumer, so that a long backlog is
      * not recounted for every request. NULL until the first request. */
@@ -42,6 +45,7 @@ struct backlog_look {
     uint32_t group;
     uint64_t stream;
     uint32_t consumers;
+    clk_ns until;
     uint32_t extra_steps; /* for consumer_count_soon */
     struct backlog backlog;
 };
@@ -52,15 +56,15 @@ static enum err add_consumer_backlog(void *context, struct bytes name)
     struct consumer consumer;
     struct consumer_outlook outlook;
     uint64_t waiting = 0;
-    if (++look->consumers > BACKLOG_CONSUMERS_MAX) {
-        return ERR_INCOMPLETE;
+    if (look->consumers++ > 0 && loop_clock() > look->until) {
+        return ERR_TIMEOUT;
     }
     TRY(consumer_get(look->txn, look->stream, name, &consumer));
     if (consumer.is_cursor) {
         return ERR_OK;
     }
     struct kept_tally *kept =
-        &look->backlogs->tallies[hash_u64(hash_u64(look->stream) + consumer.id) % BACKLOG_TALLIES];
+        &look->backlogs->tallies[(hash_u64(look->stream) + consumer.id) % BACKLOG_TALLIES];
     if (kept->stream != look->stream) {
         *kept = (struct kept_tally){.stream = look->stream};
     }
@@ -79,6 +83,7 @@ static enum err look_at_backlog(void *context, struct table_txn *txn)
     struct backlog_look *look = context;
     struct stream stream;
     look->txn = txn;
+    look->until = loop_clock() + CLK_MS(BACKLOG_COUNT_MS);
     TRY(stream_get(txn, look->stream, &stream));
     enum err err = look->name.len > 0
                        ? add_consumer_backlog(look, look->name)
@@ -89,7 +94,16 @@ static enum err look_at_backlog(void *context, struct table_txn *txn)
         look->backlog = (struct backlog){.waiting = stream.messages};
         return ERR_OK;
     }
-    return err == ERR_INCOMPLETE ? ERR_OK : err;
+    struct stream_entry entry;
+    if (err == ERR_TIMEOUT && look->until >= look->backlogs->quiet_until &&
+        stream_get_entry(txn, look->stream, &entry) == ERR_OK) {
+        look->backlogs->quiet_until = look->until + CLK_S(60);
+        log_event(
+            LOG_CONSUMER_LIMIT_REACHED, "stream=%.*s limit=%d detail=%s",
+            BYTES_PRINT(entry.config.name), BACKLOG_COUNT_MS,
+            "milliseconds to count the backlog of all consumers; scale on STREAM/CONSUMER instead");
+    }
+    return err;
 }
 
 static struct writer begin_backlog_message(struct backlogs *backlogs, uint8_t what,

@@ -28,14 +28,22 @@
 #include "stream/stream.h"
 
 enum {
+    /* Limit (bytes): The name of a consumer. */
     CONSUMER_NAME_MAX = 255,
-    CONSUMER_FILTERS_MAX = 256,
-    CONSUMER_BACKOFF_MAX = 64,
+    /* Limit (count): The filter subjects of a consumer. */
+    CONSUMER_FILTERS_MAX = 1024,
+    /* Limit (count): The `backoff` values of a consumer. */
+    CONSUMER_BACKOFF_MAX = 256,
+    CONSUMER_FILTERS_LEVEL_3 = 256, /* the two limits above, below feature level 4 */
+    CONSUMER_BACKOFF_LEVEL_3 = 64,
     CONSUMER_CONFIG_MAX = 256 * 1024, /* maximum size of an encoded configuration */
+    /* Limit (count): The consumers of a stream. */
     CONSUMER_PER_STREAM_MAX = 100000,
-    /* cap on unacknowledged messages, even if max_ack_pending is higher or unlimited */
+    /* Limit (count): The unacknowledged messages of a consumer, even if `max_ack_pending` is higher
+     * or unlimited. Further deliveries wait, and the leader logs `consumer_limit_reached`. */
     CONSUMER_PENDING_MAX = 65536,
-    /* cap on messages held back behind an earlier message with the same key */
+    /* Limit (count): The messages of a consumer that wait for an earlier message with the same key.
+     * Further deliveries wait, and the leader logs `consumer_limit_reached`. */
     CONSUMER_HELD_MAX = 4096,
     CONSUMER_BATCH_MAX = 1024 /* maximum deliveries per operation */
 };
@@ -106,6 +114,9 @@ struct consumer_config {
     uint32_t backoff_count;
     uint64_t backoff_ns[CONSUMER_BACKOFF_MAX];
 };
+
+/* True if the configuration has more filters or backoff values than feature level 3 can store. */
+bool consumer_config_needs_level_4(const struct consumer_config *config);
 
 /* Returns the consumer's weight: roughly the bytes of memory that it needs on the edge thread that
  * delivers its group's messages. Compare stream_config_weight. */
@@ -431,5 +442,6 @@ ERR_CHECKED enum err consumer_count_soon(struct table_txn *view, const struct co
 ERR_CHECKED enum err consumer_apply(struct apply *a, uint16_t kind, struct bytes body);
 /* Like stream_row_needs_level_3, for the rows of consumers. */
 bool consumer_row_needs_level_3(enum table_id table, struct bytes key, struct bytes value);
+bool consumer_row_needs_level_4(enum table_id table, struct bytes key, struct bytes value);
 
 #endif

@@ -96,6 +96,17 @@ bool consumer_config_is_valid(const struct consumer_config *config)
            (is_explicit || (config->key_tokens == 0 && config->dead == CONSUMER_DEAD_NONE));
 }
 
+bool consumer_config_needs_level_4(const struct consumer_config *config)
+{
+    struct bytes rest = config->filters;
+    struct bytes filter;
+    size_t count = 0;
+    while (stream_list_next(&rest, &filter)) {
+        count++;
+    }
+    return count > CONSUMER_FILTERS_LEVEL_3 || config->backoff_count > CONSUMER_BACKOFF_LEVEL_3;
+}
+
 static void write_op_fields(struct writer *w, const struct consumer_op *op)
 {
     if (op->kind == CONSUMER_OP_PUT) {

@@ -110,6 +110,14 @@ bool consumer_row_needs_level_3(enum table_id table, struct bytes key, struct by
            (value.data[1] & STATE_HAS_PAUSE) != 0;
 }
 
+bool consumer_row_needs_level_4(enum table_id table, struct bytes key, struct bytes value)
+{
+    struct consumer_config config;
+    return table == TABLE_CONSUMERS && key.len > CONSUMER_KEY_HEAD &&
+           key.data[CONSUMER_KEY_HEAD - 1] == CONSUMER_ROW_CONFIG &&
+           consumer_config_read(value, &config) && consumer_config_needs_level_4(&config);
+}
+
 enum err consumer_config_row(struct table_txn *txn, uint64_t stream, struct bytes name,
                              struct bytes *ret_row)
 {

@@ -32,6 +32,8 @@ static enum err encode_queue_row(struct restore_rows *rows, enum table_id table,
         if (stream_row_needs_level_3(table, key, value) ||
             consumer_row_needs_level_3(table, key, value)) {
             rows->body.data[0] = LEVEL_THIRD; /* the body's version; see machine_level */
+        } else if (consumer_row_needs_level_4(table, key, value)) {
+            rows->body.data[0] = LEVEL_FOURTH;
         }
     }
     return ERR_OK;

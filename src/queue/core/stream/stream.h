@@ -41,16 +41,25 @@ enum {
 };
 
 enum {
+    /* Limit (count): The streams of a cluster. */
     STREAM_COUNT_MAX = 50000,
+    /* Limit (bytes): The name of a stream. */
     STREAM_NAME_MAX = 255,
+    /* Limit (bytes): One subject of a stream. */
     STREAM_SUBJECT_MAX = 4096,
-    STREAM_SUBJECTS_MAX = 1024,        /* maximum number of subjects in a stream configuration */
-    STREAM_SUBJECTS_BYTES = 64 * 1024, /* maximum total size of a configuration's subjects */
+    /* Limit (count): The subjects in a stream's configuration. A subject with a wildcard counts
+     * once. */
+    STREAM_SUBJECTS_MAX = 1024,
+    /* Limit (bytes): All subjects in a stream's configuration, with one byte between them. */
+    STREAM_SUBJECTS_BYTES = 64 * 1024,
     STREAM_EXTRA_MAX = 256 * 1024,
     STREAM_ORIGINS_BYTES = 64 * 1024,
     STREAM_REPLICAS_MAX = 5,
+    /* Limit (bytes): The headers of a message in a stream, as in nats-server. */
     STREAM_HEADERS_MAX = UINT16_MAX,
-    STREAM_MESSAGE_MAX = 7 * 1024 * 1024, /* maximum bytes of headers plus data */
+    /* Limit (bytes): The headers and data of a message in a stream. */
+    STREAM_MESSAGE_MAX = 7 * 1024 * 1024,
+    /* Limit (bytes): The header `Nats-Msg-Id` of a message in a stream. */
     STREAM_MSG_ID_MAX = 4096,
     /* Number of most recent message IDs that deduplication is guaranteed to remember, however long
      * the duplicate window is. */

@@ -16,9 +16,8 @@ enum {
     E_MIRROR_FIRST = 10143
 };
 
-/* Limits of the search for a cycle. */
+/* The most origins that the search for a cycle visits. */
 enum {
-    CHAIN_MAX = 32,
     CHAIN_LOOKUPS = 8192
 };
 
@@ -136,7 +135,7 @@ static enum err judge_origin(struct table_txn *txn, const struct stream_config *
 static enum err judge_chains(struct table_txn *txn, const struct stream_config *config,
                              struct stream_result *result)
 {
-    struct bytes lists[CHAIN_MAX] = {config->origins};
+    struct bytes lists[STREAM_CHAIN_MAX + 1] = {config->origins};
     uint32_t lookups = 0;
     for (size_t depth = 1; depth > 0;) {
         struct stream_origin origin;
@@ -148,7 +147,7 @@ static enum err judge_chains(struct table_txn *txn, const struct stream_config *
         if (bytes_eq(origin.name, config->name)) {
             return stream_refuse(result, 500, STREAM_E_CONFIG, "detected cycle");
         }
-        if (depth == CHAIN_MAX || ++lookups > CHAIN_LOOKUPS) {
+        if (depth > STREAM_CHAIN_MAX || ++lookups > CHAIN_LOOKUPS) {
             return stream_refuse(result, 500, STREAM_E_CONFIG,
                                  "the chains of mirrors and sources are too long or too many");
         }

@@ -19,8 +19,12 @@
 #include "stream/stream_history.h"
 
 enum {
+    /* Limit (count): The sources of a stream. */
     STREAM_ORIGINS_MAX = 256,
+    /* Limit (bytes): The filter of a mirror or source, or the `src` of all its transforms. */
     STREAM_ORIGIN_FILTER_MAX = 1024,
+    /* Limit (count): The origins in a chain of mirrors and sources. */
+    STREAM_CHAIN_MAX = 31,
     STREAM_ORIGIN_DESTINATIONS_MAX = 2048,
     STREAM_RELAY_MESSAGES = 256 /* most messages in one relay operation */
 };

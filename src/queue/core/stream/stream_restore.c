@@ -17,7 +17,7 @@
  *   again:    table u8 | key blob | value
  *   message:  stream u64 | sequence u64 | the stored form
  *
- * `again` has version 3 instead if its row needs feature level 3. */
+ * `again` has version 3 or 4 instead if its row needs that feature level. */
 #include "stream/stream_priv.h"
 #include "subject/subject.h"
 

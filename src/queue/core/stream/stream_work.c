@@ -265,7 +265,7 @@ enum err stream_apply(struct apply *a, uint16_t kind, struct bytes body,
 {
     struct reader r;
     bool known = kind >= STREAM_CMD_CREATE && kind <= STREAM_CMD_MESSAGE_AGAIN;
-    const uint8_t newest = kind == STREAM_CMD_AGAIN ? LEVEL_THIRD : APPLY_BODY_VERSION;
+    const uint8_t newest = kind == STREAM_CMD_AGAIN ? LEVEL_FOURTH : APPLY_BODY_VERSION;
     uint8_t version = 0;
     TRY(known ? apply_body_open_up_to(newest, body, &r, &version) : ERR_UNSUPPORTED);
     if (kind >= STREAM_CMD_AGAIN) {

@@ -32,17 +32,17 @@ bool js_refuse_level(const struct js_request *request)
     return true;
 }
 
-bool js_refuse_before_level_3(const struct js_request *request, enum js_error error,
-                              const char *feature)
+bool js_refuse_before_level(const struct js_request *request, uint32_t needed, enum js_error error,
+                            const char *feature)
 {
     const uint32_t level = node_level(request->edge->node);
-    if (level < LEVEL_THIRD) {
+    if (level < needed) {
         js_refuse(request, error,
-                  "%s requires feature version 3, but the cluster is at version %u (see flotilla "
+                  "%s requires feature version %u, but the cluster is at version %u (see flotilla "
                   "members level)",
-                  feature, level);
+                  feature, needed, level);
     }
-    return level < LEVEL_THIRD;
+    return level < needed;
 }
 
 /* ---- CREATE and UPDATE ----------------------------------------------------------------------- */
@@ -120,13 +120,14 @@ static bool refuse_reservation(const struct js_request *request, const struct st
 static bool refuse_markers(const struct js_request *request, const struct stream_config *config)
 {
     return config->marker_ttl_ns > 0 &&
-           js_refuse_before_level_3(request, JS_ERR_STREAM_CONFIG, "subject_delete_marker_ttl");
+           js_refuse_before_level(request, LEVEL_THIRD, JS_ERR_STREAM_CONFIG,
+                                  "subject_delete_marker_ttl");
 }
 
 static bool refuse_origins(const struct js_request *request, const struct stream_config *config)
 {
     return config->origins.len > 0 &&
-           js_refuse_before_level_3(request, JS_ERR_STREAM_CONFIG, "a mirror or source");
+           js_refuse_before_level(request, LEVEL_THIRD, JS_ERR_STREAM_CONFIG, "a mirror or source");
 }
 
 static void place_and_create(const struct js_request *request, const struct stream_config *config)

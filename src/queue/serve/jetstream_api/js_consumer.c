@@ -5,13 +5,17 @@
 #include "jetstream_delivery/deliver.h"
 #include "jetstream_runtime/advisory.h"
 #include "jetstream_runtime/js_home.h"
+#include "jetstream_runtime/js_survey.h"
 #include "jetstream_runtime/js_suspend.h"
+#include "level/level.h"
 #include "text/text.h"
 
 enum {
     GIVEN_NAME_LEN = 8,
     CONSUMER_NAMES_PAGE = 1024,
-    CONSUMER_LIST_PAGE = 256
+    CONSUMER_LIST_PAGE = 256,
+    /* A page ends early at this size, which leaves space for the largest consumer. */
+    CONSUMER_PAGE_BYTES = JS_ANSWER_MAX - 1024 * 1024
 };
 
 /* ---- INFO ------------------------------------------------------------------------------------ */
@@ -187,6 +191,9 @@ static enum err list_one_consumer(void *context, struct bytes name)
     } else {
         json_out_bytes(listing->out, name);
     }
+    if (err == ERR_OK && listing->request->edge->answer.len > CONSUMER_PAGE_BYTES) {
+        listing->room = 1;
+    }
     return err == ERR_OK && --listing->room == 0 ? ERR_FULL : err;
 }
 
@@ -201,6 +208,9 @@ static void answer_consumer_page(const struct js_request *request, uint64_t limi
     js_field_number(root, "offset", &asked, &is_number);
     uint64_t offset = asked > 0 ? (uint64_t)asked : 0;
     bool with_oldest = json_is_true(json_object_get(root, "oldest"));
+    if (json_is_true(json_object_get(root, "long_page"))) {
+        limit = JS_SURVEY_CONSUMERS_MAX;
+    }
     json_decref(root);
     if (!is_number) {
         js_refuse(request, JS_ERR_INVALID_JSON, NULL);
@@ -269,12 +279,10 @@ static enum js_error error_of_verdict(enum consumer_verdict verdict)
         [CONSUMER_NOT_FOUND] = JS_ERR_CONSUMER_NOT_FOUND,
         [CONSUMER_EXISTS] = JS_ERR_CONSUMER_EXISTS,
         [CONSUMER_TOO_MANY] = JS_ERR_CONSUMERS_LIMIT,
-        [CONSUMER_TOO_HEAVY] = JS_ERR_NO_MEMORY,
         [CONSUMER_QUEUE_NEEDS_ACKS] = JS_ERR_QUEUE_NEEDS_ACKS,
         [CONSUMER_QUEUE_NEEDS_ALL] = JS_ERR_QUEUE_NEEDS_ALL,
         [CONSUMER_QUEUE_UNFILTERED] = JS_ERR_QUEUE_UNFILTERED,
-        [CONSUMER_QUEUE_OVERLAP] = JS_ERR_QUEUE_OVERLAP,
-        [CONSUMER_QUEUE_CROWDED] = JS_ERR_NO_RESOURCES};
+        [CONSUMER_QUEUE_OVERLAP] = JS_ERR_QUEUE_OVERLAP};
 
     return errors[verdict] == 0 ? JS_ERR_BAD_REQUEST : errors[verdict];
 }
@@ -293,6 +301,22 @@ static bool was_done(const struct js_request *request, const struct stream_resul
         return true;
     } else if (told.verdict == CONSUMER_FIXED) {
         js_refuse(request, JS_ERR_CONSUMER_CREATE, "%s", fixed_text(told.value));
+    } else if (told.verdict == CONSUMER_TOO_MANY &&
+               (request->stream->config.max_consumers == 0 ||
+                request->stream->config.max_consumers > CONSUMER_PER_STREAM_MAX)) {
+        js_refuse(request, JS_ERR_CONSUMERS_LIMIT,
+                  "maximum consumers limit reached: a stream can have at most %d consumers",
+                  CONSUMER_PER_STREAM_MAX);
+    } else if (told.verdict == CONSUMER_TOO_HEAVY) {
+        js_refuse(request, JS_ERR_NO_MEMORY,
+                  "insufficient memory resources available: the consumers of a data group may use "
+                  "%d MiB together",
+                  STREAM_WEIGHT_MAX >> 20);
+    } else if (told.verdict == CONSUMER_QUEUE_CROWDED) {
+        js_refuse(request, JS_ERR_NO_RESOURCES,
+                  "insufficient resources: more than %d pairs of filters may overlap; use fewer "
+                  "wildcards",
+                  STREAM_COMPARED_MAX);
     } else {
         js_refuse(request,
                   told.verdict == CONSUMER_NOT_FOUND ? missing : error_of_verdict(told.verdict),
@@ -361,7 +385,8 @@ void js_consumer_on_pause(const struct js_request *request)
         js_refuse(request, JS_ERR_INVALID_JSON, NULL);
     } else if (op.name.len > CONSUMER_NAME_MAX) {
         js_refuse(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
-    } else if (!js_refuse_before_level_3(request, JS_ERR_BAD_REQUEST, "pausing a consumer")) {
+    } else if (!js_refuse_before_level(request, LEVEL_THIRD, JS_ERR_BAD_REQUEST,
+                                       "pausing a consumer")) {
         propose_for(&pausing, &op, on_consumer_paused);
     }
 }
@@ -491,7 +516,13 @@ static void put_draft(const struct js_request *request, struct js_consumer_confi
         return;
     }
     if (draft->pause_until_ns != 0 &&
-        js_refuse_before_level_3(request, JS_ERR_CONSUMER_CREATE, "pause_until")) {
+        js_refuse_before_level(request, LEVEL_THIRD, JS_ERR_CONSUMER_CREATE, "pause_until")) {
+        return;
+    }
+    if (consumer_config_needs_level_4(config) &&
+        js_refuse_before_level(
+            request, LEVEL_FOURTH, JS_ERR_CONSUMER_CREATE,
+            "a consumer with more than 256 filter subjects or 64 backoff values")) {
         return;
     }
     char given[GIVEN_NAME_LEN];

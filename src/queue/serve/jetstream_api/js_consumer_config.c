@@ -17,8 +17,10 @@
 enum {
     MAX_WAITING = 512,
     MAX_ACK_PENDING = 1000,
+    /* Limit (bytes): The description of a consumer, as in nats-server. */
     CONSUMER_DESCRIPTION_MAX = 4096,
-    FILTERS_BYTES_MAX = 64 * 1024,
+    /* Limit (bytes): All filter subjects of a consumer, with one byte between them. */
+    CONSUMER_FILTERS_BYTES_MAX = 64 * 1024,
     KEY_TOKEN_MAX = 63
 };
 
@@ -156,7 +158,9 @@ static bool read_backoff(const struct js_request *request, const json_t *list,
                          struct consumer_config *config)
 {
     if (json_array_size(list) > CONSUMER_BACKOFF_MAX) {
-        return refuse_draft(request, JS_ERR_CONSUMER_CREATE, "backoff has more than 64 values");
+        js_refuse(request, JS_ERR_CONSUMER_CREATE, "backoff has more than %d values",
+                  CONSUMER_BACKOFF_MAX);
+        return false;
     }
     JSON_IN_FOREACH (step, list) {
         if (!json_is_integer(step) || json_integer_value(step) < 0) {
@@ -214,7 +218,9 @@ static bool read_filters(const struct js_request *request, struct js_consumer_co
                          : add_draft_filter(request, draft, one);
     }
     if (count > CONSUMER_FILTERS_MAX) {
-        return refuse_draft(request, JS_ERR_CONSUMER_CREATE, "more than 256 filter subjects");
+        js_refuse(request, JS_ERR_CONSUMER_CREATE, "more than %d filter subjects",
+                  CONSUMER_FILTERS_MAX);
+        return false;
     }
     for (size_t i = 0; i < count; i++) {
         if (!add_draft_filter(request, draft, json_in_text(json_array_get(list, i)))) {
@@ -277,7 +283,8 @@ static const char *read_extensions(const json_t *metadata, const struct js_strea
         }
     }
     if (keys.len > 0 && config->key_tokens == 0) {
-        return "metadata key_shared must be \"subject\" or subject token positions such as \"2,3\"";
+        return "metadata key_shared must be \"subject\" or subject token positions up to 63, such "
+               "as \"2,3\"";
     }
     bool needs_acks = config->dead != CONSUMER_DEAD_NONE || keys.len > 0;
     return needs_acks && config->acks != CONSUMER_ACKS_EXPLICIT
@@ -480,7 +487,7 @@ bool js_consumer_config_read(struct js_consumer_config *draft, const struct js_r
                              json_t *config)
 {
     *draft = (struct js_consumer_config){0};
-    buf_init(&draft->filters, FILTERS_BYTES_MAX);
+    buf_init(&draft->filters, CONSUMER_FILTERS_BYTES_MAX);
     buf_init(&draft->metadata, JS_METADATA_MAX);
     struct draft_source source = {config,
                                   config == NULL || json_is_null(config) || json_is_object(config)};

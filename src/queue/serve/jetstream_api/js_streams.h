@@ -21,10 +21,10 @@ bool js_awaits_dead_stream(const struct js_request *request);
 /* Returns true, and rejects or postpones the request, if the cluster's feature level does not
  * support streams. */
 bool js_refuse_level(const struct js_request *request);
-/* Returns true, and rejects the request with `error`, if the cluster's feature level is below 3.
- * `feature` names what the request needs that level for. */
-bool js_refuse_before_level_3(const struct js_request *request, enum js_error error,
-                              const char *feature);
+/* Returns true, and rejects the request with `error`, if the cluster's feature level is below
+ * `needed`. `feature` names what the request needs that level for. */
+bool js_refuse_before_level(const struct js_request *request, uint32_t needed, enum js_error error,
+                            const char *feature);
 
 /* Defined in js_info.c: */
 void js_on_info(const struct js_request *request);

@@ -2,6 +2,7 @@
  * consumer's rows, starts the work that is possible, and registers the events that will wake the
  * outlet next. */
 #include "jetstream_delivery/deliver_priv.h"
+#include "log/log.h"
 #include "mem/mem.h"
 
 #define NOTE_EVERY CLK_S(5) /* interval at which a moved in-memory cursor is saved to its row */
@@ -253,6 +254,22 @@ static enum err outlet_look_out(struct outlet *outlet, struct sight *sight)
     return err;
 }
 
+/* Logs, once, that deliveries wait because of a limit that the consumer did not set. */
+static void outlet_warn_of_limit(struct outlet *outlet, const struct sight *sight)
+{
+    const bool is_held = sight->outlook.held >= CONSUMER_HELD_MAX;
+    const bool is_capped = sight->outlook.ack_pending >= CONSUMER_PENDING_MAX &&
+                           sight->consumer.config.max_ack_pending != CONSUMER_PENDING_MAX;
+    if (!outlet->has_warned && (is_held || is_capped)) {
+        outlet->has_warned = true;
+        log_event(LOG_CONSUMER_LIMIT_REACHED, "stream=%.*s consumer=%.*s limit=%d detail=%s",
+                  BYTES_PRINT(feed_name(outlet->feed)), BYTES_PRINT(outlet_name(outlet)),
+                  is_held ? CONSUMER_HELD_MAX : CONSUMER_PENDING_MAX,
+                  is_held ? "messages that wait for an earlier message with the same key"
+                          : "unacknowledged messages");
+    }
+}
+
 static enum err outlet_serve(struct outlet *outlet, struct sight *sight)
 {
     struct consumer_outlook *outlook = &sight->outlook;
@@ -270,6 +287,7 @@ static enum err outlet_serve(struct outlet *outlet, struct sight *sight)
     if (outlook->can_deliver) {
         return round_begin(outlet, sight);
     }
+    outlet_warn_of_limit(outlet, sight);
     pulls_settle(outlet, sight);
     if (outlook->is_full || outlook->held > 0) {
         feed_await_removal(outlet, outlook->floor.seq + 1);

@@ -219,6 +219,7 @@ struct outlet {
     struct consumer_gap gap; /* range of sequences known not to match the consumer's filters */
     uint64_t last_match;     /* newest matching sequence after `gap`; 0 if none */
     bool is_awaiting;
+    bool has_warned; /* a fixed limit has been logged for this consumer */
     struct heap_node blocked;
 
     struct list arrived; /* new pull requests, not yet checked against the consumer's limits */

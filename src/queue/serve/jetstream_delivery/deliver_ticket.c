@@ -26,9 +26,13 @@
 
 enum {
     TICKET_BYTES_MAX = 128 * 1024 * 1024, /* memory limit for all tickets of one edge */
+    /* Limit (bytes): The JSON body of a pull request. */
     PULL_BODY_MAX = 4096,
+    /* Limit (bytes): The reply subject of a pull request. */
     PULL_REPLY_MAX = 1024,
-    PULL_REPLY_TOKENS = 32 /* each reply subject token costs about 100 bytes while watched */
+    /* Limit (count): The tokens in the reply subject of a pull request. Each costs about 100 bytes
+     * of memory while the request waits. */
+    PULL_REPLY_TOKENS = 32
 };
 
 struct ticket {
@@ -467,7 +471,7 @@ const char *wish_parse(struct bytes text, struct wish *ret_wish, struct err_note
         return NULL;
     }
     if (text.len > PULL_BODY_MAX) {
-        return "request too large";
+        return "request too large: the limit is 4096 bytes";
     }
     if (json_in_parse(text, JSON_DEPTH_MAX, &object, note) != ERR_OK) {
         return note->text;
@@ -523,8 +527,9 @@ void ticket_take(const struct js_request *request, const struct js_stream *strea
         !broker_has_interest(request->edge->broker, reply, (struct bytes){0})) {
         return;
     }
-    const char *trouble =
-        reply_is_short(reply) ? wish_parse(body, &wish, &note) : "reply subject too long";
+    const char *trouble = reply_is_short(reply)
+                              ? wish_parse(body, &wish, &note)
+                              : "reply subject too long: the limit is 1024 bytes and 32 tokens";
     if (stream == NULL || !stream_name_is_valid(consumer)) {
         status_of_end(deliver, reply, &wish, PULL_NO_CONSUMER, 0);
     } else if (trouble != NULL) {

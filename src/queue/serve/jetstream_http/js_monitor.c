@@ -42,6 +42,10 @@ static void out_jsz_stream(struct json_out *out, const struct js_survey *survey,
         json_out_field_raw(out, "consumer_detail",
                            bytes_of(survey->lists.data + state->list_at, state->list_len));
     }
+    const uint64_t listed = state->list_len > 0 ? state->backlog.consumers : 0;
+    if (survey->with_consumers && listed < state->consumers) {
+        json_out_field_u64(out, "consumers_omitted", state->consumers - listed);
+    }
     json_out_object_end(out);
 }
 
@@ -148,6 +152,7 @@ static void on_jsz(const struct web_ask *ask)
     jsz->survey.edge = edge;
     jsz->survey.done = answer_jsz;
     jsz->survey.with_consumers = web_flag(ask, "consumers");
+    jsz->survey.consumers_wish = BYTES_LITERAL("{\"long_page\":true}");
     js_survey_all(&jsz->survey);
     if (js_survey_start(&jsz->survey)) {
         web_op_begin(&jsz->op);

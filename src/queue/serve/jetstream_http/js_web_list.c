@@ -96,6 +96,10 @@ static void out_queue_row(struct json_out *out, const struct web_ask *ask,
     }
     if (shows_consumers(ask, stream, &states[0])) {
         out_backlog(out, &states[0].backlog);
+        if (states[0].backlog.consumers < states[0].consumers) {
+            json_out_field_u64(out, "consumers_omitted",
+                               states[0].consumers - states[0].backlog.consumers);
+        }
     }
 }
 
@@ -114,7 +118,7 @@ static void survey_queues(struct queues_ask *queues, const struct js_stream *con
     survey->done = done;
     survey->with_consumers = true;
     survey->sums_only = queues->is_list;
-    survey->consumers_wish = BYTES_LITERAL("{\"oldest\":true}");
+    survey->consumers_wish = BYTES_LITERAL("{\"oldest\":true,\"long_page\":true}");
     survey->count = 2 * count;
     survey->states = mem_alloc_array(survey->count, sizeof(*survey->states));
     for (size_t i = 0; i < count; i++) {

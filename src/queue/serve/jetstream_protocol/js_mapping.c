@@ -5,6 +5,7 @@
 #include "text/text.h"
 
 enum {
+    /* Limit (count): The `*` wildcards in the `src` of a subject transform or of `republish`. */
     MAPPING_STARS_MAX = 32
 };
 
@@ -97,6 +98,17 @@ static bool match_mapping(struct bytes filter, struct bytes subject, struct mapp
     return true;
 }
 
+bool js_mapping_is_too_large(const struct js_mapping *mapping)
+{
+    struct bytes token;
+    size_t stars = 0;
+    for (struct bytes rest = mapping->from; subject_next_token(&rest, &token);) {
+        stars += bytes_eq_str(token, "*");
+    }
+    return stars > MAPPING_STARS_MAX || mapping->from.len > JS_MAPPING_MAX ||
+           mapping->to.len > JS_MAPPING_MAX;
+}
+
 bool js_mapping_is_valid(const struct js_mapping *mapping)
 {
     struct mapping_match match;
@@ -104,9 +116,8 @@ bool js_mapping_is_valid(const struct js_mapping *mapping)
     struct bytes text;
     uint64_t used = 0;
     bool has_rest = false;
-    if (!subject_is_filter(mapping->from) || mapping->from.len > JS_MAPPING_MAX || to.len == 0 ||
-        to.len > JS_MAPPING_MAX || to.data[to.len - 1] == '.' ||
-        !match_mapping(mapping->from, mapping->from, &match)) {
+    if (!subject_is_filter(mapping->from) || js_mapping_is_too_large(mapping) || to.len == 0 ||
+        to.data[to.len - 1] == '.' || !match_mapping(mapping->from, mapping->from, &match)) {
         return false;
     }
     while (subject_next_token(&to, &text)) {

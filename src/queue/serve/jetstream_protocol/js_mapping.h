@@ -15,7 +15,9 @@
 #include "bytes/bytes.h"
 
 enum {
-    JS_MAPPING_MAX = 4096 /* most bytes of `from`, of `to`, and of a mapped subject */
+    /* Limit (bytes): The `src`, the `dest` and the result of a subject transform or of `republish`.
+     * */
+    JS_MAPPING_MAX = 4096
 };
 
 struct js_mapping {
@@ -25,6 +27,8 @@ struct js_mapping {
 
 /* True if the mapping is well-formed. Every `*` in `from` must be used in `to`. */
 bool js_mapping_is_valid(const struct js_mapping *mapping);
+/* True if the mapping is invalid because of its length or its number of wildcards. */
+bool js_mapping_is_too_large(const struct js_mapping *mapping);
 /* Returns a filter that matches every subject that this valid mapping can produce. The result
  * points into `dest`. */
 struct bytes js_mapping_shape(const struct js_mapping *mapping, uint8_t dest[JS_MAPPING_MAX]);

@@ -5,6 +5,7 @@
 #include "text/text.h"
 
 enum {
+    /* Limit (bytes): The description of a stream, as in nats-server. */
     STREAM_DESCRIPTION_MAX = 4096,
     EXTRA_NUMBERS = 3, /* numeric fields that follow the blobs in `extra` */
     EXTRA_HEADERS_ONLY = 1,
@@ -177,6 +178,7 @@ struct config_draft {
     int64_t marker_ttl;
     int64_t replicas;
     struct js_origins_fault origins_fault;
+    bool has_long_subjects;
     bool has_bad_subject;
 };
 
@@ -188,10 +190,11 @@ static void read_stream_subjects(struct js_config *read, struct config_draft *dr
         struct bytes subject = json_in_text(json_array_get(list, i));
         *ok = *ok && json_is_string(json_array_get(list, i));
         draft->has_bad_subject = draft->has_bad_subject || !subject_is_filter(subject);
+        draft->has_long_subjects = draft->has_long_subjects || subject.len > STREAM_SUBJECT_MAX;
         write_raw(&w, bytes_of(" ", i > 0 ? 1 : 0));
         write_raw(&w, subject);
     }
-    draft->has_bad_subject = draft->has_bad_subject || w.err != ERR_OK;
+    draft->has_long_subjects = draft->has_long_subjects || w.err != ERR_OK;
     read->config.subjects = buf_bytes(&read->subjects);
 }
 
@@ -278,6 +281,10 @@ static const char *fault_of_mappings(const struct stream_config *config,
 {
     const struct js_mapping *again = &extra->republish;
     const struct js_mapping *transform = &extra->transform;
+    if (js_mapping_is_too_large(transform) || js_mapping_is_too_large(again)) {
+        return "the src and dest of a subject transform or republish can have at most 4096 bytes "
+               "each, and src at most 32 wildcards";
+    }
     if (transform->from.len > 0 && !js_mapping_is_valid(transform)) {
         return "stream configuration for subject transform not valid";
     }
@@ -303,6 +310,13 @@ static const char *fault_of_mappings(const struct stream_config *config,
 static const char *fault_of_draft(const struct stream_config *config,
                                   const struct config_draft *draft)
 {
+    if (config->name.len > STREAM_NAME_MAX) {
+        return "stream name is too long, maximum allowed is 255";
+    }
+    if (draft->has_long_subjects) {
+        return "stream subjects are too long, maximum allowed is 4096 bytes each and 64 KiB in "
+               "total";
+    }
     if (draft->extra.description.len > STREAM_DESCRIPTION_MAX) {
         return "stream description is too long, maximum allowed is 4096";
     }

@@ -16,6 +16,7 @@
 #include "stream/stream.h"
 
 enum {
+    /* Limit (bytes): The metadata of a stream or consumer, written as JSON. */
     JS_METADATA_MAX = 128 * 1024
 };
 

@@ -6,8 +6,8 @@
 #include "subject/subject.h"
 
 enum {
-    TRANSFORMS_MAX = 64, /* per origin */
-    ALTERNATE_MIRRORS_MAX = 256
+    /* Limit (count): The subject transforms of a mirror or source. */
+    ORIGIN_TRANSFORMS_MAX = 64
 };
 
 /* ---- subject transforms ---------------------------------------------------------------------- */
@@ -89,7 +89,7 @@ static struct js_origins_fault write_with_transforms(struct writer *w, struct st
         write_raw(&from, bytes_of(" ", i > 0 ? 1 : 0));
         write_raw(&from, mapping.from);
         write_blob(&to, mapping.to);
-        if (i == TRANSFORMS_MAX || from.err != ERR_OK || to.err != ERR_OK) {
+        if (i == ORIGIN_TRANSFORMS_MAX || from.err != ERR_OK || to.err != ERR_OK) {
             fault =
                 invalid_config("a mirror or source can have at most 64 subject_transforms, with "
                                "1 KiB of src and 2 KiB of dest in total");
@@ -294,8 +294,7 @@ void js_out_alternates(struct json_out *out, const struct js_request *request)
     }
     LIST_FOREACH_ENTRY (struct js_stream, mirror, &edge->directory.mirrors, in_mirrors) {
         struct stream_origin origin;
-        if (count == ALTERNATE_MIRRORS_MAX ||
-            !stream_origin_at(mirror->config.origins, 0, &origin) ||
+        if (!stream_origin_at(mirror->config.origins, 0, &origin) ||
             !bytes_eq(origin.name, request->stream->name)) {
             continue;
         }

@@ -7,6 +7,8 @@
 #include "subject/subject.h"
 #include "text/text.h"
 
+#include <stdio.h>
+
 #define FULL_SHOWN_FOR CLK_S(30)
 
 enum {
@@ -247,6 +249,35 @@ static void refuse_over_store_limit(const struct js_stream *stream, struct bytes
     acknowledge_publish(stream->place->edge, stream->name, reply, NULL, JS_ERR_NO_RESOURCES);
 }
 
+/* Rejects a publish because `what` has more than `limit` bytes. */
+static void refuse_too_large(const struct js_stream *stream, struct bytes reply, const char *what,
+                             int limit)
+{
+    char text[128];
+    (void)snprintf(text, sizeof(text),
+                   "message size exceeds maximum allowed: %s can have at most %d bytes", what,
+                   limit);
+    const struct stream_result result = {
+        .error = STREAM_E_MESSAGE_SIZE, .status = 400, .more = bytes_of_str(text)};
+    acknowledge_publish(stream->place->edge, stream->name, reply, &result, JS_ERR_UNAVAILABLE);
+}
+
+/* Rejects a publish that could not be proposed. */
+static void refuse_unproposed(const struct js_stream *stream, const struct stream_publish *publish,
+                              struct bytes reply, enum err err)
+{
+    const struct stream_message *message = &publish->message;
+    const bool is_of_headers = message->headers.len > STREAM_HEADERS_MAX;
+    if (!is_of_headers && message->headers.len + message->data.len > STREAM_MESSAGE_MAX) {
+        refuse_too_large(stream, reply, "a stored message", STREAM_MESSAGE_MAX);
+    } else if (!is_of_headers && publish->msg_id.len > STREAM_MSG_ID_MAX) {
+        refuse_too_large(stream, reply, "Nats-Msg-Id", STREAM_MSG_ID_MAX);
+    } else {
+        acknowledge_publish(stream->place->edge, stream->name, reply, NULL,
+                            is_of_headers ? JS_ERR_HEADERS_TOO_LARGE : js_error_of(err));
+    }
+}
+
 void js_publish_to(const struct js_stream *stream, const struct stream_publish *publish,
                    struct bytes reply)
 {
@@ -273,6 +304,10 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
     if (stream->extra.republish.from.len > 0 && publish->copy_sequence == 0 &&
         !has_republished(stream)) {
         again = js_mapping_apply(&stream->extra.republish, message->subject, mapped);
+        if (again.len == 0 && subject_matches(stream->extra.republish.from, message->subject)) {
+            refuse_too_large(stream, reply, "a republished subject", JS_MAPPING_MAX);
+            return;
+        }
     }
     struct stream_publish asking;
     if (again.len > 0) {
@@ -290,9 +325,7 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
     enum err err = write_publish_op(stream, publish);
     uint8_t *at = js_op_end_noted(edge, err, on_published, size, &err);
     if (at == NULL) {
-        bool is_of_headers = message->headers.len > STREAM_HEADERS_MAX;
-        acknowledge_publish(edge, stream->name, reply, NULL,
-                            is_of_headers ? JS_ERR_HEADERS_TOO_LARGE : js_error_of(err));
+        refuse_unproposed(stream, publish, reply, err);
         return;
     }
     js_usage_begin(edge, note.in_memory, note.size);
@@ -328,12 +361,18 @@ bool js_publish_take(struct broker_sub *sub, const struct broker_msg *msg)
          * response */
         return false;
     }
-    const struct stream_publish publish =
-        js_publish_of(js_stored_subject(stream, msg->subject, mapped), msg->headers, msg->data);
+    const struct bytes reply = stream->config.no_ack ? bytes_of(NULL, 0) : msg->reply;
+    const struct bytes subject = js_stored_subject(stream, msg->subject, mapped);
+    const struct bytes from = stream->extra.transform.from;
+    if (subject.data != mapped && from.len > 0 && subject_matches(from, subject)) {
+        refuse_too_large(stream, reply, "a transformed subject", JS_MAPPING_MAX);
+        return true;
+    }
+    const struct stream_publish publish = js_publish_of(subject, msg->headers, msg->data);
     if (msg->reply.len > 0) {
         broker_note_cause(stream->place->edge->broker, stream->id);
     }
-    js_publish_to(stream, &publish, stream->config.no_ack ? bytes_of(NULL, 0) : msg->reply);
+    js_publish_to(stream, &publish, reply);
     js_usage_pace(stream);
     js_queue_pace(stream->place);
     return true;

@@ -4,6 +4,7 @@
 #include "jetstream_runtime/js_edge.h"
 #include "mem/mem.h"
 #include "natsmsg/natsmsg_header.h"
+#include "stream/stream_origin.h"
 #include "text/text.h"
 
 #include <stdarg.h>
@@ -172,13 +173,35 @@ void js_refuse_err(const struct js_request *request, enum err err)
     }
 }
 
+/* Errors of the state machine that lack their limit. Its results cannot change after a release. */
+static const struct unnamed_limit {
+    const char *prefix;
+    int value;
+    const char *unit;
+} UNNAMED_LIMITS[] = {
+    {"maximum number of streams", STREAM_COUNT_MAX, "streams"},
+    {"insufficient memory", STREAM_WEIGHT_MAX >> 20, "MiB for all stream configurations"},
+    {"insufficient resources: too many", STREAM_COMPARED_MAX, "pairs of subjects"},
+    {"the chains of mirrors", STREAM_CHAIN_MAX, "origins in a chain, and 8192 in all chains"},
+};
+
 void js_refuse_result(const struct js_request *request, const struct stream_result *result)
 {
     if (request->route->type == NULL) {
         js_refuse(request, JS_ERR_UNAVAILABLE, NULL);
         return;
     }
-    js_out_refusal(js_answer_begin(request), result);
+    struct stream_result told = *result;
+    char text[REFUSAL_MAX];
+    for (size_t i = 0; i < COUNT_OF(UNNAMED_LIMITS); i++) {
+        const struct unnamed_limit *limit = &UNNAMED_LIMITS[i];
+        if (bytes_has_prefix(result->more, bytes_of_str(limit->prefix))) {
+            (void)snprintf(text, sizeof(text), "%.*s: the limit is %d %s",
+                           BYTES_PRINT(result->more), limit->value, limit->unit);
+            told.more = bytes_of_str(text);
+        }
+    }
+    js_out_refusal(js_answer_begin(request), &told);
     end_refusal(request);
 }
 

@@ -172,7 +172,8 @@ static uint64_t count_in_info(const json_t *info, const char *key)
 
 static struct js_backlog backlog_of_list(const json_t *list)
 {
-    struct js_backlog sum = {.is_known = json_is_array(list), .oldest_ms = -1};
+    struct js_backlog sum = {
+        .is_known = json_is_array(list), .consumers = json_array_size(list), .oldest_ms = -1};
     JSON_IN_FOREACH (info, list) {
         const json_t *age = json_object_get(info, "oldest_waiting_ms");
         sum.waiting += count_in_info(info, "num_pending");

@@ -13,9 +13,16 @@
 #define JS_STATES_SUBJECT   "$JS.STATES"
 #define JS_CATCH_UP_SUBJECT "$JS.CATCH_UP"
 
+enum {
+    /* Limit (count): The consumers of one stream that the console, the queues API and `/jsz` list
+     * and sum. The field `consumers_omitted` counts the others. */
+    JS_SURVEY_CONSUMERS_MAX = 2048
+};
+
 /* The backlog summed over the first page of a stream's consumers. */
 struct js_backlog {
     bool is_known;
+    uint64_t consumers; /* number of consumers in the sums */
     uint64_t waiting;
     uint64_t unacknowledged;
     uint64_t redelivered;

@@ -114,7 +114,7 @@ static void note_end(struct nats_conn *conn, enum nats_end end)
     if (edge->logs++ < LOGS_PER_S) {
         char peer[NET_ADDR_TEXT_MAX];
         struct reader texts = reader_of(buf_bytes(&facts->texts));
-        struct bytes name = read_blob(&texts, NATS_TEXT_MAX);
+        struct bytes name = read_blob(&texts, facts->texts.len);
         log_event(LOG_NATS_CLIENT_CLOSED, "reason=%s cid=%llu from=%s name=%.*s", ENDS[end].code,
                   (unsigned long long)facts->cid, net_addr_format(&facts->peer, peer),
                   (int)name.len, name.len > 0 ? (const char *)name.data : "");

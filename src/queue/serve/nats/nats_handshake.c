@@ -127,11 +127,10 @@ static void keep_names(struct nats_conn *conn, struct options *options)
 {
     static const char *const NAMES[] = {"name", "lang", "version"};
     buf_done(&conn->facts.texts);
-    buf_init(&conn->facts.texts, 3 * (NATS_TEXT_MAX + 2));
+    buf_init(&conn->facts.texts, SIZE_MAX); /* bounded by the length of a control line */
     struct writer w = writer_of(&conn->facts.texts);
     for (size_t i = 0; i < 3; i++) {
-        struct bytes text = text_option(options, NAMES[i]);
-        write_blob(&w, bytes_of(text.data, text.len < NATS_TEXT_MAX ? text.len : NATS_TEXT_MAX));
+        write_blob(&w, text_option(options, NAMES[i]));
     }
 }
 

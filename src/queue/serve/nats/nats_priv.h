@@ -40,7 +40,6 @@
 enum {
     NATS_ID_MAX = 32,
     NATS_NONCE_MAX = 17,
-    NATS_TEXT_MAX = 256, /* longer client names, languages and versions are truncated */
     NATS_BLOCK_SIZES = 3,
     NATS_ENDED_KEPT = 256, /* closed connections that an edge remembers */
     NATS_METRICS = 11,

@@ -144,6 +144,19 @@ static struct stream_result put_many(struct world *w, const char *name, int coun
     return result;
 }
 
+/* Tests the limit STREAM_COUNT_MAX. */
+static void a_cluster_has_a_limited_number_of_streams(void **state)
+{
+    struct world *w = *state;
+    (void)stream_test_group(w);
+    for (int i = 0; i < STREAM_COUNT_MAX; i++) {
+        char name[16];
+        (void)snprintf(name, sizeof(name), "S%05d", i);
+        assert_true(create_on(w, name, name).flag);
+    }
+    assert_int_equal(create_on(w, "more", "more").error, STREAM_E_STREAMS_LIMIT);
+}
+
 static void all_streams_together_are_bounded_in_bytes(void **state)
 {
     struct world *w = *state;
@@ -954,6 +967,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WORLD_TEST(a_stream_is_created_once_and_its_id_never_comes_back),
         WORLD_TEST(no_two_streams_take_one_subject),
+        WORLD_TEST(a_cluster_has_a_limited_number_of_streams),
         WORLD_TEST(all_streams_together_are_bounded_in_bytes),
         WORLD_TEST(a_stream_is_compared_with_a_limited_number_of_subjects),
         WORLD_TEST(unsound_configurations_are_refused_in_words_that_clients_know),

@@ -360,6 +360,63 @@ static void the_consumers_of_a_group_are_bounded_in_bytes(void **state)
     assert_int_equal(fill_with_heavy_consumers(r, head), 35);
 }
 
+/* Tests the limit CONSUMER_PER_STREAM_MAX. */
+static void a_stream_has_a_limited_number_of_consumers(void **state)
+{
+    struct rig *r = *state;
+    char name[16];
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    for (int i = 1; i < CONSUMER_PER_STREAM_MAX; i++) {
+        (void)snprintf(name, sizeof(name), "%06d", i);
+        const struct consumer_config config = worker(name, "");
+        add_put(r, &config);
+        if (i % 100 == 0 || i == CONSUMER_PER_STREAM_MAX - 1) {
+            run_steps(r, UINT32_MAX);
+        }
+    }
+    assert_int_equal(put_many(r, "last", "s", 0, 1), CONSUMER_CREATED);
+    assert_int_equal(put_many(r, "more", "s", 0, 1), CONSUMER_TOO_MANY);
+}
+
+/* Tests the limit CONSUMER_PENDING_MAX. */
+static void unacknowledged_messages_are_limited_without_max_ack_pending(void **state)
+{
+    struct rig *r = *state;
+    const struct consumer_op pull = {
+        .kind = CONSUMER_OP_DELIVER, .name = NAME, .count = CONSUMER_BATCH_MAX};
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    assert_int_equal(put_many(r, "c", "s", 0, 0), CONSUMER_CREATED);
+    publish_subjects(r, CONSUMER_PENDING_MAX + 1, 1);
+    for (int i = 0; i < CONSUMER_PENDING_MAX / CONSUMER_BATCH_MAX; i++) {
+        assert_int_equal(rig_do(r, &pull).value, CONSUMER_STOP_COUNT);
+    }
+    assert_int_equal(rig_do(r, &pull).value, CONSUMER_STOP_PENDING);
+    assert_int_equal(rig_look(r, NAME).ack_pending, CONSUMER_PENDING_MAX);
+}
+
+static enum err count_level_4_row(void *context, struct bytes key, struct bytes value)
+{
+    *(int *)context += consumer_row_needs_level_4(TABLE_CONSUMERS, key, value);
+    return ERR_OK;
+}
+
+static void only_a_consumer_with_long_lists_needs_level_4_to_be_restored(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    for (int more = 0; more < 2; more++) {
+        int rows = 0;
+        struct consumer_config config = worker("backoff", "");
+        config.backoff_count = (uint32_t)(CONSUMER_BACKOFF_LEVEL_3 + more);
+        (void)rig_put(r, &config);
+        (void)put_many(r, "filters", "s", 0, CONSUMER_FILTERS_LEVEL_3 + more);
+        assert_int_equal(
+            table_each(&r->txn, TABLE_CONSUMERS, (struct bytes){0}, count_level_4_row, &rows),
+            ERR_OK);
+        assert_int_equal(rows, 2 * more);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -376,6 +433,9 @@ int main(void)
         RIG_TEST(a_worker_is_compared_with_a_limited_number_of_filters),
         RIG_TEST(publishes_that_must_ask_everybody_are_refused_in_the_end),
         RIG_TEST(the_consumers_of_a_group_are_bounded_in_bytes),
+        RIG_TEST(a_stream_has_a_limited_number_of_consumers),
+        RIG_TEST(unacknowledged_messages_are_limited_without_max_ack_pending),
+        RIG_TEST(only_a_consumer_with_long_lists_needs_level_4_to_be_restored),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
