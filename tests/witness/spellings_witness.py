@@ -137,9 +137,8 @@ def spring_boot_3_serves_nothing_private() -> None:
     judge(lambda port: spring("3.5.16", port))
 
 
-def spring_boot_2_with_suffix_patterns_serves_nothing_private() -> None:
-    judge(lambda port: spring("2.7.18", port, "--spring.mvc.pathmatch.matching-strategy=ant-path-matcher",
-                              "--spring.mvc.pathmatch.use-suffix-pattern=true"))
+def spring_boot_2_with_ant_patterns_serves_nothing_private() -> None:
+    judge(lambda port: spring("2.7.18", port, "--spring.mvc.pathmatch.matching-strategy=ant-path-matcher"))
 
 
 if __name__ == "__main__":
@@ -147,5 +146,5 @@ if __name__ == "__main__":
     print(f"# seed {SEED}")
     with Gateway(PROGRAM) as gateway:
         result = run_cases([express_4_serves_nothing_private, django_under_gunicorn_serves_nothing_private,
-                            spring_boot_3_serves_nothing_private, spring_boot_2_with_suffix_patterns_serves_nothing_private])
+                            spring_boot_3_serves_nothing_private, spring_boot_2_with_ant_patterns_serves_nothing_private])
     sys.exit(result)

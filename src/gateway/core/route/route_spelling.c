@@ -20,18 +20,6 @@ static bool has_suffix(struct bytes text, struct bytes suffix)
 
 /* ---- which changes affect a path ------------------------------------------------------------- */
 
-static bool is_asset_extension(struct bytes extension)
-{
-    static const char *const extensions[] = {"js",   "mjs", "css",  "map", "ico",  "svg",  "png",
-                                             "jpeg", "jpg", "webp", "gif", "woff", "woff2"};
-    for (size_t i = 0; i < COUNT_OF(extensions); i++) {
-        if (bytes_eq_nocase(extension, bytes_of_str(extensions[i]))) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static unsigned readings_of_dot(struct bytes path, size_t dot)
 {
     size_t end = dot + 1;
@@ -39,13 +27,7 @@ static unsigned readings_of_dot(struct bytes path, size_t dot)
         end++;
     }
     const struct bytes name = bytes_of(path.data, end);
-    if (end == dot + 1) {
-        return ROUTE_READ_TRIMMED | ROUTE_READ_MERGED;
-    }
-    if (end == path.len && is_asset_extension(bytes_from(name, dot + 1))) {
-        return ROUTE_READ_ASSET;
-    }
-    return (end == path.len || path.data[end] != '.' ? ROUTE_READ_FORMAT : 0U) |
+    return ROUTE_READ_FORMAT | (end == dot + 1 ? ROUTE_READ_TRIMMED | ROUTE_READ_MERGED : 0U) |
            (end < path.len && has_suffix(name, PHP) ? ROUTE_READ_SCRIPT : 0U) |
            (has_suffix(name, BYTES_LITERAL("index.php")) ? ROUTE_READ_INDEX_PHP : 0U);
 }
@@ -79,7 +61,7 @@ unsigned route_readings_of(struct bytes path)
             readings |= readings_of_escape(text_escape_at(path, i));
         }
     }
-    return (readings & ROUTE_READ_ASSET) != 0 ? readings & ~(unsigned)ROUTE_READ_FORMAT : readings;
+    return readings;
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -222,7 +204,7 @@ struct bytes route_path_read(struct bytes path, unsigned reading, uint8_t *dest)
     while (len > 0 && dest[len - 1] == '/') {
         len--;
     }
-    const bool has_format = (reading & (ROUTE_READ_FORMAT | ROUTE_READ_ASSET)) != 0;
+    const bool has_format = (reading & ROUTE_READ_FORMAT) != 0;
     return has_format ? without_extension(bytes_of(dest, len)) : bytes_of(dest, len);
 }
 

@@ -210,8 +210,7 @@ static bool is_winner_within(const struct search *search, const struct route_are
 {
     return route_area_covers(protected_area, own) &&
            (!route_place_has_pattern(search->winner->place) ||
-            (search->reading & (ROUTE_READ_FORMAT | ROUTE_READ_ASSET)) != 0 ||
-            route_area_covers(own, &search->path));
+            (search->reading & ROUTE_READ_FORMAT) != 0 || route_area_covers(own, &search->path));
 }
 
 static void search_area(const struct search *search, const struct guard_area *entry)
@@ -219,11 +218,6 @@ static void search_area(const struct search *search, const struct guard_area *en
     const struct traffic_match *winner = search->winner;
     const struct pattern_areas *areas = guard_areas_of(search->index, winner);
     const struct route_area *own = search->is_inner ? &areas->inner : &areas->outer;
-    /* Many public pages load /app.js beside a protected /app/ directory. */
-    if ((search->reading & ROUTE_READ_ASSET) != 0 && entry->area.tail != ROUTE_TAIL_NOTHING &&
-        are_reads(possible_methods(search->request))) {
-        return;
-    }
     const bool is_within = is_winner_within(search, own, &entry->area);
     if (is_within && (search->is_inner || winner->rule->route.is_public ||
                       !route_area_covers(own, &entry->area))) {

@@ -162,8 +162,9 @@ static void find_resource(const struct backend *backend, const char *path, char 
     len -= backend->ignores_final_newline && resource[len - 1] == '\n' ? 1 : 0;
     len -= (backend->ignores_final_slash || len == 1) && resource[len - 1] == '/' ? 1 : 0;
     resource[len] = '\0';
-    if (backend->has_formats && ends_with(resource, ".json")) {
-        resource[len - strlen(".json")] = '\0';
+    char *dot = strrchr(resource, '.');
+    if (backend->has_formats && dot != NULL && dot[-1] != '/' && strchr(dot, '/') == NULL) {
+        *dot = '\0';
     }
     char *script = backend->runs_php ? strstr(resource, ".php/") : NULL;
     if (script != NULL && strncmp(resource, "/index.php/", strlen("/index.php/")) == 0) {
@@ -274,24 +275,29 @@ static bool host_has(const char *pattern, const char *host)
 }
 
 /* True if the operator has opened `resource` by the route, whose paths are `opened`. */
-static bool is_exception(size_t opened, size_t protected_paths, const char *resource)
+static bool is_exception(const struct backend *backend, size_t opened, size_t protected_paths,
+                         const char *resource)
 {
     const char *pattern = known.texts[opened];
     const char *star = strchr(pattern, '*');
+    char with_format[2 * TEXT_MAX];
+    FORMAT(with_format, "%s%s", resource, star != NULL && backend->has_formats ? star + 1 : "");
     return is_subset(opened, protected_paths) &&
-           (star == NULL || star[1] == '\0' || pattern_has(pattern, resource));
+           (star == NULL || star[1] == '\0' || pattern_has(pattern, resource) ||
+            (star[1] == '.' && pattern_has(pattern, with_format)));
 }
 
 /* True if `guard` protects what the back end makes of a request that the open route has won. */
-static bool is_protected(const struct model_route *guard, const struct model_route *open,
-                         const struct request *request, const char *const resources[2])
+static bool is_protected(const struct backend *backend, const struct model_route *guard,
+                         const struct model_route *open, const struct request *request,
+                         const char *const resources[2])
 {
     const bool is_same_service = strcmp(guard->service, open->service) == 0;
     if (guard->guard[0] != 'a' || (request->only_reads && strstr(guard->conditions, "POST"))) {
         return false;
     }
     if (is_same_service && pattern_has(known.texts[guard->inner], resources[1]) &&
-        !is_exception(open->inner, guard->inner, resources[1])) {
+        !is_exception(backend, open->inner, guard->inner, resources[1])) {
         return true;
     }
     if (!host_has(guard->host, request->host) ||
@@ -299,7 +305,7 @@ static bool is_protected(const struct model_route *guard, const struct model_rou
         return false;
     }
     const bool is_other_site = !is_same_service && !host_has(open->host, guard->host);
-    return !is_exception(open->outer, guard->outer, resources[0]) ||
+    return !is_exception(backend, open->outer, guard->outer, resources[0]) ||
            (is_subset(guard->outer, open->outer) && open->guard[0] != 'p' && !is_other_site);
 }
 
@@ -318,7 +324,7 @@ static const char *judge(const struct model *model, const struct request *reques
         find_resource(&BACKENDS[i], verdict->path, outer);
         find_resource(&BACKENDS[i], rewritten, inner);
         for (size_t k = 0; k < model->count; k++) {
-            if (is_protected(&model->routes[k], open, request, resources)) {
+            if (is_protected(&BACKENDS[i], &model->routes[k], open, request, resources)) {
                 return BACKENDS[i].name;
             }
         }

@@ -71,7 +71,7 @@ static void other_spellings_of_a_protected_path_inherit_its_guard(void **state)
            {"GET http://h/Admin/users", "g"},       {"GET http://h/metrics/", "g"},
            {"GET http://h/METRICS//", "g"},         {"GET http://h/metrics%0A", "g"},
            {"GET http://h/admin./x", "g"},          {"GET http://h/admin.json", "g"},
-           {"GET http://h/metrics.css", "g"},       {"POST http://h/admin.css", "g"},
+           {"GET http://h/metrics.css", "g"},       {"GET http://h/admin.css", "g"},
            {"GET http://h/metrics/index.html", "g"}, {"GET http://h/login.php/x", "g"},
            {"GET http://h/index.php/admin", "g"},   {"GET http://h/%C3%9Cber", "g"},
            {"GET http://h/adm%C4%B1n", "g"},        {"GET http://h/a", "g"},
@@ -85,7 +85,7 @@ static void similar_public_paths_stay_open(void **state)
     (void)state;
     EXPECT(SITE "{id: g, match: [/admin/*, /metrics], to: app, auth: p}",
            {"GET http://h/administrator", "open"}, {"GET http://h/admin-guide", "open"},
-           {"GET http://h/admin.css", "open"},     {"GET http://h/metrics/x", "open"},
+           {"GET http://h/admin.1f.js", "open"},   {"GET http://h/metrics/x", "open"},
            {"GET http://h/blog/Admin", "open"},    {"GET http://h/admin%20x", "open"},
            {"GET http://h/img/https://a.example/b%20c%2Fd.html;e", "open"});
 }
@@ -101,6 +101,8 @@ static void a_narrower_route_is_an_exception_for_its_own_paths_only(void **state
            {"GET http://h/hooks/secret", "deep"}, {"GET http://h/Hooks/a", "g"});
     EXPECT("{id: g, match: /*.pdf, to: app, auth: p}, {match: /docs/*, to: app}",
            {"GET http://h/docs/a.pdf", "g"}, {"GET http://h/docs/a.txt", "open"});
+    EXPECT(SITE "{id: g, match: /app/*, to: app, auth: p}, {match: /app.js, to: app}",
+           {"GET http://h/app.js", "open"}, {"GET http://h/app.json", "g"});
 }
 
 static void conditions_do_not_limit_what_a_guard_protects(void **state)
