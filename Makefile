@@ -19,7 +19,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
 	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -76,6 +76,7 @@ help:
 	@echo 'make guard-property   no request without credentials reaches a protected resource, in TABLES=1000000 random route tables'
 	@echo 'make witness-spellings   Express, Django and Spring MVC judge which spellings of a path reach a protected resource'
 	@echo 'make witness-oidc   the gateway verifies tokens of oidc-provider, through an outage and a key rotation'
+	@echo 'make witness-oauth2-proxy   a browser logs in with the oauth2-proxy recipe of the authentication guide'
 	@echo 'make bench-auth   CPU time of a request with a known token, on a protected and on an open route'
 	@echo 'make witness-login witness-logql   the command line of Consul logs in here and at Consul; its auth methods are imported'
 	@echo 'make witness-logql CHECKOUTS="../loki ../prometheus"   their scripted evaluations are run against our query engine'
@@ -280,6 +281,12 @@ witness-oidc: $(MESON_BUILD)
 	ninja -C build flotilla
 	npm install --no-audit --no-fund --ignore-scripts --prefix build/oidc oidc-provider@8.8.1
 	NODE_PATH=build/oidc/node_modules python3 tests/witness/oidc_witness.py build/flotilla
+
+witness-oauth2-proxy: $(MESON_BUILD)
+	ninja -C build flotilla
+	micromamba create -y -q -p build/oauth2-proxy -c conda-forge oauth2-proxy=7.15.1
+	npm install --no-audit --no-fund --ignore-scripts --prefix build/oidc oidc-provider@8.8.1
+	NODE_PATH=build/oidc/node_modules python3 tests/witness/oauth2_proxy_witness.py build/flotilla build/oauth2-proxy/bin/oauth2-proxy
 
 bench-auth: $(MESON_BUILD)
 	tools/bootstrap --bench

@@ -29,6 +29,13 @@ static size_t read_address(struct bytes text, uint8_t dest[16])
     return inet_pton(AF_INET6, copy, dest) == 1 ? 128 : 0;
 }
 
+static bool is_mapped(struct bytes text)
+{
+    struct in6_addr address;
+    return read_address(bytes_of(text.data, bytes_find(text, '/')), address.s6_addr) == 128 &&
+           IN6_IS_ADDR_V4MAPPED(&address);
+}
+
 static bool bit_of(const uint8_t address[16], size_t bit)
 {
     return (address[bit / 8] & 0x80 >> bit % 8) != 0;
@@ -59,7 +66,13 @@ static void read_as_network(struct bytes network, struct bytes ip)
         inside = bit_of(base, bit) == bit_of(address, bit);
     }
     const struct shape_item item = {.name = network};
-    CHECK(inside == route_networks_have(&(struct shape_list){&item, 1}, ip));
+    struct ip_set set;
+    struct arena arena;
+    arena_init(&arena, 4096, ARENA_MAX);
+    CHECK_OK(route_networks_compile(&(struct shape_list){&item, 1}, &arena, &set));
+    /* An IPv4-mapped address counts as the IPv4 address, which the loop above does not model. */
+    CHECK(inside == route_networks_have(&set, ip) || is_mapped(network) || is_mapped(ip));
+    arena_done(&arena);
 }
 
 static void read_as_policy(struct bytes row)

@@ -1,1 +1,1 @@
-base_sources += files('map.c', 'hash.c')
+base_sources += files('map.c', 'hash.c', 'ip_set.c')

@@ -263,12 +263,7 @@ void rig_service(const char *name, const size_t *numbers, size_t count)
 
 /* --- the rig --- */
 
-static struct net_prefixes loopback(void)
-{
-    struct net_prefixes prefixes;
-    assert_int_equal(net_prefixes_parse(BYTES_LITERAL("127.0.0.0/8"), &prefixes), ERR_OK);
-    return prefixes;
-}
+#define LOOPBACK "127.0.0.0/8"
 
 static void open_edge(struct gateway_edge_cfg cfg, size_t endpoints)
 {
@@ -302,23 +297,21 @@ void rig_open_with(const struct gateway_limits *limits, size_t endpoints)
 
 void rig_open_behind_proxy(void)
 {
-    open_edge((struct gateway_edge_cfg){.proxies = loopback()}, 1);
+    open_edge((struct gateway_edge_cfg){.peers.proxies = LOOPBACK}, 1);
 }
 
 void rig_open_behind_tls(bool calls)
 {
-    struct gateway_edge_cfg cfg = {.tls_proxies = loopback()};
+    struct gateway_edge_cfg cfg = {.peers.tls_proxies = LOOPBACK};
     if (calls) {
-        cfg.callers = loopback();
+        cfg.peers.callers = LOOPBACK;
     }
     open_edge(cfg, 1);
 }
 
 void rig_open_behind_trusted(const char *networks)
 {
-    struct gateway_edge_cfg cfg = {.number = 0};
-    assert_int_equal(net_prefixes_parse(bytes_of_str(networks), &cfg.trusted), ERR_OK);
-    open_edge(cfg, 1);
+    open_edge((struct gateway_edge_cfg){.peers.trusted = networks}, 1);
 }
 
 void rig_open_learning(void)

@@ -29,7 +29,7 @@ PROGRAM = sys.argv[1] if len(sys.argv) > 1 else "build/flotilla"
 FILE = """
 auth:
   keys: {key: {keys: {ci: "sha256:%s"}}}
-  login: {forward: {service: login, headers: [Remote-User], timeout: 1m}}
+  login: {forward: {service: login, headers: [Remote-User], subject: Remote-Name, timeout: 1m}}
 services:
   app: {upstreams: "127.0.0.1:%d"}
   login: {upstreams: "127.0.0.1:%d"}
@@ -111,7 +111,8 @@ def a_path_that_a_service_could_read_as_a_protected_one_is_rejected():
 
 def forged_identities_are_removed_from_headers_and_trailers():
     forged = ("X-Auth-Subject: forged", "x-auth-subject: forged", "X_Auth_Subject: forged", "X.Auth.Subject: forged",
-              "Remote-User: forged", "Client-Cert: forged", "X-Client-Subject: forged")
+              "Remote-User: forged", "Client-Cert: forged", "X-Client-Subject: forged",
+              "Remote-Name: forged", "Remote.Name: forged", "X.Forwarded.For: forged", "X.Real.IP: forged")
     body = "3\r\nabc\r\n0\r\n" + "\r\n".join(forged) + "\r\nX-Sum: 1\r\n\r\n"
     app.take()
     for path, verified in (("/open", b""), ("/account", b"\r\nRemote-User: anna\r\n")):
@@ -129,6 +130,16 @@ def forged_identities_are_removed_from_headers_and_trailers():
         check(client.answer(stream)[0] == 200, "the request over HTTP/2")
     (seen,), _ = app.take()
     check(b"forged" not in seen and b"x-sum: 1" in seen, seen)
+
+
+def no_spelling_of_an_api_key_or_of_the_original_url_is_forwarded() -> None:
+    app.take()
+    body = "3\r\nabc\r\n0\r\nX-API-Key: forged\r\n\r\n"
+    check(status_of(request("/account/admin", "X-API-Key: right", "X.API.Key: forged", "Transfer-Encoding: chunked", method="POST",
+                            body=body)) == 200, "the key is accepted")
+    check(not any(b"forged" in seen for seen in app.take()[0]), "the service got an unverified key")
+    check("forged" not in (seen := call("Keys", x_api_key="forged", **{"x-api-key": "right"})), seen)
+    check(status_of(request("/account", "X.Forwarded.Uri: forged")) == 200 and b"forged" not in (asked := login.take()[0][-1]), asked)
 
 
 def grpc_metadata_with_underscores_cannot_imitate_a_header():
@@ -188,6 +199,7 @@ def clients_may_leave_and_policies_may_change_during_a_check():
 
 CASES = [other_spellings_of_a_protected_url_reach_no_service_mirror_or_fallback, a_path_that_a_service_could_read_as_a_protected_one_is_rejected,
          forged_identities_are_removed_from_headers_and_trailers, grpc_metadata_with_underscores_cannot_imitate_a_header,
+         no_spelling_of_an_api_key_or_of_the_original_url_is_forwarded,
          rejected_grpc_calls_are_unauthenticated_or_denied, cookies_of_the_forward_auth_service_reach_only_the_client,
          a_websocket_opens_after_forward_auth, clients_may_leave_and_policies_may_change_during_a_check]
 

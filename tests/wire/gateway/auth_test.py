@@ -151,6 +151,57 @@ def keys_rotate_and_outlast_an_outage_of_the_issuer():
     expect(get(token=old), 401, "token_invalid")
 
 
+def a_token_without_an_audience_is_judged_by_its_client_id() -> None:
+    issuer = Issuer()
+    apply(f"{{users: {{jwt: {{issuer: '{issuer.url}', audience: api}}}}}}")
+    expect(get(token=issuer.token(aud=None, client_id="api")), 200)
+    for claims in ({"aud": None}, {"aud": None, "client_id": "other"}, {"aud": "other", "client_id": "api"}):
+        expect(get(token=issuer.token(**claims)), 401, "token_invalid")
+
+
+def each_issuer_has_its_own_keys_and_audience() -> None:
+    old, new = Issuer(), Issuer()
+    apply(f"{{users: {{jwt: {{issuers: ['{old.url}', '{new.url}'], audience: api}}}}}}")
+    check("No changes" in cli("gateway", "apply", "-f", "-", given=cli("gateway")), "the printed file has the same policy")
+    for issuer, other in ((old, new), (new, old)):
+        expect(get(token=issuer.token()), 200)
+        expect(get(token=issuer.token(iss=other.url)), 401, "token_invalid")
+        expect(get(token=issuer.token(iss=None)), 401, "token_invalid")
+    apply(f"{{users: {{jwt: {{issuers: {{'{old.url}': {{}}, new: {{jwks: '{new.url}/keys', audience: shop}}}}, audience: api}}}}}}")
+    for token, status in ((old.token(), 200), (old.token(aud="shop"), 401), (new.token(iss="new", aud="shop"), 200), (new.token(iss="new"), 401)):
+        expect(get(token=token), status, "token_invalid" if status == 401 else None)
+
+
+def a_token_may_be_in_a_cookie_and_only_the_verified_one_is_forwarded() -> None:
+    apply("{users: {jwt: {secret: 'secret:shop/jwt', cookie: my_jwt}}}")
+    token = shared_token()
+    for cookies in (f"my_jwt={token}", f'a=1; my_jwt="{token}"; b=2'):
+        check(f"Cookie: {cookies}\r\n" in (seen := expect(get(headers={"Cookie": cookies}), 200).text()) and "Subject: alice" in seen, seen)
+    expect(get(headers={"Cookie": f"not_my_jwt={token}"}), 401, "credentials_missing")
+    expect(get(headers={"Cookie": f"my_jwt={token}x"}), 401, "token_invalid")
+    expect(get(token="forged", headers={"Cookie": f"my_jwt={token}"}), 401, "token_malformed")
+    for headers in ({"Cookie": f"a=1; my_jwt={token}; my_jwt=forged; MY.JWT=forged; b=2, my_jwt=forged"},
+                    {"Cookie": f"a=1; my_jwt={token}", "Authorization": "Token forged"},
+                    {"Cookie": "my_jwt=forged; a=1", "Authorization": f"Bearer {token}"}):
+        check("forged" not in (seen := expect(get(headers=headers), 200).text()) and token in seen and "Cookie: a=1" in seen, seen)
+
+
+def an_allowed_address_makes_each_method_optional() -> None:
+    hashed = subprocess.check_output(["htpasswd", "-nbBC", "4", "alice", "right"], text=True).strip().partition(":")[2]
+    issuer = Issuer()
+    for method, right, wrong, refusal in (
+            (f"basic: {{users: {{alice: '{hashed}'}}}}", "Basic YWxpY2U6cmlnaHQ=", "Basic YWxpY2U6d3Jvbmc=", 401),
+            (f"jwt: {{issuer: '{issuer.url}', audience: api, cookie: jwt}}", f"Bearer {issuer.token()}", f"Bearer {issuer.token('other')}", 401),
+            ("forward: {service: gone, headers: Authorization}", "", "Bearer forged", 503)):
+        apply(f"{{users: {{{method}, allow: 127.0.0.2, satisfy: any}}}}")
+        for headers in ({}, {"Authorization": wrong, "Cookie": "jwt=forged" if "jwt" in method else "a=1"}):
+            seen = expect(get(headers=headers, source="127.0.0.2"), 200).text()
+            check(not any(word in seen for word in ("Authorization", "Subject", "forged")), seen)
+            check(get(headers=headers, source="127.0.0.3").status == refusal, method)
+        for source in ("127.0.0.2", "127.0.0.3") if right else ():
+            check("X-Auth-Subject: alice" in expect(get(headers={"Authorization": right}, source=source), 200).text(), method)
+
+
 def a_cached_token_ends_with_its_expiry_or_its_secret():
     apply("{users: {jwt: {secret: 'secret:shop/new', leeway: 0s}}}")
     token = shared_token()
@@ -285,14 +336,16 @@ def a_service_file_names_a_policy_and_an_unknown_one_fails_closed():
     wait_until("the route is closed", lambda: outcome(get("/web", shared_token())) == (503, "auth_misconfigured"))
     check("auth_misconfigured" in cli("route", "explain", "GET", "http://shop.example/web", expected=1), "explain says why")
     check('does not define its authentication policy "users"' in (said := apply("{}", "{match: /unused, to: app}")), said)
-    said = apply(f"{{users: {SHARED_POLICY}}}", "{id: side, match: /side, to: web}")
-    check("route side reaches service web without" in said and "fleet:web" in said, said)
+    said = apply(f"{{users: {SHARED_POLICY}}}", "{id: side, match: shop.example/web/side, to: web}")
+    check("warning: route side " in said and "fleet:web" in said, said)
     wait_until("a token opens the route", lambda: get("/web", shared_token()).status == 200)
     expect(get("/web"), 401, "credentials_missing")
     check("Authentication: policy users (jwt)" in (said := cli("route", "explain", "GET", "http://shop.example/web")), said)
 
 
 CASES = [bad_tokens_are_rejected_with_a_status_and_a_reason, keys_rotate_and_outlast_an_outage_of_the_issuer,
+         a_token_without_an_audience_is_judged_by_its_client_id, each_issuer_has_its_own_keys_and_audience,
+         a_token_may_be_in_a_cookie_and_only_the_verified_one_is_forwarded, an_allowed_address_makes_each_method_optional,
          a_cached_token_ends_with_its_expiry_or_its_secret, clients_cannot_forge_identity_headers, a_client_certificate_reaches_the_service,
          api_keys_are_limited_and_logged_by_subject_and_never_shown, passwords_are_checked_against_bcrypt_hashes_and_secrets,
          forward_auth_decides_and_its_failure_is_a_rejection, allow_lists_admit_only_their_networks,

@@ -3,6 +3,8 @@ rows = {
   'wire_acme': {'timeout': 600},
   'wire_auth': {},
   'wire_auth_forgery': {},
+  'wire_auth_limits': {},
+  'wire_auth_peers': {},
   'wire_auth_upgrade': {'tags': ['released'], 'timeout': 1200},
   'wire_bodies': {},
   'wire_breaker': {},

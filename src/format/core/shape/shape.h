@@ -104,7 +104,7 @@ struct shape_field {
     uint32_t items;     /* maximum number of items in a TEXTS or MAP field */
     uint32_t was_items; /* if not 0, replaces `items` below SHAPE_LARGE_LEVEL */
     /* for a MAP of numbers, the default for a key written without a value; 0 if a value is
-     * required */
+     * required. In a MAP of PARTs, 1 gives such a key an empty row. */
     uint32_t alone;
     const char *const *names; /* allowed values of a CHOICE or SET; NULL-terminated */
     const struct shape *part;

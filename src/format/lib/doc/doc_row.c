@@ -332,7 +332,7 @@ static enum err put_lone_name(const struct shape_field *field, const struct doc 
     enum err err = put_blob(name, rules_of(field), to, note);
     struct writer w = writer_of(to);
     if (err == ERR_OK) {
-        write_varint(&w, field->alone);
+        write_varint(&w, field->of == SHAPE_PART ? 0 : field->alone); /* 0 is an empty row */
     }
     return err == ERR_OK ? w.err : err;
 }

@@ -19,8 +19,10 @@
 #include <jansson.h>
 
 enum {
-    JWT_TEXT_MAX = 16 * 1024,
-    JWT_KEYS_MAX = 16 /* maximum number of keys tried for one token */
+    JWT_TEXT_MAX = 64 * 1024, /* more than fits into the headers of a request */
+    /* Limit (count): Public keys that are tried for one JWT. Keys with another ID (kid) than the
+     * token's do not count. */
+    JWT_KEYS_MAX = 16
 };
 
 struct jwt {

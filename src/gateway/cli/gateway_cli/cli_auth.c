@@ -3,16 +3,25 @@
 
 #include <stdio.h>
 
-static void tell_networks(const json_t *of)
+static void print_list(const json_t *networks, const char *heading, const char *effect)
 {
-    const json_t *networks = json_object_get(of, "allow");
     for (size_t i = 0; i < json_array_size(networks); i++) {
-        (void)printf("%s%s", i == 0 ? "Allowed addresses: " : ", ",
+        (void)printf("%s%s", i == 0 ? heading : ", ",
                      json_string_value(json_array_get(networks, i)));
     }
     if (json_array_size(networks) > 0) {
-        (void)printf("; other clients are rejected with address_denied.\n");
+        (void)printf("; %s.\n", effect);
     }
+}
+
+static void tell_networks(const json_t *of)
+{
+    print_list(json_object_get(of, "deny"),
+               "Denied addresses: ", "these clients are rejected with address_denied");
+    print_list(json_object_get(of, "allow"), "Allowed addresses: ",
+               json_object_get(of, "satisfy") != NULL
+                   ? "only other clients need credentials"
+                   : "other clients are rejected with address_denied");
 }
 
 void cli_print_route_auth(const json_t *explained)

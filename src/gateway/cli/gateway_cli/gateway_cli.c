@@ -164,7 +164,11 @@ static const struct cli_names NAMES[] = {
                       "service's gateway limit"
 #define NEXT_RATE_LIMITED "retry after the time in Retry-After; flotilla gateway prints the "      \
                           "route's rate limit"
-#define NEXT_ADDRESS_DENIED "flotilla gateway prints the allow list; the access log shows the client's address"
+#define NEXT_ADDRESS_DENIED "flotilla gateway prints the allow and deny lists; the access log shows the client's address"
+#define NEXT_ADDRESS_UNKNOWN "check --gateway-trusted-proxies, or --gateway-proxies for the PROXY protocol and TCP ports"
+#define NEXT_CERTIFICATE_REQUIRED "connect with HTTPS and a client certificate, without a proxy that terminates TLS"
+#define NEXT_CERTIFICATE_INVALID "compare the certificate's issuer and dates with the policy that flotilla gateway prints"
+#define NEXT_MISDIRECTED "use the same name for the TLS connection and in the Host header"
 #define NEXT_RETRIES_SPENT FAILING
 #define NEXT_CONNECT_FAILED INSTANCE
 #define NEXT_CONNECT_TIMEOUT INSTANCE

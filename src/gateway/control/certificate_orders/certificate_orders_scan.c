@@ -9,7 +9,7 @@
 #include <stdlib.h>
 
 enum {
-    POLICY_ARENA_MAX = 1024 * 1024,
+    POLICY_ARENA_MAX = 64 * SHAPE_BYTES_MAX,
     HOSTS_MAX = TRAFFIC_ROUTES_MAX * ROUTE_MATCH_MAX * 2 /* deployed services have routes, too */
 };
 

@@ -7,9 +7,6 @@
 #include "text/url.h"
 
 enum {
-    NAME_MAX = 128,
-    URL_MAX = 1024,
-    AUTHORITIES_MAX = 16 * 1024,
     SHA256_DIGITS = 64
 };
 
@@ -57,14 +54,39 @@ static const char *authorities_fault(struct bytes text)
     return text.len > 0 ? NULL : "\"ca_pem\" must contain PEM certificates, not a file name";
 }
 
+/* Also rejects certificates that are truncated, or that YAML has folded into one line. */
+static const char *pem_blocks_fault(struct bytes text)
+{
+    const struct bytes begin = BYTES_LITERAL("-----BEGIN CERTIFICATE-----");
+    const char *fault = authorities_fault(text);
+    bool is_open = false;
+    for (; text.len > 0 && fault == NULL; text = bytes_from(text, 1)) {
+        if (text.data[0] == '-' && bytes_has_prefix(text, begin)) {
+            const struct bytes rest = bytes_from(text, begin.len);
+            if (is_open) {
+                break;
+            }
+            if (text_trim(bytes_of(rest.data, bytes_find(rest, '\n'))).len > 0) {
+                fault = "the certificate has lost its line breaks: write it below \"ca_pem: |\"";
+            }
+            is_open = true;
+        } else if (text.data[0] == '-' &&
+                   bytes_has_prefix(text, BYTES_LITERAL("-----END CERTIFICATE-----"))) {
+            is_open = false;
+        }
+    }
+    return fault == NULL && is_open ? "a certificate lacks its line -----END CERTIFICATE-----"
+                                    : fault;
+}
+
 static const char *header_name_fault(struct bytes name)
 {
-    return is_made_of(name, "-") && name.len <= NAME_MAX
+    return is_made_of(name, "-") && name.len <= AUTH_NAME_MAX
                ? NULL
                : "a header name must be 1 to 128 letters, digits and hyphens";
 }
 
-static const char *header_fault(struct bytes name)
+bool auth_header_is_managed(struct bytes name)
 {
     /* clang-format off */
     static const char *const managed[] = {
@@ -75,15 +97,35 @@ static const char *header_fault(struct bytes name)
     /* clang-format on */
     for (size_t i = 0; i < COUNT_OF(managed); i++) {
         if (bytes_eq_nocase(name, bytes_of_str(managed[i]))) {
-            return "the gateway manages this header: choose another name";
+            return true;
         }
     }
-    return header_name_fault(name);
+    return false;
+}
+
+static const char *header_fault(struct bytes name)
+{
+    return auth_header_is_managed(name) ? "the gateway manages this header: choose another name"
+                                        : header_name_fault(name);
+}
+
+/* RFC 6265 section 4.1.1. */
+static const char *cookie_fault(struct bytes name)
+{
+    return is_made_of(name, "!#$%&'*+-.^_`|~") && name.len <= AUTH_NAME_MAX
+               ? NULL
+               : "a cookie name must be 1 to 128 characters, without spaces or separators";
+}
+
+static const char *issuer_fault(struct bytes name)
+{
+    return name.len <= AUTH_TEXT_MAX ? word_fault(name)
+                                     : "an issuer must be at most 1024 bytes long";
 }
 
 static const char *subject_fault(struct bytes name)
 {
-    return is_made_of(name, "-_.@+") && name.len <= NAME_MAX
+    return is_made_of(name, "-_.@+") && name.len <= AUTH_NAME_MAX
                ? NULL
                : "a name must be 1 to 128 letters, digits and characters from - _ . @ +";
 }
@@ -128,44 +170,65 @@ static const char *password_fault(struct bytes text)
     .name = (key), .number = (field_number), .kind = SHAPE_##field_kind,                           \
     .at = offsetof(struct auth_##type, member)
 
-static const struct shape_field JWT_FIELDS[] = {
-    {FIELD(jwt, issuer, "issuer", 1, TEXT), .most = URL_MAX, .fault = word_fault},
-    {FIELD(jwt, jwks, "jwks", 2, TEXT), .most = URL_MAX, .fault = url_fault},
-    {FIELD(jwt, secret, "secret", 3, TEXT), .most = URL_MAX, .fault = secret_fault},
-    {FIELD(jwt, audience, "audience", 4, TEXTS), .items = ROUTE_ITEMS_MAX, .fault = word_fault},
-    {FIELD(jwt, scopes, "scopes", 5, TEXTS), .items = ROUTE_ITEMS_MAX, .fault = word_fault},
-    {FIELD(jwt, headers, "headers", 6, MAP), .of = SHAPE_TEXT, .items = AUTH_HEADERS_MAX,
-     .most = URL_MAX, .fault = header_fault, .text_fault = word_fault},
-    {FIELD(jwt, subject, "subject", 7, TEXT), .most = URL_MAX, .fault = word_fault},
-    {FIELD(jwt, leeway, "leeway", 8, TIME), .most = 600000},
-    {FIELD(jwt, authorities, "ca_pem", 9, TEXT), .most = AUTHORITIES_MAX,
+static const char *const SATISFY_NAMES[] = {"all", "any", NULL};
+
+static const struct shape_field ISSUER_FIELDS[] = {
+    {FIELD(issuer, jwks, "jwks", 1, TEXT), .most = AUTH_TEXT_MAX, .fault = url_fault},
+    {FIELD(issuer, audience, "audience", 2, TEXTS), .items = AUTH_VALUES_MAX, .fault = word_fault},
+    {FIELD(issuer, authorities, "ca_pem", 3, TEXT), .most = AUTH_AUTHORITIES_MAX,
      .fault = authorities_fault},
+};
+static const struct shape ISSUER = SHAPE_OF(ISSUER_FIELDS);
+
+static const struct shape_field JWT_FIELDS[] = {
+    {FIELD(jwt, issuer, "issuer", 1, TEXT), .most = AUTH_TEXT_MAX, .fault = word_fault},
+    {FIELD(jwt, jwks, "jwks", 2, TEXT), .most = AUTH_TEXT_MAX, .fault = url_fault},
+    {FIELD(jwt, secret, "secret", 3, TEXT), .most = AUTH_TEXT_MAX, .fault = secret_fault},
+    {FIELD(jwt, audience, "audience", 4, TEXTS), .items = AUTH_VALUES_MAX, .was_items = 16,
+     .fault = word_fault},
+    {FIELD(jwt, scopes, "scopes", 5, TEXTS), .items = AUTH_VALUES_MAX, .was_items = 16,
+     .fault = word_fault},
+    {FIELD(jwt, headers, "headers", 6, MAP), .of = SHAPE_TEXT, .items = AUTH_HEADERS_MAX,
+     .was_items = 16, .most = AUTH_TEXT_MAX, .fault = header_fault, .text_fault = word_fault},
+    {FIELD(jwt, subject, "subject", 7, TEXT), .most = AUTH_TEXT_MAX, .fault = word_fault},
+    {FIELD(jwt, leeway, "leeway", 8, TIME), .most = 600000},
+    {FIELD(jwt, authorities, "ca_pem", 9, TEXT), .most = AUTH_AUTHORITIES_MAX, .was_most = 16384,
+     .fault = authorities_fault},
+    {FIELD(jwt, issuers, "issuers", 10, MAP), .level = 4, .of = SHAPE_PART, .part = &ISSUER,
+     .items = AUTH_ISSUERS_MAX, .alone = 1, .form = SHAPE_CASED, .fault = issuer_fault},
+    {FIELD(jwt, cookie, "cookie", 11, TEXT), .level = 4, .fault = cookie_fault},
 };
 static const struct shape JWT = SHAPE_OF(JWT_FIELDS);
 
 static const struct shape_field KEY_FIELDS[] = {
     {FIELD(credentials, header, "header", 1, TEXT), .fault = header_fault},
     {FIELD(credentials, list, "keys", 2, MAP), .of = SHAPE_TEXT, .items = AUTH_CREDENTIALS_MAX,
-     .most = URL_MAX, .fault = subject_fault, .text_fault = key_fault},
+     .was_items = 256, .most = AUTH_TEXT_MAX, .fault = subject_fault, .text_fault = key_fault},
 };
 static const struct shape KEY = SHAPE_OF(KEY_FIELDS);
 
 static const struct shape_field BASIC_FIELDS[] = {
     {FIELD(credentials, list, "users", 1, MAP), .of = SHAPE_TEXT, .items = AUTH_CREDENTIALS_MAX,
-     .most = URL_MAX, .fault = subject_fault, .text_fault = password_fault},
+     .was_items = 256, .most = AUTH_TEXT_MAX, .fault = subject_fault, .text_fault = password_fault},
 };
 static const struct shape BASIC = SHAPE_OF(BASIC_FIELDS);
 
 static const struct shape_field FORWARD_FIELDS[] = {
     {FIELD(forward, service, "service", 1, TEXT), .form = SHAPE_LOWER,
      .fault = route_service_fault},
-    {FIELD(forward, path, "path", 2, TEXT), .most = URL_MAX, .fault = path_fault},
-    {FIELD(forward, headers, "headers", 3, TEXTS), .items = AUTH_HEADERS_MAX,
+    {FIELD(forward, path, "path", 2, TEXT), .most = AUTH_TEXT_MAX, .fault = path_fault},
+    {FIELD(forward, headers, "headers", 3, TEXTS), .items = AUTH_HEADERS_MAX, .was_items = 16,
      .fault = header_fault},
     {FIELD(forward, subject, "subject", 4, TEXT), .fault = header_name_fault},
     {FIELD(forward, timeout, "timeout", 5, TIME), .least = 1, .most = 60000},
 };
 static const struct shape FORWARD = SHAPE_OF(FORWARD_FIELDS);
+
+static const struct shape_field CERTIFICATE_FIELDS[] = {
+    {FIELD(certificate, authorities, "ca_pem", 1, TEXT), .most = AUTH_AUTHORITIES_MAX,
+     .fault = pem_blocks_fault},
+};
+static const struct shape CERTIFICATE = SHAPE_OF(CERTIFICATE_FIELDS);
 
 static const struct shape_field FIELDS[] = {
     {FIELD(policy, jwt, "jwt", 1, PART), .part = &JWT,
@@ -176,8 +239,13 @@ static const struct shape_field FIELDS[] = {
      .given = offsetof(struct auth_policy, basic.given)},
     {FIELD(policy, forward, "forward", 4, PART), .part = &FORWARD,
      .given = offsetof(struct auth_policy, forward.given)},
-    {FIELD(policy, allow, "allow", 5, TEXTS), .items = ROUTE_NETWORKS_MAX, .least = 1,
+    {FIELD(policy, allow, "allow", 5, TEXTS), .items = ROUTE_NETWORKS_MAX,
+     .was_items = ROUTE_NETWORKS_WAS_MAX, .least = 1, .fault = route_network_fault},
+    {FIELD(policy, certificate, "client_certificate", 6, PART), .level = 4, .part = &CERTIFICATE,
+     .given = offsetof(struct auth_policy, certificate.given)},
+    {FIELD(policy, deny, "deny", 7, TEXTS), .level = 4, .items = ROUTE_NETWORKS_MAX,
      .fault = route_network_fault},
+    {FIELD(policy, satisfy, "satisfy", 8, CHOICE), .level = 4, .names = SATISFY_NAMES},
 };
 /* clang-format on */
 
@@ -185,7 +253,8 @@ const struct shape AUTH_POLICY_SHAPE = SHAPE_OF(FIELDS);
 
 const char *auth_kind_name(enum auth_kind kind)
 {
-    static const char *const names[] = {"allow", "jwt", "key", "basic", "forward"};
+    static const char *const names[] = {"allow", "jwt",     "key",
+                                        "basic", "forward", "client_certificate"};
     return names[kind];
 }
 
@@ -199,26 +268,70 @@ bool auth_policy_lacks_secret(const struct auth_policy *policy)
     return policy->jwt.secret.len > 0 && policy->hmac_key.len < AUTH_HMAC_KEY_MIN;
 }
 
-static const char *jwt_fault(const struct auth_jwt *jwt)
+/* Sets the accepted issuers. */
+static enum err load_issuers(struct auth_jwt *jwt, struct arena *arena)
+{
+    const uint32_t count = jwt->issuers.count > 0 ? jwt->issuers.count : 1;
+    struct auth_issuer *accepted = arena_alloc(arena, count * sizeof(*accepted));
+    if (accepted == NULL) {
+        return ERR_FULL;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        accepted[i] = (struct auth_issuer){jwt->issuer, jwt->jwks, jwt->authorities, jwt->audience};
+        if (jwt->issuers.count > 0) {
+            accepted[i].name = jwt->issuers.at[i].name;
+            TRY(shape_load(&ISSUER, jwt->issuers.at[i].text, arena, &accepted[i]));
+        }
+    }
+    jwt->accepted = accepted;
+    jwt->accepted_count = count;
+    return ERR_OK;
+}
+
+static const char *accepted_fault(const struct auth_jwt *jwt, const struct auth_issuer *issuer)
 {
     if (jwt->secret.len > 0) {
         /* RFC 8725 section 2.1: a public key must never serve as an HMAC key. */
-        return jwt->jwks.len > 0 || jwt->authorities.len > 0
+        return issuer->jwks.len > 0 || issuer->authorities.len > 0
                    ? "\"jwt\" with \"secret\" cannot have \"jwks\" or \"ca_pem\""
                    : NULL;
     }
-    if (jwt->issuer.len == 0 || jwt->audience.count == 0) {
-        return "\"jwt\" requires \"issuer\" and \"audience\", or \"secret\"";
+    if (issuer->name.len == 0 || issuer->audience.count == 0) {
+        return "\"jwt\" requires \"issuer\" and \"audience\", or \"secret\". For tokens without "
+               "\"aud\", the audience is their \"client_id\"";
     }
-    return jwt->jwks.len == 0 && url_fault(jwt->issuer) != NULL
+    return issuer->jwks.len == 0 && url_fault(issuer->name) != NULL
                ? "OIDC discovery requires a URL as \"issuer\": correct it, or set \"jwks\""
                : NULL;
 }
 
+static const char *jwt_fault(const struct auth_jwt *jwt)
+{
+    const char *fault = jwt->issuer.len > 0 && jwt->issuers.count > 0
+                            ? "\"jwt\" has both \"issuer\" and \"issuers\": list all in \"issuers\""
+                            : NULL;
+    for (uint32_t i = 0; i < jwt->accepted_count && fault == NULL; i++) {
+        fault = accepted_fault(jwt, &jwt->accepted[i]);
+    }
+    for (uint32_t i = 0; i < jwt->headers.count && jwt->cookie.len > 0; i++) {
+        if (bytes_eq_nocase(jwt->headers.at[i].name, BYTES_LITERAL("Cookie"))) {
+            return "\"jwt\" with \"cookie\" cannot set the header Cookie";
+        }
+    }
+    return fault;
+}
+
 static const char *fault_of(const struct auth_policy *policy)
 {
-    if (policy->jwt.given + policy->key.given + policy->basic.given + policy->forward.given > 1) {
-        return "a policy can have only one of \"jwt\", \"key\", \"basic\" and \"forward\"";
+    const int methods = policy->jwt.given + policy->key.given + policy->basic.given +
+                        policy->forward.given + policy->certificate.given;
+    if (methods > 1) {
+        return "a policy can have only one of \"jwt\", \"key\", \"basic\", \"forward\" and "
+               "\"client_certificate\"";
+    }
+    if (policy->satisfy == AUTH_SATISFY_ANY && (methods == 0 || policy->allow.count == 0)) {
+        return "\"satisfy: any\" requires both \"allow\" and a method such as \"basic\" in the "
+               "policy";
     }
     switch (policy->kind) {
     case AUTH_JWT:
@@ -229,12 +342,31 @@ static const char *fault_of(const struct auth_policy *policy)
         return policy->basic.list.count == 0 ? "\"basic\" requires \"users\"" : NULL;
     case AUTH_FORWARD:
         return policy->forward.service.len == 0 ? "\"forward\" requires \"service\"" : NULL;
+    case AUTH_CERTIFICATE:
+        return policy->certificate.authorities.len == 0
+                   ? "\"client_certificate\" requires \"ca_pem\""
+                   : NULL;
     case AUTH_NONE:
         break;
     }
-    return policy->allow.count == 0
-               ? "a policy requires \"jwt\", \"key\", \"basic\", \"forward\" or \"allow\""
+    return policy->allow.count + policy->deny.count == 0
+               ? "a policy requires \"jwt\", \"key\", \"basic\", \"forward\", "
+                 "\"client_certificate\", \"allow\" or \"deny\""
                : NULL;
+}
+
+static enum err decode(struct bytes fields, struct arena *arena, struct auth_policy *policy)
+{
+    TRY(shape_load(&AUTH_POLICY_SHAPE, fields, arena, policy));
+    TRY(route_networks_compile(&policy->allow, arena, &policy->allowed));
+    TRY(route_networks_compile(&policy->deny, arena, &policy->denied));
+    policy->kind = policy->jwt.given           ? AUTH_JWT
+                   : policy->key.given         ? AUTH_KEY
+                   : policy->basic.given       ? AUTH_BASIC
+                   : policy->forward.given     ? AUTH_FORWARD
+                   : policy->certificate.given ? AUTH_CERTIFICATE
+                                               : AUTH_NONE;
+    return policy->jwt.given ? load_issuers(&policy->jwt, arena) : ERR_OK;
 }
 
 enum err auth_policy_load(struct bytes fields, struct arena *arena, struct auth_policy *ret_policy,
@@ -245,14 +377,10 @@ enum err auth_policy_load(struct bytes fields, struct arena *arena, struct auth_
         .key = {.header = BYTES_LITERAL("X-API-Key")},
         .forward = {.path = BYTES_LITERAL("/"), .timeout = CLK_S(5)},
     };
-    enum err err = shape_load(&AUTH_POLICY_SHAPE, fields, arena, &policy);
-    policy.kind = policy.jwt.given       ? AUTH_JWT
-                  : policy.key.given     ? AUTH_KEY
-                  : policy.basic.given   ? AUTH_BASIC
-                  : policy.forward.given ? AUTH_FORWARD
-                                         : AUTH_NONE;
-    const char *fault =
-        err == ERR_OK ? fault_of(&policy) : "the authentication policy is malformed";
+    const enum err err = decode(fields, arena, &policy);
+    const char *fault = err == ERR_OK     ? fault_of(&policy)
+                        : err == ERR_FULL ? "the authentication policies are too large"
+                                          : "the authentication policy is malformed";
     if (fault != NULL) {
         *ret_reason = fault;
         return err == ERR_FULL ? ERR_FULL : ERR_BAD_INPUT;

@@ -11,9 +11,13 @@ struct auth_opened {
     uint8_t value[];
 };
 
-static const char *const BUILT_IN[] = {AUTH_SUBJECT_HEADER, AUTH_CERTIFICATE_HEADER,
-                                       AUTH_CERTIFICATE_HEADER "-Chain",
-                                       AUTH_CERTIFICATE_SUBJECT_HEADER};
+/* clang-format off */
+static const char *const BUILT_IN[] = {
+    AUTH_SUBJECT_HEADER, AUTH_CERTIFICATE_HEADER, (AUTH_CERTIFICATE_HEADER "-Chain"),
+    AUTH_CERTIFICATE_SUBJECT_HEADER, "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto",
+    "X-Real-IP"};
+
+/* clang-format on */
 
 /* ---- reserved headers ------------------------------------------------------------------------ */
 
@@ -23,31 +27,81 @@ static uint8_t fold(uint8_t c)
     return lower >= 'a' && lower <= 'z' ? lower : text_is_digit(c) ? c : '-';
 }
 
-bool auth_set_lists(const struct auth_set *set, struct bytes name)
+bool auth_names_match(struct bytes a, struct bytes b)
 {
-    for (uint32_t i = 0; i < set->reserved_count; i++) {
-        const struct bytes known = set->reserved[i];
-        size_t same = 0;
-        while (known.len == name.len && same < name.len &&
-               fold(known.data[same]) == fold(name.data[same])) {
-            same++;
-        }
-        if (same == known.len) {
-            return true;
+    bool same = a.len == b.len;
+    for (size_t i = 0; same && i < a.len; i++) {
+        same = fold(a.data[i]) == fold(b.data[i]);
+    }
+    return same;
+}
+
+/* Returns the slot that has `name`, or the empty slot for it. Only operators add names, so the hash
+ * need not resist collisions. */
+static struct bytes *slot_of(const struct auth_set *set, struct bytes name)
+{
+    size_t slot = 0;
+    for (size_t i = 0; i < name.len; i++) {
+        slot = slot * 31 + fold(name.data[i]);
+    }
+    for (slot = hash_u64(slot);; slot++) {
+        struct bytes *known = &set->reserved[slot & (set->reserved_slots - 1)];
+        if (known->len == 0 || auth_names_match(*known, name)) {
+            return known;
         }
     }
-    return false;
+}
+
+bool auth_set_lists(const struct auth_set *set, struct bytes name)
+{
+    return slot_of(set, name)->len > 0;
 }
 
 /* Authorization and Cookie belong to clients on other routes. A policy that sets one of them
  * replaces it on its own routes only. */
 static void reserve(struct auth_set *set, struct bytes name)
 {
-    if (!auth_set_lists(set, name) && !bytes_eq_nocase(name, BYTES_LITERAL("Authorization")) &&
-        !bytes_eq_nocase(name, BYTES_LITERAL("Cookie"))) {
-        set->reserved[set->reserved_count++] = name;
-        set->reserved_lengths |= UINT64_C(1) << (name.len % 64);
+    if (bytes_eq_nocase(name, BYTES_LITERAL("Authorization")) ||
+        bytes_eq_nocase(name, BYTES_LITERAL("Cookie"))) {
+        return;
     }
+    *slot_of(set, name) = name;
+    for (size_t i = 0; i < COUNT_OF(set->reserved_filter); i++) {
+        if (i == name.data[0] % 32 || name.data[0] == '-') {
+            set->reserved_filter[i] |= UINT64_C(1) << (name.len % 64);
+        }
+    }
+}
+
+static enum err reserve_all(struct auth_set *set, struct arena *arena)
+{
+    size_t names = COUNT_OF(BUILT_IN);
+    for (uint32_t i = 0; i < set->count; i++) {
+        names += auth_policy_headers(&set->policies[i])->count + 1;
+    }
+    set->reserved_slots = 1;
+    while (set->reserved_slots < 2 * names) {
+        set->reserved_slots *= 2;
+    }
+    set->reserved = arena_alloc(arena, set->reserved_slots * sizeof(*set->reserved));
+    if (set->reserved == NULL) {
+        return ERR_FULL;
+    }
+    memset(set->reserved, 0, set->reserved_slots * sizeof(*set->reserved));
+    for (size_t i = 0; i < COUNT_OF(BUILT_IN); i++) {
+        reserve(set, bytes_of_str(BUILT_IN[i]));
+    }
+    for (uint32_t i = 0; i < set->count; i++) {
+        const struct shape_list *headers = auth_policy_headers(&set->policies[i]);
+        const struct bytes subject = set->policies[i].forward.subject;
+        for (uint32_t k = 0; k < headers->count; k++) {
+            reserve(set, headers->at[k].name);
+        }
+        if (subject.len > 0 && !auth_header_is_managed(subject)) {
+            reserve(set, subject);
+        }
+    }
+    return ERR_OK;
 }
 
 /* ---- policies -------------------------------------------------------------------------------- */
@@ -55,26 +109,17 @@ static void reserve(struct auth_set *set, struct bytes name)
 enum err auth_set_build(const struct shape_list *rows, struct arena *arena,
                         struct auth_set *ret_set, const char **ret_reason)
 {
-    const size_t names = COUNT_OF(BUILT_IN) + (size_t)rows->count * AUTH_HEADERS_MAX;
     struct auth_set set = {.policies = arena_alloc(arena, rows->count * sizeof(*set.policies) + 1),
-                           .count = rows->count,
-                           .reserved = arena_alloc(arena, names * sizeof(*set.reserved))};
-    if (set.policies == NULL || set.reserved == NULL) {
-        *ret_reason = "the authentication policies are too large";
-        return ERR_FULL;
-    }
-    for (size_t i = 0; i < COUNT_OF(BUILT_IN); i++) {
-        reserve(&set, bytes_of_str(BUILT_IN[i]));
-    }
-    for (uint32_t i = 0; i < rows->count; i++) {
+                           .count = rows->count};
+    for (uint32_t i = 0; i < rows->count && set.policies != NULL; i++) {
         struct auth_policy *policy = &set.policies[i];
         TRY(auth_policy_load(rows->at[i].text, arena, policy, ret_reason));
         policy->name = rows->at[i].name;
         policy->digest = hash_bytes((struct hash_seed){0, 0}, rows->at[i].text);
-        const struct shape_list *headers = auth_policy_headers(policy);
-        for (uint32_t k = 0; k < headers->count; k++) {
-            reserve(&set, headers->at[k].name);
-        }
+    }
+    if (set.policies == NULL || reserve_all(&set, arena) != ERR_OK) {
+        *ret_reason = "the authentication policies are too large";
+        return ERR_FULL;
     }
     *ret_set = set;
     return ERR_OK;

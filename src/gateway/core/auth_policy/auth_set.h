@@ -9,10 +9,12 @@
 struct auth_set {
     struct auth_policy *policies;
     uint32_t count;
-    /* The headers that only the gateway may set: the built-in ones, then those of the policies. */
+    /* The headers that only the gateway may set, as a hash table with linear probing. */
     struct bytes *reserved;
-    uint32_t reserved_count;
-    uint64_t reserved_lengths;   /* bit (n % 64) is set if one of these names has n bytes */
+    size_t reserved_slots; /* a power of two; at least half of them are empty */
+    /* A filter for `reserved`: a name of n bytes that begins with c has bit n % 64 of item c %
+     * 32. */
+    uint64_t reserved_filter[32];
     struct auth_opened *secrets; /* private: the decrypted values */
 };
 
@@ -33,14 +35,17 @@ void auth_set_open(struct auth_set *set, struct arena *arena, auth_open_fn *open
 /* Overwrites the copied secrets. Call it before the arena is freed. */
 void auth_set_wipe(struct auth_set *set);
 
+/* True if a service may read both names as the same. Case is ignored, and every punctuation mark
+ * matches a hyphen, because CGI and PHP give such names the same variable. */
+bool auth_names_match(struct bytes a, struct bytes b);
 /* The slow path of auth_set_reserves. */
 bool auth_set_lists(const struct auth_set *set, struct bytes name);
 
-/* True if a client must not send the header `name`. Case is ignored, and every punctuation mark
- * matches a hyphen, because CGI and PHP give such names the same variable. */
+/* True if a client must not send the header `name`, which is not empty, in any spelling. */
 static inline bool auth_set_reserves(const struct auth_set *set, struct bytes name)
 {
-    return (set->reserved_lengths >> (name.len % 64) & 1) != 0 && auth_set_lists(set, name);
+    return (set->reserved_filter[name.data[0] % 32] >> (name.len % 64) & 1) != 0 &&
+           auth_set_lists(set, name);
 }
 
 #endif

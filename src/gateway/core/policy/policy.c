@@ -202,7 +202,8 @@ static const struct shape_field TCP_FIELDS[] = {
     {.name = "port", .number = 1, .kind = SHAPE_COUNT, .least = 1, .most = 65535,
      .at = offsetof(struct tcp_cfg, port)},
     {.name = "allow", .number = 2, .kind = SHAPE_TEXTS, .items = ROUTE_NETWORKS_MAX,
-     .fault = route_network_fault, .at = offsetof(struct tcp_cfg, allow)},
+     .was_items = ROUTE_NETWORKS_WAS_MAX, .fault = route_network_fault,
+     .at = offsetof(struct tcp_cfg, allow)},
     {.name = "max_connections", .number = 3, .kind = SHAPE_COUNT, .least = 1, .most = 16384,
      .at = offsetof(struct tcp_cfg, max_connections)},
     {.name = "idle_timeout", .number = 4, .kind = SHAPE_TIME, .least = 1,
@@ -258,7 +259,7 @@ static const struct shape_field FIELDS[] = {
     {.name = "certificates", .number = 26, .level = 3, .kind = SHAPE_PART, .part = &CERTIFICATES,
      .at = offsetof(struct policy, certificates)},
     {.name = "auth", .number = 29, .level = 3, .kind = SHAPE_MAP, .of = SHAPE_PART,
-     .part = &AUTH_POLICY_SHAPE, .items = AUTH_POLICIES_MAX, .form = SHAPE_LOWER,
+     .part = &AUTH_POLICY_SHAPE, .items = AUTH_POLICIES_MAX, .was_items = 64, .form = SHAPE_LOWER,
      .fault = route_id_fault, .at = offsetof(struct policy, auth)},
     {.name = "protocol", .number = 37, .level = 3, .kind = SHAPE_CHOICE, .names = PROTOCOL_NAMES,
      .at = offsetof(struct policy, protocol)},
@@ -315,6 +316,9 @@ enum err policy_load(struct bytes fields, struct arena *arena, struct policy *po
     loaded.try_timeout = 0; /* no row has these two values, so they show what this row sets */
     loaded.retry.max = UINT32_MAX;
     enum err err = shape_load(&POLICY_SHAPE, fields, arena, &loaded);
+    if (err == ERR_OK && loaded.tcp.allow.at != policy->tcp.allow.at) {
+        err = route_networks_compile(&loaded.tcp.allow, arena, &loaded.tcp.allowed);
+    }
     if (err == ERR_OK && loaded.auth.at != policy->auth.at) {
         struct auth_set checked;
         TRY(auth_set_build(&loaded.auth, arena, &checked, ret_reason));

@@ -15,6 +15,7 @@
 #include "breaker/breaker.h"
 #include "breaker/retry.h"
 #include "limit/limit.h"
+#include "map/ip_set.h"
 #include "shape/shape.h"
 
 enum {
@@ -79,6 +80,7 @@ struct tcp_cfg {
     uint32_t max_connections; /* per node */
     clk_ns idle_timeout;      /* 0 to use the service's `tunnel_timeout` */
     struct shape_list allow;  /* networks of the allowed clients; empty allows all */
+    struct ip_set allowed;    /* `allow`, compiled */
 };
 
 /* The default of `policy.traced`: new traces are sampled up to a rate instead of by a share. */

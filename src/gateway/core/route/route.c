@@ -3,6 +3,7 @@
  * Place: core; see route.h. */
 #include "route/route.h"
 
+#include "route/route_network.h"
 #include "route/route_priv.h"
 
 enum {
@@ -144,6 +145,8 @@ enum err route_load(struct bytes fields, struct arena *arena, struct route *ret_
         .buffer = ROUTE_BUFFER_OF_SERVICE,
     };
     enum err err = shape_load(&ROUTE_SHAPE, fields, arena, &route);
+    err = err == ERR_OK ? route_networks_compile(&route.allow, arena, &route.allowed) : err;
+    err = err == ERR_OK ? route_networks_compile(&route.deny, arena, &route.denied) : err;
     if (route.respond.given && route.respond.status == 0) {
         route.respond.status = 200;
     }

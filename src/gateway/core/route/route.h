@@ -24,6 +24,7 @@
 #define ROUTE_ROUTE_H
 
 #include "limit/limit.h"
+#include "map/ip_set.h"
 #include "shape/shape.h"
 
 enum {
@@ -151,6 +152,9 @@ struct route {
     bool is_public;          /* the route inherits no guard that covers all of its paths */
     struct bytes auth;       /* name of the authentication policy; empty for none */
     struct shape_list allow; /* networks that clients must be in; empty allows every address */
+    struct shape_list deny;  /* networks that clients must not be in */
+    struct ip_set allowed;   /* `allow`, compiled */
+    struct ip_set denied;    /* `deny`, compiled */
 
     /* Modification and mirroring of requests and responses. */
     struct route_rewrite rewrite;
@@ -180,7 +184,7 @@ extern const struct shape ROUTE_SHAPE;
 
 static inline bool route_is_guarded(const struct route *route)
 {
-    return route->auth.len + route->allow.count > 0;
+    return route->auth.len + route->allow.count + route->deny.count > 0;
 }
 
 /* Decodes and fully validates a route from `fields`, a row in the ROUTE_SHAPE format. Returns

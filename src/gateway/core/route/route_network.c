@@ -1,4 +1,4 @@
-/* Parses and matches the networks of address allow lists.
+/* Parses and matches the networks of allow and deny lists.
  *
  * The core layer cannot call inet_pton, and the state machine must validate a list in the same way
  * on every node.
@@ -6,6 +6,7 @@
  * Sources: RFC 4632 section 3.1; RFC 4291 sections 2.2 and 2.3. */
 #include "route/route_network.h"
 
+#include "check/check.h"
 #include "text/text.h"
 
 struct network {
@@ -96,15 +97,14 @@ static bool read_network(struct bytes text, struct network *ret_network)
     return ok;
 }
 
-/* True if `address`, with the bits after the network's prefix cleared, equals the network. */
-static bool contains(const struct network *network, const struct network *address)
+static bool has_host_bits(const struct network *network)
 {
-    bool same = network->len == address->len;
-    for (size_t i = 0; i < network->len && same; i++) {
+    bool has = false;
+    for (size_t i = 0; i < network->len && !has; i++) {
         size_t bits = network->bits > 8 * i ? min_u64(network->bits - 8 * i, 8) : 0;
-        same = (address->bytes[i] & (0xff00 >> bits)) == network->bytes[i];
+        has = (network->bytes[i] & (0xff >> bits)) != 0;
     }
-    return same;
+    return has;
 }
 
 const char *route_network_fault(struct bytes text)
@@ -113,22 +113,32 @@ const char *route_network_fault(struct bytes text)
     if (!read_network(text, &network)) {
         return "expected an IP address or a network, such as 10.0.0.0/8 or 2001:db8::/32";
     }
-    return contains(&network, &network)
+    return !has_host_bits(&network)
                ? NULL
                : "the address has bits set after the prefix length: write the network's address";
 }
 
-bool route_networks_have(const struct shape_list *networks, struct bytes ip)
+enum err route_networks_compile(const struct shape_list *networks, struct arena *arena,
+                                struct ip_set *ret_set)
+{
+    const uint32_t count = networks->count;
+    struct ip_range *ranges = count > 0 ? arena_alloc(arena, count * sizeof(*ranges)) : NULL;
+    if (count > 0 && ranges == NULL) {
+        return ERR_FULL;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        struct network network;
+        const bool is_valid = read_network(networks->at[i].name, &network);
+        CHECK(is_valid);
+        ranges[i] = ip_range_of(bytes_of(network.bytes, network.len), network.bits);
+    }
+    *ret_set = ip_set_of(ranges, count);
+    return ERR_OK;
+}
+
+bool route_networks_have(const struct ip_set *networks, struct bytes ip)
 {
     struct network address;
-    struct network network;
-    if (!read_network(ip, &address)) {
-        return false;
-    }
-    for (uint32_t i = 0; i < networks->count; i++) {
-        if (read_network(networks->at[i].name, &network) && contains(&network, &address)) {
-            return true;
-        }
-    }
-    return false;
+    return networks->count > 0 && read_network(ip, &address) &&
+           ip_set_has(networks, bytes_of(address.bytes, address.len));
 }

@@ -15,7 +15,7 @@
 enum {
     /* Of the lists of one object. */
     SCRATCH_CHUNK = 16 * 1024,
-    SCRATCH_MAX = 1024 * 1024
+    SCRATCH_MAX = 64 * SHAPE_BYTES_MAX
 };
 
 /* ---- bodies ---------------------------------------------------------------------------------- */

@@ -32,9 +32,12 @@ static bool has_verifier(const struct traffic_rule *rule)
     return rule->route.auth.len > 0 && (rule->auth == NULL || rule->auth->kind != AUTH_NONE);
 }
 
-static bool has_address_lists(const struct traffic_rule *rule)
+/* True if the route has an allow list or needs credentials. A deny list still admits strangers, so
+ * it never replaces another route's guard. */
+static bool excludes_strangers(const struct traffic_rule *rule)
 {
-    return rule->route.allow.count > 0;
+    return rule->route.allow.count > 0 || has_verifier(rule) ||
+           (rule->auth != NULL && rule->auth->allow.count > 0);
 }
 
 /* Returns service number `i` among all that get the route's requests, or NULL after the last. */
@@ -168,12 +171,15 @@ static void inherit_from_alternative(const struct search *search, const struct t
     if (!may_meet_conditions(request, &guard->route)) {
         return;
     }
+    const bool has_own_policy =
+        has_verifier(own) || (own->auth != NULL && own->auth->allow.count > 0);
     const bool is_outranked = traffic_conditions(guard, &request->ask, &unmet) == TRAFFIC_FITS &&
                               (guard->route.methods == 0 || own->route.methods == 0 ||
                                possible_methods(request) != UINT32_MAX);
-    if (!is_outranked || (guard->route.auth.len > 0 && own->route.auth.len == 0)) {
+    if (!is_outranked || (guard->route.auth.len > 0 && !has_own_policy)) {
         inherit(search, guard);
-    } else if (has_address_lists(guard) && !has_address_lists(own)) {
+    } else if ((guard->route.allow.count > 0 && own->route.allow.count == 0) ||
+               (guard->route.deny.count > 0 && own->route.deny.count == 0)) {
         add_rule(search->found, guard);
     }
 }
@@ -186,7 +192,7 @@ static void inherit_for_same_paths(const struct search *search, const struct tra
     if (is_other_site || guard->rule->route.respond.given) {
         return;
     }
-    if (route_is_guarded(&winner->rule->route) && guard->rule->fault == NULL) {
+    if (excludes_strangers(winner->rule) && guard->rule->fault == NULL) {
         inherit_from_alternative(search, guard->rule);
     } else {
         inherit(search, guard->rule);
@@ -198,7 +204,7 @@ static void inherit_for_same_paths(const struct search *search, const struct tra
 static bool is_separate_entrance(const struct traffic_match *winner,
                                  const struct traffic_match *guard)
 {
-    return route_is_guarded(&winner->rule->route) &&
+    return excludes_strangers(winner->rule) &&
            !host_covers(winner->place->host, guard->place->host) &&
            !host_covers(guard->place->host, winner->place->host);
 }
@@ -392,7 +398,7 @@ bool traffic_guards_find_exposure(const struct traffic_guard_index *index,
                                   const struct traffic_rule *rule,
                                   struct traffic_exposure *ret_exposure)
 {
-    if (rule->route.to.count == 0 || rule->route.is_public || route_is_guarded(&rule->route)) {
+    if (rule->route.to.count == 0 || rule->route.is_public || excludes_strangers(rule)) {
         return false;
     }
     const struct traffic_service *service = NULL;

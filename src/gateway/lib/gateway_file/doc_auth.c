@@ -6,7 +6,7 @@
 
 enum {
     SCRATCH_CHUNK = 16 * 1024,
-    SCRATCH_MAX = 1024 * 1024
+    SCRATCH_MAX = 64 * SHAPE_BYTES_MAX
 };
 
 enum err doc_check_allow(const struct doc *owner, struct err_note *note)
@@ -20,17 +20,37 @@ enum err doc_check_allow(const struct doc *owner, struct err_note *note)
     return doc_refuse(allow, note);
 }
 
+/* Explains how to write several issuers, which the schema would reject as a wrong type. */
+static enum err check_issuer(const struct doc *policy, struct err_note *note)
+{
+    const struct doc *jwt = policy->kind == DOC_MAP ? doc_find(policy, "jwt") : NULL;
+    const struct doc *several = jwt != NULL && jwt->kind == DOC_MAP ? doc_find(jwt, "issuer") : jwt;
+    if (several == NULL || several->kind != DOC_LIST) {
+        return ERR_OK;
+    }
+    (void)err_note_set(note, ERR_BAD_INPUT,
+                       "to accept several issuers, write \"jwt: {issuers: [URL, URL], ...}\"");
+    return doc_refuse(several, note);
+}
+
 static enum err check_policy(const struct doc *node, struct err_note *note)
 {
     struct buf row;
     struct arena scratch;
     struct auth_policy policy;
     const char *fault = NULL;
+    TRY(check_issuer(node, note));
     buf_init(&row, SHAPE_BYTES_MAX);
     arena_init(&scratch, SCRATCH_CHUNK, SCRATCH_MAX);
     enum err err = doc_row(&AUTH_POLICY_SHAPE, node, NULL, &row, note);
     err = err == ERR_OK ? doc_check_allow(node, note) : err;
-    if (err == ERR_OK && auth_policy_load(buf_bytes(&row), &scratch, &policy, &fault) != ERR_OK) {
+    if (err == ERR_FULL) {
+        (void)err_note_set(note, ERR_BAD_INPUT,
+                           "the policy is too large: the limit is %d bytes when encoded",
+                           SHAPE_BYTES_MAX);
+        err = doc_refuse(node->name, note);
+    } else if (err == ERR_OK &&
+               auth_policy_load(buf_bytes(&row), &scratch, &policy, &fault) != ERR_OK) {
         (void)err_note_set(note, ERR_BAD_INPUT, "%s", fault);
         err = doc_refuse(node->name, note);
     }

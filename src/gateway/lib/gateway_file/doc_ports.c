@@ -5,7 +5,7 @@
 
 enum {
     CHUNK_BYTES = 4096,
-    SCRATCH_BYTES_MAX = 1024 * 1024
+    SCRATCH_BYTES_MAX = 64 * SHAPE_BYTES_MAX
 };
 
 struct taken_ports {

@@ -13,7 +13,7 @@
 enum {
     CHUNK_BYTES = 64 * 1024,
     TREE_BYTES_MAX = 64 * 1024 * 1024,
-    SCRATCH_BYTES_MAX = 1024 * 1024
+    SCRATCH_BYTES_MAX = 64 * SHAPE_BYTES_MAX
 };
 
 /* A file that is being read. */

@@ -19,12 +19,13 @@
 enum {
     METHOD_MAX = 32,
     HOST_MAX = 255,
-    LOGGED_PATH_MAX = 256
+    LOGGED_PATH_MAX = 256,
+    LOGGED_SUBJECT_MAX = 256
 };
 
 /* All texts, six times escaped ("\\u0001"), and the addresses and codes. */
 _Static_assert(6 * (GW_REQUEST_ID_MAX + METHOD_MAX + HOST_MAX + LOGGED_PATH_MAX + ROUTE_ID_MAX +
-                    GW_SERVICE_NAME_MAX + AUTH_SUBJECT_MAX) +
+                    GW_SERVICE_NAME_MAX + LOGGED_SUBJECT_MAX) +
                        1024 <=
                    REQUEST_TEXTS_BYTES_MAX,
                "a line always fits");
@@ -135,7 +136,7 @@ static void set_texts(struct request_entry *entry, const struct gw_exchange *ex)
     texts[REQUEST_HOST] = escaped(quoted, ex->host, HOST_MAX);
     texts[REQUEST_PATH] = escaped(quoted, ex->path, LOGGED_PATH_MAX);
     texts[REQUEST_REASON] = ex->reason != NULL ? bytes_of_str(ex->reason) : none;
-    texts[REQUEST_SUBJECT] = escaped(quoted, gw_identity_subject(ex), AUTH_SUBJECT_MAX);
+    texts[REQUEST_SUBJECT] = escaped(quoted, gw_identity_subject(ex), LOGGED_SUBJECT_MAX);
     texts[REQUEST_ROUTE] =
         ex->match.rule != NULL ? escaped(quoted, ex->match.rule->route.id, ROUTE_ID_MAX) : none;
     texts[REQUEST_SERVICE] = escaped(quoted, ex->service_name, GW_SERVICE_NAME_MAX);

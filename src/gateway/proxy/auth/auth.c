@@ -1,9 +1,10 @@
-/* Applies the allow lists and the authentication policy of a route to a request.
+/* Applies the address lists and the authentication policy of a route to a request.
  *
  * Sources: RFC 9110 section 11, RFC 6750 (Bearer), RFC 7617 (Basic). */
 #include "auth/auth.h"
 
 #include "auth/auth_priv.h"
+#include "proxy_io/downstream.h"
 #include "route/route_network.h"
 #include "text/text.h"
 #include "url_fetch/url_fetch.h"
@@ -28,12 +29,31 @@ static enum err write_challenge(const struct auth_policy *policy, enum gateway_r
     return buf_printf(to, "%s realm=\"%.*s\"%s", scheme, BYTES_PRINT(policy->name), more);
 }
 
-void gw_auth_refuse(struct gw_exchange *ex, enum gateway_reason reason, const char *detail)
+/* Creates the identity of a client that only its address has admitted. */
+static struct gw_identity *anonymous(const struct auth_policy *policy)
 {
+    const struct bytes none = BYTES_LITERAL("");
+    struct gw_identity *identity = gw_identity_new(policy->digest, none, none);
+    identity->is_anonymous = true;
+    return identity;
+}
+
+void gw_auth_refuse(const struct gw_auth_ask *ask, enum gateway_reason reason, const char *detail)
+{
+    struct gw_exchange *ex = ask->ex;
+    if (ask->is_optional) {
+        ex->awaited = anonymous(ask->policy);
+        if (ex->auth_wait != NULL) {
+            gw_auth_wait_resume(ex->auth_wait);
+        } else {
+            gw_exchange_route_again(ex, ask->head, ask->data);
+        }
+        return;
+    }
     struct buf challenge;
     buf_init(&challenge, CHALLENGE_MAX);
     if (gateway_reason_status(reason) == 401 || reason == GATEWAY_REASON_SCOPE_MISSING) {
-        CHECK_OK(write_challenge(ex->guard->auth, reason, &challenge)); /* names are short */
+        CHECK_OK(write_challenge(ask->policy, reason, &challenge)); /* names are short */
     }
     ex->challenge = buf_bytes(&challenge);
     gw_exchange_refuse(ex, reason, detail);
@@ -57,16 +77,29 @@ bool gw_auth_is_same(struct bytes a, struct bytes b)
 }
 
 struct gw_identity *gw_auth_identity(const struct auth_policy *policy, struct bytes subject,
-                                     struct writer *lines)
+                                     struct writer *lines, struct err_note *note)
 {
-    if (subject.len > AUTH_SUBJECT_MAX || !gw_auth_is_plain(subject)) {
+    if (subject.len > AUTH_SUBJECT_MAX) {
+        (void)err_note_set(note, ERR_TOO_LARGE, "the subject is too long: the limit is %d bytes",
+                           AUTH_SUBJECT_MAX);
         return NULL;
     }
-    if (subject.len > 0) {
+    if (!gw_auth_is_plain(subject)) {
+        lines->err = ERR_BAD_INPUT;
+    } else if (subject.len > 0) {
         http1_write_field(lines, BYTES_LITERAL(AUTH_SUBJECT_HEADER), subject);
     }
-    return lines->err == ERR_OK ? gw_identity_new(policy->digest, subject, buf_bytes(lines->to))
-                                : NULL;
+    if (lines->err == ERR_OK) {
+        return gw_identity_new(policy->digest, subject, buf_bytes(lines->to));
+    }
+    if (lines->err == ERR_FULL) {
+        (void)err_note_set(note, ERR_FULL,
+                           "the identity headers are too long: the limit is %d bytes",
+                           GW_IDENTITY_MAX);
+    } else {
+        (void)err_note_set(note, lines->err, "the subject or a claim cannot be a header value");
+    }
+    return NULL;
 }
 
 bool gw_auth_is_plain(struct bytes text)
@@ -81,20 +114,47 @@ bool gw_auth_is_plain(struct bytes text)
 
 /* ---- a request ------------------------------------------------------------------------------- */
 
-static bool is_allowed(const struct shape_list *networks, struct bytes ip)
+bool gw_auth_admits_connection(struct gw_exchange *ex)
 {
-    return networks->count == 0 || route_networks_have(networks, ip);
+    if (ex->downstream->peer->by_tls || (ex->inside && !ex->ip_unknown)) {
+        return true;
+    }
+    gw_exchange_refuse(ex, GATEWAY_REASON_CERTIFICATE_REQUIRED,
+                       "this gateway requires HTTPS with a client certificate, also from proxies "
+                       "(--gateway-tls-clients)");
+    return false;
+}
+
+/* Returns why the lists of `rule` and of its policy reject the client, or GATEWAY_REASON_NONE. */
+static enum gateway_reason address_reason(const struct gw_exchange *ex,
+                                          const struct traffic_rule *rule)
+{
+    const struct auth_policy *policy = rule->auth;
+    const struct ip_set none = {NULL, 0};
+    const struct ip_set *const denied[] = {&rule->route.denied,
+                                           policy != NULL ? &policy->denied : &none};
+    const struct ip_set *const allowed[] = {
+        &rule->route.allowed,
+        policy != NULL && policy->satisfy == AUTH_SATISFY_ALL ? &policy->allowed : &none};
+    for (size_t i = 0; i < COUNT_OF(denied); i++) {
+        if (ex->ip_unknown && denied[i]->count + allowed[i]->count > 0) {
+            return GATEWAY_REASON_ADDRESS_UNKNOWN;
+        }
+        if (route_networks_have(denied[i], ex->ip) ||
+            (allowed[i]->count > 0 && !route_networks_have(allowed[i], ex->ip))) {
+            return GATEWAY_REASON_ADDRESS_DENIED;
+        }
+    }
+    return GATEWAY_REASON_NONE;
 }
 
 bool gw_auth_admits_address(struct gw_exchange *ex)
 {
-    const struct traffic_rule *rule = ex->guard;
-    if (is_allowed(&rule->route.allow, ex->ip) &&
-        (rule->auth == NULL || is_allowed(&rule->auth->allow, ex->ip))) {
-        return true;
+    const enum gateway_reason reason = address_reason(ex, ex->guard);
+    if (reason != GATEWAY_REASON_NONE) {
+        gw_exchange_refuse(ex, reason, NULL);
     }
-    gw_exchange_refuse(ex, GATEWAY_REASON_ADDRESS_DENIED, NULL);
-    return false;
+    return reason == GATEWAY_REASON_NONE;
 }
 
 /* Returns what follows the authentication scheme, or nothing if `value` has another scheme. */
@@ -124,27 +184,65 @@ static bool read_credential(struct gw_auth_ask *ask)
     return field == NULL || field->next == HTTP1_NO_FIELD;
 }
 
-static struct gw_identity *verify(struct gw_auth_ask *ask)
+static void refuse_without_credential(const struct gw_auth_ask *ask)
+{
+    gw_auth_refuse(ask, GATEWAY_REASON_CREDENTIALS_MISSING,
+                   ask->policy->satisfy == AUTH_SATISFY_ANY && ask->ex->ip_unknown
+                       ? "this route requires credentials, because a proxy hides the client's "
+                         "address; see --gateway-trusted-proxies"
+                       : NULL);
+}
+
+/* `identity` is the result of an earlier attempt, or NULL. */
+static struct gw_identity *verify_credential(struct gw_auth_ask *ask, struct gw_identity *identity)
 {
     const enum auth_kind kind = ask->policy->kind;
-    if (kind == AUTH_FORWARD) {
-        gw_forward_ask(ask);
-        return NULL;
+    const bool is_single = read_credential(ask);
+    const bool has_bearer = ask->credential.len > 0;
+    if (!has_bearer && ask->policy->jwt.cookie.len > 0) {
+        ask->credential = gw_cookie_token(ask);
     }
-    if (!read_credential(ask)) {
-        gw_auth_refuse(ask->ex, GATEWAY_REASON_CREDENTIALS_INVALID,
+    if (identity == NULL && !is_single) {
+        gw_auth_refuse(ask, GATEWAY_REASON_CREDENTIALS_INVALID,
                        "the request has several Authorization headers; send only one");
         return NULL;
     }
-    if (ask->credential.len == 0) {
-        gw_auth_refuse(ask->ex, GATEWAY_REASON_CREDENTIALS_MISSING, NULL);
-        return NULL;
+    if (identity == NULL && ask->credential.len == 0) {
+        if (!ask->is_optional) {
+            refuse_without_credential(ask);
+            return NULL;
+        }
+        identity = anonymous(ask->policy);
     }
-    struct gw_identity *known = gw_verdicts_find(ask);
-    return known != NULL      ? known
-           : kind == AUTH_JWT ? gw_token_verify(ask)
-           : kind == AUTH_KEY ? gw_key_verify(ask)
-                              : gw_password_verify(ask);
+    identity = identity != NULL ? identity : gw_verdicts_find(ask);
+    identity = identity != NULL   ? identity
+               : kind == AUTH_JWT ? gw_token_verify(ask)
+               : kind == AUTH_KEY ? gw_key_verify(ask)
+                                  : gw_password_verify(ask);
+    return identity != NULL && ask->policy->jwt.cookie.len > 0
+               ? gw_cookie_remove_unverified(ask, identity, has_bearer)
+               : identity;
+}
+
+static struct gw_identity *verify(struct gw_auth_ask *ask, struct gw_identity *awaited)
+{
+    const struct auth_policy *policy = ask->policy;
+    ask->is_optional = policy->satisfy == AUTH_SATISFY_ANY && !ask->ex->ip_unknown &&
+                       route_networks_have(&policy->allowed, ask->ex->ip);
+    if (policy->kind != AUTH_FORWARD && policy->kind != AUTH_CERTIFICATE) {
+        return verify_credential(ask, awaited);
+    }
+    if (awaited != NULL) {
+        return awaited;
+    }
+    if (policy->kind == AUTH_CERTIFICATE) {
+        return gw_certificate_verify(ask);
+    }
+    if (ask->is_optional) {
+        return anonymous(policy);
+    }
+    gw_forward_ask(ask);
+    return NULL;
 }
 
 bool gw_auth_verifies(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
@@ -163,10 +261,11 @@ bool gw_auth_verifies(struct gw_exchange *ex, const struct http1_head *head, con
     /* A request that has waited brings its identity, unless the policy has changed meanwhile. */
     struct gw_identity *identity = ex->awaited;
     ex->awaited = NULL;
-    if (identity == NULL || identity->policy != rule->auth->digest) {
+    if (identity != NULL && identity->policy != rule->auth->digest) {
         gw_identity_unref(identity);
-        identity = verify(&ask);
+        identity = NULL;
     }
+    identity = verify(&ask, identity);
     if (identity != NULL) {
         ex->identity = identity;
     }
@@ -185,6 +284,7 @@ void gw_auth_follow(struct gateway_edge *edge)
         http_client_init(&edge->auth->client, edge->loop, &HTTP_CLIENT_LIMITS_DEFAULT);
     }
     if (edge->auth != NULL) {
+        gw_certificates_follow(edge->auth);
         gw_issuers_follow(edge->auth);
     }
 }
@@ -218,7 +318,9 @@ void gw_auth_close(struct gateway_edge *edge)
         return;
     }
     auth->closing = true;
+    gw_certificates_follow(auth);
     gw_issuers_follow(auth);
+    map_done(&auth->issuers_by_source);
     gw_passwords_free(auth->passwords);
     gw_verdicts_clear(&auth->verdicts);
     gw_auth_go_on_closing(auth);

@@ -9,11 +9,15 @@
 #define AUTH_AUTH_H
 
 #include "http1/http1_head.h"
+#include "tls/tls_peer.h"
 
 struct gateway_edge;
 struct gw_exchange;
 
-/* Applies the allow lists of the request's route and of its policy. Returns false if the request
+/* Applies --gateway-tls-clients to a request that a route would serve: only local callers may use
+ * plain HTTP. Returns false if the request was rejected. */
+bool gw_auth_admits_connection(struct gw_exchange *ex);
+/* Applies the address lists of the request's route and of its policy. Returns false if the request
  * was rejected. */
 bool gw_auth_admits_address(struct gw_exchange *ex);
 /* Applies the route's policy, and sets `ex->identity`. Returns false if the request was rejected or
@@ -21,6 +25,9 @@ bool gw_auth_admits_address(struct gw_exchange *ex);
 bool gw_auth_verifies(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data);
 /* Releases the identity of an exchange that ends, and cancels its wait. */
 void gw_auth_leave(struct gw_exchange *ex);
+
+/* Requests a client certificate if a policy needs one for the host. `self` is the gateway_edge. */
+tls_hello_fn gw_auth_on_hello;
 
 /* Starts and stops fetching the keys of issuers to match `edge->auth_set`. */
 void gw_auth_follow(struct gateway_edge *edge);

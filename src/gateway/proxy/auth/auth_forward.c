@@ -7,11 +7,13 @@
 #include "auth/auth_priv.h"
 #include "proxy_headers/reply.h"
 #include "proxy_io/pen.h"
+#include "text/text.h"
 #include "upstream/side_call.h"
 
 enum {
     OWN_FIELDS = 5,
-    BODY_MAX = 64 * 1024,
+    /* Limit (bytes): The body with which a forward auth service denies a request. */
+    AUTH_DENIAL_BODY_MAX = 256 * 1024,
     ATTEMPTS_MAX = 3 /* while instances refuse connections */
 };
 
@@ -53,14 +55,15 @@ static void pass(struct gw_auth_wait *wait, const struct http_fetch *fetch, stru
         copy_fields(w, fetch, forward->headers.at[i].name);
     }
     struct gw_exchange *ex = wait->ask.ex;
-    ex->awaited = gw_auth_identity(wait->ask.policy, http_fetch_header(fetch, forward->subject), w);
+    struct err_note note = {{0}};
+    ex->awaited =
+        gw_auth_identity(wait->ask.policy, http_fetch_header(fetch, forward->subject), w, &note);
     if (ex->awaited != NULL) {
         ex->awaited->cookies = bytes_of(ex->awaited->lines.data, cookies_len);
         ex->awaited->lines = bytes_from(ex->awaited->lines, cookies_len);
         gw_auth_wait_resume(wait);
     } else {
-        gw_auth_refuse(ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
-                       "the subject or the headers from the authentication service are too long");
+        gw_exchange_refuse(ex, GATEWAY_REASON_AUTH_UNAVAILABLE, note.text);
     }
 }
 
@@ -69,13 +72,22 @@ static void deny(struct gw_exchange *ex, const struct http_fetch *fetch, struct 
     static const char *const copied[] = {"Location",    "Set-Cookie",    "WWW-Authenticate",
                                          "Retry-After", "Cache-Control", "Content-Type"};
     const enum gateway_reason reason = GATEWAY_REASON_AUTH_DENIED;
+    if (fetch->answer_was_cut) {
+        struct err_note note;
+        (void)err_note_set(&note, ERR_TOO_LARGE,
+                           "the authentication service denied the request with a body that is too "
+                           "large: the limit is %d bytes",
+                           AUTH_DENIAL_BODY_MAX);
+        gw_exchange_refuse(ex, reason, note.text);
+        return;
+    }
     for (size_t i = 0; i < COUNT_OF(copied); i++) {
         copy_fields(w, fetch, bytes_of_str(copied[i]));
     }
     http1_write_field(w, BYTES_LITERAL("X-Flotilla-Reason"),
                       bytes_of_str(gateway_reason_name(reason)));
     if (w->err != ERR_OK || fetch->status < 300 || fetch->status == 304 || fetch->status > 599) {
-        gw_auth_refuse(ex, reason, NULL);
+        gw_exchange_refuse(ex, reason, NULL);
         return;
     }
     metric_add(&ex->edge->metrics.reasons[reason], 1);
@@ -91,10 +103,11 @@ static void conclude(struct gw_auth_wait *wait, const struct http_fetch *fetch, 
     struct writer w = writer_of(&lines);
     wait->call = NULL;
     if (err != ERR_OK) {
-        gw_auth_refuse(wait->ask.ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
-                       err == ERR_TIMEOUT
-                           ? "the authentication service did not respond in time; try again later"
-                           : "the request to the authentication service failed; try again later");
+        gw_exchange_refuse(
+            wait->ask.ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
+            err == ERR_TIMEOUT
+                ? "the authentication service did not respond in time; try again later"
+                : "the request to the authentication service failed; try again later");
     } else if (fetch->status / 100 == 2) {
         pass(wait, fetch, &w);
     } else if (wait->ask.ex->grpc) {
@@ -134,8 +147,8 @@ void gw_forward_cancel(struct gw_auth_call *call)
 }
 
 /* True for a header that describes the body, or from which the service might take the URL, the
- * method or the client's address. The names are prefixes. Only gRPC calls have names with
- * underscores, which a WSGI service would read as other headers. */
+ * method or the client's address. The names are prefixes. A WSGI or PHP service would read a name
+ * with other punctuation than hyphens as another header. */
 static bool is_withheld(struct bytes name)
 {
     static const char *const prefixes[] = {"Content-",    "Expect",    "Accept-Encoding",
@@ -146,7 +159,13 @@ static bool is_withheld(struct bytes name)
             return true;
         }
     }
-    return bytes_find(name, '_') < name.len;
+    for (size_t i = 0; i < name.len; i++) {
+        const uint8_t lower = name.data[i] | 0x20;
+        if ((lower < 'a' || lower > 'z') && !text_is_digit(name.data[i]) && name.data[i] != '-') {
+            return true;
+        }
+    }
+    return false;
 }
 
 static void add_field(struct gw_auth_call *call, struct pen *pen, struct bytes name,
@@ -198,13 +217,14 @@ static void start_call(struct gw_auth_wait *wait, uint32_t attempts)
     call->fetch = (struct http_fetch){.method = HTTP1_METHOD_GET,
                                       .fields = call->fields,
                                       .timeout = forward->timeout,
-                                      .body_max = BODY_MAX,
+                                      .body_max = AUTH_DENIAL_BODY_MAX,
                                       .cut_body = true,
                                       .on_done = on_done};
     if (!gw_side_call_aim(ex->edge, forward->service, &call->fetch)) {
         mem_free(call);
-        gw_auth_refuse(ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
-                       "the authentication service has no healthy instance that speaks HTTP/1.1");
+        gw_exchange_refuse(
+            ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
+            "the authentication service has no healthy instance that speaks HTTP/1.1");
         return;
     }
     call->fetch.target = pen_keep(&pen, forward->path);

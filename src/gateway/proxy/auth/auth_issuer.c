@@ -13,15 +13,19 @@
 #define REFRESH_EVERY CLK_S(300)
 #define RETRY_AFTER   CLK_S(5)
 #define PAUSE_LEAST   CLK_S(1) /* between two fetches, however many unknown keys clients name */
+#define QUEUE_PAUSE   CLK_MS(50)
 #define FETCH_TIMEOUT CLK_S(5)
 
 enum {
-    DOCUMENT_MAX = 256 * 1024,
+    /* Limit (bytes): The discovery document or the key set of a token issuer. */
+    AUTH_KEY_SET_MAX = 1024 * 1024,
+    FETCHES_MAX = URL_FETCHES_MAX - 1, /* one fetch may start while its predecessor ends */
     DOCUMENT_DEPTH_MAX = 16
 };
 
 struct gw_issuer {
     struct list link;
+    struct map_node by_source;
     struct gw_auth *auth;
     struct list waiting; /* struct gw_auth_wait */
     struct url_fetch fetch;
@@ -64,6 +68,7 @@ static void end_fetch(struct gw_issuer *issuer, const char *fault)
                   BYTES_PRINT(issuer->policy), BYTES_PRINT(issuer->name), fault);
     }
     issuer->fetching = false;
+    issuer->auth->fetches--;
     issuer->failed = fault != NULL;
     issuer->ended = loop_now(loop);
     loop_timer_set(loop, &issuer->timer,
@@ -73,12 +78,11 @@ static void end_fetch(struct gw_issuer *issuer, const char *fault)
 
 static void start_fetch(struct gw_issuer *issuer, struct bytes url)
 {
-    issuer->fetching = true;
     url_fetch_start(issuer->auth->fetcher, &issuer->fetch,
                     &(struct url_fetch_request){.url = url,
                                                 .authorities = issuer->authorities,
                                                 .accept = BYTES_LITERAL("application/json, */*"),
-                                                .answer_max = DOCUMENT_MAX,
+                                                .answer_max = AUTH_KEY_SET_MAX,
                                                 .timeout = FETCH_TIMEOUT});
 }
 
@@ -88,7 +92,12 @@ static json_t *document_of(struct gw_issuer *issuer, enum err err, struct bytes 
 {
     struct err_note unused;
     json_t *document = NULL;
-    if (err != ERR_OK) {
+    if (err == ERR_TOO_LARGE) {
+        struct err_note fault;
+        (void)err_note_set(&fault, err, "the response is too large: the limit is %d bytes",
+                           AUTH_KEY_SET_MAX);
+        end_fetch(issuer, fault.text);
+    } else if (err != ERR_OK) {
         end_fetch(issuer, note->text[0] != '\0' ? note->text : err_name(err));
     } else if (json_in_parse(answer, DOCUMENT_DEPTH_MAX, &document, &unused) != ERR_OK) {
         end_fetch(issuer, "the response is not JSON");
@@ -140,6 +149,13 @@ static void on_discovered(struct url_fetch *fetch, enum err err, struct bytes an
 static void on_timer(struct loop_timer *timer)
 {
     struct gw_issuer *issuer = CONTAINER_OF(timer, struct gw_issuer, timer);
+    struct loop *loop = issuer->auth->edge->loop;
+    if (issuer->auth->fetches >= FETCHES_MAX) {
+        loop_timer_set(loop, timer, loop_now(loop) + QUEUE_PAUSE, on_timer);
+        return;
+    }
+    issuer->fetching = true;
+    issuer->auth->fetches++;
     if (issuer->jwks.len > 0) {
         issuer->fetch.done = on_keys;
         start_fetch(issuer, issuer->jwks);
@@ -157,30 +173,40 @@ static void on_timer(struct loop_timer *timer)
 
 /* ---- following the configuration ------------------------------------------------------------- */
 
-static struct gw_issuer *find_issuer(struct gw_auth *auth, const struct auth_jwt *rules)
+static uint64_t hash_of(const struct gw_auth *auth, const struct auth_issuer *source)
 {
-    LIST_FOREACH_ENTRY (struct gw_issuer, issuer, &auth->issuers, link) {
-        if (bytes_eq(issuer->name, rules->issuer) && bytes_eq(issuer->jwks, rules->jwks) &&
-            bytes_eq(issuer->authorities, rules->authorities)) {
-            return issuer;
-        }
-    }
-    return NULL;
+    return hash_bytes(auth->edge->seed, source->name);
 }
 
-static struct gw_issuer *add_issuer(struct gw_auth *auth, const struct auth_policy *policy)
+static bool has_source(const struct map_node *node, const void *key)
 {
-    const struct auth_jwt *rules = &policy->jwt;
-    size_t len = policy->name.len + rules->issuer.len + rules->jwks.len + rules->authorities.len;
+    const struct gw_issuer *issuer = CONTAINER_OF_CONST(node, struct gw_issuer, by_source);
+    const struct auth_issuer *source = key;
+    return bytes_eq(issuer->name, source->name) && bytes_eq(issuer->jwks, source->jwks) &&
+           bytes_eq(issuer->authorities, source->authorities);
+}
+
+static struct gw_issuer *find_issuer(struct gw_auth *auth, const struct auth_issuer *source)
+{
+    struct map_node *node =
+        map_find(&auth->issuers_by_source, hash_of(auth, source), has_source, source);
+    return node != NULL ? CONTAINER_OF(node, struct gw_issuer, by_source) : NULL;
+}
+
+static struct gw_issuer *add_issuer(struct gw_auth *auth, const struct auth_policy *policy,
+                                    const struct auth_issuer *source)
+{
+    size_t len = policy->name.len + source->name.len + source->jwks.len + source->authorities.len;
     struct gw_issuer *issuer = mem_alloc(sizeof(*issuer) + len);
     struct pen pen = {issuer->text, issuer->text + len};
     issuer->auth = auth;
     issuer->policy = pen_keep(&pen, policy->name);
-    issuer->name = pen_keep(&pen, rules->issuer);
-    issuer->jwks = pen_keep(&pen, rules->jwks);
-    issuer->authorities = pen_keep(&pen, rules->authorities);
+    issuer->name = pen_keep(&pen, source->name);
+    issuer->jwks = pen_keep(&pen, source->jwks);
+    issuer->authorities = pen_keep(&pen, source->authorities);
     list_init(&issuer->waiting);
     list_push_back(&auth->issuers, &issuer->link);
+    map_insert(&auth->issuers_by_source, &issuer->by_source, hash_of(auth, source));
     loop_timer_set(auth->edge->loop, &issuer->timer, loop_now(auth->edge->loop), on_timer);
     return issuer;
 }
@@ -188,9 +214,11 @@ static struct gw_issuer *add_issuer(struct gw_auth *auth, const struct auth_poli
 static void remove_issuer(struct gw_issuer *issuer)
 {
     list_remove(&issuer->link);
+    map_remove(&issuer->auth->issuers_by_source, &issuer->by_source);
     loop_timer_cancel(issuer->auth->edge->loop, &issuer->timer);
     if (issuer->fetching) {
         url_fetch_cancel(&issuer->fetch);
+        issuer->auth->fetches--;
     }
     gw_verdicts_clear(&issuer->auth->verdicts); /* nothing would notice a withdrawn key now */
     LIST_FOREACH_ENTRY (struct gw_auth_wait, wait, &issuer->waiting, link) {
@@ -206,9 +234,10 @@ void gw_issuers_follow(struct gw_auth *auth)
     const struct auth_set *set = auth->edge->auth_set;
     for (uint32_t i = 0; i < set->count && !auth->closing; i++) {
         const struct auth_policy *policy = &set->policies[i];
-        if (policy->kind == AUTH_JWT && policy->jwt.secret.len == 0) {
-            struct gw_issuer *issuer = find_issuer(auth, &policy->jwt);
-            (issuer != NULL ? issuer : add_issuer(auth, policy))->used = true;
+        for (uint32_t k = 0; k < policy->jwt.accepted_count && policy->jwt.secret.len == 0; k++) {
+            const struct auth_issuer *source = &policy->jwt.accepted[k];
+            struct gw_issuer *issuer = find_issuer(auth, source);
+            (issuer != NULL ? issuer : add_issuer(auth, policy, source))->used = true;
         }
     }
     LIST_FOREACH_ENTRY_SAFE (struct gw_issuer, issuer, &auth->issuers, link) {
@@ -223,31 +252,31 @@ void gw_issuers_follow(struct gw_auth *auth)
 /* ---- requests -------------------------------------------------------------------------------- */
 
 /* A request is authenticated in the newest table, so its issuer exists. */
-static struct gw_issuer *issuer_of(const struct gw_auth_ask *ask)
+static struct gw_issuer *issuer_of(const struct gw_auth_ask *ask, const struct auth_issuer *source)
 {
-    struct gw_issuer *issuer = find_issuer(ask->ex->edge->auth, &ask->policy->jwt);
+    struct gw_issuer *issuer = find_issuer(ask->ex->edge->auth, source);
     CHECK(issuer != NULL);
     return issuer;
 }
 
-const json_t *gw_issuer_keys(const struct gw_auth_ask *ask)
+const json_t *gw_issuer_keys(const struct gw_auth_ask *ask, const struct auth_issuer *source)
 {
-    return issuer_of(ask)->keys;
+    return issuer_of(ask, source)->keys;
 }
 
-void gw_issuer_lacks_key(const struct gw_auth_ask *ask)
+void gw_issuer_lacks_key(const struct gw_auth_ask *ask, const struct auth_issuer *source)
 {
     struct gw_exchange *ex = ask->ex;
-    struct gw_issuer *issuer = issuer_of(ask);
+    struct gw_issuer *issuer = issuer_of(ask, source);
     struct loop *loop = ex->edge->loop;
     const clk_ns earliest = issuer->ended > 0 ? issuer->ended + PAUSE_LEAST : 0;
     if (issuer->keys != NULL && !issuer->failed && ex->awaited_keys) {
-        gw_auth_refuse(ex, GATEWAY_REASON_TOKEN_INVALID,
+        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_INVALID,
                        "the issuer has no key for the token's key ID (kid) and algorithm");
         return;
     }
     if (ex->awaited_keys) {
-        gw_auth_refuse(ex, GATEWAY_REASON_AUTH_UNAVAILABLE,
+        gw_auth_refuse(ask, GATEWAY_REASON_AUTH_UNAVAILABLE,
                        "the issuer's keys cannot be fetched; try again later. The node's event "
                        "auth_unavailable has the cause");
         return;

@@ -12,9 +12,8 @@
 #include <openssl/sha.h>
 
 enum {
-    CREDENTIAL_MAX = 1024, /* bytes of a user name and password */
-    PASSWORD_MAX = 72,     /* bcrypt ignores further bytes */
-    CHECKS_MAX = 64,       /* different credentials in the queue */
+    PASSWORD_MAX = 72, /* bcrypt ignores further bytes */
+    CHECKS_MAX = 64,   /* different credentials in the queue */
     CHECKS_PER_CLIENT_MAX = 8
 };
 
@@ -44,7 +43,8 @@ static struct gw_identity *identity_of(const struct auth_policy *policy, struct 
     struct buf lines;
     buf_init(&lines, GW_IDENTITY_MAX);
     struct writer w = writer_of(&lines);
-    struct gw_identity *identity = gw_auth_identity(policy, subject, &w);
+    struct err_note unused; /* a name in a policy is a valid subject */
+    struct gw_identity *identity = gw_auth_identity(policy, subject, &w, &unused);
     buf_done(&lines);
     return identity;
 }
@@ -56,7 +56,7 @@ static struct gw_identity *conclude(const struct gw_auth_ask *ask, const struct 
     if (identity != NULL) {
         gw_verdicts_add(ask, identity, UINT64_MAX);
     } else {
-        gw_auth_refuse(ask->ex, GATEWAY_REASON_CREDENTIALS_INVALID, NULL);
+        gw_auth_refuse(ask, GATEWAY_REASON_CREDENTIALS_INVALID, NULL);
     }
     return identity;
 }
@@ -109,7 +109,7 @@ static void end_check(struct check *check, enum gateway_reason reason)
     list_remove(&check->link);
     LIST_DRAIN (struct gw_auth_wait, wait, &check->waiting, link) {
         if (reason != GATEWAY_REASON_NONE) {
-            gw_auth_refuse(wait->ask.ex, reason, NULL);
+            gw_auth_refuse(&wait->ask, reason, NULL);
             continue;
         }
         if (!is_cached) {
@@ -211,7 +211,7 @@ static void wait_for_bcrypt(const struct gw_auth_ask *ask, const struct shape_it
     struct check *check = hashed ? find_or_queue(all, &wanted) : NULL;
     OPENSSL_cleanse(&wanted, sizeof(wanted));
     if (check == NULL) {
-        gw_auth_refuse(ex, GATEWAY_REASON_OVERLOAD,
+        gw_auth_refuse(&wait->ask, GATEWAY_REASON_OVERLOAD,
                        "too many passwords are being checked; try again later");
         return;
     }
@@ -243,7 +243,7 @@ static struct gw_identity *verify_login(const struct gw_auth_ask *ask, struct by
 struct gw_identity *gw_password_verify(const struct gw_auth_ask *ask)
 {
     struct buf plain;
-    buf_init(&plain, CREDENTIAL_MAX);
+    buf_init(&plain, ask->credential.len);
     const bool decoded = text_base64_decode(ask->credential, &plain) == ERR_OK;
     const struct bytes login = buf_bytes(&plain);
     const size_t colon = bytes_find(login, ':');

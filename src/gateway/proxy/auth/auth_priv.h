@@ -23,6 +23,14 @@ struct gw_auth {
     struct gateway_edge *edge;
     struct gw_verdicts verdicts;
     struct list issuers;
+    struct map issuers_by_source;
+    size_t fetches; /* issuers whose keys are being fetched */
+    /* The routes of the newest table whose policy needs a client certificate. */
+    const struct traffic_rule **certificate_rules;
+    size_t certificate_rule_count;
+    /* The CAs of that table's policies, by the policies' positions. Each is parsed on first use. */
+    struct tls_authorities **authorities;
+    size_t authority_count;
     struct url_fetcher *fetcher;    /* for the issuers */
     struct http_client client;      /* for forward auth */
     struct gw_passwords *passwords; /* NULL until the first bcrypt check */
@@ -38,6 +46,7 @@ struct gw_auth_ask {
     const struct http1_head *head;
     const uint8_t *data;
     struct bytes credential; /* without its scheme; empty for forward auth */
+    bool is_optional; /* the client's address admits the request, even if the credential fails */
 };
 
 /* A waiting request, with a copy of its head. */
@@ -51,8 +60,10 @@ struct gw_auth_wait {
 
 /* ---- auth.c ---------------------------------------------------------------------------------- */
 
-/* Rejects the request, with a challenge if the status needs one. `detail` may be NULL. */
-void gw_auth_refuse(struct gw_exchange *ex, enum gateway_reason reason, const char *detail);
+/* Rejects the request, with a challenge if the status needs one. `detail` may be NULL. If the
+ * credential is optional, the request continues without it instead. The exchange, and a wait that
+ * contains `ask`, may be gone afterwards. */
+void gw_auth_refuse(const struct gw_auth_ask *ask, enum gateway_reason reason, const char *detail);
 /* Compares in a time that depends only on the lengths. */
 bool gw_auth_is_same(struct bytes a, struct bytes b);
 /* True if `text` can be a header value as it is. */
@@ -60,9 +71,10 @@ bool gw_auth_is_plain(struct bytes text);
 /* Continues gw_auth_close, if it has begun and no forward auth request is in progress. */
 void gw_auth_go_on_closing(struct gw_auth *auth);
 /* Creates the identity of a verified client. `lines` has the policy's headers, and is extended by
- * the subject's. Returns NULL if the subject is not a valid header value, or a limit is hit. */
+ * the subject's. Returns NULL with the cause in `note` if a value cannot be a header, or is too
+ * long. */
 struct gw_identity *gw_auth_identity(const struct auth_policy *policy, struct bytes subject,
-                                     struct writer *lines);
+                                     struct writer *lines, struct err_note *note);
 
 /* ---- auth_wait.c ----------------------------------------------------------------------------- */
 
@@ -85,6 +97,7 @@ void gw_verdicts_clear(struct gw_verdicts *verdicts);
 struct gw_identity *gw_token_verify(const struct gw_auth_ask *ask);
 struct gw_identity *gw_key_verify(const struct gw_auth_ask *ask);
 struct gw_identity *gw_password_verify(const struct gw_auth_ask *ask);
+struct gw_identity *gw_certificate_verify(const struct gw_auth_ask *ask);
 /* Asks the forward auth service. The request is rejected or waits. */
 void gw_forward_ask(const struct gw_auth_ask *ask);
 
@@ -92,14 +105,27 @@ void gw_forward_cancel(struct gw_auth_call *call);
 /* Accepts NULL. */
 void gw_passwords_free(struct gw_passwords *passwords);
 
+/* Finds the routes of the newest table that need certificates, or none if `auth` is closing. */
+void gw_certificates_follow(struct gw_auth *auth);
+
+/* ---- auth_cookie.c --------------------------------------------------------------------------- */
+
+/* Returns the value of the first cookie that has the name in `jwt.cookie`, or an empty slice. */
+struct bytes gw_cookie_token(const struct gw_auth_ask *ask);
+/* Returns an identity that also removes every token other than `ask->credential` from the request.
+ * Takes over the reference to `identity`. */
+struct gw_identity *gw_cookie_remove_unverified(const struct gw_auth_ask *ask,
+                                                struct gw_identity *identity, bool has_bearer);
+
 /* ---- auth_issuer.c --------------------------------------------------------------------------- */
 
 struct json_t;
 
-/* Returns the keys of the policy's issuer as a JSON array, or NULL if there are none yet. */
-const struct json_t *gw_issuer_keys(const struct gw_auth_ask *ask);
+/* Returns the keys of an issuer of the policy as a JSON array, or NULL if there are none yet. */
+const struct json_t *gw_issuer_keys(const struct gw_auth_ask *ask,
+                                    const struct auth_issuer *source);
 /* Handles a token whose key is unknown: the request waits for fresh keys once, or is rejected. */
-void gw_issuer_lacks_key(const struct gw_auth_ask *ask);
+void gw_issuer_lacks_key(const struct gw_auth_ask *ask, const struct auth_issuer *source);
 /* Makes the issuers match the policies of the newest table, or removes all if `auth` is closing. */
 void gw_issuers_follow(struct gw_auth *auth);
 

@@ -36,7 +36,8 @@ static bool has_mac(const struct jwt *jwt, struct bytes key)
 }
 
 /* Returns false if the request was rejected or waits for keys. */
-static bool check_signature(const struct gw_auth_ask *ask, const struct jwt *jwt)
+static bool check_signature(const struct gw_auth_ask *ask, const struct jwt *jwt,
+                            const struct auth_issuer *issuer)
 {
     const struct auth_policy *policy = ask->policy;
     const char *fault = "the token's signature is wrong";
@@ -47,13 +48,17 @@ static bool check_signature(const struct gw_auth_ask *ask, const struct jwt *jwt
         }
     } else if (!jwt_knows_algorithm(text_of(jwt->header, "alg"))) {
         fault = "the token's algorithm (alg) is not a supported public-key signature";
-    } else if (jwt_is_signed(jwt, gw_issuer_keys(ask), &tried)) {
+    } else if (jwt_is_signed(jwt, gw_issuer_keys(ask, issuer), &tried)) {
         return true;
     } else if (tried == 0) {
-        gw_issuer_lacks_key(ask);
+        gw_issuer_lacks_key(ask, issuer);
         return false;
+    } else if (tried == JWT_KEYS_MAX) {
+        _Static_assert(JWT_KEYS_MAX == 16, "the message has the number");
+        fault = "none of the first 16 keys verifies the token, and no more are tried: the issuer "
+                "must name the key (kid)";
     }
-    gw_auth_refuse(ask->ex, GATEWAY_REASON_TOKEN_INVALID, fault);
+    gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_INVALID, fault);
     return false;
 }
 
@@ -70,11 +75,26 @@ static bool names(const json_t *claim, struct bytes wanted)
     return bytes_eq(json_in_text(claim), wanted);
 }
 
-/* RFC 7519 section 4.1.3: a token with an audience is only for a recipient that it names. */
-static bool has_audience(const json_t *claim, const struct shape_list *accepted)
+/* The claim is not verified yet: it only selects the keys that must have signed the token. */
+static const struct auth_issuer *issuer_of(const struct jwt *jwt, const struct auth_jwt *rules)
 {
+    const struct bytes name = text_of(jwt->claims, "iss");
+    for (uint32_t i = 0; i < rules->accepted_count; i++) {
+        if (rules->accepted[i].name.len == 0 || bytes_eq(rules->accepted[i].name, name)) {
+            return &rules->accepted[i];
+        }
+    }
+    return NULL;
+}
+
+/* RFC 7519 section 4.1.3: a token with an audience is only for a recipient that it names. A token
+ * without one, such as an access token of Amazon Cognito, is for the client that requested it. */
+static bool has_audience(const json_t *claims, const struct shape_list *accepted)
+{
+    const json_t *claim = json_object_get(claims, "aud");
+    const json_t *recipient = claim != NULL ? claim : json_object_get(claims, "client_id");
     for (uint32_t i = 0; i < accepted->count; i++) {
-        if (names(claim, accepted->at[i].name)) {
+        if (names(recipient, accepted->at[i].name)) {
             return true;
         }
     }
@@ -113,14 +133,14 @@ static clk_ms date_of(const json_t *claims, const char *name)
 }
 
 /* Returns why the claims are invalid, apart from their expiry and scopes, or NULL. */
-static const char *claims_fault(const json_t *claims, const struct auth_jwt *rules, clk_ms now_ms)
+static const char *claims_fault(const json_t *claims, const struct auth_jwt *rules,
+                                const struct auth_issuer *issuer, clk_ms now_ms)
 {
     const json_t *begins = json_object_get(claims, "nbf");
-    if (rules->issuer.len > 0 && !bytes_eq(text_of(claims, "iss"), rules->issuer)) {
-        return "the token is from another issuer (iss)";
-    }
-    if (!has_audience(json_object_get(claims, "aud"), &rules->audience)) {
-        return "the token is for another audience (aud)";
+    if (!has_audience(claims, &issuer->audience)) {
+        return json_object_get(claims, "aud") != NULL ? "the token is for another audience (aud)"
+                                                      : "the token has no audience (aud), and its "
+                                                        "client_id is not the policy's audience";
     }
     if (!json_is_number(json_object_get(claims, "exp"))) {
         return "the token has no expiry time (exp)";
@@ -149,7 +169,8 @@ static void write_claim(struct writer *w, struct bytes header, const json_t *cla
     write_raw(w, HTTP1_CRLF);
 }
 
-static struct gw_identity *identity_of(const struct jwt *jwt, const struct auth_policy *policy)
+static struct gw_identity *identity_of(const struct jwt *jwt, const struct auth_policy *policy,
+                                       struct err_note *note)
 {
     const struct shape_list *headers = &policy->jwt.headers;
     const json_t *named = jwt_claim(jwt, policy->jwt.subject);
@@ -167,27 +188,28 @@ static struct gw_identity *identity_of(const struct jwt *jwt, const struct auth_
             write_claim(&w, headers->at[i].name, claim);
         }
     }
-    struct gw_identity *identity = gw_auth_identity(policy, subject, &w);
+    struct gw_identity *identity = gw_auth_identity(policy, subject, &w, note);
     buf_done(&lines);
     return identity;
 }
 
-static struct gw_identity *judge_claims(const struct gw_auth_ask *ask, const struct jwt *jwt)
+static struct gw_identity *judge_claims(const struct gw_auth_ask *ask, const struct jwt *jwt,
+                                        const struct auth_issuer *issuer)
 {
     const struct auth_jwt *rules = &ask->policy->jwt;
     const clk_ms now_ms = loop_wall_ms(ask->ex->edge->loop);
     const clk_ms until_ms = date_of(jwt->claims, "exp") + rules->leeway / CLK_MS(1);
-    const char *fault = claims_fault(jwt->claims, rules, now_ms);
+    const char *fault = claims_fault(jwt->claims, rules, issuer, now_ms);
+    struct err_note note = {{0}};
     struct gw_identity *identity = NULL;
     if (fault != NULL) {
-        gw_auth_refuse(ask->ex, GATEWAY_REASON_TOKEN_INVALID, fault);
+        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_INVALID, fault);
     } else if (now_ms >= until_ms) {
-        gw_auth_refuse(ask->ex, GATEWAY_REASON_TOKEN_EXPIRED, NULL);
+        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_EXPIRED, NULL);
     } else if (!has_scopes(jwt->claims, &rules->scopes)) {
-        gw_auth_refuse(ask->ex, GATEWAY_REASON_SCOPE_MISSING, NULL);
-    } else if ((identity = identity_of(jwt, ask->policy)) == NULL) {
-        gw_auth_refuse(ask->ex, GATEWAY_REASON_TOKEN_INVALID,
-                       "the token's subject or claims are too long or unfit for a header");
+        gw_auth_refuse(ask, GATEWAY_REASON_SCOPE_MISSING, NULL);
+    } else if ((identity = identity_of(jwt, ask->policy, &note)) == NULL) {
+        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_INVALID, note.text);
     } else {
         gw_verdicts_add(ask, identity, until_ms);
     }
@@ -197,7 +219,7 @@ static struct gw_identity *judge_claims(const struct gw_auth_ask *ask, const str
 struct gw_identity *gw_token_verify(const struct gw_auth_ask *ask)
 {
     if (auth_policy_lacks_secret(ask->policy)) {
-        gw_auth_refuse(ask->ex, GATEWAY_REASON_AUTH_MISCONFIGURED,
+        gw_auth_refuse(ask, GATEWAY_REASON_AUTH_MISCONFIGURED,
                        "the policy's secret is missing, unreadable or shorter than 32 bytes; "
                        "store it with \"flotilla secret set\"");
         return NULL;
@@ -205,10 +227,13 @@ struct gw_identity *gw_token_verify(const struct gw_auth_ask *ask)
     struct jwt jwt;
     struct err_note note = {{0}};
     struct gw_identity *identity = NULL;
+    const struct auth_issuer *issuer = NULL;
     if (jwt_read(ask->credential, &jwt, &note) != ERR_OK) {
-        gw_auth_refuse(ask->ex, GATEWAY_REASON_TOKEN_MALFORMED, note.text);
-    } else if (check_signature(ask, &jwt)) {
-        identity = judge_claims(ask, &jwt);
+        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_MALFORMED, note.text);
+    } else if ((issuer = issuer_of(&jwt, &ask->policy->jwt)) == NULL) {
+        gw_auth_refuse(ask, GATEWAY_REASON_TOKEN_INVALID, "the token is from another issuer (iss)");
+    } else if (check_signature(ask, &jwt, issuer)) {
+        identity = judge_claims(ask, &jwt, issuer);
     }
     jwt_done(&jwt);
     return identity;

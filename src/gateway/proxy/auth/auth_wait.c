@@ -37,14 +37,15 @@ struct gw_auth_wait *gw_auth_wait_begin(const struct gw_auth_ask *ask)
         gw_hold(edge, &wait->bytes, bytes_of(ask->data, head_len)) != ERR_OK ||
         gw_hold(edge, &wait->bytes, ex->path) != ERR_OK) {
         free_wait(edge, wait);
-        gw_exchange_refuse(ex, GATEWAY_REASON_OVERLOAD,
-                           "too many requests are waiting for authentication; try again later");
+        gw_auth_refuse(ask, GATEWAY_REASON_OVERLOAD,
+                       "too many requests are waiting for authentication; try again later");
         return NULL;
     }
     list_init(&wait->link);
     wait->head = *ask->head;
-    wait->ask =
-        (struct gw_auth_ask){ex, ask->policy, &wait->head, wait->bytes.data, ask->credential};
+    wait->ask = *ask;
+    wait->ask.head = &wait->head;
+    wait->ask.data = wait->bytes.data;
     struct bytes *texts[] = {&ex->method,     &ex->host,     &ex->named_host,
                              &ex->request_id, &ex->trace_id, &wait->ask.credential};
     for (size_t i = 0; i < COUNT_OF(texts); i++) {

@@ -12,6 +12,7 @@
 #include "exchange/tcp.h"
 #include "exchange/tunnel.h"
 #include "mem/mem.h"
+#include "net/net_set.h"
 #include "net/proxy.h"
 #include "proxy_headers/identity.h"
 #include "proxy_io/head.h"
@@ -20,6 +21,7 @@
 #include "proxy_state/events.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
+#include "tls/tls_peer.h"
 #include "upstream/upstream.h"
 
 #include <unistd.h>
@@ -393,11 +395,11 @@ static bool client_reads(const struct gw_client *client)
 static void know(struct gw_client *client, const struct net_addr *addr)
 {
     const struct gateway_edge *edge = client->edge;
-    client->peer.trusted = net_prefixes_have(&edge->trusted, addr);
-    bool local = net_addr_is_loopback(addr) && !client->is_public && !client->peer.trusted &&
-                 !net_prefixes_have(&edge->tls_proxies, addr);
+    client->peer.trusted = net_set_has(&edge->trusted, addr);
+    client->peer.hides_client = client->peer.trusted || net_set_has(&edge->tls_proxies, addr);
+    bool local = net_addr_is_loopback(addr) && !client->is_public && !client->peer.hides_client;
     (void)net_ip_format(addr, client->peer.ip);
-    client->peer.inside = local || net_prefixes_have(&edge->callers, addr);
+    client->peer.inside = local || net_set_has(&edge->callers, addr);
 }
 
 static struct tls *client_session(const struct gateway_edge *edge)
@@ -435,6 +437,7 @@ static size_t read_preface(struct gw_client *client, struct bytes data)
     }
     /* the load balancer may not know the client's address */
     client->peer.inside = client->peer.trusted = false;
+    client->peer.hides_client = client->peer.announced = true;
     if (addr.len > 0) {
         know(client, &addr);
     }
@@ -586,7 +589,9 @@ static void client_on_recv(struct conn *net, enum err err, struct bytes data)
     }
     if (client->peer.by_tls && !client->peer.identified && conn_tls(net) != NULL) {
         client->peer.identified = true;
-        client->peer.certificate = gw_identity_of_session(conn_tls(net));
+        client->peer.session = conn_tls(net);
+        client->peer.certificate =
+            tls_peer_is_unverified(conn_tls(net)) ? NULL : gw_identity_of_session(conn_tls(net));
     }
     if (data.len == 0) {
         client_on_end(client);
@@ -685,14 +690,15 @@ static struct gw_client *client_new(struct gateway_edge *edge, int fd, bool by_t
     metric_gauge_set(&edge->metrics.clients, (int64_t)edge->client_count);
     struct net_addr addr = {0};
     bool known = net_peer_addr(fd, &addr) == ERR_OK;
-    bool has_preface = known && net_prefixes_have(&edge->proxies, &addr);
+    bool has_preface = known && net_set_has(&edge->proxies, &addr);
     conn_open(&client->net, edge->loop, fd, by_tls && !has_preface ? client_session(edge) : NULL);
     if (known) {
         know(client, &addr);
     } else {
         memcpy(client->peer.ip, "unknown", sizeof("unknown"));
+        client->peer.hides_client = true;
     }
-    client->peer.ends_tls = net_prefixes_have(&edge->tls_proxies, &addr);
+    client->peer.ends_tls = net_set_has(&edge->tls_proxies, &addr);
     client_enter(client, has_preface ? GW_PREFACE : GW_HEAD);
     conn_recv_start(&client->net, client_on_recv);
     client_arm(client);

@@ -90,6 +90,7 @@ size_t gw_on_body(struct gw_exchange *ex, struct bytes data, struct conn *from)
     }
     struct gw_flow flow = {.edge = ex->edge,
                            .is_request_body = true,
+                           .guard = ex->guard,
                            .to = &ex->upstream->net,
                            .owner = ex->upstream,
                            .take = ex->multiplexed ? gw_multiplex_send_body : NULL,

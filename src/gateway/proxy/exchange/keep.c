@@ -97,6 +97,7 @@ void gw_keep_replay(struct gw_exchange *ex)
     CHECK(gw_keep_has_all(ex));
     struct gw_flow flow = {.edge = ex->edge,
                            .is_request_body = true,
+                           .guard = ex->guard,
                            .copy = ex->copied,
                            .to = &ex->upstream->net,
                            .owner = ex->upstream,

@@ -41,7 +41,10 @@ static void count_connection(struct gw_port *port, int64_t change)
 static enum gateway_reason check_client(const struct gw_exchange *ex, const struct gw_port *port,
                                         const struct tcp_cfg *cfg)
 {
-    if (cfg->allow.count > 0 && !route_networks_have(&cfg->allow, ex->ip)) {
+    if (cfg->allow.count > 0 && ex->downstream->peer->hides_client) {
+        return GATEWAY_REASON_ADDRESS_UNKNOWN;
+    }
+    if (cfg->allow.count > 0 && !route_networks_have(&cfg->allowed, ex->ip)) {
         return GATEWAY_REASON_ADDRESS_DENIED;
     }
     if (ex->downstream->peer->busy) {

@@ -2,7 +2,7 @@
  * instance.
  *
  * The client is the peer of the connection, unless the peer is a trusted proxy
- * (gateway_edge_cfg.trusted). In that case X-Forwarded-For is read from the right: it lists trusted
+ * (gateway_peers.trusted). In that case X-Forwarded-For is read from the right: it lists trusted
  * proxies, and then the client. Entries further left are only the client's own claim. If the header
  * is missing, Forwarded or X-Real-IP is used instead. Limits, the access log and hashing use the
  * resulting address.
@@ -11,10 +11,14 @@
  * claims. Proxies that are trusted only for TLS termination (`tls_proxies`) may add to
  * X-Forwarded-For and report HTTPS.
  *
+ * The client's address is unknown if the result is the address of a listed proxy, or of an unlisted
+ * sender that claims to have terminated TLS. A false claim can only cost the sender its access.
+ *
  * Sources: RFC 7239 sections 4 to 6. The other headers have no specification, so they follow nginx
  * (real_ip_recursive), HAProxy and Traefik. */
 #include "proxy_headers/forwarded.h"
 
+#include "net/net_set.h"
 #include "proxy_io/downstream.h"
 #include "proxy_io/pen.h"
 #include "proxy_state/exchange.h"
@@ -89,8 +93,10 @@ static bool step(struct gw_exchange *ex, struct bytes node)
         return false;
     }
     ex->ip = bytes_of_str(net_ip_format(&addr, ex->told_ip));
-    ex->inside = net_prefixes_have(&ex->edge->callers, &addr);
-    return net_prefixes_have(&ex->edge->trusted, &addr);
+    ex->inside = net_set_has(&ex->edge->callers, &addr);
+    const bool is_trusted = net_set_has(&ex->edge->trusted, &addr);
+    ex->ip_unknown = is_trusted || net_set_has(&ex->edge->tls_proxies, &addr);
+    return is_trusted;
 }
 
 static void follow(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data,
@@ -101,6 +107,9 @@ static void follow(struct gw_exchange *ex, const struct http1_head *head, const 
         struct bytes list = http1_span_bytes(field->value, data);
         while (field->id == id && list.len > 0) {
             struct bytes node = take_last(&list);
+            if (node.len == 0) {
+                continue;
+            }
             if (id == HTTP1_HEADER_FORWARDED) {
                 struct bytes host = parameter(node, BYTES_LITERAL("host"));
                 ex->named_host = host.len > 0 ? host : ex->named_host;
@@ -108,11 +117,30 @@ static void follow(struct gw_exchange *ex, const struct http1_head *head, const 
                                              BYTES_LITERAL("https"));
                 node = parameter(node, BYTES_LITERAL("for"));
             }
-            if (node.len > 0 && !step(ex, node)) {
+            if (!step(ex, node)) {
                 return;
             }
         }
     }
+}
+
+/* True if the sender says that it has terminated the TLS connection of another client. */
+static bool claims_https(const struct http1_head *head, const uint8_t *data)
+{
+    const struct bytes https = BYTES_LITERAL("https");
+    struct bytes list = http1_head_value(head, data, HTTP1_HEADER_X_FORWARDED_PROTO);
+    while (list.len > 0) {
+        if (bytes_eq_nocase(take_last(&list), https)) {
+            return true;
+        }
+    }
+    list = http1_head_value(head, data, HTTP1_HEADER_FORWARDED);
+    while (list.len > 0) {
+        if (bytes_eq_nocase(parameter(take_last(&list), BYTES_LITERAL("proto")), https)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void gw_forwarded_note(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
@@ -120,6 +148,7 @@ void gw_forwarded_note(struct gw_exchange *ex, const struct http1_head *head, co
     const struct gw_peer *peer = ex->downstream->peer;
     ex->named_host = ex->host;
     ex->by_tls = peer->by_tls;
+    ex->ip_unknown = peer->hides_client;
     if (peer->trusted) {
         static const enum http1_header by_rank[] = {HTTP1_HEADER_X_FORWARDED_FOR,
                                                     HTTP1_HEADER_FORWARDED, HTTP1_HEADER_X_REAL_IP};
@@ -129,6 +158,9 @@ void gw_forwarded_note(struct gw_exchange *ex, const struct http1_head *head, co
             i++;
         }
         follow(ex, head, data, by_rank[i]);
+    } else if (!peer->announced && (http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PROTO) ||
+                                    http1_head_has(head, HTTP1_HEADER_FORWARDED))) {
+        ex->ip_unknown = ex->ip_unknown || claims_https(head, data);
     }
     const struct http1_field *proto = http1_head_field(head, HTTP1_HEADER_X_FORWARDED_PROTO);
     if (proto != NULL && (peer->trusted || peer->ends_tls)) {

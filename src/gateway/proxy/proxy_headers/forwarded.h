@@ -9,7 +9,8 @@
 struct gw_exchange;
 struct pen;
 
-/* Identifies the client, and sets `ip`, `inside`, `named_host` and `by_tls` in the exchange. */
+/* Identifies the client, and sets `ip`, `ip_unknown`, `inside`, `named_host` and `by_tls` in the
+ * exchange. */
 void gw_forwarded_note(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data);
 /* gw_forwarded_drop adds the received forwarding headers (X-Forwarded-For and others) to `drop`,
  * and gw_forwarded_put writes their replacements. `changes` holds the route's header changes. */

@@ -67,16 +67,25 @@ struct bytes gw_identity_subject(const struct gw_exchange *ex)
     return identity != NULL ? identity->subject : (struct bytes){NULL, 0};
 }
 
-/* Drops the credential, unless it is a token that the service may want to pass on, and the headers
- * that the policy sets on its own routes only. */
-static void drop_for_policy(const struct auth_policy *policy, const struct http1_head *head,
+/* Drops the credential, unless it is a verified token that the service may want to pass on, and the
+ * headers that the policy sets on its own routes only. */
+static void drop_for_policy(const struct gw_exchange *ex, const struct http1_head *head,
                             const uint8_t *data, struct http1_field_set *drop)
 {
+    const struct auth_policy *policy = ex->guard->auth;
+    const struct gw_identity *identity = ex->identity;
     const struct shape_list *headers = auth_policy_headers(policy);
-    if (policy->kind == AUTH_KEY) {
-        http1_field_set_add_token(drop, head, data, policy->key.header);
-    } else if (policy->kind == AUTH_BASIC) {
+    for (size_t i = 0; i < head->field_count && policy->kind == AUTH_KEY; i++) {
+        if (auth_names_match(http1_span_bytes(head->fields[i].name, data), policy->key.header)) {
+            http1_field_set_add(drop, i);
+        }
+    }
+    if (policy->kind == AUTH_BASIC || identity->drops_authorization ||
+        (policy->kind == AUTH_JWT && identity->is_anonymous)) {
         http1_field_set_add_name(drop, head, HTTP1_HEADER_AUTHORIZATION);
+    }
+    if (identity->replaces_cookies) {
+        http1_field_set_add_name(drop, head, HTTP1_HEADER_COOKIE);
     }
     for (uint32_t i = 0; i < headers->count; i++) {
         http1_field_set_add_token(drop, head, data, headers->at[i].name);
@@ -93,7 +102,7 @@ void gw_identity_drop(const struct gw_exchange *ex, const struct http1_head *hea
         }
     }
     if (ex->identity != NULL) {
-        drop_for_policy(ex->guard->auth, head, data, drop);
+        drop_for_policy(ex, head, data, drop);
     }
 }
 

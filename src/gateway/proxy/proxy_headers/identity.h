@@ -10,7 +10,8 @@ struct route_fields;
 struct tls;
 
 enum {
-    GW_IDENTITY_MAX = 16 * 1024 /* bytes of an identity's header lines */
+    /* Limit (bytes): All identity headers that an authentication policy adds to one request. */
+    GW_IDENTITY_MAX = 64 * 1024
 };
 
 /* A verified client. It is immutable and reference-counted, and belongs to one edge thread. */
@@ -18,8 +19,11 @@ struct gw_identity {
     uint32_t refs;
     uint64_t policy; /* digest of the policy that verified the client; 0 for a certificate */
     struct bytes subject;
-    struct bytes lines;   /* header lines, each ending in CRLF */
-    struct bytes cookies; /* Set-Cookie lines of a forward auth service, for the response */
+    struct bytes lines;       /* header lines, each ending in CRLF */
+    struct bytes cookies;     /* Set-Cookie lines of a forward auth service, for the response */
+    bool is_anonymous;        /* only the address was checked, so no credential may be forwarded */
+    bool drops_authorization; /* the client's Authorization header is not the verified credential */
+    bool replaces_cookies;    /* `lines` has all cookies that may be forwarded */
     uint8_t text[];
 };
 

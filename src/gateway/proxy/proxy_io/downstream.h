@@ -16,16 +16,20 @@ struct gw_downstream;
 struct gw_exchange;
 struct gw_identity;
 struct gw_partial;
+struct tls;
 
 /* Properties of the peer of a client connection, shared by all requests on that connection. */
 struct gw_peer {
-    bool busy;       /* the connection exceeds `clients_max` */
-    bool inside;     /* the peer may address services by name */
-    bool ends_tls;   /* the peer is a proxy whose X-Forwarded-Proto is trusted */
-    bool trusted;    /* the peer is a proxy that is trusted to report client addresses */
-    bool by_tls;     /* the connection uses TLS */
-    bool identified; /* `certificate` has been looked up */
+    bool busy;         /* the connection exceeds `clients_max` */
+    bool inside;       /* the peer may address services by name */
+    bool ends_tls;     /* the peer is a proxy whose X-Forwarded-Proto is trusted */
+    bool trusted;      /* the peer is a proxy that is trusted to report client addresses */
+    bool hides_client; /* `ip` is the address of a listed proxy, or is not an address */
+    bool announced;    /* `ip` is from a PROXY protocol header */
+    bool by_tls;       /* the connection uses TLS */
+    bool identified;   /* `certificate` has been looked up */
     struct gw_identity *certificate; /* the verified client certificate, or NULL */
+    const struct tls *session;       /* set together with `identified` */
     char ip[NET_IP_TEXT_MAX];
 };
 

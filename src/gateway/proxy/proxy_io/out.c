@@ -7,7 +7,6 @@
  * Source: RFC 9112 section 7.1 (chunks). */
 #include "proxy_io/out.h"
 
-#include "auth_policy/auth_set.h"
 #include "check/check.h"
 #include "http1/http1_write.h"
 #include "mem/mem.h"
@@ -15,6 +14,7 @@
 #include "proxy_io/head.h"
 #include "proxy_io/hold.h"
 #include "proxy_state/state.h"
+#include "traffic/traffic_table.h"
 
 struct gw_out *gw_out_get(struct gateway_edge *edge, size_t cap)
 {
@@ -242,9 +242,12 @@ static void put_trailers(struct gw_flow *flow, const struct gw_found *found)
     struct http1_pieces fields;
     http1_pieces_init(&fields, list, HTTP1_FIELD_PIECES_MAX);
     struct http1_field_set forged = {{0, 0}};
+    const struct auth_policy *policy = flow->guard != NULL ? flow->guard->auth : NULL;
+    const bool has_key = policy != NULL && policy->kind == AUTH_KEY;
     for (size_t i = 0; i < found->head->field_count && flow->is_request_body; i++) {
         const struct bytes name = http1_span_bytes(found->head->fields[i].name, found->data);
-        if (auth_set_reserves(flow->edge->auth_set, name)) {
+        if (auth_set_reserves(flow->edge->auth_set, name) ||
+            (has_key && auth_names_match(name, policy->key.header))) {
             http1_field_set_add(&forged, i);
         }
     }

@@ -46,6 +46,8 @@ struct gw_out {
     uint8_t room[]; /* GW_OUT_SMALL or GW_OUT_BYTES */
 };
 
+struct traffic_rule;
+
 typedef void gw_sent_fn(struct tcp_send_req *req, enum err err);
 
 struct gw_flow {
@@ -56,9 +58,10 @@ struct gw_flow {
     /* If not NULL, receives each filled buffer in place of the connection, and must call
      * gw_out_sent once the bytes are sent. If NULL, buffers are sent on `to`. */
     void (*take)(void *owner, struct gw_out *out);
-    struct gw_partial **trailers; /* where the body's trailers are buffered until complete */
-    struct gw_gzip *gzip;         /* compressor for the body, or NULL */
-    struct buf *copy;             /* receives a copy of the body content, or NULL */
+    struct gw_partial **trailers;     /* where the body's trailers are buffered until complete */
+    struct gw_gzip *gzip;             /* compressor for the body, or NULL */
+    struct buf *copy;                 /* receives a copy of the body content, or NULL */
+    const struct traffic_rule *guard; /* of the request whose body this is, or NULL */
     /* the flow's buffers count against the budget of proxy_io/hold.h */
     bool is_request_body;
     bool starts_small;  /* the first buffer may be of size GW_OUT_SMALL */

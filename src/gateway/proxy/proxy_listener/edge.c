@@ -9,6 +9,7 @@
 #include "downstream/client.h"
 #include "http1/http1_write.h"
 #include "mem/mem.h"
+#include "net/net_set.h"
 #include "proxy_io/h2.h"
 #include "proxy_io/out.h"
 #include "proxy_listener/tcp_ports.h"
@@ -60,10 +61,12 @@ struct gateway_edge *gateway_edge_new(const struct gateway_edge_cfg *cfg)
     edge->limits = cfg->limits != NULL ? *cfg->limits : GATEWAY_LIMITS_DEFAULT;
     edge->node_held = cfg->node_held;
     edge->number = cfg->number;
-    edge->proxies = cfg->proxies;
-    edge->tls_proxies = cfg->tls_proxies;
-    edge->trusted = cfg->trusted;
-    edge->callers = cfg->callers;
+    struct err_note unused;
+    CHECK_OK(net_set_parse(cfg->peers.proxies, &edge->proxies, &unused));
+    CHECK_OK(net_set_parse(cfg->peers.tls_proxies, &edge->tls_proxies, &unused));
+    CHECK_OK(net_set_parse(cfg->peers.trusted, &edge->trusted, &unused));
+    CHECK_OK(net_set_parse(cfg->peers.callers, &edge->callers, &unused));
+    edge->needs_certificates = cfg->peers.need_certificates;
     edge->is_public = cfg->is_public;
     edge->naming_path = cfg->naming_path;
     edge->trust = cfg->trust;
@@ -120,6 +123,10 @@ void gateway_edge_free(struct gateway_edge *edge)
     pool_done(&edge->out_pool);
     pool_done(&edge->small_pool);
     gw_h2_done(edge);
+    net_set_done(&edge->proxies);
+    net_set_done(&edge->tls_proxies);
+    net_set_done(&edge->trusted);
+    net_set_done(&edge->callers);
     mem_free(edge);
 }
 
@@ -176,6 +183,7 @@ enum err gateway_edge_listen_tls(struct gateway_edge *edge, const struct net_add
 {
     CHECK(!edge->secure_open && !edge->stopping);
     edge->tls = tls;
+    tls_context_on_hello(tls, gw_auth_on_hello, edge);
     enum err err =
         tcp_listen(&edge->secure, edge->loop, addr, reuse_port, edge_on_accept_tls, note);
     return note_opened(edge, err, &edge->secure_open);

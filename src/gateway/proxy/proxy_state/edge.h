@@ -56,6 +56,20 @@ struct gateway_limits {
 
 extern const struct gateway_limits GATEWAY_LIMITS_DEFAULT;
 
+/* How the gateway treats its peers. Each list is NULL, or a borrowed text that net_set_parse
+ * accepts. */
+struct gateway_peers {
+    const char *proxies; /* peers whose connections begin with the PROXY protocol */
+    /* Peers whose X-Forwarded-Proto header is trusted. They never count as local clients. */
+    const char *tls_proxies;
+    /* Proxies that are trusted for all forwarding headers, including the client address. They never
+     * count as local clients. */
+    const char *trusted;
+    const char *callers; /* clients that may address services by name, besides loopback */
+    /* The TLS listener requires a client certificate, so plain HTTP must not bypass it. */
+    bool need_certificates;
+};
+
 struct gateway_edge_cfg {
     struct loop *loop;                   /* borrowed until gateway_edge_free */
     const struct gateway_limits *limits; /* copied; NULL selects the defaults */
@@ -65,14 +79,8 @@ struct gateway_edge_cfg {
     /* Bytes that all edge threads count against `held_max`; borrowed. NULL if this is the only edge
      * thread. */
     _Atomic size_t *node_held;
-    uint32_t number;             /* number of this edge thread, used as a metric label */
-    struct net_prefixes proxies; /* peers whose connections begin with the PROXY protocol */
-    /* Peers whose X-Forwarded-Proto header is trusted. They never count as local clients. */
-    struct net_prefixes tls_proxies;
-    /* Proxies that are trusted for all forwarding headers, including the client address. They never
-     * count as local clients. */
-    struct net_prefixes trusted;
-    struct net_prefixes callers; /* clients that may address services by name, besides loopback */
+    uint32_t number; /* number of this edge thread, used as a metric label */
+    struct gateway_peers peers;
     bool is_public; /* the TLS listener treats loopback clients like the public listener does */
     /* Path prefix of the form "/.KEY/". Clients that may address services by name can put the
      * service name after this prefix. Borrowed; empty disables the feature. */

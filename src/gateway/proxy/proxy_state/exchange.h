@@ -194,10 +194,11 @@ struct gw_exchange {
     bool event_stream;     /* see gw_is_event_stream */
     bool keep_alive;       /* the client connection may be reused afterwards */
     bool http10;
-    bool inside;    /* the client may address services by name */
-    bool by_tls;    /* the client used HTTPS */
-    bool proxied;   /* the client uses the gateway as a forward proxy: it sent an absolute URL */
-    bool head_only; /* the method is HEAD */
+    bool ip_unknown; /* `ip` may be a proxy's address, so it must not decide on access */
+    bool inside;     /* the client may address services by name */
+    bool by_tls;     /* the client used HTTPS */
+    bool proxied;    /* the client uses the gateway as a forward proxy: it sent an absolute URL */
+    bool head_only;  /* the method is HEAD */
     bool idempotent;
     bool expect_continue; /* the client may wait for 100 (Continue) before sending the body */
     uint8_t continued;    /* enum gw_continued */

@@ -31,7 +31,16 @@
     X(OVERFLOW, "overflow", 503,                                                                   \
       "the service is at its limit of concurrent requests; try again later")                       \
     X(RATE_LIMITED, "rate_limited", 429, "the route's rate limit is exceeded; try again later")    \
-    X(ADDRESS_DENIED, "address_denied", 403, "the client's address is not in the allow list")      \
+    X(ADDRESS_DENIED, "address_denied", 403, "an allow or deny list rejects the client's address") \
+    X(ADDRESS_UNKNOWN, "address_unknown", 403,                                                     \
+      "a proxy hides the client's address; list only proxies in --gateway-trusted-proxies, and "   \
+      "make them send X-Forwarded-For")                                                            \
+    X(CERTIFICATE_REQUIRED, "certificate_required", 403,                                           \
+      "this route requires HTTPS with a client certificate")                                       \
+    X(CERTIFICATE_INVALID, "certificate_invalid", 403,                                             \
+      "the client certificate is not valid for this route")                                        \
+    X(MISDIRECTED, "misdirected", 421,                                                             \
+      "this host requires a client certificate; open a new connection with its name (SNI)")        \
     X(RETRIES_SPENT, "retries_spent", 503,                                                         \
       "the attempt failed, and the retry budget of the service is exhausted")                      \
     X(CONNECT_FAILED, "connect_failed", 502, "the instance does not accept connections")           \

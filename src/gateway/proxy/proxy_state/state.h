@@ -18,6 +18,7 @@
 #include "http1/http1_write.h"
 #include "limit/limit.h"
 #include "list/list.h"
+#include "map/ip_set.h"
 #include "map/map.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
@@ -75,10 +76,11 @@ struct gateway_edge {
     struct loop *loop;
     struct gateway_limits limits;
     uint32_t number;
-    struct net_prefixes proxies;
-    struct net_prefixes tls_proxies;
-    struct net_prefixes trusted;
-    struct net_prefixes callers;
+    struct ip_set proxies;
+    struct ip_set tls_proxies;
+    struct ip_set trusted;
+    struct ip_set callers;
+    bool needs_certificates; /* see struct gateway_peers */
     struct bytes naming_path;
     uint32_t edges;         /* number of edge threads on the node */
     struct http1_head head; /* scratch space for heads that arrive in one piece, as most do */

@@ -57,10 +57,7 @@ static void start_edge(void *self)
         .series = gateway->series,
         .node_held = &gateway->held,
         .number = node_edge_number(mount->edge),
-        .proxies = gateway->cfg.proxies,
-        .tls_proxies = gateway->cfg.tls_proxies,
-        .trusted = gateway->cfg.trusted,
-        .callers = gateway->cfg.callers,
+        .peers = gateway->cfg.peers,
         .is_public = gateway->cfg.is_public,
         .naming_path = gateway->cfg.naming_path,
         .trust =

@@ -36,10 +36,7 @@ struct gateway_cfg {
     int log_fd; /* access log file, borrowed until gateway_free; -1 for no log */
     struct gateway_log_reader log_reader;
     const struct gateway_limits *limits; /* copied; NULL for the default limits */
-    struct net_prefixes proxies;     /* networks whose connections begin with the PROXY protocol */
-    struct net_prefixes tls_proxies; /* networks whose X-Forwarded-Proto header is trusted */
-    struct net_prefixes trusted;     /* proxies that are trusted to report their clients' details */
-    struct net_prefixes callers; /* networks, besides loopback, that may address services by name */
+    struct gateway_peers peers;
     struct deployment_source deployments; /* used until gateway_let_go or `on_stopped` */
     struct secret_source secrets; /* for authentication policies; used as long as `deployments` */
     /* Path prefix for addressing services by name; see gateway_edge_cfg. Borrowed until

@@ -47,10 +47,10 @@ void gateway_auth_open(struct traffic_table *table, const struct secret_source *
     buf_done(&opener.value);
 }
 
-static void show_networks(struct json_out *out, const struct shape_list *networks)
+static void show_networks(struct json_out *out, const char *key, const struct shape_list *networks)
 {
     if (networks->count > 0) {
-        json_out_key(out, "allow");
+        json_out_key(out, key);
         json_out_array(out);
         for (uint32_t i = 0; i < networks->count; i++) {
             json_out_bytes(out, networks->at[i].name);
@@ -62,7 +62,8 @@ static void show_networks(struct json_out *out, const struct shape_list *network
 bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule)
 {
     const struct auth_policy *policy = rule->auth;
-    show_networks(out, &rule->route.allow);
+    show_networks(out, "allow", &rule->route.allow);
+    show_networks(out, "deny", &rule->route.deny);
     if (rule->route.auth.len == 0) {
         return true;
     }
@@ -71,7 +72,11 @@ bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule)
     json_out_field_bytes(out, "policy", rule->route.auth);
     json_out_field_str(out, "kind", policy != NULL ? auth_kind_name(policy->kind) : "undefined");
     if (policy != NULL) {
-        show_networks(out, &policy->allow);
+        show_networks(out, "allow", &policy->allow);
+        show_networks(out, "deny", &policy->deny);
+        if (policy->satisfy == AUTH_SATISFY_ANY) {
+            json_out_field_str(out, "satisfy", "any");
+        }
     }
     json_out_object_end(out);
     return policy != NULL && !auth_policy_lacks_secret(policy);

@@ -3,6 +3,7 @@
 
 #include "gateway_api/gateway_api.h"
 #include "gateway_server/gateway_tcp.h"
+#include "net/net_set.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -40,16 +41,32 @@ static enum err plan_public(struct gateway_plan *plan, struct planner *p)
     return ERR_OK;
 }
 
+static enum err check_networks(struct planner *p, const char *flag, const char *text)
+{
+    struct ip_set set;
+    const enum err err = net_set_parse(text, &set, p->note);
+    if (err != ERR_OK) {
+        return err_note_wrap(p->note, err, "--%s", flag);
+    }
+    net_set_done(&set);
+    return ERR_OK;
+}
+
 static enum err check_gateway(const void *settings, void *dest, struct planner *p)
 {
     const struct gateway_settings *given = settings;
     struct gateway_plan *plan = dest;
     plan->unnamed = given->addr == NULL;
     plan->access_log = text_is_off(bytes_of_str(given->access_log)) ? NULL : given->access_log;
-    TRY(planner_prefixes(p, "gateway-proxies", given->proxies, &plan->cfg.proxies));
-    TRY(planner_prefixes(p, "gateway-trusted-proxies", given->trusted_proxies, &plan->cfg.trusted));
-    TRY(planner_prefixes(p, "gateway-tls-proxies", given->tls_proxies, &plan->cfg.tls_proxies));
-    TRY(planner_prefixes(p, "gateway-callers", given->callers, &plan->cfg.callers));
+    TRY(check_networks(p, "gateway-proxies", given->proxies));
+    TRY(check_networks(p, "gateway-trusted-proxies", given->trusted_proxies));
+    TRY(check_networks(p, "gateway-tls-proxies", given->tls_proxies));
+    TRY(check_networks(p, "gateway-callers", given->callers));
+    plan->cfg.peers = (struct gateway_peers){.proxies = given->proxies,
+                                             .tls_proxies = given->tls_proxies,
+                                             .trusted = given->trusted_proxies,
+                                             .callers = given->callers,
+                                             .need_certificates = given->tls_clients != NULL};
     TRY(planner_listen(p, "gateway", given->addr != NULL ? given->addr : GATEWAY_DEFAULT,
                        given->is_public ? PLANNER_PUBLIC : PLANNER_UNGUARDED, &plan->cfg.addr));
     return given->is_public ? plan_public(plan, p) : ERR_OK;
@@ -169,7 +186,7 @@ static const struct flag FLAGS[] = {
     {"public", FLAG_SWITCH, NULL, "Serve the gateway's routes to everybody, on ports 80 and 443 of all addresses", AT(is_public)},
     {"gateway", FLAG_TEXT, "HOST:PORT", "Gateway listener address (default 127.0.0.1:8080)", AT(addr)},
     {"gateway-tls", FLAG_TEXT, "HOST:PORT", "Gateway TLS listener address (default: none, or :443 with --public)", AT(tls)},
-    {"gateway-tls-clients", FLAG_TEXT, "FILE", "CA certificates (PEM); --gateway-tls then requires a client certificate signed by one of them (default: none)", AT(tls_clients)},
+    {"gateway-tls-clients", FLAG_TEXT, "FILE", "CA certificates (PEM); remote clients then need HTTPS and a client certificate signed by one of them (default: none)", AT(tls_clients)},
     {"gateway-tcp", FLAG_LIST, "HOST:PORTS", "Address and ports that the gateway file may route to TCP services, such as 0.0.0.0:5432,7000-7099 (default: none)", AT(tcp)},
     {"gateway-proxies", FLAG_LIST, "ADDR[/BITS],...", "Load balancers whose connections must begin with a PROXY protocol header (default: none)", AT(proxies)},
     {"gateway-trusted-proxies", FLAG_LIST, "ADDR[/BITS],...", "Proxies whose X-Forwarded-*, Forwarded and X-Real-IP headers are trusted (default: none)", AT(trusted_proxies)},

@@ -3,6 +3,8 @@
  * Place: io. Source: RFC 4632 section 3.1, RFC 4291 section 2.3. */
 #include "net/net.h"
 
+#include "mem/mem.h"
+#include "net/net_set.h"
 #include "text/text.h"
 
 #include <string.h>
@@ -108,4 +110,62 @@ bool net_prefixes_have(const struct net_prefixes *prefixes, const struct net_add
         }
     }
     return false;
+}
+
+/* ---- sets ------------------------------------------------------------------------------------ */
+
+static struct bytes address_bytes(const struct net_addr *addr)
+{
+    unsigned bits = 0;
+    const uint8_t *address = raw(addr, &bits);
+    return bytes_of(address, bits / 8);
+}
+
+/* Removes the first entry from `*list`, and returns it. The result is empty after the last. */
+static struct bytes take_entry(const char **list)
+{
+    static const char separators[] = ", \t\r\n";
+    const char *entry = *list + strspn(*list, separators);
+    const size_t len = strcspn(entry, separators);
+    *list = entry + len;
+    return bytes_of(entry, len);
+}
+
+enum err net_set_parse(const char *text, struct ip_set *ret_set, struct err_note *note)
+{
+    size_t count = 0;
+    for (const char *rest = text; text != NULL && take_entry(&rest).len > 0;) {
+        count++;
+    }
+    if (text != NULL && count == 0) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "the list is empty: write networks such as 10.0.0.0/8,192.0.2.7");
+    }
+    struct ip_range *ranges = count > 0 ? mem_alloc_array(count, sizeof(*ranges)) : NULL;
+    for (size_t i = 0; i < count; i++) {
+        const struct bytes entry = take_entry(&text);
+        struct net_addr addr;
+        uint8_t bits = 0;
+        if (parse_one(entry, &addr, &bits) != ERR_OK) {
+            mem_free(ranges);
+            return err_note_set(note, ERR_BAD_INPUT,
+                                "\"%.*s\" is not an IP address or the address of a network, such "
+                                "as 192.0.2.7 or 10.0.0.0/8",
+                                BYTES_PRINT(text_truncate(entry, NET_ADDR_TEXT_MAX)));
+        }
+        ranges[i] = ip_range_of(address_bytes(&addr), bits);
+    }
+    *ret_set = ip_set_of(ranges, count);
+    return ERR_OK;
+}
+
+void net_set_done(struct ip_set *set)
+{
+    mem_free(set->ranges);
+    *set = (struct ip_set){NULL, 0};
+}
+
+bool net_set_has(const struct ip_set *set, const struct net_addr *addr)
+{
+    return set->count > 0 && addr->len > 0 && ip_set_has(set, address_bytes(addr));
 }

@@ -191,6 +191,7 @@ static enum err prepare_server(SSL_CTX *ctx, const struct tls_files *files, stru
 {
     tls_allow_certificates(ctx);
     SSL_CTX_set_alpn_select_cb(ctx, choose_protocol, NULL);
+    SSL_CTX_set_client_hello_cb(ctx, tls_on_client_hello, NULL);
     TRY(load_clients(ctx, files->clients, note));
     tls_allow_tickets(ctx);
     return ERR_OK;

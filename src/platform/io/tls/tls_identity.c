@@ -48,7 +48,7 @@ static size_t line_len(struct bytes text)
 /* OpenSSL silently skips a block that does not begin in the first column, which would drop an
  * intermediate certificate. The BIO therefore holds the lines without indentation and byte order
  * marks. Freeing the BIO wipes its memory. */
-static BIO *pem_reader(struct bytes text)
+BIO *tls_pem_reader(struct bytes text)
 {
     const struct bytes mark = BYTES_LITERAL("\xef\xbb\xbf");
     CHECK(text.len <= INT_MAX);
@@ -76,7 +76,7 @@ static clk_ms date_ms(const ASN1_TIME *date)
 
 static const char *read_chain(struct tls_identity *identity, struct bytes pem)
 {
-    BIO *bio = pem_reader(pem);
+    BIO *bio = tls_pem_reader(pem);
     identity->issuers = sk_X509_new_null();
     check_allocated(identity->issuers != NULL);
     for (X509 *one; (one = PEM_read_bio_X509(bio, NULL, no_passphrase, NULL)) != NULL;) {
@@ -98,7 +98,7 @@ static const char *read_chain(struct tls_identity *identity, struct bytes pem)
 
 static const char *read_key(struct tls_identity *identity, struct bytes pem)
 {
-    BIO *bio = pem_reader(pem);
+    BIO *bio = tls_pem_reader(pem);
     identity->key = PEM_read_bio_PrivateKey(bio, NULL, no_passphrase, NULL);
     (void)BIO_free(bio);
     if (identity->key == NULL) {

@@ -6,6 +6,7 @@
 #define TLS_TLS_PRIV_H
 
 #include "tls/tls_identity.h"
+#include "tls/tls_peer.h"
 
 #include <openssl/bio.h>
 #include <openssl/ssl.h>
@@ -34,6 +35,8 @@ struct tls_context {
     uint32_t named_count;
     tls_identity_find_fn *find; /* may be NULL */
     void *find_self;
+    tls_hello_fn *on_hello; /* may be NULL */
+    void *hello_self;
     BIO_METHOD *bio_method;
     struct tls_keys keys;
     uint64_t records_per_key;
@@ -49,11 +52,14 @@ struct tls_context {
 struct tls {
     struct tls_context *context;
     SSL *ssl;
-    struct bytes wire;  /* input from tls_feed that has not been read yet */
-    struct buf pending; /* protocol messages (not application data) waiting to be sent */
-    struct buf *to;     /* where OpenSSL writes: pending, or tls_write's buffer */
-    struct bytes offer; /* see tls_offer */
-    uint64_t records;   /* number of records written with the current key (a lower bound) */
+    struct bytes wire;   /* input from tls_feed that has not been read yet */
+    struct buf pending;  /* protocol messages (not application data) waiting to be sent */
+    struct buf *to;      /* where OpenSSL writes: pending, or tls_write's buffer */
+    struct bytes offer;  /* see tls_offer */
+    uint64_t records;    /* number of records written with the current key (a lower bound) */
+    size_t ca_names_len; /* bytes of the CA names that tls_peer_request has added */
+    bool peer_requested;
+    bool peer_unverified; /* the handshake accepted any certificate; see tls_peer.h */
     bool dials;
     bool waits; /* waiting for the system's CA certificates to be loaded */
     bool begun; /* the first received byte has been checked to look like TLS */
@@ -89,6 +95,11 @@ ERR_CHECKED enum err tls_load_certificate(SSL_CTX *ctx, const char *certificate,
 
 /* Makes a server session present `identity`. Implemented in tls_identity.c. */
 bool tls_identity_present(const struct tls_identity *identity, SSL *ssl);
+
+/* Returns a BIO with the PEM blocks of `text`. Implemented in tls_identity.c. */
+BIO *tls_pem_reader(struct bytes text);
+/* The callback for SSL_CTX_set_client_hello_cb. Implemented in tls_peer.c. */
+int tls_on_client_hello(SSL *ssl, int *ret_alert, void *self);
 
 /* Makes the session trust the system's CA certificates. Returns false if they are still being
  * loaded. Implemented in tls_trust.c. */

@@ -105,6 +105,17 @@ static void a_narrower_route_is_an_exception_for_its_own_paths_only(void **state
            {"GET http://h/app.js", "open"}, {"GET http://h/app.json", "g"});
 }
 
+static void a_deny_list_never_replaces_another_guard(void **state)
+{
+    (void)state;
+    EXPECT("{id: g, match: a.example/admin/*, to: app, auth: p},"
+           "{id: d, match: b.example, to: app, deny: 192.0.2.1}",
+           {"GET http://b.example/admin", "d g"}, {"GET http://b.example/", "d"});
+    EXPECT("{id: g, match: /*, methods: GET, to: app, allow: 10.0.0.0/8},"
+           "{id: d, match: /*, to: app, deny: 192.0.2.1}",
+           {"POST http://h/", "d g"}, {"GET http://h/", "g d"});
+}
+
 static void conditions_do_not_limit_what_a_guard_protects(void **state)
 {
     (void)state;
@@ -209,6 +220,7 @@ int main(void)
         cmocka_unit_test(other_spellings_of_a_protected_path_inherit_its_guard),
         cmocka_unit_test(similar_public_paths_stay_open),
         cmocka_unit_test(a_narrower_route_is_an_exception_for_its_own_paths_only),
+        cmocka_unit_test(a_deny_list_never_replaces_another_guard),
         cmocka_unit_test(conditions_do_not_limit_what_a_guard_protects),
         cmocka_unit_test(a_guard_for_writes_leaves_reads_open),
         cmocka_unit_test(a_route_for_the_same_paths_inherits_unless_it_is_public),

@@ -1,0 +1,176 @@
+/* Verifies client certificates for the policies that need one (ADR 0107).
+ *
+ * The server name of a handshake decides only whether the client is asked for a certificate. Each
+ * request is then judged by the certificate of its connection and the CAs of its own policy, so no
+ * combination of server name and Host can bypass a policy.
+ *
+ * Source: RFC 9110 sections 7.4 and 15.5.20 (421). */
+#include "auth/auth_priv.h"
+#include "proxy_io/downstream.h"
+#include "text/text.h"
+
+/* ---- following the configuration ------------------------------------------------------------- */
+
+void gw_certificates_follow(struct gw_auth *auth)
+{
+    for (size_t i = 0; i < auth->authority_count; i++) {
+        tls_authorities_free(auth->authorities[i]);
+    }
+    mem_free(auth->authorities);
+    mem_free(auth->certificate_rules);
+    auth->authorities = NULL;
+    auth->certificate_rules = NULL;
+    auth->authority_count = auth->certificate_rule_count = 0;
+    if (auth->closing) {
+        return;
+    }
+    const struct traffic_table *table = gateway_edge_traffic(auth->edge);
+    auth->authority_count = auth->edge->auth_set->count;
+    auth->authorities = mem_alloc_array(auth->authority_count, sizeof(struct tls_authorities *));
+    auth->certificate_rules =
+        mem_alloc_array(traffic_table_rules(table), sizeof(struct traffic_rule *));
+    for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
+        const struct traffic_rule *rule = traffic_table_rule(table, i);
+        if (rule->auth != NULL && rule->auth->kind == AUTH_CERTIFICATE) {
+            auth->certificate_rules[auth->certificate_rule_count++] = rule;
+        }
+    }
+}
+
+/* `policy` is one of the newest table. Returns NULL if its CAs are malformed. */
+static const struct tls_authorities *authorities_of(struct gw_auth *auth,
+                                                    const struct auth_policy *policy)
+{
+    const size_t index = (size_t)(policy - auth->edge->auth_set->policies);
+    CHECK(index < auth->authority_count);
+    if (auth->authorities[index] == NULL) {
+        auth->authorities[index] = tls_authorities_new(policy->certificate.authorities);
+    }
+    return auth->authorities[index];
+}
+
+/* ---- handshakes ------------------------------------------------------------------------------ */
+
+static struct bytes without_final_dot(struct bytes name)
+{
+    name.len -= name.len > 0 && name.data[name.len - 1] == '.' ? 1 : 0;
+    return name;
+}
+
+/* True if a client of `host`, the host of a route, could send the server name `name`. */
+static bool is_name_for(struct bytes name, struct bytes host)
+{
+    if (host.len == 0) {
+        return true;
+    }
+    if (name.len == 0) {
+        /* RFC 6066 section 3: a client sends no name for an IP address. */
+        struct net_addr unused;
+        return net_addr_make(host, 0, &unused) == ERR_OK;
+    }
+    if (host.data[0] == '*' && name.len >= host.len) {
+        host = bytes_from(host, 1);
+        name = bytes_from(name, name.len - host.len);
+    }
+    return bytes_eq_nocase(name, host);
+}
+
+void gw_auth_on_hello(void *self, struct tls *tls, struct bytes name)
+{
+    struct gw_auth *auth = ((struct gateway_edge *)self)->auth;
+    uint64_t requested[AUTH_POLICIES_MAX / 64] = {0};
+    name = without_final_dot(name);
+    for (size_t i = 0; auth != NULL && i < auth->certificate_rule_count; i++) {
+        const struct traffic_rule *rule = auth->certificate_rules[i];
+        const size_t index = (size_t)(rule->auth - auth->edge->auth_set->policies);
+        const uint64_t bit = UINT64_C(1) << (index % 64);
+        for (uint32_t k = 0; k < rule->route.match.count && (requested[index / 64] & bit) == 0;
+             k++) {
+            const struct tls_authorities *authorities =
+                is_name_for(name, rule->places[k].host) ? authorities_of(auth, rule->auth) : NULL;
+            if (authorities != NULL) {
+                requested[index / 64] |= bit;
+                tls_peer_request(tls, authorities);
+            }
+        }
+    }
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+/* Rejects the request with `reason`, or with 421 if a new connection could succeed. Browsers reuse
+ * a connection for all hosts of a server certificate, and repeat the request after a 421. */
+static void refuse(const struct gw_auth_ask *ask, enum gateway_reason reason, const char *detail)
+{
+    const struct tls *session = ask->ex->downstream->peer->session;
+    const struct bytes name = without_final_dot(tls_peer_server_name(session));
+    const struct bytes host = without_final_dot(http1_span_bytes(ask->head->host_name, ask->data));
+    const bool is_misdirected =
+        !tls_peer_was_requested(session) || (name.len > 0 && !bytes_eq_nocase(name, host));
+    if (is_misdirected && !ask->is_optional) {
+        ask->ex->keep_alive = false;
+    }
+    gw_auth_refuse(ask, is_misdirected ? GATEWAY_REASON_MISDIRECTED : reason,
+                   is_misdirected ? NULL : detail);
+}
+
+static struct gw_identity *identity_of(const struct gw_auth_ask *ask, struct err_note *note)
+{
+    const struct gw_peer *peer = ask->ex->downstream->peer;
+    struct gw_identity *certificate = gw_identity_of_session(peer->session);
+    struct buf lines;
+    buf_init(&lines, GW_IDENTITY_MAX);
+    struct writer w = writer_of(&lines);
+    if (certificate == NULL) {
+        w.err = ERR_FULL;
+    } else if (peer->certificate == NULL) { /* otherwise every request has these lines already */
+        write_raw(&w, certificate->lines);
+    }
+    struct gw_identity *identity = gw_auth_identity(
+        ask->policy, certificate != NULL ? certificate->subject : BYTES_LITERAL(""), &w, note);
+    buf_done(&lines);
+    gw_identity_unref(certificate);
+    return identity;
+}
+
+static struct gw_identity *verify_chain(const struct gw_auth_ask *ask,
+                                        const struct tls_authorities *authorities)
+{
+    struct err_note note = {{0}};
+    uint64_t valid_s = 0;
+    const enum err err =
+        tls_peer_verify(ask->ex->downstream->peer->session, authorities, &valid_s, &note);
+    struct gw_identity *identity = err == ERR_OK ? identity_of(ask, &note) : NULL;
+    if (identity != NULL) {
+        gw_verdicts_add(ask, identity, loop_wall_ms(ask->ex->edge->loop) + valid_s * 1000);
+    } else {
+        (void)err_note_wrap(&note, ERR_DENIED,
+                            "the client certificate is not valid for this route");
+        refuse(ask, GATEWAY_REASON_CERTIFICATE_INVALID, note.text);
+    }
+    return identity;
+}
+
+struct gw_identity *gw_certificate_verify(const struct gw_auth_ask *ask)
+{
+    const struct tls *session = ask->ex->downstream->peer->session;
+    const struct tls_authorities *authorities = authorities_of(ask->ex->edge->auth, ask->policy);
+    uint8_t digest[TLS_PEER_DIGEST_BYTES];
+    if (authorities == NULL) {
+        gw_auth_refuse(ask, GATEWAY_REASON_AUTH_MISCONFIGURED,
+                       "a certificate in the policy's \"ca_pem\" is malformed or truncated");
+        return NULL;
+    }
+    if (session == NULL) {
+        gw_auth_refuse(ask, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
+        return NULL;
+    }
+    if (!tls_peer_digest(session, digest)) {
+        refuse(ask, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
+        return NULL;
+    }
+    struct gw_auth_ask with_chain = *ask;
+    with_chain.credential = bytes_of(digest, sizeof(digest));
+    struct gw_identity *known = gw_verdicts_find(&with_chain);
+    return known != NULL ? known : verify_chain(&with_chain, authorities);
+}
