@@ -2,7 +2,8 @@
 """Lint gate: C files pass clang-tidy with the repository's .clang-tidy, those of src/ its static analyzer too; Python files pass pyflakes.
 
 Files that tools/lint_exempt.txt names are left alone. --passed DIR remembers what has passed, by all that went into the verdict, so that
-the next run looks only at what has changed.
+the next run looks only at what has changed. With FLOTILLA_LINT_SINCE=COMMIT, clang-tidy checks only the C files that differ from that
+commit, or include a header of their own folder that does.
 """
 
 import concurrent.futures
@@ -58,6 +59,17 @@ def fingerprint(root, path):
     return hashlib.sha256(b"\0".join(bytes(one) + one.read_bytes() for one in sorted(seen))).hexdigest()
 
 
+def changed_since(root: pathlib.Path, commit: str, sources: list[pathlib.Path]) -> list[pathlib.Path]:
+    """Returns all sources if the rules have changed or Git does not know the commit."""
+    listings = [subprocess.run(["git", *words], cwd=root, capture_output=True, text=True)
+                for words in (["diff", "--name-only", "--relative", commit, "--"], ["ls-files", "--others", "--exclude-standard"])]
+    changed = {root / name for listing in listings for name in listing.stdout.splitlines()}
+    if any(listing.returncode for listing in listings) or root / ".clang-tidy" in changed:
+        return sources
+    return [path for path in sources
+            if path in changed or any(header in changed and header.parent == path.parent for header in own_headers(root, path))]
+
+
 def findings_of(command):
     """[(file, line, message)]; a program that fails without naming a place is a finding, too."""
     done = subprocess.run(command, capture_output=True, text=True)
@@ -90,6 +102,8 @@ def main():
             print(f"lint: {program} is not installed: run tools/bootstrap --test")
             return 1
     sources = [path for path in c_files(root) if path.suffix == ".c" and path not in exempt]
+    if commit := os.environ.get("FLOTILLA_LINT_SINCE"):
+        sources = changed_since(root, commit, sources)
     scripts = sorted(path for folder in (*C_FOLDERS, "tools", "demo", "examples") for path in (root / folder).rglob("*.py") if path not in exempt)
     gate.checked = len(sources) + len(scripts)
     if sources and not (root / ".clang-tidy").exists():

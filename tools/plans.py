@@ -1,4 +1,4 @@
-"""What ./test runs: the build directories, the two tiers, and the selection by suite and subsystem."""
+"""What ./test runs: the build directories, the tiers, and the selection by suite and subsystem."""
 
 import argparse
 import dataclasses
@@ -35,6 +35,8 @@ class Step:
     leaves_idle_time: bool = False  # the next build starts in the background
     without: str = ""  # pattern of the tests to leave out
     tag: str = ""  # if set, only the tests that are in this Meson suite too
+    without_tag: str = ""  # if set, not the tests that are in this Meson suite
+    env: tuple[tuple[str, str], ...] = ()  # further environment variables of the tests
 
 
 @dataclasses.dataclass(frozen=True)
@@ -43,10 +45,11 @@ class Plan:
     budget_s: int  # of the whole run, compilation included
     subsystems: Sequence[str] = ()  # if any, only their tests run
     builds_everything: bool = False  # DEV also compiles the programs that no test runs, such as the benchmarks
+    runs_every_test: bool = False  # a line of tests/skipped.txt that matches no test is then an error
 
     def includes(self, step: Step, name: str, suites: Sequence[str]) -> bool:
         """Returns whether the step runs the test that has this name and these Meson suites."""
-        return (step.suite in suites and (not step.tag or step.tag in suites)
+        return (step.suite in suites and (not step.tag or step.tag in suites) and step.without_tag not in suites
                 and not fnmatch.fnmatchcase(name, step.without)
                 and (not self.subsystems or any(subsystem in suites for subsystem in self.subsystems)))
 
@@ -65,6 +68,9 @@ SIM = Step(DEV, "sim", 90)
 EXPLORE = Step(RELEASE, "explore", 40)
 FIXED_SEEDS = dataclasses.replace(SIM, budget_s=45, without="*_random")
 SANITIZED_WIRE = Step(DEV, "wire", 800, per_core=4, leaves_idle_time=True)
+INSTRUCTIONS = Step(RELEASE, "instructions", 60, leaves_idle_time=True)
+CHAOS = Step(RELEASE, "chaos", 200, leaves_idle_time=True)
+FUZZ_SMOKE = Step(FUZZ, "fuzz-smoke", 90)
 
 # Two cores are busy throughout, so this tier fits its budget only without clang-tidy and with a selection of wire tests.
 DEFAULT = Plan(budget_s=15 * 60, steps=[
@@ -81,20 +87,41 @@ SUBSYSTEM = Plan(budget_s=3 * 60, steps=[
     UNIT,
     FIXED_SEEDS,
 ])
-ALL = Plan(budget_s=35 * 60, builds_everything=True, steps=[
+ALL = Plan(budget_s=35 * 60, builds_everything=True, runs_every_test=True, steps=[
     GATE,
     UNIT,
     SIM,
     SANITIZED_WIRE,
     Step(RELEASE, "wire", 30, leaves_idle_time=True, tag="unsanitized"),
     EXPLORE,
-    Step(RELEASE, "instructions", 60, leaves_idle_time=True),
-    Step(RELEASE, "chaos", 200, leaves_idle_time=True),
+    INSTRUCTIONS,
+    CHAOS,
     Step(TSAN, "unit", 240, per_core=3, leaves_idle_time=True),
     Step(TSAN, "wire", 60),
-    Step(FUZZ, "fuzz-smoke", 90),
+    FUZZ_SMOKE,
 ])
 QUICK = Plan(budget_s=DEFAULT.budget_s, steps=[GATE, UNIT])
+WIRE_SHARES = 8  # as in tests/wire/meson.build
+LINTED_COMMIT = "472fc8fa"  # the newest release; clang-tidy has accepted all of its files
+
+
+def ci_plan(seed: int) -> Plan:
+    """Runs every test once, within 50 minutes on two cores of 2 GHz. ThreadSanitizer is left out, because it only repeats tests.
+
+    The suites that wait most come first, so that the sanitized build uses the time that they leave idle.
+    """
+    share = f"share{seed % WIRE_SHARES}"
+    return Plan(budget_s=50 * 60, builds_everything=True, runs_every_test=True, steps=[
+        dataclasses.replace(GATE, leaves_idle_time=True, env=(("FLOTILLA_LINT_SINCE", LINTED_COMMIT),)),
+        EXPLORE,
+        INSTRUCTIONS,
+        CHAOS,
+        UNIT,
+        SIM,
+        Step(RELEASE, "wire", 1100, per_core=4, leaves_idle_time=True, without_tag=share),
+        dataclasses.replace(SANITIZED_WIRE, budget_s=300, tag=share),
+        FUZZ_SMOKE,
+    ])
 
 
 def subsystem_table() -> dict[str, list[str]]:
@@ -109,6 +136,8 @@ def parse_arguments(words: Sequence[str] | None = None) -> argparse.Namespace:
     tier = parser.add_mutually_exclusive_group()
     tier.add_argument("--all", action="store_true",
                       help="add clang-tidy, all wire tests with sanitizers, ThreadSanitizer, random seeds, instruction counts, chaos and fuzzing")
+    tier.add_argument("--ci", action="store_true",
+                      help="run every test once, as CI does; the seed chooses the wire tests that run with sanitizers")
     tier.add_argument("--quick", action="store_true", help="run only the gates and unit tests")
     tier.add_argument("--changed", nargs="?", const="origin/main", metavar="COMMIT",
                       help="run at most two minutes of the tests nearest to the changes since COMMIT (default: origin/main)")
@@ -125,10 +154,10 @@ def parse_arguments(words: Sequence[str] | None = None) -> argparse.Namespace:
 
 
 def choose(args: argparse.Namespace) -> Plan:
-    """Returns the plan for a command line. A suite that is named runs whole, as it does in --all."""
+    """Returns the plan for a command line. A suite that is named runs whole, as it does in --all unless --ci is given."""
     suites = [name for name in args.names if name in SUITES]
     subsystems = [name for name in args.names if name not in SUITES]
-    plan = QUICK if args.quick else ALL if args.all or suites else SUBSYSTEM if subsystems else DEFAULT
+    plan = ci_plan(args.seed) if args.ci else QUICK if args.quick else ALL if args.all or suites else SUBSYSTEM if subsystems else DEFAULT
     if not args.names:
         return plan
     budget_s = plan.budget_s * len(subsystems) if plan is SUBSYSTEM else plan.budget_s

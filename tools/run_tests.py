@@ -29,7 +29,7 @@ import touched
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 CORES = len(os.sched_getaffinity(0))
-STEP_LIMIT_S = 1800
+STEP_LIMIT_S = 2700
 REASON_MAX = 300
 # ./test --changed ends what still runs after this time, but gives its tests at least TESTING_S: a build may take longer.
 CHANGED_S, TESTING_S = 110, 60
@@ -269,6 +269,17 @@ def lost_tests(tests, rows):
     return list(collections.Counter(tests) - collections.Counter(row["name"].split(" / ")[-1] for row in rows))
 
 
+def selection(step: plans.Step, tests: list[str], by_name: bool) -> list[str]:
+    """Returns the arguments of `meson test` that select these tests.
+
+    Tests that are named start in that order, with all their parts at once. Tests that are selected by suite start by priority.
+    """
+    suite = step.tag or step.suite
+    selected = [test for test in rows_of(step.build.folder, suite) if step.without_tag not in suites_of(test)]
+    return ["--suite", suite, *(["--no-suite", step.without_tag] if step.without_tag else []),
+            *(dict.fromkeys(tests) if by_name or len(tests) < len(selected) else [])]
+
+
 def run_suite(step, tests, seed, limit_s=None):
     """Runs tests of one step, named once for each of their parts; returns their cases. With limit_s they are built first, and cut when
     the time is up."""
@@ -280,11 +291,8 @@ def run_suite(step, tests, seed, limit_s=None):
     logbase = f"log-{suite}"
     log = ROOT / build.folder / "meson-logs" / f"{logbase}.json"
     log.unlink(missing_ok=True)
-    command = ["meson", "test", "-C", build.folder, "--suite", suite, "--logbase", logbase, "--quiet",
-               "--num-processes", str(CORES * step.per_core)]
-    # Tests that are named start in that order, with all their parts at once. A whole suite starts by priority.
-    if may_be_cut or len(tests) < len(rows_of(build.folder, suite)):
-        command += dict.fromkeys(tests)
+    command = ["meson", "test", "-C", build.folder, "--logbase", logbase, "--quiet", "--num-processes", str(CORES * step.per_core),
+               *selection(step, tests, may_be_cut)]
     if not may_be_cut:
         command.append("--no-rebuild")
     if suite == "unit" or build.profile == "tsan":
@@ -296,7 +304,7 @@ def run_suite(step, tests, seed, limit_s=None):
     started = time.monotonic()
     with scratch_for(suite) as scratch:
         os.chmod(scratch, 0o1777)  # as /tmp: some tests start programs as another user
-        env = {**os.environ, **SANITIZER_ENV, "FLOTILLA_TEST_SEED": str(seed), "TMPDIR": scratch}
+        env = {**os.environ, **SANITIZER_ENV, **dict(step.env), "FLOTILLA_TEST_SEED": str(seed), "TMPDIR": scratch}
         status, output = run_logged(command, ROOT / build.folder / f"test-{suite}.log", env, limit_s or STEP_LIMIT_S)
     rows = [json.loads(line) for line in log.read_text().splitlines()] if log.exists() else []
     cases = [case for row in rows for case in cases_of(suite, row, mark, may_be_cut)]
@@ -431,7 +439,7 @@ def run_planned(plan, seed):
         ran |= {f"{step.suite}/{name}" for name in tests}
     if not ran:
         cases.append(Case("plan", "failed", 0, "no test ran"))
-    return cases + check_skips(cases, {step.suite for step in plan.steps}, None if plan is plans.ALL else ran)
+    return cases + check_skips(cases, {step.suite for step in plan.steps}, None if plan.runs_every_test else ran)
 
 
 def tests_touched(build, programs, files):
@@ -476,6 +484,8 @@ def run_changed(args, started):
 def main():
     args = plans.parse_arguments()
     plan = plans.choose(args)
+    # Without this, ccache runs the preprocessor once more for each file that it does not have.
+    os.environ.setdefault("CCACHE_DEPEND", "1")
     started = time.monotonic()
     say(f"seed of the random runs: {args.seed} (repeat with ./test --seed {args.seed})")
     cases = run_changed(args, started) if args.changed else run_planned(plan, args.seed)

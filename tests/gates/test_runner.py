@@ -6,6 +6,7 @@ import contextlib
 import io
 import os
 import pathlib
+import subprocess
 import sys
 import tempfile
 import unittest.mock
@@ -13,6 +14,7 @@ import unittest.mock
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "tools"))
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import background  # noqa: E402
+import check_lint  # noqa: E402
 import plans  # noqa: E402
 import run_part  # noqa: E402
 import run_tests  # noqa: E402  (the path comes first)
@@ -168,25 +170,26 @@ def wire_test_is_touched_by_its_subsystem_and_what_it_imports() -> None:
 
 
 TESTS = {"gate_style": ["gate"], "core_kv": ["unit", "kv"], "core_stream": ["unit", "queue"], "sim_fixed": ["sim", "raft"],
-         "sim_random": ["sim", "raft"], "golden": ["explore", "raft"], "wire_kv": ["wire", "kv", "smoke"],
-         "wire_queue": ["wire", "queue", "unsanitized"], "wire_clocks": ["wire", "cluster", "released"], "gate_lint": ["gate"],
+         "sim_random": ["sim", "raft"], "golden": ["explore", "raft"], "wire_kv": ["wire", "kv", "smoke", "share0"],
+         "wire_queue": ["wire", "queue", "unsanitized"], "wire_clocks": ["wire", "cluster", "released", "share1"], "gate_lint": ["gate"],
          "failover": ["chaos"], "instruction_counts": ["instructions"], "fuzz_jute": ["fuzz-smoke", "zookeeper"]}
+
+
+def _introspected(folder: str, what: str) -> list[dict]:
+    return [{"name": name, "suite": [f"flotilla:{suite}" for suite in suites], "cmd": [name], "depends": []}
+            for name, suites in TESTS.items() if what == "tests"]
 
 
 def _events(*words: str) -> list[str]:
     """Runs a command line on TESTS without starting a process. Returns what was built and run, in order."""
     events = []
 
-    def introspected(folder: str, what: str) -> list[dict]:
-        return [{"name": name, "suite": [f"flotilla:{suite}" for suite in suites], "cmd": [name], "depends": []}
-                for name, suites in TESTS.items() if what == "tests"]
-
     def compile_all(build: plans.Build, targets_for: object, ahead: object) -> run_tests.Case:
         events.append(f"{'finish' if ahead else 'compile'} {build.profile}")
         return run_tests.Case("build", "passed")
 
     with unittest.mock.patch.multiple(
-            run_tests, introspected=introspected, compile_all=compile_all, can_make_threads=lambda program: True,
+            run_tests, introspected=_introspected, compile_all=compile_all, can_make_threads=lambda program: True,
             build_released=lambda: events.append("compile released") or run_tests.Case("build/released", "passed"),
             check_skips=lambda *_: [],
             build_ahead=lambda plan, build: events.append(f"begin {build.profile}") or "job",
@@ -208,6 +211,59 @@ def all_runs_every_test_and_the_wire_tests_with_sanitizers() -> None:
     ran = _tests_run("--all")
     assert {event.split("@")[0] for event in ran} == set(TESTS), ran
     assert {"wire_kv@dev", "wire_queue@release", "core_kv@tsan"} <= set(ran) and "wire_kv@release" not in ran, ran
+
+
+def ci_runs_every_test_once_with_every_seed() -> None:
+    for seed in range(plans.WIRE_SHARES):
+        ran = _tests_run("--ci", "--seed", str(seed))
+        assert sorted(event.split("@")[0] for event in ran) == sorted(TESTS), ran
+
+
+def ci_sanitizes_the_share_of_the_wire_tests_that_the_seed_chooses() -> None:
+    assert _tests_run("--ci", "--seed", "8", "wire") == ["wire_queue@release", "wire_clocks@release", "wire_kv@dev"]
+    assert _tests_run("--ci", "--seed", "9", "wire") == ["wire_kv@release", "wire_queue@release", "wire_clocks@dev"]
+    assert f"wire_shares = {plans.WIRE_SHARES}\n" in (plans.ROOT / "tests/wire/meson.build").read_text()
+
+
+def ci_compiles_in_the_background_and_builds_no_tsan() -> None:
+    builds = [event for event in _events("--ci", "--seed", "0") if "@" not in event]
+    assert builds == ["compile release", "begin dev", "finish dev", "compile released", "begin fuzz", "finish fuzz"], builds
+
+
+def ci_runs_the_tier_that_the_readme_names() -> None:
+    assert "exec ./test --ci " in (plans.ROOT / ".ci/run").read_text()
+    assert "./test --ci runs every test once, as CI does" in (plans.ROOT / "README.md").read_text()
+
+
+def whole_shares_are_selected_by_suite_so_that_they_start_by_priority() -> None:
+    plain, sanitized = (step for step in plans.ci_plan(0).steps if step.suite == "wire")
+    with unittest.mock.patch.object(run_tests, "introspected", _introspected):
+        assert run_tests.selection(plain, ["wire_queue", "wire_clocks"], False) == ["--suite", "wire", "--no-suite", "share0"]
+        assert run_tests.selection(plain, ["wire_queue"], False) == ["--suite", "wire", "--no-suite", "share0", "wire_queue"]
+        assert run_tests.selection(sanitized, ["wire_kv"], False) == ["--suite", "share0"]
+
+
+def lint_since_a_commit_checks_changed_files_and_their_modules() -> None:
+    def git(*words: str) -> None:
+        subprocess.run(["git", "-c", "user.name=a", "-c", "user.email=a@example.com", *words], cwd=root, check=True, capture_output=True)
+
+    def checked(commit: str) -> list[str]:
+        return [path.name for path in check_lint.changed_since(root, commit, sorted(root.rglob("*.c")))]
+
+    with tempfile.TemporaryDirectory() as folder:
+        root = pathlib.Path(folder).resolve()
+        module = root / "src/a/core/one"
+        module.mkdir(parents=True)
+        for name, text in (("one.h", ""), ("one.c", '#include "one/one.h"\n'), ("edited.c", ""), ("same.c", "")):
+            (module / name).write_text(text)
+        for words in (["init"], ["add", "."], ["commit", "-m", "release"]):
+            git(*words)
+        for name in ("one.h", "edited.c", "new.c"):
+            (module / name).write_text("int a;\n")
+        assert checked("HEAD") == ["edited.c", "new.c", "one.c"]
+        assert "same.c" in checked("0123abcd")
+        (root / ".clang-tidy").touch()
+        assert "same.c" in checked("HEAD")
 
 
 def subsystem_runs_only_its_tests() -> None:

@@ -34,6 +34,10 @@ endif
 libnats_dep = dependency('libnats', required: false, include_type: 'system')
 nats_c = libnats_dep.found() ? executable('nats_c', 'clients/nats_c.c', dependencies: libnats_dep) : []
 
+# The tests are dealt out to the suites share0 to share7 in turn. ./test --ci runs one share with sanitizers, and all other
+# tests without. A test that needs a binary without sanitizers is in no share.
+wire_shares = 8
+wire_count = 0
 foreach subsystem : subsystems
   if not fs.is_dir(subsystem)
     continue
@@ -42,10 +46,13 @@ foreach subsystem : subsystems
   foreach name, row : rows
     command = [files(subsystem / row.get('script', name.substring(5) + '_test.py')), row.get('args', flotilla_exe)]
     parts = row.get('parts', 1)
+    tags = row.get('tags', [])
+    tags += 'unsanitized' in tags ? [] : ['share@0@'.format(wire_count % wire_shares)]
+    wire_count += 1
     foreach part : range(parts)
       launcher = parts == 1 ? [] : [files('../lib/run_part.py'), (part + 1).to_string(), parts.to_string()]
       # Meson's JUnit log rejects two tests with the same name and the same suites.
-      suites = ['wire', subsystem] + row.get('tags', []) + (parts == 1 ? [] : ['part@0@'.format(part + 1)])
+      suites = ['wire', subsystem] + tags + (parts == 1 ? [] : ['part@0@'.format(part + 1)])
       # Later parts start later, so that the parts of a heavy test do not all run at the same time.
       test(name, python, args: [launcher, command], depends: [flotilla_exe, row.get('depends', [])],
         env: wire_env, suite: suites, protocol: row.get('protocol', 'tap'),
