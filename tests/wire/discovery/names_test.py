@@ -71,6 +71,14 @@ def each_address_of_a_name_is_an_instance():
     reaches("127.0.0.1", "127.0.0.2", "127.0.0.3")
 
 
+def a_name_may_have_a_hundred_addresses():
+    DNS.names["hundred.test"] = [Place(f"127.0.1.{number}").text.decode() for number in range(1, 101)]
+    DNS.long.add("hundred.test")
+    apply("hundred.test")
+    missing = set(DNS.names["hundred.test"])
+    wait_until("every address answers", lambda: missing.difference_update(who() for _ in range(100)) or not missing, FOLLOW_S)
+
+
 def a_name_that_moves_is_followed():
     DNS.names["moves.test"] = ["127.0.0.1"]
     apply("moves.test")
@@ -173,7 +181,8 @@ def callers_are_told_that_who_has_a_host_name_is_ejected():
     wait_until("the other alone passes", lambda: [row["Service"]["ID"] for row in rig.ask(NODE.http, "GET", "/v1/health/service/pair?passing").json()] == ["plain"])
 
 
-CASES = [each_address_of_a_name_is_an_instance, a_name_that_moves_is_followed, a_name_may_have_addresses_of_ipv6_alone,
+CASES = [each_address_of_a_name_is_an_instance, a_name_may_have_a_hundred_addresses,
+         a_name_that_moves_is_followed, a_name_may_have_addresses_of_ipv6_alone,
          who_listens_in_one_family_alone_is_reached, a_check_finds_who_listens_in_one_family_alone, a_check_without_a_host_means_this_machine,
          a_long_answer_comes_whole, a_name_that_comes_later_is_found, who_is_not_found_any_more_keeps_its_addresses_for_a_while,
          the_hosts_file_counts_and_is_followed, who_registers_with_a_host_name_is_reached, callers_are_told_that_who_has_a_host_name_is_ejected]

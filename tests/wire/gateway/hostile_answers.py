@@ -59,7 +59,7 @@ REFUSED = {
         reply(line="HTTP/1.1 103 Early Hints") * 9 + reply(LENGTH, body=b"abcde"),
         reply(line="HTTP/1.1 100 Continue") * 1000,
         reply("X: " + "a" * 40000, LENGTH, body=b"abcde"),
-        reply(*["X: y"] * 101, LENGTH, body=b"abcde"),
+        reply(*["X: y"] * 201, LENGTH, body=b"abcde"),
         reply(LENGTH, line="HTTP/1.1 200 " + "a" * 9000, body=b"abcde"),
     ],
     "chunks": [

@@ -193,7 +193,7 @@ REFUSED = {
         *each(414, "start_line_too_long", ask("GET /" + "a" * 8192 + " HTTP/1.1"), b"GET /" + b"a" * 100000),
         *each(431, "fields_too_large", get("X: " + "a" * 33000), get(*(f"X{n}: {'a' * 1000}" for n in range(40))),
               get("a" * 40000)),
-        *each(431, "too_many_fields", get(*["X: y"] * 100)),
+        *each(431, "too_many_fields", get(*["X: y"] * 200)),
     ],
 }
 
@@ -234,7 +234,7 @@ CUT = {
         *each(400, "field_colon_missing", chunked(b"0\r\nX\r\n\r\n")),
         *each(400, "control_byte", chunked(b"0\r\nX: \x00\r\n\r\n")),
         *each(431, "trailers_too_large", chunked(b"0\r\nX: " + b"a" * 9000 + b"\r\n\r\n")),
-        *each(431, "too_many_trailers", chunked(b"0\r\n" + b"X: y\r\n" * 101 + b"\r\n")),
+        *each(431, "too_many_trailers", chunked(b"0\r\n" + b"X: y\r\n" * 201 + b"\r\n")),
     ],
 }
 

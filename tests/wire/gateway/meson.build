@@ -10,6 +10,7 @@ rows = {
   'wire_breaker': {},
   'wire_gateway': {'tags': ['smoke']},
   'wire_gateway_file': {},
+  'wire_gateway_limits': {},
   'wire_gateway_load': {},
   'wire_gateway_npm': {'script': 'gateway_test.py', 'args': [flotilla_exe, 'npm', wire_build / 'gateway_npm']},
   'wire_grpc': {},

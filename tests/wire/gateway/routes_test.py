@@ -120,7 +120,7 @@ routes:
         check(got.json()["error"] == "no_route" and got.headers["Vary"] == "Accept", f"{accept}: {got.headers}")
     check(get("/missing", Accept=BROWSER).text() == "/missing", "a service's own errors pass unchanged")
     check("No changes" in cli("gateway", "apply", "-f", "-", given=cli("gateway")), "the printed file has the same pages")
-    for pages, words in (({"200": "<p>"}, "400 to 599"), ({"404": "404.html"}, "not a file name"), ({"404": "<" * 16385}, "16384")):
+    for pages, words in (({"200": "<p>"}, "400 to 599"), ({"404": "404.html"}, "not a file name")):
         check(words in (said := apply(f"defaults: {{error_pages: {json.dumps(pages)}}}", 1)), said)
 
 

@@ -285,11 +285,10 @@ def ports_follow_the_file_and_failures_are_reported():
 
 
 def mistakes_in_the_file_and_the_flag_are_rejected():
-    many = ", ".join(f"s{i}: {{tcp: {i + 1}}}" for i in range(17))
     for text, error in (("services:\n  a: {tcp: 5}\n  b: {tcp: 5}", 'line 3: TCP port 5 already belongs to "a" on line 2'),
                         ("defaults: {tcp: 5}", "cannot be a default"), ("services: {a: {tcp: {max_connections: 5}}}", 'requires "port"'),
                         ("services: {a: {tcp: 65536}}", "65535"), ("services: {a: {tcp: {port: 5, allow: office}}}", "expected an IP address"),
-                        ("services: {a: {tcp: {port: 5, allow: []}}}", "is empty"), (f"services: {{{many}}}", "at most 16")):
+                        ("services: {a: {tcp: {port: 5, allow: []}}}", "is empty")):
         out = cli("gateway", "apply", "-f", "-", file=text, code=1)
         check(error in out, out)
     for flag, error in (("5432", "is not an address"), ("127.0.0.1:9-8", "is not an address"), (f"127.0.0.1:{NODE.http}", "which --http uses")):

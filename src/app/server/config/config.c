@@ -87,14 +87,13 @@ enum err config_read(struct config *config, int argc, char **argv, struct flag_w
     return err == ERR_OK ? flags_read(CONFIG_FLAGS, args, config, ret_words, note) : err;
 }
 
-enum err config_plan(const struct config *config, struct server_plan *ret_plan,
-                     struct err_note *note)
+static enum err fill_plan(const struct config *config, struct server_plan *plan,
+                          struct err_note *note)
 {
-    struct server_plan plan = {0};
     struct planner planner = {.given = config->cluster,
-                              .cluster = &plan.cluster,
+                              .cluster = &plan->cluster,
                               .subsystems = CONFIG_SUBSYSTEMS,
-                              .plans = &plan,
+                              .plans = plan,
                               .note = note};
     struct subsystem_merge rows;
     subsystem_rank(CONFIG_SUBSYSTEMS, SUBSYSTEM_SECTIONS, &rows);
@@ -103,9 +102,20 @@ enum err config_plan(const struct config *config, struct server_plan *ret_plan,
         const struct subsystem_entry *of = rows.at[i].of;
         if (section->check != NULL) {
             TRY(section->check((const char *)config + of->settings,
-                               subsystem_member(&plan, of->plan), &planner));
+                               subsystem_member(plan, of->plan), &planner));
         }
     }
-    *ret_plan = plan;
     return ERR_OK;
+}
+
+enum err config_plan(const struct config *config, struct server_plan *ret_plan,
+                     struct err_note *note)
+{
+    struct server_plan *plan = mem_alloc(sizeof(*plan));
+    const enum err err = fill_plan(config, plan, note);
+    if (err == ERR_OK) {
+        *ret_plan = *plan;
+    }
+    mem_free(plan);
+    return err;
 }

@@ -4,6 +4,7 @@
 
 #include "check/check.h"
 #include "net/net.h"
+#include "text/text.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,6 +18,9 @@ static const char NAME[] = "upgrade.sock";
 
 enum {
     WAITING_MAX = 8,
+    /* Sockets in one packet. The text of UPGRADE_FREE is the number of packets with further sockets
+     * that follow. Versions before 0.4.0 send an empty text, and read only the first packet. */
+    BATCH_MAX = 128,
     FIRST_WORD_S = 1 /* who connects has something to say */
 };
 
@@ -168,12 +172,13 @@ void upgrade_say(int fd, enum upgrade_word word, const char *text)
 
 union rights {
     struct cmsghdr head; /* for its alignment */
-    char bytes[CMSG_SPACE((NET_HANDED_MAX + 1) * sizeof(int))];
+    char bytes[CMSG_SPACE((BATCH_MAX + 1) * sizeof(int))];
 };
 
-void upgrade_say_free(int fd, const int *sockets, size_t count, int spawner)
+static void send_batch(int fd, const int *sockets, size_t count, int spawner, size_t following)
 {
-    CHECK(count <= NET_HANDED_MAX);
+    char text[TEXT_U64_MAX + 1];
+    (void)snprintf(text, sizeof(text), "%zu", following);
     union rights rights = {0};
     size_t size = (count + (spawner >= 0 ? 1 : 0)) * sizeof(int);
     struct msghdr head = {.msg_control = rights.bytes, .msg_controllen = CMSG_SPACE(size)};
@@ -183,7 +188,16 @@ void upgrade_say_free(int fd, const int *sockets, size_t count, int spawner)
     control->cmsg_len = CMSG_LEN(size);
     memcpy(CMSG_DATA(control), sockets, count * sizeof(int));
     memcpy(CMSG_DATA(control) + count * sizeof(int), &spawner, size - count * sizeof(int));
-    send_message(fd, UPGRADE_FREE, "", &head);
+    send_message(fd, UPGRADE_FREE, text, &head);
+}
+
+void upgrade_say_free(int fd, const int *sockets, size_t count, int spawner)
+{
+    const size_t last = count > 0 ? (count - 1) / BATCH_MAX : 0;
+    for (size_t i = 0; i <= last; i++) {
+        send_batch(fd, sockets + i * BATCH_MAX, min_u64(count - i * BATCH_MAX, BATCH_MAX),
+                   i == 0 ? spawner : -1, last - i);
+    }
 }
 
 static bool is_local_socket(int fd)
@@ -216,7 +230,8 @@ static void take_sockets(struct msghdr *head, bool wanted, int *spawner)
     }
 }
 
-enum err upgrade_hear(int fd, struct upgrade_message *ret_message)
+/* Receives one packet. A spawner's socket in it goes to `*spawner`. */
+static enum err receive_packet(int fd, int *spawner, struct upgrade_message *ret_message)
 {
     union rights rights;
     uint8_t byte = 0;
@@ -233,9 +248,28 @@ enum err upgrade_hear(int fd, struct upgrade_message *ret_message)
     if (got <= 0) {
         return ERR_CLOSED;
     }
-    take_sockets(&head, byte == UPGRADE_FREE, &message.spawner);
+    take_sockets(&head, byte == UPGRADE_FREE, spawner);
     message.word = (enum upgrade_word)byte;
     *ret_message = message;
+    return ERR_OK;
+}
+
+enum err upgrade_hear(int fd, struct upgrade_message *ret_message)
+{
+    int spawner = -1;
+    uint64_t following = 0;
+    do {
+        const enum err err = receive_packet(fd, &spawner, ret_message);
+        if (err != ERR_OK) {
+            if (spawner >= 0) {
+                (void)close(spawner);
+            }
+            return err;
+        }
+    } while (ret_message->word == UPGRADE_FREE &&
+             text_parse_u64(bytes_of_str(ret_message->text), &following) == ERR_OK &&
+             following > 0);
+    ret_message->spawner = spawner;
     return ERR_OK;
 }
 

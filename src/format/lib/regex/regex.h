@@ -10,7 +10,8 @@
 #include "mem/mem.h"
 
 enum {
-    REGEX_PATTERN_MAX = 4096, /* maximum pattern length in bytes */
+    /* Limit (bytes): A regular expression in a Consul filter or a prepared query. */
+    REGEX_PATTERN_MAX = 4096,
     REGEX_GROUPS_MAX = 16
 };
 

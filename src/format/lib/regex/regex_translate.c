@@ -200,7 +200,7 @@ static void translate_opening(struct translation *t)
     bool opens = byte_ahead(t, len - 1) != ')';
     copy_over(t, len);
     if (opens && t->depth == DEPTH_MAX) {
-        t->wrong = "groups are nested too deeply";
+        t->wrong = "groups are nested too deeply: the limit is 100 levels";
     } else if (opens) {
         t->has_choice[++t->depth] = false;
     }

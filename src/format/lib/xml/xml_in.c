@@ -54,7 +54,7 @@ static void on_element(void *self, const XML_Char *name, const XML_Char **attrib
     struct xml_reading *r = self;
     (void)name;
     if (r->fault != NULL || r->depth == XML_DEPTH_MAX) {
-        stop_reading(r, "elements are nested too deeply");
+        stop_reading(r, "elements are nested too deeply: the limit is 16 levels");
         return;
     }
     json_t *element = json_object();

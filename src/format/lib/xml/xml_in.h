@@ -17,7 +17,8 @@
 #include <jansson.h>
 
 enum {
-    XML_DEPTH_MAX = 16 /* maximum nesting depth of elements */
+    /* Limit (count): The nesting depth of XML elements. */
+    XML_DEPTH_MAX = 16
 };
 
 /* Parses one XML document of less than 2 GiB, in the encoding that it declares. The caller releases

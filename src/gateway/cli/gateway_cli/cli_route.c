@@ -13,14 +13,22 @@
 static const struct bytes NO_BODY = {NULL, 0};
 
 enum {
-    BODY_MAX = 64 * 1024,
-    CELL_MAX = 512
+    BODY_MAX = SHAPE_BYTES_MAX,
+    LIST_SHOWN_MAX = 400, /* a list that has reached this many bytes ends with "..." */
+    CELL_MAX = LIST_SHOWN_MAX + ROUTE_HOST_MAX + ROUTE_PATH_MAX + 64
 };
 
 /* "a, b"; a weight after the name when there are several. */
 static void add_text(char text[CELL_MAX], const char *more, const json_t *weight)
 {
+    static const char OMITTED[] = ", ... (see --json)";
     size_t len = strlen(text);
+    if (len >= LIST_SHOWN_MAX) {
+        if (strstr(text, OMITTED) == NULL) {
+            (void)snprintf(text + len, CELL_MAX - len, "%s", OMITTED);
+        }
+        return;
+    }
     (void)snprintf(text + len, CELL_MAX - len, "%s%s", len > 0 ? ", " : "", more);
     len = strlen(text);
     if (weight != NULL) {
@@ -185,16 +193,17 @@ static bool covers(const json_t *route, const json_t *other)
 {
     const json_t *places = json_object_get(route, "match");
     const json_t *others = json_object_get(other, "match");
-    size_t found = 0;
     for (size_t i = 0; i < json_array_size(others); i++) {
         const char *place = json_string_value(json_array_get(others, i));
         bool same = false;
         for (size_t k = 0; k < json_array_size(places) && !same; k++) {
             same = is_same_place(json_string_value(json_array_get(places, k)), place);
         }
-        found += same ? 1 : 0;
+        if (!same) {
+            return false;
+        }
     }
-    return found == json_array_size(others);
+    return true;
 }
 
 bool cli_has_conditions(const json_t *route)

@@ -14,8 +14,9 @@
 
 enum {
     NAME_MAX = 128,
-    HOST_MAX = 254,    /* with its zero; RFC 1035 section 2.3.4 */
-    HOST_WAS_MAX = 46, /* at level 1: of a numeric address */
+    WAS_AUTHORITIES_MAX = 16 * 1024, /* below feature level 4 */
+    HOST_MAX = 254,                  /* with its zero; RFC 1035 section 2.3.4 */
+    HOST_WAS_MAX = 46,               /* at level 1: of a numeric address */
 };
 
 static const char *name_fault(struct bytes name)
@@ -177,7 +178,8 @@ static const struct shape_field TLS_FIELDS[] = {
     {.name = "any", .renamed = "insecure_skip_verify", .number = 3, .kind = SHAPE_FLAG,
      .at = offsetof(struct tls_cfg, any)},
     {.name = "authorities", .renamed = "ca_pem", .number = 4, .kind = SHAPE_TEXT,
-     .most = POLICY_AUTHORITIES_MAX, .fault = authorities_fault,
+     .most = POLICY_AUTHORITIES_MAX, .was_most = WAS_AUTHORITIES_MAX,
+     .fault = authorities_fault,
      .at = offsetof(struct tls_cfg, authorities)},
 };
 static const struct shape TLS = SHAPE_OF(TLS_FIELDS);
@@ -188,6 +190,7 @@ static const struct shape_field CERTIFICATES_FIELDS[] = {
     {.name = "directory", .number = 2, .kind = SHAPE_TEXT, .most = 1024, .fault = directory_fault,
      .at = offsetof(struct certificates_cfg, directory)},
     {.name = "ca_pem", .number = 3, .kind = SHAPE_TEXT, .most = POLICY_AUTHORITIES_MAX,
+     .was_most = WAS_AUTHORITIES_MAX,
      .fault = authorities_fault, .at = offsetof(struct certificates_cfg, ca_pem)},
     {.name = "hsts", .number = 4, .kind = SHAPE_TIME, .least = 1000,
      .most = UINT64_C(730) * 86400000, .at = offsetof(struct certificates_cfg, hsts)},
@@ -204,8 +207,8 @@ static const struct shape_field TCP_FIELDS[] = {
     {.name = "allow", .number = 2, .kind = SHAPE_TEXTS, .items = ROUTE_NETWORKS_MAX,
      .was_items = ROUTE_NETWORKS_WAS_MAX, .fault = route_network_fault,
      .at = offsetof(struct tcp_cfg, allow)},
-    {.name = "max_connections", .number = 3, .kind = SHAPE_COUNT, .least = 1, .most = 16384,
-     .at = offsetof(struct tcp_cfg, max_connections)},
+    {.name = "max_connections", .number = 3, .kind = SHAPE_COUNT, .least = 1, .most = 1000000,
+     .was_most = 16384, .at = offsetof(struct tcp_cfg, max_connections)},
     {.name = "idle_timeout", .number = 4, .kind = SHAPE_TIME, .least = 1,
      .at = offsetof(struct tcp_cfg, idle_timeout)},
 };
@@ -213,7 +216,8 @@ static const struct shape TCP = SHAPE_OF(TCP_FIELDS);
 
 static const struct shape_field FIELDS[] = {
     {.name = "at", .renamed = "upstreams", .number = 1, .level = 2, .kind = SHAPE_TEXTS,
-     .items = POLICY_AT_MAX, .fault = address_fault, .was_fault = address_was_fault,
+     .items = POLICY_AT_MAX, .was_items = 256,
+     .fault = address_fault, .was_fault = address_was_fault,
      .at = offsetof(struct policy, at)},
     {.name = "balance", .number = 2, .kind = SHAPE_CHOICE, .names = BALANCE_KIND_NAMES,
      .at = offsetof(struct policy, balance.kind)},
@@ -336,10 +340,12 @@ enum err policy_load(struct bytes fields, struct arena *arena, struct policy *po
         *ret_reason = "hashing by header or cookie requires the header or cookie name";
         err = ERR_BAD_INPUT;
     } else {
-        const struct tls_cfg *tls = &loaded.tls;
-        const struct hash_seed seed = {hash_bytes((struct hash_seed){0}, tls->authorities),
-                                       tls->any};
-        loaded.tls.digest = hash_bytes(seed, tls->name);
+        struct tls_cfg *tls = &loaded.tls;
+        /* Thousands of services may inherit one large bundle, which is hashed only once. */
+        if (tls->authorities.data != policy->tls.authorities.data) {
+            tls->authorities_digest = hash_bytes((struct hash_seed){0}, tls->authorities);
+        }
+        tls->digest = hash_bytes((struct hash_seed){tls->authorities_digest, tls->any}, tls->name);
         *policy = loaded;
     }
     return err;

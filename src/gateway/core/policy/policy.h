@@ -19,9 +19,12 @@
 #include "shape/shape.h"
 
 enum {
-    POLICY_TCP_PORTS_MAX = 16,          /* maximum services with a TCP port */
-    POLICY_AUTHORITIES_MAX = 16 * 1024, /* maximum bytes of CA certificates; enough for about ten */
-    POLICY_AT_MAX = 256                 /* maximum fixed addresses of a service */
+    /* Limit (count): Services with a TCP port in the gateway file. */
+    POLICY_TCP_PORTS_MAX = 256,
+    /* Limit (bytes): The CA certificates in `tls.ca_pem` or `certificates.ca_pem`. */
+    POLICY_AUTHORITIES_MAX = 512 * 1024,
+    /* Limit (count): Addresses in the `upstreams` of a service. */
+    POLICY_AT_MAX = 4096
 };
 
 /* The key of the policy that applies to all services. */
@@ -36,6 +39,7 @@ struct tls_cfg {
     struct bytes name;
     /* CA certificates in PEM format; empty to use the CAs that the node trusts. */
     struct bytes authorities;
+    uint64_t authorities_digest;
     uint64_t digest; /* hash of the settings used to verify an instance's certificate */
 };
 

@@ -4,7 +4,7 @@
  * stores and changes it, and docs/guides/gateway.md shows its file format. The traffic tables hold
  * routes for the proxy's data path, which reads the struct directly.
  *
- * `match` has 1 to 16 patterns of the form HOST/PATH. HOST is a name, a wildcard such as
+ * `match` has one or more patterns of the form HOST/PATH. HOST is a name, a wildcard such as
  * "*.example.com" (one or more labels before the suffix, but not the suffix alone), or empty for
  * every host. PATH is exact, or is a prefix if it ends in a slash and a star. The prefix "/api"
  * matches "/api" itself and everything below it, such as "/api/x", but never "/apix". From feature
@@ -28,14 +28,28 @@
 #include "shape/shape.h"
 
 enum {
-    ROUTE_ID_MAX = 128, /* in bytes; allowed characters: A-Z a-z 0-9 - _ . */
-    ROUTE_MATCH_MAX = 16,
+    /* Limit (bytes): The ID of a route, and the name of a header in a route. */
+    ROUTE_ID_MAX = 128, /* characters of an ID: A-Z a-z 0-9 - _ . */
+    /* Limit (count): Hosts and paths in the `match` of a route, or in the `route` of a service. */
+    ROUTE_MATCH_MAX = 1024,
     ROUTE_HOST_MAX = 253,
+    /* Limit (bytes): A path in a route. */
     ROUTE_PATH_MAX = 1024,
+    /* Limit (bytes): The name of a service in the gateway file. */
     ROUTE_SERVICE_MAX = 128,
-    ROUTE_ITEMS_MAX = 16, /* maximum items in each list other than `match` */
-    ROUTE_VALUE_MAX = 2048,
-    ROUTE_BODY_MAX = 8192
+    /* Limit (count): Items in each list of headers, query parameters or services of a route. */
+    ROUTE_ITEMS_MAX = 256,
+    /* Limit (count): CORS origins of a route. */
+    ROUTE_ORIGINS_MAX = 1024,
+    /* Limit (count): Mirrors of a route. */
+    ROUTE_MIRRORS_MAX = 32,
+    /* Limit (bytes): The value of a header or query parameter in a route. */
+    ROUTE_VALUE_MAX = 32 * 1024,
+    /* Limit (bytes): The body of a route's fixed or fallback response. */
+    ROUTE_BODY_MAX = 512 * 1024,
+    /* Below feature level 4: */
+    ROUTE_WAS_ITEMS_MAX = 16, /* also of `match` and of the origins */
+    ROUTE_WAS_VALUE_MAX = 2048
 };
 
 #define ROUTE_RETRIES_OF_SERVICE UINT32_MAX

@@ -8,17 +8,19 @@
 #include "shape/shape.h"
 
 enum {
-    ROUTE_ERROR_PAGES_MAX = 16,
-    ROUTE_ERROR_PAGE_BYTES_MAX = 16 * 1024
+    ROUTE_ERROR_PAGES_MAX = 202, /* every status from 400 to 599, 4xx and 5xx */
+    /* Limit (bytes): An error page. */
+    ROUTE_ERROR_PAGE_BYTES_MAX = 512 * 1024
 };
 
 /* The shape field for the member `error_pages` of `type`. */
 #define ROUTE_ERROR_PAGES_FIELD(type, its_number)                                                  \
     {                                                                                              \
         .name = "error_pages", .number = (its_number), .level = 3, .kind = SHAPE_MAP,              \
-        .of = SHAPE_TEXT, .form = SHAPE_LOWER, .items = ROUTE_ERROR_PAGES_MAX,                     \
-        .most = ROUTE_ERROR_PAGE_BYTES_MAX, .fault = route_error_status_fault,                     \
-        .text_fault = route_error_page_fault, .at = offsetof(type, error_pages)                    \
+        .of = SHAPE_TEXT, .form = SHAPE_LOWER, .items = ROUTE_ERROR_PAGES_MAX, .was_items = 16,    \
+        .was_most = 16 * 1024, .most = ROUTE_ERROR_PAGE_BYTES_MAX,                                 \
+        .fault = route_error_status_fault, .text_fault = route_error_page_fault,                   \
+        .at = offsetof(type, error_pages)                                                          \
     }
 
 shape_fault_fn route_error_status_fault;

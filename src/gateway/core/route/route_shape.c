@@ -170,24 +170,30 @@ static const struct shape REDIRECT = SHAPE_OF(REDIRECT_FIELDS);
 
 static const struct shape_field CHANGE_FIELDS[] = {
     {.name = "set", .number = 1, .kind = SHAPE_MAP, .of = SHAPE_TEXT, .items = ROUTE_ITEMS_MAX,
+     .was_items = ROUTE_WAS_ITEMS_MAX, .was_most = ROUTE_WAS_VALUE_MAX,
      .most = ROUTE_VALUE_MAX, .fault = field_fault, .text_fault = value_fault,
      .at = offsetof(struct route_fields, set)},
     {.name = "add", .number = 2, .kind = SHAPE_MAP, .of = SHAPE_TEXT, .items = ROUTE_ITEMS_MAX,
+     .was_items = ROUTE_WAS_ITEMS_MAX, .was_most = ROUTE_WAS_VALUE_MAX,
      .most = ROUTE_VALUE_MAX, .fault = field_fault, .text_fault = value_fault,
      .at = offsetof(struct route_fields, add)},
     {.name = "remove", .number = 3, .kind = SHAPE_TEXTS, .items = ROUTE_ITEMS_MAX,
+     .was_items = ROUTE_WAS_ITEMS_MAX,
      .fault = field_fault, .at = offsetof(struct route_fields, remove)},
 };
 static const struct shape CHANGE = SHAPE_OF(CHANGE_FIELDS);
 
 static const struct shape_field CORS_FIELDS[] = {
-    {.name = "origins", .number = 1, .kind = SHAPE_TEXTS, .items = ROUTE_ITEMS_MAX,
+    {.name = "origins", .number = 1, .kind = SHAPE_TEXTS, .items = ROUTE_ORIGINS_MAX,
+     .was_items = ROUTE_WAS_ITEMS_MAX,
      .form = SHAPE_LOWER, .fault = origin_fault, .at = offsetof(struct route_cors, origins)},
     {.name = "methods", .number = 2, .kind = SHAPE_SET, .names = ROUTE_METHOD_NAMES,
      .at = offsetof(struct route_cors, methods)},
     {.name = "headers", .number = 3, .kind = SHAPE_TEXTS, .items = ROUTE_ITEMS_MAX,
+     .was_items = ROUTE_WAS_ITEMS_MAX,
      .fault = token_fault, .at = offsetof(struct route_cors, headers)},
     {.name = "expose", .number = 4, .kind = SHAPE_TEXTS, .items = ROUTE_ITEMS_MAX,
+     .was_items = ROUTE_WAS_ITEMS_MAX,
      .fault = token_fault, .at = offsetof(struct route_cors, expose)},
     {.name = "credentials", .number = 5, .kind = SHAPE_FLAG,
      .at = offsetof(struct route_cors, credentials)},
@@ -216,8 +222,10 @@ static const struct shape_field FALLBACK_FIELDS[] = {
     {.name = "status", .number = 2, .kind = SHAPE_COUNT, .least = 200, .most = 599,
      .at = offsetof(struct route_fallback, status)},
     {.name = "type", .number = 3, .kind = SHAPE_TEXT, .most = ROUTE_VALUE_MAX,
+     .was_most = ROUTE_WAS_VALUE_MAX,
      .fault = value_fault, .at = offsetof(struct route_fallback, type)},
     {.name = "body", .number = 4, .kind = SHAPE_TEXT, .most = ROUTE_BODY_MAX,
+     .was_most = 8192,
      .at = offsetof(struct route_fallback, body)},
 };
 static const struct shape FALLBACK = SHAPE_OF(FALLBACK_FIELDS);
@@ -238,16 +246,20 @@ static const struct shape RESPOND = SHAPE_OF(RESPOND_FIELDS);
 
 static const struct shape_field FIELDS[] = {
     {.name = "match", .number = 1, .level = 3, .kind = SHAPE_TEXTS, .items = ROUTE_MATCH_MAX,
+     .was_items = ROUTE_WAS_ITEMS_MAX,
      .form = SHAPE_LOWER_HOST, .fault = route_match_fault, .was_fault = route_match_was_fault,
      .at = offsetof(struct route, match)},
     {.name = "methods", .number = 2, .kind = SHAPE_SET, .names = ROUTE_METHOD_NAMES,
      .at = offsetof(struct route, methods)},
     {.name = "headers", .number = 3, .kind = SHAPE_MAP, .of = SHAPE_TEXT, .items = ROUTE_ITEMS_MAX,
+     .was_items = ROUTE_WAS_ITEMS_MAX, .was_most = ROUTE_WAS_VALUE_MAX,
      .most = ROUTE_VALUE_MAX, .fault = token_fault, .text_fault = value_fault,
      .at = offsetof(struct route, headers)},
     {.name = "query", .number = 4, .kind = SHAPE_MAP, .of = SHAPE_TEXT, .items = ROUTE_ITEMS_MAX,
+     .was_items = ROUTE_WAS_ITEMS_MAX, .was_most = ROUTE_WAS_VALUE_MAX,
      .most = ROUTE_VALUE_MAX, .fault = parameter_fault, .at = offsetof(struct route, query)},
     {.name = "to", .number = 5, .kind = SHAPE_MAP, .of = SHAPE_COUNT, .items = ROUTE_ITEMS_MAX,
+     .was_items = ROUTE_WAS_ITEMS_MAX,
      .form = SHAPE_LOWER, .most = 1000000, .alone = 1, .fault = route_service_fault,
      .at = offsetof(struct route, to)},
     {.name = "redirect", .number = 6, .kind = SHAPE_PART, .part = &REDIRECT,
@@ -258,7 +270,8 @@ static const struct shape_field FIELDS[] = {
      .at = offsetof(struct route, request)},
     {.name = "response", .number = 9, .kind = SHAPE_PART, .part = &CHANGE,
      .at = offsetof(struct route, response)},
-    {.name = "mirror", .number = 10, .kind = SHAPE_MAP, .of = SHAPE_SHARE, .items = 4,
+    {.name = "mirror", .number = 10, .kind = SHAPE_MAP, .of = SHAPE_SHARE,
+     .items = ROUTE_MIRRORS_MAX, .was_items = 4,
      .form = SHAPE_LOWER, .most = 1000, .alone = 1000, .fault = route_service_fault,
      .at = offsetof(struct route, mirror)},
     {.name = "cors", .number = 11, .kind = SHAPE_PART, .part = &CORS,

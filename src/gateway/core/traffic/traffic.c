@@ -10,6 +10,7 @@
 
 #include "policy/policy.h"
 #include "route/route.h"
+#include "text/text.h"
 #include "traffic/traffic_priv.h"
 
 enum {
@@ -25,7 +26,11 @@ enum err traffic_change_begin(uint64_t if_version, struct bytes note, struct buf
     struct writer w = writer_of(to);
     write_u8(&w, APPLY_BODY_VERSION);
     write_u64(&w, if_version);
-    write_blob(&w, bytes_of(note.data, note.len < TRAFFIC_NOTE_MAX ? note.len : TRAFFIC_NOTE_MAX));
+    const struct bytes mark = bytes_of_str(note.len > TRAFFIC_NOTE_MAX ? "..." : "");
+    const struct bytes kept = text_truncate(note, TRAFFIC_NOTE_MAX - mark.len);
+    write_varint(&w, kept.len + mark.len);
+    write_raw(&w, kept);
+    write_raw(&w, mark);
     return w.err;
 }
 

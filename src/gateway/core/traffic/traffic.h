@@ -37,11 +37,15 @@ enum {
 };
 
 enum {
+    /* Limit (count): Routes in the gateway file. */
     TRAFFIC_ROUTES_MAX = 16384,
+    /* Limit (count): Services in the gateway file, with `defaults` counted as one. */
     TRAFFIC_POLICIES_MAX = 16384,
+    /* Limit (count): Circuit breakers that are forced open or closed. */
     TRAFFIC_ORDERS_MAX = 4096,
-    TRAFFIC_BYTES_MAX = 4 * 1024 * 1024, /* maximum total size of all routes and policies */
-    TRAFFIC_VERSIONS_MAX = 100,          /* maximum versions kept in the history */
+    /* Limit (bytes): The whole gateway configuration, encoded. */
+    TRAFFIC_BYTES_MAX = 4 * 1024 * 1024,
+    TRAFFIC_VERSIONS_MAX = 100, /* maximum versions kept in the history */
     TRAFFIC_HISTORY_BYTES_MAX = 16 * 1024 * 1024,
     TRAFFIC_KEY_MAX = 128, /* maximum bytes of a route ID or service name */
     TRAFFIC_WHO_MAX = 128,
@@ -51,8 +55,8 @@ enum {
 /* ---- changing the configuration -------------------------------------------------------------- */
 
 /* Starts the body of a CHANGE command. If `if_version` is not 0, the command is rejected unless
- * that is the newest version. `note` is a human-readable reason, truncated to TRAFFIC_NOTE_MAX.
- * Returns ERR_FULL if the buffer is full. */
+ * that is the newest version. `note` is a human-readable reason; above TRAFFIC_NOTE_MAX it ends in
+ * "...". Returns ERR_FULL if the buffer is full. */
 ERR_CHECKED enum err traffic_change_begin(uint64_t if_version, struct bytes note, struct buf *to);
 /* Appends an operation that sets a row to a CHANGE body. `table` is TABLE_ROUTES or TABLE_POLICIES,
  * and `fields` is encoded in that table's format. If a body has several operations on one row, the

@@ -4,6 +4,7 @@
 #include "policy/policy.h"
 
 enum {
+    WAS_PORTS_MAX = 16, /* older versions cannot hand over more in an upgrade */
     CHUNK_BYTES = 4096,
     SCRATCH_BYTES_MAX = 64 * SHAPE_BYTES_MAX
 };
@@ -61,7 +62,7 @@ static enum err check_row(struct taken_ports *taken, const struct traffic_planne
                                 : take_port(taken, row, policy.tcp.port, note);
 }
 
-enum err doc_check_ports(const struct traffic_plan *plan, struct err_note *note)
+enum err doc_check_ports(const struct traffic_plan *plan, uint32_t level, struct err_note *note)
 {
     struct taken_ports taken = {.count = 0};
     for (const struct traffic_planned *row = plan->first; row != NULL; row = row->next) {
@@ -69,6 +70,12 @@ enum err doc_check_ports(const struct traffic_plan *plan, struct err_note *note)
         if (err != ERR_OK) {
             return err_note_wrap(note, err, "line %u", row->line);
         }
+    }
+    if (taken.count > WAS_PORTS_MAX && level < SHAPE_LARGE_LEVEL) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "more than %d TCP ports require feature version %d, but the cluster is "
+                            "at %u: see \"flotilla status\"",
+                            WAS_PORTS_MAX, SHAPE_LARGE_LEVEL, level);
     }
     return ERR_OK;
 }

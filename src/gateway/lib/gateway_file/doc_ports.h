@@ -6,6 +6,7 @@
 
 /* Checks that each `tcp` setting in the valid rows of `plan` has a port of its own. Returns
  * ERR_BAD_INPUT with the line and the cause in `note`. */
-ERR_CHECKED enum err doc_check_ports(const struct traffic_plan *plan, struct err_note *note);
+ERR_CHECKED enum err doc_check_ports(const struct traffic_plan *plan, uint32_t level,
+                                     struct err_note *note);
 
 #endif

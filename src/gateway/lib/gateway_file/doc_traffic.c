@@ -356,12 +356,14 @@ enum err doc_traffic(struct bytes text, uint32_t level, struct traffic_plan *pla
         err = read_parts(&reading, root);
     }
     if (err == ERR_OK) {
-        err = doc_check_ports(plan, note);
+        err = doc_check_ports(plan, level, note);
     }
     buf_done(&reading.fields);
     arena_done(&tree);
     return err == ERR_TOO_LARGE && note->text[0] == '\0'
-               ? err_note_set(note, err, "the file is too large")
+               ? err_note_set(note, err,
+                              "the file is too large: the limit is %d MiB of memory when parsed",
+                              TREE_BYTES_MAX >> 20)
                : err;
 }
 

@@ -41,6 +41,9 @@ enum {
 struct writing {
     struct arena *tree;
     bool full;
+    /* The first and the last item of the list that add_text last extended. */
+    const struct doc *first;
+    struct doc *last;
     struct err_note *note;
     enum err err; /* of the first value that was rejected */
 };
@@ -90,7 +93,7 @@ static void begin_list(struct doc *node, enum doc_kind kind)
 static void add_text(struct writing *w, struct doc *list, const struct bytes *name,
                      struct bytes text)
 {
-    struct doc **end = &list->first;
+    struct doc **end = w->last != NULL && w->first == list->first ? &w->last->next : &list->first;
     while (*end != NULL) {
         end = &(*end)->next;
     }
@@ -100,6 +103,8 @@ static void add_text(struct writing *w, struct doc *list, const struct bytes *na
         node->name = called;
         *end = node;
         list->count++;
+        w->first = list->first;
+        w->last = node;
     }
 }
 

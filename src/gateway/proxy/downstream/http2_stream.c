@@ -250,6 +250,7 @@ static bool send_head(struct gw_stream *stream, struct bytes data)
         rc = nghttp2_submit_response(session, stream->id, fields.pairs, fields.count,
                                      stream->answer.done ? NULL : &body);
     }
+    gw_h2_fields_done(&fields);
     advance(stream, line_len + fields.len);
     return rc == 0;
 }

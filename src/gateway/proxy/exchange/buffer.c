@@ -38,6 +38,13 @@ static size_t content_max(const struct gw_exchange *ex)
     return ex->buffering == POLICY_BUFFER_ALWAYS ? ALWAYS_MAX : AUTO_MAX;
 }
 
+uint64_t gw_body_limit(const struct gw_exchange *ex)
+{
+    const uint64_t of_route = ex->match.rule != NULL ? ex->match.rule->route.body_max : 0;
+    const bool is_buffered = ex->buffering == POLICY_BUFFER_ALWAYS;
+    return is_buffered && (of_route == 0 || of_route > ALWAYS_MAX) ? ALWAYS_MAX : of_route;
+}
+
 /* The limit of the content together with its chunk framing. */
 static size_t framed_max(const struct gw_exchange *ex)
 {

@@ -15,5 +15,7 @@ void gw_buffer_begin(struct gw_exchange *ex);
 size_t gw_buffer_take(struct gw_exchange *ex, struct bytes data);
 /* Handles the deadline of GW_BUFFERING: streams the body, or rejects the request. */
 void gw_buffer_timed_out(struct gw_exchange *ex);
+/* Returns the largest request body that the exchange accepts, or 0 if it has no limit. */
+uint64_t gw_body_limit(const struct gw_exchange *ex);
 
 #endif

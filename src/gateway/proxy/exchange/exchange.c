@@ -177,9 +177,15 @@ void gw_exchange_refuse_malformed(struct gw_exchange *ex, enum http1_reason reas
     metric_add(&ex->edge->metrics.reasons[GATEWAY_REASON_MALFORMED], 1);
     metric_add(&ex->edge->metrics.malformed[reason], 1);
     ex->keep_alive = false;
-    const struct gw_refusal refusal = {.status = http1_reason_status(reason),
-                                       .code = http1_reason_name(reason),
-                                       .detail = http1_reason_text(reason)};
+    struct gw_refusal refusal = {.status = http1_reason_status(reason),
+                                 .code = http1_reason_name(reason),
+                                 .detail = http1_reason_text(reason)};
+    struct err_note note;
+    if (reason == HTTP1_REASON_BODY_TOO_LARGE && gw_body_limit(ex) > 0) {
+        (void)err_note_set(&note, ERR_TOO_LARGE, "%s: the limit is %llu bytes", refusal.detail,
+                           (unsigned long long)gw_body_limit(ex));
+        refusal.detail = note.text;
+    }
     gw_refuse(ex, &refusal);
 }
 

@@ -22,8 +22,7 @@
 #define REQUEST_NETWORK   BYTES_LITERAL("Access-Control-Request-Private-Network")
 
 enum {
-    FIXED_MAX = 512, /* names, methods, a number */
-    PREFLIGHT_MAX = HTTP1_FIELD_BLOCK_MAX + FIXED_MAX + ROUTE_ITEMS_MAX * (ROUTE_ID_MAX + 2)
+    FIXED_MAX = 512 /* names, methods, a number */
 };
 
 static const struct route_cors *cors_of(const struct gw_exchange *ex)
@@ -187,8 +186,9 @@ bool gw_cors_preflight(struct gw_exchange *ex, const struct http1_head *head, co
     if (cors_of(ex) == NULL || gw_cors_asked_method(head, data).len == 0) {
         return false;
     }
-    uint8_t *fields = mem_alloc(PREFLIGHT_MAX);
-    struct pen pen = {fields, fields + PREFLIGHT_MAX};
+    const size_t size = FIXED_MAX + head->head_len + names_max(&cors_of(ex)->headers);
+    uint8_t *fields = mem_alloc(size);
+    struct pen pen = {fields, fields + size};
     if (ex->origin.len > 0) {
         put_allowed(&pen, &ex->match.rule->route, http1_head_find(head, data, REQUEST_HEADERS));
     }

@@ -8,9 +8,12 @@
 #include "check/check.h"
 #include "proxy_io/pen.h"
 #include "proxy_state/state.h"
+#include "shape/shape.h"
 #include "text/text.h"
 
 enum {
+    /* Above any head that the gateway writes: a route's settings plus a received head. */
+    HEAD_BYTES_MAX = 2 * SHAPE_BYTES_MAX,
     BLOCK_MIN = 128,          /* size of the smallest class; each further class doubles it */
     BLOCK_HEADER = 16,        /* holds the requested size, and keeps the memory aligned */
     CACHED_BYTES = 256 * 1024 /* of free blocks per class */
@@ -114,6 +117,7 @@ nghttp2_session *gw_h2_session_new(struct gateway_edge *edge, bool is_server,
     check_allocated(nghttp2_option_new(&option) == 0);
     nghttp2_option_set_no_auto_window_update(option, 1);
     nghttp2_option_set_no_closed_streams(option, 1);
+    nghttp2_option_set_max_send_header_block_length(option, HEAD_BYTES_MAX);
     int rc = is_server ? nghttp2_session_server_new3(&session, callbacks, self, option, &mem)
                        : nghttp2_session_client_new3(&session, callbacks, self, option, &mem);
     nghttp2_option_del(option);
@@ -172,23 +176,42 @@ static void add_field(struct gw_h2_fields *fields, struct bytes name, struct byt
     }
 }
 
+/* Moves the pairs to an allocation that also holds every line of `rest`. */
+static void allocate_pairs(struct gw_h2_fields *fields, struct bytes rest)
+{
+    size_t count = fields->count;
+    for (size_t i = 0; i < rest.len; i++) {
+        count += rest.data[i] == '\r';
+    }
+    fields->pairs = mem_alloc_array(count, sizeof(*fields->pairs));
+    memcpy(fields->pairs, fields->usual, sizeof(fields->usual));
+}
+
 bool gw_h2_read_fields(struct bytes lines, size_t pseudo_count, struct gw_h2_fields *fields)
 {
     const uint8_t *at = lines.data;
     const uint8_t *end = lines.data + lines.len;
     memset(fields, 0, offsetof(struct gw_h2_fields, pairs));
+    fields->pairs = fields->usual;
     fields->count = pseudo_count;
     while (end - at >= 2 && *at != '\r') {
         const uint8_t *cr = memchr(at, '\r', (size_t)(end - at) - 1);
         const uint8_t *colon = cr != NULL ? memchr(at, ':', (size_t)(cr - at)) : NULL;
-        if (colon == NULL || fields->count == COUNT_OF(fields->pairs)) {
-            return false;
+        if (colon == NULL) {
+            break;
+        }
+        if (fields->count == GW_H2_USUAL_FIELDS && fields->pairs == fields->usual) {
+            allocate_pairs(fields, bytes_of(at, (size_t)(end - at)));
         }
         add_field(fields, bytes_of(at, (size_t)(colon - at)), trimmed(colon + 1, cr));
         at = cr + 2;
     }
+    if (end - at < 2 || *at != '\r') {
+        gw_h2_fields_done(fields);
+        return false;
+    }
     fields->len = (size_t)(at - lines.data) + 2;
-    return end - at >= 2;
+    return true;
 }
 
 enum err gw_h2_write_field(struct gateway_edge *edge, struct buf *to, struct bytes name,
@@ -217,6 +240,10 @@ bool gw_h2_end_body(nghttp2_session *session, int32_t id, struct bytes section, 
     }
     struct gw_h2_fields fields;
     *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
-    return gw_h2_read_fields(section, 0, &fields) &&
-           nghttp2_submit_trailer(session, id, fields.pairs, fields.count) == 0;
+    if (!gw_h2_read_fields(section, 0, &fields)) {
+        return false;
+    }
+    const int rc = nghttp2_submit_trailer(session, id, fields.pairs, fields.count);
+    gw_h2_fields_done(&fields);
+    return rc == 0;
 }

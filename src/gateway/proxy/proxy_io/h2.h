@@ -4,6 +4,7 @@
 #define PROXY_IO_H2_H
 
 #include "http1/http1_head.h"
+#include "mem/mem.h"
 #include "proxy_io/hold.h"
 
 #include <nghttp2/nghttp2.h>
@@ -11,7 +12,8 @@
 struct gateway_edge;
 
 enum {
-    GW_H2_PSEUDO_MAX = 4
+    GW_H2_PSEUDO_MAX = 4,
+    GW_H2_USUAL_FIELDS = 128
 };
 
 /* The fields of a head or trailer section that the gateway has written. */
@@ -21,7 +23,8 @@ struct gw_h2_fields {
     struct bytes host;
     enum http1_framing framing; /* HTTP1_FRAMING_NONE if no field gives it */
     uint64_t content_length;
-    nghttp2_nv pairs[GW_H2_PSEUDO_MAX + HTTP1_OWN_COUNT_MAX];
+    nghttp2_nv *pairs; /* `usual`, or an allocation if that is too small */
+    nghttp2_nv usual[GW_H2_USUAL_FIELDS];
 };
 
 void gw_h2_init(struct gateway_edge *edge);
@@ -48,8 +51,16 @@ static inline nghttp2_nv gw_h2_pair(struct bytes name, struct bytes value)
 /* Converts the HTTP/1 field lines at the start of `lines`. The gateway has written them from parsed
  * input, so they are not validated again. The first `pseudo_count` pairs are left for the caller.
  * Leaves out Host and the fields that exist only in HTTP/1 (RFC 9113 section 8.2.2). Returns false
- * if the empty line is missing or there are too many fields. */
+ * if the empty line is missing. After a success, call gw_h2_fields_done. */
 bool gw_h2_read_fields(struct bytes lines, size_t pseudo_count, struct gw_h2_fields *fields);
+
+static inline void gw_h2_fields_done(struct gw_h2_fields *fields)
+{
+    if (fields->pairs != fields->usual) {
+        mem_free(fields->pairs);
+    }
+}
+
 /* Appends a field to `to` as an HTTP/1 line, within the memory budget as gw_hold_reserve. */
 ERR_CHECKED enum err gw_h2_write_field(struct gateway_edge *edge, struct buf *to, struct bytes name,
                                        struct bytes value, enum gw_hold_use if_large);

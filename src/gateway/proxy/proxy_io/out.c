@@ -288,7 +288,10 @@ static enum err relay_trailers(struct gw_flow *flow, struct http1_body *body, st
 static void copy_runs(struct gw_flow *flow, const struct runs *runs)
 {
     for (size_t i = 0; i < runs->count && !flow->copy_cut; i++) {
-        flow->copy_cut = gw_hold(flow->edge, flow->copy, runs->list[i]) != ERR_OK;
+        const struct bytes run = runs->list[i];
+        flow->copy_cut =
+            gw_hold_reserve(flow->edge, flow->copy, run.len, GW_HOLD_OPTIONAL) != ERR_OK ||
+            buf_append(flow->copy, run) != ERR_OK;
     }
 }
 

@@ -100,6 +100,7 @@ struct gw_exchange {
     struct gw_partial *partial; /* a partly received response head */
     struct gw_gzip *gzip;       /* compressor of the response; NULL if not compressing */
     struct buf *copied;         /* the request body so far, for mirrors; NULL if not mirrored */
+    uint32_t mirrors;           /* bit mask of the route's mirrors that get a copy */
     /* Per-release counters in which the request counts as in flight. NULL if the service is not
      * deployed. */
     struct gw_meter *meter;
@@ -202,7 +203,6 @@ struct gw_exchange {
     bool idempotent;
     bool expect_continue; /* the client may wait for 100 (Continue) before sending the body */
     uint8_t continued;    /* enum gw_continued */
-    uint8_t mirrors;      /* bit mask of the route's mirrors that get a copy */
     bool copy_cut;        /* the body was too large to copy for mirrors */
     bool te_trailers;     /* the client accepts trailers */
     bool takes_html;      /* the client accepts a custom error page; set only if there are any */

@@ -16,7 +16,8 @@
 struct gateway_edge;
 
 enum {
-    GATEWAY_PORT_RANGES_MAX = 16
+    /* Limit (count): Ports or port ranges in `--gateway-tcp`. */
+    GATEWAY_PORT_RANGES_MAX = 256
 };
 
 /* The address and the ports that the node's operator allows for TCP routing. */

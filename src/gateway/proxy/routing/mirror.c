@@ -2,12 +2,14 @@
  *
  * Place: proxy/exchange, over io/http. A copy is sent when its request is over, with all that the
  * instance got; its answer is dropped, whatever it is. Nothing waits for it, and it takes nothing
- * from the request: bodies over BODY_MAX and more than COPIES_MAX copies under way are left out,
- * and counted. Copies are sent in HTTP/1.1, so gRPC calls and HTTP/2 services are left out too. */
+ * from the request: bodies over MIRROR_BODY_MAX, more than COPIES_MAX copies under way and copies
+ * beyond the memory budget are left out, and counted. Copies are sent in HTTP/1.1, so gRPC calls
+ * and HTTP/2 services are left out too. */
 #include "routing/mirror.h"
 
 #include "mem/mem.h"
 #include "proxy_io/downstream.h"
+#include "proxy_io/h2.h"
 #include "proxy_io/hold.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
@@ -15,9 +17,14 @@
 #include "upstream/side_call.h"
 
 enum {
-    BODY_MAX = 64 * 1024,
+    /* Limit (bytes): The body of a request that is mirrored. A larger request is served, and
+     * counted in `flotilla_gateway_mirrors_lost_total`. */
+    MIRROR_BODY_MAX = 1024 * 1024,
+    RESPONSE_BODY_MAX = 64 * 1024,
     COPIES_MAX = 256 /* per edge */
 };
+
+_Static_assert(ROUTE_MIRRORS_MAX <= 32, "gw_exchange.mirrors has one bit per mirror");
 
 #define COPY_TIMEOUT CLK_S(15)
 
@@ -25,9 +32,9 @@ struct gw_copy {
     struct http_fetch fetch;
     struct list link; /* in edge->copies */
     struct gateway_edge *edge;
-    struct http1_head head;
-    struct http_field fields[HTTP1_FIELD_COUNT_MAX];
-    uint8_t bytes[]; /* head, body */
+    struct http_field *fields; /* owned */
+    size_t size;               /* of `bytes`; charged to the memory budget */
+    uint8_t bytes[];           /* head, body */
 };
 
 /* --- gathering --- */
@@ -37,12 +44,12 @@ void gw_mirror_note(struct gw_exchange *ex)
     const struct traffic_rule *rule = ex->match.rule;
     for (uint32_t i = 0; rule != NULL && i < rule->route.mirror.count; i++) {
         if (rnd_below(loop_rnd(ex->edge->loop), 1000) < rule->mirror[i].upto) {
-            ex->mirrors |= (uint8_t)(1U << i);
+            ex->mirrors |= UINT32_C(1) << i;
         }
     }
     if (ex->mirrors != 0) {
         ex->copied = mem_alloc(sizeof(*ex->copied));
-        buf_init(ex->copied, BODY_MAX);
+        buf_init(ex->copied, MIRROR_BODY_MAX);
     }
 }
 
@@ -56,6 +63,8 @@ static void on_done(struct http_fetch *fetch, enum err err)
     struct gateway_edge *edge = copy->edge;
     metric_add(err == ERR_OK ? &edge->metrics.mirrored : &edge->metrics.mirrors_lost, 1);
     list_remove(&copy->link);
+    gw_hold_refund(edge, copy->size);
+    mem_free(copy->fields);
     mem_free(copy);
     edge->copy_count--;
     if (edge->stopping && edge->copy_count == 0) {
@@ -71,40 +80,51 @@ static bool is_written_anew(enum http1_header id)
            id == HTTP1_HEADER_TE || id == HTTP1_HEADER_TRAILER;
 }
 
-/* The head as the instance got it; false: it cannot be sent once more. */
+/* Splits the head that the instance got. Returns false if the request cannot be copied. */
 static bool take_apart(struct gw_copy *copy, size_t head_len)
 {
-    struct http1_head *head = &copy->head;
+    const struct bytes head = bytes_of(copy->bytes, head_len);
+    const size_t method_len = bytes_find(head, ' ');
     struct http_fetch *fetch = &copy->fetch;
-    http1_head_init_request(head, &HTTP1_LIMITS_DEFAULT);
-    if (http1_head_parse(head, copy->bytes, head_len) != ERR_OK ||
-        head->method == HTTP1_METHOD_OTHER || head->target_form != HTTP1_TARGET_ORIGIN) {
+    struct gw_h2_fields fields;
+    fetch->method = http1_method_of(bytes_of(head.data, method_len));
+    fetch->target = bytes_from(head, method_len + 1);
+    fetch->target.len = bytes_find(fetch->target, ' ');
+    if (fetch->method == HTTP1_METHOD_OTHER ||
+        !bytes_has_prefix(fetch->target, BYTES_LITERAL("/")) ||
+        !gw_h2_read_fields(bytes_from(head, bytes_find(head, '\n') + 1), 0, &fields)) {
         return false;
     }
-    fetch->method = (enum http1_method)head->method;
-    fetch->target = http1_span_bytes(head->target, copy->bytes);
-    fetch->host = http1_span_bytes(head->host, copy->bytes);
-    for (size_t i = 0; i < head->field_count; i++) {
-        if (!is_written_anew((enum http1_header)head->fields[i].id)) {
+    fetch->host = fields.host;
+    copy->fields = mem_alloc_array(fields.count, sizeof(*copy->fields));
+    for (size_t i = 0; i < fields.count; i++) {
+        const nghttp2_nv *pair = &fields.pairs[i];
+        const struct bytes name = bytes_of(pair->name, pair->namelen);
+        if (!is_written_anew(http1_header_of(name))) {
             copy->fields[fetch->field_count++] =
-                (struct http_field){http1_span_bytes(head->fields[i].name, copy->bytes),
-                                    http1_span_bytes(head->fields[i].value, copy->bytes)};
+                (struct http_field){name, bytes_of(pair->value, pair->valuelen)};
         }
     }
     fetch->fields = copy->fields;
+    gw_h2_fields_done(&fields);
     return true;
 }
 
 static bool send_copy(struct gw_exchange *ex, const struct traffic_service *to)
 {
     struct gateway_edge *edge = ex->edge;
-    struct http_fetch fetch = {
-        .timeout = COPY_TIMEOUT, .body_max = BODY_MAX, .cut_body = true, .on_done = on_done};
-    if (edge->copy_count >= COPIES_MAX || ex->grpc || !gw_side_call_aim(edge, to->name, &fetch)) {
+    struct http_fetch fetch = {.timeout = COPY_TIMEOUT,
+                               .body_max = RESPONSE_BODY_MAX,
+                               .cut_body = true,
+                               .on_done = on_done};
+    const struct gw_out *head = ex->request;
+    const size_t size = head->len + ex->copied->len;
+    if (edge->copy_count >= COPIES_MAX || ex->grpc || !gw_hold_fits(edge, GW_HOLD_OPTIONAL, size) ||
+        !gw_side_call_aim(edge, to->name, &fetch)) {
         return false;
     }
-    const struct gw_out *head = ex->request;
-    struct gw_copy *copy = mem_alloc(sizeof(*copy) + head->len + ex->copied->len);
+    struct gw_copy *copy = mem_alloc(sizeof(*copy) + size);
+    copy->size = size;
     memcpy(copy->bytes, head->data, head->len);
     if (ex->copied->len > 0) {
         memcpy(copy->bytes + head->len, ex->copied->data, ex->copied->len);
@@ -116,6 +136,7 @@ static bool send_copy(struct gw_exchange *ex, const struct traffic_service *to)
         mem_free(copy);
         return false;
     }
+    gw_hold_charge(edge, size);
     list_push_back(&edge->copies, &copy->link);
     edge->copy_count++;
     http_fetch_start(&edge->copier, &copy->fetch);

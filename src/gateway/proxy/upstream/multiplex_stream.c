@@ -179,6 +179,7 @@ bool gw_multiplex_send_head(struct gw_upstream *upstream)
     }
     const int32_t id = nghttp2_submit_request(mux->session, NULL, pairs, fields.count,
                                               stream->framing.done ? NULL : &body, stream);
+    gw_h2_fields_done(&fields);
     stream->id = id > 0 ? id : 0;
     gw_multiplex_wake(mux);
     return id > 0;

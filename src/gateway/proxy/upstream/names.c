@@ -20,7 +20,7 @@
 #include "upstream/service.h"
 
 enum {
-    NAMES_MAX = 4096 /* host names per edge thread; instances with further names are unusable */
+    NAMES_MAX = 16384 /* host names per edge thread; instances with further names are unusable */
 };
 
 #define PAUSE_MIN   CLK_S(2)
@@ -84,7 +84,7 @@ static void recount(size_t *count, bool *counts, bool is)
 static void place_named(struct gw_given *given)
 {
     const struct gw_name *name = given->name;
-    struct gateway_endpoint_def defs[RESOLVER_ADDRS_MAX];
+    struct gateway_endpoint_def *defs = mem_alloc_array(name->count, sizeof(*defs));
     for (size_t i = 0; i < name->count; i++) {
         defs[i] = (struct gateway_endpoint_def){
             .id = bytes_of(given->id, given->len),
@@ -97,6 +97,7 @@ static void place_named(struct gw_given *given)
     }
     recount(&given->service->unresolved, &given->unresolved, name->count == 0);
     gw_service_place(given->service, &given->endpoints, defs, name->count);
+    mem_free(defs);
 }
 
 /* ---- resolving host names -------------------------------------------------------------------- */

@@ -18,7 +18,8 @@
 
 enum {
     COMMAND_MAX = TRAFFIC_BYTES_MAX + 2 * 1024 * 1024,
-    TEXT_MAX = 8 * 1024 * 1024,
+    /* Limit (bytes): The gateway file. */
+    GATEWAY_FILE_MAX = 8 * 1024 * 1024,
     FILES_MAX = 4,   /* at once, per edge */
     ROWS_SHOWN = 20, /* of a version */
     ROLLBACK_MAX = 64
@@ -228,6 +229,11 @@ static enum err compare(struct api_look *look, struct table_txn *txn)
     json_out_array(&put->out);
     if (err == ERR_OK) {
         err = traffic_plan_compare(&plan, txn, note_difference, put);
+        if (err == ERR_FULL) {
+            err = err_note_set(&look->note, ERR_TOO_LARGE,
+                               "the change would make the configuration larger than %d MiB",
+                               TRAFFIC_BYTES_MAX >> 20);
+        }
     }
     json_out_array_end(&put->out);
     show_dropped_schemes(&plan, &put->out);
@@ -311,7 +317,8 @@ static void on_piece(struct http_request *request, struct bytes piece)
     struct web_frontend *door = put->look.ask.frontend;
     web_op_end(&put->look.op);
     put_done(&put->look);
-    web_refuse(door, request, ERR_TOO_LARGE, "the file exceeds 8 MiB");
+    web_refuse(door, request, ERR_TOO_LARGE, "the gateway file exceeds the limit of %d MiB",
+               GATEWAY_FILE_MAX >> 20);
 }
 
 static void put(const struct web_ask *ask)
@@ -336,7 +343,7 @@ static void put(const struct web_ask *ask)
             put->note = BYTES_LITERAL("configuration file");
         }
         (void)web_param(ask, "if-version", &put->if_version);
-        buf_init(&put->text, TEXT_MAX);
+        buf_init(&put->text, GATEWAY_FILE_MAX);
         buf_init(&put->command, COMMAND_MAX);
         put->look.op.cancel = cancel_taking;
         put->look.op.for_client_only = true;

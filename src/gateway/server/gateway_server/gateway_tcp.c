@@ -58,10 +58,11 @@ enum err gateway_plan_tcp(struct planner *p, const char *text,
 {
     struct gateway_port_ranges ranges = {.count = 0};
     if (text != NULL && !text_is_off(bytes_of_str(text)) && !parse_ranges(text, &ranges)) {
-        return PLANNER_REJECT(p,
-                              "--gateway-tcp: \"%s\" is not an address with 1 to %d ports or port "
-                              "ranges, such as 0.0.0.0:5432,6000-6099",
-                              text, GATEWAY_PORT_RANGES_MAX);
+        return PLANNER_REJECT(
+            p,
+            "--gateway-tcp: \"%.80s%s\" is not an address with 1 to %d ports or port "
+            "ranges, such as 0.0.0.0:5432,6000-6099",
+            text, strlen(text) > 80 ? "..." : "", GATEWAY_PORT_RANGES_MAX);
     }
     struct subsystem_merge rows;
     subsystem_collect(p->subsystems, SUBSYSTEM_LISTENERS, &rows);

@@ -1,13 +1,14 @@
 /* Collecting cells, then printing them as wide as the widest of their column. */
 #include "grid/grid.h"
 
+#include "mem/mem.h"
 #include "text/text.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 
 enum {
-    CELL_MAX = 1024,
+    WIDTH_MAX = 1024, /* a wider cell is shown in full, but its column does not grow with it */
     GAP = 2
 };
 
@@ -48,6 +49,7 @@ static void add_cell(struct grid *grid, const char *text)
 {
     size_t len = strlen(text);
     if (buf_reserve(&grid->cells, len + 1) != ERR_OK) {
+        grid->is_full = true;
         return;
     }
     uint8_t *to = grid->cells.data + grid->cells.len;
@@ -55,7 +57,7 @@ static void add_cell(struct grid *grid, const char *text)
     text_hide_controls(to, len);
     grid->cells.len += len + 1;
     size_t column = grid->cell_count++ % grid->columns;
-    size_t width = text_width(to, len);
+    size_t width = min_u64(text_width(to, len), WIDTH_MAX);
     if (width > grid->widths[column]) {
         grid->widths[column] = width;
     }
@@ -78,17 +80,22 @@ void grid_done(struct grid *grid)
 
 void grid_cell(struct grid *grid, const char *format, ...)
 {
-    char text[CELL_MAX];
     va_list args;
     va_start(args, format);
-    (void)vsnprintf(text, sizeof(text), format, args);
+    const int len = vsnprintf(NULL, 0, format, args);
+    va_end(args);
+    CHECK(len >= 0);
+    char *text = mem_alloc((size_t)len + 1);
+    va_start(args, format);
+    (void)vsnprintf(text, (size_t)len + 1, format, args);
     va_end(args);
     add_cell(grid, text);
+    mem_free(text);
 }
 
 enum err grid_print(const struct grid *grid, struct buf *to)
 {
-    enum err err = ERR_OK;
+    enum err err = grid->is_full ? ERR_FULL : ERR_OK;
     size_t owed = 0; /* spaces before the next cell of this line that is not empty */
     const char *text = (const char *)grid->cells.data;
     for (size_t i = 0; i < grid->cell_count && err == ERR_OK; i++) {
@@ -98,7 +105,8 @@ enum err grid_print(const struct grid *grid, struct buf *to)
             err = buf_printf(to, "%*s%s", (int)owed, "", text);
             owed = 0;
         }
-        owed += grid->widths[column] + GAP - text_width((const uint8_t *)text, len);
+        owed +=
+            grid->widths[column] + GAP - min_u64(text_width((const uint8_t *)text, len), WIDTH_MAX);
         if (err == ERR_OK && column + 1 == grid->columns) {
             err = buf_append(to, BYTES_LITERAL("\n"));
             owed = 0;

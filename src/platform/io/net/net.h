@@ -119,7 +119,7 @@ ERR_CHECKED enum err net_socket(const struct net_addr *addr, int *ret_fd);
  * its successor. Any thread may call them. */
 
 enum {
-    NET_HANDED_MAX = 128
+    NET_HANDED_MAX = 1024 /* above all listeners of 16 I/O threads plus the gateway's TCP ports */
 };
 
 /* Duplicates all listening sockets of this process, including those from net_udp_listen, into

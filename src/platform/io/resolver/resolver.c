@@ -48,9 +48,9 @@ struct resolver_query {
     enum err err;
     clk_ns valid;
     size_t count;
-    struct net_addr addrs[RESOLVER_ADDRS_MAX];
+    struct net_addr *addrs; /* owned; also holds `others` */
     size_t other_count;
-    struct net_addr others[RESOLVER_ADDRS_MAX];
+    struct net_addr *others;
 };
 
 struct resolver_socket {
@@ -233,26 +233,25 @@ static struct net_addr addr_of(const struct ares_addrinfo_node *node)
 /* Copies the distinct addresses of `family` from `info` into `addrs`, sorted, and lowers
  * query->valid to their shortest TTL. Returns their number. */
 static size_t take_addrs(struct resolver_query *query, const struct ares_addrinfo *info, int family,
-                         struct net_addr addrs[RESOLVER_ADDRS_MAX])
+                         struct net_addr *addrs)
 {
     size_t count = 0;
     for (const struct ares_addrinfo_node *at = info->nodes; at != NULL; at = at->ai_next) {
         if (at->ai_family != family || count == RESOLVER_ADDRS_MAX) {
             continue;
         }
-        const struct net_addr addr = addr_of(at);
         clk_ns valid = at->ai_ttl > 0 ? CLK_S((clk_ns)at->ai_ttl) : 0;
         query->valid = valid < query->valid ? valid : query->valid;
-        bool known = false;
-        for (size_t i = 0; i < count; i++) {
-            known = known || net_addr_eq(&addrs[i], &addr);
-        }
-        if (!known) {
-            addrs[count++] = addr;
-        }
+        addrs[count++] = addr_of(at);
     }
     qsort(addrs, count, sizeof(addrs[0]), compare_addrs);
-    return count;
+    size_t distinct = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (distinct == 0 || !net_addr_eq(&addrs[distinct - 1], &addrs[i])) {
+            addrs[distinct++] = addrs[i];
+        }
+    }
+    return distinct;
 }
 
 size_t resolver_list(const struct resolver_found *found, uint16_t port,
@@ -303,11 +302,17 @@ static void on_answer(void *self, int status, int timeouts, struct ares_addrinfo
     query->names->asked--;
     query->err = err_of(status);
     if (query->err == ERR_OK) {
+        size_t total = 0;
+        for (const struct ares_addrinfo_node *at = info->nodes; at != NULL; at = at->ai_next) {
+            total++;
+        }
+        query->addrs = mem_alloc_array(total, sizeof(*query->addrs));
         query->valid = CLK_NEVER;
         query->count = take_addrs(query, info, AF_INET, query->addrs);
         if (query->count == 0) {
             query->count = take_addrs(query, info, AF_INET6, query->addrs);
         } else {
+            query->others = query->addrs + query->count;
             query->other_count = take_addrs(query, info, AF_INET6, query->others);
         }
         query->err = query->count > 0 ? ERR_OK : ERR_NOT_FOUND;
@@ -330,6 +335,7 @@ static void tell(struct loop_call *call)
             ask->query = NULL;
             ask->on_found(ask, query->err, &found);
         }
+        mem_free(query->addrs);
         mem_free(query);
     }
     if (names->closing && list_empty(&names->sockets)) {

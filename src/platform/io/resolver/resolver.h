@@ -10,8 +10,8 @@
 #include "net/net.h"
 
 enum {
-    RESOLVER_HOST_MAX = 253, /* characters in a name (RFC 1035 section 2.3.4) */
-    RESOLVER_ADDRS_MAX = 64, /* addresses per name; further addresses are dropped */
+    RESOLVER_HOST_MAX = 253,   /* characters in a name (RFC 1035 section 2.3.4) */
+    RESOLVER_ADDRS_MAX = 4096, /* addresses per name and family; a DNS message holds fewer */
     /* addresses per name that a client tries in order to get one connection */
     RESOLVER_TRIED_MAX = 16,
     RESOLVER_ASKED_MAX = 512 /* concurrent lookups */

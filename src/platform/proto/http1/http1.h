@@ -50,18 +50,22 @@ enum http1_reason {
 };
 
 enum {
-    HTTP1_START_LINE_MAX = 8192,   /* bytes, without CRLF */
-    HTTP1_FIELD_BLOCK_MAX = 32768, /* bytes of all field lines with the empty line after them */
-    HTTP1_FIELD_COUNT_MAX = 100,
+    /* Limit (bytes): The first line of an HTTP request or response, with the URL. */
+    HTTP1_START_LINE_MAX = 8192, /* without CRLF */
+    /* Limit (bytes): All headers of a received HTTP request or response, with cookies. */
+    HTTP1_FIELD_BLOCK_MAX = 32768, /* with the empty line after them */
+    /* Limit (count): Headers of a received HTTP request or response. */
+    HTTP1_FIELD_COUNT_MAX = 200,
     HTTP1_HEAD_MAX = 2 + HTTP1_START_LINE_MAX + 2 + HTTP1_FIELD_BLOCK_MAX,
     /* Limits for message heads that the proxy wrote itself. They exceed the limits above to allow
      * for the fields that the proxy adds. */
     HTTP1_OWN_BLOCK_MAX = 49152,
-    HTTP1_OWN_COUNT_MAX = 128,
-    HTTP1_METHOD_MAX = 32,          /* bytes */
-    HTTP1_CHUNK_LINE_MAX = 256,     /* bytes, without CRLF */
-    HTTP1_CHUNK_EXT_MAX = 4096,     /* bytes of chunk extensions in one body */
-    HTTP1_TRAILER_BLOCK_MAX = 8192, /* bytes of all trailer lines with the empty line after them */
+    HTTP1_OWN_COUNT_MAX = 254,  /* an index is one byte, and HTTP1_NO_FIELD is reserved */
+    HTTP1_METHOD_MAX = 32,      /* bytes */
+    HTTP1_CHUNK_LINE_MAX = 256, /* bytes, without CRLF */
+    HTTP1_CHUNK_EXT_MAX = 4096, /* bytes of chunk extensions in one body */
+    /* Limit (bytes): All trailers of an HTTP request or response. */
+    HTTP1_TRAILER_BLOCK_MAX = 8192, /* with the empty line after them */
     HTTP1_INTERIM_MAX = 8, /* most 1xx responses that a client accepts before the final one */
 };
 

@@ -78,7 +78,7 @@ struct http1_asked {
     bool upgrade; /* the request asked for an upgrade: 101 is allowed */
 };
 
-/* Parser state and result for one message head (start line and header fields). It is about 2 KiB,
+/* Parser state and result for one message head (start line and header fields). It is about 3 KiB,
  * but only the parts in use are touched. Read-only for callers after initialization. */
 struct http1_head {
     const struct http1_limits *limits; /* borrowed, must outlive the head's parsing */

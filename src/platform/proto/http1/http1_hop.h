@@ -15,10 +15,10 @@
 
 /* A set of indices into http1_head.fields. */
 struct http1_field_set {
-    uint64_t bits[2];
+    uint64_t bits[4];
 };
 
-_Static_assert(HTTP1_OWN_COUNT_MAX <= 128, "a field set has 128 bits");
+_Static_assert(HTTP1_OWN_COUNT_MAX <= 256, "a field set has 256 bits");
 
 static inline void http1_field_set_add(struct http1_field_set *set, size_t index)
 {

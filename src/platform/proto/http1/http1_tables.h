@@ -97,17 +97,21 @@
     X(BARE_CR, "bare_cr", 400, "a CR is not followed by LF")                                       \
     X(BARE_LF, "bare_lf", 400, "a line ends with LF instead of CRLF")                              \
     X(CONTROL_BYTE, "control_byte", 400, "the headers contain a control character")                \
-    X(START_LINE_TOO_LONG, "start_line_too_long", 414, "the first line is too long")               \
+    X(START_LINE_TOO_LONG, "start_line_too_long", 414,                                             \
+      "the first line is too long: the limit is 8192 bytes")                                       \
     X(START_LINE_MALFORMED, "start_line_malformed", 400, "the first line is malformed")            \
     X(METHOD_INVALID, "method_invalid", 400, "the method is not a token")                          \
-    X(METHOD_TOO_LONG, "method_too_long", 501, "the method is too long")                           \
+    X(METHOD_TOO_LONG, "method_too_long", 501,                                                     \
+      "the method is too long: the limit is 32 bytes")                                             \
     X(TARGET_INVALID, "target_invalid", 400, "the request target is malformed")                    \
     X(VERSION_MISSING, "version_missing", 400, "the request line has no HTTP version")             \
     X(VERSION_MALFORMED, "version_malformed", 400, "the HTTP version is malformed")                \
     X(VERSION_UNSUPPORTED, "version_unsupported", 505, "only HTTP/1.1 and HTTP/1.0 are supported") \
     X(STATUS_INVALID, "status_invalid", 400, "the status code is malformed")                       \
-    X(FIELDS_TOO_LARGE, "fields_too_large", 431, "the header fields are too large in total")       \
-    X(TOO_MANY_FIELDS, "too_many_fields", 431, "there are too many header fields")                 \
+    X(FIELDS_TOO_LARGE, "fields_too_large", 431,                                                   \
+      "the header fields are too large in total: the limit is 32768 bytes")                        \
+    X(TOO_MANY_FIELDS, "too_many_fields", 431,                                                     \
+      "there are too many header fields: the limit is 200")                                        \
     X(OBS_FOLD, "obs_fold", 400, "a header line begins with white space")                          \
     X(FIELD_COLON_MISSING, "field_colon_missing", 400, "a header line has no colon")               \
     X(FIELD_NAME_INVALID, "field_name_invalid", 400, "a header name is not a token")               \
@@ -141,14 +145,17 @@
     X(BODY_TRUNCATED, "body_truncated", 400, "the connection was closed inside the body")          \
     X(CHUNK_SIZE_INVALID, "chunk_size_invalid", 400, "a chunk size is malformed")                  \
     X(CHUNK_SIZE_OVERFLOW, "chunk_size_overflow", 400, "a chunk size is out of range")             \
-    X(CHUNK_LINE_TOO_LONG, "chunk_line_too_long", 400, "a chunk's first line is too long")         \
+    X(CHUNK_LINE_TOO_LONG, "chunk_line_too_long", 400,                                             \
+      "a chunk's first line is too long: the limit is 256 bytes")                                  \
     X(CHUNK_LINE_END, "chunk_line_end", 400, "a chunk's first line does not end with CRLF")        \
     X(CHUNK_EXTENSION_INVALID, "chunk_extension_invalid", 400, "a chunk extension is malformed")   \
     X(CHUNK_EXTENSIONS_TOO_LARGE, "chunk_extensions_too_large", 413,                               \
-      "the chunk extensions are too large in total")                                               \
+      "the chunk extensions are too large in total: the limit is 4096 bytes")                      \
     X(CHUNK_DATA_END, "chunk_data_end", 400, "chunk data is not followed by CRLF")                 \
-    X(TRAILERS_TOO_LARGE, "trailers_too_large", 431, "the trailer fields are too large in total")  \
-    X(TOO_MANY_TRAILERS, "too_many_trailers", 431, "there are too many trailer fields")            \
+    X(TRAILERS_TOO_LARGE, "trailers_too_large", 431,                                               \
+      "the trailer fields are too large in total: the limit is 8192 bytes")                        \
+    X(TOO_MANY_TRAILERS, "too_many_trailers", 431,                                                 \
+      "there are too many trailer fields: the limit is 200")                                       \
     X(PATH_INVALID, "path_invalid", 400, "the path is malformed")                                  \
     X(PATH_ESCAPE_INVALID, "path_escape_invalid", 400, "a percent escape is malformed")            \
     X(PATH_NUL, "path_nul", 400, "the path contains %00")                                          \

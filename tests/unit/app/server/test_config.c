@@ -84,6 +84,15 @@ static void a_file_has_the_names_of_the_flags(void **state)
     assert_int_equal(net_addr_port(&plan.cluster.http), 8500);
 }
 
+static void a_file_may_have_anchors_and_extension_keys(void **state)
+{
+    (void)state;
+    assert_int_equal(read_file("x-common: &common {id: 2, name: a}\n<<: *common\nname: b\n"),
+                     ERR_OK);
+    assert_int_equal(config.cluster.id, 2);
+    assert_string_equal(config.cluster.name, "b");
+}
+
 static void flags_win_over_the_file(void **state)
 {
     (void)state;
@@ -607,6 +616,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         CONFIG_TEST(machine_is_advertised_where_others_reach_it),
         CONFIG_TEST(a_file_has_the_names_of_the_flags),
+        CONFIG_TEST(a_file_may_have_anchors_and_extension_keys),
         CONFIG_TEST(flags_win_over_the_file),
         CONFIG_TEST(files_are_read_as_people_write_them),
         CONFIG_TEST(renamed_keys_are_read_under_both_names),

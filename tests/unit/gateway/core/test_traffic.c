@@ -317,6 +317,7 @@ static enum err give_order(struct world *w, const char *service, uint8_t what)
     return world_run(w, TRAFFIC_CMD_ORDER);
 }
 
+/* Tests the limit TRAFFIC_ORDERS_MAX. */
 static void an_order_can_be_changed_when_no_other_has_room(void **state)
 {
     struct world *w = *state;
@@ -424,6 +425,28 @@ static void a_path_pattern_needs_a_body_of_the_third_level(void **state)
     buf_done(&fields);
 }
 
+static void more_than_16_hosts_need_a_body_of_the_fourth_level(void **state)
+{
+    struct world *w = *state;
+    struct shape_item places[17];
+    struct buf fields;
+    buf_init(&fields, SHAPE_BYTES_MAX);
+    for (size_t i = 0; i < COUNT_OF(places); i++) {
+        places[i] = (struct shape_item){.name = str("/a")};
+    }
+    const struct shape_list match = {places, COUNT_OF(places)};
+    assert_int_equal(route_plain(&match, str("web"), (struct bytes){0}, &fields), ERR_OK);
+    for (uint8_t version = 3; version <= 4; version++) {
+        assert_int_equal(traffic_change_begin(0, str(""), &w->body), ERR_OK);
+        assert_int_equal(traffic_change_put(TABLE_ROUTES, str("r"), buf_bytes(&fields), &w->body),
+                         ERR_OK);
+        assert_int_equal(w->body.data[0], 4);
+        w->body.data[0] = version;
+        assert_int_equal(world_run(w, TRAFFIC_CMD_CHANGE), version == 3 ? ERR_BAD_INPUT : ERR_OK);
+    }
+    buf_done(&fields);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -433,6 +456,7 @@ int main(void)
         WORLD_TEST(every_version_can_be_brought_back),
         WORLD_TEST(only_the_last_versions_are_kept),
         WORLD_TEST(going_back_is_exact),
+        WORLD_TEST(more_than_16_hosts_need_a_body_of_the_fourth_level),
         WORLD_TEST(routes_policies_and_orders_meet_in_the_table),
         WORLD_TEST(what_this_version_refuses_costs_nothing_else),
         WORLD_TEST(an_order_can_be_changed_when_no_other_has_room),

@@ -455,6 +455,55 @@ static void a_tcp_port_is_rejected_while_older_nodes_are_members(void **state)
     traffic_plan_done(&plan);
 }
 
+static void the_limits_of_feature_version_3_apply_while_it_is_active(void **state)
+{
+    static const struct {
+        const char *before;
+        const char *item; /* repeated; "#" stands for a number */
+        const char *after;
+        unsigned most;
+    } lists[] = {
+        {"routes: [{to: a, match: [", "h#.example,", "]}]", 16},
+        {"routes: [{match: /, to: [", "s#,", "]}]", 16},
+        {"routes: [{match: /, to: a, mirror: [", "s#,", "]}]", 4},
+        {"routes: [{match: /, to: a, headers: {", "h#: v,", "}}]", 16},
+        {"routes: [{match: /, to: a, query: {", "q#: v,", "}}]", 16},
+        {"routes: [{match: /, to: a, request: {add: {", "h#: v,", "}}}]", 16},
+        {"routes: [{match: /, to: a, request: {remove: [", "h#,", "]}}]", 16},
+        {"routes: [{match: /, to: a, response: {set: {h: ", "v", "}}}]", 2048},
+        {"routes: [{match: /, to: a, cors: [", "'https://h#',", "]}]", 16},
+        {"routes: [{match: /, to: a, cors: {origins: '*', expose: [", "h#,", "]}}]", 16},
+        {"routes: [{match: /, to: a, fallback: {status: 503, body: ", "b", "}}]", 8192},
+        {"defaults: {error_pages: {", "4#: <p>,", "}}", 16},
+        {"defaults: {error_pages: {404: ", "<", "}}", 16384},
+        {"services: {a: {upstreams: [", "'h:#',", "]}}", 256},
+        {"services: {", "s#: {tcp: #},", "}", 16},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < 2 * COUNT_OF(lists); i++) {
+        struct traffic_plan plan;
+        struct err_note note = {{0}};
+        struct buf file;
+        buf_init(&file, SHAPE_BYTES_MAX);
+        assert_int_equal(buf_append(&file, bytes_of_str(lists[i / 2].before)), ERR_OK);
+        for (unsigned k = 0; k < lists[i / 2].most + i % 2; k++) {
+            for (const char *c = lists[i / 2].item; *c != '\0'; c++) {
+                assert_int_equal(*c == '#' ? buf_printf(&file, "%u", 10 + k)
+                                           : buf_append(&file, bytes_of(c, 1)),
+                                 ERR_OK);
+            }
+        }
+        assert_int_equal(buf_append(&file, bytes_of_str(lists[i / 2].after)), ERR_OK);
+        traffic_plan_init(&plan);
+        assert_int_equal(doc_traffic(buf_bytes(&file), 3, &plan, &note),
+                         i % 2 == 0 ? ERR_OK : ERR_BAD_INPUT);
+        assert_true(i % 2 == 0 || strstr(note.text, "feature version 4") != NULL);
+        traffic_plan_done(&plan);
+        buf_done(&file);
+    }
+}
+
 /* ---- service files --------------------------------------------------------------------------- */
 
 #define SERVICE "name: a\nrun: b\n"
@@ -547,6 +596,7 @@ int main(void)
         cmocka_unit_test(a_misspelled_key_is_corrected_to_its_standard_name),
         cmocka_unit_test(what_came_later_waits_for_the_clusters_level),
         cmocka_unit_test(a_tcp_port_is_rejected_while_older_nodes_are_members),
+        cmocka_unit_test(the_limits_of_feature_version_3_apply_while_it_is_active),
         cmocka_unit_test(what_is_shown_is_what_was_read),
         cmocka_unit_test(what_is_refused_is_shown_with_its_reason),
         cmocka_unit_test(knobs_reach_the_data_path),

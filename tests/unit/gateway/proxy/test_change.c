@@ -568,26 +568,6 @@ static void what_no_instance_got_is_not_mirrored(void **state)
     rig_close();
 }
 
-static void long_bodies_are_not_mirrored(void **state)
-{
-    (void)state;
-    static char body[70001];
-    static const size_t two[] = {2};
-    rig_open(1);
-    rig_service("next", two, 1);
-    rig_traffic("routes: [{match: /*, to: web, mirror: {next: 100%}}]");
-    memset(body, 'x', 70000);
-    struct peer *client = ask("PUT /x HTTP/1.1\r\nHost: h\r\nContent-Length: 70000\r\n\r\n");
-    peer_say(client, body);
-    struct peer *conn = origin_conn(0, 0);
-    RIG_UNTIL(conn->total > 70000);
-    peer_say(conn, OK_ANSWER);
-    peer_wait(client, "ok");
-    rig_settle();
-    assert_int_equal(rig.origins[2].count, 0);
-    rig_close();
-}
-
 int main(void)
 {
     test_skip_without_backend();
@@ -609,7 +589,6 @@ int main(void)
         cmocka_unit_test(a_304_names_the_tag_that_the_client_knows),
         cmocka_unit_test(a_mirror_gets_what_the_instance_got),
         cmocka_unit_test(what_no_instance_got_is_not_mirrored),
-        cmocka_unit_test(long_bodies_are_not_mirrored),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -28,6 +28,21 @@ static void columns_are_as_wide_as_their_widest_cell(void **state)
                       "a-long-name  12345  x\n");
 }
 
+static void a_long_cell_is_printed_in_full(void **state)
+{
+    (void)state;
+    struct grid grid;
+    struct buf text;
+    grid_init(&grid, 3, HEADINGS);
+    buf_init(&text, 64 * 1024);
+    grid_cell(&grid, "%05000d", 7);
+    grid_cell(&grid, "x");
+    assert_int_equal(grid_print(&grid, &text), ERR_OK);
+    assert_memory_equal(text.data + text.len - 5, "07  x", 5);
+    buf_done(&text);
+    grid_done(&grid);
+}
+
 static void only_the_heading_is_printed_without_rows(void **state)
 {
     (void)state;
@@ -82,6 +97,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(columns_are_as_wide_as_their_widest_cell),
+        cmocka_unit_test(a_long_cell_is_printed_in_full),
         cmocka_unit_test(only_the_heading_is_printed_without_rows),
         cmocka_unit_test(empty_cells_leave_no_trailing_spaces),
         cmocka_unit_test(width_is_counted_in_columns_of_a_terminal),

@@ -254,7 +254,7 @@ static void large_heads_are_refused(void **state)
     char line[128];
     struct raw raw = raw_open();
     raw_say(&raw, "GET / HTTP/1.1\r\nHost: h\r\n");
-    for (int i = 0; i < 101; i++) {
+    for (int i = 0; i < HTTP1_FIELD_COUNT_MAX; i++) {
         (void)snprintf(line, sizeof(line), "F%d: v\r\n", i);
         raw_say(&raw, line);
     }

@@ -742,7 +742,7 @@ static void a_head_at_all_limits_at_once_fits_its_offsets(void **state)
     struct buf message;
     buf_init(&message, HTTP1_HEAD_MAX * 2);
     build(&message, "\r\nGET /", HTTP1_START_LINE_MAX - strlen("GET / HTTP/1.1"), " HTTP/1.1\r\n");
-    for (int i = 0; i < 98; ++i)
+    for (int i = 0; i < HTTP1_FIELD_COUNT_MAX - 2; ++i)
         assert_int_equal(buf_append(&message, BYTES_LITERAL("Cookie: x\r\n")), ERR_OK);
     assert_int_equal(buf_append(&message, BYTES_LITERAL("Host: h\r\nZ: ")), ERR_OK);
     while (message.len < HTTP1_HEAD_MAX - 4)
@@ -758,7 +758,7 @@ static void a_head_at_all_limits_at_once_fits_its_offsets(void **state)
     buf_done(&message);
 }
 
-static void there_may_be_100_fields_dropped_ones_included(void **state)
+static void dropped_fields_count_towards_the_limit(void **state)
 {
     (void)state;
     struct buf message;
@@ -872,7 +872,7 @@ int main(void)
         cmocka_unit_test(a_start_line_may_be_8192_bytes_and_no_more),
         cmocka_unit_test(a_field_block_may_be_32768_bytes_and_no_more),
         cmocka_unit_test(a_head_at_all_limits_at_once_fits_its_offsets),
-        cmocka_unit_test(there_may_be_100_fields_dropped_ones_included),
+        cmocka_unit_test(dropped_fields_count_towards_the_limit),
         cmocka_unit_test(limits_can_be_lowered),
         cmocka_unit_test(the_fast_scan_stops_where_the_portable_one_does),
         cmocka_unit_test(every_reason_has_a_stable_name_and_a_status),
