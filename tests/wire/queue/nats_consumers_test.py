@@ -119,7 +119,7 @@ def what_is_newer_is_judged_too(link):
 
     for number, config in [
             (10136, {"filter_subject": "s.a", "filter_subjects": ["s.b"]}), (10138, {"filter_subjects": ["s.a", "s.*"]}), (10139, {"filter_subjects": [""]}),
-            (10012, {"filter_subjects": [f"s.{i}" for i in range(257)]}), (10135, {"metadata": {"a": "x" * 140000}}), (10025, {"metadata": {"a": 1}}),
+            (10012, {"filter_subjects": [f"s.{i}" for i in range(1025)]}), (10135, {"metadata": {"a": "x" * 140000}}), (10025, {"metadata": {"a": 1}}),
             (10052, {"filter_subject": "s..a"}), (10025, {"pause_until": "noon"}), (10012, {"priority_groups": ["a"]}), (10012, {"metadata": {"dead_letter": "yes"}}),
             (10012, {"metadata": {"dead_letter_subject": "s.dead"}}), (10012, {"metadata": {"dead_letter_subject": "a.*"}}),
             (10012, {"metadata": {"dead_letter": "true"}, "ack_policy": "all"}), *((10012, {"metadata": {"key_shared": key}}) for key in ("0", "2,", "64", "x"))]:

@@ -371,9 +371,11 @@ static enum err nats_client_publish(struct nats_client *c, const struct natsmsg_
                                 "the message (%zu bytes) exceeds the server's max_payload of %lld",
                                 size, (long long)most);
     }
-    if (op.subject.len + INBOX_MAX + 2 * (size_t)TEXT_U64_MAX > NATSMSG_LINE_MAX) {
-        return nats_client_fail(c, note, ERR_TOO_LARGE, "the subject is too long (%zu bytes)",
-                                op.subject.len);
+    const size_t subject_max = NATSMSG_LINE_MAX - INBOX_MAX - 2 * (size_t)TEXT_U64_MAX;
+    if (op.subject.len > subject_max) {
+        return nats_client_fail(c, note, ERR_TOO_LARGE,
+                                "the subject is too long (%zu bytes): the limit is %zu",
+                                op.subject.len, subject_max);
     }
     return nats_client_put(c, &op) == ERR_OK
                ? ERR_OK
