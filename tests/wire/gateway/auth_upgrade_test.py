@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""A node of 8efb36d0 never serves a guarded route. Output is TAP.
+"""A released node never serves a route whose guard it does not understand. Output is TAP.
 
 usage: auth_upgrade_test.py FLOTILLA
 
-The cases are the stages of one upgrade, so each depends on those before it.
+The first two cases are the stages of one upgrade, so the second depends on the first.
 """
 
 import pathlib
@@ -66,11 +66,29 @@ def the_old_cli_keeps_guards_and_the_old_server_does_not_start():
     check(not second.runs() and not origin.take()[0], "a request reached the service")
 
 
+def settings_of_feature_version_4_wait_for_all_members() -> None:
+    issuer = f"http://127.0.0.1:{origin.port}"
+    jwt = "auth: {users: {jwt: {audience: a, %s}}}\n"
+    pem = '"-----BEGIN CERTIFICATE-----\\nAAAA\\n-----END CERTIFICATE-----"'
+    files = [file("deny: 192.0.2.1"), file(f"allow: {[f'192.0.2.{n}' for n in range(65)]}"),
+             *(file("auth: users", policy) for policy in (
+                 jwt % f"issuers: ['{issuer}']", jwt % f"issuer: '{issuer}', cookie: a",
+                 "auth: {users: {deny: 192.0.2.1}}\n", POLICY.replace("{key:", "{satisfy: any, allow: 192.0.2.1, key:"),
+                 f"auth: {{users: {{client_certificate: {{ca_pem: {pem}}}}}}}\n"))]
+    with rig.Cluster(released.program(released.THIRD), 3) as mixed:
+        restart(mixed.nodes[0], NEW)
+        mixed.wait_leader()
+        for text in files:
+            wait_until(f"this is rejected: {text}",
+                       lambda: "feature version 4" in cli(NEW, mixed.nodes[0], "gateway", "apply", "-f", "-", given=text).stderr)
+
+
 if __name__ == "__main__":
     OLD = released.program(released.SECOND)
     if OLD is None:
         sys.exit(rig.skip_all("the history does not have the released version"))
     origin = Origin()
     with rig.Cluster(OLD, 3) as cluster:
-        result = rig.run_cases([guards_are_rejected_while_a_member_is_old, the_old_cli_keeps_guards_and_the_old_server_does_not_start])
+        result = rig.run_cases([guards_are_rejected_while_a_member_is_old, the_old_cli_keeps_guards_and_the_old_server_does_not_start,
+                                settings_of_feature_version_4_wait_for_all_members])
     sys.exit(result)

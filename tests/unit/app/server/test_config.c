@@ -132,8 +132,8 @@ static void files_are_read_as_people_write_them(void **state)
     assert_true(plan.cluster.drain == CLK_S(120));
     assert_int_equal(plan.cluster.node.scrub_bytes_per_s, 16 * 1024 * 1024);
     assert_true(plan.cluster.node.scrub_every == CLK_S(3600));
-    assert_int_equal(plan.gateway.cfg.callers.count, 2);
-    assert_int_equal(plan.gateway.cfg.proxies.count, 2);
+    assert_string_equal(plan.gateway.cfg.peers.callers, "10.0.0.0/8,192.0.2.7");
+    assert_string_equal(plan.gateway.cfg.peers.proxies, "10.1.0.0/16, 10.2.0.0/16");
     assert_string_equal(plan.cluster.node.http_names,
                         "consul.example.com,https://flotilla.example.com");
 }
