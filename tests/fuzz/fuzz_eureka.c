@@ -6,6 +6,7 @@
  * registration for the app "A". */
 #include "eureka/eureka.h"
 #include "eureka/eureka_instance.h"
+#include "level/level.h"
 #include "mem/mem.h"
 #include "xml/xml_in.h"
 
@@ -42,11 +43,11 @@ static void check_registration(struct bytes body, struct buf *first, struct buf 
     struct eureka_instance instance;
     struct registry_instance kept;
     struct err_note note;
-    uint32_t left_out = 0;
+    struct eureka_omitted omitted;
     eureka_room_init(&rooms[0]);
     eureka_room_init(&rooms[1]);
     if (eureka_read(body, BYTES_LITERAL("A"), &rooms[0], &instance, &note) == ERR_OK &&
-        eureka_to_registry(&instance, &rooms[1], &kept, &left_out) == ERR_OK) {
+        eureka_to_registry(&instance, LEVEL_NEWEST, &rooms[1], &kept, &omitted) == ERR_OK) {
         struct eureka_now now = instance.now;
         check_forms(&instance, first);
         CHECK(eureka_document_decode(kept.document, &instance));

@@ -361,6 +361,15 @@
       "every 10 seconds.")                                                                         \
     X(LOG_RESTORE_LEFT_OUT, "restore_left_out", WARN,                                              \
       "An unsupported item in a Consul snapshot was skipped. The rest is restored.")               \
+    X(LOG_INSTANCE_DATA_OMITTED, "instance_data_omitted", WARN,                                    \
+      "Clients of other protocols do not see an instance, or some of its metadata. The detail "    \
+      "names the limit or the conflict. Clients of the instance's own protocol see everything.")   \
+    X(LOG_ZOOKEEPER_LIMIT_EXCEEDED, "zookeeper_limit_exceeded", WARN,                              \
+      "A ZooKeeper client has exceeded the named limit, which the protocol cannot report. "        \
+      "Each I/O thread logs a limit at most once in 10 seconds.")                                  \
+    X(LOG_CONFIG_READERS_OMITTED, "config_readers_omitted", WARN,                                  \
+      "A configuration release selects too many addresses, so some instances keep the stable "     \
+      "values. Give the label to fewer instances, or promote the release.")                        \
     X(LOG_EUREKA_PEER_FAILING, "eureka_peer_failing", WARN,                                        \
       "A server in --eureka-peers is not accepting replication batches. The batches are queued "   \
       "and retried every second.")                                                                 \

@@ -494,7 +494,7 @@
       "Registrations, including those that changed nothing.")                                      \
     X(METRIC_EUREKA_LEFT_OUT, COUNTER, "flotilla_eureka_metadata_left_out_total",                  \
       "",                                                                                          \
-      "Metadata pairs that exceed Consul's limits and are visible only to Eureka clients.")        \
+      "Metadata pairs and tags that only Eureka clients see. The log names them.")                 \
     X(METRIC_EUREKA_LISTS, COUNTER, "flotilla_eureka_lists_total",                                 \
       "",                                                                                          \
       "Responses with the full registry, an application or a virtual address.")                    \

@@ -6,6 +6,7 @@ rows = {
   'wire_consul': {'tags': ['smoke'], 'args': [], 'protocol': 'exitcode'},
   'wire_consul_agent': {},
   'wire_consul_index': {'tags': ['smoke']},
+  'wire_consul_limits': {},
   'wire_consul_move': {},
   'wire_consul_npm': {'tags': ['smoke'], 'script': 'npm_test.py', 'args': [wire_build / 'clients'],
     'protocol': 'exitcode'},

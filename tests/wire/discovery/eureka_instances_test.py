@@ -157,9 +157,9 @@ def the_tag_secure_selects_the_secure_port_unless_metadata_says_otherwise() -> N
 
 def metadata_keys_outside_ascii_stay_distinct() -> None:
     node = cluster.nodes[0]
-    node.door.register(instance("keys", "a", metadata={"区域": "1", "版本": "2", "é.a": "3", "域" * 15: "too long"}))
+    node.door.register(instance("keys", "a", metadata={"区域": "1", "版本": "2", "é.a": "3", "域" * 15: "4"}))
     meta = consul(node, "health/service/keys")[0]["Service"]["Meta"]
-    same((sorted(meta.values()), meta.get("_C3_A9_a")), (["1", "2", "3"], "3"))
+    same((sorted(meta.values()), meta.get("_C3_A9_a")), (["1", "2", "3", "4"], "3"))
     check(all(re.fullmatch(r"[\w-]+", key, re.ASCII) for key in meta), f"{meta}")
 
 

@@ -202,7 +202,7 @@ def what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named():
             ({"app": "other"}, 400, "Mismatched appName, expecting least but was other"), ({"port": 70000}, 400, "port must be"),
             ({"dataCenterInfo": {"name": "Moon"}}, 400, "MyOwn, Amazon or Netflix"), ({"metadata": {"a": {}}}, 400, "a must be a string"),
             ({"instanceId": "a\nb"}, 400, "control characters"), ({"instanceId": "i" * 513}, 413, "at most 512"),
-            ({"metadata": {"big": "x" * 70000}}, 413, "64 KiB"), ({"metadata": dict.fromkeys(range(1025), "")}, 413, "1024 metadata pairs")]:
+            ({"metadata": {"big": "x" * 270000}}, 413, "256 KiB"), ({"metadata": dict.fromkeys(range(1025), "")}, 413, "1024 metadata pairs")]:
         answer = door.ask("POST", "/apps/least", {"instance": {**least, **changes}})
         check(answer.status == status and words in answer.text() and answer.headers["X-Flotilla-Reason"], f"{words}: {answer.text()}")
     for body in (b"", b"{", b"[]", json.dumps(least), b"<instance>", b"<a>" * 99, b'<!DOCTYPE a [<!ENTITY b "c">]><instance>&b;</instance>'):
@@ -364,7 +364,7 @@ def a_consul_check_that_stays_critical_deregisters_an_instance() -> None:
 @across_nodes
 def consul_and_eureka_see_each_other_with_one_override():
     first, second, _ = nodes()
-    first.door.register(instance("mixed", "e", 1, metadata={"management.port": "2", "zone": "z1", "tags": "a, b", "long": "x" * 600}))
+    first.door.register(instance("mixed", "e", 1, metadata={"management.port": "2", "zone": "z1", "tags": "a, b", "management_port": "3"}))
     seen = consul(second, "mixed")[0]["Service"]
     same((seen["ID"], seen["Address"], seen["Port"], seen["Tags"], seen["Meta"]),
          ("e", "127.0.0.1", 1, ["zone=z1", "a", "b"], {"management_port": "2", "zone": "z1", "tags": "a, b"}))

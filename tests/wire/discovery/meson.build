@@ -3,6 +3,7 @@ rows = {
   'wire_access_instances': {'timeout': 600},
   'wire_checks': {'tags': ['smoke']},
   'wire_discovery': {'tags': ['smoke']},
+  'wire_discovery_limits': {},
   'wire_dns': {'tags': ['smoke']},
   'wire_dns_far': {},
   'wire_eureka': {'tags': ['smoke'], 'priority': 1},

@@ -9,5 +9,6 @@ rows = {
   'wire_zookeeper_npm': {'script': 'zookeeper_test.py', 'args': [flotilla_exe, 'npm', wire_build], 'timeout': 400},
   'wire_zookeeper_diff': {'script': 'zookeeper_diff.py', 'priority': 2},
   'wire_zookeeper_door': {'priority': 1},
+  'wire_zookeeper_limits': {},
   'wire_zookeeper_move': {},
 }

@@ -365,7 +365,9 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
                                  .on_round = agent_on_round,
                                  .self = agent};
     struct err_note note = {{0}};
-    *agent = (struct agent){.conf = conf, .plan = plan, .settings = settings};
+    agent->conf = conf;
+    agent->plan = plan;
+    agent->settings = settings;
     agent_init(agent);
     process_random(&loop.seed, sizeof(loop.seed));
     enum err err = tls_context_trust(&trust, &agent->trust, &note);

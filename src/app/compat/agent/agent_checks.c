@@ -86,7 +86,10 @@ static void checks_report(struct agent *agent)
 static void checks_on_verdict(void *self, enum registry_status status, struct bytes output)
 {
     struct agent_check *check = self;
-    output.len = output.len < REGISTRY_OUTPUT_MAX ? output.len : REGISTRY_OUTPUT_MAX;
+    char text[REGISTRY_OUTPUT_MAX + 1];
+    if (output.len > REGISTRY_OUTPUT_MAX) {
+        output = registry_output_shorten(output, PROBER_OUTPUT_KEPT, text);
+    }
     check->found = status;
     agent_store_note_status(check->agent, bytes_of_str(check->id), status, output);
     check->output_is_new = check->output_is_new || !bytes_eq(output, buf_bytes(&check->output));

@@ -39,7 +39,10 @@ static uint64_t entry_wall_ms(void)
 
 void agent_entry_set_status(json_t *entry, enum registry_status status, struct bytes output)
 {
-    output.len = output.len < REGISTRY_OUTPUT_MAX ? output.len : REGISTRY_OUTPUT_MAX;
+    char text[REGISTRY_OUTPUT_MAX + 1];
+    if (output.len > REGISTRY_OUTPUT_MAX) {
+        output = registry_output_shorten(output, PROBER_OUTPUT_KEPT, text);
+    }
     (void)json_object_set_new(entry, "status", json_string(registry_status_name(status)));
     (void)json_object_set_new(entry, "output", agent_json_text(output));
     agent_entry_set_ms(entry, "status_ms", entry_wall_ms());

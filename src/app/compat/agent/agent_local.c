@@ -206,7 +206,9 @@ static enum err local_parse_maintenance(const struct agent *agent, struct http_r
     uint8_t id[REGISTRY_CHECK_ID_MAX];
     (void)agent_local_path(request, SERVICE_PATH "maintenance/", &change->service);
     if (change->service.len > REGISTRY_ID_MAX || reason.len > REGISTRY_NOTES_MAX) {
-        return err_note_set(note, ERR_TOO_LARGE, "the service ID or the reason is too long");
+        return err_note_set(note, ERR_TOO_LARGE,
+                            "the service ID exceeds %d bytes or the reason exceeds %d bytes",
+                            REGISTRY_ID_MAX, REGISTRY_NOTES_MAX);
     }
     registry_maintenance_check(&check, change->service, reason, id);
     if (local_is_false(enable)) {

@@ -8,8 +8,7 @@
 #include <stdio.h>
 
 enum {
-    PASSED_LINE_MAX = 256,
-    PASSED_MAX = 1536
+    PASSED_LINE_MAX = 512
 };
 
 void agent_conf_init(struct agent_conf *conf)
@@ -28,7 +27,7 @@ void agent_conf_init(struct agent_conf *conf)
                                 .watches = json_array(),
                                 .defined = json_object()};
     config_init(&conf->config);
-    buf_init(&conf->passed, PASSED_MAX);
+    buf_init(&conf->passed, SIZE_MAX);
 }
 
 void agent_conf_done(struct agent_conf *conf)
@@ -54,15 +53,14 @@ void agent_conf_pass(struct agent_conf *conf, struct bytes name, const char *why
     struct buf *passed = &conf->passed;
     struct bytes said = buf_bytes(passed);
     char line[PASSED_LINE_MAX];
-    int len = snprintf(line, sizeof(line), "%.*s%s%s%s", BYTES_PRINT(name), why == NULL ? "" : " (",
-                       why == NULL ? "" : why, why == NULL ? "" : ")");
+    (void)snprintf(line, sizeof(line), "%.*s%s%s%s", BYTES_PRINT(name), why == NULL ? "" : " (",
+                   why == NULL ? "" : why, why == NULL ? "" : ")");
     for (struct bytes one; said.len > 0 && text_next_item(&said, &one);) {
-        if (bytes_eq_str(one, line) || bytes_eq_str(one, "...")) {
+        if (bytes_eq_str(one, line)) {
             return;
         }
     }
-    bool fits = len > 0 && passed->len + strlen(line) + sizeof(", , ...") < PASSED_MAX;
-    CHECK_OK(buf_printf(passed, "%s%s", passed->len > 0 ? ", " : "", fits ? line : "..."));
+    CHECK_OK(buf_printf(passed, "%s%s", passed->len > 0 ? ", " : "", line));
 }
 
 bool agent_conf_same_name(struct bytes name, const char *known)

@@ -18,8 +18,12 @@
 #include <jansson.h>
 
 enum {
-    AGENT_CONF_LIST_MAX = 32,
-    AGENT_CONF_HTTP_MAX = 4, /* maximum number of HTTP listen addresses */
+    /* Limit (count): The join addresses of a Consul agent. The agent warns and uses the first
+     * ones. */
+    AGENT_CONF_LIST_MAX = 64,
+    /* Limit (count): The HTTP listen addresses of a Consul agent. The agent warns and uses the
+     * first ones. */
+    AGENT_CONF_HTTP_MAX = 32,
     AGENT_CONF_PORT_OFF = -1
 };
 

@@ -8,6 +8,7 @@
 #include "text/text.h"
 
 enum {
+    /* Limit (count): The services and checks in the configuration files of a Consul agent. */
     DEFINED_MAX = 4096,
     DURATION_MAX_H = 366 * 24
 };

@@ -14,8 +14,8 @@
 #include <stdio.h>
 
 enum {
-    SERVERS_MAX = 32, /* the largest supported cluster */
-    WARNINGS_MAX = 256,
+    SERVERS_MAX = 32,                    /* the largest supported cluster */
+    LOGGED_NAMES_MAX = LOG_LINE_MAX / 2, /* bytes of setting names in one log line */
     WARNING_MAX = 512,
     HASH_SUFFIX_LEN = 9
 };
@@ -40,9 +40,7 @@ void agent_conf_warn(struct agent_conf *conf, const char *key, const char *forma
     va_end(args);
     text_hide_controls((uint8_t *)text, strlen(text));
     size_t count = json_array_size(conf->warnings);
-    json_t *warning = count < WARNINGS_MAX
-                          ? json_sprintf("%s: %s: %s", place != NULL ? place : "default", key, text)
-                          : json_string("further warnings are omitted");
+    json_t *warning = json_sprintf("%s: %s: %s", place != NULL ? place : "default", key, text);
     if (json_equal(warning, json_array_get(conf->warnings, count - 1))) {
         json_decref(warning);
     } else {
@@ -52,8 +50,11 @@ void agent_conf_warn(struct agent_conf *conf, const char *key, const char *forma
 
 void agent_conf_log_warnings(const struct agent_conf *conf)
 {
-    if (conf->passed.len > 0) {
-        log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&conf->passed)));
+    for (struct bytes rest = buf_bytes(&conf->passed); rest.len > 0;) {
+        size_t len = rest.len < LOGGED_NAMES_MAX ? rest.len : LOGGED_NAMES_MAX;
+        len += bytes_find(bytes_from(rest, len), ',');
+        log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(bytes_of(rest.data, len)));
+        rest = text_trim(bytes_from(rest, len < rest.len ? len + 1 : len));
     }
     for (size_t i = 0; i < json_array_size(conf->warnings); i++) {
         log_event(LOG_SETTINGS_PASSED_OVER, "names=%s",

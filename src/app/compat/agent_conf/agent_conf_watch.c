@@ -9,7 +9,6 @@
 #include "url_fetch/url_fetch.h"
 
 enum {
-    WATCHES_MAX = 256,
     WATCH_TARGET_MAX = 1900, /* leaves space in a URL for the address and the index */
     HANDLER_TIMEOUT_MS = 10 * 1000,
     HANDLER_TIMEOUT_MAX_MS = 24 * 60 * 60 * 1000
@@ -178,9 +177,6 @@ enum err agent_conf_watch_add(struct agent_conf *conf, json_t *watch, struct err
         return err_note_set(note, ERR_BAD_INPUT,
                             "the type of a watch must be key, keyprefix, services, nodes, service, "
                             "checks or event");
-    }
-    if (json_array_size(conf->watches) == WATCHES_MAX) {
-        return err_note_set(note, ERR_BAD_INPUT, "at most %d watches can be defined", WATCHES_MAX);
     }
     TRY(watch_check_keys(watch, &WATCH_TYPES[row], note));
     TRY(watch_check_handler(watch, note));

@@ -14,8 +14,11 @@
 
 enum {
     EVENT_KEPT = 256,
+    /* Limit (bytes): The name of a user event. */
     EVENT_NAME_MAX = 256,
+    /* Limit (bytes): The payload of a user event. Consul allows 512 bytes. */
     EVENT_PAYLOAD_MAX = 8 * 1024,
+    /* Limit (bytes): The node, service or tag filter of a user event. */
     EVENT_FILTER_MAX = 512,
     EVENT_AUDIENCE_MAX = 4096, /* in nodes */
     EVENT_COMMAND_MAX = 32 * 1024,

@@ -26,10 +26,11 @@
 #include "mem/mem.h"
 
 enum {
-    FILTER_MATCHES_MAX = 256,
-    FILTER_PATTERNS_MAX = 32, /* matches that use the "matches" operator */
-    FILTER_DEPTH_MAX = 32,    /* nesting depth of parentheses */
-    FILTER_PATH_MAX = 8       /* names in a selector */
+    /* Limit (count): The regular expressions in a filter. */
+    FILTER_PATTERNS_MAX = 128,
+    /* Limit (count): The levels of parentheses in a filter. */
+    FILTER_DEPTH_MAX = 32,
+    FILTER_PATH_MAX = 8 /* names in a selector */
 };
 
 enum filter_kind {

@@ -16,7 +16,6 @@ struct parser {
     struct bytes text;
     size_t at;
     uint32_t depth;
-    uint32_t matches;
     uint32_t patterns;
     struct err_note *note;
 };
@@ -156,7 +155,9 @@ static enum err parse_selector(struct parser *p, struct operand *operand)
     size_t size = operand->path[0].len;
     while (peek(p) == '.' || peek(p) == '[') {
         if (operand->count == FILTER_PATH_MAX) {
-            return refuse_here(p, "the selector has too many components");
+            return err_note_set(p->note, ERR_BAD_INPUT,
+                                "a selector has too many components: the limit is %d",
+                                FILTER_PATH_MAX);
         }
         TRY(parse_step(p, &operand->path[operand->count]));
         size += 1 + operand->path[operand->count++].len;
@@ -326,10 +327,6 @@ static enum err parse_match(struct parser *p, struct filter_term *term)
     struct operand left = {.count = 0};
     struct operand right = {.count = 0};
     bool turned = false;
-    if (++p->matches > FILTER_MATCHES_MAX) {
-        return err_note_set(p->note, ERR_BAD_INPUT, "the filter has more than %d comparisons",
-                            FILTER_MATCHES_MAX);
-    }
     struct filter_match *match = arena_alloc(p->cfg->arena, sizeof(*match));
     if (match == NULL) {
         return ERR_FULL;
@@ -356,7 +353,9 @@ static enum err parse_one(struct parser *p, struct filter_term *term)
         return parse_match(p, term);
     }
     if (++p->depth > FILTER_DEPTH_MAX) {
-        return refuse_here(p, "parentheses are nested too deeply");
+        return err_note_set(p->note, ERR_BAD_INPUT,
+                            "parentheses are nested too deeply: the limit is %d levels",
+                            FILTER_DEPTH_MAX);
     }
     enum err err = parse_row(p, true, term);
     p->depth--;

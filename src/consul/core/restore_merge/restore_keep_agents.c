@@ -75,7 +75,8 @@ static enum err spare_instance(void *context, const struct registry_instance *in
 {
     (void)status;
     struct sparing *self = context;
-    const struct registry_register reg = {.level = LEVEL_FIRST + 1, .instance = instance};
+    /* The command gets version 4 only if the instance was accepted at that level. */
+    const struct registry_register reg = {.level = LEVEL_FOURTH, .instance = instance};
     if (instance->origin != REGISTRY_ORIGIN_CONSUL) {
         return ERR_OK;
     }

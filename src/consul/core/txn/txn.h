@@ -31,6 +31,7 @@ enum {
 };
 
 enum {
+    /* Limit (count): The operations in a transaction, as in Consul. */
     TXN_OPS_MAX = 128,
     TXN_ROWS_MAX = 1000,
     TXN_CHANGES_MAX = 8000, /* changed rows after which no further operation may start */

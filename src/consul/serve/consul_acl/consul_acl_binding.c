@@ -99,7 +99,12 @@ static enum err selects(struct binding_run *run, struct bytes selector, bool *re
     if (selector.len == 0) {
         return ERR_OK;
     }
-    if (selector.len > SELECTOR_MAX || !spend_steps(run, selector.len * PATTERN_BYTE_STEPS)) {
+    if (selector.len > SELECTOR_MAX) {
+        return err_note_set(&run->binder->note, ERR_BAD_INPUT,
+                            "the selector has %zu bytes, but the limit is %d", selector.len,
+                            SELECTOR_MAX);
+    }
+    if (!spend_steps(run, selector.len * PATTERN_BYTE_STEPS)) {
         return ERR_TOO_LARGE;
     }
     arena_init(&arena, SELECTOR_MAX, SELECTOR_MEMORY_MAX);

@@ -341,6 +341,11 @@ static void set_maintenance(const struct web_ask *ask)
         maintenance.reason = ask->rest.len > 0 ? BYTES_LITERAL(NO_REASON("service"))
                                                : BYTES_LITERAL(NO_REASON("node"));
     }
+    if (maintenance.reason.len > REGISTRY_NOTES_MAX) {
+        web_refuse(ask->frontend, ask->http, ERR_TOO_LARGE, "the reason exceeds %d bytes",
+                   REGISTRY_NOTES_MAX);
+        return;
+    }
     struct agent_target target = {
         .kind = REGISTRY_CMD_MAINTENANCE, .id = ask->rest, .node = consul_self(ask)};
     if (target.id.len > 0 && !choose_target(ask, &target)) {

@@ -21,9 +21,11 @@
 
 enum {
     CONSUL_NODE_ID_TEXT = 40,
-    CONSUL_TAG_FILTERS_MAX = 16,
     CONSUL_NAME_MAX = REGISTRY_CHECK_ID_MAX /* longest name in a request path, except for KV keys */
 };
+
+/* Counts the request's query parameters that have this name. */
+size_t consul_param_count(const struct web_ask *ask, const char *name);
 
 #define CONSUL_UNKNOWN_SERVICE                                                                     \
     "Unknown service ID \"%.*s\". Ensure that the service ID is passed, not the service name."

@@ -378,7 +378,8 @@ static enum err add_check(struct consul_registration *registration, const json_t
         err = err == ERR_OK ? ERR_OK : err_note_set(note, err, "%s", reason);
     }
     if (err != ERR_OK) {
-        struct bytes name = check->name.len > 0 ? check->name : check->id;
+        /* A long name must leave space for the reason. */
+        struct bytes name = text_truncate(check->name.len > 0 ? check->name : check->id, 64);
         return err_note_wrap(note, err, "nothing was registered: check %u%s%.*s",
                              registration->check_count, name.len > 0 ? ", " : "",
                              BYTES_PRINT(name));

@@ -131,6 +131,16 @@ bool consul_read_blocking(struct consul_read *read)
     return true;
 }
 
+size_t consul_param_count(const struct web_ask *ask, const char *name)
+{
+    struct bytes query = ask->http->query.text;
+    size_t count = 0;
+    for (struct http_param param; http_query_next(&query, &param);) {
+        count += bytes_eq_str(param.name, name) ? 1 : 0;
+    }
+    return count;
+}
+
 static bool parse_tags(struct consul_read *read)
 {
     const struct web_ask *ask = &read->ask;
@@ -142,12 +152,14 @@ static bool parse_tags(struct consul_read *read)
         }
         if (read->tags == NULL) {
             read->tags =
-                arena_alloc(ask->http->arena, CONSUL_TAG_FILTERS_MAX * sizeof(*read->tags));
+                arena_alloc(ask->http->arena, consul_param_count(ask, "tag") * sizeof(*read->tags));
         }
-        if (read->tags == NULL || read->tag_count == CONSUL_TAG_FILTERS_MAX ||
+        if (read->tags == NULL ||
             http_percent_decode(param.value, HTTP_PLUS_IS_SPACE, ask->http->arena,
                                 &read->tags[read->tag_count]) != ERR_OK) {
-            web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Invalid or too many tags");
+            web_refuse(
+                ask->frontend, ask->http, ERR_BAD_INPUT,
+                "a tag parameter has a malformed escape, or the request needs too much memory");
             return false;
         }
         read->tag_count++;

@@ -7,7 +7,6 @@
 #include "regex/regex.h"
 
 enum {
-    NODE_METAS_MAX = 16,
     /* Budgets for evaluating a filter, in steps of about a nanosecond each. */
     ROW_STEPS_MAX = 8 * 1000 * 1000,
     ANSWER_STEPS_MAX = 2 * 1000 * 1000 * 1000,
@@ -51,10 +50,10 @@ static bool read_node_metas(const struct web_ask *ask, struct consul_choice *cho
         if (!bytes_eq_str(param.name, "node-meta") || param.value.len == 0) {
             continue;
         }
-        if (choice->meta_count == NODE_METAS_MAX ||
-            http_percent_decode(param.value, HTTP_PLUS_IS_SPACE, ask->http->arena, &pair) !=
-                ERR_OK) {
-            web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Invalid or too many node-meta");
+        if (http_percent_decode(param.value, HTTP_PLUS_IS_SPACE, ask->http->arena, &pair) !=
+            ERR_OK) {
+            web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+                       "a node-meta parameter has a malformed escape");
             return false;
         }
         size_t colon = bytes_find(pair, ':');
@@ -86,8 +85,8 @@ bool consul_choose(struct consul_read *read, const struct filter_type *row, unsi
     if (filter.len == 0 && near.len == 0 && !has_metas) {
         return true;
     }
-    size_t size =
-        sizeof(*read->choice) + (has_metas ? NODE_METAS_MAX : 0) * sizeof(struct registry_pair);
+    size_t size = sizeof(*read->choice) + (has_metas ? consul_param_count(ask, "node-meta") : 0) *
+                                              sizeof(struct registry_pair);
     read->choice = arena_alloc(ask->http->arena, size);
     if (read->choice == NULL) {
         web_refuse(ask->frontend, ask->http, ERR_FULL, "the request needs too much memory");

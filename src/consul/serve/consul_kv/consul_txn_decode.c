@@ -91,7 +91,7 @@ static enum err add_key_op(struct consul_txn *txn, const json_t *object, struct 
     if (op->value.len > KV_VALUE_MAX) {
         return err_note_set(&ops->note, ERR_TOO_LARGE,
                             "Value for key \"%.*s\" is too large (%zu > %d bytes)",
-                            BYTES_PRINT(op->key), op->value.len, KV_VALUE_MAX);
+                            BYTES_PRINT(text_truncate(op->key, 160)), op->value.len, KV_VALUE_MAX);
     }
     if (op->key.len == 0 && op->verb != TXN_GET_TREE && op->verb != TXN_DELETE_TREE) {
         return err_note_set(&ops->note, ERR_REFUSED, "Must provide key");

@@ -5,6 +5,7 @@
 #include "catalog/catalog.h"
 #include "catalog/catalog_with_state.h"
 #include "controller/controller.h"
+#include "log/log.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
 #include "resolver/resolver.h"
@@ -38,6 +39,7 @@ struct config_release {
     struct controller controller;
     struct loop_timer timer;
     bool any_open;
+    bool omits_readers; /* the previous scan exceeded a limit, and logged that */
     clk_ns started;
     clk_ns due; /* when `timer` fires */
     clk_ns rests_until;
@@ -139,19 +141,33 @@ struct search {
     const struct shared_config_release *release;
     struct buf addresses;
     uint32_t count;
-    bool is_unsure;    /* the result may be incomplete, so no existing reader is removed */
-    bool is_asking;    /* the first DNS lookup of a host name is still in progress */
-    struct bytes host; /* the host that find_machine searches for */
+    bool is_unsure;     /* the result may be incomplete, so no existing reader is removed */
+    bool is_asking;     /* the first DNS lookup of a host name is still in progress */
+    bool omits_readers; /* a release in this scan has exceeded a limit */
+    struct bytes host;  /* the host that find_machine searches for */
 };
+
+static void omit_reader(struct search *search, const char *unit, int limit)
+{
+    if (!search->omits_readers && !search->releases->omits_readers) {
+        log_event(LOG_CONFIG_READERS_OMITTED, "prefix=%.*s limit=%d of=%s",
+                  BYTES_PRINT(search->release->prefix), limit, unit);
+    }
+    search->omits_readers = true;
+}
 
 static void add_address(struct search *search, struct bytes address)
 {
     struct writer w = writer_of(&search->addresses);
-    if (search->count < SHARED_CONFIG_READERS_MAX &&
-        !shared_config_list_has(buf_bytes(&search->addresses), address)) {
-        write_blob(&w, address);
-        search->count++;
+    if (shared_config_list_has(buf_bytes(&search->addresses), address)) {
+        return;
     }
+    if (search->count == SHARED_CONFIG_READERS_MAX) {
+        omit_reader(search, "addresses", SHARED_CONFIG_READERS_MAX);
+        return;
+    }
+    write_blob(&w, address);
+    search->count++;
 }
 
 /* Adds the "@<id>" address of a member that is on search->host, because an application on a node's
@@ -187,6 +203,7 @@ static enum err add_name(struct search *search, struct bytes name)
     struct bytes ip;
     enum err err = add_machines(search, name);
     if (host == NULL) {
+        omit_reader(search, "host_names", HOSTS_MAX);
         return err;
     }
     search->is_unsure = search->is_unsure || !host->is_known;
@@ -317,6 +334,7 @@ static enum err see_all(void *context, const struct node_snapshot *strong,
     releases->any_open = false;
     buf_init(&search.addresses, ADDRESSES_BYTES);
     enum err err = shared_config_releases(strong->txn, see_release, &search);
+    releases->omits_readers = search.omits_readers;
     buf_done(&search.addresses);
     return err;
 }

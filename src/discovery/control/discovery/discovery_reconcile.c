@@ -106,8 +106,9 @@ static enum err encode_registration(struct tending *t, struct bytes held)
     struct registry_entry entry;
     struct registry_check shown;
     struct registry_check *checks = mem_alloc_array(REGISTRY_CHECKS_MAX + 1, sizeof(*checks));
+    /* The command gets version 4 only if the instance was accepted at that level. */
     struct registry_register reg = {
-        .level = LEVEL_SECOND, .instance = &entry.instance, .checks = checks};
+        .level = LEVEL_FOURTH, .instance = &entry.instance, .checks = checks};
     enum err err = registry_entry_open(held, &entry);
     /* A Eureka instance may have been given another pseudo node number. */
     entry.instance.node = t->instance->node;

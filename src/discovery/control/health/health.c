@@ -247,9 +247,7 @@ struct bytes health_shorten(const struct health *health, size_t max, struct byte
     if (first) {
         return bytes_of(output.data, kept);
     }
-    int len = snprintf(dest, REGISTRY_OUTPUT_MAX + 1, "%.*s ... (captured %zu of %zu bytes)",
-                       BYTES_PRINT(bytes_of(output.data, kept)), kept, output.len);
-    return bytes_of(dest, (size_t)len > REGISTRY_OUTPUT_MAX ? REGISTRY_OUTPUT_MAX : (size_t)len);
+    return registry_output_shorten(output, kept, dest);
 }
 
 static bool is_known(const struct owned *owned, enum registry_status status, struct bytes output)
@@ -421,7 +419,8 @@ static void start_check(struct owned *owned, const struct registry_check *check)
 static void add_check(struct health *health, const struct registry_check *check)
 {
     if (health->objects >= HEALTH_CHECKS_MAX) {
-        log_event(LOG_CHECK_NOT_RUN, "check=%.*s reason=too_many", BYTES_PRINT(check->id));
+        log_event(LOG_CHECK_NOT_RUN, "check=%.*s reason=too_many limit=%d", BYTES_PRINT(check->id),
+                  HEALTH_CHECKS_MAX);
         return;
     }
     struct owned *owned = mem_alloc(sizeof(*owned));

@@ -31,7 +31,7 @@ enum err external_node_check(const struct external_node_node *node, const char *
         return ERR_TOO_LARGE;
     }
     if (!are_pairs(node->tagged, REGISTRY_TAGGED_MAX) ||
-        !are_pairs(node->meta, REGISTRY_META_MAX)) {
+        !are_pairs(node->meta, EXTERNAL_NODE_META_MAX)) {
         *ret_reason = "a node has at most 64 tagged addresses and 256 pairs of metadata, of 64 KiB";
         return ERR_TOO_LARGE;
     }

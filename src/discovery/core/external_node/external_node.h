@@ -25,8 +25,11 @@ enum {
 
 enum {
     EXTERNAL_NODE_NODES_MAX = 1000000,
+    /* Limit (bytes): The name of an external node. */
     EXTERNAL_NODE_NAME_MAX = 255,
     EXTERNAL_NODE_ID_MAX = 36,
+    /* Limit (count): The metadata pairs of an external node. Consul allows 64. */
+    EXTERNAL_NODE_META_MAX = 256,
     EXTERNAL_NODE_LIST_BYTES_MAX = 64 * 1024,
     EXTERNAL_NODE_ROW_MAX = 2 * EXTERNAL_NODE_LIST_BYTES_MAX + 1024
 };

@@ -165,7 +165,9 @@ static enum err add_session(struct apply *a, struct reader *r, bool anew)
     }
     err = lock_count(a->txn, &count);
     if (err == ERR_OK && count >= LOCK_SESSIONS_MAX) {
-        return apply_refuse(a, ERR_FULL, "there are as many sessions as there may be");
+        return apply_refuse(
+            a, ERR_FULL,
+            "the cluster has reached the limit of 100000 sessions: destroy unused sessions");
     }
     session.create_index = a->index;
     session.ended_ms = session.ended_ms > a->time_ms ? a->time_ms : session.ended_ms;

@@ -46,8 +46,10 @@ enum {
 
 enum {
     LOCK_SESSIONS_MAX = 100000,
+    /* Limit (bytes): The name of a Consul session. */
     LOCK_NAME_MAX = 1024,
-    LOCK_CHECKS_MAX = 64, /* checks in each of a session's lists */
+    /* Limit (count): The health checks in each list of a Consul session. */
+    LOCK_CHECKS_MAX = 64,
     LOCK_TTL_TEXT_MAX = 64,
     LOCK_TTL_MAX_MS = 86400000,
     /* A longer lock delay is accepted, but capped at this value, as in Consul. */

@@ -32,8 +32,10 @@ enum {
 
 enum {
     PREPARED_QUERY_COUNT_MAX = 65536,
-    /* queries per session; limited because one command deletes them with the session */
+    /* Limit (count): The prepared queries of one session. One command deletes them with the
+     * session. */
     PREPARED_QUERY_OF_SESSION_MAX = 256,
+    /* Limit (bytes): The name of a prepared query. */
     PREPARED_QUERY_NAME_MAX = 255,
     PREPARED_QUERY_BODY_MAX = 16 * 1024,
     /* capture groups of a template's regular expression, including the whole match */

@@ -34,40 +34,64 @@
 
 enum {
     /* Size limits. Each limit exceeds what Consul and Eureka users need (see the table in
-     * docs/reference/consul.md). The limits for feature level 1 are in registry_limits.c. */
+     * docs/reference/consul.md). The limits of lower feature levels are in registry_limits.c. */
+    /* Limit (bytes): The name of a service in the registry. DNS can resolve only names of up to 63
+     * bytes. */
     REGISTRY_NAME_MAX = 128,
-    REGISTRY_ID_MAX = 512, /* instance id */
-    REGISTRY_CHECK_ID_MAX =
-        640, /* Fits "service:" + instance id + ":nn", and "_service_maintenance:" + instance id. */
+    /* Limit (bytes): The ID of an instance. */
+    REGISTRY_ID_MAX = 512,
+    /* Limit (bytes): The ID of a health check. It fits every ID that is generated from an instance
+     * ID. */
+    REGISTRY_CHECK_ID_MAX = 640,
+    /* Limit (bytes): The address of an instance or of an external node. */
     REGISTRY_ADDRESS_MAX = 255,
+    /* Limit (count): The tags of an instance. */
     REGISTRY_TAGS_MAX = 1024,
+    /* Limit (bytes): A tag of an instance. */
     REGISTRY_TAG_MAX = 8 * 1024,
-    REGISTRY_META_MAX = 256,
-    REGISTRY_META_KEY_MAX = 255,
-    REGISTRY_META_VALUE_MAX = 8 * 1024,
+    /* Limit (count): The metadata pairs of an instance. Each interface of a Dubbo provider is one
+     * pair. */
+    REGISTRY_META_MAX = 4096,
+    /* Limit (bytes): A metadata key of an instance. */
+    REGISTRY_META_KEY_MAX = 4096,
+    /* Limit (bytes): A metadata value of an instance. */
+    REGISTRY_META_VALUE_MAX = 128 * 1024,
+    /* Limit (count): The tagged addresses of an instance or of an external node. */
     REGISTRY_TAGGED_MAX = 64,
     REGISTRY_KIND_MAX = 32,
     REGISTRY_WHO_MAX = 256,
+    /* Limit (bytes): A registration through Consul's or Eureka's API. */
     REGISTRY_DOCUMENT_MAX = 256 * 1024,
-    REGISTRY_CHECKS_MAX = 64,   /* checks in one registration */
+    /* Limit (count): The health checks in one registration. More checks can be registered
+     * separately. */
+    REGISTRY_CHECKS_MAX = 64,
     REGISTRY_CHECKS_FIRST = 16, /* checks in one registration at feature level 1 */
-    REGISTRY_NAMES_MAX = 512,   /* a check's name */
+    /* Limit (bytes): The name of a health check. */
+    REGISTRY_NAMES_MAX = 512,
+    /* Limit (bytes): The notes of a health check, or the reason for maintenance. */
     REGISTRY_NOTES_MAX = 4096,
     /* 4096 bytes of check output, plus a note that gives the original length */
     REGISTRY_OUTPUT_MAX = 4096 + 64,
+    /* Limit (bytes): The URL of a health check. */
     REGISTRY_URL_MAX = 2048,
     REGISTRY_METHOD_MAX = 16,
-    REGISTRY_BODY_MAX = 64 * 1024, /* body of a check's HTTP request */
+    /* Limit (bytes): The request body of an HTTP health check. */
+    REGISTRY_BODY_MAX = 64 * 1024,
+    /* Limit (count): The request headers of an HTTP health check. */
     REGISTRY_HEADERS_MAX = 64,
+    /* Limit (bytes): The name of a health check's request header. */
     REGISTRY_HEADER_NAME_MAX = 128,
+    /* Limit (bytes): The value of a health check's request header. */
     REGISTRY_HEADER_VALUE_MAX = 8 * 1024,
     REGISTRY_ARGS_BYTES_MAX = 64 * 1024, /* a script's command line */
+    /* Limit (count): The weight of an instance, as in Consul. */
     REGISTRY_WEIGHT_MAX = 65535,
     REGISTRY_MODES_MAX = 65536, /* services with an explicitly set mode */
 };
 
 /* Command kinds. The version of a command body is the feature level that it requires (level.h).
- * Version 2 uses the limits above, and the registration model described at the top of this file. */
+ * Version 2 uses the registration model described at the top of this file. Version 4 is a service
+ * registration with more metadata than version 2 allows. */
 enum {
     REGISTRY_CMD_SERVICE_REGISTER = 0x0201,
     REGISTRY_CMD_SERVICE_DEREGISTER = 0x0202,
@@ -307,6 +331,20 @@ ERR_CHECKED enum err registry_instance_check(const struct registry_instance *ins
                                              uint32_t level, const char **ret_reason);
 ERR_CHECKED enum err registry_check_check(const struct registry_check *check, uint32_t level,
                                           const char **ret_reason);
+
+/* The number of metadata pairs that an instance can have, and the bytes of each key and value. */
+struct registry_meta_limits {
+    size_t pairs;
+    size_t key;
+    size_t value;
+};
+
+struct registry_meta_limits registry_meta_limits_at(uint32_t level);
+
+/* Writes the first `kept` bytes of a check's output to `dest`, followed by Consul's note on the
+ * original length. `kept` is at most 4096, and less than output.len. */
+struct bytes registry_output_shorten(struct bytes output, size_t kept,
+                                     char dest[REGISTRY_OUTPUT_MAX + 1]);
 
 /* The command that registers `instance` on instance->node, which also becomes the owner of the
  * checks. The node, service and instance_id fields of the checks are ignored and taken from the

@@ -1,7 +1,7 @@
 /* Registry: the bodies of its commands.
  *
  * Place: core; see registry.h. After version u8, which is 1, or 2 where the first level's limits do
- * not do:
+ * not do, or 4 for a service registration that exceeds the metadata limits of version 2:
  *   service register:   node u32 | flags u8 | instance | check count u8 | checks
  *                       flags: 1 replace checks; of version 2 also 2 one machine, 4 only known
  *   service deregister: node u32 | instance id blob
@@ -51,6 +51,10 @@ enum err registry_register_encode(const struct registry_register *reg, struct bu
         return ERR_TOO_LARGE;
     }
     enum err err = registry_instance_check(reg->instance, version, &reason);
+    if (err == ERR_TOO_LARGE && reg->level >= LEVEL_FOURTH) {
+        version = LEVEL_FOURTH;
+        err = registry_instance_check(reg->instance, version, &reason);
+    }
     for (uint32_t i = 0; err == ERR_OK && i < reg->check_count; i++) {
         err = registry_check_check(&reg->checks[i], version, &reason);
     }
@@ -243,7 +247,7 @@ enum err registry_instance_again_encode(struct bytes row, struct buf *to)
     const char *reason = NULL;
     bool first =
         !instance.apart && registry_instance_check(&instance, LEVEL_FIRST, &reason) == ERR_OK;
-    const struct registry_register reg = {.level = first ? LEVEL_FIRST : LEVEL_SECOND,
+    const struct registry_register reg = {.level = first ? LEVEL_FIRST : LEVEL_FOURTH,
                                           .instance = &instance};
     return registry_register_encode(&reg, to);
 }

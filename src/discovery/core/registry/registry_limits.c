@@ -2,6 +2,7 @@
  *
  * Place: core; see registry.h. The same rules hold for what doors take in, for what commands carry
  * and for what rows contain. */
+#include "check/check.h"
 #include "registry/registry_priv.h"
 
 enum {
@@ -152,30 +153,31 @@ static const struct {
     size_t first; /* at the first level */
     size_t most;  /* later */
     const char *fault;
+    size_t second; /* at levels 2 and 3, if that is less than `most`; otherwise 0 */
 } limits[] = {
-    [LIMIT_NAME] = {128, REGISTRY_NAME_MAX, "a service's name has at most 128 bytes"},
-    [LIMIT_ID] = {REGISTRY_ID_FIRST, REGISTRY_ID_MAX, "an instance's id has at most 512 bytes (255 at level 1)"},
-    [LIMIT_ADDRESS] = {255, REGISTRY_ADDRESS_MAX, "an address and its tag have at most 255 bytes"},
-    [LIMIT_TAGS] = {64, REGISTRY_TAGS_MAX, "an instance has at most 1024 tags (64 at level 1)"},
-    [LIMIT_TAG] = {255, REGISTRY_TAG_MAX, "a tag has at most 8192 bytes (255 at level 1)"},
-    [LIMIT_META] = {64, REGISTRY_META_MAX, "an instance has at most 256 pairs of metadata (64 at level 1)"},
-    [LIMIT_META_KEY] = {128, REGISTRY_META_KEY_MAX, "a metadata key has at most 255 bytes (128 at level 1)"},
-    [LIMIT_META_VALUE] = {512, REGISTRY_META_VALUE_MAX, "a metadata value has at most 8192 bytes (512 at level 1)"},
-    [LIMIT_TAGGED] = {8, REGISTRY_TAGGED_MAX, "an instance has at most 64 tagged addresses (8 at level 1)"},
-    [LIMIT_WEIGHT] = {65535, REGISTRY_WEIGHT_MAX, "a weight is at most 65535"},
-    [LIMIT_KIND] = {32, REGISTRY_KIND_MAX, "a service's kind has at most 32 bytes"},
-    [LIMIT_DOCUMENT] = {65536, REGISTRY_DOCUMENT_MAX, "a registration has at most 262144 bytes (65536 at level 1)"},
-    [LIMIT_CHECK_ID] = {REGISTRY_CHECK_ID_FIRST, REGISTRY_CHECK_ID_MAX, "a check's id has at most 640 bytes (320 at level 1)"},
-    [LIMIT_CHECK_NAME] = {512, REGISTRY_NAMES_MAX, "a check's name has at most 512 bytes"},
-    [LIMIT_NOTES] = {REGISTRY_NOTES_FIRST, REGISTRY_NOTES_MAX, "a check's notes have at most 4096 bytes (512 at level 1)"},
-    [LIMIT_OUTPUT] = {REGISTRY_OUTPUT_FIRST, REGISTRY_OUTPUT_MAX, "a check's output has at most 4160 bytes (4096 at level 1)"},
-    [LIMIT_URL] = {2048, REGISTRY_URL_MAX, "a check's URL has at most 2048 bytes"},
-    [LIMIT_METHOD] = {16, REGISTRY_METHOD_MAX, "a check's method has at most 16 bytes"},
-    [LIMIT_BODY] = {0, REGISTRY_BODY_MAX, "a check's body has at most 65536 bytes (none at level 1)"},
-    [LIMIT_ARGS] = {0, REGISTRY_ARGS_BYTES_MAX, "a script's arguments have at most 65536 bytes"},
-    [LIMIT_HEADERS] = {16, REGISTRY_HEADERS_MAX, "a check has at most 64 headers (16 at level 1)"},
-    [LIMIT_HEADER_NAME] = {128, REGISTRY_HEADER_NAME_MAX, "the name of a check's header has at most 128 bytes"},
-    [LIMIT_HEADER_VALUE] = {512, REGISTRY_HEADER_VALUE_MAX, "the value of a check's header has at most 8192 bytes (512 at level 1)"},
+    [LIMIT_NAME] = {128, REGISTRY_NAME_MAX, "a service's name has at most 128 bytes", 0},
+    [LIMIT_ID] = {REGISTRY_ID_FIRST, REGISTRY_ID_MAX, "an instance's id has at most 512 bytes (255 at feature version 1)", 0},
+    [LIMIT_ADDRESS] = {255, REGISTRY_ADDRESS_MAX, "an address and its tag have at most 255 bytes", 0},
+    [LIMIT_TAGS] = {64, REGISTRY_TAGS_MAX, "an instance has at most 1024 tags (64 at feature version 1)", 0},
+    [LIMIT_TAG] = {255, REGISTRY_TAG_MAX, "a tag has at most 8192 bytes (255 at feature version 1)", 0},
+    [LIMIT_META] = {64, REGISTRY_META_MAX, "an instance has at most 4096 pairs of metadata (256 below feature version 4, 64 at version 1)", 256},
+    [LIMIT_META_KEY] = {128, REGISTRY_META_KEY_MAX, "a metadata key has at most 4096 bytes (255 below feature version 4, 128 at version 1)", 255},
+    [LIMIT_META_VALUE] = {512, REGISTRY_META_VALUE_MAX, "a metadata value has at most 131072 bytes (8192 below feature version 4, 512 at version 1)", 8192},
+    [LIMIT_TAGGED] = {8, REGISTRY_TAGGED_MAX, "an instance has at most 64 tagged addresses (8 at feature version 1)", 0},
+    [LIMIT_WEIGHT] = {65535, REGISTRY_WEIGHT_MAX, "a weight is at most 65535", 0},
+    [LIMIT_KIND] = {32, REGISTRY_KIND_MAX, "a service's kind has at most 32 bytes", 0},
+    [LIMIT_DOCUMENT] = {65536, REGISTRY_DOCUMENT_MAX, "a registration has at most 262144 bytes (65536 at feature version 1)", 0},
+    [LIMIT_CHECK_ID] = {REGISTRY_CHECK_ID_FIRST, REGISTRY_CHECK_ID_MAX, "a check's id has at most 640 bytes (320 at feature version 1)", 0},
+    [LIMIT_CHECK_NAME] = {512, REGISTRY_NAMES_MAX, "a check's name has at most 512 bytes", 0},
+    [LIMIT_NOTES] = {REGISTRY_NOTES_FIRST, REGISTRY_NOTES_MAX, "a check's notes have at most 4096 bytes (512 at feature version 1)", 0},
+    [LIMIT_OUTPUT] = {REGISTRY_OUTPUT_FIRST, REGISTRY_OUTPUT_MAX, "a check's output has at most 4160 bytes (4096 at feature version 1)", 0},
+    [LIMIT_URL] = {2048, REGISTRY_URL_MAX, "a check's URL has at most 2048 bytes", 0},
+    [LIMIT_METHOD] = {16, REGISTRY_METHOD_MAX, "a check's method has at most 16 bytes", 0},
+    [LIMIT_BODY] = {0, REGISTRY_BODY_MAX, "a check's body has at most 65536 bytes (none at feature version 1)", 0},
+    [LIMIT_ARGS] = {0, REGISTRY_ARGS_BYTES_MAX, "a script's arguments have at most 65536 bytes", 0},
+    [LIMIT_HEADERS] = {16, REGISTRY_HEADERS_MAX, "a check has at most 64 headers (16 at feature version 1)", 0},
+    [LIMIT_HEADER_NAME] = {128, REGISTRY_HEADER_NAME_MAX, "the name of a check's header has at most 128 bytes", 0},
+    [LIMIT_HEADER_VALUE] = {512, REGISTRY_HEADER_VALUE_MAX, "the value of a check's header has at most 8192 bytes (512 at feature version 1)", 0},
 };
 
 /* clang-format on */
@@ -186,10 +188,35 @@ struct sizes {
     const char *fault;
 };
 
+static size_t limit_at(enum limit limit, uint32_t level)
+{
+    if (level <= LEVEL_FIRST) {
+        return limits[limit].first;
+    }
+    return level < LEVEL_FOURTH && limits[limit].second > 0 ? limits[limit].second
+                                                            : limits[limit].most;
+}
+
+struct registry_meta_limits registry_meta_limits_at(uint32_t level)
+{
+    return (struct registry_meta_limits){.pairs = limit_at(LIMIT_META, level),
+                                         .key = limit_at(LIMIT_META_KEY, level),
+                                         .value = limit_at(LIMIT_META_VALUE, level)};
+}
+
+struct bytes registry_output_shorten(struct bytes output, size_t kept,
+                                     char dest[REGISTRY_OUTPUT_MAX + 1])
+{
+    struct buf text = {
+        .data = (uint8_t *)dest, .cap = REGISTRY_OUTPUT_MAX + 1, .max = REGISTRY_OUTPUT_MAX + 1};
+    CHECK_OK(buf_printf(&text, "%.*s ... (captured %zu of %zu bytes)",
+                        BYTES_PRINT(bytes_of(output.data, kept)), kept, output.len));
+    return buf_bytes(&text);
+}
+
 static void hold(struct sizes *sizes, enum limit limit, size_t size)
 {
-    size_t most = sizes->level > 1 ? limits[limit].most : limits[limit].first;
-    if (sizes->fault == NULL && size > most) {
+    if (sizes->fault == NULL && size > limit_at(limit, sizes->level)) {
         sizes->fault = limits[limit].fault;
     }
 }

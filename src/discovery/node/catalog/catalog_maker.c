@@ -270,7 +270,8 @@ static enum err read_settings(struct catalog *c)
     if (err == ERR_OK && level != c->level) {
         c->level = level;
         c->is_new_level = true;
-        begin_pass(c, PHASE_MEMBERS);
+        /* Level 4 admits larger Curator documents. */
+        begin_pass(c, level >= LEVEL_FOURTH ? PHASE_CURATOR : PHASE_MEMBERS);
     }
     for (size_t i = 0; i < CATALOG_LAYOUTS && err == ERR_OK; i++) {
         struct catalog_root *root = &c->roots[i];
@@ -501,6 +502,7 @@ enum err catalog_settle(struct catalog *c, const struct catalog_work *work)
     err = err == ERR_OK && c->members_due ? copy_members(c) : err;
     err = err == ERR_OK ? follow_notes(c) : err;
     err = err == ERR_OK ? pass_on(c) : err;
+    err = err == ERR_OK ? catalog_gather_providers(c) : err;
     if (err == ERR_OK && c->changed) {
         err = table_set_applied(work->own, c->a.index, work->now_ms);
     }

@@ -19,6 +19,7 @@
  *                'z' | id                                       -> entry of a znode instance
  *                'p' | id | 0 | interface | 0 | hash of its URL -> empty: a Dubbo provider
  *                'k' | layout u8 | key of a znode               -> empty: znode was processed
+ *                'd' | id | 0 -> who, principal, URL blobs: a Dubbo instance to be rebuilt
  * TABLE_PLACES   'w' | node u32 be | id -> source, in both, lease u8 | service blob |
  *                                          its 's' key, a blob | its 'p' key
  *                'p' | service key | 0 | address | 0 | port u16 | origin u8 |
@@ -45,6 +46,7 @@ enum {
     CATALOG_ZNODE_ENTRY = 'z',
     CATALOG_ZNODE_PROVIDER = 'p',
     CATALOG_ZNODE_KNOWN = 'k',
+    CATALOG_ZNODE_DUE = 'd',
     CATALOG_WHERE = 'w',
     CATALOG_PLACE = 'p',
     CATALOG_SHARED = 's',
@@ -104,7 +106,8 @@ struct catalog {
     struct buf entry;  /* the catalog entry built from `source` */
     struct buf text;
     struct buf key;
-    uint64_t znodes; /* number of tracked znodes */
+    uint64_t znodes;    /* number of tracked znodes */
+    bool providers_due; /* TABLE_SOURCES has 'd' rows */
 
     struct metric_counter unreadable;
     struct metric_counter refused;
@@ -151,6 +154,8 @@ ERR_CHECKED enum err catalog_find_stale(struct catalog *c, uint32_t first, struc
  * catalog_znode.c. */
 ERR_CHECKED enum err catalog_look_at_znode(struct catalog *c, enum catalog_layout layout,
                                            struct bytes key);
+/* Rebuilds each Dubbo instance whose providers catalog_look_at_znode has changed. */
+ERR_CHECKED enum err catalog_gather_providers(struct catalog *c);
 /* Builds in `dest` the TABLE_SOURCES key for the entry of an instance stored in znodes. */
 struct bytes catalog_znode_entry_key(struct bytes id, uint8_t dest[1 + REGISTRY_ID_MAX]);
 

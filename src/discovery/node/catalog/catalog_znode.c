@@ -3,19 +3,40 @@
 #include "catalog/catalog_priv.h"
 #include "catalog/instance.h"
 #include "level/level.h"
+#include "log/log.h"
+#include "text/text.h"
 #include "tree/tree.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 
 enum {
     ZNODES_MAX = 500000,
-    PROVIDER_KEY_MAX = 1024, /* limits an interface name to about 700 bytes */
+    /* Below feature level 4, a node may accept a larger Curator document without checking the
+     * client's permission to register the instance. */
+    DOCUMENT_THIRD_MAX = 64 * 1024,
+    PROVIDER_NAMES_MAX = 1004, /* bytes of an instance ID and an interface name together */
+    PROVIDER_KEY_MAX = PROVIDER_NAMES_MAX + 20,
     PROVIDED_MAX = REGISTRY_META_MAX * PROVIDER_KEY_MAX,
-    /* Providers scanned per instance. Limited because each new provider triggers a scan. */
-    PROVIDERS_SEEN_MAX = 2 * REGISTRY_META_MAX
+    /* Providers scanned per instance. Limited because each change triggers a scan. */
+    PROVIDERS_SEEN_MAX = 4 * REGISTRY_META_MAX
 };
 
 static const struct bytes no_value = {NULL, 0};
+
+/* Logs that the catalog omits an instance or a part of it. ZooKeeper's protocol has no way to warn
+ * the client. */
+__attribute__((format(printf, 2, 3))) static void log_omitted(struct bytes id, const char *format,
+                                                              ...)
+{
+    char detail[ERR_NOTE_MAX];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(detail, sizeof(detail), format, args);
+    va_end(args);
+    log_event(LOG_INSTANCE_DATA_OMITTED, "protocol=zookeeper detail=%s instance=%.*s", detail,
+              BYTES_PRINT(id));
+}
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
@@ -68,6 +89,7 @@ static enum err put_entry(struct catalog *c, struct registry_instance *instance,
     instance->origin = REGISTRY_ORIGIN_ZOOKEEPER;
     if (registry_instance_check(instance, LEVEL_NEWEST, &reason) != ERR_OK) {
         metric_add(&c->unreadable, 1);
+        log_omitted(instance->id, "the instance is not listed: %s", reason);
         return drop_entry(c, instance->id);
     }
     const struct bytes key = catalog_znode_entry_key(instance->id, room);
@@ -106,9 +128,23 @@ static enum err look_at_document(struct catalog *c, const struct znode *znode, s
         return drop_entry(c, path);
     }
     TRY(tree_get(c->strong, path, &node));
-    if (instance_document_read(node.data, &doc) != ERR_OK) {
+    const bool is_too_large = c->level < LEVEL_FOURTH && node.data.len > DOCUMENT_THIRD_MAX;
+    if (is_too_large) {
+        log_omitted(
+            path,
+            "the instance is not listed: its data has at most %d bytes below feature version 4",
+            DOCUMENT_THIRD_MAX);
+    }
+    if (is_too_large || instance_document_read(node.data, &doc) != ERR_OK) {
         metric_add(&c->unreadable, 1);
         return drop_entry(c, path);
+    }
+    if (doc.omitted > 0) {
+        log_omitted(path,
+                    "%u metadata pairs are not listed, first '%.*s': an instance has at most %d "
+                    "pairs, with keys of 1 to %d bytes and string values of up to %d",
+                    doc.omitted, BYTES_PRINT(text_truncate(doc.first_omitted, 64)),
+                    REGISTRY_META_MAX, REGISTRY_META_KEY_MAX, REGISTRY_META_VALUE_MAX);
     }
     doc.instance.service = znode->place.service;
     doc.instance.id = path;
@@ -127,7 +163,7 @@ struct provided {
 };
 
 /* Adds one provider's interface to the instance's metadata. Returns ERR_INCOMPLETE to stop the scan
- * after PROVIDERS_SEEN_MAX providers. */
+ * at a limit. */
 static enum err add_interface(void *context, struct bytes key, struct bytes value)
 {
     (void)value;
@@ -137,10 +173,10 @@ static enum err add_interface(void *context, struct bytes key, struct bytes valu
     interface.len = bytes_find(interface, 0);
     bool again = meta->count > 0 && bytes_eq(provided->last, interface);
     provided->last = interface;
-    if (++provided->seen > PROVIDERS_SEEN_MAX) {
+    if (++provided->seen > PROVIDERS_SEEN_MAX || (!again && meta->count == REGISTRY_META_MAX)) {
         return ERR_INCOMPLETE;
     }
-    if (again || meta->count == REGISTRY_META_MAX || interface.len > REGISTRY_META_VALUE_MAX) {
+    if (again) {
         return ERR_OK;
     }
     char name[32];
@@ -152,7 +188,7 @@ static enum err add_interface(void *context, struct bytes key, struct bytes valu
 /* Builds a Dubbo instance from all of its providers, or removes the instance if there are none.
  * `prefix` is the key prefix of the providers' rows. */
 static enum err gather(struct catalog *c, struct bytes prefix,
-                       const struct instance_provider *provider, const char *who)
+                       const struct instance_provider *provider, struct bytes who)
 {
     struct provided provided = {
         .instance =
@@ -162,17 +198,74 @@ static enum err gather(struct catalog *c, struct bytes prefix,
                 .address = bytes_of_str(provider->host),
                 .port = provider->port,
                 .tags = INSTANCE_OF_DUBBO,
-                .who = bytes_of_str(who),
+                .who = who,
             },
     };
     buf_init(&provided.meta, PROVIDED_MAX);
     enum err err = table_each(c->a.txn, TABLE_SOURCES, prefix, add_interface, &provided);
+    if (err == ERR_INCOMPLETE) {
+        log_omitted(provided.instance.id,
+                    "some interfaces are not listed: an instance lists at most %d, from at most %d "
+                    "provider URLs",
+                    REGISTRY_META_MAX, PROVIDERS_SEEN_MAX);
+    }
     if (err == ERR_OK || err == ERR_INCOMPLETE) {
         err = provided.instance.meta.count == 0 ? drop_entry(c, provided.instance.id)
                                                 : put_entry(c, &provided.instance, false);
     }
     buf_done(&provided.meta);
     return err;
+}
+
+/* Moves the first 'd' row out of TABLE_SOURCES. Returns ERR_NOT_FOUND if there is none. */
+static enum err take_due(struct catalog *c, struct buf *key, struct buf *value)
+{
+    static const uint8_t letter = CATALOG_ZNODE_DUE;
+    const struct bytes prefix = bytes_of(&letter, 1);
+    struct table_scan scan;
+    buf_clear(key);
+    buf_clear(value);
+    enum err err = table_scan_from(&scan, c->a.txn, TABLE_SOURCES, prefix, prefix);
+    err = err == ERR_OK ? buf_append(key, scan.key) : err;
+    err = err == ERR_OK ? buf_append(value, scan.value) : err;
+    table_scan_end(&scan);
+    return err == ERR_OK ? table_delete(c->a.txn, TABLE_SOURCES, buf_bytes(key)) : err;
+}
+
+enum err catalog_gather_providers(struct catalog *c)
+{
+    struct buf value;
+    enum err err = ERR_OK;
+    buf_init(&value, TABLE_VALUE_MAX);
+    while (c->providers_due && err == ERR_OK && (err = take_due(c, &c->key, &value)) == ERR_OK) {
+        struct instance_provider provider;
+        struct reader r = reader_of(buf_bytes(&value));
+        const struct bytes who = read_blob(&r, value.len);
+        c->a.principal = read_blob(&r, value.len);
+        c->key.data[0] = CATALOG_ZNODE_PROVIDER;
+        err = instance_provider_read(read_blob(&r, value.len), &c->text, &provider);
+        err = err == ERR_OK ? gather(c, buf_bytes(&c->key), &provider, who) : err;
+    }
+    c->providers_due = false;
+    c->a.principal = no_value;
+    buf_done(&value);
+    return err_ignore(err, ERR_NOT_FOUND);
+}
+
+/* Schedules the rebuilding of a provider's instance. An instance is rebuilt once per transaction,
+ * because each rebuild reads all of its providers. `key` is the instance's 'd' key. */
+static enum err schedule_gather(struct catalog *c, struct bytes key, const struct znode *znode)
+{
+    struct bytes row;
+    if (znode->who[0] == '\0' && table_get(c->a.txn, TABLE_SOURCES, key, &row) == ERR_OK) {
+        return ERR_OK; /* Keep the session of a provider that exists. */
+    }
+    struct writer w = writer_from_start(&c->record);
+    write_blob(&w, bytes_of_str(znode->who));
+    write_blob(&w, c->a.principal);
+    write_blob(&w, znode->place.name);
+    c->providers_due = true;
+    return w.err == ERR_OK ? table_put(c->a.txn, TABLE_SOURCES, key, buf_bytes(&c->record)) : w.err;
 }
 
 static enum err look_at_provider(struct catalog *c, const struct znode *znode)
@@ -192,6 +285,12 @@ static enum err look_at_provider(struct catalog *c, const struct znode *znode)
     }
     if (!readable || len >= (int)sizeof(id) || row_len >= (int)sizeof(row)) {
         metric_add(&c->unreadable, znode->is_there ? 1 : 0);
+        if (readable && znode->is_there) {
+            log_omitted(bytes_of_str(id),
+                        "a provider is not listed: the instance ID has at most %d bytes, and "
+                        "together with the interface name at most %d",
+                        REGISTRY_ID_MAX, PROVIDER_NAMES_MAX);
+        }
         return ERR_OK;
     }
     struct bytes key = bytes_of(row, (size_t)row_len);
@@ -201,7 +300,8 @@ static enum err look_at_provider(struct catalog *c, const struct znode *znode)
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    return gather(c, bytes_of(row, 1 + (size_t)len + 1), &provider, znode->who);
+    row[0] = CATALOG_ZNODE_DUE;
+    return schedule_gather(c, bytes_of(row, 1 + (size_t)len + 1), znode);
 }
 
 static enum err find_znode(const struct catalog *c, struct znode *znode, struct bytes path)
@@ -245,6 +345,8 @@ static enum err remember_znode(struct catalog *c, struct znode *znode)
     }
     if (c->znodes == ZNODES_MAX) {
         metric_add(&c->refused, 1);
+        log_omitted(znode->place.name,
+                    "the instance is not listed: the catalog tracks at most %d znodes", ZNODES_MAX);
         znode->is_there = false;
         return ERR_OK;
     }

@@ -94,6 +94,8 @@ static enum err read_metadata(const json_t *metadata, struct instance_document *
                     pair.value.len <= REGISTRY_META_VALUE_MAX;
         if (err == ERR_OK && fits && json_is_string(value) && meta->count < REGISTRY_META_MAX) {
             err = registry_pair_add(meta, &pair, &doc->meta);
+        } else if (!json_is_null(value) && doc->omitted++ == 0) {
+            doc->first_omitted = pair.key;
         }
     }
     return err;
@@ -102,9 +104,6 @@ static enum err read_metadata(const json_t *metadata, struct instance_document *
 enum err instance_document_read(struct bytes data, struct instance_document *ret_doc)
 {
     json_t *root = NULL;
-    if (data.len > INSTANCE_DOCUMENT_MAX) {
-        return ERR_TOO_LARGE;
-    }
     TRY(json_in_parse(data, INSTANCE_DEPTH_MAX, &root, NULL));
     struct bytes address = json_in_text(json_object_get(root, "address"));
     json_int_t port = json_integer_value(json_object_get(root, "port")); /* 0 if the port is null */
@@ -121,7 +120,7 @@ enum err instance_document_read(struct bytes data, struct instance_document *ret
         .instance = {.address = address, .port = (uint16_t)port},
         .out_of_service = is_out(metadata) || json_is_false(json_object_get(root, "enabled")),
     };
-    buf_init(&ret_doc->meta, INSTANCE_DOCUMENT_MAX * 2);
+    buf_init(&ret_doc->meta, SIZE_MAX); /* bounded by `data` */
     enum err err = ERR_OK;
     if (port != 0 && port == secure_port && json_object_get(metadata, "secure") == NULL) {
         const struct registry_pair pair = {BYTES_LITERAL("secure"), BYTES_LITERAL("true")};

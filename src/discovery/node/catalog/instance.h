@@ -20,7 +20,6 @@
 #include <jansson.h>
 
 enum {
-    INSTANCE_DOCUMENT_MAX = 64 * 1024, /* largest znode data, in bytes, that is parsed */
     INSTANCE_DEPTH_MAX = 16
 };
 
@@ -43,12 +42,14 @@ struct instance_document {
     json_t *root; /* the parsed JSON; `instance` points into this and into `meta` */
     struct buf meta;
     struct registry_instance instance;
-    bool out_of_service; /* the document says that the instance must not get requests now */
+    bool out_of_service;        /* the document says that the instance must not get requests now */
+    uint32_t omitted;           /* metadata pairs that are not in `instance` */
+    struct bytes first_omitted; /* the key of the first such pair */
 };
 
 /* Parses a znode's data as a Curator document. Fills all fields of the instance except service, id
- * and node. Metadata that exceeds the registry's limits is omitted. Returns ERR_BAD_INPUT or
- * ERR_TOO_LARGE on failure. After success, call instance_document_done. */
+ * and node. Metadata that exceeds the registry's limits or is not text is omitted and counted.
+ * Returns ERR_BAD_INPUT or ERR_TOO_LARGE on failure. After success, call instance_document_done. */
 ERR_CHECKED enum err instance_document_read(struct bytes data, struct instance_document *ret_doc);
 void instance_document_done(struct instance_document *doc);
 

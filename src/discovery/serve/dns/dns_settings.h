@@ -9,11 +9,14 @@
 #include "net/net.h"
 
 enum {
+    /* Limit (count): The domains in `--dns-domain`. Consul allows two. */
     DNS_DOMAINS_MAX = 4,
     /* Maximum domain length in bytes; leaves space for a node name and a data center name in
      * front. */
     DNS_DOMAIN_MAX = 100,
-    DNS_RECURSORS_MAX = 8,
+    /* Limit (count): The servers in `--dns-recursors`. A Consul agent warns and uses the first
+     * ones. */
+    DNS_RECURSORS_MAX = 32,
     DNS_TTL_MAX_S = 86400,
     DNS_UDP_ANSWERS_DEFAULT = 3
 };

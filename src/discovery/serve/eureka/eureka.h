@@ -22,9 +22,11 @@ struct tls_context;
 struct web;
 
 enum {
-    EUREKA_PEERS_MAX = 8,
-    EUREKA_BATCH_MAX = 1000, /* maximum changes in one batch; Eureka sends up to 250 */
-    EUREKA_URL_MAX = 512
+    /* Limit (count): The servers in `--eureka-peers`. */
+    EUREKA_PEERS_MAX = 32,
+    /* Limit (count): The changes in a Eureka replication batch. Eureka sends up to 250. */
+    EUREKA_BATCH_MAX = 1000,
+    EUREKA_URL_MAX = 1024
 };
 
 /* Path on the API port that accepts batches like /eureka/peerreplication/batch. It works even if

@@ -9,6 +9,10 @@
 
 #include "catalog/catalog_eureka_marks.h"
 #include "level/level.h"
+#include "log/log.h"
+#include "text/text.h"
+
+#include <stdio.h>
 
 enum {
     COMMAND_MAX = 4 * REGISTRY_DOCUMENT_MAX,
@@ -114,16 +118,34 @@ static enum err encode_override(const struct eureka_change *change, struct bytes
 /* Converts `instance` for the registry, at the address that other protocols must see. */
 static enum err convert_instance(const struct verdict *verdict, struct eureka_instance *instance,
                                  struct eureka_room *room, struct registry_instance *ret_made,
-                                 uint32_t *ret_left_out)
+                                 struct eureka_omitted *ret_omitted)
 {
-    TRY(eureka_to_registry(instance, room, ret_made, ret_left_out));
+    const uint32_t level = node_level(node_edge_node(verdict->edge));
+    TRY(eureka_to_registry(instance, level, room, ret_made, ret_omitted));
     if (instance->at_host_name) {
         return ERR_OK;
     }
     TRY(eureka_needs_host_name(verdict->txn, ret_made, instance->texts[EUREKA_HOST], false,
                                &instance->at_host_name));
-    return instance->at_host_name ? eureka_to_registry(instance, room, ret_made, ret_left_out)
+    return instance->at_host_name ? eureka_to_registry(instance, level, room, ret_made, ret_omitted)
                                   : ERR_OK;
+}
+
+/* Logs the metadata that only Eureka clients see. Eureka's protocol has no way to warn the
+ * client. */
+static void log_omitted(const struct registry_instance *instance,
+                        const struct eureka_omitted *omitted, uint32_t level)
+{
+    const struct registry_meta_limits limits = registry_meta_limits_at(level);
+    char detail[2 * ERR_NOTE_MAX];
+    (void)snprintf(detail, sizeof(detail),
+                   "%u metadata pairs or tags are not listed, first from '%.*s': keys must differ "
+                   "in more than punctuation, and feature version %u allows %zu pairs, keys of %zu "
+                   "bytes, values of %zu bytes, and %d tags of %d bytes",
+                   omitted->count, BYTES_PRINT(text_truncate(omitted->first, 64)), level,
+                   limits.pairs, limits.key, limits.value, REGISTRY_TAGS_MAX, REGISTRY_TAG_MAX);
+    log_event(LOG_INSTANCE_DATA_OMITTED, "protocol=eureka detail=%s service=%.*s instance=%.*s",
+              detail, BYTES_PRINT(instance->service), BYTES_PRINT(instance->id));
 }
 
 /* Encodes the command that registers `instance`, or only renews the lease if nothing has changed.
@@ -135,14 +157,15 @@ static enum err encode_instance(struct verdict *verdict, struct eureka_instance 
     struct node *node = node_edge_node(verdict->edge);
     struct eureka_room room;
     struct registry_instance made;
-    uint32_t left_out = 0;
+    struct eureka_omitted omitted = {.count = 0};
     eureka_room_init(&room);
-    enum err err = convert_instance(verdict, instance, &room, &made, &left_out);
+    enum err err = convert_instance(verdict, instance, &room, &made, &omitted);
     made.service = change->app;
     made.node = change->node;
     if (err != ERR_OK) {
-        change->text =
-            err == ERR_TOO_LARGE ? "the instance exceeds 64 KiB or 1024 metadata pairs" : NULL;
+        change->text = err == ERR_TOO_LARGE ? "the instance exceeds 1024 metadata pairs or 256 KiB "
+                                              "(64 KiB below feature version 4)"
+                                            : NULL;
     } else if (before != NULL && before->said == made.said && before->dirty_ms == made.dirty_ms &&
                bytes_eq(before->document, made.document) &&
                bytes_eq(before->tagged.items, made.tagged.items)) {
@@ -155,7 +178,10 @@ static enum err encode_instance(struct verdict *verdict, struct eureka_instance 
         err = registry_instance_check(&made, command.level, &change->text);
         err = err == ERR_OK ? registry_register_encode(&command, &verdict->body) : err;
         verdict->kind = err == ERR_OK ? REGISTRY_CMD_SERVICE_REGISTER : 0;
-        metric_add(&change->frontend->stats.left_out, left_out);
+        metric_add(&change->frontend->stats.left_out, omitted.count);
+        if (err == ERR_OK && omitted.count > 0) {
+            log_omitted(&made, &omitted, command.level);
+        }
     }
     eureka_room_done(&room);
     return err;

@@ -10,6 +10,7 @@
 
 #include "catalog/catalog_eureka_marks.h"
 #include "catalog/instance.h"
+#include "level/level.h"
 #include "text/text.h"
 
 enum {
@@ -17,12 +18,7 @@ enum {
     HAS_PORT = 1,
     HAS_SECURE_PORT = 2,
     COORDINATES = 4,
-    MUST_REGISTER = 8, /* set only from feature level 3 on */
-    /* Limits on the metadata and tags shown to other protocols, chosen to suit Consul clients. */
-    SHOWN_PAIRS_MAX = 64,
-    SHOWN_KEY_MAX = 128,
-    SHOWN_VALUE_MAX = 512,
-    SHOWN_TAGS_MAX = 64
+    MUST_REGISTER = 8 /* set only from feature level 3 on */
 };
 
 /* clang-format off */
@@ -194,53 +190,77 @@ static void write_shown_key(struct writer *w, struct bytes key)
     }
 }
 
-/* Adds a metadata pair for other protocols' clients. Returns false if the pair exceeds a limit or
- * its key is already in use. */
-static bool show_pair(struct registry_pair pair, struct registry_list *shown, struct buf *to)
+/* Collects the metadata and tags that other protocols' clients see. */
+struct view {
+    struct registry_meta_limits limits;
+    struct eureka_room *room;
+    struct registry_instance *instance;
+    struct eureka_omitted omitted;
+};
+
+static void omit(struct view *view, struct bytes key)
 {
-    uint8_t room[SHOWN_KEY_MAX];
-    struct buf key = {.data = room, .cap = sizeof(room), .max = sizeof(room)};
-    struct writer w = writer_of(&key);
-    write_shown_key(&w, pair.key);
-    if (shown->count == SHOWN_PAIRS_MAX || pair.key.len == 0 || w.err != ERR_OK ||
-        pair.value.len > SHOWN_VALUE_MAX) {
-        return false;
+    if (view->omitted.count++ == 0) {
+        view->omitted.first = key;
     }
-    pair.key = buf_bytes(&key);
-    return value_among(*shown, pair.key).data == NULL &&
-           registry_pair_add(shown, &pair, to) == ERR_OK;
 }
 
-static void show_tag(struct bytes tag, struct registry_list *tags, struct buf *to)
+/* Adds a metadata pair, unless it exceeds a limit or another key has the same spelling in
+ * Consul. */
+static void show_pair(struct view *view, struct registry_pair pair)
 {
-    if (tag.len > 0 && tag.len <= SHOWN_VALUE_MAX && tags->count < SHOWN_TAGS_MAX) {
-        CHECK_OK(registry_tag_add(tags, tag, to));
+    uint8_t text[REGISTRY_META_KEY_MAX];
+    struct buf key = {.data = text, .cap = view->limits.key, .max = view->limits.key};
+    struct registry_list *shown = &view->instance->meta;
+    struct writer w = writer_of(&key);
+    write_shown_key(&w, pair.key);
+    const struct registry_pair renamed = {buf_bytes(&key), pair.value};
+    const struct bytes other = value_among(*shown, renamed.key);
+    if (w.err == ERR_OK && other.data != NULL && bytes_eq(other, pair.value)) {
+        return;
+    }
+    if (w.err != ERR_OK || other.data != NULL || shown->count == view->limits.pairs ||
+        pair.key.len == 0 || pair.value.len > view->limits.value) {
+        omit(view, pair.key);
+        return;
+    }
+    CHECK_OK(registry_pair_add(shown, &renamed, &view->room->meta));
+}
+
+static void show_tag(struct view *view, struct bytes key, struct bytes tag)
+{
+    struct registry_list *tags = &view->instance->tags;
+    if (tag.len > REGISTRY_TAG_MAX || tags->count == REGISTRY_TAGS_MAX) {
+        omit(view, key);
+    } else if (tag.len > 0) {
+        CHECK_OK(registry_tag_add(tags, tag, &view->room->tags));
     }
 }
 
 /* Derives the instance's tags by Spring Cloud's conventions: "secure=true", "zone=...", and the
  * items of the "tags" metadata. */
-static void show_tags(const struct eureka_instance *instance, bool secure, struct eureka_room *room,
-                      struct registry_list *ret_tags)
+static void show_tags(struct view *view, const struct eureka_instance *instance, bool secure)
 {
+    struct eureka_room *room = view->room;
     struct bytes zone = value_among(instance->meta, BYTES_LITERAL("zone"));
     struct bytes list = value_among(instance->meta, BYTES_LITERAL("tags"));
     struct bytes tag;
     buf_clear(&room->tags);
     buf_clear(&room->texts);
     if (secure) {
-        show_tag(BYTES_LITERAL("secure=true"), ret_tags, &room->tags);
+        show_tag(view, BYTES_LITERAL("secure"), BYTES_LITERAL("secure=true"));
     }
     if (zone.len > 0 && buf_printf(&room->texts, "zone=%.*s", BYTES_PRINT(zone)) == ERR_OK) {
-        show_tag(buf_bytes(&room->texts), ret_tags, &room->tags);
+        show_tag(view, BYTES_LITERAL("zone"), buf_bytes(&room->texts));
     }
     while (list.len > 0 && text_next_item(&list, &tag)) {
-        show_tag(tag, ret_tags, &room->tags);
+        show_tag(view, BYTES_LITERAL("tags"), tag);
     }
 }
 
-enum err eureka_to_registry(const struct eureka_instance *instance, struct eureka_room *room,
-                            struct registry_instance *ret_instance, uint32_t *ret_left_out)
+enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t level,
+                            struct eureka_room *room, struct registry_instance *ret_instance,
+                            struct eureka_omitted *ret_omitted)
 {
     bool secure = instance->secure_port.enabled && !instance->port.enabled;
     struct registry_instance made = {.service = instance->texts[EUREKA_APP],
@@ -268,19 +288,20 @@ enum err eureka_to_registry(const struct eureka_instance *instance, struct eurek
                                                instance->secure_port.number};
         err = registry_tagged_add(&made.tagged, &tagged, &room->tagged);
     }
-    if (err != ERR_OK || room->document.len > EUREKA_DOCUMENT_MAX ||
-        instance->meta.count > EUREKA_PAIRS_MAX) {
+    const size_t most = level < LEVEL_FOURTH ? EUREKA_DOCUMENT_THIRD_MAX : EUREKA_DOCUMENT_MAX;
+    if (err != ERR_OK || room->document.len > most || instance->meta.count > EUREKA_PAIRS_MAX) {
         return ERR_TOO_LARGE;
     }
     struct registry_pair pair = {BYTES_LITERAL("secure"), BYTES_LITERAL("true")};
+    struct view view = {.limits = registry_meta_limits_at(level), .room = room, .instance = &made};
     if (secure) {
-        (void)show_pair(pair, &made.meta, &room->meta);
+        show_pair(&view, pair);
     }
-    *ret_left_out = 0;
     for (struct registry_list all = instance->meta; registry_pair_next(&all, &pair);) {
-        *ret_left_out += show_pair(pair, &made.meta, &room->meta) ? 0 : 1;
+        show_pair(&view, pair);
     }
-    show_tags(instance, secure, room, &made.tags);
+    show_tags(&view, instance, secure);
+    *ret_omitted = view.omitted;
     made.document = buf_bytes(&room->document);
     *ret_instance = made;
     return ERR_OK;

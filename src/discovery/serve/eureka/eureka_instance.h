@@ -27,8 +27,11 @@
 enum {
     EUREKA_STATES = REGISTRY_UNKNOWN + 1, /* size of an array indexed by enum registry_state */
     EUREKA_DEPTH_MAX = 16,                /* maximum nesting depth of JSON input */
-    EUREKA_PAIRS_MAX = 1024,              /* maximum number of metadata pairs */
-    EUREKA_DOCUMENT_MAX = 64 * 1024,      /* maximum size of an instance that a client registers */
+    /* Limit (count): The metadata pairs of a Eureka instance. */
+    EUREKA_PAIRS_MAX = 1024,
+    /* maximum size of an instance that a client registers */
+    EUREKA_DOCUMENT_MAX = REGISTRY_DOCUMENT_MAX,
+    EUREKA_DOCUMENT_THIRD_MAX = 64 * 1024, /* the same below feature level 4 */
     /* Size limit for converted instances; larger than any instance that other protocols allow. */
     EUREKA_DERIVED_MAX = 16 * 1024 * 1024
 };
@@ -145,14 +148,20 @@ ERR_CHECKED enum err eureka_document_encode(const struct eureka_instance *instan
  * Returns false if the document is invalid or has a newer format version. */
 bool eureka_document_decode(struct bytes document, struct eureka_instance *ret_instance);
 
+/* The metadata pairs and tags of an instance that clients of other protocols cannot see. */
+struct eureka_omitted {
+    uint32_t count;
+    struct bytes first; /* the key of the first; borrowed like the converted instance */
+};
+
 /* Converts a Eureka instance to a registry instance, with its document and the tags and metadata
  * that clients of other protocols see. The caller must set the node. The result borrows from
- * `instance` and `room`. `*ret_left_out` is the number of metadata pairs that these clients cannot
- * see. Returns ERR_TOO_LARGE if the instance is too large. */
-ERR_CHECKED enum err eureka_to_registry(const struct eureka_instance *instance,
+ * `instance` and `room`. The limits are those of the feature level `level`. Returns ERR_TOO_LARGE
+ * if the instance is too large. */
+ERR_CHECKED enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t level,
                                         struct eureka_room *room,
                                         struct registry_instance *ret_instance,
-                                        uint32_t *ret_left_out);
+                                        struct eureka_omitted *ret_omitted);
 
 /* The location of an instance that was registered through another protocol. */
 struct eureka_place {

@@ -15,7 +15,7 @@ static bool is_plain_url(struct bytes url)
             return false;
         }
     }
-    return url.len < EUREKA_URL_MAX;
+    return true;
 }
 
 static bool read_host(const struct text_url *url, struct eureka_server *server)
@@ -35,6 +35,10 @@ enum err eureka_server_parse(struct bytes url, struct eureka_server *ret_server,
 {
     struct text_url parts;
     struct eureka_server server = {.tls = false};
+    if (url.len >= EUREKA_URL_MAX) {
+        return err_note_set(note, ERR_BAD_INPUT, "the URL has %zu bytes, but the limit is %d",
+                            url.len, EUREKA_URL_MAX - 1);
+    }
     if (!is_plain_url(url) || !text_url_split(url, &parts) || !read_host(&parts, &server) ||
         bytes_find(parts.path, '?') < parts.path.len) {
         return err_note_set(note, ERR_BAD_INPUT,

@@ -19,7 +19,9 @@
 #include "apply/apply.h"
 
 enum {
+    /* Limit (bytes): A key. */
     KV_KEY_MAX = 1024,
+    /* Limit (bytes): A value, as in Consul. */
     KV_VALUE_MAX = 512 * 1024,
     KV_SESSION_MAX = 64,
     /* keys that KV_CMD_REMOVE_TREE deletes immediately: a few milliseconds of work */

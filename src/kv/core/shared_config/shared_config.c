@@ -45,7 +45,8 @@ static enum err add_prefix(struct apply *a, struct bytes prefix)
     }
     return others < SHARED_CONFIG_PREFIXES_MAX
                ? put_prefixes(a, list, prefix, true)
-               : apply_refuse(a, ERR_TOO_LARGE, "as many prefixes are shared as can be");
+               : apply_refuse(a, ERR_TOO_LARGE,
+                              "at most 32 prefixes can be shared: share a common parent instead");
 }
 
 static enum err apply_share_begin(struct apply *a, struct reader *r)

@@ -40,21 +40,28 @@ enum {
 };
 
 enum {
+    /* Limit (count): The prefixes that are shared between Consul KV and ZooKeeper. */
     SHARED_CONFIG_PREFIXES_MAX = 32,
-    SHARED_CONFIG_PREFIX_MAX = 256, /* bytes */
-    /* Limits for one command, which keep it to a few milliseconds of work. */
+    /* Limit (bytes): A shared prefix, with its trailing slash. */
+    SHARED_CONFIG_PREFIX_MAX = 256,
+    /* Limit (count): The keys that one `flotilla config set` changes. */
     SHARED_CONFIG_STEP_KEYS = 1000,
+    /* This limit and the previous one keep a command to a few milliseconds of work. */
     SHARED_CONFIG_STEP_BYTES = 2 * 1024 * 1024,
     SHARED_CONFIG_COMMAND_MAX = SHARED_CONFIG_STEP_BYTES + 64 * 1024,
     /* Limits of the history for all prefixes together; the oldest changes are dropped first. */
     SHARED_CONFIG_HISTORY_ROWS = 50000,
     SHARED_CONFIG_HISTORY_BYTES = 32 * 1024 * 1024,
+    /* Limit (count): The configuration releases that are open at the same time. */
     SHARED_CONFIG_RELEASES_MAX = 32,
+    /* Limit (count): The keys in a configuration release. */
     SHARED_CONFIG_RELEASE_KEYS = 256,
     SHARED_CONFIG_RELEASE_BYTES = 1024 * 1024,
-    SHARED_CONFIG_LABEL_MAX = 256,   /* bytes; also the limit for a service name */
-    SHARED_CONFIG_READERS_MAX = 512, /* reader addresses per release */
-    SHARED_CONFIG_ADDRESS_MAX = 64   /* bytes */
+    SHARED_CONFIG_LABEL_MAX = 256, /* bytes; also the limit for a service name */
+    /* Limit (count): The addresses that see a configuration release. Beyond that, the leader logs
+     * `config_readers_omitted`. */
+    SHARED_CONFIG_READERS_MAX = 512,
+    SHARED_CONFIG_ADDRESS_MAX = 64 /* bytes */
 };
 
 /* The value of a key; `there` is false if the key does not exist. */

@@ -247,7 +247,8 @@ static enum err make_room(struct apply *a)
         return err;
     }
     if (survey.oldest.prefix.len == 0) {
-        return apply_refuse(a, ERR_TOO_LARGE, "as many releases are open as can be");
+        return apply_refuse(a, ERR_TOO_LARGE,
+                            "at most 32 releases can be open: promote or withdraw one first");
     }
     /* only copies the prefix, which need not be a valid path */
     (void)shared_config_name_of(survey.oldest.prefix, &oldest);
@@ -347,7 +348,8 @@ static enum err apply_release(struct edit *edit, struct reader *r)
     if (!reader_ok(r) || release.label.len == 0 || release.items.len == 0 ||
         !items_may_be(release.items, release.prefix)) {
         return apply_refuse(edit->a, ERR_BAD_INPUT,
-                            "a release needs a label and 1 to 256 values, at most 1 MiB in total");
+                            "a release needs a label of 1 to 256 bytes and 1 to 256 values, at "
+                            "most 1 MiB in total");
     }
     enum err err = check_release(edit, &release);
     return err == ERR_OK && edit->a->result->err == ERR_OK ? open_release(edit, &release) : err;

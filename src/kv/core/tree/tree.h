@@ -43,16 +43,20 @@ enum {
 };
 
 enum {
-    TREE_BODY_NEWEST = 2,  /* newest body version; requires the feature level of the same number */
-    TREE_PATH_MAX = 65000, /* bytes; limited by the size of a table key */
+    TREE_BODY_NEWEST = 2, /* newest body version; requires the feature level of the same number */
+    /* Limit (bytes): The path of a znode, which is stored as a table key. */
+    TREE_PATH_MAX = 65000,
     TREE_PATH_FIRST_MAX = 4000,      /* the path limit in command bodies of version 1 */
     TREE_DATA_MAX = 1024 * 1024 - 1, /* ZooKeeper's jute.maxbuffer */
-    TREE_ACLS_MAX = 256,             /* ACL entries per znode */
-    TREE_IDS_MAX = 32,               /* identities per client */
-    TREE_SCHEME_MAX = 32,            /* bytes */
-    TREE_ID_MAX = 1024,              /* bytes */
-    TREE_TEXT_SMALL = 256,           /* bytes */
-    TREE_AT_ONCE = 2000              /* znodes marked in each step of ending a session */
+    /* Limit (count): The entries of a znode's ACL. All entries together can have 16 KiB. */
+    TREE_ACLS_MAX = 256,
+    TREE_IDS_MAX = 32,    /* identities per client */
+    TREE_SCHEME_MAX = 32, /* bytes */
+    TREE_ID_MAX = 1024,   /* bytes */
+    /* components of a path that has a quota; each costs a lookup in every change below it */
+    TREE_QUOTA_DEPTH_MAX = 32,
+    TREE_TEXT_SMALL = 256, /* bytes */
+    TREE_AT_ONCE = 2000    /* znodes marked in each step of ending a session */
 };
 
 /* ---- path and key buffers -------------------------------------------------------------------- */

@@ -14,8 +14,7 @@
 #define STATS  BYTES_LITERAL("zookeeper_stats")
 
 enum {
-    STATS_TEXT_MAX = 64,
-    PARTS_MAX = 32 /* of a path that has a quota: each is a look-up in every change below it */
+    STATS_TEXT_MAX = 64
 };
 
 /* Clients write these texts: no sum of such numbers may overflow. */
@@ -86,7 +85,7 @@ struct bytes quota_parts(struct bytes path)
     size_t parts = 0;
     for (size_t i = 0; i < path.len; i++) {
         parts += path.data[i] == '/' ? 1 : 0;
-        if (parts > PARTS_MAX) {
+        if (parts > TREE_QUOTA_DEPTH_MAX) {
             return bytes_of(path.data, i);
         }
     }

@@ -17,7 +17,6 @@
 
 enum {
     VERSIONS_SHOWN = 20,
-    VERSIONS_SHOWN_MAX = 1000,
     KEYS_SHOWN = 20, /* keys listed per version */
     /* size of a history row in bytes without key and values, including a token ID */
     EVENT_COST = 96
@@ -91,8 +90,7 @@ static enum err show_history(struct api_look *api_look, struct table_txn *txn)
     enum err err = past_read(txn, api_look->ask.rest, &past);
     json_out_field_u64(&look->out, "oldest", past.history.floor);
     json_out_field_array(&look->out, "versions");
-    for (size_t end = past.count, shown = 0; end > 0 && shown < limit && shown < VERSIONS_SHOWN_MAX;
-         shown++) {
+    for (size_t end = past.count, shown = 0; end > 0 && shown < limit; shown++) {
         size_t begin = end - 1;
         while (begin > 0 && past.events[begin - 1].version == past.events[begin].version) {
             begin--;

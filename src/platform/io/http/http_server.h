@@ -36,7 +36,7 @@
 struct http_server;
 
 enum {
-    HTTP_LISTENERS_MAX = 8,      /* per server */
+    HTTP_LISTENERS_MAX = 40,     /* per server */
     HTTP_KEEP_BYTES = 32 * 1024, /* buffers that grew beyond this size are not kept for reuse */
     HTTP_PIPELINE_MAX = 64,      /* concurrent requests on one connection */
     /* lane for requests that must not run concurrently with others on their connection */

@@ -11,7 +11,8 @@
 #include "net/net.h"
 
 enum {
-    KEEPER_SERVERS_MAX = 16,
+    /* Limit (count): The server addresses that a ZooKeeper command or import is given. */
+    KEEPER_SERVERS_MAX = 128,
     KEEPER_ANSWER_MAX = 64 * 1024 * 1024, /* enough for a list of a million children */
     KEEPER_SESSION_MS = 30000
 };

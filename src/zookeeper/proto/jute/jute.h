@@ -22,8 +22,9 @@
 #include "bytes/bytes.h"
 
 enum {
-    JUTE_LENGTH_BYTES = 4,      /* size of a frame's length prefix */
-    JUTE_FRAME_MAX = 0xfffff,   /* largest frame that a server accepts, in bytes (jute.maxbuffer) */
+    JUTE_LENGTH_BYTES = 4, /* size of a frame's length prefix */
+    /* Limit (bytes): A ZooKeeper request, as with the default of `jute.maxbuffer`. */
+    JUTE_FRAME_MAX = 0xfffff,
     JUTE_PASSWORD_BYTES = 16,   /* size of a session's password */
     JUTE_REPLY_HEAD_BYTES = 16, /* xid, zxid, error */
 };

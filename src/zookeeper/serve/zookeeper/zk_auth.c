@@ -18,6 +18,8 @@ static struct tree_id id_next(struct reader *texts)
     return (struct tree_id){scheme, read_blob(texts, TREE_ID_MAX)};
 }
 
+_Static_assert((int)ZK_IDS_MAX <= (int)TREE_IDS_MAX, "a command holds all identities of a client");
+
 struct tree_client zk_client(const struct zk_conn *conn, struct tree_id *ids)
 {
     uint32_t count = 0;
@@ -54,6 +56,7 @@ bool zk_ids_add(struct zk_conn *conn, const struct tree_id *id)
         buf_init(&conn->ids->texts, ZK_IDS_MAX * (TREE_SCHEME_MAX + TREE_ID_MAX + 4));
     }
     if (conn->ids->count == ZK_IDS_MAX - 1 || id->id.len > TREE_ID_MAX) {
+        zk_log_limit(conn, ZK_LIMIT_IDENTITIES);
         return false;
     }
     struct writer w = writer_of(&conn->ids->texts);

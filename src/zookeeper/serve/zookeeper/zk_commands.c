@@ -487,6 +487,10 @@ static void tell_list(struct zk_tour *tour)
 {
     const struct asked *asked = tour->asker;
     struct json_out out;
+    if (tour->is_incomplete) {
+        refuse(&asked->ask, bytes_of_str(asked->command->name), ZK_TOUR_INCOMPLETE);
+        return;
+    }
     web_json_begin(&asked->ask, &out);
     json_out_object(&out);
     asked->command->list(tour, &out);

@@ -129,6 +129,9 @@ static bool next_frame(struct feed *feed, struct bytes *ret_frame)
     }
     uint32_t len = get_u32_be(rest.data);
     if (len > (conn->state == ZK_HELLO ? ZK_HELLO_MAX : JUTE_FRAME_MAX)) {
+        if (conn->state != ZK_HELLO) {
+            zk_log_limit(conn, ZK_LIMIT_REQUEST);
+        }
         if (conn->state != ZK_HELLO || !zk_word(conn, rest.data)) {
             zk_conn_fail(conn);
         }

@@ -6,10 +6,6 @@
  * those behind it. */
 #include "zookeeper/zk_priv.h"
 
-enum {
-    READS_MAX = 16 * 1024 * 1024 /* bytes of an answer: a few requests could ask for any number */
-};
-
 /* The mode wants a time to live, for which the record has no room. */
 static bool lacks_ttl(const struct jute_request *part)
 {
@@ -109,7 +105,8 @@ enum jute_error zk_multi_read(struct zk_read *read, struct writer *w)
     enum err err = ERR_OK;
     size_t begin = w->to->len;
     while ((err = jute_multi_next(&r, &part)) == ERR_OK) {
-        if (w->to->len - begin > READS_MAX) {
+        if (w->to->len - begin > ZK_MULTI_READ_MAX) {
+            zk_log_limit(read->conn, ZK_LIMIT_MULTI_READ);
             return JUTE_BAD_ARGUMENTS;
         }
         if (part.op != JUTE_GET_DATA && part.op != JUTE_GET_CHILDREN) {

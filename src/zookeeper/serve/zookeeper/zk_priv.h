@@ -14,6 +14,7 @@
  *   zk_words.c               four-letter words
  *   zk_commands.c            admin commands over HTTP
  *   zk_facts.c, zk_tour.c    the data that four-letter words and admin commands report
+ *   zk_limit.c               logs the limits that clients exceed
  *   zk_metrics.c             metrics
  *   zk_web.c                 the znode tree over HTTP
  *
@@ -75,8 +76,12 @@ enum {
     ZK_PATHS_MAX = 1 << 30,           /* total bytes of watched paths per edge thread */
     /* Watch limits per connection, chosen so that all connections allowed from one address cannot
      * exhaust an edge thread's limits. */
+    /* Limit (count): The watches of one ZooKeeper connection. Their paths can have 16 MiB
+     * together. */
     ZK_CONN_WATCHES_MAX = 128 * 1024,
     ZK_CONN_PATHS_MAX = 16 * 1024 * 1024,
+    /* bytes of a multiRead response; a small request could otherwise ask for any amount */
+    ZK_MULTI_READ_MAX = 16 * 1024 * 1024,
     ZK_OUTS_CACHED = 64,
     ZK_OUT_KEEP = 64 * 1024,
     ZK_CACHED_MAX = 1024 /* small objects kept for reuse, of each kind */
@@ -197,7 +202,20 @@ struct zk_commands {
     struct zk_edge *edge;
 };
 
+/* The limits whose violations are logged, because ZooKeeper's error codes cannot name them. */
+enum zk_limit {
+    ZK_LIMIT_REQUEST,
+    ZK_LIMIT_PATH,
+    ZK_LIMIT_ACL,
+    ZK_LIMIT_QUOTA_DEPTH,
+    ZK_LIMIT_IDENTITIES,
+    ZK_LIMIT_WATCHES,
+    ZK_LIMIT_MULTI_READ,
+    ZK_LIMITS
+};
+
 struct zk_edge {
+    clk_ns limit_quiet_until[ZK_LIMITS]; /* no violation of the limit is logged before this time */
     struct zookeeper *zookeeper;
     struct node_edge *node;
     struct loop *loop;
@@ -425,8 +443,15 @@ enum jute_error zk_multi_read(struct zk_read *read, struct writer *w);
 /* ---- zk_auth.c ------------------------------------------------------------------------------- */
 
 enum {
-    ZK_IDS_MAX = 16
+    /* Limit (count): The identities of a ZooKeeper client, including its address. */
+    ZK_IDS_MAX = 32
 };
+
+/* Logs that the client has exceeded a limit. Defined in zk_limit.c. */
+void zk_log_limit(struct zk_conn *conn, enum zk_limit limit);
+
+/* Logs the limit that a write exceeds, if there is any. */
+void zk_log_write_limits(struct zk_conn *conn, const struct jute_request *request);
 
 /* These functions return whether the client's ACL token permits the request, or reading `path`.
  * They always return true if ACLs are disabled. Defined in zk_access.c. */
@@ -576,12 +601,15 @@ struct zk_tour {
     const void *subject; /* extra context for the `tell` callback */
     uint32_t next;       /* number of the next edge thread to visit */
     struct buf text;     /* the collected rows */
+    bool is_incomplete;  /* some rows did not fit in `text` */
     uint64_t watching;   /* number of connections that have watches */
     uint64_t paths;
     uint64_t watches;
     uint64_t served; /* connections with a session, counted only for ZK_ROWS_SHED */
     uint64_t shed;
 };
+
+#define ZK_TOUR_INCOMPLETE "the list is incomplete, because it exceeds the limit of 64 MiB"
 
 /* Starts a tour, which visits every edge thread to collect connection or watch data. Must not be
  * called while the frontend is stopping. `percent` (0 to 100) is the share of connections to close

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 enum {
-    ROWS_MAX = 64 * 1024 * 1024 /* bytes; the rest is left out */
+    ROWS_MAX = 64 * 1024 * 1024 /* bytes; ZK_TOUR_INCOMPLETE names this value */
 };
 
 /* ---- what an edge adds ----------------------------------------------------------------------- */
@@ -69,6 +69,7 @@ static void add_rows(struct zk_tour *tour, struct zk_edge *edge)
             err = look_at(tour, conn);
         }
     }
+    tour->is_incomplete = tour->is_incomplete || err != ERR_OK;
 }
 
 /* ---- the way --------------------------------------------------------------------------------- */

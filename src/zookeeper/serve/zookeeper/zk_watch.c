@@ -17,6 +17,9 @@ bool zk_watch_add(struct zk_conn *conn, struct bytes path, uint8_t kinds)
 {
     enum err err = watch_add(&conn->edge->watches, &conn->watcher, path, kinds);
     count(conn->edge);
+    if (err != ERR_OK) {
+        zk_log_limit(conn, ZK_LIMIT_WATCHES);
+    }
     return err == ERR_OK;
 }
 

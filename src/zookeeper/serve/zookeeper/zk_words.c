@@ -159,12 +159,13 @@ static enum err say_dump(const struct zk_facts *facts, struct buf *to)
     buf_init(&dump.paths, DUMP_MAX);
     enum err err = session_each(facts->txn, dump_session, &dump);
     if (err == ERR_OK || err == ERR_FULL) {
-        err = buf_printf(to,
-                         "SessionTracker dump:\nGlobal Sessions(%llu):\n%.*s"
-                         "ephemeral nodes dump:\nSessions with Ephemerals (%llu):\n%.*s%s",
-                         (unsigned long long)dump.sessions, BYTES_PRINT(buf_bytes(&dump.timeouts)),
-                         (unsigned long long)dump.owners, BYTES_PRINT(buf_bytes(&dump.paths)),
-                         err == ERR_FULL ? "There are more.\n" : "");
+        err =
+            buf_printf(to,
+                       "SessionTracker dump:\nGlobal Sessions(%llu):\n%.*s"
+                       "ephemeral nodes dump:\nSessions with Ephemerals (%llu):\n%.*s%s",
+                       (unsigned long long)dump.sessions, BYTES_PRINT(buf_bytes(&dump.timeouts)),
+                       (unsigned long long)dump.owners, BYTES_PRINT(buf_bytes(&dump.paths)),
+                       err == ERR_FULL ? "There are more. Each list is limited to 16 MiB.\n" : "");
     }
     buf_done(&dump.timeouts);
     buf_done(&dump.paths);
@@ -342,7 +343,11 @@ static void tell_list(struct zk_tour *tour)
     struct zk_conn *conn = tour->asker;
     const struct word *word = tour->subject;
     conn->tour = NULL;
-    if (word->list(tour, zk_conn_out(conn)) != ERR_OK) {
+    enum err err = word->list(tour, zk_conn_out(conn));
+    if (err == ERR_OK && tour->is_incomplete) {
+        err = buf_printf(zk_conn_out(conn), "Error: " ZK_TOUR_INCOMPLETE ".\n");
+    }
+    if (err != ERR_OK) {
         zk_conn_fail(conn);
     }
 }

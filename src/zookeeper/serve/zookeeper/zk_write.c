@@ -316,6 +316,7 @@ static enum jute_error encode(struct zk_conn *conn, const struct jute_request *r
     } else {
         struct tree_op op = zk_tree_op(edge, request);
         tree_change_add(&change, &op);
+        zk_log_write_limits(conn, request);
     }
     if (error != JUTE_OK) {
         return error;

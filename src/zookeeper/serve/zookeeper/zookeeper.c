@@ -15,7 +15,7 @@ const struct zookeeper_limits ZOOKEEPER_LIMITS_DEFAULT = {
 };
 
 enum {
-    USERS_MAX = 64 * 1024
+    USERS_MAX = 1024 * 1024
 };
 
 /* Connections from one address. */

@@ -242,8 +242,7 @@ static void values_outside_the_limits_are_capped_with_their_line(void **state)
         "-hcl:3: dns_config.service_ttl: 72h of \"*\" is above the limit; using 24h",
         "-hcl:4: ttl: 87600h is above the limit; using 8784h",
         "-hcl:5: service: the definition is ignored: a weight is at most 65535",
-        "flags: bootstrap_expect: 99 is outside the supported range; using 32",
-        "-hcl:6: client_addr: only the first 4 addresses are used"};
+        "flags: bootstrap_expect: 99 is outside the supported range; using 32"};
     (void)state;
     assert_int_equal(plan_line("-server^-data-dir=/x^-bootstrap-expect=99^-hcl="
                                "dns_config { node_ttl = \"48h\"\n udp_answer_limit = 0\n"
@@ -257,7 +256,7 @@ static void values_outside_the_limits_are_capped_with_their_line(void **state)
         assert_string_equal(json_string_value(json_array_get(conf.warnings, i)), WARNINGS[i]);
     }
     assert_int_equal(conf.config.discovery.dns.node_ttl, 86400);
-    assert_int_equal(plan.http_count, 4);
+    assert_int_equal(plan.http_count, 5);
     assert_int_equal(json_object_size(conf.defined), 1);
     assert_defined("check/a", "{\"body\": {\"name\": \"a\", \"ttl\": \"8784h\"}}");
 }

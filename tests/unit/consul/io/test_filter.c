@@ -128,8 +128,7 @@ static void size_has_limits(void **state)
 {
     (void)state;
     expect_too_many("(", 100000, "nested too deeply");
-    expect_too_many("On == 1 or ", FILTER_MATCHES_MAX, "more than 256 comparisons");
-    expect_too_many("Name matches a or ", FILTER_PATTERNS_MAX, "more than 32 regular");
+    expect_too_many("Name matches a or ", FILTER_PATTERNS_MAX, "more than 128 regular");
 }
 
 static void judging_ends_when_its_steps_do(void **state)

@@ -803,7 +803,7 @@ static void instances_out_of_limits_are_refused(void **state)
     i = web(1);
     struct buf items;
     const struct registry_pair pair = {str("k"), bytes_of(large, REGISTRY_META_VALUE_MAX + 1)};
-    buf_init(&items, sizeof(large));
+    buf_init(&items, 2 * sizeof(large));
     assert_int_equal(registry_pair_add(&i.meta, &pair, &items), ERR_OK);
     i.meta.count = 1;
     assert_int_equal(instance_verdict(&i), ERR_TOO_LARGE);
@@ -875,6 +875,40 @@ static void largest_registration_fits_and_is_found(void **state)
     assert_int_equal(registry_check_find(&w->txn, 7, checks[0].id, &check), ERR_NOT_FOUND);
     assert_int_equal(registry_deregister_encode(5, i.id, &w->body), ERR_OK);
     assert_int_equal(world_run(w, REGISTRY_CMD_SERVICE_DEREGISTER), ERR_OK);
+}
+
+static void only_metadata_beyond_the_released_limits_needs_version_4(void **state)
+{
+    static uint8_t value[8193];
+    struct world *w = *state;
+    for (size_t len = sizeof(value) - 1; len <= sizeof(value); len++) {
+        const bool is_new = len == sizeof(value);
+        const struct registry_pair pair = {str("k"), bytes_of(value, len)};
+        struct registry_instance i = web(1);
+        struct registry_register reg = {.level = LEVEL_THIRD, .instance = &i};
+        struct buf items;
+        buf_init(&items, 2 * sizeof(value));
+        i.meta = (struct registry_list){.count = 0};
+        assert_int_equal(registry_pair_add(&i.meta, &pair, &items), ERR_OK);
+        assert_int_equal(registry_register_encode(&reg, &w->body), is_new ? ERR_TOO_LARGE : ERR_OK);
+        buf_clear(&w->body);
+        reg.level = LEVEL_FOURTH;
+        assert_int_equal(registry_register_encode(&reg, &w->body), ERR_OK);
+        assert_int_equal(w->body.data[0], is_new ? LEVEL_FOURTH : LEVEL_SECOND);
+        w->body.data[0] = LEVEL_SECOND;
+        assert_int_equal(world_run(w, REGISTRY_CMD_SERVICE_REGISTER),
+                         is_new ? ERR_TOO_LARGE : ERR_OK);
+        assert_int_equal(run_register_at(w, LEVEL_FOURTH, &i, NULL, 0, true), ERR_OK);
+        buf_done(&items);
+    }
+}
+
+static void shortened_output_says_how_long_it_was(void **state)
+{
+    char text[REGISTRY_OUTPUT_MAX + 1];
+    (void)state;
+    assert_true(bytes_eq_str(registry_output_shorten(str("abcdef"), 2, text),
+                             "ab ... (captured 2 of 6 bytes)"));
 }
 
 static void assert_body(struct world *w, const uint8_t *golden, size_t len)
@@ -1027,6 +1061,8 @@ int main(void)
         WORLD_TEST(instances_out_of_limits_are_refused),
         WORLD_TEST(checks_out_of_limits_are_refused),
         WORLD_TEST(largest_registration_fits_and_is_found),
+        WORLD_TEST(only_metadata_beyond_the_released_limits_needs_version_4),
+        WORLD_TEST(shortened_output_says_how_long_it_was),
         WORLD_TEST(bodies_have_golden_bytes),
         WORLD_TEST(rows_have_golden_bytes),
     };

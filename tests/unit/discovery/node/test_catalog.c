@@ -353,7 +353,7 @@ static void what_was_lost_is_found_again(void **state)
     (void)sem_destroy(&gate);
 }
 
-static void only_the_first_providers_of_a_process_are_looked_at(void **state)
+static void many_providers_of_one_interface_hide_no_other_interface(void **state)
 {
     (void)state;
     for (int i = 0; i < 520; i++) {
@@ -362,7 +362,7 @@ static void only_the_first_providers_of_a_process_are_looked_at(void **state)
         create(path, "");
     }
     create(URL("com.b"), "");
-    (void)expect("shop", false, "dubbo://10.0.0.7:20880/shop=passing,com.a");
+    (void)expect("shop", false, "dubbo://10.0.0.7:20880/shop=passing,com.a,com.b");
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
@@ -425,7 +425,7 @@ int main(void)
         cmocka_unit_test(the_roots_can_be_changed),
         cmocka_unit_test(who_has_written_sees_it_in_the_same_moment),
         cmocka_unit_test(what_was_lost_is_found_again),
-        cmocka_unit_test(only_the_first_providers_of_a_process_are_looked_at),
+        cmocka_unit_test(many_providers_of_one_interface_hide_no_other_interface),
     };
     return cmocka_run_group_tests(tests, start, stop);
 }

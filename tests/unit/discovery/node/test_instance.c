@@ -98,7 +98,7 @@ static void a_dubbo_application_has_a_tag(void **state)
 static void metadata_that_has_no_room_is_left_out(void **state)
 {
     (void)state;
-    char text[REGISTRY_META_VALUE_MAX + 256] =
+    static char text[REGISTRY_META_VALUE_MAX + 256] =
         "{\"address\":\"a\",\"payload\":{\"metadata\":{\"number\":1,\"long\":\"";
     size_t used = strlen(text);
     memset(text + used, 'x', REGISTRY_META_VALUE_MAX + 1);
@@ -108,6 +108,7 @@ static void metadata_that_has_no_room_is_left_out(void **state)
     struct registry_pair pair;
     assert_true(registry_pair_next(&doc.instance.meta, &pair) && bytes_eq_str(pair.key, "k"));
     assert_int_equal(doc.instance.meta.count, 0);
+    assert_int_equal(doc.omitted, 3);
     instance_document_done(&doc);
 }
 
@@ -132,8 +133,6 @@ static void what_is_no_document_is_refused(void **state)
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         assert_int_equal(instance_document_read(bytes_of_str(texts[i]), &doc), ERR_BAD_INPUT);
     }
-    static const uint8_t zeros[INSTANCE_DOCUMENT_MAX + 1];
-    assert_int_equal(instance_document_read(bytes_of(zeros, sizeof(zeros)), &doc), ERR_TOO_LARGE);
 }
 
 static void a_provider_is_read_from_its_name(void **state)

@@ -1,0 +1,119 @@
+#!/usr/bin/env python3
+"""The limits of Consul's API and of an agent's configuration files.
+
+consul_limits_test.py FLOTILLA [CASE...]: prints TAP.
+"""
+
+import json
+import pathlib
+import subprocess
+import sys
+import urllib.parse
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import consul_agent  # noqa: E402
+import limits  # noqa: E402
+import rig  # noqa: E402
+from limit_checks import check_boundaries, same  # noqa: E402
+from rig import check  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1]).resolve()
+
+
+def ask(method: str, path: str, body: object = None) -> rig.Answer:
+    return rig.ask(CLUSTER.nodes[0].http, method, f"/v1/{path}", body if body is None or isinstance(body, bytes) else json.dumps(body))
+
+
+def filtered(expression: str) -> rig.Answer:
+    return ask("GET", "catalog/nodes?filter=" + urllib.parse.quote_plus(expression))
+
+
+def validate(settings: dict[str, Any]) -> str:
+    path = CLUSTER.root / "agent.json"
+    path.write_text(json.dumps({"bind_addr": "127.0.0.1", "data_dir": str(CLUSTER.root / "agent"), **settings}))
+    done = subprocess.run([PROGRAM, "consul", "validate", path], capture_output=True, text=True)
+    return done.stdout + done.stderr
+
+
+def loopbacks(count: int) -> list[str]:
+    return [f"127.0.1.{i + 1}" for i in range(count)]
+
+
+def requests_are_accepted_up_to_each_limit() -> None:
+    checks = [f"c{i}" for i in range(limits.value("LOCK_CHECKS_MAX") + 1)]
+    body = {"Node": "db", "Address": "127.0.0.1"}
+    for some in (checks[:1], checks[1:]):
+        same(ask("PUT", "catalog/register", body | {"Checks": [{"Name": name, "Status": "passing"} for name in some]}).status, 200)
+    check_boundaries({
+        "KV_KEY_MAX": lambda n: ask("PUT", "kv/" + "k" * n, b""),
+        "KV_VALUE_MAX": lambda n: ask("PUT", "kv/value", b"v" * n),
+        "TXN_OPS_MAX": lambda n: ask("PUT", "txn", [{"KV": {"Verb": "set", "Key": f"t/{i}"}} for i in range(n)]),
+        "LOCK_NAME_MAX": lambda n: ask("PUT", "session/create", {"Name": "s" * n}),
+        "LOCK_CHECKS_MAX": lambda n: ask("PUT", "session/create", {"Node": "db", "NodeChecks": checks[:n]}),
+        "EVENT_NAME_MAX": lambda n: ask("PUT", "event/fire/" + "e" * n, b""),
+        "EVENT_PAYLOAD_MAX": lambda n: ask("PUT", "event/fire/e", b"p" * n),
+        "EVENT_FILTER_MAX": lambda n: ask("PUT", "event/fire/e?node=" + "n" * n, b""),
+        "PREPARED_QUERY_NAME_MAX": lambda n: ask("POST", "query", {"Name": "q" * n, "Service": {"Service": "web"}}),
+        "FILTER_PATTERNS_MAX": lambda n: filtered(" or ".join(["Node matches db"] * n)),
+        "FILTER_DEPTH_MAX": lambda n: filtered("(" * n + "Node == db" + ")" * n),
+    })
+
+
+def a_session_has_prepared_queries_up_to_the_limit() -> None:
+    query = {"Session": ask("PUT", "session/create", {}).json()["ID"], "Service": {"Service": "web"}}
+    same({ask("POST", "query", query).status for _ in range(limits.value("PREPARED_QUERY_OF_SESSION_MAX") - 1)}, {200})
+    check_boundaries({"PREPARED_QUERY_OF_SESSION_MAX": lambda _: ask("POST", "query", query)})
+
+
+def a_request_can_have_any_number_of_tags_node_metadata_and_comparisons() -> None:
+    names = [f"n{i}" for i in range(200)]
+    same(ask("PUT", "catalog/register", {"Node": "tagged", "Address": "127.0.0.1", "NodeMeta": dict.fromkeys(names, "v"),
+                                         "Service": {"Service": "tagged", "Tags": names}}).status, 200)
+    for parameter in ("tag={}", "node-meta={}:v"):
+        query = "health/service/tagged?" + "&".join(map(parameter.format, names))
+        same([len(ask("GET", target).json()) for target in (query, query + "&" + parameter.format("other"))], [1, 0])
+    same([row["Node"] for row in filtered("Node==x or " * 400 + "Node==tagged").json()], ["tagged"])
+
+
+def an_agent_file_is_accepted_up_to_each_limit() -> None:
+    for name, settings in {
+        "AGENT_CONF_LIST_MAX": lambda n: {"retry_join": loopbacks(n)},
+        "AGENT_CONF_HTTP_MAX": lambda n: {"addresses": {"http": " ".join(loopbacks(n))}},
+        "DNS_RECURSORS_MAX": lambda n: {"recursors": loopbacks(n)},
+        "DEFINED_MAX": lambda n: {"services": [{"name": f"s{i}"} for i in range(n)]},
+    }.items():
+        value = limits.value(name)
+        at, past = validate(settings(value)), validate(settings(value + 1))
+        check("warning" not in at and "HTTP at" in at, f"{name}: {at[-300:]}")
+        check(any(line.startswith("warning") and f" {value} " in line for line in past.splitlines()), f"{name}: {past[-300:]}")
+
+
+def an_agent_file_can_have_any_number_of_watches_and_warnings() -> None:
+    output = validate({"watches": [{"type": "key", "key": f"k{i}", "args": ["true"]} for i in range(1000)]})
+    check("warning" not in output and "HTTP at" in output, output[-300:])
+    output = validate({"services": [{"name": f"s{i}", "weights": {"passing": 70000}} for i in range(300)]
+                       + [{"name": "s" * 200}]})
+    check("omitted" not in output and "a service's name has at most" in output, output[-300:])
+
+
+def a_server_listens_on_every_http_address() -> None:
+    addresses = loopbacks(limits.value("AGENT_CONF_HTTP_MAX"))
+    server = consul_agent.Process(PROGRAM, CLUSTER.root, "listeners", "-server", "-bootstrap", "-bind=127.0.0.1")
+    server.write("http.json", {"addresses": {"http": " ".join(["127.0.0.1", *addresses[1:]])}})
+    try:
+        server.start().wait("the server leads", lambda: server.get("/v1/status/leader"))
+        for address in addresses[1:]:
+            server.wait(address, lambda host=address: rig.ask(server.http, "GET", "/v1/status/leader", host=host).status == 200)
+    finally:
+        server.kill()
+
+
+CASES = [requests_are_accepted_up_to_each_limit, a_session_has_prepared_queries_up_to_the_limit,
+         a_request_can_have_any_number_of_tags_node_metadata_and_comparisons,
+         an_agent_file_is_accepted_up_to_each_limit, an_agent_file_can_have_any_number_of_watches_and_warnings,
+         a_server_listens_on_every_http_address]
+
+if __name__ == "__main__":
+    with rig.Cluster(PROGRAM, 1) as CLUSTER:
+        sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))
