@@ -115,6 +115,14 @@ def a_route_that_adds_a_header_keeps_the_policy_of_a_deployed_service() -> None:
     expect(get("/health", host="docs.example"), 200)
     printed = apply(headers, "{id: health, match: docs.example/health, to: docs, public: true}")
     check("warning" not in printed, printed)
+    for command in (("route", "add", "--host", "other.example", "--service", "docs"), ("deploy", pages.parent, "--no-watch")):
+        printed = cli(*command)
+        check("route other.example lets anybody reach paths of service docs that route fleet:docs protects" in printed, printed)
+    (pages.parent / "flotilla.yaml").write_text("name: wiki\nstatic: true\ndir: pages\nroute: wiki.example\n")
+    cli("deploy", pages.parent, "--no-watch")
+    staff = "{match: staff.example, to: wiki, auth: staff}"
+    check("route fleet:wiki lets anybody" in apply(staff), "the service's own route is not reported")
+    check("warning" not in apply(staff, "{match: wiki.example, to: wiki, public: true}"), "the warning cannot be acknowledged")
 
 
 def route_add_keeps_the_guard_of_the_route_that_it_replaces() -> None:

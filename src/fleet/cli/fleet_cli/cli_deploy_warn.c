@@ -3,6 +3,7 @@
 #include "gateway_cli/gateway_cli.h"
 #include "json_in/json_in.h"
 #include "level/level.h"
+#include "route/route.h"
 
 #include <stdio.h>
 #include <sys/stat.h>
@@ -91,6 +92,9 @@ void cli_deploy_warn_of_routes(const struct deploy_service *s)
     }
     json_decref(answer);
     if (places->count > 0) {
+        char id[sizeof("fleet:") + ROUTE_ID_MAX];
+        (void)snprintf(id, sizeof(id), "fleet:%s", name);
+        cli_warn_of_route_guards(client, id);
         cli_warn_of_certificates(client, json_object_get(s->json, "route"));
     }
 }

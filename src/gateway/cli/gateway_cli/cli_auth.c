@@ -2,6 +2,7 @@
 #include "gateway_cli/gateway_cli.h"
 
 #include <stdio.h>
+#include <string.h>
 
 static void print_list(const json_t *networks, const char *heading, const char *effect)
 {
@@ -35,25 +36,43 @@ void cli_print_route_auth(const json_t *explained)
     }
 }
 
+static void print_warning(const struct client *client, const json_t *warning)
+{
+    const char *route = client_text(warning, "route");
+    const char *policy = client_text(warning, "undefined_policy");
+    if (policy[0] != '\0') {
+        (void)client_fail(client, CLIENT_OK,
+                          "warning: route %s rejects all requests, because the gateway file does "
+                          "not define its authentication policy \"%s\". Add the policy under "
+                          "\"auth\".",
+                          route, policy);
+        return;
+    }
+    (void)client_fail(client, CLIENT_OK,
+                      "warning: route %s lets anybody reach paths of service %s that route %s "
+                      "protects. If that is intended, give these paths a route with \"public: "
+                      "true\" in the gateway file; otherwise add \"auth\" or \"allow\".",
+                      route, client_text(warning, "service"), client_text(warning, "guarded_by"));
+}
+
 void cli_warn_of_auth(const struct cli_work *work, const json_t *answer)
 {
     const json_t *warnings = json_object_get(answer, "auth_warnings");
     for (size_t i = 0; i < json_array_size(warnings); i++) {
+        print_warning(&work->client, json_array_get(warnings, i));
+    }
+}
+
+void cli_warn_of_route_guards(const struct client *client, const char *id)
+{
+    json_t *response = cli_gateway_try_get(client, "/v1/flotilla/gateway?warnings");
+    const json_t *warnings = json_object_get(response, "auth_warnings");
+    for (size_t i = 0; i < json_array_size(warnings); i++) {
         const json_t *warning = json_array_get(warnings, i);
-        const char *policy = client_text(warning, "undefined_policy");
-        (void)fprintf(stderr, "%s: warning: route %s ", work->call->title,
-                      client_text(warning, "route"));
-        if (policy[0] != '\0') {
-            (void)fprintf(stderr,
-                          "rejects all requests, because the file does not define its "
-                          "authentication policy \"%s\". Add the policy under \"auth\".\n",
-                          policy);
-        } else {
-            (void)fprintf(stderr,
-                          "lets anybody reach paths of service %s that route %s protects. If that "
-                          "is intended, add \"public: true\" to the route; otherwise give it "
-                          "\"auth\" or \"allow\".\n",
-                          client_text(warning, "service"), client_text(warning, "guarded_by"));
+        if (strcmp(client_text(warning, "route"), id) == 0 ||
+            strcmp(client_text(warning, "guarded_by"), id) == 0) {
+            print_warning(client, warning);
         }
     }
+    json_decref(response);
 }

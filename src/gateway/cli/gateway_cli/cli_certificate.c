@@ -21,7 +21,7 @@ enum {
 };
 
 /* Returns the JSON response to a GET, or NULL without printing an error. The caller owns it. */
-static json_t *try_get(const struct client *client, const char *target)
+json_t *cli_gateway_try_get(const struct client *client, const char *target)
 {
     struct http_reply reply;
     struct err_note note = {{0}};
@@ -97,7 +97,7 @@ static void check_default(const struct host_check *check, struct bytes name)
 
 static void check_routes(struct host_check *check)
 {
-    json_t *all = try_get(check->client, "/v1/flotilla/routes?stale");
+    json_t *all = cli_gateway_try_get(check->client, "/v1/flotilla/routes?stale");
     JSON_IN_FOREACH (route, json_object_get(all, "routes")) {
         if (strcmp(client_text(route, "scheme"), "http") != 0) {
             check_hosts(check, json_object_get(route, "match"));
@@ -108,7 +108,7 @@ static void check_routes(struct host_check *check)
 
 void cli_warn_of_certificates(const struct client *client, const json_t *match)
 {
-    json_t *gateway = try_get(client, "/v1/flotilla/gateway?stale");
+    json_t *gateway = cli_gateway_try_get(client, "/v1/flotilla/gateway?stale");
     const json_t *section = json_object_get(json_object_get(gateway, "defaults"), "certificates");
     const struct bytes directory = bytes_of_str(client_text(section, "directory"));
     const bool has_acme = directory.len > 0 || client_text(section, "email")[0] != '\0';
@@ -116,7 +116,7 @@ void cli_warn_of_certificates(const struct client *client, const json_t *match)
                                .is_public_ca =
                                    directory.len == 0 || renewal_is_public_ca(directory),
                                .settled = json_object()};
-    json_t *stored = section != NULL ? try_get(client, CERTIFICATES "?stale") : NULL;
+    json_t *stored = section != NULL ? cli_gateway_try_get(client, CERTIFICATES "?stale") : NULL;
     JSON_IN_FOREACH (row, json_object_get(stored, "certificates")) {
         (void)json_object_set(check.settled, client_text(row, "name"), json_true());
     }
@@ -198,7 +198,7 @@ static enum err add_summary(const json_t *rows, struct buf *to)
 
 enum err cli_certificates_add_status(const struct client *client, struct buf *to)
 {
-    json_t *answer = try_get(client, CERTIFICATES "?stale");
+    json_t *answer = cli_gateway_try_get(client, CERTIFICATES "?stale");
     const json_t *rows = json_object_get(answer, "certificates");
     const enum err err = json_array_size(rows) > 0 ? add_summary(rows, to) : ERR_OK;
     json_decref(answer);

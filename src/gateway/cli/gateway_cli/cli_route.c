@@ -336,6 +336,7 @@ static int put_route(const struct cli_work *work, const json_t *routes, const js
     }
     json_t *services = json_object_get(route, "to");
     warn_of_older(work, routes, route, old);
+    cli_warn_of_route_guards(&work->client, id);
     cli_warn_of_certificates(&work->client, json_object_get(route, "match"));
     if (json_is_string(services)) {
         cli_warn_of_unknown(work, json_string_value(services), "", "route");

@@ -1,6 +1,6 @@
 /* The API door: the gateway's whole configuration, and its versions.
  *
- *   GET gateway            the file, as JSON; ?yaml: as YAML
+ *   GET gateway            the file, as JSON; ?yaml: as YAML; ?warnings: its "auth_warnings"
  *   PUT gateway            a file takes its place: {"index", "version", "changes": [..]}; what is
  *                          not in it goes. ?dry-run: only the changes. ?note=TEXT: for the history.
  *                          ?if-version=N: only if it is the newest. "takes_back": what was changed
@@ -40,6 +40,16 @@ static enum err show_yaml(struct api_look *look, struct table_txn *txn)
     return traffic_show_yaml(txn, look->ask.http->out);
 }
 
+static enum err show_warnings(struct api_look *look, struct table_txn *txn)
+{
+    struct json_out out;
+    json_out_init(&out, look->ask.http->out, web_flag(&look->ask, "pretty"));
+    json_out_object(&out);
+    TRY(api_gateway_guards(NULL, txn, &out));
+    json_out_object_end(&out);
+    return out.err;
+}
+
 static void answer_file(struct api_look *look)
 {
     if (look->err != ERR_OK) {
@@ -62,6 +72,7 @@ static void get(const struct web_ask *ask)
         look->ask = *ask;
         look->consistency = web_flag(ask, "stale") ? NODE_STALE : NODE_CONSISTENT;
         look->work = web_flag(ask, "yaml") ? show_yaml : show_json;
+        look->work = web_flag(ask, "warnings") ? show_warnings : look->work;
         look->answer = answer_file;
         buf_clear(ask->http->out);
         api_look_start(look);

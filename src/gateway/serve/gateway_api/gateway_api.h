@@ -21,7 +21,7 @@ void api_gateway_versions(const struct web_ask *ask);
 void api_gateway_version(const struct web_ask *ask);
 
 /* Writes the field "auth_warnings" for the configuration that `plan` and the deployed services
- * make together. */
+ * make together, or for the stored configuration if `plan` is NULL. */
 ERR_CHECKED enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *txn,
                                         struct json_out *out);
 void api_certificates(const struct web_ask *ask);
