@@ -39,7 +39,7 @@ static void read_as_service(struct bytes file)
     struct bytes fields;
     struct arena arena;
     struct buf text;
-    arena_init(&arena, MANIFEST_ARENA_BYTES, TEXT_MAX);
+    arena_init(&arena, MANIFEST_CHUNK_BYTES, TEXT_MAX);
     buf_init(&text, TEXT_MAX);
     if (doc_manifest(file, &arena, &fields, &manifest, &note) == ERR_OK) {
         CHECK(manifest_show_yaml(&manifest, fields, &text) == ERR_OK);

@@ -169,11 +169,11 @@ def env_files_are_read_as_people_write_them() -> None:
                                "more": "LATER=${LATER} second"}), "--check", "--json")
         check(json.loads(done.stdout)["env"] == expected and "PORT in env_file is ignored" in done.stderr, done.stdout[:900] + done.stderr)
     for line, said in [("hush", "NAME=VALUE"), ("1A=hush", "NAME=VALUE"), ('A="hush\nB=1', "closing quote"), ("A='hush'x", "after the closing"),
-                       ("A=hush${UNSET}", "${UNSET} is not set"), ("A=hush${A:?x}", "${NAME:-default}"), ("A=" + "hush" * 9000, "32 KiB"),
+                       ("A=hush${UNSET}", "${UNSET} is not set"), ("A=hush${A:?x}", "${NAME:-default}"), ("A=" + "hush" * 33000, "130048 bytes"),
                        (b"A=hush\xe9", "UTF-8")]:
         error = deploy(project({"flotilla.yaml": ONE, "vars": b"FINE=1\n" + (line if isinstance(line, bytes) else line.encode())}), code=1).stderr
         check("vars: line 2" in error and said in error and "hush" not in error, error)
-    check("the limit is 256" in deploy(project({"flotilla.yaml": ONE, "vars": "".join(f"A{n}=\n" for n in range(257))}), code=1).stderr, "no limit")
+    check("the limit is 8192" in deploy(project({"flotilla.yaml": ONE, "vars": "".join(f"A{n}=\n" for n in range(8193))}), code=1).stderr, "no limit")
 
 
 def only_a_container_takes_dotted_names_from_an_env_file() -> None:

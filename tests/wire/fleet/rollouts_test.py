@@ -210,8 +210,6 @@ def the_arguments_of_a_run_stay_text():
     said = flotilla("job run", "echo", "--", *words)
     check("".join(f"[{word}]" for word in words) in said, said)
     check("| []" in flotilla("job run", "--", "echo"), "the name may follow --")
-    check("at most 64" in flotilla("job run", "echo", "--", *["x"] * 65, code=1), "too many")
-    check("4096 bytes" in flotilla("job run", "echo", "--", "x" * 4096, code=1), "too long")
     flotilla("job run", "echo", "word", code=2)
     deploy(name="deaf", run="true", job={})
     check('"$@"' in flotilla("job run", "deaf", "--", "--dry-run", code=1), "arguments are not ignored")

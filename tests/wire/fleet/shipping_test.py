@@ -101,9 +101,9 @@ def what_is_refused_says_why():
     key = {"X-Flotilla-Key": (node.directory / "fleet.key").read_text().split()[0]}
     for method, path, body, headers, status in [
             ("PUT", "secrets/a", "x", {}, 403), ("DELETE", "secrets/a", None, {}, 403), ("POST", "artifacts/" + "0" * 64, None, {}, 403),
-            ("PUT", "secrets/a", "", key, 400), ("PUT", "secrets/a//b", "x", key, 400), ("PUT", "secrets/a", "x" * 65537, key, 413),
+            ("PUT", "secrets/a", "", key, 400), ("PUT", "secrets/a//b", "x", key, 400), ("PUT", "secrets/a", "x" * (1 << 20 | 1), key, 413),
             ("POST", "artifacts/0", None, key, 400), ("PUT", "artifacts/" + "0" * 64, "x", key, 400),
-            ("PUT", "artifacts/" + "0" * 64, None, {**key, "Content-Length": str(5 << 30)}, 413)]:
+            ("PUT", "artifacts/" + "0" * 64, None, {**key, "Content-Length": str(65 << 30)}, 413)]:
         answer = ask(node.http, method, f"/v1/fleet/{path}", body, headers)
         check(answer.status == status, f"{method} {path}: {answer.status} {answer.text()}")
 

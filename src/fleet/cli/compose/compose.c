@@ -3,7 +3,7 @@
 
 #include "compose/compose_priv.h"
 
-#include "service_file/doc_manifest.h"
+#include "service_file/doc_services.h"
 #include "text/text.h"
 
 #include <stdarg.h>
@@ -11,7 +11,7 @@
 
 enum {
     DEPTH_MAX = 32,
-    CHECK_TREE_MAX = 4 * 1024 * 1024,
+    CHECK_TREE_MAX = 256 * 1024 * 1024,
     LABEL_MAX = MANIFEST_NAME_MAX - 4 /* leaves space for a suffix such as "-12" */
 };
 
@@ -210,7 +210,7 @@ static void check_service(struct compose_service *service)
     json_t *named = keep(service->project, json_copy(service->out));
     (void)json_object_set_new(named, "name", json_string(service->name));
     buf_init(&text, COMPOSE_BYTES_MAX);
-    arena_init(&arena, MANIFEST_ARENA_BYTES, CHECK_TREE_MAX);
+    arena_init(&arena, MANIFEST_CHUNK_BYTES, CHECK_TREE_MAX);
     struct writer w = writer_of(&text);
     compose_write_yaml(service->project, &w, "", named);
     if (doc_manifest(buf_bytes(&text), &arena, &fields, &manifest, &note) != ERR_OK) {
@@ -331,9 +331,9 @@ static enum err translate_project(struct compose *project, struct err_note *note
         return err_note_set(note, ERR_BAD_INPUT, "the project has no %s",
                             name == NULL ? "\"name\"" : "services in its active profiles");
     }
-    if (json_object_size(services) > COMPOSE_SERVICES_MAX) {
+    if (json_object_size(services) > DOC_SERVICES_MAX) {
         return err_note_set(note, ERR_TOO_LARGE, "the project has more than %d services",
-                            COMPOSE_SERVICES_MAX);
+                            DOC_SERVICES_MAX);
     }
     project->name = compose_label(project, name);
     project->whole = keep(project, json_deep_copy(project->in));

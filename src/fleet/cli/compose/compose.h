@@ -11,8 +11,7 @@
 #include "json_in/json_in.h"
 
 enum {
-    COMPOSE_BYTES_MAX = 8 * 1024 * 1024, /* limit of the input, the service file and the report */
-    COMPOSE_SERVICES_MAX = 128
+    COMPOSE_BYTES_MAX = 8 * 1024 * 1024 /* limit of the input, the service file and the report */
 };
 
 /* The directory, next to the service file, for files whose content is in the compose file. */

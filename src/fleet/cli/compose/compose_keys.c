@@ -1,6 +1,7 @@
 /* Translates the keys of a Compose service for its image, process, environment and life cycle. */
 #include "compose/compose_priv.h"
 
+#include "manifest/manifest.h"
 #include "text/text.h"
 
 #include <fnmatch.h>
@@ -12,6 +13,17 @@ enum {
     START_MAX_MS = 24 * 3600 * 1000,
     MIB = 1024 * 1024
 };
+
+/* Returns `value`, or `most` with a warning if the value is higher. */
+static uint64_t lower_to(struct compose_service *service, const char *what, uint64_t value,
+                         uint64_t most)
+{
+    if (value > most) {
+        compose_say(service, COMPOSE_WARNING, "%s is lowered from %llu to the limit of %llu", what,
+                    (unsigned long long)value, (unsigned long long)most);
+    }
+    return min_u64(value, most);
+}
 
 /* clang-format off */
 /* Keys whose value carries over. If two rows have the same target, the later row wins. */
@@ -266,7 +278,8 @@ static void translate_health(struct compose_service *service)
     const uint64_t every_ms = take_check_ms(service, "healthcheck.interval", 30000);
     const char *retries = compose_take_text(project, service->in, "healthcheck.retries");
     const uint64_t count = retries != NULL ? strtoull(retries, NULL, 10) : 0;
-    const unsigned fails = count > 0 ? (unsigned)min_u64(count, 1000) : 3;
+    const unsigned fails =
+        count > 0 ? (unsigned)lower_to(service, "healthcheck.retries", count, 1000) : 3;
     set_duration(service, "health.ready.every", every_ms);
     set_duration(service, "health.ready.timeout",
                  take_check_ms(service, "healthcheck.timeout", 30000));
@@ -274,7 +287,9 @@ static void translate_health(struct compose_service *service)
     const uint64_t start_ms =
         take_check_ms(service, "healthcheck.start_period", 0) + fails * every_ms;
     if (start_ms > START_DEFAULT_MS) {
-        set_duration(service, "health.start", min_u64(start_ms, START_MAX_MS));
+        set_duration(
+            service, "health.start",
+            lower_to(service, "healthcheck: the time to start, in ms,", start_ms, START_MAX_MS));
     }
 }
 
@@ -286,13 +301,16 @@ static void translate_restart(struct compose_service *service)
     policy = other != NULL ? other : policy != NULL ? policy : "";
     const bool on_failure = strncmp(policy, "on-failure", strlen("on-failure")) == 0;
     const char *colon = strchr(policy, ':');
-    uint64_t tries = 10; /* the most that job.retries allows, and the default of restart.budget */
+    uint64_t tries = 10; /* the default of restart.budget */
     const bool is_limited =
         colon != NULL && text_parse_u64(bytes_of_str(colon + 1), &tries) == ERR_OK;
     if (service->is_job) {
         compose_part(service, "job", JSON_OBJECT);
         compose_set(service, "job.retries",
-                    on_failure ? compose_text(project, "%u", (unsigned)min_u64(tries, 10)) : NULL);
+                    on_failure ? compose_text(project, "%u",
+                                              (unsigned)lower_to(service, "restart: on-failure",
+                                                                 tries, MANIFEST_RETRIES_MAX))
+                               : NULL);
         compose_say(service, COMPOSE_NOTE,
                     "imported as a job, because another service waits for its completion");
         return;
@@ -300,7 +318,10 @@ static void translate_restart(struct compose_service *service)
     if (on_failure || strcmp(policy, "no") == 0 || strcmp(policy, "none") == 0) {
         compose_set(service, "restart.when", on_failure ? "on-failure" : "never");
         compose_set(service, "restart.budget",
-                    is_limited ? compose_text(project, "%u", (unsigned)min_u64(tries, 100)) : NULL);
+                    is_limited ? compose_text(
+                                     project, "%u",
+                                     (unsigned)lower_to(service, "restart: on-failure", tries, 100))
+                               : NULL);
     } else if (policy[0] != '\0') {
         return;
     }

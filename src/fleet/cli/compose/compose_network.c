@@ -4,10 +4,11 @@
  * translation also lists the ports that the other services' settings mention. */
 #include "compose/compose_priv.h"
 
+#include "manifest/manifest.h"
 #include "text/text.h"
 
 enum {
-    EXPOSED_MAX = 23
+    EXPOSED_MAX = MANIFEST_CONTAINER_PORTS_MAX - 32 /* leaves space for the ports of the image */
 };
 
 static const char NODE_PORTS[] = " 2181 4222 8080 8300 8500 8600 8761 ";
@@ -135,13 +136,16 @@ static void add_mentioned_ports(struct compose_service *service)
     for (size_t i = 0; i <= COUNT_OF(HOSTS); i++) {
         const char *host = i == 0 ? service->original
                                   : json_string_value(json_object_get(service->in, HOSTS[i - 1]));
+        if (host == NULL) {
+            continue;
+        }
+        const char *mention = compose_text(project, "%s:", host);
         const char *name;
         json_t *other;
         json_object_foreach(json_object_get(project->whole, "services"), name, other)
         {
-            for (size_t k = 0; host != NULL && k < COUNT_OF(SETTINGS); k++) {
-                find_mentions(service, compose_text(project, "%s:", host),
-                              json_object_get(other, SETTINGS[k]));
+            for (size_t k = 0; k < COUNT_OF(SETTINGS); k++) {
+                find_mentions(service, mention, json_object_get(other, SETTINGS[k]));
             }
         }
     }

@@ -9,7 +9,8 @@
 #include <limits.h>
 
 enum {
-    DEPLOY_FILE_MAX = 1024 * 1024
+    /* Limit (bytes): A service file, or a file in `env_file`. */
+    DEPLOY_FILE_MAX = 16 * 1024 * 1024
 };
 
 struct deploy_service {

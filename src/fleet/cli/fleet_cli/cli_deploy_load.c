@@ -12,8 +12,8 @@
 #include <unistd.h>
 
 enum {
-    DEPLOY_TREE_MAX = 64 * 1024 * 1024,
-    DEPLOY_PRINTED_MAX = DOC_SERVICES_MAX * 512 * 1024
+    DEPLOY_TREE_MAX = 1024 * 1024 * 1024,
+    DEPLOY_PRINTED_MAX = 1024 * 1024 * 1024
 };
 
 bool cli_deploy_path(const struct deploying *d, struct bytes path, char dest[PATH_MAX])
@@ -47,15 +47,17 @@ static enum err write_json_for_yaml(const json_t *json, struct buf *to)
 int cli_deploy_body(const struct deploying *d, const struct deploy_service *s, struct buf *to)
 {
     enum err err = ERR_OK;
-    if (!s->is_plain || manifest_is_container(&s->manifest)) {
+    /* A request has a lower limit than a file, whose comments a node does not need. */
+    if (!s->is_plain || manifest_is_container(&s->manifest) || d->text.len > SHAPE_BYTES_MAX) {
         err = write_json_for_yaml(s->json, to);
     } else if (!doc_manifest_for_older_nodes(buf_bytes(&d->text), to)) {
         buf_clear(to);
         err = buf_append(to, buf_bytes(&d->text));
     }
-    return err == ERR_OK ? CLIENT_OK
-                         : client_fail(&s->work.client, CLIENT_FAILED,
-                                       "the service exceeds the limit of 60 KiB");
+    return err == ERR_OK
+               ? CLIENT_OK
+               : client_fail(&s->work.client, CLIENT_FAILED,
+                             "the service exceeds the limit of %d bytes", SHAPE_BYTES_MAX);
 }
 
 /* Returns the keys that a row of MANIFEST_SHAPE sets, or NULL if they are too large. */
@@ -226,7 +228,7 @@ int cli_deploy_load(struct deploying *d, const struct cli_work *work, const char
     struct doc_services file = {.count = 0};
     d->work = work;
     buf_init(&d->text, DEPLOY_FILE_MAX);
-    arena_init(&d->arena, MANIFEST_ARENA_BYTES, DEPLOY_TREE_MAX);
+    arena_init(&d->arena, MANIFEST_CHUNK_BYTES, DEPLOY_TREE_MAX);
     CLIENT_TRY(read_service_file(d, given, &file));
     d->services = mem_alloc_array(file.count, sizeof(*d->services));
     d->count = file.count;

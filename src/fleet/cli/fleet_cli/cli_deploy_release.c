@@ -5,6 +5,7 @@
  * wait for it. A child writes to its pipe when its release serves all traffic, and its exit code is
  * the outcome. */
 #include "fleet_cli/cli_deploy.h"
+#include "process/process.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,7 +18,8 @@
 #include <unistd.h>
 
 enum {
-    AVAILABLE_WAIT_MS = 1000
+    AVAILABLE_WAIT_MS = 1000,
+    FOLLOWERS_MAX = 128 /* further services wait, because each child keeps a request open */
 };
 
 enum turn_state {
@@ -40,6 +42,7 @@ struct releasing {
     struct deploying *d;
     struct cli_watch watch;
     int code;
+    size_t followers; /* number of children */
     struct turn turns[DOC_SERVICES_MAX];
     struct pollfd pipes[DOC_SERVICES_MAX]; /* from the children; fd is -1 without a child */
 };
@@ -171,6 +174,7 @@ static int start_follower(struct releasing *r, size_t index)
     }
     if (turn->child > 0) {
         r->pipes[index].fd = ends[0];
+        r->followers++;
         return CLIENT_OK;
     }
     if (ends[0] >= 0) {
@@ -226,6 +230,7 @@ static void hear_follower(struct releasing *r, size_t index)
     }
     (void)close(r->pipes[index].fd);
     r->pipes[index].fd = -1;
+    r->followers--;
     const bool has_exited = waitpid(r->turns[index].child, &status, 0) > 0 && WIFEXITED(status);
     end_turn(r, index, has_exited ? WEXITSTATUS(status) : CLIENT_FAILED);
 }
@@ -233,13 +238,12 @@ static void hear_follower(struct releasing *r, size_t index)
 /* Starts the services whose turn has come, or else waits for a child. Returns false at the end. */
 static bool advance_turns(struct releasing *r)
 {
-    bool has_children = false;
-    for (size_t i = 0; i < r->d->count; i++) {
+    for (size_t i = 0; i < r->d->count && r->followers < FOLLOWERS_MAX; i++) {
         if (r->d->services[i].is_chosen && r->turns[i].state == TURN_WAITING && try_turn(r, i)) {
             return true;
         }
-        has_children = has_children || r->pipes[i].fd >= 0;
     }
+    const bool has_children = r->followers > 0;
     const bool has_news = has_children && poll(r->pipes, r->d->count, -1) > 0;
     for (size_t i = 0; has_news && i < r->d->count; i++) {
         if (r->pipes[i].revents != 0) {
@@ -334,6 +338,7 @@ int cli_deploy_release(struct deploying *d)
         r->turns[i].output_fd = -1;
         r->pipes[i] = (struct pollfd){.fd = -1, .events = POLLIN};
     }
+    process_lift_files(); /* with --json, each service takes a descriptor */
     interruptible = r;
     (void)signal(SIGCHLD, SIG_DFL); /* an inherited SIG_IGN would discard the exit codes */
     (void)sigaction(SIGINT, &action, NULL);

@@ -68,10 +68,10 @@ static int try_dry_run(const struct deploying *d, const struct deploy_service *s
 
 /* Stores the paths below `dir` that a container mounts in `paths`, and returns their number.
  * Returns 0 if the container mounts all of `dir`, or if a path is not in its simplest form. */
-static size_t list_mounted_paths(const struct manifest *m, struct bytes paths[MANIFEST_ITEMS_MAX])
+static size_t list_mounted_paths(const struct manifest *m, struct bytes *paths)
 {
     const size_t count = m->container.mounts.count;
-    for (size_t i = 0; i < count && count <= MANIFEST_ITEMS_MAX; i++) {
+    for (size_t i = 0; i < count; i++) {
         const struct bytes mount = m->container.mounts.at[i].name;
         struct bytes path = bytes_of(mount.data, bytes_find(mount, ':'));
         path = bytes_from(path, bytes_has_prefix(path, BYTES_LITERAL("./")) ? 2 : 0);
@@ -83,7 +83,7 @@ static size_t list_mounted_paths(const struct manifest *m, struct bytes paths[MA
         }
         paths[i] = path;
     }
-    return count <= MANIFEST_ITEMS_MAX ? count : 0;
+    return count;
 }
 
 static void say_uploaded(const struct deploy_service *s, const struct upload *upload)
@@ -102,23 +102,26 @@ static void say_uploaded(const struct deploy_service *s, const struct upload *up
 static int upload_service(const struct deploying *d, struct deploy_service *s)
 {
     const struct manifest *m = &s->manifest;
-    struct bytes ignore[MANIFEST_ITEMS_MAX];
-    struct bytes only[MANIFEST_ITEMS_MAX];
     struct upload upload;
     char dir[PATH_MAX];
     char name[ARTIFACT_NAME_MAX];
-    const struct upload_source source = {s->name,         dir,  ignore,
-                                         m->ignore.count, only, list_mounted_paths(m, only)};
-    for (uint32_t i = 0; i < m->ignore.count; i++) {
-        ignore[i] = m->ignore.at[i].name;
-    }
     if (!cli_deploy_path(d, m->dir, dir)) {
         return cli_usage(d->work->call,
                          "the path in \"dir\" is too long: the limit is %d bytes, including the "
                          "service file's directory",
                          PATH_MAX - 1);
     }
-    CLIENT_TRY(upload_directory(&s->work.client, &source, &upload));
+    struct bytes *ignore = mem_alloc_array(m->ignore.count, sizeof(*ignore));
+    struct bytes *only = mem_alloc_array(m->container.mounts.count, sizeof(*only));
+    const struct upload_source source = {s->name,         dir,  ignore,
+                                         m->ignore.count, only, list_mounted_paths(m, only)};
+    for (uint32_t i = 0; i < m->ignore.count; i++) {
+        ignore[i] = m->ignore.at[i].name;
+    }
+    const int code = upload_directory(&s->work.client, &source, &upload);
+    mem_free(ignore);
+    mem_free(only);
+    CLIENT_TRY(code);
     (void)snprintf(s->query, sizeof(s->query), "&artifact=%s",
                    artifact_name(&upload.packed.hash, name));
     say_uploaded(s, &upload);

@@ -89,7 +89,7 @@ static enum err check_init_file(struct bytes text, struct err_note *note)
     struct arena arena;
     struct manifest manifest;
     struct bytes fields;
-    arena_init(&arena, MANIFEST_ARENA_BYTES, INIT_TREE_MAX);
+    arena_init(&arena, MANIFEST_CHUNK_BYTES, INIT_TREE_MAX);
     const enum err err = doc_manifest(text, &arena, &fields, &manifest, note);
     arena_done(&arena);
     return err;

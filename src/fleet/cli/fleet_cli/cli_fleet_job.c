@@ -9,7 +9,7 @@
 
 enum {
     RUN_WAIT_MS = 5000,
-    RUN_BODY_MAX = 8 * FLEET_TEXT_MAX /* a byte takes up to six bytes in JSON */
+    RUN_BODY_MAX = 8 * FLEET_ARGUMENTS_MAX /* a byte takes up to six bytes in JSON */
 };
 
 /* Prints the result of each task attempt that has ended and is not yet in the set `told`, and adds
@@ -129,7 +129,7 @@ static int run_job_with(const struct cli_work *work, char *const *args, int coun
         is_text && out.err == ERR_OK && buf_append(&body, bytes_of("", 1)) == ERR_OK
             ? run_job(work, (const char *)body.data)
             : cli_usage(work->call, "the arguments must be UTF-8 text of at most %d bytes",
-                        FLEET_TEXT_MAX);
+                        FLEET_ARGUMENTS_MAX);
     buf_done(&body);
     return code;
 }

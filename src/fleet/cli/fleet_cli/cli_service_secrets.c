@@ -28,6 +28,10 @@ static int read_secret_value(const struct cli_work *work, struct buf *value)
             value->len -= value->len > 1 && value->data[value->len - 2] == '\r' ? 2 : 1;
         }
     }
+    if (err == ERR_FULL || err == ERR_TOO_LARGE) {
+        (void)err_note_set(&note, err, "the value exceeds the limit of %d bytes for a secret",
+                           SECRET_STORE_VALUE_MAX);
+    }
     return err == ERR_OK ? CLIENT_OK
                          : client_fail(&work->client, CLIENT_FAILED, "%s: %s",
                                        file != NULL ? file : "standard input",

@@ -52,16 +52,16 @@ json_t *cli_volume_ties(const struct cli_work *work, uint64_t node)
 
 static void add_services_cell(struct grid *grid, const json_t *volume, const char *key)
 {
-    char text[CLI_FLEET_PATH_MAX] = "-";
-    size_t len = 0;
+    struct buf text;
+    buf_init(&text, SIZE_MAX);
     const json_t *services = json_object_get(volume, key);
     JSON_IN_FOREACH (service, services) {
         const bool is_enabled = json_is_true(json_object_get(service, "enabled"));
-        (void)snprintf(text + len, sizeof(text) - len, "%s%s%s", len > 0 ? ", " : "",
-                       client_text(service, "name"), is_enabled ? "" : " (stopped)");
-        len = strlen(text);
+        CHECK_OK(buf_printf(&text, "%s%s%s", text.len > 0 ? ", " : "", client_text(service, "name"),
+                            is_enabled ? "" : " (stopped)"));
     }
-    grid_cell(grid, "%s", text);
+    grid_cell(grid, "%.*s", BYTES_PRINT(text.len > 0 ? buf_bytes(&text) : BYTES_LITERAL("-")));
+    buf_done(&text);
 }
 
 static int print_volumes(const struct cli_work *work, const json_t *volumes)

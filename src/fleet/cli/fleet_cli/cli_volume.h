@@ -3,11 +3,12 @@
 #define FLEET_CLI_CLI_VOLUME_H
 
 #include "fleet_cli/fleet_cli.h"
+#include "manifest/manifest_volume.h"
 
 #define CLI_VOLUMES "/v1/fleet/volumes"
 
 enum {
-    CLI_VOLUMES_MOVED_MAX = 128
+    CLI_VOLUMES_MOVED_MAX = MANIFEST_VOLUMES_MAX
 };
 
 extern const struct cli_topic CLI_TOPIC_VOLUMES;

@@ -1,6 +1,7 @@
 /* Copies an image into a temporary directory with skopeo, and uploads its blobs. See image.h. */
 #include "image/image.h"
 
+#include "file/file.h"
 #include "image/image_priv.h"
 #include "text/text.h"
 #include "upload/upload.h"
@@ -202,7 +203,7 @@ int image_fetch(struct image *image)
     struct image_source source;
     struct err_note note = {{0}};
     struct buf config;
-    arena_init(&image->arena, 4096, IMAGE_CONFIG_BYTES_MAX);
+    arena_init(&image->arena, 4096, IMAGE_CONFIG_ARENA_BYTES);
     if (!m->build.given && !image_source_parse(m->image, &source)) {
         return client_fail(
             image->request.client, CLIENT_FAILED,
@@ -226,9 +227,12 @@ int image_fetch(struct image *image)
     CLIENT_TRY(m->build.given ? image_build(image, &source) : CLIENT_OK);
     CLIENT_TRY(source.registry.len > 0 ? pull_image(image, &source) : copy_image(image, &source));
     (void)snprintf(name, sizeof(name), BLOBS "/%s", image->blobs.digests[0]);
-    image_read(image, name, &config);
-    const enum err err =
-        image_config_parse(buf_bytes(&config), &image->arena, &image->config, &note);
+    char path[IMAGE_PATH_MAX];
+    buf_init(&config, IMAGE_CONFIG_BYTES_MAX);
+    enum err err = file_read(image_path(image, "", name, path), &config, &note);
+    err = err == ERR_OK
+              ? image_config_parse(buf_bytes(&config), &image->arena, &image->config, &note)
+              : err_note_wrap(&note, err, "cannot read the image's configuration");
     buf_done(&config);
     return err == ERR_OK ? CLIENT_OK : reject_image(image, &note);
 }
@@ -252,7 +256,7 @@ static int upload_blob(struct image *image, size_t index)
         size > 0 && size <= ARTIFACT_BYTES_MAX && artifact_name_parse(bytes_of_str(digest), &hash)
             ? upload_file(client, fd, &hash, size, &is_sent)
             : client_fail(client, CLIENT_FAILED,
-                          "layer %.12s of the image is empty or exceeds 4 GiB: rebuild "
+                          "layer %.12s of the image is empty or exceeds 64 GiB: rebuild "
                           "the image with smaller layers",
                           digest);
     (void)close(fd);

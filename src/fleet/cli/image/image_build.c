@@ -103,8 +103,13 @@ int image_build(const struct image *image, struct image_source *ret_source)
     const char *builder = "";
     CLIENT_TRY(find_builder(request, &builder));
     struct build_command *command = mem_alloc(sizeof(*command));
-    (void)snprintf(command->context, sizeof(command->context), "%s/%.*s",
-                   is_absolute ? "" : request->base, BYTES_PRINT(context));
+    if (snprintf(command->context, sizeof(command->context), "%s/%.*s",
+                 is_absolute ? "" : request->base, BYTES_PRINT(context)) >= PATH_MAX) {
+        mem_free(command);
+        return client_fail(request->client, CLIENT_FAILED,
+                           "the path in \"build.context\" exceeds the limit of %d bytes",
+                           PATH_MAX - 1);
+    }
     const bool is_built =
         run_build(image, builder, command) &&
         image_source_parse(

@@ -3,6 +3,7 @@
 #include "upload/upload.h"
 
 #include "artifact/artifact_frames.h"
+#include "level/level.h"
 #include "text/text.h"
 #include "upload/upload_review.h"
 
@@ -189,6 +190,25 @@ int upload_file(const struct client *client, int fd, const struct artifact_hash 
     return CLIENT_OK;
 }
 
+/* Older nodes would accept the upload, and then fail to unpack it. */
+static int check_entries(const struct client *client, uint32_t entries)
+{
+    json_t *status = NULL;
+    if (entries <= ARTIFACT_SMALL_ENTRIES_MAX) {
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(client_json(client, BYTES_LITERAL("/v1/flotilla/status"), &status));
+    const uint64_t level = client_number(json_object_get(status, "level"), "level");
+    json_decref(status);
+    return level >= LEVEL_FOURTH
+               ? CLIENT_OK
+               : client_fail(
+                     client, CLIENT_FAILED,
+                     "a release with more than %d files requires feature version 4: exclude "
+                     "files with `ignore`, or see flotilla members level",
+                     ARTIFACT_SMALL_ENTRIES_MAX);
+}
+
 int upload_directory(const struct client *client, const struct upload_source *source,
                      struct upload *ret_upload)
 {
@@ -210,7 +230,8 @@ int upload_directory(const struct client *client, const struct upload_source *so
     const enum err err = artifact_pack(&files, fd, &upload.packed, &note);
     upload_review_end(&packing.review, client);
     if (err == ERR_OK) {
-        code = offer_packed(client, fd, source->service, &upload);
+        code = check_entries(client, upload.packed.entries);
+        code = code == CLIENT_OK ? offer_packed(client, fd, source->service, &upload) : code;
     } else {
         text_hide_controls((uint8_t *)note.text, strlen(note.text));
         code = client_fail(client, CLIENT_FAILED, "cannot pack the directory: %s", note.text);

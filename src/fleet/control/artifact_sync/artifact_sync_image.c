@@ -21,7 +21,7 @@ size_t artifact_sync_list(const struct fleet_release *release,
     if (release->artifact.len == ARTIFACT_HASH_BYTES) {
         bytes_copy(dest[count++].bytes, release->artifact);
     }
-    arena_init(&arena, 4096, MANIFEST_ARENA_BYTES);
+    manifest_arena_init(&arena);
     if (manifest_load(release->manifest, &arena, &manifest, &reason) == ERR_OK) {
         const struct shape_item *blobs = manifest.image_blobs.at;
         for (size_t i = 0; i < manifest.image_blobs.count; i++) {

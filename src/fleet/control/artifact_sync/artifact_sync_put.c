@@ -5,6 +5,7 @@
  * starts directly with KEEP, which lets a client find out that it need not send the data. */
 #include "artifact/artifact_frames.h"
 #include "artifact_sync/artifact_sync_priv.h"
+#include "level/level.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
 
@@ -37,6 +38,7 @@ struct artifact_sync_upload {
     struct artifact_sync_put *put;
     struct artifact_sync_desk *desk;
     struct node_edge *edge;
+    const struct node *node;
     struct shelf shelf;
     struct shelf_task task;
     enum err err;
@@ -283,17 +285,27 @@ static void run_upload_job(struct artifact_sync_upload *upload)
     }
 }
 
-static enum err refuse_size(struct err_note *note)
+/* Older nodes do not copy a large artifact. */
+static enum err check_artifact_size(const struct node *node, uint64_t size, struct err_note *note)
 {
-    return err_note_set(note, ERR_TOO_LARGE, "the artifact exceeds the limit of 4 GiB");
+    if (size > ARTIFACT_BYTES_MAX) {
+        return err_note_set(note, ERR_TOO_LARGE, "the artifact exceeds the limit of 64 GiB");
+    }
+    return size <= ARTIFACT_SMALL_BYTES_MAX || node_level(node) >= LEVEL_FOURTH
+               ? ERR_OK
+               : err_note_set(note, ERR_TOO_LARGE,
+                              "an artifact above 4 GiB requires feature version 4: upgrade all "
+                              "nodes, then see flotilla members level");
 }
 
 bool artifact_sync_put_write(struct artifact_sync_put *put, struct bytes piece)
 {
     struct artifact_sync_upload *upload = put->upload;
-    if (buf_append(&upload->gathered, piece) != ERR_OK ||
-        upload->offset + upload->gathered.len > ARTIFACT_BYTES_MAX) {
-        fail_upload_soon(upload, refuse_size(&upload->task.note));
+    enum err err = check_artifact_size(
+        upload->node, upload->offset + upload->gathered.len + piece.len, &upload->task.note);
+    err = err == ERR_OK ? buf_append(&upload->gathered, piece) : err;
+    if (err != ERR_OK) {
+        fail_upload_soon(upload, err);
         return false;
     }
     if (upload->gathered.len < UPLOAD_WRITE) {
@@ -327,9 +339,7 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
             "too many uploads are in progress: try again (the limit is %d per I/O thread)",
             UPLOADS_MAX);
     }
-    if (offer->bytes > ARTIFACT_BYTES_MAX) {
-        return refuse_size(note);
-    }
+    TRY(check_artifact_size(artifacts->controller.node, offer->bytes, note));
     artifact_sync_allow(edge, true, &task);
     if (artifact_sync_foresee(artifacts, edge, offer->bytes, &task) != ERR_OK) {
         return err_note_set(note, ERR_NO_SPACE, "%s", task.note.text);
@@ -340,6 +350,7 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
         .put = put,
         .desk = desk,
         .edge = edge,
+        .node = artifacts->controller.node,
         .shelf = artifacts->shelf,
         .task = task,
         .is_patch = offer->is_patch,

@@ -27,7 +27,7 @@ static void begin_count(struct advised *advised, const struct manifest *manifest
 {
     struct release_analysis_count *count = mem_alloc(sizeof(*count));
     count->scaler = scaler_new(cfg);
-    buf_init(&count->queue, MANIFEST_COMMAND_MAX);
+    buf_init(&count->queue, MANIFEST_QUERY_MAX);
     buf_init(&count->reason, RELEASE_ANALYSIS_REASON_MAX);
     release_analysis_query_init(&count->query, advised, on_scaling_value);
     enum err err = buf_append(&count->queue, manifest->scale.on.queue);

@@ -12,7 +12,7 @@ enum {
     PAUSE_PER_WORK = 4,
     SEARCHES_AT_ONCE = 8, /* limit over all services, which leaves capacity for users' searches */
     /* leaves space for substituting release numbers into the query */
-    QUERY_TEXT_MAX = 2 * MANIFEST_COMMAND_MAX
+    QUERY_TEXT_MAX = 2 * MANIFEST_QUERY_MAX
 };
 
 void release_analysis_query_init(struct release_analysis_query *query, struct advised *advised,

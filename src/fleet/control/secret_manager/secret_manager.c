@@ -7,6 +7,7 @@
 #include "secret_manager/secret_manager.h"
 
 #include "controller/controller.h"
+#include "level/level.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "mutex/mutex.h"
@@ -251,7 +252,10 @@ static void on_sealed_rows(struct node_reading *reading, enum err err,
     err = err == ERR_OK ? secret_store_each(snapshot->txn, from, seal_anew, secrets) : err;
     err = err == ERR_INCOMPLETE ? ERR_OK : err;
     if (err == ERR_OK && secrets->command.len > 0) {
-        err = controller_propose(&secrets->controller, &SECRET_MANAGER_CALL, SECRET_STORE_CMD_ANEW,
+        const uint16_t kind = node_level(secrets->controller.node) < LEVEL_FOURTH
+                                  ? SECRET_STORE_CMD_ANEW
+                                  : SECRET_STORE_CMD_ANEW_LARGE;
+        err = controller_propose(&secrets->controller, &SECRET_MANAGER_CALL, kind,
                                  buf_bytes(&secrets->command), on_sealed_anew);
     }
     buf_done(&secrets->command);

@@ -4,10 +4,6 @@
 
 #include <openssl/sha.h>
 
-enum {
-    PINS_MAX = (MANIFEST_ENV_MAX + MANIFEST_ITEMS_MAX) * (SECRET_STORE_PATH_MAX + 8)
-};
-
 /* Gets the value at index `place`, counting through the manifest's `env` and then its `files`.
  * Returns false if there are no more values. */
 static bool text_at(const struct manifest *manifest, uint32_t place, struct bytes *ret_text)
@@ -20,8 +16,8 @@ static bool text_at(const struct manifest *manifest, uint32_t place, struct byte
     return place < list->count;
 }
 
-static enum err pin_text(struct table_txn *txn, struct bytes text, struct writer *pins,
-                         struct err_note *note)
+static enum err pin_text(struct table_txn *txn, struct bytes text, bool is_variable,
+                         struct writer *pins, struct err_note *note)
 {
     struct secret_store_name name;
     struct secret_store sealed;
@@ -41,6 +37,13 @@ static enum err pin_text(struct table_txn *txn, struct bytes text, struct writer
                          BYTES_PRINT(text));
     }
     TRY(err);
+    const size_t size = secret_store_value_size(sealed.boxes);
+    if (is_variable && size > MANIFEST_VALUE_MAX) {
+        return err_note_set(note, ERR_TOO_LARGE,
+                            "a secret in \"env\" has %zu bytes, and the limit of a variable is %d; "
+                            "move it to \"files\": %.*s",
+                            size, MANIFEST_VALUE_MAX, BYTES_PRINT(text));
+    }
     secret_store_pin_write(pins, sealed.name);
     return pins->err;
 }
@@ -62,16 +65,21 @@ enum err secret_manager_pin(struct table_txn *txn, struct arena *arena,
     struct bytes text;
     struct buf pins;
     const char *reason = "the service file is too large";
+    struct arena lists;
+    manifest_arena_init(&lists);
     uint8_t *hash = arena_alloc(arena, FLEET_HASH_BYTES);
     enum err err =
-        hash == NULL ? ERR_FULL : manifest_load(release->manifest, arena, &manifest, &reason);
+        hash == NULL ? ERR_FULL : manifest_load(release->manifest, &lists, &manifest, &reason);
     if (err != ERR_OK) {
+        arena_done(&lists);
         return err_note_set(note, err, "%s", reason);
     }
-    buf_init(&pins, PINS_MAX);
+    buf_init(&pins, SHAPE_BYTES_MAX); /* a pin is shorter than its reference in the manifest */
     struct writer w = writer_of(&pins);
     for (uint32_t i = 0; err == ERR_OK && text_at(&manifest, i, &text); i++) {
-        err = bytes_has_prefix(text, MANIFEST_SECRET) ? pin_text(txn, text, &w, note) : ERR_OK;
+        err = bytes_has_prefix(text, MANIFEST_SECRET)
+                  ? pin_text(txn, text, i < manifest.env.count, &w, note)
+                  : ERR_OK;
     }
     const uint8_t *kept = arena_dup(arena, buf_bytes(&pins));
     err = err == ERR_OK && kept == NULL ? err_note_set(note, ERR_FULL, "%s", reason) : err;
@@ -81,6 +89,7 @@ enum err secret_manager_pin(struct table_txn *txn, struct arena *arena,
         hash_release(release, hash);
     }
     buf_done(&pins);
+    arena_done(&lists);
     return err;
 }
 
@@ -131,7 +140,7 @@ enum err secret_manager_follow_encode(struct table_txn *txn, struct bytes servic
     if (err != ERR_OK || pinned == 0 || pinned == newest.name.version || row.service.removed) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    arena_init(&arena, MANIFEST_ARENA_BYTES, (size_t)3 * MANIFEST_ARENA_BYTES);
+    manifest_arena_init(&arena);
     if (follows_path(&release, path, &arena)) {
         err = secret_manager_pin(txn, &arena, &release, note);
         err = err == ERR_OK ? fleet_follow_encode(&release, row.service.revision, to) : err;

@@ -30,7 +30,9 @@ struct supervisor;
 struct tunnels;
 
 enum {
-    SUPERVISOR_LABELS_MAX = 1024 /* maximum size of the node's label list in bytes */
+    /* Limit (bytes): The labels of a node, as the flag `--labels` lists them. */
+    SUPERVISOR_LABELS_TEXT_MAX = 1024,
+    SUPERVISOR_LABELS_MAX = SUPERVISOR_LABELS_TEXT_MAX + sizeof(",")
 };
 
 /* The resources that this node offers to service instances. */

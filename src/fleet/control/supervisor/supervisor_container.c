@@ -179,7 +179,7 @@ enum err supervised_container_set_probes(struct supervised *it)
         return lists.writer.err;
     }
     const struct bytes command = list_of_image(&lists, health->command);
-    if (command.len > SHIM_COMMAND_MAX) {
+    if (command.len > SHIM_PROBE_MAX) {
         return ERR_TOO_LARGE;
     }
     ready->run = command;

@@ -34,7 +34,7 @@ static struct supervised_image *image_of(struct supervised *it)
     if (it->image == NULL) {
         it->image = mem_alloc(sizeof(*it->image) + count * sizeof(it->image->blobs[0]));
         it->image->count = count;
-        arena_init(&it->image->arena, CONFIG_CHUNK_BYTES, IMAGE_CONFIG_BYTES_MAX);
+        arena_init(&it->image->arena, CONFIG_CHUNK_BYTES, IMAGE_CONFIG_ARENA_BYTES);
     }
     return it->image;
 }

@@ -9,7 +9,7 @@
 #define TENDING_SLICE CLK_MS(2)
 
 enum {
-    MANIFEST_CHUNK_BYTES = 512
+    INSTANCE_CHUNK_BYTES = 512 /* smaller than usual, because each instance has an arena */
 };
 
 /* ---- the set of instances -------------------------------------------------------------------- */
@@ -58,7 +58,7 @@ struct supervised *supervised_add(struct supervisor *s, const struct supervised_
     it->id = fleet_instance_id(bytes_of_str(key->name), key->number, it->id_text);
     it->life.wish = FLEET_SERVING;
     it->probes[LIFECYCLE_READY].of = it->probes[LIFECYCLE_LIVE].of = it;
-    arena_init(&it->arena, MANIFEST_CHUNK_BYTES, MANIFEST_ARENA_BYTES + SHAPE_BYTES_MAX + 1024);
+    arena_init(&it->arena, INSTANCE_CHUNK_BYTES, SIZE_MAX);
     list_init(&it->due);
     list_init(&it->metered);
     list_init(&it->listed);

@@ -11,7 +11,7 @@
 #include "supervisor/supervisor_volume.h"
 
 #include <fcntl.h>
-#include <limits.h>
+#include <jansson.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -21,8 +21,13 @@ enum {
     WRITABLE_BYTES_MAX = 1024 * 1024,
     /* maximum size of an environment variable that the supervisor generates */
     VARIABLE_BYTES_MAX = 512,
-    ENVIRONMENT_BYTES_MAX = 8 * 1024 * 1024
+    /* Limit (bytes): All variables and secret files of an instance together. */
+    INSTANCE_ENVIRONMENT_MAX = 16 * 1024 * 1024
 };
+
+_Static_assert((int)MANIFEST_PORTS_MAX <= (int)SHIM_SOCKETS_MAX &&
+                   (int)MANIFEST_PROBE_MAX <= (int)SHIM_PROBE_MAX,
+               "a shim accepts every port and every probe");
 
 /* ---- files and ports ------------------------------------------------------------------------- */
 
@@ -119,10 +124,10 @@ struct launch {
     struct err_note *note;
     struct arena texts;
     enum err err;
+    struct buf variables; /* array of struct shim_variable, whose texts are in `texts` */
     size_t count;
-    struct shim_variable variables[SHIM_VARIABLES_MAX];
-    /* writable pointers to the variables' values, for wiping secrets after use */
-    uint8_t *copies[SHIM_VARIABLES_MAX];
+    json_t *names; /* the set of the variables' names */
+    size_t size;   /* bytes in the variables' values */
     struct shim_socket sockets[MANIFEST_PORTS_MAX];
     size_t socket_count;
     struct buf writable;
@@ -130,25 +135,34 @@ struct launch {
     struct supervised_volumes volumes;
 };
 
+static const struct shim_variable *variables_of(const struct launch *launch)
+{
+    return (const void *)launch->variables.data;
+}
+
 /* Adds an environment variable, copying its name and value. If the name already exists, the first
  * value is kept. */
 static void add_variable(struct launch *launch, struct bytes name, struct bytes value,
                          enum shim_form form)
 {
-    for (size_t i = 0; i < launch->count; i++) {
-        if (bytes_eq(launch->variables[i].name, name)) {
-            return;
-        }
-    }
-    name.data = launch->count < SHIM_VARIABLES_MAX ? arena_dup(&launch->texts, name) : NULL;
-    uint8_t *copy = name.data != NULL ? arena_dup(&launch->texts, value) : NULL;
-    if (copy == NULL) {
-        launch->err = err_note_set(launch->note, ERR_TOO_LARGE, "the environment is too large");
+    if (json_object_getn(launch->names, (const char *)name.data, name.len) != NULL) {
         return;
     }
-    launch->copies[launch->count] = copy;
-    launch->variables[launch->count++] =
-        (struct shim_variable){name, bytes_of(copy, value.len), form};
+    launch->size += value.len;
+    if (launch->size > INSTANCE_ENVIRONMENT_MAX) {
+        launch->err = err_note_set(launch->note, ERR_TOO_LARGE,
+                                   "the variables and secret files exceed the limit of %d bytes: "
+                                   "remove some from \"env\" or \"files\"",
+                                   INSTANCE_ENVIRONMENT_MAX);
+        return;
+    }
+    const struct shim_variable variable = {bytes_of(arena_dup(&launch->texts, name), name.len),
+                                           bytes_of(arena_dup(&launch->texts, value), value.len),
+                                           form};
+    CHECK_OK(buf_append(&launch->variables, bytes_of(&variable, sizeof(variable))));
+    check_allocated(json_object_setn_new_nocheck(launch->names, (const char *)name.data, name.len,
+                                                 json_true()) == 0);
+    launch->count++;
 }
 
 /* Adds an environment variable from a format that yields "NAME=value". The name is converted to
@@ -308,21 +322,28 @@ static enum err add_role_variables(struct launch *launch, struct table_txn *txn)
     return ERR_OK;
 }
 
+/* Adds `env` or `files`. `pins` has the release's pins, one for each reference to a secret, in the
+ * order of `env` and then `files`. */
 static enum err add_files_variables(struct launch *launch, struct table_txn *txn,
-                                    const struct fleet_release *release, bool are_files)
+                                    struct reader *pins, bool are_files)
 {
     const struct supervised *it = launch->it;
     const struct shape_list list = are_files ? it->manifest.files : it->manifest.env;
     struct buf value;
     buf_init(&value, SECRET_STORE_VALUE_MAX);
     enum err err = ERR_OK;
-    for (uint32_t i = 0; i < list.count && err == ERR_OK; i++) {
+    for (uint32_t i = 0; i < list.count && err == ERR_OK && launch->err == ERR_OK; i++) {
         const struct shape_item *item = &list.at[i];
         if (!bytes_has_prefix(item->text, MANIFEST_SECRET)) {
             add_variable(launch, item->name, item->text, SHIM_PLAIN);
             continue;
         }
-        err = secret_manager_open(it->supervisor->beside.secrets, txn, release, item->text, &value,
+        struct secret_store_name pin;
+        const uint8_t *start = pins->at;
+        const bool has_pin = secret_store_pin_read(pins, &pin);
+        const struct fleet_release release = {
+            .secrets = {start, has_pin ? (size_t)(pins->at - start) : 0}};
+        err = secret_manager_open(it->supervisor->beside.secrets, txn, &release, item->text, &value,
                                   launch->note);
         if (err == ERR_OK) {
             add_variable(launch, item->name, buf_bytes(&value),
@@ -342,16 +363,14 @@ static void add_image_variables(struct launch *launch)
     /* backwards, because the image's last value of a name counts */
     for (size_t i = image != NULL ? image->env.count : 0; i > 0; i--) {
         const struct manifest_pair pair = manifest_split(image->env.items[i - 1], '=');
-        if (pair.first.len > 0 && pair.first.len <= NAME_MAX) {
-            add_variable(launch, pair.first, pair.second, SHIM_PLAIN);
-        }
+        add_variable(launch, pair.first, pair.second, SHIM_PLAIN);
     }
 }
 
 static void add_telemetry_variables(struct launch *launch)
 {
     struct telemetry_variables defaults;
-    supervised_telemetry(launch->it, launch->variables, launch->count, &defaults);
+    supervised_telemetry(launch->it, variables_of(launch), launch->count, &defaults);
     for (size_t i = 0; i < defaults.count; i++) {
         add_variable(launch, bytes_of_str(defaults.at[i].name), bytes_of_str(defaults.at[i].value),
                      SHIM_PLAIN);
@@ -371,8 +390,9 @@ static enum err make_environment(void *context, struct table_txn *txn)
         (it->manifest.user.len == 0 && supervised_gets_own_user(it, txn));
     add_port_variables(launch);
     TRY(fleet_get(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release, &row));
-    TRY(add_files_variables(launch, txn, &row.release, false));
-    TRY(add_files_variables(launch, txn, &row.release, true));
+    struct reader pins = reader_of(row.release.secrets);
+    TRY(add_files_variables(launch, txn, &pins, false));
+    TRY(add_files_variables(launch, txn, &pins, true));
     TRY(add_role_variables(launch, txn));
     add_own_variables(launch);
     uint32_t level = 0;
@@ -438,7 +458,7 @@ static struct shim_spec spec_of_launch(struct launch *launch)
         .service = bytes_of_str(it->memo.has_own_user ? it->key.name : ""),
         .dir = bytes_of_str(it->dir != NULL ? it->dir : ""),
         .private_tmp = m->user.len > 0,
-        .variables = launch->variables,
+        .variables = variables_of(launch),
         .variable_count = launch->count,
         .sockets = launch->sockets,
         .socket_count = launch->socket_count,
@@ -468,10 +488,13 @@ static void end_launch(struct launch *launch)
         (void)close(launch->sockets[i].fd);
     }
     for (size_t i = 0; i < launch->count; i++) {
-        if (launch->variables[i].form != SHIM_PLAIN) {
-            explicit_bzero(launch->copies[i], launch->variables[i].value.len);
+        const struct shim_variable *variable = &variables_of(launch)[i];
+        if (variable->form != SHIM_PLAIN) {
+            explicit_bzero((void *)(uintptr_t)variable->value.data, variable->value.len);
         }
     }
+    json_decref(launch->names);
+    buf_done(&launch->variables);
     buf_done(&launch->writable);
     arena_done(&launch->texts);
     mem_free(launch);
@@ -483,7 +506,9 @@ void supervised_launch(struct supervised *it)
     struct launch *launch = mem_alloc(sizeof(*launch));
     launch->it = it;
     launch->note = &note;
-    arena_init(&launch->texts, 4096, ENVIRONMENT_BYTES_MAX);
+    launch->names = json_object();
+    buf_init(&launch->variables, SIZE_MAX);
+    arena_init(&launch->texts, 4096, SIZE_MAX);
     enum err err = node_peek(it->supervisor->controller.edge, 0, make_environment, launch);
     err = err == ERR_OK ? open_inherited_sockets(launch) : err;
     if (err == ERR_OK) {

@@ -4,7 +4,9 @@
 
 #include "file/file.h"
 #include "image_config/image_config.h"
+#include "level/level.h"
 #include "manifest/manifest_network.h"
+#include "mem/mem.h"
 
 #include <fcntl.h>
 #include <limits.h>
@@ -117,7 +119,10 @@ static enum err take_links(struct supervised *it, bool *ret_has_any, struct err_
     struct supervisor *s = it->supervisor;
     struct net_addr loopback;
     CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), 0, &loopback));
-    for (uint32_t i = 0; i < it->manifest.needs.count; i++) {
+    struct buf *links = &s->network->links;
+    const size_t before = links->len;
+    enum err err = ERR_OK;
+    for (uint32_t i = 0; i < it->manifest.needs.count && err == ERR_OK; i++) {
         const struct bytes name = it->manifest.needs.at[i].name;
         struct port port;
         if (manifest_name_fault(name) != NULL) {
@@ -127,17 +132,20 @@ static enum err take_links(struct supervised *it, bool *ret_has_any, struct err_
         if (supervisor_link_find(s, name) != NULL) {
             continue;
         }
-        TRY(ports_take(&s->ports, &loopback, &port, note));
-        if (add_link(s, name, port) != ERR_OK) {
-            return err_note_set(note, ERR_FULL, "the node's instances need too many services");
-        }
-        if (save_links(s, note) != ERR_OK) {
-            s->network->links.len -= sizeof(struct network_link);
-            ports_give_back(&s->ports, &port);
-            return ERR_IO;
+        err = ports_take(&s->ports, &loopback, &port, note);
+        if (err == ERR_OK && add_link(s, name, port) != ERR_OK) {
+            err = err_note_set(note, ERR_FULL,
+                               "the \"needs\" of this node's instances exceed the limit of %d "
+                               "services: remove some",
+                               FLEET_SERVICES_MAX);
         }
     }
-    return ERR_OK;
+    err = err == ERR_OK && links->len > before ? save_links(s, note) : err;
+    while (err != ERR_OK && links->len > before) {
+        links->len -= sizeof(struct network_link);
+        ports_give_back(&s->ports, &link_at(s, links->len)->port);
+    }
+    return err;
 }
 
 /* ---- the ports of a container ---------------------------------------------------------------- */
@@ -212,9 +220,11 @@ static bool list_container_ports(struct supervised *it, size_t listed)
 
 void supervised_network_release(struct supervised *it)
 {
-    for (size_t i = 0; i < SUPERVISED_MAPPED_MAX; i++) {
+    for (size_t i = 0; it->held != NULL && i < it->memo.mapped_count; i++) {
         ports_give_back(&it->supervisor->ports, &it->held[i]);
     }
+    mem_free(it->held);
+    it->held = NULL;
     if (it->memo.mapped_count > 0 || it->manifest.needs.count > 0) {
         supervisor_network_look(it->supervisor);
     }
@@ -231,10 +241,20 @@ static enum err take_container_ports(struct supervised *it, size_t listed, struc
                             "containers need a node with an IPv4 address: set --advertise");
     }
     if (!list_container_ports(it, listed)) {
-        return err_note_set(note, ERR_UNSUPPORTED,
-                            "the image and the service file name more than %d ports: remove some",
-                            SUPERVISED_MAPPED_MAX);
+        return err_note_set(
+            note, ERR_UNSUPPORTED,
+            "the image and the service file exceed the limit of %d ports: remove some",
+            SUPERVISED_MAPPED_MAX);
     }
+    if (it->memo.mapped_count > SUPERVISED_MAPPED_THIRD &&
+        node_level(s->controller.node) < LEVEL_FOURTH) {
+        return err_note_set(
+            note, ERR_UNSUPPORTED,
+            "the image and the service file name more than %d ports, which requires "
+            "feature version 4: upgrade all nodes, then see flotilla members level",
+            SUPERVISED_MAPPED_THIRD);
+    }
+    it->held = mem_alloc_array(it->memo.mapped_count, sizeof(*it->held));
     for (size_t i = 0; i < it->memo.mapped_count; i++) {
         struct manifest_port *port = &it->memo.mapped[i];
         TRY(ports_take(&s->ports, &s->host, &it->held[i], note));

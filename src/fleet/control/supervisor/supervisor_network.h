@@ -15,6 +15,9 @@ enum {
     NETWORK_HOSTS_MAX = 64
 };
 
+_Static_assert((int)NETWORK_PORTS_TEXT_MAX <= (int)REGISTRY_META_VALUE_MAX,
+               "the registry holds all ports of a container");
+
 /* A port of this node that leads to the service `name`, for the instances that need it. */
 struct network_link {
     char name[MANIFEST_NAME_MAX + 1];

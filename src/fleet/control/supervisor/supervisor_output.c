@@ -41,7 +41,11 @@ struct supervised_output {
     struct supervised *of; /* the instance; NULL if the shim has been retired */
     struct shim *shim;
     struct supervised_key key;
-    struct supervised_memo memo; /* the instance's saved data as it was when the shim started */
+    /* from the instance's memo, as it was when the shim started: */
+    uint32_t release;
+    uint32_t role;
+    uint32_t run;
+    uint32_t task;
     struct loop_timer timer;
     struct list pieces; /* batches that are being stored, in spool order */
     uint32_t piece_count;
@@ -161,7 +165,6 @@ static bool write_piece_line(void *context, const struct shim_line *line)
 static bool write_piece_stream(struct output_piece *piece, enum shim_stream stream)
 {
     const struct supervised_output *output = piece->output;
-    const struct supervised_memo *memo = &output->memo;
     const struct bytes service = bytes_of_str(output->key.name);
     char id[FLEET_ID_MAX];
     char numbers[3][TEXT_U64_MAX];
@@ -169,18 +172,18 @@ static bool write_piece_stream(struct output_piece *piece, enum shim_stream stre
         piece,
         stream,
         {{BYTES_LITERAL("instance"), fleet_instance_id(service, output->key.number, id)},
-         {BYTES_LITERAL("run"), text_u64(memo->run, numbers[0])},
-         {BYTES_LITERAL("task"), text_u64(memo->task, numbers[1])}},
-        memo->role == FLEET_TASK ? 3 : 1};
-    const bool is_test = memo->role == FLEET_GATE || memo->role == FLEET_SMOKE;
+         {BYTES_LITERAL("run"), text_u64(output->run, numbers[0])},
+         {BYTES_LITERAL("task"), text_u64(output->task, numbers[1])}},
+        output->role == FLEET_TASK ? 3 : 1};
+    const bool is_test = output->role == FLEET_GATE || output->role == FLEET_SMOKE;
     struct label labels[] = {
         {LABEL_SERVICE, service},
         {BYTES_LITERAL("node"),
          bytes_of_str(node_config(output->supervisor->controller.node)->name)},
-        {BYTES_LITERAL("release"), text_u64(memo->release, numbers[2])},
+        {BYTES_LITERAL("release"), text_u64(output->release, numbers[2])},
         {BYTES_LITERAL("stream"), bytes_of_str(stream == SHIM_STDOUT ? "stdout" : "stderr")},
         {BYTES_LITERAL("test"),
-         bytes_of_str(is_test ? fleet_role_name(memo->role, memo->task) : "")}};
+         bytes_of_str(is_test ? fleet_role_name(output->role, output->task) : "")}};
     batch_stream(&piece->push.writer, labels, COUNT_OF(labels));
     return shim_read(output->shim, output->sent, write_piece_line, &writing) >= piece->end;
 }
@@ -328,7 +331,13 @@ struct supervised_output *supervised_output_new(struct supervisor *s, struct shi
                                                 const struct supervised_memo *memo)
 {
     struct supervised_output *output = mem_alloc(sizeof(*output));
-    *output = (struct supervised_output){.supervisor = s, .shim = shim, .key = *key, .memo = *memo};
+    *output = (struct supervised_output){.supervisor = s,
+                                         .shim = shim,
+                                         .key = *key,
+                                         .release = memo->release,
+                                         .role = memo->role,
+                                         .run = memo->run,
+                                         .task = memo->task};
     list_init(&output->pieces);
     list_push_back(&s->outputs, &output->link);
     shim_set_owner(shim, output);

@@ -7,15 +7,13 @@
 
 #define HOST_VALID CLK_S(5) /* time before a node's host name is resolved again */
 
-enum {
-    /* two releases of a service may have different ports */
-    SERVICE_PORTS_MAX = 2 * SUPERVISED_MAPPED_MAX
-};
-
 /* A ready instance of the service that is being planned. */
 struct backend {
     struct netplan_endpoint at; /* as registered */
-    struct bytes ports;         /* the value of NETWORK_META_PORTS; empty for a process */
+    bool is_container;
+    /* its ports in planning.ports, the registered port first */
+    size_t first_port;
+    size_t port_count;
 };
 
 struct planning {
@@ -31,8 +29,10 @@ struct planning {
     /* The service that is being planned: */
     struct arena arena;
     struct manifest manifest;
-    struct backend backends[2 * MANIFEST_COUNT_MAX];
-    size_t backend_count;
+    struct buf backends; /* array of struct backend */
+    struct buf ports;    /* array of struct manifest_port */
+    /* for TCP and UDP, the ports whose virtual address is planned; all false between services */
+    bool is_planned[2][UINT16_MAX + 1];
     struct buf targets;
 };
 
@@ -151,6 +151,12 @@ static uint32_t address_of_host(struct supervisor *s, struct bytes name)
     return host->address;
 }
 
+static void add_backend_port(struct planning *p, struct backend *backend, struct manifest_port port)
+{
+    CHECK_OK(buf_append(&p->ports, bytes_of(&port, sizeof(port))));
+    backend->port_count++;
+}
+
 /* Only deployed instances count. Anybody who may register an instance could otherwise open a
  * loopback port to containers. */
 static enum err add_backend(void *context, const struct registry_instance *instance,
@@ -158,36 +164,38 @@ static enum err add_backend(void *context, const struct registry_instance *insta
 {
     struct planning *p = context;
     struct registry_pair pair;
-    if (instance->origin != REGISTRY_ORIGIN_FLEET || status == REGISTRY_CRITICAL ||
-        p->backend_count == COUNT_OF(p->backends)) {
+    struct bytes ports = {NULL, 0};
+    if (instance->origin != REGISTRY_ORIGIN_FLEET || status == REGISTRY_CRITICAL) {
         return ERR_OK;
     }
     struct backend backend = {
-        .at = {address_of_host(p->supervisor, instance->address), instance->port}};
-    for (struct registry_list meta = instance->meta; registry_pair_next(&meta, &pair);) {
-        backend.ports = bytes_eq_str(pair.key, NETWORK_META_PORTS) ? pair.value : backend.ports;
+        .at = {address_of_host(p->supervisor, instance->address), instance->port},
+        .first_port = p->ports.len / sizeof(struct manifest_port)};
+    if (backend.at.address == 0) {
+        p->supervisor->network->lacks_address = true;
+        return ERR_OK;
     }
-    p->backends[p->backend_count] = backend;
-    p->backend_count += backend.at.address != 0;
-    p->supervisor->network->lacks_address |= backend.at.address == 0;
-    return ERR_OK;
+    for (struct registry_list meta = instance->meta; registry_pair_next(&meta, &pair);) {
+        ports = bytes_eq_str(pair.key, NETWORK_META_PORTS) ? pair.value : ports;
+    }
+    backend.is_container = ports.len > 0;
+    if (!backend.is_container) {
+        const uint32_t number = p->manifest.port != 0 ? p->manifest.port : MANIFEST_DEFAULT_PORT;
+        add_backend_port(p, &backend,
+                         (struct manifest_port){(uint16_t)number, backend.at.port, false});
+    }
+    for (struct bytes text; text_next_item(&ports, &text);) {
+        struct manifest_port port;
+        if (manifest_port_read(text, &port)) {
+            add_backend_port(p, &backend, port);
+        }
+    }
+    return buf_append(&p->backends, bytes_of(&backend, sizeof(backend)));
 }
 
-/* Lists a backend's ports, the registered port first, and returns their number. */
-static size_t list_backend_ports(const struct planning *p, const struct backend *backend,
-                                 struct manifest_port ret_ports[SUPERVISED_MAPPED_MAX])
+static struct manifest_port planned_port(const struct planning *p, size_t index)
 {
-    struct bytes rest = backend->ports;
-    size_t count = 0;
-    if (rest.len == 0) {
-        const uint32_t number = p->manifest.port != 0 ? p->manifest.port : MANIFEST_DEFAULT_PORT;
-        ret_ports[0] = (struct manifest_port){(uint16_t)number, backend->at.port, false};
-        return 1;
-    }
-    for (struct bytes text; count < SUPERVISED_MAPPED_MAX && text_next_item(&rest, &text);) {
-        count += manifest_port_read(text, &ret_ports[count]);
-    }
-    return count;
+    return ((const struct manifest_port *)(const void *)p->ports.data)[index];
 }
 
 /* Writes an entry whose targets are the port `number` of all backends; 0 selects the registered
@@ -196,21 +204,19 @@ static size_t list_backend_ports(const struct planning *p, const struct backend 
 static void plan_backends(struct planning *p, struct netplan_entry entry, uint16_t number)
 {
     struct writer w = writer_from_start(&p->targets);
-    for (const struct backend *b = p->backends; b < p->backends + p->backend_count; b++) {
-        struct manifest_port ports[SUPERVISED_MAPPED_MAX];
-        const size_t count = list_backend_ports(p, b, ports);
-        size_t i = 0;
-        while (i < count && number != 0 &&
-               (ports[i].number != number || ports[i].is_udp != entry.is_udp)) {
-            i++;
-        }
-        const bool is_near = b->ports.len > 0 && (b->at.address == p->own_address ||
-                                                  netplan_is_loopback(b->at.address));
-        if (i < count) {
-            netplan_write_target(
-                &w, is_near ? (struct netplan_endpoint){NETPLAN_CONTAINERS | b->at.port,
-                                                        ports[i].number}
-                            : (struct netplan_endpoint){b->at.address, ports[i].outer});
+    for (size_t at = 0; at < p->backends.len; at += sizeof(struct backend)) {
+        const struct backend *b = (const void *)(p->backends.data + at);
+        const bool is_near = b->is_container && (b->at.address == p->own_address ||
+                                                 netplan_is_loopback(b->at.address));
+        for (size_t i = 0; i < b->port_count; i++) {
+            const struct manifest_port port = planned_port(p, b->first_port + i);
+            if (number == 0 || (port.number == number && port.is_udp == entry.is_udp)) {
+                netplan_write_target(
+                    &w, is_near ? (struct netplan_endpoint){NETPLAN_CONTAINERS | b->at.port,
+                                                            port.number}
+                                : (struct netplan_endpoint){b->at.address, port.outer});
+                break;
+            }
         }
     }
     entry.targets = buf_bytes(&p->targets);
@@ -219,7 +225,8 @@ static void plan_backends(struct planning *p, struct netplan_entry entry, uint16
 
 static enum err find_backends(struct planning *p, struct bytes name)
 {
-    p->backend_count = 0;
+    buf_clear(&p->backends);
+    buf_clear(&p->ports);
     return registry_service_instances(p->catalog, name, false, add_backend, p);
 }
 
@@ -242,26 +249,20 @@ static uint32_t take_service_address(struct planning *p, struct bytes name)
 
 static void plan_virtual_ports(struct planning *p, uint32_t address)
 {
-    struct manifest_port planned[SERVICE_PORTS_MAX];
-    size_t planned_count = 0;
-    for (const struct backend *b = p->backends; b < p->backends + p->backend_count; b++) {
-        struct manifest_port ports[SUPERVISED_MAPPED_MAX];
-        const size_t count = list_backend_ports(p, b, ports);
-        for (const struct manifest_port *port = ports; port < ports + count; port++) {
-            size_t i = 0;
-            while (i < planned_count &&
-                   (planned[i].number != port->number || planned[i].is_udp != port->is_udp)) {
-                i++;
-            }
-            if (i == planned_count && i < SERVICE_PORTS_MAX) {
-                const struct netplan_entry entry = {.kind = NETPLAN_SERVICE,
-                                                    .is_udp = port->is_udp,
-                                                    .address = address,
-                                                    .port = port->number};
-                planned[planned_count++] = *port;
-                plan_backends(p, entry, port->number);
-            }
+    const size_t count = p->ports.len / sizeof(struct manifest_port);
+    for (size_t i = 0; i < count; i++) {
+        const struct manifest_port port = planned_port(p, i);
+        const struct netplan_entry entry = {.kind = NETPLAN_SERVICE,
+                                            .is_udp = port.is_udp,
+                                            .address = address,
+                                            .port = port.number};
+        if (!p->is_planned[port.is_udp][port.number]) {
+            p->is_planned[port.is_udp][port.number] = true;
+            plan_backends(p, entry, port.number);
         }
+    }
+    for (size_t i = 0; i < count; i++) {
+        p->is_planned[planned_port(p, i).is_udp][planned_port(p, i).number] = false;
     }
 }
 
@@ -391,9 +392,13 @@ enum err supervisor_plan_make(struct supervisor *s, struct buf *to)
     struct planning *p = mem_alloc_sparse(sizeof(*p));
     p->supervisor = s;
     p->plan = writer_of(to);
-    arena_init(&p->arena, 4096, MANIFEST_ARENA_BYTES);
-    buf_init(&p->targets, COUNT_OF(p->backends) * NETPLAN_TARGET_BYTES);
+    manifest_arena_init(&p->arena);
+    buf_init(&p->backends, SIZE_MAX);
+    buf_init(&p->ports, SIZE_MAX);
+    buf_init(&p->targets, SIZE_MAX);
     const enum err err = node_peek(s->controller.edge, CATALOG_GROUP, plan_with_catalog, p);
+    buf_done(&p->backends);
+    buf_done(&p->ports);
     buf_done(&p->targets);
     arena_done(&p->arena);
     mem_free(p);

@@ -44,7 +44,9 @@
 #define SUPERVISOR_WHO   BYTES_LITERAL("system:supervisor")
 
 enum {
-    SUPERVISED_MAPPED_MAX = 32 /* ports of one container */
+    SUPERVISED_MAPPED_MAX = MANIFEST_CONTAINER_PORTS_MAX,
+    /* the limit below feature level 4, whose nodes ignore further ports in the registry */
+    SUPERVISED_MAPPED_THIRD = 32
 };
 
 /* Identifies an instance by its service name and number. */
@@ -142,7 +144,7 @@ struct supervised {
     struct supervised_image *image; /* NULL until a container's image is needed */
     struct supervised_static *site; /* NULL until a static site's earlier releases are needed */
     struct port ports[MANIFEST_PORTS_MAX];
-    struct port held[SUPERVISED_MAPPED_MAX]; /* the host ports of `memo.mapped` */
+    struct port *held;     /* the host ports of `memo.mapped`; NULL if there are none */
     uint64_t awaited_plan; /* the network plan that must be in effect before the start; 0 if none */
     clk_ns again_at;       /* earliest time of the next start attempt */
 

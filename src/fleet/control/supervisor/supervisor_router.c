@@ -212,7 +212,9 @@ void supervisor_network_open(struct supervisor *s)
     supervisor_links_load(s);
     MAP_FOREACH (node, &s->instances) {
         struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
-        for (uint32_t i = 0; i < it->memo.mapped_count; i++) {
+        const uint32_t count = it->memo.mapped_count;
+        it->held = count > 0 ? mem_alloc_array(count, sizeof(*it->held)) : NULL;
+        for (uint32_t i = 0; i < count; i++) {
             it->held[i] = ports_take_again(it->memo.mapped[i].outer);
         }
     }

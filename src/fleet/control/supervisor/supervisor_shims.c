@@ -4,9 +4,10 @@
  * A shim is named ID.GENERATION, so the output of a dead shim is kept while the instance's next
  * shim runs.
  *
- * Memo format: version u8 = 1 | the fields of struct supervised_memo as varints, the host as a
- * blob, has_own_user, may_be_worker and mapped_count as varints, and for each mapped port
- * {number u16 | outer u16 | is_udp u8}. More fields may follow. */
+ * Memo format: version u8 = 1 | the fields of struct supervised_memo as varints, with the first 8
+ * ports, the host as a blob, has_own_user, may_be_worker and mapped_count as varints, for each
+ * mapped port {number u16 | outer u16 | is_udp u8}, and the number of further ports and those ports
+ * as varints. More fields may follow. */
 #include "load_report/load_report_usage.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -17,7 +18,7 @@
 
 enum {
     MEMO_VERSION = 1,
-    MEMO_BYTES_MAX = 512,
+    MEMO_FIRST_PORTS = 8,
     GENERATIONS = 0x100000 /* a shim's name contains its generation modulo this value */
 };
 
@@ -33,7 +34,7 @@ static void write_shims_memo(const struct supervised_memo *memo, struct buf *to)
     for (size_t i = 0; i < COUNT_OF(fields); i++) {
         write_varint(&w, fields[i]);
     }
-    for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
+    for (size_t i = 0; i < MEMO_FIRST_PORTS; i++) {
         write_varint(&w, memo->ports[i]);
     }
     write_blob(&w, bytes_of_str(memo->host));
@@ -44,6 +45,10 @@ static void write_shims_memo(const struct supervised_memo *memo, struct buf *to)
         write_u16(&w, memo->mapped[i].number);
         write_u16(&w, memo->mapped[i].outer);
         write_u8(&w, memo->mapped[i].is_udp);
+    }
+    write_varint(&w, MANIFEST_PORTS_MAX - MEMO_FIRST_PORTS);
+    for (size_t i = MEMO_FIRST_PORTS; i < MANIFEST_PORTS_MAX; i++) {
+        write_varint(&w, memo->ports[i]);
     }
     CHECK(w.err == ERR_OK);
 }
@@ -63,7 +68,7 @@ static struct supervised_memo read_shims_memo(struct bytes kept)
     memo.task = (uint32_t)read_varint(&r);
     memo.restarts = (uint32_t)read_varint(&r);
     memo.was_lost = read_varint(&r) != 0;
-    for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
+    for (size_t i = 0; i < MEMO_FIRST_PORTS; i++) {
         memo.ports[i] = (uint16_t)read_varint(&r);
     }
     if (reader_left(&r) > 0 && bytes_to_cstr(read_blob(&r, sizeof(memo.host) - 1), memo.host,
@@ -79,6 +84,10 @@ static struct supervised_memo read_shims_memo(struct bytes kept)
         memo.mapped[i].number = read_u16(&r);
         memo.mapped[i].outer = read_u16(&r);
         memo.mapped[i].is_udp = read_u8(&r) != 0;
+    }
+    const uint64_t further = reader_left(&r) > 0 ? read_varint(&r) : 0;
+    for (size_t i = 0; i < min_u64(further, MANIFEST_PORTS_MAX - MEMO_FIRST_PORTS); i++) {
+        memo.ports[MEMO_FIRST_PORTS + i] = (uint16_t)read_varint(&r);
     }
     return version == MEMO_VERSION && reader_ok(&r) ? memo : (struct supervised_memo){0};
 }
@@ -109,7 +118,7 @@ enum err supervised_spawn(struct supervised *it, const struct shim_spec *spec,
                           struct err_note *note)
 {
     struct supervisor *s = it->supervisor;
-    uint8_t room[MEMO_BYTES_MAX];
+    uint8_t room[SHIM_MEMO_MAX];
     struct buf memo = {.data = room, .cap = sizeof(room), .max = sizeof(room)};
     char name[FLEET_ID_MAX + 8];
     struct shim *shim = NULL;

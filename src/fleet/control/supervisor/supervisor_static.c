@@ -37,7 +37,7 @@ static bool is_static_release(const struct fleet_release *release)
     struct arena arena;
     struct manifest manifest;
     const char *reason = NULL;
-    arena_init(&arena, 4096, (size_t)2 * MANIFEST_ARENA_BYTES);
+    manifest_arena_init(&arena);
     const bool is_static = manifest_load(release->manifest, &arena, &manifest, &reason) == ERR_OK &&
                            manifest.site.given;
     arena_done(&arena);
@@ -178,7 +178,7 @@ enum err supervised_static_describe(const struct supervised *it, struct arena *t
         }
     }
     struct buf command;
-    buf_init(&command, SHIM_COMMAND_MAX);
+    buf_init(&command, SHIM_STRING_MAX);
     enum err err =
         static_server_command(&it->manifest.site, artifacts, spec->socket_count, &command);
     spec->command = bytes_of(arena_dup(texts, buf_bytes(&command)), command.len);

@@ -387,6 +387,7 @@ static enum err add_volumes(const struct supervised *it, struct supervised_volum
 {
     const struct manifest *m = &it->manifest;
     const bool are_real = fleet_uses_volumes(m, it->memo.role, it->memo.task);
+    spec->volumes = texts->volumes;
     /* A test in a container sees the image's own directory. */
     spec->volume_count = are_real || !manifest_is_container(m) ? m->volumes.count : 0;
     for (uint32_t i = 0; i < spec->volume_count; i++) {
@@ -398,7 +399,7 @@ static enum err add_volumes(const struct supervised *it, struct supervised_volum
         if (err != ERR_OK) {
             return err_note_wrap(note, err, "waiting for volume %.*s", BYTES_PRINT(volume.name));
         }
-        spec->volumes[i] =
+        texts->volumes[i] =
             (struct shim_volume){volume.name, bytes_of_str(texts->directories[i]), volume.path,
                                  variable_of(volume.name, texts->variables[i])};
     }
@@ -423,10 +424,11 @@ enum err supervised_volumes_find(const struct supervised *it, struct supervised_
 
 bool supervised_volumes_equip(struct supervised *it)
 {
-    struct supervised_volumes texts;
+    struct supervised_volumes *texts = mem_alloc(sizeof(*texts));
     struct shim_spec spec = {.volume_count = 0};
     struct err_note note = {{0}};
-    enum err err = add_volumes(it, &texts, &spec, &note);
+    enum err err = add_volumes(it, texts, &spec, &note);
+    mem_free(texts);
     if (err != ERR_OK) {
         it->again_at =
             supervised_now(it) + (err == ERR_INCOMPLETE ? CREATION_POLL : SUPERVISOR_AGAIN);

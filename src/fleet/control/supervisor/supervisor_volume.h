@@ -3,6 +3,7 @@
 #ifndef SUPERVISOR_SUPERVISOR_VOLUME_H
 #define SUPERVISOR_SUPERVISOR_VOLUME_H
 
+#include "manifest/manifest_volume.h"
 #include "supervisor/supervisor_priv.h"
 #include "volume/volume.h"
 
@@ -12,10 +13,11 @@ void supervisor_volumes_close(struct supervisor *s);
 /* Schedules a new read of the rows of volumes. */
 void supervisor_volumes_look(struct supervisor *s);
 
-/* Memory for the texts that supervised_volumes_find puts into a spec. */
+/* Memory for the volumes that supervised_volumes_find puts into a spec. */
 struct supervised_volumes {
-    char directories[SHIM_VOLUMES_MAX][VOLUME_DIRECTORY_MAX];
-    char variables[SHIM_VOLUMES_MAX][MANIFEST_NAME_MAX + 8];
+    struct shim_volume volumes[MANIFEST_VOLUMES_MAX];
+    char directories[MANIFEST_VOLUMES_MAX][VOLUME_DIRECTORY_MAX];
+    char variables[MANIFEST_VOLUMES_MAX][MANIFEST_NAME_MAX + 8];
     char account[MANIFEST_NAME_MAX + 8];
 };
 

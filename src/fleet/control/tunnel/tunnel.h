@@ -20,7 +20,8 @@
 #include "node/node.h"
 
 enum {
-    TUNNELS_MAX = 32, /* per target node */
+    /* Limit (count): The exec sessions and volume transfers that a node serves at once. */
+    TUNNELS_MAX = 32,
     TUNNEL_PIECE_MAX = 448 * 1024,
     TUNNEL_REQUEST_MAX = 64 * 1024
 };

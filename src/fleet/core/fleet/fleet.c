@@ -244,15 +244,19 @@ enum err fleet_again_encode(struct bytes key, struct bytes value, struct buf *to
 uint32_t fleet_again_level(struct bytes key, struct bytes value)
 {
     struct fleet_row row;
-    if (!fleet_key_decode(key, &row)) {
+    if (!fleet_key_decode(key, &row) || decode_fleet_value(value, &row) != ERR_OK) {
         return LEVEL_SECOND;
     }
-    if (row.kind == FLEET_VOLUME || row.kind == FLEET_DISCARD || row.kind == FLEET_ARGUMENTS) {
-        return LEVEL_THIRD;
+    if (row.kind == FLEET_ARGUMENTS) {
+        return fleet_run_kind(row.arguments) == FLEET_CMD_RUN ? LEVEL_THIRD : LEVEL_FOURTH;
     }
-    const bool is_third = row.kind == FLEET_RELEASE && decode_fleet_value(value, &row) == ERR_OK &&
-                          fleet_deploy_kind(row.release.manifest) == FLEET_CMD_DEPLOY_THIRD;
-    return is_third ? LEVEL_THIRD : LEVEL_SECOND;
+    if (row.kind != FLEET_RELEASE) {
+        return row.kind == FLEET_VOLUME || row.kind == FLEET_DISCARD ? LEVEL_THIRD : LEVEL_SECOND;
+    }
+    const uint16_t kind = fleet_deploy_kind(row.release.manifest);
+    return kind == FLEET_CMD_DEPLOY         ? LEVEL_SECOND
+           : kind == FLEET_CMD_DEPLOY_THIRD ? LEVEL_THIRD
+                                            : LEVEL_FOURTH;
 }
 
 /* Restores one row from a backup. Log indices in the row are adjusted, because a backup from
@@ -304,9 +308,11 @@ enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
     switch (kind) {
     case FLEET_CMD_DEPLOY:
     case FLEET_CMD_DEPLOY_THIRD:
+    case FLEET_CMD_DEPLOY_FOURTH:
         return fleet_apply_deploy(a, kind, &r);
     case FLEET_CMD_ORDER:
     case FLEET_CMD_RUN:
+    case FLEET_CMD_RUN_LARGE:
         return fleet_apply_order(a, kind, &r);
     case FLEET_CMD_DRAIN:
         return apply_drain(a, &r);

@@ -32,21 +32,26 @@ enum {
     FLEET_CMD_OFFER = 0x1905,
     FLEET_CMD_REPORT = 0x1906,
     FLEET_CMD_AGAIN = 0x1907,
-    FLEET_CMD_DEPLOY_THIRD = 0x1908, /* a DEPLOY whose manifest may have keys of feature level 3 */
-    FLEET_CMD_VOLUME = 0x1909,       /* see fleet_volume.h */
-    FLEET_CMD_RUN = 0x190a           /* a FLEET_RUN_JOB order with arguments */
+    FLEET_CMD_DEPLOY_THIRD = 0x1908,  /* a DEPLOY whose manifest may have keys of feature level 3 */
+    FLEET_CMD_VOLUME = 0x1909,        /* see fleet_volume.h */
+    FLEET_CMD_RUN = 0x190a,           /* a FLEET_RUN_JOB order with arguments */
+    FLEET_CMD_DEPLOY_FOURTH = 0x190b, /* a DEPLOY whose manifest may need feature level 4 */
+    FLEET_CMD_RUN_LARGE = 0x190c      /* a RUN whose arguments may exceed FLEET_TEXT_MAX */
 };
 
 enum {
+    /* Limit (count): The services and jobs of a cluster. */
     FLEET_SERVICES_MAX = 4096,
     /* releases kept per service; the rollout module deletes older releases */
     FLEET_RELEASES_KEPT = 20,
     FLEET_RUNS_KEPT = 20, /* finished runs kept per job; the rollout module deletes older runs */
-    /* limit on stored releases, and on stored runs, per service; more are rejected */
+    /* Limit (count): The stored runs of a job: those that wait or run, and the last 20 that have
+     * ended. */
     FLEET_BACKLOG_MAX = 64,
-    FLEET_HASH_BYTES = 32,    /* SHA-256 */
-    FLEET_TEXT_MAX = 4096,    /* maximum length of a reason, a result or a list of labels */
-    FLEET_ARGUMENTS_MAX = 64, /* maximum arguments of a job run, in FLEET_TEXT_MAX bytes */
+    FLEET_HASH_BYTES = 32, /* SHA-256 */
+    FLEET_TEXT_MAX = 4096, /* maximum length of a reason, a result or a list of labels */
+    /* Limit (bytes): The arguments of a job run together, with one byte after each. */
+    FLEET_ARGUMENTS_MAX = 127 * 1024,
     FLEET_ID_MAX = MANIFEST_NAME_MAX + 12
 };
 
@@ -377,8 +382,8 @@ ERR_CHECKED enum err fleet_index(struct table_txn *txn, uint64_t *ret_index);
  * (or the reverse). */
 ERR_CHECKED enum err fleet_deploy_encode(const struct fleet_release *release, bool force,
                                          struct buf *to);
-/* Returns the command kind for a DEPLOY of this encoded manifest: FLEET_CMD_DEPLOY if nodes of
- * feature level 2 know all its keys, otherwise FLEET_CMD_DEPLOY_THIRD. */
+/* Returns the command kind for a DEPLOY of this encoded manifest: that of the lowest feature level
+ * whose nodes accept the manifest. */
 uint16_t fleet_deploy_kind(struct bytes manifest);
 /* Encodes an automatic DEPLOY command, which no user issued directly. Unlike a user's DEPLOY, the
  * new release does not undo an earlier STOP. The command is rejected with ERR_MISMATCH unless the
@@ -407,6 +412,8 @@ ERR_CHECKED enum err fleet_order_encode(enum fleet_verb verb, struct bytes name,
                                         struct buf *to);
 /* Encodes a RUN command, which is FLEET_RUN_JOB with `arguments` as in struct fleet_row. */
 ERR_CHECKED enum err fleet_run_encode(struct bytes name, struct bytes arguments, struct buf *to);
+/* Returns the command kind for a RUN with these arguments. */
+uint16_t fleet_run_kind(struct bytes arguments);
 /* Encodes a DRAIN command, which starts or stops draining a node. The command is rejected with
  * ERR_NOT_FOUND if the node has not sent an OFFER. */
 ERR_CHECKED enum err fleet_drain_encode(uint32_t node, bool draining, struct buf *to);

@@ -95,8 +95,9 @@ enum err fleet_deploy_encode(const struct fleet_release *release, bool force, st
 
 uint16_t fleet_deploy_kind(struct bytes manifest)
 {
-    return shape_newer(&MANIFEST_SHAPE, manifest, LEVEL_SECOND) != NULL ? FLEET_CMD_DEPLOY_THIRD
-                                                                        : FLEET_CMD_DEPLOY;
+    return shape_newer(&MANIFEST_SHAPE, manifest, LEVEL_SECOND) == NULL  ? FLEET_CMD_DEPLOY
+           : shape_newer(&MANIFEST_SHAPE, manifest, LEVEL_THIRD) == NULL ? FLEET_CMD_DEPLOY_THIRD
+                                                                         : FLEET_CMD_DEPLOY_FOURTH;
 }
 
 enum err fleet_follow_encode(const struct fleet_release *release, uint64_t revision, struct buf *to)
@@ -198,15 +199,16 @@ enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r)
     fleet_fields_read(r, &given);
     const uint64_t follows = reader_left(r) > 0 ? read_u64(r) : 0;
     if (!apply_body_whole(r) || force > 1 || given.release.hash.len != FLEET_HASH_BYTES ||
-        given.release.artifact.len % FLEET_HASH_BYTES != 0) {
+        given.release.artifact.len % FLEET_HASH_BYTES != 0 ||
+        (kind != FLEET_CMD_DEPLOY_FOURTH && !fleet_release_is_small(&given.release))) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
-    /* Nodes of feature level 2 reject a key that they do not know with this very result. */
-    if (kind == FLEET_CMD_DEPLOY && fleet_deploy_kind(given.release.manifest) != kind) {
+    /* Older nodes reject an unknown key, or a value past their limits, with this very result. */
+    if (kind < fleet_deploy_kind(given.release.manifest)) {
         return apply_refuse(a, ERR_BAD_INPUT, MANIFEST_UNSOUND);
     }
     struct wished w = {.follows = follows};
-    arena_init(&w.arena, MANIFEST_ARENA_BYTES, (size_t)2 * MANIFEST_ARENA_BYTES);
+    manifest_arena_init(&w.arena);
     enum err err = deploy_release(a, &w, given.release, force == 1);
     arena_done(&w.arena);
     return err;
@@ -229,6 +231,11 @@ enum err fleet_run_encode(struct bytes name, struct bytes arguments, struct buf 
     struct writer w = {to, fleet_order_encode(FLEET_RUN_JOB, name, 0, to)};
     write_blob(&w, arguments);
     return w.err;
+}
+
+uint16_t fleet_run_kind(struct bytes arguments)
+{
+    return arguments.len > FLEET_TEXT_MAX ? FLEET_CMD_RUN_LARGE : FLEET_CMD_RUN;
 }
 
 struct way_back {
@@ -265,7 +272,7 @@ enum err fleet_way_back(struct table_txn *txn, struct bytes name, uint32_t numbe
                         struct fleet_row *ret_release)
 {
     struct wished w = {.releases = 0};
-    arena_init(&w.arena, MANIFEST_ARENA_BYTES, MANIFEST_ARENA_BYTES);
+    manifest_arena_init(&w.arena);
     enum err err = find_wished(txn, name, &w);
     err = err == ERR_OK ? find_way_back(txn, &w, number, ret_release) : err;
     arena_done(&w.arena);
@@ -393,13 +400,15 @@ enum err fleet_apply_order(struct apply *a, uint16_t kind, struct reader *r)
     struct bytes name = read_blob(r, reader_left(r));
     uint32_t number = read_u32(r);
     const struct bytes arguments =
-        kind == FLEET_CMD_RUN ? read_blob(r, FLEET_TEXT_MAX) : bytes_of(NULL, 0);
+        kind == FLEET_CMD_ORDER
+            ? bytes_of(NULL, 0)
+            : read_blob(r, kind == FLEET_CMD_RUN ? FLEET_TEXT_MAX : FLEET_ARGUMENTS_MAX);
     if (!apply_body_whole(r) || verb > FLEET_REMOVE ||
         (arguments.len > 0 && (verb != FLEET_RUN_JOB || arguments.data[arguments.len - 1] != 0))) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
     struct wished w = {.arguments = arguments};
-    arena_init(&w.arena, MANIFEST_ARENA_BYTES, MANIFEST_ARENA_BYTES);
+    manifest_arena_init(&w.arena);
     enum err err = find_wished(a->txn, name, &w);
     if (err == ERR_NOT_FOUND) {
         err = apply_refuse_about(a, err, "nothing is deployed under this name", name);

@@ -85,6 +85,8 @@ static bool read_plan_step(struct reader *r, struct plan_step *step)
     bool drops = step->what == STEP_DROP;
     bool allowed = kind == FLEET_RELEASE || kind == FLEET_RUN || kind == FLEET_INSTANCE ||
                    kind == (drops ? FLEET_SERVICE : FLEET_DEPLOYMENT);
+    allowed =
+        allowed && (drops || kind != FLEET_RELEASE || fleet_release_is_small(&step->row.release));
     return reader_ok(r) && bytes_eq(step->row.name, section) &&
            (section.len > 0 ? allowed : drops && kind == FLEET_NODE);
 }

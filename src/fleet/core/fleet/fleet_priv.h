@@ -31,6 +31,9 @@ void fleet_fields_read(struct reader *r, struct fleet_row *row);
 void fleet_row_write(struct writer *w, const struct fleet_row *row);
 void fleet_row_read(struct reader *r, struct fleet_row *ret_row);
 
+/* True if nodes below feature level 4 can decode a release row with these fields. */
+bool fleet_release_is_small(const struct fleet_release *release);
+
 ERR_CHECKED enum err fleet_totals_get(struct table_txn *txn, struct fleet_totals *ret_totals);
 ERR_CHECKED enum err fleet_totals_add(struct apply *a, uint64_t plans, int services);
 /* Writes a row to the table. The row's slices may be borrowed from the transaction, except for its

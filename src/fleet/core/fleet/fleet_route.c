@@ -55,7 +55,7 @@ enum err fleet_route_follow(struct apply *a, struct bytes name)
     struct arena arena;
     struct manifest manifest;
     const char *reason = NULL;
-    arena_init(&arena, MANIFEST_ARENA_BYTES, MANIFEST_ARENA_BYTES);
+    manifest_arena_init(&arena);
     if (manifest_load(source.manifest, &arena, &manifest, &reason) != ERR_OK) {
         manifest.route.count = 0;
         manifest.auth.len = 0;

@@ -50,7 +50,7 @@ static const struct fleet_column SERVICE[] = {
 };
 static const struct fleet_column RELEASE[] = {
     COLUMN(release.hash, FLEET_HASH_BYTES), COLUMN(release.manifest, SHAPE_BYTES_MAX),
-    COLUMN(release.artifact, FLEET_HASH_BYTES), COLUMN(release.secrets, SHAPE_WAS_BYTES_MAX),
+    COLUMN(release.artifact, FLEET_HASH_BYTES), COLUMN(release.secrets, SHAPE_BYTES_MAX),
     NUMBER(release.again), TEXT(release.who), NUMBER(release.made_ms),
     COLUMN(release.phase, FLEET_PHASES - 1), NUMBER(release.phase_ms), TEXT(release.reason),
 };
@@ -82,7 +82,7 @@ static const struct fleet_column NODE[] = {
     NUMBER(node.memory), NUMBER(node.cpu), NUMBER(node.instances), TEXT(node.labels),
     TEXT(node.refusal), TEXT(node.warning), NUMBER(node.draining),
 };
-static const struct fleet_column ARGUMENTS[] = {TEXT(arguments)};
+static const struct fleet_column ARGUMENTS[] = {COLUMN(arguments, FLEET_ARGUMENTS_MAX)};
 static const struct fleet_column VOLUME[] = {
     NUMBER(volume.home.node), NUMBER(volume.home.id), NUMBER(volume.next.node),
     NUMBER(volume.next.id), NUMBER(volume.made_ms),
@@ -166,6 +166,12 @@ struct bytes fleet_instance_id(struct bytes name, uint32_t number, char dest[FLE
 }
 
 /* ---- values ---------------------------------------------------------------------------------- */
+
+bool fleet_release_is_small(const struct fleet_release *release)
+{
+    return release->manifest.len <= SHAPE_WAS_BYTES_MAX &&
+           release->secrets.len <= SHAPE_WAS_BYTES_MAX;
+}
 
 void fleet_fields_write(struct writer *w, const struct fleet_row *row)
 {

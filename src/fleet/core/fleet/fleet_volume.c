@@ -70,7 +70,7 @@ static enum err walk_service(void *context, const struct fleet_row *row)
 enum err fleet_each_volume_user(struct table_txn *txn, fleet_volume_user_fn *visit, void *context)
 {
     struct user_walk walk = {.txn = txn, .visit = visit, .context = context};
-    arena_init(&walk.arena, MANIFEST_ARENA_BYTES, MANIFEST_ARENA_BYTES);
+    manifest_arena_init(&walk.arena);
     enum err err = fleet_each(txn, FLEET_SERVICE, BYTES_LITERAL(""), walk_service, &walk);
     arena_done(&walk.arena);
     return err;

@@ -25,6 +25,8 @@ static const struct machine_kind FLEET[] = {
     {FLEET_CMD_DEPLOY_THIRD, 3, "fleet_deploy_third", admit_deploy, NULL},
     {FLEET_CMD_VOLUME, 3, "fleet_volume", fleet_apply, NULL},
     {FLEET_CMD_RUN, 3, "fleet_run", fleet_apply, NULL},
+    {FLEET_CMD_DEPLOY_FOURTH, 4, "fleet_deploy_fourth", admit_deploy, NULL},
+    {FLEET_CMD_RUN_LARGE, 4, "fleet_run_large", fleet_apply, NULL},
 };
 
 static const struct machine_kind SECRETS[] = {
@@ -32,6 +34,9 @@ static const struct machine_kind SECRETS[] = {
     {SECRET_STORE_CMD_REMOVE, 2, "sealed_remove", secret_store_apply, NULL},
     {SECRET_STORE_CMD_ANEW, 2, "sealed_anew", secret_store_apply, NULL},
     {SECRET_STORE_CMD_AGAIN, 2, "sealed_again", secret_store_apply, secret_store_apply},
+    {SECRET_STORE_CMD_PUT_LARGE, 4, "sealed_put_large", secret_store_apply, NULL},
+    {SECRET_STORE_CMD_ANEW_LARGE, 4, "sealed_anew_large", secret_store_apply, NULL},
+    {SECRET_STORE_CMD_AGAIN_LARGE, 4, "sealed_again_large", secret_store_apply, secret_store_apply},
 };
 
 static enum err encode_fleet_row(struct restore_rows *rows, enum table_id table, struct bytes key,
@@ -45,7 +50,7 @@ static enum err encode_fleet_row(struct restore_rows *rows, enum table_id table,
         return fleet_again_encode(key, value, &rows->body);
     }
     if (table == TABLE_SEALED) {
-        *ret_kind = SECRET_STORE_CMD_AGAIN;
+        *ret_kind = secret_store_again_kind(key, value);
         return secret_store_again_encode(key, value, &rows->body);
     }
     return ERR_OK;

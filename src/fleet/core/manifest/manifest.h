@@ -9,20 +9,42 @@
 #include "shape/shape.h"
 
 enum {
-    MANIFEST_NAME_MAX = 63, /* a service name is a DNS label: a-z, 0-9 and hyphens */
-    MANIFEST_COMMAND_MAX = 8192,
-    MANIFEST_ENV_MAX = 256,
-    MANIFEST_ITEMS_MAX = 32, /* maximum items in a list that has no limit of its own */
-    MANIFEST_PORTS_MAX = 8,  /* including $PORT */
-    MANIFEST_STEPS_MAX = 16,
+    /* Limit (bytes): The name of a service, a job or a volume, which is a DNS label. */
+    MANIFEST_NAME_MAX = 63,
+    /* Limit (bytes): A shell command in `run`, `release` or `test`. Linux limits an argument. */
+    MANIFEST_COMMAND_MAX = 63 * 1024,
+    /* Limit (bytes): The command of a health probe. */
+    MANIFEST_PROBE_MAX = 8192,
+    /* Limit (bytes): A query in `scale.on.query` or `rollout.fail.query`. */
+    MANIFEST_QUERY_MAX = 8192,
+    /* Limit (count): The variables of a service, from `env` and `env_file`, or in `build.args`. */
+    MANIFEST_ENV_MAX = 8192,
+    /* Limit (bytes): The value of an environment variable, or one argument of a container. Linux
+     * sets this limit; a secret under `files` may be larger. */
+    MANIFEST_VALUE_MAX = 127 * 1024,
+    /* Limit (count): The entries of `files`, `needs`, `tags`, `ignore`, `aliases`, `place.require`,
+     * `container.mounts`, `container.tmpfs` or `container.hosts`. */
+    MANIFEST_ITEMS_MAX = 1024,
+    /* Limit (count): The ports of a process, which are `$PORT` and the names in `ports`. */
+    MANIFEST_PORTS_MAX = 64,
+    /* Limit (count): The ports of a container, from its service file and its image together. */
+    MANIFEST_CONTAINER_PORTS_MAX = 512,
+    /* Limit (count): The canary steps in `rollout.steps`. */
+    MANIFEST_STEPS_MAX = 100,
+    /* Limit (count): The retries of a job's task. */
+    MANIFEST_RETRIES_MAX = 100,
     MANIFEST_RULES_FIELD = 250, /* field number of `timezone_rules`; must stay the highest */
-    MANIFEST_ARGS_MAX = 128,    /* maximum words of a command that is given as a list */
-    MANIFEST_BLOBS_MAX = 128,   /* an image's configuration and up to 127 layers, as in Docker */
+    /* Limit (count): The words in `container.entrypoint` or `container.args`. */
+    MANIFEST_ARGS_MAX = 4096,
+    /* Limit (count): The layers of an image. Docker has the same limit. */
+    MANIFEST_LAYERS_MAX = 127,
+    MANIFEST_BLOBS_MAX = 1 + MANIFEST_LAYERS_MAX, /* with the image's configuration */
     /* On every node, user and group IDs 0 to 65535 of a container are this ID and those after
      * it. */
     MANIFEST_CONTAINER_ID_BASE = 0x6fff0000,
-    MANIFEST_COUNT_MAX = 2000,       /* maximum instances of a service, or tasks of a job run */
-    MANIFEST_ARENA_BYTES = 64 * 1024 /* arena size that is enough to load any manifest */
+    /* Limit (count): The instances of a service, or the tasks of a job run. */
+    MANIFEST_COUNT_MAX = 2000,
+    MANIFEST_CHUNK_BYTES = 4096 /* chunk size for an arena that holds manifests */
 };
 
 /* A value in `env` or `files` with this prefix refers to a secret. */
@@ -298,6 +320,13 @@ extern const struct shape MANIFEST_SHAPE;
 static inline bool manifest_is_container(const struct manifest *manifest)
 {
     return manifest->image.len > 0 || manifest->build.given;
+}
+
+/* Initializes an arena for manifest_load. The schema bounds the size of a manifest, so the arena
+ * has no limit of its own. */
+static inline void manifest_arena_init(struct arena *arena)
+{
+    arena_init(arena, MANIFEST_CHUNK_BYTES, SIZE_MAX);
 }
 
 /* Decodes `fields` (a row of MANIFEST_SHAPE) into a manifest and validates all of it. Returns

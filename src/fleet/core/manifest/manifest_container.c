@@ -192,7 +192,7 @@ static bool fits_a_probe(const struct shape_list *words)
     for (uint32_t i = 0; i < words->count; i++) {
         size += words->at[i].name.len + 1;
     }
-    return size <= MANIFEST_COMMAND_MAX;
+    return size <= MANIFEST_PROBE_MAX;
 }
 
 const char *manifest_container_fault(const struct manifest *m)

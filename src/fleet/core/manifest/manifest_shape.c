@@ -16,11 +16,21 @@
 enum {
     WORD_MAX = 255,
     PATH_BYTES_MAX = 1024,
-    VALUE_MAX = 32 * 1024,
+    LONG_PATH_MAX = 8192,
+    NEED_MAX = 128,
     CORES_MAX = 1024 * 1000, /* in thousandths of a core */
     /* maximum duration; also rejects the value "none", so that sums of durations cannot overflow */
     LONGEST_MS = 7 * 24 * 3600 * 1000,
     MEMORY_LEAST = 1024 * 1024
+};
+
+/* Limits below feature level 4. */
+enum {
+    WAS_COMMAND = 8192,
+    WAS_ENV = 256,
+    WAS_VALUE = 32 * 1024,
+    WAS_ITEMS = 32,
+    WAS_ARGS = 128
 };
 
 /* True if `text` has 1 to `most` bytes, all of them from a-z, 0-9 or the string `more`. If
@@ -76,7 +86,7 @@ static const char *need_fault(struct bytes text)
     }
     bool queue = bytes_has_prefix(text, MANIFEST_QUEUE);
     struct bytes name = bytes_from(text, queue ? MANIFEST_QUEUE.len : 0);
-    return is_made_of(name, ROUTE_SERVICE_MAX, true, "-_.")
+    return is_made_of(name, NEED_MAX, true, "-_.")
                ? NULL
                : "expected a service such as users, or a stream such as queue:orders";
 }
@@ -113,7 +123,7 @@ static const char *requirement_fault(struct bytes text)
 
 static const char *probe_path_fault(struct bytes text)
 {
-    bool ok = is_made_of(text, ROUTE_PATH_MAX, true, "-._~!$&'()*+,;=:@/?%") && text.data[0] == '/';
+    bool ok = is_made_of(text, PATH_BYTES_MAX, true, "-._~!$&'()*+,;=:@/?%") && text.data[0] == '/';
     return ok ? NULL : "expected a URL path such as /ready";
 }
 
@@ -160,16 +170,24 @@ static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", N
     .at = offsetof(struct manifest##part, member)
 #define TIME(part, member, its_number, least_ms)                                                   \
     FIELD(part, member, its_number, TIME), .least = (least_ms), .most = LONGEST_MS
+#define TEXT(part, member, its_number, its_most)                                                   \
+    FIELD(part, member, its_number, TEXT), .most = (its_most), .fault = zero_fault
 #define COMMAND(part, member, its_number)                                                          \
-    FIELD(part, member, its_number, TEXT), .most = MANIFEST_COMMAND_MAX, .fault = zero_fault
+    TEXT(part, member, its_number, MANIFEST_COMMAND_MAX), .was_most = WAS_COMMAND
+#define ITEMS .items = MANIFEST_ITEMS_MAX, .was_items = WAS_ITEMS
+#define VARIABLES(part, member, its_number)                                                        \
+    FIELD(part, member, its_number, MAP), .of = SHAPE_TEXT, .items = MANIFEST_ENV_MAX,             \
+                                          .was_items = WAS_ENV, .most = MANIFEST_VALUE_MAX,        \
+                                          .was_most = WAS_VALUE, .form = SHAPE_CASED,              \
+                                          .fault = variable_fault, .text_fault = zero_fault
 #define THIRD(part, member, its_number, its_kind)                                                  \
     FIELD(part, member, its_number, its_kind), .level = LEVEL_THIRD
 #define WORDS(part, member, its_number)                                                            \
-    THIRD(part, member, its_number, TEXTS), .items = MANIFEST_ARGS_MAX,                            \
-                                            .most = MANIFEST_COMMAND_MAX, .fault = zero_fault
+    THIRD(part, member, its_number, TEXTS), .items = MANIFEST_ARGS_MAX, .was_items = WAS_ARGS,     \
+                                            .most = MANIFEST_VALUE_MAX, .was_most = WAS_COMMAND,   \
+                                            .fault = zero_fault
 #define LIST(part, member, its_number, its_fault)                                                  \
-    THIRD(part, member, its_number, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = PATH_BYTES_MAX,   \
-                                            .fault = (its_fault)
+    THIRD(part, member, its_number, TEXTS), ITEMS, .most = PATH_BYTES_MAX, .fault = (its_fault)
 
 /* clang-format off */
 static const struct shape_field LIMIT_FIELDS[] = {
@@ -183,14 +201,14 @@ static const struct shape LIMIT = SHAPE_OF(LIMIT_FIELDS);
 
 static const struct shape_field PLACE_FIELDS[] = {
     {FIELD(_place, spread, 1, TEXT), .fault = label_word_fault},
-    {FIELD(_place, require, 2, TEXTS), .items = MANIFEST_ITEMS_MAX, .fault = requirement_fault},
+    {FIELD(_place, require, 2, TEXTS), ITEMS, .fault = requirement_fault},
     {FIELD(_place, per_node, 3, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
 };
 static const struct shape PLACE = SHAPE_OF(PLACE_FIELDS);
 
 static const struct shape_field PROBE_FIELDS[] = {
     {FIELD(_probe, get, 1, TEXT), .fault = probe_path_fault},
-    {COMMAND(_probe, run, 2)},
+    {TEXT(_probe, run, 2, MANIFEST_PROBE_MAX)},
     {FIELD(_probe, notify, 3, FLAG)},
     {TIME(_probe, every, 4, 50)},
     {TIME(_probe, timeout, 5, 10)},
@@ -239,7 +257,7 @@ static const struct shape_field TARGET_FIELDS[] = {
     {FIELD(_targets, cpu, 3, SHARE), .least = 10, .most = 1000},
     {FIELD(_targets, queue, 4, TEXT), .most = 2 * WORD_MAX + 1, .fault = zero_fault},
     {TIME(_targets, behind, 5, 100)},
-    {COMMAND(_targets, query, 6)},
+    {TEXT(_targets, query, 6, MANIFEST_QUERY_MAX)},
     {FIELD(_targets, each, 7, AMOUNT), .least = 1},
 };
 static const struct shape TARGETS = SHAPE_OF(TARGET_FIELDS);
@@ -261,12 +279,13 @@ static const struct shape_field FAIL_FIELDS[] = {
     {TIME(_fail, p99, 2, 1)},
     {FIELD(_fail, restarts, 3, COUNT), .most = 1000},
     {FIELD(_fail, new_logs, 4, FLAG)},
-    {COMMAND(_fail, query, 5)},
+    {TEXT(_fail, query, 5, MANIFEST_QUERY_MAX)},
 };
 static const struct shape FAIL = SHAPE_OF(FAIL_FIELDS);
 
 static const struct shape_field ROLLOUT_FIELDS[] = {
-    {FIELD(_rollout, steps, 1, TEXTS), .items = MANIFEST_STEPS_MAX, .fault = step_fault},
+    {FIELD(_rollout, steps, 1, TEXTS), .items = MANIFEST_STEPS_MAX, .was_items = 16,
+     .fault = step_fault},
     {FIELD(_rollout, fail, 2, PART), .part = &FAIL},
     {FIELD(_rollout, low_traffic, 3, CHOICE), .names = LOW_TRAFFIC_NAMES},
     {TIME(_rollout, hold_max, 4, 0)},
@@ -284,18 +303,17 @@ static const struct shape_field JOB_FIELDS[] = {
     {FIELD(_job, count, 2, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
     {FIELD(_job, each_node, 3, FLAG)},
     {FIELD(_job, parallel, 4, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
-    {FIELD(_job, retries, 5, COUNT), .most = 10},
+    {FIELD(_job, retries, 5, COUNT), .most = MANIFEST_RETRIES_MAX, .was_most = 10},
     {TIME(_job, timeout, 6, 100)},
     {THIRD(_job, timezone, 7, TEXT), .fault = zone_name_fault},
 };
 static const struct shape JOB = SHAPE_OF(JOB_FIELDS);
 
 static const struct shape_field BUILD_FIELDS[] = {
-    {COMMAND(_build, context, 1)},
-    {COMMAND(_build, file, 2)},
+    {TEXT(_build, context, 1, LONG_PATH_MAX)},
+    {TEXT(_build, file, 2, LONG_PATH_MAX)},
     {FIELD(_build, target, 3, TEXT), .most = WORD_MAX, .fault = zero_fault},
-    {FIELD(_build, args, 4, MAP), .of = SHAPE_TEXT, .items = MANIFEST_ENV_MAX, .most = VALUE_MAX,
-     .form = SHAPE_CASED, .fault = variable_fault, .text_fault = zero_fault},
+    {VARIABLES(_build, args, 4)},
 };
 static const struct shape BUILD = SHAPE_OF(BUILD_FIELDS);
 
@@ -309,7 +327,7 @@ static const struct shape_field CONTAINER_FIELDS[] = {
     {FIELD(_container, shm_size, 7, SIZE), .least = MEMORY_LEAST, .most = UINT64_C(1) << 46},
     {LIST(_container, cap_add, 8, manifest_cap_add_fault)},
     {LIST(_container, cap_drop, 9, manifest_cap_drop_fault)},
-    {FIELD(_container, ulimits, 10, MAP), .of = SHAPE_TEXT, .items = MANIFEST_ITEMS_MAX,
+    {FIELD(_container, ulimits, 10, MAP), .of = SHAPE_TEXT, .items = WAS_ITEMS,
      .most = WORD_MAX, .fault = manifest_ulimit_name_fault, .text_fault = manifest_ulimit_fault},
     {LIST(_container, hosts, 11, manifest_hosts_fault)},
     {LIST(_container, mounts, 12, manifest_mount_fault)},
@@ -329,7 +347,7 @@ static const struct shape_field STATIC_FIELDS[] = {
     {FIELD(_static, spa, 1, FLAG)},
     {FIELD(_static, base, 2, TEXT), .most = MANIFEST_STATIC_PATH_MAX,
      .fault = manifest_static_path_fault},
-    {FIELD(_static, immutable, 3, TEXTS), .items = MANIFEST_IMMUTABLE_MAX,
+    {FIELD(_static, immutable, 3, TEXTS), .items = MANIFEST_IMMUTABLE_MAX, .was_items = 16,
      .most = MANIFEST_STATIC_PATH_MAX, .fault = manifest_static_path_fault},
 };
 static const struct shape STATIC = SHAPE_OF(STATIC_FIELDS);
@@ -337,18 +355,17 @@ static const struct shape STATIC = SHAPE_OF(STATIC_FIELDS);
 static const struct shape_field FIELDS[] = {
     {FIELD(, name, 1, TEXT), .fault = manifest_name_fault},
     {COMMAND(, run, 2)},
-    {COMMAND(, dir, 3)},
-    {FIELD(, ignore, 4, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = WORD_MAX, .fault = zero_fault},
-    {FIELD(, env, 5, MAP), .of = SHAPE_TEXT, .items = MANIFEST_ENV_MAX, .most = VALUE_MAX,
-     .form = SHAPE_CASED, .fault = variable_fault, .text_fault = zero_fault},
-    {FIELD(, files, 6, MAP), .of = SHAPE_TEXT, .items = MANIFEST_ITEMS_MAX, .most = VALUE_MAX,
+    {TEXT(, dir, 3, LONG_PATH_MAX)},
+    {FIELD(, ignore, 4, TEXTS), ITEMS, .most = WORD_MAX, .fault = zero_fault},
+    {VARIABLES(, env, 5)},
+    {FIELD(, files, 6, MAP), .of = SHAPE_TEXT, ITEMS, .most = WAS_VALUE,
      .fault = variable_fault, .text_fault = only_secret_fault},
-    {FIELD(, needs, 7, TEXTS), .items = MANIFEST_ITEMS_MAX, .fault = need_fault},
+    {FIELD(, needs, 7, TEXTS), ITEMS, .fault = need_fault},
     {FIELD(, user, 8, TEXT), .fault = user_fault},
     {FIELD(, listen, 9, CHOICE), .names = LISTEN_NAMES},
-    {FIELD(, ports, 10, TEXTS), .items = MANIFEST_PORTS_MAX - 1, .form = SHAPE_LOWER,
-     .fault = port_name_fault},
-    {FIELD(, tags, 11, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = WORD_MAX, .fault = zero_fault},
+    {FIELD(, ports, 10, TEXTS), .items = MANIFEST_PORTS_MAX - 1, .was_items = 7,
+     .form = SHAPE_LOWER, .fault = port_name_fault},
+    {FIELD(, tags, 11, TEXTS), ITEMS, .most = WORD_MAX, .fault = zero_fault},
     {THIRD(, route, 12, TEXTS), .items = ROUTE_MATCH_MAX, .was_items = ROUTE_WAS_ITEMS_MAX,
      .form = SHAPE_LOWER_HOST,
      .fault = route_match_fault, .was_fault = route_match_was_fault},
@@ -368,12 +385,13 @@ static const struct shape_field FIELDS[] = {
     {THIRD(, build, 26, PART), .part = &BUILD, .given = offsetof(struct manifest, build.given)},
     {THIRD(, container, 27, PART), .part = &CONTAINER,
      .given = offsetof(struct manifest, container.given)},
-    {THIRD(, volumes, 28, TEXTS), .items = MANIFEST_VOLUMES_MAX, .most = PATH_BYTES_MAX,
-     .fault = manifest_volume_fault},
-    {THIRD(, writable, 29, TEXTS), .items = MANIFEST_WRITABLE_MAX, .most = PATH_BYTES_MAX,
-     .fault = manifest_writable_fault},
+    {THIRD(, volumes, 28, TEXTS), .items = MANIFEST_VOLUMES_MAX, .was_items = 8,
+     .most = PATH_BYTES_MAX, .fault = manifest_volume_fault},
+    {THIRD(, writable, 29, TEXTS), .items = MANIFEST_WRITABLE_MAX, .was_items = 16,
+     .most = PATH_BYTES_MAX, .fault = manifest_writable_fault},
     {THIRD(, port, 30, COUNT), .least = 1, .most = UINT16_MAX},
-    {LIST(, expose, 31, manifest_expose_fault)},
+    {THIRD(, expose, 31, TEXTS), .items = MANIFEST_CONTAINER_PORTS_MAX, .was_items = WAS_ITEMS,
+     .most = PATH_BYTES_MAX, .fault = manifest_expose_fault},
     {LIST(, publish, 32, manifest_publish_fault)},
     {LIST(, aliases, 33, manifest_alias_fault)},
     {COMMAND(, release, 34), .level = LEVEL_THIRD},

@@ -5,7 +5,8 @@
 #include "manifest/manifest.h"
 
 enum {
-    MANIFEST_IMMUTABLE_MAX = 16,
+    /* Limit (count): The directories in `static.immutable`. */
+    MANIFEST_IMMUTABLE_MAX = 128,
     MANIFEST_STATIC_PATH_MAX = 255
 };
 

@@ -5,8 +5,10 @@
 #include "manifest/manifest.h"
 
 enum {
-    MANIFEST_VOLUMES_MAX = 8,
-    MANIFEST_WRITABLE_MAX = 16
+    /* Limit (count): The volumes of a service. */
+    MANIFEST_VOLUMES_MAX = 128,
+    /* Limit (count): The directories in `writable`. */
+    MANIFEST_WRITABLE_MAX = 256
 };
 
 /* One entry of `volumes`: "NAME" or "NAME:PATH". */

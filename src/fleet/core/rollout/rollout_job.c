@@ -14,6 +14,7 @@ enum {
      * smaller step the schedule waits, so that no scheduled run happens twice. */
     SET_BACK_MS = 5 * 60000,
     /* total tasks kept for finished runs; the last run's tasks always fit */
+    RETRY_DOUBLINGS_MAX = 32, /* keeps the shift from overflowing */
     TASKS_KEPT = MANIFEST_COUNT_MAX
 };
 
@@ -158,7 +159,8 @@ static bool is_try_due(struct rollout_work *work, const struct job_task *task)
     if (task->last == NULL) {
         return true;
     }
-    clk_ms wait_ms = min_u64((clk_ms)RETRY_FIRST_MS << (task->tries - 1), RETRY_LONGEST_MS);
+    const uint64_t doublings = min_u64(task->tries - 1, RETRY_DOUBLINGS_MAX);
+    clk_ms wait_ms = min_u64((clk_ms)RETRY_FIRST_MS << doublings, RETRY_LONGEST_MS);
     return rollout_is_past(work,
                            max_u64(task->last->row.wish_ms, task->last->report.state_ms) + wait_ms);
 }

@@ -16,6 +16,7 @@ enum {
     SECRET_STORE_ROW_VERSION = 1,
     SECRET_STORE_KEY_MAX = SECRET_STORE_PATH_MAX + 1 + sizeof(uint32_t),
     SECRET_STORE_WHO_MAX = 256,
+    SMALL_BOXES_MAX = 2 * SECRET_STORE_SMALL_MAX + 256, /* in the commands of feature level 2 */
     /* length of the ciphertext prefix that is compared to detect a change; it always includes a
      * random nonce */
     SECRET_STORE_WITNESS = 32
@@ -90,11 +91,18 @@ static struct bytes secret_store_key(struct secret_store_name name,
     return bytes_of(dest, name.path.len + 1 + sizeof(uint32_t));
 }
 
-static void secret_store_fields_read(struct reader *r, struct secret_store *sealed)
+size_t secret_store_value_size(struct bytes boxes)
+{
+    const size_t box = boxes.len > 0 && boxes.data[0] > 0 ? (boxes.len - 1) / boxes.data[0] : 0;
+    return box - min_u64(box, SECRET_STORE_BOX_AROUND);
+}
+
+static void secret_store_fields_read(struct reader *r, size_t boxes_max,
+                                     struct secret_store *sealed)
 {
     sealed->made_ms = read_varint(r);
     sealed->who = read_blob(r, SECRET_STORE_WHO_MAX);
-    sealed->boxes = read_blob(r, SECRET_STORE_BOXES_MAX);
+    sealed->boxes = read_blob(r, boxes_max);
 }
 
 static enum err secret_store_decode(struct bytes key, struct bytes value,
@@ -107,7 +115,7 @@ static enum err secret_store_decode(struct bytes key, struct bytes value,
         return ERR_CORRUPT;
     }
     ret_sealed->name = (struct secret_store_name){path, get_u32_be(key.data + path.len + 1)};
-    secret_store_fields_read(&r, ret_sealed);
+    secret_store_fields_read(&r, SECRET_STORE_BOXES_MAX, ret_sealed);
     return apply_body_whole(&r) && ret_sealed->name.version > 0 ? ERR_OK : ERR_CORRUPT;
 }
 
@@ -247,13 +255,13 @@ static enum err count_sealed_path(void *context, const struct secret_store *seal
     return ERR_OK;
 }
 
-static enum err apply_sealed_put(struct apply *a, struct reader *r)
+static enum err apply_sealed_put(struct apply *a, struct reader *r, size_t boxes_max)
 {
     struct secret_store sealed = {.made_ms = a->time_ms, .who = a->principal};
     struct secret_store_versions versions;
     struct secret_store_count count = {.paths = 0};
     const bool is_named = secret_store_pin_read(r, &sealed.name);
-    sealed.boxes = read_blob(r, SECRET_STORE_BOXES_MAX);
+    sealed.boxes = read_blob(r, boxes_max);
     if (!is_named || !apply_body_whole(r) || sealed.who.len > SECRET_STORE_WHO_MAX) {
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
     }
@@ -330,28 +338,28 @@ enum err secret_store_anew_encode(const struct secret_store *read, struct bytes 
     return w.err;
 }
 
-static bool read_sealed_anew(struct reader *r, struct secret_store *ret_anew,
+static bool read_sealed_anew(struct reader *r, size_t boxes_max, struct secret_store *ret_anew,
                              struct bytes *ret_witness)
 {
     const bool is_named = secret_store_pin_read(r, &ret_anew->name);
     *ret_witness = read_blob(r, SECRET_STORE_WITNESS);
-    ret_anew->boxes = read_blob(r, SECRET_STORE_BOXES_MAX);
+    ret_anew->boxes = read_blob(r, boxes_max);
     return is_named && reader_ok(r);
 }
 
-static enum err apply_sealed_anew(struct apply *a, struct reader *r)
+static enum err apply_sealed_anew(struct apply *a, struct reader *r, size_t boxes_max)
 {
     struct secret_store anew;
     struct secret_store stored;
     struct bytes witness;
     struct reader ahead = *r;
     do {
-        if (!read_sealed_anew(&ahead, &anew, &witness)) {
+        if (!read_sealed_anew(&ahead, boxes_max, &anew, &witness)) {
             return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
         }
     } while (reader_left(&ahead) > 0);
     enum err err = ERR_OK;
-    while (err == ERR_OK && read_sealed_anew(r, &anew, &witness)) {
+    while (err == ERR_OK && read_sealed_anew(r, boxes_max, &anew, &witness)) {
         err = secret_store_get(a->txn, anew.name, &stored);
         if (err == ERR_OK && bytes_eq(secret_store_witness(stored.boxes), witness)) {
             stored.boxes = anew.boxes;
@@ -375,12 +383,21 @@ enum err secret_store_again_encode(struct bytes key, struct bytes value, struct 
     return w.err;
 }
 
-static enum err apply_sealed_again(struct apply *a, struct reader *r)
+uint16_t secret_store_again_kind(struct bytes key, struct bytes value)
+{
+    struct secret_store sealed;
+    return secret_store_decode(key, value, &sealed) == ERR_OK &&
+                   secret_store_value_size(sealed.boxes) > SECRET_STORE_SMALL_MAX
+               ? SECRET_STORE_CMD_AGAIN_LARGE
+               : SECRET_STORE_CMD_AGAIN;
+}
+
+static enum err apply_sealed_again(struct apply *a, struct reader *r, size_t boxes_max)
 {
     struct secret_store sealed;
     struct secret_store_versions versions;
     const bool is_named = secret_store_pin_read(r, &sealed.name);
-    secret_store_fields_read(r, &sealed);
+    secret_store_fields_read(r, boxes_max, &sealed);
     if (!is_named || !apply_body_whole(r)) {
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
     }
@@ -395,15 +412,20 @@ enum err secret_store_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
     struct reader r;
     TRY(apply_body_open(body, &r));
+    const size_t boxes_max =
+        kind < SECRET_STORE_CMD_PUT_LARGE ? SMALL_BOXES_MAX : SECRET_STORE_BOXES_MAX;
     switch (kind) {
     case SECRET_STORE_CMD_PUT:
-        return apply_sealed_put(a, &r);
+    case SECRET_STORE_CMD_PUT_LARGE:
+        return apply_sealed_put(a, &r, boxes_max);
     case SECRET_STORE_CMD_REMOVE:
         return apply_sealed_remove(a, &r);
     case SECRET_STORE_CMD_ANEW:
-        return apply_sealed_anew(a, &r);
+    case SECRET_STORE_CMD_ANEW_LARGE:
+        return apply_sealed_anew(a, &r, boxes_max);
     case SECRET_STORE_CMD_AGAIN:
-        return apply_sealed_again(a, &r);
+    case SECRET_STORE_CMD_AGAIN_LARGE:
+        return apply_sealed_again(a, &r, boxes_max);
     default:
         return ERR_UNSUPPORTED;
     }

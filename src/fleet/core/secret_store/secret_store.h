@@ -21,13 +21,22 @@ enum {
     SECRET_STORE_CMD_PUT = 0x1a01,
     SECRET_STORE_CMD_REMOVE = 0x1a02,
     SECRET_STORE_CMD_ANEW = 0x1a03,
-    SECRET_STORE_CMD_AGAIN = 0x1a04
+    SECRET_STORE_CMD_AGAIN = 0x1a04,
+    /* The same commands for values that may exceed SECRET_STORE_SMALL_MAX: */
+    SECRET_STORE_CMD_PUT_LARGE = 0x1a05,
+    SECRET_STORE_CMD_ANEW_LARGE = 0x1a06,
+    SECRET_STORE_CMD_AGAIN_LARGE = 0x1a07
 };
 
 enum {
+    /* Limit (bytes): The path of a secret. */
     SECRET_STORE_PATH_MAX = 200,
-    SECRET_STORE_VALUE_MAX = 64 * 1024,
+    /* Limit (bytes): The value of a secret. */
+    SECRET_STORE_VALUE_MAX = 1024 * 1024,
+    SECRET_STORE_SMALL_MAX = 64 * 1024, /* the same below feature level 4 */
+    SECRET_STORE_BOX_AROUND = 36,       /* bytes that encryption adds to each copy of the value */
     SECRET_STORE_BOXES_MAX = 2 * SECRET_STORE_VALUE_MAX + 256,
+    /* Limit (count): The secrets of a cluster. */
     SECRET_STORE_PATHS_MAX = 4096,
     SECRET_STORE_VERSIONS_KEPT = 5,
     SECRET_STORE_VERSIONS_MAX = 128, /* maximum stored versions of one secret */
@@ -52,6 +61,9 @@ struct secret_store {
     clk_ms made_ms;   /* creation time; set when the command is applied */
     struct bytes who; /* the principal that wrote this version; set when the command is applied */
 };
+
+/* Returns the size of the value that `boxes` holds (see secret_box.h for the format). */
+size_t secret_store_value_size(struct bytes boxes);
 
 bool secret_store_path_is_valid(struct bytes path);
 /* Parses a manifest's reference to a secret, such as "secret:shop/db" or "secret:shop/db#3".
@@ -92,6 +104,9 @@ ERR_CHECKED enum err secret_store_anew_encode(const struct secret_store *read, s
  * command could have written this key and value. */
 ERR_CHECKED enum err secret_store_again_encode(struct bytes key, struct bytes value,
                                                struct buf *to);
+
+/* Returns the kind of that command. */
+uint16_t secret_store_again_kind(struct bytes key, struct bytes value);
 
 /* Applies a command on secrets. Each row that it writes or deletes is published on the change
  * feed. */

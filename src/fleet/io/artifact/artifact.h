@@ -19,13 +19,17 @@ enum {
     ARTIFACT_HASH_BYTES = 32,
     /* size of the hexadecimal name, including the terminating zero */
     ARTIFACT_NAME_MAX = 2 * ARTIFACT_HASH_BYTES + 1,
-    ARTIFACT_ENTRIES_MAX = 500000,
+    ARTIFACT_ENTRIES_MAX = 5000000,
+    ARTIFACT_SMALL_ENTRIES_MAX = 500000, /* the same below feature level 4 */
     /* maximum size of a path in an artifact or of a link target, including the terminating zero */
     ARTIFACT_PATH_MAX = 3072,
     ARTIFACT_DEPTH_MAX = 100
 };
 
-#define ARTIFACT_BYTES_MAX (UINT64_C(4) << 30) /* maximum size of the packed file */
+/* Limit (bytes): A layer of an image, as the registry stores it. */
+#define ARTIFACT_BYTES_MAX (UINT64_C(64) << 30)
+/* the same below feature level 4, and for a packed directory, whose frames have 32-bit sizes */
+#define ARTIFACT_SMALL_BYTES_MAX (UINT64_C(4) << 30)
 /* the uncompressed tar archive must be smaller than this */
 #define ARTIFACT_CONTENTS_MAX (UINT64_C(8) << 30)
 
@@ -62,6 +66,7 @@ struct artifact_packed {
     uint64_t bytes;
     uint64_t content_bytes; /* total uncompressed size of the files */
     uint32_t files;
+    uint32_t entries; /* files, directories and links */
 };
 
 /* Packs the source directory and writes the artifact to `to_fd`. Errors: ERR_TOO_LARGE,

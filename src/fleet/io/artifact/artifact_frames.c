@@ -114,7 +114,7 @@ enum err artifact_patch_write(struct bytes packed, struct bytes base, int to_fd,
 static enum err append_patched(struct shelf_task *task, struct shelf_patch *patch,
                                struct bytes piece)
 {
-    if (patch->written + piece.len > ARTIFACT_BYTES_MAX) {
+    if (patch->written + piece.len > ARTIFACT_SMALL_BYTES_MAX) {
         return err_note_set(&task->note, ERR_CORRUPT, "the artifact exceeds the limit of 4 GiB");
     }
     TRY(shelf_write(task, patch->written, piece));
@@ -132,7 +132,7 @@ static enum err copy_from_base(struct shelf_task *task, struct shelf_patch *patc
     for (uint64_t done = 0; done < len && err == ERR_OK; done += step.len) {
         buf_clear(&step);
         const bool is_read =
-            offset < ARTIFACT_BYTES_MAX &&
+            offset < ARTIFACT_SMALL_BYTES_MAX &&
             shelf_read(&base, offset + done, min_u64(len - done, COPY_STEP), &step) == ERR_OK;
         err = is_read && step.len > 0
                   ? append_patched(task, patch, buf_bytes(&step))

@@ -41,7 +41,6 @@ struct packer {
     struct buf index;     /* the entries of the finished frames; see artifact_frames.h */
     struct artifact_packed packed;
     uint64_t tar_bytes;
-    uint32_t entries;
     uint32_t depth;                /* number of directories that enclose `path` */
     char path[ARTIFACT_PATH_MAX];  /* path of the current entry, relative to the top directory */
     char other[ARTIFACT_PATH_MAX]; /* scratch space for an ignore pattern or a link target */
@@ -81,7 +80,7 @@ static enum err pack_compress(struct packer *p, struct bytes plain, ZSTD_EndDire
         TRY(pack_output(p, bytes_of(p->out, out.pos)));
     }
     p->tar_bytes += plain.len;
-    if (p->tar_bytes >= ARTIFACT_CONTENTS_MAX || p->packed.bytes > ARTIFACT_BYTES_MAX) {
+    if (p->tar_bytes >= ARTIFACT_CONTENTS_MAX || p->packed.bytes > ARTIFACT_SMALL_BYTES_MAX) {
         return pack_too_large(p, "8 GiB, and 4 GiB when packed");
     }
     return ERR_OK;
@@ -149,8 +148,8 @@ static enum err pack_long(struct packer *p, enum tar_type type, struct bytes tex
 
 static enum err pack_head(struct packer *p, struct tar_head head)
 {
-    if (++p->entries > ARTIFACT_ENTRIES_MAX) {
-        return pack_too_large(p, "500,000 files");
+    if (++p->packed.entries > ARTIFACT_ENTRIES_MAX) {
+        return pack_too_large(p, "5,000,000 files");
     }
     head.name = bytes_of_str(p->path);
     TRY(pack_choose_frame(p, head.size));
@@ -378,7 +377,7 @@ static enum err list_names(struct packer *p, DIR *dir, struct buf *names, size_t
             continue;
         }
         if (buf_append(names, bytes_of(entry->d_name, strlen(entry->d_name) + 1)) != ERR_OK) {
-            return pack_too_large(p, "500,000 files");
+            return pack_too_large(p, "64 MiB of file names in one directory");
         }
         ++*count;
     }

@@ -253,7 +253,8 @@ static enum err unpack_entry(struct unpacker *u, const struct tar_head *head)
                                  "--format=gnu --hard-dereference)");
     }
     if (++u->entries > ARTIFACT_ENTRIES_MAX) {
-        return err_note_set(u->note, ERR_TOO_LARGE, "the archive has more than 500,000 files");
+        return err_note_set(u->note, ERR_TOO_LARGE, "the archive exceeds the limit of %d files",
+                            ARTIFACT_ENTRIES_MAX);
     }
     enum err err = unpack_tidy_path(u);
     if (err == ERR_OK && (u->path[0] != '\0' || head->type != TAR_DIRECTORY)) {

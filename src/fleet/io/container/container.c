@@ -203,6 +203,12 @@ static const char *host_entry_fault(struct bytes text)
 enum err container_open(struct container *container, struct err_note *note)
 {
     const struct container_spec *spec = container->spec;
+    if (spec->workdir.len >= PATH_MAX) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "the image's WORKDIR exceeds the limit of %d bytes: set "
+                            "container.workdir",
+                            PATH_MAX - 1);
+    }
     TRY(check_list(spec->hosts, host_entry_fault, note));
     TRY(check_list(spec->tmpfs, manifest_tmpfs_fault, note));
     TRY(check_list(spec->mounts, manifest_mount_fault, note));

@@ -25,19 +25,14 @@ enum {
     RUN_PATH_MAX = 512
 };
 
-static enum err add_mount(struct container_bundle *bundle, struct container_mount mount,
-                          struct err_note *note)
+static void add_mount(struct container_bundle *bundle, struct container_mount mount)
 {
-    if (bundle->mount_count == CONTAINER_MOUNTS_MAX) {
-        return err_note_set(note, ERR_FULL, "the container exceeds the limit of %d mounts",
-                            CONTAINER_MOUNTS_MAX);
-    }
+    bundle->mounts = mem_resize(bundle->mounts, (bundle->mount_count + 1) * sizeof(mount));
     size_t at = bundle->mount_count++;
     for (; at > 0 && bundle->mounts[at - 1].target.len > mount.target.len; at--) {
         bundle->mounts[at] = bundle->mounts[at - 1];
     }
     bundle->mounts[at] = mount;
-    return ERR_OK;
 }
 
 /* Adds a bind mount of `path` in `dir`, or of `dir` itself if `path` is empty. `dir` must belong to
@@ -54,7 +49,8 @@ static enum err add_bind(struct container_bundle *bundle, int dir, const char *p
                             "cannot mount %.*s: %s; containers need Linux 5.12 and CAP_SYS_ADMIN",
                             BYTES_PRINT(target), strerrordesc_np(errno));
     }
-    return add_mount(bundle, (struct container_mount){.target = target, .tree = tree}, note);
+    add_mount(bundle, (struct container_mount){.target = target, .tree = tree});
+    return ERR_OK;
 }
 
 /* Adds an entry of container.mounts. The source must belong to the server's user, because root can
@@ -91,7 +87,7 @@ static enum err add_given_mounts(struct container_bundle *bundle, struct err_not
     TRY(add_bind(bundle, AT_FDCWD, init, BYTES_LITERAL(CONTAINER_INIT_AT), false, note));
     for (struct bytes list = spec->tmpfs, word; container_next_word(&list, &word);) {
         const struct manifest_pair pair = manifest_split(word, ':');
-        TRY(add_mount(bundle, (struct container_mount){pair.first, pair.second, -1}, note));
+        add_mount(bundle, (struct container_mount){pair.first, pair.second, -1});
     }
     for (struct bytes list = spec->mounts, word; container_next_word(&list, &word);) {
         TRY(add_release_file(bundle, word, note));
@@ -272,12 +268,9 @@ static enum err write_config(const struct container_bundle *bundle, struct err_n
     return err;
 }
 
-/* The descriptors that this function opens stay open: the caller closes all of its own at once. */
-enum err container_bundle_make(const struct container *container, const struct container_run *run,
-                               struct err_note *note)
+static enum err fill_bundle(struct container_bundle *bundle, struct err_note *note)
 {
-    struct container_bundle bundle = {.container = container, .run = run};
-    TRY(add_given_mounts(&bundle, note));
+    TRY(add_given_mounts(bundle, note));
     /* The runtime needs a /proc that shows the caller's PID namespace. */
     if (!make_directory(CONTAINER_BUNDLE, 0711) || unshare(CLONE_NEWNS) != 0 ||
         mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0 ||
@@ -285,15 +278,25 @@ enum err container_bundle_make(const struct container *container, const struct c
         mount("tmpfs", CONTAINER_BUNDLE, "tmpfs", MS_NOSUID | MS_NODEV, "mode=711") != 0) {
         return container_failed(note, "mount " CONTAINER_BUNDLE);
     }
-    TRY(make_rootfs(&bundle, note));
+    TRY(make_rootfs(bundle, note));
     if (chdir(CONTAINER_BUNDLE) != 0) {
         return container_failed(note, "enter " CONTAINER_BUNDLE);
     }
-    TRY(add_secrets(&bundle, note));
-    for (size_t i = 0; i < bundle.mount_count; i++) {
-        if (bundle.mounts[i].tree >= 0 && !attach_tree(bundle.mounts[i].tree)) {
+    TRY(add_secrets(bundle, note));
+    for (size_t i = 0; i < bundle->mount_count; i++) {
+        if (bundle->mounts[i].tree >= 0 && !attach_tree(bundle->mounts[i].tree)) {
             return container_failed(note, "attach a mount of the container");
         }
     }
-    return write_config(&bundle, note);
+    return write_config(bundle, note);
+}
+
+/* The descriptors that this function opens stay open: the caller closes all of its own at once. */
+enum err container_bundle_make(const struct container *container, const struct container_run *run,
+                               struct err_note *note)
+{
+    struct container_bundle bundle = {.container = container, .run = run};
+    const enum err err = fill_bundle(&bundle, note);
+    mem_free(bundle.mounts);
+    return err;
 }

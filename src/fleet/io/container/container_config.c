@@ -39,7 +39,7 @@ static void write_list(struct json_out *out, const char *key, struct bytes items
 static void write_command(struct json_out *out, const struct container_bundle *bundle)
 {
     const struct container *container = bundle->container;
-    char text[PATH_MAX];
+    char text[sizeof("HOME=") + PATH_MAX]; /* container_open limits the working directory */
     json_out_field_array(out, "args");
     write_items(out, bundle->run->signals_group ? BYTES_LITERAL(CONTAINER_INIT_AT ",-g,--")
                                                 : BYTES_LITERAL(CONTAINER_INIT_AT ",--"));

@@ -63,11 +63,8 @@ static bool replace_variables(const struct container *container, const char *hom
 {
     const char *terminal = getenv("TERM");
     terminal = terminal != NULL ? mem_strdup(terminal) : NULL;
-    bool ok = clearenv() == 0 && setenv("HOME", home, 1) == 0;
-    for (char *const *each = container->variables; *each != NULL; each++) {
-        ok = ok && putenv(*each) == 0;
-    }
-    return ok && (terminal == NULL || setenv("TERM", terminal, 1) == 0);
+    environ = container->variables;
+    return setenv("HOME", home, 0) == 0 && (terminal == NULL || setenv("TERM", terminal, 1) == 0);
 }
 
 static _Noreturn void run_inside(const struct container *container, int init, char *const *argv)

@@ -16,8 +16,8 @@
 
 enum {
     CONTAINER_IDS = 65536, /* number of user and group IDs that a container has */
-    CONTAINER_GROUPS_MAX = 64,
-    CONTAINER_MOUNTS_MAX = 3 * MANIFEST_ITEMS_MAX
+    /* Limit (count): The groups of a container's user, including its primary group. */
+    CONTAINER_GROUPS_MAX = 1024
 };
 
 /* A user, with the IDs that it has inside the container. */
@@ -26,7 +26,7 @@ struct container_user {
     uint32_t gid;
     gid_t groups[CONTAINER_GROUPS_MAX];
     size_t group_count;
-    char home[1024];
+    char home[PATH_MAX];
 };
 
 struct container_mount {
@@ -42,7 +42,7 @@ struct container_bundle {
     const struct container_run *run;
     struct container_user user;
     /* ordered by the length of the target, so a mount comes after those that contain it */
-    struct container_mount mounts[CONTAINER_MOUNTS_MAX];
+    struct container_mount *mounts;
     size_t mount_count;
 };
 

@@ -84,19 +84,28 @@ static enum err find_entry(struct bytes database, struct bytes wanted, const cha
                               BYTES_PRINT(text_truncate(wanted, 64)), CONTAINER_IDS - 1);
 }
 
-static void add_memberships(struct container_user *user, struct bytes name, struct bytes groups)
+static enum err add_memberships(struct container_user *user, struct bytes name, struct bytes groups,
+                                struct err_note *note)
 {
     for (struct manifest_pair at = {.second = groups}; at.second.len > 0 && name.len > 0;) {
         at = manifest_split(at.second, '\n');
         uint32_t id = 0;
         struct bytes members = field_of(at.first, FIELD_MEMBERS);
         for (struct bytes member; text_next_item(&members, &member);) {
-            if (bytes_eq(member, name) && read_id(field_of(at.first, FIELD_ID), &id) &&
-                id != user->gid && user->group_count < CONTAINER_GROUPS_MAX) {
-                user->groups[user->group_count++] = id;
+            if (!bytes_eq(member, name) || !read_id(field_of(at.first, FIELD_ID), &id) ||
+                id == user->gid) {
+                continue;
             }
+            if (user->group_count == CONTAINER_GROUPS_MAX) {
+                return err_note_set(note, ERR_TOO_LARGE,
+                                    "the user's groups in the image's /etc/group exceed the limit "
+                                    "of %d: set container.user to USER:GROUP",
+                                    CONTAINER_GROUPS_MAX);
+            }
+            user->groups[user->group_count++] = id;
         }
     }
+    return ERR_OK;
 }
 
 static enum err resolve_user(struct bytes users, struct bytes groups, struct manifest_pair wanted,
@@ -106,8 +115,13 @@ static enum err resolve_user(struct bytes users, struct bytes groups, struct man
     TRY(find_entry(users, wanted.first.len > 0 ? wanted.first : BYTES_LITERAL("0"), "/etc/passwd",
                    &line, &user->uid, note));
     const struct bytes home = field_of(line, FIELD_HOME);
-    (void)snprintf(user->home, sizeof(user->home), "%.*s",
-                   BYTES_PRINT(home.len > 0 ? home : BYTES_LITERAL("/")));
+    if (snprintf(user->home, sizeof(user->home), "%.*s",
+                 BYTES_PRINT(home.len > 0 ? home : BYTES_LITERAL("/"))) >= PATH_MAX) {
+        return err_note_set(note, ERR_TOO_LARGE,
+                            "the user's home directory in the image's /etc/passwd exceeds the "
+                            "limit of %d bytes: correct that file",
+                            PATH_MAX - 1);
+    }
     const struct bytes group = wanted.second.len > 0 ? wanted.second
                                : line.len > 0        ? field_of(line, FIELD_GROUP)
                                                      : BYTES_LITERAL("0");
@@ -115,10 +129,8 @@ static enum err resolve_user(struct bytes users, struct bytes groups, struct man
     TRY(find_entry(groups, group, "/etc/group", &group_line, &user->gid, note));
     user->groups[0] = user->gid;
     user->group_count = 1;
-    if (wanted.second.len == 0) {
-        add_memberships(user, field_of(line, FIELD_NAME), groups);
-    }
-    return ERR_OK;
+    return wanted.second.len == 0 ? add_memberships(user, field_of(line, FIELD_NAME), groups, note)
+                                  : ERR_OK;
 }
 
 enum err container_user_find(int root, struct bytes wanted, struct container_user *ret_user,

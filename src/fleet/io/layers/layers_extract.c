@@ -25,7 +25,7 @@
 
 enum {
     CONTAINER_IDS = 65536,
-    LAYER_GIB_MAX = 32,
+    LAYER_GIB_MAX = 256,
     SPARE_INODES = 1024,
     LIMIT_CHECK_MS = 20,
     BSDTAR_NICE = 5,

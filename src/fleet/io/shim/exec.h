@@ -14,6 +14,7 @@
 
 enum {
     EXEC_HEAD_BYTES = 5,
+    /* Limit (bytes): The command of `flotilla exec`, with the instance's ID and 6 more bytes. */
     EXEC_BODY_MAX = 64 * 1024,
     EXEC_FRAME_MAX = EXEC_HEAD_BYTES + EXEC_BODY_MAX
 };

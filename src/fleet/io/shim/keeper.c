@@ -32,13 +32,10 @@ enum {
 
 /* ---- what all runs share --------------------------------------------------------------------- */
 
-/* Appends NAME=PREFIXVALUE to the NULL-terminated array, unless it has that name already. */
-static void add_container_variable(char **variables, struct bytes name, const char *prefix,
-                                   struct bytes value)
+/* Appends NAME=VALUE to the NULL-terminated array, unless it has that name already. */
+static void add_container_default(char **variables, struct bytes name, struct bytes value)
 {
-    const size_t size = name.len + strlen(prefix) + value.len + 2;
-    char *text = mem_alloc(size);
-    (void)snprintf(text, size, "%.*s=%s%.*s", BYTES_PRINT(name), prefix, BYTES_PRINT(value));
+    char *text = launch_variable(name, "", value);
     while (*variables != NULL && strncmp(*variables, text, name.len + 1) != 0) {
         variables++;
     }
@@ -73,30 +70,31 @@ enum err keeper_prepare(struct life_setting *setting, const struct life_rights *
         .files = spec->files,
         .network_slot = spec->network_slot,
         .variables = mem_alloc_array(
-            spec->variable_count + SHIM_VOLUMES_MAX + DEFAULT_VARIABLES + 1, sizeof(char *)),
+            spec->variable_count + spec->volume_count + DEFAULT_VARIABLES + 1, sizeof(char *)),
         .secrets = mem_alloc_array(spec->variable_count, sizeof(struct container_secret)),
         .volumes = mem_alloc_array(spec->volume_count, sizeof(struct container_volume)),
         .volume_count = spec->volume_count};
     char **variables = container->variables;
     for (const struct shim_variable *each = spec->variables;
          each < spec->variables + spec->variable_count; each++) {
+        char **slot = &variables[each - spec->variables];
         if (each->form != SHIM_FILE) {
-            add_container_variable(variables, each->name, "", each->value);
+            *slot = launch_variable(each->name, "", each->value);
             continue;
         }
-        add_container_variable(variables, each->name, CONTAINER_SECRETS "/", each->name);
+        *slot = launch_variable(each->name, CONTAINER_SECRETS "/", each->name);
         container->secrets[container->secret_count++] =
             (struct container_secret){mem_dup_bytes(each->name), each->value};
     }
     for (size_t i = 0; i < spec->volume_count; i++) {
         const struct shim_volume *volume = &spec->volumes[i];
         container->volumes[i] = (struct container_volume){&setting->volumes[i], volume->target};
-        add_container_variable(variables, volume->variable, "", volume->target);
+        add_container_default(variables, volume->variable, volume->target);
     }
-    add_container_variable(variables, BYTES_LITERAL("PATH"), "", BYTES_LITERAL(DEFAULT_PATH));
-    add_container_variable(variables, BYTES_LITERAL("HOSTNAME"), "", spec->container.hostname);
-    add_container_variable(variables, BYTES_LITERAL("STATE_DIRECTORY"), "",
-                           BYTES_LITERAL(CONTAINER_STATE));
+    add_container_default(variables, BYTES_LITERAL("PATH"), BYTES_LITERAL(DEFAULT_PATH));
+    add_container_default(variables, BYTES_LITERAL("HOSTNAME"), spec->container.hostname);
+    add_container_default(variables, BYTES_LITERAL("STATE_DIRECTORY"),
+                          BYTES_LITERAL(CONTAINER_STATE));
     return container_open(container, note);
 }
 

@@ -186,16 +186,25 @@ static bool set_number(const char *name, uint64_t number)
 static bool set_systemd_variables(const struct life_setting *setting)
 {
     const struct shim_spec *spec = &setting->spec;
-    char names[SHIM_SOCKETS_MAX * (NAME_MAX + 1) + 1] = ":";
+    const size_t size = spec->socket_count * (NAME_MAX + 1) + 1;
+    char *names = mem_alloc(size);
     for (size_t i = 0, len = 0; i < spec->socket_count; i++) {
-        len += (size_t)snprintf(names + len, sizeof(names) - len, ":%.*s",
-                                BYTES_PRINT(spec->sockets[i].name));
+        len +=
+            (size_t)snprintf(names + len, size - len, ":%.*s", BYTES_PRINT(spec->sockets[i].name));
     }
     return (spec->socket_count == 0 || (set_number("LISTEN_FDS", spec->socket_count) &&
                                         set_number("LISTEN_PID", (uint64_t)getpid()) &&
                                         setenv("LISTEN_FDNAMES", names + 1, 1) == 0)) &&
            (setting->notify[0] == '\0' || setenv("NOTIFY_SOCKET", setting->notify, 1) == 0) &&
            (spec->watchdog == 0 || set_number("WATCHDOG_USEC", spec->watchdog / 1000));
+}
+
+char *launch_variable(struct bytes name, const char *prefix, struct bytes value)
+{
+    const size_t size = name.len + strlen(prefix) + value.len + sizeof("=");
+    char *text = mem_alloc(size);
+    (void)snprintf(text, size, "%.*s=%s%.*s", BYTES_PRINT(name), prefix, BYTES_PRINT(value));
+    return text;
 }
 
 static bool set_variables(const struct life_setting *setting, bool is_main)
@@ -209,16 +218,20 @@ static bool set_variables(const struct life_setting *setting, bool is_main)
                                     {"STATE_DIRECTORY", setting->state},
                                     {"USER", user->name},
                                     {"LOGNAME", user->name}};
-    bool ok = clearenv() == 0;
-    for (size_t i = 0; i < COUNT_OF(first); i++) {
-        ok = ok && (first[i][1] == NULL || setenv(first[i][0], first[i][1], 1) == 0);
-    }
+    /* setenv would search the whole environment for each variable. */
+    char **variables = mem_alloc_array(setting->spec.variable_count + 1, sizeof(*variables));
+    bool ok = true;
     for (size_t i = 0; i < setting->spec.variable_count; i++) {
         const struct shim_variable *variable = &setting->spec.variables[i];
         char file[PATH_MAX];
         setting_file_path(setting, i, file, sizeof(file));
-        const char *value = variable->form == SHIM_FILE ? file : mem_dup_bytes(variable->value);
-        ok = ok && setenv(mem_dup_bytes(variable->name), value, 1) == 0;
+        const struct bytes value =
+            variable->form == SHIM_FILE ? bytes_of_str(file) : variable->value;
+        variables[i] = launch_variable(variable->name, "", value);
+    }
+    environ = variables;
+    for (size_t i = 0; i < COUNT_OF(first); i++) {
+        ok = ok && (first[i][1] == NULL || setenv(first[i][0], first[i][1], 0) == 0);
     }
     return ok && volumes_set_variables(setting) && (!is_main || set_systemd_variables(setting));
 }

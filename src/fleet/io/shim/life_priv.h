@@ -76,7 +76,7 @@ struct life_setting {
     uint32_t lacks;
     struct container container; /* valid if the spec has a container */
     int init; /* pidfd of process 1 of the container's latest run; -1 before the first run */
-    struct volume_hold volumes[SHIM_VOLUMES_MAX]; /* in the order of the spec's volumes */
+    struct volume_hold *volumes; /* in the order of the spec's volumes */
 };
 
 /* A command's process, and its process group. */
@@ -261,6 +261,8 @@ ERR_CHECKED enum err launch_start(const struct life_setting *setting, const stru
 const char *launch_script(struct bytes command, bool *ret_is_direct);
 /* Undoes the signal actions, signal mask and OOM score that a child inherits from the shim. */
 void launch_reset_process(void);
+/* Returns NAME=PREFIXVALUE. The caller owns the string. */
+char *launch_variable(struct bytes name, const char *prefix, struct bytes value);
 /* True if the program has replaced the shell by now. */
 bool launch_is_direct(const struct launched *launched);
 /* Mounts a new /proc, so that it shows the PIDs of this process's PID namespace. If the mount is

@@ -5,11 +5,16 @@
 #include "mem/mem.h"
 #include "text/text.h"
 
+#include <stdlib.h>
+
 enum {
     PIECE_MIN = 4,
     /* a longer line of a secret is split into several search strings */
     PIECE_MAX = SHIM_LINE_MAX / 4,
     ENCODINGS_NESTED_MAX = 2,
+    START_BITS_MIN = 10,
+    START_BITS_MAX = 22,
+    STARTS_PER_PIECE = 32,
     /* maximum encoded length of one byte: "<" becomes "%5Cu003c" in JSON inside a URL */
     GROWTH_MAX = 8
 };
@@ -34,6 +39,7 @@ static void mask_secret(struct mask *mask, struct bytes secret)
         struct bytes piece = next_secret_piece(&rest);
         if (piece.len >= least) {
             mask->pieces[mask->count++] = piece;
+            mask->key_len = min_u64(mask->key_len, piece.len);
             size_t encoded = piece.len * GROWTH_MAX;
             mask->longest = encoded > mask->longest ? encoded : mask->longest;
             mask->has_space = mask->has_space || bytes_find(piece, ' ') < piece.len;
@@ -41,19 +47,51 @@ static void mask_secret(struct mask *mask, struct bytes secret)
     }
 }
 
+static int compare_pieces(const void *a, const void *b)
+{
+    return bytes_cmp(*(const struct bytes *)a, *(const struct bytes *)b);
+}
+
+/* Returns the index in mask->starts for the `key_len` bytes at `text` (Fibonacci hashing). */
+static size_t start_of(const struct mask *mask, const uint8_t *text)
+{
+    uint32_t key = 0;
+    for (size_t i = 0; i < mask->key_len; i++) {
+        key = key << 8 | text[i];
+    }
+    return (uint32_t)(key * UINT64_C(2654435769)) >> (32 - mask->start_bits);
+}
+
+static void index_pieces(struct mask *mask)
+{
+    qsort(mask->pieces, mask->count, sizeof(*mask->pieces), compare_pieces);
+    while (mask->start_bits < START_BITS_MAX &&
+           ((size_t)1 << mask->start_bits) < mask->count * STARTS_PER_PIECE) {
+        mask->start_bits++;
+    }
+    mask->starts = mem_alloc_array((size_t)1 << mask->start_bits, sizeof(*mask->starts));
+    for (size_t i = 0; i < mask->count; i++) {
+        mask->starts[start_of(mask, mask->pieces[i].data)] = true;
+    }
+}
+
 void mask_init(struct mask *mask, const struct shim_variable *variables, size_t count)
 {
-    *mask = (struct mask){0};
+    *mask = (struct mask){.start_bits = START_BITS_MIN, .key_len = PIECE_MIN};
     for (size_t i = 0; i < count; i++) {
         if (variables[i].form != SHIM_PLAIN) {
             mask_secret(mask, variables[i].value);
         }
+    }
+    if (mask->count > 0) {
+        index_pieces(mask);
     }
 }
 
 void mask_done(struct mask *mask)
 {
     mem_free(mask->pieces);
+    mem_free(mask->starts);
 }
 
 /* ---- decoding -------------------------------------------------------------------------------- */
@@ -157,21 +195,53 @@ static size_t origin_of(const struct form *form, size_t at)
     return form->origins != NULL ? form->origins[at] : at;
 }
 
-static void flag_piece(struct search *search, const struct form *form, struct bytes piece)
+/* Returns the length of the longest piece with which `text` begins, or 0. If the last piece that
+ * sorts before the text is not a prefix of it, then only what they have in common can be. */
+static size_t match_piece(const struct mask *mask, struct bytes text)
 {
+    for (size_t end = mask->count; text.len >= mask->key_len;) {
+        size_t low = 0;
+        while (low < end) {
+            const size_t middle = low + (end - low) / 2;
+            if (bytes_cmp(mask->pieces[middle], text) <= 0) {
+                low = middle + 1;
+            } else {
+                end = middle;
+            }
+        }
+        if (end == 0) {
+            return 0;
+        }
+        const struct bytes piece = mask->pieces[end - 1];
+        if (bytes_has_prefix(text, piece)) {
+            return piece.len;
+        }
+        size_t common = 0;
+        while (piece.data[common] == text.data[common]) {
+            common++;
+        }
+        text.len = common;
+    }
+    return 0;
+}
+
+static void flag_pieces(struct search *search, const struct form *form)
+{
+    const struct mask *mask = search->mask;
     const struct bytes text = form->text;
     size_t flagged = 0;
-    for (size_t at = 0; at < text.len; at++) {
-        const uint8_t *found = memmem(text.data + at, text.len - at, piece.data, piece.len);
-        if (found == NULL) {
-            return;
+    for (size_t at = 0; at + mask->key_len <= text.len; at++) {
+        const size_t len = mask->starts[start_of(mask, text.data + at)]
+                               ? match_piece(mask, bytes_from(text, at))
+                               : 0;
+        if (len == 0) {
+            continue;
         }
-        at = (size_t)(found - text.data);
         if (search->flags == NULL) {
             search->flags = mem_alloc_array(search->line_len, sizeof(bool));
         }
         flagged = origin_of(form, at) > flagged ? origin_of(form, at) : flagged;
-        for (; flagged < origin_of(form, at + piece.len); flagged++) {
+        for (; flagged < origin_of(form, at + len); flagged++) {
             search->flags[flagged] = true;
         }
     }
@@ -181,9 +251,7 @@ static void search_form(struct search *search, const struct form *form, int deco
 {
     static const uint8_t SIGNS[ENCODINGS] = {'\\', '%', '+'};
     const struct bytes text = form->text;
-    for (size_t i = 0; i < search->mask->count; i++) {
-        flag_piece(search, form, search->mask->pieces[i]);
-    }
+    flag_pieces(search, form);
     for (enum encoding encoding = 0; decodings_left > 0 && encoding < ENCODINGS; encoding++) {
         if ((encoding == ENCODING_FORM && !search->mask->has_space) ||
             bytes_find(text, SIGNS[encoding]) == text.len) {

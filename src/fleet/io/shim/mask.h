@@ -11,9 +11,14 @@
 #include "shim/shim.h"
 
 struct mask {
-    /* strings to search for; they point into the values of the secret variables */
+    /* strings to search for, sorted; they point into the values of the secret variables */
     struct bytes *pieces;
     size_t count;
+    /* A flag for each hash of `key_len` bytes, true if a piece may begin with those bytes. With
+     * it, the cost of a line hardly depends on the number of pieces. */
+    bool *starts;
+    unsigned start_bits; /* `starts` has 2 to this power of flags */
+    size_t key_len;
     /* maximum length in bytes of the longest piece when it appears encoded in a line */
     size_t longest;
     bool has_space; /* true if a piece contains a space, which may appear as + in a line */

@@ -8,6 +8,7 @@
 #include "mem/mem.h"
 #include "text/text.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -140,10 +141,13 @@ static void remove_secret_files(const char *tag)
     (void)snprintf(path, sizeof(path), FILES_HOME "%s", tag);
     int dir = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (dir >= 0 && fstat(dir, &status) == 0 && status.st_uid == geteuid()) {
-        for (int place = 0; place < SHIM_VARIABLES_MAX; place++) {
-            char name[16];
-            (void)snprintf(name, sizeof(name), "%d", place);
-            (void)unlinkat(dir, name, 0);
+        DIR *listing = fdopendir(dir);
+        for (const struct dirent *entry; listing != NULL && (entry = readdir(listing)) != NULL;) {
+            (void)unlinkat(dir, entry->d_name, 0);
+        }
+        if (listing != NULL) {
+            (void)closedir(listing);
+            dir = -1;
         }
         (void)rmdir(path);
     }
@@ -205,6 +209,7 @@ enum err setting_make(struct life_setting *setting, const struct life_rights *ri
     setting->dir = fds->fds[WIRE_FD_DIR];
     setting->init = -1;
     TRY(read_spec(setting, fds, note));
+    setting->volumes = mem_alloc_array(setting->spec.volume_count, sizeof(*setting->volumes));
     TRY(check_files_limit(setting->spec.files, note));
     if (container_is_given(&setting->spec.container)) {
         TRY(keeper_prepare(setting, rights, note));

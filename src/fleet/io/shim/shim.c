@@ -9,6 +9,7 @@
 #include "file/file.h"
 #include "mem/mem.h"
 #include "shim/spool.h"
+#include "text/text.h"
 #include "writable/writable.h"
 
 #include <dirent.h>
@@ -280,22 +281,43 @@ static enum err make_shim(struct shims *shims, const struct shim_spec *spec, str
     return err;
 }
 
-/* Returns a message that explains why `spec` is invalid, or NULL if it is valid. */
-static const char *spec_fault(const struct shim_spec *spec)
+/* Rejects a spec that a shim cannot decode, or whose environment execve(2) would reject. */
+static enum err check_spec(const struct shim_spec *spec, struct err_note *note)
 {
     if (!wire_name_is_sound(spec->name) || spec->memo.len > SHIM_MEMO_MAX ||
-        spec->variable_count > SHIM_VARIABLES_MAX || spec->socket_count > SHIM_SOCKETS_MAX ||
-        spec->command.len > SHIM_COMMAND_MAX || spec->user.len > NAME_MAX) {
-        return "the instance's name, command, user, variables or sockets exceed the shim's limits";
+        spec->socket_count > SHIM_SOCKETS_MAX || spec->command.len > SHIM_STRING_MAX ||
+        spec->user.len > NAME_MAX) {
+        return err_note_set(
+            note, ERR_BAD_INPUT,
+            "the instance's name, command, user or sockets exceed the shim's limits");
     }
+    size_t total = 0;
     for (size_t i = 0; i < spec->variable_count; i++) {
         const struct shim_variable *variable = &spec->variables[i];
-        if (variable->form != SHIM_FILE && bytes_find(variable->value, 0) < variable->value.len) {
-            return "an environment variable contains a NUL byte: provide the value under files "
-                   "instead";
+        const struct bytes value =
+            variable->form != SHIM_FILE ? variable->value : BYTES_LITERAL("");
+        const size_t size = variable->name.len + value.len + sizeof("=");
+        if (bytes_find(value, 0) < value.len) {
+            return err_note_set(note, ERR_BAD_INPUT,
+                                "an environment variable contains a NUL byte: provide the value "
+                                "under files instead");
         }
+        if (variable->name.len > NAME_MAX || size > SHIM_STRING_MAX) {
+            return err_note_set(note, ERR_BAD_INPUT,
+                                "the variable %.*s exceeds the limit of %d bytes for its name, or "
+                                "of %d bytes with its value: provide the value under files instead",
+                                BYTES_PRINT(text_truncate(variable->name, SHIM_NAME_MAX)), NAME_MAX,
+                                SHIM_STRING_MAX);
+        }
+        total += size + sizeof(char *);
     }
-    return NULL;
+    const long most = sysconf(_SC_ARG_MAX);
+    return most < 0 || total < (size_t)most
+               ? ERR_OK
+               : err_note_set(note, ERR_BAD_INPUT,
+                              "the environment has %zu bytes, and this node's limit (getconf "
+                              "ARG_MAX) is %ld: provide large secrets under files instead",
+                              total, most);
 }
 
 static enum err make_mount_point(int dir, struct bytes path, struct err_note *note)
@@ -338,10 +360,7 @@ enum err shim_start(struct shims *shims, const struct shim_spec *spec, struct sh
     char given[PATH_MAX];
     char dir[PATH_MAX] = "/";
     struct shim_spec real = *spec;
-    const char *fault = spec_fault(spec);
-    if (fault != NULL) {
-        return err_note_set(note, ERR_BAD_INPUT, "%s", fault);
-    }
+    TRY(check_spec(spec, note));
     if (spec->dir.len > 0) {
         errno = ENAMETOOLONG;
         if (bytes_to_cstr(spec->dir, given, sizeof(given)) != ERR_OK ||
@@ -433,7 +452,7 @@ void shim_measure(struct shim *shim)
 
 void shim_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout)
 {
-    CHECK(probe < SHIM_PROBES && command.len <= SHIM_COMMAND_MAX);
+    CHECK(probe < SHIM_PROBES && command.len <= SHIM_PROBE_MAX);
     struct shim_asked *asked = &shim->asked[probe];
     mem_free(asked->command);
     asked->command = mem_dup_bytes(command);

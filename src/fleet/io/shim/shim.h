@@ -26,14 +26,14 @@ enum {
     /* maximum length of a shim's name, which consists of a-z, 0-9, "-" and "." */
     SHIM_NAME_MAX = 80,
     SHIM_MEMO_MAX = 4096,
-    SHIM_VARIABLES_MAX = 512,
-    SHIM_SOCKETS_MAX = 8,
-    SHIM_VOLUMES_MAX = 8,
-    SHIM_WRITABLE_MAX = 16,
+    SHIM_SOCKETS_MAX = 64,
     SHIM_PROBES = 2,
-    SHIM_COMMAND_MAX = 8192,
+    SHIM_PROBE_MAX = 8192, /* bytes of a probe's command; shims of all versions have this limit */
+    /* size of an argument, or of NAME=VALUE, with its terminating zero: Linux's MAX_ARG_STRLEN */
+    SHIM_STRING_MAX = 128 * 1024,
     SHIM_TEXT_MAX = 4096,
-    SHIM_LINE_MAX = 256 * 1024, /* longer output lines are split */
+    /* Limit (bytes): A line of an instance's output. A longer line is stored as several lines. */
+    SHIM_LINE_MAX = 256 * 1024,
     SHIM_SPOOL_BYTES = 64 * 1024 * 1024
 };
 
@@ -86,9 +86,9 @@ struct shim_spec {
      * the permissions of its parents. Its own permissions must let the instance's user read it. */
     struct bytes dir;
     bool private_tmp; /* gives the instance its own /tmp; effective only if the shim runs as root */
-    /* The instance's environment variables. It also gets the server's PATH, LANG and TZ; USER and
-     * LOGNAME; STATE_DIRECTORY, a private directory that lasts from its first run to its last; and
-     * HOME, which equals STATE_DIRECTORY unless the user has a home directory. */
+    /* The instance's environment variables, with distinct names. It also gets the server's PATH,
+     * LANG and TZ; USER and LOGNAME; STATE_DIRECTORY, a private directory that lasts from its first
+     * run to its last; and HOME, which is STATE_DIRECTORY unless the user has a home directory. */
     const struct shim_variable *variables;
     size_t variable_count;
     const struct shim_socket *sockets;
@@ -119,7 +119,7 @@ struct shim_spec {
     uint32_t network_slot; /* selects the container's address; 0 for a plain process */
     uint32_t files;        /* soft and hard limit on open files; 0 for the default */
     struct bytes writable; /* writable directories below `dir`, each followed by a line feed */
-    struct shim_volume volumes[SHIM_VOLUMES_MAX];
+    const struct shim_volume *volumes;
     size_t volume_count;
     struct bytes volume_writer; /* see `writer` in struct volume_user */
     bool volumes_in_data;       /* true if the volumes are in the data directory */

@@ -96,7 +96,7 @@ static enum wire_isolation ask_isolation(struct spawner *spawner)
         err == ERR_OK && poll(&(struct pollfd){pair[0], POLLIN, 0}, 1, REPLY_WAIT_MS) == 1 &&
         wire_receive(pair[0], packet, &message, NULL) == ERR_OK && message.kind == WIRE_ISOLATION;
     wire_close(&pair[0]);
-    spawner->is_old = !has_reply || message.spec_version < WIRE_SPEC_VERSION;
+    spawner->is_old = !has_reply || message.spec_version < WIRE_SPEC_CONTAINERS;
     return has_reply ? message.isolation : WIRE_ISOLATION_UNKNOWN;
 }
 

@@ -27,10 +27,6 @@
 
 #define STEP_FLAGS (O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
 
-enum {
-    MOUNTS_MAX = SHIM_WRITABLE_MAX + SHIM_VOLUMES_MAX
-};
-
 /* A detached mount, and its place below the working directory. */
 struct view_mount {
     struct bytes path;
@@ -126,13 +122,18 @@ static struct view_mount detach_mount(struct bytes path, int dir)
         path, open_tree(dir, "", OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH)};
 }
 
-/* Prepares the mounts of the writable directories and the volumes, and returns their number. */
-static size_t detach_mounts(const struct life_setting *setting, struct view_mount dest[MOUNTS_MAX])
+/* Prepares the mounts of the writable directories and the volumes, in an array that is never freed,
+ * and returns their number. */
+static size_t detach_mounts(const struct life_setting *setting, struct view_mount **ret_mounts)
 {
     const struct shim_spec *spec = &setting->spec;
+    size_t most = spec->volume_count;
+    for (struct bytes list = spec->writable, path; writable_next(&list, &path);) {
+        most++;
+    }
+    struct view_mount *dest = *ret_mounts = mem_alloc_array(most, sizeof(*dest));
     size_t count = 0;
-    for (struct bytes list = spec->writable, path;
-         count < SHIM_WRITABLE_MAX && writable_next(&list, &path);) {
+    for (struct bytes list = spec->writable, path; writable_next(&list, &path);) {
         dest[count++] = detach_mount(path, writable_open(setting->private_dir, path, false));
     }
     for (size_t i = 0; i < spec->volume_count; i++) {
@@ -152,8 +153,8 @@ static bool build_view(const struct life_setting *setting, struct wire_fds *ret_
     int tree =
         has_dir ? open_tree(setting->dir, "", OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH)
                 : -1;
-    struct view_mount mounts[MOUNTS_MAX];
-    const size_t mount_count = detach_mounts(setting, mounts);
+    struct view_mount *mounts = NULL;
+    const size_t mount_count = detach_mounts(setting, &mounts);
     if (unshare(CLONE_NEWNS) != 0 || mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0) {
         return false;
     }

@@ -162,7 +162,7 @@ enum err volumes_attach(struct life_setting *setting, uid_t owner, struct err_no
 
 void volumes_detach(struct life_setting *setting)
 {
-    for (size_t i = 0; i < SHIM_VOLUMES_MAX; i++) {
+    for (size_t i = 0; i < setting->spec.volume_count; i++) {
         volume_detach(&setting->volumes[i]);
     }
 }

@@ -69,11 +69,37 @@ static const struct wire_field FIELDS[] = {
 
 #define FIELDS_END (FIELDS + COUNT_OF(FIELDS))
 
+/* The limits of shims before WIRE_SPEC_LARGE. Those shims ignore further writable directories. */
+enum {
+    SMALL_VARIABLES = 512,
+    SMALL_SOCKETS = 8,
+    SMALL_VOLUMES = 8,
+    SMALL_WRITABLE = 16,
+    SMALL_MOUNTS = 32, /* of each of the two kinds */
+    SMALL_COMMAND_BYTES = 8192
+};
+
+static size_t count_terminators(struct bytes list, uint8_t terminator)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < list.len; i++) {
+        count += list.data[i] == terminator;
+    }
+    return count;
+}
+
 static uint8_t version_of_spec(const struct shim_spec *spec)
 {
+    if (spec->variable_count > SMALL_VARIABLES || spec->socket_count > SMALL_SOCKETS ||
+        spec->volume_count > SMALL_VOLUMES || spec->command.len > SMALL_COMMAND_BYTES ||
+        count_terminators(spec->writable, '\n') > SMALL_WRITABLE ||
+        count_terminators(spec->container.mounts, 0) > SMALL_MOUNTS ||
+        count_terminators(spec->container.tmpfs, 0) > SMALL_MOUNTS) {
+        return WIRE_SPEC_LARGE;
+    }
     return container_is_given(&spec->container) || spec->files > 0 || spec->parameters.len > 0 ||
                    spec->writable.len > 0 || spec->volume_count > 0
-               ? WIRE_SPEC_VERSION
+               ? WIRE_SPEC_CONTAINERS
                : WIRE_VERSION;
 }
 
@@ -126,7 +152,7 @@ static void read_wire_texts(struct reader *r, enum wire_kind kind, void *to)
 {
     for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
         if (field->kind == kind && field->size == 0 && reader_left(r) > 0) {
-            struct bytes text = read_blob(r, kind == WIRE_SPEC ? WIRE_SPEC_MAX : SHIM_COMMAND_MAX);
+            struct bytes text = read_blob(r, kind == WIRE_SPEC ? WIRE_SPEC_MAX : SHIM_PROBE_MAX);
             memcpy((char *)to + field->offset, &text, sizeof(text));
         }
     }
@@ -160,17 +186,20 @@ enum err wire_spec_decode(struct bytes bytes, struct shim_spec *ret_spec)
 {
     struct shim_spec spec = {0};
     struct reader r = reader_of(bytes);
-    if (read_u8(&r) > WIRE_SPEC_VERSION || read_u8(&r) != WIRE_SPEC) {
+    const uint8_t version = read_u8(&r);
+    if (version > WIRE_SPEC_VERSION || read_u8(&r) != WIRE_SPEC) {
         return ERR_UNSUPPORTED;
     }
     read_wire_numbers(&r, WIRE_SPEC, &spec);
-    if (spec.variable_count > SHIM_VARIABLES_MAX || spec.socket_count > SHIM_SOCKETS_MAX ||
-        spec.volume_count > SHIM_VOLUMES_MAX || spec.stop_signal <= 0 ||
+    /* A variable takes at least three bytes, and a volume four. */
+    if (spec.variable_count > reader_left(&r) / 3 || spec.socket_count > SHIM_SOCKETS_MAX ||
+        spec.volume_count > reader_left(&r) / 4 || spec.stop_signal <= 0 ||
         spec.stop_signal >= SIGRTMIN) {
         return ERR_BAD_INPUT;
     }
     struct shim_variable *variables = mem_alloc_array(spec.variable_count, sizeof(*variables));
     struct shim_socket *sockets = mem_alloc_array(spec.socket_count, sizeof(*sockets));
+    struct shim_volume *volumes = mem_alloc_array(spec.volume_count, sizeof(*volumes));
     for (size_t i = 0; i < spec.variable_count; i++) {
         variables[i].form = (enum shim_form)read_u8(&r);
         variables[i].name = read_blob(&r, NAME_MAX);
@@ -180,20 +209,22 @@ enum err wire_spec_decode(struct bytes bytes, struct shim_spec *ret_spec)
         sockets[i].name = read_blob(&r, NAME_MAX);
     }
     for (size_t i = 0; i < spec.volume_count; i++) {
-        spec.volumes[i].name = read_blob(&r, NAME_MAX);
-        spec.volumes[i].directory = read_blob(&r, NAME_MAX);
-        spec.volumes[i].target = read_blob(&r, PATH_MAX);
-        spec.volumes[i].variable = read_blob(&r, NAME_MAX);
+        volumes[i].name = read_blob(&r, NAME_MAX);
+        volumes[i].directory = read_blob(&r, NAME_MAX);
+        volumes[i].target = read_blob(&r, PATH_MAX);
+        volumes[i].variable = read_blob(&r, NAME_MAX);
     }
     read_wire_texts(&r, WIRE_SPEC, &spec);
-    if (!reader_ok(&r) || spec.command.len > SHIM_COMMAND_MAX || spec.user.len > SHIM_COMMAND_MAX ||
-        spec.dir.len > SHIM_COMMAND_MAX) {
+    if (!reader_ok(&r) || spec.command.len > SHIM_STRING_MAX || spec.user.len > NAME_MAX ||
+        spec.dir.len > PATH_MAX) {
         mem_free(variables);
         mem_free(sockets);
+        mem_free(volumes);
         return ERR_BAD_INPUT;
     }
     spec.variables = variables;
     spec.sockets = sockets;
+    spec.volumes = volumes;
     *ret_spec = spec;
     return ERR_OK;
 }

@@ -29,9 +29,12 @@
 enum {
     WIRE_VERSION = 1,
     /* version of a spec that has a container, volumes, `files` or `writable` */
-    WIRE_SPEC_VERSION = 2,
+    WIRE_SPEC_CONTAINERS = 2,
+    /* version of a spec that exceeds the fixed sizes of earlier shims (see wire.c) */
+    WIRE_SPEC_LARGE = 3,
+    WIRE_SPEC_VERSION = WIRE_SPEC_LARGE,
     WIRE_TAG_MAX = SHIM_NAME_MAX + 64,
-    WIRE_PACKET_MAX = SHIM_COMMAND_MAX + 1024,
+    WIRE_PACKET_MAX = SHIM_PROBE_MAX + 1024,
     WIRE_SPEC_MAX = 32 * 1024 * 1024
 };
 
@@ -166,8 +169,8 @@ void wire_tag(struct bytes name, const struct stat *spool, char dest[WIRE_TAG_MA
 /* Appends the encoded spec to `to`, omitting its name, its memo and the sockets' descriptors.
  * Returns ERR_FULL if it does not fit. */
 ERR_CHECKED enum err wire_spec_encode(const struct shim_spec *spec, struct buf *to);
-/* Decodes a spec. Its arrays of variables and sockets are allocated and never freed. Errors:
- * ERR_UNSUPPORTED if the spec requires a newer version, ERR_BAD_INPUT. */
+/* Decodes a spec. Its arrays are allocated and never freed. Errors: ERR_UNSUPPORTED
+ * if the spec requires a newer version, ERR_BAD_INPUT. */
 ERR_CHECKED enum err wire_spec_decode(struct bytes bytes, struct shim_spec *ret_spec);
 
 #endif

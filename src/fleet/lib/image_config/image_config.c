@@ -56,10 +56,9 @@ static size_t read_config_items(struct config_reader *r, const json_t *object, c
     if (!is_absent(value) && !json_is_array(value) && !json_is_object(value)) {
         reject_config(r, ERR_BAD_INPUT, key, "must be a list");
     }
-    struct bytes *items =
-        count <= IMAGE_LIST_MAX ? arena_alloc(r->arena, (count + 1) * sizeof(*items)) : NULL;
+    struct bytes *items = arena_alloc(r->arena, (count + 1) * sizeof(*items));
     if (items == NULL) {
-        reject_config(r, ERR_FULL, key, "has too many items: the limit is 512");
+        reject_config(r, ERR_FULL, key, "is too large");
         return 0;
     }
     *ret_items = ++items;

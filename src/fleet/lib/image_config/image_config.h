@@ -9,8 +9,10 @@
 #include "mem/mem.h"
 
 enum {
+    /* Limit (bytes): The configuration of an image, with its variables, labels and history. */
     IMAGE_CONFIG_BYTES_MAX = 4 * 1024 * 1024,
-    IMAGE_LIST_MAX = 512 /* maximum number of items in each list */
+    /* arena size that is enough for any configuration: a string of 4 bytes can take 32 */
+    IMAGE_CONFIG_ARENA_BYTES = 8 * IMAGE_CONFIG_BYTES_MAX
 };
 
 struct image_list {

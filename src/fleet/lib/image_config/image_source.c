@@ -58,7 +58,7 @@ enum err image_blobs_add(struct image_blobs *blobs, const json_t *digest, struct
     }
     if (blobs->count == MANIFEST_BLOBS_MAX) {
         return err_note_set(note, ERR_FULL, "the image has more than %d layers",
-                            MANIFEST_BLOBS_MAX - 1);
+                            MANIFEST_LAYERS_MAX);
     }
     return bytes_to_cstr(bytes_from(text, prefix.len), blobs->digests[blobs->count++],
                          IMAGE_DIGEST_MAX);

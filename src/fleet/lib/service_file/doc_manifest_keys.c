@@ -145,7 +145,7 @@ static enum err replace_window_key(struct bytes text, struct bytes key, struct b
     bool is_replaced = false;
     struct writer w = writer_of(to);
     const uint8_t *at = memmem(text.data, text.len, key.data, key.len);
-    arena_init(&tree, MANIFEST_ARENA_BYTES, RENAME_TREE_MAX);
+    arena_init(&tree, MANIFEST_CHUNK_BYTES, RENAME_TREE_MAX);
     for (int i = 0; i < RENAME_TRIES_MAX && at != NULL && !is_replaced && w.err == ERR_OK; i++) {
         const size_t offset = (size_t)(at - text.data);
         const struct bytes rest = bytes_from(text, offset + key.len);
@@ -167,7 +167,7 @@ bool doc_manifest_for_older_nodes(struct bytes file, struct buf *to)
     struct buf scratch;
     struct bytes text;
     struct err_note note = {{0}};
-    arena_init(&tree, MANIFEST_ARENA_BYTES, RENAME_TREE_MAX);
+    arena_init(&tree, MANIFEST_CHUNK_BYTES, RENAME_TREE_MAX);
     buf_init(&scratch, RENAME_TREE_MAX);
     const struct bytes key = spelling_of_scale_key(file, MANIFEST_WINDOW_KEY, &tree);
     const bool is_rewritten = key.len > 0 && doc_utf8(file, &scratch, &text, &note) == ERR_OK &&

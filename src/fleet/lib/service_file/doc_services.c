@@ -155,10 +155,12 @@ static enum err check_service_list(const struct doc *services, struct err_note *
     return ERR_OK;
 }
 
-/* Returns a service that `service` waits for and that is not in `is_ordered`, or the count. */
-static size_t first_awaited(const struct doc_services *file, size_t service, const bool *is_ordered)
+/* Returns the first service from index `from` on that `service` waits for and that is not in
+ * `is_ordered`, or the count. */
+static size_t first_awaited(const struct doc_services *file, size_t service, size_t from,
+                            const bool *is_ordered)
 {
-    size_t i = 0;
+    size_t i = from;
     while (i < file->count && (!file->at[service].after[i] || is_ordered[i])) {
         i++;
     }
@@ -172,11 +174,13 @@ static enum err check_no_cycle(const struct doc_services *file, const struct doc
 {
     bool is_ordered[DOC_SERVICES_MAX] = {false};
     char cycle[CYCLE_TEXT_MAX] = "";
+    size_t awaited[DOC_SERVICES_MAX] = {0}; /* the last result of first_awaited for each service */
     size_t left = file->count;
     for (size_t round = 0; round < file->count && (round == 0 || left < file->count); round++) {
         left = file->count;
         for (size_t i = 0; i < file->count; i++) {
-            is_ordered[i] = first_awaited(file, i, is_ordered) == file->count;
+            awaited[i] = first_awaited(file, i, awaited[i], is_ordered);
+            is_ordered[i] = awaited[i] == file->count;
             left = is_ordered[i] ? left : i;
         }
     }
@@ -184,14 +188,18 @@ static enum err check_no_cycle(const struct doc_services *file, const struct doc
         return ERR_OK;
     }
     for (size_t i = 0; i < file->count; i++) {
-        left = first_awaited(file, left, is_ordered);
+        left = awaited[left];
     }
     size_t at = left;
     do {
         const size_t len = strlen(cycle);
-        at = first_awaited(file, at, is_ordered);
-        (void)snprintf(cycle + len, sizeof(cycle) - len, " -> %.*s",
-                       BYTES_PRINT(file->at[at].manifest.name));
+        at = awaited[at];
+        const struct bytes name = file->at[at].manifest.name;
+        if (len + name.len + sizeof(" ->  -> ...") > sizeof(cycle)) {
+            (void)snprintf(cycle + len, sizeof(cycle) - len, " -> ...");
+            break;
+        }
+        (void)snprintf(cycle + len, sizeof(cycle) - len, " -> %.*s", BYTES_PRINT(name));
     } while (at != left);
     const struct doc *place = services->first;
     for (size_t i = 0; i < left; i++) {

@@ -8,7 +8,8 @@
 #include "service_file/doc_manifest.h"
 
 enum {
-    DOC_SERVICES_MAX = 128
+    /* Limit (count): The services in one service file or Compose project. */
+    DOC_SERVICES_MAX = 1024
 };
 
 struct doc_service {

@@ -10,8 +10,7 @@
 #include <string.h>
 
 enum {
-    DOTENV_NAME_MAX = 255,
-    DOTENV_VALUE_MAX = 32 * 1024
+    DOTENV_NAME_MAX = 255
 };
 
 struct dotenv {
@@ -174,8 +173,11 @@ static enum err read_assignment(struct dotenv *d)
     }
     const size_t sign = past_blanks(d, name.len);
     const bool has_colon = dotenv_peek(d, sign) == ':' && dotenv_peek(d, sign + 1) <= ' ';
-    if (name.len == 0 || name.len > DOTENV_NAME_MAX ||
-        (dotenv_peek(d, sign) != '=' && !has_colon)) {
+    if (name.len > DOTENV_NAME_MAX) {
+        return err_note_set(d->note, ERR_BAD_INPUT, "the name exceeds the limit of %d bytes",
+                            DOTENV_NAME_MAX);
+    }
+    if (name.len == 0 || (dotenv_peek(d, sign) != '=' && !has_colon)) {
         return err_note_set(d->note, ERR_BAD_INPUT,
                             "expected NAME=VALUE, where NAME has letters, digits and _ and does "
                             "not begin with a digit; start a comment with #");
@@ -184,7 +186,8 @@ static enum err read_assignment(struct dotenv *d)
     buf_clear(d->value.to);
     TRY(read_dotenv_value(d));
     if (d->value.err != ERR_OK) {
-        return err_note_set(d->note, ERR_BAD_INPUT, "the value exceeds the limit of 32 KiB");
+        return err_note_set(d->note, ERR_BAD_INPUT, "the value exceeds the limit of %d bytes",
+                            MANIFEST_VALUE_MAX);
     }
     const struct bytes value = buf_bytes(d->value.to);
     (void)json_object_setn_new(
@@ -198,7 +201,7 @@ enum err dotenv_read(struct bytes file, json_t *variables, struct err_note *note
     struct buf scratch;
     struct buf value;
     buf_init(&scratch, file.len * 2 + 1);
-    buf_init(&value, DOTENV_VALUE_MAX);
+    buf_init(&value, MANIFEST_VALUE_MAX);
     struct dotenv d = {.line = 1, .variables = variables, .value = writer_of(&value), .note = note};
     enum err err = doc_utf8(file, &scratch, &d.rest, note);
     while (err == ERR_OK && d.rest.len > 0) {

@@ -54,6 +54,8 @@ struct bytes api_fleet_element(struct bytes *path);
 #define API_FLEET_NO_SUCH_SERVICE "no such service or job"
 
 enum {
+    /* a DEPLOY command: the manifest and its pins */
+    API_FLEET_DEPLOY_BYTES_MAX = 3 * SHAPE_BYTES_MAX,
     API_FLEET_REJECTION_MAX = 2 * APPLY_REASON_MAX
 };
 

@@ -28,8 +28,9 @@
 #define FILES_PATIENCE CLK_S(10)
 
 enum {
-    DEPLOY_BYTES_MAX = 4 * SHAPE_BYTES_MAX,
-    ORDER_BYTES_MAX = MANIFEST_NAME_MAX + FLEET_TEXT_MAX + 32
+    /* the parsed form of a service file, in which each string takes a hundred bytes more */
+    SERVICE_TREE_MAX = 32 * 1024 * 1024,
+    ORDER_BYTES_MAX = MANIFEST_NAME_MAX + FLEET_ARGUMENTS_MAX + 32
 };
 
 /* State of one write to the fleet. Allocated by web_op_new. */
@@ -98,10 +99,33 @@ static bool is_newest_listed(const struct fleet_deploy *self, struct table_txn *
     struct fleet_row row;
     struct manifest before;
     const char *reason = NULL;
-    return fleet_get(txn, FLEET_RELEASE, self->manifest.name, self->newest, &row) == ERR_OK &&
-           manifest_load(row.release.manifest, self->look.ask.http->arena, &before, &reason) ==
-               ERR_OK &&
-           is_listed(&before);
+    struct arena arena;
+    manifest_arena_init(&arena);
+    const bool listed =
+        fleet_get(txn, FLEET_RELEASE, self->manifest.name, self->newest, &row) == ERR_OK &&
+        manifest_load(row.release.manifest, &arena, &before, &reason) == ERR_OK &&
+        is_listed(&before);
+    arena_done(&arena);
+    return listed;
+}
+
+/* Sets the manifest, as a row and as a struct. Only those stay in the request's arena, which is too
+ * small for the tree of a large file. */
+static enum err parse_service_file(struct fleet_deploy *self, struct err_note *note)
+{
+    struct http_request *http = self->look.ask.http;
+    struct bytes row = {NULL, 0};
+    struct arena tree;
+    const char *reason = NULL;
+    arena_init(&tree, MANIFEST_CHUNK_BYTES, SERVICE_TREE_MAX);
+    enum err err = doc_manifest(http->body, &tree, &row, &self->manifest, note);
+    err = err == ERR_OK ? zoneinfo_resolve(&self->manifest, &row, &tree, note) : err;
+    self->release.manifest = bytes_of(err == ERR_OK ? arena_dup(http->arena, row) : NULL, row.len);
+    arena_done(&tree);
+    TRY(err);
+    return self->release.manifest.data != NULL
+               ? manifest_load(self->release.manifest, http->arena, &self->manifest, &reason)
+               : ERR_FULL;
 }
 
 static enum err read_service_file(struct api_look *look, struct table_txn *txn)
@@ -109,9 +133,7 @@ static enum err read_service_file(struct api_look *look, struct table_txn *txn)
     struct fleet_deploy *self = CONTAINER_OF(look, struct fleet_deploy, look);
     struct http_request *http = look->ask.http;
     struct fleet_row row;
-    TRY(doc_manifest(http->body, http->arena, &self->release.manifest, &self->manifest,
-                     &look->note));
-    TRY(zoneinfo_resolve(&self->manifest, &self->release.manifest, http->arena, &look->note));
+    TRY(parse_service_file(self, &look->note));
     const struct manifest *m = &self->manifest;
     TRY(check_service_query("scale.on.query", m->scale.on.query, http->arena, &look->note));
     TRY(check_service_query("rollout.fail.query", m->rollout.fail.query, http->arena, &look->note));
@@ -184,8 +206,14 @@ static void propose_release(struct api_look *look)
         web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED, WEB_NOT_YET);
         return;
     }
+    const uint32_t level = node_level(ask->frontend->web->node);
     char key[MANIFEST_KEY_MAX];
-    if (manifest_newer_key(self->release.manifest, node_level(ask->frontend->web->node), key)) {
+    if (fleet_deploy_kind(self->release.manifest) == FLEET_CMD_DEPLOY_FOURTH &&
+        shape_check_level(&MANIFEST_SHAPE, self->release.manifest, level, &look->note) != ERR_OK) {
+        web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED, "%s", look->note.text);
+        return;
+    }
+    if (manifest_newer_key(self->release.manifest, level, key)) {
         web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED, "\"%s\": " WEB_NOT_YET, key);
         return;
     }
@@ -204,7 +232,7 @@ static void propose_release(struct api_look *look)
     struct fleet_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
     if (write != NULL) {
         struct buf body;
-        buf_init(&body, DEPLOY_BYTES_MAX);
+        buf_init(&body, API_FLEET_DEPLOY_BYTES_MAX);
         write->write.done = answer_fleet_write;
         write->write.refused = api_fleet_reject;
         write->name = self->manifest.name;
@@ -274,6 +302,12 @@ static void propose_fleet_order(const struct web_ask *ask, const struct fleet_or
         web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED, WEB_NOT_YET);
         return;
     }
+    const uint16_t kind = has_arguments ? fleet_run_kind(order->arguments) : FLEET_CMD_ORDER;
+    if (kind == FLEET_CMD_RUN_LARGE && node_level(ask->frontend->web->node) < LEVEL_FOURTH) {
+        web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED,
+                   "arguments of more than %d bytes: " WEB_NOT_YET, FLEET_TEXT_MAX);
+        return;
+    }
     struct fleet_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
     if (write != NULL) {
         struct buf body;
@@ -285,8 +319,7 @@ static void propose_fleet_order(const struct web_ask *ask, const struct fleet_or
         enum err err = has_arguments
                            ? fleet_run_encode(order->name, order->arguments, &body)
                            : fleet_order_encode(order->verb, order->name, order->number, &body);
-        web_write_start(&write->write, err, has_arguments ? FLEET_CMD_RUN : FLEET_CMD_ORDER,
-                        buf_bytes(&body));
+        web_write_start(&write->write, err, kind, buf_bytes(&body));
         buf_done(&body);
     }
 }
@@ -407,12 +440,12 @@ static enum err parse_run_arguments(const json_t *args, struct buf *to, struct e
     if (!is_text) {
         return err_note_set(note, ERR_BAD_INPUT, "\"args\" must be a list of strings without NUL");
     }
-    return w.err == ERR_OK && json_array_size(args) <= FLEET_ARGUMENTS_MAX
+    return w.err == ERR_OK
                ? ERR_OK
                : err_note_set(note, ERR_BAD_INPUT,
-                              "a run can have at most %d arguments with %d bytes in total: pass "
+                              "the arguments exceed the limit of %d bytes in total: pass "
                               "larger input through the key/value store or a queue",
-                              FLEET_ARGUMENTS_MAX, FLEET_TEXT_MAX);
+                              FLEET_ARGUMENTS_MAX);
 }
 
 /* The order's arguments are stored in `arguments`. */
@@ -464,7 +497,7 @@ void api_fleet_order(const struct web_ask *ask, struct bytes name, struct bytes 
     struct err_note note = {{0}};
     struct fleet_order order = {.name = name, .made = found->made};
     struct buf arguments;
-    buf_init(&arguments, FLEET_TEXT_MAX);
+    buf_init(&arguments, FLEET_ARGUMENTS_MAX);
     enum err err = parse_fleet_order(found, ask->http->body, &arguments, &order, &note);
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, "%s", note.text);

@@ -9,7 +9,7 @@
 /* clang-format off */
 /* The beginning of a reason as the state machine produces it, and the text that replaces it. */
 static const char *const MESSAGES[][2] = {
-    {"too many releases wait for the leader: try again", "too many releases are waiting to be processed: try again"},
+    {"too many releases wait for the leader: try again", "the service has reached its limit of 64 waiting and retained releases: try again"},
     {"a cluster runs at most 4096 services and jobs", "the cluster has reached its limit of 4096 services and jobs"},
     {"this very release has been rolled back: change it, or say --force", "an identical release was rolled back: change the service, or deploy with --force"},
     {"the service has been changed meanwhile", "the service was changed concurrently: try again"},
@@ -18,7 +18,7 @@ static const char *const MESSAGES[][2] = {
     {"there is no earlier release that was stable", "there is no earlier stable release to roll back to"},
     {"that release has not proved itself: deploy it again", "cannot roll back to a release that never became stable: deploy it again instead"},
     {"that release is the one that runs", "that release is already running"},
-    {"too many runs of this job wait: try again later", "too many runs of this job are queued: try again later"},
+    {"too many runs of this job wait: try again later", "the job has reached its limit of 64 queued and retained runs: try again later"},
     {"it is being removed: deploy it again", "the service is being removed: deploy it again"},
     {"this is a job, which is run", "a job cannot be scaled or restarted: use flotilla job run"},
     {"this is a service, no job", "this is a service, not a job"},
@@ -28,7 +28,7 @@ static const char *const MESSAGES[][2] = {
     {"no service has been deployed since this node is there", "cannot drain the node, because no service has been deployed since it joined"},
     {"somebody else has set this secret meanwhile", "the secret was changed concurrently: try again"},
     {"a cluster has at most 4096 secrets: remove some", "the cluster has reached its limit of 4096 secrets: remove unused secrets"},
-    {"releases name too many versions of this secret: use another path", "retained releases use too many versions of this secret: use another path"},
+    {"releases name too many versions of this secret: use another path", "retained releases use 128 versions of this secret, which is the limit: use another path"},
     {"there is no such secret", "no such secret"},
     {"a release that is kept names this secret; it goes with its service, or after 20 newer ones", "the secret is used by a retained release (the last 20 are retained) of this service"},
 };

@@ -380,7 +380,7 @@ static enum err show_listed_service(void *context, const struct fleet_row *row)
 static void begin_showing(struct fleet_showing *s, const struct api_fleet_page *page)
 {
     *s = (struct fleet_showing){.page = *page};
-    arena_init(&s->arena, MANIFEST_ARENA_BYTES, (size_t)2 * MANIFEST_ARENA_BYTES);
+    manifest_arena_init(&s->arena);
 }
 
 enum err api_fleet_show_services(const struct api_fleet_page *page)

@@ -6,13 +6,13 @@
  *   DELETE /v1/fleet/secrets/PATH */
 #include "clk/clk_now.h"
 #include "fleet_api/api_fleet.h"
+#include "level/level.h"
 #include "log/log.h"
 #include "secret_manager/secret_manager.h"
 #include "text/text.h"
 
 enum {
-    SECRET_TRIES = 8, /* attempts per write, if concurrent writes conflict with it */
-    FOLLOW_COMMAND_MAX = 1024 * 1024
+    SECRET_TRIES = 8 /* attempts per write, if concurrent writes conflict with it */
 };
 
 static struct secret_manager *secrets_of(const struct web_ask *ask)
@@ -210,7 +210,9 @@ static enum err seal_secret(struct secret_setting *set)
     enum err err = secret_manager_put_encode(secrets_of(&set->ask), set->txn, set->ask.rest,
                                              set->ask.http->body, &command, &set->version);
     command.len = err == ERR_OK ? command.len : 0;
-    const enum err proposed = propose_for_secret(set, SECRET_STORE_CMD_PUT, &command);
+    const bool is_large = set->ask.http->body.len > SECRET_STORE_SMALL_MAX;
+    const enum err proposed = propose_for_secret(
+        set, is_large ? SECRET_STORE_CMD_PUT_LARGE : SECRET_STORE_CMD_PUT, &command);
     TRY(err);
     TRY(proposed);
     begin_secret_answer(set);
@@ -227,7 +229,7 @@ static enum err deploy_follower(void *context, const struct fleet_row *row)
         return ERR_OK;
     }
     set->is_past = false;
-    buf_init(&command, FOLLOW_COMMAND_MAX);
+    buf_init(&command, API_FLEET_DEPLOY_BYTES_MAX);
     enum err err = bytes_to_cstr(row->name, set->service, sizeof(set->service));
     err = err == ERR_OK ? secret_manager_follow_encode(set->txn, row->name, set->ask.rest, &command,
                                                        &kind, &note)
@@ -276,7 +278,13 @@ static void set_secret(const struct web_ask *ask)
     const size_t size = ask->http->body.len;
     if (size == 0 || size > SECRET_STORE_VALUE_MAX) {
         web_refuse(ask->frontend, ask->http, size == 0 ? ERR_BAD_INPUT : ERR_TOO_LARGE,
-                   "a secret must not be empty or larger than 64 KiB");
+                   "a secret must have 1 to %d bytes, but this value has %zu",
+                   SECRET_STORE_VALUE_MAX, size);
+        return;
+    }
+    if (size > SECRET_STORE_SMALL_MAX && node_level(ask->frontend->web->node) < LEVEL_FOURTH) {
+        web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED,
+                   "a secret of more than %d bytes: " WEB_NOT_YET, SECRET_STORE_SMALL_MAX);
         return;
     }
     /* The write is accepted even if disks are nearly full, because the release that frees space may

@@ -11,10 +11,6 @@
 #include "text/text.h"
 #include "volume/volume.h"
 
-enum {
-    USERS_MAX = FLEET_SERVICES_MAX * MANIFEST_VOLUMES_MAX * FLEET_BACKLOG_MAX
-};
-
 struct volumes_showing {
     const struct api_fleet_page *page;
     struct buf
@@ -92,7 +88,7 @@ static enum err show_volume(void *context, const struct fleet_row *row)
 enum err api_fleet_show_volumes(const struct api_fleet_page *page)
 {
     struct volumes_showing all = {.page = page};
-    buf_init(&all.users, USERS_MAX * sizeof(struct fleet_volume_user));
+    buf_init(&all.users, SIZE_MAX);
     json_out_field_array(page->out, "volumes");
     enum err err = fleet_each_volume_user(page->txn, note_user, &all);
     if (err == ERR_OK) {

@@ -13,8 +13,7 @@
 
 enum {
     /* Maximum bytes of queued service names; beyond this, all rows are re-read. */
-    DUE_MAX = 16 * 1024,
-    MANIFEST_CHUNK_BYTES = 4096
+    DUE_MAX = 16 * 1024
 };
 
 /* The state on one edge thread. */
@@ -49,7 +48,7 @@ static bool read_release_settings(struct table_txn *txn, struct bytes name, uint
     if (fleet_get(txn, FLEET_RELEASE, name, number, &row) != ERR_OK) {
         return false;
     }
-    arena_init(&arena, MANIFEST_CHUNK_BYTES, (size_t)2 * MANIFEST_ARENA_BYTES);
+    manifest_arena_init(&arena);
     const bool is_loaded = manifest_load(row.release.manifest, &arena, &m, &reason) == ERR_OK;
     if (is_loaded) {
         *ret_timeouts = (struct gateway_timeouts){m.gateway.timeout, m.gateway.try_timeout,

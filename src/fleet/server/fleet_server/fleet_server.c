@@ -70,7 +70,7 @@ static enum err plan_fleet_labels(const char *labels, char dest[SUPERVISOR_LABEL
     }
     if (w.err != ERR_OK) {
         return PLANNER_REJECT(p, "--labels: the labels exceed the limit of %d bytes",
-                              SUPERVISOR_LABELS_MAX - 2);
+                              SUPERVISOR_LABELS_TEXT_MAX);
     }
     dest[all.len] = '\0';
     return ERR_OK;

@@ -16,7 +16,7 @@
 
 enum {
     SECRET_BOX_ID_BYTES = 8,
-    SECRET_BOX_VALUE_MAX = 64 * 1024,
+    SECRET_BOX_VALUE_MAX = 1024 * 1024,
     SECRET_BOX_OVERHEAD = 256, /* boxes have at most this many bytes more than two values */
     SECRET_BOX_KEYS_MAX = 3 * SECRET_RING_MAX
 };

@@ -213,6 +213,16 @@ static void ports_come_from_ports_expose_and_the_other_services(void **state)
     SAYS("\"1000-2000\" is not imported in full");
 }
 
+static void a_number_that_is_lowered_is_reported(void **state)
+{
+    (void)state;
+    import("'a': {'image': 'x', 'restart': 'on-failure:500', 'healthcheck': {'test': ['CMD', 'x'], "
+           "'retries': 2000, 'interval': '100s'}}");
+    SAYS("restart: on-failure is lowered from 500 to the limit of 100");
+    SAYS("healthcheck.retries is lowered from 2000 to the limit of 1000");
+    SAYS("is lowered from 100000000 to the limit of 86400000");
+}
+
 static void a_service_that_others_wait_to_complete_becomes_a_job(void **state)
 {
     (void)state;
@@ -343,6 +353,7 @@ int main(void)
         cmocka_unit_test(any_text_survives_the_service_file),
         cmocka_unit_test(passwords_and_secrets_are_named),
         cmocka_unit_test(ports_come_from_ports_expose_and_the_other_services),
+        cmocka_unit_test(a_number_that_is_lowered_is_reported),
         cmocka_unit_test(a_service_that_others_wait_to_complete_becomes_a_job),
         cmocka_unit_test(data_becomes_volumes_and_project_files_become_mounts),
         cmocka_unit_test(source_code_is_never_taken_for_data_and_mount_points_are_named),

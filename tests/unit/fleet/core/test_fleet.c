@@ -1,9 +1,12 @@
 /* Tests of core/fleet and core/manifest: who may change which row, and what a file must say. */
 #include "fleet/fleet.h"
 
+#include "level/level.h"
 #include "traffic/traffic_show.h"
 #include "traffic/traffic_table.h"
 #include "world.h"
+
+#include <stdio.h>
 
 #define OK(call) assert_int_equal((call), ERR_OK)
 #define SHOP     BYTES_LITERAL("shop")
@@ -282,6 +285,61 @@ static void the_gateways_configuration_leaves_that_route_alone(void **state)
     assert_routed(w, "/a");
 }
 
+/* Tests the limit FLEET_SERVICES_MAX. */
+static void the_number_of_services_is_limited(void **state)
+{
+    struct world *w = *state;
+    for (unsigned i = 0; i <= FLEET_SERVICES_MAX; i++) {
+        char row[] = NAMED;
+        char name[8];
+        (void)snprintf(name, sizeof(name), "%04u", i);
+        memcpy(row + 3, name, 4);
+        assert_int_equal(deploy_as(w, bytes_of(row, PLAIN.len), 1, false),
+                         i < FLEET_SERVICES_MAX ? ERR_OK : ERR_FULL);
+    }
+}
+
+/* Tests the limit FLEET_BACKLOG_MAX. */
+static void the_stored_runs_of_a_job_are_limited(void **state)
+{
+    struct world *w = *state;
+    OK(deploy_as(w, BYTES_LITERAL(NAMED "\27\0\0"), 1, false));
+    for (unsigned i = 0; i <= FLEET_BACKLOG_MAX; i++) {
+        assert_int_equal(order(w, FLEET_RUN_JOB, 0), i < FLEET_BACKLOG_MAX ? ERR_OK : ERR_FULL);
+    }
+}
+
+/* The results are those of the released nodes. */
+static void released_commands_keep_their_limits(void **state)
+{
+    static const struct {
+        size_t size;
+        const char *reason;
+    } runs[] = {{8193, MANIFEST_UNSOUND}, {SHAPE_WAS_BYTES_MAX, "malformed"}};
+    struct world *w = *state;
+    const uint8_t hash[FLEET_HASH_BYTES] = {1};
+    uint8_t *row = memset(mem_alloc(UINT16_MAX), 'x', UINT16_MAX);
+    bytes_copy(row, PLAIN);
+    for (size_t i = 0; i < COUNT_OF(runs); i++) {
+        put_u16(row + PLAIN.len - 3, (uint16_t)runs[i].size);
+        const struct fleet_release release = {.hash = {hash, sizeof(hash)},
+                                              .manifest = {row, PLAIN.len - 1 + runs[i].size}};
+        OK(fleet_deploy_encode(&release, false, &w->body));
+        assert_int_equal(world_run(w, FLEET_CMD_DEPLOY_THIRD), ERR_BAD_INPUT);
+        assert_non_null(strstr(w->result.result.reason, runs[i].reason));
+        OK(fleet_deploy_encode(&release, false, &w->body));
+        OK(world_run(w, fleet_deploy_kind(release.manifest)));
+    }
+    const struct bytes key = BYTES_LITERAL("rshop\0\0\0\0\1");
+    struct bytes value;
+    OK(table_get(&w->txn, TABLE_FLEET, key, &value));
+    assert_int_equal(fleet_again_level(key, value), LEVEL_FOURTH);
+    memset(row, 0, FLEET_TEXT_MAX + 1);
+    OK(fleet_run_encode(SHOP, bytes_of(row, FLEET_TEXT_MAX + 1), &w->body));
+    assert_int_equal(world_run(w, FLEET_CMD_RUN), ERR_BAD_INPUT);
+    mem_free(row);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -295,6 +353,9 @@ int main(void)
         WORLD_TEST(fields_that_contradict_each_other_are_refused),
         WORLD_TEST(the_route_is_that_of_the_release_that_has_all_requests),
         WORLD_TEST(the_gateways_configuration_leaves_that_route_alone),
+        WORLD_TEST(the_number_of_services_is_limited),
+        WORLD_TEST(the_stored_runs_of_a_job_are_limited),
+        WORLD_TEST(released_commands_keep_their_limits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

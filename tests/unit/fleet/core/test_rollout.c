@@ -58,7 +58,7 @@ static int set_up(void **state)
     s.w->time_ms = BEGIN_MS;
     s.advice.verdict = ROLLOUT_PASS;
     buf_init(&s.reports, MIB);
-    arena_init(&s.arena, MANIFEST_ARENA_BYTES, MANIFEST_ARENA_BYTES);
+    manifest_arena_init(&s.arena);
     for (uint32_t i = 0; i < NODES; i++) {
         s.members[i] = (struct rollout_member){.id = i + 1, .name = bytes_of_str(names[i])};
         offer(i + 1, 1024, i == 0 ? "zone=a,disk=ssd" : "zone=b");

@@ -3,6 +3,7 @@
 
 #include "fleet/fleet.h"
 #include "manifest_text.h"
+#include "text/text.h"
 #include "world.h"
 
 #define OK(call) assert_int_equal((call), ERR_OK)
@@ -113,6 +114,44 @@ static void a_release_that_follows_overtakes_nobody_and_starts_nothing(void **st
     assert_true(row.service.stopped && row.service.last_release == 2);
 }
 
+/* Tests the limit SECRET_STORE_PATHS_MAX. */
+static void the_number_of_secrets_is_limited(void **state)
+{
+    struct world *w = *state;
+    for (uint32_t i = 1; i < SECRET_STORE_PATHS_MAX; i++) {
+        char digits[TEXT_U64_MAX];
+        struct writer body = apply_body_begin(&w->body);
+        secret_store_pin_write(&body, (struct secret_store_name){text_u64(i, digits), 1});
+        write_raw(&body, BYTES_LITERAL("\0\0\0")); /* a restored row is not counted first */
+        OK(world_run(w, SECRET_STORE_CMD_AGAIN));
+    }
+    OK(put(w, DB, 1, "last"));
+    assert_int_equal(put(w, SHOP, 1, "one more"), ERR_FULL);
+}
+
+static void only_the_new_commands_take_a_large_secret(void **state)
+{
+    struct world *w = *state;
+    uint8_t *boxes = mem_alloc(SECRET_STORE_VALUE_MAX);
+    boxes[0] = 1;
+    const struct secret_store sealed = {.name = {DB, 1}, {boxes, SECRET_STORE_VALUE_MAX}};
+    const struct bytes key = BYTES_LITERAL("shop/db\0\0\0\0\1");
+    struct bytes row;
+    OK(secret_store_put_encode(&sealed, &w->body));
+    assert_int_equal(world_run(w, SECRET_STORE_CMD_PUT), ERR_BAD_INPUT);
+    OK(secret_store_put_encode(&sealed, &w->body));
+    OK(world_run(w, SECRET_STORE_CMD_PUT_LARGE));
+    OK(secret_store_anew_encode(&sealed, sealed.boxes, &w->body));
+    assert_int_equal(world_run(w, SECRET_STORE_CMD_ANEW), ERR_BAD_INPUT);
+    OK(secret_store_anew_encode(&sealed, sealed.boxes, &w->body));
+    OK(world_run(w, SECRET_STORE_CMD_ANEW_LARGE));
+    OK(table_get(&w->txn, TABLE_SEALED, key, &row));
+    assert_int_equal(secret_store_again_kind(key, row), SECRET_STORE_CMD_AGAIN_LARGE);
+    OK(secret_store_again_encode(key, row, &w->body));
+    OK(world_run(w, SECRET_STORE_CMD_AGAIN_LARGE));
+    mem_free(boxes);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -120,6 +159,8 @@ int main(void)
         WORLD_TEST(the_newest_versions_are_kept_and_those_that_a_release_names),
         WORLD_TEST(a_value_that_has_been_replaced_is_not_sealed_anew),
         WORLD_TEST(a_release_that_follows_overtakes_nobody_and_starts_nothing),
+        WORLD_TEST(the_number_of_secrets_is_limited),
+        WORLD_TEST(only_the_new_commands_take_a_large_secret),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,6 +6,7 @@
 
 #include "file/file.h"
 #include "loop_test.h"
+#include "map/map.h"
 #include "mem/mem.h"
 #include "shim/lines.h"
 #include "shim/spawner.h"
@@ -821,6 +822,64 @@ static void secrets_are_masked_however_they_are_read_and_split(void **state)
     mem_free(line);
 }
 
+/* Tests the limit SHIM_LINE_MAX. */
+static void only_a_line_above_the_limit_is_split(void **state)
+{
+    (void)state;
+    char *line = memset(mem_alloc(SHIM_LINE_MAX + 1), '.', SHIM_LINE_MAX + 1);
+    assert_string_equal(lines_of(bytes_of(line, SHIM_LINE_MAX), 4093) + SHIM_LINE_MAX, "\n");
+    assert_string_equal(lines_of(bytes_of(line, SHIM_LINE_MAX + 1), 4093) + SHIM_LINE_MAX, "\n.\n");
+    mem_free(line);
+}
+
+/* Compares the mask with a plain search, for secrets that are prefixes and parts of each other. */
+static void similar_secrets_are_all_found(void **state)
+{
+    (void)state;
+    uint64_t draws = 0;
+    for (int round = 0; round < 2000; round++) {
+        char texts[8][24];
+        struct shim_variable secrets[7];
+        for (size_t i = 0; i < sizeof(texts); i++) {
+            texts[i / 24][i % 24] = (char)('a' + hash_u64(++draws) % 2);
+        }
+        for (size_t i = 0; i < COUNT_OF(secrets); i++) {
+            secrets[i] = (struct shim_variable){
+                {0}, bytes_of(texts[i], 3 + hash_u64(++draws) % 6), SHIM_SECRET};
+        }
+        const struct bytes line = bytes_of(texts[7], 24);
+        bool expected[24] = {false};
+        for (size_t at = 0; at < line.len * COUNT_OF(secrets); at++) {
+            const struct bytes secret = secrets[at / line.len].value;
+            if (bytes_has_prefix(bytes_from(line, at % line.len), secret)) {
+                memset(expected + at % line.len, true, secret.len);
+            }
+        }
+        struct mask mask;
+        mask_init(&mask, secrets, COUNT_OF(secrets));
+        bool *flags = mask_find(&mask, line);
+        assert_memory_equal(flags != NULL ? flags : (bool[24]){false}, expected, sizeof(expected));
+        mem_free(flags);
+        mask_done(&mask);
+    }
+}
+
+/* A spawner of feature version 3 accepts specs up to version 2, and has fixed arrays. */
+static void a_spec_that_an_older_shim_would_cut_off_has_a_newer_version(void **state)
+{
+    (void)state;
+    static const char SEVENTEEN[] = "a\nb\nc\nd\ne\nf\ng\nh\ni\nj\nk\nl\nm\nn\no\np\nq\n";
+    struct buf encoded;
+    buf_init(&encoded, WIRE_SPEC_MAX);
+    for (size_t count = 16; count <= 17; count++) {
+        buf_clear(&encoded);
+        const struct shim_spec spec = {.writable = bytes_of(SEVENTEEN, 2 * count)};
+        assert_int_equal(wire_spec_encode(&spec, &encoded), ERR_OK);
+        assert_int_equal(encoded.data[0], count == 16 ? 2 : 3);
+    }
+    buf_done(&encoded);
+}
+
 static void secrets_are_masked_in_json_and_percent_encoding(void **state)
 {
     (void)state;
@@ -905,7 +964,7 @@ static void messages_of_other_versions_are_understood(void **state)
     assert_true(message.status.status.pid == 6 && message.status.status.starts == 0);
     assert_int_equal(wire_receive(pair[1], packet, &message, NULL), ERR_OK);
     assert_true(message.probe.serial == 9 && bytes_eq_str(message.probe.text, "ok"));
-    assert_int_equal(wire_spec_decode(BYTES_LITERAL("\3\3\0"), &spec), ERR_UNSUPPORTED);
+    assert_int_equal(wire_spec_decode(BYTES_LITERAL("\4\3\0"), &spec), ERR_UNSUPPORTED);
     wire_close(&pair[0]);
     wire_close(&pair[1]);
 }
@@ -1049,6 +1108,9 @@ int main(int argc, char **argv)
         CASE(delays_double_and_a_long_run_resets_them),
         CASE(secrets_are_masked_however_they_are_read_and_split),
         CASE(secrets_are_masked_in_json_and_percent_encoding),
+        CASE(only_a_line_above_the_limit_is_split),
+        CASE(similar_secrets_are_all_found),
+        CASE(a_spec_that_an_older_shim_would_cut_off_has_a_newer_version),
         CASE(a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks),
         CASE(messages_of_other_versions_are_understood),
         CASE(version_2_has_limits_and_usage_beside_the_leaf),

@@ -127,6 +127,7 @@ static enum err parse_manifest(int version, const char *layer, size_t count,
     return err;
 }
 
+/* Tests the limit MANIFEST_LAYERS_MAX. */
 static void a_manifest_lists_only_digests_within_the_limit(void **state)
 {
     static struct image_blobs blobs;

@@ -1,0 +1,113 @@
+#!/usr/bin/env python3
+"""The higher limits of deployments during an upgrade from 472fc8fa. fleet_limits_upgrade_test.py PROGRAM.
+
+The cases are the stages of one upgrade, so each depends on those before it.
+"""
+
+import json
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import released  # noqa: E402
+import rig  # noqa: E402
+from fleet_rig import AT_ONCE, Fleet, has_ended  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+OWNER = 1  # the server's user
+MANY = {"env": {f"V{n}": "x" for n in range(400)}}
+WRITABLE = {"dir": ".", "writable": [f"w{n}" for n in range(17)], "run": "touch w16/file"}
+LARGE_SECRET = "x" * (64 * 1024 + 1)
+
+
+def flotilla(*words: object, code: int = 0, stdin: str = "") -> str:
+    done = subprocess.run([new, *map(str, words)], input=stdin, text=True, timeout=120, capture_output=True,
+                          env={**os.environ, "FLOTILLA_ADDR": f"{node.host}:{node.http}"})
+    check(done.returncode == code, f"{str(words)[:200]}: {done.stdout} {done.stderr}")
+    return done.stdout + done.stderr
+
+
+def service(name: str, **keys: object) -> pathlib.Path:
+    directory = fleet.root / name
+    directory.mkdir(exist_ok=True)
+    (directory / "flotilla.yaml").write_text(json.dumps({"name": name, "run": 'echo "$#"', **keys}))
+    return directory
+
+
+def kept_instance() -> dict[str, object]:
+    (instance,) = rig.ask(node.http, "GET", "/v1/fleet/services/kept").json()["instances"]
+    return {key: instance[key] for key in ("pid", "address", "state")}
+
+
+def server_pid() -> int:
+    return int((node.directory / "flotilla.pid").read_text())
+
+
+def stop_server() -> None:
+    pid = server_pid()
+    os.kill(pid, signal.SIGKILL)
+    wait_until("the server ends", lambda: has_ended(pid))
+
+
+def an_instance_of_the_old_shim_keeps_running() -> None:
+    flotilla("secret", "set", "word", stdin="hushed")
+    flotilla("deploy", service("kept", run="exec sleep 999", ports=["admin"], health={"ready": {"run": "true"}}, rollout=AT_ONCE))
+    flotilla("deploy", service("task", job={}, env={"A": "secret:word"}, files={"B": "secret:word#1"}, run='echo "$# ${#A} $(wc -c <"$B")"'))
+    before = kept_instance()
+    flotilla("upgrade", "--data", node.directory)
+    check("| 0 6 6" in flotilla("job", "run", "task") and kept_instance() == before, kept_instance())
+
+
+def larger_values_wait_for_the_feature_version() -> None:
+    for keys in (MANY, WRITABLE, {"env": {"V": "x" * 40000}}, {"env": {"A": "x" * 32000, "B": "x" * 32000}}):
+        error = flotilla("deploy", service("large", job={}, **keys), code=1)
+        check("requires feature version 4" in error, error)
+    check("feature version" in flotilla("secret", "set", "large", stdin=LARGE_SECRET, code=1), "a large secret is accepted")
+    check("feature version" in flotilla("job", "run", "task", "--", "x" * 4096, code=1), "long arguments are accepted")
+
+
+def the_old_spawner_runs_what_it_can_and_refuses_the_rest() -> None:
+    wait_until("the node has reported its version", lambda: rig.ask(node.http, "GET", "/v1/flotilla/status").json()["level"]["known"] >= 4)
+    flotilla("members", "level", "--raise")
+    flotilla("secret", "set", "large", stdin=LARGE_SECRET)
+    flotilla("job", "run", "task", "--", "x" * 4096)
+    flotilla("job", "run", service("large", job={}, **MANY))
+    error = flotilla("job", "run", service("large", job={}, **WRITABLE), code=1)
+    check("restart the server once" in error, error)
+
+
+def a_restart_replaces_the_spawner() -> None:
+    stop_server()
+    node.program = new
+    node.start()
+    fleet.wait_leader()
+    flotilla("job", "run", "large")
+
+
+if __name__ == "__main__":
+    old = released.program(released.THIRD)
+    if old is None or os.geteuid() != 0:
+        sys.exit(rig.skip_all("needs root and the released version"))
+    fleet = Fleet(old, 1, lambda number: {"secret_file": fleet.root / "secret"})
+    fleet.start_at_once = False
+    with fleet:
+        node, new = fleet.nodes[0], shutil.copy(sys.argv[1], fleet.root / "flotilla")  # where the server's user can execute it
+        fleet.root.chmod(0o755)
+        node.directory.mkdir(0o700)
+        flotilla("secret", "new", fleet.root / "secret")
+        for path in (node.directory, fleet.root / "secret"):
+            os.chown(path, OWNER, OWNER)
+        # A server that is tied to its parent, as those of the rig are, cannot be upgraded in place.
+        with open(node.log_path, "ab") as log, subprocess.Popen(node.arguments(), stdin=subprocess.DEVNULL, stdout=log, stderr=log):
+            try:
+                wait_until("the server runs", lambda: (node.directory / "upgrade.sock").exists())
+                code = rig.run_cases([an_instance_of_the_old_shim_keeps_running, larger_values_wait_for_the_feature_version,
+                                      the_old_spawner_runs_what_it_can_and_refuses_the_rest, a_restart_replaces_the_spawner])
+            finally:
+                if not node.runs():
+                    stop_server()
+    sys.exit(code)
