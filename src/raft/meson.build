@@ -5,6 +5,7 @@ modules = [
   'core/level',
   'core/machine',
   'core/raft',
+  'core/request_table',
   'core/setting',
   'core/table',
   'core/terms',

@@ -21,6 +21,7 @@ sim_sources = files(
   'sim_payload.c',
   'sim_profile.c',
   'sim_quiet.c',
+  'sim_request.c',
   'sim_restore.c',
   'sim_run.c',
   'sim_session.c',

@@ -17,6 +17,7 @@
  *   sim_clock.c    the machines' clocks, and the time that the nodes agree on
  *   sim_state.c    the state machines: apply, snapshots
  *   sim_client.c   proposals and reads, and what they were answered
+ *   sim_request.c  requests between nodes, and their responses
  *   sim_fault.c    what goes wrong
  *   sim_damage.c   what disks do to the log behind the node's back
  *   sim_votes.c    a disk loses its node's newest vote
@@ -50,6 +51,7 @@
 #include "mem/mem.h"
 #include "mem_disk.h"
 #include "member/member_plan.h"
+#include "request_table/request_table.h"
 #include "restore/restore_run.h"
 #include "rnd/rnd.h"
 #include "session/session_lease.h"
@@ -197,10 +199,12 @@ struct sim_coverage {
     uint64_t reads_in_lease; /* begun at a leader that had one */
     uint64_t reads_failed;
     uint64_t stale_reads;
-    uint64_t restores; /* done */
-    uint64_t raises;   /* of the level, asked for */
-    uint64_t refused;  /* connections, for an old program */
-    uint64_t sessions; /* opened */
+    uint64_t responses;          /* to requests between nodes */
+    uint64_t responses_outdated; /* they reached a later process of the requesting node */
+    uint64_t restores;           /* done */
+    uint64_t raises;             /* of the level, asked for */
+    uint64_t refused;            /* connections, for an old program */
+    uint64_t sessions;           /* opened */
     uint64_t session_moves;
     uint64_t locks; /* acquired */
     uint64_t lock_renewals;
@@ -514,6 +518,7 @@ struct sim_node {
     struct machine machine;
     struct sim_payloads *payloads; /* NULL: it does not run, or there are no streams */
     struct sim_client clients[SIM_CLIENTS_MAX];
+    struct request_table requests; /* to other nodes; valid while the node runs */
     struct sim_restore restore;
     struct restore_care care[SIM_GROUPS_MAX];
     bool caring;                   /* a command of its care is under way */
@@ -634,6 +639,8 @@ struct sim {
     struct sim_op *ops;      /* number - 1 */
     size_t op_count;
     size_t op_cap;
+    struct rnd request_rnd;
+    uint64_t request_count;
     uint64_t fingerprint;
     struct buf scratch;
     struct buf body;
@@ -697,6 +704,12 @@ bool sim_node_whole(const struct sim_node *node);
 /* A crash-consistent copy of the directory. */
 void sim_dir_copy(struct sim_dir *to, const struct sim_dir *from, uint64_t seed);
 void sim_dir_done(struct sim_dir *dir);
+
+/* ---- sim_request.c --------------------------------------------------------------------------- */
+
+void sim_requests_start(struct sim_node *node);
+void sim_requests_peer_down(struct sim_node *node, uint32_t peer);
+void sim_requests_stop(struct sim_node *node);
 
 /* ---- sim_state.c ----------------------------------------------------------------------------- */
 

@@ -70,6 +70,8 @@ void sim_coverage_print(const struct sim_coverage *c, double took)
     sim_print_counter("begun in a lease", c->reads_in_lease);
     sim_print_counter("reads failed", c->reads_failed);
     sim_print_counter("stale reads", c->stale_reads);
+    sim_print_counter("responses between nodes", c->responses);
+    sim_print_counter("to an earlier process", c->responses_outdated);
     sim_print_counter("restores", c->restores);
     sim_print_counter("raises of the level", c->raises);
     sim_print_counter("old programs refused", c->refused);

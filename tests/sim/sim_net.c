@@ -64,6 +64,7 @@ static void peer_down(struct sim *sim, struct sim_event *event)
     link->up[side] = 0;
     sim_mark(sim, "down", event->node, event->peer, event->number);
     engine_peer_down(node->engine, sim_node_clock(node), event->peer);
+    sim_requests_peer_down(node, event->peer);
     sim_node_touch(node);
 }
 

@@ -490,6 +490,9 @@ static void forget_process(struct sim_node *node)
     }
     wal_free(node->wal);
     node->wal = NULL;
+    if (node->running) {
+        sim_requests_stop(node);
+    }
     node->running = false;
     node->life++;
     node->fatal = false;
@@ -545,6 +548,7 @@ bool sim_node_start(struct sim_node *node)
             sim_check_opened(node, g);
         }
     }
+    sim_requests_start(node);
     sim_churn_started(node);
     return true;
 }

@@ -305,6 +305,7 @@ static void begin(struct sim *sim, uint64_t seed, size_t profile)
     sim->profile = profile;
     sim->fingerprint = 0xcbf29ce484222325u;
     rnd_init(&sim->rnd, seed * 0x9e3779b97f4a7c15u + profile);
+    rnd_init(&sim->request_rnd, ~seed);
     sim_params_draw(&sim->params, profile, &sim->rnd);
     sim->group_count = sim->params.groups;
     heap_init(&sim->events);

@@ -1,8 +1,8 @@
 # Unit tests of raft. tests/unit/meson.build describes the table.
 rows = [
-  {'layer': 'core', 'names': ['clocks', 'level', 'table', 'terms', 'raft_close', 'raft_cluster', 'raft_follower',
-    'raft_leader', 'raft_members', 'raft_disk_stall', 'raft_lease', 'raft_msg', 'raft_quiet', 'raft_reluctance',
-    'raft_rivals', 'raft_thousand', 'raft_transfer'],
+  {'layer': 'core', 'names': ['clocks', 'level', 'request_table', 'table', 'terms', 'raft_close', 'raft_cluster',
+    'raft_follower', 'raft_leader', 'raft_members', 'raft_disk_stall', 'raft_lease', 'raft_msg', 'raft_quiet',
+    'raft_reluctance', 'raft_rivals', 'raft_thousand', 'raft_transfer'],
     'with': core_rigs, 'timeout': 180},
   {'layer': 'core', 'names': ['raft_random'], 'with': core_rigs, 'timeout': 180, 'priority': 1},
   {'layer': 'io', 'names': ['store', 'store_full', 'snapshot', 'snapshot_changes', 'secret'], 'timeout': 180},

@@ -9,6 +9,7 @@
 #include "breaker/breaker_news.h"
 #include "change_notify/change_notify.h"
 #include "news/news.h"
+#include "node/node_ext.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -155,14 +156,13 @@ static void read_cursor(struct feed_poll *poll, struct bytes text)
     }
 }
 
-/* Returns an ID for this server process, which differs between nodes and after every restart. */
+/* Returns an ID for this server process. It is derived from the process's random key, because a
+ * restored data directory repeats its boot counts. */
 static uint64_t process_number(const struct web *web)
 {
-    struct node_status *status = mem_alloc(sizeof(*status));
-    node_status_get(web->edge, status);
-    uint64_t number = hash_u64(status->storage_id + status->boot_count);
-    mem_free(status);
-    return number;
+    const uint8_t *key = node_key(node_edge_node(web->edge));
+    const struct hash_seed seed = {get_u64(key), get_u64(key + sizeof(uint64_t))};
+    return hash_bytes(seed, BYTES_LITERAL("feed"));
 }
 
 static topic_set allowed_topics(const struct feed_poll *poll)

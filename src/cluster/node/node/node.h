@@ -35,6 +35,7 @@
 #include "node_hooks/catalog_hooks.h"
 #include "node_hooks/payloads_hooks.h"
 #include "raft/raft.h"
+#include "request_table/request_table.h"
 #include "table/table.h"
 
 #include <stdbool.h>
@@ -304,8 +305,7 @@ struct node_result {
 struct node_proposal {
     void (*done)(struct node_proposal *proposal, enum err err, const struct node_result *result);
     /* private: */
-    struct map_node by_id;
-    uint64_t id;
+    struct pending_request request;
 };
 
 /* Returns the cluster's feature level (level.h) as applied on this node. Commands of a higher level
@@ -439,8 +439,7 @@ struct node_backup {
      * ERR_IO, ERR_CORRUPT, ERR_TIMEOUT (the next piece was not requested in time), ERR_STOPPING. */
     void (*piece)(struct node_backup *backup, enum err err, struct bytes piece);
     /* private: */
-    struct list link;
-    uint64_t tag;
+    struct pending_request request;
 };
 
 /* Starts a backup of a state whose applied index is at least `at_least`; the first piece follows by
@@ -567,8 +566,7 @@ struct node_transfer {
      * unhealthy or too far behind), ERR_FULL (a transfer or membership change is in progress). */
     void (*done)(struct node_transfer *transfer, enum err err);
     /* private: */
-    struct list link;
-    uint64_t tag;
+    struct pending_request request;
 };
 
 /* Starts a leadership transfer to the node `to`, or to the best candidate if `to` is 0. Returns
@@ -603,8 +601,7 @@ struct node_ask {
     raft_node_id to;
     struct node_edge *edge;
     struct loop_timer timer;
-    struct list link;
-    uint64_t tag;
+    struct pending_request request;
 };
 
 /* Sends a GET request to the node `to`. `target` is the path and query, and is copied. If this

@@ -360,44 +360,41 @@ static enum err tell_core(struct node_edge *edge, enum core_msg_kind kind, uint6
 enum err node_backup_start(struct node_edge *edge, uint64_t at_least, struct node_backup *backup)
 {
     struct core_msg *msg = node_core_msg_new(CORE_BACKUP, 2 * sizeof(uint64_t));
-    backup->tag = (uint64_t)(edge->number + 1) << TAG_EDGE_SHIFT | ++edge->next_backup;
-    msg->tag = backup->tag;
+    msg->tag = request_table_add(&edge->backups, &backup->request, REQUEST_PEER_LOCAL);
     msg->group = backup->group != 0 ? backup->group : META_GROUP;
     msg->index = at_least;
     put_u64(msg->bytes, backup->index);
     put_u64(msg->bytes + sizeof(uint64_t), backup->offset);
     enum err err = node_edge_to_core(edge, msg);
     if (err != ERR_OK) {
+        request_table_remove(&edge->backups, &backup->request);
         mem_free(msg);
-        return err;
     }
-    list_push_back(&edge->backups, &backup->link);
-    return ERR_OK;
+    return err;
 }
 
 enum err node_backup_next(struct node_edge *edge, struct node_backup *backup)
 {
-    return tell_core(edge, CORE_BACKUP_NEXT, backup->tag);
+    return tell_core(edge, CORE_BACKUP_NEXT, backup->request.id);
 }
 
 void node_backup_cancel(struct node_edge *edge, struct node_backup *backup)
 {
-    list_remove(&backup->link);
+    request_table_remove(&edge->backups, &backup->request);
     /* Full: the core finds out by itself (IDLE_NS). */
-    if (tell_core(edge, CORE_BACKUP_END, backup->tag) != ERR_OK) {
+    if (tell_core(edge, CORE_BACKUP_END, backup->request.id) != ERR_OK) {
         return;
     }
 }
 
 void node_backup_piece(struct node_edge *edge, const struct edge_msg *msg)
 {
-    for (struct list *link = edge->backups.next; link != &edge->backups; link = link->next) {
-        struct node_backup *backup = CONTAINER_OF(link, struct node_backup, link);
-        if (backup->tag == msg->tag) {
-            backup->index = msg->index;
-            backup->size = msg->size;
-            backup->piece(backup, msg->err, bytes_of(msg->body, msg->body_len));
-            return;
-        }
+    struct pending_request *request =
+        request_table_find(&edge->backups, REQUEST_PEER_LOCAL, msg->tag);
+    if (request != NULL) {
+        struct node_backup *backup = CONTAINER_OF(request, struct node_backup, request);
+        backup->index = msg->index;
+        backup->size = msg->size;
+        backup->piece(backup, msg->err, bytes_of(msg->body, msg->body_len));
     }
 }

@@ -418,7 +418,7 @@ static enum err peers_frame(void *self, raft_node_id from, enum peers_channel ch
         return transfer_frame(node->transfer, from, body);
     }
     if (kind == PEERS_FRAME_ANSWER) {
-        return node_ask_answered(node, body);
+        return node_ask_answered(node, from, body);
     }
     node_core_frame(node, from, kind, body);
     return ERR_OK;
@@ -468,7 +468,7 @@ static void on_msg(struct node *node, const struct core_msg *msg)
         break;
     case CORE_FRAME:
         if (msg->to == node->cfg.id) { /* it has asked itself */
-            err = node_ask_answered(node, bytes_of(msg->bytes, msg->body_len));
+            err = node_ask_answered(node, node->cfg.id, bytes_of(msg->bytes, msg->body_len));
             CHECK(err == ERR_OK);
             break;
         }

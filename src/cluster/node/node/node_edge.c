@@ -21,18 +21,6 @@ struct post {
 
 /* ---- proposals ------------------------------------------------------------------------------- */
 
-static bool id_eq(const struct map_node *node, const void *key)
-{
-    const struct node_proposal *proposal = CONTAINER_OF_CONST(node, struct node_proposal, by_id);
-    return proposal->id == *(const uint64_t *)key;
-}
-
-static struct node_proposal *find_proposal(const struct node_edge *edge, uint64_t id)
-{
-    struct map_node *node = map_find(&edge->proposals, hash_u64(id), id_eq, &id);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct node_proposal, by_id);
-}
-
 enum err node_edge_to_core(struct node_edge *edge, struct core_msg *msg)
 {
     enum err err = inbox_push(&edge->to_core, msg);
@@ -51,7 +39,7 @@ static enum err propose_here(struct node_edge *edge, const struct node_call *cal
                              struct bytes body, uint64_t id)
 {
     struct core_msg *msg = node_core_msg_new(CORE_PROPOSE, call->principal.len + body.len);
-    msg->tag = ((uint64_t)(edge->number + 1) << TAG_EDGE_SHIFT) | id;
+    msg->tag = id;
     msg->group = node_group_of(call);
     msg->command_kind = kind;
     msg->deadline = deadline_of(edge, call);
@@ -82,33 +70,29 @@ enum err node_propose(struct node_edge *edge, const struct node_call *call, uint
     if (machine_level(edge->node->cfg.machine, kind, body) > node_level(edge->node)) {
         return ERR_UNSUPPORTED;
     }
-    if (edge->proposals.count >= EDGE_PENDING_MAX) {
+    if (request_table_count(&edge->proposals) >= EDGE_PENDING_MAX) {
         return ERR_FULL;
     }
-    uint64_t id = ++edge->next_id;
+    uint64_t id = request_table_add(&edge->proposals, &proposal->request, REQUEST_PEER_LOCAL);
     enum err err = call->via != 0 ? node_pass(edge, call, kind, body, id)
                                   : propose_here(edge, call, kind, body, id);
-    if (err == ERR_OK) {
-        proposal->id = id;
-        map_insert(&edge->proposals, &proposal->by_id, hash_u64(id));
+    if (err != ERR_OK) {
+        node_propose_cancel(edge, proposal);
     }
     return err;
 }
 
 void node_propose_cancel(struct node_edge *edge, struct node_proposal *proposal)
 {
-    if (find_proposal(edge, proposal->id) == proposal) {
-        map_remove(&edge->proposals, &proposal->by_id);
-    }
+    request_table_remove(&edge->proposals, &proposal->request);
 }
 
 void node_proposal_end(struct node_edge *edge, uint64_t tag, enum err err,
                        const struct node_result *result)
 {
-    uint64_t id = tag & ((UINT64_C(1) << TAG_EDGE_SHIFT) - 1);
-    struct node_proposal *proposal = find_proposal(edge, id);
-    if (proposal != NULL) {
-        map_remove(&edge->proposals, &proposal->by_id);
+    struct pending_request *request = request_table_take(&edge->proposals, REQUEST_PEER_LOCAL, tag);
+    if (request != NULL) {
+        struct node_proposal *proposal = CONTAINER_OF(request, struct node_proposal, request);
         proposal->done(proposal, err, result);
     }
 }
@@ -241,7 +225,7 @@ static void on_core_msg(struct node_edge *edge, const struct edge_msg *msg)
         node_edge_event(edge, msg->event);
         break;
     case EDGE_ANSWER:
-        node_ask_told(edge, msg->tag, msg->err, bytes_of(msg->body, msg->body_len));
+        node_ask_told(edge, msg->from, msg->tag, msg->err, bytes_of(msg->body, msg->body_len));
         break;
     case EDGE_PEER_DOWN:
         edge->down_at[msg->from] = loop_now(edge->loop);
@@ -288,7 +272,7 @@ static void on_turn_end(struct loop_hook *hook)
     if (edge->resting) {
         return;
     }
-    bool waits = !list_empty(&edge->read_rounds) || edge->missed != 0;
+    bool waits = request_table_count(&edge->read_rounds) > 0 || edge->missed != 0;
     atomic_store_explicit(&edge->waits, waits, memory_order_relaxed);
     if (waits) {
         atomic_thread_fence(memory_order_seq_cst); /* what is shown is seen now, or wakes this */
@@ -330,6 +314,28 @@ size_t node_edge_inbox_items(const struct node_edge *edge)
     return edge == node_duties(edge->node) ? CONTROLLER_THREAD_INBOX_ITEMS : INBOX_ITEMS;
 }
 
+static void init_request_table(struct node_edge *edge, struct request_table *table)
+{
+    request_table_init_prefixed(table, loop_rnd(edge->loop), (uint16_t)(edge->number + 1));
+}
+
+static void clear_request_table(struct node_edge *edge, struct request_table *table)
+{
+    (void)edge;
+    request_table_clear(table);
+}
+
+static void each_request_table(struct node_edge *edge,
+                               void (*visit)(struct node_edge *edge, struct request_table *table))
+{
+    struct request_table *const tables[] = {&edge->proposals, &edge->read_rounds,
+                                            &edge->backups,   &edge->transfers,
+                                            &edge->asks,      &edge->group_asks};
+    for (size_t i = 0; i < COUNT_OF(tables); i++) {
+        visit(edge, tables[i]);
+    }
+}
+
 enum err node_edge_start(struct node *node, uint32_t number, struct err_note *note)
 {
     struct node_edge *edge = &node->edges[number];
@@ -343,17 +349,13 @@ enum err node_edge_start(struct node *node, uint32_t number, struct err_note *no
     if (err != ERR_OK) {
         return err;
     }
-    map_init(&edge->proposals, 256);
+    each_request_table(edge, init_request_table);
     map_init(&edge->watch_sets, 256);
     list_init(&edge->batches);
     list_init(&edge->listeners);
-    list_init(&edge->backups);
-    list_init(&edge->transfers);
-    list_init(&edge->asks);
     list_init(&edge->passes);
     list_init(&edge->guests);
     map_init(&edge->group_vias, 16);
-    list_init(&edge->group_asks);
     list_init(&edge->restores);
     list_init(&edge->posts);
     (void)pthread_mutex_init(&edge->post_lock, NULL);
@@ -457,7 +459,7 @@ void node_edge_stop(struct node_edge *edge)
     lanes_free(edge->lanes);
     inbox_done(&edge->from_core);
     inbox_done(&edge->from_apply);
-    map_done(&edge->proposals);
+    each_request_table(edge, clear_request_table);
     node_watch_done(edge);
     (void)pthread_mutex_destroy(&edge->post_lock);
     loop_free(edge->loop);

@@ -87,8 +87,7 @@ struct node_groups_ask {
     /* Called with the list of groups, which is unordered and borrowed during the call. */
     void (*done)(struct node_groups_ask *ask, const struct node_group_status *list, uint32_t count);
     /* private: */
-    struct list link;
-    uint64_t tag;
+    struct pending_request request;
 };
 
 /* Requests the list of this node's groups. Returns ERR_FULL if the request was not queued. */

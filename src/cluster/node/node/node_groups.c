@@ -36,33 +36,28 @@ enum err node_groups_ask(struct node_edge *edge, struct node_groups_ask *ask)
 {
     CHECK(ask->done != NULL);
     struct core_msg *msg = node_core_msg_new(CORE_GROUPS, 0);
-    msg->tag = ((uint64_t)(edge->number + 1) << TAG_EDGE_SHIFT) | ++edge->next_group_ask;
-    ask->tag = msg->tag;
+    msg->tag = request_table_add(&edge->group_asks, &ask->request, REQUEST_PEER_LOCAL);
     enum err err = node_edge_to_core(edge, msg);
     if (err != ERR_OK) {
+        node_groups_cancel(edge, ask);
         mem_free(msg);
-        return err;
     }
-    list_push_back(&edge->group_asks, &ask->link);
-    return ERR_OK;
+    return err;
 }
 
 void node_groups_cancel(struct node_edge *edge, struct node_groups_ask *ask)
 {
-    (void)edge;
-    list_remove(&ask->link);
+    request_table_remove(&edge->group_asks, &ask->request);
 }
 
 void node_groups_told(struct node_edge *edge, const struct edge_msg *msg)
 {
-    LIST_FOREACH (link, &edge->group_asks) {
-        struct node_groups_ask *ask = CONTAINER_OF(link, struct node_groups_ask, link);
-        if (ask->tag == msg->tag) {
-            list_remove(&ask->link);
-            uint32_t count = msg->body_len / (uint32_t)sizeof(struct node_group_status);
-            ask->done(ask, (const struct node_group_status *)(const void *)msg->body, count);
-            return;
-        }
+    struct pending_request *request =
+        request_table_take(&edge->group_asks, REQUEST_PEER_LOCAL, msg->tag);
+    if (request != NULL) {
+        struct node_groups_ask *ask = CONTAINER_OF(request, struct node_groups_ask, request);
+        uint32_t count = msg->body_len / (uint32_t)sizeof(struct node_group_status);
+        ask->done(ask, (const struct node_group_status *)(const void *)msg->body, count);
     }
 }
 

@@ -144,7 +144,8 @@ static void on_message(struct lanes_handler *handler, struct lanes_at from, stru
     if (lane->frame != PEERS_FRAME_ANSWER) {
         node_frame_told(lane->edge->node, from.node, lane->frame, body);
     } else if (body.len >= sizeof(uint64_t)) {
-        node_ask_told(lane->edge, get_u64(body.data), ERR_OK, bytes_from(body, sizeof(uint64_t)));
+        node_ask_told(lane->edge, from.node, get_u64(body.data), ERR_OK,
+                      bytes_from(body, sizeof(uint64_t)));
     }
 }
 

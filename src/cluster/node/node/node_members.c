@@ -57,30 +57,25 @@ enum err node_transfer_start(struct node_edge *edge, raft_group_id group, raft_n
     struct core_msg *msg = node_core_msg_new(CORE_TRANSFER, 0);
     msg->group = group;
     msg->to = to;
-    msg->tag = ((uint64_t)(edge->number + 1) << TAG_EDGE_SHIFT) | ++edge->next_transfer;
-    transfer->tag = msg->tag;
+    msg->tag = request_table_add(&edge->transfers, &transfer->request, REQUEST_PEER_LOCAL);
     enum err err = post(edge, msg);
-    if (err == ERR_OK) {
-        list_push_back(&edge->transfers, &transfer->link);
+    if (err != ERR_OK) {
+        node_transfer_cancel(edge, transfer);
     }
     return err;
 }
 
 void node_transfer_cancel(struct node_edge *edge, struct node_transfer *transfer)
 {
-    (void)edge;
-    list_remove(&transfer->link);
+    request_table_remove(&edge->transfers, &transfer->request);
 }
 
 void node_members_transferred(struct node_edge *edge, uint64_t tag, enum err err)
 {
-    LIST_FOREACH (link, &edge->transfers) {
-        struct node_transfer *transfer = CONTAINER_OF(link, struct node_transfer, link);
-        if (transfer->tag == tag) {
-            list_remove(&transfer->link);
-            transfer->done(transfer, err);
-            return;
-        }
+    struct pending_request *request = request_table_take(&edge->transfers, REQUEST_PEER_LOCAL, tag);
+    if (request != NULL) {
+        struct node_transfer *transfer = CONTAINER_OF(request, struct node_transfer, request);
+        transfer->done(transfer, err);
     }
 }
 

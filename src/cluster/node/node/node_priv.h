@@ -69,7 +69,9 @@ enum {
      * receives only proposal results, not changes. */
     EDGE_BACKLOG_MAX = 4096,
     APPLY_ENTRIES_PER_TXN = 8192,
-    TAG_EDGE_SHIFT = 48,
+    /* A tag is the ID of an edge's request. Its prefix is the edge's number plus 1. Released nodes
+     * route their responses by that prefix. */
+    TAG_EDGE_SHIFT = REQUEST_PREFIX_SHIFT,
 };
 
 static inline raft_group_id node_group_of(const struct node_call *call)
@@ -222,9 +224,7 @@ struct node_edge {
     struct loop_inbox from_core;
     struct loop_inbox from_apply;
     bool wake_core;
-    /* Pending proposals. */
-    struct map proposals;
-    uint64_t next_id;
+    struct request_table proposals; /* of struct node_proposal */
     /* The receiving end of the ring from the apply thread. */
     struct list batches; /* taken from the inbox but not yet delivered */
     _Atomic uint64_t backlog;
@@ -237,15 +237,14 @@ struct node_edge {
     /* a read started inside another read uses the next view */
     struct edge_view views[EDGE_READERS];
     uint32_t view_depth;
-    struct list reads_new;   /* reads for which no read index has been requested yet */
-    struct list read_rounds; /* list of struct read_round */
-    struct list reads_again; /* reads that found no leader; retried at `read_retry_at` */
-    struct list held;        /* list of struct node_held */
+    struct list reads_new;            /* reads for which no read index has been requested yet */
+    struct request_table read_rounds; /* of struct read_round */
+    struct list reads_again;          /* reads that found no leader; retried at `read_retry_at` */
+    struct list held;                 /* list of struct node_held */
     uint32_t held_count;
     struct loop_timer read_timer;
     clk_ns read_timer_at;
     clk_ns read_retry_at;
-    uint64_t next_round;
     /* Watches. */
     /* struct watch_set by table and key, for both exact and prefix watches */
     struct map watch_sets;
@@ -262,11 +261,9 @@ struct node_edge {
     struct token_cache *callers;
     struct broker *broker;
     struct lanes *lanes;
-    struct list backups; /* list of struct node_backup */
-    uint64_t next_backup;
-    struct list transfers; /* list of struct node_transfer */
-    uint64_t next_transfer;
-    struct list asks; /* list of struct node_ask */
+    struct request_table backups;   /* of struct node_backup */
+    struct request_table transfers; /* of struct node_transfer */
+    struct request_table asks;      /* of struct node_ask */
 
     struct node_frame_lane {
         struct lanes_handler handler;
@@ -274,15 +271,13 @@ struct node_edge {
         uint8_t frame; /* enum peers_frame_kind */
     } frame_lanes[LANES_KINDS];
 
-    uint64_t next_ask;
     struct list passes; /* list of struct pass: pending writes forwarded to other nodes */
     struct list guests; /* list of struct guest: pending writes forwarded by other nodes */
     /* struct group_via: the node used for each group without a replica here */
     struct map group_vias;
     clk_ns down_at[NODE_ID_MAX + 1]; /* when the connection to each peer last closed */
-    struct list group_asks;          /* list of struct node_groups_ask */
-    uint64_t next_group_ask;
-    struct list restores; /* list of struct node_restore_run */
+    struct request_table group_asks; /* of struct node_groups_ask */
+    struct list restores;            /* list of struct node_restore_run */
     struct jobs *jobs;
     bool resting; /* the edge no longer uses the core thread or the store; see node_edge_rest */
     /* Callbacks posted by other threads. */
@@ -368,8 +363,10 @@ void node_ask_refuse(struct node *node, raft_node_id from, struct bytes question
 void node_ask_on_msg(struct node *node, const struct core_msg *msg);
 /* Routes a response frame to the edge that sent the request. Returns ERR_BAD_INPUT if the frame is
  * malformed. */
-ERR_CHECKED enum err node_ask_answered(struct node *node, struct bytes frame);
-void node_ask_told(struct node_edge *edge, uint64_t tag, enum err err, struct bytes answer);
+ERR_CHECKED enum err node_ask_answered(struct node *node, raft_node_id from, struct bytes frame);
+/* Completes the request `tag` if it is pending and was sent to the node `from`. */
+void node_ask_told(struct node_edge *edge, raft_node_id from, uint64_t tag, enum err err,
+                   struct bytes answer);
 
 /* node_forward.c */
 /* Starts accepting writes that other nodes forward to this node's groups. They are handled on the

@@ -15,9 +15,8 @@
 #define EXPIRE_EVERY          CLK_MS(100)
 
 struct read_round {
-    struct list link;
+    struct pending_request request;
     struct list reads;
-    uint64_t id;
     raft_group_id group;
     uint64_t index; /* 0: not answered yet */
 };
@@ -173,9 +172,9 @@ static void move_all(struct list *from, struct list *to)
     }
 }
 
-static void free_round(struct read_round *round)
+static void free_round(struct node_edge *edge, struct read_round *round)
 {
-    list_remove(&round->link);
+    request_table_remove(&edge->read_rounds, &round->request);
     mem_free(round);
 }
 
@@ -202,28 +201,26 @@ static bool start_round(struct node_edge *edge)
     raft_group_id group = log_of(edge->reads_new.next);
     struct core_msg *msg = node_core_msg_new(CORE_READ, 0);
     msg->group = group;
-    uint64_t id = ((uint64_t)(edge->number + 1) << TAG_EDGE_SHIFT) | ++edge->next_round;
-    msg->tag = id;
+    struct read_round *round = mem_alloc(sizeof(*round));
+    msg->tag = request_table_add(&edge->read_rounds, &round->request, REQUEST_PEER_LOCAL);
     if (node_edge_to_core(edge, msg) != ERR_OK) {
+        free_round(edge, round);
         mem_free(msg);
         return false;
     }
-    struct read_round *round = mem_alloc(sizeof(*round));
-    round->id = id;
     round->group = group;
     list_init(&round->reads);
     move_group(&edge->reads_new, &round->reads, group);
-    list_push_back(&edge->read_rounds, &round->link);
     return true;
 }
 
 /* Trying again would not help. */
-static void fail_round(struct read_round *round, enum err err)
+static void fail_round(struct node_edge *edge, struct read_round *round, enum err err)
 {
     struct list reads;
     list_init(&reads);
     move_all(&round->reads, &reads);
-    free_round(round);
+    free_round(edge, round);
     struct list *link = NULL;
     while ((link = list_pop_front(&reads)) != NULL) { /* a callback may cancel any other read */
         struct node_reading *reading = CONTAINER_OF(link, struct node_reading, link);
@@ -233,23 +230,20 @@ static void fail_round(struct read_round *round, enum err err)
 
 void node_read_round(struct node_edge *edge, uint64_t id, enum err err, uint64_t index)
 {
-    LIST_FOREACH (link, &edge->read_rounds) {
-        struct read_round *round = CONTAINER_OF(link, struct read_round, link);
-        if (round->id != id) {
-            continue;
-        }
-        if (err == ERR_OK) {
-            round->index = index;
-            return;
-        }
-        if (err == ERR_NOT_FOUND) {
-            fail_round(round, err);
-            return;
-        }
-        move_all(&round->reads, &edge->reads_again);
-        free_round(round);
-        edge->read_retry_at = loop_now(edge->loop) + READ_RETRY;
+    struct pending_request *request =
+        request_table_find(&edge->read_rounds, REQUEST_PEER_LOCAL, id);
+    if (request == NULL) {
         return;
+    }
+    struct read_round *round = CONTAINER_OF(request, struct read_round, request);
+    if (err == ERR_OK) {
+        round->index = index;
+    } else if (err == ERR_NOT_FOUND) {
+        fail_round(edge, round, err);
+    } else {
+        move_all(&round->reads, &edge->reads_again);
+        free_round(edge, round);
+        edge->read_retry_at = loop_now(edge->loop) + READ_RETRY;
     }
 }
 
@@ -260,8 +254,8 @@ static void serve_rounds(struct node_edge *edge)
         return; /* the store shows no whole state now; its end wakes this edge */
     }
     uint64_t committed = atomic_load_explicit(&edge->node->committed, memory_order_acquire);
-    LIST_FOREACH_SAFE (link, after, &edge->read_rounds) {
-        struct read_round *round = CONTAINER_OF(link, struct read_round, link);
+    LIST_FOREACH_SAFE (link, after, &edge->read_rounds.entries) {
+        struct read_round *round = CONTAINER_OF(link, struct read_round, request.link);
         /* Of data groups the core tells an index when it is applied. */
         if (round->index == 0 || (round->group == META_GROUP && round->index > committed)) {
             continue;
@@ -269,14 +263,14 @@ static void serve_rounds(struct node_edge *edge)
         struct list reads;
         list_init(&reads);
         move_all(&round->reads, &reads);
-        after = round->link.next;
-        free_round(round);
+        free_round(edge, round);
         struct list *read = NULL;
         while ((read = list_pop_front(&reads)) != NULL) {
             serve(edge, CONTAINER_OF(read, struct node_reading, link));
         }
-        after = edge->read_rounds.next; /* callbacks may have changed the list: look again */
-        if (after == &edge->read_rounds) {
+        /* callbacks may have changed the list: look again */
+        after = edge->read_rounds.entries.next;
+        if (after == &edge->read_rounds.entries) {
             break;
         }
     }
@@ -300,8 +294,8 @@ static void on_read_timer(struct loop_timer *timer)
     list_init(&expired);
     take_expired(&edge->reads_new, now, &expired);
     take_expired(&edge->reads_again, now, &expired);
-    LIST_FOREACH (link, &edge->read_rounds) {
-        take_expired(&CONTAINER_OF(link, struct read_round, link)->reads, now, &expired);
+    LIST_FOREACH (link, &edge->read_rounds.entries) {
+        take_expired(&CONTAINER_OF(link, struct read_round, request.link)->reads, now, &expired);
     }
     bool leader = atomic_load_explicit(&edge->node->leader, memory_order_relaxed) != 0;
     struct list *link = NULL;
@@ -315,7 +309,7 @@ static void on_read_timer(struct loop_timer *timer)
 static void arm(struct node_edge *edge)
 {
     bool again = !list_empty(&edge->reads_again);
-    if (list_empty(&edge->reads_new) && list_empty(&edge->read_rounds) && !again) {
+    if (list_empty(&edge->reads_new) && request_table_count(&edge->read_rounds) == 0 && !again) {
         return;
     }
     clk_ns at = loop_now(edge->loop) + EXPIRE_EVERY;
@@ -347,7 +341,6 @@ void node_read_init(struct node_edge *edge)
 {
     list_init(&edge->reads_new);
     list_init(&edge->reads_again);
-    list_init(&edge->read_rounds);
     list_init(&edge->held);
 }
 
@@ -360,7 +353,7 @@ void node_read_done(struct node_edge *edge)
         edge->views[i].reader = NULL;
     }
     loop_timer_cancel(edge->loop, &edge->read_timer);
-    LIST_FOREACH_SAFE (link, after, &edge->read_rounds) {
-        free_round(CONTAINER_OF(link, struct read_round, link));
+    LIST_FOREACH_SAFE (link, after, &edge->read_rounds.entries) {
+        free_round(edge, CONTAINER_OF(link, struct read_round, request.link));
     }
 }

@@ -27,8 +27,7 @@ enum {
 
 static void end(struct node_ask *ask, enum err err, uint16_t status, struct bytes body)
 {
-    loop_timer_cancel(ask->edge->loop, &ask->timer);
-    list_remove(&ask->link);
+    node_ask_cancel(ask);
     ask->done(ask, err, status, body);
 }
 
@@ -43,11 +42,10 @@ enum err node_ask_send(struct node_ask *ask, struct node_edge *edge, uint8_t fra
     struct core_msg *msg = node_core_msg_new(CORE_ASK, TAG_BYTES + question->len);
     msg->to = ask->to;
     msg->frame_kind = frame_kind;
-    msg->tag = ((uint64_t)(edge->number + 1) << TAG_EDGE_SHIFT) | ++edge->next_ask;
+    msg->tag = request_table_add(&edge->asks, &ask->request, ask->to);
     msg->body_len = (uint32_t)(TAG_BYTES + question->len);
     put_u64(msg->bytes, msg->tag);
     memcpy(msg->bytes + TAG_BYTES, question->data, question->len);
-    ask->tag = msg->tag;
     ask->edge = edge;
     enum err err =
         node_frame_by_lane(edge, ask->to, frame_kind, bytes_of(msg->bytes, msg->body_len));
@@ -59,8 +57,10 @@ enum err node_ask_send(struct node_ask *ask, struct node_edge *edge, uint8_t fra
     if (!by_core || err != ERR_OK) {
         mem_free(msg);
     }
-    TRY(err);
-    list_push_back(&edge->asks, &ask->link);
+    if (err != ERR_OK) {
+        request_table_remove(&edge->asks, &ask->request);
+        return err;
+    }
     loop_timer_after(edge->loop, &ask->timer, ask->time, on_timeout);
     return ERR_OK;
 }
@@ -107,26 +107,19 @@ void node_ask_unheard(struct node_edge *edge, raft_node_id from, struct bytes qu
 void node_ask_cancel(struct node_ask *ask)
 {
     loop_timer_cancel(ask->edge->loop, &ask->timer);
-    list_remove(&ask->link);
+    request_table_remove(&ask->edge->asks, &ask->request);
 }
 
-static struct node_ask *find(const struct node_edge *edge, uint64_t tag)
+void node_ask_told(struct node_edge *edge, raft_node_id from, uint64_t tag, enum err err,
+                   struct bytes answer)
 {
-    LIST_FOREACH_ENTRY (struct node_ask, ask, &edge->asks, link) {
-        if (ask->tag == tag) {
-            return ask;
-        }
+    struct pending_request *request = request_table_find(&edge->asks, from, tag);
+    if (request == NULL) {
+        return;
     }
-    return NULL;
-}
-
-void node_ask_told(struct node_edge *edge, uint64_t tag, enum err err, struct bytes answer)
-{
-    struct node_ask *ask = find(edge, tag);
-    if (ask == NULL || err != ERR_OK) {
-        if (ask != NULL) {
-            end(ask, err, 0, (struct bytes){NULL, 0});
-        }
+    struct node_ask *ask = CONTAINER_OF(request, struct node_ask, request);
+    if (err != ERR_OK) {
+        end(ask, err, 0, (struct bytes){NULL, 0});
         return;
     }
     struct http_field fields[NODE_ASK_FIELDS_MAX];
@@ -143,21 +136,29 @@ void node_ask_told(struct node_edge *edge, uint64_t tag, enum err err, struct by
     end(ask, err, status, read_raw(&r, reader_left(&r)));
 }
 
+static void on_connection_lost(struct pending_request *request)
+{
+    end(CONTAINER_OF(request, struct node_ask, request), ERR_CLOSED, 0, (struct bytes){NULL, 0});
+}
+
 void node_ask_lost(struct node_edge *edge, raft_node_id peer)
 {
-    struct list lost; /* a separate list, since a callback may cancel any of the requests */
-    list_init(&lost);
-    LIST_FOREACH_SAFE (link, after, &edge->asks) {
-        if (CONTAINER_OF(link, struct node_ask, link)->to == peer) {
-            list_move_back(&lost, link);
-        }
-    }
-    while (!list_empty(&lost)) {
-        end(CONTAINER_OF(lost.next, struct node_ask, link), ERR_CLOSED, 0, (struct bytes){NULL, 0});
-    }
+    request_table_fail_peer(&edge->asks, peer, on_connection_lost);
 }
 
 /* ---- on the core thread ---------------------------------------------------------------------- */
+
+/* Passes the outcome of a request to the node `peer` to the edge that the tag names. */
+static void complete_on_edge(struct node *node, raft_node_id peer, uint64_t tag, enum err err,
+                             struct bytes response)
+{
+    struct edge_msg *msg = node_core_edge_msg_new(EDGE_ANSWER, response.len);
+    msg->from = peer;
+    msg->tag = tag;
+    msg->err = err;
+    bytes_copy(msg->body, response);
+    node_core_to_edge(node, (uint32_t)(tag >> TAG_EDGE_SHIFT) - 1, msg);
+}
 
 void node_ask_on_msg(struct node *node, const struct core_msg *msg)
 {
@@ -176,7 +177,7 @@ void node_ask_on_msg(struct node *node, const struct core_msg *msg)
         err = ERR_FULL;
     }
     if (err != ERR_OK) {
-        node_core_answer(node, EDGE_ANSWER, msg->tag, err, 0);
+        complete_on_edge(node, msg->to, msg->tag, err, (struct bytes){NULL, 0});
     }
 }
 
@@ -190,19 +191,19 @@ void node_ask_refuse(struct node *node, raft_node_id from, struct bytes question
     }
 }
 
-enum err node_ask_answered(struct node *node, struct bytes frame)
+enum err node_ask_answered(struct node *node, raft_node_id from, struct bytes frame)
 {
     if (frame.len < ANSWER_HEAD) {
         return ERR_BAD_INPUT;
     }
     uint64_t tag = get_u64(frame.data);
     uint64_t edge = tag >> TAG_EDGE_SHIFT;
-    if (edge == 0 || edge > node->edge_count) {
+    if (edge == 0 || edge > EDGES_MAX) {
         return ERR_BAD_INPUT;
     }
-    struct edge_msg *msg = node_core_edge_msg_new(EDGE_ANSWER, frame.len - TAG_BYTES);
-    msg->tag = tag;
-    memcpy(msg->body, frame.data + TAG_BYTES, frame.len - TAG_BYTES);
-    node_core_to_edge(node, (uint32_t)edge - 1, msg);
+    /* The response may be for an earlier process that had more edge threads. */
+    if (edge <= node->edge_count) {
+        complete_on_edge(node, from, tag, ERR_OK, bytes_from(frame, TAG_BYTES));
+    }
     return ERR_OK;
 }

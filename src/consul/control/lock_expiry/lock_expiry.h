@@ -20,6 +20,7 @@
 #include "lanes/lanes.h"
 #include "loop/loop.h"
 #include "node/node.h"
+#include "request_table/request_table.h"
 
 struct lock_expiry;
 
@@ -36,8 +37,7 @@ void lock_expiry_stop(struct lock_expiry *locks, void (*on_stopped)(void *self),
 struct lock_expiry_renewals {
     struct node_edge *edge;
     struct lanes_handler handler;
-    struct list waiting;
-    uint64_t last_tag;
+    struct request_table waiting;
 };
 
 /* Initializes `renewals`. No cleanup is needed once all renewals have finished. */
@@ -51,10 +51,8 @@ struct lock_expiry_renewal {
     void (*done)(struct lock_expiry_renewal *renewal, uint64_t epoch, bool is_ending);
     /* The remaining fields are private. */
     struct lock_expiry_renewals *renewals;
-    struct list link;
+    struct pending_request request;
     struct loop_timer timer;
-    uint32_t keeper;
-    uint64_t tag;
 };
 
 /* Requests a renewal of the lease of session `number`. `keeper` is the node that holds the leases

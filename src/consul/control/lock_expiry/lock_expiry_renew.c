@@ -13,8 +13,9 @@ void lock_expiry_renew_cancel(struct lock_expiry_renewal *renewal)
 {
     struct lock_expiry_renewals *renewals = renewal->renewals;
     loop_timer_cancel(node_edge_loop(renewals->edge), &renewal->timer);
-    list_remove(&renewal->link);
-    if (list_empty(&renewals->waiting)) {
+    request_table_remove(&renewals->waiting, &renewal->request);
+    if (request_table_count(&renewals->waiting) == 0) {
+        request_table_clear(&renewals->waiting);
         lanes_handle(node_lanes(renewals->edge), LANES_KEPT, NULL);
     }
 }
@@ -32,8 +33,7 @@ static void give_up_in(struct lock_expiry_renewal *renewal, clk_ns time)
     loop_timer_after(loop, &renewal->timer, time, on_no_answer);
 }
 
-/* Handles the keeper's response to a renewal. Responses arrive in request order, so the first
- * waiting renewal is usually the match. */
+/* Handles the keeper's response to a renewal. */
 static void on_kept(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
 {
     struct lock_expiry_renewals *renewals =
@@ -42,41 +42,39 @@ static void on_kept(struct lanes_handler *handler, struct lanes_at from, struct 
     uint64_t tag = read_u64(&r);
     uint64_t epoch = read_u64(&r);
     bool is_ending = read_u8(&r) != 0;
-    LIST_FOREACH_ENTRY (struct lock_expiry_renewal, renewal, &renewals->waiting, link) {
-        if (renewal->tag != tag || renewal->keeper != from.node) {
-            continue;
-        }
-        if (epoch == 0 || !reader_ok(&r)) {
-            give_up_in(renewal, PAUSE);
-        } else {
-            lock_expiry_renew_cancel(renewal);
-            renewal->done(renewal, epoch, is_ending);
-        }
+    struct pending_request *request = request_table_find(&renewals->waiting, from.node, tag);
+    if (request == NULL) {
         return;
     }
+    struct lock_expiry_renewal *renewal =
+        CONTAINER_OF(request, struct lock_expiry_renewal, request);
+    if (epoch == 0 || !reader_ok(&r)) {
+        give_up_in(renewal, PAUSE);
+    } else {
+        lock_expiry_renew_cancel(renewal);
+        renewal->done(renewal, epoch, is_ending);
+    }
+}
+
+static void on_renewal_lost(struct pending_request *request)
+{
+    give_up_in(CONTAINER_OF(request, struct lock_expiry_renewal, request), PAUSE);
 }
 
 static void on_keeper_lost(struct lanes_handler *handler, raft_node_id node)
 {
     struct lock_expiry_renewals *renewals =
         CONTAINER_OF(handler, struct lock_expiry_renewals, handler);
-    LIST_FOREACH_ENTRY (struct lock_expiry_renewal, renewal, &renewals->waiting, link) {
-        if (renewal->keeper == node) {
-            give_up_in(renewal, PAUSE);
-        }
-    }
+    request_table_fail_peer(&renewals->waiting, node, on_renewal_lost);
 }
 
 void lock_expiry_renewals_init(struct lock_expiry_renewals *renewals, struct node_edge *edge)
 {
-    /* Tags start at a random value, so that a response meant for an earlier run of this process
-     * matches no request. */
     *renewals = (struct lock_expiry_renewals){
         .edge = edge,
         .handler = {.message = on_kept, .lost = on_keeper_lost},
-        .last_tag = rnd_below(loop_rnd(node_edge_loop(edge)), UINT64_MAX),
     };
-    list_init(&renewals->waiting);
+    request_table_init(&renewals->waiting, loop_rnd(node_edge_loop(edge)));
 }
 
 void lock_expiry_renew(struct lock_expiry_renewals *renewals, uint32_t keeper, uint64_t number,
@@ -86,11 +84,8 @@ void lock_expiry_renew(struct lock_expiry_renewals *renewals, uint32_t keeper, u
     uint8_t body[2 * sizeof(uint64_t)];
     CHECK(renewal->done != NULL);
     renewal->renewals = renewals;
-    renewal->keeper = keeper;
-    renewal->tag = ++renewals->last_tag;
-    list_push_back(&renewals->waiting, &renewal->link);
     lanes_handle(lanes, LANES_KEPT, &renewals->handler);
-    put_u64(body, renewal->tag);
+    put_u64(body, request_table_add(&renewals->waiting, &renewal->request, keeper));
     put_u64(body + sizeof(uint64_t), number);
     bool sent = keeper != 0 && keeper <= NODE_ID_MAX &&
                 lanes_send(lanes, (struct lanes_at){keeper, LANES_CONTROLLER_THREAD}, LANES_KEEP,

@@ -15,6 +15,7 @@
 #include "lanes/lanes.h"
 #include "mem/mem.h"
 #include "peers/peers.h"
+#include "process/process.h"
 
 #include <string.h>
 
@@ -29,15 +30,14 @@ enum {
 
 /* One renewal on its way: from the calling edge to the duties and back. */
 struct renewal {
-    struct list link;       /* in health.remotes while another node works on it */
-    struct health *health;  /* gone, perhaps, when `wait` ends */
-    struct node_edge *home; /* the duties' */
+    struct pending_request request; /* in health.remotes while another node works on it */
+    struct health *health;          /* gone, perhaps, when `wait` ends */
+    struct node_edge *home;         /* the duties' */
     struct gossip_wait wait;
     struct node_edge *edge;           /* the caller's; NULL: another node asked */
     struct node_lease_update *update; /* NULL: cancelled, or another node asked */
     raft_node_id asker;               /* another node, or 0 */
     uint64_t asker_id;
-    uint64_t id;
     clk_ns deadline;
     enum err result;
     enum registry_status status;
@@ -60,7 +60,6 @@ static struct bytes output_of(const struct renewal *renewal)
 static struct renewal *renewal_new(uint32_t node, struct bytes check_id, struct bytes output)
 {
     struct renewal *renewal = mem_alloc(sizeof(*renewal) + check_id.len + output.len);
-    list_init(&renewal->link);
     renewal->node = node;
     renewal->id_len = check_id.len;
     renewal->output_len = output.len;
@@ -150,16 +149,15 @@ static void renew_here(struct renewal *renewal, struct owned *owned)
 static void renew_there(struct renewal *renewal, raft_node_id owner)
 {
     struct health *health = renewal->health;
-    if (renewal->asker != 0 || health->remote_count >= HEALTH_RENEWALS_MAX) {
+    if (renewal->asker != 0 || request_table_count(&health->remotes) >= HEALTH_RENEWALS_MAX) {
         answer(renewal, renewal->asker != 0 ? ERR_NOT_FOUND : ERR_FULL);
         return;
     }
-    renewal->id = ++health->next_remote;
     struct buf body;
     buf_init(&body, renewal->id_len + renewal->output_len + ANSWER_BYTES_MAX);
     struct writer w = writer_of(&body);
     write_u8(&w, FRAME_RENEW);
-    write_u64(&w, renewal->id);
+    write_u64(&w, request_table_add(&health->remotes, &renewal->request, owner));
     write_u32(&w, renewal->node);
     write_u8(&w, (uint8_t)renewal->status);
     write_blob(&w, check_id_of(renewal));
@@ -168,11 +166,9 @@ static void renew_there(struct renewal *renewal, raft_node_id owner)
     enum err err = node_frame_send(health->edge, owner, PEERS_FRAME_LEASE, buf_bytes(&body));
     buf_done(&body);
     if (err != ERR_OK) {
+        request_table_remove(&health->remotes, &renewal->request);
         answer(renewal, err);
-        return;
     }
-    list_push_back(&health->remotes, &renewal->link);
-    health->remote_count++;
 }
 
 struct owner_read {
@@ -288,26 +284,16 @@ static void on_renew(struct health *health, raft_node_id from, struct reader *in
     decide(renewal);
 }
 
-static void take_remote(struct health *health, struct renewal *renewal)
-{
-    list_remove(&renewal->link);
-    health->remote_count--;
-}
-
-static void on_renewed(struct health *health, struct reader *in)
+static void on_renewed(struct health *health, raft_node_id from, struct reader *in)
 {
     uint64_t id = read_u64(in);
     uint8_t err = read_u8(in);
     if (!reader_ok(in) || err >= ERR_COUNT) {
         return;
     }
-    LIST_FOREACH (link, &health->remotes) {
-        struct renewal *renewal = CONTAINER_OF(link, struct renewal, link);
-        if (renewal->id == id) {
-            take_remote(health, renewal);
-            answer(renewal, (enum err)err);
-            return;
-        }
+    struct pending_request *request = request_table_take(&health->remotes, from, id);
+    if (request != NULL) {
+        answer(CONTAINER_OF(request, struct renewal, request), (enum err)err);
     }
 }
 
@@ -322,7 +308,7 @@ static void on_frame(struct node_frame_handler *handler, raft_node_id from, stru
     if (what == FRAME_RENEW) {
         on_renew(health, from, &in);
     } else if (what == FRAME_RENEWED) {
-        on_renewed(health, &in);
+        on_renewed(health, from, &in);
     }
 }
 
@@ -330,10 +316,9 @@ static void on_frame(struct node_frame_handler *handler, raft_node_id from, stru
 
 static void expire(struct health *health, clk_ns before, enum err err)
 {
-    LIST_FOREACH_SAFE (link, after, &health->remotes) {
-        struct renewal *renewal = CONTAINER_OF(link, struct renewal, link);
+    LIST_FOREACH_ENTRY_SAFE (struct renewal, renewal, &health->remotes.entries, request.link) {
         if (renewal->deadline <= before) {
-            take_remote(health, renewal);
+            request_table_remove(&health->remotes, &renewal->request);
             answer(renewal, err);
         }
     }
@@ -349,7 +334,11 @@ static void on_remote_timer(struct loop_timer *timer)
 
 void health_lease_init(struct health *health)
 {
-    list_init(&health->remotes);
+    struct rnd rnd; /* the loop's generator belongs to another thread */
+    uint64_t seed = 0;
+    process_random(&seed, sizeof(seed));
+    rnd_init(&rnd, seed);
+    request_table_init(&health->remotes, &rnd);
     health->frames.frame = on_frame;
     node_frame_handler_set(health->node, PEERS_FRAME_LEASE, &health->frames);
 }
@@ -365,4 +354,5 @@ void health_lease_done(struct health *health)
     loop_timer_cancel(health->loop, &health->remote_timer);
     node_frame_handler_set(health->node, PEERS_FRAME_LEASE, NULL);
     expire(health, CLK_NEVER, ERR_STOPPING);
+    request_table_clear(&health->remotes);
 }

@@ -13,6 +13,7 @@
 #include "node/node_ext.h"
 #include "prober/prober.h"
 #include "registry/registry.h"
+#include "request_table/request_table.h"
 
 struct owned {
     struct map_node by_key;
@@ -72,9 +73,7 @@ struct health {
         struct health *health;
     } alias_watches[3]; /* active while there are alias checks */
     struct loop_timer alias_timer;
-    struct list remotes; /* renewals in progress at other nodes */
-    uint32_t remote_count;
-    uint64_t next_remote;
+    struct request_table remotes; /* renewals in progress at other nodes */
     struct loop_timer remote_timer;
     uint32_t objects;      /* number of struct owned not yet freed */
     _Atomic bool stopping; /* also read by other threads */

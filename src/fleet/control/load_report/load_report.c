@@ -113,8 +113,7 @@ static void open_gauges(struct controller *controller)
     struct load_report *gauges = CONTAINER_OF(controller, struct load_report, controller);
     struct rnd *rnd = loop_rnd(controller->loop);
     gauges->seed = (struct hash_seed){rnd_u64(rnd), rnd_u64(rnd)};
-    /* a random first tag keeps responses meant for an earlier process from matching */
-    gauges->last_tag = rnd_u64(rnd);
+    request_table_init(&gauges->waits, rnd);
     lanes_handle(node_lanes(controller->edge), LANES_GAUGES, &gauges->handler);
     controller_watch(controller, 0, TABLE_FLEET, bytes_of(&prefix, 1), on_gauges_row);
     load_report_report_rouse(gauges);

@@ -4,7 +4,6 @@
  * The first poll is immediate; later polls use exponential backoff. The polled node keeps no state,
  * so no recovery is needed after a lost connection, a restart or a cancellation. */
 #include "load_report/load_report_priv.h"
-#include "map/map_hashed.h"
 #include "mem/mem.h"
 
 #define ASK_PAUSE_FIRST CLK_MS(1)
@@ -16,10 +15,9 @@ enum {
 };
 
 struct load_report_wait {
-    struct map_node by_tag;
+    struct pending_request request;
     struct list link; /* link in gauges->over; unlinked while the wait is incomplete */
     struct load_report_drain *drain;
-    uint64_t tag;
     /* by node ID: true if that node has reported the instance as unused */
     bool unused[NODE_ID_MAX + 1];
     size_t len;
@@ -89,11 +87,6 @@ void load_report_drain_hear_ask(struct load_report *gauges, raft_node_id from, s
 
 /* ---- polling the nodes ----------------------------------------------------------------------- */
 
-static struct load_report_wait *wait_of(struct map_node *node)
-{
-    return CONTAINER_OF(node, struct load_report_wait, by_tag);
-}
-
 static bool is_unused(const struct load_report_wait *wait, const struct controller_heard *heard)
 {
     for (size_t i = 0; i < heard->count; i++) {
@@ -108,9 +101,9 @@ static bool is_unused(const struct load_report_wait *wait, const struct controll
  * first, because each done() callback may start or cancel other waits. */
 static void end_waits(struct load_report *gauges, const struct controller_heard *heard)
 {
-    MAP_FOREACH (node, &gauges->waits) {
-        if (is_unused(wait_of(node), heard)) {
-            list_push_back(&gauges->over, &wait_of(node)->link);
+    LIST_FOREACH_ENTRY (struct load_report_wait, wait, &gauges->waits.entries, request.link) {
+        if (is_unused(wait, heard)) {
+            list_push_back(&gauges->over, &wait->link);
         }
     }
     for (struct list *link; (link = list_pop_front(&gauges->over)) != NULL;) {
@@ -124,9 +117,9 @@ void load_report_drain_hear_unused(struct load_report *gauges, raft_node_id from
 {
     struct controller_heard heard;
     while (reader_left(r) > 0 && reader_ok(r)) {
-        struct map_node *node = map_find_hashed(&gauges->waits, hash_u64(read_varint(r)));
-        if (node != NULL) {
-            wait_of(node)->unused[from] = true;
+        struct pending_request *request = request_table_find(&gauges->waits, from, read_varint(r));
+        if (request != NULL) {
+            CONTAINER_OF(request, struct load_report_wait, request)->unused[from] = true;
         }
     }
     controller_heard_get(&gauges->controller, &heard);
@@ -139,10 +132,9 @@ static void ask_about_waits(struct load_report *gauges, raft_node_id to)
     buf_init(&body, lanes_row(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, LOAD_REPORT_ASK);
-    MAP_FOREACH (node, &gauges->waits) {
-        const struct load_report_wait *wait = wait_of(node);
+    LIST_FOREACH_ENTRY (struct load_report_wait, wait, &gauges->waits.entries, request.link) {
         if (!wait->unused[to]) {
-            write_varint(&w, wait->tag);
+            write_varint(&w, wait->request.id);
             write_blob(&w, bytes_of(wait->id, wait->len));
         }
     }
@@ -173,11 +165,10 @@ void load_report_drain_start(struct load_report *gauges, struct bytes id,
     CHECK(drain->wait == NULL && id.len > 0);
     struct load_report_wait *wait = mem_alloc(sizeof(*wait) + id.len);
     wait->drain = drain;
-    wait->tag = ++gauges->last_tag;
     wait->len = id.len;
     memcpy(wait->id, id.data, id.len);
     list_init(&wait->link);
-    map_insert(&gauges->waits, &wait->by_tag, hash_u64(wait->tag));
+    (void)request_table_add(&gauges->waits, &wait->request, REQUEST_PEER_ANY);
     drain->wait = wait;
     gauges->ask_pause = ASK_PAUSE_FIRST;
     loop_timer_set(gauges->controller.loop, &gauges->ask, loop_now(gauges->controller.loop),
@@ -192,15 +183,15 @@ void load_report_drain_cancel(struct load_report *gauges, struct load_report_dra
     }
     drain->wait = NULL;
     list_remove(&wait->link);
-    map_remove(&gauges->waits, &wait->by_tag);
+    request_table_remove(&gauges->waits, &wait->request);
     mem_free(wait);
-    if (gauges->waits.count == 0) {
+    if (request_table_count(&gauges->waits) == 0) {
         loop_timer_cancel(gauges->controller.loop, &gauges->ask);
     }
 }
 
 void load_report_drain_close(struct load_report *gauges)
 {
-    CHECK(gauges->waits.count == 0);
-    map_done(&gauges->waits);
+    CHECK(request_table_count(&gauges->waits) == 0);
+    request_table_clear(&gauges->waits);
 }

@@ -19,6 +19,7 @@
 #include "lanes/lanes.h"
 #include "load_report/load_report.h"
 #include "load_report/load_report_usage.h"
+#include "request_table/request_table.h"
 
 #include <pthread.h>
 
@@ -71,10 +72,9 @@ struct load_report {
     clk_ns heard_until[NODE_ID_MAX + 1];
     struct node_status status;
     /* State for draining instances. */
-    struct map waits; /* struct load_report_wait, by tag */
+    struct request_table waits; /* of struct load_report_wait */
     /* entries of `waits` that are complete and whose done() is still to be called */
     struct list over;
-    uint64_t last_tag;
     struct loop_timer ask;
     clk_ns ask_pause;
     /* State for usage. */

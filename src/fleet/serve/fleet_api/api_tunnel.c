@@ -21,12 +21,11 @@
 struct tunnel_ask {
     struct web_op op; /* must be the first member */
     struct web_ask ask;
-    struct list link;
+    struct pending_request request;
     enum tunnel_verb verb;
     raft_node_id node;
     uint64_t id;
     uint64_t offset;
-    uint64_t tag;
 };
 
 static enum err send_to_target(const struct tunnel_ask *own, enum tunnel_verb verb,
@@ -36,7 +35,7 @@ static enum err send_to_target(const struct tunnel_ask *own, enum tunnel_verb ve
     buf_init(&message, TUNNEL_MESSAGE_MAX);
     struct writer w = writer_of(&message);
     write_u8(&w, (uint8_t)verb);
-    write_u64(&w, own->tag);
+    write_u64(&w, own->request.id);
     write_u64(&w, own->id);
     write_u64(&w, own->offset);
     if (verb == TUNNEL_OPEN) {
@@ -56,8 +55,9 @@ static enum err send_to_target(const struct tunnel_ask *own, enum tunnel_verb ve
 static void unlist_ask(struct tunnel_ask *own)
 {
     struct fleet_api *api = api_context(&own->ask);
-    list_remove(&own->link);
-    if (--api->tunnel_asks.count == 0) {
+    request_table_remove(&api->tunnel_asks.table, &own->request);
+    if (request_table_count(&api->tunnel_asks.table) == 0) {
+        request_table_clear(&api->tunnel_asks.table);
         lanes_handle(node_lanes(own->op.frontend->web->edge), LANES_TUNNEL, NULL);
     }
 }
@@ -93,39 +93,37 @@ static void on_target_response(struct lanes_handler *lane, struct lanes_at from,
     struct reader r = reader_of(body);
     const uint8_t err = read_u8(&r);
     const uint64_t tag = read_u64(&r);
-    LIST_FOREACH_ENTRY (struct tunnel_ask, own,
-                        &CONTAINER_OF(lane, struct fleet_api, tunnel_asks.lane)->tunnel_asks.list,
-                        link) {
-        if (reader_ok(&r) && own->tag == tag && own->node == from.node) {
-            finish_tunnel_ask(own, err < ERR_COUNT ? (enum err)err : ERR_IO,
-                              read_raw(&r, reader_left(&r)));
-            return;
-        }
+    struct fleet_api *api = CONTAINER_OF(lane, struct fleet_api, tunnel_asks.lane);
+    struct pending_request *request = request_table_find(&api->tunnel_asks.table, from.node, tag);
+    if (request != NULL && reader_ok(&r)) {
+        finish_tunnel_ask(CONTAINER_OF(request, struct tunnel_ask, request),
+                          err < ERR_COUNT ? (enum err)err : ERR_IO, read_raw(&r, reader_left(&r)));
     }
+}
+
+static void on_request_lost(struct pending_request *request)
+{
+    finish_tunnel_ask(CONTAINER_OF(request, struct tunnel_ask, request), ERR_CLOSED,
+                      BYTES_LITERAL("the connection to the target node was lost"));
 }
 
 static void on_target_lost(struct lanes_handler *lane, raft_node_id node)
 {
-    LIST_FOREACH_ENTRY_SAFE (
-        struct tunnel_ask, own,
-        &CONTAINER_OF(lane, struct fleet_api, tunnel_asks.lane)->tunnel_asks.list, link) {
-        if (own->node == node) {
-            finish_tunnel_ask(own, ERR_CLOSED,
-                              BYTES_LITERAL("the connection to the target node was lost"));
-        }
-    }
+    struct fleet_api *api = CONTAINER_OF(lane, struct fleet_api, tunnel_asks.lane);
+    request_table_fail_peer(&api->tunnel_asks.table, node, on_request_lost);
 }
 
 static void list_ask(struct tunnel_ask *own)
 {
     struct fleet_api *api = api_context(&own->ask);
-    if (api->tunnel_asks.count++ == 0) {
-        list_init(&api->tunnel_asks.list);
-        api->tunnel_asks.lane =
-            (struct lanes_handler){.message = on_target_response, .lost = on_target_lost};
-        lanes_handle(node_lanes(own->op.frontend->web->edge), LANES_TUNNEL, &api->tunnel_asks.lane);
-    }
-    list_push_back(&api->tunnel_asks.list, &own->link);
+    api->tunnel_asks.lane =
+        (struct lanes_handler){.message = on_target_response, .lost = on_target_lost};
+    lanes_handle(node_lanes(own->op.frontend->web->edge), LANES_TUNNEL, &api->tunnel_asks.lane);
+    (void)request_table_add(&api->tunnel_asks.table, &own->request, own->node);
+}
+
+static void await_response(struct tunnel_ask *own)
+{
     own->op.cancel = cancel_tunnel_ask;
     own->op.for_client_only = true;
     own->op.is_endless = true;
@@ -151,8 +149,8 @@ static bool parse_tunnel_ask(struct tunnel_ask *own, struct bytes *ret_kind)
                 : method == HTTP1_METHOD_DELETE ? TUNNEL_CLOSE
                 : web_flag(ask, "watch")        ? TUNNEL_WATCH
                                                 : TUNNEL_READ;
-    process_random(&own->tag, sizeof(own->tag));
-    own->id = own->tag & TUNNEL_ID_MASK;
+    process_random(&own->id, sizeof(own->id));
+    own->id &= TUNNEL_ID_MASK;
     return own->verb == TUNNEL_OPEN || text_parse_u64(*ret_kind, &own->id) == ERR_OK;
 }
 
@@ -183,12 +181,14 @@ void api_tunnel(const struct web_ask *ask)
         return;
     }
     const size_t max = own->verb == TUNNEL_WRITE ? TUNNEL_PIECE_MAX : TUNNEL_REQUEST_MAX;
+    list_ask(own);
     const enum err err = ask->http->body.len > max
                              ? ERR_TOO_LARGE
                              : send_to_target(own, own->verb, kind, ask->http->body);
     if (err == ERR_OK) {
-        list_ask(own);
+        await_response(own);
     } else {
+        unlist_ask(own);
         reject_unsent(own, err);
     }
 }

@@ -24,5 +24,6 @@ static const struct web_route ROUTES[] = {
 
 void fleet_api_mount(struct web *web, struct fleet_api *fleet)
 {
+    request_table_init(&fleet->tunnel_asks.table, loop_rnd(web->loop));
     api_add(web, ROUTES, COUNT_OF(ROUTES), fleet);
 }

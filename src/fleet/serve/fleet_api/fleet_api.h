@@ -5,6 +5,7 @@
 
 #include "api/api_read.h"
 #include "lanes/lanes.h"
+#include "request_table/request_table.h"
 
 /* The components that the handlers use. */
 struct fleet_api {
@@ -15,8 +16,7 @@ struct fleet_api {
     /* This I/O thread's tunnel requests that wait for another node. Private to api_tunnel.c. */
     struct {
         struct lanes_handler lane;
-        struct list list;
-        size_t count;
+        struct request_table table;
     } tunnel_asks;
 };
 

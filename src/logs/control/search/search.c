@@ -35,7 +35,7 @@ static void searches_on_tick(struct loop_timer *timer)
     calls_tick(&searches->calls);
     replies_tick(&searches->replies);
     searches_begin_next(searches);
-    if (!list_empty(&searches->calls.all) || searches->replies.count > 0) {
+    if (request_table_count(&searches->calls.all) > 0 || searches->replies.count > 0) {
         searches_wake(searches);
     }
 }
@@ -87,6 +87,7 @@ static void searches_end_if_idle(struct searches *searches)
     }
     replies_tick(&searches->replies);
     loop_timer_cancel(searches->controller.loop, &searches->tick);
+    request_table_clear(&searches->calls.all);
     controller_end(searches);
 }
 
@@ -222,9 +223,8 @@ static void searches_open(struct controller *controller)
 {
     struct searches *searches = CONTAINER_OF(controller, struct searches, controller);
     searches->calls = (struct calls){.lanes = node_lanes(controller->edge),
-                                     .self = node_config(controller->node)->id,
-                                     .next_tag = rnd_u64(loop_rnd(controller->loop))};
-    list_init(&searches->calls.all);
+                                     .self = node_config(controller->node)->id};
+    request_table_init(&searches->calls.all, loop_rnd(controller->loop));
     searches->replies.edge = controller->edge;
     searches->replies.logs = searches->logs;
     searches->replies.on_job_done = searches_on_job_done;

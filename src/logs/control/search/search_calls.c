@@ -12,13 +12,11 @@ enum {
 static struct writer call_begin(struct calls *calls, struct call *call, enum wire_kind kind)
 {
     call->state = CALL_UNSENT;
-    call->tag = calls->next_tag++;
     buf_init(&call->request, 2 * QUESTION_BYTES_MAX);
     buf_init(&call->answer, ANSWER_BYTES_MAX);
-    list_push_back(&calls->all, &call->link);
     struct writer to = writer_of(&call->request);
     write_u8(&to, (uint8_t)kind);
-    write_u64(&to, call->tag);
+    write_u64(&to, request_table_add(&calls->all, &call->entry, call->to));
     return to;
 }
 
@@ -54,12 +52,12 @@ void calls_send(struct calls *calls)
 {
     /* Memory is granted in list order, or else the largest response would starve. */
     bool has_room = true;
-    LIST_FOREACH_ENTRY (struct call, call, &calls->all, link) {
+    LIST_FOREACH_ENTRY (struct call, call, &calls->all.entries, entry.link) {
         if (call->state == CALL_UNSENT) {
             (void)call_send_request(calls, call);
         } else if (call->state == CALL_NEEDS_ROOM) {
             has_room &= calls->granted == 0 || calls->granted + call->size <= CALLS_ROOM_BYTES;
-            if (has_room && wire_say(calls->lanes, call->to, WIRE_MORE, call->tag) == ERR_OK) {
+            if (has_room && wire_say(calls->lanes, call->to, WIRE_MORE, call->entry.id) == ERR_OK) {
                 call->state = CALL_RECEIVES;
                 call->granted = call->size;
                 calls->granted += call->size;
@@ -72,9 +70,9 @@ void call_end(struct calls *calls, struct call *call)
 {
     if (call->state != CALL_UNSENT && call->state != CALL_OVER) {
         /* If this send fails, the node's next heartbeat triggers another cancel. */
-        (void)wire_say(calls->lanes, call->to, WIRE_CANCEL, call->tag);
+        (void)wire_say(calls->lanes, call->to, WIRE_CANCEL, call->entry.id);
     }
-    list_remove(&call->link);
+    request_table_remove(&calls->all, &call->entry);
     buf_done(&call->request);
     buf_done(&call->answer);
     calls->granted -= call->granted;
@@ -114,22 +112,24 @@ static void call_take_piece(struct calls *calls, struct call *call, struct bytes
 
 void calls_hear(struct calls *calls, const struct wire_message *message)
 {
-    bool is_for_call = message->kind == WIRE_PIECE || message->kind == WIRE_BEAT;
-    struct call *meant = NULL;
-    LIST_FOREACH_ENTRY (struct call, call, &calls->all, link) {
-        if (call->to != message->from || call->state == CALL_OVER) {
-            continue;
-        }
-        meant = is_for_call && call->tag == message->tag ? call : meant;
-        /* Heartbeats can be delayed behind long messages, so a long message resets the timeout of
-         * all calls to that node. */
-        if (call == meant || message->rest.len >= CALL_LONG_MESSAGE_BYTES) {
-            call->silent_ticks = 0;
+    /* Heartbeats can be delayed behind long messages, so a long message resets the timeout of all
+     * calls to that node. */
+    if (message->rest.len >= CALL_LONG_MESSAGE_BYTES) {
+        LIST_FOREACH_ENTRY (struct call, call, &calls->all.entries, entry.link) {
+            call->silent_ticks = call->to == message->from ? 0 : call->silent_ticks;
         }
     }
-    if (meant != NULL && message->kind == WIRE_PIECE) {
-        call_take_piece(calls, meant, message->rest);
-    } else if (meant == NULL && message->kind == WIRE_BEAT) {
+    if (message->kind != WIRE_PIECE && message->kind != WIRE_BEAT) {
+        return;
+    }
+    struct pending_request *entry = request_table_find(&calls->all, message->from, message->tag);
+    struct call *call = entry == NULL ? NULL : CONTAINER_OF(entry, struct call, entry);
+    if (call != NULL && call->state != CALL_OVER) {
+        call->silent_ticks = 0;
+        if (message->kind == WIRE_PIECE) {
+            call_take_piece(calls, call, message->rest);
+        }
+    } else if (message->kind == WIRE_BEAT) {
         (void)wire_say(calls->lanes, message->from, WIRE_CANCEL, message->tag);
     }
 }
@@ -139,14 +139,14 @@ void calls_hear(struct calls *calls, const struct wire_message *message)
  * calls. */
 static void calls_fail(struct calls *calls, raft_node_id node, enum err why)
 {
-    struct list *link = calls->all.next;
-    while (link != &calls->all) {
-        struct call *call = CONTAINER_OF(link, struct call, link);
+    struct list *link = calls->all.entries.next;
+    while (link != &calls->all.entries) {
+        struct call *call = CONTAINER_OF(link, struct call, entry.link);
         link = link->next;
         if (call->state != CALL_OVER &&
             (call->to == node || call->silent_ticks > CALL_SILENT_TICKS_MAX)) {
             call_finish(call, why);
-            link = calls->all.next;
+            link = calls->all.entries.next;
         }
     }
 }
@@ -158,7 +158,7 @@ void calls_lose(struct calls *calls, raft_node_id node)
 
 void calls_tick(struct calls *calls)
 {
-    LIST_FOREACH_ENTRY (struct call, call, &calls->all, link) {
+    LIST_FOREACH_ENTRY (struct call, call, &calls->all.entries, entry.link) {
         call->silent_ticks += call->to != calls->self ? 1 : 0;
     }
     calls_fail(calls, 0, ERR_TIMEOUT);

@@ -19,6 +19,7 @@
 
 #include "lanes/lanes.h"
 #include "metrics/metrics.h"
+#include "request_table/request_table.h"
 #include "search/search_plan.h"
 
 #define WIRE_TICK CLK_MS(400)
@@ -78,9 +79,8 @@ struct call {
     raft_node_id to;
     struct buf answer;
     /* The remaining fields are private to search_calls.c. */
-    struct list link;
+    struct pending_request entry;
     enum call_state state;
-    uint64_t tag;
     struct buf request;
     size_t size;    /* total size of the response in bytes */
     size_t granted; /* bytes reserved for this call from the memory budget for responses */
@@ -90,8 +90,7 @@ struct call {
 struct calls {
     struct lanes *lanes;
     raft_node_id self;
-    struct list all;
-    uint64_t next_tag;
+    struct request_table all;
     size_t granted;
 };
 

@@ -61,6 +61,7 @@ void broker_open(struct node_edge *edge)
     broker->edge_count = node_edge_count(node);
     struct rnd *rnd = loop_rnd(broker->loop);
     broker->seed = (struct hash_seed){rnd_u64(rnd), rnd_u64(rnd)};
+    broker->change = broker->first_change = rnd_u64(rnd) / 2;
     broker->tree = subject_tree_new(broker->seed);
     subject_tree_remember(broker->tree);
     broker->watches = subject_tree_new(broker->seed);

@@ -465,6 +465,7 @@ static struct broker_peer *obtain_peer(struct broker *broker, struct lanes_at at
     struct broker_peer *peer = mem_alloc(sizeof(*peer));
     peer->at = at;
     peer->hold = 1;
+    peer->marked = peer->seen = broker->first_change;
     list_init(&peer->claims);
     list_init(&peer->backlog);
     buf_init(&peer->batch, 1 + RECORD_MAX);

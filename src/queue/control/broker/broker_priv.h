@@ -93,6 +93,9 @@ struct broker {
     struct subject_tree *tree;
     struct list own;
     size_t own_cost;
+    /* The random start of `change`. It keeps a confirmation for an earlier process from
+     * matching. */
+    uint64_t first_change;
     uint64_t change; /* sequence number of the latest change that other edges must confirm */
 
     struct subject_tree *watches;

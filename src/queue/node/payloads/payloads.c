@@ -180,6 +180,7 @@ void payloads_join(struct payloads *payloads, struct node_edge *edge)
     list_init(&at->runs);
     list_init(&at->waiting);
     list_init(&at->servings);
+    request_table_init(&at->requests, loop_rnd(node_edge_loop(edge)));
     payloads_lane_start(at);
     if (edge == node_duties(payloads->node)) {
         payloads_mend_start(payloads);

@@ -21,7 +21,7 @@ enum err payloads_lane_ask(const struct payloads_run *run, raft_node_id to)
     buf_init(&body, lanes_row(LANES_PAYLOAD)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, PAYLOADS_SAY_ASK);
-    write_u64(&w, run->ticket);
+    write_u64(&w, run->request.id);
     write_u32(&w, run->key.group);
     write_u64(&w, run->key.stream);
     write_u64(&w, run->key.born);

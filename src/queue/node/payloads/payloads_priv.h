@@ -24,6 +24,7 @@
 #include "payloads/payloads.h"
 #include "payloads/payloads_node.h"
 #include "payloads/payloads_rows.h"
+#include "request_table/request_table.h"
 #include "store/store.h"
 #include "stream/stream.h"
 
@@ -53,8 +54,8 @@ struct payloads_edge {
     struct list runs;    /* unfinished reads, except those in `waiting` */
     struct list waiting; /* reads that are queued for a worker thread */
     uint32_t working;
-    uint64_t tickets;
-    raft_node_id helper; /* the node that most recently supplied missing messages */
+    struct request_table requests; /* reads that wait for another replica */
+    raft_node_id helper;           /* the node that most recently supplied missing messages */
     clk_ns complained_at;
     struct list servings; /* requests from other nodes that are being served */
     uint32_t serving_count;
@@ -165,7 +166,7 @@ struct payloads_run {
     struct blocks_reader reader;
     struct loop_timer timer;
     /* The following fields are used while requesting messages from other replicas. */
-    uint64_t ticket;
+    struct pending_request request;
     raft_node_id others[GROUP_MEMBERS_MAX + GROUP_REPLICAS_MAX];
     uint32_t other_count;
     uint32_t asked;

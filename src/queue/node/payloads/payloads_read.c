@@ -22,6 +22,7 @@ enum {
 static void run_free(struct payloads_run *run)
 {
     list_remove(&run->link);
+    request_table_remove(&run->at->requests, &run->request);
     if (loop_timer_is_set(&run->timer)) {
         loop_timer_cancel(node_edge_loop(run->at->edge), &run->timer);
     }
@@ -202,16 +203,18 @@ static void ask_next(struct payloads_run *run)
 {
     struct loop *loop = node_edge_loop(run->at->edge);
     loop_timer_cancel(loop, &run->timer);
+    request_table_remove(&run->at->requests, &run->request);
     bool lacks = run_lacks(run);
     while (lacks && run->asked < run->other_count) {
-        run->ticket = ++run->at->tickets;
-        if (payloads_lane_ask(run, run->others[run->asked++]) == ERR_OK) {
+        const raft_node_id to = run->others[run->asked++];
+        (void)request_table_add(&run->at->requests, &run->request, to);
+        if (payloads_lane_ask(run, to) == ERR_OK) {
             loop_timer_after(loop, &run->timer, ANSWER_TIME, on_silence);
             return;
         }
+        request_table_remove(&run->at->requests, &run->request);
         run->unheard = true;
     }
-    run->ticket = 0;
     if (run->fetched_count > 0 && !run->at->payloads->is_short) {
         run_work(run, store_fetched, on_stored);
     } else {
@@ -258,22 +261,23 @@ static void take_answer(struct payloads_run *run, struct reader *answer)
 void payloads_read_answered(struct payloads_edge *at, raft_node_id from, uint64_t ticket,
                             struct reader *answer)
 {
-    LIST_FOREACH_ENTRY (struct payloads_run, run, &at->runs, link) {
-        if (ticket != 0 && run->ticket == ticket && run->others[run->asked - 1] == from) {
-            take_answer(run, answer);
-            ask_next(run);
-            return;
-        }
+    struct pending_request *request = request_table_find(&at->requests, from, ticket);
+    if (request != NULL) {
+        struct payloads_run *run = CONTAINER_OF(request, struct payloads_run, request);
+        take_answer(run, answer);
+        ask_next(run);
     }
+}
+
+static void on_replica_lost(struct pending_request *request)
+{
+    struct payloads_run *run = CONTAINER_OF(request, struct payloads_run, request);
+    loop_timer_set(node_edge_loop(run->at->edge), &run->timer, 0, on_silence);
 }
 
 void payloads_read_lost(struct payloads_edge *at, raft_node_id node)
 {
-    LIST_FOREACH_ENTRY (struct payloads_run, run, &at->runs, link) {
-        if (run->ticket != 0 && run->others[run->asked - 1] == node) {
-            loop_timer_set(node_edge_loop(at->edge), &run->timer, 0, on_silence);
-        }
-    }
+    request_table_fail_peer(&at->requests, node, on_replica_lost);
 }
 
 /* ---- this node ------------------------------------------------------------------------------- */
@@ -389,4 +393,5 @@ void payloads_reads_stop(struct payloads_edge *at)
         }
         run_free(run);
     }
+    request_table_clear(&at->requests);
 }

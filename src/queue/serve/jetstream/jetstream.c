@@ -47,7 +47,7 @@ static void open_js_edge(void *self)
     buf_init(&edge->letter, JS_LETTER_MAX);
     list_init(&edge->held);
     list_init(&edge->gets);
-    list_init(&edge->surveys);
+    request_table_init(&edge->surveys, loop_rnd(edge->loop));
     js_usage_open(edge);
     deliver_open(edge);
     js_api_open(edge);

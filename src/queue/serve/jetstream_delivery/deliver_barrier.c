@@ -18,9 +18,8 @@ enum {
 /* ---- on the client's edge -------------------------------------------------------------------- */
 
 struct barrier {
-    struct list link;
+    struct pending_request request;
     struct deliver *deliver;
-    uint64_t id;
     struct broker_gate gate;
     struct loop_timer deadline;
 };
@@ -30,8 +29,7 @@ static void barrier_end(struct barrier *barrier)
     struct deliver *deliver = barrier->deliver;
     loop_timer_cancel(deliver->edge->loop, &barrier->deadline);
     broker_release(deliver->edge->broker, &barrier->gate);
-    list_remove(&barrier->link);
-    deliver->barrier_count--;
+    request_table_remove(&deliver->barriers, &barrier->request);
     mem_free(barrier);
 }
 
@@ -47,41 +45,38 @@ static struct broker_gate *barrier_begin(struct broker_source *source, uint64_t 
     struct js_edge *edge = deliver->edge;
     const struct js_stream *stream = js_stream_of(edge, stream_id);
     struct lanes_at home;
-    if (stream == NULL || deliver->barrier_count >= BARRIERS_MAX ||
+    if (stream == NULL || request_table_count(&deliver->barriers) >= BARRIERS_MAX ||
         !js_home_where(edge, stream->group, &home) ||
         (home.node != edge->self.node && node_level(edge->node) < LEVEL_THIRD)) {
         return NULL;
     }
-    const uint64_t id = deliver->next_ticket++;
+    struct barrier *barrier = mem_alloc(sizeof(*barrier));
+    const uint64_t id = request_table_add(&deliver->barriers, &barrier->request, home.node);
     struct writer w = pull_frame_begin(deliver, PULL_BARRIER, id);
     write_varint(&w, stream->group);
     write_varint(&w, stream->id);
     write_blob(&w, subject);
     if (pull_frame_send(deliver, home, &w) != ERR_OK) {
+        request_table_remove(&deliver->barriers, &barrier->request);
+        mem_free(barrier);
         return NULL;
     }
-    struct barrier *barrier = mem_alloc(sizeof(*barrier));
     barrier->deliver = deliver;
-    barrier->id = id;
-    list_push_back(&deliver->barriers, &barrier->link);
-    deliver->barrier_count++;
     loop_timer_set(edge->loop, &barrier->deadline, until, barrier_on_deadline);
     return &barrier->gate;
 }
 
-void barrier_on_passed(struct deliver *deliver, uint64_t id)
+void barrier_on_passed(struct deliver *deliver, raft_node_id from, uint64_t id)
 {
-    LIST_FOREACH_ENTRY (struct barrier, barrier, &deliver->barriers, link) {
-        if (barrier->id == id) {
-            barrier_end(barrier);
-            return;
-        }
+    struct pending_request *request = request_table_find(&deliver->barriers, from, id);
+    if (request != NULL) {
+        barrier_end(CONTAINER_OF(request, struct barrier, request));
     }
 }
 
 void barriers_open(struct deliver *deliver)
 {
-    list_init(&deliver->barriers);
+    request_table_init(&deliver->barriers, loop_rnd(deliver->edge->loop));
     deliver->source.begin_barrier = barrier_begin;
     broker_set_source(deliver->edge->broker, &deliver->source);
 }
@@ -89,9 +84,10 @@ void barriers_open(struct deliver *deliver)
 void barriers_close(struct deliver *deliver)
 {
     broker_set_source(deliver->edge->broker, NULL);
-    LIST_FOREACH_ENTRY_SAFE (struct barrier, barrier, &deliver->barriers, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct barrier, barrier, &deliver->barriers.entries, request.link) {
         barrier_end(barrier);
     }
+    request_table_clear(&deliver->barriers);
 }
 
 /* ---- on the home edge ------------------------------------------------------------------------ */

@@ -660,11 +660,10 @@ void deliver_open(struct js_edge *edge)
     edge->deliver = deliver;
     deliver->edge = edge;
     deliver->lanes = node_lanes(edge->node_edge);
-    /* a random start avoids reusing the IDs of an earlier run */
-    deliver->next_ticket = rnd_u64(loop_rnd(edge->loop));
     buf_init(&deliver->frame, DELIVER_SCRATCH_MAX);
     buf_init(&deliver->headers, DELIVER_SCRATCH_MAX);
-    list_init(&deliver->sent);
+    request_table_init(&deliver->forwarded, loop_rnd(edge->loop));
+    request_table_init(&deliver->sent, loop_rnd(edge->loop));
     list_init(&deliver->unsent);
     list_init(&deliver->parked);
     list_init(&deliver->ended);

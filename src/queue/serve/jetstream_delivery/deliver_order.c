@@ -22,7 +22,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-/* The message's key and the ID of the forwarded acknowledgement follow as two tokens. */
+/* The ID of the forwarded acknowledgement follows. */
 #define REPLY_PREFIX "$FLOTILLA.ACK."
 
 #define FORWARD_TIMEOUT CLK_S(2)
@@ -42,7 +42,7 @@ struct kept_ack {
     struct ack ack;             /* borrows from `request` */
     struct address address;
     /* The remaining fields are used once the acknowledgement is forwarded. */
-    uint64_t id;
+    struct pending_request pending;
     raft_node_id home; /* 0 if no home was known */
     bool is_proposed;  /* this edge has also proposed the acknowledgement itself */
     struct loop_timer timer;
@@ -101,6 +101,7 @@ static void kept_free(struct kept_ack *kept)
     if (kept->order->forwarded == kept) {
         kept->order->forwarded = NULL;
     }
+    request_table_remove(&deliver->forwarded, &kept->pending);
     loop_timer_cancel(deliver->edge->loop, &kept->timer);
     list_remove(&kept->link);
     mem_free(kept->request);
@@ -161,16 +162,18 @@ static void forward(struct kept_ack *kept, const struct js_stream *stream)
 {
     struct ack_order *order = kept->order;
     struct js_edge *edge = order->deliver->edge;
-    char reply[sizeof(REPLY_PREFIX) + (size_t)2 * (TEXT_U64_MAX + 1)];
+    char reply[sizeof(REPLY_PREFIX) + TEXT_U64_MAX];
     struct lanes_at home = {0};
     if (order->forwarded != NULL) {
         kept_free(order->forwarded);
     }
     order->forwarded = kept;
-    kept->id = order->deliver->next_ticket++;
+    /* The request follows a home that moves, so any node may respond. */
+    const uint64_t id =
+        request_table_add(&order->deliver->forwarded, &kept->pending, REQUEST_PEER_ANY);
     kept->home = js_home_where(edge, stream->group, &home) ? home.node : 0;
     loop_timer_after(edge->loop, &kept->timer, FORWARD_TIMEOUT, forward_on_timeout);
-    (void)snprintf(reply, sizeof(reply), REPLY_PREFIX "%" PRIu64 ".%" PRIu64, order->key, kept->id);
+    (void)snprintf(reply, sizeof(reply), REPLY_PREFIX "%" PRIu64, id);
     struct js_request passed = *kept->request;
     passed.msg.reply = bytes_of_str(reply);
     passed.until = loop_now(edge->loop) + JS_PATIENCE;
@@ -184,19 +187,17 @@ bool deliver_on_response(struct js_edge *edge, struct bytes to, const struct js_
     if (!bytes_has_prefix(to, prefix)) {
         return false;
     }
-    struct bytes rest = bytes_from(to, prefix.len);
-    struct bytes token;
-    uint64_t key = 0;
     uint64_t id = 0;
-    if (!subject_next_token(&rest, &token) || text_parse_u64(token, &key) != ERR_OK ||
-        text_parse_u64(rest, &id) != ERR_OK) {
+    if (text_parse_u64(bytes_from(to, prefix.len), &id) != ERR_OK) {
         return false;
     }
-    struct ack_order *order = edge->closing ? NULL : order_find(edge->deliver, key);
-    struct kept_ack *kept = order != NULL ? order->forwarded : NULL;
-    if (kept == NULL || kept->id != id) {
+    struct pending_request *pending =
+        edge->closing ? NULL : request_table_take(&edge->deliver->forwarded, REQUEST_PEER_ANY, id);
+    if (pending == NULL) {
         return true;
     }
+    struct kept_ack *kept = CONTAINER_OF(pending, struct kept_ack, pending);
+    struct ack_order *order = kept->order;
     order->forwarded = NULL;
     if (!kept->is_proposed && msg->headers.len == 0) {
         js_answer_raw(kept->request, (struct bytes){0}, (struct bytes){0});
@@ -211,9 +212,8 @@ bool deliver_on_response(struct js_edge *edge, struct bytes to, const struct js_
 
 void orders_lost(struct deliver *deliver, raft_node_id node)
 {
-    MAP_FOREACH (at, &deliver->orders) {
-        struct kept_ack *kept = CONTAINER_OF(at, struct ack_order, by_key)->forwarded;
-        if (kept != NULL && kept->home == node && !kept->is_proposed) {
+    LIST_FOREACH_ENTRY (struct kept_ack, kept, &deliver->forwarded.entries, pending.link) {
+        if (kept->home == node && !kept->is_proposed) {
             loop_timer_after(deliver->edge->loop, &kept->timer, 0, forward_on_timeout);
         }
     }
@@ -308,4 +308,5 @@ void orders_close(struct deliver *deliver)
         mem_free(order);
     }
     map_done(&deliver->orders);
+    request_table_clear(&deliver->forwarded);
 }

@@ -33,6 +33,7 @@
 #include "jetstream_runtime/js_edge.h"
 #include "jetstream_runtime/js_home.h"
 #include "payloads/payloads.h"
+#include "request_table/request_table.h"
 #include "text/text.h"
 
 /* retry delay after a failure for which no event signals recovery */
@@ -72,15 +73,14 @@ struct deliver {
     struct buf headers; /* scratch buffer for building or rewriting message headers */
 
     /* State for the pull requests of this edge's own clients. */
-    struct map tickets;
-    struct list sent;   /* tickets that were sent to a home edge */
-    struct list unsent; /* tickets that wait for a home edge */
-    struct list parked; /* tickets that wait for their client to reconnect, oldest first */
+    struct request_table sent; /* tickets that were sent to a home edge */
+    struct list unsent;        /* tickets that wait for a home edge */
+    struct list parked;        /* tickets that wait for their client to reconnect, oldest first */
     size_t ticket_bytes;
-    uint64_t next_ticket;
     struct loop_timer resend;
 
     /* State for the acknowledgements of this edge's own clients. */
+    struct request_table forwarded; /* acknowledgements that wait for their home edge */
     struct map orders;     /* a struct ack_order per message with acknowledgements in flight */
     uint32_t acks_waiting; /* number of acknowledgements that wait for earlier ones */
     size_t kept_bytes;     /* memory of the waiting and the forwarded acknowledgements */
@@ -88,8 +88,7 @@ struct deliver {
 
     /* State for the barriers of this edge's own clients. */
     struct broker_source source;
-    struct list barriers;
-    uint32_t barrier_count;
+    struct request_table barriers;
 
     /* State for the consumers whose home is this edge. */
     struct map pulls;   /* keyed by the client's edge and ticket ID */
@@ -486,7 +485,7 @@ void barriers_close(struct deliver *deliver);
 /* Handle the frames PULL_BARRIER and PULL_BARRIER_PASSED. */
 void barrier_on_request(struct deliver *deliver, struct lanes_at from, uint64_t id,
                         struct reader *r);
-void barrier_on_passed(struct deliver *deliver, uint64_t id);
+void barrier_on_passed(struct deliver *deliver, raft_node_id from, uint64_t id);
 /* Call at the start of a step, before the outlet reads the tables. */
 void barriers_prepare(struct outlet *outlet);
 /* Passes the barriers whose deliveries have arrived. Call it after the outlet has read the tables

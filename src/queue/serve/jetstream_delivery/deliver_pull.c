@@ -284,7 +284,7 @@ static void pulls_on_frame(struct lanes_handler *handler, struct lanes_at from, 
     } else if (kind == PULL_BARRIER) {
         barrier_on_request(deliver, from, ticket, &r);
     } else if (kind == PULL_BARRIER_PASSED) {
-        barrier_on_passed(deliver, ticket);
+        barrier_on_passed(deliver, from.node, ticket);
     } else {
         ticket_on_frame(deliver, from, kind, ticket, &r);
     }

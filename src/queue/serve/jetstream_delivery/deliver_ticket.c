@@ -36,10 +36,9 @@ enum {
 };
 
 struct ticket {
-    struct map_node by_id; /* in deliver->tickets while the pull is at a home edge */
-    struct list link;
+    struct pending_request request; /* in deliver->sent while the pull is at a home edge */
+    struct list link;               /* otherwise in deliver->unsent or deliver->parked */
     struct deliver *deliver;
-    uint64_t id;
     bool is_sent;
     bool is_parked;
     struct lanes_at home;
@@ -136,9 +135,7 @@ static size_t ticket_weight(const struct ticket *ticket)
 static void ticket_free(struct ticket *ticket)
 {
     struct deliver *deliver = ticket->deliver;
-    if (ticket->is_sent) {
-        map_remove(&deliver->tickets, &ticket->by_id);
-    }
+    request_table_remove(&deliver->sent, &ticket->request);
     list_remove(&ticket->link);
     loop_timer_cancel(deliver->edge->loop, &ticket->timer);
     broker_watch_remove(deliver->edge->broker, &ticket->watch);
@@ -157,7 +154,7 @@ static void ticket_on_time(struct loop_timer *timer)
 {
     struct ticket *ticket = CONTAINER_OF(timer, struct ticket, timer);
     if (ticket->is_sent) {
-        ticket_cancel_at(ticket->deliver, ticket->home, ticket->id);
+        ticket_cancel_at(ticket->deliver, ticket->home, ticket->request.id);
     }
     ticket_end(ticket, PULL_TIMEOUT, 0);
 }
@@ -171,8 +168,8 @@ static bool ticket_send(struct ticket *ticket, clk_ns now)
     if (!js_home_where(deliver->edge, ticket->group, &ticket->home)) {
         return false;
     }
-    ticket->id = deliver->next_ticket++;
-    struct writer w = pull_frame_begin(deliver, PULL_ASK, ticket->id);
+    const uint64_t id = request_table_add(&deliver->sent, &ticket->request, ticket->home.node);
+    struct writer w = pull_frame_begin(deliver, PULL_ASK, id);
     write_varint(&w, ticket->group);
     write_varint(&w, ticket->stream);
     write_blob(&w, ticket->consumer);
@@ -182,11 +179,11 @@ static bool ticket_send(struct ticket *ticket, clk_ns now)
     write_varint(&w, wish->heartbeat_ns);
     write_u8(&w, wish->flags);
     if (pull_frame_send(deliver, ticket->home, &w) != ERR_OK) {
+        request_table_remove(&deliver->sent, &ticket->request);
         return false;
     }
     ticket->is_sent = true;
-    map_insert(&deliver->tickets, &ticket->by_id, hash_u64(ticket->id));
-    list_move_back(&deliver->sent, &ticket->link);
+    list_remove(&ticket->link);
     return true;
 }
 
@@ -228,7 +225,7 @@ static void tickets_resend(struct loop_timer *timer)
 static void ticket_take_back(struct ticket *ticket)
 {
     struct deliver *deliver = ticket->deliver;
-    map_remove(&deliver->tickets, &ticket->by_id);
+    request_table_remove(&deliver->sent, &ticket->request);
     ticket->is_sent = false;
     if ((ticket->wish.flags & PULL_AGAIN) == 0) {
         ticket->wish.flags |= PULL_AGAIN;
@@ -238,22 +235,23 @@ static void ticket_take_back(struct ticket *ticket)
     tickets_resend_soon(deliver);
 }
 
+static void ticket_on_home_lost(struct pending_request *request)
+{
+    ticket_take_back(CONTAINER_OF(request, struct ticket, request));
+}
+
 void tickets_lost(struct deliver *deliver, raft_node_id node)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct ticket, ticket, &deliver->sent, link) {
-        if (ticket->home.node == node) {
-            ticket_take_back(ticket);
-        }
-    }
+    request_table_fail_peer(&deliver->sent, node, ticket_on_home_lost);
 }
 
 void deliver_homes_changed(struct js_edge *edge)
 {
     struct deliver *deliver = edge->deliver;
-    LIST_FOREACH_ENTRY_SAFE (struct ticket, ticket, &deliver->sent, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct ticket, ticket, &deliver->sent.entries, request.link) {
         struct lanes_at home;
         if (js_home_where(edge, ticket->group, &home) && home.node != ticket->home.node) {
-            ticket_cancel_at(deliver, ticket->home, ticket->id);
+            ticket_cancel_at(deliver, ticket->home, ticket->request.id);
             ticket_take_back(ticket);
         }
     }
@@ -261,14 +259,17 @@ void deliver_homes_changed(struct js_edge *edge)
 
 void tickets_close(struct deliver *deliver)
 {
-    struct list *lists[] = {&deliver->sent, &deliver->unsent, &deliver->parked};
+    LIST_FOREACH_ENTRY_SAFE (struct ticket, ticket, &deliver->sent.entries, request.link) {
+        ticket_free(ticket);
+    }
+    struct list *lists[] = {&deliver->unsent, &deliver->parked};
     for (size_t i = 0; i < COUNT_OF(lists); i++) {
         LIST_FOREACH_SAFE (link, after, lists[i]) {
             ticket_free(CONTAINER_OF(link, struct ticket, link));
         }
     }
     loop_timer_cancel(deliver->edge->loop, &deliver->resend);
-    map_done(&deliver->tickets);
+    request_table_clear(&deliver->sent);
 }
 
 /* ---- clients that reconnect ------------------------------------------------------------------ */
@@ -316,7 +317,7 @@ static void ticket_on_interest(struct broker_watch *watch)
         tickets_resend_soon(deliver);
     } else if (!is_heard && !ticket->is_parked) {
         if (ticket->is_sent) {
-            ticket_cancel_at(deliver, ticket->home, ticket->id);
+            ticket_cancel_at(deliver, ticket->home, ticket->request.id);
         }
         ticket_park(ticket);
     }
@@ -335,11 +336,6 @@ static bool tickets_make_room(struct deliver *deliver)
 }
 
 /* ---- frames from the home edge --------------------------------------------------------------- */
-
-static bool ticket_has_id(const struct map_node *node, const void *key)
-{
-    return CONTAINER_OF_CONST(node, struct ticket, by_id)->id == *(const uint64_t *)key;
-}
 
 static void ticket_give_back(struct js_edge *edge, struct bytes ack_subject)
 {
@@ -395,8 +391,8 @@ static bool ticket_on_message(struct deliver *deliver, struct ticket *ticket, st
 void ticket_on_frame(struct deliver *deliver, struct lanes_at from, enum pull_frame kind,
                      uint64_t id, struct reader *r)
 {
-    struct map_node *node = map_find(&deliver->tickets, hash_u64(id), ticket_has_id, &id);
-    struct ticket *ticket = node == NULL ? NULL : CONTAINER_OF(node, struct ticket, by_id);
+    struct pending_request *request = request_table_find(&deliver->sent, from.node, id);
+    struct ticket *ticket = request == NULL ? NULL : CONTAINER_OF(request, struct ticket, request);
     if (kind == PULL_MESSAGE ? !ticket_on_message(deliver, ticket, r)
                              : kind == PULL_IDLE && ticket == NULL) {
         ticket_cancel_at(deliver, from, id);

@@ -14,6 +14,7 @@
 #include "jetstream_runtime/js_request.h"
 #include "metrics/metrics.h"
 #include "node/node.h"
+#include "request_table/request_table.h"
 #include "stream/stream.h"
 #include "web/web.h"
 
@@ -172,7 +173,7 @@ struct js_edge {
     struct js_entry *spare;
     size_t queued_bytes;
     struct list gets;
-    struct list surveys;
+    struct request_table surveys;
     size_t surveyed;      /* total number of streams in all running surveys */
     uint64_t names_given; /* number of names generated for unnamed consumers */
     struct js_gauges *gauges;

@@ -71,7 +71,7 @@ void js_on_states(const struct js_request *request)
 
 static void unlist_survey(struct js_survey *survey)
 {
-    list_remove(&survey->link);
+    request_table_remove(&survey->edge->surveys, &survey->request);
     loop_timer_cancel(survey->edge->loop, &survey->timer);
     survey->edge->surveyed -= survey->count + 1;
 }
@@ -98,7 +98,7 @@ static struct bytes survey_reply(const struct js_survey *survey, uint32_t place,
                                  uint8_t dest[SURVEY_REPLY_BYTES])
 {
     dest[0] = ' ';
-    put_u64(dest + 1, survey->number);
+    put_u64(dest + 1, survey->request.id);
     put_u32(dest + 9, place);
     return bytes_of(dest, SURVEY_REPLY_BYTES);
 }
@@ -206,10 +206,10 @@ bool js_survey_hear(struct js_edge *edge, struct bytes to, struct bytes data)
         return false;
     }
     uint32_t place = get_u32(to.data + 9);
-    LIST_FOREACH_ENTRY (struct js_survey, survey, &edge->surveys, link) {
-        if (survey->number != get_u64(to.data + 1)) {
-            continue;
-        }
+    struct pending_request *request =
+        request_table_find(&edge->surveys, REQUEST_PEER_ANY, get_u64(to.data + 1));
+    if (request != NULL) {
+        struct js_survey *survey = CONTAINER_OF(request, struct js_survey, request);
         if (place < survey->count) {
             hear_consumers(survey, &survey->states[place], data);
         } else if (place == FIRST_EDGE) {
@@ -282,10 +282,10 @@ static bool begin_survey(struct js_survey *survey, clk_ns time,
         return false;
     }
     edge->surveyed += survey->count + 1;
-    survey->number = rnd_u64(loop_rnd(edge->loop));
     survey->awaited = 1;
     buf_init(&survey->lists, SURVEY_LISTS_MAX);
-    list_push_back(&edge->surveys, &survey->link);
+    /* A request follows its stream's home edge, so any node may respond. */
+    (void)request_table_add(&edge->surveys, &survey->request, REQUEST_PEER_ANY);
     loop_timer_after(edge->loop, &survey->timer, time, end_survey);
     ask(survey);
     count_survey_down(survey);
@@ -362,9 +362,10 @@ void js_survey_cancel(struct js_survey *survey)
 
 void js_surveys_close(struct js_edge *edge)
 {
-    while (!list_empty(&edge->surveys)) {
-        end_survey(&CONTAINER_OF(edge->surveys.next, struct js_survey, link)->timer);
+    LIST_DRAIN (struct js_survey, survey, &edge->surveys.entries, request.link) {
+        end_survey(&survey->timer);
     }
+    request_table_clear(&edge->surveys);
 }
 
 struct js_totals js_survey_totals(const struct js_survey *survey)

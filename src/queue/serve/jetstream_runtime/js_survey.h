@@ -67,8 +67,7 @@ struct js_survey {
     struct bytes consumers_wish; /* body of the CONSUMER.LIST requests; borrowed */
     struct buf lists;            /* the consumer lists; valid only inside done() */
     /* The remaining fields are private. */
-    struct list link;
-    uint64_t number;
+    struct pending_request request;
     size_t awaited;
     struct loop_timer timer;
 };

@@ -203,6 +203,9 @@ struct raft_host_cfg {
     /* Number of starts on this data directory, including the current start: 1..2^24-1. It keeps
      * read tokens unique across restarts, so that an old response never matches a new request. */
     uint64_t boot_count;
+    /* A random number of this start, from which its tokens count up. It keeps them unique when a
+     * restored or wiped data directory repeats a boot count. */
+    uint64_t token_start;
     uint32_t groups_max;
     clk_ns heartbeat;            /* heartbeat interval, normally 50 ms */
     clk_ns election_min;         /* shortest election timeout, normally 300 ms */

@@ -23,7 +23,7 @@ struct raft_host *raft_host_new(const struct raft_host_cfg *cfg)
     check_cfg(cfg);
     struct raft_host *host = mem_alloc(sizeof(*host));
     host->cfg = *cfg;
-    host->token_next = 1;
+    host->token_next = 1 + cfg->token_start % (UINT64_C(1) << RAFT_TOKEN_START_BITS);
     rnd_init(&host->rnd, cfg->seed);
     map_init(&host->groups, 0);
     heap_init(&host->timers);

@@ -53,6 +53,7 @@ enum {
     RAFT_SIZES_TRACKED = 64, /* uncommitted proposals that are tracked separately, per group */
     RAFT_OUTBOX_MAX = 64,    /* responses queued for the next drain; further ones are dropped */
     RAFT_TOKEN_SEQUENCE_BITS = 40,
+    RAFT_TOKEN_START_BITS = 36, /* the random start skips at most 1/16 of the sequence */
     /* Number of heartbeat rounds whose send time is remembered. They are at least a quarter of a
      * heartbeat interval apart, so together they span more than one lease. */
     RAFT_LEASE_ROUNDS = 32,

@@ -14,8 +14,9 @@
  *
  * A leader with a lease (raft_lease.c) knows without a round that it leads, and answers at once.
  *
- * On a follower the round goes to the leader as RAFT_MSG_READ; its tokens carry the boot count, so
- * an answer to an earlier life of this node fits none of its reads. */
+ * On a follower the round goes to the leader as RAFT_MSG_READ; its tokens carry the boot count and
+ * have a random start, so a response to an earlier process of this node matches none of its
+ * reads. */
 #include "raft/raft_priv.h"
 
 enum {
@@ -88,6 +89,9 @@ enum err raft_on_read_reply(struct raft_group *g, clk_ns now, const struct raft_
     }
     if (g->role == RAFT_LEADER) {
         return ERR_OK;
+    }
+    if (msg->token > g->token) {
+        return ERR_OK; /* an earlier process of this node sent that request */
     }
     /* An index that was right after a later question is right for the earlier ones too. */
     struct raft_read_queue *q = &g->reads;

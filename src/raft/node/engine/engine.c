@@ -53,6 +53,7 @@ static struct raft_host *new_host(const struct engine_cfg *cfg)
         .self = cfg->self,
         .storage_id = cfg->storage_id,
         .boot_count = cfg->boot_count,
+        .token_start = hash_u64(cfg->seed),
         .groups_max = ENGINE_GROUPS_MAX,
         .heartbeat = cfg->heartbeat,
         .election_min = cfg->election_min,

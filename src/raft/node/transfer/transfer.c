@@ -20,9 +20,7 @@ struct transfer *transfer_new(const struct transfer_cfg *cfg)
     if (transfer->cfg.size_bytes_max == 0) {
         transfer->cfg.size_bytes_max = SIZE_BYTES_DEFAULT;
     }
-    /* Numbers of an earlier run must not be taken for this one's. */
-    transfer->last_number = rnd_u64(loop_rnd(cfg->loop));
-    list_init(&transfer->outs);
+    request_table_init(&transfer->outs, loop_rnd(cfg->loop));
     list_init(&transfer->ins);
     return transfer;
 }
@@ -41,7 +39,7 @@ static void on_tick(struct loop_timer *timer);
 static void arm(struct transfer *transfer)
 {
     struct loop *loop = transfer->cfg.loop;
-    bool idle = list_empty(&transfer->outs) && list_empty(&transfer->ins);
+    bool idle = request_table_count(&transfer->outs) == 0 && list_empty(&transfer->ins);
     if (!idle && !transfer->stopping && !loop_timer_is_set(&transfer->tick)) {
         loop_timer_set(loop, &transfer->tick, loop_now(loop) + CLK_MS(TRANSFER_TICK_MS), on_tick);
     }
@@ -51,8 +49,8 @@ static void arm(struct transfer *transfer)
 static struct transfer_out *find_ended(struct transfer *transfer)
 {
     clk_ns now = loop_now(transfer->cfg.loop);
-    LIST_FOREACH (link, &transfer->outs) {
-        struct transfer_out *out = CONTAINER_OF(link, struct transfer_out, link);
+    LIST_FOREACH (link, &transfer->outs.entries) {
+        struct transfer_out *out = CONTAINER_OF(link, struct transfer_out, request.link);
         bool due = out->started_at == 0 || now - out->started_at >= CLK_MS(TRANSFER_CALM_MS);
         if (out->state == OUT_ENDED && !out->reported && (due || transfer->stopping)) {
             return out;
@@ -118,8 +116,8 @@ static void on_tick(struct loop_timer *timer)
 {
     struct transfer *transfer = CONTAINER_OF(timer, struct transfer, tick);
     clk_ns now = loop_now(transfer->cfg.loop);
-    LIST_FOREACH_SAFE (link, after, &transfer->outs) {
-        transfer_out_tick(CONTAINER_OF(link, struct transfer_out, link), now);
+    LIST_FOREACH_SAFE (link, after, &transfer->outs.entries) {
+        transfer_out_tick(CONTAINER_OF(link, struct transfer_out, request.link), now);
     }
     LIST_FOREACH_SAFE (link, after, &transfer->ins) {
         transfer_in_tick(CONTAINER_OF(link, struct transfer_in, link), now);
@@ -136,8 +134,8 @@ enum err transfer_send(struct transfer *transfer, raft_group_id group, raft_node
     if (transfer->stopping) {
         return ERR_STOPPING;
     }
-    LIST_FOREACH (link, &transfer->outs) {
-        const struct transfer_out *out = CONTAINER_OF(link, struct transfer_out, link);
+    LIST_FOREACH (link, &transfer->outs.entries) {
+        const struct transfer_out *out = CONTAINER_OF(link, struct transfer_out, request.link);
         if (out->group == group && out->to == to && !out->reported) {
             return ERR_EXISTS;
         }
@@ -150,7 +148,7 @@ enum err transfer_send(struct transfer *transfer, raft_group_id group, raft_node
     out->group = group;
     out->to = to;
     out->at_least = at_least;
-    list_push_back(&transfer->outs, &out->link);
+    (void)request_table_add(&transfer->outs, &out->request, to);
     transfer->out_count++;
     transfer_out_start_next(transfer, to);
     transfer_keep_ticking(transfer);
@@ -181,8 +179,8 @@ void transfer_look(struct transfer *transfer)
 
 void transfer_peer_down(struct transfer *transfer, raft_node_id node)
 {
-    LIST_FOREACH_SAFE (link, after, &transfer->outs) {
-        struct transfer_out *out = CONTAINER_OF(link, struct transfer_out, link);
+    LIST_FOREACH_SAFE (link, after, &transfer->outs.entries) {
+        struct transfer_out *out = CONTAINER_OF(link, struct transfer_out, request.link);
         if (out->to == node) {
             transfer_out_end(out, ERR_CLOSED, "");
         }
@@ -201,8 +199,8 @@ void transfer_stop(struct transfer *transfer)
     transfer->stopping = true;
     loop_timer_cancel(transfer->cfg.loop, &transfer->tick);
     loop_call_cancel(&transfer->report);
-    LIST_FOREACH_SAFE (link, after, &transfer->outs) {
-        transfer_out_end(CONTAINER_OF(link, struct transfer_out, link), ERR_STOPPING, "");
+    LIST_FOREACH_SAFE (link, after, &transfer->outs.entries) {
+        transfer_out_end(CONTAINER_OF(link, struct transfer_out, request.link), ERR_STOPPING, "");
     }
     report_ended(transfer);
 }
@@ -213,11 +211,12 @@ void transfer_free(struct transfer *transfer)
         return;
     }
     CHECK(transfer->stopping);
-    LIST_FOREACH_SAFE (link, after, &transfer->outs) {
-        transfer_out_free(CONTAINER_OF(link, struct transfer_out, link));
+    LIST_FOREACH_SAFE (link, after, &transfer->outs.entries) {
+        transfer_out_free(CONTAINER_OF(link, struct transfer_out, request.link));
     }
     LIST_FOREACH_SAFE (link, after, &transfer->ins) {
         transfer_in_free(CONTAINER_OF(link, struct transfer_in, link));
     }
+    request_table_clear(&transfer->outs);
     mem_free(transfer);
 }

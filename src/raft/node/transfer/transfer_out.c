@@ -97,7 +97,7 @@ static void work(struct job *job)
 void transfer_out_free(struct transfer_out *out)
 {
     CHECK(!out->job_busy);
-    list_remove(&out->link);
+    request_table_remove(&out->transfer->outs, &out->request);
     out->transfer->out_count--;
     snapshot_source_close(out->source);
     mem_free(out->frame);
@@ -139,7 +139,7 @@ static void offer(struct transfer_out *out)
     const struct transfer_msg msg = {
         .kind = TRANSFER_OFFER,
         .group = out->group,
-        .number = out->number,
+        .number = out->request.id,
         .index = out->info.meta.index,
         .term = out->info.meta.term,
         .size = out->info.size_bytes,
@@ -153,7 +153,7 @@ static void chunk_is_read(struct transfer_out *out)
     const struct transfer_msg msg = {
         .kind = TRANSFER_CHUNK,
         .group = out->group,
-        .number = out->number,
+        .number = out->request.id,
         .offset = out->read_offset,
     };
     out->frame_len = transfer_encode(&msg, out->frame) + out->read_len;
@@ -248,8 +248,8 @@ void transfer_out_advance(struct transfer_out *out)
 void transfer_out_start_next(struct transfer *transfer, raft_node_id to)
 {
     struct transfer_out *first = NULL;
-    LIST_FOREACH (link, &transfer->outs) {
-        struct transfer_out *out = CONTAINER_OF(link, struct transfer_out, link);
+    LIST_FOREACH (link, &transfer->outs.entries) {
+        struct transfer_out *out = CONTAINER_OF(link, struct transfer_out, request.link);
         if (out->to != to) {
             continue;
         }
@@ -268,7 +268,6 @@ void transfer_out_start_next(struct transfer *transfer, raft_node_id to)
         first->begun = transfer->broken[to].index;
         first->read_offset = transfer->broken[to].offset;
     }
-    first->number = ++transfer->last_number;
     first->dir = transfer->cfg.dir;
     first->started_at = now_of(first);
     first->heard_at = first->started_at;
@@ -281,14 +280,13 @@ void transfer_out_start_next(struct transfer *transfer, raft_node_id to)
 static struct transfer_out *find_active(struct transfer *transfer, raft_node_id to,
                                         const struct transfer_msg *msg)
 {
-    LIST_FOREACH (link, &transfer->outs) {
-        struct transfer_out *out = CONTAINER_OF(link, struct transfer_out, link);
-        bool same = out->to == to && out->number == msg->number && out->group == msg->group;
-        if (same && (out->state == OUT_OFFERED || out->state == OUT_STREAMING)) {
-            return out;
-        }
+    struct pending_request *request = request_table_find(&transfer->outs, to, msg->number);
+    if (request == NULL) {
+        return NULL;
     }
-    return NULL;
+    struct transfer_out *out = CONTAINER_OF(request, struct transfer_out, request);
+    bool is_offered = out->state == OUT_OFFERED || out->state == OUT_STREAMING;
+    return is_offered && out->group == msg->group ? out : NULL;
 }
 
 static void end_with_text(struct transfer_out *out, enum err result, struct bytes text)

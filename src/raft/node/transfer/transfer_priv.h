@@ -18,6 +18,7 @@
 #include "jobs/jobs.h"
 #include "list/list.h"
 #include "loop/loop.h"
+#include "request_table/request_table.h"
 #include "store/snapshot_file.h"
 #include "terms/terms.h"
 
@@ -69,10 +70,9 @@ size_t transfer_encode(const struct transfer_msg *msg, uint8_t *dest);
 
 struct transfer {
     struct transfer_cfg cfg;
-    struct list outs; /* outgoing transfers, in the order of their transfer_send calls */
+    struct request_table outs; /* outgoing transfers, in the order of their transfer_send calls */
     struct list ins;
     size_t out_count;
-    uint64_t last_number;
     struct loop_timer tick;
     struct loop_call report; /* deferred call that reports the sends that have ended */
     bool stopping;
@@ -102,7 +102,7 @@ enum transfer_out_work {
 
 struct transfer_out {
     struct job job;
-    struct list link;
+    struct pending_request request; /* its ID is the number of the transfer */
     struct transfer *transfer;
     enum transfer_out_state state;
     enum transfer_out_work work;
@@ -112,8 +112,7 @@ struct transfer_out {
     raft_node_id to;
     raft_index at_least;
     raft_index begun; /* index of a file that the peer has partly received; 0 if unknown */
-    uint64_t number;
-    enum err result; /* valid once the state is OUT_ENDED */
+    enum err result;  /* valid once the state is OUT_ENDED */
     char why[ERR_NOTE_MAX];
     clk_ns started_at;
     clk_ns heard_at;

@@ -847,6 +847,22 @@ static void answer_to_an_earlier_life_fits_no_read(void **state)
     lone_free(l);
 }
 
+/* A restored data directory repeats a boot count, and the earlier process may have had higher
+ * tokens. */
+static void response_to_a_token_that_was_never_issued_fits_no_read(void **state)
+{
+    (void)state;
+    struct lone_options options = {.voters = 3};
+    struct lone *l = lone_new(&options);
+    assert_int_equal(LONE_APPEND(l, 2, 2, 1, 1, 1, NULL), ERR_OK);
+    assert_int_equal(lone_read(l, 1), ERR_OK);
+    struct raft_msg reply = lone_msg(RAFT_MSG_READ_REPLY, 2, 2);
+    reply.token = lone_sent(l, RAFT_MSG_READ, 2)->msg.token + 1;
+    assert_int_equal(lone_tell(l, &reply), ERR_OK);
+    assert_null(lone_find(l, RAFT_FX_READ_OK));
+    lone_free(l);
+}
+
 /* ---- repair of followers ------------------------------------------------------------------- */
 
 /* Elections from before the damage have ended. Node 3 is heard of all the time. */
@@ -962,6 +978,7 @@ int main(void)
         cmocka_unit_test(followers_question_is_answered_after_a_round),
         cmocka_unit_test(follower_passes_its_reads_to_the_leader),
         cmocka_unit_test(answer_to_an_earlier_life_fits_no_read),
+        cmocka_unit_test(response_to_a_token_that_was_never_issued_fits_no_read),
         cmocka_unit_test(damaged_followers_word_counts_only_after_its_repair),
         cmocka_unit_test(follower_damaged_twice_is_found_again),
     };
