@@ -6,6 +6,7 @@
 #include "app_machine/app_machine.h"
 #include "check/check.h"
 #include "consul_migration/consul_migration_items.h"
+#include "level/level.h"
 #include "machine/machine.h"
 #include "restore/restore.h"
 #include "restore_merge/restore_merge.h"
@@ -36,7 +37,8 @@ static void on_left_out(struct migration_report *report, const char *what, struc
 static enum err translate(struct bytes state, size_t step, struct buf *list)
 {
     struct migration_report report = {.left_out = on_left_out};
-    struct migration_items *items = migration_items_new("dc1", &ACCESS_MANAGEMENT, &report);
+    struct migration_items *items =
+        migration_items_new("dc1", &ACCESS_MANAGEMENT, LEVEL_NEWEST, &report);
     struct err_note note = {{0}};
     enum err err = ERR_OK;
     for (bool ended = false; err == ERR_OK && !ended;) {

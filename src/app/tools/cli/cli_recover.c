@@ -120,7 +120,7 @@ static enum err save_states(const struct recovery *self, struct err_note *note)
 static void say_members(struct recovery *self, const struct recover_group *group)
 {
     const struct identity *identity = &self->report.identity;
-    char members[CLI_SHOWN_MAX];
+    char members[CLI_MEMBERS_TEXT_MAX];
     const struct raft_member *own = NULL;
     if (group->members_lost) {
         cli_dump_text(&self->dump, "  members                  unknown (no longer in the log)\n");

@@ -205,7 +205,7 @@ static void tables_text(struct inspection *at)
 
 static void info_text(struct inspection *at, const struct snapshot_info *info)
 {
-    char members[CLI_SHOWN_MAX];
+    char members[CLI_MEMBERS_TEXT_MAX];
     cli_dump_text(&at->dump, "%s/%s: %s\n", at->path, info->name,
                   info->base == 0 ? "intact" : "intact, including the files that it is based on");
     cli_dump_text(&at->dump, "  group %u, up to entry %llu of term %llu\n", info->group,

@@ -83,7 +83,7 @@ static void describe_entry(const struct wal_seen *seen, char *dest, size_t size)
 {
     struct machine_command command;
     struct raft_config config;
-    char members[CLI_SHOWN_MAX];
+    char members[CLI_MEMBERS_TEXT_MAX];
     enum raft_entry_kind kind = wal_record_entry_kind(&seen->record);
     if (command_of(seen, &command) && command.proposer.node == MACHINE_OFFLINE) {
         (void)snprintf(dest, size, "%s, written by a recovery",
@@ -106,7 +106,7 @@ static void describe(const struct wal_seen *seen, char *dest, size_t size)
 {
     const struct wal_record *record = &seen->record;
     struct raft_config config;
-    char members[CLI_SHOWN_MAX] = "?";
+    char members[CLI_MEMBERS_TEXT_MAX] = "?";
     char vote[24];
     struct wal_segment_head head = {0};
     struct reader reader = reader_of(seen->payload);

@@ -110,8 +110,9 @@ static bool shares_a_peer(const struct node_cfg *cfg, const struct node_peers *b
             shares = shares || (cfg->peers[i].id == peer->id &&
                                 strcmp(cfg->peers[i].peer_addr, peer->peer_addr) == 0);
         }
-        for (uint32_t i = 0; peer->id != cfg->id && i < cfg->join_count; i++) {
-            shares = shares || strcmp(cfg->joins[i], peer->peer_addr) == 0;
+        struct bytes joins = bytes_of_str(cfg->joins);
+        for (struct bytes one; peer->id != cfg->id && text_next_item(&joins, &one);) {
+            shares = shares || bytes_eq_str(one, peer->peer_addr);
         }
     }
     return shares;

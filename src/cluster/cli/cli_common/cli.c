@@ -65,7 +65,10 @@ int cli_target(const struct cli_work *work, const char *prefix, const char *word
     }
     buf_done(&target);
     return err == ERR_OK ? CLIENT_OK
-                         : cli_usage(work->call, "argument \"%.40s...\" is too long", word);
+                         : cli_usage(work->call,
+                                     "argument \"%.40s...\" is too long: the limit is %d bytes for "
+                                     "the request's URL",
+                                     word, CLIENT_TARGET_MAX - 1);
 }
 
 struct name_guess {

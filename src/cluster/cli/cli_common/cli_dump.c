@@ -110,18 +110,15 @@ const char *cli_dump_shown(struct bytes raw, char dest[CLI_SHOWN_MAX])
     return dest;
 }
 
-const char *cli_dump_members(const struct raft_config *config, char dest[CLI_SHOWN_MAX])
+const char *cli_dump_members(const struct raft_config *config, char dest[CLI_MEMBERS_TEXT_MAX])
 {
     size_t len = 0;
     dest[0] = '\0';
     for (uint32_t i = 0; i < config->count; i++) {
         const struct raft_member *member = &config->members[i];
-        int put = snprintf(dest + len, CLI_SHOWN_MAX - len, "%s%s%u", i == 0 ? "" : ", ",
-                           member->role == RAFT_LEARNER ? "learner " : "", member->node);
-        if (put < 0 || (size_t)put >= CLI_SHOWN_MAX - len) {
-            break;
-        }
-        len += (size_t)put;
+        len +=
+            (size_t)snprintf(dest + len, CLI_MEMBERS_TEXT_MAX - len, "%s%s%u", i == 0 ? "" : ", ",
+                             member->role == RAFT_LEARNER ? "learner " : "", member->node);
     }
     return dest;
 }

@@ -5,9 +5,11 @@
 #define CLI_COMMON_CLI_DUMP_H
 
 #include "cli_common/cli_command.h"
+#include "raft/raft.h"
 #include "json/json_out.h"
 
 enum {
+    CLI_MEMBERS_TEXT_MAX = RAFT_MEMBERS_MAX * sizeof(", learner 4294967295"),
     CLI_SHOWN_MAX = 256 /* buffer size for escaped text, including the terminating NUL */
 };
 
@@ -41,7 +43,7 @@ int cli_dump_fail(const struct cli_dump *dump, const char *format, ...)
 const char *cli_dump_shown(struct bytes raw, char dest[CLI_SHOWN_MAX]);
 /* Formats the members of a Raft configuration, for example "1 2 3, learner 4". */
 struct raft_config;
-const char *cli_dump_members(const struct raft_config *config, char dest[CLI_SHOWN_MAX]);
+const char *cli_dump_members(const struct raft_config *config, char dest[CLI_MEMBERS_TEXT_MAX]);
 /* Writes the members of a Raft configuration to `dump->out` as a JSON array. */
 void cli_dump_members_json(struct cli_dump *dump, const struct raft_config *config);
 /* Adds a field to the open JSON object, with the 64-bit ID `value` as 16 hexadecimal digits. */

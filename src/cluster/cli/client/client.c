@@ -22,8 +22,7 @@
 #include <unistd.h>
 
 enum {
-    EXPLANATION_MAX = 512,
-    TOKEN_MAX = 128,
+    EXPLANATION_MAX = 4096, /* more than any error of a node; other servers may send whole pages */
     TOKEN_FILE_MAX = 4096
 };
 
@@ -225,10 +224,8 @@ int client_open_other(const struct client *client, struct bytes addr_text, struc
 
 /* ---- the token ------------------------------------------------------------------------------- */
 
-static struct {
-    char text[TOKEN_MAX];
-    bool is_read;
-} token;
+/* The token from --token-file, or "". */
+static char token_of_file[TOKEN_FILE_MAX + 1];
 
 /* What is shown beside it. */
 static struct {
@@ -237,19 +234,10 @@ static struct {
     struct net_addr key_of;
 } owner;
 
-static void set_token(const char *text)
-{
-    token.is_read = true;
-    (void)snprintf(token.text, sizeof(token.text), "%s", text);
-}
-
 const char *client_token(void)
 {
-    const char *given = token.is_read ? NULL : getenv("FLOTILLA_TOKEN");
-    if (!token.is_read) {
-        set_token(given == NULL ? "" : given);
-    }
-    return token.text;
+    const char *given = token_of_file[0] != '\0' ? token_of_file : getenv("FLOTILLA_TOKEN");
+    return given != NULL ? given : "";
 }
 
 /* Puts all that is shown into a call. A proof is good for some minutes only. */
@@ -260,7 +248,7 @@ static void sign(struct http_call *call)
     size_t count = 0;
     if (client_token()[0] != '\0') {
         fields[count++] =
-            (struct http_field){BYTES_LITERAL("X-Consul-Token"), bytes_of_str(token.text)};
+            (struct http_field){BYTES_LITERAL("X-Consul-Token"), bytes_of_str(client_token())};
     }
     if (owner.ring.count > 0) {
         token_cache_prove(&owner.ring.at[0], loop_wall_clock(), proof);
@@ -337,14 +325,10 @@ int client_token_file(const struct client *client, const char *path)
                                      : file_read_text(path, &text, &note);
     }
     struct bytes line = bytes_of(text.data, bytes_find(buf_bytes(&text), '\n'));
-    char copy[TOKEN_MAX];
     line = text_trim(line);
-    if (err == ERR_OK && (line.len == 0 || bytes_to_cstr(line, copy, sizeof(copy)) != ERR_OK)) {
-        err =
-            err_note_set(&note, ERR_BAD_INPUT, "the first line is empty or too long to be a token");
-    }
-    if (err == ERR_OK) {
-        set_token(copy);
+    if (err == ERR_OK &&
+        (line.len == 0 || bytes_to_cstr(line, token_of_file, sizeof(token_of_file)) != ERR_OK)) {
+        err = err_note_set(&note, ERR_BAD_INPUT, "the first line is empty or is not a token");
     }
     buf_done(&text);
     if (err == ERR_OK) {

@@ -15,7 +15,6 @@
 #include <unistd.h>
 
 enum {
-    BODY_MAX = 6 * ACCESS_RULES_MAX + 16 * 1024,
     SAVED_MODE = 0600
 };
 
@@ -118,20 +117,18 @@ static void names_cell(struct grid *grid, const json_t *object, const char *key)
                                            {"Roles", "Name"},
                                            {"ServiceIdentities", "ServiceName"},
                                            {"NodeIdentities", "NodeName"}};
-    char text[256] = "";
+    static const char *const prefixes[] = {"", "role ", "service ", "node "};
+    struct buf text;
+    buf_init(&text, SIZE_MAX);
     for (size_t i = 0; i < COUNT_OF(lists); i++) {
         const json_t *list = json_object_get(object, lists[i][0]);
         for (size_t k = 0; k < json_array_size(list); k++) {
-            size_t used = strlen(text);
-            (void)snprintf(text + used, sizeof(text) - used, "%s%s%s", used > 0 ? ", " : "",
-                           i == 1   ? "role "
-                           : i == 2 ? "service "
-                           : i == 3 ? "node "
-                                    : "",
-                           client_text(json_array_get(list, k), lists[i][1]));
+            CHECK_OK(buf_printf(&text, "%s%s%s", text.len > 0 ? ", " : "", prefixes[i],
+                                client_text(json_array_get(list, k), lists[i][1])));
         }
     }
-    grid_cell(grid, "%s", text[0] == '\0' ? "-" : text);
+    grid_cell(grid, "%.*s", BYTES_PRINT(text.len > 0 ? buf_bytes(&text) : BYTES_LITERAL("-")));
+    buf_done(&text);
 }
 
 static int print_tokens(const struct cli_work *work, const json_t *rows)
@@ -219,7 +216,7 @@ int cli_access_token_add(const struct cli_work *work)
     struct buf body;
     json_t *token = NULL;
     int code = check_saving(work);
-    buf_init(&body, BODY_MAX);
+    buf_init(&body, SIZE_MAX);
     json_out_init(&out, &body, false);
     json_out_object(&out);
     write_grants(&out, cluster_options(work));
@@ -276,7 +273,7 @@ static int put_named(const struct cli_work *work, const char *what, bool has_rul
     struct buf rules;
     char id[ACCESS_ID_TEXT];
     char target[CLIENT_TARGET_MAX];
-    buf_init(&body, BODY_MAX);
+    buf_init(&body, SIZE_MAX);
     buf_init(&rules, ACCESS_RULES_MAX);
     int code = find_id(work, what, id);
     if (code == CLIENT_OK && has_rules) {

@@ -4,6 +4,8 @@
  * for that. */
 #include "cluster_cli/cluster_cli.h"
 #include "grid/grid.h"
+#include "group/group.h"
+#include "member/member.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -11,7 +13,8 @@
 
 enum {
     POLL_MS = 100,
-    NAMES_MAX = 512, /* bytes of a cell */
+    /* bytes of a cell: all members and all desired replicas, each with a prefix */
+    NAMES_MAX = (GROUP_MEMBERS_MAX + GROUP_REPLICAS_MAX) * (MEMBER_NAME_MAX + 16),
     BODY_MAX = 128
 };
 

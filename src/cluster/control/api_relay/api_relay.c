@@ -117,6 +117,13 @@ static void on_fetched(struct http_fetch *fetch, enum err err)
     struct api_relay *answers = question->answers;
     if (!answers->stopping && err == ERR_OK) {
         answer(question);
+    } else if (!answers->stopping && err == ERR_TOO_LARGE) {
+        struct err_note note;
+        (void)err_note_set(&note, err,
+                           "the response exceeds the limit of %d bytes between nodes: send the "
+                           "request to that node directly",
+                           NODE_ASK_ANSWER_MAX);
+        answer_none(answers, question->from, question->tag, bytes_of_str(note.text));
     } else if (!answers->stopping) {
         answer_none(answers, question->from, question->tag, bytes_of_str(err_text(err)));
     }
@@ -141,8 +148,12 @@ static void on_question(struct node_frame_handler *handler, raft_node_id from, s
     bool full = waits ? answers->waiting == API_RELAY_WAITING_MAX
                       : answers->count - answers->waiting == API_RELAY_MAX;
     if (full || answers->http.len == 0) {
+        struct err_note note;
+        (void)err_note_set(
+            &note, ERR_FULL, "the node has reached its limit of %d concurrent %s from other nodes",
+            waits ? API_RELAY_WAITING_MAX : API_RELAY_MAX, waits ? "blocking reads" : "reads");
         answer_none(answers, from, tag,
-                    full ? BYTES_LITERAL("the node has too many relayed requests")
+                    full ? bytes_of_str(note.text)
                          : BYTES_LITERAL("the node has no HTTP listener"));
         return;
     }

@@ -93,6 +93,11 @@ static void on_joined(struct node_proposal *proposal, enum err err,
     } else if (result->duplicate) {
         refuse(members, join->ticket, PEERS_JOIN_LATER,
                "the outcome of the join request is unknown");
+    } else if (result->verdict.err == ERR_FULL) {
+        char reason[NODE_REFUSED_MAX];
+        (void)snprintf(reason, sizeof(reason), "%.80s (at most %d members, with IDs up to %d)",
+                       result->verdict.reason, RAFT_MEMBERS_MAX, NODE_ID_MAX);
+        refuse(members, join->ticket, PEERS_JOIN_REFUSED, reason);
     } else if (result->verdict.err != ERR_OK) {
         bool passes = result->verdict.err == ERR_CONFLICT;
         refuse(members, join->ticket, passes ? PEERS_JOIN_LATER : PEERS_JOIN_REFUSED,

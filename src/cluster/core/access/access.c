@@ -104,12 +104,25 @@ void access_write_fields(struct writer *w, const struct access_object *object)
     write_u64(w, object->expires_ms);
 }
 
-bool access_read_fields(struct reader *r, struct access_object *object)
+static size_t rules_max(uint32_t level)
 {
+    return level >= LEVEL_FOURTH ? ACCESS_RULES_MAX : ACCESS_RELEASED_RULES_MAX;
+}
+
+static uint32_t grants_max(uint32_t level)
+{
+    return level >= LEVEL_FOURTH ? ACCESS_GRANTS_MAX : ACCESS_RELEASED_GRANTS_MAX;
+}
+
+bool access_read_fields(struct reader *r, uint32_t level, struct access_object *object)
+{
+    const size_t grants_bytes_max =
+        ACCESS_GRANTS_BYTES_MAX -
+        (size_t)(ACCESS_GRANTS_MAX - grants_max(level)) * (ACCESS_NAME_MAX + 3);
     object->name = read_blob(r, ACCESS_NAME_MAX);
     object->description = read_blob(r, ACCESS_TEXT_MAX);
-    object->rules = read_blob(r, ACCESS_RULES_MAX);
-    object->grants = read_blob(r, ACCESS_GRANTS_BYTES_MAX);
+    object->rules = read_blob(r, rules_max(level));
+    object->grants = read_blob(r, grants_bytes_max);
     struct bytes secret = read_raw(r, sizeof(object->secret));
     object->local = read_u8(r) != 0;
     object->created_ms = read_u64(r);
@@ -134,7 +147,7 @@ bool access_name_ok(struct bytes name)
     return name.len > 0 && name.len <= ACCESS_NAME_MAX;
 }
 
-static const char *grants_fault(struct bytes grants)
+static const char *grants_fault(struct bytes grants, uint32_t level)
 {
     struct access_grant grant;
     uint32_t count = 0;
@@ -151,17 +164,28 @@ static const char *grants_fault(struct bytes grants)
             return "at most 256 data centers are named in all, each by at most 64 bytes";
         }
     }
-    return count > ACCESS_GRANTS_MAX ? "at most 64 policies, roles and identities each" : NULL;
+    if (count <= grants_max(level)) {
+        return NULL;
+    }
+    return level >= LEVEL_FOURTH
+               ? "a token or role can have at most 1024 policies, roles and identities in total"
+               : "at most 64 policies, roles and identities each";
 }
 
 const char *access_fault(const struct access_object *object)
 {
+    return access_fault_at(object, LEVEL_NEWEST);
+}
+
+const char *access_fault_at(const struct access_object *object, uint32_t level)
+{
     if (object->description.len > ACCESS_TEXT_MAX) {
-        return "the description is too long";
+        return "the description is too long: the limit is 1024 bytes";
     }
     if (object->kind == ACCESS_TOKEN) {
-        return object->name.len > ACCESS_NAME_MAX ? "the name of its method is too long"
-                                                  : grants_fault(object->grants);
+        return object->name.len > ACCESS_NAME_MAX
+                   ? "the auth method's name is too long: the limit is 256 bytes"
+                   : grants_fault(object->grants, level);
     }
     if (!access_is_kind(object->kind)) {
         return "there is no such kind of object";
@@ -169,10 +193,10 @@ const char *access_fault(const struct access_object *object)
     if (!access_name_ok(object->name)) {
         return "a name has letters, digits, - and _, at most 256";
     }
-    if (object->rules.len > ACCESS_RULES_MAX) {
-        return "the rules are too long";
+    if (object->rules.len > rules_max(level)) {
+        return "the rules are too long: the limit is 524288 bytes";
     }
-    return grants_fault(object->grants);
+    return grants_fault(object->grants, level);
 }
 
 /* ---- cluster-wide access state --------------------------------------------------------------- */
@@ -228,7 +252,7 @@ enum err access_row_decode(struct bytes key, struct bytes row, struct access_obj
     memcpy(object.id.bytes, key.data + 1, sizeof(object.id.bytes));
     object.create_index = read_u64(&r);
     object.modify_index = read_u64(&r);
-    if (!access_read_fields(&r, &object) || access_fault(&object) != NULL) {
+    if (!access_read_fields(&r, LEVEL_NEWEST, &object) || access_fault(&object) != NULL) {
         return ERR_CORRUPT;
     }
     *ret_object = object;

@@ -34,19 +34,33 @@ enum {
 enum {
     ACCESS_ID_BYTES = 16,
     ACCESS_HASH_BYTES = 32,
-    ACCESS_NAME_MAX = 256, /* bytes in a policy or role name; allowed: letters, digits, - and _ */
+    /* Limit (bytes): The name of an ACL policy, role, identity or auth method. */
+    ACCESS_NAME_MAX = 256,
+    /* Limit (bytes): The description of an ACL token, policy or role. */
     ACCESS_TEXT_MAX = 1024,
-    ACCESS_RULES_MAX = 32 * 1024,
-    ACCESS_GRANTS_MAX = 64,  /* grants per token or role */
-    ACCESS_PLACES_MAX = 256, /* ACCESS_GRANT_ONLY_IN grants, in addition to ACCESS_GRANTS_MAX */
-    ACCESS_PLACE_MAX = 64,   /* bytes in a data center name */
+    /* Limit (bytes): The rules of an ACL policy, or the settings of an auth method. */
+    ACCESS_RULES_MAX = 512 * 1024,
+    /* Limit (count): The policies, roles and identities of one ACL token or role. */
+    ACCESS_GRANTS_MAX = 1024,
+    /* Limit (count): The data centers that one ACL token, policy or role names. */
+    ACCESS_PLACES_MAX = 256,
+    ACCESS_PLACE_MAX = 64, /* bytes in a data center name */
     ACCESS_GRANTS_BYTES_MAX =
         ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3) + ACCESS_PLACES_MAX * (ACCESS_PLACE_MAX + 2),
+    /* Limit (count): The ACL tokens of a cluster. */
     ACCESS_TOKENS_MAX = 16384,
-    ACCESS_POLICIES_MAX = 1024,
-    ACCESS_ROLES_MAX = 1024,
+    /* Limit (count): The ACL policies of a cluster. */
+    ACCESS_POLICIES_MAX = 8192,
+    /* Limit (count): The ACL roles of a cluster. */
+    ACCESS_ROLES_MAX = 8192,
+    /* Limit (count): The ACL auth methods of a cluster. */
     ACCESS_METHODS_MAX = 256,
+    /* Limit (count): The ACL binding rules of a cluster. */
     ACCESS_BINDINGS_MAX = 1024,
+    /* The lower limits of commands below LEVEL_FOURTH. */
+    ACCESS_RELEASED_RULES_MAX = 32 * 1024,
+    ACCESS_RELEASED_GRANTS_MAX = 64,
+    ACCESS_RELEASED_NAMED_MAX = 1024, /* policies, and roles */
     /* Logins are rejected once there are this many tokens of any kind. The remaining capacity is
      * reserved for callers with permission to write tokens. */
     ACCESS_LOGINS_UP_TO = 12288
@@ -148,6 +162,12 @@ enum access_mode {
  * PUT, LOGIN and BEGIN reply with the stored row; see access_reply_decode. */
 ERR_CHECKED enum err access_put_encode(enum access_mode mode, const struct access_object *object,
                                        struct buf *to);
+/* Adapts an encoded PUT or LOGIN to the cluster's feature level. From LEVEL_FOURTH on, the command
+ * gets the current limits. Below it, returns ERR_TOO_LARGE with a note if the object needs them. */
+ERR_CHECKED enum err access_command_at_level(struct buf *body, uint32_t level,
+                                             struct err_note *note);
+/* Returns how many objects of this kind a cluster at this feature level can have. */
+uint32_t access_count_max(enum access_kind kind, uint32_t level);
 /* Encodes a login, which creates a token as ACCESS_CREATE does. The command succeeds only if the
  * auth method still has the modify index `method_index` (else ERR_CONFLICT) and there are fewer
  * than ACCESS_LOGINS_UP_TO tokens. `token` must be valid according to access_fault. */
@@ -181,11 +201,12 @@ ERR_CHECKED enum err access_begin_encode(const struct access_object *token, bool
  * by a restore to set the other fields too. */
 ERR_CHECKED enum err access_set_encode(const struct access_state *state, struct buf *to);
 
-/* Encodes the command that recreates a backup's row during a restore. Sets *ret_kind to 0 if no
+/* Encodes the command that recreates a backup's row during a restore. `named` counts the backup's
+ * policies and roles so far, and starts with zeros. Sets *ret_kind to 0 if no
  * command is needed because the row is derived from another row. Errors: ERR_CORRUPT, ERR_FULL
  * (buffer). */
-ERR_CHECKED enum err access_again_encode(struct bytes key, struct bytes row, struct buf *to,
-                                         uint16_t *ret_kind);
+ERR_CHECKED enum err access_again_encode(struct bytes key, struct bytes row, uint32_t named[2],
+                                         struct buf *to, uint16_t *ret_kind);
 /* Reports whether a restore must keep the current access control rows. This is the case if access
  * control is enabled now but disabled in the backup, so that restoring an old backup does not open
  * the cluster. */

@@ -1,6 +1,6 @@
 /* Encodes and applies the access control commands (access.h).
  *
- * Command bodies, after version u8 = 1:
+ * Command bodies, after version u8 = 1, or 4 for a put or login with the limits of LEVEL_FOURTH:
  *   begin:  id | allow u8 | proof u64 | the token's fields
  *   set:    on u8 | allow u8 | since u64 | proof u64
  *   put:    mode u8 | kind u8 | id | the object's fields
@@ -33,6 +33,29 @@ static struct access_id read_id(struct reader *r)
     return id;
 }
 
+/* Returns the lowest version of a command that can store this valid object. */
+static uint8_t version_for(const struct access_object *object)
+{
+    const bool fits = object->rules.len <= ACCESS_RELEASED_RULES_MAX &&
+                      access_fault_at(object, LEVEL_THIRD) == NULL;
+    return fits ? APPLY_BODY_VERSION : LEVEL_FOURTH;
+}
+
+enum err access_command_at_level(struct buf *body, uint32_t level, struct err_note *note)
+{
+    CHECK(body->len > 0);
+    if (level >= LEVEL_FOURTH) {
+        body->data[0] = LEVEL_FOURTH;
+    } else if (body->data[0] == LEVEL_FOURTH) {
+        return err_note_set(
+            note, ERR_TOO_LARGE,
+            "until the cluster is at feature version 4, the limits are %d bytes of rules, "
+            "and %d policies, roles and identities: see \"flotilla members level\"",
+            ACCESS_RELEASED_RULES_MAX, ACCESS_RELEASED_GRANTS_MAX);
+    }
+    return ERR_OK;
+}
+
 enum err access_put_encode(enum access_mode mode, const struct access_object *object,
                            struct buf *to)
 {
@@ -40,7 +63,7 @@ enum err access_put_encode(enum access_mode mode, const struct access_object *ob
     if (access_fault(object) != NULL) {
         return ERR_BAD_INPUT;
     }
-    write_u8(&w, APPLY_BODY_VERSION);
+    write_u8(&w, version_for(object));
     write_u8(&w, (uint8_t)mode);
     write_u8(&w, (uint8_t)object->kind);
     write_id(&w, &object->id);
@@ -53,7 +76,7 @@ enum err access_login_encode(const struct access_object *token, uint64_t method_
 {
     struct writer w = writer_of(to);
     CHECK(token->kind == ACCESS_TOKEN && access_fault(token) == NULL);
-    write_u8(&w, APPLY_BODY_VERSION);
+    write_u8(&w, version_for(token));
     write_u64(&w, method_index);
     write_id(&w, &token->id);
     access_write_fields(&w, token);
@@ -88,7 +111,8 @@ enum err access_set_encode(const struct access_state *state, struct buf *to)
     return w.err;
 }
 
-enum err access_again_encode(struct bytes key, struct bytes row, struct buf *to, uint16_t *ret_kind)
+enum err access_again_encode(struct bytes key, struct bytes row, uint32_t named[2], struct buf *to,
+                             uint16_t *ret_kind)
 {
     struct access_object object;
     struct access_state state;
@@ -105,7 +129,13 @@ enum err access_again_encode(struct bytes key, struct bytes row, struct buf *to,
     }
     *ret_kind = ACCESS_CMD_PUT;
     TRY(access_row_decode(key, row, &object));
-    return access_put_encode(ACCESS_AGAIN, &object, to);
+    const size_t version_at = to->len;
+    TRY(access_put_encode(ACCESS_AGAIN, &object, to));
+    if ((object.kind == ACCESS_POLICY || object.kind == ACCESS_ROLE) &&
+        ++named[object.kind == ACCESS_ROLE] > ACCESS_RELEASED_NAMED_MAX) {
+        to->data[version_at] = LEVEL_FOURTH;
+    }
+    return ERR_OK;
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -122,26 +152,31 @@ static enum err state_put(struct apply *a, const struct access_state *state)
                            : w.err;
 }
 
-/* Returns the counter in `state` for objects of this kind, or NULL if the state does not count
- * them. Stores the limit for the kind in *ret_most. */
-static uint32_t *count_of(struct access_state *state, enum access_kind kind, uint32_t *ret_most)
+uint32_t access_count_max(enum access_kind kind, uint32_t level)
 {
     switch (kind) {
     case ACCESS_TOKEN:
-        *ret_most = ACCESS_TOKENS_MAX;
-        return &state->tokens;
+        return ACCESS_TOKENS_MAX;
     case ACCESS_POLICY:
-        *ret_most = ACCESS_POLICIES_MAX;
-        return &state->policies;
+        return level >= LEVEL_FOURTH ? ACCESS_POLICIES_MAX : ACCESS_RELEASED_NAMED_MAX;
     case ACCESS_ROLE:
-        *ret_most = ACCESS_ROLES_MAX;
-        return &state->roles;
+        return level >= LEVEL_FOURTH ? ACCESS_ROLES_MAX : ACCESS_RELEASED_NAMED_MAX;
     case ACCESS_METHOD:
+        return ACCESS_METHODS_MAX;
     case ACCESS_BINDING:
     default:
-        *ret_most = kind == ACCESS_METHOD ? ACCESS_METHODS_MAX : ACCESS_BINDINGS_MAX;
-        return NULL;
+        return ACCESS_BINDINGS_MAX;
     }
+}
+
+/* Returns the counter in `state` for objects of this kind, or NULL if the state does not count
+ * them. */
+static uint32_t *count_of(struct access_state *state, enum access_kind kind)
+{
+    return kind == ACCESS_TOKEN    ? &state->tokens
+           : kind == ACCESS_POLICY ? &state->policies
+           : kind == ACCESS_ROLE   ? &state->roles
+                                   : NULL;
 }
 
 static enum err count_object(void *context, const struct access_object *object)
@@ -205,6 +240,7 @@ static enum err reply(struct apply *a, const struct access_object *object)
 
 struct putting {
     struct apply *a;
+    uint8_t version; /* of the command */
     enum access_mode mode;
     struct access_object *object;
     struct access_object old; /* the stored object, borrowed from the transaction */
@@ -308,14 +344,13 @@ static void keep_old(struct putting *put)
 static enum err store(struct putting *put)
 {
     struct apply *a = put->a;
-    uint32_t most = 0;
-    uint32_t *count = count_of(&put->state, put->object->kind, &most);
+    uint32_t *count = count_of(&put->state, put->object->kind);
     uint32_t counted = 0;
     if (count == NULL) {
         count = &counted;
         TRY(access_each(a->txn, put->object->kind, count_object, count));
     }
-    if (!put->is_there && *count >= most) {
+    if (!put->is_there && *count >= access_count_max(put->object->kind, put->version)) {
         return apply_refuse(a, ERR_FULL, "there are as many as there can be: remove some first");
     }
     a->result->value = 1;
@@ -359,9 +394,10 @@ static enum err put_resolved(struct putting *put)
     return store(put);
 }
 
-static enum err put_object(struct apply *a, enum access_mode mode, struct access_object *object)
+static enum err put_object(struct apply *a, uint8_t version, enum access_mode mode,
+                           struct access_object *object)
 {
-    struct putting put = {.a = a, .mode = mode, .object = object};
+    struct putting put = {.a = a, .version = version, .mode = mode, .object = object};
     struct buf grants;
     bool ok = false;
     buf_init(&grants, ACCESS_GRANTS_BYTES_MAX);
@@ -389,7 +425,7 @@ static enum err log_in(struct apply *a, struct access_object *token, uint64_t me
     if (err == ERR_OK && state.tokens >= ACCESS_LOGINS_UP_TO) {
         return apply_refuse(a, ERR_FULL, ACCESS_LOGINS_FULL);
     }
-    return err == ERR_OK ? put_object(a, ACCESS_CREATE, token) : err;
+    return err == ERR_OK ? put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, token) : err;
 }
 
 /* State of the scan that removes an auth method's binding rules and tokens. They are removed in the
@@ -438,7 +474,6 @@ static enum err remove_object(struct apply *a, enum access_kind kind, const stru
     uint8_t hash[ACCESS_HASH_KEY_BYTES];
     struct access_object old;
     struct access_state state;
-    uint32_t most = 0;
     if ((kind == ACCESS_POLICY && access_id_eq(id, &ACCESS_MANAGEMENT)) ||
         (kind == ACCESS_TOKEN && access_id_eq(id, &ACCESS_ANONYMOUS))) {
         return apply_refuse(a, ERR_DENIED, "a built-in ACL object cannot be removed");
@@ -458,7 +493,7 @@ static enum err remove_object(struct apply *a, enum access_kind kind, const stru
     TRY(apply_delete(a, TABLE_ACCESS, access_key(kind, id, key)));
     TRY(apply_area_bump(a, APPLY_AREA_ACCESS));
     a->result->value = 1;
-    uint32_t *count = count_of(&state, kind, &most);
+    uint32_t *count = count_of(&state, kind);
     if (count != NULL && *count > 0) {
         (*count)--;
     }
@@ -478,10 +513,11 @@ static enum err put_builtins(struct apply *a)
                                       .id = ACCESS_ANONYMOUS,
                                       .description = BYTES_LITERAL("Anonymous Token"),
                                       .created_ms = a->time_ms};
-    enum err err = put_object(a, ACCESS_AGAIN, &management);
+    enum err err = put_object(a, APPLY_BODY_VERSION, ACCESS_AGAIN, &management);
     if (err == ERR_OK && a->result->err == ERR_OK) {
         err = access_get(a->txn, ACCESS_TOKEN, &ACCESS_ANONYMOUS, &there);
-        err = err == ERR_NOT_FOUND ? put_object(a, ACCESS_AGAIN, &anonymous) : err;
+        err = err == ERR_NOT_FOUND ? put_object(a, APPLY_BODY_VERSION, ACCESS_AGAIN, &anonymous)
+                                   : err;
     }
     return err;
 }
@@ -527,7 +563,7 @@ static enum err begin(struct apply *a, struct access_object *token, bool allow, 
     state.since = a->index;
     state.proof = proof > state.proof ? proof : state.proof;
     err = state_put(a, &state);
-    return err == ERR_OK ? put_object(a, ACCESS_CREATE, token) : err;
+    return err == ERR_OK ? put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, token) : err;
 }
 
 static enum err set(struct apply *a, const struct access_state *wanted)
@@ -561,7 +597,7 @@ static enum err refuse_malformed(struct apply *a)
     return apply_refuse(a, ERR_BAD_INPUT, "the access command is malformed");
 }
 
-static enum err apply_object(struct apply *a, uint16_t kind, struct reader *r)
+static enum err apply_object(struct apply *a, uint16_t kind, uint8_t version, struct reader *r)
 {
     struct access_object object = {.kind = ACCESS_TOKEN};
     enum access_mode mode = ACCESS_CREATE;
@@ -573,29 +609,36 @@ static enum err apply_object(struct apply *a, uint16_t kind, struct reader *r)
     object.id = read_id(r);
     bool allow = kind == ACCESS_CMD_BEGIN && read_u8(r) != 0;
     uint64_t proof = kind == ACCESS_CMD_BEGIN ? read_u64(r) : 0;
-    if (!access_read_fields(r, &object) || mode < ACCESS_CREATE || mode > ACCESS_AGAIN) {
+    if (!access_read_fields(r, version, &object) || mode < ACCESS_CREATE || mode > ACCESS_AGAIN) {
         return refuse_malformed(a);
     }
-    const char *fault = access_fault(&object);
+    const char *fault = access_fault_at(&object, version);
     if (fault != NULL) {
         return apply_refuse(a, ERR_BAD_INPUT, fault);
     }
     if (kind == ACCESS_CMD_LOGIN) {
         return log_in(a, &object, method_index);
     }
-    return kind == ACCESS_CMD_PUT ? put_object(a, mode, &object) : begin(a, &object, allow, proof);
+    return kind == ACCESS_CMD_PUT ? put_object(a, version, mode, &object)
+                                  : begin(a, &object, allow, proof);
 }
 
 enum err access_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
     struct access_state state;
     struct reader r;
-    TRY(apply_body_open(body, &r));
+    uint8_t version = 0;
+    const bool has_versions = kind == ACCESS_CMD_PUT || kind == ACCESS_CMD_LOGIN;
+    TRY(apply_body_open_up_to(has_versions ? LEVEL_FOURTH : APPLY_BODY_VERSION, body, &r,
+                              &version));
+    if (version > APPLY_BODY_VERSION && version < LEVEL_FOURTH) {
+        return ERR_UNSUPPORTED;
+    }
     switch (kind) {
     case ACCESS_CMD_BEGIN:
     case ACCESS_CMD_PUT:
     case ACCESS_CMD_LOGIN:
-        return apply_object(a, kind, &r);
+        return apply_object(a, kind, version, &r);
     case ACCESS_CMD_SET:
         return access_read_state(&r, &state) && apply_body_whole(&r) ? set(a, &state)
                                                                      : refuse_malformed(a);

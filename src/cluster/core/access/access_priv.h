@@ -3,6 +3,7 @@
 #define ACCESS_ACCESS_PRIV_H
 
 #include "access/access.h"
+#include "level/level.h"
 
 enum {
     ACCESS_KEY_BYTES = 1 + ACCESS_ID_BYTES,
@@ -22,8 +23,11 @@ struct bytes access_key(enum access_kind kind, const struct access_id *id,
                         uint8_t dest[ACCESS_KEY_BYTES]);
 /* Writes all fields of the object except its kind, id and indices. */
 void access_write_fields(struct writer *w, const struct access_object *object);
-/* Reads the fields written by access_write_fields. Returns false if they are malformed. */
-bool access_read_fields(struct reader *r, struct access_object *object);
+/* Reads the fields written by access_write_fields. Returns false if they are malformed, or too long
+ * for the feature level. */
+bool access_read_fields(struct reader *r, uint32_t level, struct access_object *object);
+/* Like access_fault, with the limits of a feature level. */
+const char *access_fault_at(const struct access_object *object, uint32_t level);
 void access_write_state(struct writer *w, const struct access_state *state);
 bool access_read_state(struct reader *r, struct access_state *state);
 

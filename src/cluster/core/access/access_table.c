@@ -12,11 +12,14 @@
 #include "map/map.h"
 #include "text/text.h"
 
+#include <stdlib.h>
+
 enum {
     ARENA_CHUNK = 64 * 1024,
     /* size of a compiled policy, including the arrays that it has outgrown */
     POLICY_BYTES_MAX = 16 * ACCESS_RULES_MAX,
-    GRANT_BYTES_MAX = 4096 /* size of a compiled identity or template, counted in the same way */
+    /* size of a compiled identity or template, or of a token's list of a role's policies */
+    GRANT_BYTES_MAX = 4096 + ACCESS_GRANTS_MAX * sizeof(void *)
 };
 
 /* The arena limit is large enough for everything that the limits in access.h allow. If a table
@@ -183,12 +186,6 @@ static enum err add_rule(void *context, const struct access_rule *rule)
     const struct compiling *c = context;
     struct access_policy *policy = c->policy;
     struct arena *arena = &c->table->arena;
-    uint32_t place = place_of(policy, rule);
-    if (place > 0 && entry_cmp(&policy->entries[place - 1], rule) == 0) {
-        struct entry *same = &policy->entries[place - 1];
-        same->level = rule->level > same->level ? (uint8_t)rule->level : same->level;
-        return ERR_OK;
-    }
     if (policy->count == policy->room) {
         uint32_t room = policy->room == 0 ? 8 : policy->room * 2;
         struct entry *larger = arena_alloc(arena, room * sizeof(*larger));
@@ -205,12 +202,10 @@ static enum err add_rule(void *context, const struct access_rule *rule)
     if (name == NULL) {
         return ERR_FULL;
     }
-    struct entry *entry = &policy->entries[place];
-    memmove(entry + 1, entry, (policy->count - place) * sizeof(*entry));
-    *entry = (struct entry){.resource = (uint8_t)rule->resource,
-                            .level = (uint8_t)rule->level,
-                            .is_prefix = rule->is_prefix,
-                            .name = bytes_of(name, rule->name.len)};
+    policy->entries[policy->count] = (struct entry){.resource = (uint8_t)rule->resource,
+                                                    .level = (uint8_t)rule->level,
+                                                    .is_prefix = rule->is_prefix,
+                                                    .name = bytes_of(name, rule->name.len)};
     policy->count++;
     return ERR_OK;
 }
@@ -227,8 +222,38 @@ static uint32_t climb(const struct access_policy *policy, uint32_t from,
     return from;
 }
 
-static void link_prefixes(struct access_policy *policy)
+static int compare_entries(const void *a, const void *b)
 {
+    const struct entry *other = b;
+    const struct access_rule rule = {.resource = (enum access_resource)other->resource,
+                                     .is_prefix = other->is_prefix,
+                                     .name = other->name};
+    return entry_cmp(a, &rule);
+}
+
+/* Sorts the rules. Of several rules for one name, the highest level remains. */
+static void sort_rules(struct access_policy *policy)
+{
+    if (policy->count < 2) {
+        return;
+    }
+    qsort(policy->entries, policy->count, sizeof(*policy->entries), compare_entries);
+    struct entry *last = policy->entries;
+    for (uint32_t i = 1; i < policy->count; i++) {
+        const struct entry *entry = &policy->entries[i];
+        if (compare_entries(last, entry) != 0) {
+            *++last = *entry;
+        } else if (entry->level > last->level) {
+            last->level = entry->level;
+        }
+    }
+    policy->count = (uint32_t)(last - policy->entries) + 1;
+}
+
+/* Prepares the policy for lookups, after its last rule has been added. */
+static void finish_policy(struct access_policy *policy)
+{
+    sort_rules(policy);
     for (uint32_t i = 0; i < policy->count; i++) {
         struct entry *entry = &policy->entries[i];
         const struct entry *before = i == 0 ? NULL : entry - 1;
@@ -311,7 +336,7 @@ static enum err add_policy(void *context, const struct access_object *object)
         /* invalid rules are normally never stored; such a policy allows nothing */
         c.policy->count = 0;
     }
-    link_prefixes(c.policy);
+    finish_policy(c.policy);
     make_known(&table->policies, &c.policy->known, &object->id);
     return ERR_OK;
 }
@@ -327,7 +352,7 @@ static struct access_policy *fill_in(struct access_table *table, enum access_tem
             return NULL;
         }
     }
-    link_prefixes(c.policy);
+    finish_policy(c.policy);
     return c.policy;
 }
 

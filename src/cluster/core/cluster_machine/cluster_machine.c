@@ -74,7 +74,9 @@ static enum err encode_cluster_row(struct restore_rows *rows, enum table_id tabl
         *ret_kind = SETTING_CMD_PUT;
         return setting_again_encode(key, value, &rows->body);
     }
-    return table == TABLE_ACCESS ? access_again_encode(key, value, &rows->body, ret_kind) : ERR_OK;
+    return table == TABLE_ACCESS
+               ? access_again_encode(key, value, rows->acl_named, &rows->body, ret_kind)
+               : ERR_OK;
 }
 
 static const struct machine_hooks HOOKS = {

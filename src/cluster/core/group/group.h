@@ -33,6 +33,7 @@
 enum {
     GROUP_FIRST_ID = 2, /* group 1 is the meta group */
     /* a node has 4096 replica slots, some of which hold groups that are moving away */
+    /* Limit (count): The data groups of a cluster. */
     GROUP_COUNT_MAX = 4000,
     GROUP_REPLICAS_MAX = 5, /* the maximum number of voters that member_plan allows */
     /* Maximum number of members in a report: the desired replicas, plus as many old replicas that

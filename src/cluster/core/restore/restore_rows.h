@@ -29,9 +29,10 @@ struct restore_rows {
     uint32_t level;      /* highest feature level of any command so far (level.h) */
     bool has_fleet;      /* the backup has a row of the fleet (deployed services) */
     /* For the hooks that encode rows (machine_hooks.h). */
-    struct buf body;    /* receives the command for one row */
-    struct buf removed; /* the `lines` of struct kv_removed: removed key subtrees */
-    uint64_t applied;   /* applied index of the state in the backup file */
+    struct buf body;       /* receives the command for one row */
+    struct buf removed;    /* the `lines` of struct kv_removed: removed key subtrees */
+    uint64_t applied;      /* applied index of the state in the backup file */
+    uint32_t acl_named[2]; /* the ACL policies and roles so far; see access_again_encode */
     /* Private. */
     const struct machine_table *machine;
     uint8_t side;

@@ -99,7 +99,7 @@ enum err node_start(const struct node_cfg *cfg, struct node **ret_node, struct e
 {
     CHECK(cfg->id <= NODE_ID_MAX && cfg->peer_count <= NODE_PEERS_MAX);
     CHECK(cfg->machine != NULL && cfg->catalog != NULL && cfg->payloads != NULL);
-    CHECK(cfg->join_count <= NODE_JOINS_MAX && cfg->edges_min <= NODE_EDGES_MAX);
+    CHECK(cfg->edges_min <= NODE_EDGES_MAX);
     struct node *node = mem_alloc_aligned(64, sizeof(*node));
     process_random(node->key, sizeof(node->key));
     node->cfg = *cfg;

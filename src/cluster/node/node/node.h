@@ -53,13 +53,17 @@ struct secret_ring;
 struct job_view;
 
 enum {
+    /* Limit (count): The highest node ID. */
     NODE_ID_MAX = 255,
     NODE_NAME_MAX = 64,
     NODE_ADDR_MAX = 64,
     NODE_HOST_PORT_MAX = 256,
+    /* Limit (count): The I/O threads of a node. */
     NODE_EDGES_MAX = 16,
     NODE_PEERS_MAX = 8, /* maximum number of initial members */
-    NODE_JOINS_MAX = 8,
+    /* Limit (bytes): All addresses in `--join`, with their ports and commas. */
+    NODE_JOIN_TEXT_MAX = 2047,
+    NODE_JOINS_MAX = 8, /* addresses in a --join that is derived from another system's settings */
     NODE_FRONTENDS_MAX = 16, /* maximum number of listeners in node_cfg.left_out */
     NODE_REFUSED_MAX = 144,
     NODE_DIGESTS = 16
@@ -126,7 +130,7 @@ struct node_cfg {
     /* Peer addresses of existing members. If the data directory is empty, the node joins their
      * cluster; there are then no initial members (peer_count is 0). */
     uint32_t join_count;
-    char joins[NODE_JOINS_MAX][NODE_HOST_PORT_MAX];
+    char joins[NODE_JOIN_TEXT_MAX + 1]; /* "HOST:PORT,..." */
     /* Additional addresses, as "HOST[:PORT],...", at which to search for members that have moved;
      * or NULL. Borrowed during node_start. */
     const char *seeds;

@@ -108,8 +108,14 @@ static enum err join_any(const struct node *node, const struct identity_want *wa
                          struct peers_join_answer *ret_answer, struct err_note *note)
 {
     clk_ns until = loop_clock() + PATIENCE;
+    struct bytes rest = {NULL, 0};
     for (uint32_t i = 0;; i = (i + 1) % node->cfg.join_count) {
-        enum err err = join_at(node, want, node->cfg.joins[i], ret_answer, note);
+        struct bytes address = {NULL, 0};
+        char text[NODE_HOST_PORT_MAX];
+        rest = i == 0 ? bytes_of_str(node->cfg.joins) : rest;
+        (void)text_next_item(&rest, &address);
+        CHECK_OK(bytes_to_cstr(address, text, sizeof(text))); /* checked with the configuration */
+        enum err err = join_at(node, want, text, ret_answer, note);
         bool ends_round = i + 1 == node->cfg.join_count;
         if (err != ERR_TIMEOUT || process_is_told_to_stop() ||
             (ends_round && loop_clock() >= until)) {

@@ -276,8 +276,9 @@ static void add_seeds(struct node *node)
             peers_add_seed(node->peers, cfg->peers[i].id, bytes_of_str(cfg->peers[i].peer_addr));
         }
     }
-    for (uint32_t i = 0; i < cfg->join_count; i++) {
-        peers_add_seed(node->peers, 0, bytes_of_str(cfg->joins[i]));
+    struct bytes joins = bytes_of_str(cfg->joins);
+    for (struct bytes one; cfg->join_count > 0 && text_next_item(&joins, &one);) {
+        peers_add_seed(node->peers, 0, one);
     }
     struct bytes rest = bytes_of_str(cfg->seeds != NULL ? cfg->seeds : "");
     for (struct bytes one; rest.len > 0 && text_next_item(&rest, &one);) {

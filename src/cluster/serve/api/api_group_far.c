@@ -127,11 +127,15 @@ static void start(struct far_read *read)
         err = node_ask_start(web->edge, read->place.via, buf_bytes(&target), &read->ask);
     }
     buf_done(&target);
-    if (err != ERR_OK) {
+    if (err == ERR_OK) {
+        web_op_begin(&read->op);
+    } else if (err == ERR_TOO_LARGE) {
+        web_refuse(read->op.frontend, http, err,
+                   "the path is too long to be forwarded to node %u: the limit is %d bytes",
+                   read->place.via, NODE_ASK_TARGET_MAX);
+    } else {
         web_refuse(read->op.frontend, http, err, NULL);
-        return;
     }
-    web_op_begin(&read->op);
 }
 
 void api_group_read_far(const struct web_read *read, const struct web_ask *ask,

@@ -114,19 +114,22 @@ static enum err plan_joins(const struct cluster_settings *config, struct node_cf
                                 sizeof(text) - 1);
         }
         TRY(plan_other_node(config, "join", text, note));
-        if (cfg->join_count == NODE_JOINS_MAX) {
-            return err_note_set(
-                note, ERR_BAD_INPUT,
-                "--join: at most %d addresses are allowed; one reachable member is enough",
-                NODE_JOINS_MAX);
-        }
         if (strcmp(text, cfg->peer_addr) == 0 && config_member_id(cfg->data_dir) == 0) {
             return err_note_set(note, ERR_BAD_INPUT,
                                 "--join: %s is this node's own peer address: set a different one "
                                 "with --peer-listen",
                                 text);
         }
-        memcpy(cfg->joins[cfg->join_count++], text, sizeof(text));
+        const size_t used = strlen(cfg->joins);
+        const int len = snprintf(cfg->joins + used, sizeof(cfg->joins) - used, "%s%s",
+                                 used > 0 ? "," : "", text);
+        if (used + (size_t)len > NODE_JOIN_TEXT_MAX) {
+            return err_note_set(note, ERR_BAD_INPUT,
+                                "--join: the addresses exceed the limit of %d bytes; one reachable "
+                                "member is enough",
+                                NODE_JOIN_TEXT_MAX);
+        }
+        cfg->join_count++;
     }
     return ERR_OK;
 }

@@ -112,4 +112,11 @@ enum {
 #define CONSUL_FIRST_TOKEN_RULE "up to 256 signs of ASCII without spaces, and not \"anonymous\""
 bool consul_first_token_fits(struct bytes text);
 
+/* Like web_write_start, for an encoded ACL PUT or LOGIN. Adapts the command to the cluster's
+ * feature level, or rejects the request if the object needs a higher level. */
+void consul_acl_write_start(struct web_write *write, enum err err, uint16_t kind,
+                            struct buf *command);
+/* Rejects a write because the cluster has as many objects of this kind as it can have. */
+void consul_acl_refuse_count(struct web_write *write, enum access_kind kind);
+
 #endif

@@ -28,6 +28,7 @@ enum {
 struct acl_write {
     struct web_write write; /* must be the first member */
     char what[32];          /* name of the change for the log, such as "token_created" */
+    enum access_kind kind;  /* of the object that a PUT stores */
     char id[ACCESS_ID_TEXT];
     char secret[CONSUL_FIRST_TOKEN_MAX + 1]; /* the secret of a newly created token, otherwise "" */
 };
@@ -388,6 +389,15 @@ enum err consul_acl_restored(const json_t *root, enum access_kind kind, struct a
 
 /* ---- proposals ------------------------------------------------------------------------------- */
 
+static void refuse_put(struct web_write *write, const struct node_result *result)
+{
+    if (result->verdict.err == ERR_FULL) {
+        consul_acl_refuse_count(write, CONTAINER_OF(write, struct acl_write, write)->kind);
+    } else {
+        web_write_refuse_by_rule(write, result);
+    }
+}
+
 static void propose(struct acl_write *write, enum access_mode mode,
                     const struct access_object *object)
 {
@@ -398,7 +408,9 @@ static void propose(struct acl_write *write, enum access_mode mode,
         web_refuse(write->write.op.frontend, write->write.op.request, err, "%s",
                    access_fault(object));
     } else {
-        web_write_start(&write->write, err, ACCESS_CMD_PUT, buf_bytes(&command));
+        write->kind = object->kind;
+        write->write.refused = refuse_put;
+        consul_acl_write_start(&write->write, err, ACCESS_CMD_PUT, &command);
     }
     buf_done(&command);
 }
@@ -531,7 +543,7 @@ void consul_acl_log_in(const struct web_ask *ask, struct access_object *token,
     if (write != NULL) {
         set_secret(write, bytes_of(NULL, 0), token);
         enum err err = access_login_encode(token, method_index, &command);
-        web_write_start(&write->write, err, ACCESS_CMD_LOGIN, buf_bytes(&command));
+        consul_acl_write_start(&write->write, err, ACCESS_CMD_LOGIN, &command);
     }
     buf_done(&command);
 }
@@ -619,16 +631,6 @@ void consul_acl_change(const struct web_ask *ask, enum access_kind kind)
 }
 
 /* ---- bootstrap ------------------------------------------------------------------------------- */
-
-bool consul_first_token_fits(struct bytes text)
-{
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.data[i] <= ' ' || text.data[i] > '~') {
-            return false;
-        }
-    }
-    return text.len > 0 && text.len <= CONSUL_FIRST_TOKEN_MAX && !bytes_eq_str(text, "anonymous");
-}
 
 struct state_reading {
     struct node_reading reading;

@@ -11,6 +11,7 @@
 
 enum {
     LEGACY_COMMAND_MAX = 2 * ACCESS_RULES_MAX,
+    LEGACY_SCRATCH_CHUNK = 32 * 1024,
     LEGACY_SECRET_MAX = 256
 };
 
@@ -152,7 +153,7 @@ static enum err write_legacy_row(void *context, const struct access_object *toke
 static enum err render_legacy_list(struct consul_read *read, struct consul_view *view)
 {
     struct legacy_rows rows = {.read = read, .view = view};
-    arena_init(&rows.scratch, ACCESS_RULES_MAX, LEGACY_COMMAND_MAX);
+    arena_init(&rows.scratch, LEGACY_SCRATCH_CHUNK, LEGACY_COMMAND_MAX);
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
@@ -191,7 +192,11 @@ static void take_step(struct legacy_call *call, uint16_t kind, enum err err, str
 {
     call->write = (struct web_write){
         .op = {.frontend = call->ask.frontend, .request = call->ask.http}, .done = next};
-    web_write_start(&call->write, err, kind, buf_bytes(body));
+    if (kind == ACCESS_CMD_PUT) {
+        consul_acl_write_start(&call->write, err, kind, body);
+    } else {
+        web_write_start(&call->write, err, kind, buf_bytes(body));
+    }
     buf_done(body);
 }
 

@@ -3,6 +3,7 @@ serve_sources += files(
   'consul_acl_binding.c',
   'consul_acl_change.c',
   'consul_acl_legacy.c',
+  'consul_acl_limits.c',
   'consul_acl_login.c',
   'consul_acl_method.c',
   'consul_acl_read.c',

@@ -21,6 +21,7 @@ struct migration_items {
     struct migration_sink sink;
     struct migration_reader *reader;
     struct migration_report *report;
+    uint32_t level; /* the cluster's feature level */
     char *datacenter;
     struct access_id caller;
     bool tells_caller; /* the item with the caller's token ID has not been written yet */
@@ -175,6 +176,9 @@ static enum err items_take(struct migration_sink *sink, const struct migration_r
     buf_clear(&self->body);
     arena_reset(&self->arena);
     enum err refusal = items_encode(self, record, &item, &why);
+    if (refusal == ERR_OK && item.thing == RESTORE_ACCESS) {
+        refusal = access_command_at_level(&self->body, self->level, &why);
+    }
     item.body = buf_bytes(&self->body);
     enum err err = refusal == ERR_OK ? restore_item_add(&item, self->list) : ERR_OK;
     err = err == ERR_OK ? items_tell_needed(self, record) : err;
@@ -195,11 +199,12 @@ static enum err items_take(struct migration_sink *sink, const struct migration_r
 }
 
 struct migration_items *migration_items_new(const char *datacenter, const struct access_id *caller,
-                                            struct migration_report *report)
+                                            uint32_t level, struct migration_report *report)
 {
     struct migration_items *self = mem_alloc(sizeof(*self));
     self->sink.take = items_take;
     self->report = report;
+    self->level = level;
     self->datacenter = mem_strdup(datacenter);
     self->caller = caller != NULL ? *caller : ACCESS_ANONYMOUS;
     self->tells_caller = caller != NULL;

@@ -145,8 +145,9 @@ static enum err foreign_begin(struct snapshot_put *put, struct err_note *note)
     self->merge = (struct node_merge){foreign_translate, restore_piece_encode, foreign_on_replied,
                                       foreign_release};
     self->report.left_out = foreign_on_left_out;
-    self->items = migration_items_new(node_config(node)->datacenter,
-                                      caller != NULL ? &caller->id : NULL, &self->report);
+    self->items =
+        migration_items_new(node_config(node)->datacenter, caller != NULL ? &caller->id : NULL,
+                            node_level(node), &self->report);
     put->foreign = self;
     node_restore_merge(&put->restore, &self->merge);
     return ERR_OK;

@@ -48,6 +48,7 @@ typedef uint64_t raft_index; /* the first entry has index 1; 0 is before the log
 enum {
     /* A configuration with a higher node id is rejected, whatever its source. */
     RAFT_NODE_ID_MAX = 255,
+    /* Limit (count): The nodes of a cluster. */
     RAFT_MEMBERS_MAX = 32,
     RAFT_PEERS_MAX = 64,
     RAFT_RELUCTANCE_MAX = 100,

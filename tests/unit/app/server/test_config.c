@@ -521,17 +521,12 @@ static void a_node_that_joins_founds_nothing(void **state)
     assert_string_equal(plan.cluster.node.name, "");
     assert_int_equal(plan.cluster.node.peer_count, 0);
     assert_int_equal(plan.cluster.node.join_count, 2);
-    assert_string_equal(plan.cluster.node.joins[1], "127.0.0.1:8320");
+    assert_string_equal(plan.cluster.node.joins, "127.0.0.1:8310,127.0.0.1:8320");
     assert_true(plan.cluster.node.worker);
     config.cluster.join = "127.0.0.1:8300";
     assert_int_equal(check(), ERR_BAD_INPUT);
     assert_string_equal(note.text, "--join: 127.0.0.1:8300 is this node's own peer address: set a "
                                    "different one with --peer-listen");
-    config.cluster.join = "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3,127.0.0.1:4,127.0.0.1:5,127.0.0.1:6,"
-                          "127.0.0.1:7,127.0.0.1:8,127.0.0.1:9";
-    assert_int_equal(check(), ERR_BAD_INPUT);
-    assert_string_equal(note.text,
-                        "--join: at most 8 addresses are allowed; one reachable member is enough");
     config.cluster.join = "127.0.0.1";
     assert_int_equal(check(), ERR_BAD_INPUT);
     config.cluster.join = "10.0.0.1:8300";
@@ -545,6 +540,44 @@ static void a_node_that_joins_founds_nothing(void **state)
     config.cluster.peers = NULL;
     assert_int_equal(check(), ERR_BAD_INPUT);
     assert_true(strstr(note.text, "--non-voter requires --join") != NULL);
+}
+
+/* Tests the limit NODE_JOIN_TEXT_MAX. */
+static void many_join_addresses_fit_up_to_the_limit(void **state)
+{
+    (void)state;
+    static char list[2 * NODE_JOIN_TEXT_MAX];
+    size_t len = 0;
+    while (len < NODE_JOIN_TEXT_MAX - 32) {
+        len += (size_t)snprintf(list + len, sizeof(list) - len, "127.0.0.1:%zu,", 10000 + len);
+    }
+    config.cluster.data = "/tmp/x";
+    config.cluster.join = list;
+    const int name_len = (int)(NODE_JOIN_TEXT_MAX - len - strlen(":8300"));
+    const char *name = "a-host-name-with-more-than-32-bytes";
+    config.cluster.secret_file = "/tmp/secret";
+    (void)snprintf(list + len, sizeof(list) - len, "%.*s:8300", name_len, name);
+    assert_int_equal(check(), ERR_OK);
+    assert_string_equal(plan.cluster.node.joins, list);
+    (void)snprintf(list + len, sizeof(list) - len, "%.*s:18300", name_len, name);
+    assert_int_equal(check(), ERR_BAD_INPUT);
+    assert_non_null(strstr(note.text, "--join: the addresses exceed the limit of 2047 bytes"));
+}
+
+/* Tests the limit NODE_ID_MAX. */
+/* Tests the limit NODE_EDGES_MAX. */
+static void the_highest_id_and_the_most_threads_are_accepted(void **state)
+{
+    (void)state;
+    config.cluster.data = "/tmp/x";
+    config.cluster.id = NODE_ID_MAX;
+    config.cluster.edges = NODE_EDGES_MAX;
+    assert_int_equal(check(), ERR_OK);
+    config.cluster.edges++;
+    assert_int_equal(check(), ERR_BAD_INPUT);
+    config.cluster.edges--;
+    config.cluster.id++;
+    assert_int_equal(check(), ERR_BAD_INPUT);
 }
 
 static void each_bad_setting_is_named(void **state)
@@ -644,6 +677,8 @@ int main(void)
         CONFIG_TEST(a_node_finds_its_id_in_the_list_of_peers),
         CONFIG_TEST(a_node_listens_where_the_list_of_peers_has_it),
         CONFIG_TEST(a_node_that_joins_founds_nothing),
+        CONFIG_TEST(many_join_addresses_fit_up_to_the_limit),
+        CONFIG_TEST(the_highest_id_and_the_most_threads_are_accepted),
         CONFIG_TEST(each_bad_setting_is_named),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

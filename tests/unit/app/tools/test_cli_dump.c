@@ -37,7 +37,7 @@ static void long_keys_are_cut_and_say_so(void **state)
 static void members_are_listed_with_their_roles(void **state)
 {
     (void)state;
-    char dest[CLI_SHOWN_MAX];
+    char dest[CLI_MEMBERS_TEXT_MAX];
     struct raft_config config = {.count = 3,
                                  .members = {{.node = 1, .role = RAFT_VOTER},
                                              {.node = 2, .role = RAFT_VOTER},
@@ -49,7 +49,8 @@ static void members_are_listed_with_their_roles(void **state)
     for (uint32_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         config.members[i] = (struct raft_member){.node = UINT32_MAX, .role = RAFT_LEARNER};
     }
-    assert_true(strlen(cli_dump_members(&config, dest)) < CLI_SHOWN_MAX);
+    assert_int_equal(strlen(cli_dump_members(&config, dest)),
+                     RAFT_MEMBERS_MAX * strlen(", learner 4294967295") - strlen(", "));
 }
 
 int main(void)

@@ -1,6 +1,8 @@
 /* Tests of core/access: what rules say, who may do what, and the commands that change it. */
 #include "access/access_table.h"
 
+#include "level/level.h"
+#include "mem/mem.h"
 #include "world.h"
 
 #include <stdio.h>
@@ -308,9 +310,9 @@ static void holders_of_a_role_share_what_it_gives(void **state)
 static void tokens_within_the_limits_make_a_table(void **state)
 {
     struct world *w = *state;
-    struct access_grant grants[ACCESS_GRANTS_MAX];
-    uint8_t names[ACCESS_GRANTS_MAX][128];
-    for (size_t i = 0; i < ACCESS_GRANTS_MAX; i++) {
+    struct access_grant grants[ACCESS_RELEASED_GRANTS_MAX];
+    uint8_t names[ACCESS_RELEASED_GRANTS_MAX][128];
+    for (size_t i = 0; i < ACCESS_RELEASED_GRANTS_MAX; i++) {
         memset(names[i], 'a', sizeof(names[i]));
         names[i][0] = (uint8_t)('a' + i / 8);
         names[i][1] = (uint8_t)('a' + i % 8);
@@ -321,7 +323,7 @@ static void tokens_within_the_limits_make_a_table(void **state)
         struct access_object token = {.kind = ACCESS_TOKEN};
         put_u32_be(token.id.bytes + 4, n);
         put_u32_be(token.secret + 4, n);
-        assert_int_equal(put_with(w, &token, grants, ACCESS_GRANTS_MAX), ERR_OK);
+        assert_int_equal(put_with(w, &token, grants, ACCESS_RELEASED_GRANTS_MAX), ERR_OK);
     }
     access_table_free(build(w));
 }
@@ -474,6 +476,118 @@ static void logins_leave_room_and_go_with_their_method(void **state)
     assert_int_equal(log_in(w, 2, index), ERR_OK);
 }
 
+/* ---- limits ---------------------------------------------------------------------------------- */
+
+/* Creates the object number `n` of this kind, as a cluster at the feature level does. */
+static enum err create_numbered(struct world *w, enum access_kind kind, uint32_t n, uint32_t level)
+{
+    char name[16];
+    struct err_note note = {{0}};
+    (void)snprintf(name, sizeof(name), "n%u", kind == ACCESS_BINDING ? 0 : n);
+    struct access_object object = {.kind = kind,
+                                   .name = bytes_of_str(kind == ACCESS_TOKEN ? "" : name)};
+    put_u32_be(object.id.bytes + 4, n + 1);
+    assert_int_equal(access_put_encode(ACCESS_CREATE, &object, &w->body), ERR_OK);
+    assert_int_equal(access_command_at_level(&w->body, level, &note), ERR_OK);
+    return world_run(w, ACCESS_CMD_PUT);
+}
+
+/* Tests the limit ACCESS_TOKENS_MAX. */
+/* Tests the limit ACCESS_METHODS_MAX. */
+/* Tests the limit ACCESS_BINDINGS_MAX. */
+static void tokens_methods_and_binding_rules_fit_up_to_their_limits(void **state)
+{
+    struct world *w = *state;
+    static const uint32_t limits[][2] = {{ACCESS_TOKEN, ACCESS_TOKENS_MAX},
+                                         {ACCESS_METHOD, ACCESS_METHODS_MAX},
+                                         {ACCESS_BINDING, ACCESS_BINDINGS_MAX}};
+    for (size_t i = 0; i < COUNT_OF(limits); i++) {
+        for (uint32_t n = 0; n <= limits[i][1]; n++) {
+            assert_int_equal(create_numbered(w, limits[i][0], n, LEVEL_NEWEST),
+                             n < limits[i][1] ? ERR_OK : ERR_FULL);
+        }
+    }
+}
+
+/* Overwrites the counts of policies and roles, which end the state row. */
+static void set_named_counts(struct world *w, uint32_t count)
+{
+    uint8_t copy[64];
+    struct bytes row;
+    assert_int_equal(table_get(&w->txn, TABLE_ACCESS, BYTES_LITERAL("s"), &row), ERR_OK);
+    bytes_copy(copy, row);
+    put_u32(copy + row.len - 8, count);
+    put_u32(copy + row.len - 4, count);
+    assert_int_equal(table_put(&w->txn, TABLE_ACCESS, BYTES_LITERAL("s"), bytes_of(copy, row.len)),
+                     ERR_OK);
+}
+
+/* Tests the limit ACCESS_POLICIES_MAX. */
+/* Tests the limit ACCESS_ROLES_MAX. */
+static void more_policies_and_roles_fit_from_the_fourth_level_on(void **state)
+{
+    struct world *w = *state;
+    static const uint32_t limits[][3] = {{ACCESS_POLICY, LEVEL_THIRD, ACCESS_RELEASED_NAMED_MAX},
+                                         {ACCESS_ROLE, LEVEL_THIRD, ACCESS_RELEASED_NAMED_MAX},
+                                         {ACCESS_POLICY, LEVEL_FOURTH, ACCESS_POLICIES_MAX},
+                                         {ACCESS_ROLE, LEVEL_FOURTH, ACCESS_ROLES_MAX}};
+    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
+    for (uint32_t i = 0; i < COUNT_OF(limits); i++) {
+        set_named_counts(w, limits[i][2] - 1);
+        assert_int_equal(create_numbered(w, limits[i][0], 2 * i, limits[i][1]), ERR_OK);
+        assert_int_equal(create_numbered(w, limits[i][0], 2 * i + 1, limits[i][1]), ERR_FULL);
+    }
+}
+
+static void a_backup_with_many_policies_needs_the_fourth_level(void **state)
+{
+    struct world *w = *state;
+    uint8_t key[1 + ACCESS_ID_BYTES] = {ACCESS_POLICY, 1};
+    uint32_t named[2] = {0};
+    struct bytes row;
+    uint16_t kind = 0;
+    assert_int_equal(put_policy(w, 1, "one", ""), ERR_OK);
+    assert_int_equal(table_get(&w->txn, TABLE_ACCESS, bytes_of(key, sizeof(key)), &row), ERR_OK);
+    for (uint32_t n = 1; n <= ACCESS_RELEASED_NAMED_MAX + 1; n++) {
+        buf_clear(&w->body);
+        assert_int_equal(
+            access_again_encode(bytes_of(key, sizeof(key)), row, named, &w->body, &kind), ERR_OK);
+        assert_int_equal(w->body.data[0],
+                         n <= ACCESS_RELEASED_NAMED_MAX ? APPLY_BODY_VERSION : LEVEL_FOURTH);
+    }
+}
+
+/* A released node rejects these commands, so a new node must too. */
+static void commands_of_the_first_version_keep_their_limits(void **state)
+{
+    struct world *w = *state;
+    struct access_object policy = {
+        .kind = ACCESS_POLICY, .id = id_of(1), .name = BYTES_LITERAL("p")};
+    uint8_t *spaces = mem_alloc(ACCESS_RELEASED_RULES_MAX + 1);
+    memset(spaces, ' ', ACCESS_RELEASED_RULES_MAX + 1);
+    policy.rules = bytes_of(spaces, ACCESS_RELEASED_RULES_MAX + 1);
+    assert_int_equal(access_put_encode(ACCESS_CREATE, &policy, &w->body), ERR_OK);
+    w->body.data[0] = APPLY_BODY_VERSION;
+    assert_int_equal(world_run(w, ACCESS_CMD_PUT), ERR_BAD_INPUT);
+    assert_string_equal(w->result.result.reason, "the access command is malformed");
+    mem_free(spaces);
+
+    struct buf grants;
+    struct access_object token = token_of(9);
+    buf_init(&grants, ACCESS_GRANTS_BYTES_MAX);
+    for (size_t i = 0; i <= ACCESS_RELEASED_GRANTS_MAX; i++) {
+        assert_int_equal(
+            access_grant_add(&grants, &(struct access_grant){ACCESS_GRANT_NODE, policy.name}),
+            ERR_OK);
+    }
+    token.grants = buf_bytes(&grants);
+    assert_int_equal(access_put_encode(ACCESS_CREATE, &token, &w->body), ERR_OK);
+    w->body.data[0] = APPLY_BODY_VERSION;
+    assert_int_equal(world_run(w, ACCESS_CMD_PUT), ERR_BAD_INPUT);
+    assert_string_equal(w->result.result.reason, "at most 64 policies, roles and identities each");
+    buf_done(&grants);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -492,6 +606,10 @@ int main(void)
         WORLD_TEST(what_is_built_in_stays),
         WORLD_TEST(a_removed_token_gives_its_secret_back),
         WORLD_TEST(logins_leave_room_and_go_with_their_method),
+        WORLD_TEST(tokens_methods_and_binding_rules_fit_up_to_their_limits),
+        WORLD_TEST(more_policies_and_roles_fit_from_the_fourth_level_on),
+        WORLD_TEST(a_backup_with_many_policies_needs_the_fourth_level),
+        WORLD_TEST(commands_of_the_first_version_keep_their_limits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

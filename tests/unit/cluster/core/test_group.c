@@ -146,6 +146,7 @@ static void no_more_groups_are_made_than_wanted(void **state)
     assert_int_equal(wanted_groups(w), 9);
 }
 
+/* Tests the limit GROUP_COUNT_MAX. */
 static void more_groups_than_nodes_have_places_for_are_refused_with_the_number(void **state)
 {
     struct world *w = *state;
@@ -157,6 +158,8 @@ static void more_groups_than_nodes_have_places_for_are_refused_with_the_number(v
     assert_non_null(strstr(w->result.result.reason, limit));
     assert_int_equal(group_add_encode(GROUP_COUNT_MAX - 8, &w->body), ERR_OK);
     assert_int_equal(world_run(w, GROUP_CMD_ADD), ERR_OK);
+    assert_int_equal(group_add_encode(1, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, GROUP_CMD_ADD), ERR_FULL);
 }
 
 static void a_group_serves_when_all_wished_replicas_vote(void **state)

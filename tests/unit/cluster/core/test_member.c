@@ -197,6 +197,7 @@ static void ids_of_the_gone_are_given_when_there_are_no_others(void **state)
     assert_int_equal(w->result.result.value, 3);
 }
 
+/* Tests the limit RAFT_MEMBERS_MAX. */
 static void joining_has_its_limits(void **state)
 {
     struct world *w = *state;

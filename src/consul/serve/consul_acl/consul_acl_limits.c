@@ -1,0 +1,36 @@
+/* Checks ACL requests against the limits of the cluster's feature level, and words the errors. */
+#include "consul_acl/consul_acl.h"
+
+#include "level/level.h"
+
+void consul_acl_write_start(struct web_write *write, enum err err, uint16_t kind,
+                            struct buf *command)
+{
+    struct err_note note = {{0}};
+    const uint32_t level = node_level(write->op.frontend->web->node);
+    if (err == ERR_OK && access_command_at_level(command, level, &note) != ERR_OK) {
+        web_refuse(write->op.frontend, write->op.request, ERR_BAD_INPUT, "%s", note.text);
+    } else {
+        web_write_start(write, err, kind, buf_bytes(command));
+    }
+}
+
+void consul_acl_refuse_count(struct web_write *write, enum access_kind kind)
+{
+    const uint32_t limit = access_count_max(kind, node_level(write->op.frontend->web->node));
+    web_refuse(
+        write->op.frontend, write->op.request, ERR_FULL,
+        "cannot create the ACL %s: the cluster has reached its limit of %u; remove one first%s",
+        consul_acl_word(kind), limit,
+        limit < access_count_max(kind, LEVEL_NEWEST) ? ", or raise the feature version to 4" : "");
+}
+
+bool consul_first_token_fits(struct bytes text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] <= ' ' || text.data[i] > '~') {
+            return false;
+        }
+    }
+    return text.len > 0 && text.len <= CONSUL_FIRST_TOKEN_MAX && !bytes_eq_str(text, "anonymous");
+}

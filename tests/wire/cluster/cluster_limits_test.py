@@ -1,0 +1,124 @@
+#!/usr/bin/env python3
+"""The limits of access control, at their values and just past them.
+
+cluster_limits_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
+"""
+
+import json
+import os
+import pathlib
+import subprocess
+import sys
+from collections.abc import Callable
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import limits  # noqa: E402
+import released  # noqa: E402
+import rig  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
+ROOT_TOKEN = "s" * 256  # the longest secret that a Consul configuration file may set
+
+
+def put(node: rig.Node, path: str, body: dict[str, object], token: str = ROOT_TOKEN) -> rig.Answer:
+    return rig.ask(node.http, "PUT", path, json.dumps(body), {"X-Consul-Token": token})
+
+
+def accepted(answer: rig.Answer) -> rig.Answer:
+    check(answer.status == 200, f"{answer.status} {answer.text()[:300]}")
+    return answer
+
+
+def bootstrap(node: rig.Node) -> None:
+    accepted(put(node, "/v1/acl/bootstrap", {"InitialManagement": ROOT_TOKEN}, ""))
+
+
+def command(node: rig.Node, *words: str) -> str:
+    done = subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{node.http}"], capture_output=True, text=True,
+                          timeout=90, stdin=subprocess.DEVNULL, env=os.environ | {"FLOTILLA_TOKEN": ROOT_TOKEN})
+    check(done.returncode == 0, f"{words}: {done.stderr}")
+    return done.stdout
+
+
+def rules(size: int) -> str:
+    """Rules in descending order, of exactly this size. The last one allows writes of the key `last`."""
+    last = 'key "last" { policy = "write" }\n'
+    lines = "".join(f'key "k{n:06}" {{ policy = "read" }}\n' for n in range(size // 40, 0, -1))
+    return lines + last.rjust(size - len(lines))
+
+
+def identities(count: int) -> list[dict[str, str]]:
+    return [{"ServiceName": f"service-{n}"} for n in range(count)]
+
+
+SIZES: dict[str, tuple[str, Callable[[int], dict[str, object]]]] = {
+    "ACCESS_NAME_MAX": ("policy", lambda n: {"Name": "n" * n}),
+    "ACCESS_TEXT_MAX": ("token", lambda n: {"Description": "d" * n}),
+    "ACCESS_RULES_MAX": ("policy", lambda n: {"Name": f"rules-{n}", "Rules": rules(n)}),
+    "ACCESS_GRANTS_MAX": ("token", lambda n: {"ServiceIdentities": identities(n)}),
+    "ACCESS_PLACES_MAX": ("policy", lambda n: {"Name": f"dcs-{n}", "Datacenters": [f"dc{k}" for k in range(n)]}),
+}
+
+
+def each_size_is_accepted_at_its_limit_and_refused_with_the_value_past_it() -> None:
+    with rig.Cluster(PROGRAM, 1) as cluster:
+        (node,) = cluster.nodes
+        bootstrap(node)
+        for name, (kind, body) in SIZES.items():
+            limit = limits.value(name)
+            accepted(put(node, f"/v1/acl/{kind}", body(limit)))
+            answer = put(node, f"/v1/acl/{kind}", body(limit + 1))
+            check(answer.status == 400 and str(limit) in answer.text(), f"{name}: {answer.status} {answer.text()[:300]}")
+
+
+def the_largest_objects_are_enforced_listed_and_restored() -> None:
+    with rig.Cluster(PROGRAM, 1) as cluster:
+        (node,) = cluster.nodes
+        bootstrap(node)
+        text, count = rules(limits.value("ACCESS_RULES_MAX")), limits.value("ACCESS_GRANTS_MAX") - 1
+        (cluster.root / "rules.hcl").write_text(text)
+        command(node, "access", "policy", "put", "large", f"@{cluster.root}/rules.hcl")
+        token = accepted(put(node, "/v1/acl/token", {"Policies": [{"Name": "large"}], "ServiceIdentities": identities(count)})).json()
+        check(f"service service-{count - 1}" in command(node, "access", "token", "ls"), "the list shows the last identity")
+        backup = accepted(rig.ask(node.http, "GET", "/v1/snapshot", None, {"X-Consul-Token": ROOT_TOKEN})).body
+        accepted(rig.ask(node.http, "DELETE", f"/v1/acl/token/{token['AccessorID']}", None, {"X-Consul-Token": ROOT_TOKEN}))
+        accepted(rig.ask(node.http, "PUT", "/v1/snapshot", backup, {"X-Consul-Token": ROOT_TOKEN}, timeout_s=60))
+        wait_until("the last rule applies", lambda: put(node, "/v1/kv/last", {}, token["SecretID"]).status == 200)
+        check(put(node, "/v1/kv/k000001", {}, token["SecretID"]).status == 403, "a rule that only allows reads")
+        accepted(put(node, "/v1/agent/service/register", {"Name": f"service-{count - 1}"}, token["SecretID"]))
+
+
+def large_objects_wait_for_the_fourth_feature_version() -> str | None:
+    if (old := released.program(released.THIRD)) is None:
+        return "the history lacks the released version"
+    with rig.Cluster(old, 1) as cluster:
+        (node,) = cluster.nodes
+        bootstrap(node)
+        check(node.stop() == 0, "the node stops")
+        node.program = PROGRAM
+        node.start()
+        wait_until("the node serves", lambda: serves(node))
+        large = [("policy", {"Name": "large", "Rules": rules(32 * 1024 + 1)}), ("token", {"ServiceIdentities": identities(65)})]
+        for kind, body in large:
+            answer = put(node, f"/v1/acl/{kind}", body)
+            check(answer.status == 400 and "feature version 4" in answer.text(), f"{answer.status} {answer.text()[:300]}")
+        command(node, "members", "level", "--raise")
+        for kind, body in large:
+            accepted(put(node, f"/v1/acl/{kind}", body))
+    return None
+
+
+def serves(node: rig.Node) -> bool:
+    try:
+        return put(node, "/v1/kv/ready", {}).status == 200
+    except ConnectionError:
+        return False
+
+
+CASES = [each_size_is_accepted_at_its_limit_and_refused_with_the_value_past_it,
+         the_largest_objects_are_enforced_listed_and_restored, large_objects_wait_for_the_fourth_feature_version]
+
+if __name__ == "__main__":
+    chosen = [case for case in CASES if len(sys.argv) <= 2 or case.__name__ in sys.argv[2:]]
+    sys.exit(rig.run_cases(chosen))
