@@ -4,6 +4,7 @@
 usage: gateway_limits_test.py FLOTILLA [CASE...]
 """
 
+import itertools
 import json
 import pathlib
 import socket
@@ -20,6 +21,7 @@ from rig import check, wait_until
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 PEM = "-----BEGIN CERTIFICATE-----\n-----END CERTIFICATE-----\n"
 TIMEOUT_S = 120
+FILE_NUMBERS = itertools.count()
 
 
 def names(pattern: str, count: int) -> list[str]:
@@ -41,11 +43,10 @@ def put(file: dict | str, query: str = "") -> rig.Answer:
 
 
 def serve(file: dict, **services: dict) -> None:
-    """Applies `file` with the service "app" at ORIGIN, and waits until the gateway uses it."""
-    answer = put({"services": {"app": {"upstreams": f"127.0.0.1:{ORIGIN.port}"}, **services}, **file})
-    check(answer.status == 200, answer.text())
-    marker = f"version-{answer.json()['version']}.example"
-    answer = rig.ask(NODE.http, "PUT", "/v1/flotilla/routes/marker", json.dumps({"match": marker, "redirect": "/done"}))
+    """Applies the routes of `file` with the service "app" at ORIGIN, and waits until the gateway uses it."""
+    marker = f"file-{next(FILE_NUMBERS)}.example"
+    answer = put({"services": {"app": {"upstreams": f"127.0.0.1:{ORIGIN.port}"}, **services},
+                  "routes": [*file.get("routes", []), {"match": marker, "redirect": "/done"}]})
     check(answer.status == 200, answer.text())
     wait_until("the gateway uses the file", lambda: request(host=marker).startswith(b"HTTP/1.1 302"))
     ORIGIN.take()

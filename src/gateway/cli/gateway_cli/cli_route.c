@@ -14,20 +14,20 @@ static const struct bytes NO_BODY = {NULL, 0};
 
 enum {
     BODY_MAX = SHAPE_BYTES_MAX,
-    LIST_SHOWN_MAX = 400, /* a list that has reached this many bytes ends with "..." */
-    CELL_MAX = LIST_SHOWN_MAX + ROUTE_HOST_MAX + ROUTE_PATH_MAX + 64
+    CELL_MAX = 512
 };
 
-/* "a, b"; a weight after the name when there are several. */
+/* "a, b"; a weight after the name when there are several. A list that does not fit says so. */
 static void add_text(char text[CELL_MAX], const char *more, const json_t *weight)
 {
-    static const char OMITTED[] = ", ... (see --json)";
+    static const char OMITTED[] = "... (see --json)";
     size_t len = strlen(text);
-    if (len >= LIST_SHOWN_MAX) {
-        if (strstr(text, OMITTED) == NULL) {
-            (void)snprintf(text + len, CELL_MAX - len, "%s", OMITTED);
-        }
+    if (strstr(text, OMITTED) != NULL) {
         return;
+    }
+    if (len + strlen(more) + sizeof(",  1000000") + sizeof(", ") + sizeof(OMITTED) > CELL_MAX) {
+        more = OMITTED;
+        weight = NULL;
     }
     (void)snprintf(text + len, CELL_MAX - len, "%s%s", len > 0 ? ", " : "", more);
     len = strlen(text);
