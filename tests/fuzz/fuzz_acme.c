@@ -33,7 +33,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (key == NULL) {
         CHECK_OK(acme_key_new(&key));
     }
-    const struct acme_order_cfg cfg = {"https://ca/", "a@b.example", "b.example", key, key, 4096};
+    const struct acme_order_cfg cfg = {"https://ca/", "a@b.example",          "b.example", key, key,
+                                       4096,          .by_dns = size % 2 == 1};
     struct acme_order *order = mem_alloc(sizeof(*order));
     struct acme_response response = {.wall_ms = UINT64_C(1800000000000)};
     struct bytes rest = bytes_of(data, size);
@@ -52,9 +53,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         }
         acme_order_respond(order, &response);
     }
-    CHECK(order->step == ACME_FAILED && order->reason != NULL && order->error.text[0] != '\0');
-    for (const char *at = order->error.text; *at != '\0'; at++) {
-        CHECK((uint8_t)*at >= ' ');
+    CHECK(order->step == ACME_FAILED && order->reason != NULL && order->error.len > 0);
+    for (size_t i = 0; i < order->error.len; i++) {
+        CHECK(order->error.data[i] >= ' ');
     }
     acme_order_done(order);
     mem_free(order);

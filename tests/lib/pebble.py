@@ -1,4 +1,4 @@
-"""Runs pebble, Let's Encrypt's test CA, on the bridge of a machines.Machines network, which has no route to the internet."""
+"""Runs pebble, Let's Encrypt's test CA, on loopback, or on the bridge of a machines.Machines network, which has no route to the internet."""
 
 import http.client
 import json
@@ -18,26 +18,32 @@ PORT, MANAGEMENT_PORT = 14000, 15000
 class Pebble:
     """Use it in a `with` statement. `hosts` maps each name that the CA can resolve to an address."""
 
+    address, port, management_port = ADDRESS, PORT, MANAGEMENT_PORT
+
     def __init__(self, root: str, hosts: dict[str, str], lifetime_s: int = 86400):
+        machines.run("ip", "addr", "add", f"{ADDRESS}/24", "dev", "br0")
+        self.prepare(root, {"httpPort": 80, "certificateValidityPeriod": lifetime_s})
+        (self.home / "hosts").write_text("".join(f"{address} {name}\n" for name, address in hosts.items()))
+        (self.home / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+        script = "mount --bind hosts /etc/hosts && mount --bind resolv.conf /etc/resolv.conf && exec pebble -config config.json"
+        self.command = ["unshare", "-m", "sh", "-c", script]
+
+    def prepare(self, root: str | pathlib.Path, settings: dict) -> None:
         self.home = pathlib.Path(root) / "pebble"
         self.home.mkdir()
         self.certificate, self.key, self.log = self.home / "cert.pem", self.home / "key.pem", self.home / "log"
-        self.directory = f"https://{ADDRESS}:{PORT}/dir"
-        machines.run("ip", "addr", "add", f"{ADDRESS}/24", "dev", "br0")
+        self.directory = f"https://{self.address}:{self.port}/dir"
         machines.run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=pebble",
-                     "-addext", f"subjectAltName=IP:{ADDRESS}", "-keyout", self.key, "-out", self.certificate)
+                     "-addext", f"subjectAltName=IP:{self.address}", "-keyout", self.key, "-out", self.certificate)
         self.trust = ssl.create_default_context(cafile=self.certificate)
-        (self.home / "hosts").write_text("".join(f"{address} {name}\n" for name, address in hosts.items()))
-        (self.home / "resolv.conf").write_text("nameserver 127.0.0.1\n")
         (self.home / "config.json").write_text(json.dumps({"pebble": {
-            "listenAddress": f"{ADDRESS}:{PORT}", "managementListenAddress": f"{ADDRESS}:{MANAGEMENT_PORT}", "httpPort": 80, "tlsPort": 443,
-            "certificate": str(self.certificate), "privateKey": str(self.key), "certificateValidityPeriod": lifetime_s}}))
+            "listenAddress": f"{self.address}:{self.port}", "managementListenAddress": f"{self.address}:{self.management_port}", "tlsPort": 443,
+            "certificate": str(self.certificate), "privateKey": str(self.key), **settings}}))
 
     def __enter__(self):
-        script = "mount --bind hosts /etc/hosts && mount --bind resolv.conf /etc/resolv.conf && exec pebble -config config.json"
         with open(self.log, "wb") as log:
-            self.process = subprocess.Popen(["unshare", "-m", "sh", "-c", script], cwd=self.home, stdout=log, stderr=log,
-                                            env={**os.environ, "PEBBLE_VA_NOSLEEP": "1"}, preexec_fn=rig.die_with_parent)
+            self.process = subprocess.Popen(self.command, cwd=self.home, stdout=log, stderr=log, preexec_fn=rig.die_with_parent,
+                                            env={**os.environ, "PEBBLE_VA_NOSLEEP": "1", "PEBBLE_AUTHZREUSE": "0"})
         self.clients = ssl.create_default_context(cadata=rig.wait_until("pebble listens", self.root_pem, 120))
         return self
 
@@ -45,8 +51,8 @@ class Pebble:
         self.process.kill()
         self.process.wait()
 
-    def ask(self, method: str, path: str, body: bytes | None = None, headers=(), port: int = PORT) -> rig.Answer:
-        connection = http.client.HTTPSConnection(ADDRESS, port, context=self.trust, timeout=60)
+    def ask(self, method: str, path: str, body: bytes | None = None, headers=(), port: int | None = None) -> rig.Answer:
+        connection = http.client.HTTPSConnection(self.address, port or self.port, context=self.trust, timeout=60)
         try:
             connection.request(method, path, body, dict(headers))
             response = connection.getresponse()
@@ -57,7 +63,7 @@ class Pebble:
     def root_pem(self) -> str | None:
         try:
             self.ask("GET", "/dir")
-            return self.ask("GET", "/roots/0", port=MANAGEMENT_PORT).body.decode()
+            return self.ask("GET", "/roots/0", port=self.management_port).body.decode()
         except OSError:
             return None
 
@@ -82,11 +88,34 @@ class Pebble:
 
         return rig.wait_until("the gateway file is applied", applied, 120, 0.05)
 
-    def visit(self, address: str, host: str) -> str | None:
+    def visit(self, address: str, host: str, port: int = 443) -> str | None:
         """Requests https://HOST/ at `address`, trusting only this CA. Returns the certificate's serial, or None without a response."""
         try:
-            with socket.create_connection((address, 443), 60) as plain, self.clients.wrap_socket(plain, server_hostname=host) as secure:
+            with socket.create_connection((address, port), 60) as plain, self.clients.wrap_socket(plain, server_hostname=host) as secure:
                 secure.sendall(f"GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode())
                 return secure.getpeercert()["serialNumber"] if secure.recv(9) == b"HTTP/1.1 " else None
         except OSError:
             return None
+
+
+class LoopbackPebble(Pebble):
+    """Pebble on loopback, with a DNS server that resolves every name to 127.0.0.1. `settings` are keys of pebble's configuration."""
+
+    address = "127.0.0.1"
+
+    def __init__(self, root: pathlib.Path, **settings):
+        self.port, self.management_port, self.dns_port, self.dns_management_port = rig.free_ports(4)
+        self.prepare(root, settings)
+        self.command = ["pebble", "-config", "config.json", "-dnsserver", f"127.0.0.1:{self.dns_port}"]
+
+    def __enter__(self):
+        self.dns = subprocess.Popen(["pebble-challtestsrv", "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01=", f"-dns01=127.0.0.1:{self.dns_port}",
+                                     f"-management=127.0.0.1:{self.dns_management_port}"],
+                                    stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
+        rig.wait_until("the DNS server listens", lambda: rig.ask(self.dns_management_port, "GET", "/"), 120)
+        return super().__enter__()
+
+    def __exit__(self, *exception):
+        super().__exit__(*exception)
+        self.dns.kill()
+        self.dns.wait()

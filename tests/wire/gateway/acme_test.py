@@ -27,7 +27,8 @@ FRONT_PORT = 14001
 NO_CHECK_TIME = 0x200000  # OpenSSL's X509_V_FLAG_NO_CHECK_TIME
 # The responses of the failing CA to a new order: status, headers and body.
 FAULTS = {
-    "limited.example": (429, {"Retry-After": "7200"}, json.dumps({"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many orders"})),
+    "limited.example": (429, {"Retry-After": "7200"}, json.dumps({"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many orders",
+                                                                   "subproblems": [{"detail": "long " * 400 + "story"}]})),
     "broken.example": (503, {}, "<html>down for maintenance</html>"),
     "garbled.example": (201, {}, "[[[[[[[[[[[[[[[["),
     "huge.example": (201, {}, " " * 100_000),
@@ -35,13 +36,14 @@ FAULTS = {
 
 
 class Front(http.server.ThreadingHTTPServer):
-    """A proxy in front of pebble that counts new orders, fails those of FAULTS, and can hold one without a response."""
+    """A proxy in front of pebble that counts new orders, fails those of FAULTS, can hold one without a response, and can fail downloads."""
 
     directory = f"https://{pebble.ADDRESS}:{FRONT_PORT}/dir"
 
     def __init__(self, ca: pebble.Pebble):
         super().__init__((pebble.ADDRESS, FRONT_PORT), FrontHandler)
         self.ca, self.orders, self.hold_next, self.holding, self.closed = ca, collections.Counter(), False, threading.Event(), threading.Event()
+        self.downloads_fail = False
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(ca.certificate, ca.key)
         self.socket = context.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
@@ -68,6 +70,8 @@ class FrontHandler(http.server.BaseHTTPRequestHandler):
             return
         if host in FAULTS:
             status, headers, text = FAULTS[host]
+        elif front.downloads_fail and self.path.startswith("/certZ/"):
+            status, headers, text = 502, {}, "<html>bad gateway</html>"
         else:
             answer = front.ca.ask(self.command, self.path, body or None, self.headers.items())
             status, headers, text = answer.status, answer.headers, answer.text()
@@ -160,7 +164,7 @@ def a_failing_ca_gives_reasons_and_its_limit_outlasts_the_leader():
             asked.on(PROGRAM, "certificate", "set", "--cert", chain, "--key", key)
             ca.configure(asked, routed, front.directory)
             serial = served(ca, cluster.all, "shop.example")
-            for host, reason, text in [("limited.example", "acme_rate_limited", "too many orders"), ("broken.example", "acme_server_error", "503"),
+            for host, reason, text in [("limited.example", "acme_rate_limited", "long story"), ("broken.example", "acme_server_error", "503: <html>down"),
                                        ("garbled.example", "acme_bad_response", "JSON"), ("huge.example", "acme_bad_response", "too large"),
                                        ("elsewhere.example", "acme_challenge_failed", "port 80")]:
                 row = wait_for_reason(asked, host, reason)
@@ -190,6 +194,18 @@ def a_failing_ca_gives_reasons_and_its_limit_outlasts_the_leader():
                 check(server.returncode == 0, f"exit status {server.returncode}")
 
 
+def a_failed_download_is_repeated_without_a_new_order():
+    with Machines(1) as cluster, pebble.Pebble(cluster.root, {"shop.example": cluster.all[0].address}) as ca, Front(ca) as front:
+        only = cluster.all[0]
+        only.start("--public")
+        front.downloads_fail = True
+        ca.configure(only, ["shop.example"], front.directory)
+        check("certificate response is 502" in wait_for_reason(only, "shop.example", "acme_server_error")["error"], "the failure is shown")
+        front.downloads_fail = False
+        served(ca, [only], "shop.example")
+        check(front.orders == {"shop.example": 1} and ca.issued() == 1, f"orders: {front.orders}")
+
+
 def hosts_that_get_no_certificate_are_reported_and_keep_their_challenges():
     with Machines(1) as cluster, pebble.Pebble(cluster.root, {"shop.example": cluster.all[0].address}) as ca:
         only = cluster.all[0]
@@ -216,4 +232,5 @@ if __name__ == "__main__":
         sys.exit("pebble is not installed; run tools/bootstrap --test")
     sys.exit(machines.run_cases([a_renewal_survives_the_death_of_the_leader_without_a_failed_handshake,
                                  a_failing_ca_gives_reasons_and_its_limit_outlasts_the_leader,
+                                 a_failed_download_is_repeated_without_a_new_order,
                                  hosts_that_get_no_certificate_are_reported_and_keep_their_challenges]))

@@ -17,6 +17,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import certificates  # noqa: E402
+import limits  # noqa: E402
 import rig  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 from upstream import Instance  # noqa: E402
@@ -178,6 +179,19 @@ def unusable_certificates_are_rejected_with_the_cause():
     check("bad.example" not in listed(), "nothing was stored")
 
 
+def names_and_chains_are_accepted_up_to_their_limits():
+    name = ".".join(["z" * 49] * 5).ljust(limits.value("CERTIFICATE_NAME_MAX"), "z")
+    files, chain, chain_max = issue("long", name), CLUSTER.root / "chain.pem", limits.value("CERTIFICATE_CHAIN_MAX")
+    leaf, issuer = files["pem"].read_text(), CA["pem"].read_text()
+    fitting = (chain_max - len(leaf)) // len(issuer)
+    for given, issuers, expected, text in ((name + "z", 0, 2, f"at most {len(name)} characters"), (name, fitting + 1, 1, f"at most {chain_max // 1024} KiB"),
+                                           (name, 3 * fitting, 1, f"at most {chain_max // 1024} KiB"), (name, fitting, 0, "Set the certificate")):
+        chain.write_text(leaf + issuer * issuers)
+        said = run("certificate", "set", given, "--cert", chain, "--key", files["key"], expected=expected)
+        check(text in said, said)
+    run("certificate", "rm", name)
+
+
 def pem_files_may_be_saved_or_pasted_in_other_ways():
     middle = certificates.certificate(CLUSTER.root, "middle", CA)
     for label, form in (("bom", lambda text: text.encode("utf-8-sig")), ("utf16", lambda text: text.replace("\n", "\r\n").encode("utf-16")),
@@ -297,6 +311,22 @@ def keys_survive_a_rotation_of_the_cluster_secret():
     check(wait_until("the listener opens", lambda: shown(NODES[2], "shop.example"), 120) == "rotated", "the new secret decrypts the key")
 
 
+def certificate_files_are_accepted_up_to_their_limit():
+    node, most = NODES[0], limits.value("TLS_CERTIFICATES_MAX")
+    last = issue("last", "last.example")
+
+    def start_with(count):
+        files = [FILE] * (count - 1) + [last]
+        start(node, tls_certificate=",".join(str(one["pem"]) for one in files), tls_key=",".join(str(one["key"]) for one in files))
+
+    check(node.stop() == 0, "a clean stop")
+    start_with(most + 1)
+    check(node.wait_end() != 0 and f"at most {most} certificates" in node.log(), node.log()[-300:])
+    start_with(most)
+    check(wait_until("the listener opens", lambda: shown(node, "last.example"), 120) == "last", "the last file is used")
+    CLUSTER.wait_settled()
+
+
 def client_certificates_are_still_required():
     store("guarded", "shop.example")
     node = NODES[2]
@@ -317,6 +347,7 @@ CASES = [
     international_host_names_are_converted_to_ascii,
     a_replacement_fails_no_handshake,
     unusable_certificates_are_rejected_with_the_cause,
+    names_and_chains_are_accepted_up_to_their_limits,
     pem_files_may_be_saved_or_pasted_in_other_ways,
     outside_requests_are_redirected_without_loops,
     route_explain_shows_the_redirect,
@@ -326,6 +357,7 @@ CASES = [
     an_upgrade_fails_no_handshake,
     a_backup_restores_certificates_and_holds_no_plain_key,
     keys_survive_a_rotation_of_the_cluster_secret,
+    certificate_files_are_accepted_up_to_their_limit,
     client_certificates_are_still_required,
 ]
 

@@ -1,6 +1,7 @@
 # Wire tests of gateway. tests/wire/meson.build describes the table.
 rows = {
   'wire_acme': {'timeout': 600},
+  'wire_acme_dns': {'timeout': 600},
   'wire_auth': {},
   'wire_auth_forgery': {},
   'wire_auth_limits': {},

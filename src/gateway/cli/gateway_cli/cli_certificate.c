@@ -17,7 +17,9 @@
 
 enum {
     STATUS_PROBLEMS_MAX = 5,
-    WARNINGS_MAX = 5
+    WARNINGS_MAX = 5,
+    DNS_POLLS_MAX = 10,
+    DNS_POLL_MS = 100
 };
 
 /* Returns the JSON response to a GET, or NULL without printing an error. The caller owns it. */
@@ -42,8 +44,13 @@ json_t *cli_gateway_try_get(const struct client *client, const char *target)
 struct host_check {
     const struct client *client;
     bool is_public_ca;
-    json_t *settled; /* the keys are the stored names and the hosts that were reported */
+    bool is_all_by_dns;
+    bool has_dns; /* a node has begun a DNS-01 order */
+    bool is_full;
+    json_t *settled;  /* the keys are the stored names */
+    json_t *reported; /* the keys are the hosts that get no certificate */
     size_t warnings;
+    uint32_t dns_polls;
 };
 
 static bool is_settled(const struct host_check *check, struct bytes name)
@@ -52,27 +59,70 @@ static bool is_settled(const struct host_check *check, struct bytes name)
            json_object_getn(check->settled, (const char *)name.data, name.len) != NULL;
 }
 
+static void read_stored(struct host_check *check)
+{
+    json_t *stored = cli_gateway_try_get(check->client, CERTIFICATES "?stale");
+    JSON_IN_FOREACH (row, json_object_get(stored, "certificates")) {
+        const char *name = client_text(row, "name");
+        const bool is_by_dns =
+            name[0] == '*' ||
+            (check->is_all_by_dns && strcmp(client_text(row, "state"), "pending") == 0);
+        (void)json_object_set(check->settled, name, json_true());
+        check->has_dns =
+            check->has_dns || (is_by_dns && strcmp(client_text(row, "origin"), "acme") == 0);
+    }
+    check->is_full = json_object_size(check->settled) >= CERTIFICATE_ROWS_MAX;
+    json_decref(stored);
+}
+
+/* Nodes do not publish their settings, but one that has a DNS command begins an order at once. */
+static bool await_dns_order(struct host_check *check, struct bytes host)
+{
+    while (!check->has_dns && !is_settled(check, host) && check->dns_polls < DNS_POLLS_MAX) {
+        check->dns_polls++;
+        cli_pause_ms(DNS_POLL_MS);
+        read_stored(check);
+    }
+    return check->has_dns || is_settled(check, host);
+}
+
+/* Returns why a host that has no row gets no certificate, or NULL if an order is certain. */
+static const char *host_obstacle(struct host_check *check, struct bytes host)
+{
+    if (!renewal_can_issue(host, check->is_public_ca)) {
+        return renewal_can_issue(host, false) ? "because Let's Encrypt accepts only public "
+                                                "domains; run flotilla certificate set"
+                                              : "because it is an IP address or not a valid DNS "
+                                                "name; route a DNS name for HTTPS";
+    }
+    if (check->is_full) {
+        return "because the cluster has reached its limit of 16384 certificates; remove some";
+    }
+    return (host.data[0] == '*' || check->is_all_by_dns) && !await_dns_order(check, host)
+               ? "unless a node has the server setting acme-dns-command and the cluster is at "
+                 "feature version 4; see flotilla certificate ls"
+               : NULL;
+}
+
 static void check_host(struct host_check *check, const json_t *pattern)
 {
     uint8_t room[CERTIFICATE_NAME_MAX];
     const struct bytes match = json_in_text(pattern);
     const struct bytes host = bytes_of(match.data, bytes_find(match, '/'));
     if (host.len == 0 || bytes_eq_str(host, "*") || text_is_localhost(host) ||
-        renewal_can_issue(host, check->is_public_ca) || is_settled(check, host) ||
-        is_settled(check, certificate_wildcard_of(host, room)) ||
-        check->warnings++ >= WARNINGS_MAX) {
+        is_settled(check, host) || is_settled(check, certificate_wildcard_of(host, room))) {
         return;
     }
-    (void)json_object_setn(check->settled, (const char *)host.data, host.len, json_true());
-    (void)client_fail(
-        check->client, CLIENT_OK, "warning: no certificate is ordered for %.*s, because %s",
-        BYTES_PRINT(host),
-        host.data[0] == '*'
-            ? "a wildcard needs DNS validation; list its hosts in the route, or run "
-              "flotilla certificate set"
-        : renewal_can_issue(host, false)
-            ? "Let's Encrypt accepts only public domains; run flotilla certificate set"
-            : "it is an IP address or not a valid DNS name; route a DNS name for HTTPS");
+    const char *obstacle = host_obstacle(check, host);
+    if (obstacle == NULL) {
+        return;
+    }
+    (void)json_object_setn(check->reported, (const char *)host.data, host.len, json_true());
+    if (json_object_size(check->reported) > check->warnings && ++check->warnings <= WARNINGS_MAX) {
+        (void)client_fail(check->client, CLIENT_OK,
+                          "warning: no certificate is ordered for %.*s, %s", BYTES_PRINT(host),
+                          obstacle);
+    }
 }
 
 static void check_hosts(struct host_check *check, const json_t *match)
@@ -112,13 +162,14 @@ void cli_warn_of_certificates(const struct client *client, const json_t *match)
     const json_t *section = json_object_get(json_object_get(gateway, "defaults"), "certificates");
     const struct bytes directory = bytes_of_str(client_text(section, "directory"));
     const bool has_acme = directory.len > 0 || client_text(section, "email")[0] != '\0';
-    struct host_check check = {.client = client,
-                               .is_public_ca =
-                                   directory.len == 0 || renewal_is_public_ca(directory),
-                               .settled = json_object()};
-    json_t *stored = section != NULL ? cli_gateway_try_get(client, CERTIFICATES "?stale") : NULL;
-    JSON_IN_FOREACH (row, json_object_get(stored, "certificates")) {
-        (void)json_object_set(check.settled, client_text(row, "name"), json_true());
+    struct host_check check = {
+        .client = client,
+        .is_public_ca = directory.len == 0 || renewal_is_public_ca(directory),
+        .is_all_by_dns = strcmp(client_text(section, "challenge"), "dns") == 0,
+        .settled = json_object(),
+        .reported = json_object()};
+    if (section != NULL) {
+        read_stored(&check);
     }
     if (match == NULL) {
         check_default(&check, bytes_of_str(client_text(section, "default")));
@@ -128,7 +179,11 @@ void cli_warn_of_certificates(const struct client *client, const json_t *match)
     } else if (has_acme) {
         check_routes(&check);
     }
-    json_decref(stored);
+    if (check.warnings > WARNINGS_MAX) {
+        (void)client_fail(client, CLIENT_OK, "warning: the same applies to %zu more hosts",
+                          check.warnings - WARNINGS_MAX);
+    }
+    json_decref(check.reported);
     json_decref(check.settled);
     json_decref(gateway);
 }
@@ -227,6 +282,11 @@ static int append_pem_file(const struct cli_work *work, const char *path, struct
                            "%s is not in PEM format: convert a DER or PKCS #12 file with "
                            "\"openssl x509\", \"openssl pkey\" or \"openssl pkcs12\"",
                            path);
+    }
+    if (err == ERR_FULL || err == ERR_TOO_LARGE) {
+        return client_fail(&work->client, CLIENT_FAILED,
+                           "%s is too large: a chain may have at most %d KiB", path,
+                           CERTIFICATE_CHAIN_MAX / 1024);
     }
     return err == ERR_OK ? CLIENT_OK
                          : client_fail(&work->client, CLIENT_FAILED, "%s: %s", path,

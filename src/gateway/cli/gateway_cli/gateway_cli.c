@@ -89,8 +89,8 @@ static const struct cli_command COMMANDS[] = {
      FLAGS_OF(FLAGS_READ), CLI_ACTION(cli_certificate_ls, 0, 0)},
     {"certificate set", "[NAME] --cert FILE", "Store a certificate for the gateways of all nodes",
      "Without NAME, the certificate is stored for each of its DNS names, including wildcards. It is\n"
-     "used for new connections at once. Flotilla does not renew it, and orders no certificate for the\n"
-     "hosts that it covers. The private key is encrypted with the cluster secret.\n",
+     "used for new connections at once. With ACME, Flotilla orders no certificate for the hosts that it\n"
+     "covers until it is about to expire. The private key is encrypted with the cluster secret.\n",
      "  flotilla certificate set --cert fullchain.pem --key privkey.pem\n"
      "  flotilla certificate set '*.example.com' --cert fullchain.pem --key privkey.pem\n",
      FLAGS_OF(FLAGS_CERTIFICATE_SET), CLI_ACTION(cli_certificate_set, 0, 1)},

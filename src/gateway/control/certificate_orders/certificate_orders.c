@@ -4,8 +4,11 @@
 
 #include "certificate_orders/certificate_orders_priv.h"
 #include "clk/clk_now.h"
+#include "level/level.h"
 #include "log/log.h"
 #include "node/node_ext.h"
+#include "policy/policy.h"
+#include "secret_box/secret_box.h"
 
 enum {
     SOON_MS = 2, /* scans never overlap, so the changes during one scan share the next */
@@ -13,7 +16,7 @@ enum {
     RETRY_MS = 1000,
     LATEST_MS = 10 * 60 * 1000, /* the machine may be suspended while the timer runs */
     ARENA_CHUNK = 4096,
-    ARENA_MAX = 1024 * 1024
+    ARENA_MAX = 1024 * 1024 + POLICY_AUTHORITIES_MAX
 };
 
 static void begin_scan(struct loop_timer *timer);
@@ -66,7 +69,9 @@ static enum err encode_account(const struct orders_scan *scan, struct buf *comma
     enum err err = orders_seal(scan->keys, CERTIFICATE_ACCOUNT, key, &sealed);
     const struct certificate row = {
         .name = CERTIFICATE_ACCOUNT, .chain = acme_key_thumbprint(key), .key = buf_bytes(&sealed)};
-    err = err == ERR_OK ? certificate_put_encode(&row, scan->settings.thumbprint, command) : err;
+    err = err == ERR_OK
+              ? certificate_put_encode(&row, scan->settings.thumbprint, scan->rules.level, command)
+              : err;
     buf_done(&sealed);
     acme_key_free(key);
     return err;
@@ -74,18 +79,35 @@ static enum err encode_account(const struct orders_scan *scan, struct buf *comma
 
 /* ---- scanning -------------------------------------------------------------------------------- */
 
-static void act_on_scan(struct certificate_orders *orders)
+static void begin_dns_order(struct certificate_orders *orders)
+{
+    if (orders->scan.rules.has_dns_command && orders->scan.dns_due.name.len > 0) {
+        orders_attempt_begin(orders, &orders->scan.dns_due, true);
+    }
+}
+
+static void act_as_follower(struct certificate_orders *orders)
+{
+    if (orders->scan.account_key != NULL) {
+        begin_dns_order(orders);
+    } else if (orders->scan.dns_due.name.len > 0) {
+        scan_in(orders, RETRY_MS); /* the leader creates the account, or re-encrypts its key */
+    }
+}
+
+static void act_as_leader(struct certificate_orders *orders)
 {
     const struct orders_scan *scan = &orders->scan;
     struct buf command;
     buf_init(&command, CERTIFICATE_COMMAND_MAX);
     /* If no account key can be made, the attempts begin anyway and record the cause. */
-    if (scan->due_count > 0 && scan->account_key == NULL &&
+    if ((scan->due_count > 0 || scan->dns_due.name.len > 0) && scan->account_key == NULL &&
         encode_account(scan, &command) == ERR_OK) {
         propose_command(orders, CERTIFICATE_CMD_PUT, buf_bytes(&command));
     } else {
+        begin_dns_order(orders);
         for (size_t i = 0; i < scan->due_count; i++) {
-            orders_attempt_begin(orders, &scan->due[i]);
+            orders_attempt_begin(orders, &scan->due[i], false);
         }
         if (scan->obsolete.len > 0) {
             CHECK_OK(certificate_remove_encode(scan->obsolete, CERTIFICATE_ACME, &command));
@@ -94,10 +116,15 @@ static void act_on_scan(struct certificate_orders *orders)
     }
     buf_done(&command);
     if (scan->excess.len > 0 && !orders->is_full) {
-        log_event(LOG_CERTIFICATE_FAILED, "host=%.*s reason=too_many_certificates limit=%d",
-                  BYTES_PRINT(scan->excess), CERTIFICATE_ROWS_MAX);
+        log_event(LOG_CERTIFICATE_FAILED, "host=%.*s reason=too_many_certificates limit=%zu",
+                  BYTES_PRINT(scan->excess), certificate_limits_at(scan->rules.level).rows);
     }
     orders->is_full = scan->excess.len > 0;
+    if (scan->deferred.len > 0 && !orders->has_deferred) {
+        log_event(LOG_CERTIFICATE_FAILED, "host=%.*s reason=feature_version_too_low required=%d",
+                  BYTES_PRINT(scan->deferred), LEVEL_FOURTH);
+    }
+    orders->has_deferred = scan->deferred.len > 0;
 }
 
 static void on_scanned(struct node_look *look, enum err err)
@@ -120,7 +147,9 @@ static void on_scanned(struct node_look *look, enum err err)
         scan_in(orders, scan->next_ms - min_u64(scan->next_ms, clk_cluster_ms()));
     }
     if (node_is_leader(orders->controller.node)) {
-        act_on_scan(orders);
+        act_as_leader(orders);
+    } else {
+        act_as_follower(orders);
     }
 }
 
@@ -139,14 +168,16 @@ static void begin_scan(struct loop_timer *timer)
     struct certificate_orders *orders = CONTAINER_OF(timer, struct certificate_orders, timer);
     orders->is_soon = false;
     orders->is_outdated = orders->is_scanning;
-    if (orders->is_scanning || !is_elected(&orders->controller)) {
+    const bool elected = is_elected(&orders->controller);
+    if (orders->is_scanning || !(elected || orders->scan.rules.has_dns_command)) {
         return;
     }
-    if (!node_is_leader(orders->controller.node)) {
+    if (elected && !node_is_leader(orders->controller.node)) {
         scan_in(orders, ELECTED_MS);
         return;
     }
-    if (orders->has_followed) { /* another leader has dealt with any change of the settings */
+    /* A node that has not scanned leaves the changes of that time to the leader that saw them. */
+    if (orders->has_followed) {
         orders->scan.settings_hash = 0;
         orders->scan.settings_ms = 0;
         orders->has_followed = false;
@@ -157,9 +188,11 @@ static void begin_scan(struct loop_timer *timer)
 
 static void on_change(struct controller *controller, const struct apply_change *change)
 {
-    (void)change;
-    if (node_is_leader(controller->node)) {
-        orders_scan_soon(CONTAINER_OF(controller, struct certificate_orders, controller));
+    struct certificate_orders *orders =
+        CONTAINER_OF(controller, struct certificate_orders, controller);
+    if ((node_is_leader(controller->node) || orders->scan.rules.has_dns_command) &&
+        (change->table != TABLE_SETTINGS || level_is_row(change->key))) {
+        orders_scan_soon(orders);
     }
 }
 
@@ -169,7 +202,7 @@ static void on_upset(struct controller *controller, enum node_event event)
         CONTAINER_OF(controller, struct certificate_orders, controller);
     if (event == NODE_EVENT_LEADER && !node_is_leader(controller->node)) {
         orders_attempts_cancel(orders, false);
-        orders->has_followed = true;
+        orders->has_followed = !orders->scan.rules.has_dns_command;
     }
     orders_scan_soon(orders);
 }
@@ -181,7 +214,20 @@ static void open_orders(struct controller *controller)
     controller_watch(controller, 0, TABLE_ROUTES, bytes_of(NULL, 0), on_change);
     controller_watch(controller, 0, TABLE_POLICIES, BYTES_LITERAL("*"), on_change);
     controller_watch(controller, 0, TABLE_CERTIFICATES, bytes_of(NULL, 0), on_change);
+    controller_watch(controller, 0, TABLE_SEALED, bytes_of(NULL, 0), on_change);
+    controller_watch(controller, 0, TABLE_SETTINGS, bytes_of(NULL, 0), on_change);
     orders_scan_soon(CONTAINER_OF(controller, struct certificate_orders, controller));
+}
+
+static void on_dns_closed(void *self, struct bytes error)
+{
+    struct certificate_orders *orders = self;
+    (void)error;
+    if (orders->fetcher != NULL) {
+        url_fetcher_close(orders->fetcher, controller_end, &orders->controller);
+    } else {
+        controller_end(&orders->controller);
+    }
 }
 
 static void close_orders(struct controller *controller)
@@ -193,20 +239,24 @@ static void close_orders(struct controller *controller)
     orders_attempts_cancel(orders, true);
     acme_key_free(orders->scan.account_key);
     arena_done(&orders->scan.arena);
-    if (orders->fetcher != NULL) {
-        url_fetcher_close(orders->fetcher, controller_end, controller);
-    } else {
-        controller_end(controller);
-    }
+    secret_box_wipe(&orders->scan.eab_mac_key);
+    orders_dns_close(&orders->dns, on_dns_closed, orders);
 }
 
 enum err certificate_orders_start(struct node *node, struct certificate_keys *keys,
+                                  const struct secret_source *secrets,
+                                  const struct certificate_dns_cfg *dns,
                                   struct certificate_orders **ret_orders)
 {
     static const struct controller_kind kind = {open_orders, on_upset, close_orders};
     struct certificate_orders *orders = mem_alloc(sizeof(*orders));
     orders->scan.look = (struct node_look){.look = orders_scan_run, .done = on_scanned};
     orders->scan.keys = keys;
+    orders->scan.secrets = secrets;
+    orders->scan.rules.has_dns_command = dns->command != NULL;
+    orders->dns.cfg = dns;
+    orders->dns.controller = &orders->controller;
+    list_init(&orders->unfinished);
     arena_init(&orders->scan.arena, ARENA_CHUNK, ARENA_MAX);
     TRY(controller_start(&orders->controller, node, &kind));
     *ret_orders = orders;

@@ -1,11 +1,12 @@
-/* Orders and renews a certificate for every exact host of a route, once the gateway's
- * configuration has a `certificates` section (ADR 0076).
+/* Orders and renews a certificate for the hosts of the routes, once the gateway's
+ * configuration has a `certificates` section (ADR 0076, ADR 0106).
  *
  *   scan (worker thread) -> commit the next try -> ACME order -> commit the certificate or error
  *
  * Invariants:
- *   1. Only the leader begins an order, and only after it has committed the time of the next try by
- *      compare-and-set. A new leader therefore continues the backoff, and a stale one orders
+ *   1. The leader runs the HTTP-01 orders, and the nodes that have a DNS command run the DNS-01
+ *      orders. A node begins an order only after it has committed the time of the next try by
+ *      compare-and-set. Another node therefore continues the backoff, and a stale node orders
  *      nothing.
  *   2. A failure never removes or changes a stored certificate.
  *   3. Private keys enter the log only in encrypted form. */
@@ -13,11 +14,21 @@
 #define CERTIFICATE_ORDERS_CERTIFICATE_ORDERS_H
 
 #include "certificate_keys/certificate_keys.h"
+#include "deployment_source/secret_source.h"
 
 struct certificate_orders;
 
-/* Starts the controller. `keys` is borrowed until it has stopped. May return ERR_FULL. */
+/* How this node publishes the records of DNS-01 challenges. */
+struct certificate_dns_cfg {
+    const char *command; /* absolute path of a program; NULL if the node has none */
+    uint64_t timeout_s;  /* of one run */
+    uint64_t wait_s;     /* between publishing a record and its validation */
+};
+
+/* Starts the controller. The arguments are borrowed until it has stopped. May return ERR_FULL. */
 ERR_CHECKED enum err certificate_orders_start(struct node *node, struct certificate_keys *keys,
+                                              const struct secret_source *secrets,
+                                              const struct certificate_dns_cfg *dns,
                                               struct certificate_orders **ret_orders);
 /* Stops and frees the controller, then calls `on_stopped` on the controller thread. */
 void certificate_orders_stop(struct certificate_orders *orders, void (*on_stopped)(void *self),

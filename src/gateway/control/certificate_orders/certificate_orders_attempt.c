@@ -17,7 +17,17 @@ enum {
     REQUEST_BODY_MAX = 32 * 1024,
     SPREAD_COMMITS = 4,
     /* An issued certificate counts toward the CA's limits, so its commit outlasts an election. */
-    COMMIT_TRIES_MAX = 30
+    COMMIT_TRIES_MAX = 30,
+    /* The time for the requests of a DNS-01 order, after which another node may take over. */
+    DNS_REQUESTS_S = 30
+};
+
+/* An order whose certificate the CA may have issued. The host's next attempt resumes it. */
+struct unfinished_order {
+    struct list link;
+    struct acme_key *key;
+    char host[CERTIFICATE_NAME_MAX + 1];
+    char url[ACME_URL_MAX];
 };
 
 struct orders_attempt {
@@ -26,9 +36,18 @@ struct orders_attempt {
     char host[CERTIFICATE_NAME_MAX + 1];
     char directory[CERTIFICATE_DIRECTORY_MAX + 1];
     char email[CERTIFICATE_NAME_MAX + 2];
+    char resume_url[ACME_URL_MAX]; /* empty for a new order */
     struct buf ca_pem;
-    uint32_t failures;  /* including this attempt, until it succeeds */
-    clk_ms next_try_ms; /* as committed before the order */
+    struct buf eab_key_id;
+    struct buf eab_mac_key;
+    struct err_note eab_fault;
+    uint32_t level;
+    bool by_dns;
+    bool has_presented;  /* the DNS command has been run to publish the record */
+    bool is_outdated;    /* the settings or the leader have changed since the attempt began */
+    clk_ms not_after_ms; /* of the certificate to replace; 0 if there is none */
+    uint32_t failures;   /* including this attempt, until it succeeds */
+    clk_ms next_try_ms;  /* as committed before the order */
     clk_ns began_at;
     clk_ns challenge_at; /* the earliest time at which to ask the CA for validation */
     struct acme_key *account_key;
@@ -61,6 +80,8 @@ static void free_attempt(struct orders_attempt *attempt)
     acme_key_free(attempt->account_key);
     acme_key_free(attempt->key);
     buf_done(&attempt->ca_pem);
+    buf_done(&attempt->eab_key_id);
+    secret_box_wipe(&attempt->eab_mac_key);
     buf_done(&attempt->sealed_key);
     buf_done(&attempt->command);
     mem_free(attempt);
@@ -69,10 +90,44 @@ static void free_attempt(struct orders_attempt *attempt)
 void orders_attempts_cancel(struct certificate_orders *orders, bool all)
 {
     for (size_t i = 0; i < ORDERS_AT_ONCE; i++) {
-        if (orders->attempts[i] != NULL && (all || orders->attempts[i]->result_kind == 0)) {
-            free_attempt(orders->attempts[i]);
+        struct orders_attempt *attempt = orders->attempts[i];
+        if (attempt != NULL && (all || (attempt->result_kind == 0 && !attempt->by_dns))) {
+            free_attempt(attempt);
+        } else if (attempt != NULL) {
+            attempt->is_outdated = true;
         }
     }
+    LIST_DRAIN (struct unfinished_order, unfinished, &orders->unfinished, link) {
+        acme_key_free(unfinished->key);
+        mem_free(unfinished);
+    }
+}
+
+/* ---- unfinished orders ----------------------------------------------------------------------- */
+
+static void keep_unfinished(struct orders_attempt *attempt)
+{
+    struct unfinished_order *unfinished = mem_alloc(sizeof(*unfinished));
+    memcpy(unfinished->host, attempt->host, sizeof(unfinished->host));
+    memcpy(unfinished->url, attempt->order.order_url, sizeof(unfinished->url));
+    unfinished->key = attempt->key;
+    attempt->key = NULL;
+    list_push_back(&attempt->orders->unfinished, &unfinished->link);
+}
+
+/* Gives the attempt the key of its host's unfinished order, or else a new key. */
+static enum err take_key(struct orders_attempt *attempt)
+{
+    LIST_FOREACH_ENTRY (struct unfinished_order, unfinished, &attempt->orders->unfinished, link) {
+        if (strcmp(unfinished->host, attempt->host) == 0) {
+            memcpy(attempt->resume_url, unfinished->url, sizeof(attempt->resume_url));
+            attempt->key = unfinished->key;
+            list_remove(&unfinished->link);
+            mem_free(unfinished);
+            return ERR_OK;
+        }
+    }
+    return acme_key_new(&attempt->key);
 }
 
 /* Proposes the attempt's command. `done` may be called before this function returns. */
@@ -121,20 +176,21 @@ static void commit_result(struct loop_timer *timer)
     propose(attempt, attempt->result_kind, on_result_committed);
 }
 
-static void commit_failure(struct orders_attempt *attempt, const char *reason, const char *error)
+static void commit_failure(struct orders_attempt *attempt, const char *reason, struct bytes error)
 {
     char delay[TEXT_DURATION_MAX];
     clk_ms delay_ms = max_u64(renewal_backoff_ms(attempt->failures), attempt->order.delay_ms);
     const struct certificate row = {.name = bytes_of_str(attempt->host),
+                                    .not_after_ms = attempt->not_after_ms,
                                     .next_try_ms = clk_cluster_ms() + delay_ms,
                                     .failures = attempt->failures,
                                     .reason = bytes_of_str(reason),
-                                    .error = bytes_of_str(error)};
+                                    .error = error};
     text_duration(delay_ms, delay);
-    log_event(LOG_CERTIFICATE_FAILED, "host=%s reason=%s retry_in=%s error=%s", attempt->host,
-              reason, delay, error);
+    log_event(LOG_CERTIFICATE_FAILED, "host=%s reason=%s retry_in=%s error=%.*s", attempt->host,
+              reason, delay, BYTES_PRINT(error));
     buf_clear(&attempt->command);
-    CHECK_OK(certificate_try_encode(&row, attempt->next_try_ms, &attempt->command));
+    CHECK_OK(certificate_try_encode(&row, attempt->next_try_ms, attempt->level, &attempt->command));
     attempt->result_kind = CERTIFICATE_CMD_TRY;
     commit_result(&attempt->timer);
 }
@@ -151,16 +207,50 @@ static void commit_certificate(struct orders_attempt *attempt)
     row.next_try_ms =
         renewal_time_ms(&row, (struct renewal_clocks){clk_cluster_ms(), clk_wall_ms()});
     buf_clear(&attempt->command);
-    CHECK_OK(certificate_put_encode(&row, bytes_of(NULL, 0), &attempt->command));
+    CHECK_OK(certificate_put_encode(&row, bytes_of(NULL, 0), attempt->level, &attempt->command));
     attempt->result_kind = CERTIFICATE_CMD_PUT;
     commit_result(&attempt->timer);
 }
 
 /* ---- the order ------------------------------------------------------------------------------- */
 
-static void send_request(struct loop_timer *timer)
+static void advance(struct loop_timer *timer);
+
+static void on_record_presented(void *self, struct bytes error)
 {
-    struct orders_attempt *attempt = CONTAINER_OF(timer, struct orders_attempt, timer);
+    struct orders_attempt *attempt = self;
+    const struct certificate_orders *orders = attempt->orders;
+    if (error.len > 0) {
+        acme_order_fail(&attempt->order, "acme_dns_command_failed", error);
+    }
+    loop_timer_after(orders->controller.loop, &attempt->timer,
+                     error.len > 0 ? 0 : CLK_S(orders->dns.cfg->wait_s), advance);
+}
+
+/* A record that stays behind does not affect the order. */
+static void on_record_removed(void *self, struct bytes error)
+{
+    struct orders_attempt *attempt = self;
+    (void)error;
+    loop_timer_after(attempt->orders->controller.loop, &attempt->timer, 0, advance);
+}
+
+static void end_order(struct orders_attempt *attempt)
+{
+    if (attempt->order.step == ACME_ISSUED) {
+        commit_certificate(attempt);
+        return;
+    }
+    if (attempt->order.is_resumable && !attempt->is_outdated) {
+        keep_unfinished(attempt);
+    }
+    /* The CA may have lost the account or changed its URLs. */
+    attempt->orders->session.account[0] = '\0';
+    commit_failure(attempt, attempt->order.reason, buf_bytes(&attempt->order.error));
+}
+
+static void send_request(struct orders_attempt *attempt)
+{
     struct certificate_orders *orders = attempt->orders;
     struct buf body;
     buf_init(&body, REQUEST_BODY_MAX);
@@ -178,14 +268,30 @@ static void send_request(struct loop_timer *timer)
         }
         attempt->is_fetching = true;
         url_fetch_start(orders->fetcher, &attempt->fetch, &request);
-    } else if (attempt->order.step == ACME_ISSUED) {
-        commit_certificate(attempt);
     } else {
-        /* The CA may have lost the account or changed its URLs. */
-        orders->session.account[0] = '\0';
-        commit_failure(attempt, attempt->order.reason, attempt->order.error.text);
+        loop_timer_after(orders->controller.loop, &attempt->timer, 0, advance);
     }
     buf_done(&body);
+}
+
+/* The record is removed before the result is committed, because the next order, on any node, may
+ * use the same name. */
+static void advance(struct loop_timer *timer)
+{
+    struct orders_attempt *attempt = CONTAINER_OF(timer, struct orders_attempt, timer);
+    struct orders_dns *dns = &attempt->orders->dns;
+    const enum acme_step step = attempt->order.step;
+    if (attempt->by_dns && step == ACME_CHALLENGE && !attempt->has_presented) {
+        attempt->has_presented = true;
+        orders_dns_present(dns, attempt->host, attempt->order.dns_value, on_record_presented,
+                           attempt);
+    } else if (attempt->by_dns && step > ACME_CHALLENGE && dns->has_record) {
+        orders_dns_clean_up(dns, on_record_removed, attempt);
+    } else if (step >= ACME_ISSUED) {
+        end_order(attempt);
+    } else {
+        send_request(attempt);
+    }
 }
 
 static void on_response(struct url_fetch *fetch, enum err err, struct bytes answer,
@@ -211,14 +317,16 @@ static void on_response(struct url_fetch *fetch, enum err err, struct bytes answ
                                .wall_ms = clk_wall_ms()});
     }
     if (!had_account && order->session.account[0] != '\0') {
-        orders->session = order->session;
+        if (!attempt->is_outdated) {
+            orders->session = order->session;
+        }
         orders_scan_soon(orders); /* other hosts have waited for the account */
     }
     struct loop *loop = orders->controller.loop;
     const clk_ns due = loop_now(loop) + (order->step < ACME_ISSUED ? CLK_MS(order->delay_ms) : 0);
     loop_timer_set(loop, &attempt->timer,
                    order->step == ACME_CHALLENGE ? max_u64(due, attempt->challenge_at) : due,
-                   send_request);
+                   advance);
 }
 
 enum err orders_seal(struct certificate_keys *keys, struct bytes name, const struct acme_key *key,
@@ -256,69 +364,109 @@ static void on_try_committed(struct node_proposal *proposal, enum err err,
         return;
     }
     attempt->challenge_at = challenge_time(attempt);
-    err = acme_key_new(&attempt->key);
+    err = take_key(attempt);
     if (err == ERR_OK) {
         err = orders_seal(orders->scan.keys, bytes_of_str(attempt->host), attempt->key,
                           &attempt->sealed_key);
     }
     if (err == ERR_DENIED) {
-        commit_failure(attempt, "no_cluster_secret", CERTIFICATE_KEYS_NO_SECRET);
+        commit_failure(attempt, "no_cluster_secret", BYTES_LITERAL(CERTIFICATE_KEYS_NO_SECRET));
     } else if (err != ERR_OK || attempt->account_key == NULL) {
-        commit_failure(attempt, "acme_internal", "OpenSSL cannot generate a P-256 key");
+        commit_failure(attempt, "acme_internal",
+                       BYTES_LITERAL("OpenSSL cannot generate a P-256 key"));
+    } else if (attempt->eab_fault.text[0] != '\0') {
+        commit_failure(attempt, "acme_eab_key_unusable", bytes_of_str(attempt->eab_fault.text));
     } else {
-        const struct acme_order_cfg cfg = {attempt->directory, attempt->email,
-                                           attempt->host,      attempt->account_key,
-                                           attempt->key,       CERTIFICATE_CHAIN_MAX};
-        acme_order_init(&attempt->order, &cfg, &orders->session);
-        send_request(&attempt->timer);
+        const struct acme_order_cfg cfg = {
+            .directory = attempt->directory,
+            .email = attempt->email,
+            .host = attempt->host,
+            .account_key = attempt->account_key,
+            .key = attempt->key,
+            .chain_max = certificate_limits_at(attempt->level).chain,
+            .by_dns = attempt->by_dns,
+            .binding = {buf_bytes(&attempt->eab_key_id), buf_bytes(&attempt->eab_mac_key)},
+            .resume_url = attempt->resume_url[0] != '\0' ? attempt->resume_url : NULL};
+        static const struct acme_session no_session;
+        acme_order_init(&attempt->order, &cfg,
+                        attempt->is_outdated ? &no_session : &orders->session);
+        send_request(attempt);
     }
 }
 
 /* Returns a free slot for `host`, or ORDERS_AT_ONCE. Until the account's URL is known, one attempt
- * runs alone, so that the account is registered only once. */
-static size_t find_slot(const struct certificate_orders *orders, struct bytes host)
+ * runs alone, so that the account is registered only once. One attempt at a time uses the DNS
+ * command. */
+static size_t find_slot(const struct certificate_orders *orders, struct bytes host, bool by_dns)
 {
     size_t slot = ORDERS_AT_ONCE;
     for (size_t i = 0; i < ORDERS_AT_ONCE; i++) {
         const struct orders_attempt *other = orders->attempts[i];
         if (other == NULL) {
             slot = i;
-        } else if (bytes_eq_str(host, other->host) || (orders->session.account[0] == '\0' &&
-                                                       other->order.session.account[0] == '\0')) {
+        } else if (bytes_eq_str(host, other->host) || (by_dns && other->by_dns) ||
+                   (orders->session.account[0] == '\0' &&
+                    other->order.session.account[0] == '\0')) {
             return ORDERS_AT_ONCE;
         }
     }
     return slot;
 }
 
-void orders_attempt_begin(struct certificate_orders *orders, const struct certificate *row)
+/* The attempt counts as a failure until it succeeds, in case this node dies during it. Several
+ * nodes can run DNS-01 orders, so such a claim holds the row for as long as the order may take. */
+static struct certificate claim_of(const struct certificate_orders *orders,
+                                   const struct certificate *row, bool by_dns)
 {
-    const struct orders_settings *settings = &orders->scan.settings;
-    size_t slot = find_slot(orders, row->name);
-    if (slot == ORDERS_AT_ONCE) {
-        return;
-    }
-    /* The attempt counts as a failure until it succeeds, in case this node dies during it. */
+    const struct certificate_dns_cfg *dns = orders->dns.cfg;
     struct certificate claim = *row;
     claim.failures = (uint32_t)min_u64((uint64_t)row->failures + 1, UINT32_MAX);
     claim.next_try_ms = clk_cluster_ms() + renewal_backoff_ms(claim.failures);
+    if (by_dns) {
+        claim.next_try_ms =
+            clk_cluster_ms() + (2 * dns->timeout_s + dns->wait_s + DNS_REQUESTS_S) * 1000;
+        claim.reason = claim.error = bytes_of(NULL, 0);
+    }
+    return claim;
+}
+
+static void copy_setting(struct buf *dest, struct bytes value)
+{
+    buf_init(dest, value.len + 1);
+    CHECK_OK(buf_append(dest, value));
+}
+
+void orders_attempt_begin(struct certificate_orders *orders, const struct certificate *row,
+                          bool by_dns)
+{
+    const struct orders_settings *settings = &orders->scan.settings;
+    size_t slot = find_slot(orders, row->name, by_dns);
+    if (slot == ORDERS_AT_ONCE) {
+        return;
+    }
+    const struct certificate claim = claim_of(orders, row, by_dns);
     struct orders_attempt *attempt = mem_alloc(sizeof(*attempt));
     attempt->orders = orders;
     attempt->slot = slot;
+    attempt->by_dns = by_dns;
+    attempt->level = orders->scan.rules.level;
+    attempt->not_after_ms = row->not_after_ms;
+    attempt->eab_fault = settings->eab_fault;
     attempt->began_at = loop_now(orders->controller.loop);
     attempt->failures = claim.failures;
     attempt->next_try_ms = claim.next_try_ms;
     attempt->account_key = acme_key_copy(orders->scan.account_key);
     attempt->fetch.done = on_response;
     orders->attempts[slot] = attempt;
-    buf_init(&attempt->ca_pem, settings->ca_pem.len + 1);
+    copy_setting(&attempt->ca_pem, settings->ca_pem);
+    copy_setting(&attempt->eab_key_id, settings->eab_key_id);
+    copy_setting(&attempt->eab_mac_key, buf_bytes(&orders->scan.eab_mac_key));
     buf_init(&attempt->sealed_key, CERTIFICATE_BOXES_MAX);
     buf_init(&attempt->command, CERTIFICATE_COMMAND_MAX);
     /* The state machine has validated the lengths of all these texts. */
-    CHECK_OK(buf_append(&attempt->ca_pem, settings->ca_pem));
     CHECK_OK(bytes_to_cstr(row->name, attempt->host, sizeof(attempt->host)));
     CHECK_OK(bytes_to_cstr(settings->directory, attempt->directory, sizeof(attempt->directory)));
     CHECK_OK(bytes_to_cstr(settings->email, attempt->email, sizeof(attempt->email)));
-    CHECK_OK(certificate_try_encode(&claim, row->next_try_ms, &attempt->command));
+    CHECK_OK(certificate_try_encode(&claim, row->next_try_ms, attempt->level, &attempt->command));
     propose(attempt, CERTIFICATE_CMD_TRY, on_try_committed);
 }

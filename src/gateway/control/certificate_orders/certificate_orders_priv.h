@@ -6,6 +6,7 @@
 #include "certificate_orders/certificate_orders.h"
 #include "controller/controller.h"
 #include "mem/mem.h"
+#include "process/capture.h"
 #include "renewal/renewal.h"
 #include "url_fetch/url_fetch.h"
 
@@ -22,28 +23,52 @@ struct orders_settings {
     struct bytes email;
     struct bytes ca_pem;
     struct bytes thumbprint; /* empty if there is no account */
+    struct bytes eab_key_id;
+    struct err_note eab_fault; /* why the MAC key is unusable, or empty */
 };
 
 /* One scan of the routes and certificates. It belongs to a worker thread while the scan runs. */
 struct orders_scan {
     struct node_look look;
     struct certificate_keys *keys;
+    const struct secret_source *secrets;
     /* Kept from one scan to the next. */
     uint64_t settings_hash;
     clk_ms settings_ms; /* cluster time at which a scan last found changed settings */
     /* The results, valid until the next scan begins. Slices point into `arena`. */
     struct arena arena;
     enum err err;
-    struct renewal_clocks now;
+    struct renewal_rules rules; /* `has_dns_command` is constant */
     struct orders_settings settings;
+    struct buf eab_mac_key; /* decoded; must be wiped */
     bool settings_changed;
     struct acme_key *account_key; /* NULL if there is none, or if it cannot be decrypted */
-    /* The hosts that have been due the longest, in that order, without chains and keys. */
+    /* The HTTP-01 hosts that have been due the longest, in that order, without chains and keys. */
     struct certificate due[ORDERS_DUE_MAX];
     size_t due_count;
+    /* The DNS-01 host that has been due the longest. Its name is empty if there is none, or if a
+     * node is running such an order. */
+    struct certificate dns_due;
+    struct bytes deferred; /* a host that could be ordered at a higher feature level, or empty */
     struct bytes obsolete; /* the name of a row to remove, or empty */
     struct bytes excess;   /* a host that gets no row because the table is full, or empty */
     clk_ms next_ms;        /* cluster time at which more work is due; UINT64_MAX for never */
+};
+
+/* The TXT record of this node's DNS-01 order, and the command that publishes and removes it. */
+struct orders_dns {
+    const struct certificate_dns_cfg *cfg;
+    struct controller *controller;
+    /* the command may have published the record, and has not been run to remove it */
+    bool has_record;
+    bool is_running;
+    bool is_closing;
+    /* Called when the command has ended. `error` is empty after a success, and borrowed. */
+    void (*done)(void *self, struct bytes error);
+    void *self;
+    char host[CERTIFICATE_NAME_MAX + 1];
+    char value[ACME_THUMBPRINT_LEN + 1];
+    struct capture capture;
 };
 
 struct orders_attempt;
@@ -53,11 +78,14 @@ struct certificate_orders {
     struct url_fetcher *fetcher; /* NULL until the first attempt */
     struct acme_session session;
     struct orders_attempt *attempts[ORDERS_AT_ONCE]; /* NULL for a free slot */
+    struct list unfinished; /* the resumable orders of failed attempts, at most one per host */
+    struct orders_dns dns;
     struct loop_timer timer;
     bool is_soon; /* the timer is set for a scan after a change */
     bool is_scanning;
     bool is_outdated;  /* something has changed since the running scan began */
     bool is_full;      /* the last scan found a host in `excess` */
+    bool has_deferred; /* the last scan found a host in `deferred` */
     bool has_followed; /* this node has been a follower since the last scan began */
     struct orders_scan scan;
 };
@@ -72,13 +100,26 @@ void orders_scan_later(struct certificate_orders *orders);
 /* Implements node_look.look for a struct orders_scan. */
 void orders_scan_run(struct node_look *look, struct table_txn *txn);
 
+/* certificate_orders_dns.c; `done` may be called before these functions return. */
+/* Runs the command to publish `value` for `host`. No other record may exist. */
+void orders_dns_present(struct orders_dns *dns, const char *host, const char *value,
+                        void (*done)(void *self, struct bytes error), void *self);
+/* Runs the command to remove the record. A failure is logged. */
+void orders_dns_clean_up(struct orders_dns *dns, void (*done)(void *self, struct bytes error),
+                         void *self);
+/* Cancels the pending callback, and gives the command a few seconds to remove the record. */
+void orders_dns_close(struct orders_dns *dns, void (*done)(void *self, struct bytes error),
+                      void *self);
+
 /* certificate_orders_attempt.c */
 /* Encrypts `key` for the row `name`, and appends it. Errors are those of certificate_keys_seal. */
 ERR_CHECKED enum err orders_seal(struct certificate_keys *keys, struct bytes name,
                                  const struct acme_key *key, struct buf *to);
 /* Begins an attempt for a row of the finished scan, unless its host has one or no slot is free. */
-void orders_attempt_begin(struct certificate_orders *orders, const struct certificate *row);
-/* Cancels the attempts. Unless `all` is set, those that are committing their result continue. */
+void orders_attempt_begin(struct certificate_orders *orders, const struct certificate *row,
+                          bool by_dns);
+/* Cancels the attempts and forgets unfinished orders. Unless `all` is set, the attempts that use
+ * DNS or are committing their result continue. */
 void orders_attempts_cancel(struct certificate_orders *orders, bool all);
 
 #endif

@@ -3,22 +3,32 @@
 #include "certificate_orders/certificate_orders_priv.h"
 
 #include "clk/clk_now.h"
+#include "jwt/jwt.h"
+#include "level/level.h"
 #include "secret_box/secret_box.h"
+#include "text/text.h"
 #include "traffic/traffic_table.h"
 
 #include <stdlib.h>
 
 enum {
-    POLICY_ARENA_MAX = 64 * SHAPE_BYTES_MAX,
-    HOSTS_MAX = TRAFFIC_ROUTES_MAX * ROUTE_MATCH_MAX * 2 /* deployed services have routes, too */
+    POLICY_ARENA_MAX = 64 * SHAPE_BYTES_MAX
+};
+
+/* A host that uses HTTPS, and for which a CA can issue a certificate. */
+struct routed_host {
+    struct bytes name;
+    enum renewal_method method;
 };
 
 /* The state of one pass over the tables. */
 struct pass {
     struct orders_scan *scan;
     struct table_txn *txn;
-    struct buf hosts; /* sorted array of struct bytes: the hosts that need a certificate */
+    struct routed_host *hosts; /* sorted by name */
+    size_t count;
     size_t rows;
+    bool is_dns_busy; /* a node is running a DNS-01 order */
 };
 
 /* Copies the text into the scan's arena, and adds a zero byte. */
@@ -47,6 +57,36 @@ static enum err open_key(struct orders_scan *scan, const struct certificate *row
 
 /* ---- settings -------------------------------------------------------------------------------- */
 
+/* CAs show the key in base64url. Padding, the standard alphabet and white space around it are
+ * accepted too. */
+static void read_mac_key(struct orders_scan *scan, struct table_txn *txn, struct bytes reference)
+{
+    const struct secret_source *secrets = scan->secrets;
+    struct err_note note = {"this node stores no secrets"};
+    struct buf text;
+    buf_init(&text, SECRET_SOURCE_VALUE_MAX);
+    enum err err = secrets->open != NULL
+                       ? secrets->open(secrets->self, txn, reference, &text, &note)
+                       : ERR_NOT_FOUND;
+    for (size_t i = 0; i < text.len; i++) {
+        text.data[i] = text.data[i] == '+' ? '-' : text.data[i] == '/' ? '_' : text.data[i];
+    }
+    struct bytes key = text_trim(buf_bytes(&text));
+    while (key.len > 0 && key.data[key.len - 1] == '=') {
+        key.len--;
+    }
+    if (err == ERR_OK && (key.len == 0 || !jwt_decode(key, &scan->eab_mac_key))) {
+        err = err_note_set(&note, ERR_BAD_INPUT,
+                           "%.*s is not in base64url; store the key as the CA shows it",
+                           BYTES_PRINT(reference));
+    }
+    if (err != ERR_OK) {
+        (void)err_note_set(&scan->settings.eab_fault, err,
+                           "cannot use certificates.eab_hmac_key: %s", note.text);
+    }
+    secret_box_wipe(&text);
+}
+
 static enum err read_section(struct orders_scan *scan, struct table_txn *txn)
 {
     struct traffic_row row;
@@ -63,6 +103,11 @@ static enum err read_section(struct orders_scan *scan, struct table_txn *txn)
         scan->settings.directory = keep(scan, policy_acme_directory(&policy));
         scan->settings.email = keep(scan, policy.certificates.email);
         scan->settings.ca_pem = keep(scan, policy.certificates.ca_pem);
+        scan->settings.eab_key_id = keep(scan, policy.certificates.eab_key_id);
+        scan->rules.is_all_by_dns = policy.certificates.challenge == POLICY_CHALLENGE_DNS;
+    }
+    if (scan->settings.eab_key_id.len > 0) {
+        read_mac_key(scan, txn, policy.certificates.eab_hmac_key);
     }
     arena_done(&arena);
     return err;
@@ -72,6 +117,7 @@ static enum err read_settings(struct orders_scan *scan, struct table_txn *txn)
 {
     struct orders_settings *settings = &scan->settings;
     struct certificate account;
+    TRY(level_in_force(txn, &scan->rules.level));
     TRY(read_section(scan, txn));
     enum err err = certificate_get(txn, CERTIFICATE_ACCOUNT, &account);
     TRY(err_ignore(err, ERR_NOT_FOUND));
@@ -79,15 +125,20 @@ static enum err read_settings(struct orders_scan *scan, struct table_txn *txn)
         settings->thumbprint = keep(scan, account.chain);
         (void)open_key(scan, &account, &scan->account_key); /* an unusable key is replaced */
     }
-    const struct bytes parts[] = {settings->directory, settings->email, settings->ca_pem,
-                                  settings->thumbprint};
+    const struct bytes parts[] = {settings->directory,
+                                  settings->email,
+                                  settings->ca_pem,
+                                  settings->thumbprint,
+                                  settings->eab_key_id,
+                                  buf_bytes(&scan->eab_mac_key),
+                                  bytes_of(&scan->rules.is_all_by_dns, sizeof(bool))};
     uint64_t hash = 0;
     for (size_t i = 0; i < COUNT_OF(parts); i++) {
         hash = hash_bytes((struct hash_seed){hash, i}, parts[i]);
     }
     scan->settings_changed = hash != scan->settings_hash;
     if (scan->settings_changed && scan->settings_hash != 0) {
-        scan->settings_ms = scan->now.cluster_ms;
+        scan->settings_ms = scan->rules.now.cluster_ms;
     }
     scan->settings_hash = hash;
     return ERR_OK;
@@ -97,30 +148,70 @@ static enum err read_settings(struct orders_scan *scan, struct table_txn *txn)
 
 static int compare_hosts(const void *a, const void *b)
 {
-    return bytes_cmp(*(const struct bytes *)a, *(const struct bytes *)b);
+    return bytes_cmp(((const struct routed_host *)a)->name, ((const struct routed_host *)b)->name);
 }
 
-static size_t host_count(const struct pass *pass)
+static const struct routed_host *find_host(const struct pass *pass, struct bytes name)
 {
-    return pass->hosts.len / sizeof(struct bytes);
+    const struct routed_host key = {.name = name};
+    return pass->count > 0 ? bsearch(&key, pass->hosts, pass->count, sizeof(key), compare_hosts)
+                           : NULL;
 }
 
-static enum err collect_hosts(struct pass *pass, const struct traffic_table *table)
+static void collect_hosts(struct pass *pass, const struct traffic_table *table)
 {
-    bool is_public_ca = renewal_is_public_ca(pass->scan->settings.directory);
+    const bool is_public_ca = renewal_is_public_ca(pass->scan->settings.directory);
+    size_t count = 0;
+    for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
+        count += traffic_table_rule(table, i)->route.match.count;
+    }
+    struct routed_host *hosts = mem_alloc_array(count + 1, sizeof(*hosts));
+    count = 0;
     for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
         const struct traffic_rule *rule = traffic_table_rule(table, i);
         for (size_t j = 0; j < rule->route.match.count; j++) {
-            const struct bytes *host = &rule->places[j].host;
-            bool is_manual = false;
-            if (renewal_can_issue(*host, is_public_ca)) {
-                TRY(certificate_is_manual(pass->txn, *host, &is_manual));
-                TRY(buf_append(&pass->hosts, bytes_of(host, is_manual ? 0 : sizeof(*host))));
+            const struct bytes host = rule->places[j].host;
+            if (renewal_can_issue(host, is_public_ca) && renewal_uses_https(&rule->route, host)) {
+                hosts[count++].name = host;
             }
         }
     }
-    if (host_count(pass) > 0) {
-        qsort(pass->hosts.data, host_count(pass), sizeof(struct bytes), compare_hosts);
+    qsort(hosts, count, sizeof(*hosts), compare_hosts);
+    for (size_t i = 0; i < count; i++) {
+        if (i == 0 || !bytes_eq(hosts[i].name, hosts[pass->count - 1].name)) {
+            hosts[pass->count++] = hosts[i];
+        }
+    }
+    pass->hosts = hosts;
+}
+
+static enum err read_name(const struct pass *pass, struct bytes name, struct renewal_name *dest)
+{
+    dest->is_routed = find_host(pass, name) != NULL;
+    return certificate_name_is_valid(name)
+               ? err_ignore(certificate_get(pass->txn, name, &dest->row), ERR_NOT_FOUND)
+               : ERR_OK;
+}
+
+static enum err choose_method(struct pass *pass, struct routed_host *routed)
+{
+    struct orders_scan *scan = pass->scan;
+    struct renewal_host host = {.row.name = routed->name};
+    uint8_t covering[CERTIFICATE_NAME_MAX];
+    uint8_t below[2 + CERTIFICATE_NAME_MAX] = "*.";
+    bytes_copy(below + 2, routed->name);
+    TRY(err_ignore(certificate_get(pass->txn, routed->name, &host.row), ERR_NOT_FOUND));
+    TRY(read_name(pass, certificate_wildcard_of(routed->name, covering), &host.covering));
+    TRY(read_name(pass, bytes_of(below, 2 + routed->name.len), &host.below));
+    routed->method = renewal_method(&scan->rules, &host);
+    if (routed->method == RENEWAL_NONE && scan->rules.level < LEVEL_FOURTH &&
+        scan->deferred.len == 0) {
+        struct renewal_rules raised = scan->rules;
+        raised.level = LEVEL_FOURTH;
+        const enum renewal_method later = renewal_method(&raised, &host);
+        if (later == RENEWAL_HTTP || (later == RENEWAL_DNS && raised.has_dns_command)) {
+            scan->deferred = keep(scan, routed->name);
+        }
     }
     return ERR_OK;
 }
@@ -129,14 +220,18 @@ static enum err note_obsolete(void *context, const struct certificate *row)
 {
     struct pass *pass = context;
     struct orders_scan *scan = pass->scan;
+    const struct renewal_clocks now = scan->rules.now;
+    const struct routed_host *host = find_host(pass, row->name);
     pass->rows++;
-    if (row->origin == CERTIFICATE_MANUAL ||
-        (host_count(pass) > 0 && bsearch(&row->name, pass->hosts.data, host_count(pass),
-                                         sizeof(struct bytes), compare_hosts) != NULL)) {
+    if (certificate_state(row, now.wall_ms) == CERTIFICATE_VALID) { /* it covers hosts until then */
+        scan->next_ms =
+            min_u64(scan->next_ms, now.cluster_ms + certificate_expiring_ms(row) - now.wall_ms);
+    }
+    if (row->origin == CERTIFICATE_MANUAL || (host != NULL && host->method != RENEWAL_NONE)) {
         return ERR_OK;
     }
-    clk_ms removal_ms = renewal_removal_ms(row, scan->now);
-    if (removal_ms > scan->now.cluster_ms) {
+    clk_ms removal_ms = renewal_removal_ms(row, now);
+    if (removal_ms > now.cluster_ms) {
         scan->next_ms = min_u64(scan->next_ms, removal_ms);
     } else if (scan->obsolete.len == 0) {
         scan->obsolete = keep(scan, row->name);
@@ -159,44 +254,60 @@ static void insert_due(struct orders_scan *scan, const struct certificate *row)
     }
 }
 
-static enum err note_due(struct pass *pass, struct bytes host)
+static enum err note_due(struct pass *pass, const struct routed_host *host)
 {
     struct orders_scan *scan = pass->scan;
-    struct certificate row = {.name = host};
-    enum err err = certificate_get(pass->txn, host, &row);
-    if (err == ERR_NOT_FOUND && pass->rows >= CERTIFICATE_ROWS_MAX) {
-        scan->excess = scan->excess.len == 0 ? keep(scan, host) : scan->excess;
+    const clk_ms now_ms = scan->rules.now.cluster_ms;
+    struct certificate row = {.name = host->name};
+    enum err err = certificate_get(pass->txn, host->name, &row);
+    if (err == ERR_NOT_FOUND && pass->rows >= certificate_limits_at(scan->rules.level).rows) {
+        scan->excess = scan->excess.len == 0 ? keep(scan, host->name) : scan->excess;
         return ERR_OK;
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    bool is_usable = row.chain.len > 0 && bytes_eq(row.directory, scan->settings.directory) &&
-                     open_key(scan, &row, NULL) == ERR_OK;
-    clk_ms due_ms = renewal_due_ms(&row, is_usable, scan->settings_ms);
-    if (due_ms > scan->now.cluster_ms) {
+    const bool is_usable = row.chain.len > 0 && bytes_eq(row.directory, scan->settings.directory) &&
+                           open_key(scan, &row, NULL) == ERR_OK;
+    const bool is_held = host->method == RENEWAL_DNS && renewal_is_in_progress(&row, now_ms);
+    const clk_ms due_ms =
+        is_held ? row.next_try_ms : renewal_due_ms(&row, is_usable, scan->settings_ms);
+    pass->is_dns_busy = pass->is_dns_busy || is_held;
+    if (due_ms > now_ms) {
         scan->next_ms = min_u64(scan->next_ms, due_ms);
-    } else {
+    } else if (host->method == RENEWAL_HTTP) {
         insert_due(scan, &row);
+    } else if (scan->dns_due.name.len == 0 || row.next_try_ms < scan->dns_due.next_try_ms) {
+        scan->dns_due = row;
     }
     return ERR_OK;
+}
+
+static void keep_row(struct orders_scan *scan, struct certificate *row)
+{
+    *row = (struct certificate){.name = keep(scan, row->name),
+                                .not_after_ms = row->not_after_ms,
+                                .next_try_ms = row->next_try_ms,
+                                .failures = row->failures,
+                                .reason = keep(scan, row->reason),
+                                .error = keep(scan, row->error)};
 }
 
 static enum err find_work(struct pass *pass)
 {
     struct orders_scan *scan = pass->scan;
-    const struct bytes *hosts = (const void *)pass->hosts.data;
+    for (size_t i = 0; i < pass->count; i++) {
+        TRY(choose_method(pass, &pass->hosts[i]));
+    }
     TRY(certificate_each(pass->txn, note_obsolete, pass));
-    for (size_t i = 0; i < host_count(pass); i++) {
-        if (i == 0 || !bytes_eq(hosts[i], hosts[i - 1])) {
-            TRY(note_due(pass, hosts[i]));
+    for (size_t i = 0; i < pass->count; i++) {
+        if (pass->hosts[i].method != RENEWAL_NONE) {
+            TRY(note_due(pass, &pass->hosts[i]));
         }
     }
-    for (struct certificate *row = scan->due; row < scan->due + scan->due_count; row++) {
-        *row = (struct certificate){.name = keep(scan, row->name),
-                                    .next_try_ms = row->next_try_ms,
-                                    .failures = row->failures,
-                                    .reason = keep(scan, row->reason),
-                                    .error = keep(scan, row->error)};
+    for (size_t i = 0; i < scan->due_count; i++) {
+        keep_row(scan, &scan->due[i]);
     }
+    scan->dns_due.name.len = pass->is_dns_busy ? 0 : scan->dns_due.name.len;
+    keep_row(scan, &scan->dns_due);
     return ERR_OK;
 }
 
@@ -208,19 +319,24 @@ void orders_scan_run(struct node_look *look, struct table_txn *txn)
     arena_reset(&scan->arena);
     acme_key_free(scan->account_key);
     scan->account_key = NULL;
-    scan->now = (struct renewal_clocks){clk_cluster_ms(), clk_wall_ms()};
+    secret_box_wipe(&scan->eab_mac_key);
+    buf_init(&scan->eab_mac_key, SECRET_SOURCE_VALUE_MAX);
+    scan->rules.is_all_by_dns = false;
+    scan->rules.now = (struct renewal_clocks){clk_cluster_ms(), clk_wall_ms()};
     scan->settings = (struct orders_settings){0};
     scan->settings_changed = false;
     scan->due_count = 0;
-    scan->obsolete = scan->excess = bytes_of(NULL, 0);
+    scan->dns_due = (struct certificate){0};
+    scan->obsolete = scan->excess = scan->deferred = bytes_of(NULL, 0);
     scan->next_ms = UINT64_MAX;
-    buf_init(&pass.hosts, HOSTS_MAX * sizeof(struct bytes));
     enum err err = read_settings(scan, txn);
     if (err == ERR_OK && scan->settings.directory.len > 0) {
         err = traffic_table_build(txn, &table);
-        err = err == ERR_OK ? collect_hosts(&pass, table) : err;
+    }
+    if (err == ERR_OK && table != NULL) {
+        collect_hosts(&pass, table);
     }
     scan->err = err == ERR_OK ? find_work(&pass) : err;
-    buf_done(&pass.hosts);
+    mem_free(pass.hosts);
     traffic_table_free(table);
 }

@@ -1,1 +1,2 @@
-control_sources += files('certificate_orders.c', 'certificate_orders_attempt.c', 'certificate_orders_scan.c')
+control_sources += files('certificate_orders.c', 'certificate_orders_attempt.c', 'certificate_orders_dns.c',
+  'certificate_orders_scan.c')

@@ -1,15 +1,22 @@
 /* Reads and writes the rows of certificates, and applies the commands that change them.
  *
- * Command bodies, after version u8 = 1 (`fields` is a row's value without its version byte):
+ * Command bodies, after version u8 (`fields` is a row's value without its version byte):
  *   CERTIFICATE_CMD_PUT:     name blob | fields | replaced thumbprint blob
  *   CERTIFICATE_CMD_TRY:     name blob | renewal state, as in `fields` | expected_ms varint
  *   CERTIFICATE_CMD_REMOVE:  name blob | origin u8
  *   CERTIFICATE_CMD_REKEY:   {name blob | first bytes of the old key, as a blob | key blob} ...
- *   CERTIFICATE_CMD_AGAIN:   name blob | fields */
+ *   CERTIFICATE_CMD_AGAIN:   name blob | fields
+ *
+ * Version 4 of PUT, TRY and AGAIN has higher limits than version 1, and its TRY ends with the
+ * expected not_after_ms varint of a manual row. */
 #include "certificate/certificate.h"
+
+#include "level/level.h"
+#include "text/text.h"
 
 #define CERTIFICATE_WARNING_MS (UINT64_C(30) * 86400000)
 #define CERTIFICATE_MALFORMED  "the command about a certificate is malformed"
+#define CERTIFICATE_TRUNCATED  BYTES_LITERAL(" [truncated]")
 #define CERTIFICATE_IS_MANUAL  "an operator has set this certificate"
 
 enum {
@@ -18,6 +25,14 @@ enum {
     /* Length of the ciphertext prefix that is compared to detect a change. It includes a nonce. */
     CERTIFICATE_WITNESS = 32
 };
+
+struct certificate_limits certificate_limits_at(uint32_t level)
+{
+    static const struct certificate_limits first = {2048, 32768, 512};
+    static const struct certificate_limits fourth = {CERTIFICATE_ROWS_MAX, CERTIFICATE_CHAIN_MAX,
+                                                     CERTIFICATE_ERROR_MAX};
+    return level >= LEVEL_FOURTH ? fourth : first;
+}
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
@@ -49,6 +64,12 @@ struct bytes certificate_wildcard_of(struct bytes host, uint8_t dest[CERTIFICATE
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
+clk_ms certificate_expiring_ms(const struct certificate *row)
+{
+    const clk_ms lifetime_ms = row->not_after_ms - min_u64(row->not_before_ms, row->not_after_ms);
+    return row->not_after_ms - min_u64(lifetime_ms / 4, CERTIFICATE_WARNING_MS);
+}
+
 enum certificate_state certificate_state(const struct certificate *row, clk_ms now_ms)
 {
     if (row->chain.len == 0) {
@@ -57,10 +78,7 @@ enum certificate_state certificate_state(const struct certificate *row, clk_ms n
     if (now_ms >= row->not_after_ms) {
         return CERTIFICATE_EXPIRED;
     }
-    const clk_ms left_ms = row->not_after_ms - now_ms;
-    const clk_ms lifetime_ms = row->not_after_ms - row->not_before_ms;
-    return left_ms < lifetime_ms / 4 && left_ms < CERTIFICATE_WARNING_MS ? CERTIFICATE_EXPIRING
-                                                                         : CERTIFICATE_VALID;
+    return now_ms >= certificate_expiring_ms(row) ? CERTIFICATE_EXPIRING : CERTIFICATE_VALID;
 }
 
 static struct bytes at_most(struct bytes text, size_t len)
@@ -68,21 +86,26 @@ static struct bytes at_most(struct bytes text, size_t len)
     return bytes_of(text.data, text.len < len ? text.len : len);
 }
 
-static void write_renewal(struct writer *w, const struct certificate *row)
+static void write_renewal(struct writer *w, const struct certificate *row, uint32_t level)
 {
+    const size_t max = certificate_limits_at(level).error;
+    const struct bytes mark = row->error.len > max ? CERTIFICATE_TRUNCATED : bytes_of(NULL, 0);
+    const struct bytes error = text_truncate(row->error, max - mark.len);
     write_varint(w, row->next_try_ms);
     write_varint(w, row->failures);
     write_blob(w, at_most(row->reason, CERTIFICATE_REASON_MAX));
-    write_blob(w, at_most(row->error, CERTIFICATE_ERROR_MAX));
+    write_varint(w, error.len + mark.len);
+    write_raw(w, error);
+    write_raw(w, mark);
 }
 
-static void read_renewal(struct reader *r, struct certificate *row)
+static void read_renewal(struct reader *r, uint32_t level, struct certificate *row)
 {
     row->next_try_ms = read_varint(r);
     const uint64_t failures = read_varint(r);
     row->failures = failures < UINT32_MAX ? (uint32_t)failures : UINT32_MAX;
     row->reason = read_blob(r, CERTIFICATE_REASON_MAX);
-    row->error = read_blob(r, CERTIFICATE_ERROR_MAX);
+    row->error = read_blob(r, certificate_limits_at(level).error);
 }
 
 static void write_certificate(struct writer *w, const struct certificate *row)
@@ -93,20 +116,21 @@ static void write_certificate(struct writer *w, const struct certificate *row)
     write_blob(w, row->directory);
     write_varint(w, row->not_before_ms);
     write_varint(w, row->not_after_ms);
-    write_renewal(w, row);
+    write_renewal(w, row, LEVEL_FOURTH);
 }
 
 /* Returns false if the fields are malformed or do not suit the name. */
-static bool read_certificate(struct reader *r, struct bytes name, struct certificate *row)
+static bool read_certificate(struct reader *r, uint32_t level, struct bytes name,
+                             struct certificate *row)
 {
     row->name = name;
     row->origin = read_u8(r);
-    row->chain = read_blob(r, CERTIFICATE_CHAIN_MAX);
+    row->chain = read_blob(r, certificate_limits_at(level).chain);
     row->key = read_blob(r, CERTIFICATE_BOXES_MAX);
     row->directory = read_blob(r, CERTIFICATE_DIRECTORY_MAX);
     row->not_before_ms = read_varint(r);
     row->not_after_ms = read_varint(r);
-    read_renewal(r, row);
+    read_renewal(r, level, row);
     const bool is_named = bytes_eq(name, CERTIFICATE_ACCOUNT)
                               ? row->chain.len == CERTIFICATE_THUMBPRINT_BYTES
                               : certificate_name_is_valid(name);
@@ -120,7 +144,7 @@ static enum err decode_certificate(struct bytes name, struct bytes value,
 {
     struct certificate row;
     struct reader r = reader_of(value);
-    if (read_u8(&r) != CERTIFICATE_ROW_VERSION || !read_certificate(&r, name, &row) ||
+    if (read_u8(&r) != CERTIFICATE_ROW_VERSION || !read_certificate(&r, LEVEL_FOURTH, name, &row) ||
         !apply_body_whole(&r)) {
         return ERR_CORRUPT;
     }
@@ -164,37 +188,28 @@ static enum err get_or_empty(struct table_txn *txn, struct bytes name, struct ce
     return err_ignore(err, ERR_NOT_FOUND);
 }
 
-enum err certificate_is_manual(struct table_txn *txn, struct bytes host, bool *ret_manual)
+static enum err count_certificate(void *context, struct bytes name, struct bytes value)
 {
-    uint8_t room[CERTIFICATE_NAME_MAX];
-    struct certificate row;
-    bool exists = false;
-    const struct bytes wildcard = certificate_wildcard_of(host, room);
-    TRY(get_or_empty(txn, host, &row, &exists));
-    if (row.origin != CERTIFICATE_MANUAL && wildcard.len > 0) {
-        TRY(get_or_empty(txn, wildcard, &row, &exists));
-    }
-    *ret_manual = row.origin == CERTIFICATE_MANUAL;
+    (void)value;
+    *(size_t *)context += bytes_eq(name, CERTIFICATE_ACCOUNT) ? 0 : 1;
     return ERR_OK;
 }
 
-static enum err count_certificate(void *context, const struct certificate *row)
+static enum err store_certificate(struct apply *a, const struct certificate *row, bool exists,
+                                  uint32_t level)
 {
-    (void)row;
-    ++*(uint32_t *)context;
-    return ERR_OK;
-}
-
-static enum err store_certificate(struct apply *a, const struct certificate *row, bool exists)
-{
-    uint32_t count = 0;
+    size_t count = 0;
     if (!exists && !bytes_eq(row->name, CERTIFICATE_ACCOUNT)) {
-        TRY(certificate_each(a->txn, count_certificate, &count));
+        TRY(table_each(a->txn, TABLE_CERTIFICATES, bytes_of(NULL, 0), count_certificate, &count));
     }
-    if (count >= CERTIFICATE_ROWS_MAX) {
-        return apply_refuse(a, ERR_FULL,
-                            "a cluster has at most 2048 certificates: remove some with flotilla "
-                            "certificate rm");
+    if (count >= certificate_limits_at(level).rows) {
+        return apply_refuse(
+            a, ERR_FULL,
+            level >= LEVEL_FOURTH
+                ? "a cluster has at most 16384 certificates: remove some with flotilla certificate "
+                  "rm"
+                : "a cluster has at most 2048 certificates: remove some with flotilla "
+                  "certificate rm");
     }
     struct writer w = writer_from_start(a->record);
     write_u8(&w, CERTIFICATE_ROW_VERSION);
@@ -205,51 +220,57 @@ static enum err store_certificate(struct apply *a, const struct certificate *row
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-static struct writer begin_about(struct bytes name, struct buf *to)
+static struct writer begin_about(struct bytes name, uint32_t level, struct buf *to)
 {
-    struct writer w = apply_body_begin(to);
+    struct writer w = writer_of(to);
+    write_u8(&w, level >= LEVEL_FOURTH ? LEVEL_FOURTH : APPLY_BODY_VERSION);
     write_blob(&w, name);
     return w;
 }
 
 enum err certificate_put_encode(const struct certificate *row, struct bytes replaces,
-                                struct buf *to)
+                                uint32_t level, struct buf *to)
 {
-    struct writer w = begin_about(row->name, to);
+    struct writer w = begin_about(row->name, level, to);
     write_certificate(&w, row);
     write_blob(&w, replaces);
     return w.err;
 }
 
-static enum err apply_certificate_put(struct apply *a, struct reader *r)
+static enum err apply_certificate_put(struct apply *a, struct reader *r, uint8_t version)
 {
     struct certificate row;
     struct certificate old;
     bool exists = false;
-    const bool is_valid = read_certificate(r, read_blob(r, CERTIFICATE_NAME_MAX), &row);
+    const bool is_valid = read_certificate(r, version, read_blob(r, CERTIFICATE_NAME_MAX), &row);
     const struct bytes replaces = read_blob(r, CERTIFICATE_THUMBPRINT_BYTES);
     if (!is_valid || !apply_body_whole(r)) {
         return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
     }
     TRY(get_or_empty(a->txn, row.name, &old, &exists));
-    if (old.origin == CERTIFICATE_MANUAL && row.origin != CERTIFICATE_MANUAL) {
+    const bool is_claimed = version >= LEVEL_FOURTH && old.failures > 0;
+    if (old.origin == CERTIFICATE_MANUAL && row.origin != CERTIFICATE_MANUAL && !is_claimed) {
         return apply_refuse(a, ERR_CONFLICT, CERTIFICATE_IS_MANUAL);
     }
     if (bytes_eq(row.name, CERTIFICATE_ACCOUNT) && !bytes_eq(old.chain, replaces)) {
         return apply_refuse(a, ERR_CONFLICT, "the ACME account has changed in the meantime");
     }
-    return store_certificate(a, &row, exists);
+    return store_certificate(a, &row, exists, version);
 }
 
-enum err certificate_try_encode(const struct certificate *row, clk_ms expected_ms, struct buf *to)
+enum err certificate_try_encode(const struct certificate *row, clk_ms expected_ms, uint32_t level,
+                                struct buf *to)
 {
-    struct writer w = begin_about(row->name, to);
-    write_renewal(&w, row);
+    struct writer w = begin_about(row->name, level, to);
+    write_renewal(&w, row, level);
     write_varint(&w, expected_ms);
+    if (level >= LEVEL_FOURTH) {
+        write_varint(&w, row->not_after_ms);
+    }
     return w.err;
 }
 
-static enum err apply_certificate_try(struct apply *a, struct reader *r)
+static enum err apply_certificate_try(struct apply *a, struct reader *r, uint8_t version)
 {
     struct certificate row;
     bool exists = false;
@@ -259,23 +280,24 @@ static enum err apply_certificate_try(struct apply *a, struct reader *r)
     }
     TRY(get_or_empty(a->txn, name, &row, &exists));
     const clk_ms stored_ms = row.next_try_ms;
-    read_renewal(r, &row);
+    read_renewal(r, version, &row);
     const clk_ms expected_ms = read_varint(r);
+    const bool names_it = version >= LEVEL_FOURTH && read_varint(r) == row.not_after_ms;
     if (!apply_body_whole(r)) {
         return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
     }
-    if (row.origin == CERTIFICATE_MANUAL) {
+    if (row.origin == CERTIFICATE_MANUAL && !names_it) {
         return apply_refuse(a, ERR_CONFLICT, CERTIFICATE_IS_MANUAL);
     }
     if (stored_ms != expected_ms) {
         return apply_refuse(a, ERR_CONFLICT, "the renewal state has changed in the meantime");
     }
-    return store_certificate(a, &row, exists);
+    return store_certificate(a, &row, exists, version);
 }
 
 enum err certificate_remove_encode(struct bytes name, enum certificate_origin by, struct buf *to)
 {
-    struct writer w = begin_about(name, to);
+    struct writer w = begin_about(name, LEVEL_THIRD, to);
     write_u8(&w, (uint8_t)by);
     return w.err;
 }
@@ -337,7 +359,7 @@ static enum err apply_certificate_rekey(struct apply *a, struct reader *r)
         TRY(get_or_empty(a->txn, item.name, &row, &exists));
         if (bytes_eq(at_most(row.key, CERTIFICATE_WITNESS), item.witness)) {
             row.key = item.key;
-            TRY(store_certificate(a, &row, exists));
+            TRY(store_certificate(a, &row, exists, LEVEL_THIRD));
         }
     }
     return ERR_OK;
@@ -347,36 +369,44 @@ enum err certificate_again_encode(struct bytes name, struct bytes value, struct 
 {
     struct certificate row;
     TRY(decode_certificate(name, value, &row));
-    struct writer w = begin_about(name, to);
+    const struct certificate_limits old = certificate_limits_at(LEVEL_THIRD);
+    const bool fits_old = row.chain.len <= old.chain && row.error.len <= old.error;
+    struct writer w = begin_about(name, fits_old ? LEVEL_THIRD : LEVEL_FOURTH, to);
     write_certificate(&w, &row);
     return w.err;
 }
 
-static enum err apply_certificate_again(struct apply *a, struct reader *r)
+static enum err apply_certificate_again(struct apply *a, struct reader *r, uint8_t version)
 {
     struct certificate row;
-    if (!read_certificate(r, read_blob(r, CERTIFICATE_NAME_MAX), &row) || !apply_body_whole(r)) {
+    if (!read_certificate(r, version, read_blob(r, CERTIFICATE_NAME_MAX), &row) ||
+        !apply_body_whole(r)) {
         return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
     }
     /* The cluster that wrote the backup has enforced the limit on rows. */
-    return store_certificate(a, &row, true);
+    return store_certificate(a, &row, true, version);
 }
 
 enum err certificate_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
     struct reader r;
-    TRY(apply_body_open(body, &r));
+    uint8_t version = 0;
+    const bool has_fourth = kind != CERTIFICATE_CMD_REMOVE && kind != CERTIFICATE_CMD_REKEY;
+    TRY(apply_body_open_up_to(has_fourth ? LEVEL_FOURTH : APPLY_BODY_VERSION, body, &r, &version));
+    if (version > APPLY_BODY_VERSION && version < LEVEL_FOURTH) {
+        return ERR_UNSUPPORTED;
+    }
     switch (kind) {
     case CERTIFICATE_CMD_PUT:
-        return apply_certificate_put(a, &r);
+        return apply_certificate_put(a, &r, version);
     case CERTIFICATE_CMD_TRY:
-        return apply_certificate_try(a, &r);
+        return apply_certificate_try(a, &r, version);
     case CERTIFICATE_CMD_REMOVE:
         return apply_certificate_remove(a, &r);
     case CERTIFICATE_CMD_REKEY:
         return apply_certificate_rekey(a, &r);
     case CERTIFICATE_CMD_AGAIN:
-        return apply_certificate_again(a, &r);
+        return apply_certificate_again(a, &r, version);
     default:
         return ERR_UNSUPPORTED;
     }

@@ -9,7 +9,8 @@
  *
  * Invariants:
  *   1. A row has both a chain and a key, or neither.
- *   2. Only an operator replaces or removes a certificate that an operator has set.
+ *   2. Only an operator removes a certificate that an operator has set. An order replaces it only
+ *      if a TRY has claimed that very certificate, which is possible from feature level 4.
  *   3. A failed renewal leaves the chain and the key in place. */
 #ifndef CERTIFICATE_CERTIFICATE_H
 #define CERTIFICATE_CERTIFICATE_H
@@ -26,17 +27,32 @@ enum {
 };
 
 enum {
-    CERTIFICATE_ROWS_MAX = 2048, /* not counting the account */
+    /* Limit (count): The names for which a cluster stores a certificate or an order. */
+    CERTIFICATE_ROWS_MAX = 16384,
+    /* Limit (bytes): The name of a certificate, in ASCII form. DNS allows no longer name. */
     CERTIFICATE_NAME_MAX = 253,
-    CERTIFICATE_CHAIN_MAX = 32 * 1024,
-    CERTIFICATE_KEY_MAX = 8 * 1024, /* a private key in PEM format, before encryption */
+    /* Limit (bytes): A stored certificate chain in PEM format. */
+    CERTIFICATE_CHAIN_MAX = 128 * 1024,
+    CERTIFICATE_KEY_MAX = 8 * 1024, /* a private key in PEM format; enough for RSA with 8192 bits */
     CERTIFICATE_BOXES_MAX = 2 * CERTIFICATE_KEY_MAX + 256, /* the same key after encryption */
     CERTIFICATE_DIRECTORY_MAX = 1024,
     CERTIFICATE_REASON_MAX = 32,
-    CERTIFICATE_ERROR_MAX = 512,
+    /* Limit (bytes): The stored message of a failed certificate order. A longer message ends with
+     * "[truncated]". */
+    CERTIFICATE_ERROR_MAX = 8 * 1024,
     CERTIFICATE_THUMBPRINT_BYTES = 43, /* SHA-256 in base64url (RFC 7638) */
-    CERTIFICATE_COMMAND_MAX = CERTIFICATE_CHAIN_MAX + CERTIFICATE_BOXES_MAX + 4096
+    CERTIFICATE_COMMAND_MAX =
+        CERTIFICATE_CHAIN_MAX + CERTIFICATE_BOXES_MAX + CERTIFICATE_ERROR_MAX + 4096
 };
+
+/* The limits that depend on the cluster's feature level. */
+struct certificate_limits {
+    size_t rows; /* not counting the account */
+    size_t chain;
+    size_t error;
+};
+
+struct certificate_limits certificate_limits_at(uint32_t level);
 
 /* The name of the row that holds the ACME account. Its `chain` is the thumbprint of its key. */
 #define CERTIFICATE_ACCOUNT BYTES_LITERAL("#account")
@@ -60,7 +76,7 @@ struct certificate {
     struct bytes directory; /* URL of the ACME directory that issued the chain */
     clk_ms not_before_ms;
     clk_ms not_after_ms;
-    /* Renewal state; zero for a manual certificate. */
+    /* Renewal state; zero for a manual certificate until an order for its successor begins. */
     clk_ms next_try_ms;  /* in cluster time (clk_cluster_ms) */
     uint32_t failures;   /* consecutive failed orders */
     struct bytes reason; /* reason code of the last failure */
@@ -70,16 +86,18 @@ struct certificate {
 enum certificate_state {
     CERTIFICATE_PENDING, /* no order has succeeded yet */
     CERTIFICATE_VALID,
-    CERTIFICATE_EXPIRING, /* less than a quarter of the lifetime, and less than 30 days, is left */
+    CERTIFICATE_EXPIRING, /* at most a quarter of the lifetime, and at most 30 days, is left */
     CERTIFICATE_EXPIRED
 };
 
 enum certificate_state certificate_state(const struct certificate *row, clk_ms now_ms);
+/* Returns the wall time from which a row that has a chain is no longer CERTIFICATE_VALID. */
+clk_ms certificate_expiring_ms(const struct certificate *row);
 
 /* Returns the number of failures to report. `failures` also counts an order that is in progress. */
 static inline uint32_t certificate_failures(const struct certificate *row)
 {
-    return row->reason.len > 0 ? row->failures : 0;
+    return row->reason.len > 0 || row->failures == 0 ? row->failures : row->failures - 1;
 }
 
 /* True for a host name in lower case, with or without a leading "*.". */
@@ -97,25 +115,24 @@ typedef enum err certificate_visit_fn(void *context, const struct certificate *r
 /* Calls `visit` for each row except the account's, ordered by name. */
 ERR_CHECKED enum err certificate_each(struct table_txn *txn, certificate_visit_fn *visit,
                                       void *context);
-/* Reports whether an operator has set a certificate for `host` or for its wildcard. */
-ERR_CHECKED enum err certificate_is_manual(struct table_txn *txn, struct bytes host,
-                                           bool *ret_manual);
 
 /* ---- commands; encoders return ERR_FULL if the buffer is full -------------------------------- */
 
-/* Encodes a PUT, which replaces the whole row. It is rejected with ERR_CONFLICT if an ACME
- * certificate would replace a manual one, or with ERR_FULL or ERR_BAD_INPUT.
+/* Encodes a PUT for a cluster at feature level `level`. It replaces the whole row. It is rejected
+ * with ERR_CONFLICT if an ACME certificate would replace a manual one that no TRY has claimed, or
+ * with ERR_FULL or ERR_BAD_INPUT.
  *
  * For the account, the command is also rejected with ERR_CONFLICT unless the stored thumbprint is
  * `replaces` (empty if there is no account). For other rows `replaces` is empty. */
 ERR_CHECKED enum err certificate_put_encode(const struct certificate *row, struct bytes replaces,
-                                            struct buf *to);
+                                            uint32_t level, struct buf *to);
 /* Encodes a TRY, which sets `next_try_ms`, `failures`, `reason` and `error` of the row `row->name`,
- * and creates the row if necessary. Long texts are truncated. The command is rejected with
- * ERR_CONFLICT if the row is manual or its `next_try_ms` is not `expected_ms` (0 if there is no
- * row), or with ERR_FULL or ERR_BAD_INPUT. */
+ * and creates the row if necessary. A long error is truncated and marked. The command is
+ * rejected with ERR_CONFLICT if the stored `next_try_ms` is not `expected_ms` (0 if there is no
+ * row), or with ERR_FULL or ERR_BAD_INPUT. For a manual row, it is also rejected with ERR_CONFLICT
+ * unless `level` is at least 4 and the stored `not_after_ms` is that of `row`. */
 ERR_CHECKED enum err certificate_try_encode(const struct certificate *row, clk_ms expected_ms,
-                                            struct buf *to);
+                                            uint32_t level, struct buf *to);
 /* Encodes a REMOVE on behalf of `by`. It is rejected with ERR_NOT_FOUND, or with ERR_CONFLICT if
  * `by` is CERTIFICATE_ACME and the row is manual. */
 ERR_CHECKED enum err certificate_remove_encode(struct bytes name, enum certificate_origin by,

@@ -107,6 +107,21 @@ static const char *certificate_name_fault(struct bytes name)
                : "expected a host name such as shop.example.com or *.example.com";
 }
 
+static const char *key_id_fault(struct bytes id)
+{
+    return id.len > 0 && is_printable(id) ? NULL : "expected the key ID that the CA has issued";
+}
+
+static const char *hmac_key_fault(struct bytes reference)
+{
+    return is_printable(reference) && bytes_has_prefix(reference, AUTH_SECRET) &&
+                   reference.len > AUTH_SECRET.len
+               ? NULL
+               : "store the key with \"flotilla secret set PATH\", and write secret:PATH";
+}
+
+static const char *const CHALLENGE_NAMES[] = {"http", "dns", NULL};
+
 const char *const POLICY_GATEWAY_WIDE[POLICY_GATEWAY_WIDE_MAX + 1] = {"auth", "certificates"};
 
 /* clang-format off */
@@ -198,6 +213,12 @@ static const struct shape_field CERTIFICATES_FIELDS[] = {
      .at = offsetof(struct certificates_cfg, redirect)},
     {.name = "default", .number = 6, .level = 4, .kind = SHAPE_TEXT, .form = SHAPE_LOWER,
      .fault = certificate_name_fault, .at = offsetof(struct certificates_cfg, default_name)},
+    {.name = "challenge", .number = 7, .level = 4, .kind = SHAPE_CHOICE, .names = CHALLENGE_NAMES,
+     .at = offsetof(struct certificates_cfg, challenge)},
+    {.name = "eab_key_id", .number = 8, .level = 4, .kind = SHAPE_TEXT, .most = 1024,
+     .fault = key_id_fault, .at = offsetof(struct certificates_cfg, eab_key_id)},
+    {.name = "eab_hmac_key", .number = 9, .level = 4, .kind = SHAPE_TEXT, .most = 1024,
+     .fault = hmac_key_fault, .at = offsetof(struct certificates_cfg, eab_hmac_key)},
 };
 static const struct shape CERTIFICATES = SHAPE_OF(CERTIFICATES_FIELDS);
 
@@ -313,6 +334,20 @@ bool policy_is_gateway_wide(struct bytes name)
     return false;
 }
 
+static const char *certificates_fault(const struct policy *policy)
+{
+    const struct certificates_cfg *cfg = &policy->certificates;
+    if ((cfg->eab_key_id.len > 0) != (cfg->eab_hmac_key.len > 0)) {
+        return "external account binding requires both \"eab_key_id\" and \"eab_hmac_key\"";
+    }
+    if (cfg->eab_key_id.len > 0 && cfg->directory.len == 0) {
+        return "external account binding requires the \"directory\" of the CA that issued the key";
+    }
+    return cfg->challenge != POLICY_CHALLENGE_HTTP && policy_acme_directory(policy).len == 0
+               ? "\"challenge\" requires ACME: set \"email\" or \"directory\""
+               : NULL;
+}
+
 enum err policy_load(struct bytes fields, struct arena *arena, struct policy *policy,
                      const char **ret_reason)
 {
@@ -338,6 +373,9 @@ enum err policy_load(struct bytes fields, struct arena *arena, struct policy *po
         *ret_reason = "the policy is malformed";
     } else if (named && loaded.balance.key_name.len == 0) {
         *ret_reason = "hashing by header or cookie requires the header or cookie name";
+        err = ERR_BAD_INPUT;
+    } else if (certificates_fault(&loaded) != NULL) {
+        *ret_reason = certificates_fault(&loaded);
         err = ERR_BAD_INPUT;
     } else {
         struct tls_cfg *tls = &loaded.tls;

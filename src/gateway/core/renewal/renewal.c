@@ -1,6 +1,8 @@
 /* Computes the schedule of certificate orders. */
 #include "renewal/renewal.h"
 
+#include "level/level.h"
+#include "route/route.h"
 #include "text/text.h"
 
 enum {
@@ -37,9 +39,10 @@ bool renewal_is_public_ca(struct bytes directory)
 bool renewal_can_issue(struct bytes host, bool is_public_ca)
 {
     if (!certificate_name_is_valid(host) || text_is_localhost(host) ||
-        bytes_find(host, '*') < host.len || bytes_find(host, '_') < host.len) {
+        bytes_find(host, '_') < host.len) {
         return false;
     }
+    host = bytes_from(host, host.data[0] == '*' ? 2 : 0);
     for (struct bytes rest = host;;) {
         size_t len = bytes_find(rest, '.');
         if (len == 0 || len > LABEL_MAX || rest.data[0] == '-' || rest.data[len - 1] == '-') {
@@ -51,6 +54,58 @@ bool renewal_can_issue(struct bytes host, bool is_public_ca)
         }
         rest = bytes_from(rest, len + 1);
     }
+}
+
+bool renewal_uses_https(const struct route *route, struct bytes host)
+{
+    const struct route_redirect *redirect = &route->redirect;
+    return route->scheme != ROUTE_SCHEME_HTTP ||
+           (redirect->given && redirect->scheme == ROUTE_SCHEME_HTTPS &&
+            (redirect->host.len == 0 || bytes_eq_nocase(redirect->host, host)));
+}
+
+bool renewal_is_in_progress(const struct certificate *row, clk_ms cluster_ms)
+{
+    return row->failures > 0 && row->reason.len == 0 && row->next_try_ms > cluster_ms;
+}
+
+static bool is_supplied(const struct renewal_rules *rules, const struct certificate *row)
+{
+    return row->origin == CERTIFICATE_MANUAL &&
+           (rules->level < LEVEL_FOURTH ||
+            certificate_state(row, rules->now.wall_ms) == CERTIFICATE_VALID);
+}
+
+/* True if DNS validation has given the wildcard a certificate, or is about to for all we know. */
+static bool dns_works_for(const struct renewal_rules *rules, const struct renewal_name *wildcard)
+{
+    const struct certificate *row = &wildcard->row;
+    if (!wildcard->is_routed || rules->level < LEVEL_FOURTH) {
+        return false;
+    }
+    if (certificate_state(row, rules->now.wall_ms) == CERTIFICATE_VALID) {
+        return row->origin == CERTIFICATE_ACME;
+    }
+    return row->failures == 0
+               ? rules->has_dns_command
+               : row->failures == 1 && renewal_is_in_progress(row, rules->now.cluster_ms);
+}
+
+enum renewal_method renewal_method(const struct renewal_rules *rules,
+                                   const struct renewal_host *host)
+{
+    if (is_supplied(rules, &host->row) || is_supplied(rules, &host->covering.row)) {
+        return RENEWAL_NONE;
+    }
+    if (bytes_has_prefix(host->row.name, BYTES_LITERAL("*."))) {
+        return rules->level >= LEVEL_FOURTH ? RENEWAL_DNS : RENEWAL_NONE;
+    }
+    /* A certificate that the host already has is preferred in handshakes, so it is renewed. */
+    const bool has_own = host->row.origin == CERTIFICATE_ACME && host->row.chain.len > 0;
+    if (!has_own && dns_works_for(rules, &host->covering)) {
+        return RENEWAL_NONE;
+    }
+    return rules->is_all_by_dns || dns_works_for(rules, &host->below) ? RENEWAL_DNS : RENEWAL_HTTP;
 }
 
 clk_ms renewal_backoff_ms(uint32_t failures)

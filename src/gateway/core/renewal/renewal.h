@@ -1,4 +1,4 @@
-/* Decides when a certificate is ordered, retried, renewed and removed (ADR 0076).
+/* Decides how and when a certificate is ordered, retried, renewed and removed (ADR 0076).
  *
  * The schedule of a host is the `next_try_ms` of its row, in cluster time, so a step of the wall
  * clocks does not move it. The wall clock is compared only with the dates in certificates.
@@ -12,6 +12,8 @@
 
 #include "certificate/certificate.h"
 
+struct route;
+
 struct renewal_clocks {
     clk_ms cluster_ms;
     clk_ms wall_ms;
@@ -19,9 +21,45 @@ struct renewal_clocks {
 
 /* True if `directory` is the URL of one of Let's Encrypt's ACME directories. */
 bool renewal_is_public_ca(struct bytes directory);
-/* True if a CA can issue a certificate for `host`. No CA does so for an IP address, a wildcard or
- * localhost. A public CA also rejects single labels and reserved domains such as .internal. */
+/* True if a CA can issue a certificate for `host`, which may be a wildcard. No CA does so for an IP
+ * address or localhost. A public CA also rejects single labels and reserved domains such as
+ * .internal. */
 bool renewal_can_issue(struct bytes host, bool is_public_ca);
+
+/* True if the route serves `host` over HTTPS, or redirects its clients there. */
+bool renewal_uses_https(const struct route *route, struct bytes host);
+
+enum renewal_method {
+    RENEWAL_NONE,
+    RENEWAL_HTTP, /* by the leader */
+    RENEWAL_DNS   /* by any node that has a DNS command */
+};
+
+struct renewal_rules {
+    struct renewal_clocks now;
+    uint32_t level;       /* the cluster's feature level */
+    bool is_all_by_dns;   /* `certificates.challenge` is "dns" */
+    bool has_dns_command; /* this node has one */
+};
+
+/* A name and its row, which is zeroed if there is none. */
+struct renewal_name {
+    bool is_routed;
+    struct certificate row;
+};
+
+/* What decides how the routed host H, such as a.example, gets its certificate. */
+struct renewal_host {
+    struct certificate row;       /* with the name H, and otherwise zeroed if there is none */
+    struct renewal_name covering; /* *.example */
+    struct renewal_name below;    /* *.a.example, which has the same DNS challenge record as H */
+};
+
+enum renewal_method renewal_method(const struct renewal_rules *rules,
+                                   const struct renewal_host *host);
+/* True while a node holds the row for an order. The claim of a DNS order clears the row's
+ * reason. */
+bool renewal_is_in_progress(const struct certificate *row, clk_ms cluster_ms);
 
 /* Returns the delay after the given number of consecutive failures, which must not be 0. */
 clk_ms renewal_backoff_ms(uint32_t failures);

@@ -189,26 +189,85 @@ static enum err write_header(const struct acme_key *key, const struct acme_messa
     return out.err;
 }
 
+/* Appends a flattened JWS. It is signed with `pair`, or with `mac_key` if `pair` is NULL. */
+static enum err write_jws(EVP_PKEY *pair, struct bytes mac_key, struct bytes header,
+                          struct bytes payload, struct buf *to)
+{
+    uint8_t signature[2 * NUMBER_BYTES] = {0};
+    size_t len = sizeof(signature);
+    struct buf input;
+    buf_init(&input, SIGNED_MAX);
+    struct writer w = writer_of(&input);
+    write_base64url(&w, "", header);
+    write_base64url(&w, ".", payload);
+    enum err err = w.err;
+    if (err == ERR_OK && pair != NULL) {
+        err = sign_es256(pair, buf_bytes(&input), signature);
+    } else if (err == ERR_OK) {
+        err =
+            openssl_result(EVP_Q_mac(NULL, "HMAC", NULL, "SHA256", NULL, mac_key.data, mac_key.len,
+                                     input.data, input.len, signature, len, &len) != NULL);
+    }
+    buf_done(&input);
+    TRY(err);
+    w = writer_of(to);
+    write_base64url(&w, "{\"protected\":\"", header);
+    write_base64url(&w, "\",\"payload\":\"", payload);
+    write_base64url(&w, "\",\"signature\":\"", bytes_of(signature, len));
+    write_raw(&w, BYTES_LITERAL("\"}"));
+    return w.err;
+}
+
 enum err acme_key_sign(const struct acme_key *key, const struct acme_message *message,
                        struct buf *to)
 {
-    uint8_t signature[2 * NUMBER_BYTES] = {0};
     struct buf header;
-    struct buf input;
     buf_init(&header, SIGNED_MAX);
-    buf_init(&input, SIGNED_MAX);
-    struct writer w = {&input, write_header(key, message, &header)};
-    write_base64url(&w, "", buf_bytes(&header));
-    write_base64url(&w, ".", message->payload);
-    w = (struct writer){to, w.err == ERR_OK ? sign_es256(key->pair, buf_bytes(&input), signature)
-                                            : w.err};
-    write_base64url(&w, "{\"protected\":\"", buf_bytes(&header));
-    write_base64url(&w, "\",\"payload\":\"", message->payload);
-    write_base64url(&w, "\",\"signature\":\"", bytes_of(signature, sizeof(signature)));
-    write_raw(&w, BYTES_LITERAL("\"}"));
+    enum err err = write_header(key, message, &header);
+    if (err == ERR_OK) {
+        err = write_jws(key->pair, bytes_of(NULL, 0), buf_bytes(&header), message->payload, to);
+    }
     buf_done(&header);
-    buf_done(&input);
-    return w.err;
+    return err;
+}
+
+enum err acme_key_bind(const struct acme_key *key, const struct acme_binding *binding,
+                       const char *url, struct buf *to)
+{
+    struct buf header;
+    struct json_out out;
+    buf_init(&header, SIGNED_MAX);
+    json_out_init(&out, &header, false);
+    json_out_object(&out);
+    json_out_field_str(&out, "alg", "HS256");
+    json_out_field_bytes(&out, "kid", binding->key_id);
+    json_out_field_str(&out, "url", url);
+    json_out_object_end(&out);
+    const enum err err = out.err == ERR_OK ? write_jws(NULL, binding->mac_key, buf_bytes(&header),
+                                                       buf_bytes(&key->jwk), to)
+                                           : out.err;
+    buf_done(&header);
+    return err;
+}
+
+enum err acme_key_dns_value(const struct acme_key *key, struct bytes token,
+                            char dest[ACME_THUMBPRINT_LEN + 1])
+{
+    uint8_t digest[NUMBER_BYTES] = {0};
+    struct buf text;
+    buf_init(&text, SIGNED_MAX);
+    enum err err =
+        buf_printf(&text, "%.*s.%.*s", BYTES_PRINT(token), BYTES_PRINT(acme_key_thumbprint(key)));
+    if (err == ERR_OK) {
+        err =
+            openssl_result(EVP_Digest(text.data, text.len, digest, NULL, EVP_sha256(), NULL) == 1);
+    }
+    buf_clear(&text);
+    struct writer w = {&text, err};
+    write_base64url(&w, "", bytes_of(digest, sizeof(digest)));
+    err = w.err == ERR_OK ? bytes_to_cstr(buf_bytes(&text), dest, ACME_THUMBPRINT_LEN + 1) : w.err;
+    buf_done(&text);
+    return err;
 }
 
 /* The request has no subject, because a common name is limited to 64 bytes. The alternative name

@@ -3,7 +3,8 @@
  * milliseconds. Functions that append to a buffer return ERR_FULL if the result does not fit, and
  * ERR_IO if OpenSSL fails.
  *
- * Sources: RFC 8555 section 6.2, RFC 7515, RFC 7518 section 3.4, RFC 7638, RFC 2986. */
+ * Sources: RFC 8555 sections 6.2, 7.3.4 and 8.4, RFC 7515, RFC 7518 section 3.4, RFC 7638, RFC
+ * 2986. */
 #ifndef ACME_ACME_KEY_H
 #define ACME_ACME_KEY_H
 
@@ -13,7 +14,7 @@
 enum {
     ACME_KEY_PEM_MAX = 1024,
     ACME_THUMBPRINT_LEN = 43,
-    ACME_CHAIN_LENGTH_MAX = 8 /* certificates */
+    ACME_CHAIN_LENGTH_MAX = 32 /* certificates */
 };
 
 struct acme_key;
@@ -41,6 +42,20 @@ struct acme_message {
 /* Appends the message as a flattened JWS, signed with ES256. */
 ERR_CHECKED enum err acme_key_sign(const struct acme_key *key, const struct acme_message *message,
                                    struct buf *to);
+
+/* The credentials of an account that exists outside ACME. `key_id` is empty if there are none. */
+struct acme_binding {
+    struct bytes key_id;
+    struct bytes mac_key; /* decoded */
+};
+
+/* Appends the JWS that binds this key to the external account, for a newAccount request to
+ * `url`. */
+ERR_CHECKED enum err acme_key_bind(const struct acme_key *key, const struct acme_binding *binding,
+                                   const char *url, struct buf *to);
+/* Writes the zero-terminated value of the TXT record for a DNS-01 challenge with this token. */
+ERR_CHECKED enum err acme_key_dns_value(const struct acme_key *key, struct bytes token,
+                                        char dest[ACME_THUMBPRINT_LEN + 1]);
 /* Appends a certificate signing request for `host` and this key, in base64url. */
 ERR_CHECKED enum err acme_key_request(const struct acme_key *key, const char *host, struct buf *to);
 

@@ -14,7 +14,9 @@
 
 enum {
     DEPTH_MAX = 8,
-    PAYLOAD_MAX = 4096,
+    PAYLOAD_MAX = 8192,
+    ERROR_MAX = 2 * ACME_RESPONSE_MAX,
+    RETRY_DELAY_MAX_MS = 10 * 1000,
     BAD_NONCES_MAX = 10,
     RETRY_AFTER_MAX_S = 7 * 24 * 3600,
     CLOCK_SKEW_MS = 3600 * 1000,
@@ -30,16 +32,35 @@ static const char *const STEP_NAMES[] = {
 
 /* ---- failing --------------------------------------------------------------------------------- */
 
+/* Adds to the message of a failed order. The buffer has room for any response. */
+static void add_error(struct acme_order *order, const char *before, struct bytes text)
+{
+    const size_t start = order->error.len;
+    struct writer w = writer_of(&order->error);
+    write_raw(&w, bytes_of_str(text.len > 0 ? before : ""));
+    write_raw(&w, text);
+    if (order->error.len > start) {
+        text_hide_controls(order->error.data + start, order->error.len - start);
+    }
+}
+
+void acme_order_fail(struct acme_order *order, const char *reason, struct bytes error)
+{
+    add_error(order, "", error);
+    order->reason = reason;
+    order->step = ACME_FAILED;
+}
+
+/* The formatted text must be short; add_error takes what the CA has sent. */
 __attribute__((format(printf, 3, 4))) static void fail(struct acme_order *order, const char *reason,
                                                        const char *format, ...)
 {
+    char text[2 * ERR_NOTE_MAX];
     va_list args;
     va_start(args, format);
-    (void)vsnprintf(order->error.text, sizeof(order->error.text), format, args);
+    (void)vsnprintf(text, sizeof(text), format, args);
     va_end(args);
-    text_hide_controls((uint8_t *)order->error.text, strlen(order->error.text));
-    order->reason = reason;
-    order->step = ACME_FAILED;
+    acme_order_fail(order, reason, bytes_of_str(text));
 }
 
 static void fail_response(struct acme_order *order, const char *fault)
@@ -61,35 +82,79 @@ static bool member_is(const json_t *object, const char *name, const char *value)
     return strcmp(member(object, name), value) == 0;
 }
 
-/* Fails with the CA's problem document (section 6.7), which may be NULL. */
+static void add_type_and_detail(struct acme_order *order, const json_t *problem)
+{
+    const struct bytes prefix = BYTES_LITERAL(PROBLEM_PREFIX);
+    const struct bytes type = bytes_of_str(member(problem, "type"));
+    const char *detail = member(problem, "detail");
+    add_error(order, " ", bytes_from(type, bytes_has_prefix(type, prefix) ? prefix.len : 0));
+    add_error(order, ": ", bytes_of_str(detail[0] != '\0' ? detail : member(problem, "title")));
+    add_error(order, "; see ", bytes_of_str(member(problem, "instance")));
+}
+
+/* Adds the CA's problem document (section 6.7), which may be NULL, to the message. */
+static void add_problem(struct acme_order *order, const json_t *problem)
+{
+    add_type_and_detail(order, problem);
+    JSON_IN_FOREACH (part, json_object_get(problem, "subproblems")) {
+        add_error(order, "", BYTES_LITERAL(";"));
+        add_error(order, " ", bytes_of_str(member(json_object_get(part, "identifier"), "value")));
+        add_type_and_detail(order, part);
+    }
+}
+
 static void fail_problem(struct acme_order *order, uint16_t status, const json_t *problem)
 {
-    const char *type = member(problem, "type");
     bool is_limited = status == STATUS_TOO_MANY_REQUESTS ||
                       member_is(problem, "type", PROBLEM_PREFIX "rateLimited");
-    if (bytes_has_prefix(bytes_of_str(type), BYTES_LITERAL(PROBLEM_PREFIX))) {
-        type += strlen(PROBLEM_PREFIX);
-    }
-    const char *detail = member(problem, "detail");
+    order->is_resumable = order->may_be_issued && (is_limited || status / 100 == 5);
     fail(order,
          is_limited          ? "acme_rate_limited"
          : status / 100 == 5 ? "acme_server_error"
                              : "acme_rejected",
-         "the CA's %s response is %u%s%.40s%s%s", STEP_NAMES[order->step], status,
-         type[0] != '\0' ? " " : "", type, detail[0] != '\0' ? ": " : "", detail);
+         "the CA's %s response is %u", STEP_NAMES[order->step], status);
+    add_problem(order, problem);
+    if (member_is(problem, "type", PROBLEM_PREFIX "externalAccountRequired")) {
+        add_error(order, "; ",
+                  BYTES_LITERAL("set certificates.eab_key_id and certificates.eab_hmac_key"));
+    }
+}
+
+/* A certificate counts toward the CA's limits once it is issued, so from then on a failed request
+ * is repeated. After a failed finalize request, the order's status says whether it has arrived.
+ * Returns false if the order must fail. */
+static bool retry_step(struct acme_order *order)
+{
+    static const clk_ms DELAYS_MS[] = {100, 300, 900, 2700};
+    if (!order->may_be_issued || order->step < ACME_ORDER ||
+        order->retries == COUNT_OF(DELAYS_MS) || order->delay_ms > RETRY_DELAY_MAX_MS ||
+        order->waited_ms + RETRY_DELAY_MAX_MS > ACME_WAITING_MAX_MS) {
+        return false;
+    }
+    order->delay_ms = max_u64(order->delay_ms, DELAYS_MS[order->retries++]);
+    order->waited_ms += order->delay_ms;
+    if (order->step == ACME_FINALIZE) {
+        order->finalized = false;
+        order->step = ACME_ORDER;
+        memcpy(order->url, order->order_url, sizeof(order->url));
+    }
+    return true;
 }
 
 void acme_order_abort(struct acme_order *order, enum err err, const char *cause)
 {
     order->delay_ms = 0;
+    order->nonce[0] = '\0';
     if (err == ERR_TOO_LARGE) {
-        fail_response(order, "is too large");
-        return;
+        fail(order, "acme_bad_response", "the CA's %s response is too large: the limit is %d bytes",
+             STEP_NAMES[order->step], ACME_RESPONSE_MAX);
+    } else if (!retry_step(order)) {
+        order->is_resumable = order->may_be_issued;
+        fail(order, "acme_unreachable",
+             "the %s request to the CA failed: %s; check the network, certificates.directory and "
+             "certificates.ca_pem",
+             STEP_NAMES[order->step], cause);
     }
-    fail(order, "acme_unreachable",
-         "the %s request to the CA failed: %s; check the network, certificates.directory and "
-         "certificates.ca_pem",
-         STEP_NAMES[order->step], cause);
 }
 
 /* ---- header values --------------------------------------------------------------------------- */
@@ -155,12 +220,22 @@ static void poll_at(struct acme_order *order, enum acme_step step, const char *u
         max_u64(order->delay_ms, DELAYS_MS[min_u64(order->polls++, COUNT_OF(DELAYS_MS) - 1)]);
     order->waited_ms += delay_ms;
     if (order->waited_ms > ACME_WAITING_MAX_MS) {
+        order->is_resumable = order->may_be_issued;
         fail(order, "acme_timeout", "the CA did not finish the %s within %d minutes",
              STEP_NAMES[step], ACME_WAITING_MAX_MS / 60000);
         return;
     }
     go_to(order, step, url);
     order->delay_ms = delay_ms;
+}
+
+static void begin_order(struct acme_order *order)
+{
+    if (order->cfg.resume_url == NULL) {
+        go_to(order, ACME_NEW_ORDER, order->session.new_order);
+    } else {
+        go_to(order, ACME_ORDER, order->order_url);
+    }
 }
 
 static void on_directory(struct acme_order *order, const json_t *body)
@@ -176,6 +251,7 @@ static void on_order(struct acme_order *order, uint16_t status, const json_t *bo
 {
     bool is_pending = member_is(body, "status", "pending");
     bool is_ready = member_is(body, "status", "ready");
+    order->may_be_issued = !is_pending && !member_is(body, "status", "invalid");
     if (is_pending && order->step == ACME_NEW_ORDER) {
         const json_t *first = json_array_get(json_object_get(body, "authorizations"), 0);
         if (take_url(order, json_in_text(first), order->authorization_url)) {
@@ -196,31 +272,58 @@ static void on_order(struct acme_order *order, uint16_t status, const json_t *bo
     }
 }
 
+static void begin_challenge(struct acme_order *order, const json_t *challenge)
+{
+    const struct bytes token = bytes_of_str(member(challenge, "token"));
+    order->challenged = true;
+    if (order->cfg.by_dns && (token.len == 0 || acme_key_dns_value(order->cfg.account_key, token,
+                                                                   order->dns_value) != ERR_OK)) {
+        fail_response(order, "has no usable token");
+    } else {
+        go_to(order, ACME_CHALLENGE, member(challenge, "url"));
+    }
+}
+
+static void fail_validation(struct acme_order *order, const json_t *authorization)
+{
+    fail(order, "acme_challenge_failed", "validation failed; check that %s; the CA reports",
+         order->cfg.by_dns ? "acme-dns-command publishes the TXT record within acme-dns-wait"
+                           : "the host's DNS records lead to port 80 of the gateway");
+    add_error(order, " ", bytes_of_str(member(authorization, "status")));
+    JSON_IN_FOREACH (challenge, json_object_get(authorization, "challenges")) {
+        add_problem(order, json_object_get(challenge, "error"));
+    }
+}
+
 static void on_authorization(struct acme_order *order, const json_t *body)
 {
+    const char *type = order->cfg.by_dns ? "dns-01" : "http-01";
     const json_t *challenge = NULL;
     JSON_IN_FOREACH (offered, json_object_get(body, "challenges")) {
-        challenge = member_is(offered, "type", "http-01") ? offered : challenge;
+        challenge = member_is(offered, "type", type) ? offered : challenge;
     }
     if (member_is(body, "status", "valid")) {
         go_to(order, ACME_ORDER, order->order_url);
     } else if (member_is(body, "status", "")) {
         fail_response(order, "has no status");
     } else if (!member_is(body, "status", "pending")) {
-        const char *detail = member(json_object_get(challenge, "error"), "detail");
-        fail(order, "acme_challenge_failed",
-             "validation failed; check that the host's DNS records lead to port 80 of the gateway: "
-             "%s",
-             detail[0] != '\0' ? detail : member(body, "status"));
+        fail_validation(order, body);
     } else if (challenge == NULL) {
         fail(order, "acme_rejected",
-             "the CA offers no HTTP-01 challenge for this host; use flotilla certificate set");
+             "the CA offers no %s challenge for this host; use flotilla certificate set", type);
     } else if (order->challenged || !member_is(challenge, "status", "pending")) {
         poll_at(order, ACME_AUTHORIZATION, order->authorization_url);
     } else {
-        order->challenged = true;
-        go_to(order, ACME_CHALLENGE, member(challenge, "url"));
+        begin_challenge(order, challenge);
     }
+}
+
+/* False for a download that was cut off, and for the error page of a proxy. */
+static bool ends_like_pem(struct bytes body)
+{
+    const struct bytes end = BYTES_LITERAL("-----END CERTIFICATE-----");
+    body = text_trim(body);
+    return body.len >= end.len && bytes_eq(bytes_from(body, body.len - end.len), end);
 }
 
 static void on_certificate(struct acme_order *order, const struct acme_response *response)
@@ -229,7 +332,9 @@ static void on_certificate(struct acme_order *order, const struct acme_response 
     const struct acme_validity *valid = &order->validity;
     if (acme_key_check_chain(order->cfg.key, order->cfg.host, response->body, &order->chain,
                              &order->validity, &note) != ERR_OK) {
-        fail(order, "acme_bad_certificate", "%s", note.text);
+        if (ends_like_pem(response->body) || !retry_step(order)) {
+            fail(order, "acme_bad_certificate", "%s", note.text);
+        }
     } else if (valid->not_after_ms <= max_u64(response->wall_ms, valid->not_before_ms) ||
                valid->not_before_ms > response->wall_ms + CLOCK_SKEW_MS) {
         fail(order, "acme_bad_certificate",
@@ -250,7 +355,7 @@ static void on_success(struct acme_order *order, const struct acme_response *res
         on_directory(order, body);
     } else if (order->step == ACME_ACCOUNT) {
         if (take_url(order, response->location, order->session.account)) {
-            go_to(order, ACME_NEW_ORDER, order->session.new_order);
+            begin_order(order);
         }
     } else if (order->step == ACME_AUTHORIZATION) {
         on_authorization(order, body);
@@ -288,31 +393,44 @@ void acme_order_respond(struct acme_order *order, const struct acme_response *re
     } else if (response->status / 100 == 2 || (member_is(body, "type", PROBLEM_PREFIX "badNonce") &&
                                                ++order->bad_nonces <= BAD_NONCES_MAX)) {
         order->delay_ms = 0; /* the step is sent with this response's nonce (section 6.5) */
-    } else {
+    } else if ((order->step == ACME_FINALIZE && response->status / 100 != 5) ||
+               !retry_step(order)) {
         fail_problem(order, response->status, body);
+        add_error(order, ": ", body == NULL ? text_trim(response->body) : bytes_of(NULL, 0));
     }
     json_decref(body);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-/* Appends the current step's payload, which is empty for the steps that only read. */
-static enum err write_payload(const struct acme_order *order, struct buf *to)
+/* For a known key, the CA returns its account (section 7.3.1). */
+static enum err write_account(const struct acme_order *order, struct buf *to)
 {
     char contact[ACME_URL_MAX];
     struct json_out out;
+    TRY(buf_printf(to, "{\"termsOfServiceAgreed\":true"));
+    if (order->cfg.email[0] != '\0') {
+        (void)snprintf(contact, sizeof(contact), "mailto:%s", order->cfg.email);
+        TRY(buf_printf(to, ",\"contact\":["));
+        json_out_init(&out, to, false);
+        json_out_str(&out, contact);
+        TRY(out.err);
+        TRY(buf_printf(to, "]"));
+    }
+    if (order->cfg.binding.key_id.len > 0) {
+        TRY(buf_printf(to, ",\"externalAccountBinding\":"));
+        TRY(acme_key_bind(order->cfg.account_key, &order->cfg.binding, order->url, to));
+    }
+    return buf_printf(to, "}");
+}
+
+/* Appends the current step's payload, which is empty for the steps that only read. */
+static enum err write_payload(const struct acme_order *order, struct buf *to)
+{
+    struct json_out out;
     json_out_init(&out, to, false);
-    if (order->step == ACME_ACCOUNT) { /* for a known key, the CA returns its account (7.3.1) */
-        json_out_object(&out);
-        json_out_field_bool(&out, "termsOfServiceAgreed", true);
-        if (order->cfg.email[0] != '\0') {
-            (void)snprintf(contact, sizeof(contact), "mailto:%s", order->cfg.email);
-            json_out_field_array(&out, "contact");
-            json_out_str(&out, contact);
-            json_out_array_end(&out);
-        }
-        json_out_object_end(&out);
-        return out.err;
+    if (order->step == ACME_ACCOUNT) {
+        return write_account(order, to);
     }
     if (order->step == ACME_NEW_ORDER) {
         TRY(buf_printf(to, "{\"identifiers\":[{\"type\":\"dns\",\"value\":"));
@@ -331,6 +449,7 @@ static enum err write_payload(const struct acme_order *order, struct buf *to)
 const char *acme_order_request(struct acme_order *order, struct buf *body)
 {
     if (order->step < ACME_ISSUED && ++order->requests > ACME_REQUESTS_MAX) {
+        order->is_resumable = order->may_be_issued;
         fail(order, "acme_timeout", "the CA did not finish the order within %d requests",
              ACME_REQUESTS_MAX);
     }
@@ -359,13 +478,19 @@ void acme_order_init(struct acme_order *order, const struct acme_order_cfg *cfg,
 {
     *order = (struct acme_order){.step = ACME_DIRECTORY, .cfg = *cfg};
     buf_init(&order->chain, cfg->chain_max);
+    buf_init(&order->error, ERROR_MAX);
+    if (cfg->resume_url != NULL) {
+        order->may_be_issued = true;
+        CHECK_OK(bytes_to_cstr(bytes_of_str(cfg->resume_url), order->order_url, ACME_URL_MAX));
+    }
     if (session->account[0] != '\0') {
         order->session = *session;
-        go_to(order, ACME_NEW_ORDER, session->new_order);
+        begin_order(order);
     }
 }
 
 void acme_order_done(struct acme_order *order)
 {
     buf_done(&order->chain);
+    buf_done(&order->error);
 }

@@ -1,5 +1,5 @@
-/* One ACME order for one host, validated by HTTP-01 (RFC 8555). This state machine writes requests
- * and reads responses; its caller sends the requests and keeps the time.
+/* One ACME order for one host, validated by HTTP-01 or DNS-01 (RFC 8555). This state machine writes
+ * requests and reads responses; its caller sends the requests and keeps the time.
  *
  *   directory -> account -> new order -> authorization -> challenge -> authorization (polled) ->
  *   order (polled) -> finalize -> order (polled) -> certificate
@@ -8,7 +8,9 @@
  *   1. Responses are untrusted. Any sequence of them ends the order within ACME_REQUESTS_MAX
  *      requests and ACME_WAITING_MAX_MS of delays.
  *   2. If the directory's URL is https, so is every other URL.
- *   3. An order succeeds only with a currently valid certificate for its own key and host. */
+ *   3. An order succeeds only with a currently valid certificate for its own key and host.
+ *   4. Once the CA may have issued the certificate, a failed request is repeated a few times. After
+ *      that, a temporary failure leaves the order resumable. */
 #ifndef ACME_ACME_ORDER_H
 #define ACME_ACME_ORDER_H
 
@@ -50,6 +52,9 @@ struct acme_order_cfg {
     const struct acme_key *account_key;
     const struct acme_key *key; /* the key to certify */
     size_t chain_max;           /* in bytes */
+    bool by_dns;
+    struct acme_binding binding;
+    const char *resume_url; /* NULL, or the `order_url` of a resumable order for the same key */
 };
 
 struct acme_order {
@@ -57,20 +62,25 @@ struct acme_order {
     struct acme_session session; /* complete once `account` is set */
     /* The time to wait before the next request. After ACME_FAILED, the CA's Retry-After or 0. */
     clk_ms delay_ms;
+    /* With `by_dns`, the TXT record that the caller must publish before ACME_CHALLENGE is sent. */
+    char dns_value[ACME_THUMBPRINT_LEN + 1];
     /* The results of ACME_ISSUED. */
     struct buf chain;
     struct acme_validity validity;
     /* The results of ACME_FAILED: a static reason code, and a message without control bytes. */
     const char *reason;
-    struct err_note error;
+    struct buf error;
+    bool is_resumable;
+    char order_url[ACME_URL_MAX];
     /* The remaining fields are private. */
     struct acme_order_cfg cfg;
     char url[ACME_URL_MAX]; /* of the current step */
-    char order_url[ACME_URL_MAX];
     char authorization_url[ACME_URL_MAX];
     char nonce[ACME_NONCE_MAX]; /* empty if a new nonce must be fetched first */
     bool challenged;
     bool finalized;
+    bool may_be_issued;
+    uint32_t retries;
     uint32_t requests;
     uint32_t polls;
     uint32_t bad_nonces;
@@ -96,7 +106,9 @@ void acme_order_done(struct acme_order *order);
 const char *acme_order_request(struct acme_order *order, struct buf *body);
 /* Advances the order by the response to its last request. */
 void acme_order_respond(struct acme_order *order, const struct acme_response *response);
-/* Ends the order because its last request got no usable response, for the given cause. */
+/* Reports that the last request got no usable response, for the given cause. */
 void acme_order_abort(struct acme_order *order, enum err err, const char *cause);
+/* Ends the order for a cause outside the protocol. `reason` must be static. */
+void acme_order_fail(struct acme_order *order, const char *reason, struct bytes error);
 
 #endif

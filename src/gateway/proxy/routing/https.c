@@ -82,7 +82,7 @@ static struct bytes normal_host(struct bytes name, uint8_t dest[CERTIFICATE_NAME
 }
 
 /* An unexpired certificate is better than an expired one, and then a manual one is better, because
- * ACME does not renew the certificate of a host that a manual one covers. */
+ * ACME does not renew the certificate of a host that a valid manual one covers. */
 static int rank_of(const struct gateway_host *host, clk_ms now_ms)
 {
     if (host == NULL || host->identity == NULL) {

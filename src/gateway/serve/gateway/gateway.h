@@ -8,6 +8,7 @@
 #define GATEWAY_GATEWAY_H
 
 #include "access_log/log_file.h"
+#include "certificate_orders/certificate_orders.h"
 #include "deployment_source/deployment_source.h"
 #include "deployment_source/secret_source.h"
 #include "proxy_state/edge.h"
@@ -38,6 +39,7 @@ struct gateway_cfg {
     const struct gateway_limits *limits; /* copied; NULL for the default limits */
     struct gateway_peers peers;
     struct deployment_source deployments; /* used until gateway_let_go or `on_stopped` */
+    struct certificate_dns_cfg acme_dns;  /* for the controller that orders certificates */
     struct secret_source secrets; /* for authentication policies; used as long as `deployments` */
     /* Path prefix for addressing services by name; see gateway_edge_cfg. Borrowed until
      * gateway_free. */

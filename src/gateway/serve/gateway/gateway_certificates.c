@@ -24,6 +24,7 @@ struct hosts_build {
     struct gateway_certificates *all;
     const struct gateway_hosts *before;
     struct gateway_hosts *hosts;
+    bool has_account; /* ACME is enabled, and the account's key exists */
 };
 
 /* ---- loading --------------------------------------------------------------------------------- */
@@ -68,6 +69,7 @@ static enum err add_certificate(void *context, const struct certificate *row)
     struct gateway_host *host = gateway_hosts_add(build->hosts, row->name);
     struct err_note note = {{0}};
     host->failures = certificate_failures(row);
+    host->is_ordered = row->failures > 0 && row->name.data[0] != '*' && build->has_account;
     if (row->chain.len == 0) {
         return ERR_OK;
     }
@@ -99,8 +101,9 @@ static bool is_manual_in(const struct gateway_hosts *hosts, struct bytes name)
     return host != NULL && host->is_manual;
 }
 
-/* Marks the hosts whose challenges the gateway responds to. The challenges of other hosts go to the
- * routes, where another ACME client may be waiting for them. */
+/* Marks the hosts whose challenges the gateway responds to, besides those with an unfinished order.
+ * The challenges of other hosts go to the routes, where another ACME client may be waiting for
+ * them. */
 static void mark_ordered(struct gateway_hosts *hosts, const struct traffic_table *traffic,
                          bool is_public_ca)
 {
@@ -109,7 +112,8 @@ static void mark_ordered(struct gateway_hosts *hosts, const struct traffic_table
         const struct traffic_rule *rule = traffic_table_rule(traffic, i);
         for (uint32_t j = 0; j < rule->route.match.count; j++) {
             const struct bytes name = rule->places[j].host;
-            if (renewal_can_issue(name, is_public_ca) && !is_manual_in(hosts, name) &&
+            if (renewal_can_issue(name, is_public_ca) && name.data[0] != '*' &&
+                renewal_uses_https(&rule->route, name) && !is_manual_in(hosts, name) &&
                 !is_manual_in(hosts, certificate_wildcard_of(name, room))) {
                 gateway_hosts_add(hosts, name)->is_ordered = true;
             }
@@ -125,12 +129,13 @@ enum err gateway_certificates_build(struct gateway_certificates *all, struct tab
     struct certificate account = {0};
     TRY(err_ignore(certificate_get(txn, CERTIFICATE_ACCOUNT, &account), ERR_NOT_FOUND));
     struct gateway_hosts *hosts = mem_alloc(sizeof(*hosts));
-    struct hosts_build build = {all, all->newest != NULL ? all->newest->hosts : NULL, hosts};
+    struct hosts_build build = {all, all->newest != NULL ? all->newest->hosts : NULL, hosts,
+                                account.chain.len > 0 && policy_acme_directory(policy).len > 0};
     hosts->https_port = policy->certificates.redirect ? all->https_port : 0;
     all->again_in = CLK_MS(CHECK_EXPIRY_MS);
     const enum err err = certificate_each(txn, add_certificate, &build);
     hosts->configured_default = gateway_hosts_identity(hosts, policy->certificates.default_name);
-    if (account.chain.len > 0 && policy_acme_directory(policy).len > 0) {
+    if (build.has_account) {
         bytes_copy(hosts->thumbprint, account.chain);
         mark_ordered(hosts, traffic, renewal_is_public_ca(policy_acme_directory(policy)));
     }
@@ -165,7 +170,7 @@ static enum err print_gauges(const struct gateway_hosts *hosts, enum metric_id i
     MAP_FOREACH (node, &hosts->map) {
         const struct gateway_host *host = CONTAINER_OF(node, struct gateway_host, by_name);
         const bool is_expiry = id == METRIC_GW_CERTIFICATE_EXPIRY;
-        if (is_expiry ? host->not_after_ms > 0 : !host->is_manual) {
+        if (is_expiry ? host->not_after_ms > 0 : !host->is_manual || host->failures > 0) {
             (void)snprintf(labels, sizeof(labels), "name=\"%s\"", host->name);
             atomic_init(&gauge.value,
                         is_expiry ? (int64_t)(host->not_after_ms / 1000) : host->failures);

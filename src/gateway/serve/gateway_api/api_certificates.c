@@ -7,12 +7,17 @@
 #include "clk/clk_now.h"
 #include "gateway_api/gateway_api.h"
 #include "idna/idna.h"
+#include "level/level.h"
 #include "log/log.h"
 #include "secret_box/secret_box.h"
 #include "text/text.h"
 #include "tls/tls_identity.h"
 
 #include <ctype.h>
+
+enum {
+    OVERDUE_MS = 3600 * 1000
+};
 
 static const char *const STATE_NAMES[] = {[CERTIFICATE_PENDING] = "pending",
                                           [CERTIFICATE_VALID] = "valid",
@@ -35,11 +40,22 @@ static void write_date(struct json_out *out, const char *key, clk_ms date_ms)
     }
 }
 
+/* No node reports a failure for a DNS-01 order that no node begins. */
+static const char *renewal_fault(const struct certificate *row)
+{
+    const bool is_overdue = row->origin == CERTIFICATE_ACME && row->name.data[0] == '*' &&
+                            row->next_try_ms + OVERDUE_MS < clk_cluster_ms();
+    return is_overdue ? "the order is overdue: a wildcard needs a route, and a running node with "
+                        "acme-dns-command"
+                      : NULL;
+}
+
 static enum err list_certificate(void *context, const struct certificate *row)
 {
     const struct certificate_listing *listing = context;
     struct json_out *out = listing->out;
     const char *fault = certificate_keys_fault(listing->keys, row);
+    fault = fault != NULL ? fault : renewal_fault(row);
     json_out_object(out);
     json_out_field_bytes(out, "name", row->name);
     json_out_field_str(out, "origin", row->origin == CERTIFICATE_MANUAL ? "manual" : "acme");
@@ -139,13 +155,17 @@ static enum err encode_identity(const struct web_ask *ask, struct bytes name,
     struct buf chain;
     struct buf pem;
     struct buf boxes;
-    buf_init(&chain, CERTIFICATE_CHAIN_MAX);
+    const uint32_t level = node_level(ask->frontend->web->node);
+    buf_init(&chain, certificate_limits_at(level).chain);
     buf_init(&pem, CERTIFICATE_KEY_MAX);
     buf_init(&boxes, CERTIFICATE_BOXES_MAX);
     enum err err = ERR_OK;
     if (tls_identity_write(identity, &chain, &pem) != ERR_OK) {
         err = err_note_set(note, ERR_TOO_LARGE,
-                           "a chain may have at most 32 KiB, and a private key at most 8 KiB");
+                           "a chain may have at most %zu KiB%s, and a private key at most %d KiB",
+                           certificate_limits_at(level).chain / 1024,
+                           level < LEVEL_FOURTH ? " before feature version 4" : "",
+                           CERTIFICATE_KEY_MAX / 1024);
     } else if (certificate_keys_seal(api_context(ask), name, buf_bytes(&pem), &boxes) != ERR_OK) {
         err = err_note_set(note, ERR_CONFLICT, CERTIFICATE_KEYS_NO_SECRET);
     } else {
@@ -155,7 +175,7 @@ static enum err encode_identity(const struct web_ask *ask, struct bytes name,
                                         .key = buf_bytes(&boxes),
                                         .not_before_ms = tls_identity_not_before(identity),
                                         .not_after_ms = tls_identity_not_after(identity)};
-        err = certificate_put_encode(&row, bytes_of(NULL, 0), command);
+        err = certificate_put_encode(&row, bytes_of(NULL, 0), level, command);
     }
     buf_done(&chain);
     secret_box_wipe(&pem);
@@ -168,7 +188,9 @@ static enum err encode_set(const struct web_ask *ask, struct bytes name, struct 
 {
     struct tls_identity *identity = NULL;
     if (ask->http->body.len > CERTIFICATE_COMMAND_MAX) {
-        return err_note_set(note, ERR_TOO_LARGE, "the body must be one chain and its private key");
+        return err_note_set(note, ERR_TOO_LARGE,
+                            "the body must be one chain of at most %d KiB and its private key",
+                            CERTIFICATE_CHAIN_MAX / 1024);
     }
     TRY(tls_identity_parse(ask->http->body, ask->http->body, &identity, note));
     enum err err = check_identity(identity, name, note);

@@ -14,11 +14,17 @@
 #define AT(field)       offsetof(struct gateway_settings, field)
 #define PLAN(field)     offsetof(struct gateway_plan, field)
 
+enum {
+    /* Limit (seconds): The values of `acme-dns-timeout` and `acme-dns-wait`. */
+    ACME_DNS_TIME_MAX = 86400
+};
+
 /* ---- settings -------------------------------------------------------------------------------- */
 
 static void set_defaults(void *settings)
 {
-    *(struct gateway_settings *)settings = (struct gateway_settings){.access_log = "off"};
+    *(struct gateway_settings *)settings = (struct gateway_settings){
+        .access_log = "off", .acme_dns = {.timeout_s = 120, .wait_s = 60}};
 }
 
 /* With --public there are two plain listeners: one for local callers and one for everybody. An
@@ -98,6 +104,25 @@ static enum err check_tcp(const void *settings, void *plan, struct planner *p)
                             &((struct gateway_plan *)plan)->cfg.tcp);
 }
 
+static enum err check_acme(const void *settings, void *plan, struct planner *p)
+{
+    const struct certificate_dns_cfg *dns = &((const struct gateway_settings *)settings)->acme_dns;
+    if (dns->command != NULL && dns->command[0] != '/') {
+        return err_note_set(p->note, ERR_BAD_INPUT,
+                            "acme-dns-command: expected the absolute path of a program, without "
+                            "arguments, but got \"%s\"",
+                            dns->command);
+    }
+    if (dns->timeout_s == 0 || max_u64(dns->timeout_s, dns->wait_s) > ACME_DNS_TIME_MAX) {
+        return err_note_set(
+            p->note, ERR_BAD_INPUT,
+            "acme-dns-timeout must be from 1 to %d seconds, and acme-dns-wait from 0 to %d",
+            ACME_DNS_TIME_MAX, ACME_DNS_TIME_MAX);
+    }
+    ((struct gateway_plan *)plan)->cfg.acme_dns = *dns;
+    return ERR_OK;
+}
+
 /* ---- components ------------------------------------------------------------------------------ */
 
 static void on_secret(void *self, const struct secret_ring *ring)
@@ -116,8 +141,8 @@ static enum err start_certificate_keys(void *state, struct err_note *note)
 }
 
 COMPONENT_STOP(gateway_server, certificate_keys)
-COMPONENT_START_STOP(gateway_server, certificate_orders, self->certificate_keys,
-                     &self->certificate_orders)
+COMPONENT_START_STOP(gateway_server, certificate_orders, self->certificate_keys, &self->cfg.secrets,
+                     &self->cfg.acme_dns, &self->certificate_orders)
 
 /* Builds the path prefix for addressing services by name. It is derived from the storage ID and so
  * stays the same across restarts, because service instances outlive the server process. */
@@ -194,12 +219,19 @@ static const struct flag FLAGS[] = {
     {"gateway-callers", FLAG_LIST, "ADDR[/BITS],...", "Non-loopback clients that may call services by name, bypassing the routes (default: none)", AT(callers)},
 };
 
+static const struct flag ACME_FLAGS[] = {
+    {"acme-dns-command", FLAG_TEXT, "PATH", "Program that publishes and removes the TXT records of DNS-01 challenges, for wildcard certificates (default: none)", AT(acme_dns.command)},
+    {"acme-dns-timeout", FLAG_SECONDS, "SECONDS", "Time after which --acme-dns-command is killed (default 120)", AT(acme_dns.timeout_s)},
+    {"acme-dns-wait", FLAG_SECONDS, "SECONDS", "Time for a TXT record to reach all name servers before the CA validates it (default 60)", AT(acme_dns.wait_s)},
+};
+
 static const struct flag LOG_FLAGS[] = {
     {"access-log", FLAG_TEXT, "FILE", "Gateway access log file, or off (default off)", AT(access_log)},
 };
 
 static const struct settings_section SECTIONS[] = {
     {200, check_gateway, FLAG_TABLE(FLAGS)},
+    {205, check_acme, FLAG_TABLE(ACME_FLAGS)},
     {410, .check = check_tls},
     {920, check_tcp, FLAG_TABLE(LOG_FLAGS)},
 };

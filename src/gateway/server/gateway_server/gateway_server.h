@@ -20,10 +20,11 @@ struct gateway_settings {
     const char *callers;    /* networks, besides loopback, that may address services by name */
     const char *tcp;        /* address and ports that may be routed to services */
     const char *access_log; /* "off" or a path */
+    struct certificate_dns_cfg acme_dns;
 };
 
 struct gateway_plan {
-    struct gateway_cfg cfg; /* only the addresses and networks are set */
+    struct gateway_cfg cfg; /* only the addresses, networks and `acme_dns` are set */
     bool unnamed;           /* see struct listener */
     const char *access_log; /* path, or NULL if disabled */
 };

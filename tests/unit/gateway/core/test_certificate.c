@@ -1,7 +1,10 @@
 /* Tests the replicated rows of certificates and the commands that change them. */
 #include "certificate/certificate.h"
 
+#include "level/level.h"
 #include "world.h"
+
+#include <stdio.h>
 
 #define DAY_MS   UINT64_C(86400000)
 #define SHOP     BYTES_LITERAL("shop.example")
@@ -12,7 +15,7 @@ static enum err put(struct world *w, struct bytes name, uint8_t origin, const ch
 {
     const struct certificate row = {name, origin, BYTES_LITERAL("chain"), .key = bytes_of_str(key),
                                     .next_try_ms = 100};
-    assert_int_equal(certificate_put_encode(&row, NOTHING, &w->body), ERR_OK);
+    assert_int_equal(certificate_put_encode(&row, NOTHING, LEVEL_THIRD, &w->body), ERR_OK);
     return world_run(w, CERTIFICATE_CMD_PUT);
 }
 
@@ -20,7 +23,7 @@ static enum err fail_order(struct world *w, clk_ms expected_ms, clk_ms next_ms)
 {
     const struct certificate row = {SHOP, .next_try_ms = next_ms, .failures = 1,
                                     .reason = BYTES_LITERAL("down")};
-    assert_int_equal(certificate_try_encode(&row, expected_ms, &w->body), ERR_OK);
+    assert_int_equal(certificate_try_encode(&row, expected_ms, LEVEL_THIRD, &w->body), ERR_OK);
     return world_run(w, CERTIFICATE_CMD_TRY);
 }
 
@@ -53,18 +56,86 @@ static void a_failed_order_keeps_the_chain_and_counts_once(void **state)
 static void only_an_operator_changes_a_manual_certificate(void **state)
 {
     struct world *w = *state;
-    bool is_manual = false;
     assert_int_equal(put(w, SHOP, CERTIFICATE_MANUAL, "key"), ERR_OK);
     assert_int_equal(put(w, SHOP, CERTIFICATE_ACME, "other"), ERR_CONFLICT);
     assert_int_equal(fail_order(w, 100, 200), ERR_CONFLICT);
     assert_int_equal(remove_shop(w, CERTIFICATE_ACME), ERR_CONFLICT);
     assert_int_equal(remove_shop(w, CERTIFICATE_MANUAL), ERR_OK);
-    assert_int_equal(put(w, BYTES_LITERAL("*.example"), CERTIFICATE_MANUAL, "key"), ERR_OK);
-    assert_int_equal(certificate_is_manual(&w->txn, SHOP, &is_manual), ERR_OK);
-    assert_true(is_manual);
-    assert_int_equal(certificate_is_manual(&w->txn, BYTES_LITERAL("a.b.example"), &is_manual),
-                     ERR_OK);
-    assert_false(is_manual);
+}
+
+static enum err put_at(struct world *w, uint32_t level, const struct certificate *row)
+{
+    assert_int_equal(certificate_put_encode(row, NOTHING, level, &w->body), ERR_OK);
+    return world_run(w, CERTIFICATE_CMD_PUT);
+}
+
+static enum err try_at(struct world *w, uint32_t level, const struct certificate *row)
+{
+    assert_int_equal(certificate_try_encode(row, 0, level, &w->body), ERR_OK);
+    return world_run(w, CERTIFICATE_CMD_TRY);
+}
+
+static void an_order_replaces_only_the_manual_certificate_that_it_claimed(void **state)
+{
+    struct world *w = *state;
+    const struct certificate manual = {SHOP, CERTIFICATE_MANUAL, SHOP, SHOP, .not_after_ms = 7};
+    const struct certificate ordered = {SHOP, CERTIFICATE_ACME, SHOP, SHOP, .not_after_ms = 9};
+    const struct certificate claim = {SHOP, .not_after_ms = 7, .failures = 1};
+    assert_int_equal(put_at(w, LEVEL_FOURTH, &manual), ERR_OK);
+    assert_int_equal(try_at(w, LEVEL_FOURTH, &(struct certificate){SHOP, .failures = 1}),
+                     ERR_CONFLICT);
+    assert_int_equal(try_at(w, LEVEL_THIRD, &claim), ERR_CONFLICT);
+    assert_int_equal(try_at(w, LEVEL_FOURTH, &claim), ERR_OK);
+    assert_int_equal(put_at(w, LEVEL_FOURTH, &manual), ERR_OK);
+    assert_int_equal(put_at(w, LEVEL_FOURTH, &ordered), ERR_CONFLICT);
+    assert_int_equal(try_at(w, LEVEL_FOURTH, &claim), ERR_OK);
+    assert_int_equal(put_at(w, LEVEL_THIRD, &ordered), ERR_CONFLICT);
+    assert_int_equal(put_at(w, LEVEL_FOURTH, &ordered), ERR_OK);
+}
+
+/* Tests the limit CERTIFICATE_ERROR_MAX. */
+static void a_long_error_is_marked_as_truncated(void **state)
+{
+    struct world *w = *state;
+    static uint8_t text[CERTIFICATE_ERROR_MAX + 1];
+    memset(text, 'x', sizeof(text));
+    for (uint32_t level = LEVEL_THIRD; level <= LEVEL_FOURTH; level++) {
+        const size_t max = level == LEVEL_THIRD ? 512 : CERTIFICATE_ERROR_MAX;
+        for (size_t len = max; len <= max + 1; len++) {
+            struct bytes value;
+            assert_int_equal(try_at(w, level, &(struct certificate){SHOP, .error = {text, len}}),
+                             ERR_OK);
+            assert_int_equal(table_get(&w->txn, TABLE_CERTIFICATES, SHOP, &value), ERR_OK);
+            assert_int_equal(certificate_again_encode(SHOP, value, &w->body), ERR_OK);
+            assert_int_equal(world_run(w, CERTIFICATE_CMD_AGAIN), ERR_OK);
+            assert_int_equal(shop(w).error.len, max);
+            assert_int_equal(bytes_eq_str(bytes_from(shop(w).error, max - 11), "[truncated]"),
+                             len > max);
+        }
+    }
+}
+
+/* Tests the limit CERTIFICATE_ROWS_MAX. */
+static void the_number_of_rows_is_limited_by_feature_level(void **state)
+{
+    static const uint8_t empty_row[11] = {1};
+    struct world *w = *state;
+    char name[16];
+    for (size_t rows = 0; rows <= CERTIFICATE_ROWS_MAX; rows++) {
+        (void)snprintf(name, sizeof(name), "n%05zu", rows);
+        const struct certificate row = {.name = bytes_of_str(name)};
+        if (rows == 2047 || rows == 2048) {
+            assert_int_equal(try_at(w, LEVEL_THIRD, &row), rows < 2048 ? ERR_OK : ERR_FULL);
+        }
+        if (rows >= CERTIFICATE_ROWS_MAX - 1) {
+            assert_int_equal(try_at(w, LEVEL_FOURTH, &row),
+                             rows < CERTIFICATE_ROWS_MAX ? ERR_OK : ERR_FULL);
+        } else {
+            assert_int_equal(table_put(&w->txn, TABLE_CERTIFICATES, row.name,
+                                       bytes_of(empty_row, sizeof(empty_row))),
+                             ERR_OK);
+        }
+    }
 }
 
 static void the_account_is_replaced_only_by_its_reader(void **state)
@@ -76,7 +147,7 @@ static void the_account_is_replaced_only_by_its_reader(void **state)
     const enum err results[] = {ERR_OK, ERR_CONFLICT, ERR_CONFLICT, ERR_OK};
 
     for (size_t i = 0; i < COUNT_OF(results); i++) {
-        assert_int_equal(certificate_put_encode(&row, replaces[i], &w->body), ERR_OK);
+        assert_int_equal(certificate_put_encode(&row, replaces[i], LEVEL_THIRD, &w->body), ERR_OK);
         assert_int_equal(world_run(w, CERTIFICATE_CMD_PUT), results[i]);
     }
 }
@@ -117,6 +188,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WORLD_TEST(a_failed_order_keeps_the_chain_and_counts_once),
         WORLD_TEST(only_an_operator_changes_a_manual_certificate),
+        WORLD_TEST(an_order_replaces_only_the_manual_certificate_that_it_claimed),
+        WORLD_TEST(a_long_error_is_marked_as_truncated),
+        WORLD_TEST(the_number_of_rows_is_limited_by_feature_level),
         WORLD_TEST(the_account_is_replaced_only_by_its_reader),
         WORLD_TEST(a_late_re_encryption_leaves_a_renewed_key_alone),
         WORLD_TEST(malformed_names_are_rejected),

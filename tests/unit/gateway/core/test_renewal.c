@@ -1,4 +1,5 @@
 /* Tests the schedule of certificate orders (core/renewal). */
+#include "level/level.h"
 #include "renewal/renewal.h"
 #include "test.h"
 
@@ -17,9 +18,10 @@ static struct certificate issued(clk_ms lifetime_ms, clk_ms wall_ms)
 static void only_names_that_a_ca_can_validate_are_ordered(void **state)
 {
     (void)state;
-    static const char *const never[] = {"",        "10.0.0.1",  "*.shop.com",  "a_b.shop.com",
-                                        "-a.shop", "localhost", "a.localhost", "a-.shop.com"};
-    static const char *const private[] = {"web", "shop.internal", "shop.test", "a.home.arpa"};
+    static const char *const never[] = {"",        "10.0.0.1",  "*.*.shop.com", "a_b.shop.com",
+                                        "-a.shop", "localhost", "a.localhost",  "a-.shop.com"};
+    static const char *const private[] = {"web", "*.com", "shop.internal", "shop.test",
+                                          "a.home.arpa"};
     for (size_t i = 0; i < COUNT_OF(never); i++) {
         assert_false(renewal_can_issue(bytes_of_str(never[i]), false));
     }
@@ -88,6 +90,50 @@ static void one_wrong_clock_removes_no_valid_certificate(void **state)
     assert_true(renewal_removal_ms(&row, (struct renewal_clocks){late, late}) <= late);
 }
 
+static void a_supplied_certificate_prevents_orders_until_it_is_expiring(void **state)
+{
+    (void)state;
+    struct renewal_rules rules = {{START, START + 67 * DAY}, .level = LEVEL_FOURTH};
+    struct renewal_host hosts[] = {{.row = issued(90 * DAY, START)},
+                                   {.covering.row = issued(90 * DAY, START)}};
+    hosts[0].row.origin = hosts[1].covering.row.origin = CERTIFICATE_MANUAL;
+    for (size_t i = 0; i < COUNT_OF(hosts); i++) {
+        struct renewal_rules later = rules;
+        assert_int_equal(renewal_method(&rules, &hosts[i]), RENEWAL_NONE);
+        later.now.wall_ms += DAY;
+        assert_int_equal(renewal_method(&later, &hosts[i]), RENEWAL_HTTP);
+        later.level = LEVEL_THIRD;
+        assert_int_equal(renewal_method(&later, &hosts[i]), RENEWAL_NONE);
+    }
+}
+
+static void hosts_rely_on_a_wildcard_only_while_its_validation_works(void **state)
+{
+    (void)state;
+
+    const struct {
+        struct renewal_name wildcard;
+        bool works;
+    } cases[] = {{{true, issued(90 * DAY, START)}, true},
+                 {{false, issued(90 * DAY, START)}, false},
+                 {{true, issued(DAY, START)}, false},
+                 {{true, {.failures = 0}}, false},
+                 {{true, {.failures = 1, .next_try_ms = START + 1}}, true},
+                 {{true, {.failures = 1, .next_try_ms = START}}, false},
+                 {{true, {.failures = 2, .next_try_ms = START + 1}}, false}};
+    const struct renewal_rules rules = {{START, START + DAY}, .level = LEVEL_FOURTH};
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct renewal_host covered = {.covering = cases[i].wildcard};
+        const struct renewal_host apex = {.below = cases[i].wildcard};
+        assert_int_equal(renewal_method(&rules, &apex),
+                         cases[i].works ? RENEWAL_DNS : RENEWAL_HTTP);
+        assert_int_equal(renewal_method(&rules, &covered),
+                         cases[i].works ? RENEWAL_NONE : RENEWAL_HTTP);
+        covered.row = issued(90 * DAY, START);
+        assert_int_equal(renewal_method(&rules, &covered), RENEWAL_HTTP);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -97,6 +143,8 @@ int main(void)
         cmocka_unit_test(a_wrong_wall_clock_causes_no_loop_and_no_late_renewal),
         cmocka_unit_test(an_unusable_certificate_is_replaced_at_once_but_with_backoff),
         cmocka_unit_test(new_settings_end_a_backoff_but_not_a_retry_after),
+        cmocka_unit_test(a_supplied_certificate_prevents_orders_until_it_is_expiring),
+        cmocka_unit_test(hosts_rely_on_a_wildcard_only_while_its_validation_works),
         cmocka_unit_test(one_wrong_clock_removes_no_valid_certificate),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

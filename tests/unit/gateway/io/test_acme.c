@@ -17,14 +17,17 @@ struct rig {
     struct acme_key *key;
     struct acme_order order;
     const char *retry_after;
+    const char *resume_url;
     struct buf chain;
+    char error[8192];
 };
 
 static void begin(struct rig *rig)
 {
     static const struct acme_session session = {"https://ca/nonce", "https://ca/new",
                                                 "https://ca/account"};
-    const struct acme_order_cfg cfg = {"https://ca/dir", "", HOST, rig->key, rig->key, 4096};
+    const struct acme_order_cfg cfg = {
+        "https://ca/dir", "", HOST, rig->key, rig->key, 4096, .resume_url = rig->resume_url};
     acme_order_done(&rig->order);
     acme_order_init(&rig->order, &cfg, &session);
 }
@@ -47,6 +50,13 @@ static int tear_down(void **state)
     buf_done(&rig->chain);
     mem_free(rig);
     return 0;
+}
+
+static const char *error_of(struct rig *rig)
+{
+    assert_int_equal(bytes_to_cstr(buf_bytes(&rig->order.error), rig->error, sizeof(rig->error)),
+                     ERR_OK);
+    return rig->error;
 }
 
 /* Checks the URL of the next request, and responds to it. */
@@ -105,7 +115,7 @@ static const char *deliver_chain(struct rig *rig)
     respond_to_new_order(rig, 201, "{\"status\":\"valid\",\"certificate\":\"https://ca/cert\"}");
     respond(rig, "https://ca/cert", 200, (const char *)rig->chain.data);
     buf_clear(&rig->chain);
-    return rig->order.error.text;
+    return error_of(rig);
 }
 
 static void only_a_valid_chain_for_the_key_and_the_host_is_accepted(void **state)
@@ -113,6 +123,7 @@ static void only_a_valid_chain_for_the_key_and_the_host_is_accepted(void **state
     struct rig *rig = *state;
     struct acme_key *other = NULL;
     assert_int_equal(acme_key_new(&other), ERR_OK);
+    assert_int_equal(buf_printf(&rig->chain, "-----END CERTIFICATE-----"), ERR_OK);
     assert_non_null(strstr(deliver_chain(rig), "not a PEM"));
     add_certificate(rig, other, "DNS:" HOST, 100);
     assert_non_null(strstr(deliver_chain(rig), "different key"));
@@ -145,7 +156,7 @@ static void retry_after_is_read_as_seconds_or_a_date_and_is_bounded(void **state
         rig->retry_after = cases[i].header;
         respond_to_new_order(rig, 403, PROBLEM "rateLimited\",\"detail\":\"a\\nb\"}");
         assert_string_equal(rig->order.reason, "acme_rate_limited");
-        assert_non_null(strstr(rig->order.error.text, "403 rateLimited: a?b"));
+        assert_non_null(strstr(error_of(rig), "403 rateLimited: a?b"));
         assert_int_equal(rig->order.delay_ms, cases[i].ms);
     }
 }
@@ -180,6 +191,50 @@ static void an_https_ca_cannot_direct_the_client_to_plain_http(void **state)
     assert_string_equal(rig->order.reason, "acme_bad_response");
 }
 
+static void a_failed_download_is_repeated_and_then_leaves_the_order_resumable(void **state)
+{
+    struct rig *rig = *state;
+    respond_to_new_order(rig, 201, "{\"status\":\"valid\",\"certificate\":\"https://ca/cert\"}");
+    respond(rig, "https://ca/cert", 404, "");
+    respond(rig, "https://ca/cert", 200, "-----BEGIN CERTIFICATE-----\nMII");
+    acme_order_abort(&rig->order, ERR_IO, "reset");
+    respond(rig, "https://ca/nonce", 204, "");
+    respond(rig, "https://ca/cert", 503, "");
+    respond(rig, "https://ca/cert", 503, "");
+    assert_string_equal(rig->order.reason, "acme_server_error");
+    assert_true(rig->order.is_resumable);
+    rig->resume_url = "https://ca/order";
+    begin(rig);
+    respond(rig, "https://ca/nonce", 204, "");
+    respond(rig, "https://ca/order", 200, "{\"status\":\"invalid\"}");
+    assert_string_equal(rig->order.reason, "acme_rejected");
+    assert_false(rig->order.is_resumable);
+}
+
+static void after_a_lost_finalize_response_the_order_is_read_again(void **state)
+{
+    static const char ready[] = "{\"status\":\"ready\",\"finalize\":\"https://ca/finalize\"}";
+    struct rig *rig = *state;
+    respond_to_new_order(rig, 201, ready);
+    respond(rig, "https://ca/finalize", 504, "");
+    respond(rig, "https://ca/order", 200, ready);
+    respond(rig, "https://ca/finalize", 400, PROBLEM "badCSR\"}");
+    assert_string_equal(rig->order.reason, "acme_rejected");
+    assert_false(rig->order.is_resumable);
+}
+
+static void the_message_has_every_subproblem(void **state)
+{
+    struct rig *rig = *state;
+    respond_to_new_order(
+        rig, 400,
+        PROBLEM "compound\",\"detail\":\"two\",\"subproblems\":[" PROBLEM
+                "caa\",\"detail\":\"forbidden\",\"identifier\":{\"value\":\"a.example\"}}," PROBLEM
+                "dns\",\"detail\":\"SERVFAIL\"}]}");
+    assert_string_equal(error_of(rig), "the CA's new order response is 400 compound: two; "
+                                       "a.example caa: forbidden; dns: SERVFAIL");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -187,6 +242,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(only_a_valid_chain_for_the_key_and_the_host_is_accepted),
         TEST(retry_after_is_read_as_seconds_or_a_date_and_is_bounded),
+        TEST(a_failed_download_is_repeated_and_then_leaves_the_order_resumable),
+        TEST(after_a_lost_finalize_response_the_order_is_read_again),
+        TEST(the_message_has_every_subproblem),
         TEST(a_bad_nonce_is_retried_but_not_forever),
         TEST(an_authorization_that_stays_pending_times_out),
         TEST(an_https_ca_cannot_direct_the_client_to_plain_http),
