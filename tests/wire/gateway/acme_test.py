@@ -227,10 +227,20 @@ def hosts_that_get_no_certificate_are_reported_and_keep_their_challenges():
         check("ordered for *.any.example" not in only.on(PROGRAM, "certificate", "ls"), "a stored certificate ends the warning")
 
 
+def challenges_and_redirects_need_no_client_certificate() -> None:
+    with Machines(1) as cluster, pebble.Pebble(cluster.root, {"shop.example": cluster.all[0].address}) as ca:
+        only = cluster.all[0]
+        only.start("--public", "--gateway-tls-clients", certificates.certificate(only.home, "clients")["pem"])
+        ca.configure(only, ["shop.example"])
+        wait_until("the certificate is issued, and HTTP redirects",
+                   lambda: only.ask("GET", "/", port=80, headers=["Host: shop.example"]).status == 308, 180, 0.1)
+
+
 if __name__ == "__main__":
     if shutil.which("pebble") is None:
         sys.exit("pebble is not installed; run tools/bootstrap --test")
-    sys.exit(machines.run_cases([a_renewal_survives_the_death_of_the_leader_without_a_failed_handshake,
+    sys.exit(machines.run_cases([challenges_and_redirects_need_no_client_certificate,
+                                 a_renewal_survives_the_death_of_the_leader_without_a_failed_handshake,
                                  a_failing_ca_gives_reasons_and_its_limit_outlasts_the_leader,
                                  a_failed_download_is_repeated_without_a_new_order,
                                  hosts_that_get_no_certificate_are_reported_and_keep_their_challenges]))

@@ -239,6 +239,13 @@ def clients_cannot_forge_identity_headers():
     check('X-Email: "a\\r\\nX-Admin: 1"\r\n' in seen, seen)
 
 
+def a_rate_limit_by_an_identity_header_counts_the_verified_value() -> None:
+    apply(f"{{users: {SHARED_POLICY}}}", "{match: /*, to: app, auth: users, rate: {limit: 1, per: 1h, by: header, header: X-Email}}")
+    expect(get(token=shared_token(email="anna"), headers={"X-Email": "ben"}), 200)
+    expect(get(token=shared_token(email="anna"), headers={"X-Email": "carl"}), 429, "rate_limited")
+    expect(get(token=shared_token(email="ben"), headers={"X-Email": "ben"}), 200)
+
+
 def a_client_certificate_reaches_the_service():
     apply("{}", "{match: /*, to: app}")
     connection = http.client.HTTPSConnection("127.0.0.1", tls_port, context=certificates.client(site, partner), timeout=60)
@@ -347,6 +354,7 @@ CASES = [bad_tokens_are_rejected_with_a_status_and_a_reason, keys_rotate_and_out
          a_token_without_an_audience_is_judged_by_its_client_id, each_issuer_has_its_own_keys_and_audience,
          a_token_may_be_in_a_cookie_and_only_the_verified_one_is_forwarded, an_allowed_address_makes_each_method_optional,
          a_cached_token_ends_with_its_expiry_or_its_secret, clients_cannot_forge_identity_headers, a_client_certificate_reaches_the_service,
+         a_rate_limit_by_an_identity_header_counts_the_verified_value,
          api_keys_are_limited_and_logged_by_subject_and_never_shown, passwords_are_checked_against_bcrypt_hashes_and_secrets,
          forward_auth_decides_and_its_failure_is_a_rejection, allow_lists_admit_only_their_networks,
          a_service_file_names_a_policy_and_an_unknown_one_fails_closed]

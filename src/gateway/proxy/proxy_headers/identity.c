@@ -12,6 +12,7 @@
 #include "proxy_io/pen.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
+#include "text/text.h"
 #include "tls/tls_peer.h"
 
 struct gw_identity *gw_identity_new(uint64_t policy, struct bytes subject, struct bytes lines)
@@ -65,6 +66,37 @@ struct bytes gw_identity_subject(const struct gw_exchange *ex)
                                              ? ex->identity
                                              : ex->downstream->peer->certificate;
     return identity != NULL ? identity->subject : (struct bytes){NULL, 0};
+}
+
+/* Returns the value of the first header called `name`, or an empty slice. Accepts NULL. */
+static struct bytes value_in(const struct gw_identity *identity, struct bytes name)
+{
+    for (struct bytes rest = identity != NULL ? identity->lines : BYTES_LITERAL("");
+         rest.len > 0;) {
+        const struct bytes line = bytes_of(rest.data, bytes_find(rest, '\n') + 1);
+        const size_t colon = bytes_find(line, ':');
+        if (auth_names_match(bytes_of(line.data, colon), name)) {
+            return text_trim(bytes_from(line, colon + 1));
+        }
+        rest = bytes_from(rest, line.len);
+    }
+    return (struct bytes){NULL, 0};
+}
+
+bool gw_identity_header(const struct gw_exchange *ex, struct bytes name, struct bytes *ret_value)
+{
+    if (name.len == 0 || !auth_set_reserves(ex->edge->auth_set, name)) {
+        return false;
+    }
+    const enum http1_header id = http1_header_of(name);
+    if (id == HTTP1_HEADER_X_FORWARDED_FOR || id == HTTP1_HEADER_X_FORWARDED_HOST ||
+        id == HTTP1_HEADER_X_FORWARDED_PROTO || id == HTTP1_HEADER_X_REAL_IP) {
+        return false; /* a proxy in front may have set it */
+    }
+    struct bytes value = value_in(ex->identity, name);
+    value = value.len > 0 ? value : value_in(ex->downstream->peer->certificate, name);
+    *ret_value = value.len > 0 ? value : ex->ip;
+    return true;
 }
 
 /* Drops the credential, unless it is a verified token that the service may want to pass on, and the

@@ -37,6 +37,9 @@ struct gw_identity *gw_identity_of_session(const struct tls *tls);
 /* Returns the subject that the route's policy verified, or else that of the client certificate. It
  * is empty if there is neither. */
 struct bytes gw_identity_subject(const struct gw_exchange *ex);
+/* If clients cannot send the identity header `name`, returns true and its verified value, or else
+ * the client's address. Limits and load balancing use this value instead of the client's claim. */
+bool gw_identity_header(const struct gw_exchange *ex, struct bytes name, struct bytes *ret_value);
 /* Adds to `drop` every header of the client that could pass for a verified identity, whether or not
  * the gateway has a value for it. */
 void gw_identity_drop(const struct gw_exchange *ex, const struct http1_head *head,

@@ -8,6 +8,7 @@
 #include "routing/stick.h"
 
 #include "map/map.h"
+#include "proxy_headers/identity.h"
 #include "proxy_io/pen.h"
 #include "proxy_state/exchange.h"
 #include "routing/route.h"
@@ -54,7 +55,9 @@ static struct bytes header_of(const struct gw_exchange *ex, const struct http1_h
     const struct gw_asked asked = {head, data, ex->path, false, ex->by_tls};
     const struct traffic_ask ask = gw_traffic_ask(&asked);
     struct bytes value = {NULL, 0};
-    (void)ask.header(ask.context, name, &value);
+    if (!gw_identity_header(ex, name, &value)) {
+        (void)ask.header(ask.context, name, &value);
+    }
     return value;
 }
 
