@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Compatibility gate: everything in tests/released/8efb36d0.txt still works.
+"""Compatibility gate: everything in the lists tests/released/VERSION.txt still works.
 
 The gate runs the program for all that can be provoked, and searches the string literals below src/ for the rest. It depends on no
-file name, symbol or text for people, so hidden aliases pass. tools/extract_compat.py made the list; docs/internals/testing.md explains its kinds.
+file name, symbol or text for people, so hidden aliases pass. tools/extract_compat.py made the lists; docs/internals/testing.md explains their kinds.
 """
 
 import collections
@@ -29,7 +29,7 @@ import released  # noqa: E402
 import released_records  # noqa: E402
 import rig  # noqa: E402
 
-LIST = REPOSITORY / "tests" / "released" / "8efb36d0.txt"
+LISTS = {version: REPOSITORY / "tests" / "released" / f"{version}.txt" for version in (released.SECOND, released.THIRD)}
 UNKNOWN = "zzunknownzz"  # no command, flag or key has this name
 SETTLE_S = 10  # for a read to show what the requests before it caused
 JSON_TYPES = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number", type(None): "null"}
@@ -78,20 +78,23 @@ class Source:
         return self.lacks(name) or (f"nothing uses {self.rows[name]}" if is_unused else None)
 
 
-class Subject:
-    """The program under test. Its node runs on the stored directory of 8efb36d0, raised to the newest level."""
+source_of = functools.cache(Source)
 
-    def __init__(self, program: pathlib.Path, root: pathlib.Path, stack: contextlib.ExitStack):
-        self.program, self.root, self.stack = program.resolve(), root, stack
+
+class Subject:
+    """The program under test. Its node runs on the stored directory of a released version, raised to the newest level."""
+
+    def __init__(self, program: pathlib.Path, root: pathlib.Path, version: str, stack: contextlib.ExitStack):
+        self.program, self.root, self.version, self.stack = program.resolve(), root, version, stack
         self.home = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
 
-    @functools.cached_property
+    @property
     def source(self) -> Source:
-        return Source(self.root)
+        return source_of(self.root)
 
     @functools.cached_property
     def node(self) -> released_records.Node:
-        cluster, _, _ = self.stack.enter_context(released_records.stored(self.program))
+        cluster, _, _ = self.stack.enter_context(released_records.stored(self.program, self.version))
         node = cluster.nodes[0]
         node.start()
         cluster.wait_caught_up(node)
@@ -301,13 +304,14 @@ def find_broken(subject: Subject, items: list[Item]) -> Broken:
 def main() -> int:
     gate = Gate("compat", __doc__)
     gate.parser.add_argument("program", type=pathlib.Path, help="the flotilla binary")
-    gate.parser.add_argument("--list", type=pathlib.Path, default=LIST, help="what must work")
+    gate.parser.add_argument("--list", type=pathlib.Path, help="check this list instead, on the directory of the newest released version")
     args = gate.arguments()
-    items = read_list(args.list)
-    gate.checked = sum(1 + len(item.fields) for item in items)
-    with contextlib.ExitStack() as stack:
-        for item, why in find_broken(Subject(args.program, gate.root, stack), items):
-            gate.refuse(args.list.name, item.line, f"{item.kind} {item.text} no longer works: {why}")
+    for version, path in ({released.THIRD: args.list} if args.list else LISTS).items():
+        items = read_list(path)
+        gate.checked += sum(1 + len(item.fields) for item in items)
+        with contextlib.ExitStack() as stack:
+            for item, why in find_broken(Subject(args.program, gate.root, version, stack), items):
+                gate.refuse(path.name, item.line, f"{item.kind} {item.text} no longer works: {why}")
     return gate.verdict("items")
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes tests/released/8efb36d0.txt, the list that tools/check_compat.py checks, from the help, source and responses of that release.
+"""Writes the list of the newest release for tools/check_compat.py, from the help, source and responses of that release.
 
 The file names and texts below are those of the released commit, so they do not follow later changes. What a running node shows is
 listed only if it shows in each of several runs. Run this again after the stored directory or REQUESTS has changed.
@@ -15,35 +15,49 @@ import tempfile
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from check_compat import CHECKS, DRY_RUNS, LIST, UNKNOWN, Item, Subject, fields_of, find_broken
+from check_compat import CHECKS, DRY_RUNS, LISTS, UNKNOWN, Item, Subject, fields_of, find_broken
 
 import issuer  # of tests/lib, which check_compat adds to the path
 import released
+import released_third
 import rig
 
-HEAD = "# What 8efb36d0 offers, and tools/check_compat.py keeps working. Made by tools/extract_compat.py: do not edit.\n"
+VERSION = released.THIRD
+HEAD = f"# What {VERSION} offers, and tools/check_compat.py keeps working. Made by tools/extract_compat.py: do not edit.\n"
 LOOPS = ("auto", "epoll", "auto", "epoll")  # one run for each
 NAME = r'"([\w@$.-]+)"'
-ROUTE_FILES = {"api/api.c": "http", "consul/consul.c": "http", "gateway/gateway_door.c": "http", "jetstream_http/js_web.c": "http",
-               "zookeeper/zk_web.c": "http", "zookeeper/zk_commands.c": "http", "eureka/eureka_routes.c": "eureka",
-               "loki/loki_routes.c": "loki", "nats/nats_monitor.c": "nats_monitor", "jetstream_http/js_monitor.c": "nats_monitor"}
+ROUTE_FILES = {**dict.fromkeys(("app_api.c", "cluster_api.c", "consul.c", "discovery_api.c", "fleet_api.c", "gateway_api.c", "gateway_door.c",
+                                "js_web.c", "kv_api.c", "logs_api.c", "loki_traces.c", "zk_commands.c", "zk_web.c"), "http"),
+               "eureka_routes.c": "eureka", "loki_routes.c": "loki", "nats_monitor.c": "nats_monitor", "js_monitor.c": "nats_monitor"}
 NOT_FETCHED = ("/v1/agent/monitor", "/v1/snapshot", "/loki/api/v1/tail", "/v1/agent/host")  # streams, and facts of the machine
 FLAG_SAMPLES = {"SECONDS": "30s", "DURATION": "30s", "MS": "2s", "MIB": "8MiB", "SIZE": "4KiB", "TIME": "2m", "PERCENT": "10%"}
 KEY_SAMPLES = (True, 2, "20s", "50%", "a", "/a", "a.example", {"a": "b"}, {"a": 5}, "127.0.0.1:1", 301, 503, "a=b", "100%",
-               "https://a.example", "* * * * *", "64MiB", "2h", {"a": "secret:shop/db"}, {"a": "50%"}, False)
+               "https://a.example", "* * * * *", "64MiB", "2h", {"a": "secret:shop/db"}, {"a": "50%"}, False,
+               "10.0.0.0/8", "secret:shop/db", 8080, "a:/a")
 # Keys that are valid only beside others. The empty context is tried first.
 CONTEXTS = {
     "gateway-key": ({}, {"balance": "hash"}, {"balance": "hash", "hash": {"by": "header", "name": "a"}},
                     {"balance": "hash", "hash": {"by": "client"}}, {"to": None, "redirect": {"host": "a.example"}},
                     {"cors": {"origins": "https://a.example"}}, {"rate": {"limit": 5}}, {"rate": {"limit": 5, "by": "header", "header": "a"}},
-                    {"fallback": {"status": 503}}, {"breaker": {"slow": "1s"}}),
+                    {"fallback": {"status": 503}}, {"breaker": {"slow": "1s"}}, {"tcp": {"port": 5432}}, {"auth": "a", "rate": {"limit": 5}},
+                    {"jwt": {"secret": "secret:shop/jwt"}}, {"jwt": {"issuer": "https://a.example", "audience": "a"}},
+                    {"key": {"keys": {"a": "secret:shop/key"}}}, {"forward": {"service": "a"}}, {"email": "a@a.example"}),
     "service-key": ({}, {"dir": "."}, {"exclusive": True}, {"scale": {"max": 5}}, {"scale": {"min": 0}}, {"job": {"count": 5}},
                     {"scale": {"max": 5, "on": {"queue": "A"}}}, {"scale": {"max": 5, "on": {"query": "vector(1)", "each": 1}}},
-                    {"health": {"ready": {"get": "/"}}}, {"health": {"live": {"get": "/"}}}, {"health": {"ready": {"notify": True}}})}
-TEXTS = {"query": "vector(1)", "queue": "ORDERS", "user": "nobody", "authorities": None}  # None: a certificate
+                    {"health": {"ready": {"get": "/"}}}, {"health": {"live": {"get": "/"}}}, {"health": {"ready": {"notify": True}}},
+                    {"health": {"ready": {"grpc": True}}}, {"health": {"live": {"grpc": True}}}, {"route": "/a/*"}, {"job": {"schedule": "* * * * *"}},
+                    {"run": None, "dir": ".", "static": {}}, {"run": None, "image": "a"}, {"run": None, "image": "a", "dir": "."},
+                    {"run": None, "build": {"context": "."}}, {"port": 80})}
+TEXTS = {"query": "vector(1)", "queue": "ORDERS", "user": "nobody", "authorities": None, "ca_pem": None, "email": "a@a.example",
+         "timezone": "UTC", "cap_add": "NET_BIND_SERVICE", "cap_drop": "ALL", "ulimits": {"nofile": "1024"}, "hosts": "a:10.0.0.1",
+         "mounts": "a:/a", "publish": "8080:80", "auth": "a", "error_pages": {"503": "<p>a</p>"}}  # None: a certificate
+# The CLI adds the first two to a service file. The others are known there only to be rejected.
+NOT_WRITTEN = {"image_blobs", "timezone_rules", "services.auth", "services.certificates"}
 EVENTS = ("node_started", "door_listening", "leader_elected", "member_restarted", "instance_came", "instance_gone", "override_set",
           "setting_changed", "routes_changed", "mode_changed", "sealed_changed", "process_changed", "job_run")
 LINES = "start=4102444800000000000&end=4102448400000000000"
+SECONDS, MICROSECONDS = "start=4102444800&end=4102448400", "start=4102444800000000&end=4102448400000000"
+TRACE = released_third.trace_id("sealed")
 TILL = "%7Bservice_name%3D%22till%22%7D"
 INSTANCE = ('{"instance":{"instanceId":"b","app":"B","hostName":"b","ipAddr":"127.0.0.1","status":"UP","vipAddress":"b",'
             '"secureVipAddress":"b","port":{"$":1,"@enabled":"true"},"dataCenterInfo":{"name":"MyOwn"}}}')
@@ -53,6 +67,7 @@ cli start shop
 http PUT /v1/agent/check/pass/disk
 http PUT /v1/agent/service/register {"Name":"self","Address":"127.0.0.1","Port":$PORT}
 cli job run proof
+cli job run archivist
 gateway:self GET /v1/status/leader
 gateway:nosuch GET /
 gateway:mail GET /
@@ -79,6 +94,14 @@ http GET /v1/fleet/services/shop
 http GET /v1/fleet/services/shop/releases/2
 http GET /v1/fleet/services/proof
 http GET /v1/fleet/services/proof/runs/2
+http GET /v1/fleet/services/site/releases/1
+http GET /v1/fleet/services/boxed/releases/1
+http GET /v1/fleet/services/archivist/runs/1
+http GET /v1/flotilla/routes/partners
+http GET /v1/flotilla/traces?{SECONDS}
+http GET /v1/flotilla/traces/{TRACE}?{SECONDS}
+http GET /jaeger/api/traces/{TRACE}?{MICROSECONDS}
+http GET /jaeger/api/traces?service=till&{MICROSECONDS}
 http GET /v1/kv/lock/held
 http GET /v1/health/service/web
 http GET /v1/health/checks/web
@@ -110,7 +133,15 @@ loki GET /loki/api/v1/query_range?query=sum(count_over_time({TILL}%5B1m%5D))&{LI
 loki GET /loki/api/v1/series?match%5B%5D={TILL}&{LINES}
 loki GET /loki/api/v1/label/zone/values?{LINES}
 loki GET /loki/api/v1/index/stats?query={TILL}&{LINES}
+loki GET /loki/api/v1/index/volume?query={TILL}&{LINES}
+loki GET /loki/api/v1/detected_fields?query={TILL}&{LINES}
+loki GET /loki/api/v1/detected_labels?query={TILL}&{LINES}
 loki GET /api/v1/query?query=vector(1)
+loki GET /api/v1/query_range?query=cups_sealed&step=60&{SECONDS}
+loki GET /api/v1/series?match%5B%5D=cups_sealed&{SECONDS}
+loki POST /v1/metrics {{}}
+loki POST /v1/traces {{}}
+loki POST /api/v2/spans []
 eureka POST /eureka/apps/B {INSTANCE}
 eureka PUT /eureka/apps/B/b
 eureka GET /eureka/apps
@@ -134,6 +165,10 @@ nats $JS.API.STREAM.INFO.NOSUCH
 nats $JS.API.STREAM.MSG.GET.ORDERS {{"seq":5}}
 nats $JS.API.CONSUMER.NAMES.ORDERS
 nats $JS.API.CONSUMER.INFO.ORDERS.packer
+nats $JS.API.STREAM.INFO.MIRROR
+nats $JS.API.STREAM.INFO.MERGED
+nats $JS.API.CONSUMER.INFO.MARKED.paused
+nats $JS.API.CONSUMER.PAUSE.MARKED.paused {{"pause_until":"2200-01-01T00:00:00Z"}}
 nats work task
 cli version --json
 cli status --json
@@ -150,6 +185,10 @@ cli queue ls --json
 cli queue info ORDERS --json
 cli queue peek ORDERS --json
 cli queue dead ORDERS --json
+cli volume ls --json
+cli certificate ls --json
+cli receivers ls --json
+cli log-deletions ls --json
 cli snapshot save backup.snap
 cli snapshot inspect backup.snap --json
 http PUT /v1/flotilla/level {{"keep":true}}
@@ -158,6 +197,13 @@ http PUT /v1/flotilla/groups/2/kv/k1 value
 http DELETE /v1/flotilla/groups/2/kv/k1
 http PUT /v1/flotilla/settings/tombstones.max {{"value":7000}}
 http PUT /v1/flotilla/rules/more {{"query":"vector(0) > 1","for":"1m","every":"1m"}}
+http PUT /v1/flotilla/alerts/builtin/flotilla-consumer-lag {{"for":"8m"}}
+http PUT /v1/flotilla/alerts/receivers/more {{"url":"https://hooks.invalid/"}}
+http DELETE /v1/flotilla/alerts/receivers/more
+http PUT /v1/flotilla/alerts/silences/more {{"matchers":"{{job=\\"a\\"}}","duration":"1h"}}
+http GET /v1/flotilla/alerts?stale
+http DELETE /v1/flotilla/alerts/silences/more
+http DELETE /v1/flotilla/certificates/tea.example
 http PUT /v1/flotilla/services/other/mode {{"mode":"CP"}}
 http DELETE /v1/flotilla/services/other/mode
 http PUT /v1/flotilla/gateway?dry-run {{}}
@@ -198,7 +244,7 @@ def listed(kind: str, texts: Iterable[str]) -> list[Item]:
 
 
 def read(subject: Subject, pattern: str) -> str:
-    return "".join(path.read_text() for path in sorted((subject.root / "src").glob(pattern)))
+    return "".join(path.read_text() for path in sorted((subject.root / "src").rglob(pattern)))
 
 
 def first_working(subject: Subject, kind: str, candidates: list[str]) -> str:
@@ -219,13 +265,14 @@ def command_line(subject: Subject) -> list[Item]:
             if command == "server" and flag != "--config":
                 keys.append(f"{flag[2:]}: {flags[-1].split()[-1] if value else 'true'}")
     keys.append("peer_listen: 1")  # every key may be written with underscores
-    consul = re.findall(r'^ +\{(?:NULL|"[^"]+"), +"([\w-]+)", +AS_', read(subject, "app/agent_conf/*_keys.c"), re.M)
-    nats = "|".join(re.findall(r'^ +\{"([\w|]+)", +(?:true|false),', read(subject, "app/nats_conf/*_args.c"), re.M)).split("|")
+    consul = re.findall(r'^ +\{(?:NULL|"[^"]+"), +"([\w-]+)", +AS_', read(subject, "agent_conf/*_keys.c"), re.M)
+    nats = "|".join(re.findall(r'^ +\{"([\w|]+)", +(?:true|false),', read(subject, "nats_conf/*_args.c"), re.M)).split("|")
     for command, names in (("consul agent", consul), ("nats-server", nats)):
         for name in names:  # some are known only to be rejected
             samples = (f"{command} -{name}{value}" for value in ("=1", "=true", "=a:b", "=1s", ""))
             flags += itertools.islice((text for text in samples if works(subject, "flag", text)), 1)
-    return listed("command", commands) + listed("flag", flags) + listed("server-key", keys)
+    aliases = "|".join(re.findall(r'\.aliases = "([^"]+)"', subject.source.code)).split("|")
+    return listed("command", commands + [alias for alias in aliases if works(subject, "command", alias)]) + listed("flag", flags) + listed("server-key", keys)
 
 
 def merged(base: dict, more: dict) -> dict:
@@ -241,23 +288,26 @@ def file_with(path: list[str], value: Any, context: dict) -> str:
         value = {name: value}
     base = {"": {"name": "a", "run": "true"}, "routes": {"match": "/a/*", "to": "a"}}.get(path[0], {})
     row = merged(merged(base, context), value)
-    file = {"": row, "defaults": {"defaults": row}, "services": {"services": {"a": row}}, "routes": {"routes": [row]}}[path[0]]
+    file = {"": row, "defaults": {"defaults": row}, "services": {"services": {"a": row}}, "certificates": {"certificates": row},
+            "routes": {"routes": [row], **({"auth": {"a": {"basic": {"users": {"a": "secret:shop/db"}}}}} if "auth" in row else {})},
+            "auth": {"auth": {"a": row}}}[path[0]]
     return json.dumps(file, separators=(",", ":"))
 
 
 def file_keys(subject: Subject, kind: str, shapes: str, path: list[str]) -> Iterator[str]:
     """Tries the name of every field of the shapes below this path, and finds a valid file for each one that is known there."""
-    def error(name: str) -> str:
-        return subject.ask("http", *DRY_RUNS[kind], file_with([*path, name], [[]], {})).text()
+    def is_unknown(name: str) -> bool:
+        error = subject.ask("http", *DRY_RUNS[kind], file_with([*path, name], [[]], {})).text()
+        return re.search(rf'unknown (name|key) \\"{name}', error) is not None
 
-    rows = re.findall(r'\{(?:\.name = "|[A-Z]+\(\w*, )(\w+)([^}]*)\}', shapes) + [("id", "")] * (path == ["routes"])
-    has_keys = f'unknown name \\"{UNKNOWN}' in error(UNKNOWN)
-    for name in sorted({name for name, _ in rows}) if has_keys else ():
-        if f'unknown name \\"{name}' in error(name):
+    rows = re.findall(r'(?:\.name = "|\{[A-Z]+\(\w*, (?:\w+, ")?)(\w+)([^}]*)\}', shapes) + [("id", "")] * (path == ["routes"])
+    rows += [(name, "") for name in re.findall(r'(?:\.renamed = |_WINDOW_KEY +)"(\w+)"', shapes)]
+    for name in sorted({name for name, _ in rows}) if is_unknown(UNKNOWN) else ():
+        title = ".".join(filter(None, [*path, name]))
+        if title in NOT_WRITTEN or is_unknown(name):
             continue
         inner = list(file_keys(subject, kind, shapes, [*path, name]))
         yield from inner
-        title = ".".join(filter(None, [*path, name]))
         tables = {table for other, rest in rows if other == name for table in re.findall(r"\.names = (\w+)", rest)}
         choices = [word for table in sorted(tables) for body in re.findall(rf"{table}\[\w*\] = \{{([^}}]*)", subject.source.code)
                    for word in re.findall(r'"([^"]+)"', body)]
@@ -281,8 +331,9 @@ def certificate(subject: Subject) -> str:
 
 
 def files(subject: Subject) -> list[Item]:
-    gateway, service = read(subject, "core/policy/policy.c") + read(subject, "core/route/route_shape.c"), read(subject, "core/manifest/*_shape.c")
-    keys = [key for top in ("services", "routes") for key in file_keys(subject, "gateway-key", gateway, [top])]
+    gateway = "".join(read(subject, f"gateway/core/{name}") for name in ("policy/policy.c", "route/route_*.[ch]", "auth_policy/auth_policy.c"))
+    service = read(subject, "core/manifest/*_shape.c") + read(subject, "core/manifest/manifest.h")
+    keys = [key for top in ("services", "routes", "auth", "certificates") for key in file_keys(subject, "gateway-key", gateway, [top])]
     keys += [text for key in keys if key.startswith("services.") and  # all but the addresses are valid as defaults, too
              works(subject, "gateway-key", text := "defaults" + re.sub(r'"services":\{"a":(.*)\}\}$', r'"defaults":\1}', key.removeprefix("services")))]
     return listed("gateway-key", keys) + listed("service-key", file_keys(subject, "service-key", service, [""]))
@@ -293,14 +344,15 @@ def files(subject: Subject) -> list[Item]:
 def routes(subject: Subject) -> list[Item]:
     found = []
     for file, listener in ROUTE_FILES.items():
-        text = re.sub(r'READS\(("[^"]+")', r"{\1, WEB_GET | WEB_POST,", read(subject, f"serve/{file}"))
-        rows = re.findall(r'"(/[^"]*)",\s*((?:WEB_(?:GET|PUT|POST|DELETE)[ |]*)+),', text)
+        text = re.sub(r'READS\(("[^"]+")', r"{\1, WEB_GET | WEB_POST,", read(subject, f"serve/*/{file}"))
+        text = re.sub(r'TAKES\(("[^"]+")', r"{\1, WEB_POST,", text)
+        rows = re.findall(r'"(/[^"]*)",\s*((?:WEB_(?:GET|PUT|POST|DELETE|STREAMED)[ |]*)+),', text)
         for root in re.findall(r'PROMETHEUS_AT\("([^"]+)"', text):
             rows += [(root + path, "WEB_GET WEB_POST") for path in re.findall(r'READS\(root "([^"]+)"', text)]
-            rows.append((f"{root}/status/buildinfo", "WEB_GET"))
+            rows += [(f"{root}/status/buildinfo", "WEB_GET"), (f"{root}/write", "WEB_POST")]
         for path, methods in rows:
-            if listener != "loki" or path != "/status/buildinfo":
-                found += [f"{listener} {method} {path}" for method in re.findall(r"WEB_(\w+)", methods)]
+            if listener != "loki" or path not in ("/status/buildinfo", "/write"):
+                found += [f"{listener} {method} {path}" for method in re.findall(r"WEB_(GET|PUT|POST|DELETE)", methods)]
     shared = [text.replace("loki", "http", 1) for text in found if text.startswith("loki ")]  # the API's port serves most of them, too
     return listed("route", found + [text for text in shared if works(subject, "route", text)])
 
@@ -318,7 +370,8 @@ def observe(subject: Subject, planned: list[str]) -> dict[tuple[str, str], set[s
     for request in planned:
         outcome, found = subject.perform(request)
         seen["request", f"{request} -> {outcome}"] = set().union(*map(fields_of, found))
-    seen.update({("metric", f"{name} {kind}"): labels for name, (kind, labels) in subject.metrics().items()})
+    seen.update({("metric", f"{name} {kind}"): labels for name, (kind, labels) in subject.metrics().items()
+                 if not name.startswith("flotilla_instance_")})  # those end with the instances that the last requests remove
     seen.update({("event", name): keys for name, keys in subject.events().items() if name in EVENTS})
     return seen
 
@@ -354,13 +407,13 @@ def names(subject: Subject) -> list[Item]:
                       + re.findall(r'[{,]\\"(\w+)\\":', code),
         "parameter-name": re.findall(rf"\bweb_(?:param|flag)\w*\(\s*[^,()]+,\s*{NAME}", code),
         "header-name": re.findall(r'"(X-(?:Flotilla|Consul)-[\w-]+)"', code),
-        "path-name": re.findall(r'\{"(/v1/[^"]+)", WEB_', read(subject, "app/agent_server/host.c"))  # of flotilla consul agent
+        "path-name": re.findall(r'\{"(/v1/[^"]+)", WEB_', read(subject, "agent_server/host.c"))  # of flotilla consul agent
                      + re.findall(r'#define (?:ROSTER_PATH|RELAY_PATH|CONSUL_AGENT_\w+) +"(/[^"]+)"', code),
         "variable-name": re.findall(r'"(FLOTILLA_[A-Z_]+)"', code),
         "finding-name": re.findall(rf"\bDOCTOR_\w+,\s*{NAME}", code),
-        "consul-key-name": re.findall(rf"\{{{NAME},[^{{}}]*\b(?:AS|PART)_", read(subject, "app/agent_conf/*.c")),
-        "nats-key-name": "|".join(re.findall(r'\{"[\w.|]*", +"([\w|]+)", +AS_', read(subject, "app/nats_conf/*_keys.c"))).split("|"),
-        "zookeeper-key-name": re.findall(r'\{"([\w.*]+)",\s+(?:KEEP|PASS|NUMBER)', read(subject, "app/zoo/zoo.c")),
+        "consul-key-name": re.findall(rf"\{{{NAME},[^{{}}]*\b(?:AS|PART)_", read(subject, "agent_conf/*.c")),
+        "nats-key-name": "|".join(re.findall(r'\{"[\w.|]*", +"([\w|]+)", +AS_', read(subject, "nats_conf/*_keys.c"))).split("|"),
+        "zookeeper-key-name": re.findall(r'\{"([\w.*]+)",\s+(?:KEEP|PASS|NUMBER)', read(subject, "zoo/zoo.c")),
         "metric-name": [name for name, symbol in rows if symbol.startswith("METRIC_")],
         "event-name": [name for name, symbol in rows if symbol.startswith("LOG_")],
         "reason": re.findall(r"\b[a-z][a-z0-9_]+\b", re.sub(r"^  \w+ \w+  ", "", subject.run("help", "reasons")[1].rpartition("\n\n")[2], flags=re.M)),
@@ -370,26 +423,26 @@ def names(subject: Subject) -> list[Item]:
 
 
 def main() -> None:
-    program = released.program(released.SECOND)
+    program = released.program(VERSION)
     rig.check(program is not None, "the history does not have the released version: fetch all of it")
     with tempfile.TemporaryDirectory() as home:
         root, runs = pathlib.Path(home), []
-        released.source(released.SECOND, root)
+        released.source(VERSION, root)
         with contextlib.ExitStack() as stack:
-            subject = Subject(program, root, stack)
+            subject = Subject(program, root, VERSION, stack)
             known_routes = routes(subject)
             items = command_line(subject) + files(subject) + known_routes + names(subject)
             planned = requests(subject, known_routes)
         for os.environ["FLOTILLA_TEST_LOOP"] in LOOPS:
             with contextlib.ExitStack() as stack:
-                runs.append(observe(Subject(program, root, stack), planned))
+                runs.append(observe(Subject(program, root, VERSION, stack), planned))
         items += in_every_run(runs)
         with contextlib.ExitStack() as stack:
-            broken = [f"{item.kind} {item.text}: {why}" for item, why in find_broken(Subject(program, root, stack), items)]
+            broken = [f"{item.kind} {item.text}: {why}" for item, why in find_broken(Subject(program, root, VERSION, stack), items)]
     rig.check(not broken, "the released program does not pass its own list:\n" + "\n".join(broken))
     items.sort(key=lambda item: list(CHECKS).index(item.kind))
-    LIST.write_text(HEAD + "".join(f"{item.kind} {item.text}\n" + "".join(f"  field {field.text}\n" for field in item.fields) for item in items))
-    print(f"{LIST}: {sum(1 + len(item.fields) for item in items)} items")
+    LISTS[VERSION].write_text(HEAD + "".join(f"{item.kind} {item.text}\n" + "".join(f"  field {field.text}\n" for field in item.fields) for item in items))
+    print(f"{LISTS[VERSION]}: {sum(1 + len(item.fields) for item in items)} items")
 
 
 if __name__ == "__main__":

@@ -27,8 +27,9 @@ from released import ask
 from rig import check, wait_until
 
 CENTURY_NS = 100 * 365 * 86400 * 10**9
-LISTENERS = ("zookeeper", "nats", "nats_monitor", "eureka", "loki")
+LISTENERS = ("zookeeper", "nats", "nats_monitor", "eureka", "loki", "gateway_tls")
 STREAMS = ("ORDERS", "ORDERS-dead", "WORK", "KV_flags")
+CUTS_BYTES = 8
 DIGEST_EVERY = 1024  # entries; nodes compare their digests at these indices
 JOB = """
 name: proof
@@ -52,25 +53,30 @@ COMPARED = ("/v1/session/list", "/v1/query", "/v1/event/list", "/v1/catalog/node
             "/v1/flotilla/config", "/v1/flotilla/config/history/config/", "/v1/flotilla/services/cache",
             "/v1/fleet/secrets", "/v1/fleet/services/shop/releases/1", "/v1/fleet/services/shop/releases/2",
             "/v1/fleet/services/proof/releases/1")
-VOLATILE = {"index", "modify_index", "ts", "cluster", "state", "alerts", "problem", "consistency", "why_not"}
+VOLATILE = {"index", "modify_index", "ts", "cluster", "state", "alerts", "problem", "consistency", "why_not", "pause_remaining"}
 
 
 class Node(fleet_rig.FleetNode):
     """A node with all the listeners that its program has. token: the management token, once there is one."""
 
     token = ""
-    zookeeper = nats = nats_monitor = eureka = loki = 0
+    cli_prefix: Sequence[str] = ()  # a command in front of each cli() command
+    zookeeper = nats = nats_monitor = eureka = loki = gateway_tls = 0
 
     def arguments(self, **changes: Any) -> list[str]:
-        is_first = released.FIRST in pathlib.Path(self.program).parts
-        flags = {name: f"{self.host}:{getattr(self, name)}" for name in LISTENERS[:1 if is_first else None]}
+        is_first, is_second = (version in pathlib.Path(self.program).parts for version in (released.FIRST, released.SECOND))
+        flags = {name: f"{self.host}:{getattr(self, name)}" for name in LISTENERS[:1 if is_first else -1 if is_second else None]}
         flags.update(zookeeper_tick=30000, secret_file=self.directory.parent / "secret")
-        flags.update({"fleet_ports": None} if is_first else {"dns": "off", "syslog": "off", "logs_retention": "3650d"})
+        # As under flotilla dev, a node with a cuts file keeps its volumes in its data directory, even as root.
+        flags.update({"fleet_ports": None} if is_first else
+                     {"dns": "off", "syslog": "off", "logs_retention": "3650d", "dev_cuts": self.directory.parent / "cuts"})
         return super().arguments(**{**flags, **changes})
 
     def cli(self, *words: Any, stdin: str = "") -> str:
-        done = subprocess.run([self.program, *map(str, words), f"--addr={self.host}:{self.http}"], input=stdin, text=True,
-                              capture_output=True, timeout=120, env={**os.environ, "FLOTILLA_TOKEN": self.token})
+        at = words.index("--") if "--" in words else len(words)
+        command = [*self.cli_prefix, self.program, *words[:at], f"--addr={self.host}:{self.http}", *words[at:]]
+        done = subprocess.run(list(map(str, command)), input=stdin, text=True, capture_output=True, timeout=120,
+                              env={**os.environ, "FLOTILLA_TOKEN": self.token})
         check(done.returncode == 0, f"flotilla {' '.join(map(str, words))}: {done.stdout}{done.stderr}")
         return done.stdout
 
@@ -84,6 +90,7 @@ class Cluster(fleet_rig.Fleet):
 
     def lay_out(self) -> None:
         super().lay_out()
+        (self.root / "cuts").write_bytes(bytes(CUTS_BYTES))
         for i, (plain, program) in enumerate(zip(self.nodes, self.programs)):
             node = self.nodes[i] = Node(program, plain.number, (plain.http, plain.gateway, plain.peer), plain.directory, plain.peers)
             node.flags = plain.flags
@@ -108,11 +115,11 @@ class Cluster(fleet_rig.Fleet):
 
 
 @contextlib.contextmanager
-def stored(program: pathlib.Path) -> Iterator[tuple[Cluster, pathlib.Path, dict]]:
-    """A stopped node on the stored directory of 8efb36d0, that version's backup, and what it read in the directory."""
+def stored(program: pathlib.Path, version: str) -> Iterator[tuple[Cluster, pathlib.Path, dict]]:
+    """A stopped node on the stored directory of 8efb36d0 or later, that version's backup, and what it read in the directory."""
     with Cluster([program]) as cluster:
         node = cluster.nodes[0]
-        node.directory, backup, seen = released.unpack(cluster.root, released.SECOND)
+        node.directory, backup, seen = released.unpack(cluster.root, version)
         node.token = seen["keys"]["token"]
         (cluster.root / "secret").chmod(0o600)
         yield cluster, backup, seen
@@ -280,7 +287,7 @@ def write(node: Node, now_s: int) -> dict:
     return {"session": session, "visitor": write_access(node, now_s), "token": node.token}
 
 
-def write_lines(node: Node, text: str, at_ns: int) -> None:
+def write_telemetry(node: Node, text: str, at_ns: int) -> None:
     streams = [{"stream": {"service_name": "till", "zone": zone},
                 "values": [[str(at_ns + n), f"level=info msg={text} number={n}", {"trace_id": f"{n:032x}"}] for n in range(20)]}
                for zone in "ab"]
@@ -304,10 +311,10 @@ def without(value: Any, names: set[str]) -> Any:
     return [without(inner, names) for inner in value] if isinstance(value, list) else value
 
 
-def read_streams(node: Node) -> dict:
+def read_streams(node: Node, names: Sequence[str] = STREAMS) -> dict:
     seen = {}
     with nats_rig.Link(node.nats) as link:
-        for name in STREAMS:
+        for name in names:
             info = jetstream(link, f"STREAM.INFO.{name}")
             messages = [link.api(f"STREAM.MSG.GET.{name}", {"seq": seq}).get("message") for seq in range(1, info["state"]["last_seq"] + 1)]
             for message in filter(None, messages):
@@ -317,7 +324,7 @@ def read_streams(node: Node) -> dict:
     return seen
 
 
-def read_lines(node: Node, at_ns: int) -> list:
+def read_telemetry(node: Node, at_ns: int) -> list:
     query = urllib.parse.urlencode({"query": '{service_name="till"}', "limit": 1000, "start": at_ns, "end": at_ns + 3600 * 10**9})
     streams = ask(node, "GET", f"/loki/api/v1/query_range?{query}").json()["data"]["result"]
     return sorted([at, stream["stream"]["zone"], stream["stream"]["trace_id"], text] for stream in streams for at, text in stream["values"])

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The stored records of 8efb36d0 (level 2) are read whole, and commands of released versions keep their results bit for bit.
+"""The stored records of 8efb36d0 and 472fc8fa are read whole, and commands of released versions keep their results bit for bit.
 
 released_records_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 """
@@ -18,11 +18,13 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import nats_rig  # noqa: E402
 import released  # noqa: E402
 import released_records as records  # noqa: E402
+import released_third  # noqa: E402
 import rig  # noqa: E402
-from released import FIRST, NEWEST, SECOND, THIRD, ask  # noqa: E402
+from released import FIRST, LEVELS, NEWEST, SECOND, THIRD, ask  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
+KINDS = {2: records, 3: released_third}  # for each level, the module that writes and reads its records
 NO_HISTORY = "the history does not have the released versions"
 
 
@@ -63,42 +65,69 @@ def check_stream_continues(node: records.Node) -> None:
 
 # ---- the stored directory --------------------------------------------------------------------------------------------
 
-def the_stored_directory_is_read_whole_before_and_after_the_raise() -> None:
+def check_directory_is_read_whole(version: str) -> None:
     def check_whole() -> None:
-        check_same(seen["records"], lambda: records.read(node, seen["keys"]))
-        check_same(seen["lines"]["found"], lambda: records.read_lines(node, seen["lines"]["at_ns"]))
+        check_same(seen["records"], lambda: kinds.read(node, seen["keys"]))
+        check_same(seen["lines"]["found"], lambda: kinds.read_telemetry(node, seen["lines"]["at_ns"]))
         check(records.resumes(node, seen["keys"]["session"]), "the ZooKeeper session is resumed")
+        node.cli("job", "run", "proof")  # succeeds only with its artifact and its secret
+        if "files" in seen:
+            check_same(seen["files"], lambda: kinds.read_files(node, seen["keys"]))
+            node.cli("job", "run", "archivist")  # succeeds only with its volume
 
-    with records.stored(PROGRAM) as (cluster, _, seen):
+    kinds = KINDS[LEVELS[version]]
+    with records.stored(PROGRAM, version) as (cluster, _, seen):
         node = start(cluster)
         check_whole()
-        check(level_of(node)["level"] == 2, "the cluster stays at its level")
-        node.cli("job", "run", "proof")  # succeeds only with its artifact and its secret
+        check(level_of(node)["level"] == LEVELS[version], "the cluster stays at its level")
         raise_level(node, NEWEST)
         check_whole()
         check(node.stop() == 0, "it stops in order")
         start(cluster)
         check_whole()
-        node.cli("job", "run", "proof")
         check_stream_continues(node)
 
 
-def the_stored_log_gives_the_digests_that_the_released_version_computed() -> None:
-    with records.stored(PROGRAM) as (cluster, _, seen):
+def check_log_gives_the_released_digests(version: str) -> None:
+    with records.stored(PROGRAM, version) as (cluster, _, seen):
         for derived in ("state", "blocks"):
             shutil.rmtree(cluster.nodes[0].directory / derived)
         node = start(cluster)
         check_same(seen["digests"], lambda: records.noted_digests(node))
         check_same(seen["group_digests"], lambda: records.group_digests(node, PROGRAM))
-        check_same(seen["records"], lambda: records.read(node, seen["keys"]))
+        check_same(seen["records"], lambda: KINDS[LEVELS[version]].read(node, seen["keys"]))
 
 
-def the_stored_backup_is_restored_into_a_new_cluster() -> None:
-    with records.stored(PROGRAM) as (cluster, backup, seen):
+def check_backup_is_restored(version: str) -> None:
+    with records.stored(PROGRAM, version) as (cluster, backup, seen):
         node = records.restore(cluster, backup, NEWEST)
-        check_same(seen["restored"], lambda: records.read(node, seen["keys"]))
+        check_same(seen["restored"], lambda: KINDS[LEVELS[version]].read(node, seen["keys"]))
         check_stream_continues(node)
         check(level_of(node)["level"] == NEWEST, "the level is the cluster's, not the backup's")
+
+
+def the_directory_of_level_2_is_read_whole_before_and_after_the_raise() -> None:
+    check_directory_is_read_whole(SECOND)
+
+
+def the_directory_of_level_3_is_read_whole_before_and_after_the_raise() -> None:
+    check_directory_is_read_whole(THIRD)
+
+
+def the_log_of_level_2_gives_the_digests_that_its_version_computed() -> None:
+    check_log_gives_the_released_digests(SECOND)
+
+
+def the_log_of_level_3_gives_the_digests_that_its_version_computed() -> None:
+    check_log_gives_the_released_digests(THIRD)
+
+
+def the_backup_of_level_2_is_restored_into_a_new_cluster() -> None:
+    check_backup_is_restored(SECOND)
+
+
+def the_backup_of_level_3_is_restored_into_a_new_cluster() -> None:
+    check_backup_is_restored(THIRD)
 
 
 # ---- mixed clusters --------------------------------------------------------------------------------------------------
@@ -130,14 +159,14 @@ def compare_under_load(*versions: str | None) -> str | None:
     programs = [PROGRAM if version is None else released.program(version) for version in versions]
     if None in programs:
         return NO_HISTORY
-    level = 1 if FIRST in versions else 2
+    level = min(LEVELS[version] for version in versions if version)
     with records.Cluster(programs) as cluster:
         cluster.found(level)
         node = cluster.nodes[0]
         if level == 1:
             released.write(node)
         else:
-            records.write(node, int(time.time()))
+            KINDS[level].write(node, int(time.time()))
         for other in cluster.nodes:
             other.token = node.token
         check_same_digests(cluster, groups=level > 1)
@@ -148,6 +177,14 @@ def compare_under_load(*versions: str | None) -> str | None:
             node.cli("snapshot", "restore", cluster.root / "backup.snap")
         check_same_digests(cluster, groups=level > 1)
     return None
+
+
+def level_3_applies_the_commands_of_this_version_alike() -> str | None:
+    return compare_under_load(None, THIRD, THIRD)
+
+
+def this_version_applies_the_commands_of_level_3_alike() -> str | None:
+    return compare_under_load(THIRD, None, None)
 
 
 def level_2_applies_the_commands_of_this_version_alike() -> str | None:
@@ -190,6 +227,10 @@ def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
         raise_level(new, 2)
         check_raise_rejected(second)
         check(second.put("a", "1"), "the node of level 2 still serves")
+        replace(cluster, second, released.program(THIRD))
+        raise_level(new, 3)
+        check_raise_rejected(second)
+        check(second.put("a", "2"), "the node of level 3 still serves")
         new.cli("members", "level", "--keep")
         replace(cluster, second, PROGRAM)
         wait_until("the level is kept", lambda: "pinned" in level_of(new)["wait"])
@@ -221,8 +262,10 @@ def status_shows_the_commits_while_nodes_differ() -> str | None:
     return None
 
 
-CASES = [the_stored_directory_is_read_whole_before_and_after_the_raise,
-         the_stored_log_gives_the_digests_that_the_released_version_computed, the_stored_backup_is_restored_into_a_new_cluster,
+CASES = [the_directory_of_level_2_is_read_whole_before_and_after_the_raise, the_directory_of_level_3_is_read_whole_before_and_after_the_raise,
+         the_log_of_level_2_gives_the_digests_that_its_version_computed, the_log_of_level_3_gives_the_digests_that_its_version_computed,
+         the_backup_of_level_2_is_restored_into_a_new_cluster, the_backup_of_level_3_is_restored_into_a_new_cluster,
+         level_3_applies_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_3_alike,
          level_2_applies_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_2_alike,
          levels_1_and_2_apply_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_1_alike,
          the_level_rises_to_what_the_oldest_member_knows, status_shows_the_commits_while_nodes_differ]

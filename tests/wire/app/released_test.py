@@ -190,6 +190,10 @@ def nodes_of_level_2_are_replaced_under_load():
     return replace_under_load_and_back_until_the_level_is_raised(released.SECOND)
 
 
+def nodes_of_level_3_are_replaced_under_load():
+    return replace_under_load_and_back_until_the_level_is_raised(released.THIRD)
+
+
 def tokens_are_asked_for_when_every_member_knows_them():
     old = released.program()
     if old is None:
@@ -218,7 +222,7 @@ CASES = [the_kept_directory_is_read_whole, the_kept_log_makes_the_same_state, th
          what_was_taken_is_taken_until_the_level_rises, a_backup_with_something_newer_waits_for_the_level,
          a_backup_is_taken_of_a_node_without_the_data_groups,
          snapshots_are_whole_files_until_the_level_rises,
-         nodes_of_level_1_are_replaced_under_load, nodes_of_level_2_are_replaced_under_load,
+         nodes_of_level_1_are_replaced_under_load, nodes_of_level_2_are_replaced_under_load, nodes_of_level_3_are_replaced_under_load,
          tokens_are_asked_for_when_every_member_knows_them]
 
 if __name__ == "__main__":
