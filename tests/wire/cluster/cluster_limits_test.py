@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The limits of access control, at their values and just past them.
+"""The limits of access control and of joining a cluster.
 
 cluster_limits_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 """
@@ -52,20 +52,21 @@ def identities(count: int) -> list[dict[str, str]]:
     return [{"ServiceName": f"service-{n}"} for n in range(count)]
 
 
-SIZES: dict[str, tuple[str, Callable[[int], dict[str, object]]]] = {
-    "ACCESS_NAME_MAX": ("policy", lambda n: {"Name": "n" * n}),
-    "ACCESS_TEXT_MAX": ("token", lambda n: {"Description": "d" * n}),
-    "ACCESS_RULES_MAX": ("policy", lambda n: {"Name": f"rules-{n}", "Rules": rules(n)}),
-    "ACCESS_GRANTS_MAX": ("token", lambda n: {"ServiceIdentities": identities(n)}),
-    "ACCESS_PLACES_MAX": ("policy", lambda n: {"Name": f"dcs-{n}", "Datacenters": [f"dc{k}" for k in range(n)]}),
-}
+SIZES: list[tuple[str, str, Callable[[int], dict[str, object]]]] = [
+    ("ACCESS_NAME_MAX", "policy", lambda n: {"Name": "n" * n}),
+    ("ACCESS_NAME_MAX", "token", lambda n: {"CertificateName": "c" * n}),
+    ("ACCESS_TEXT_MAX", "token", lambda n: {"Description": "d" * n}),
+    ("ACCESS_RULES_MAX", "policy", lambda n: {"Name": f"rules-{n}", "Rules": rules(n)}),
+    ("ACCESS_GRANTS_MAX", "token", lambda n: {"ServiceIdentities": identities(n)}),
+    ("ACCESS_PLACES_MAX", "policy", lambda n: {"Name": f"dcs-{n}", "Datacenters": [f"dc{k}" for k in range(n)]}),
+]
 
 
 def each_size_is_accepted_at_its_limit_and_refused_with_the_value_past_it() -> None:
     with rig.Cluster(PROGRAM, 1) as cluster:
         (node,) = cluster.nodes
         bootstrap(node)
-        for name, (kind, body) in SIZES.items():
+        for name, kind, body in SIZES:
             limit = limits.value(name)
             accepted(put(node, f"/v1/acl/{kind}", body(limit)))
             answer = put(node, f"/v1/acl/{kind}", body(limit + 1))
@@ -116,7 +117,16 @@ def serves(node: rig.Node) -> bool:
         return False
 
 
-CASES = [each_size_is_accepted_at_its_limit_and_refused_with_the_value_past_it,
+def a_node_joins_through_the_last_of_many_addresses() -> None:
+    with rig.Growing(PROGRAM, 2) as cluster:
+        founder, joiner = cluster.nodes
+        ports = [*rig.free_ports(11), founder.peer]
+        joiner.start(id=None, join=",".join(f"127.0.0.1:{port}" for port in ports))
+        check(cluster.row(joiner)["id"] == 2, "the node is a member")
+
+
+CASES = [a_node_joins_through_the_last_of_many_addresses,
+         each_size_is_accepted_at_its_limit_and_refused_with_the_value_past_it,
          the_largest_objects_are_enforced_listed_and_restored, large_objects_wait_for_the_fourth_feature_version]
 
 if __name__ == "__main__":

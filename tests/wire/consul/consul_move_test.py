@@ -357,8 +357,8 @@ def nobody_arrives_without_a_policy_that_holds_them_back():
               14: {"Policies": links(1, 3, 8)}, 15: {"Policies": links(1, 5)},
               16: {"Policies": [management, *links(2)]}, 17: {"Policies": [management, *links(6)]}, 18: {"Policies": [management, *links(3)]}}
     policies = {1: {"Name": "a-b", "Rules": 'key_prefix "" { policy = "write" }'},
-                2: {"Name": "long", "Rules": 'key "s" { policy = "deny" }\n' * 2000},
-                3: {"Name": "gives", "Rules": 'key "s" { policy = "write" }\n' * 2000},
+                2: {"Name": "long", "Rules": 'key "s" { policy = "deny" }\n' * 19000},
+                3: {"Name": "gives", "Rules": 'key "s" { policy = "write" }\n' * 19000},
                 4: {"Name": "far", "Rules": 'key "s" { policy = "read" }', "Datacenters": ["dc1x"]},
                 5: {"Name": "idle", "Rules": 'key "s" { policy = "deny" }', "Datacenters": ["dc2"]},
                 6: {"Name": "short", "Rules": 'key "s" { policy = "deny" }'}}

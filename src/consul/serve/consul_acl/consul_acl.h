@@ -116,6 +116,8 @@ bool consul_first_token_fits(struct bytes text);
  * feature level, or rejects the request if the object needs a higher level. */
 void consul_acl_write_start(struct web_write *write, enum err err, uint16_t kind,
                             struct buf *command);
+/* Rejects a token whose CertificateName is too long. Returns true if the request was rejected. */
+bool consul_acl_refuse_certificate(const struct web_ask *ask, struct bytes name);
 /* Rejects a write because the cluster has as many objects of this kind as it can have. */
 void consul_acl_refuse_count(struct web_write *write, enum access_kind kind);
 

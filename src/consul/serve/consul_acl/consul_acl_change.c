@@ -467,6 +467,7 @@ static void create(const struct web_ask *ask, enum access_kind kind)
     struct bytes id = kind == ACCESS_TOKEN ? body.id : bytes_of(NULL, 0);
     bool is_sound = choose_id(ask, "AccessorID", id, &body.object.id) &&
                     choose_id(ask, "SecretID", body.secret, &secret) &&
+                    !consul_acl_refuse_certificate(ask, body.certificate) &&
                     (kind != ACCESS_TOKEN || choose_end(ask, &body));
     struct acl_write *write =
         is_sound ? write_new(ask, consul_acl_word(kind), "created", &body.object.id) : NULL;

@@ -25,6 +25,16 @@ void consul_acl_refuse_count(struct web_write *write, enum access_kind kind)
         limit < access_count_max(kind, LEVEL_NEWEST) ? ", or raise the feature version to 4" : "");
 }
 
+bool consul_acl_refuse_certificate(const struct web_ask *ask, struct bytes name)
+{
+    if (name.len > ACCESS_NAME_MAX) {
+        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+                   "Invalid Token: CertificateName is too long: the limit is %d bytes",
+                   ACCESS_NAME_MAX);
+    }
+    return name.len > ACCESS_NAME_MAX;
+}
+
 bool consul_first_token_fits(struct bytes text)
 {
     for (size_t i = 0; i < text.len; i++) {
