@@ -35,8 +35,10 @@ void zk_token_shown(struct zk_conn *conn, struct bytes secret)
 void zk_token_named(struct zk_conn *conn, struct bytes name)
 {
     uint8_t hash[ACCESS_HASH_BYTES];
-    token_cache_hash_name(name, hash);
-    keep(conn, hash);
+    if (name.len <= ACCESS_NAME_MAX) { /* no token has a longer name */
+        token_cache_hash_name(name, hash);
+        keep(conn, hash);
+    }
 }
 
 /* Returns the client's token, or the anonymous token if it has no valid token. Returns NULL if ACLs
