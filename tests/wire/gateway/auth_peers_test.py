@@ -25,16 +25,19 @@ from rig import check, wait_until
 
 PROGRAM = sys.argv[1] if len(sys.argv) > 1 else "build/flotilla"
 CLIENT, OFFICE, TRUSTED, TLS_PROXY, BALANCER = (f"127.0.0.{n}" for n in range(2, 7))
+LAN, LAN_PROXY = "127.1.0.0/16", "127.1.0.1"
 NETWORKS = [f"2001:db8:{n:x}::/48" for n in range(4095)]
 FILE = """
 auth:
   staff: {key: {keys: {anna: "sha256:%(key)s"}}, allow: 127.0.0.3, deny: 198.51.100.0/24, satisfy: any}
   tools: {key: {keys: {anna: "sha256:%(key)s"}}, allow: 127.0.0.0/8, satisfy: any}
+  login: {forward: {service: app, headers: X-Group}}
   banned: {deny: [127.0.0.2, "2001:db9::/32"]}
   partners: {client_certificate: {ca_pem: %(partners)s}}
   devices: {client_certificate: {ca_pem: %(devices)s}}
 services:
   app: {upstreams: "127.0.0.1:%(app)d"}
+  vault: {upstreams: "127.0.0.1:1"}
   raw: {upstreams: "127.0.0.1:%(app)d", tcp: {port: %(tcp)d, allow: 127.0.0.0/8}}
 routes:
   - {match: open.example, to: app}
@@ -47,6 +50,15 @@ routes:
   - {match: partners.example, to: app, auth: partners}
   - {match: partners.example/health, to: app}
   - {match: "*.devices.example", to: app, auth: devices}
+  - {match: partners.example/vault/*, to: vault, auth: partners}
+  - {match: vault.example, to: vault}
+  - {match: lan.example, to: app, allow: 127.1.2.0/24}
+  - {match: staff.example/subject, headers: {X-Auth-Subject: anna}, to: app, public: true}
+  - {match: staff.example/group, headers: {X-Group: admins}, to: app, public: true}
+  - {match: staff.example/address, headers: {X-Forwarded-For: 192.0.2.1}, to: app, public: true}
+  - {match: staff.example/proto, headers: {X-Forwarded-Proto: https}, to: app, public: true}
+  - {match: open.example/proto, headers: {X-Forwarded-Proto: https}, to: app}
+  - {id: upgrade, match: open.example/proto, redirect: "https://open.example/proto"}
 """
 Outcome = tuple[int, str | None]
 PASSES: Outcome = (200, None)
@@ -109,8 +121,10 @@ def the_address_of_a_proxy_is_never_the_clients() -> None:
     for source, headers, preface in (
             (TLS_PROXY, (), b""), (TLS_PROXY, ("X-Forwarded-For: 192.0.2.1",), b""), (TRUSTED, (), b""),
             (TRUSTED, ("X-Forwarded-For:",), b""), (TRUSTED, ("X-Forwarded-For: 192.0.2.1, unknown",), b""),
-            (TRUSTED, ("X-Forwarded-For: 2001:db8:ffe::1",), b""), (TRUSTED, (f"X-Forwarded-For: 192.0.2.1, {TLS_PROXY}",), b""),
+            (LAN_PROXY, (f"X-Forwarded-For: {TRUSTED}",), b""), (TRUSTED, (f"X-Forwarded-For: 192.0.2.1, {TLS_PROXY}",), b""),
             (TRUSTED, ("Forwarded: for=192.0.2.1, proto=https",), b""), (TRUSTED, ("Forwarded: for=_hidden",), b""),
+            (LAN_PROXY, (), b""), (LAN_PROXY, (f"X-Forwarded-For: {LAN_PROXY}",), b""),
+            (LAN_PROXY, ("X-Forwarded-For: unknown, 127.1.2.3",), b""), (BALANCER, ("X-Forwarded-Proto: https",), announce(LAN_PROXY)),
             (CLIENT, ("X-Forwarded-Proto: https",), b""), (CLIENT, ("Forwarded: for=192.0.2.1;proto=https",), b""),
             (BALANCER, (), b"PROXY UNKNOWN\r\n"), (BALANCER, (), local), (BALANCER, (), announce(TRUSTED))):
         for host in ("allow.example", "banned.example", "staff.example"):
@@ -123,6 +137,37 @@ def the_address_of_a_proxy_is_never_the_clients() -> None:
     expect(DENIED, "allow.example", TRUSTED, "X-Forwarded-For: 192.0.2.1, 203.0.113.1")
     expect(PASSES, "allow.example", BALANCER, "X-Forwarded-Proto: https", preface=announce("192.0.2.1"))
     expect(DENIED, "allow.example", BALANCER, preface=announce("203.0.113.1"))
+
+
+def a_trusted_network_may_contain_clients() -> None:
+    for header in ("X-Forwarded-For: 127.1.2.3", "X-Forwarded-For: 127.1.2.3:4711,\t127.1.0.2", "Forwarded: for=127.1.2.3", "X-Real-IP: 127.1.2.3"):
+        expect(PASSES, "lan.example", LAN_PROXY, header, "X-Forwarded-Proto: https")
+    expect(PASSES, "lan.example", BALANCER, preface=announce("127.1.2.3"))
+    expect(DENIED, "lan.example", LAN_PROXY, "X-Forwarded-For: 127.1.3.3")
+    expect(DENIED, "lan.example", LAN_PROXY, "X-Forwarded-For: 127.1.2.3, 203.0.113.1")
+
+
+def a_forged_header_selects_no_route() -> None:
+    missing = (401, "credentials_missing")
+    for source in (CLIENT, TRUSTED):
+        for path, header in (("/subject", "X-Auth-Subject: anna"), ("/group", "X-Group: admins")):
+            expect(missing, "staff.example", source, header, "X-Forwarded-For: 192.0.2.1", path=path)
+    expect(PASSES, "staff.example", TRUSTED, "X-Forwarded-For: 192.0.2.1", path="/address")
+    expect(missing, "staff.example", TRUSTED, "X-Forwarded-For: 192.0.2.1", "X-Forwarded-For: 192.0.2.2", path="/address")
+    expect(missing, "staff.example", CLIENT, "X-Forwarded-For: 192.0.2.1", path="/address")
+    for source in (TRUSTED, TLS_PROXY):
+        expect(PASSES, "staff.example", source, "X-Forwarded-Proto: https", path="/proto")
+    expect(UNKNOWN, "staff.example", CLIENT, "X-Forwarded-Proto: https", path="/proto")
+    expect(PASSES, "open.example", CLIENT, "X-Forwarded-Proto: https", path="/proto")
+    expect((302, None), "open.example", CLIENT, path="/proto")
+
+
+def conditions_that_clients_cannot_meet_get_a_warning() -> None:
+    added = "  - {match: new.example, headers: {X-Forwarded-Host: a}, to: app}\n"
+    printed = subprocess.run([PROGRAM, "gateway", "diff", "-f", "-", "--addr", f"127.0.0.1:{gateway.node.http}"], input=file + added,
+                             capture_output=True, text=True, timeout=60).stderr.lower()
+    check(printed.count("never matches") == 2 and "x-auth-subject is" in printed and "x-group is" in printed, printed)
+    check(printed.count("--gateway-trusted-proxies") == 1 and "on x-forwarded-host" in printed, printed)
 
 
 def a_tcp_port_does_not_allow_a_proxy_for_its_clients() -> None:
@@ -186,6 +231,10 @@ def the_server_name_cannot_bypass_a_certificate_policy() -> None:
     check(b"CN=sensor" in device and b'"misdirected"' in partner and other.startswith(b"GET") and b"sensor" not in other, (partner, other))
 
 
+def a_host_that_inherits_a_certificate_policy_names_it() -> None:
+    check("policy \\\"partners" in over_tls(REQUIRED, "acme", "vault.example", path="/vault/1"), "the policy is named")
+
+
 def only_hosts_with_a_policy_ask_for_a_certificate() -> None:
     for option, asks in ((["-servername", "partners.example"], True), (["-servername", "open.example"], False),
                          (["-servername", "devices.example"], False), (["-noservername"], False)):
@@ -226,6 +275,9 @@ def mistakes_in_the_settings_are_named() -> None:
                           ("{client_certificate: {ca_pem: ca.pem}}", "not a file name"),
                           ("{client_certificate: {ca_pem: -----BEGIN CERTIFICATE----- AAAA}}", "line breaks"),
                           ('{client_certificate: {ca_pem: "-----BEGIN CERTIFICATE-----\\nAAAA"}}', "END CERTIFICATE"),
+                          ("{client_certificate: {ca_pem: %s}}" % json.dumps(files["partners"]["pem"].read_text().replace("MII", "M*I", 1)),
+                           "malformed or truncated"),
+                          ("{jwt: {audience: a, issuers: {'https://a.example': {ca_pem: -----BEGIN CERTIFICATE----- AAAA}}}}", "malformed"),
                           ("{jwt: {issuer: [a, b], audience: c}}", "issuers"), ("{jwt: {issuers: ['https://a.example']}}", "audience")):
         response = rig.ask(gateway.node.http, "PUT", "/v1/flotilla/gateway", f"auth: {{users: {policy}}}")
         check(response.status == 400 and words in response.text(), f"{policy}: {response.text()}")
@@ -233,7 +285,9 @@ def mistakes_in_the_settings_are_named() -> None:
     check(done.returncode != 0 and '--gateway-trusted-proxies: "10.0.0.1/8" is not' in done.stderr, done.stderr)
 
 
-CASES = [the_address_of_a_proxy_is_never_the_clients, a_tcp_port_does_not_allow_a_proxy_for_its_clients, a_deny_list_overrides_everything,
+CASES = [the_address_of_a_proxy_is_never_the_clients, a_trusted_network_may_contain_clients, a_forged_header_selects_no_route,
+         conditions_that_clients_cannot_meet_get_a_warning, a_host_that_inherits_a_certificate_policy_names_it,
+         a_tcp_port_does_not_allow_a_proxy_for_its_clients, a_deny_list_overrides_everything,
          the_office_needs_no_credentials, a_policy_requires_a_certificate_from_its_own_ca, the_server_name_cannot_bypass_a_certificate_policy,
          only_hosts_with_a_policy_ask_for_a_certificate, a_resumed_session_neither_gains_nor_loses_a_certificate,
          plain_http_does_not_bypass_a_listener_that_requires_certificates, mistakes_in_the_settings_are_named]
@@ -250,7 +304,7 @@ if __name__ == "__main__":
         file = FILE % {"key": hashlib.sha256(b"right").hexdigest(), "app": app.port, "tcp": tcp_port,
                        **{name: json.dumps(files[name]["pem"].read_text()) for name in ("partners", "devices")}}
         others = [f"10.{n // 256}.{n % 256}.0/24" for n in range(4095)]
-        (folder / "node.yaml").write_text(f"gateway-trusted-proxies: {json.dumps([*NETWORKS, TRUSTED])}\n"
+        (folder / "node.yaml").write_text(f"gateway-trusted-proxies: {json.dumps([*NETWORKS, TRUSTED, LAN])}\n"
                                           f"gateway-tls-proxies: {json.dumps([*others, TLS_PROXY])}\n"
                                           f"gateway-callers: {json.dumps(others)}\n")
         with running(config=folder / "node.yaml", gateway_tls=f"127.0.0.1:{tls_port}", gateway_tcp=f"127.0.0.1:{tcp_port}",

@@ -40,6 +40,23 @@ static void print_warning(const struct client *client, const json_t *warning)
 {
     const char *route = client_text(warning, "route");
     const char *policy = client_text(warning, "undefined_policy");
+    const char *identity_header = client_text(warning, "identity_header");
+    const char *proxy_header = client_text(warning, "proxy_header");
+    if (identity_header[0] != '\0') {
+        (void)client_fail(client, CLIENT_OK,
+                          "warning: route %s never matches, because %s is an identity header, "
+                          "which the gateway sets only after it has chosen a route. Remove the "
+                          "condition from \"headers\", and check the value in the service.",
+                          route, identity_header);
+        return;
+    }
+    if (proxy_header[0] != '\0') {
+        (void)client_fail(client, CLIENT_OK,
+                          "warning: route %s matches only requests from a proxy in "
+                          "--gateway-trusted-proxies, because it has a condition on %s.",
+                          route, proxy_header);
+        return;
+    }
     if (policy[0] != '\0') {
         (void)client_fail(client, CLIENT_OK,
                           "warning: route %s rejects all requests, because the gateway file does "
@@ -55,11 +72,26 @@ static void print_warning(const struct client *client, const json_t *warning)
                       route, client_text(warning, "service"), client_text(warning, "guarded_by"));
 }
 
+static bool is_changed(const json_t *changes, const char *route)
+{
+    for (size_t i = 0; i < json_array_size(changes); i++) {
+        if (strcmp(client_text(json_array_get(changes, i), "id"), route) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void cli_warn_of_auth(const struct cli_work *work, const json_t *answer)
 {
     const json_t *warnings = json_object_get(answer, "auth_warnings");
     for (size_t i = 0; i < json_array_size(warnings); i++) {
-        print_warning(&work->client, json_array_get(warnings, i));
+        const json_t *warning = json_array_get(warnings, i);
+        /* Such a route is right behind a trusted proxy, so its warning is not repeated. */
+        if (json_object_get(warning, "proxy_header") == NULL ||
+            is_changed(json_object_get(answer, "changes"), client_text(warning, "route"))) {
+            print_warning(&work->client, warning);
+        }
     }
 }
 

@@ -57,6 +57,24 @@ bool auth_set_lists(const struct auth_set *set, struct bytes name)
     return slot_of(set, name)->len > 0;
 }
 
+bool auth_header_is_forwarding(struct bytes name)
+{
+    static const char *const names[] = {
+        "X-Forwarded-For",    "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port",
+        "X-Forwarded-Prefix", "X-Real-IP",        "Forwarded"};
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        if (bytes_eq_nocase(name, bytes_of_str(names[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool auth_set_has_identity(const struct auth_set *set, struct bytes name)
+{
+    return name.len > 0 && auth_set_reserves(set, name) && !auth_header_is_forwarding(name);
+}
+
 /* Authorization and Cookie belong to clients on other routes. A policy that sets one of them
  * replaces it on its own routes only. */
 static void reserve(struct auth_set *set, struct bytes name)

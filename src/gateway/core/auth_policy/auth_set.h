@@ -48,4 +48,9 @@ static inline bool auth_set_reserves(const struct auth_set *set, struct bytes na
            auth_set_lists(set, name);
 }
 
+/* True if `name` is reserved, and is not one of the forwarding headers that a proxy may set. */
+bool auth_set_has_identity(const struct auth_set *set, struct bytes name);
+/* True if `name` is a forwarding header that the gateway accepts only from listed proxies. */
+bool auth_header_is_forwarding(struct bytes name);
+
 #endif

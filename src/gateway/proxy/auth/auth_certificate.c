@@ -98,6 +98,31 @@ void gw_auth_on_hello(void *self, struct tls *tls, struct bytes name)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+/* True if a handshake with the server name `name` asks for a certificate. */
+static bool is_requested_for(const struct gw_auth *auth, struct bytes name)
+{
+    for (size_t i = 0; i < auth->certificate_rule_count; i++) {
+        const struct traffic_rule *rule = auth->certificate_rules[i];
+        for (uint32_t k = 0; k < rule->route.match.count; k++) {
+            if (is_name_for(name, rule->places[k].host)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* The path has inherited its policy from another host, so no new connection would help. */
+static void refuse_on_other_host(const struct gw_auth_ask *ask)
+{
+    struct err_note note;
+    (void)err_note_set(&note, ERR_DENIED,
+                       "this path requires a client certificate, but this host does not ask for "
+                       "one; use a host of policy \"%.*s\", or add a route with that policy here",
+                       BYTES_PRINT(ask->policy->name));
+    gw_auth_refuse(ask, GATEWAY_REASON_CERTIFICATE_REQUIRED, note.text);
+}
+
 /* Rejects the request with `reason`, or with 421 if a new connection could succeed. Browsers reuse
  * a connection for all hosts of a server certificate, and repeat the request after a 421. */
 static void refuse(const struct gw_auth_ask *ask, enum gateway_reason reason, const char *detail)
@@ -107,6 +132,10 @@ static void refuse(const struct gw_auth_ask *ask, enum gateway_reason reason, co
     const struct bytes host = without_final_dot(http1_span_bytes(ask->head->host_name, ask->data));
     const bool is_misdirected =
         !tls_peer_was_requested(session) || (name.len > 0 && !bytes_eq_nocase(name, host));
+    if (is_misdirected && !is_requested_for(ask->ex->edge->auth, host)) {
+        refuse_on_other_host(ask);
+        return;
+    }
     if (is_misdirected && !ask->is_optional) {
         ask->ex->keep_alive = false;
     }

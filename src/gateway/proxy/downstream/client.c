@@ -14,6 +14,7 @@
 #include "mem/mem.h"
 #include "net/net_set.h"
 #include "net/proxy.h"
+#include "proxy_headers/forwarded.h"
 #include "proxy_headers/identity.h"
 #include "proxy_io/head.h"
 #include "proxy_io/hold.h"
@@ -440,6 +441,7 @@ static size_t read_preface(struct gw_client *client, struct bytes data)
     client->peer.hides_client = client->peer.announced = true;
     if (addr.len > 0) {
         know(client, &addr);
+        client->peer.hides_client = gw_forwarded_is_proxy(client->edge, &addr);
     }
     client->request.partial = NULL;
     gw_partial_free(client->edge, partial);

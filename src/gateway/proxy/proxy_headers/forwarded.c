@@ -11,8 +11,9 @@
  * claims. Proxies that are trusted only for TLS termination (`tls_proxies`) may add to
  * X-Forwarded-For and report HTTPS.
  *
- * The client's address is unknown if the result is the address of a listed proxy, or of an unlisted
- * sender that claims to have terminated TLS. A false claim can only cost the sender its access.
+ * The client's address is unknown if a listed proxy reports none or that of a proxy, or if an
+ * unlisted sender claims to have terminated TLS. A false claim can only cost the sender its access.
+ * A trusted network may also contain clients, so the first reported hop may be in one (ADR 0107).
  *
  * Sources: RFC 7239 sections 4 to 6. The other headers have no specification, so they follow nginx
  * (real_ip_recursive), HAProxy and Traefik. */
@@ -23,6 +24,7 @@
 #include "proxy_io/pen.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
+#include "text/text.h"
 #include "traffic/traffic_table.h"
 
 /* --- reading --- */
@@ -47,7 +49,7 @@ static struct bytes take_last(struct bytes *list)
     }
     struct bytes element = bytes_from(*list, at);
     list->len = at > 0 ? at - 1 : 0;
-    return trimmed(element, ' ');
+    return text_trim(element);
 }
 
 /* Returns the parameter `name` from an element of Forwarded, such as `for=192.0.2.1;proto=https`.
@@ -56,7 +58,7 @@ static struct bytes parameter(struct bytes element, struct bytes name)
 {
     while (element.len > 0) {
         size_t end = bytes_find(element, ';');
-        struct bytes pair = trimmed(bytes_of(element.data, end), ' ');
+        struct bytes pair = text_trim(bytes_of(element.data, end));
         size_t equals = bytes_find(pair, '=');
         if (bytes_eq_nocase(bytes_of(pair.data, equals), name) && equals < pair.len) {
             return trimmed(bytes_from(pair, equals + 1), '"');
@@ -84,18 +86,25 @@ static bool read_node(struct bytes text, struct net_addr *ret_addr)
     return true;
 }
 
+bool gw_forwarded_is_proxy(const struct gateway_edge *edge, const struct net_addr *addr)
+{
+    return net_set_has(&edge->trusted_addresses, addr) || net_set_has(&edge->tls_proxies, addr);
+}
+
 /* Takes `node`, the next hop toward the client, as the client address. Returns false if `node` is
  * invalid or not a trusted proxy, so that earlier hops cannot be trusted. */
 static bool step(struct gw_exchange *ex, struct bytes node)
 {
     struct net_addr addr;
     if (!read_node(node, &addr)) {
+        ex->ip_unknown = true;
         return false;
     }
     ex->ip = bytes_of_str(net_ip_format(&addr, ex->told_ip));
     ex->inside = net_set_has(&ex->edge->callers, &addr);
     const bool is_trusted = net_set_has(&ex->edge->trusted, &addr);
-    ex->ip_unknown = is_trusted || net_set_has(&ex->edge->tls_proxies, &addr);
+    ex->ip_unknown = gw_forwarded_is_proxy(ex->edge, &addr) ||
+                     (is_trusted && bytes_eq_str(ex->ip, ex->downstream->peer->ip));
     return is_trusted;
 }
 
@@ -157,6 +166,9 @@ void gw_forwarded_note(struct gw_exchange *ex, const struct http1_head *head, co
         while (i < 2 && !http1_head_has(head, by_rank[i])) {
             i++;
         }
+        /* Only a proxy sends these headers, even if the PROXY protocol has announced the peer. */
+        ex->ip_unknown = ex->ip_unknown || http1_head_has(head, by_rank[i]) ||
+                         http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PROTO);
         follow(ex, head, data, by_rank[i]);
     } else if (!peer->announced && (http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PROTO) ||
                                     http1_head_has(head, HTTP1_HEADER_FORWARDED))) {

@@ -85,13 +85,8 @@ static struct bytes value_in(const struct gw_identity *identity, struct bytes na
 
 bool gw_identity_header(const struct gw_exchange *ex, struct bytes name, struct bytes *ret_value)
 {
-    if (name.len == 0 || !auth_set_reserves(ex->edge->auth_set, name)) {
+    if (!auth_set_has_identity(ex->edge->auth_set, name)) {
         return false;
-    }
-    const enum http1_header id = http1_header_of(name);
-    if (id == HTTP1_HEADER_X_FORWARDED_FOR || id == HTTP1_HEADER_X_FORWARDED_HOST ||
-        id == HTTP1_HEADER_X_FORWARDED_PROTO || id == HTTP1_HEADER_X_REAL_IP) {
-        return false; /* a proxy in front may have set it */
     }
     struct bytes value = value_in(ex->identity, name);
     value = value.len > 0 ? value : value_in(ex->downstream->peer->certificate, name);

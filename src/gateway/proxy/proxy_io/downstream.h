@@ -24,7 +24,7 @@ struct gw_peer {
     bool inside;       /* the peer may address services by name */
     bool ends_tls;     /* the peer is a proxy whose X-Forwarded-Proto is trusted */
     bool trusted;      /* the peer is a proxy that is trusted to report client addresses */
-    bool hides_client; /* `ip` is the address of a listed proxy, or is not an address */
+    bool hides_client; /* `ip` may be the address of a proxy, or is not an address */
     bool announced;    /* `ip` is from a PROXY protocol header */
     bool by_tls;       /* the connection uses TLS */
     bool identified;   /* `certificate` has been looked up */

@@ -65,6 +65,7 @@ struct gateway_edge *gateway_edge_new(const struct gateway_edge_cfg *cfg)
     CHECK_OK(net_set_parse(cfg->peers.proxies, &edge->proxies, &unused));
     CHECK_OK(net_set_parse(cfg->peers.tls_proxies, &edge->tls_proxies, &unused));
     CHECK_OK(net_set_parse(cfg->peers.trusted, &edge->trusted, &unused));
+    edge->trusted_addresses = net_set_of_addresses(cfg->peers.trusted);
     CHECK_OK(net_set_parse(cfg->peers.callers, &edge->callers, &unused));
     edge->needs_certificates = cfg->peers.need_certificates;
     edge->is_public = cfg->is_public;
@@ -126,6 +127,7 @@ void gateway_edge_free(struct gateway_edge *edge)
     net_set_done(&edge->proxies);
     net_set_done(&edge->tls_proxies);
     net_set_done(&edge->trusted);
+    net_set_done(&edge->trusted_addresses);
     net_set_done(&edge->callers);
     mem_free(edge);
 }

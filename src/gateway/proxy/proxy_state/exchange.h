@@ -29,6 +29,7 @@ struct gw_identity;
 struct gw_kept;
 struct gw_meter;
 struct gw_out;
+struct auth_set;
 struct gw_partial;
 struct gw_port;
 struct gw_service;
@@ -45,6 +46,11 @@ struct gw_asked {
      * announce, such as Cookie. */
     bool guess;
     bool by_tls; /* the client used HTTPS */
+    /* The conditions of routes never see identity headers, and see forwarding headers only from a
+     * trusted proxy. */
+    const struct auth_set *auth_set;
+    bool sees_forwarding;
+    bool sees_proto; /* X-Forwarded-Proto */
 };
 
 /* Records whether the client has been sent 100 (Continue), and by which party. */

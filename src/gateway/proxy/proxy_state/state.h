@@ -79,6 +79,7 @@ struct gateway_edge {
     struct ip_set proxies;
     struct ip_set tls_proxies;
     struct ip_set trusted;
+    struct ip_set trusted_addresses; /* the entries of `trusted` that are not networks */
     struct ip_set callers;
     bool needs_certificates; /* see struct gateway_peers */
     struct bytes naming_path;

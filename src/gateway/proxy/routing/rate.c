@@ -45,9 +45,7 @@ static struct bytes subject_of(const struct gw_exchange *ex, const struct limit_
         value = gw_identity_subject(ex);
         value = value.len > 0 ? value : ex->ip;
     } else if (rate->by == LIMIT_BY_HEADER && !gw_identity_header(ex, rate->header, &value)) {
-        const struct gw_asked asked = {head, data, ex->path, false, ex->by_tls};
-        const struct traffic_ask ask = gw_traffic_ask(&asked);
-        (void)ask.header(ask.context, rate->header, &value);
+        value = http1_head_find(head, data, rate->header);
     }
     return value;
 }

@@ -12,6 +12,7 @@
 #include "auth/auth.h"
 #include "mem/mem.h"
 #include "proxy_headers/cors.h"
+#include "proxy_io/downstream.h"
 #include "proxy_io/gzip.h"
 #include "proxy_series/series.h"
 #include "proxy_state/edge.h"
@@ -149,18 +150,27 @@ static void note_name(struct gw_exchange *ex, struct bytes name)
 static bool find_header(const void *context, struct bytes name, struct bytes *ret_value)
 {
     const struct gw_asked *of = context;
-    if (gw_cors_announces(of, name)) {
+    const bool is_forwarding = auth_header_is_forwarding(name);
+    if (is_forwarding
+            ? !of->sees_forwarding &&
+                  !(of->sees_proto && http1_header_of(name) == HTTP1_HEADER_X_FORWARDED_PROTO)
+            : auth_set_has_identity(of->auth_set, name)) {
+        return false;
+    }
+    if (!is_forwarding && gw_cors_announces(of, name)) {
         *ret_value = (struct bytes){NULL, 0};
         return true;
     }
-    for (uint32_t i = 0; i < of->head->field_count; i++) {
+    bool found = false;
+    /* A proxy may add its own line after the client's, so the last forwarding header counts. */
+    for (uint32_t i = 0; i < of->head->field_count && (!found || is_forwarding); i++) {
         const struct http1_field *field = &of->head->fields[i];
         if (bytes_eq_nocase(http1_span_bytes(field->name, of->data), name)) {
             *ret_value = http1_span_bytes(field->value, of->data);
-            return true;
+            found = true;
         }
     }
-    return false;
+    return found;
 }
 
 struct traffic_ask gw_traffic_ask(const struct gw_asked *asked)
@@ -193,8 +203,9 @@ static bool find_route(const struct gateway_edge *edge, const struct gw_asked *a
         gw_cors_asked_method(asked->head, asked->data).len == 0) {
         return fits;
     }
-    const struct gw_asked guess = {asked->head, asked->data, asked->path, true, asked->by_tls};
+    struct gw_asked guess = *asked;
     struct traffic_match other;
+    guess.guess = true;
     ask.context = &guess;
     if (traffic_table_match(table, &ask, &other) && other.rule->route.cors.given) {
         *match = other;
@@ -354,10 +365,49 @@ static bool follow_route(struct gw_exchange *ex, const struct gw_asked *asked,
     return false;
 }
 
+static bool is_protected(const struct gw_table *table, const struct gw_asked *asked,
+                         const struct gw_decision *decision)
+{
+    if (table->guards == NULL || decision->by != GW_BY_ROUTE) {
+        return false;
+    }
+    struct traffic_guards guards;
+    gw_guards_find(table, asked, &decision->match, &guards);
+    const struct route *route = &decision->match.rule->route;
+    return guards.count > 0 || guards.blocker != NULL || guards.is_ambiguous ||
+           (route->respond.given && route->respond.status / 100 == 4);
+}
+
+/* X-Forwarded-Proto from an unlisted sender may choose between open routes, so that a redirect to
+ * HTTPS does not loop behind such a proxy. It never leads to a guard or around one. */
+static void follow_claimed_proto(const struct gw_exchange *ex, struct gw_asked *asked,
+                                 struct gw_decision *decision)
+{
+    struct gw_asked claim = *asked;
+    claim.sees_proto = true;
+    const struct gw_decision other = gw_decide(ex->edge, &claim, ex->inside);
+    if (other.match.rule != decision->match.rule &&
+        !is_protected(ex->edge->table, asked, decision) &&
+        !is_protected(ex->edge->table, &claim, &other)) {
+        *asked = claim;
+        *decision = other;
+    }
+}
+
 bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
 {
-    const struct gw_asked asked = {head, data, ex->path, false, ex->by_tls};
-    const struct gw_decision decision = gw_decide(ex->edge, &asked, ex->inside);
+    const struct gw_peer *peer = ex->downstream->peer;
+    struct gw_asked asked = {.head = head,
+                             .data = data,
+                             .path = ex->path,
+                             .by_tls = ex->by_tls,
+                             .auth_set = ex->edge->auth_set,
+                             .sees_forwarding = peer->trusted,
+                             .sees_proto = peer->ends_tls};
+    struct gw_decision decision = gw_decide(ex->edge, &asked, ex->inside);
+    if (http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PROTO) && !peer->trusted && !peer->ends_tls) {
+        follow_claimed_proto(ex, &asked, &decision);
+    }
     ex->table = ex->edge->table;
     ex->table->refs++;
     if (decision.by == GW_BY_ROUTE) {

@@ -52,13 +52,8 @@ static struct bytes find_cookie(struct bytes list, struct bytes name)
 static struct bytes header_of(const struct gw_exchange *ex, const struct http1_head *head,
                               const uint8_t *data, struct bytes name)
 {
-    const struct gw_asked asked = {head, data, ex->path, false, ex->by_tls};
-    const struct traffic_ask ask = gw_traffic_ask(&asked);
     struct bytes value = {NULL, 0};
-    if (!gw_identity_header(ex, name, &value)) {
-        (void)ask.header(ask.context, name, &value);
-    }
-    return value;
+    return gw_identity_header(ex, name, &value) ? value : http1_head_find(head, data, name);
 }
 
 static struct bytes subject_of(const struct gw_exchange *ex, const struct http1_head *head,

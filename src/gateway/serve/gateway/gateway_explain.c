@@ -391,7 +391,12 @@ void gateway_explain(const struct web_ask *ask)
         refuse_malformed(ask, reason);
         return;
     }
-    const struct gw_asked asked = {head, text.data, bytes_of(path, len), false,
-                                   web_flag(ask, "https")};
+    const struct gw_asked asked = {.head = head,
+                                   .data = text.data,
+                                   .path = bytes_of(path, len),
+                                   .by_tls = web_flag(ask, "https"),
+                                   .auth_set = edge->auth_set,
+                                   .sees_forwarding = edge->trusted.count > 0,
+                                   .sees_proto = true};
     answer(ask, edge, &asked);
 }

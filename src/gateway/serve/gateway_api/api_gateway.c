@@ -45,7 +45,7 @@ static enum err show_warnings(struct api_look *look, struct table_txn *txn)
     struct json_out out;
     json_out_init(&out, look->ask.http->out, web_flag(&look->ask, "pretty"));
     json_out_object(&out);
-    TRY(api_gateway_guards(NULL, txn, &out));
+    TRY(api_gateway_guards(NULL, txn, &out, &look->note));
     json_out_object_end(&out);
     return out.err;
 }
@@ -252,7 +252,7 @@ static enum err compare(struct api_look *look, struct table_txn *txn)
     if (err == ERR_OK && since > 0 && since < put->version) {
         err = show_all_taken(&plan, txn, since, &put->out);
     }
-    err = err == ERR_OK ? api_gateway_guards(&plan, txn, &put->out) : err;
+    err = err == ERR_OK ? api_gateway_guards(&plan, txn, &put->out, &look->note) : err;
     traffic_plan_done(&plan);
     return err;
 }

@@ -1,6 +1,8 @@
 /* Reports the risks of a gateway configuration: open routes into the protected paths of a service,
- * and routes whose authentication policy is not defined. */
+ * routes whose authentication policy is not defined, and conditions on headers that clients cannot
+ * set. */
 #include "gateway_api/gateway_api.h"
+#include "tls/tls_peer.h"
 #include "traffic/traffic_guard.h"
 #include "json/json_out.h"
 
@@ -40,8 +42,54 @@ static void write_warning(const struct traffic_table *table, const struct traffi
     }
 }
 
+static void write_header_warnings(const struct auth_set *set, const struct route *route,
+                                  struct json_out *out)
+{
+    for (uint32_t i = 0; i < route->headers.count; i++) {
+        const struct bytes name = route->headers.at[i].name;
+        const bool is_identity = auth_set_has_identity(set, name);
+        if (is_identity || (auth_header_is_forwarding(name) &&
+                            !bytes_eq_nocase(name, BYTES_LITERAL("X-Forwarded-Proto")))) {
+            json_out_object(out);
+            json_out_field_bytes(out, "route", route->id);
+            json_out_field_bytes(out, is_identity ? "identity_header" : "proxy_header", name);
+            json_out_object_end(out);
+        }
+    }
+}
+
+static bool is_malformed(struct bytes pem)
+{
+    struct tls_authorities *authorities = pem.len > 0 ? tls_authorities_new(pem) : NULL;
+    const bool has_failed = pem.len > 0 && authorities == NULL;
+    tls_authorities_free(authorities);
+    return has_failed;
+}
+
+/* The schema checks only the PEM framing, because its layer cannot call OpenSSL. */
+static enum err check_authorities(const struct auth_set *set, struct err_note *note)
+{
+    for (uint32_t i = 0; i < set->count; i++) {
+        const struct auth_policy *policy = &set->policies[i];
+        const struct auth_jwt *jwt = &policy->jwt;
+        bool has_fault =
+            is_malformed(policy->certificate.authorities) || is_malformed(jwt->authorities);
+        for (uint32_t k = 0; k < jwt->accepted_count && !has_fault; k++) {
+            const struct bytes pem = jwt->accepted[k].authorities;
+            has_fault = pem.data != jwt->authorities.data && is_malformed(pem);
+        }
+        if (has_fault) {
+            return err_note_set(note, ERR_BAD_INPUT,
+                                "authentication policy \"%.*s\": a certificate in \"ca_pem\" is "
+                                "malformed or truncated; copy it again, below \"ca_pem: |\"",
+                                BYTES_PRINT(policy->name));
+        }
+    }
+    return ERR_OK;
+}
+
 enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *txn,
-                            struct json_out *out)
+                            struct json_out *out, struct err_note *note)
 {
     struct traffic_table *table = NULL;
     const enum err err =
@@ -55,7 +103,12 @@ enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *t
          i++) {
         write_warning(table, traffic_table_rule(table, i), out);
     }
+    const struct auth_set *set = traffic_table_auth(table);
+    for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
+        write_header_warnings(set, &traffic_table_rule(table, i)->route, out);
+    }
     json_out_array_end(out);
+    const enum err result = plan != NULL ? check_authorities(set, note) : ERR_OK;
     traffic_table_free(table);
-    return ERR_OK;
+    return result;
 }

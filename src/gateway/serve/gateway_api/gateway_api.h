@@ -21,9 +21,10 @@ void api_gateway_versions(const struct web_ask *ask);
 void api_gateway_version(const struct web_ask *ask);
 
 /* Writes the field "auth_warnings" for the configuration that `plan` and the deployed services
- * make together, or for the stored configuration if `plan` is NULL. */
+ * make together, or for the stored configuration if `plan` is NULL. Returns ERR_BAD_INPUT with a
+ * note if `plan` has a malformed CA. */
 ERR_CHECKED enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *txn,
-                                        struct json_out *out);
+                                        struct json_out *out, struct err_note *note);
 void api_certificates(const struct web_ask *ask);
 void api_certificate(const struct web_ask *ask);
 

@@ -131,7 +131,8 @@ static struct bytes take_entry(const char **list)
     return bytes_of(entry, len);
 }
 
-enum err net_set_parse(const char *text, struct ip_set *ret_set, struct err_note *note)
+static enum err parse_set(const char *text, bool with_networks, struct ip_set *ret_set,
+                          struct err_note *note)
 {
     size_t count = 0;
     for (const char *rest = text; text != NULL && take_entry(&rest).len > 0;) {
@@ -142,6 +143,7 @@ enum err net_set_parse(const char *text, struct ip_set *ret_set, struct err_note
                             "the list is empty: write networks such as 10.0.0.0/8,192.0.2.7");
     }
     struct ip_range *ranges = count > 0 ? mem_alloc_array(count, sizeof(*ranges)) : NULL;
+    size_t kept = 0;
     for (size_t i = 0; i < count; i++) {
         const struct bytes entry = take_entry(&text);
         struct net_addr addr;
@@ -153,10 +155,25 @@ enum err net_set_parse(const char *text, struct ip_set *ret_set, struct err_note
                                 "as 192.0.2.7 or 10.0.0.0/8",
                                 BYTES_PRINT(text_truncate(entry, NET_ADDR_TEXT_MAX)));
         }
-        ranges[i] = ip_range_of(address_bytes(&addr), bits);
+        if (with_networks || bits == 8 * address_bytes(&addr).len) {
+            ranges[kept++] = ip_range_of(address_bytes(&addr), bits);
+        }
     }
-    *ret_set = ip_set_of(ranges, count);
+    *ret_set = ip_set_of(ranges, kept);
     return ERR_OK;
+}
+
+enum err net_set_parse(const char *text, struct ip_set *ret_set, struct err_note *note)
+{
+    return parse_set(text, true, ret_set, note);
+}
+
+struct ip_set net_set_of_addresses(const char *text)
+{
+    struct ip_set set = {NULL, 0};
+    struct err_note unused;
+    CHECK_OK(parse_set(text, false, &set, &unused));
+    return set;
 }
 
 void net_set_done(struct ip_set *set)

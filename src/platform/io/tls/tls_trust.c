@@ -134,10 +134,10 @@ void tls_believe(struct tls *tls, struct bytes authorities)
     if (authorities.len == 0) {
         return;
     }
-    BIO *text = BIO_new_mem_buf(authorities.data, (int)authorities.len);
+    BIO *text = tls_pem_reader(authorities);
     X509_STORE *store = X509_STORE_new();
     X509 *authority = NULL;
-    check_allocated(text != NULL && store != NULL);
+    check_allocated(store != NULL);
     int count = 0;
     ERR_clear_error();
     while ((authority = PEM_read_bio_X509(text, NULL, NULL, NULL)) != NULL) {
