@@ -152,9 +152,24 @@ def a_route_can_have_a_fixed_response() -> None:
     check('"respond" calls no service' in printed, printed)
 
 
+def a_fixed_response_has_each_header_once() -> None:
+    apply("{match: shop.example, respond: 304, response: {set: {X-Request-Id: fixed}, remove: Date}}")
+    headers = get("/").headers  # of repeated headers, this has the last
+    check(headers["X-Request-Id"] == "fixed" and not {"Date", "Content-Length"} & set(headers), headers)
+
+
+def a_route_for_options_gets_the_preflights_of_a_protected_route() -> None:
+    apply("{match: shop.example, to: app, auth: staff}",
+          "{id: preflights, match: shop.example, methods: OPTIONS, respond: 204, response: {set: {Access-Control-Allow-Origin: '*'}}}")
+    preflight = {"Origin": "https://app.example", "Access-Control-Request-Method": "PUT"}
+    expect(get("/orders", preflight, method="OPTIONS"), 204)
+    expect(get("/orders", preflight, method="PUT"), 401, "credentials_missing")
+
+
 CASES = [another_spelling_needs_the_credentials_and_gets_the_identity, an_inherited_policy_brings_its_limit_on_guessing,
          a_path_that_is_protected_over_https_is_not_served_over_http, a_route_that_adds_a_header_keeps_the_policy_of_a_deployed_service,
-         route_add_keeps_the_guard_of_the_route_that_it_replaces, a_route_can_have_a_fixed_response]
+         route_add_keeps_the_guard_of_the_route_that_it_replaces, a_route_can_have_a_fixed_response, a_fixed_response_has_each_header_once,
+         a_route_for_options_gets_the_preflights_of_a_protected_route]
 
 if __name__ == "__main__":
     app, (tls_port,) = Origin(), rig.free_ports(1)

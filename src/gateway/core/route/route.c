@@ -69,8 +69,9 @@ static const char *respond_fault(const struct route *route)
         return "a route with \"respond\" calls no service, so it cannot have \"to\", \"redirect\", "
                "\"rewrite\", \"mirror\" or \"fallback\"";
     }
-    return respond->body.len > 0 && (respond->status == 204 || respond->status == 304)
-               ? "a response with status 204 or 304 cannot have a body"
+    return respond->body.len > 0 &&
+                   (respond->status == 204 || respond->status == 205 || respond->status == 304)
+               ? "a response with status 204, 205 or 304 cannot have a body"
                : NULL;
 }
 

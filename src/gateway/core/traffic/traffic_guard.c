@@ -14,31 +14,19 @@ enum {
                         ROUTE_READ_BACKSLASH | ROUTE_READ_PARAMETERS
 };
 
-/* The search for the guards of one request. The last three members describe its current step. */
+/* The search for the guards of one request. The last four members describe its current step. */
 struct search {
     const struct traffic_guard_index *index;
     const struct traffic_guard_request *request;
     const struct traffic_match *winner;
     struct traffic_guards *found;
     bool is_inner;
+    struct bytes written; /* the path of which `path` is a reading */
     unsigned reading;
     struct route_area path;
 };
 
 /* ---- routes ---------------------------------------------------------------------------------- */
-
-static bool has_verifier(const struct traffic_rule *rule)
-{
-    return rule->route.auth.len > 0 && (rule->auth == NULL || rule->auth->kind != AUTH_NONE);
-}
-
-/* True if the route has an allow list or needs credentials. A deny list still admits strangers, so
- * it never replaces another route's guard. */
-static bool excludes_strangers(const struct traffic_rule *rule)
-{
-    return rule->route.allow.count > 0 || has_verifier(rule) ||
-           (rule->auth != NULL && rule->auth->allow.count > 0);
-}
 
 /* Returns service number `i` among all that get the route's requests, or NULL after the last. */
 static const struct traffic_service *destination(const struct traffic_rule *rule, uint32_t i)
@@ -73,31 +61,31 @@ static bool host_covers(struct bytes outer, struct bytes inner)
     return bytes_eq(outer, inner) || traffic_host_fits(outer, inner);
 }
 
-/* ---- methods --------------------------------------------------------------------------------- */
+/* ---- conditions ------------------------------------------------------------------------------ */
 
 static bool are_reads(uint32_t methods)
 {
     return methods != 0 && (methods & ~(uint32_t)ROUTE_READING_METHODS) == 0;
 }
 
-static bool guards_only_writes(const struct traffic_rule *guard)
+/* True if a header or a parameter names `method`, which some frameworks then use instead of the
+ * request's own. "*" is any method. */
+static bool has_override(const struct traffic_guard_request *request, struct bytes method)
 {
-    return guard->route.methods != 0 && (guard->route.methods & ROUTE_READING_METHODS) == 0;
+    static const char *const headers[] = {"X-HTTP-Method-Override", "X-HTTP-Method",
+                                          "X-Method-Override"};
+    bool has = traffic_query_count(request->ask.query, BYTES_LITERAL("_method"), method) > 0;
+    for (size_t i = 0; i < COUNT_OF(headers) && !has; i++) {
+        has = request->has_header(request->ask.context, bytes_of_str(headers[i]), method);
+    }
+    return has;
 }
 
 /* Returns the methods that a service could take the request to have. Frameworks run the handler of
- * GET for HEAD, and some let a header or a parameter replace the method. */
+ * GET for HEAD. */
 static uint32_t possible_methods(const struct traffic_guard_request *request)
 {
-    static const char *const overrides[] = {"X-HTTP-Method-Override", "X-HTTP-Method",
-                                            "X-Method-Override"};
-    const struct shape_item parameter = {BYTES_LITERAL("_method"), BYTES_LITERAL("*"), 0};
-    bool is_any = request->method == 0 || traffic_query_may_have(request->ask.query, &parameter);
-    for (size_t i = 0; i < COUNT_OF(overrides) && !is_any; i++) {
-        is_any =
-            request->has_header(request->ask.context, bytes_of_str(overrides[i]), parameter.text);
-    }
-    if (is_any) {
+    if (request->method == 0 || has_override(request, BYTES_LITERAL("*"))) {
         return UINT32_MAX;
     }
     return request->method == ROUTE_METHOD_HEAD ? ROUTE_METHOD_GET | ROUTE_METHOD_HEAD
@@ -116,7 +104,27 @@ static bool may_meet_conditions(const struct traffic_guard_request *request,
         may = request->has_header(request->ask.context, header->name, header->text);
     }
     for (uint32_t i = 0; may && i < guard->query.count; i++) {
-        may = traffic_query_may_have(request->ask.query, &guard->query.at[i]);
+        const struct shape_item *parameter = &guard->query.at[i];
+        may = traffic_query_count(request->ask.query, parameter->name, parameter->text) > 0;
+    }
+    return may;
+}
+
+/* True if a service could see another method or parameter than those that the route demands. */
+static bool may_miss_conditions(const struct traffic_guard_request *request,
+                                const struct route *route)
+{
+    bool may = false;
+    if (route->methods != 0 && has_override(request, BYTES_LITERAL("*"))) {
+        for (uint32_t i = 0; !may && ROUTE_METHOD_NAMES[i] != NULL; i++) {
+            may = (route->methods & 1U << i) == 0 &&
+                  has_override(request, bytes_of_str(ROUTE_METHOD_NAMES[i]));
+        }
+    }
+    for (uint32_t i = 0; !may && i < route->query.count; i++) {
+        const struct shape_item *parameter = &route->query.at[i];
+        may = traffic_query_count(request->ask.query, parameter->name, BYTES_LITERAL("*")) >
+              traffic_query_count(request->ask.query, parameter->name, parameter->text);
     }
     return may;
 }
@@ -141,22 +149,26 @@ static void inherit(const struct search *search, const struct traffic_rule *guar
 {
     struct traffic_guards *found = search->found;
     if (guard_is_blocker(guard)) {
-        if (guard->fault != NULL || may_meet_conditions(search->request, &guard->route)) {
-            found->blocker = guard;
+        if (guard->fault == NULL && !may_meet_conditions(search->request, &guard->route)) {
+            return;
         }
-        return;
+        found->blocker = guard;
+        if (guard->fault != NULL || !route_is_guarded(&guard->route)) {
+            return;
+        }
     }
-    if (guards_only_writes(guard) && are_reads(possible_methods(search->request))) {
+    if (guard_is_for_writes(guard) && are_reads(possible_methods(search->request))) {
         return;
     }
     add_rule(found, guard);
     if (guard->route.scheme == ROUTE_SCHEME_HTTPS && !search->request->ask.by_tls) {
         found->needs_https = true;
     }
-    if (has_verifier(guard) && found->verifier == NULL) {
+    if (guard_has_verifier(guard) && found->verifier == NULL) {
         found->verifier = guard;
         found->is_ambiguous = found->is_ambiguous || (search->reading & SPLITTING_CHANGES) != 0;
-    } else if (has_verifier(guard) && !bytes_eq(guard->route.auth, found->verifier->route.auth)) {
+    } else if (guard_has_verifier(guard) &&
+               !bytes_eq(guard->route.auth, found->verifier->route.auth)) {
         found->is_ambiguous = true;
     }
 }
@@ -172,7 +184,7 @@ static void inherit_from_alternative(const struct search *search, const struct t
         return;
     }
     const bool has_own_policy =
-        has_verifier(own) || (own->auth != NULL && own->auth->allow.count > 0);
+        guard_has_verifier(own) || (own->auth != NULL && own->auth->allow.count > 0);
     const bool is_outranked = traffic_conditions(guard, &request->ask, &unmet) == TRAFFIC_FITS &&
                               (guard->route.methods == 0 || own->route.methods == 0 ||
                                possible_methods(request) != UINT32_MAX);
@@ -184,15 +196,21 @@ static void inherit_from_alternative(const struct search *search, const struct t
     }
 }
 
+/* True if a route with the guard's paths sends a narrower host to other services. */
+static bool is_other_site(const struct traffic_guard_index *index,
+                          const struct traffic_match *match, const struct traffic_match *guard)
+{
+    return !host_covers(match->place->host, guard->place->host) &&
+           !shares_backend(index, match->rule, guard->rule);
+}
+
 static void inherit_for_same_paths(const struct search *search, const struct traffic_match *guard)
 {
     const struct traffic_match *winner = search->winner;
-    const bool is_other_site = !host_covers(winner->place->host, guard->place->host) &&
-                               !shares_backend(search->index, winner->rule, guard->rule);
-    if (is_other_site || guard->rule->route.respond.given) {
+    if (is_other_site(search->index, winner, guard) || guard->rule->route.respond.given) {
         return;
     }
-    if (excludes_strangers(winner->rule) && guard->rule->fault == NULL) {
+    if (guard_excludes_strangers(winner->rule) && guard->rule->fault == NULL) {
         inherit_from_alternative(search, guard->rule);
     } else {
         inherit(search, guard->rule);
@@ -200,13 +218,16 @@ static void inherit_for_same_paths(const struct search *search, const struct tra
 }
 
 /* A host with a guard of its own, such as an internal name of the service, does not inherit the
- * guards of unrelated hosts. */
-static bool is_separate_entrance(const struct traffic_match *winner,
-                                 const struct traffic_match *guard)
+ * guards of unrelated hosts. The hosts of one route are related. */
+static bool is_separate_entrance(const struct search *search, const struct traffic_match *guard)
 {
-    return excludes_strangers(winner->rule) &&
+    const struct traffic_match *winner = search->winner;
+    const struct guard_node *hosts = &search->index->hosts_of_rules[winner->rule->number];
+    return guard_excludes_strangers(winner->rule) &&
            !host_covers(winner->place->host, guard->place->host) &&
-           !host_covers(guard->place->host, winner->place->host);
+           !host_covers(guard->place->host, winner->place->host) &&
+           (winner->rule->route.match.count == 1 ||
+            guard_node_find(search->index, hosts, guard->place->host) == NULL);
 }
 
 /* True if the winner's paths are within the protected area, and the current reading of the path is
@@ -219,26 +240,46 @@ static bool is_winner_within(const struct search *search, const struct route_are
             (search->reading & ROUTE_READ_FORMAT) != 0 || route_area_covers(own, &search->path));
 }
 
-static void search_area(const struct search *search, const struct guard_area *entry)
+/* `is_within` is the result of is_winner_within. */
+static void inherit_from_area(const struct search *search, const struct guard_area *entry,
+                              bool is_within)
 {
-    const struct traffic_match *winner = search->winner;
-    const struct pattern_areas *areas = guard_areas_of(search->index, winner);
-    const struct route_area *own = search->is_inner ? &areas->inner : &areas->outer;
-    const bool is_within = is_winner_within(search, own, &entry->area);
-    if (is_within && (search->is_inner || winner->rule->route.is_public ||
-                      !route_area_covers(own, &entry->area))) {
+    if (!entry->affects_reads && are_reads(possible_methods(search->request))) {
         return;
     }
     for (const struct guard_pattern *at = entry->patterns;
          at != NULL && !search->found->is_ambiguous; at = at->next) {
-        if (at->match.rule == winner->rule) {
+        if (at->match.rule == search->winner->rule) {
             continue;
         }
         if (is_within) {
             inherit_for_same_paths(search, &at->match);
-        } else if (!search->is_inner || !is_separate_entrance(winner, &at->match)) {
+        } else if (!search->is_inner || !is_separate_entrance(search, &at->match)) {
             inherit(search, at->match.rule);
         }
+    }
+}
+
+static void search_area(const struct search *search, const struct guard_area *entry)
+{
+    const struct traffic_rule *rule = search->winner->rule;
+    const struct pattern_areas *areas = guard_areas_of(search->index, search->winner);
+    const struct route_area *own = search->is_inner ? &areas->inner : &areas->outer;
+    const bool is_within = is_winner_within(search, own, &entry->area);
+    const bool is_exception =
+        is_within &&
+        (search->is_inner || rule->route.is_public || !route_area_covers(own, &entry->area)) &&
+        (guard_excludes_strangers(rule) || !may_miss_conditions(search->request, &rule->route));
+    if (!is_exception) {
+        inherit_from_area(search, entry, is_within);
+    }
+}
+
+/* A route for a part of the directory, such as an API, is an exception. */
+static void search_page_directory(const struct search *search, const struct guard_area *entry)
+{
+    if (route_area_covers(&guard_areas_of(search->index, search->winner)->inner, &entry->area)) {
+        inherit_from_area(search, entry, false);
     }
 }
 
@@ -250,6 +291,14 @@ static const struct guard_node *next_node(const struct traffic_guard_index *inde
     return segments->len > 0 ? guard_node_find(index, node, route_take_segment(segments)) : NULL;
 }
 
+static bool has_extension(struct bytes path)
+{
+    while (path.len > 0 && path.data[path.len - 1] != '/' && path.data[path.len - 1] != '.') {
+        path.len--;
+    }
+    return path.len > 0 && path.data[path.len - 1] == '.';
+}
+
 static void search_reading(const struct search *search, const struct guard_node *node)
 {
     for (struct bytes rest = search->path.segments; node != NULL;
@@ -259,15 +308,17 @@ static void search_reading(const struct search *search, const struct guard_node 
                 search_area(search, at);
             }
         }
+        for (const struct guard_area *at = node->page_directories; at != NULL; at = at->next) {
+            if (!has_extension(search->written) && route_area_covers(&at->area, &search->path)) {
+                search_page_directory(search, at);
+            }
+        }
     }
 }
 
-/* Searches the tree below `root`, which may be NULL, for each reading of `path`. */
+/* Searches the tree below `root` for each reading of `path`. */
 static void search_tree(struct search *search, const struct guard_node *root, struct bytes path)
 {
-    if (root == NULL) {
-        return;
-    }
     /* With an exact pattern, the operator has chosen the spelling. */
     const unsigned changes = search->winner->place->exact ? 0 : route_readings_of(path);
     if (changes != 0 && __builtin_popcount(changes) > CHANGES_MAX) {
@@ -278,6 +329,7 @@ static void search_tree(struct search *search, const struct guard_node *root, st
     uint8_t *long_text = path.len > sizeof(short_text) ? mem_alloc(path.len) : NULL;
     /* This loop visits the subsets of `changes` in ascending order, so splitting comes last. */
     search->reading = 0;
+    search->written = path;
     do {
         search->path.segments =
             route_path_read(path, search->reading, long_text != NULL ? long_text : short_text);
@@ -290,26 +342,41 @@ static void search_tree(struct search *search, const struct guard_node *root, st
     }
 }
 
-static void search_hosts(struct search *search)
+typedef void visit_fn(void *context, const struct guard_node *root);
+
+static void visit_root(const struct guard_node *root, visit_fn *visit, void *context)
 {
-    const struct traffic_guard_index *index = search->index;
-    const struct traffic_ask *ask = &search->request->ask;
+    if (root != NULL) {
+        visit(context, root);
+    }
+}
+
+/* Visits the tree of each host pattern that matches `name`. */
+static void visit_hosts(const struct traffic_guard_index *index, struct bytes name, visit_fn *visit,
+                        void *context)
+{
     uint8_t lower[ROUTE_HOST_MAX];
-    search_tree(search, index->any_host, ask->path);
+    visit_root(index->any_host, visit, context);
     if (!index->has_hosts) {
         return;
     }
-    const struct bytes host = traffic_lower_host(ask->host, lower);
+    const struct bytes host = traffic_lower_host(name, lower);
     if (host.len > 0) {
-        search_tree(search, guard_node_find(index, NULL, host), ask->path);
+        visit_root(guard_node_find(index, NULL, host), visit, context);
     }
     /* The byte before each dot becomes the star of a wildcard. */
     for (size_t dot = 1; index->has_wildcards && dot + 1 < host.len; dot++) {
         if (lower[dot] == '.') {
             lower[dot - 1] = '*';
-            search_tree(search, guard_node_find(index, NULL, bytes_from(host, dot - 1)), ask->path);
+            visit_root(guard_node_find(index, NULL, bytes_from(host, dot - 1)), visit, context);
         }
     }
+}
+
+static void search_host(void *context, const struct guard_node *root)
+{
+    struct search *search = context;
+    search_tree(search, root, search->request->ask.path);
 }
 
 static void search_backend(struct search *search, const struct guard_node *root)
@@ -337,14 +404,14 @@ void traffic_guards_find(const struct traffic_guard_index *index,
         .index = index, .request = request, .winner = match, .found = ret_guards};
     ret_guards->rules[0] = rule;
     ret_guards->count = route_is_guarded(&rule->route) ? 1 : 0;
-    ret_guards->verifier = has_verifier(rule) ? rule : NULL;
+    ret_guards->verifier = guard_has_verifier(rule) ? rule : NULL;
     ret_guards->blocker = NULL;
     ret_guards->needs_https = false;
     ret_guards->is_ambiguous = false;
     if (rule->route.to.count == 0) {
         return; /* the request reaches no service */
     }
-    search_hosts(&search);
+    visit_hosts(index, request->ask.host, search_host, &search);
     search.is_inner = true;
     const struct traffic_service *service = NULL;
     for (uint32_t i = 0; (service = destination(rule, i)) != NULL; i++) {
@@ -356,49 +423,74 @@ void traffic_guards_find(const struct traffic_guard_index *index,
 
 /* ---- warnings -------------------------------------------------------------------------------- */
 
-/* Sets `*ret_guard` to a guard of `entry` to which the open pattern `match` is an exception, if
- * there is one. Returns false if the pattern inherits a guard for all of its requests. */
-static bool stays_open(const struct traffic_guard_index *index, const struct traffic_match *match,
-                       const struct guard_area *entry, const struct traffic_rule **ret_guard)
+/* What is known about one pattern of an open route, for each kind of guard. */
+struct review {
+    const struct traffic_guard_index *index;
+    const struct traffic_match *match;
+    bool is_covered[GUARD_KINDS]; /* the route has, inherits or needs no such guard */
+    /* A guard of the same host and service with broader paths. A warning names it if it can. */
+    const struct traffic_rule *nearest[GUARD_KINDS];
+};
+
+static void review_area(struct review *review, const struct guard_area *entry, bool has_same_paths)
 {
-    const struct route_area *own = &guard_areas_of(index, match)->outer;
     for (const struct guard_pattern *at = entry->patterns; at != NULL; at = at->next) {
         const struct traffic_rule *guard = at->match.rule;
-        const struct route_area *protected_area = &guard_areas_of(index, &at->match)->outer;
-        const bool inherits = host_covers(at->match.place->host, match->place->host) &&
-                              route_area_covers(own, protected_area) &&
-                              route_area_covers(protected_area, own);
-        if (inherits && !guards_only_writes(guard)) {
-            return false;
-        }
-        if (!inherits && !(guards_only_writes(guard) && are_reads(match->rule->route.methods))) {
-            *ret_guard = guard;
+        if (has_same_paths && !guard->route.respond.given &&
+            !is_other_site(review->index, review->match, &at->match)) {
+            review->is_covered[guard_kind_of(guard)] = true;
+        } else if (shares_backend(review->index, review->match->rule, guard)) {
+            review->nearest[guard_kind_of(guard)] = guard;
         }
     }
-    return true;
 }
 
+static void review_host(void *context, const struct guard_node *node)
+{
+    struct review *review = context;
+    const struct route_area *own = &guard_areas_of(review->index, review->match)->outer;
+    for (struct bytes rest = own->segments; node != NULL;
+         node = next_node(review->index, node, &rest)) {
+        for (const struct guard_area *at = node->areas; at != NULL; at = at->next) {
+            if (route_area_covers(&at->area, own)) {
+                review_area(review, at, route_area_covers(own, &at->area));
+            }
+        }
+    }
+}
+
+/* Returns a guard of the back end `node` to which the open pattern is an exception, or NULL. */
 static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_index *index,
                                                      const struct traffic_match *match,
                                                      const struct guard_node *node)
 {
     const struct route_area *own = &guard_areas_of(index, match)->inner;
-    const struct traffic_rule *guard = NULL;
+    struct review review = {.index = index, .match = match};
+    review.is_covered[GUARD_WRITES] = are_reads(match->rule->route.methods);
+    review.is_covered[GUARD_DENY_LIST] = route_is_guarded(&match->rule->route);
+    visit_hosts(index, match->place->host, review_host, &review);
+    if (review.is_covered[GUARD_ALL_METHODS]) {
+        return NULL;
+    }
     for (struct bytes rest = own->segments; node != NULL; node = next_node(index, node, &rest)) {
         for (const struct guard_area *at = node->areas; at != NULL; at = at->next) {
-            if (route_area_covers(&at->area, own) && !stays_open(index, match, at, &guard)) {
-                return NULL;
+            for (size_t kind = 0; kind < GUARD_KINDS; kind++) {
+                const struct traffic_rule *guard = at->first_of_kind[kind];
+                if (guard != NULL && !review.is_covered[kind] &&
+                    route_area_covers(&at->area, own)) {
+                    return review.nearest[kind] != NULL ? review.nearest[kind] : guard;
+                }
             }
         }
     }
-    return guard;
+    return NULL;
 }
 
 bool traffic_guards_find_exposure(const struct traffic_guard_index *index,
                                   const struct traffic_rule *rule,
                                   struct traffic_exposure *ret_exposure)
 {
-    if (rule->route.to.count == 0 || rule->route.is_public || excludes_strangers(rule)) {
+    if (rule->route.to.count == 0 || rule->route.is_public || guard_excludes_strangers(rule)) {
         return false;
     }
     const struct traffic_service *service = NULL;

@@ -12,7 +12,8 @@
  *
  * A route with the same paths is an exception if it is `public`, if it has a guard of its own, or
  * if it sends a narrower host to other services. A guard's conditions do not limit what it
- * protects, except that a guard for writing methods leaves reads open.
+ * protects, except that a guard for writing methods leaves reads open. An open route is no
+ * exception for a request in which a service could see its conditions as unmet.
  *
  * A route with a fixed 4xx response, and a route that this version rejects, also take the other
  * spellings of their paths.

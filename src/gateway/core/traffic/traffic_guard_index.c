@@ -115,27 +115,40 @@ static struct route_area area_of(struct traffic_guard_index *index,
                          allocate(index, start.head.len + start.rest.len + pattern.len));
 }
 
-static void add_area(struct traffic_guard_index *index, struct guard_node *node,
-                     const struct route_area *area, const struct traffic_match *match)
+/* Returns the node below `node` to which the area's segments before the first star lead. */
+static struct guard_node *node_of_area(struct traffic_guard_index *index, struct guard_node *node,
+                                       const struct route_area *area)
 {
     struct bytes literal = bytes_of(area->segments.data, bytes_find(area->segments, '\0'));
     literal.len -= literal.len < area->segments.len ? 1 : 0; /* the slash before the star */
     while (literal.len > 0) {
         node = find_or_add_node(index, node, route_take_segment(&literal));
     }
-    struct guard_area *found = node->areas;
+    return node;
+}
+
+static void add_area(struct traffic_guard_index *index, struct guard_area **list,
+                     const struct route_area *area, const struct traffic_match *match)
+{
+    const struct traffic_rule *rule = match->rule;
+    struct guard_area *found = *list;
     while (found != NULL &&
            !(route_area_covers(&found->area, area) && route_area_covers(area, &found->area))) {
         found = found->next;
     }
     if (found == NULL) {
         found = allocate(index, sizeof(*found));
-        *found = (struct guard_area){.area = *area, .next = node->areas};
-        node->areas = found;
+        *found = (struct guard_area){.area = *area, .next = *list};
+        *list = found;
     }
     struct guard_pattern *pattern = allocate(index, sizeof(*pattern));
     *pattern = (struct guard_pattern){*match, found->patterns};
     found->patterns = pattern;
+    if (found->first_of_kind[guard_kind_of(rule)] == NULL) {
+        found->first_of_kind[guard_kind_of(rule)] = rule;
+    }
+    found->affects_reads =
+        found->affects_reads || !guard_is_for_writes(rule) || guard_is_blocker(rule);
 }
 
 /* A guard's own pattern can have other spellings too: a file server sends /a.html for /a, and a
@@ -150,11 +163,17 @@ static void add_pattern(struct traffic_guard_index *index, struct guard_node *ro
         {.suffix = BYTES_LITERAL("/index.php"), .tail = ROUTE_TAIL_SUFFIX}};
     const bool is_page = area->tail == ROUTE_TAIL_NOTHING &&
                          (route_area_covers(&pages[0], area) || route_area_covers(&pages[1], area));
-    add_area(index, root, area, match);
+    struct guard_node *node = node_of_area(index, root, area);
+    add_area(index, &node->areas, area, match);
+    if (is_inner && bytes_eq(area->suffix, pages[0].suffix)) {
+        const struct route_area directory = {.segments = area->segments,
+                                             .tail = ROUTE_TAIL_ANYTHING};
+        add_area(index, &node->page_directories, &directory, match);
+    }
     if (is_page || bytes_find(area->segments, '%') < area->segments.len) {
         const struct route_area other =
             area_of(index, match, is_inner, ROUTE_READ_SLASH | (is_page ? ROUTE_READ_FORMAT : 0U));
-        add_area(index, root, &other, match);
+        add_area(index, &node_of_area(index, root, &other)->areas, &other, match);
     }
 }
 
@@ -162,6 +181,9 @@ static void add_guard(struct traffic_guard_index *index, const struct traffic_ma
 {
     const struct bytes host = match->place->host;
     add_pattern(index, find_or_add_node(index, NULL, host), match, false);
+    if (match->rule->route.match.count > 1) {
+        (void)find_or_add_node(index, &index->hosts_of_rules[match->rule->number], host);
+    }
     index->has_hosts = index->has_hosts || host.len > 0;
     index->has_wildcards = index->has_wildcards || (host.len > 0 && host.data[0] == '*');
     for (uint32_t i = 0; i < match->rule->route.to.count; i++) {
@@ -181,6 +203,7 @@ static void add_rule(struct traffic_guard_index *index, const struct traffic_rul
 {
     struct pattern_areas *areas = allocate(index, rule->route.match.count * sizeof(*areas));
     index->areas[rule->number] = areas;
+    index->hosts_of_rules[rule->number].by_name.hash = hash_u64(~(uint64_t)rule->number);
     for (uint32_t i = 0; i < rule->route.match.count; i++) {
         const struct traffic_match match = {rule, &rule->places[i]};
         areas[i] = (struct pattern_areas){area_of(index, &match, false, 0),
@@ -205,6 +228,7 @@ struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *
     arena_init(&index->arena, CHUNK_BYTES, SIZE_MAX / 2);
     group_backends(index, table);
     index->areas = allocate(index, count * sizeof(struct pattern_areas *));
+    index->hosts_of_rules = allocate(index, count * sizeof(*index->hosts_of_rules));
     for (uint32_t i = 0; i < count; i++) {
         add_rule(index, traffic_table_rule(table, i));
     }

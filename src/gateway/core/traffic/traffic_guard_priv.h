@@ -12,10 +12,21 @@ struct guard_pattern {
     const struct guard_pattern *next;
 };
 
+/* What a guard keeps out, from the strongest kind to the weakest. */
+enum guard_kind {
+    GUARD_ALL_METHODS,
+    GUARD_WRITES,
+    GUARD_DENY_LIST,
+    GUARD_KINDS
+};
+
 /* An area, and the patterns that protect it. */
 struct guard_area {
     struct route_area area;
     const struct guard_pattern *patterns;
+    /* These summarize `patterns`, of which there can be thousands. */
+    const struct traffic_rule *first_of_kind[GUARD_KINDS];
+    bool affects_reads;
     struct guard_area *next;
 };
 
@@ -25,6 +36,9 @@ struct guard_node {
     const struct guard_node *parent; /* NULL for the root of a host */
     struct bytes name;               /* a segment, or the host pattern of a root */
     struct guard_area *areas;
+    /* The directories whose HTML files are protected. A file server also sends those files for
+     * paths without an extension. Only the trees of back ends have them. */
+    struct guard_area *page_directories;
 };
 
 /* The paths of one pattern of any route. */
@@ -43,6 +57,8 @@ struct traffic_guard_index {
      * address are one back end. The root's name is empty until a guard leads to it. */
     struct guard_node **backends;
     const struct pattern_areas **areas; /* by rule number, and then by pattern */
+    /* By rule number: a node whose children are the hosts of a guard with several patterns. */
+    struct guard_node *hosts_of_rules;
 };
 
 /* Returns the child of `parent` with this name, or NULL. */
@@ -54,6 +70,32 @@ static inline bool guard_is_blocker(const struct traffic_rule *rule)
 {
     const uint32_t status = rule->route.respond.status;
     return rule->fault != NULL || (status >= 400 && status < 500);
+}
+
+static inline bool guard_has_verifier(const struct traffic_rule *rule)
+{
+    return rule->route.auth.len > 0 && (rule->auth == NULL || rule->auth->kind != AUTH_NONE);
+}
+
+/* True if the route has an allow list or needs credentials. A deny list still admits strangers, so
+ * it never replaces another route's guard. */
+static inline bool guard_excludes_strangers(const struct traffic_rule *rule)
+{
+    return rule->route.allow.count > 0 || guard_has_verifier(rule) ||
+           (rule->auth != NULL && rule->auth->allow.count > 0);
+}
+
+static inline bool guard_is_for_writes(const struct traffic_rule *guard)
+{
+    return guard->route.methods != 0 && (guard->route.methods & ROUTE_READING_METHODS) == 0;
+}
+
+static inline enum guard_kind guard_kind_of(const struct traffic_rule *guard)
+{
+    if (guard->fault == NULL && !guard_excludes_strangers(guard)) {
+        return GUARD_DENY_LIST;
+    }
+    return guard_is_for_writes(guard) ? GUARD_WRITES : GUARD_ALL_METHODS;
 }
 
 static inline const struct pattern_areas *guard_areas_of(const struct traffic_guard_index *index,

@@ -31,8 +31,8 @@ bool traffic_index_match(const struct traffic_index *index, const struct traffic
 struct bytes traffic_lower_host(struct bytes host, uint8_t to[ROUTE_HOST_MAX]);
 /* True if a route's host pattern matches `host`. */
 bool traffic_host_fits(struct bytes pattern, struct bytes host);
-/* True if any parameter of the query has the wanted name and value, ignoring case. */
-bool traffic_query_may_have(struct bytes query, const struct shape_item *wanted);
+/* Counts the query's parameters that have this name and value, ignoring case. "*" is any value. */
+size_t traffic_query_count(struct bytes query, struct bytes name, struct bytes wanted);
 /* True if the path of `place` matches a request's path. */
 bool traffic_path_fits(const struct route_place *place, struct bytes path);
 /* Checks the rule's scheme, method, header and query conditions against the request. Returns

@@ -45,10 +45,10 @@ static bool has_parameter(struct bytes query, const struct shape_item *wanted)
     return false;
 }
 
-bool traffic_query_may_have(struct bytes query, const struct shape_item *wanted)
+size_t traffic_query_count(struct bytes query, struct bytes name, struct bytes wanted)
 {
-    bool found = false;
-    while (query.len > 0 && !found) {
+    size_t count = 0;
+    while (query.len > 0) {
         size_t end = 0;
         while (end < query.len && query.data[end] != '&' && query.data[end] != ';') {
             end++;
@@ -56,11 +56,13 @@ bool traffic_query_may_have(struct bytes query, const struct shape_item *wanted)
         const struct bytes pair = bytes_of(query.data, end);
         const size_t equals = bytes_find(pair, '=');
         const struct bytes value = bytes_from(pair, equals < end ? equals + 1 : end);
-        found = decodes_to(bytes_of(pair.data, equals), wanted->name, true) &&
-                (bytes_eq_str(wanted->text, "*") || decodes_to(value, wanted->text, true));
+        if (decodes_to(bytes_of(pair.data, equals), name, true) &&
+            (bytes_eq_str(wanted, "*") || decodes_to(value, wanted, true))) {
+            count++;
+        }
         query = bytes_from(query, end < query.len ? end + 1 : end);
     }
-    return found;
+    return count;
 }
 
 static bool has_header(const struct traffic_ask *ask, const struct shape_item *wanted)

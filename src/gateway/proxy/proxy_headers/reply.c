@@ -183,22 +183,28 @@ static void put_reply(const struct gw_exchange *ex, struct gw_flow *flow,
     }
     struct pen pen = {begin, begin + bound};
     put_status(&pen, reply->status, http1_status_phrase(reply->status));
-    pen_line(&pen, BYTES_LITERAL("Date: "), gw_edge_date(ex->edge));
+    if (!pen_is_changed(reply->changes, BYTES_LITERAL("Date"))) {
+        pen_line(&pen, BYTES_LITERAL("Date: "), gw_edge_date(ex->edge));
+    }
     if (reply->type.len > 0) {
         pen_line(&pen, BYTES_LITERAL("Content-Type: "), reply->type);
     }
-    /* RFC 9110 section 8.6: not with 204. */
-    if (reply->status != 204) {
+    /* RFC 9110 section 8.6: not with 204, and with 304 it is the length of another response. */
+    if (reply->status != 204 && reply->status != 304) {
         char length[TEXT_U64_MAX];
         pen_line(&pen, BYTES_LITERAL("Content-Length: "), text_u64(reply->body.len, length));
     }
     pen_put(&pen, reply->fields);
+    pen_changes(&pen, reply->changes);
     pen_put(&pen, auth_cookies(ex));
-    if (wants_hsts(ex)) {
+    if (wants_hsts(ex) &&
+        !pen_is_changed(reply->changes, BYTES_LITERAL("Strict-Transport-Security"))) {
         put_hsts(ex, &pen);
     }
     gw_cors_put(ex, &pen);
-    pen_line(&pen, BYTES_LITERAL("X-Request-Id: "), ex->request_id);
+    if (!pen_is_changed(reply->changes, BYTES_LITERAL("X-Request-Id"))) {
+        pen_line(&pen, BYTES_LITERAL("X-Request-Id: "), ex->request_id);
+    }
     put_connection(ex, &pen);
     pen_put(&pen, HTTP1_CRLF);
     gw_flow_advance(flow, (size_t)(pen.at - begin));
@@ -214,8 +220,8 @@ void gw_reply(struct gw_exchange *ex, const struct gw_reply *reply)
     ex->status = reply->status;
     ex->keep_alive = ex->keep_alive && gw_exchange_can_drain(ex) && !ex->edge->stopping;
     struct gw_flow flow = gw_downstream_flow(client);
-    size_t most =
-        reply->fields.len + reply->type.len + ANSWER_EXTRA + gw_cors_max(ex) + auth_cookies(ex).len;
+    size_t most = reply->fields.len + pen_changes_max(reply->changes) + reply->type.len +
+                  ANSWER_EXTRA + gw_cors_max(ex) + auth_cookies(ex).len;
     if (most + reply->body.len <= GW_OUT_SMALL) {
         /* Refusals are small: for them there is room when there is none for anything else. */
         flow.out = gw_out_get(ex->edge, GW_OUT_SMALL);

@@ -21,6 +21,7 @@ struct gw_reply {
     struct bytes type;   /* Content-Type; omitted if empty */
     struct bytes fields; /* extra header lines, each ending in CRLF */
     struct bytes body;
+    const struct route_fields *changes; /* the `response` of a route with `respond`, or NULL */
 };
 
 /* Sends `reply`, ends the exchange and resumes the client connection. No part of a response may

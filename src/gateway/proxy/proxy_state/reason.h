@@ -78,7 +78,7 @@
     X(AUTH_MISCONFIGURED, "auth_misconfigured", 503,                                               \
       "the route's authentication policy is not defined, or its secret is unusable")               \
     X(PATH_AMBIGUOUS, "path_ambiguous", 400,                                                       \
-      "a service could read this path as the path of a protected route")                           \
+      "a service could read this path as a protected path, or two policies protect it")                           \
     X(HTTPS_REQUIRED, "https_required", 403,                                                       \
       "this path is protected and is served only over HTTPS")                                      \
     X(CLIENT_CLOSED, "client_closed", 0,                                                           \

@@ -11,17 +11,12 @@ void gw_respond(struct gw_exchange *ex)
     const struct route_fields *changes = pen_changes_of(&route->response);
     struct gw_reply reply = {.status = (uint16_t)route->respond.status,
                              .type = route->respond.type,
-                             .body = route->respond.body};
+                             .body = route->respond.body,
+                             .changes = changes};
     if (pen_is_changed(changes, BYTES_LITERAL("Content-Type"))) {
         reply.type.len = 0;
     } else if (reply.type.len == 0 && reply.body.len > 0) {
         reply.type = BYTES_LITERAL("text/plain; charset=utf-8");
     }
-    const size_t size = pen_changes_max(changes) + 1;
-    uint8_t *fields = mem_alloc(size);
-    struct pen pen = {fields, fields + size};
-    pen_changes(&pen, changes);
-    reply.fields = bytes_of(fields, (size_t)(pen.at - fields));
     gw_reply(ex, &reply);
-    mem_free(fields);
 }

@@ -191,8 +191,8 @@ struct traffic_ask gw_traffic_ask(const struct gw_asked *asked)
     };
 }
 
-/* A preflight goes to the route that the request will take. When no route that is sure to get it
- * speaks of other origins, one does that may. */
+/* A CORS preflight goes to the route that the announced request will take. If that route has no
+ * `cors`, a route with `cors` that could match is preferred, and then a route for only OPTIONS. */
 static bool find_route(const struct gateway_edge *edge, const struct gw_asked *asked,
                        struct traffic_match *match)
 {
@@ -208,6 +208,12 @@ static bool find_route(const struct gateway_edge *edge, const struct gw_asked *a
     guess.guess = true;
     ask.context = &guess;
     if (traffic_table_match(table, &ask, &other) && other.rule->route.cors.given) {
+        *match = other;
+        return true;
+    }
+    ask.context = asked;
+    ask.method = ROUTE_METHOD_OPTIONS;
+    if (traffic_table_match(table, &ask, &other) && other.rule->route.methods == ask.method) {
         *match = other;
         return true;
     }

@@ -127,6 +127,35 @@ static void conditions_do_not_limit_what_a_guard_protects(void **state)
            {"GET http://h/c", "query"}, {"GET http://h/d", "https"}, {"GET https://h/D", "tls"});
 }
 
+static void an_exception_holds_only_if_the_service_sees_its_conditions_too(void **state)
+{
+    (void)state;
+    EXPECT("{id: g, match: /*, to: app, auth: p}, {match: /forms, methods: [POST, PUT], to: app},"
+           "{match: /*, query: {action: feed}, to: app, public: true}",
+           {"POST http://h/forms", "open"},        {"POST http://h/forms?_method=put", "open"},
+           {"POST http://h/forms?_method=GET", "g"},
+           {"POST http://h/forms X-HTTP-Method-Override:DELETE", "g"},
+           {"GET http://h/?action=feed", "open"},  {"GET http://h/?action=feed&action=edit", "g"});
+}
+
+static void a_guard_for_html_files_protects_their_paths_without_the_extension(void **state)
+{
+    (void)state;
+    EXPECT(SITE "{id: g, match: /docs/*.html, to: app, auth: p}, {match: /docs/api/*, to: app}",
+           {"GET http://h/docs/report", "g"},   {"GET http://h/docs/v1.2/", "g"},
+           {"GET http://h/docs/a.css", "open"}, {"GET http://h/docs/api/x", "open"},
+           {"GET http://h/blog/", "open"});
+}
+
+static void the_hosts_of_one_guard_are_no_separate_entrances(void **state)
+{
+    (void)state;
+    EXPECT("{id: users, match: [shop.test, www.test], to: app, auth: p},"
+           "{id: office, match: shop.test/admin/*, to: app, allow: 10.0.0.1},"
+           "{id: lan, match: [a.lan, b.lan], to: app, auth: q}",
+           {"GET http://www.test/admin", "users office"}, {"GET http://a.lan/admin", "lan"});
+}
+
 static void a_guard_for_writes_leaves_reads_open(void **state)
 {
     (void)state;
@@ -184,6 +213,12 @@ static void a_fixed_refusal_takes_the_other_spellings_of_its_path(void **state)
            "{match: h/old, respond: moved}",
            {"GET http://h/.GIT/config", "blocked"}, {"GET http://h//.git", "blocked"},
            {"GET http://h/", "open"},               {"GET http://h/Old", "open"});
+    struct guard_verdict verdict;
+    struct traffic_table *table = table_of("", SITE "{match: /a, respond: {status: 410, body: private}, auth: p}");
+    assert_true(guard_rig_request(table, "GET http://h/A", &verdict));
+    assert_non_null(verdict.guards.blocker);
+    assert_ptr_equal(verdict.guards.verifier, verdict.guards.blocker);
+    traffic_table_free(table);
 }
 
 /* clang-format on */
@@ -191,16 +226,22 @@ static void a_fixed_refusal_takes_the_other_spellings_of_its_path(void **state)
 static void only_open_exceptions_at_the_same_service_get_a_warning(void **state)
 {
     (void)state;
-    struct traffic_table *table =
-        table_of("", "{id: g, match: [a.test, b.test], to: app, auth: p},"
-                     "{id: warn-hook, match: [a.test/hook, b.test/hook], to: app},"
-                     "{id: warn-host, match: c.test, to: app},"
-                     "{id: marked, match: a.test/health, to: app, public: true},"
-                     "{id: gzip, match: a.test, scheme: https, to: app, gzip: true},"
-                     "{id: elsewhere, match: a.test/blog/*, to: blog},"
-                     "{id: shop, match: shop.test, to: shop},"
-                     "{id: shop-admin, match: shop.test/admin/*, to: shop, auth: p},"
-                     "{id: shop-writes, match: shop.test, methods: POST, to: shop, auth: p}");
+    struct traffic_table *table = table_of(
+        "", "{id: g, match: [a.test, b.test], to: app, auth: p},"
+            "{id: warn-deny, match: a.test/feed, to: app, deny: 192.0.2.1},"
+            "{id: first, match: 0.test, to: wiki, auth: p},"
+            "{id: g-wiki, match: wiki.test, to: wiki, auth: p},"
+            "{id: warn-wiki, match: wiki.test/health, to: wiki},"
+            "{id: news, match: news.test, to: news, deny: 192.0.2.1},"
+            "{id: news-api, match: news.test/api/*, to: news, deny: 192.0.2.1},"
+            "{id: warn-hook, match: [a.test/hook, b.test/hook], to: app},"
+            "{id: warn-host, match: c.test, to: app},"
+            "{id: marked, match: a.test/health, to: app, public: true},"
+            "{id: gzip, match: a.test, scheme: https, to: app, gzip: true},"
+            "{id: elsewhere, match: a.test/blog/*, to: blog},"
+            "{id: shop, match: [shop.test, www.test], to: shop},"
+            "{id: shop-admin, match: shop.test/admin/*, to: shop, auth: p},"
+            "{id: writes, match: [shop.test, www.test], methods: POST, to: shop, auth: p}");
     for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
         const struct traffic_rule *rule = traffic_table_rule(table, i);
         struct traffic_exposure exposure;
@@ -209,7 +250,7 @@ static void only_open_exceptions_at_the_same_service_get_a_warning(void **state)
             is_expected) {
             fail_msg("route %.*s", BYTES_PRINT(rule->route.id));
         }
-        assert_true(!is_expected || bytes_eq_str(exposure.guard->route.id, "g"));
+        assert_true(!is_expected || exposure.guard->route.id.data[0] == 'g');
     }
     traffic_table_free(table);
 }
@@ -222,6 +263,9 @@ int main(void)
         cmocka_unit_test(a_narrower_route_is_an_exception_for_its_own_paths_only),
         cmocka_unit_test(a_deny_list_never_replaces_another_guard),
         cmocka_unit_test(conditions_do_not_limit_what_a_guard_protects),
+        cmocka_unit_test(an_exception_holds_only_if_the_service_sees_its_conditions_too),
+        cmocka_unit_test(a_guard_for_html_files_protects_their_paths_without_the_extension),
+        cmocka_unit_test(the_hosts_of_one_guard_are_no_separate_entrances),
         cmocka_unit_test(a_guard_for_writes_leaves_reads_open),
         cmocka_unit_test(a_route_for_the_same_paths_inherits_unless_it_is_public),
         cmocka_unit_test(guards_for_the_same_paths_are_alternatives),
