@@ -121,6 +121,7 @@ static size_t fold_last_letter(uint8_t *text, size_t len)
 /* Decodes escapes, folds case and strips parameters. Returns the length. */
 static size_t read_bytes(struct bytes path, unsigned reading, uint8_t *dest)
 {
+    const bool folds = (reading & ROUTE_READ_KEEP_CASE) == 0;
     size_t len = 0;
     for (size_t i = 0; i < path.len; i++) {
         uint8_t c = path.data[i];
@@ -133,8 +134,8 @@ static size_t read_bytes(struct bytes path, unsigned reading, uint8_t *dest)
             c = value == '\\' && (reading & ROUTE_READ_BACKSLASH) != 0 ? '/' : (uint8_t)value;
             i += 2;
         }
-        dest[len++] = c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c;
-        if (c >= 0x80) {
+        dest[len++] = folds && c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c;
+        if (folds && c >= 0x80) {
             len = fold_last_letter(dest, len);
         }
     }
@@ -220,7 +221,8 @@ struct route_area route_area_of(struct route_target start, struct bytes pattern,
         last--;
     }
     if (last < pattern.len && pattern.data[last] == '*') {
-        area.suffix = route_path_read(bytes_from(pattern, last + 1), 0, dest + len + last);
+        area.suffix = route_path_read(bytes_from(pattern, last + 1), reading & ROUTE_READ_KEEP_CASE,
+                                      dest + len + last);
         area.tail = area.suffix.len > 0 ? ROUTE_TAIL_SUFFIX : ROUTE_TAIL_ANYTHING;
         pattern.len = last;
     }
@@ -247,7 +249,9 @@ bool route_area_covers(const struct route_area *outer, const struct route_area *
         }
     }
     if (outer->tail == ROUTE_TAIL_SUFFIX) {
-        return has_suffix(inner->tail == ROUTE_TAIL_NOTHING ? rest : inner->suffix, outer->suffix);
+        const struct bytes end = inner->tail == ROUTE_TAIL_NOTHING ? rest : inner->suffix;
+        return end.len >= outer->suffix.len &&
+               bytes_eq(bytes_from(end, end.len - outer->suffix.len), outer->suffix);
     }
     return outer->tail == ROUTE_TAIL_ANYTHING ||
            (inner->tail == ROUTE_TAIL_NOTHING && rest.len == 0);

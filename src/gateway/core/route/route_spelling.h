@@ -13,15 +13,16 @@
 #include "route/route.h"
 
 enum route_reading {
-    ROUTE_READ_FORMAT = 1 << 0,    /* /a.json is /a (Rails); /a/index.html is /a (file servers) */
-    ROUTE_READ_SCRIPT = 1 << 1,    /* /a.php/b is /a.php (CGI's PATH_INFO) */
-    ROUTE_READ_INDEX_PHP = 1 << 2, /* /index.php/a is /a (PHP frameworks) */
-    ROUTE_READ_TRIMMED = 1 << 3,   /* a segment loses outer white space and final dots */
-    ROUTE_READ_MERGED = 1 << 4,    /* //a is /a (nginx) */
-    ROUTE_READ_AUTHORITY = 1 << 5, /* //host/a is /a (URL parsers) */
-    ROUTE_READ_SLASH = 1 << 6,     /* %2F separates segments (WSGI) */
-    ROUTE_READ_BACKSLASH = 1 << 7, /* %5C separates segments (IIS) */
-    ROUTE_READ_PARAMETERS = 1 << 8 /* /a;b is /a (servlet containers) */
+    ROUTE_READ_FORMAT = 1 << 0,     /* /a.json is /a (Rails); /a/index.html is /a (file servers) */
+    ROUTE_READ_SCRIPT = 1 << 1,     /* /a.php/b is /a.php (CGI's PATH_INFO) */
+    ROUTE_READ_INDEX_PHP = 1 << 2,  /* /index.php/a is /a (PHP frameworks) */
+    ROUTE_READ_TRIMMED = 1 << 3,    /* a segment loses outer white space and final dots */
+    ROUTE_READ_MERGED = 1 << 4,     /* //a is /a (nginx) */
+    ROUTE_READ_AUTHORITY = 1 << 5,  /* //host/a is /a (URL parsers) */
+    ROUTE_READ_SLASH = 1 << 6,      /* %2F separates segments (WSGI) */
+    ROUTE_READ_BACKSLASH = 1 << 7,  /* %5C separates segments (IIS) */
+    ROUTE_READ_PARAMETERS = 1 << 8, /* /a;b is /a (servlet containers) */
+    ROUTE_READ_KEEP_CASE = 1 << 9   /* not a change: the reading does not fold case */
 };
 
 /* Returns the changes that can affect a normalized path. */

@@ -230,14 +230,34 @@ static bool is_separate_entrance(const struct search *search, const struct traff
             guard_node_find(search->index, hosts, guard->place->host) == NULL);
 }
 
+/* True if the current reading matches the winner's pattern at a service that compares case, for
+ * which /a.CSS;.css is no style sheet. */
+static bool matches_with_case(const struct search *search)
+{
+    const struct pattern_areas *areas = guard_areas_of(search->index, search->winner);
+    uint8_t *text = mem_alloc(search->written.len);
+    const struct route_area path = {
+        .segments = route_path_read(search->written, search->reading | ROUTE_READ_KEEP_CASE, text)};
+    const bool matches = route_area_covers(
+        search->is_inner ? &areas->inner_with_case : &areas->outer_with_case, &path);
+    mem_free(text);
+    return matches;
+}
+
 /* True if the winner's paths are within the protected area, and the current reading of the path is
  * one of them. A client can make /admin;.css match a star, but cannot change a literal prefix. */
 static bool is_winner_within(const struct search *search, const struct route_area *own,
                              const struct route_area *protected_area)
 {
-    return route_area_covers(protected_area, own) &&
-           (!route_place_has_pattern(search->winner->place) ||
-            (search->reading & ROUTE_READ_FORMAT) != 0 || route_area_covers(own, &search->path));
+    if (!route_area_covers(protected_area, own)) {
+        return false;
+    }
+    if (!route_place_has_pattern(search->winner->place) ||
+        (search->reading & ROUTE_READ_FORMAT) != 0) {
+        return true;
+    }
+    return route_area_covers(own, &search->path) &&
+           (search->reading == 0 || matches_with_case(search));
 }
 
 /* `is_within` is the result of is_winner_within. */

@@ -206,8 +206,12 @@ static void add_rule(struct traffic_guard_index *index, const struct traffic_rul
     index->hosts_of_rules[rule->number].by_name.hash = hash_u64(~(uint64_t)rule->number);
     for (uint32_t i = 0; i < rule->route.match.count; i++) {
         const struct traffic_match match = {rule, &rule->places[i]};
-        areas[i] = (struct pattern_areas){area_of(index, &match, false, 0),
-                                          area_of(index, &match, true, 0)};
+        areas[i].outer = area_of(index, &match, false, 0);
+        areas[i].inner = area_of(index, &match, true, 0);
+        if (route_place_has_pattern(match.place)) {
+            areas[i].outer_with_case = area_of(index, &match, false, ROUTE_READ_KEEP_CASE);
+            areas[i].inner_with_case = area_of(index, &match, true, ROUTE_READ_KEEP_CASE);
+        }
         if (is_indexed(rule)) {
             add_guard(index, &match);
         }

@@ -45,6 +45,9 @@ struct guard_node {
 struct pattern_areas {
     struct route_area outer;
     struct route_area inner;
+    /* The same with ROUTE_READ_KEEP_CASE. Only set if route_place_has_pattern is true. */
+    struct route_area outer_with_case;
+    struct route_area inner_with_case;
 };
 
 struct traffic_guard_index {

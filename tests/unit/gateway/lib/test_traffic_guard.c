@@ -98,7 +98,8 @@ static void a_narrower_route_is_an_exception_for_its_own_paths_only(void **state
            {"GET http://h/health.json", "open"},  {"POST http://h/hooks/a%2Fb;c", "open"},
            {"GET http://h/a/b.min.css", "open"},  {"GET http://h/admin;.css", "ambiguous"},
            {"GET http://h/admin.php/a.css", "g"}, {"GET http://h/hooks/Secret", "deep"},
-           {"GET http://h/hooks/secret", "deep"}, {"GET http://h/Hooks/a", "g"});
+           {"GET http://h/hooks/secret", "deep"}, {"GET http://h/Hooks/a", "g"},
+           {"GET http://h/My%20Dir//A.css", "open"}, {"GET http://h/a.CSS;.css", "ambiguous"});
     EXPECT("{id: g, match: /*.pdf, to: app, auth: p}, {match: /docs/*, to: app}",
            {"GET http://h/docs/a.pdf", "g"}, {"GET http://h/docs/a.txt", "open"});
     EXPECT(SITE "{id: g, match: /app/*, to: app, auth: p}, {match: /app.js, to: app}",
