@@ -10,6 +10,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import limits  # noqa: E402
 import rig  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
@@ -83,18 +84,26 @@ def old_changes_make_room_for_new_ones():
         cluster.wait_leader()
         wait_until("it follows", lambda: told(node, event="node_started"))
 
+        def warning() -> str:
+            words = [PROGRAM, "changes", "--addr", f"127.0.0.1:{node.http}"]
+            return subprocess.run(words, capture_output=True, text=True, timeout=60).stderr
+
         def change_more():  # some are told as one
             for number in range(300):
                 put(node, "/v1/flotilla/settings/zookeeper.fresh_reads", {"value": number % 2})
             return len(told(node, event="setting_changed")) == 2048
 
+        check(not warning(), "a complete history has no warning")
         wait_until("there are no others", change_more, 120)
+        limit = f"at most {limits.value('CHANGES_LINES')} changes"
+        check(limit in warning(), "the eviction is reported")
         node.stop()
         size = sum(file.stat().st_size for file in pathlib.Path(node.directory).rglob("changes"))
         check(size == 1024 * 1024, f"the file has {size} bytes")
         node.start()
         cluster.wait_leader()
         wait_until("it follows", lambda: told(node, event="node_started"))
+        check(limit in warning(), "the eviction is reported after a restart")
         changes = told(node)
         check([change["n"] for change in changes] == list(range(changes[0]["n"], changes[0]["n"] + 2048)), "all in their order, but for the oldest")
 

@@ -236,10 +236,12 @@ void changes_stop(struct changes *changes, void (*on_stopped)(void *self), void 
     controller_stop(&changes->controller, on_stopped, self);
 }
 
-enum err changes_read(struct node *node, const struct changes_wanted *wanted, struct buf *to)
+enum err changes_read(struct node *node, const struct changes_wanted *wanted, struct buf *to,
+                      bool *ret_has_evicted)
 {
     struct changes *c = node_changes(node_duties(node));
-    return c == NULL ? ERR_OK : changes_lines_read(&c->lines, wanted, to);
+    *ret_has_evicted = false;
+    return c == NULL ? ERR_OK : changes_lines_read(&c->lines, wanted, to, ret_has_evicted);
 }
 
 struct service_summary *changes_census(struct node *node)

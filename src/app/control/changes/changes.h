@@ -26,12 +26,12 @@
 #include "node/node.h"
 
 enum {
+    /* Limit (count): The entries in a node's change history, without key writes. A query warns if
+     * entries of its period were evicted. */
     CHANGES_LINES = 2048,
     CHANGES_KEY_LINES = 512,
     CHANGES_SLOTS = CHANGES_LINES + CHANGES_KEY_LINES,
-    CHANGES_LINE_BYTES = 512,
-    /* instances tracked; changes of further instances are not recorded */
-    CHANGES_INSTANCES_MAX = 200000
+    CHANGES_LINE_BYTES = 512
 };
 
 #define CHANGES_FILE "changes"
@@ -63,9 +63,9 @@ struct changes_wanted {
 
 /* Appends the changes that match `wanted` to `to`, oldest first, as comma-separated JSON objects.
  * May be called from any thread while the history is open. Returns ERR_FULL if the buffer is
- * full. */
+ * full. Sets `*ret_has_evicted` to whether entries of the period may have been evicted. */
 ERR_CHECKED enum err changes_read(struct node *node, const struct changes_wanted *wanted,
-                                  struct buf *to);
+                                  struct buf *to, bool *ret_has_evicted);
 
 struct service_summary;
 

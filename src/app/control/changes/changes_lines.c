@@ -67,9 +67,33 @@ static size_t choose_place(const struct changes_lines *lines, const struct chang
     return best;
 }
 
-size_t changes_lines_key_slot(const struct changes_lines *lines)
+static void note_evicted(struct changes_lines *lines, const struct changes_line *line)
 {
-    return choose_place(lines, &lines->at[CHANGES_LINES], CHANGES_KEY_LINES, 0);
+    char *newest = lines->evicted[line >= &lines->at[CHANGES_LINES]];
+    if (line->text != NULL && memcmp(line->text + TIME_AT, newest, TIME_LEN) > 0) {
+        mutex_lock(&lines->lock);
+        memcpy(newest, line->text + TIME_AT, TIME_LEN);
+        mutex_unlock(&lines->lock);
+    }
+}
+
+/* The file does not say what an earlier process evicted. If all `count` slots are in use, assumes
+ * that any entry but the newest `spared` may have been. */
+static void assume_evicted(struct changes_lines *lines, const struct changes_line *slots,
+                           size_t count, uint64_t spared)
+{
+    for (size_t i = 0; slots[count - 1].text != NULL && i < count; i++) {
+        if (lines->next_serial - slots[i].serial >= spared) {
+            note_evicted(lines, &slots[i]);
+        }
+    }
+}
+
+size_t changes_lines_key_slot(struct changes_lines *lines)
+{
+    const size_t slot = choose_place(lines, &lines->at[CHANGES_LINES], CHANGES_KEY_LINES, 0);
+    note_evicted(lines, &lines->at[CHANGES_LINES + slot]);
+    return slot;
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -123,6 +147,8 @@ void changes_lines_open(struct changes_lines *lines, struct loop *loop, const ch
         read_file(lines);
     }
     lines->next_serial = lines->next;
+    assume_evicted(lines, lines->at, CHANGES_LINES, CHANGES_LINES / 2);
+    assume_evicted(lines, &lines->at[CHANGES_LINES], CHANGES_KEY_LINES, 0);
 }
 
 static void finish(struct changes_lines *lines)
@@ -251,6 +277,7 @@ void changes_lines_add(struct changes_lines *lines, const struct changes_event *
 {
     struct changes_line *line =
         &lines->at[choose_place(lines, lines->at, CHANGES_LINES, CHANGES_LINES / 2)];
+    note_evicted(lines, line);
     line->serial = lines->next_serial++;
     put_line(lines, line, event);
 }
@@ -300,8 +327,10 @@ static enum err append_lines(const struct changes_lines *lines, const struct cha
 }
 
 enum err changes_lines_read(struct changes_lines *lines, const struct changes_wanted *wanted,
-                            struct buf *to)
+                            struct buf *to, bool *ret_has_evicted)
 {
+    char since[TIME_LEN + 1];
+    text_utc(wanted->since_ms, since);
     struct buf quoted;
     struct json_out out;
     buf_init(&quoted, (size_t)2 * CHANGES_LINE_BYTES);
@@ -311,6 +340,9 @@ enum err changes_lines_read(struct changes_lines *lines, const struct changes_wa
     enum err err = out.err == ERR_OK
                        ? append_lines(lines, wanted, bytes_of(quoted.data + 1, quoted.len - 2), to)
                        : out.err;
+    *ret_has_evicted =
+        memcmp(lines->evicted[0], since, TIME_LEN) >= 0 ||
+        (wanted->service.len == 0 && memcmp(lines->evicted[1], since, TIME_LEN) >= 0);
     mutex_unlock(&lines->lock);
     buf_done(&quoted);
     return err;

@@ -54,6 +54,9 @@ struct changes_lines {
     uint16_t owned[2 * CHANGES_OWNERS];    /* number of entries per owner; services come first */
     uint64_t next;                         /* sequence number of the next entry */
     uint64_t next_serial;
+    /* No evicted entry is newer than this timestamp; zeros if none was evicted. The second
+     * timestamp is for key writes. */
+    char evicted[2][CHANGES_TIME_LEN];
     size_t unsaved; /* number of entries not yet written to the file */
     struct loop *loop;
     int fd; /* -1 if there is no file */
@@ -72,14 +75,15 @@ void changes_lines_open(struct changes_lines *lines, struct loop *loop, const ch
 void changes_lines_close(struct changes_lines *lines, void (*closed)(void *self), void *self);
 /* Adds an event to the history. Values that are too long are truncated. */
 void changes_lines_add(struct changes_lines *lines, const struct changes_event *event);
-/* Returns the slot for a new key write, below CHANGES_KEY_LINES, which may hold an entry to
- * evict. */
-size_t changes_lines_key_slot(const struct changes_lines *lines);
+/* Returns the slot for a new key write, below CHANGES_KEY_LINES, whose entry counts as
+ * evicted. */
+size_t changes_lines_key_slot(struct changes_lines *lines);
 /* Replaces the entry in a slot for key writes. The entry becomes the newest of the history. */
 void changes_lines_put_key(struct changes_lines *lines, size_t slot,
                            const struct changes_event *event);
 ERR_CHECKED enum err changes_lines_read(struct changes_lines *lines,
-                                        const struct changes_wanted *wanted, struct buf *to);
+                                        const struct changes_wanted *wanted, struct buf *to,
+                                        bool *ret_has_evicted);
 
 /* Returns a string field of an entry, JSON-escaped and without quotes, or an empty slice if there
  * is no such field (changes_filter.c). */

@@ -385,7 +385,7 @@ static enum err look_at_instance(void *context, const struct registry_instance *
     struct sighting s = {.instance = instance, .status = status};
     c->met++;
     enum err err = sight_instance(look->txn, &s);
-    if (err != ERR_OK || (is_new && c->known_instances.count == CHANGES_INSTANCES_MAX)) {
+    if (err != ERR_OK) {
         return err;
     }
     look->service->well -= !is_new && is_well(known->marks) ? 1 : 0;

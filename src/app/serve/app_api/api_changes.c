@@ -4,6 +4,8 @@
  *       &event=NAME         only this event
  *       &brief              without the starts and stops of deployed instances
  *
+ * The response also has a "warning" if changes of the period may have been evicted.
+ *
  * Each change is an event with its fields (log/events.h), as this node observed it. The changes
  * module records them. */
 #include "app_api/app_api.h"
@@ -42,10 +44,18 @@ void api_answer_changes(const struct web_ask *ask, struct bytes service, uint64_
                                     .may_read = may_read,
                                     .reader = ask};
     (void)web_param(ask, "event", &wanted.event);
-    enum err err = changes_read(node, &wanted, &changes);
+    bool has_evicted = false;
+    enum err err = changes_read(node, &wanted, &changes, &has_evicted);
     if (err == ERR_OK) {
-        err = buf_printf(out, "{\"changes\":[%.*s]}\n", BYTES_PRINT(buf_bytes(&changes)));
+        err = buf_printf(out, "{\"changes\":[%.*s]", BYTES_PRINT(buf_bytes(&changes)));
     }
+    if (err == ERR_OK && has_evicted) {
+        err = buf_printf(out,
+                         ",\"warning\":\"older changes of this period may be missing: a node keeps "
+                         "at most %d changes and %d key writes\"",
+                         CHANGES_LINES, CHANGES_KEY_LINES);
+    }
+    err = err == ERR_OK ? buf_printf(out, "}\n") : err;
     buf_done(&changes);
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, NULL);

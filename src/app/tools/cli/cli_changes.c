@@ -53,5 +53,18 @@ int cli_changes(const struct cli_work *work)
     }
     (void)snprintf(target, sizeof(target), "/v1/flotilla/changes?since=%llums%s",
                    (unsigned long long)since_ms, options->all ? "" : "&brief");
-    return cli_show(work, target, "changes", print_changes);
+    json_t *answer = NULL;
+    int code = client_json(&work->client, bytes_of_str(target), &answer);
+    if (code != CLIENT_OK) {
+        return code;
+    }
+    const json_t *changes = json_object_get(answer, "changes");
+    code = work->options.json ? client_print_json(&work->client, changes)
+                              : print_changes(work, changes);
+    if (client_text(answer, "warning")[0] != '\0') {
+        (void)fprintf(stderr, "%s: warning: %s\n", work->call->title,
+                      client_text(answer, "warning"));
+    }
+    json_decref(answer);
+    return code;
 }

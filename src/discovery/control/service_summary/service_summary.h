@@ -2,8 +2,7 @@
  * reading their instances.
  *
  * The changes module, which examines every changed instance, updates the summaries; any thread may
- * read them. They cover what that module tracks: the catalog as of a moment ago, up to
- * CHANGES_INSTANCES_MAX instances.
+ * read them. They cover what that module tracks: the catalog as of a moment ago.
  *
  * Rows are kept in key order. A read scans all rows once and needs no sorting. */
 #ifndef SERVICE_SUMMARY_SERVICE_SUMMARY_H
