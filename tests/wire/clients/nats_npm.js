@@ -82,6 +82,37 @@ const cases = {
     }
   },
 
+  // nats-io/nats-server#4956
+  async a_delayed_nak_of_the_last_delivery_gives_up_at_once() {
+    const { all, jsm, js } = await stream("spent", { retention: "workqueue" });
+    await jsm.consumers.add("spent", { durable_name: "w", ack_policy: "explicit", max_deliver: 3, max_ack_pending: -1 });
+    for (const [node, client] of js.entries()) {
+      const advisories = all[node].subscribe("$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.spent.w", { max: 1, ...LONG });
+      const { seq } = await client.publish("spent.job");
+      const consumer = await client.consumers.get("spent", "w");
+      for (const delay of [20, 20, 3600000]) (await consumer.next({ expires: 20000 })).nak(delay);
+      for await (const advisory of advisories) same(advisory.json().stream_seq, seq);
+      same((await consumer.info()).num_ack_pending, 0);
+    }
+  },
+
+  // nats-io/nats.net#860
+  async acks_count_when_only_the_last_message_of_each_subject_is_delivered() {
+    const { jsm, js } = await stream("lasts", { max_msgs_per_subject: 5 });
+    await Promise.all(count(1400).map((i) => js[0].publish(`lasts.${Math.ceil(i / 7)}`)));
+    for (const [node, client] of js.entries()) {
+      await jsm.consumers.add("lasts", { durable_name: `w${node}`, ack_policy: "explicit", deliver_policy: "last_per_subject",
+        filter_subject: "lasts.>", max_ack_pending: 10, ack_wait: nanos(3600000) });
+      const seen = [];
+      const consumer = await client.consumers.get("lasts", `w${node}`);
+      const worker = await consumer.consume({ callback: (m) => { seen.push(m.seq); m.ack(); } });
+      await until(() => seen.length === 200, `node ${node + 1} has delivered every subject`);
+      worker.stop();
+      same(seen, count(200).map((i) => 7 * i));
+      same((await consumer.info()).num_ack_pending, 0);
+    }
+  },
+
   async messages_reach_other_nodes_in_order_with_headers() {
     const [a, b, c] = await clients();
     const subs = [b.subscribe("news.*.eu"), c.subscribe("news.>")];

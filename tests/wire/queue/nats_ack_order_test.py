@@ -21,7 +21,7 @@ import nats_rig
 import released
 import rig
 
-NAK, LATER, PROGRESS, ACK, NEXT, TERM = BODIES = ("-NAK", "-NAK 1h", "+WPI", "+ACK", "+NXT", "+TERM")
+NAK, LATER, PROGRESS, ACK, NEXT, TERM = BODIES = ("-NAK", "-NAK 1h", "+WPI", "+ACK", "+NXT", "+TERM bad job")
 PAIRS = list(itertools.product(BODIES, repeat=2))
 TRIPLES = list(itertools.product(BODIES, repeat=3))
 NAMES = (f"S{number}" for number in itertools.count())
@@ -43,7 +43,7 @@ class Worker:
         self.link, self.stream, self.sequences = nats_rig.Link(node.nats, timeout_s=60), stream, sequences
         self.name, self.unanswered = f"c{node.number}", set[str]()
         config = {"durable_name": self.name, "ack_policy": "explicit", "ack_wait": 3600 * 10 ** 9, "filter_subject": f"{stream}.{self.name}",
-                  "metadata": {"dead_letter": "true"}}
+                  "max_ack_pending": 5000, "metadata": {"dead_letter": "true"}}
         made = self.link.api(f"CONSUMER.CREATE.{stream}.{self.name}", {"stream_name": stream, "config": config})
         rig.check("config" in made, made)
         for number in range(len(sequences)):
@@ -73,23 +73,23 @@ class Worker:
         self.unanswered.add(f"{self.link.inbox}.{self.link.asked}")
 
     def available(self, stream: str, consumer: str) -> set[int]:
-        self.link.ask(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", {"batch": 1000, "no_wait": True})
-        return {int(msg.data) for msg in itertools.takewhile(lambda msg: msg.reply, iter(self.link.next_answer, None))}
+        self.link.ask(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", {"batch": 5000, "no_wait": True})
+        messages = list(itertools.takewhile(lambda msg: msg.reply, iter(self.link.next_answer, None)))
+        rig.check(stream == self.stream or all("Detail: bad job" in msg.headers for msg in messages), "a dead letter lacks its reason")
+        return {int(msg.data) for msg in messages}
 
-    def check(self, may_race: bool = False) -> None:
-        """may_race: a TERM that the leader did not confirm leaves the dead letter for later, so an ACK can cancel it."""
+    def check(self) -> None:
         self.unanswered -= {msg.subject for msg in self.link.others}
         while self.unanswered:
             self.unanswered.remove(self.link.next_answer().subject)
         pending = sum(not {ACK, NEXT, TERM} & set(sequence) for sequence in self.sequences)
         rig.wait_until("the dead letters are written",
                        lambda: self.link.api(f"CONSUMER.INFO.{self.stream}.{self.name}").get("num_ack_pending") == pending)
-        config = {"durable_name": self.name, "ack_policy": "explicit", "filter_subject": f"$DEAD.{self.stream}.{self.name}"}
+        config = {"durable_name": self.name, "ack_policy": "none", "filter_subject": f"$DEAD.{self.stream}.{self.name}"}
         self.link.api(f"CONSUMER.CREATE.{self.stream}-dead.{self.name}", {"stream_name": f"{self.stream}-dead", "config": config})
         found = dict.fromkeys(self.available(self.stream, self.name), "due") | dict.fromkeys(self.available(f"{self.stream}-dead", self.name), "dead")
         wrong = [(sequence, found.get(number)) for number, sequence in enumerate(self.sequences)
-                 if found.get(number, "not delivered") != model(sequence)
-                 and not (may_race and model(sequence) == "dead" and number not in found and {ACK, NEXT} & set(sequence))]
+                 if found.get(number, "not delivered") != model(sequence)]
         rig.check(not wrong, f"{self.name}: {len(wrong)} of {len(self.sequences)} messages are wrong: {wrong[:5]}")
         self.link.close()
 
@@ -143,20 +143,40 @@ def the_order_holds_when_the_leader_moves_freezes_and_dies() -> None:
         worker = Worker(client, stream, PAIRS + TRIPLES)
         worker.send()
         move_leader(client, stream, heir)
-        worker.check(may_race=True)
-        # After the leader has died, an acknowledgement that a late NAK could undo waits until that NAK has expired.
-        prompt = [pair for pair in PAIRS if pair[0] not in (NAK, LATER) or pair[1] in (ACK, NEXT, TERM)]
-        for end, sequences in ((signal.SIGCONT, PAIRS), (signal.SIGKILL, prompt)):
+        worker.check()
+        for end in (signal.SIGCONT, signal.SIGKILL):
             nodes.wait_ready()
             stream, leader = add_stream(nodes)
             client = next(node for node in nodes.nodes if node is not leader)
-            worker = Worker(client, stream, sequences)
+            worker = Worker(client, stream, PAIRS)
             leader.process.send_signal(signal.SIGSTOP)
             worker.send()
             if end == signal.SIGCONT:
                 nats_rig.wait_successor(client, stream, leader)
             leader.process.send_signal(end)
-            worker.check(may_race=True)
+            worker.check()
+
+
+def an_ack_does_not_cancel_a_dead_letter_that_has_to_wait() -> None:
+    with cluster() as nodes:
+        stream, _ = add_stream(nodes)
+        worker = Worker(nodes.nodes[0], stream, [(TERM, ACK)])
+        with worker.link as link:
+            config = link.api(f"STREAM.INFO.{stream}-dead")["config"]
+            rig.check("config" in link.api(f"STREAM.UPDATE.{stream}-dead", config | {"max_msg_size": 1}), "the update failed")
+            for body in (TERM, ACK):
+                link.request(worker.subjects[0], body)
+            rig.check(link.api(f"CONSUMER.INFO.{stream}.{worker.name}")["num_ack_pending"] == 1, "the message is lost")
+
+
+def a_burst_of_terms_keeps_every_reason() -> None:
+    with nats_rig.Cluster(PROGRAM, 1) as nodes:
+        nodes.wait_ready()
+        with nats_rig.Link(nodes.nodes[0].nats) as link:
+            link.api("STREAM.CREATE.burst", {"name": "burst", "subjects": ["burst.>"]})
+        worker = Worker(nodes.nodes[0], "burst", [(TERM,)] * 3000)
+        worker.link.send("".join(f"PUB {subject} {len(TERM)}\r\n{TERM}\r\n" for subject in worker.subjects))
+        worker.check()
 
 
 def the_order_holds_with_a_leader_of_the_released_version() -> str | None:
@@ -183,7 +203,8 @@ def the_order_holds_with_a_leader_of_the_released_version() -> str | None:
 
 
 CASES = (every_sequence_applies_in_order_at_every_node, a_pull_finds_the_message_that_was_just_given_back,
-         the_order_holds_when_the_leader_moves_freezes_and_dies, the_order_holds_with_a_leader_of_the_released_version)
+         the_order_holds_when_the_leader_moves_freezes_and_dies, an_ack_does_not_cancel_a_dead_letter_that_has_to_wait,
+         a_burst_of_terms_keeps_every_reason, the_order_holds_with_a_leader_of_the_released_version)
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))

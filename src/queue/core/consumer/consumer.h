@@ -40,10 +40,11 @@ enum {
     /* Limit (count): The consumers of a stream. */
     CONSUMER_PER_STREAM_MAX = 100000,
     /* Limit (count): The unacknowledged messages of a consumer, even if `max_ack_pending` is higher
-     * or unlimited. Further deliveries wait, and the leader logs `consumer_limit_reached`. */
+     * or unlimited. Such a consumer gets a `warning` when it is created, and further deliveries
+     * wait. */
     CONSUMER_PENDING_MAX = 65536,
     /* Limit (count): The messages of a consumer that wait for an earlier message with the same key.
-     * Further deliveries wait, and the leader logs `consumer_limit_reached`. */
+     * Further deliveries wait, and the leader logs `queue_limit_reached`. */
     CONSUMER_HELD_MAX = 4096,
     CONSUMER_BATCH_MAX = 1024 /* maximum deliveries per operation */
 };
@@ -146,7 +147,10 @@ enum consumer_op_kind {
      * the start position, and fails with CONSUMER_EXISTS once anything has been delivered. */
     CONSUMER_OP_MOVE,
     /* Stops deliveries until `pause_until_ns`; 0 resumes them. Needs feature level 3. */
-    CONSUMER_OP_PAUSE
+    CONSUMER_OP_PAUSE,
+    /* Like CONSUMER_OP_ACK, but has no effect on a terminated message that waits for its dead
+     * letter. Needs feature level 4. */
+    CONSUMER_OP_ACK_LIVE
 };
 
 enum consumer_put {

@@ -142,20 +142,23 @@ enum err consumer_answer(struct consumer_work *work, struct consumer_slot *slot,
 {
     const struct consumer *consumer = &slot->consumer;
     work->outcome->verdict = CONSUMER_NOT_PENDING;
-    bool is_done = op->kind == CONSUMER_OP_ACK || op->kind == CONSUMER_OP_TERM;
+    bool is_ack = op->kind == CONSUMER_OP_ACK || op->kind == CONSUMER_OP_ACK_LIVE;
+    bool is_done = is_ack || op->kind == CONSUMER_OP_TERM;
     if (is_done && consumer->config.acks != CONSUMER_ACKS_EXPLICIT) {
         return ack_up_to(work, slot, op->seq);
     }
     struct consumer_entry *entry;
     enum err err =
         consumer_page_find(work->a->txn, work->a, consumer, &slot->page, op->seq, &entry);
-    if (err != ERR_OK || entry->state == CONSUMER_HELD) {
+    if (err != ERR_OK || entry->state == CONSUMER_HELD ||
+        (op->kind == CONSUMER_OP_ACK_LIVE && entry->state == CONSUMER_TERMINATED &&
+         consumer->config.dead != CONSUMER_DEAD_NONE)) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     note_answered(work, &consumer->config, entry);
     bool keeps_dead = consumer->config.dead != CONSUMER_DEAD_NONE;
     bool is_burial = op->kind == CONSUMER_OP_BURY;
-    if (is_burial || op->kind == CONSUMER_OP_ACK || (op->kind == CONSUMER_OP_TERM && !keeps_dead)) {
+    if (is_burial || is_ack || (op->kind == CONSUMER_OP_TERM && !keeps_dead)) {
         err = stream_prepare_release(slot->open, op->seq);
         work->outcome->again = err == ERR_INCOMPLETE;
         if (err != ERR_OK) {

@@ -135,7 +135,7 @@ static void write_op_fields(struct writer *w, const struct consumer_op *op)
         write_blob(w, op->letter.subject);
         write_blob(w, op->letter.headers);
         write_blob(w, op->letter.data);
-    } else if (op->kind != CONSUMER_OP_ACK) {
+    } else if (op->kind != CONSUMER_OP_ACK && op->kind != CONSUMER_OP_ACK_LIVE) {
         write_varint(w, op->consumer_seq);
         write_varint(w, op->delay_ms);
     }
@@ -204,7 +204,7 @@ static bool read_op_fields(struct reader *r, struct consumer_op *op, struct byte
         op->letter.subject = read_blob(r, TABLE_VALUE_MAX);
         op->letter.headers = read_blob(r, TABLE_VALUE_MAX);
         op->letter.data = read_blob(r, TABLE_VALUE_MAX);
-    } else if (op->kind != CONSUMER_OP_ACK) {
+    } else if (op->kind != CONSUMER_OP_ACK && op->kind != CONSUMER_OP_ACK_LIVE) {
         op->consumer_seq = read_varint(r);
         op->delay_ms = read_varint(r);
     }
@@ -218,7 +218,7 @@ bool consumer_op_read(uint8_t number, struct bytes body, struct consumer_op *op,
     *op = (struct consumer_op){.kind = (enum consumer_op_kind)(number - STREAM_OP_CONSUMER)};
     op->name = read_blob(&r, CONSUMER_NAME_MAX);
     op->id = read_varint(&r);
-    return op->kind >= CONSUMER_OP_PUT && op->kind <= CONSUMER_OP_PAUSE &&
+    return op->kind >= CONSUMER_OP_PUT && op->kind <= CONSUMER_OP_ACK_LIVE &&
            read_op_fields(&r, op, ret_config) && apply_body_whole(&r);
 }
 

@@ -6,13 +6,13 @@
  * The form with a domain and an account before the stream is neither written nor accepted, because
  * it would let a client that may publish to $JS.ACK.mine.> name any stream.
  *
- * An ack or +WPI is proposed by the edge thread that received it. NAK and TERM are forwarded to the
+ * An ack, NAK or +WPI is proposed by the edge thread that received it. A TERM is forwarded to the
  * stream's home edge, which may have to write a dead letter; deliver_order.c keeps the two paths in
- * order. A client that requests a reply gets it after the commit, and gets none if the outcome is
- * unknown. Source: NATS ADR-15. */
-#include "clk/clk_now.h"
+ * order. Nodes at feature level 3 also forward NAKs. A client that requests a reply gets it after
+ * the commit, and gets none if the outcome is unknown. Source: NATS ADR-15. */
 #include "jetstream_delivery/deliver_priv.h"
 #include "jetstream_runtime/js_suspend.h"
+#include "level/level.h"
 #include "mem/mem.h"
 #include "natsmsg/natsmsg_header.h"
 
@@ -25,10 +25,6 @@ enum {
     ACK_REASON_MAX = 16 * 1024,
     ACK_BODY_MAX = sizeof("+TERM ") - 1 + ACK_REASON_MAX
 };
-
-/* request->memo of an ack that changed nothing, and only needs its reply from the home edge. A
- * higher value is the deadline of a forwarded NAK or TERM; feature level 3 sends 0 instead. */
-#define ACK_HAD_NO_EFFECT 1
 
 static uint8_t *ack_put_token(uint8_t *at, struct bytes token)
 {
@@ -178,9 +174,9 @@ static bool ack_propose_plain(const struct js_request *request, const struct add
     return note != NULL;
 }
 
-/* Replies to an ack that changed nothing. The reply depends on the consumer's ack policy, which the
- * home edge looks up. */
-static void ack_pass_ineffective(const struct js_request *request, uint64_t stream_id)
+/* Lets the home edge reply. The reply to an ack that changed nothing depends on the consumer's ack
+ * policy, and the reply to a final NAK waits for the dead letter. */
+static void ack_reply_at_home(const struct js_request *request, uint64_t stream_id)
 {
     struct js_edge *edge = request->edge;
     if (request->msg.reply.len == 0) {
@@ -192,7 +188,7 @@ static void ack_pass_ineffective(const struct js_request *request, uint64_t stre
         return;
     }
     struct js_request passed = *request;
-    passed.memo = ACK_HAD_NO_EFFECT;
+    passed.memo = ACK_NEEDS_REPLY;
     passed.until = loop_now(edge->loop) + JS_PATIENCE;
     js_home_pass(&passed, stream);
 }
@@ -210,15 +206,18 @@ static enum err ack_is_expected(void *context, struct table_txn *txn)
  * so the client gets "no responders". */
 static void ack_answer_ineffective(const struct js_request *request, struct address address)
 {
-    bool is_expected = js_home_peek(request->home, ack_is_expected, &address) == ERR_OK;
-    js_answer_raw(request, is_expected ? (struct bytes){0} : NATSMSG_NO_RESPONDERS,
-                  (struct bytes){0});
+    if (js_home_peek(request->home, ack_is_expected, &address) == ERR_OK) {
+        js_answer_raw(request, (struct bytes){0}, (struct bytes){0});
+    } else {
+        order_reject(request);
+    }
 }
 
 struct ack_note {
     struct js_request *request; /* a copy, owned by this struct */
     enum consumer_op_kind kind;
-    uint64_t id; /* ID of the consumer whose outlet->refusals counts this NAK; 0 if none */
+    bool holds_pulls; /* counted in deliver->naks_in_flight */
+    uint64_t id;      /* ID of the consumer whose outlet->refusals counts this NAK; 0 if none */
     struct address address;
     struct ack_order *order;
 };
@@ -229,6 +228,8 @@ static void ack_on_applied(struct js_edge *edge, const struct js_outcome *outcom
     struct outlet *outlet = note->id != 0 ? outlet_at(edge, &note->address) : NULL;
     struct consumer_result result = {0};
     enum err err = outcome_result(outcome, &result);
+    const bool is_own_nak = note->kind == CONSUMER_OP_NAK && note->order != NULL;
+    edge->deliver->naks_in_flight -= note->holds_pulls;
     if (outlet != NULL && outlet->id == note->id && outlet->refusals > 0) {
         outlet->refusals--;
         outlet_wake(outlet);
@@ -238,10 +239,13 @@ static void ack_on_applied(struct js_edge *edge, const struct js_outcome *outcom
                    note->kind == CONSUMER_OP_ACK && result.verdict == CONSUMER_DONE);
         ack_tell(edge, &note->request->msg, &result);
     }
-    if (err == ERR_OK && result.verdict == CONSUMER_DONE) {
+    if (err == ERR_OK && result.verdict == CONSUMER_DONE && (!is_own_nak || edge->closing)) {
         js_answer_raw(note->request, (struct bytes){0}, (struct bytes){0});
-    } else if (err == ERR_OK && result.verdict == CONSUMER_NOT_PENDING) {
-        ack_pass_ineffective(note->request, note->address.stream);
+    } else if (err == ERR_OK &&
+               (result.verdict == CONSUMER_DONE || result.verdict == CONSUMER_NOT_PENDING)) {
+        ack_reply_at_home(note->request, note->address.stream);
+    } else if (err == ERR_OK) {
+        order_reject(note->request);
     } else if (err != ERR_UNKNOWN) {
         js_answer_raw(note->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
     }
@@ -253,7 +257,9 @@ bool ack_propose(const struct js_request *request, const struct ack *ack,
                  const struct address *address, struct ack_order *order)
 {
     struct js_edge *edge = request->edge;
-    const struct consumer_op op = {.kind = ack->kind,
+    const bool spares_terminated =
+        ack->kind == CONSUMER_OP_ACK && node_level(edge->node) >= LEVEL_FOURTH;
+    const struct consumer_op op = {.kind = spares_terminated ? CONSUMER_OP_ACK_LIVE : ack->kind,
                                    .seq = ack->of.seq,
                                    .consumer_seq = ack->of.consumer_seq,
                                    .delay_ms = ack->delay_ms};
@@ -272,9 +278,12 @@ bool ack_propose(const struct js_request *request, const struct ack *ack,
     }
     *note = (struct ack_note){.request = js_request_keep(request),
                               .kind = ack->kind,
+                              .holds_pulls = ack->kind == CONSUMER_OP_NAK && ack->delay_ms == 0 &&
+                                             order != NULL,
                               .id = outlet != NULL ? outlet->id : 0,
                               .address = *address,
                               .order = order};
+    edge->deliver->naks_in_flight += note->holds_pulls;
     if (outlet != NULL && note->id != 0) {
         outlet->refusals++;
     }
@@ -293,21 +302,17 @@ static void ack_take(const struct js_request *request)
         return;
     }
     const struct address address = address_named(stream->group, stream->id, ack.of.consumer);
-    if (request->memo == ACK_HAD_NO_EFFECT) {
-        ack_answer_ineffective(request, address);
-        return;
-    }
-    if (ack.kind == 0) {
+    if (request->memo == ACK_NEEDS_REPLY) {
+        if (ack.kind != CONSUMER_OP_NAK || !burial_take(request, &ack, &address)) {
+            ack_answer_ineffective(request, address);
+        }
+    } else if (ack.kind == 0) {
         /* nats-server treats an unknown body as an ack without effect */
-        ack_pass_ineffective(request, stream->id);
-        return;
-    }
-    if (request->home == NULL) {
+        ack_reply_at_home(request, stream->id);
+    } else if (request->home == NULL) {
         order_take(request, &ack, &address);
-    } else if (request->memo != 0 && clk_cluster_ms() > request->memo) {
-        /* The client's edge proposes it instead, or has done so and gone on to later acks. */
-        js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
-    } else if (!ack_is_for_home(&ack) || !burial_take(request, &ack, &address)) {
+    } else if ((ack.kind != CONSUMER_OP_NAK && ack.kind != CONSUMER_OP_TERM) ||
+               !burial_take(request, &ack, &address)) {
         (void)ack_propose(request, &ack, &address, NULL);
     }
 }

@@ -5,7 +5,8 @@
  * target first gets a copy with a deduplication ID, and the delivery ends when that copy is
  * acknowledged. If a dead letter cannot be written now, the NAK or TERM is proposed unchanged. The
  * message then stays in the consumer's rows without being redelivered, until this home edge or the
- * next writes the dead letter. */
+ * next writes the dead letter. That would lose the reason of a TERM, so a home that is starting,
+ * ending or busy lets the client's edge repeat the TERM instead. */
 #include "jetstream_delivery/deliver_priv.h"
 #include "mem/mem.h"
 #include "natsmsg/natsmsg_header.h"
@@ -84,19 +85,32 @@ static struct ack grave_ack(const struct grave *grave)
     return ack;
 }
 
+/* Handles the NAK or TERM of a dead letter that could not be written. */
+static void grave_fail(const struct grave *grave, bool is_dropped)
+{
+    const struct ack ack = grave_ack(grave);
+    if (grave->request->memo == ACK_NEEDS_REPLY) {
+        js_answer_raw(grave->request, (struct bytes){0}, (struct bytes){0});
+    } else if (is_dropped && order_can_repeat(grave->request)) {
+        js_refuse_err(grave->request, ERR_NO_LEADER);
+    } else {
+        (void)ack_propose(grave->request, &ack, &grave->address, NULL);
+    }
+}
+
 static void grave_free(struct js_edge *edge, struct grave *grave, bool has_failed)
 {
     struct outlet *outlet = outlet_at(edge, &grave->address);
     struct burial *burial = outlet != NULL ? outlet->burial : NULL;
-    if (burial != NULL && burial->number == grave->burial) {
+    const bool is_dropped = burial == NULL || burial->number != grave->burial;
+    if (!is_dropped) {
         burial->count--;
         burial->bytes -= grave->size;
         burial->not_before = has_failed ? loop_now(edge->loop) + BURIAL_RETRY : burial->not_before;
         outlet_wake(outlet);
     }
     if (has_failed && grave->request != NULL) {
-        const struct ack ack = grave_ack(grave);
-        (void)ack_propose(grave->request, &ack, &grave->address, NULL);
+        grave_fail(grave, is_dropped);
     }
     metric_add(&edge->counts.refused, has_failed);
     list_remove(&grave->link);
@@ -108,7 +122,7 @@ static void grave_tell(struct js_edge *edge, const struct grave *grave)
 {
     const struct js_stream *stream = js_stream_of(edge, grave->address.stream);
     metric_add(&edge->counts.dead_letters, 1);
-    if (grave->request != NULL) {
+    if (grave->request != NULL && grave->request->memo != ACK_NEEDS_REPLY) {
         const struct ack ack = grave_ack(grave);
         advisory_delivery(edge, ack.kind == CONSUMER_OP_NAK ? ADVISORY_NAKED : ADVISORY_TERMINATED,
                           &ack.of);
@@ -362,8 +376,8 @@ struct refusal {
     const struct address *address;
 };
 
-/* Queues a dead letter for a NAK or TERM. Returns ERR_NOT_FOUND if none is needed or none can be
- * queued now. */
+/* Queues a dead letter for a NAK or TERM. Returns ERR_NOT_FOUND if none is needed, and ERR_FULL
+ * if none can be queued now. */
 static enum err refusal_judge(void *context, struct table_txn *txn)
 {
     const struct refusal *refusal = context;
@@ -372,13 +386,13 @@ static enum err refusal_judge(void *context, struct table_txn *txn)
     struct consumer consumer;
     struct consumer_pending pending;
     enum err err = consumer_get(txn, refusal->address->stream, ack->of.consumer, &consumer);
-    if (err != ERR_OK || consumer.config.dead == CONSUMER_DEAD_NONE || outlet == NULL ||
-        outlet->id != consumer.id) {
+    if (err != ERR_OK || consumer.config.dead == CONSUMER_DEAD_NONE ||
+        consumer_pending_get(txn, &consumer, ack->of.seq, &pending) != ERR_OK) {
         return ERR_NOT_FOUND;
     }
-    err = consumer_pending_get(txn, &consumer, ack->of.seq, &pending);
-    if (err != ERR_OK || (outlet->burial != NULL && outlet->burial->count >= GRAVES_MAX)) {
-        return ERR_NOT_FOUND;
+    if (outlet == NULL || outlet->id != consumer.id ||
+        (outlet->burial != NULL && outlet->burial->count >= GRAVES_MAX)) {
+        return ERR_FULL;
     }
     if (ack->kind == CONSUMER_OP_TERM) {
         pending.cause = CONSUMER_CAUSE_TERMINATED;
@@ -394,6 +408,11 @@ static enum err refusal_judge(void *context, struct table_txn *txn)
 bool burial_take(const struct js_request *request, const struct ack *ack,
                  const struct address *address)
 {
-    return js_home_peek(request->home, refusal_judge, &(struct refusal){request, ack, address}) ==
-           ERR_OK;
+    enum err err =
+        js_home_peek(request->home, refusal_judge, &(struct refusal){request, ack, address});
+    if (err != ERR_OK && err != ERR_NOT_FOUND && order_can_repeat(request)) {
+        js_refuse_err(request, ERR_FULL);
+        return true;
+    }
+    return err == ERR_OK;
 }

@@ -1,21 +1,20 @@
 /* Applies the acknowledgements that one edge thread receives for one message in the order in which
  * they arrived (ADR 0109).
  *
- * An acknowledgement takes one of two paths to the log. The client's edge proposes ACK and +WPI
- * itself, and its batches keep them in order. NAK and TERM are forwarded to the stream's home edge,
- * with a reply subject of this edge.
+ * The client's edge proposes ACK, NAK and +WPI itself, and its batches keep them in order. It
+ * forwards a TERM, with a reply subject of its own, to the stream's home edge, which puts the
+ * reason into the dead letter.
  *
  * Invariants:
- *   1. A NAK or TERM is forwarded only when no earlier acknowledgement of its message is in flight,
- *      and later ones wait for the home's response.
- *   2. If the home fails or does not respond in time, this edge proposes the NAK or TERM itself.
- *      The forwarded copy may still be applied, so whatever that copy could undo keeps waiting
- *      until the home responds or the copy has expired.
+ *   1. A TERM is forwarded only when no earlier acknowledgement of its message is in flight, and
+ *      later ones wait for the home's response.
+ *   2. A TERM is forwarded again if the home fails. A late copy has no effect, because the first
+ *      copy that is applied finishes the message.
+ *   3. A response to a client can come back as a further acknowledgement, so `is_busy` is set
+ *      during every call that may send one.
  *
  * Messages are identified by a hash. A collision only makes two messages wait for each other. */
-#include "clk/clk_now.h"
 #include "jetstream_delivery/deliver_priv.h"
-#include "jetstream_runtime/js_suspend.h"
 #include "mem/mem.h"
 #include "natsmsg/natsmsg_header.h"
 
@@ -25,13 +24,23 @@
 /* The ID of the forwarded acknowledgement follows. */
 #define REPLY_PREFIX "$FLOTILLA.ACK."
 
+/* The data of a response with which the home says that repeating the TERM cannot help. */
+#define FINAL_REJECTION "final"
+
 #define FORWARD_TIMEOUT CLK_S(2)
-/* A home accepts a forwarded acknowledgement for JS_PATIENCE, and then gives its entry 10 s. */
-#define FORWARD_EXPIRY (JS_PATIENCE + CLK_S(11))
+#define FORWARD_RETRY   CLK_MS(500) /* after the home has responded that it cannot apply it now */
 
 enum {
+    FORWARD_ATTEMPTS = 20,              /* afterwards this edge proposes the TERM itself */
     KEPT_PAUSE_BYTES = 8 * 1024 * 1024, /* above this, clients that acknowledge are paused */
     KEPT_BYTES_MAX = 64 * 1024 * 1024
+};
+
+enum kept_state {
+    KEPT_UNSENT,
+    KEPT_FORWARDED,
+    KEPT_APPLIED,
+    KEPT_REJECTED
 };
 
 /* An acknowledgement that waits for earlier ones, or for the response of the home. */
@@ -41,10 +50,10 @@ struct kept_ack {
     struct js_request *request; /* owned */
     struct ack ack;             /* borrows from `request` */
     struct address address;
-    /* The remaining fields are used once the acknowledgement is forwarded. */
-    struct pending_request pending;
-    raft_node_id home; /* 0 if no home was known */
-    bool is_proposed;  /* this edge has also proposed the acknowledgement itself */
+    /* The remaining fields are used for a TERM. */
+    enum kept_state state;
+    uint32_t attempts;
+    struct pending_request pending; /* all attempts share its ID */
     struct loop_timer timer;
 };
 
@@ -53,9 +62,8 @@ struct ack_order {
     struct deliver *deliver;
     uint64_t key;
     uint32_t proposed; /* number of this edge's own operations that have not completed */
-    bool is_advancing;
-    struct kept_ack *forwarded;
-    struct list waiting;
+    bool is_busy;
+    struct list waiting; /* a forwarded TERM stays first until it has its response */
 };
 
 static bool order_has_key(const struct map_node *node, const void *key)
@@ -98,9 +106,6 @@ static void kept_free(struct kept_ack *kept)
     if (was_pausing && deliver->kept_bytes <= KEPT_PAUSE_BYTES) {
         broker_release(deliver->edge->broker, &deliver->kept_gate);
     }
-    if (kept->order->forwarded == kept) {
-        kept->order->forwarded = NULL;
-    }
     request_table_remove(&deliver->forwarded, &kept->pending);
     loop_timer_cancel(deliver->edge->loop, &kept->timer);
     list_remove(&kept->link);
@@ -113,72 +118,59 @@ static void order_propose(struct ack_order *order, const struct js_request *requ
 {
     order->proposed += ack_propose(request, ack, address, order);
     if (ack->wants_next) {
-        ticket_take(request, js_stream_of(request->edge, address->stream), ack->of.consumer,
-                    ack->next);
+        struct js_request pull = *request;
+        pull.stream_name = ack->of.stream;
+        pull.consumer_name = ack->of.consumer;
+        pull.msg.data = ack->next;
+        deliver_on_pull(&pull);
     }
 }
 
-/* True if `ack` can take its path now without overtaking an earlier acknowledgement. */
-static bool order_allows(const struct ack_order *order, const struct ack *ack)
+static struct kept_ack *order_first(const struct ack_order *order)
 {
-    const struct kept_ack *forwarded = order->forwarded;
-    if (ack_is_for_home(ack) && order->proposed > 0) {
-        return false;
-    }
-    if (forwarded == NULL) {
-        return true;
-    }
-    /* A late NAK has no effect on a finished message or on a later delivery. */
-    const bool can_be_undone =
-        forwarded->ack.kind == CONSUMER_OP_NAK &&
-        (ack->kind == CONSUMER_OP_NAK || ack->kind == CONSUMER_OP_PROGRESS) &&
-        ack->of.consumer_seq <= forwarded->ack.of.consumer_seq;
-    return forwarded->is_proposed && !can_be_undone;
+    return list_empty(&order->waiting) ? NULL
+                                       : CONTAINER_OF(order->waiting.next, struct kept_ack, link);
 }
 
 /* ---- forwarding ------------------------------------------------------------------------------ */
 
 static void order_advance(struct ack_order *order);
 
-static void forward_on_expiry(struct loop_timer *timer)
-{
-    struct kept_ack *kept = CONTAINER_OF(timer, struct kept_ack, timer);
-    struct ack_order *order = kept->order;
-    kept_free(kept);
-    order_advance(order);
-}
-
 static void forward_on_timeout(struct loop_timer *timer)
 {
     struct kept_ack *kept = CONTAINER_OF(timer, struct kept_ack, timer);
-    kept->is_proposed = true;
-    loop_timer_after(kept->request->edge->loop, timer, FORWARD_EXPIRY, forward_on_expiry);
-    order_propose(kept->order, kept->request, &kept->ack, &kept->address);
+    kept->state = KEPT_UNSENT;
     order_advance(kept->order);
 }
 
-/* Forwards a NAK or TERM. The response may arrive, and free `kept`, before this call returns. */
+/* Forwards a TERM. The response may arrive before this call returns. */
 static void forward(struct kept_ack *kept, const struct js_stream *stream)
 {
-    struct ack_order *order = kept->order;
-    struct js_edge *edge = order->deliver->edge;
+    struct deliver *deliver = kept->order->deliver;
+    struct loop *loop = deliver->edge->loop;
     char reply[sizeof(REPLY_PREFIX) + TEXT_U64_MAX];
-    struct lanes_at home = {0};
-    if (order->forwarded != NULL) {
-        kept_free(order->forwarded);
+    if (kept->attempts++ == 0) {
+        /* The request follows a home that moves, so any node may respond. */
+        (void)request_table_add(&deliver->forwarded, &kept->pending, REQUEST_PEER_ANY);
     }
-    order->forwarded = kept;
-    /* The request follows a home that moves, so any node may respond. */
-    const uint64_t id =
-        request_table_add(&order->deliver->forwarded, &kept->pending, REQUEST_PEER_ANY);
-    kept->home = js_home_where(edge, stream->group, &home) ? home.node : 0;
-    loop_timer_after(edge->loop, &kept->timer, FORWARD_TIMEOUT, forward_on_timeout);
-    (void)snprintf(reply, sizeof(reply), REPLY_PREFIX "%" PRIu64, id);
+    kept->state = KEPT_FORWARDED;
+    loop_timer_after(loop, &kept->timer, FORWARD_TIMEOUT, forward_on_timeout);
+    (void)snprintf(reply, sizeof(reply), REPLY_PREFIX "%" PRIu64, kept->pending.id);
     struct js_request passed = *kept->request;
     passed.msg.reply = bytes_of_str(reply);
-    passed.until = loop_now(edge->loop) + JS_PATIENCE;
-    passed.memo = clk_cluster_ms() + JS_PATIENCE / CLK_MS(1);
+    passed.until = loop_now(loop) + FORWARD_TIMEOUT - FORWARD_RETRY;
     js_home_pass(&passed, stream);
+}
+
+bool order_can_repeat(const struct js_request *request)
+{
+    return bytes_has_prefix(request->msg.reply, BYTES_LITERAL(REPLY_PREFIX));
+}
+
+void order_reject(const struct js_request *request)
+{
+    js_answer_raw(request, NATSMSG_NO_RESPONDERS,
+                  order_can_repeat(request) ? BYTES_LITERAL(FINAL_REJECTION) : (struct bytes){0});
 }
 
 bool deliver_on_response(struct js_edge *edge, struct bytes to, const struct js_msg *msg)
@@ -192,60 +184,59 @@ bool deliver_on_response(struct js_edge *edge, struct bytes to, const struct js_
         return false;
     }
     struct pending_request *pending =
-        edge->closing ? NULL : request_table_take(&edge->deliver->forwarded, REQUEST_PEER_ANY, id);
-    if (pending == NULL) {
+        edge->closing ? NULL : request_table_find(&edge->deliver->forwarded, REQUEST_PEER_ANY, id);
+    struct kept_ack *kept =
+        pending != NULL ? CONTAINER_OF(pending, struct kept_ack, pending) : NULL;
+    if (kept == NULL || kept->state != KEPT_FORWARDED) {
         return true;
     }
-    struct kept_ack *kept = CONTAINER_OF(pending, struct kept_ack, pending);
-    struct ack_order *order = kept->order;
-    order->forwarded = NULL;
-    if (!kept->is_proposed && msg->headers.len == 0) {
-        js_answer_raw(kept->request, (struct bytes){0}, (struct bytes){0});
-    } else if (!kept->is_proposed) {
-        /* the home has certainly not applied the acknowledgement */
-        order_propose(order, kept->request, &kept->ack, &kept->address);
+    if (msg->headers.len == 0 || bytes_eq_str(msg->data, FINAL_REJECTION)) {
+        kept->state = msg->headers.len == 0 ? KEPT_APPLIED : KEPT_REJECTED;
+        order_advance(kept->order);
+    } else {
+        loop_timer_after(edge->loop, &kept->timer, FORWARD_RETRY, forward_on_timeout);
     }
-    kept_free(kept);
-    order_advance(order);
     return true;
 }
 
-void orders_lost(struct deliver *deliver, raft_node_id node)
-{
-    LIST_FOREACH_ENTRY (struct kept_ack, kept, &deliver->forwarded.entries, pending.link) {
-        if (kept->home == node && !kept->is_proposed) {
-            loop_timer_after(deliver->edge->loop, &kept->timer, 0, forward_on_timeout);
-        }
-    }
-}
-
 /* ---- the queue of one message ---------------------------------------------------------------- */
+
+/* Takes the next step for the first waiting acknowledgement. Returns false if later ones must keep
+ * waiting. */
+static bool kept_advance(struct kept_ack *kept)
+{
+    struct ack_order *order = kept->order;
+    if (kept->ack.kind == CONSUMER_OP_TERM && order->proposed > 0) {
+        return false;
+    }
+    const struct js_stream *stream = js_stream_of(order->deliver->edge, kept->address.stream);
+    if (kept->ack.kind == CONSUMER_OP_TERM && kept->state == KEPT_UNSENT && stream != NULL &&
+        kept->attempts < FORWARD_ATTEMPTS) {
+        forward(kept, stream);
+    }
+    if (kept->state == KEPT_UNSENT) {
+        order_propose(order, kept->request, &kept->ack, &kept->address);
+    } else if (kept->state != KEPT_FORWARDED) {
+        js_answer_raw(kept->request,
+                      kept->state == KEPT_REJECTED ? NATSMSG_NO_RESPONDERS : (struct bytes){0},
+                      (struct bytes){0});
+    }
+    return kept->state != KEPT_FORWARDED;
+}
 
 /* Starts the waiting acknowledgements whose turn has come, and frees `order` if it is idle. */
 static void order_advance(struct ack_order *order)
 {
     struct deliver *deliver = order->deliver;
-    if (order->is_advancing || deliver->edge->closing) {
+    if (order->is_busy || deliver->edge->closing) {
         return;
     }
-    order->is_advancing = true;
-    while (!list_empty(&order->waiting)) {
-        struct kept_ack *kept = CONTAINER_OF(order->waiting.next, struct kept_ack, link);
-        if (!order_allows(order, &kept->ack)) {
-            break;
-        }
-        list_remove(&kept->link);
-        deliver->acks_waiting--;
-        const struct js_stream *stream = js_stream_of(deliver->edge, kept->address.stream);
-        if (stream != NULL && ack_is_for_home(&kept->ack)) {
-            forward(kept, stream);
-        } else {
-            order_propose(order, kept->request, &kept->ack, &kept->address);
-            kept_free(kept);
-        }
+    order->is_busy = true;
+    for (struct kept_ack *kept; (kept = order_first(order)) != NULL && kept_advance(kept);) {
+        kept_free(kept);
     }
-    order->is_advancing = false;
-    if (order->proposed == 0 && order->forwarded == NULL) {
+    order->is_busy = false;
+    if (order->proposed == 0 && list_empty(&order->waiting)) {
         map_remove(&deliver->orders, &order->by_key);
         mem_free(order);
     }
@@ -261,7 +252,6 @@ static void order_enqueue(struct ack_order *order, const struct js_request *requ
     const bool is_ack = ack_parse(&kept->request->msg, &kept->ack);
     CHECK(is_ack);
     list_push_back(&order->waiting, &kept->link);
-    deliver->acks_waiting++;
     deliver->kept_bytes += kept_size(request);
     if (deliver->kept_bytes > KEPT_PAUSE_BYTES) {
         broker_hold(deliver->edge->broker, &deliver->kept_gate);
@@ -273,13 +263,16 @@ void order_take(const struct js_request *request, const struct ack *ack,
 {
     struct deliver *deliver = request->edge->deliver;
     struct ack_order *order = order_ensure(deliver, address->stream, ack);
-    if (!ack_is_for_home(ack) && list_empty(&order->waiting) && order_allows(order, ack)) {
+    const bool was_busy = order->is_busy;
+    order->is_busy = true;
+    if (ack->kind != CONSUMER_OP_TERM && list_empty(&order->waiting)) {
         order_propose(order, request, ack, address);
     } else if (deliver->kept_bytes < KEPT_BYTES_MAX) {
         order_enqueue(order, request, address);
     } else {
         js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
     }
+    order->is_busy = was_busy;
     order_advance(order);
 }
 
@@ -298,11 +291,10 @@ void orders_close(struct deliver *deliver)
         struct ack_order *order = CONTAINER_OF(at, struct ack_order, by_key);
         next = map_next(&deliver->orders, at);
         LIST_FOREACH_ENTRY_SAFE (struct kept_ack, kept, &order->waiting, link) {
-            js_answer_raw(kept->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
+            if (kept->attempts == 0) {
+                js_answer_raw(kept->request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
+            }
             kept_free(kept);
-        }
-        if (order->forwarded != NULL) {
-            kept_free(order->forwarded);
         }
         map_remove(&deliver->orders, at);
         mem_free(order);

@@ -3,7 +3,7 @@
  *   the client's edge                      the group's home
  *   ticket (deliver_ticket.c) <--lane--> pull (deliver_pull.c) --+
  *   subscriber <------broker------------ push (deliver_push.c) --+-- outlet (deliver_outlet.c)
- *   ack (deliver_order.c) --NAK, TERM--> grave (deliver_dead_letter.c)   | round (deliver_round.c)
+ *   ack (deliver_order.c) -----TERM----> grave (deliver_dead_letter.c)   | round (deliver_round.c)
  *          \--------------------------------> the log <------------------+
  *
  * Terms:
@@ -80,10 +80,10 @@ struct deliver {
     struct loop_timer resend;
 
     /* State for the acknowledgements of this edge's own clients. */
-    struct request_table forwarded; /* acknowledgements that wait for their home edge */
-    struct map orders;     /* a struct ack_order per message with acknowledgements in flight */
-    uint32_t acks_waiting; /* number of acknowledgements that wait for earlier ones */
-    size_t kept_bytes;     /* memory of the waiting and the forwarded acknowledgements */
+    struct request_table forwarded; /* TERMs that wait for their home edge */
+    struct map orders;       /* a struct ack_order per message with acknowledgements in flight */
+    uint32_t naks_in_flight; /* NAKs without a delay that are proposed but not yet applied */
+    size_t kept_bytes;       /* memory of the waiting and the forwarded acknowledgements */
     struct broker_gate kept_gate;
 
     /* State for the barriers of this edge's own clients. */
@@ -461,9 +461,6 @@ void ticket_on_frame(struct deliver *deliver, struct lanes_at from, enum pull_fr
                      uint64_t id, struct reader *r);
 /* Resends the pull requests that were sent to `node`, after the lane to it was lost. */
 void tickets_lost(struct deliver *deliver, raft_node_id node);
-/* Accepts a client's pull request for `consumer`. `body` holds the request's parameters. */
-void ticket_take(const struct js_request *request, const struct js_stream *stream,
-                 struct bytes consumer, struct bytes body);
 /* Writes the headers of an idle heartbeat into deliver->headers. The caller terminates the header
  * block. */
 struct writer heartbeat_begin(struct deliver *deliver, struct consumer_position told);
@@ -504,8 +501,10 @@ void order_take(const struct js_request *request, const struct ack *ack,
                 const struct address *address);
 /* Call when an operation of ack_propose has completed. `order` may be NULL. */
 void order_on_completed(struct ack_order *order);
-/* Proposes the acknowledgements that were forwarded to `node`, after the lane to it was lost. */
-void orders_lost(struct deliver *deliver, raft_node_id node);
+/* True if `request` is a forwarded TERM that its edge repeats after an error. */
+bool order_can_repeat(const struct js_request *request);
+/* Responds that the consumer does not exist or expects no acks, which ends such repetitions. */
+void order_reject(const struct js_request *request);
 void orders_close(struct deliver *deliver);
 
 /* ---- deliver_ack.c --------------------------------------------------------------------------- */
@@ -519,11 +518,9 @@ struct bytes ack_subject(const struct outlet *outlet, const uint64_t numbers[ACK
 bool ack_propose(const struct js_request *request, const struct ack *ack,
                  const struct address *address, struct ack_order *order);
 
-/* True if the stream's home edge handles the acknowledgement, since it may need a dead letter. */
-static inline bool ack_is_for_home(const struct ack *ack)
-{
-    return ack->kind == CONSUMER_OP_NAK || ack->kind == CONSUMER_OP_TERM;
-}
+/* request->memo of an acknowledgement that has been applied or has no effect. It only needs its
+ * reply from the home edge. */
+#define ACK_NEEDS_REPLY 1
 
 /* ---- deliver_dead_letter.c ------------------------------------------------------------------- */
 

@@ -313,7 +313,6 @@ static void pulls_on_lost(struct lanes_handler *handler, raft_node_id node)
         }
     }
     tickets_lost(deliver, node);
-    orders_lost(deliver, node);
 }
 
 void pulls_open(struct deliver *deliver)

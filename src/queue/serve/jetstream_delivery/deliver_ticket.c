@@ -512,10 +512,11 @@ static struct ticket *ticket_new(struct deliver *deliver, const struct wish *wis
     return ticket;
 }
 
-void ticket_take(const struct js_request *request, const struct js_stream *stream,
-                 struct bytes consumer, struct bytes body)
+static void take_pull(const struct js_request *request)
 {
     struct deliver *deliver = request->edge->deliver;
+    const struct js_stream *stream = js_stream_named(request->edge, request->stream_name);
+    const struct bytes consumer = request->consumer_name;
     struct bytes reply = request->msg.reply;
     struct wish wish = {0};
     struct err_note note = {0};
@@ -524,7 +525,7 @@ void ticket_take(const struct js_request *request, const struct js_stream *strea
         return;
     }
     const char *trouble = reply_is_short(reply)
-                              ? wish_parse(body, &wish, &note)
+                              ? wish_parse(request->msg.data, &wish, &note)
                               : "reply subject too long: the limit is 1024 bytes and 32 tokens";
     if (stream == NULL || !stream_name_is_valid(consumer)) {
         status_of_end(deliver, reply, &wish, PULL_NO_CONSUMER, 0);
@@ -544,19 +545,13 @@ void ticket_take(const struct js_request *request, const struct js_stream *strea
     }
 }
 
-static void take_pull(const struct js_request *request)
-{
-    ticket_take(request, js_stream_named(request->edge, request->stream_name),
-                request->consumer_name, request->msg.data);
-}
-
-/* A NAK may be waiting for an earlier operation of this edge. The pull then waits for the same
- * operations, so that it finds the message that the client has just given back. */
+/* A pull waits for this edge's NAKs, so that it finds the message that the client has just given
+ * back. */
 void deliver_on_pull(const struct js_request *request)
 {
     struct js_edge *edge = request->edge;
     const struct js_stream *stream =
-        edge->deliver->acks_waiting > 0 ? js_stream_named(edge, request->stream_name) : NULL;
+        edge->deliver->naks_in_flight > 0 ? js_stream_named(edge, request->stream_name) : NULL;
     if (stream != NULL) {
         js_hold_behind(request, stream->place, take_pull);
     } else {
