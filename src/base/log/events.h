@@ -325,9 +325,9 @@
     X(LOG_NATS_CLIENT_CLOSED, "nats_client_closed", WARN,                                          \
       "A NATS client was disconnected for the given reason. Logged at most ten times per second "  \
       "and thread.")                                                                               \
-    X(LOG_CONSUMER_LIMIT_REACHED, "consumer_limit_reached", WARN,                                  \
-      "A fixed limit holds up the deliveries of a JetStream consumer, or the count of a stream's " \
-      "backlog for autoscaling. The detail names the limit.")                                      \
+    X(LOG_QUEUE_LIMIT_REACHED, "queue_limit_reached", WARN,                                  \
+      "A fixed limit affects a JetStream stream or consumer. The detail names the limit and its " \
+      "effect.") \
     X(LOG_NATS_LAME_DUCK, "nats_lame_duck", INFO,                                                  \
       "The node received SIGUSR2 and entered lame duck mode: it disconnects NATS clients "         \
       "gradually and then stops.")                                                                 \

@@ -244,7 +244,8 @@ def the_command_replaces_a_server_by_the_program_it_is():
     directory = pathlib.Path(CLUSTER.root) / "alone"
     server = subprocess.Popen([PROGRAM, "server", "--data", directory, "--http", f"127.0.0.1:{http}", "--gateway",
                                f"127.0.0.1:{gateway}", "--peer-listen", f"127.0.0.1:{peer}", "--zookeeper", "off",
-                               "--eureka", "off", "--dns", "off", "--nats", "off", "--loki", "off", "--syslog", "off"],
+                               "--eureka", "off", "--dns", "off", "--nats", "off", "--loki", "off", "--syslog", "off",
+                               *["--syslog=off"] * 200],  # the next process gets every argument
                               stderr=subprocess.DEVNULL)  # not bound to this process: the next one could not be
     pid = server.pid
     try:

@@ -68,7 +68,7 @@ def requests():
 def timeless(answer):
     if isinstance(answer, list):
         return [timeless(one) for one in answer]
-    return {key: timeless(value) for key, value in answer.items() if key != "created"} if isinstance(answer, dict) else answer
+    return {key: timeless(value) for key, value in answer.items() if key not in ("created", "warning")} if isinstance(answer, dict) else answer
 
 
 def prepare(link):

@@ -21,7 +21,8 @@ import rig
 
 PROGRAM = sys.argv[1]
 NAMES = (f"S{number}" for number in itertools.count())
-CLUSTER = nats_rig.Cluster(PROGRAM, 1, **{"nats-max-payload": "8MiB", "nats-max-line": "16KiB"})
+MONITOR = rig.free_ports(1)[0]
+CLUSTER = nats_rig.Cluster(PROGRAM, 1, **{"nats-max-payload": "8MiB", "nats-max-line": "16KiB", "nats-monitor": f"127.0.0.1:{MONITOR}"})
 
 # A limit, what its error must contain ({} is the limit), and an attempt with a given size that returns the error or "".
 Row = tuple[str, str, Callable[[int], str]]
@@ -155,6 +156,59 @@ def a_consumer_that_a_fixed_limit_holds_up_is_logged() -> None:
         rig.wait_until("the limit is logged", lambda: f"stream=K consumer=c limit={most}" in CLUSTER.nodes[0].log())
 
 
+def a_consumer_learns_of_the_pending_limit_when_it_is_created() -> None:
+    most = limits.value("CONSUMER_PENDING_MAX")
+    with connect() as link:
+        rig.check(not add_stream(link, "P"), "no stream")
+        for name, asked in (("at", most), ("past", most + 1), ("unlimited", -1)):
+            config = {"durable_name": name, "ack_policy": "explicit", "max_ack_pending": asked}
+            made = link.api(f"CONSUMER.CREATE.P.{name}", {"stream_name": "P", "config": config})
+            rig.check((f"limit of {most}" in made.get("warning", "")) == (asked != most), made)
+    rig.wait_until("the limit is logged", lambda: f"stream=P consumer=past limit={most}" in CLUSTER.nodes[0].log())
+    shown = run("queue", "info", "P", "--addr", f"127.0.0.1:{CLUSTER.nodes[0].http}")
+    rig.check("warning: past: max_ack_pending" in shown and "warning: at:" not in shown, shown)
+
+
+def a_stream_reports_more_ids_than_it_can_remember() -> None:
+    most = limits.value("STREAM_MSG_IDS")
+    with connect(timeout_s=300) as link:
+        rig.check(not add_stream(link, "D", duplicate_window=3600 * 10 ** 9, max_msgs=10), "no stream")
+        for first in range(0, most, 10000):
+            link.send("".join(f"HPUB D 34 34\r\nNATS/1.0\r\nNats-Msg-Id: {number:07}\r\n\r\n\r\n" for number in range(first, first + 10000)))
+        rig.check(b'"duplicate":true' in link.request("D", b"", {"Nats-Msg-Id": "0000000"}).data, "the first ID is forgotten")
+        rig.check((info := link.api("STREAM.INFO.D"))["state"]["last_seq"] == most and "warning" not in info, info)
+        link.request("D", b"", {"Nats-Msg-Id": "one more"})
+        rig.check(f"more than {most} message IDs" in (info := link.api("STREAM.INFO.D")).get("warning", ""), info)
+        rig.wait_until("the limit is logged", lambda: f"stream=D limit={most}" in CLUSTER.nodes[0].log())
+
+
+def a_copy_that_a_limit_changes_or_skips_is_logged() -> None:
+    most = limits.value("JS_MAPPING_MAX")
+    fitting, long = ("o.".ljust(most + extra - len("copy."), "x") for extra in (0, 1))
+    with connect() as link:
+        mirror = {"name": "O", "subject_transforms": [{"src": "o.>", "dest": "copy.o.>"}]}
+        rig.check(not add_stream(link, "O", subjects=["o.>"]) + add_stream(link, "copy", mirror=mirror, max_msg_size=10), "no streams")
+        for subject, size in ((fitting, 10), ("o.large", 11), (long, 0)):
+            link.request(subject, bytes(size))
+        rig.wait_until("the copies are stored", lambda: link.api("STREAM.INFO.copy")["state"]["last_seq"] == 3)
+        stored = [link.api("STREAM.MSG.GET.copy", {"seq": seq})["message"]["subject"] for seq in (1, 3)]
+    rig.check(stored == ["copy." + fitting, long], [subject[:10] for subject in stored])
+    for text in (f"stream=copy limit={most} origin_sequence=3", "stream=copy limit=10 skipped=1"):
+        rig.wait_until(f"{text} is logged", lambda text=text: text in CLUSTER.nodes[0].log())
+
+
+def alternates_and_client_names_are_complete() -> None:
+    name = "n" * 3000
+    with nats_rig.Cluster(PROGRAM, 3) as nodes:
+        nodes.wait_ready()
+        with nats_rig.Link(nodes.nodes[0].nats) as link:
+            rig.check(not add_stream(link, "A") + "".join(add_stream(link, mirror={"name": "A"}) for _ in range(260)), "no streams")
+            rig.wait_until("all mirrors are listed", lambda: len(link.api("STREAM.INFO.A").get("alternates", ())) == 261)
+    with connect(name=name) as link:
+        link.flush()
+        rig.check(name in [row.get("name") for row in rig.ask(MONITOR, "GET", "/connz").json()["connections"]], "the name is cut off")
+
+
 def lists_say_what_they_omit() -> None:
     most = limits.value("JS_SURVEY_CONSUMERS_MAX")
 
@@ -228,7 +282,9 @@ def long_consumer_lists_wait_for_feature_version_4() -> str | None:
 
 
 CASES = (consumer_configurations, stream_configurations, messages, a_consumer_that_a_fixed_limit_holds_up_is_logged,
-         lists_say_what_they_omit, commands_and_files, long_consumer_lists_wait_for_feature_version_4)
+         a_consumer_learns_of_the_pending_limit_when_it_is_created, a_copy_that_a_limit_changes_or_skips_is_logged,
+         alternates_and_client_names_are_complete, lists_say_what_they_omit, commands_and_files, a_stream_reports_more_ids_than_it_can_remember,
+         long_consumer_lists_wait_for_feature_version_4)
 
 if __name__ == "__main__":
     with CLUSTER:

@@ -16,8 +16,7 @@
 #include <jansson.h>
 
 enum {
-    /* Limit (count): The servers in a NATS URL list of `flotilla queue` or `flotilla import nats`.
-     * */
+    /* Limit (count): The NATS URLs given to `flotilla queue` or `flotilla import nats`. */
     NATS_CLIENT_SERVERS_MAX = 32,
     NATS_CLIENT_HOST_MAX = 256,
     NATS_CLIENT_SECRET_MAX = 1024,

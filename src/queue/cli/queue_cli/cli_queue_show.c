@@ -224,6 +224,15 @@ static int show_consumers(const struct cli_work *work, const json_t *consumers)
     return cli_print_grid(work, &grid) == CLIENT_OK ? code : CLIENT_FAILED;
 }
 
+/* Prints the `warning` of a stream's or consumer's info. */
+static void show_warning(const struct cli_call *call, const char *name, const json_t *info)
+{
+    if (client_text(info, "warning")[0] != '\0') {
+        (void)fprintf(stderr, "%s: warning: %s: %s\n", call->title, name,
+                      client_text(info, "warning"));
+    }
+}
+
 int cli_queue_info(const struct cli_call *call)
 {
     struct cli_queue queue;
@@ -245,6 +254,10 @@ int cli_queue_info(const struct cli_call *call)
         code = show_stream(&queue.work, stream);
         if (code == CLIENT_OK && json_array_size(consumers) > 0) {
             code = show_consumers(&queue.work, consumers);
+        }
+        show_warning(call, queue.stream, stream);
+        JSON_IN_FOREACH (consumer, consumers) {
+            show_warning(call, client_text(consumer, "name"), consumer);
         }
     }
     json_decref(stream);

@@ -99,7 +99,7 @@ static enum err look_at_backlog(void *context, struct table_txn *txn)
         stream_get_entry(txn, look->stream, &entry) == ERR_OK) {
         look->backlogs->quiet_until = look->until + CLK_S(60);
         log_event(
-            LOG_CONSUMER_LIMIT_REACHED, "stream=%.*s limit=%d detail=%s",
+            LOG_QUEUE_LIMIT_REACHED, "stream=%.*s limit=%d detail=%s",
             BYTES_PRINT(entry.config.name), BACKLOG_COUNT_MS,
             "milliseconds to count the backlog of all consumers; scale on STREAM/CONSUMER instead");
     }

@@ -61,8 +61,8 @@ enum {
     STREAM_MESSAGE_MAX = 7 * 1024 * 1024,
     /* Limit (bytes): The header `Nats-Msg-Id` of a message in a stream. */
     STREAM_MSG_ID_MAX = 4096,
-    /* Number of most recent message IDs that deduplication is guaranteed to remember, however long
-     * the duplicate window is. */
+    /* Limit (count): The message IDs that a stream is certain to remember within its
+     * `duplicate_window`. Beyond that, its info has a `warning` and the leader logs it. */
     STREAM_MSG_IDS = 1000 * 1000,
     /* Maximum number of other streams' subjects, or other consumers' filters, that one
      * configuration change is checked against for overlap. */
@@ -442,6 +442,9 @@ struct stream {
      * consumers are done with it (stream_release, stream_review). */
     uint64_t erased;
     uint64_t cut; /* like `erased`, but for removals of the first message */
+    /* More than STREAM_MSG_IDS message IDs have recently arrived within one duplicate window.
+     * Derived from the row, and not stored. */
+    bool has_excess_ids;
     /* The remaining fields are private to the stream module. */
     uint64_t shelf;
     uint8_t common_len;

@@ -120,6 +120,7 @@ bool stream_row_decode(struct bytes key, struct bytes value, struct stream_row *
         return false;
     }
     row.stream.id = get_u64_be(key.data);
+    row.stream.has_excess_ids = row.ids_before >= STREAM_MSG_IDS;
     row.stream.common_len = (uint8_t)common.len;
     memcpy(row.stream.common, common.data, common.len);
     *ret_row = row;

@@ -8,6 +8,7 @@
 #include "jetstream_runtime/js_survey.h"
 #include "jetstream_runtime/js_suspend.h"
 #include "level/level.h"
+#include "log/log.h"
 #include "text/text.h"
 
 enum {
@@ -66,6 +67,13 @@ static bool may_wait_for_count(const struct js_request *request)
     return loop_now(request->edge->loop) + JS_PATIENCE / 2 < request->until;
 }
 
+/* True if the configuration allows more unacknowledged messages than a consumer can have. */
+static bool exceeds_pending_limit(const struct consumer_config *config)
+{
+    return config->acks != CONSUMER_ACKS_NONE &&
+           (config->max_ack_pending == 0 || config->max_ack_pending > CONSUMER_PENDING_MAX);
+}
+
 /* Writes the JSON fields of a ConsumerInfo. If num_pending needs another step, returns
  * ERR_INCOMPLETE with `may_wait`, and otherwise writes an estimate. */
 static enum err out_consumer_info(struct json_out *out, const struct js_request *request,
@@ -92,6 +100,11 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     consumer.config.start_time_ns = js_home_date_ns(request->home, consumer.config.start_time_ns);
     js_out_consumer_config(out, &consumer.config,
                            js_home_date_ns(request->home, consumer.pause_until_ns));
+    if (exceeds_pending_limit(&consumer.config)) {
+        json_out_field_str(out, "warning",
+                           "max_ack_pending exceeds the limit of 65536; deliveries wait while that "
+                           "many messages are unacknowledged");
+    }
     (void)out_pause(out, request->home, &consumer);
     out_position(out, request->home, "delivered", &view.position);
     out_position(out, request->home, "ack_floor", &outlook.floor);
@@ -398,6 +411,15 @@ static void on_consumer_put(const struct js_request *request, const struct strea
     enum consumer_verdict verdict;
     if (!was_done(request, result, JS_ERR_CONSUMER_MISSING, &verdict)) {
         return;
+    }
+    /* Many client libraries drop the response's `warning`. */
+    struct consumer made;
+    if (verdict == CONSUMER_CREATED &&
+        consumer_get(request->txn, request->stream->id, request->consumer_name, &made) == ERR_OK &&
+        exceeds_pending_limit(&made.config)) {
+        log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s consumer=%.*s limit=%d detail=%s",
+                  BYTES_PRINT(request->stream_name), BYTES_PRINT(request->consumer_name),
+                  CONSUMER_PENDING_MAX, "unacknowledged messages; max_ack_pending is higher");
     }
     answer_consumer_info(request);
     if (verdict == CONSUMER_CREATED) {

@@ -84,6 +84,12 @@ static bool begin_stream_info(const struct js_request *request, struct stream_vi
     view->out = js_answer_begin(request);
     out_stream_head(view->out, request->edge, &view->entry);
     js_out_origin_states(view->out, request, &view->entry);
+    if (view->stream.has_excess_ids) {
+        json_out_field_str(
+            view->out, "warning",
+            "more than 1000000 message IDs arrived within duplicate_window, so "
+            "older duplicates may be stored again; shorten the window or split the stream");
+    }
     out_stream_state(view->out, &view->state);
     return true;
 }

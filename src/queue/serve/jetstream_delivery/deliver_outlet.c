@@ -262,7 +262,7 @@ static void outlet_warn_of_limit(struct outlet *outlet, const struct sight *sigh
                            sight->consumer.config.max_ack_pending != CONSUMER_PENDING_MAX;
     if (!outlet->has_warned && (is_held || is_capped)) {
         outlet->has_warned = true;
-        log_event(LOG_CONSUMER_LIMIT_REACHED, "stream=%.*s consumer=%.*s limit=%d detail=%s",
+        log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s consumer=%.*s limit=%d detail=%s",
                   BYTES_PRINT(feed_name(outlet->feed)), BYTES_PRINT(outlet_name(outlet)),
                   is_held ? CONSUMER_HELD_MAX : CONSUMER_PENDING_MAX,
                   is_held ? "messages that wait for an earlier message with the same key"

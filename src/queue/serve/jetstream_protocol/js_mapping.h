@@ -15,8 +15,7 @@
 #include "bytes/bytes.h"
 
 enum {
-    /* Limit (bytes): The `src`, the `dest` and the result of a subject transform or of `republish`.
-     * */
+    /* Limit (bytes): The `src`, `dest` and result of a subject transform or of `republish`. */
     JS_MAPPING_MAX = 4096
 };
 

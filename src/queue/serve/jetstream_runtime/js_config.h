@@ -91,7 +91,8 @@ struct js_origins_fault {
  * false. */
 struct js_origins_fault js_origins_read(struct js_config *read, bool *ok);
 /* Applies the origin's first matching subject transform. Returns `subject` if there is none or the
- * result is not a usable subject, and otherwise a slice of `dest`. */
+ * result is not a usable subject, an empty slice if the result is too long, and otherwise a slice
+ * of `dest`. */
 struct stream_origin;
 struct bytes js_origin_subject(const struct stream_origin *origin, struct bytes subject,
                                uint8_t dest[JS_MAPPING_MAX]);

@@ -26,6 +26,7 @@ struct js_maintenance {
     clk_ns gauges_at;
     clk_ns consumer_gauges_at;
     /* when to search for streams that are missing from the directory; CLK_NEVER once done */
+    clk_ns ids_logged_at; /* when excess message IDs were last logged; 0 if never */
     clk_ns search_at;
 };
 

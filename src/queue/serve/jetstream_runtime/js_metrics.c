@@ -4,6 +4,7 @@
 #include "consumer/consumer.h"
 #include "jetstream_runtime/js_home.h"
 #include "level/level.h"
+#include "log/log.h"
 #include "mem/mem.h"
 #include "text/text.h"
 
@@ -129,10 +130,26 @@ static struct stream_gauge *gauge_for(struct js_gauges *gauges, uint64_t message
     return least->messages < messages ? least : NULL;
 }
 
+/* Logs excess message IDs, for all streams in one pass and then not for an hour. */
+static void log_excess_ids(struct js_home *home, const struct js_stream *stream)
+{
+    const clk_ns now = loop_now(home->edge->loop);
+    const clk_ns last = home->tend.ids_logged_at;
+    if (last == 0 || last == now || now - last >= CLK_S(3600)) {
+        home->tend.ids_logged_at = now;
+        log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s limit=%d detail=%s",
+                  BYTES_PRINT(stream->name), STREAM_MSG_IDS,
+                  "message IDs within duplicate_window; older duplicates may be stored again");
+    }
+}
+
 static enum err note_stream_gauge(void *context, const struct stream *state)
 {
     struct js_home *home = context;
     const struct js_stream *stream = js_stream_of(home->edge, state->id);
+    if (stream != NULL && state->has_excess_ids) {
+        log_excess_ids(home, stream);
+    }
     struct stream_gauge *gauge =
         stream != NULL ? gauge_for(home->edge->gauges, state->messages) : NULL;
     if (gauge != NULL) {

@@ -32,7 +32,8 @@ struct bytes js_origin_subject(const struct stream_origin *origin, struct bytes 
     for (struct stream_origin rest = *origin; next_transform(&rest, &mapping);) {
         if (subject_matches(mapping.from, subject)) {
             struct bytes mapped = js_mapping_apply(&mapping, subject, dest);
-            return subject_is_filter(mapped) ? mapped : subject;
+            bool is_too_long = mapped.len == 0 && mapping.to.len > 0;
+            return is_too_long || subject_is_filter(mapped) ? mapped : subject;
         }
     }
     return subject;

@@ -346,10 +346,10 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
 struct bytes js_stored_subject(const struct js_stream *stream, struct bytes subject,
                                uint8_t dest[JS_MAPPING_MAX])
 {
-    struct bytes mapped = stream->extra.transform.from.len == 0
-                              ? subject
-                              : js_mapping_apply(&stream->extra.transform, subject, dest);
-    return mapped.len > 0 ? mapped : subject;
+    const struct js_mapping *transform = &stream->extra.transform;
+    return transform->from.len > 0 && subject_matches(transform->from, subject)
+               ? js_mapping_apply(transform, subject, dest)
+               : subject;
 }
 
 bool js_publish_take(struct broker_sub *sub, const struct broker_msg *msg)
@@ -363,8 +363,7 @@ bool js_publish_take(struct broker_sub *sub, const struct broker_msg *msg)
     }
     const struct bytes reply = stream->config.no_ack ? bytes_of(NULL, 0) : msg->reply;
     const struct bytes subject = js_stored_subject(stream, msg->subject, mapped);
-    const struct bytes from = stream->extra.transform.from;
-    if (subject.data != mapped && from.len > 0 && subject_matches(from, subject)) {
+    if (subject.len == 0) {
         refuse_too_large(stream, reply, "a transformed subject", JS_MAPPING_MAX);
         return true;
     }
@@ -385,9 +384,10 @@ enum err js_publish(struct js_edge *edge, const struct js_msg *msg, js_done_fn *
         const struct js_stream *stream = CONTAINER_OF(node, struct js_stream, by_id);
         uint8_t mapped[JS_MAPPING_MAX];
         if (!stream->deleting && stream_captures(&stream->config, msg->subject)) {
-            const struct stream_publish publish = js_publish_of(
-                js_stored_subject(stream, msg->subject, mapped), msg->headers, msg->data);
-            return js_op_end(edge, write_publish_op(stream, &publish), done, note);
+            const struct bytes subject = js_stored_subject(stream, msg->subject, mapped);
+            const struct stream_publish publish = js_publish_of(subject, msg->headers, msg->data);
+            return subject.len > 0 ? js_op_end(edge, write_publish_op(stream, &publish), done, note)
+                                   : ERR_TOO_LARGE;
         }
     }
     return ERR_NOT_FOUND;

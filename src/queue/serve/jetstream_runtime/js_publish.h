@@ -21,7 +21,7 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
 /* True if the stream's replicas have disk space for more messages. */
 bool js_has_room(const struct js_stream *stream);
 /* Returns the subject under which the stream stores a message, after its subject transform. The
- * result may point into `dest`. */
+ * result may point into `dest`, and is empty if it would be too long. */
 struct bytes js_stored_subject(const struct js_stream *stream, struct bytes subject,
                                uint8_t dest[JS_MAPPING_MAX]);
 /* Withdraws what this edge has reported about full streams. */

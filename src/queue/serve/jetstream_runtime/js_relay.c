@@ -11,6 +11,7 @@
 
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_publish.h"
+#include "log/log.h"
 #include "map/map_hashed.h"
 #include "mem/mem.h"
 #include "natsmsg/natsmsg_header.h"
@@ -165,7 +166,19 @@ static void on_relayed(struct js_edge *edge, const struct js_outcome *outcome)
         return;
     }
     struct reader more = reader_of(result->more);
-    metric_add(&edge->counts.refused, read_varint(&more));
+    const uint64_t skipped = read_varint(&more);
+    const struct js_stream *target = js_stream_of(edge, relay->key.target);
+    metric_add(&edge->counts.refused, skipped);
+    if (skipped > 0 && target != NULL) {
+        const uint64_t size = target->config.max_message_size;
+        const uint64_t bytes = target->config.max_bytes;
+        log_event(
+            LOG_QUEUE_LIMIT_REACHED, "stream=%.*s limit=%llu skipped=%llu detail=%s",
+            BYTES_PRINT(target->name),
+            (unsigned long long)(size > 0 && (bytes == 0 || size < bytes) ? size : bytes),
+            (unsigned long long)skipped,
+            "bytes of max_msg_size or max_bytes; larger messages of an origin are not copied");
+    }
     relay->is_blocked = !result->flag && result->value == relay->position;
     relay->position = relay->examined = result->value;
     relay->lag = result->flag ? relay->lag : NOT_KNOWN;
@@ -244,6 +257,18 @@ static struct bytes sourced_headers(struct js_edge *edge, struct bytes headers, 
     return w.err == ERR_OK ? buf_bytes(&edge->scratch) : headers;
 }
 
+/* Returns the result of a transform, or else logs that it is too long and returns `subject`. */
+static struct bytes transformed_or(struct bytes result, struct bytes subject,
+                                   const struct js_stream *target, uint64_t sequence)
+{
+    if (result.len == 0) {
+        log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s limit=%d origin_sequence=%llu detail=%s",
+                  BYTES_PRINT(target->name), JS_MAPPING_MAX, (unsigned long long)sequence,
+                  "bytes of a transformed subject; the copy keeps its subject");
+    }
+    return result.len > 0 ? result : subject;
+}
+
 /* Appends message `i` of the load to an operation's messages, as the target will store it. */
 static void add_relayed(const struct relay_load *load, uint32_t i, const struct js_stream *target,
                         const struct stream_origin *origin, struct writer *w)
@@ -256,7 +281,8 @@ static void add_relayed(const struct relay_load *load, uint32_t i, const struct 
         w->err = ERR_CORRUPT;
         return;
     }
-    message.subject = js_origin_subject(origin, message.subject, transformed);
+    message.subject = transformed_or(js_origin_subject(origin, message.subject, transformed),
+                                     message.subject, target, load->items[i].seq);
     const struct stream_publish asked =
         js_publish_of(message.subject, message.headers, message.data);
     struct stream_publish publish = {
@@ -270,7 +296,8 @@ static void add_relayed(const struct relay_load *load, uint32_t i, const struct 
     struct stream_publish sourced = publish;
     if (!target->config.is_mirror) {
         sourced.msg_id = asked.msg_id;
-        sourced.message.subject = js_stored_subject(target, message.subject, mapped);
+        sourced.message.subject = transformed_or(js_stored_subject(target, message.subject, mapped),
+                                                 message.subject, target, load->items[i].seq);
         sourced.message.headers =
             sourced_headers(home->edge, message.headers, origin->name, publish.copy_sequence);
     }
