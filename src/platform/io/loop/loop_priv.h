@@ -26,6 +26,8 @@
 #include <stdatomic.h>
 
 enum {
+    /* bytes of one slice in one system call; the kernel counts the bytes of a send in an int */
+    TCP_SLICE_MAX = 64 * 1024 * 1024,
     LOOP_ROUNDS_MAX = 8, /* rounds of queued completions and deferred calls per loop iteration */
     LOOP_CHUNKS_DEFAULT = 128,
     LOOP_CHUNK_SIZE_DEFAULT = 16 * 1024,

@@ -303,6 +303,10 @@ int tcp_gather(const struct tcp_conn *conn, struct iovec *iov, int max)
             if (count == max) {
                 return count;
             }
+            if (req->iov[i].iov_len > TCP_SLICE_MAX) {
+                iov[count] = (struct iovec){req->iov[i].iov_base, TCP_SLICE_MAX};
+                return count + 1;
+            }
             if (req->iov[i].iov_len > 0) {
                 iov[count++] = req->iov[i];
             }

@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -347,6 +348,25 @@ static void empty_send_completes(void **state)
     LOOP_UNTIL(pair.loop, pair.client.sends_done == 1);
     assert_int_equal(pair.client.send_err, ERR_OK);
     pair_done(&pair);
+}
+
+/* The length of an io_uring request has 32 bits. */
+static void a_send_of_4_gib_makes_progress(void **state)
+{
+    (void)state;
+    const size_t size = (size_t)4 << 30;
+    void *zeros = mmap(NULL, size, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    uint8_t first = 0;
+    struct pair pair;
+    assert_true(zeros != MAP_FAILED);
+    pair_open(&pair);
+    pair.client.iov = (struct iovec){zeros, size};
+    tcp_send(&pair.client.conn, &pair.client.req, &pair.client.iov, 1, on_sent);
+    loop_turn(pair.loop, 0);
+    assert_int_equal(poll(&(struct pollfd){pair.server.conn.fd, POLLIN, 0}, 1, 10000), 1);
+    assert_int_equal(recv(pair.server.conn.fd, &first, 1, 0), 1);
+    pair_done(&pair);
+    assert_int_equal(munmap(zeros, size), 0);
 }
 
 static void sends_before_the_connect_is_done_leave_after_it(void **state)
@@ -775,6 +795,7 @@ int main(void)
         cmocka_unit_test(streams_in_both_directions_arrive_whole),
         cmocka_unit_test(queued_sends_leave_and_complete_in_order),
         cmocka_unit_test(empty_send_completes),
+        cmocka_unit_test(a_send_of_4_gib_makes_progress),
         cmocka_unit_test(sends_before_the_connect_is_done_leave_after_it),
         cmocka_unit_test(addresses_of_both_ends_agree),
         cmocka_unit_test(stopped_receiver_slows_the_sender_down),
