@@ -22,6 +22,7 @@ from rig import check, wait_until  # noqa: E402
 
 CLONE_NEWNET = 0x40000000
 HERE, SECOND, PRIVATE, KNOWN, PUBLIC = "10.0.0.100", "10.0.0.101", "10.0.0.1", "192.0.2.1", "192.0.2.2"
+OTHER_CLIENTS = [f"2001:db8:{n:x}::/48" for n in range(500)]
 
 
 @contextlib.contextmanager
@@ -51,7 +52,7 @@ def strangers_get_nothing_before_tokens_and_unknown_sources_little():
 
         def restart(**flags):
             same(node.stop(), 0)
-            node.start(dns=f":{node.dns}", dns_clients=KNOWN, dns_recursors=recursor().address, edges=1, **flags)
+            node.start(dns=f":{node.dns}", dns_clients=",".join([*OTHER_CLIENTS, KNOWN]), dns_recursors=recursor().address, edges=1, **flags)
             cluster.wait_leader()
 
         def ask(source, name, host=HERE):

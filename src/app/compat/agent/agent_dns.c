@@ -12,6 +12,7 @@
 #include "dns/dns_override.h"
 #include "dnsmsg/dnsmsg.h"
 #include "log/log.h"
+#include "net/net_set.h"
 #include "resolver/reach.h"
 
 #include <unistd.h>
@@ -151,7 +152,7 @@ static bool question_take(struct agent *agent, struct bytes message, struct aske
         return false;
     }
     bool is_near = net_addr_is_loopback(&peer);
-    bool is_known = is_near || net_prefixes_have(&agent->settings->discovery.dns.clients, &peer);
+    bool is_known = is_near || net_set_has(&agent->dns.clients, &peer);
     question->agent = agent;
     question->by_tcp = asker != NULL;
     question->asker = asker;
@@ -165,7 +166,7 @@ static bool question_take(struct agent *agent, struct bytes message, struct aske
     }
     bool is_full = ++agent->dns.question_count > QUESTIONS_MAX;
     if (code != DNSMSG_NOERROR || is_full ||
-        (!is_known && !net_prefixes_have(&agent->dns.private_networks, &peer))) {
+        (!is_known && !net_set_has(&agent->dns.private_networks, &peer))) {
         question_refuse(question,
                         code != DNSMSG_NOERROR ? code
                         : is_full              ? DNSMSG_SERVFAIL
@@ -305,21 +306,21 @@ enum err agent_dns_open(struct agent *agent, struct err_note *note)
 {
     const struct net_addr *addr = &agent->settings->discovery.dns.addr;
     char text[NET_ADDR_TEXT_MAX];
-    enum err err =
-        net_prefixes_parse(BYTES_LITERAL(REACH_PRIVATE_NETWORKS), &agent->dns.private_networks);
     list_init(&agent->dns.askers);
-    if (err != ERR_OK || addr->len == 0) {
-        return err;
+    if (addr->len == 0) {
+        return ERR_OK;
     }
     TRY(tcp_listen(&agent->dns.tcp, agent->loop, addr, false, agent_on_asker, note));
     agent->open++;
-    err = udp_listen(&agent->dns.udp, agent->loop, addr, note);
+    const enum err err = udp_listen(&agent->dns.udp, agent->loop, addr, note);
     if (err != ERR_OK) {
         tcp_listener_close(&agent->dns.tcp, agent_on_tcp_closed);
         return err;
     }
     agent->open++;
     agent->dns.is_open = true;
+    CHECK_OK(net_set_parse(REACH_PRIVATE_NETWORKS, &agent->dns.private_networks, note));
+    CHECK_OK(net_set_parse(agent->settings->discovery.dns.clients, &agent->dns.clients, note));
     if (agent->settings->discovery.dns.recursor_count > 0) {
         agent->dns.forwarder = dns_forwarder_new(agent->loop, &agent->settings->discovery.dns);
     }
@@ -334,6 +335,8 @@ void agent_dns_close(struct agent *agent)
         return;
     }
     agent->dns.is_open = false;
+    net_set_done(&agent->dns.private_networks);
+    net_set_done(&agent->dns.clients);
     udp_close(&agent->dns.udp, agent_on_udp_closed);
     tcp_listener_close(&agent->dns.tcp, agent_on_tcp_closed);
     while (!list_empty(&agent->dns.askers)) {

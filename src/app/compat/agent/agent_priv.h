@@ -11,6 +11,7 @@
 #include "http/http_client.h"
 #include "jobs/jobs.h"
 #include "loop/udp.h"
+#include "map/ip_set.h"
 #include "prober/prober.h"
 #include "process/process.h"
 #include "web/web_access.h"
@@ -166,7 +167,8 @@ struct agent {
     struct {
         struct udp_socket udp;
         struct tcp_listener tcp;
-        struct net_prefixes private_networks;
+        struct ip_set private_networks;
+        struct ip_set clients;           /* from -dns-clients */
         struct dns_forwarder *forwarder; /* NULL if the agent has no recursors */
         struct list askers;
         size_t asker_count;

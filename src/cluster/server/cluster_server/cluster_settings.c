@@ -3,6 +3,7 @@
 
 #include "cluster_server/cluster_server_priv.h"
 #include "loop/loop.h"
+#include "net/net_set.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -148,15 +149,15 @@ enum err planner_listen_tls_api(struct planner *p, const char *flag, const char 
                               ret_addr);
 }
 
-enum err planner_prefixes(struct planner *p, const char *flag, const char *text,
-                          struct net_prefixes *ret_prefixes)
+enum err planner_networks(struct planner *p, const char *flag, const char *text)
 {
-    if (text == NULL || net_prefixes_parse(bytes_of_str(text), ret_prefixes) == ERR_OK) {
-        return ERR_OK;
+    struct ip_set set;
+    const enum err err = net_set_parse(text, &set, p->note);
+    if (err != ERR_OK) {
+        return err_note_wrap(p->note, err, "--%s", flag);
     }
-    return PLANNER_REJECT(
-        p, "--%s: %s: expected up to %d addresses or networks, such as 10.0.0.0/8,192.0.2.7", flag,
-        text, NET_PREFIXES_MAX);
+    net_set_done(&set);
+    return ERR_OK;
 }
 
 bool config_may_advertise(const char *host, const struct net_addr *peer)

@@ -143,9 +143,8 @@ ERR_CHECKED enum err planner_need_certificate(struct planner *p, const char *fla
 /* Validates the HOST:PORT to advertise to clients and copies it to `dest`. */
 ERR_CHECKED enum err planner_advertise(struct planner *p, const char *flag, const char *text,
                                        char dest[NODE_HOST_PORT_MAX]);
-/* Parses a comma-separated list of network prefixes. `text` is NULL for an empty list. */
-ERR_CHECKED enum err planner_prefixes(struct planner *p, const char *flag, const char *text,
-                                      struct net_prefixes *ret_prefixes);
+/* Validates a list of networks for net_set_parse. `text` is NULL for an empty list. */
+ERR_CHECKED enum err planner_networks(struct planner *p, const char *flag, const char *text);
 
 /* Returns whether the name or address `host` may be advertised to clients for a node whose peer
  * address is `peer`. False if `host` is the unspecified address, or is loopback while `peer` is

@@ -39,6 +39,7 @@ struct dns_metric {
 
 struct dns {
     struct dns_cfg cfg;
+    struct ip_set clients;
     uint8_t token[ACCESS_HASH_BYTES];
     uint32_t count;
     struct dns_edge *edges;
@@ -112,6 +113,7 @@ void dns_free(struct dns *dns)
 {
     if (dns != NULL) {
         (void)sem_destroy(&dns->done);
+        net_set_done(&dns->clients);
         mem_free(dns->metrics);
         mem_free(dns->edges);
         mem_free(dns);
@@ -233,6 +235,7 @@ enum err dns_start(struct node *node, const struct dns_cfg *cfg, struct dns **re
     CHECK(sem_init(&dns->done, 0, 0) == 0);
     enum err err =
         cfg->token_file == NULL ? ERR_OK : read_dns_token(cfg->token_file, dns->token, note);
+    err = err == ERR_OK ? net_set_parse(cfg->clients, &dns->clients, note) : err;
     if (err != ERR_OK) {
         dns_free(dns);
         return err;
@@ -245,6 +248,7 @@ enum err dns_start(struct node *node, const struct dns_cfg *cfg, struct dns **re
         struct dns_edge *edge = &dns->edges[i];
         edge->dns = dns;
         edge->cfg = &dns->cfg;
+        edge->clients = &dns->clients;
         edge->token = cfg->token_file == NULL ? NULL : dns->token;
         edge->node = node_edge_at(node, i);
         err = node_edge_post(edge->node, start_dns_edge, edge);

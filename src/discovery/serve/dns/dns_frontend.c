@@ -45,7 +45,7 @@ bool dns_ask_weigh(struct dns_ask *ask)
         here = net_addr_with_port(&here, net_addr_port(&peer));
         ask->is_stranger = !net_addr_eq(&here, &peer);
     }
-    bool is_known = !ask->is_stranger || net_prefixes_have(&cfg->clients, &peer);
+    bool is_known = !ask->is_stranger || net_set_has(ask->edge->clients, &peer);
     ask->may_recurse = is_known || is_private_address(&peer);
     return is_known;
 }

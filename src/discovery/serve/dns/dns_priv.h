@@ -12,6 +12,7 @@
 #include "loop/tcp.h"
 #include "loop/udp.h"
 #include "metrics/metrics.h"
+#include "net/net_set.h"
 #include "token_cache/token_cache.h"
 
 enum {
@@ -59,6 +60,7 @@ struct dns_stats {
 struct dns_edge {
     _Alignas(64) struct dns *dns;
     const struct dns_cfg *cfg;
+    const struct ip_set *clients; /* `cfg->clients`, parsed */
     const uint8_t *token; /* hash of the DNS ACL token's secret; NULL if no token is configured */
     struct node_edge *node;
     struct loop *loop;

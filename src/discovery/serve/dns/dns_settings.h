@@ -28,7 +28,9 @@ struct dns_cfg {
     uint32_t domain_count;
     struct net_addr recursors[DNS_RECURSORS_MAX];
     uint32_t recursor_count;
-    struct net_prefixes clients; /* networks that are trusted like this machine */
+    /* Networks that are trusted like this machine, valid for net_set_parse; may be NULL.
+     * Borrowed. */
+    const char *clients;
     /* File with the ACL token used for queries; NULL to use the anonymous token. Borrowed. */
     const char *token_file;
     /* Per-service TTL rules in the format of dns_ttl_of; NULL if there are none. Borrowed. */

@@ -81,7 +81,8 @@ static enum err plan_dns_lists(const struct dns_settings *given, struct dns_cfg 
                                                   BYTES_LITERAL(""), &ttl_s, p->note) != ERR_OK) {
         return err_note_wrap(p->note, ERR_BAD_INPUT, "--dns-service-ttl");
     }
-    return planner_prefixes(p, "dns-clients", given->clients, &cfg->clients);
+    cfg->clients = given->clients;
+    return planner_networks(p, "dns-clients", given->clients);
 }
 
 static enum err check_dns(const void *settings, void *dest, struct planner *p)

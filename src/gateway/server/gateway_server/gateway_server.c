@@ -3,7 +3,6 @@
 
 #include "gateway_api/gateway_api.h"
 #include "gateway_server/gateway_tcp.h"
-#include "net/net_set.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -47,27 +46,16 @@ static enum err plan_public(struct gateway_plan *plan, struct planner *p)
     return ERR_OK;
 }
 
-static enum err check_networks(struct planner *p, const char *flag, const char *text)
-{
-    struct ip_set set;
-    const enum err err = net_set_parse(text, &set, p->note);
-    if (err != ERR_OK) {
-        return err_note_wrap(p->note, err, "--%s", flag);
-    }
-    net_set_done(&set);
-    return ERR_OK;
-}
-
 static enum err check_gateway(const void *settings, void *dest, struct planner *p)
 {
     const struct gateway_settings *given = settings;
     struct gateway_plan *plan = dest;
     plan->unnamed = given->addr == NULL;
     plan->access_log = text_is_off(bytes_of_str(given->access_log)) ? NULL : given->access_log;
-    TRY(check_networks(p, "gateway-proxies", given->proxies));
-    TRY(check_networks(p, "gateway-trusted-proxies", given->trusted_proxies));
-    TRY(check_networks(p, "gateway-tls-proxies", given->tls_proxies));
-    TRY(check_networks(p, "gateway-callers", given->callers));
+    TRY(planner_networks(p, "gateway-proxies", given->proxies));
+    TRY(planner_networks(p, "gateway-trusted-proxies", given->trusted_proxies));
+    TRY(planner_networks(p, "gateway-tls-proxies", given->tls_proxies));
+    TRY(planner_networks(p, "gateway-callers", given->callers));
     plan->cfg.peers = (struct gateway_peers){.proxies = given->proxies,
                                              .tls_proxies = given->tls_proxies,
                                              .trusted = given->trusted_proxies,

@@ -70,27 +70,6 @@ ERR_CHECKED enum err net_addr_toward(const struct net_addr *other, struct net_ad
  * comes from a socket or a PROXY protocol header. */
 void net_addr_unmap(struct net_addr *addr);
 
-/* A list of network prefixes (CIDR ranges). */
-enum {
-    NET_PREFIXES_MAX = 16
-};
-
-struct net_prefixes {
-    struct {
-        struct net_addr addr;
-        uint8_t bits;
-    } list[NET_PREFIXES_MAX];
-
-    size_t count;
-};
-
-/* Parses a list of network prefixes such as "10.0.0.0/8,192.0.2.7,::1". An entry without a prefix
- * length is a single address. Returns ERR_BAD_INPUT if an entry is malformed or has bits set after
- * its prefix, or ERR_FULL if there are more than NET_PREFIXES_MAX entries. */
-ERR_CHECKED enum err net_prefixes_parse(struct bytes text, struct net_prefixes *ret_prefixes);
-/* True if `addr` is in one of the networks in `prefixes`. */
-bool net_prefixes_have(const struct net_prefixes *prefixes, const struct net_addr *addr);
-
 /* Opens a non-blocking, close-on-exec stream socket that listens on `addr`. The caller owns it.
  * Accepted sockets inherit TCP_NODELAY. [::] also accepts IPv4; other IPv6 addresses do not.
  *

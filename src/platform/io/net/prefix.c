@@ -9,23 +9,12 @@
 
 #include <string.h>
 
-enum {
-    MAPPED_BITS = 96 /* of ::ffff:0:0 */
-};
-
 /* The address as bytes; ret_bits: how many bits it has. */
 static const uint8_t *raw(const struct net_addr *addr, unsigned *ret_bits)
 {
     bool v6 = addr->sa.any.sa_family == AF_INET6;
     *ret_bits = v6 ? 128 : 32;
     return v6 ? (const uint8_t *)&addr->sa.v6.sin6_addr : (const uint8_t *)&addr->sa.v4.sin_addr;
-}
-
-static bool same_begin(const uint8_t *a, const uint8_t *b, unsigned bits)
-{
-    unsigned rest = bits % 8;
-    return memcmp(a, b, bits / 8) == 0 &&
-           (rest == 0 || (uint8_t)(a[bits / 8] ^ b[bits / 8]) >> (8 - rest) == 0);
 }
 
 static bool is_zero_after(const uint8_t *address, unsigned bits, unsigned all)
@@ -36,16 +25,6 @@ static bool is_zero_after(const uint8_t *address, unsigned bits, unsigned all)
         }
     }
     return true;
-}
-
-/* Addresses are compared as net_addr_unmap makes them. */
-static void unmap(struct net_addr *addr, uint8_t *bits)
-{
-    if (*bits >= MAPPED_BITS && addr->sa.any.sa_family == AF_INET6 &&
-        IN6_IS_ADDR_V4MAPPED(&addr->sa.v6.sin6_addr)) {
-        net_addr_unmap(addr);
-        *bits = (uint8_t)(*bits - MAPPED_BITS);
-    }
 }
 
 static enum err parse_one(struct bytes text, struct net_addr *ret_addr, uint8_t *ret_bits)
@@ -77,39 +56,6 @@ static enum err parse_one(struct bytes text, struct net_addr *ret_addr, uint8_t 
     }
     *ret_bits = (uint8_t)bits;
     return ERR_OK;
-}
-
-enum err net_prefixes_parse(struct bytes text, struct net_prefixes *ret_prefixes)
-{
-    struct net_prefixes prefixes = {0};
-    for (struct bytes one; text_next_item(&text, &one);) {
-        if (prefixes.count == NET_PREFIXES_MAX) {
-            return ERR_FULL;
-        }
-        enum err err = parse_one(one, &prefixes.list[prefixes.count].addr,
-                                 &prefixes.list[prefixes.count].bits);
-        if (err != ERR_OK) {
-            return err;
-        }
-        unmap(&prefixes.list[prefixes.count].addr, &prefixes.list[prefixes.count].bits);
-        prefixes.count++;
-    }
-    *ret_prefixes = prefixes;
-    return ERR_OK;
-}
-
-bool net_prefixes_have(const struct net_prefixes *prefixes, const struct net_addr *addr)
-{
-    for (size_t i = 0; addr->len > 0 && i < prefixes->count; i++) {
-        unsigned ours = 0;
-        unsigned theirs = 0;
-        const uint8_t *prefix = raw(&prefixes->list[i].addr, &ours);
-        const uint8_t *address = raw(addr, &theirs);
-        if (ours == theirs && same_begin(prefix, address, prefixes->list[i].bits)) {
-            return true;
-        }
-    }
-    return false;
 }
 
 /* ---- sets ------------------------------------------------------------------------------------ */

@@ -5,6 +5,7 @@
 #include "resolver/reach.h"
 
 #include "check/check.h"
+#include "net/net_set.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -91,9 +92,12 @@ bool reach_is_local(const struct net_addr *addr)
 
 static bool is_private_address(const struct net_addr *addr)
 {
-    struct net_prefixes networks;
-    CHECK_OK(net_prefixes_parse(BYTES_LITERAL(REACH_PRIVATE_NETWORKS), &networks));
-    return net_addr_is_loopback(addr) || net_prefixes_have(&networks, addr);
+    struct ip_set networks = {NULL, 0};
+    struct err_note unused;
+    CHECK_OK(net_set_parse(REACH_PRIVATE_NETWORKS, &networks, &unused));
+    const bool is_private = net_addr_is_loopback(addr) || net_set_has(&networks, addr);
+    net_set_done(&networks);
+    return is_private;
 }
 
 bool reach_may_replace(const struct net_addr *former, const struct net_addr *addr)

@@ -1,6 +1,7 @@
 /* Addresses and sockets. */
 #include "net/net.h"
 
+#include "net/net_set.h"
 #include "test.h"
 
 #include <errno.h>
@@ -276,28 +277,24 @@ static void networks_are_prefixes_of_addresses(void **state)
         {"2001:db8::/33", "[2001:db8:8000::1]:1", false},
     };
 
+    struct ip_set set;
+    struct err_note note;
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        struct net_prefixes prefixes;
         const struct net_addr addr = addr_of(cases[i].addr);
-        assert_int_equal(net_prefixes_parse(bytes_of_str(cases[i].text), &prefixes), ERR_OK);
-        if (net_prefixes_have(&prefixes, &addr) != cases[i].has) {
+        assert_int_equal(net_set_parse(cases[i].text, &set, &note), ERR_OK);
+        if (net_set_has(&set, &addr) != cases[i].has) {
             fail_msg("%s, %s", cases[i].text, cases[i].addr);
         }
+        net_set_done(&set);
     }
-    static const char *const bad[] = {
-        "",       "10.0.0.0/", "10.0.0.0/33",  "10.0.0.1/8",   "10.0.0.0/8,", "10.0.0.0/-1",
-        "::/129", "a/8",       "10.0.0.0/08x", "10.0.0.0/0008"};
+    static const char *const bad[] = {"",           "10.0.0.0/",    "10.0.0.0/33",
+                                      "10.0.0.1/8", "10.0.0.0/-1",  "::/129",
+                                      "a/8",        "10.0.0.0/08x", "10.0.0.0/0008"};
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
-        struct net_prefixes prefixes;
-        if (net_prefixes_parse(bytes_of_str(bad[i]), &prefixes) != ERR_BAD_INPUT) {
+        if (net_set_parse(bad[i], &set, &note) != ERR_BAD_INPUT) {
             fail_msg("accepted: %s", bad[i]);
         }
     }
-    struct net_prefixes prefixes;
-    assert_int_equal(
-        net_prefixes_parse(BYTES_LITERAL("::,::,::,::,::,::,::,::,::,::,::,::,::,::,::,::,::"),
-                           &prefixes),
-        ERR_FULL);
 }
 
 int main(void)
