@@ -164,7 +164,6 @@ def a_process_gets_everything_at_the_limits() -> None:
 
 def a_container_gets_everything_at_the_limits() -> None:
     groups, ports, arguments = map(limits.value, ("CONTAINER_GROUPS_MAX", "MANIFEST_CONTAINER_PORTS_MAX", "MANIFEST_ARGS_MAX"))
-    mounts = 200  # runc's time grows with the square of the mounts; the first case has their limit
     script = ('env | grep -c "^[VI][0-9]"; echo $#; printf %s "$1" | md5sum; printf %s "$LONG" | md5sum; md5sum <"$BUNDLE"; tail -n 1 "$BUNDLE"\n'
               f'ls /run/secrets | wc -l; grep -c " /[mtv][0-9]* " /proc/mounts; grep -c 192.0.2.1 /etc/hosts; id -G | wc -w\n'
               f'httpd -p {ports} -h /; echo end; exec httpd -f -p 1 -h /')
@@ -175,10 +174,10 @@ def a_container_gets_everything_at_the_limits() -> None:
         files={"BUNDLE": "secret:bundle", **dict.fromkeys(each("F{}", ITEMS - 1), "secret:small")}, volumes=each("c{0}:/v{0}", VOLUMES),
         aliases=each("alias{}", ITEMS),
         container={"entrypoint": ["sh", "-c", script, "sh"], "args": ["z" * VALUE, *each("{}", arguments - 1)],
-                   "mounts": each("conf:/m{}", mounts), "tmpfs": each("/t{}", mounts), "hosts": each("h{}:192.0.2.1", ITEMS)})
+                   "mounts": each("conf:/m{}", ITEMS), "tmpfs": each("/t{}", ITEMS), "hosts": each("h{}:192.0.2.1", ITEMS)})
     flotilla("deploy", directory, "--timeout", 120)
     expected = [str(VARIABLES - 1 + 2000), str(arguments), digest("z" * VALUE) + "  -", digest("x" * VALUE) + "  -", digest(BUNDLE) + "  -",
-                "***", str(ITEMS), str(2 * mounts + VOLUMES), str(ITEMS), str(groups), "end"]
+                "***", str(ITEMS), str(2 * ITEMS + VOLUMES), str(ITEMS), str(groups), "end"]
     check(logged("container", "end") == expected, logged("container", "end"))
     check(flotilla("exec", "container", "sh", "-c", 'env | grep -c "^[VI][0-9]"') == expected[0] + "\n", "exec lacks variables")
     caller = f"until timeout 5 wget -qO- http://alias{ITEMS}:{ports}/m1 2>/dev/null; do sleep 0.1; done"
