@@ -29,6 +29,7 @@ MAC_KEY = bytes(range(224, 256))
 HOOK = """#!/bin/sh
 echo "$1 $2 $CERTBOT_DOMAIN ${FLOTILLA_TEST_SECRET-}" >>"$(dirname "$0")/calls"
 [ "$3" = "$CERTBOT_VALIDATION" ] || exit 9
+case "$2" in *delegated*) set -- "$1" alias.example. "$3";; esac
 case "$1 $2" in
   present*denied*) echo "zone not found"; printf '\\033[31mtoken rejected\\n' >&2; exit 3;;
   present*noisy*) seq 100000; exit 1;;
@@ -122,7 +123,9 @@ def followers_with_the_command_order_a_wildcard_and_its_apex_without_port_80():
         pairs = [f"{action} _acme-challenge.{domain}. {domain}" for domain in ("shop.example", "shop.example", "xn--bcher-kva.example")
                  for action in ("present", "cleanup")]
         check(sorted(site.calls()) == sorted(pairs) and all(call.startswith("cleanup") for call in site.calls()[1::2]), f"{site.calls()}")
-        site.apply("inside.example", challenge="dns")
+        rig.ask(site.ca.dns_management_port, "POST", "/set-cname", b'{"host": "_acme-challenge.delegated.example.", "target": "alias.example."}')
+        site.apply("inside.example", "*.delegated.example", challenge="dns")
+        site.served("a.delegated.example")
         site.served("inside.example")
         check('"acme_dns_command"' in site.apply(expected=1, acme_dns_command="/bin/true"), "the gateway file cannot name a command")
 

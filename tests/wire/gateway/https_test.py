@@ -4,6 +4,8 @@
 https_test.py FLOTILLA [CASE...]: prints TAP. The clients are Python's ssl module and curl.
 """
 
+import base64
+import bisect
 import http.client
 import json
 import pathlib
@@ -134,6 +136,8 @@ def international_host_names_are_converted_to_ascii():
     check(stored.count("xn--e1afmkfd.example/*") == 1, stored)
     for words in (["http://пример.example:8080/"], ["/", "-H", "Host: пример.example"]):
         wait_until("the route matches", lambda w=words: "Route xn-e1afmkfd.example handles" in run("route", "explain", "GET", *w))
+    said = run("gateway", "diff", "-f", "-", text="certificates: {email: ops@bücher.example}\nservices: {a: {upstreams: 'https://пример.example'}}")
+    check("ops@xn--bcher-kva.example" in said and "xn--e1afmkfd.example:443" in said, said)
     for host in ("a／b.example", "ü\u00a0.example", "ü" * 70 + ".example", "-ü.example"):
         said = run("gateway", "apply", "-f", "-", text=f"routes:\n  - {{match: '{host}', to: web}}", expected=1)
         check("invalid international host name" in said and "2" in said, said)
@@ -190,6 +194,31 @@ def names_and_chains_are_accepted_up_to_their_limits():
         said = run("certificate", "set", given, "--cert", chain, "--key", files["key"], expected=expected)
         check(text in said, said)
     run("certificate", "rm", name)
+
+
+def padded_rsa_key(padding: int) -> bytes:
+    """A key in PEM format from two known primes, because generating a large key takes minutes. Its private exponent is `padding` bytes too long."""
+    def der(tag: int, body: bytes) -> bytes:
+        length = len(body).to_bytes((len(body).bit_length() + 7) // 8, "big")
+        return bytes([tag]) + (length if len(body) < 128 else bytes([128 + len(length)]) + length) + body
+
+    p, q, e = 2**2281 - 1, 2**2203 - 1, 65537
+    d = pow(e, -1, (p - 1) * (q - 1)) + ((p - 1) * (q - 1) << 8 * padding)
+    numbers = b"".join(der(2, n.to_bytes(n.bit_length() // 8 + 1, "big")) for n in (0, p * q, e, d, p, q, d % (p - 1), d % (q - 1), pow(q, -1, p)))
+    text = base64.b64encode(der(0x30, bytes.fromhex("020100300d06092a864886f70d0101010500") + der(4, der(0x30, numbers))))
+    return b"\n".join([b"-----BEGIN PRIVATE KEY-----", *(text[at:at + 64] for at in range(0, len(text), 64)), b"-----END PRIVATE KEY-----\n"])
+
+
+def private_keys_are_accepted_up_to_their_limit():
+    key, pem, most = CLUSTER.root / "large.key", CLUSTER.root / "large.pem", limits.value("CERTIFICATE_KEY_MAX")
+    too_long = bisect.bisect(range(most), most, key=lambda padding: len(padded_rsa_key(padding)))
+    key.write_bytes(padded_rsa_key(too_long))
+    subprocess.run(["openssl", "req", "-x509", "-key", key, "-subj", "/O=Team/CN=large", "-addext", "subjectAltName=DNS:zz.example",
+                    "-CA", CA["pem"], "-CAkey", CA["key"], "-out", pem], check=True)
+    check(f"key at most {most // 1024} KiB" in run("certificate", "set", "--cert", pem, "--key", key, expected=1), "the message names the limit")
+    key.write_bytes(padded_rsa_key(too_long - 1))
+    run("certificate", "set", "--cert", pem, "--key", key)
+    wait_until("another node presents it", lambda: shown(NODES[1], "zz.example") == "large")
 
 
 def pem_files_may_be_saved_or_pasted_in_other_ways():
@@ -348,6 +377,7 @@ CASES = [
     a_replacement_fails_no_handshake,
     unusable_certificates_are_rejected_with_the_cause,
     names_and_chains_are_accepted_up_to_their_limits,
+    private_keys_are_accepted_up_to_their_limit,
     pem_files_may_be_saved_or_pasted_in_other_ways,
     outside_requests_are_redirected_without_loops,
     route_explain_shows_the_redirect,

@@ -45,7 +45,8 @@ enum err idna_to_ascii(struct bytes text, struct buf *to, struct err_note *note)
     const size_t colon = bytes_find(text, ':');
     const bool is_url = colon < bytes_find(text, '/') &&
                         bytes_has_prefix(bytes_from(text, colon), BYTES_LITERAL("://"));
-    size_t start = is_url ? colon + 3 : 0;
+    const size_t at = bytes_find(text, '@');
+    size_t start = is_url ? colon + 3 : at < min_u64(colon, bytes_find(text, '/')) ? at + 1 : 0;
     start += bytes_has_prefix(bytes_from(text, start), BYTES_LITERAL("*.")) ? 2 : 0;
     size_t end = start;
     bool is_ascii = true;

@@ -7,8 +7,8 @@
  *   CERTIFICATE_CMD_REKEY:   {name blob | first bytes of the old key, as a blob | key blob} ...
  *   CERTIFICATE_CMD_AGAIN:   name blob | fields
  *
- * Version 4 of PUT, TRY and AGAIN has higher limits than version 1, and its TRY ends with the
- * expected not_after_ms varint of a manual row. */
+ * All commands but REMOVE also have a version 4, which has higher limits than version 1. Its TRY
+ * ends with the expected not_after_ms varint of a manual row. */
 #include "certificate/certificate.h"
 
 #include "level/level.h"
@@ -28,8 +28,9 @@ enum {
 
 struct certificate_limits certificate_limits_at(uint32_t level)
 {
-    static const struct certificate_limits first = {2048, 32768, 512};
+    static const struct certificate_limits first = {2048, 32768, 8192, 16640, 512};
     static const struct certificate_limits fourth = {CERTIFICATE_ROWS_MAX, CERTIFICATE_CHAIN_MAX,
+                                                     CERTIFICATE_KEY_MAX, CERTIFICATE_BOXES_MAX,
                                                      CERTIFICATE_ERROR_MAX};
     return level >= LEVEL_FOURTH ? fourth : first;
 }
@@ -126,7 +127,7 @@ static bool read_certificate(struct reader *r, uint32_t level, struct bytes name
     row->name = name;
     row->origin = read_u8(r);
     row->chain = read_blob(r, certificate_limits_at(level).chain);
-    row->key = read_blob(r, CERTIFICATE_BOXES_MAX);
+    row->key = read_blob(r, certificate_limits_at(level).boxes);
     row->directory = read_blob(r, CERTIFICATE_DIRECTORY_MAX);
     row->not_before_ms = read_varint(r);
     row->not_after_ms = read_varint(r);
@@ -327,6 +328,9 @@ enum err certificate_rekey_encode(const struct certificate *read, struct bytes k
     write_blob(&w, read->name);
     write_blob(&w, at_most(read->key, CERTIFICATE_WITNESS));
     write_blob(&w, key);
+    if (w.err == ERR_OK && key.len > certificate_limits_at(LEVEL_THIRD).boxes) {
+        to->data[0] = LEVEL_FOURTH; /* only a cluster at that level stores so large a key */
+    }
     return w.err;
 }
 
@@ -336,30 +340,30 @@ struct certificate_rekey {
     struct bytes key;
 };
 
-static bool read_rekey(struct reader *r, struct certificate_rekey *item)
+static bool read_rekey(struct reader *r, uint8_t version, struct certificate_rekey *item)
 {
     item->name = read_blob(r, CERTIFICATE_NAME_MAX);
     item->witness = read_blob(r, CERTIFICATE_WITNESS);
-    item->key = read_blob(r, CERTIFICATE_BOXES_MAX);
+    item->key = read_blob(r, certificate_limits_at(version).boxes);
     return reader_ok(r) && item->name.len > 0 && item->witness.len > 0 && item->key.len > 0;
 }
 
-static enum err apply_certificate_rekey(struct apply *a, struct reader *r)
+static enum err apply_certificate_rekey(struct apply *a, struct reader *r, uint8_t version)
 {
     struct certificate_rekey item;
     struct reader ahead = *r;
     do {
-        if (!read_rekey(&ahead, &item)) {
+        if (!read_rekey(&ahead, version, &item)) {
             return apply_refuse(a, ERR_BAD_INPUT, CERTIFICATE_MALFORMED);
         }
     } while (reader_left(&ahead) > 0);
-    while (read_rekey(r, &item)) {
+    while (read_rekey(r, version, &item)) {
         struct certificate row;
         bool exists = false;
         TRY(get_or_empty(a->txn, item.name, &row, &exists));
         if (bytes_eq(at_most(row.key, CERTIFICATE_WITNESS), item.witness)) {
             row.key = item.key;
-            TRY(store_certificate(a, &row, exists, LEVEL_THIRD));
+            TRY(store_certificate(a, &row, exists, version));
         }
     }
     return ERR_OK;
@@ -370,7 +374,8 @@ enum err certificate_again_encode(struct bytes name, struct bytes value, struct 
     struct certificate row;
     TRY(decode_certificate(name, value, &row));
     const struct certificate_limits old = certificate_limits_at(LEVEL_THIRD);
-    const bool fits_old = row.chain.len <= old.chain && row.error.len <= old.error;
+    const bool fits_old =
+        row.chain.len <= old.chain && row.key.len <= old.boxes && row.error.len <= old.error;
     struct writer w = begin_about(name, fits_old ? LEVEL_THIRD : LEVEL_FOURTH, to);
     write_certificate(&w, &row);
     return w.err;
@@ -391,7 +396,7 @@ enum err certificate_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
     struct reader r;
     uint8_t version = 0;
-    const bool has_fourth = kind != CERTIFICATE_CMD_REMOVE && kind != CERTIFICATE_CMD_REKEY;
+    const bool has_fourth = kind != CERTIFICATE_CMD_REMOVE;
     TRY(apply_body_open_up_to(has_fourth ? LEVEL_FOURTH : APPLY_BODY_VERSION, body, &r, &version));
     if (version > APPLY_BODY_VERSION && version < LEVEL_FOURTH) {
         return ERR_UNSUPPORTED;
@@ -404,7 +409,7 @@ enum err certificate_apply(struct apply *a, uint16_t kind, struct bytes body)
     case CERTIFICATE_CMD_REMOVE:
         return apply_certificate_remove(a, &r);
     case CERTIFICATE_CMD_REKEY:
-        return apply_certificate_rekey(a, &r);
+        return apply_certificate_rekey(a, &r, version);
     case CERTIFICATE_CMD_AGAIN:
         return apply_certificate_again(a, &r, version);
     default:

@@ -33,7 +33,9 @@ enum {
     CERTIFICATE_NAME_MAX = 253,
     /* Limit (bytes): A stored certificate chain in PEM format. */
     CERTIFICATE_CHAIN_MAX = 128 * 1024,
-    CERTIFICATE_KEY_MAX = 8 * 1024, /* a private key in PEM format; enough for RSA with 8192 bits */
+    /* Limit (bytes): The private key of a stored certificate in PEM format. An RSA key with 16,384
+     * bits has 13 KiB. */
+    CERTIFICATE_KEY_MAX = 32 * 1024,
     CERTIFICATE_BOXES_MAX = 2 * CERTIFICATE_KEY_MAX + 256, /* the same key after encryption */
     CERTIFICATE_DIRECTORY_MAX = 1024,
     CERTIFICATE_REASON_MAX = 32,
@@ -49,6 +51,8 @@ enum {
 struct certificate_limits {
     size_t rows; /* not counting the account */
     size_t chain;
+    size_t key;
+    size_t boxes; /* the key after encryption */
     size_t error;
 };
 

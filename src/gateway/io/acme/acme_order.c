@@ -63,8 +63,16 @@ __attribute__((format(printf, 3, 4))) static void fail(struct acme_order *order,
     acme_order_fail(order, reason, bytes_of_str(text));
 }
 
+/* A CA's replica may not know a new certificate yet, and a proxy may respond in the CA's place.
+ * Such a response may also be final, so an order that was already resumed ends with it. */
+static bool may_resume_once(const struct acme_order *order)
+{
+    return order->may_be_issued && order->cfg.resume_url == NULL;
+}
+
 static void fail_response(struct acme_order *order, const char *fault)
 {
+    order->is_resumable = may_resume_once(order);
     fail(order, "acme_bad_response",
          "the CA's %s response %s; check that certificates.directory is an ACME directory",
          STEP_NAMES[order->step], fault);
@@ -107,7 +115,9 @@ static void fail_problem(struct acme_order *order, uint16_t status, const json_t
 {
     bool is_limited = status == STATUS_TOO_MANY_REQUESTS ||
                       member_is(problem, "type", PROBLEM_PREFIX "rateLimited");
-    order->is_resumable = order->may_be_issued && (is_limited || status / 100 == 5);
+    order->is_resumable = is_limited || status / 100 == 5
+                              ? order->may_be_issued
+                              : order->step != ACME_FINALIZE && may_resume_once(order);
     fail(order,
          is_limited          ? "acme_rate_limited"
          : status / 100 == 5 ? "acme_server_error"
@@ -287,7 +297,8 @@ static void begin_challenge(struct acme_order *order, const json_t *challenge)
 static void fail_validation(struct acme_order *order, const json_t *authorization)
 {
     fail(order, "acme_challenge_failed", "validation failed; check that %s; the CA reports",
-         order->cfg.by_dns ? "acme-dns-command publishes the TXT record within acme-dns-wait"
+         order->cfg.by_dns ? "acme-dns-command publishes the TXT record, at the target of a CNAME "
+                             "if there is one, within acme-dns-wait"
                            : "the host's DNS records lead to port 80 of the gateway");
     add_error(order, " ", bytes_of_str(member(authorization, "status")));
     JSON_IN_FOREACH (challenge, json_object_get(authorization, "challenges")) {
@@ -332,7 +343,9 @@ static void on_certificate(struct acme_order *order, const struct acme_response 
     const struct acme_validity *valid = &order->validity;
     if (acme_key_check_chain(order->cfg.key, order->cfg.host, response->body, &order->chain,
                              &order->validity, &note) != ERR_OK) {
-        if (ends_like_pem(response->body) || !retry_step(order)) {
+        const bool is_complete = ends_like_pem(response->body);
+        if (is_complete || !retry_step(order)) {
+            order->is_resumable = !is_complete && may_resume_once(order);
             fail(order, "acme_bad_certificate", "%s", note.text);
         }
     } else if (valid->not_after_ms <= max_u64(response->wall_ms, valid->not_before_ms) ||

@@ -209,6 +209,7 @@ static void write_address_by(struct writing *w, struct doc *value, const char *s
     char host[ADDRESS_MAX];
     char digits[TEXT_U64_MAX];
     uint16_t port = 0;
+    write_host(w, value);
     struct bytes text = value->text;
     if (!has_scheme(&text, scheme)) {
         return;
@@ -666,6 +667,7 @@ static void write_tcp(struct writing *w, struct doc *value)
 static void write_certificates(struct writing *w, struct doc *value)
 {
     write_host(w, value_of(value, "default"));
+    write_host(w, value_of(value, "email"));
 }
 
 enum err doc_written_service(struct doc *service, struct arena *tree, struct err_note *note)

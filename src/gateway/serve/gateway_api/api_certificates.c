@@ -156,16 +156,16 @@ static enum err encode_identity(const struct web_ask *ask, struct bytes name,
     struct buf pem;
     struct buf boxes;
     const uint32_t level = node_level(ask->frontend->web->node);
-    buf_init(&chain, certificate_limits_at(level).chain);
-    buf_init(&pem, CERTIFICATE_KEY_MAX);
+    const struct certificate_limits limits = certificate_limits_at(level);
+    buf_init(&chain, limits.chain);
+    buf_init(&pem, limits.key);
     buf_init(&boxes, CERTIFICATE_BOXES_MAX);
     enum err err = ERR_OK;
     if (tls_identity_write(identity, &chain, &pem) != ERR_OK) {
         err = err_note_set(note, ERR_TOO_LARGE,
-                           "a chain may have at most %zu KiB%s, and a private key at most %d KiB",
-                           certificate_limits_at(level).chain / 1024,
-                           level < LEVEL_FOURTH ? " before feature version 4" : "",
-                           CERTIFICATE_KEY_MAX / 1024);
+                           "a chain may have at most %zu KiB, and a private key at most %zu KiB%s",
+                           limits.chain / 1024, limits.key / 1024,
+                           level < LEVEL_FOURTH ? ", before feature version 4" : "");
     } else if (certificate_keys_seal(api_context(ask), name, buf_bytes(&pem), &boxes) != ERR_OK) {
         err = err_note_set(note, ERR_CONFLICT, CERTIFICATE_KEYS_NO_SECRET);
     } else {

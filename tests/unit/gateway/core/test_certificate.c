@@ -164,6 +164,27 @@ static void a_late_re_encryption_leaves_a_renewed_key_alone(void **state)
     }
 }
 
+static void a_large_key_needs_version_4_and_can_be_re_encrypted_and_restored(void **state)
+{
+    static const uint8_t key[CERTIFICATE_BOXES_MAX];
+    struct world *w = *state;
+    struct bytes value;
+    struct certificate row = {SHOP, CERTIFICATE_MANUAL, SHOP, .key = {key, 16640}};
+    assert_int_equal(put_at(w, LEVEL_THIRD, &row), ERR_OK);
+    assert_int_equal(certificate_rekey_encode(&row, row.key, &w->body), ERR_OK);
+    assert_int_equal(w->body.data[0], APPLY_BODY_VERSION);
+    assert_int_equal(world_run(w, CERTIFICATE_CMD_REKEY), ERR_OK);
+    row.key.len++;
+    assert_int_equal(put_at(w, LEVEL_THIRD, &row), ERR_BAD_INPUT);
+    assert_int_equal(put_at(w, LEVEL_FOURTH, &row), ERR_OK);
+    assert_int_equal(certificate_rekey_encode(&row, bytes_of(key, sizeof(key)), &w->body), ERR_OK);
+    assert_int_equal(world_run(w, CERTIFICATE_CMD_REKEY), ERR_OK);
+    assert_int_equal(table_get(&w->txn, TABLE_CERTIFICATES, SHOP, &value), ERR_OK);
+    assert_int_equal(certificate_again_encode(SHOP, value, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, CERTIFICATE_CMD_AGAIN), ERR_OK);
+    assert_int_equal(shop(w).key.len, sizeof(key));
+}
+
 static void malformed_names_are_rejected(void **state)
 {
     static const char *const names[] = {"", "*.", "*", "a..b", ".a", "a.", "A.b", "a.*.b", "a\"b"};
@@ -193,6 +214,7 @@ int main(void)
         WORLD_TEST(the_number_of_rows_is_limited_by_feature_level),
         WORLD_TEST(the_account_is_replaced_only_by_its_reader),
         WORLD_TEST(a_late_re_encryption_leaves_a_renewed_key_alone),
+        WORLD_TEST(a_large_key_needs_version_4_and_can_be_re_encrypted_and_restored),
         WORLD_TEST(malformed_names_are_rejected),
         cmocka_unit_test(the_warning_begins_after_renewal_was_due),
     };

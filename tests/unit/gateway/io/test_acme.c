@@ -211,6 +211,24 @@ static void a_failed_download_is_repeated_and_then_leaves_the_order_resumable(vo
     assert_false(rig->order.is_resumable);
 }
 
+static void a_download_that_is_refused_or_is_no_certificate_is_resumed_once(void **state)
+{
+    static const char valid[] = "{\"status\":\"valid\",\"certificate\":\"https://ca/cert\"}";
+    static const uint16_t statuses[] = {404, 403, 200};
+    struct rig *rig = *state;
+    for (size_t i = 0; i < 2 * COUNT_OF(statuses); i++) {
+        const bool is_resumed = i % 2 == 1;
+        rig->resume_url = is_resumed ? "https://ca/order" : NULL;
+        begin(rig);
+        respond(rig, "https://ca/nonce", 204, "");
+        respond(rig, is_resumed ? "https://ca/order" : "https://ca/new", 200, valid);
+        while (rig->order.step == ACME_CERTIFICATE) {
+            respond(rig, "https://ca/cert", statuses[i / 2], "<html>");
+        }
+        assert_int_equal(rig->order.is_resumable, !is_resumed);
+    }
+}
+
 static void after_a_lost_finalize_response_the_order_is_read_again(void **state)
 {
     static const char ready[] = "{\"status\":\"ready\",\"finalize\":\"https://ca/finalize\"}";
@@ -243,6 +261,7 @@ int main(void)
         TEST(only_a_valid_chain_for_the_key_and_the_host_is_accepted),
         TEST(retry_after_is_read_as_seconds_or_a_date_and_is_bounded),
         TEST(a_failed_download_is_repeated_and_then_leaves_the_order_resumable),
+        TEST(a_download_that_is_refused_or_is_no_certificate_is_resumed_once),
         TEST(after_a_lost_finalize_response_the_order_is_read_again),
         TEST(the_message_has_every_subproblem),
         TEST(a_bad_nonce_is_retried_but_not_forever),
