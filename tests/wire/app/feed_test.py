@@ -10,6 +10,7 @@ import json
 import pathlib
 import resource
 import select
+import shutil
 import socket
 import subprocess
 import sys
@@ -284,6 +285,22 @@ def an_edge_that_begins_to_follow_knows_nothing_of_before():
     check(do(node, "GET", f"/v1/flotilla/feed?topics=fleet&after={cursor}&wait=0s")["changed"] == ["fleet"], "it may have changed meanwhile")
 
 
+def a_restored_directory_does_not_repeat_the_process_id_in_cursors():
+    """Both processes have the same storage ID and boot count."""
+    with rig.Cluster(PROGRAM, 1) as cluster:
+        (node,), copy, ids = cluster.nodes, cluster.root / "copy", set()
+        check(node.stop() == 0, "the node stops")
+        node.directory.rename(copy)
+        for _ in range(2):
+            shutil.copytree(copy, node.directory, ignore=shutil.ignore_patterns("*.sock"))
+            node.start()
+            node.wait_status()
+            ids.add(do(node, "GET", "/v1/flotilla/feed?topics=keys")["cursor"].split("-")[0])
+            node.kill()
+            shutil.rmtree(node.directory)
+        check(len(ids) == 2, f"both processes have the ID {ids}")
+
+
 def those_who_wait_are_counted():
     node = shared(1).nodes[0]
     resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
@@ -340,7 +357,7 @@ def tokens_hear_of_what_they_may_read():
 CASES = [each_topic_tells_of_what_it_covers, what_is_in_no_table_is_told_when_it_can_be_read, the_summary_follows_every_protocol,
          a_cursor_keeps_what_was_not_reported, no_change_is_missed_from_edge_to_edge, a_snapshot_that_is_installed_changes_everything, it_needs_no_leader,
          the_summary_is_filtered_and_paged, what_is_no_topic_is_refused, an_edge_that_begins_to_follow_knows_nothing_of_before, those_who_wait_are_counted,
-         a_restore_changes_everything, tokens_hear_of_what_they_may_read]
+         a_restore_changes_everything, tokens_hear_of_what_they_may_read, a_restored_directory_does_not_repeat_the_process_id_in_cursors]
 
 if __name__ == "__main__":
     with STACK:

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The limits of access control and of joining a cluster.
+"""The limits of the HTTP API, of access control and of joining a cluster.
 
 cluster_limits_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 """
@@ -58,6 +58,7 @@ SIZES: list[tuple[str, str, Callable[[int], dict[str, object]]]] = [
     ("ACCESS_TEXT_MAX", "token", lambda n: {"Description": "d" * n}),
     ("ACCESS_RULES_MAX", "policy", lambda n: {"Name": f"rules-{n}", "Rules": rules(n)}),
     ("ACCESS_GRANTS_MAX", "token", lambda n: {"ServiceIdentities": identities(n)}),
+    ("ACCESS_PLACE_MAX", "policy", lambda n: {"Name": f"dc-{n}", "Datacenters": ["d" * n]}),
     ("ACCESS_PLACES_MAX", "policy", lambda n: {"Name": f"dcs-{n}", "Datacenters": [f"dc{k}" for k in range(n)]}),
 ]
 
@@ -125,7 +126,74 @@ def a_node_joins_through_the_last_of_many_addresses() -> None:
         check(cluster.row(joiner)["id"] == 2, "the node is a member")
 
 
-CASES = [a_node_joins_through_the_last_of_many_addresses,
+def a_node_past_the_member_limit_is_told_the_limit() -> None:
+    limit = limits.value("RAFT_MEMBERS_MAX")
+    with rig.Growing(PROGRAM, limit + 1) as cluster:
+        founder, *members, last = cluster.nodes
+        for node in members:
+            cluster.join(node, founder, worker="true", edges=1)
+            cluster.row(node)
+            node.kill()
+        cluster.join(last, founder, worker="true")
+        check(last.wait_end() == 1 and f"at most {limit} members" in last.log(), last.log()[-500:])
+
+
+def the_longest_node_name_is_accepted() -> None:
+    limit = limits.value("MEMBER_NAME_MAX")
+    with rig.Growing(PROGRAM, 1, start=False) as cluster:
+        (node,) = cluster.nodes
+        node.start(id=None, name="n" * (limit + 1))
+        check(node.wait_end() != 0 and f"{limit} bytes" in node.log(), node.log()[-500:])
+        node.start(id=None, name="n" * limit)
+        check(cluster.row(node)["name"] == "n" * limit, "the member has its whole name")
+
+
+def nested(depth: int) -> str:
+    return '{"Name": "web", "Unknown": ' + "[" * (depth - 1) + "]" * (depth - 1) + "}"
+
+
+RELAY = "/v1/flotilla/nodes/1"
+REQUESTS: list[tuple[str, Callable[[int], tuple[str, str, str | None]]]] = [
+    ("WEB_REQUEST_BODY_MAX", lambda n: ("PUT", "/v1/flotilla/settings/zookeeper.instances", '{"value": "/a"}'.ljust(n))),
+    ("SETTING_VALUE_MAX", lambda n: ("PUT", "/v1/flotilla/settings/zookeeper.instances", json.dumps({"value": "/".ljust(n, "a")}))),
+    ("WEB_JSON_DEPTH_MAX", lambda n: ("PUT", "/v1/agent/service/register", nested(n))),
+    ("NODE_ASK_TARGET_MAX", lambda n: ("GET", RELAY + "/v1/flotilla/members?all=".ljust(n, "1"), None)),
+]
+
+
+def each_request_is_accepted_at_its_limit_and_refused_with_the_value_past_it() -> None:
+    with rig.Cluster(PROGRAM, 1) as cluster:
+        (node,) = cluster.nodes
+        for name, request in REQUESTS:
+            limit = limits.value(name)
+            accepted(rig.ask(node.http, *request(limit)))
+            answer = rig.ask(node.http, *request(limit + 1))
+            check(answer.status in (400, 413) and f" {limit} " in answer.text(), f"{name}: {answer.status} {answer.text()[:300]}")
+
+
+def a_relayed_response_past_its_limit_is_refused_and_not_cut_off() -> None:
+    limit, routes = limits.value("NODE_ASK_ANSWER_MAX"), "/v1/flotilla/routes"
+    with rig.Cluster(PROGRAM, 1) as cluster:
+        (node,) = cluster.nodes
+
+        def put_route(number: int, size: int) -> None:
+            accepted(put(node, f"{routes}/r{number}", {"match": f"/r{number}", "respond": {"status": 200, "body": "x" * size}}, ""))
+
+        share = limit // 10 - 4096
+        for number in range(10):
+            put_route(number, share)
+        missing = limit - len(rig.ask(node.http, "GET", routes).body)
+        put_route(9, share + missing)
+        size = len(accepted(rig.ask(node.http, "GET", RELAY + routes)).body)
+        check(size == limit, f"the response has {size} bytes")
+        put_route(9, share + missing + 1)
+        answer = rig.ask(node.http, "GET", RELAY + routes)
+        check(answer.status >= 400 and f"limit of {limit} bytes" in answer.text(), f"{answer.status} {answer.text()[:300]}")
+
+
+CASES = [a_node_joins_through_the_last_of_many_addresses, a_node_past_the_member_limit_is_told_the_limit,
+         the_longest_node_name_is_accepted, each_request_is_accepted_at_its_limit_and_refused_with_the_value_past_it,
+         a_relayed_response_past_its_limit_is_refused_and_not_cut_off,
          each_size_is_accepted_at_its_limit_and_refused_with_the_value_past_it,
          the_largest_objects_are_enforced_listed_and_restored, large_objects_wait_for_the_fourth_feature_version]
 

@@ -5,14 +5,19 @@ requests_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 """
 
 import concurrent.futures
+import contextlib
 import pathlib
 import re
+import resource
+import select
 import shutil
+import socket
 import subprocess
 import sys
 from collections.abc import Callable
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import limits  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -118,7 +123,32 @@ def released_and_new_nodes_respond_to_each_other() -> str | None:
     return None
 
 
-CASES = [a_restarted_node_ignores_responses_to_its_earlier_process,
+def check_one_read_too_many(node: rig.Node, target: str, limit: int) -> None:
+    """Sends one read more than the limit, each of which waits. Only one is refused."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    with contextlib.ExitStack() as stack:
+        readable = select.poll()
+        clients = {client.fileno(): client for client in (
+            stack.enter_context(socket.create_connection(("127.0.0.1", node.http), 60)) for _ in range(limit + 1))}
+        for client in clients.values():
+            client.sendall(f"GET {target} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n".encode())
+            readable.register(client, select.POLLIN)
+        texts = [clients[number].recv(4096).decode() for number, _ in readable.poll(60_000)]
+        rig.check_calm(len(texts) == 1 and f"limit of {limit} concurrent" in texts[0], f"{len(texts)}: {texts[:1]}")
+
+
+def relayed_reads_are_refused_past_their_limits() -> None:
+    with rig.Cluster(PROGRAM) as cluster:
+        host, (far, _) = shrink_group(cluster)
+        put(host, "A", "old A")
+        answer = rig.ask(far.http, "GET", f"{GROUP}/kv/{'%41' * 1400}")
+        check(answer.status == 413 and str(limits.value("NODE_ASK_TARGET_MAX")) in answer.text(), answer.text())
+        wait = f"{GROUP}/kv/A?index={rig.ask(host.http, 'GET', f'{GROUP}/kv/A').headers['X-Flotilla-Index']}&wait=60s"
+        check_one_read_too_many(far, f"/v1/flotilla/nodes/{host.number}{wait}", limits.value("API_RELAY_MAX"))
+        check_one_read_too_many(far, wait, limits.value("API_RELAY_WAITING_MAX"))
+
+
+CASES = [relayed_reads_are_refused_past_their_limits, a_restarted_node_ignores_responses_to_its_earlier_process,
          so_does_a_node_whose_restored_directory_repeats_a_boot_count, released_and_new_nodes_respond_to_each_other]
 
 if __name__ == "__main__":

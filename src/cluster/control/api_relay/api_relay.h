@@ -5,7 +5,7 @@
  * from all nodes queries one node, which queries the others. A relayed request consists of the
  * target of a GET, and is sent to this node's own HTTP port.
  *
- * Invariant: at most ANSWERS_MAX ordinary requests are in progress, plus at most
+ * Invariant: at most API_RELAY_MAX ordinary requests are in progress, plus at most
  * API_RELAY_WAITING_MAX blocking requests (those with a timeout above NODE_ASK_TIME). Further
  * requests are rejected immediately. */
 #ifndef API_RELAY_API_RELAY_H
@@ -18,7 +18,9 @@ struct api_relay;
 struct node;
 
 enum {
+    /* Limit (count): The concurrent API reads that a node serves for other nodes. */
     API_RELAY_MAX = 64,
+    /* Limit (count): The concurrent blocking reads that a node serves for other nodes. */
     API_RELAY_WAITING_MAX = 900
 };
 

@@ -44,7 +44,8 @@ enum {
     ACCESS_GRANTS_MAX = 1024,
     /* Limit (count): The data centers that one ACL token, policy or role names. */
     ACCESS_PLACES_MAX = 256,
-    ACCESS_PLACE_MAX = 64, /* bytes in a data center name */
+    /* Limit (bytes): The name of a data center in an ACL token, policy or role. */
+    ACCESS_PLACE_MAX = 64,
     ACCESS_GRANTS_BYTES_MAX =
         ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3) + ACCESS_PLACES_MAX * (ACCESS_PLACE_MAX + 2),
     /* Limit (count): The ACL tokens of a cluster. */

@@ -33,6 +33,7 @@
 enum {
     MEMBER_COUNT_MAX = 255,
     /* in bytes; allowed: A-Z a-z 0-9 - _ . (the name appears in Consul's API and in DNS) */
+    /* Limit (bytes): The name of a node. */
     MEMBER_NAME_MAX = 63,
     MEMBER_ADDRESS_MAX = 255, /* "host:port" */
     MEMBER_VERSION_MAX = 32,

@@ -583,7 +583,9 @@ void node_transfer_cancel(struct node_edge *edge, struct node_transfer *transfer
 /* ---- requests to other nodes ----------------------------------------------------------------- */
 
 enum {
+    /* Limit (bytes): The path and query of an API read that a node relays to another node. */
     NODE_ASK_TARGET_MAX = 4096,
+    /* Limit (bytes): The response to an API read that a node relays to another node. */
     NODE_ASK_ANSWER_MAX = 4 * 1024 * 1024,
     NODE_ASK_FIELDS_MAX = 8
 };

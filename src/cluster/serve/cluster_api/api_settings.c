@@ -106,7 +106,10 @@ static bool read_value(const struct web_ask *ask, struct bytes *ret_value)
                   : ERR_BAD_INPUT;
         err = ret_value->data == NULL ? ERR_FULL : err;
     }
-    if (err != ERR_OK) {
+    if (err == ERR_BAD_INPUT && ret_value->len > SETTING_VALUE_MAX) {
+        web_refuse(ask->frontend, ask->http, err, "the value is too long: the limit is %d bytes",
+                   SETTING_VALUE_MAX);
+    } else if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, "%s", root == NULL ? note.text : reason);
     }
     json_decref(root);
@@ -115,7 +118,7 @@ static bool read_value(const struct web_ask *ask, struct bytes *ret_value)
 
 void api_setting(const struct web_ask *ask)
 {
-    struct bytes value;
+    struct bytes value = {NULL, 0};
     struct buf body;
     buf_init(&body, COMMAND_MAX);
     if (level_is_row(ask->rest)) {

@@ -16,7 +16,10 @@
 #define DRAIN_PATIENCE   CLK_MS(500)
 
 enum {
-    BODY_MAX = 1088 * 1024 /* a znode of the largest size, with all that belongs to it */
+    /* enough for a znode of the largest size, with its metadata */
+    /* Limit (bytes): The body of a request to the HTTP API. Uploads, such as backups, releases and
+     * the gateway file, have their own limits. */
+    WEB_REQUEST_BODY_MAX = 1088 * 1024
 };
 
 const struct web_config WEB_CONFIG_DEFAULT = {
@@ -24,7 +27,7 @@ const struct web_config WEB_CONFIG_DEFAULT = {
         {
             .http1 =
                 {
-                    .body_max_bytes = BODY_MAX,
+                    .body_max_bytes = WEB_REQUEST_BODY_MAX,
                     .start_line_max = HTTP1_START_LINE_MAX,
                     .field_block_max = HTTP1_FIELD_BLOCK_MAX,
                     .field_count_max = HTTP1_FIELD_COUNT_MAX,

@@ -18,6 +18,7 @@
 #include <stdint.h>
 
 enum {
+    /* Limit (count): The nesting levels of JSON in a request to the HTTP API. */
     WEB_JSON_DEPTH_MAX = 16
 };
 

@@ -4,8 +4,8 @@
  * Invariants:
  *   1. A response matches a request only if it has the request's ID and comes from the node to
  *      which the request was sent.
- *   2. IDs count up from a random start. They therefore differ from the IDs of every earlier
- *      process, whatever has happened to the data directory or the clock.
+ *   2. IDs count up from a random start. They therefore almost certainly differ from the IDs of
+ *      an earlier process, whatever has happened to the data directory or the clock.
  *   3. An ID is never 0.
  *
  * Adding, finding and removing a request take constant time. The caller owns the requests, their

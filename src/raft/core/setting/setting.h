@@ -12,6 +12,7 @@
 enum {
     SETTING_FLAP_FAILURES_MAX = 32, /* the largest value of SETTING_FLAP_FAILURES */
     SETTING_NAME_MAX = 64,          /* maximum length of a name; the characters are a-z 0-9 _ . */
+    /* Limit (bytes): The value of a cluster setting. */
     SETTING_VALUE_MAX = 1024,
     SETTING_LARGE_MAX = 64 * 1024 /* maximum size of a value from setting_put_large_encode */
 };

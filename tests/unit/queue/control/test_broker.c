@@ -561,6 +561,36 @@ static void a_node_that_comes_back_learns_all_and_what_it_had_is_gone(void **sta
     EVENTUALLY(stays->heard == 1)
 }
 
+static uint64_t awaited_change;
+
+static void do_note_change(struct instance_key *instance_key)
+{
+    do_subscribe(instance_key);
+    awaited_change = instance_key->client.change;
+}
+
+/* Restarts the third node. Returns the number that its first subscription asks peers to confirm. */
+static uint64_t first_change_after_restart(void)
+{
+    struct instance_key *last = &catalog_watch[SEATS - 1];
+    close_node(2);
+    open_node(2);
+    last->ear = &last->ears[0];
+    last->subject = "first";
+    last->queue = "";
+    assert_true(call(last, do_note_change));
+    return awaited_change;
+}
+
+static void a_confirmation_for_an_earlier_process_matches_no_change(void **state)
+{
+    (void)state;
+    const uint64_t earlier = first_change_after_restart();
+    const uint64_t later = first_change_after_restart();
+    all_meet();
+    assert_int_not_equal(later, earlier);
+}
+
 static void do_drop_lane(struct instance_key *instance_key)
 {
     lanes_drop(node_lanes(instance_key->edge), 2);
@@ -600,6 +630,7 @@ int main(void)
         CLAIM(an_edge_that_does_not_answer_is_not_waited_for_and_catches_up),
         CLAIM(an_edge_refuses_filters_beyond_its_bound),
         CLAIM(a_node_that_comes_back_learns_all_and_what_it_had_is_gone),
+        CLAIM(a_confirmation_for_an_earlier_process_matches_no_change),
         CLAIM(interest_is_whole_again_after_a_lost_lane),
     };
     return cmocka_run_group_tests(tests, start, stop);
