@@ -280,16 +280,25 @@ static enum err add_text(struct build *build, const yaml_event_t *event)
     return set_anchor(build, event->data.scalar.anchor, node);
 }
 
-static bool has_tag(const yaml_event_t *event)
+/* True for "!!merge <<", which is how yq and other programs that use go-yaml write a merge key. */
+static bool is_tagged_merge_key(const yaml_event_t *event)
 {
-    return (event->type == YAML_SCALAR_EVENT && event->data.scalar.tag != NULL) ||
+    return strcmp((const char *)event->data.scalar.tag, "tag:yaml.org,2002:merge") == 0 &&
+           event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
+           bytes_eq_str(bytes_of(event->data.scalar.value, event->data.scalar.length), "<<");
+}
+
+static bool has_unsupported_tag(const yaml_event_t *event)
+{
+    return (event->type == YAML_SCALAR_EVENT && event->data.scalar.tag != NULL &&
+            !is_tagged_merge_key(event)) ||
            (event->type == YAML_SEQUENCE_START_EVENT && event->data.sequence_start.tag != NULL) ||
            (event->type == YAML_MAPPING_START_EVENT && event->data.mapping_start.tag != NULL);
 }
 
 static enum err take(struct build *build, const yaml_event_t *event)
 {
-    if (has_tag(event)) {
+    if (has_unsupported_tag(event)) {
         return refuse_at(build, &event->start_mark,
                          "YAML tags are not supported: quote a string that begins with !");
     }

@@ -88,6 +88,9 @@ static void aliases_and_merge_keys_are_expanded(void **state)
         {"a: {<<: [&x {b: 1}, {c: 2}]}\nd: *x", "{a={b=1 c=2} d={b=1}}"},
         {"{<<: {A: 1, b: 2, b: 3}, a: 4}", "{a=4 A=1 b=2 b=3}"},
         {"{<<: [], '<<': 1, a: <<, b: {x-c: 2}}", "{<<=1 a=<< b={x-c=2}}"},
+        {"x-a: &x {a: 1}\nb:\n  !!merge <<: *x\n  c: 2", "{b={c=2 a=1}}"},
+        {"!!merge a: {b: 1}",
+         "line 1, column 1: YAML tags are not supported: quote a string that begins with !"},
         {"a: *x", "line 1, column 4: unknown alias *x: define its anchor above, or quote a string "
                   "that begins with *"},
         {"a: &x [*x]", "line 1, column 8: an alias cannot be inside its own anchor"},
