@@ -79,6 +79,18 @@ def a_name_may_have_a_hundred_addresses():
     wait_until("every address answers", lambda: missing.difference_update(who() for _ in range(100)) or not missing, FOLLOW_S)
 
 
+def each_of_many_dead_addresses_is_tried_once():
+    DNS.names["dead.test"] = [f"127.0.{2 + number // 200}.{1 + number % 200}" for number in range(260)]
+    DNS.long.add("dead.test")
+    apply("dead.test")
+
+    def attempts():
+        who()
+        return [count for line in LOG.read_text().split("\n")[:-1] if (count := json.loads(line)["attempts"]) > 255]
+
+    check(max(wait_until("a request has tried every address", attempts, FOLLOW_S)) < 270, "an address is tried again and again")
+
+
 def a_name_that_moves_is_followed():
     DNS.names["moves.test"] = ["127.0.0.1"]
     apply("moves.test")
@@ -181,7 +193,7 @@ def callers_are_told_that_who_has_a_host_name_is_ejected():
     wait_until("the other alone passes", lambda: [row["Service"]["ID"] for row in rig.ask(NODE.http, "GET", "/v1/health/service/pair?passing").json()] == ["plain"])
 
 
-CASES = [each_address_of_a_name_is_an_instance, a_name_may_have_a_hundred_addresses,
+CASES = [each_address_of_a_name_is_an_instance, a_name_may_have_a_hundred_addresses, each_of_many_dead_addresses_is_tried_once,
          a_name_that_moves_is_followed, a_name_may_have_addresses_of_ipv6_alone,
          who_listens_in_one_family_alone_is_reached, a_check_finds_who_listens_in_one_family_alone, a_check_without_a_host_means_this_machine,
          a_long_answer_comes_whole, a_name_that_comes_later_is_found, who_is_not_found_any_more_keeps_its_addresses_for_a_while,

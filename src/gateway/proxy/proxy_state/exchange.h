@@ -169,14 +169,14 @@ struct gw_exchange {
     struct http1_limits body_limits; /* parser limits, used if the route sets `body_max` */
     const char *reason;              /* stable reason code of a rejection or abort, or NULL */
     uint16_t status;
-    uint8_t phase;    /* enum gw_phase */
-    uint8_t attempts; /* attempts made so far */
-    uint8_t affinity; /* enum gw_affinity */
-    uint8_t caller;   /* for a request without a route: its number among the callers of `service` */
+    uint16_t attempts; /* attempts made so far */
+    uint16_t detours;  /* attempts at further addresses of a host name; not counted as retries */
+    uint8_t phase;     /* enum gw_phase */
+    uint8_t affinity;  /* enum gw_affinity */
+    uint8_t caller; /* for a request without a route: its number among the callers of `service` */
     /* retries so far, limited by `retries_max` and the service's retry budget */
     uint8_t retries_taken;
     uint8_t knocks;  /* connections refused by instances of a deployed service */
-    uint8_t detours; /* attempts at further addresses of a host name; not counted as retries */
     uint8_t stalls;  /* GW_QUEUED: consecutive wait periods in which the service made no progress */
     uint8_t interim; /* 1xx responses received so far */
     /* Address family of the endpoint's alternative address if this attempt connects to that
