@@ -79,12 +79,12 @@ static bool asks_for_help(const struct cli_call *call)
 int cli_zookeeper(const struct cli_call *call)
 {
     struct zoo zoo;
-    struct server_plan plan;
     struct err_note note = {{0}};
     const char *file = NULL;
     if (asks_for_help(call)) {
         return cli_help(call);
     }
+    struct server_plan *plan = mem_alloc(sizeof(*plan));
     zoo_init(&zoo);
     enum err err = read_arguments(call, &zoo, &file, &note);
     if (err == ERR_OK && file == NULL) {
@@ -94,7 +94,7 @@ int cli_zookeeper(const struct cli_call *call)
         err = zoo_read(&zoo, file, &note);
     }
     if (err == ERR_OK) {
-        err = zoo_plan(&zoo, &plan, &note);
+        err = zoo_plan(&zoo, plan, &note);
     }
     int code = 0;
     if (err != ERR_OK) {
@@ -102,12 +102,13 @@ int cli_zookeeper(const struct cli_call *call)
     } else {
         say(call, &zoo, file);
         cli_make_folders(zoo.data_dir);
-        plan.again.command = "zookeeper";
-        plan.again.take_over = "-Dflotilla.take-over=true";
-        plan.again.argc = call->argc;
-        plan.again.argv = call->argv;
-        code = server_run(&plan);
+        plan->again.command = "zookeeper";
+        plan->again.take_over = "-Dflotilla.take-over=true";
+        plan->again.argc = call->argc;
+        plan->again.argv = call->argv;
+        code = server_run(plan);
     }
     zoo_done(&zoo);
+    mem_free(plan);
     return code;
 }

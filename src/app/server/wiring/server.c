@@ -262,14 +262,15 @@ static enum err claim_directory(struct server *server, struct err_note *note)
  * between the probe and the door another process was quicker, which the next probe sees. */
 static enum err try_parts(struct server *server, bool *ret_again, struct err_note *note)
 {
-    struct server_plan plan = *server->plan; /* what is in use now may be free the next time */
-    const struct components_cfg cfg = {.plan = &plan,
+    struct server_plan *plan = mem_alloc(sizeof(*plan));
+    *plan = *server->plan; /* what is in use now may be free the next time */
+    const struct components_cfg cfg = {.plan = plan,
                                        .access_log_fd = server->access_log_fd,
                                        .journal = server->journal,
                                        .spawner = server->spawner,
                                        .on_fatal = on_fatal,
                                        .self = server};
-    enum err err = listeners_probe(CONFIG_SUBSYSTEMS, &plan, &plan.cluster, note);
+    enum err err = listeners_probe(CONFIG_SUBSYSTEMS, plan, &plan->cluster, note);
     if (err == ERR_OK) {
         err = claim_directory(server, note);
     }
@@ -282,6 +283,7 @@ static enum err try_parts(struct server *server, bool *ret_again, struct err_not
         process_lock_release(&server->pid_file);
     }
     net_drop_handed();
+    mem_free(plan);
     return err;
 }
 

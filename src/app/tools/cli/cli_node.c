@@ -11,16 +11,20 @@
 
 static int run_server(const struct cli_call *call, const struct config *config)
 {
-    struct server_plan plan;
+    struct server_plan *plan = mem_alloc(sizeof(*plan));
     struct err_note note = {{0}};
-    if (config_plan(config, &plan, &note) != ERR_OK) {
-        return cli_usage(call, "%s", note.text);
+    int code = CLIENT_OK;
+    if (config_plan(config, plan, &note) != ERR_OK) {
+        code = cli_usage(call, "%s", note.text);
+    } else {
+        plan->again.command = "server";
+        plan->again.take_over = "--take-over";
+        plan->again.argc = call->argc;
+        plan->again.argv = call->argv;
+        code = server_run(plan);
     }
-    plan.again.command = "server";
-    plan.again.take_over = "--take-over";
-    plan.again.argc = call->argc;
-    plan.again.argv = call->argv;
-    return server_run(&plan);
+    mem_free(plan);
+    return code;
 }
 
 int cli_server(const struct cli_call *call)

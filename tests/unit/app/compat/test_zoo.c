@@ -138,7 +138,7 @@ static void addresses_are_taken_as_java_takes_them(void **state)
 
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct zoo zoo;
-        struct server_plan plan;
+        static struct server_plan plan;
         char text[NET_ADDR_TEXT_MAX];
         plan_text(&zoo, cases[i].lines, &plan);
         assert_string_equal(net_addr_format(&plan.zookeeper.cfg.addr, text), cases[i].expected);
@@ -150,7 +150,7 @@ static void the_other_doors_are_on_all_addresses_too(void **state)
 {
     (void)state;
     struct zoo zoo;
-    struct server_plan plan;
+    static struct server_plan plan;
     plan_text(&zoo,
               "clientPort=2181\nsecureClientPort=2281\nssl.keyStore.location=/k\n"
               "ssl.clientAuth=none\nadmin.serverPort=8081\nadmin.serverAddress=::",
@@ -166,7 +166,7 @@ static void ports_that_nobody_names_keep_off_those_that_somebody_does(void **sta
 {
     (void)state;
     struct zoo zoo;
-    struct server_plan plan;
+    static struct server_plan plan;
     plan_text(&zoo, "clientPort=2181", &plan);
     assert_int_equal(net_addr_port(&plan.cluster.http), 8500);
     assert_int_equal(net_addr_port(&plan.gateway.cfg.addr), 8080);
