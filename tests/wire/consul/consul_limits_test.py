@@ -58,6 +58,30 @@ def requests_are_accepted_up_to_each_limit() -> None:
         "FILTER_PATTERNS_MAX": lambda n: filtered(" or ".join(["Node matches db"] * n)),
         "FILTER_DEPTH_MAX": lambda n: filtered("(" * n + "Node == db" + ")" * n),
     })
+    ttl = limits.value("LOCK_TTL_MAX_MS")
+    at, past = (ask("PUT", "session/create", {"TTL": f"{n}ms"}) for n in (ttl, ttl + 1))
+    check(at.status == 200 and f"={ttl // 3_600_000}h" in past.text(), at.text() + past.text())
+    parts = limits.value("FILTER_PATH_MAX")
+    same([f"the limit is {parts}" in filtered(".".join(["Meta"] * n) + " == x").text() for n in (parts, parts + 1)], [False, True])
+
+
+def a_prepared_query_has_a_size_limit() -> None:
+    def create(size: int) -> rig.Answer:
+        return ask("POST", "query", {"Name": f"sized-{size}", "Service": {"Service": "web", "Tags": ["t" * 8000, "t" * 8000, "t" * (size - 16000)]}})
+
+    most = limits.value("PREPARED_QUERY_BODY_MAX")
+    overhead = next(n for n in range(200) if create(most - n).status == 200)
+    check(str(most) in create(most - overhead + 1).text(), create(most - overhead + 1).text())
+
+
+def a_transaction_returns_keys_up_to_the_limit() -> None:
+    def read(count: int) -> rig.Answer:
+        return ask("PUT", "txn", [{"KV": {"Verb": "get-tree", "Key": "tree/"}}] * (count // 200)
+                   + [{"KV": {"Verb": "get-tree", "Key": "tree/199"}}] * (count % 200))
+
+    for first in (0, 100):
+        same(ask("PUT", "txn", [{"KV": {"Verb": "set", "Key": f"tree/{first + i}"}} for i in range(100)]).status, 200)
+    check_boundaries({"TXN_KEYS_MAX": read})
 
 
 def a_session_has_prepared_queries_up_to_the_limit() -> None:
@@ -89,6 +113,26 @@ def an_agent_file_is_accepted_up_to_each_limit() -> None:
         check(any(line.startswith("warning") and f" {value} " in line for line in past.splitlines()), f"{name}: {past[-300:]}")
 
 
+def an_agent_file_and_its_watches_have_size_limits() -> None:
+    def watch(key: str = "k", url: str = "http://127.0.0.1/") -> dict[str, Any]:
+        return {"watches": [{"type": "key", "key": key, "handler_type": "http", "http_handler_config": {"path": url}}]}
+
+    def padded(size: int) -> dict[str, Any]:
+        validate({"ui_dir": ""})
+        return {"ui_dir": "d" * (size - (CLUSTER.root / "agent.json").stat().st_size)}
+
+    for name, settings in {
+        "URL_FETCH_URL_MAX": lambda n: watch(url="http://127.0.0.1/".ljust(n, "p")),
+        "WATCH_TARGET_MAX": lambda n: watch(key="k" * (n - len("/v1/kv/?"))),
+        "AGENT_CONF_FILE_MAX": padded,
+        "DNS_DOMAIN_MAX": lambda n: {"domain": ("d" * 50 + ".").ljust(n, "d")},
+    }.items():
+        value = limits.value(name)
+        at, past = validate(settings(value)), validate(settings(value + 1))
+        check("HTTP at" in at and f" {value} bytes" not in at, f"{name}: {at[-300:]}")
+        check(f" {value} bytes" in past, f"{name}: {past[-300:]}")
+
+
 def an_agent_file_can_have_any_number_of_watches_and_warnings() -> None:
     output = validate({"watches": [{"type": "key", "key": f"k{i}", "args": ["true"]} for i in range(1000)]})
     check("warning" not in output and "HTTP at" in output, output[-300:])
@@ -111,6 +155,7 @@ def a_server_listens_on_every_http_address() -> None:
 
 CASES = [requests_are_accepted_up_to_each_limit, a_session_has_prepared_queries_up_to_the_limit,
          a_request_can_have_any_number_of_tags_node_metadata_and_comparisons,
+         a_prepared_query_has_a_size_limit, a_transaction_returns_keys_up_to_the_limit, an_agent_file_and_its_watches_have_size_limits,
          an_agent_file_is_accepted_up_to_each_limit, an_agent_file_can_have_any_number_of_watches_and_warnings,
          a_server_listens_on_every_http_address]
 

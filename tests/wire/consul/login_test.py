@@ -15,6 +15,7 @@ import tempfile
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import limits  # noqa: E402
 from certificates import certificate  # noqa: E402
 from issuer import Issuer, Key, coded, unsigned  # noqa: E402
 from rig import Cluster, ask, check, run_cases, wait_until  # noqa: E402
@@ -141,6 +142,14 @@ def what_cannot_work_is_refused():
                          ("must not contain credentials", {"JWKSURL": f"https://me:secret@127.0.0.1:{issuer.port}/"}), ("not a valid PEM certificate", {"JWKSURL": issuer.url, "JWKSCACert": "x"}),
                          ("unique name", {"JWTValidationPubKeys": keys, "ClaimMappings": {"a": "x", "b": "x"}})):
         put_jwt("bad", 500, part, **config)
+    for extra, status in ((0, 200), (1, 500)):
+        claims_max, selector_max = limits.value("CLAIM_MAPPINGS_MAX"), limits.value("BINDING_SELECTOR_MAX")
+        put_jwt("large", status, f"at most {claims_max} " * extra, JWTValidationPubKeys=keys,
+                ClaimMappings={f"c{i}": f"c{i}" for i in range(claims_max + extra)})
+        bind("large", "service", "a", 'value.c0 == "'.ljust(selector_max + extra - 1, "v") + '"', status, f"is {selector_max}" * extra)
+    most = limits.value("JWT_TEXT_MAX")
+    equal([f"longer than {most} bytes" in login("large", "a" * n, 500, at=0).text() for n in (most, most + 1)], [False, True])
+    call("DELETE acl/auth-method/large")
     call("PUT acl/auth-method", {"Name": "bad", "Type": "oidc"}, 500, "Type should be one of: [jwt kubernetes]")
     call("PUT acl/auth-method", {"Name": "bad", "Type": "kubernetes", "Config": {**issuer.config(), "Host": f"http://127.0.0.1:{issuer.port}"}}, 500, "https")
     call("PUT acl/auth-method/times", {"Type": "kubernetes"}, 500, "immutable")

@@ -102,6 +102,7 @@ def registrations_are_accepted_up_to_each_limit() -> None:
         "REGISTRY_NAMES_MAX": lambda n: register_check(Name="c" * n),
         "REGISTRY_NOTES_MAX": lambda n: register_check(Notes="n" * n),
         "REGISTRY_URL_MAX": lambda n: register_check(HTTP=url.ljust(n, "p")),
+        "REGISTRY_METHOD_MAX": lambda n: register_check(Method="M" * n),
         "REGISTRY_BODY_MAX": lambda n: register_check(Method="POST", Body="b" * n),
         "REGISTRY_HEADERS_MAX": lambda n: register_check(Header=pairs(n, ["v"])),
         "REGISTRY_HEADER_NAME_MAX": lambda n: register_check(Header={"h" * n: ["v"]}),
@@ -113,6 +114,22 @@ def registrations_are_accepted_up_to_each_limit() -> None:
                                                     {"replicationList": [change("Heartbeat", instance("pairs", "a"))] * n}),
     })
     check_boundaries({"REGISTRY_NOTES_MAX": lambda n: put(f"agent/service/maintenance/sized?enable=true&reason={'r' * n}", None)})
+
+
+def a_shortened_check_output_gives_its_length() -> None:
+    def report(ttl: str, size: int, status: str) -> str:
+        name = f"output-{ttl}-{size}"
+        same(register(Name=name, Check={"TTL": ttl}).status, 200)
+        same(put(f"agent/check/update/service:{name}", {"Status": "warning", "Output": "o" * size}).status, 200)
+        return wait_until(f"{name} is {status}", lambda: [
+            one["Output"] for one in rig.ask(NODE.http, "GET", f"/v1/health/checks/{name}").json()
+            if one["Status"] == status and "ooo" in one["Output"]])[0]
+
+    most = limits.value("REGISTRY_OUTPUT_MAX")
+    same(report("1h", most, "warning"), "o" * most)
+    same(report("1h", most + 1, "warning"), "o" * 4096 + f" ... (captured 4096 of {most + 1} bytes)")
+    expired = report("1s", most, "critical")
+    check(expired.startswith("TTL expired") and expired.endswith(f" of {most} bytes)"), expired[-100:])
 
 
 def lists_in_flags_are_accepted_up_to_each_limit() -> None:
@@ -168,6 +185,14 @@ def what_the_catalog_omits_of_a_znode_is_logged() -> None:
     wait_logged(NODE, long_name, f"at most {len(long_name) - 1} bytes")
 
 
+def a_curator_instance_that_is_nested_too_deeply_is_logged() -> None:
+    most = limits.value("INSTANCE_DEPTH_MAX")
+    create_znodes(NODE, {f"/services/depth{n}/a": b'{"address":"127.0.0.1","port":80,"payload":%s}' % (b"[" * (n - 1) + b"]" * (n - 1))
+                         for n in (most, most + 1)})
+    same(in_consul(f"depth{most}")["Port"], 80)
+    wait_logged(NODE, f"/services/depth{most + 1}/a", f"at most {most} levels")
+
+
 def a_dubbo_instance_lists_its_interfaces_up_to_the_limit() -> None:
     def providers(names: list[str]) -> dict[str, bytes]:
         return {f"/dubbo/{name}/providers/" + urllib.parse.quote(f"dubbo://127.0.0.1:20880/{name}?application=shop", safe=""): b""
@@ -202,7 +227,8 @@ def metadata_limits_rise_with_feature_version_4() -> None:
         same([len(in_consul(name, node)["Meta"]["urls"]) for name in ("large", "late")], [70_000] * 2)
 
 
-CASES = [registrations_are_accepted_up_to_each_limit, lists_in_flags_are_accepted_up_to_each_limit,
+CASES = [registrations_are_accepted_up_to_each_limit, a_shortened_check_output_gives_its_length,
+         a_curator_instance_that_is_nested_too_deeply_is_logged, lists_in_flags_are_accepted_up_to_each_limit,
          consul_clients_see_all_metadata_of_a_eureka_instance_in_both_modes, eureka_metadata_that_consul_clients_cannot_see_is_logged,
          consul_and_eureka_clients_see_all_metadata_of_a_curator_instance, what_the_catalog_omits_of_a_znode_is_logged,
          a_dubbo_instance_lists_its_interfaces_up_to_the_limit, metadata_limits_rise_with_feature_version_4]

@@ -4,6 +4,7 @@ rows = {
   'wire_checks': {'tags': ['smoke']},
   'wire_discovery': {'tags': ['smoke']},
   'wire_discovery_limits': {},
+  'wire_discovery_limits_upgrade': {'tags': ['released'], 'timeout': 1200},
   'wire_dns': {'tags': ['smoke']},
   'wire_dns_far': {},
   'wire_eureka': {'tags': ['smoke'], 'priority': 1},

@@ -58,6 +58,24 @@ def an_acl_has_entries_up_to_the_limit() -> None:
     wait_logged(f'limit={most} of="entries per ACL"')
 
 
+def acl_of_size(size: int) -> list[tuple[int, str, str]]:
+    """An entry with an identity of 128 bytes or more is stored with 10 more bytes."""
+    sizes = [1000] * (size // 1000 - 1) + [500, 500 + size % 1000]
+    return [(31, "digest", f"user{i}:".ljust(n - 10, "h")) for i, n in enumerate(sizes)]
+
+
+def the_log_names_the_size_limits_of_an_acl_in_a_multi() -> None:
+    for most, acl, unit in ((limits.value("TREE_ACL_BYTES_MAX"), acl_of_size, "bytes per ACL"),
+                            (limits.value("TREE_ID_MAX"), lambda n: [(31, "digest", "user:".ljust(n, "h"))], "bytes per identity")):
+        with session() as link:
+            link.call("multi", [("create", f"/multi{most}", b"", acl(most), 0)])
+            same(link.call("exists", f"/multi{most}", False).error, 0)
+            check(unit not in NODE.log(), NODE.log())
+            link.call("multi", [("create", "/refused", b"", acl(most + 1), 0)])
+            same(link.call("exists", "/refused", False).error, NO_NODE)
+        wait_logged(f'limit={most} of="{unit}')
+
+
 def a_client_has_identities_up_to_the_limit() -> None:
     most = limits.value("ZK_IDS_MAX")
     with session() as link:
@@ -83,8 +101,12 @@ def the_log_names_other_limits_that_a_client_exceeds() -> None:
         path, frame = limits.value("TREE_PATH_MAX"), limits.value("JUTE_FRAME_MAX")
         same([link.call("create", "/".ljust(n, "p"), b"", jute.OPEN, 0).error for n in (path, path + 1)], [0, BAD_ARGUMENTS])
         wait_logged(f'limit={path} of="bytes per path"')
-        link.call("create", "/zookeeper/quota" + "/d" * 33 + "/zookeeper_limits", b"count=1,bytes=-1", jute.OPEN, 0)
-        wait_logged('limit=32 of="components in a path with a quota')
+        check("shared prefix" not in NODE.log(), NODE.log())
+        depth = limits.value("TREE_QUOTA_DEPTH_MAX")
+        for n in (depth, depth + 1):
+            check("with a quota" not in NODE.log(), NODE.log())
+            link.call("create", "/zookeeper/quota" + "/d" * n + "/zookeeper_limits", b"count=1,bytes=-1", jute.OPEN, 0)
+        wait_logged(f'limit={depth} of="components in a path with a quota')
         overhead = 8 + len(jute.put_body(("create", "/large", b"", jute.OPEN, 0)))
         same(link.call("create", "/large", bytes(frame - overhead), jute.OPEN, 0).error, 0)
         same(link.call("multi_read", [("get", "/large", False)] * 20).error, BAD_ARGUMENTS)
@@ -127,6 +149,15 @@ def shared_configuration_is_accepted_up_to_each_limit() -> None:
         same(ask("DELETE", f"flotilla/config/releases/{one['prefix']}").status, 200)
 
 
+def the_log_names_the_limit_of_a_shared_znode() -> None:
+    most = limits.value("KV_VALUE_MAX")
+    same(ask("PUT", "flotilla/config/shares/c1/").status, 200)
+    with session() as link:
+        link.call("create", "/c1", b"", jute.OPEN, 0)
+        same([link.call("create", f"/c1/{n}", bytes(n), jute.OPEN, 0).error for n in (most, most + 1)], [0, BAD_ARGUMENTS])
+    wait_logged(f'limit={most} of="bytes per znode under a shared prefix')
+
+
 def the_history_lists_as_many_versions_as_requested() -> None:
     same(ask("PUT", "flotilla/config/shares/c1/").status, 200)
     with session() as link:
@@ -153,10 +184,12 @@ def readers_of_a_release_beyond_the_limit_are_logged() -> None:
     wait_logged(f"config_readers_omitted prefix=c1/wide/ limit={most}")
 
 
-CASES = [an_acl_has_entries_up_to_the_limit, a_client_has_identities_up_to_the_limit, a_connection_has_watches_up_to_the_limit,
+CASES = [an_acl_has_entries_up_to_the_limit, the_log_names_the_size_limits_of_an_acl_in_a_multi,
+         a_client_has_identities_up_to_the_limit, a_connection_has_watches_up_to_the_limit,
          the_log_names_other_limits_that_a_client_exceeds, a_list_of_watches_that_is_too_long_is_an_error,
          a_command_takes_servers_up_to_the_limit, shared_configuration_is_accepted_up_to_each_limit,
-         the_history_lists_as_many_versions_as_requested, readers_of_a_release_beyond_the_limit_are_logged]
+         the_log_names_the_limit_of_a_shared_znode, the_history_lists_as_many_versions_as_requested,
+         readers_of_a_release_beyond_the_limit_are_logged]
 
 if __name__ == "__main__":
     with zookeeper_rig.Cluster(PROGRAM, 1, start=False) as cluster:

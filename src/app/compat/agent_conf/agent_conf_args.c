@@ -13,7 +13,8 @@
 #include <sys/stat.h>
 
 enum {
-    CONFIG_FILE_MAX = 4 * 1024 * 1024,
+    /* Limit (bytes): One configuration file of a Consul agent. */
+    AGENT_CONF_FILE_MAX = 4 * 1024 * 1024,
     FLAG_NAME_MAX = 64
 };
 
@@ -35,7 +36,7 @@ struct arguments {
 static enum err read_config_file(struct arguments *args, const char *path)
 {
     struct buf text;
-    buf_init(&text, CONFIG_FILE_MAX);
+    buf_init(&text, AGENT_CONF_FILE_MAX);
     enum err err = file_read(path, &text, args->note);
     const char *end = strrchr(path, '.');
     /* Consul accepts an empty JSON file. Warn anyway: a failed write leaves a file empty, and its

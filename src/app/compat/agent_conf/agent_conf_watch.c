@@ -9,6 +9,7 @@
 #include "url_fetch/url_fetch.h"
 
 enum {
+    /* Limit (bytes): The path and query that a Consul agent requests for a watch. */
     WATCH_TARGET_MAX = 1900, /* leaves space in a URL for the address and the index */
     HANDLER_TIMEOUT_MS = 10 * 1000,
     HANDLER_TIMEOUT_MAX_MS = 24 * 60 * 60 * 1000
@@ -77,8 +78,9 @@ static enum err watch_check_http(json_t *http, struct err_note *note)
     uint64_t ms = HANDLER_TIMEOUT_MS;
     if (!url_fetch_takes(watch_text(http, "path"))) {
         return err_note_set(note, ERR_BAD_INPUT,
-                            "http_handler_config.path must be an http or https URL without a "
-                            "password; put credentials in \"header\"");
+                            "http_handler_config.path must be an http or https URL of at most %d "
+                            "bytes without a password; put credentials in \"header\"",
+                            URL_FETCH_URL_MAX);
     }
     if (watch_text(http, "method").len == 0) {
         (void)json_object_set_new(http, "method", json_string("POST"));

@@ -30,7 +30,8 @@ enum {
     FILTER_PATTERNS_MAX = 128,
     /* Limit (count): The levels of parentheses in a filter. */
     FILTER_DEPTH_MAX = 32,
-    FILTER_PATH_MAX = 8 /* names in a selector */
+    /* Limit (count): The components of a selector in a filter. */
+    FILTER_PATH_MAX = 8
 };
 
 enum filter_kind {

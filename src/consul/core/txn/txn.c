@@ -143,8 +143,10 @@ static enum err run_txn(struct apply *a, struct bytes body, bool only_reads)
     buf_done(&run.scratch);
     a->result->value = run.failed ? TXN_FAILED : run.unfinished ? TXN_UNFINISHED : TXN_DONE;
     return err == ERR_FULL
-               ? apply_refuse(a, ERR_TOO_LARGE,
-                              "the changes or the response of the transaction are too large")
+               ? apply_refuse(
+                     a, ERR_TOO_LARGE,
+                     "the transaction is too large: the limits are 20000 returned keys, 8000 "
+                     "changed rows and a response of 16 MiB")
                : err;
 }
 

@@ -35,7 +35,8 @@ enum {
     TXN_OPS_MAX = 128,
     TXN_ROWS_MAX = 1000,
     TXN_CHANGES_MAX = 8000, /* changed rows after which no further operation may start */
-    TXN_KEYS_MAX = 20000,   /* keys returned by all get-tree operations together */
+    /* Limit (count): The keys that all `get-tree` operations of a transaction return. */
+    TXN_KEYS_MAX = 20000,
     /* scan steps (table_mark) of all get-tree operations; scans also pass over deleted keys */
     TXN_SCAN_PARTS_MAX = 2000
 };

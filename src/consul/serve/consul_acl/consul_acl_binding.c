@@ -16,7 +16,8 @@ enum {
     RULE_STEPS = 5000,        /* cost of decoding one rule */
     PATTERN_BYTE_STEPS = 200, /* cost of compiling a selector, per byte */
     LOOK_UP_STEPS = 50000,    /* cost of looking up a role or policy */
-    SELECTOR_MAX = 4096,
+    /* Limit (bytes): The selector of an ACL binding rule. */
+    BINDING_SELECTOR_MAX = 4096,
     SELECTOR_MEMORY_MAX = 2 * 1024 * 1024
 };
 
@@ -99,15 +100,15 @@ static enum err selects(struct binding_run *run, struct bytes selector, bool *re
     if (selector.len == 0) {
         return ERR_OK;
     }
-    if (selector.len > SELECTOR_MAX) {
+    if (selector.len > BINDING_SELECTOR_MAX) {
         return err_note_set(&run->binder->note, ERR_BAD_INPUT,
                             "the selector has %zu bytes, but the limit is %d", selector.len,
-                            SELECTOR_MAX);
+                            BINDING_SELECTOR_MAX);
     }
     if (!spend_steps(run, selector.len * PATTERN_BYTE_STEPS)) {
         return ERR_TOO_LARGE;
     }
-    arena_init(&arena, SELECTOR_MAX, SELECTOR_MEMORY_MAX);
+    arena_init(&arena, BINDING_SELECTOR_MAX, SELECTOR_MEMORY_MAX);
     enum err err = filter_compile(selector, &cfg, &filter, &run->binder->note);
     err = err == ERR_OK ? filter_judge(filter, run->binder->identity, &run->steps, ret_fits) : err;
     arena_done(&arena);

@@ -9,7 +9,8 @@
 #include "url_fetch/url_fetch.h"
 
 enum {
-    MAPPINGS_MAX = 64,
+    /* Limit (count): The entries in `ClaimMappings` or `ListClaimMappings` of an auth method. */
+    CLAIM_MAPPINGS_MAX = 64,
     LEEWAY_DEFAULT_MS = 150 * 1000,
     SKEW_DEFAULT_MS = 60 * 1000
 };
@@ -225,7 +226,7 @@ static bool all_are(const json_t *list, bool (*fits)(struct bytes text))
     return true;
 }
 
-/* True if every claim maps to a distinct, non-empty name and there are at most MAPPINGS_MAX
+/* True if every claim maps to a distinct, non-empty name and there are at most CLAIM_MAPPINGS_MAX
  * mappings. */
 static bool mappings_ok(const json_t *mappings)
 {
@@ -237,8 +238,8 @@ static bool mappings_ok(const json_t *mappings)
                                       json_true());
         }
     }
-    bool ok =
-        json_object_size(names) == json_object_size(own) && json_object_size(own) <= MAPPINGS_MAX;
+    bool ok = json_object_size(names) == json_object_size(own) &&
+              json_object_size(own) <= CLAIM_MAPPINGS_MAX;
     json_decref(names);
     json_decref(own);
     return ok;
@@ -251,7 +252,8 @@ static const char *jwt_config_fault(const struct consul_method *method)
                "type RSA (2048 to 8192 bits), P-256, P-384, P-521 or Ed25519";
     }
     if (method->url.len > 0 && !url_fetch_takes(method->url)) {
-        return "the URL must use http or https and must not contain credentials";
+        return "the URL must use http or https, must not contain credentials, and must not exceed "
+               "2048 bytes";
     }
     if (method->authorities.len > 0 && !bytes_has_prefix(method->url, BYTES_LITERAL("https://"))) {
         return "a CA certificate is set, but the URL does not use https";

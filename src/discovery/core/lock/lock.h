@@ -45,12 +45,14 @@ enum {
 };
 
 enum {
+    /* Limit (count): The Consul sessions of a cluster. */
     LOCK_SESSIONS_MAX = 100000,
     /* Limit (bytes): The name of a Consul session. */
     LOCK_NAME_MAX = 1024,
     /* Limit (count): The health checks in each list of a Consul session. */
     LOCK_CHECKS_MAX = 64,
     LOCK_TTL_TEXT_MAX = 64,
+    /* Limit (ms): The TTL of a Consul session, as in Consul. */
     LOCK_TTL_MAX_MS = 86400000,
     /* A longer lock delay is accepted, but capped at this value, as in Consul. */
     LOCK_DELAY_MAX_MS = 60000,

@@ -37,6 +37,7 @@ enum {
     PREPARED_QUERY_OF_SESSION_MAX = 256,
     /* Limit (bytes): The name of a prepared query. */
     PREPARED_QUERY_NAME_MAX = 255,
+    /* Limit (bytes): A prepared query, encoded. */
     PREPARED_QUERY_BODY_MAX = 16 * 1024,
     /* capture groups of a template's regular expression, including the whole match */
     PREPARED_QUERY_GROUPS_MAX = 16

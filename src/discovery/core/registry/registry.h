@@ -70,10 +70,13 @@ enum {
     REGISTRY_NAMES_MAX = 512,
     /* Limit (bytes): The notes of a health check, or the reason for maintenance. */
     REGISTRY_NOTES_MAX = 4096,
-    /* 4096 bytes of check output, plus a note that gives the original length */
-    REGISTRY_OUTPUT_MAX = 4096 + 64,
+    REGISTRY_OUTPUT_KEPT = 4096,
+    /* Limit (bytes): The output of a health check. A longer output keeps its first 4 KiB, and ends
+     * with a note that gives its length. */
+    REGISTRY_OUTPUT_MAX = REGISTRY_OUTPUT_KEPT + 64,
     /* Limit (bytes): The URL of a health check. */
     REGISTRY_URL_MAX = 2048,
+    /* Limit (bytes): The method of an HTTP health check. */
     REGISTRY_METHOD_MAX = 16,
     /* Limit (bytes): The request body of an HTTP health check. */
     REGISTRY_BODY_MAX = 64 * 1024,
@@ -342,7 +345,7 @@ struct registry_meta_limits {
 struct registry_meta_limits registry_meta_limits_at(uint32_t level);
 
 /* Writes the first `kept` bytes of a check's output to `dest`, followed by Consul's note on the
- * original length. `kept` is at most 4096, and less than output.len. */
+ * original length. `kept` is at most REGISTRY_OUTPUT_KEPT, and less than output.len. */
 struct bytes registry_output_shorten(struct bytes output, size_t kept,
                                      char dest[REGISTRY_OUTPUT_MAX + 1]);
 

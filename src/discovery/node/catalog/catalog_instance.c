@@ -102,10 +102,12 @@ static struct bytes expired_output(struct catalog *c, uint64_t ttl_ms, struct by
     buf_clear(&c->text);
     enum err err = buf_printf(&c->text, "TTL expired: no heartbeat for %llu ms%s",
                               (unsigned long long)ttl_ms, note.len > 0 ? "; last output: " : "");
-    size_t room = REGISTRY_OUTPUT_MAX - c->text.len;
-    if (err == ERR_OK) {
-        err = buf_append(&c->text, bytes_of(note.data, note.len < room ? note.len : room));
+    char shortened[REGISTRY_OUTPUT_MAX + 1];
+    if (c->text.len + note.len > REGISTRY_OUTPUT_MAX) {
+        const size_t kept = text_truncate(note, REGISTRY_OUTPUT_KEPT - c->text.len).len;
+        note = registry_output_shorten(note, kept, shortened);
     }
+    err = err == ERR_OK ? buf_append(&c->text, note) : err;
     CHECK(err == ERR_OK);
     return buf_bytes(&c->text);
 }

@@ -136,6 +136,12 @@ static enum err look_at_document(struct catalog *c, const struct znode *znode, s
             DOCUMENT_THIRD_MAX);
     }
     if (is_too_large || instance_document_read(node.data, &doc) != ERR_OK) {
+        if (!is_too_large && bytes_has_prefix(node.data, BYTES_LITERAL("{"))) {
+            log_omitted(path,
+                        "the instance is not listed: its data must be JSON of at most %d levels, "
+                        "with an address and a port",
+                        INSTANCE_DEPTH_MAX);
+        }
         metric_add(&c->unreadable, 1);
         return drop_entry(c, path);
     }

@@ -20,6 +20,8 @@
 #include <jansson.h>
 
 enum {
+    /* Limit (count): The nesting depth of a Curator instance's JSON. Other protocols do not list a
+     * deeper instance, and the node logs `instance_data_omitted`. */
     INSTANCE_DEPTH_MAX = 16
 };
 

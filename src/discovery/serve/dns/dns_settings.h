@@ -11,7 +11,7 @@
 enum {
     /* Limit (count): The domains in `--dns-domain`. Consul allows two. */
     DNS_DOMAINS_MAX = 4,
-    /* Maximum domain length in bytes; leaves space for a node name and a data center name in
+    /* Limit (bytes): A domain in `--dns-domain`. A node name and a data center name must fit in
      * front. */
     DNS_DOMAIN_MAX = 100,
     /* Limit (count): The servers in `--dns-recursors`. A Consul agent warns and uses the first

@@ -19,7 +19,8 @@
 #include <jansson.h>
 
 enum {
-    JWT_TEXT_MAX = 64 * 1024, /* more than fits into the headers of a request */
+    /* Limit (bytes): A JWT. */
+    JWT_TEXT_MAX = 64 * 1024,
     /* Limit (count): Public keys that are tried for one JWT. Keys with another ID (kid) than the
      * token's do not count. */
     JWT_KEYS_MAX = 16

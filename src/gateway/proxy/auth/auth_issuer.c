@@ -138,7 +138,8 @@ static void on_discovered(struct url_fetch *fetch, enum err err, struct bytes an
         end_fetch(issuer, "the discovery document names another issuer; the names must be equal");
     } else if (!url_fetch_takes(url) ||
                (bytes_has_prefix(issuer->name, https) && !bytes_has_prefix(url, https))) {
-        end_fetch(issuer, "the discovery document has no usable jwks_uri; set \"jwks\"");
+        end_fetch(issuer, "the discovery document has no usable jwks_uri of at most 2048 bytes; "
+                          "set \"jwks\"");
     } else {
         issuer->fetch.done = on_keys;
         start_fetch(issuer, url);

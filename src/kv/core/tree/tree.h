@@ -48,15 +48,22 @@ enum {
     TREE_PATH_MAX = 65000,
     TREE_PATH_FIRST_MAX = 4000,      /* the path limit in command bodies of version 1 */
     TREE_DATA_MAX = 1024 * 1024 - 1, /* ZooKeeper's jute.maxbuffer */
-    /* Limit (count): The entries of a znode's ACL. All entries together can have 16 KiB. */
+    /* Limit (count): The entries of a znode's ACL. */
     TREE_ACLS_MAX = 256,
+    /* Every event of a znode that is not world-readable carries its ACL and its parent's to all
+     * threads. */
+    /* Limit (bytes): All entries of a znode's ACL, each with its scheme, its identity and about 4
+     * more bytes. */
+    TREE_ACL_BYTES_MAX = 16 * 1024,
     TREE_IDS_MAX = 32,    /* identities per client */
     TREE_SCHEME_MAX = 32, /* bytes */
-    TREE_ID_MAX = 1024,   /* bytes */
-    /* components of a path that has a quota; each costs a lookup in every change below it */
-    TREE_QUOTA_DEPTH_MAX = 32,
-    TREE_TEXT_SMALL = 256, /* bytes */
-    TREE_AT_ONCE = 2000    /* znodes marked in each step of ending a session */
+    /* Limit (bytes): An identity in a znode's ACL. */
+    TREE_ID_MAX = 1024,
+    /* Limit (count): The components of a znode's path that has a quota. A deeper quota is not
+     * enforced, and the node logs `zookeeper_limit_exceeded`. */
+    TREE_QUOTA_DEPTH_MAX = 32, /* each costs a lookup in every change below the path */
+    TREE_TEXT_SMALL = 256,     /* bytes */
+    TREE_AT_ONCE = 2000        /* znodes marked in each step of ending a session */
 };
 
 /* ---- path and key buffers -------------------------------------------------------------------- */
@@ -134,6 +141,8 @@ static inline bool tree_is_mirrored(uint64_t owner)
 /* True if `acl` grants the client at least one of `perms`, a bit mask of enum tree_perm. An
  * empty ACL allows everything, and a superuser always passes. */
 bool tree_may(struct bytes acl, const struct tree_client *client, uint32_t perms);
+/* True if the stored form of the ACL that `client` has given would exceed TREE_ACL_BYTES_MAX. */
+bool tree_acl_is_too_large(struct bytes given, const struct tree_client *client);
 
 /* ---- changes --------------------------------------------------------------------------------- */
 

@@ -233,3 +233,14 @@ enum err acl_to_store(struct bytes given, const struct tree_client *client, stru
     }
     return err;
 }
+
+bool tree_acl_is_too_large(struct bytes given, const struct tree_client *client)
+{
+    struct buf stored;
+    bool is_valid = false;
+    buf_init(&stored, TREE_ACL_BYTES_MAX + 2 * TREE_ID_MAX); /* one more entry always fits */
+    const bool is_too_large = acl_to_store(given, client, &stored, &is_valid) == ERR_OK &&
+                              stored.len > TREE_ACL_BYTES_MAX;
+    buf_done(&stored);
+    return is_too_large;
+}

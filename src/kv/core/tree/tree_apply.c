@@ -9,7 +9,7 @@
 enum err work_begin(struct tree_work *w, struct apply *a, const struct tree_client *client)
 {
     *w = (struct tree_work){.a = a, .client = client};
-    buf_init(&w->acl, ACL_BYTES_MAX);
+    buf_init(&w->acl, TREE_ACL_BYTES_MAX);
     buf_init(&w->audience, UNDO_CHANGES_MAX); /* more than any two rows have */
     enum err err = totals_get(a->txn, &w->totals);
     w->zxid = a->index + w->totals.zxid_base;
@@ -244,7 +244,7 @@ static bool acl_is_whole(struct bytes acl)
     struct reader r = reader_of(acl);
     while (tree_acl_next(&r, &perms, &id)) {
     }
-    return reader_ok(&r) && acl.len <= ACL_BYTES_MAX;
+    return reader_ok(&r) && acl.len <= TREE_ACL_BYTES_MAX;
 }
 
 /* A restore brings nodes in the order of their keys, which long ones do not have. */

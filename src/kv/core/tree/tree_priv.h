@@ -34,12 +34,6 @@ enum {
 
 /* ---- ACLs ------------------------------------------------------------------------------------ */
 
-/* The maximum size of a stored ACL. Every event of a znode that is not world-readable carries the
- * znode's ACL and its parent's to all threads. */
-enum {
-    ACL_BYTES_MAX = 16 * 1024
-};
-
 /* Converts a client's ACL to its stored form: validated, without duplicates, with "auth" replaced
  * by the client's own identities, and empty if it equals tree_acl_open. Sets `*ret_good` to false
  * if the ACL is invalid. Returns ERR_FULL if the buffer is full. */

@@ -79,7 +79,9 @@ enum err receiver_check(struct receiver *receiver, struct bytes format, struct e
 {
     if (!url_fetch_takes(receiver->url)) {
         return err_note_set(note, ERR_BAD_INPUT,
-                            "the URL must be an http or https URL without credentials");
+                            "the URL must be an http or https URL without credentials, of at most "
+                            "%d bytes",
+                            URL_FETCH_URL_MAX);
     }
     enum receiver_format chosen = receiver_format_of_url(receiver->url);
     if (format.len > 0) {

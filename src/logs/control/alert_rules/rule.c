@@ -88,8 +88,11 @@ static enum err check_rule(const struct rule *rule, struct err_note *note)
     }
     TRY(rule_check_times(rule->for_ms, rule->every_ms, note));
     if (rule->webhook.len > 0 && !url_fetch_takes(rule->webhook)) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "the webhook must be an http or https URL without credentials");
+        return err_note_set(
+            note, ERR_BAD_INPUT,
+            "the webhook must be an http or https URL without credentials, of at most "
+            "%d bytes",
+            URL_FETCH_URL_MAX);
     }
     if (rule->webhook.len > 0 && rule->receiver.len > 0) {
         return err_note_set(note, ERR_BAD_INPUT, "a rule has a webhook or a receiver, not both");

@@ -16,6 +16,8 @@
 
 enum {
     URL_FETCHES_MAX = 64,
+    /* Limit (bytes): The URL of a webhook, of a watch's HTTP handler or of a token issuer's
+     * keys. */
     URL_FETCH_URL_MAX = 2048,
     URL_FETCH_REQUEST_MAX = 1024 * 1024 /* total bytes of all strings in one request */
 };

@@ -1,5 +1,6 @@
 /* Logs the limits that ZooKeeper clients exceed. The protocol's errors are only numbers, so the log
  * is the only place that can name a limit and its value. */
+#include "kv/kv.h"
 #include "log/log.h"
 #include "zookeeper/zk_priv.h"
 
@@ -14,6 +15,12 @@ void zk_log_limit(struct zk_conn *conn, enum zk_limit limit)
         [ZK_LIMIT_REQUEST] = {"bytes per request", JUTE_FRAME_MAX},
         [ZK_LIMIT_PATH] = {"bytes per path", TREE_PATH_MAX},
         [ZK_LIMIT_ACL] = {"entries per ACL", TREE_ACLS_MAX},
+        [ZK_LIMIT_ACL_BYTES] = {"bytes per ACL", TREE_ACL_BYTES_MAX},
+        [ZK_LIMIT_ACL_IDENTITY] = {"bytes per identity in an ACL, and 32 per scheme", TREE_ID_MAX},
+        [ZK_LIMIT_CHANGE] =
+            {"bytes per znode under a shared prefix, with a key of 1024 bytes; a multi "
+             "replaces at most 256 MiB",
+             KV_VALUE_MAX},
         [ZK_LIMIT_QUOTA_DEPTH] = {"components in a path with a quota; the quota is not enforced",
                                   TREE_QUOTA_DEPTH_MAX},
         [ZK_LIMIT_IDENTITIES] = {"identities per connection, of 1024 bytes each", ZK_IDS_MAX},
@@ -50,12 +57,18 @@ static bool is_too_deep_quota(struct bytes path)
     return components > own_components + TREE_QUOTA_DEPTH_MAX;
 }
 
-void zk_log_write_limits(struct zk_conn *conn, const struct jute_request *request)
+void zk_log_write_limits(struct zk_conn *conn, const struct jute_request *request, struct bytes acl)
 {
+    struct tree_id ids[ZK_IDS_MAX];
+    const struct tree_client client = zk_client(conn, ids);
     if (request->path.len > TREE_PATH_MAX) {
         zk_log_limit(conn, ZK_LIMIT_PATH);
     } else if (request->acl.count > TREE_ACLS_MAX) {
         zk_log_limit(conn, ZK_LIMIT_ACL);
+    } else if (request->acl.count > 0 && acl.len == 0) {
+        zk_log_limit(conn, ZK_LIMIT_ACL_IDENTITY);
+    } else if (tree_acl_is_too_large(acl, &client)) {
+        zk_log_limit(conn, ZK_LIMIT_ACL_BYTES);
     } else if (is_too_deep_quota(request->path)) {
         zk_log_limit(conn, ZK_LIMIT_QUOTA_DEPTH);
     }

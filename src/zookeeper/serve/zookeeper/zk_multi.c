@@ -15,7 +15,7 @@ static bool lacks_ttl(const struct jute_request *part)
            (part->number == JUTE_PERSISTENT_TTL || part->number == JUTE_PERSISTENT_SEQUENTIAL_TTL);
 }
 
-enum jute_error zk_multi_add(struct zk_edge *edge, struct bytes multi,
+enum jute_error zk_multi_add(struct zk_conn *conn, struct bytes multi,
                              struct tree_change_writer *change, struct zk_parts *ret_parts)
 {
     struct reader r = reader_of(multi);
@@ -29,8 +29,10 @@ enum jute_error zk_multi_add(struct zk_edge *edge, struct bytes multi,
         if (parts.odd == UINT32_MAX && lacks_ttl(&part)) {
             parts.odd = parts.count;
         }
-        struct tree_op op = zk_tree_op(edge, &part);
+        parts.has_long_path |= part.path.len > TREE_PATH_MAX;
+        struct tree_op op = zk_tree_op(conn->edge, &part);
         tree_change_add(change, &op);
+        zk_log_write_limits(conn, &part, op.acl);
     }
     *ret_parts = parts;
     return err == ERR_NOT_FOUND ? JUTE_OK : JUTE_MARSHALLING_ERROR;

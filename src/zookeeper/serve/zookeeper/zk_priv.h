@@ -176,6 +176,7 @@ struct zk_write {
     uint32_t cost;     /* bytes counted toward ZK_UNDER_WAY_MAX */
     uint32_t parts;    /* number of operations, for a multi */
     uint32_t odd_part; /* see zk_parts.odd */
+    bool has_long_path;
     clk_ns since;
 };
 
@@ -207,6 +208,9 @@ enum zk_limit {
     ZK_LIMIT_REQUEST,
     ZK_LIMIT_PATH,
     ZK_LIMIT_ACL,
+    ZK_LIMIT_ACL_BYTES,
+    ZK_LIMIT_ACL_IDENTITY,
+    ZK_LIMIT_CHANGE,
     ZK_LIMIT_QUOTA_DEPTH,
     ZK_LIMIT_IDENTITIES,
     ZK_LIMIT_WATCHES,
@@ -431,10 +435,11 @@ struct zk_parts {
      * field, or UINT32_MAX if there is none. If this operation is the one that fails, the whole
      * multi is reported as malformed. */
     uint32_t odd;
+    bool has_long_path; /* an operation exceeds TREE_PATH_MAX */
 };
 
 /* Adds the operations of a multi request to `change`. */
-enum jute_error zk_multi_add(struct zk_edge *edge, struct bytes multi,
+enum jute_error zk_multi_add(struct zk_conn *conn, struct bytes multi,
                              struct tree_change_writer *change, struct zk_parts *ret_parts);
 void zk_multi_done(struct writer *w, struct bytes reply);
 void zk_multi_refused(struct writer *w, uint32_t parts, uint32_t part, enum jute_error error);
@@ -450,8 +455,9 @@ enum {
 /* Logs that the client has exceeded a limit. Defined in zk_limit.c. */
 void zk_log_limit(struct zk_conn *conn, enum zk_limit limit);
 
-/* Logs the limit that a write exceeds, if there is any. */
-void zk_log_write_limits(struct zk_conn *conn, const struct jute_request *request);
+/* Logs the limit that a write exceeds, if there is any. `acl` is the request's encoded ACL. */
+void zk_log_write_limits(struct zk_conn *conn, const struct jute_request *request,
+                         struct bytes acl);
 
 /* These functions return whether the client's ACL token permits the request, or reading `path`.
  * They always return true if ACLs are disabled. Defined in zk_access.c. */

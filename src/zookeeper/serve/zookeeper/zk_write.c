@@ -153,6 +153,9 @@ static void answer_refused(struct zk_write *write, uint64_t refusal, struct zk_r
     enum jute_error error = zk_refusal(tree_refused_why(refusal));
     uint32_t part = tree_refused_op(refusal);
     error = error == JUTE_OK ? JUTE_SYSTEM_ERROR : error;
+    if (tree_refused_why(refusal) == TREE_TOO_LARGE && !write->has_long_path) {
+        zk_log_limit(write->conn, ZK_LIMIT_CHANGE);
+    }
     if (write->op != JUTE_MULTI || error == JUTE_SESSION_MOVED) {
         zk_reply_error(reply, error);
     } else if (part == write->odd_part) {
@@ -275,6 +278,7 @@ static enum zk_step propose(struct zk_conn *conn, const struct intent *intent)
                                .cost = cost,
                                .parts = intent->parts.count,
                                .odd_part = intent->parts.odd,
+                               .has_long_path = intent->parts.has_long_path,
                                .since = loop_now(edge->loop)};
     enum err err =
         node_propose(edge->node, &call, intent->kind, buf_bytes(&edge->command), &write->proposal);
@@ -312,11 +316,12 @@ static enum jute_error encode(struct zk_conn *conn, const struct jute_request *r
         tree_change_newest(&change);
     }
     if (request->op == JUTE_MULTI) {
-        error = zk_multi_add(edge, request->multi, &change, ret_parts);
+        error = zk_multi_add(conn, request->multi, &change, ret_parts);
     } else {
         struct tree_op op = zk_tree_op(edge, request);
         tree_change_add(&change, &op);
-        zk_log_write_limits(conn, request);
+        zk_log_write_limits(conn, request, op.acl);
+        ret_parts->has_long_path = request->path.len > TREE_PATH_MAX;
     }
     if (error != JUTE_OK) {
         return error;

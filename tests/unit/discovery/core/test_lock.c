@@ -135,6 +135,18 @@ static void the_delay_goes_by_the_times_of_entries_and_is_a_minute_at_most(void 
     assert_int_equal(acquire(w, 2, "k"), LOCK_DONE);
 }
 
+/* Tests the limit LOCK_SESSIONS_MAX. */
+static void the_number_of_sessions_is_limited(void **state)
+{
+    struct world *w = *state;
+    uint8_t count[sizeof(uint64_t)];
+    put_u64(count, LOCK_SESSIONS_MAX - 1);
+    OK(table_put(&w->txn, TABLE_LOCKS, BYTES_LITERAL("n"), bytes_of(count, sizeof(count))));
+    OK(create(w, 1, false, 0));
+    assert_int_equal(create(w, 2, false, 0), ERR_FULL);
+    assert_non_null(strstr(w->result.result.reason, "limit of 100000 sessions"));
+}
+
 static void a_former_keeper_ends_nothing(void **state)
 {
     struct world *w = *state;
@@ -286,6 +298,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WORLD_TEST(a_key_has_one_holder_and_counts_them),
         WORLD_TEST(the_delay_goes_by_the_times_of_entries_and_is_a_minute_at_most),
+        WORLD_TEST(the_number_of_sessions_is_limited),
         WORLD_TEST(a_former_keeper_ends_nothing),
         WORLD_TEST(many_keys_are_let_go_in_steps_by_a_session_that_is_none),
         WORLD_TEST(znodes_follow_and_their_access_lists_keep_no_lock),
