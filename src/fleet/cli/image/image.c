@@ -172,7 +172,8 @@ static bool fetch_config(struct image *image, const struct image_source *source,
 }
 
 /* Asks the registry for the image's layers, and downloads them unless the cluster has them all. */
-static int pull_image(struct image *image, const struct image_source *source)
+static __attribute__((noinline)) int pull_image(struct image *image,
+                                                const struct image_source *source)
 {
     const char *const words[] = {"inspect", "--no-tags", source->text, NULL};
     json_t *found = NULL;

@@ -110,7 +110,7 @@ static bool put_patch(const struct sending *s, const struct artifact_hash *base,
 
 /* Tries to upload only what the service's earlier artifact lacks. Returns the size of the patch, or
  * 0 if the whole artifact must be sent. That upload reports any error that persists. */
-static uint64_t try_patch(const struct sending *s, const char *service)
+static __attribute__((noinline)) uint64_t try_patch(const struct sending *s, const char *service)
 {
     struct artifact_hash base;
     struct buf entries;

@@ -257,8 +257,10 @@ static enum consumer_fixed fixed_difference(const struct consumer_config *old,
     return CONSUMER_FIXED_NOTHING;
 }
 
-static enum err update_consumer(struct consumer_work *work, struct consumer_slot *slot,
-                                const struct consumer_config *config, struct bytes config_row)
+static __attribute__((noinline)) enum err update_consumer(struct consumer_work *work,
+                                                          struct consumer_slot *slot,
+                                                          const struct consumer_config *config,
+                                                          struct bytes config_row)
 {
     struct stream_open *open = slot->open;
     enum consumer_fixed fixed = fixed_difference(&slot->consumer.config, config);

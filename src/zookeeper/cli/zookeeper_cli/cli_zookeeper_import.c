@@ -533,7 +533,7 @@ static int copy(struct import *self)
 }
 
 /* Our session there is known here. Who does not answer now is told when the nodes are sent. */
-static bool is_itself(const struct import *self)
+static __attribute__((noinline)) bool is_itself(const struct import *self)
 {
     char target[64];
     struct http_reply reply = {0};
