@@ -32,6 +32,17 @@ static unsigned readings_of_dot(struct bytes path, size_t dot)
            (has_suffix(name, BYTES_LITERAL("index.php")) ? ROUTE_READ_INDEX_PHP : 0U);
 }
 
+/* Returns the byte that "%25" and two digits at `at` give when they are decoded twice, or -1. */
+static int double_escape_at(struct bytes path, size_t at)
+{
+    if (path.len - at < 5 || text_escape_at(path, at) != '%') {
+        return -1;
+    }
+    const int high = text_hex_digit(path.data[at + 3]);
+    const int low = text_hex_digit(path.data[at + 4]);
+    return high >= 0 && low >= 0 ? high * 16 + low : -1;
+}
+
 static unsigned readings_of_escape(int value)
 {
     if (value == '/') {
@@ -40,7 +51,7 @@ static unsigned readings_of_escape(int value)
     if (value == '\\') {
         return ROUTE_READ_BACKSLASH | ROUTE_READ_MERGED;
     }
-    return value <= ' ' ? ROUTE_READ_TRIMMED | ROUTE_READ_MERGED : 0;
+    return value <= ' ' || value == '.' ? ROUTE_READ_TRIMMED | ROUTE_READ_MERGED : 0;
 }
 
 unsigned route_readings_of(struct bytes path)
@@ -58,7 +69,9 @@ unsigned route_readings_of(struct bytes path)
         } else if (c == '.') {
             readings |= readings_of_dot(path, i);
         } else if (c == '%') {
-            readings |= readings_of_escape(text_escape_at(path, i));
+            const int twice = double_escape_at(path, i);
+            readings |= twice >= 0 ? ROUTE_READ_TWICE | readings_of_escape(twice)
+                                   : readings_of_escape(text_escape_at(path, i));
         }
     }
     return readings;
@@ -129,10 +142,12 @@ static size_t read_bytes(struct bytes path, unsigned reading, uint8_t *dest)
             i += bytes_find(bytes_from(path, i), '/') - 1;
             continue;
         }
-        const int value = c == '%' ? text_escape_at(path, i) : -1;
+        const int twice =
+            c == '%' && (reading & ROUTE_READ_TWICE) != 0 ? double_escape_at(path, i) : -1;
+        const int value = c == '%' && twice < 0 ? text_escape_at(path, i) : twice;
         if (value > 0 && (value != '/' || (reading & ROUTE_READ_SLASH) != 0)) {
             c = value == '\\' && (reading & ROUTE_READ_BACKSLASH) != 0 ? '/' : (uint8_t)value;
-            i += 2;
+            i += twice < 0 ? 2 : 4;
         }
         dest[len++] = folds && c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c;
         if (folds && c >= 0x80) {
@@ -207,6 +222,15 @@ struct bytes route_path_read(struct bytes path, unsigned reading, uint8_t *dest)
     }
     const bool has_format = (reading & ROUTE_READ_FORMAT) != 0;
     return has_format ? without_extension(bytes_of(dest, len)) : bytes_of(dest, len);
+}
+
+bool route_path_climbs(struct bytes path)
+{
+    bool climbs = false;
+    while (path.len > 0 && !climbs) {
+        climbs = bytes_eq_str(text_trim(route_take_segment(&path)), "..");
+    }
+    return climbs;
 }
 
 /* ---- areas ----------------------------------------------------------------------------------- */

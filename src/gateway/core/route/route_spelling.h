@@ -22,7 +22,8 @@ enum route_reading {
     ROUTE_READ_SLASH = 1 << 6,      /* %2F separates segments (WSGI) */
     ROUTE_READ_BACKSLASH = 1 << 7,  /* %5C separates segments (IIS) */
     ROUTE_READ_PARAMETERS = 1 << 8, /* /a;b is /a (servlet containers) */
-    ROUTE_READ_KEEP_CASE = 1 << 9   /* not a change: the reading does not fold case */
+    ROUTE_READ_TWICE = 1 << 9,      /* %2561 is a (an application behind a decoding proxy) */
+    ROUTE_READ_KEEP_CASE = 1 << 10  /* not a change: the reading does not fold case */
 };
 
 /* Returns the changes that can affect a normalized path. */
@@ -30,6 +31,9 @@ unsigned route_readings_of(struct bytes path);
 /* Writes one reading of a normalized path to `dest`, which holds `path.len` bytes and may be the
  * path's own memory. The root is the empty text. */
 struct bytes route_path_read(struct bytes path, unsigned reading, uint8_t *dest);
+/* True if a reading has the segment "..", which normalization did not see, and with which a service
+ * might leave any prefix. */
+bool route_path_climbs(struct bytes path);
 
 /* What may follow the segments of an area. */
 enum route_tail {

@@ -11,7 +11,7 @@ enum {
     SHORT_PATH_BYTES = 512,
     /* The changes that split a path into other segments than the client wrote. */
     SPLITTING_CHANGES = ROUTE_READ_MERGED | ROUTE_READ_AUTHORITY | ROUTE_READ_SLASH |
-                        ROUTE_READ_BACKSLASH | ROUTE_READ_PARAMETERS
+                        ROUTE_READ_BACKSLASH | ROUTE_READ_PARAMETERS | ROUTE_READ_TWICE
 };
 
 /* The search for the guards of one request. The last four members describe its current step. */
@@ -217,19 +217,6 @@ static void inherit_for_same_paths(const struct search *search, const struct tra
     }
 }
 
-/* A host with a guard of its own, such as an internal name of the service, does not inherit the
- * guards of unrelated hosts. The hosts of one route are related. */
-static bool is_separate_entrance(const struct search *search, const struct traffic_match *guard)
-{
-    const struct traffic_match *winner = search->winner;
-    const struct guard_node *hosts = &search->index->hosts_of_rules[winner->rule->number];
-    return guard_excludes_strangers(winner->rule) &&
-           !host_covers(winner->place->host, guard->place->host) &&
-           !host_covers(guard->place->host, winner->place->host) &&
-           (winner->rule->route.match.count == 1 ||
-            guard_node_find(search->index, hosts, guard->place->host) == NULL);
-}
-
 /* True if the current reading matches the winner's pattern at a service that compares case, for
  * which /a.CSS;.css is no style sheet. */
 static bool matches_with_case(const struct search *search)
@@ -274,7 +261,7 @@ static void inherit_from_area(const struct search *search, const struct guard_ar
         }
         if (is_within) {
             inherit_for_same_paths(search, &at->match);
-        } else if (!search->is_inner || !is_separate_entrance(search, &at->match)) {
+        } else {
             inherit(search, at->match.rule);
         }
     }
@@ -354,6 +341,9 @@ static void search_tree(struct search *search, const struct guard_node *root, st
         search->path.segments =
             route_path_read(path, search->reading, long_text != NULL ? long_text : short_text);
         search_reading(search, root);
+        if (changes != 0 && route_path_climbs(search->path.segments)) {
+            search->found->is_ambiguous = true;
+        }
         search->reading = (search->reading - changes) & changes;
     } while (search->reading != 0 && !search->found->is_ambiguous);
     search->path.segments = (struct bytes){NULL, 0};

@@ -181,9 +181,6 @@ static void add_guard(struct traffic_guard_index *index, const struct traffic_ma
 {
     const struct bytes host = match->place->host;
     add_pattern(index, find_or_add_node(index, NULL, host), match, false);
-    if (match->rule->route.match.count > 1) {
-        (void)find_or_add_node(index, &index->hosts_of_rules[match->rule->number], host);
-    }
     index->has_hosts = index->has_hosts || host.len > 0;
     index->has_wildcards = index->has_wildcards || (host.len > 0 && host.data[0] == '*');
     for (uint32_t i = 0; i < match->rule->route.to.count; i++) {
@@ -203,7 +200,6 @@ static void add_rule(struct traffic_guard_index *index, const struct traffic_rul
 {
     struct pattern_areas *areas = allocate(index, rule->route.match.count * sizeof(*areas));
     index->areas[rule->number] = areas;
-    index->hosts_of_rules[rule->number].by_name.hash = hash_u64(~(uint64_t)rule->number);
     for (uint32_t i = 0; i < rule->route.match.count; i++) {
         const struct traffic_match match = {rule, &rule->places[i]};
         areas[i].outer = area_of(index, &match, false, 0);
@@ -232,7 +228,6 @@ struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *
     arena_init(&index->arena, CHUNK_BYTES, SIZE_MAX / 2);
     group_backends(index, table);
     index->areas = allocate(index, count * sizeof(struct pattern_areas *));
-    index->hosts_of_rules = allocate(index, count * sizeof(*index->hosts_of_rules));
     for (uint32_t i = 0; i < count; i++) {
         add_rule(index, traffic_table_rule(table, i));
     }

@@ -60,8 +60,6 @@ struct traffic_guard_index {
      * address are one back end. The root's name is empty until a guard leads to it. */
     struct guard_node **backends;
     const struct pattern_areas **areas; /* by rule number, and then by pattern */
-    /* By rule number: a node whose children are the hosts of a guard with several patterns. */
-    struct guard_node *hosts_of_rules;
 };
 
 /* Returns the child of `parent` with this name, or NULL. */

@@ -77,7 +77,9 @@ static void other_spellings_of_a_protected_path_inherit_its_guard(void **state)
            {"GET http://h/adm%C4%B1n", "g"},        {"GET http://h/a", "g"},
            {"GET http://h/x/y", "g"},               {"GET http://h//admin", "ambiguous"},
            {"GET http://h/admin%2Fx", "ambiguous"}, {"GET http://h/admin;a/x", "ambiguous"},
-           {"GET http://h//host/admin", "ambiguous"}, {"GET http://h/admin%5Cx", "ambiguous"});
+           {"GET http://h//host/admin", "ambiguous"}, {"GET http://h/admin%5Cx", "ambiguous"},
+           {"GET http://h/%2561dmin", "ambiguous"}, {"GET http://h/admin%252fx", "ambiguous"},
+           {"GET http://h/a/%252e%252e/admin", "ambiguous"}, {"GET http://h/a/..%20/admin", "ambiguous"});
 }
 
 static void similar_public_paths_stay_open(void **state)
@@ -87,6 +89,7 @@ static void similar_public_paths_stay_open(void **state)
            {"GET http://h/administrator", "open"}, {"GET http://h/admin-guide", "open"},
            {"GET http://h/admin.1f.js", "open"},   {"GET http://h/metrics/x", "open"},
            {"GET http://h/blog/Admin", "open"},    {"GET http://h/admin%20x", "open"},
+           {"GET http://h/50%25", "open"},         {"GET http://h/go/a%252Fb%2520c", "open"},
            {"GET http://h/img/https://a.example/b%20c%2Fd.html;e", "open"});
 }
 
@@ -148,13 +151,13 @@ static void a_guard_for_html_files_protects_their_paths_without_the_extension(vo
            {"GET http://h/blog/", "open"});
 }
 
-static void the_hosts_of_one_guard_are_no_separate_entrances(void **state)
+static void a_host_with_its_own_guard_inherits_too(void **state)
 {
     (void)state;
     EXPECT("{id: users, match: [shop.test, www.test], to: app, auth: p},"
            "{id: office, match: shop.test/admin/*, to: app, allow: 10.0.0.1},"
            "{id: lan, match: [a.lan, b.lan], to: app, auth: q}",
-           {"GET http://www.test/admin", "users office"}, {"GET http://a.lan/admin", "lan"});
+           {"GET http://www.test/admin", "users office"}, {"GET http://a.lan/admin", "lan office"});
 }
 
 static void a_guard_for_writes_leaves_reads_open(void **state)
@@ -204,7 +207,7 @@ static void a_guard_protects_its_paths_at_its_service(void **state)
            {"GET http://10.0.0.1/admin", "g"},  {"GET http://a.test/v1/Admin", "g"},
            {"GET http://a.test/v1/x", "open"},  {"GET http://b.test/admin", "g"},
            {"GET http://c.test/admin", "open"}, {"GET http://d.test/admin", "g"},
-           {"GET http://e.test/admin", "lan"},  {"GET http://f.test/admin", "open"});
+           {"GET http://e.test/admin", "lan g"}, {"GET http://f.test/admin", "open"});
 }
 
 static void a_fixed_refusal_takes_the_other_spellings_of_its_path(void **state)
@@ -266,7 +269,7 @@ int main(void)
         cmocka_unit_test(conditions_do_not_limit_what_a_guard_protects),
         cmocka_unit_test(an_exception_holds_only_if_the_service_sees_its_conditions_too),
         cmocka_unit_test(a_guard_for_html_files_protects_their_paths_without_the_extension),
-        cmocka_unit_test(the_hosts_of_one_guard_are_no_separate_entrances),
+        cmocka_unit_test(a_host_with_its_own_guard_inherits_too),
         cmocka_unit_test(a_guard_for_writes_leaves_reads_open),
         cmocka_unit_test(a_route_for_the_same_paths_inherits_unless_it_is_public),
         cmocka_unit_test(guards_for_the_same_paths_are_alternatives),
