@@ -100,6 +100,7 @@ def each_key_is_accepted_at_its_limit_and_refused_past_it() -> None:
         *[("MANIFEST_ITEMS_MAX", lambda n, name=name, item=item: {**IMAGE, "dir": ".", "container": {name: each(item, n)}})
           for name, item in (("mounts", "a:/m{}"), ("tmpfs", "/t{}"), ("hosts", "h{}:192.0.2.1"))],
         ("MANIFEST_CONTAINER_PORTS_MAX", lambda n: {**IMAGE, "expose": each("{}", n)}),
+        ("MANIFEST_CONTAINER_PORTS_MAX", lambda n: {**IMAGE, "port": 1, "expose": each("{}/udp", 9), "publish": each("{}", n - 9)}),
         ("MANIFEST_VOLUMES_MAX", lambda n: {"volumes": each("v{}", n)}),
         ("MANIFEST_WRITABLE_MAX", lambda n: {"dir": ".", "writable": each("w{}", n)}),
         ("MANIFEST_STEPS_MAX", lambda n: {"rollout": {"steps": [f"{step / 2}% for 1s" for step in range(1, n + 1)]}}),
@@ -210,10 +211,23 @@ def the_environment_of_an_instance_is_limited() -> None:
     flotilla("secret", "set", "rest", stdin="r" * (SECRET - spare))
     flotilla("job", "run", project("full", run="true", job={}, files={**files, "REST": "secret:rest"}))
     check(str(most) in flotilla("job", "run", project("full", run="true", job={}, files={**files, "REST": "secret:bundle"}), code=1), "no limit")
-    count = os.sysconf("SC_ARG_MAX") // VALUE + 1
-    error = flotilla("job", "run", project("full", run="true", job={}, env=dict.fromkeys(each("V{}", count), "secret:long")), code=1)
+    # The variables fit, but not together with the arguments.
+    count = os.sysconf("SC_ARG_MAX") // (VALUE + 16)
+    flotilla("deploy", project("full", run='true "$@"', job={}, env=dict.fromkeys(each("V{}", count), "secret:long")))
+    error = flotilla("job", "run", "full", "--", "x" * (VALUE - 1), code=1)
     check("ARG_MAX" in error, error)
     fleet.remove("full")
+    for limit, keys in (("ARG_MAX", {"env": dict.fromkeys(each("V{}", count + 1), "secret:long")}),
+                        (str(most), {"env": {"V": "x"}, "files": {**files, "REST": "secret:bundle"}})):
+        answer = send("POST", "deploy?dry-run", json.dumps({"name": "a", "run": "x", **keys}))
+        check(answer.status == 413 and limit in answer.text(), f"{limit}: {answer.status} {answer.text()[:300]}")
+
+
+def the_longest_name_gives_a_valid_host_name() -> None:
+    name = "my-".ljust(limits.value("MANIFEST_NAME_MAX"), "x")
+    out = flotilla("job", "run", project(name, image=image(), run="hostname", job={}))
+    check(f"| {name[3:]}-1\n" in out, out)
+    fleet.remove(name)
 
 
 def commands_take_long_arguments() -> None:
@@ -245,10 +259,26 @@ def a_file_has_many_services() -> None:
         config["services"]["s1"] |= {"environment": dict.fromkeys(each("V{}", VARIABLES), "x"), "expose": ["1000-1400"]}
         out = flotilla("import", "compose", "-", "--dry-run", stdin=json.dumps(config), code=code)
         check(all(text in out for text in (f"s{most}:", f"V{VARIABLES}:", "1400")) if code == 0 else str(most) in out, out[-300:])
+    ports = [{"target": port, "published": str(port), "protocol": "udp"} for port in range(10000, 11501)]
+    out = flotilla("import", "compose", "-", "--dry-run", stdin=json.dumps({"name": "pbx", "services": {"pbx": {"image": "a", "ports": ports}}}))
+    check(out.count("not imported") == 1 and "ports after 10479/udp" in out, out[-500:])
     file.write_text("name: commented\nrun: x\n#".ljust(size, "x"))
     check("commented" in flotilla("deploy", file, "--check"), "the largest file is refused")
     file.write_text("name: commented\nrun: x\n#".ljust(size + 1, "x"))
     check(str(size) in flotilla("deploy", file, "--check", code=1), "the limit is not named")
+
+
+def the_output_of_compose_is_limited() -> None:
+    most = limits.value("COMPOSE_BYTES_MAX")
+    directory = fleet.root / "compose"
+    directory.mkdir()
+    (directory / "docker").write_text('#!/bin/sh\ncase "$*" in *json) exec cat project;; esac\n')
+    (directory / "docker").chmod(0o755)
+    for size, expected in ((most, "web:"), (most + 1, str(most))):
+        (directory / "project").write_text(padded(json.dumps({"name": "shop", "services": {"web": {"image": "a"}}}), size))
+        done = subprocess.run([PROGRAM, "import", "compose", "--dry-run"], text=True, timeout=60, capture_output=True, cwd=directory,
+                              env={**os.environ, "PATH": f"{directory}:{os.environ['PATH']}"})
+        check(done.returncode == size - most and expected in done.stdout + done.stderr, done.stdout + done.stderr)
 
 
 def the_size_of_a_layer_is_checked_before_its_upload() -> None:
@@ -274,6 +304,7 @@ def a_node_has_many_labels() -> None:
 
 CASES = [each_key_is_accepted_at_its_limit_and_refused_past_it, a_secret_is_stored_up_to_its_limits, a_process_gets_everything_at_the_limits,
          a_container_gets_everything_at_the_limits, an_image_past_a_limit_is_refused_with_its_value, the_environment_of_an_instance_is_limited,
+         the_longest_name_gives_a_valid_host_name, the_output_of_compose_is_limited,
          commands_take_long_arguments, a_file_has_many_services, the_size_of_a_layer_is_checked_before_its_upload, a_node_has_many_labels]
 
 

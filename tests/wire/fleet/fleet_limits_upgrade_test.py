@@ -9,10 +9,13 @@ import os
 import pathlib
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import images  # noqa: E402
+import machines  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
 from fleet_rig import AT_ONCE, Fleet, has_ended  # noqa: E402
@@ -70,6 +73,29 @@ def larger_values_wait_for_the_feature_version() -> None:
     check("feature version" in flotilla("job", "run", "task", "--", "x" * 4096, code=1), "long arguments are accepted")
 
 
+def larger_releases_wait_for_the_feature_version() -> None:
+    rig.ask(node.http, "GET", "/v1/fleet/key")
+    with socket.create_connection((node.host, node.http), 60) as connection:
+        connection.sendall(f"PUT /v1/fleet/artifacts/{'0' * 64} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {(4 << 30) + 1}\r\n"
+                           f"X-Flotilla-Key: {(node.directory / 'fleet.key').read_text().split()[0]}\r\n\r\n".encode())
+        check(any(b"requires feature version 4" in line for line in connection.makefile("rb")), "a large layer is accepted")
+
+    image = images.write(fleet.root / "images", [images.busybox()], ExposedPorts={str(port): {} for port in range(1, 34)})
+    error = flotilla("deploy", service("ports", image=image.reference, rollout=AT_ONCE), code=1)
+    check("more than 32 ports, which requires feature version 4" in error, error)
+
+    directory = service("files", dir=".", job={})
+    for number in range(500_000):  # flotilla.yaml is one more; links need no inodes
+        if number % 50_000 == 0:
+            first = directory / str(number)
+            first.touch()
+        else:
+            os.link(first, f"{directory}/{number}")
+    error = flotilla("deploy", directory, code=1)
+    shutil.rmtree(directory)
+    check("more than 500000 files requires feature version 4" in error, error)
+
+
 def the_old_spawner_runs_what_it_can_and_refuses_the_rest() -> None:
     wait_until("the node has reported its version", lambda: rig.ask(node.http, "GET", "/v1/flotilla/status").json()["level"]["known"] >= 4)
     flotilla("members", "level", "--raise")
@@ -88,10 +114,17 @@ def a_restart_replaces_the_spawner() -> None:
     flotilla("job", "run", "large")
 
 
+CASES = [an_instance_of_the_old_shim_keeps_running, larger_values_wait_for_the_feature_version, larger_releases_wait_for_the_feature_version,
+         the_old_spawner_runs_what_it_can_and_refuses_the_rest, a_restart_replaces_the_spawner]
+
+
 if __name__ == "__main__":
     old = released.program(released.THIRD)
-    if old is None or os.geteuid() != 0:
-        sys.exit(rig.skip_all("needs root and the released version"))
+    if old is None or os.geteuid() != 0 or not all(map(shutil.which, ["runc", "catatonit", "bsdtar", "nft", "busybox", "skopeo"])):
+        sys.exit(rig.skip_all("needs root, the released version, runc, catatonit, bsdtar, nft, busybox and skopeo"))
+    if machines.INSIDE not in os.environ:
+        sys.exit(machines.run_cases(CASES))
+    machines.run("ip", "link", "set", "lo", "up")
     fleet = Fleet(old, 1, lambda number: {"secret_file": fleet.root / "secret"})
     fleet.start_at_once = False
     with fleet:
@@ -105,8 +138,7 @@ if __name__ == "__main__":
         with open(node.log_path, "ab") as log, subprocess.Popen(node.arguments(), stdin=subprocess.DEVNULL, stdout=log, stderr=log):
             try:
                 wait_until("the server runs", lambda: (node.directory / "upgrade.sock").exists())
-                code = rig.run_cases([an_instance_of_the_old_shim_keeps_running, larger_values_wait_for_the_feature_version,
-                                      the_old_spawner_runs_what_it_can_and_refuses_the_rest, a_restart_replaces_the_spawner])
+                code = rig.run_cases(CASES)
             finally:
                 if not node.runs():
                     stop_server()

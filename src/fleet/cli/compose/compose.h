@@ -11,7 +11,8 @@
 #include "json_in/json_in.h"
 
 enum {
-    COMPOSE_BYTES_MAX = 8 * 1024 * 1024 /* limit of the input, the service file and the report */
+    /* Limit (bytes): An imported project, as `docker compose config` prints it in JSON. */
+    COMPOSE_BYTES_MAX = 8 * 1024 * 1024 /* also limits the service file and the report */
 };
 
 /* The directory, next to the service file, for files whose content is in the compose file. */

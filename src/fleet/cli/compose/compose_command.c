@@ -132,6 +132,12 @@ static int run_compose_in(const struct client *client, const struct flag_words *
     add_words(&line, "--profile", options->profiles.at, options->profiles.count);
     add_words(&line, "--env-file", options->env_files.at, options->env_files.count);
     if (!capture(line, (const char *[]){"config", "--format", "json", NULL}, false, config)) {
+        if (config->len == COMPOSE_BYTES_MAX) {
+            return client_fail(client, CLIENT_FAILED,
+                               "the project exceeds the limit of %d bytes as JSON: use smaller "
+                               "port ranges, or split the project",
+                               COMPOSE_BYTES_MAX);
+        }
         return client_next(
             client_fail(client, CLIENT_FAILED, "Compose could not read the project"),
             "correct the error above; run the command in the project's directory, with Compose 2 "

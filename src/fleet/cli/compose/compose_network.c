@@ -36,8 +36,9 @@ static bool add_port(struct compose_service *service, unsigned port, const char 
     json_t *exposed = json_object_get(service->out, "expose");
     if (json_array_remove(exposed, EXPOSED_MAX) == 0) {
         compose_say(service, COMPOSE_WARNING,
-                    "port %s is not imported: a service has at most %d ports in \"expose\"", text,
-                    EXPOSED_MAX);
+                    "the ports after %s are not imported: the limit is %d ports in \"expose\"; "
+                    "use a smaller range",
+                    json_string_value(json_array_get(exposed, EXPOSED_MAX - 1)), EXPOSED_MAX);
         return false;
     }
     return true;

@@ -43,12 +43,19 @@ ERR_CHECKED enum err secret_manager_open(struct secret_manager *secrets, struct 
                                          const struct fleet_release *release, struct bytes text,
                                          struct buf *to, struct err_note *note);
 
+enum {
+    /* Limit (bytes): All variables and secret files of an instance together. Linux also limits the
+     * variables and the command to `getconf ARG_MAX`, usually 2 MiB. */
+    INSTANCE_ENVIRONMENT_MAX = 16 * 1024 * 1024
+};
+
 /* Fills in `secrets` and `hash` of a release whose `manifest` and `artifact` are set; both are
  * allocated in the arena. Each secret is pinned to its newest version, unless the manifest
  * specifies a version.
  *
  * Errors, explained in `note`: ERR_NOT_FOUND (a secret is not set), ERR_BAD_INPUT (the manifest is
- * invalid), ERR_FULL (the arena is full). */
+ * invalid), ERR_TOO_LARGE (no instance could start with these values), ERR_FULL (the arena is
+ * full). */
 ERR_CHECKED enum err secret_manager_pin(struct table_txn *txn, struct arena *arena,
                                         struct fleet_release *release, struct err_note *note);
 

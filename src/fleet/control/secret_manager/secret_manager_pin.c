@@ -3,6 +3,7 @@
 #include "secret_manager/secret_manager.h"
 
 #include <openssl/sha.h>
+#include <unistd.h>
 
 /* Gets the value at index `place`, counting through the manifest's `env` and then its `files`.
  * Returns false if there are no more values. */
@@ -17,7 +18,7 @@ static bool text_at(const struct manifest *manifest, uint32_t place, struct byte
 }
 
 static enum err pin_text(struct table_txn *txn, struct bytes text, bool is_variable,
-                         struct writer *pins, struct err_note *note)
+                         struct writer *pins, size_t *ret_size, struct err_note *note)
 {
     struct secret_store_name name;
     struct secret_store sealed;
@@ -44,8 +45,43 @@ static enum err pin_text(struct table_txn *txn, struct bytes text, bool is_varia
                             "move it to \"files\": %.*s",
                             size, MANIFEST_VALUE_MAX, BYTES_PRINT(text));
     }
+    *ret_size = size;
     secret_store_pin_write(pins, sealed.name);
     return pins->err;
+}
+
+/* Pins the secrets, and rejects values that are too large together. The node that starts an
+ * instance checks again, with the variables that it adds and with its own ARG_MAX. */
+static enum err pin_manifest(struct table_txn *txn, const struct manifest *manifest,
+                             struct writer *pins, struct err_note *note)
+{
+    size_t values = 0;
+    size_t environment = 0; /* as execve(2) counts it */
+    struct bytes text;
+    for (uint32_t i = 0; text_at(manifest, i, &text); i++) {
+        const bool is_variable = i < manifest->env.count;
+        size_t size = text.len;
+        if (bytes_has_prefix(text, MANIFEST_SECRET)) {
+            TRY(pin_text(txn, text, is_variable, pins, &size, note));
+        }
+        values += size;
+        if (is_variable) {
+            environment += manifest->env.at[i].name.len + size + sizeof("=") + sizeof(char *);
+        }
+    }
+    if (values > INSTANCE_ENVIRONMENT_MAX) {
+        return err_note_set(note, ERR_TOO_LARGE,
+                            "the variables and secret files have %zu bytes, and the limit is %d: "
+                            "remove some from \"env\" or \"files\"",
+                            values, INSTANCE_ENVIRONMENT_MAX);
+    }
+    const long most = sysconf(_SC_ARG_MAX);
+    return most < 0 || environment < (size_t)most
+               ? ERR_OK
+               : err_note_set(note, ERR_TOO_LARGE,
+                              "the variables have %zu bytes, and the limit of Linux (getconf "
+                              "ARG_MAX) is %ld: move large secrets from \"env\" to \"files\"",
+                              environment, most);
 }
 
 static void hash_release(const struct fleet_release *release, uint8_t hash[FLEET_HASH_BYTES])
@@ -62,7 +98,6 @@ enum err secret_manager_pin(struct table_txn *txn, struct arena *arena,
                             struct fleet_release *release, struct err_note *note)
 {
     struct manifest manifest;
-    struct bytes text;
     struct buf pins;
     const char *reason = "the service file is too large";
     struct arena lists;
@@ -76,11 +111,7 @@ enum err secret_manager_pin(struct table_txn *txn, struct arena *arena,
     }
     buf_init(&pins, SHAPE_BYTES_MAX); /* a pin is shorter than its reference in the manifest */
     struct writer w = writer_of(&pins);
-    for (uint32_t i = 0; err == ERR_OK && text_at(&manifest, i, &text); i++) {
-        err = bytes_has_prefix(text, MANIFEST_SECRET)
-                  ? pin_text(txn, text, i < manifest.env.count, &w, note)
-                  : ERR_OK;
-    }
+    err = pin_manifest(txn, &manifest, &w, note);
     const uint8_t *kept = arena_dup(arena, buf_bytes(&pins));
     err = err == ERR_OK && kept == NULL ? err_note_set(note, ERR_FULL, "%s", reason) : err;
     if (err == ERR_OK) {

@@ -109,6 +109,15 @@ static int signal_named(struct bytes name)
     return 0;
 }
 
+/* A long ID keeps its end, which has the instance's number. A host name must not begin with "-". */
+static struct bytes hostname_of(struct bytes id)
+{
+    while (id.len > HOSTNAME_BYTES_MAX || id.data[0] == '-') {
+        id = bytes_from(id, 1);
+    }
+    return id;
+}
+
 enum err supervised_container_describe(struct supervised *it, struct arena *arena,
                                        struct shim_spec *spec, struct err_note *note)
 {
@@ -123,13 +132,13 @@ enum err supervised_container_describe(struct supervised *it, struct arena *aren
     }
     struct word_lists lists;
     begin_lists(&lists, arena);
-    spec->container = (struct container_spec){
-        .user = given->user.len > 0 ? given->user : image->user,
-        .workdir = given->workdir.len > 0 ? given->workdir : image->workdir,
-        .hostname = bytes_from(it->id, it->id.len - min_u64(it->id.len, HOSTNAME_BYTES_MAX)),
-        .capabilities = manifest_capabilities(given),
-        .shm_size = given->shm_size,
-        .read_only = given->read_only};
+    spec->container =
+        (struct container_spec){.user = given->user.len > 0 ? given->user : image->user,
+                                .workdir = given->workdir.len > 0 ? given->workdir : image->workdir,
+                                .hostname = hostname_of(it->id),
+                                .capabilities = manifest_capabilities(given),
+                                .shm_size = given->shm_size,
+                                .read_only = given->read_only};
     spec->container.layers =
         list_of_file(&lists, (struct shape_list){m->image_blobs.at + 1, m->image_blobs.count - 1});
     spec->container.hosts = list_hosts(it, &lists);

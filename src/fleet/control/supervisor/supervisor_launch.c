@@ -20,9 +20,7 @@
 enum {
     WRITABLE_BYTES_MAX = 1024 * 1024,
     /* maximum size of an environment variable that the supervisor generates */
-    VARIABLE_BYTES_MAX = 512,
-    /* Limit (bytes): All variables and secret files of an instance together. */
-    INSTANCE_ENVIRONMENT_MAX = 16 * 1024 * 1024
+    VARIABLE_BYTES_MAX = 512
 };
 
 _Static_assert((int)MANIFEST_PORTS_MAX <= (int)SHIM_SOCKETS_MAX &&

@@ -19,10 +19,13 @@ enum {
     ARTIFACT_HASH_BYTES = 32,
     /* size of the hexadecimal name, including the terminating zero */
     ARTIFACT_NAME_MAX = 2 * ARTIFACT_HASH_BYTES + 1,
+    /* Limit (count): The files, directories and links in the uploaded directory of a release. */
     ARTIFACT_ENTRIES_MAX = 5000000,
     ARTIFACT_SMALL_ENTRIES_MAX = 500000, /* the same below feature level 4 */
-    /* maximum size of a path in an artifact or of a link target, including the terminating zero */
-    ARTIFACT_PATH_MAX = 3072,
+    /* Limit (bytes): A path or link target in the uploaded directory of a release. */
+    ARTIFACT_PATH_TEXT_MAX = 3071,
+    ARTIFACT_PATH_MAX = ARTIFACT_PATH_TEXT_MAX + 1, /* with the terminating zero */
+    /* Limit (count): The components of a path in the uploaded directory of a release. */
     ARTIFACT_DEPTH_MAX = 100
 };
 
@@ -30,7 +33,8 @@ enum {
 #define ARTIFACT_BYTES_MAX (UINT64_C(64) << 30)
 /* the same below feature level 4, and for a packed directory, whose frames have 32-bit sizes */
 #define ARTIFACT_SMALL_BYTES_MAX (UINT64_C(4) << 30)
-/* the uncompressed tar archive must be smaller than this */
+/* Limit (bytes): The uploaded directory of a release, as a tar archive, which must be smaller.
+ * After compression it may have 4 GiB. */
 #define ARTIFACT_CONTENTS_MAX (UINT64_C(8) << 30)
 
 struct artifact_hash {

@@ -291,7 +291,8 @@ static enum err check_spec(const struct shim_spec *spec, struct err_note *note)
             note, ERR_BAD_INPUT,
             "the instance's name, command, user or sockets exceed the shim's limits");
     }
-    size_t total = 0;
+    size_t total = spec->command.len + spec->parameters.len + spec->container.entrypoint.len +
+                   spec->container.args.len;
     for (size_t i = 0; i < spec->variable_count; i++) {
         const struct shim_variable *variable = &spec->variables[i];
         const struct bytes value =
@@ -314,10 +315,11 @@ static enum err check_spec(const struct shim_spec *spec, struct err_note *note)
     const long most = sysconf(_SC_ARG_MAX);
     return most < 0 || total < (size_t)most
                ? ERR_OK
-               : err_note_set(note, ERR_BAD_INPUT,
-                              "the environment has %zu bytes, and this node's limit (getconf "
-                              "ARG_MAX) is %ld: provide large secrets under files instead",
-                              total, most);
+               : err_note_set(
+                     note, ERR_BAD_INPUT,
+                     "the command and its environment have %zu bytes, and this node's limit "
+                     "(getconf ARG_MAX) is %ld: provide large secrets under files instead",
+                     total, most);
 }
 
 static enum err make_mount_point(int dir, struct bytes path, struct err_note *note)

@@ -15,6 +15,7 @@
 #include "fleet/fleet_way_back.h"
 #include "fleet_api/api_fleet.h"
 #include "level/level.h"
+#include "manifest/manifest_network.h"
 #include "manifest/manifest_show.h"
 #include "secret_manager/secret_manager.h"
 #include "service_file/doc_manifest.h"
@@ -128,6 +129,30 @@ static enum err parse_service_file(struct fleet_deploy *self, struct err_note *n
                : ERR_FULL;
 }
 
+/* Each list of ports has its own limit in the schema, but a container's limit covers them all. */
+static enum err check_port_count(const struct manifest *m, struct err_note *note)
+{
+    bool(*is_named)[UINT16_MAX + 1] = mem_alloc_array(2, sizeof(*is_named)); /* TCP and UDP */
+    size_t count = m->ports.count + (m->port != 0);
+    is_named[0][m->port] = true;
+    for (uint32_t i = 0; i < m->expose.count + m->publish.count; i++) {
+        const struct shape_item *item =
+            i < m->expose.count ? &m->expose.at[i] : &m->publish.at[i - m->expose.count];
+        struct manifest_port port;
+        if (manifest_port_read(item->name, &port) && !is_named[port.is_udp][port.number]) {
+            is_named[port.is_udp][port.number] = true;
+            count++;
+        }
+    }
+    mem_free(is_named);
+    return count <= MANIFEST_CONTAINER_PORTS_MAX
+               ? ERR_OK
+               : err_note_set(note, ERR_BAD_INPUT,
+                              "port, ports, expose and publish name %zu ports, and the limit of a "
+                              "container is %d: remove some",
+                              count, MANIFEST_CONTAINER_PORTS_MAX);
+}
+
 static enum err read_service_file(struct api_look *look, struct table_txn *txn)
 {
     struct fleet_deploy *self = CONTAINER_OF(look, struct fleet_deploy, look);
@@ -135,6 +160,7 @@ static enum err read_service_file(struct api_look *look, struct table_txn *txn)
     struct fleet_row row;
     TRY(parse_service_file(self, &look->note));
     const struct manifest *m = &self->manifest;
+    TRY(check_port_count(m, &look->note));
     TRY(check_service_query("scale.on.query", m->scale.on.query, http->arena, &look->note));
     TRY(check_service_query("rollout.fail.query", m->rollout.fail.query, http->arena, &look->note));
     if (!self->dry && self->manifest.dir.len > 0 && self->release.artifact.len == 0) {

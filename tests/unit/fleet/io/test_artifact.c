@@ -233,6 +233,84 @@ static void nothing_is_written_outside(void **state)
     assert_int_equal(mode_of("out/a/b"), S_IFREG | 0555);
 }
 
+/* Tests the limit ARTIFACT_CONTENTS_MAX. */
+static void the_size_of_a_release_is_limited(void **state)
+{
+    (void)state;
+    struct member file[2] = {{TAR_FILE, "a", "", ARTIFACT_CONTENTS_MAX - TAR_BLOCK - 1}};
+    assert_int_equal(unpack_members(file), ERR_BAD_INPUT); /* only for its missing content */
+    file[0].size++;
+    assert_int_equal(unpack_members(file), ERR_TOO_LARGE);
+    assert_non_null(strstr(note.text, "8 GiB"));
+}
+
+/* Appends a zstd frame with `count` copies of an empty member, `times` times. */
+static void append_members(int fd, uint8_t type, const char *name, size_t count, size_t times)
+{
+    uint8_t packed[4096];
+    uint8_t *tar = mem_alloc_array(count, TAR_BLOCK);
+    for (size_t i = 0; i < count; i++) {
+        tar_head_write(&(struct tar_head){.type = type, .name = bytes_of_str(name)},
+                       tar + i * TAR_BLOCK);
+    }
+    const size_t size = ZSTD_compress(packed, sizeof(packed), tar, count * TAR_BLOCK, 1);
+    assert_false(ZSTD_isError(size));
+    for (size_t i = 0; i < times; i++) {
+        OK(file_write_fd(fd, bytes_of(packed, size)));
+    }
+    mem_free(tar);
+}
+
+/* Tests the limit ARTIFACT_ENTRIES_MAX. */
+static void the_files_of_a_release_are_limited(void **state)
+{
+    (void)state;
+    int fd = memfd_create("packed", 0);
+    append_members(fd, TAR_DIRECTORY, ".", 1000, ARTIFACT_ENTRIES_MAX / 1000 - 1);
+    append_members(fd, TAR_DIRECTORY, ".", 999, 1);
+    append_members(fd, TAR_FILE, "last", 1, 1);
+    append_members(fd, TAR_FILE, "past", 1, 1);
+    assert_int_equal(unpack(fd), ERR_TOO_LARGE);
+    assert_non_null(strstr(note.text, "5000000 files"));
+    assert_true(mode_of("out/last") != 0 && mode_of("out/past") == 0);
+}
+
+static void assert_not_packed(const char *limit)
+{
+    struct artifact_packed packed;
+    int fd = memfd_create("packed", 0);
+    assert_int_equal(
+        artifact_pack(&(struct artifact_source){.dir = "in", .remark = remark}, fd, &packed, &note),
+        ERR_TOO_LARGE);
+    assert_non_null(strstr(note.text, limit));
+    DONE(close(fd));
+}
+
+/* Tests the limit ARTIFACT_PATH_TEXT_MAX. */
+/* Tests the limit ARTIFACT_DEPTH_MAX. */
+static void the_paths_of_a_release_are_limited(void **state)
+{
+    (void)state;
+    struct artifact_packed packed;
+    char path[PATH_MAX] = "in/";
+    char *end = path + strlen(path);
+    for (int i = 1; i < ARTIFACT_DEPTH_MAX; i++) {
+        end += snprintf(end, sizeof(path) - strlen(path), "a directory with a long name/");
+        DONE(mkdir(path, 0700));
+    }
+    memset(end, 'x', ARTIFACT_PATH_TEXT_MAX - strlen(path + strlen("in/")));
+    put(path, "", 0600);
+    OK(unpack(pack("in", NULL, 0, &packed)));
+    assert_true(is_hash_of("out", packed.hash));
+
+    DONE(unlink(path) | mkdir(path, 0700));
+    assert_not_packed("99 directories");
+    DONE(rmdir(path));
+    path[strlen(path)] = 'x';
+    put(path, "", 0600);
+    assert_not_packed("3071 bytes");
+}
+
 /* ---- the shelf ------------------------------------------------------------------------------- */
 
 static void count_found(void *self, const struct artifact_hash *hash, enum shelf_form form,
@@ -442,6 +520,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(what_is_unpacked_packs_to_the_same_hash, enter, leave),
         cmocka_unit_test_setup_teardown(what_does_not_belong_is_left_out, enter, leave),
         cmocka_unit_test_setup_teardown(nothing_is_written_outside, enter, leave),
+        cmocka_unit_test_setup_teardown(the_size_of_a_release_is_limited, enter, leave),
+        cmocka_unit_test_setup_teardown(the_files_of_a_release_are_limited, enter, leave),
+        cmocka_unit_test_setup_teardown(the_paths_of_a_release_are_limited, enter, leave),
         cmocka_unit_test_setup_teardown(only_what_is_whole_gets_its_name, enter, leave),
         cmocka_unit_test_setup_teardown(a_patch_has_about_the_changed_files_and_must_give_the_hash,
                                         enter, leave),
