@@ -16,6 +16,7 @@ from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import consul_agent  # noqa: E402
+import limits  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
 from consul_agent import Process  # noqa: E402
@@ -162,6 +163,43 @@ def a_corrupt_file_is_reported_with_the_cause() -> None:
             check(f"flotilla.registered is rebuilt from the catalog: {cause}" in agent.log(), agent.log())
 
 
+def start_with_services(yard: consul_agent.Yard, count: int, entry_size: int = 0) -> Process:
+    """Starts an agent without a server. Its file has `count` services, each padded to `entry_size` bytes."""
+    def entry(name: str, tag: str) -> str:
+        return f'"service/{name}":{{"name":"{name}","body":{{"Name":"{name}","Tags":["{tag}"]}}}}'
+
+    tag = "t" * (entry_size - len(entry("s00000", "") + ","))
+    entries = ",".join(entry(f"s{i:05}", tag) for i in range(count))
+    agent = yard.add("app")
+    agent.data.mkdir(exist_ok=True)
+    (agent.data / "flotilla.registered").write_text(f'{{"complete":true,"entries":{{{entries}}}}}')
+    agent.start().wait("it listens", lambda: agent.get("/v1/agent/members"))
+    return agent
+
+
+def check_store_is_full(agent: Process, body: str, limit: str) -> None:
+    answer = agent.ask("PUT", "/v1/agent/service/register", body, timeout_s=60)
+    check(answer.status == 429 and limit in answer.text(), f"{answer.status} {answer.text()}")
+
+
+def an_agent_stores_entries_up_to_the_limit() -> None:
+    most = limits.value("AGENT_STORE_ENTRIES_MAX")
+    with consul_agent.Yard(PROGRAM) as yard:
+        agent = start_with_services(yard, most - 1)
+        put(agent, "agent/service/register", {"Name": "last"})
+        check_store_is_full(agent, '{"Name": "surplus"}', f"{most:,} services and checks")
+
+
+def an_agent_stores_bytes_up_to_the_limit() -> None:
+    most, entry_size = limits.value("AGENT_STORE_BYTES_MAX"), 4096
+    with consul_agent.Yard(PROGRAM) as yard:
+        agent = start_with_services(yard, most // entry_size - 1, entry_size)
+        put(agent, "agent/service/register", {"Name": "first"})  # makes the agent rewrite the file
+        free = most - (agent.data / "flotilla.registered").stat().st_size
+        check_store_is_full(agent, '{"Name": "surplus"}'.ljust(free + 1), f"{most >> 20} MiB")
+        put(agent, "agent/service/register", '{"Name": "last"}'.ljust(free))
+
+
 def a_zero_byte_in_a_check_output_does_not_cost_the_registrations() -> None:
     with consul_agent.Yard(PROGRAM) as yard:
         server, agent = pair(yard)
@@ -276,6 +314,7 @@ CASES = [registrations_survive_a_leave_an_outage_and_the_loss_of_the_servers,
          *([consul_does_the_same] if "CONSUL" in os.environ else []),
          the_catalog_is_corrected_but_a_reaped_service_stays_away, the_agent_keeps_what_an_operator_does_in_the_console,
          a_corrupt_file_is_reported_with_the_cause, a_zero_byte_in_a_check_output_does_not_cost_the_registrations,
+         an_agent_stores_entries_up_to_the_limit, an_agent_stores_bytes_up_to_the_limit,
          registrations_of_a_released_agent_are_adopted,
          without_a_server_a_token_reaches_only_its_own_services]
 

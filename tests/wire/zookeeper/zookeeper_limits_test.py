@@ -109,11 +109,23 @@ def the_log_names_other_limits_that_a_client_exceeds() -> None:
         wait_logged(f'limit={depth} of="components in a path with a quota')
         overhead = 8 + len(jute.put_body(("create", "/large", b"", jute.OPEN, 0)))
         same(link.call("create", "/large", bytes(frame - overhead), jute.OPEN, 0).error, 0)
-        same(link.call("multi_read", [("get", "/large", False)] * 20).error, BAD_ARGUMENTS)
-        wait_logged('limit=16777216 of="bytes per multiRead response"')
         link.send(struct.pack(">i", frame + 1))
         same(link.hear(), None)
         wait_logged(f'limit={frame} of="bytes per request"')
+
+
+def a_multi_read_has_results_up_to_the_limit() -> None:
+    most, parts = limits.value("ZK_MULTI_READ_MAX"), 32
+    overhead = 9 + 4 + 68  # of one result: its header, the length of the data, and the stat
+    size = most // parts - overhead
+    with session() as link:
+        for path, length in (("/part", size), ("/longer", size + 1)):
+            same(link.call("create", path, bytes(length), jute.OPEN, 0).error, 0)
+        reads = [("get", "/part", False)] * parts
+        at = link.call("multi_read", [*reads, reads[0]])
+        same((at.error, len(at.body[0])), (0, parts + 1))
+        same(link.call("multi_read", [("get", "/longer", False), *reads]).error, BAD_ARGUMENTS)
+    wait_logged(f'limit={most} of="bytes per multiRead response"')
 
 
 def a_list_of_watches_that_is_too_long_is_an_error() -> None:
@@ -187,6 +199,7 @@ def readers_of_a_release_beyond_the_limit_are_logged() -> None:
 CASES = [an_acl_has_entries_up_to_the_limit, the_log_names_the_size_limits_of_an_acl_in_a_multi,
          a_client_has_identities_up_to_the_limit, a_connection_has_watches_up_to_the_limit,
          the_log_names_other_limits_that_a_client_exceeds, a_list_of_watches_that_is_too_long_is_an_error,
+         a_multi_read_has_results_up_to_the_limit,
          a_command_takes_servers_up_to_the_limit, shared_configuration_is_accepted_up_to_each_limit,
          the_log_names_the_limit_of_a_shared_znode, the_history_lists_as_many_versions_as_requested,
          readers_of_a_release_beyond_the_limit_are_logged]

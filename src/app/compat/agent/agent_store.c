@@ -9,8 +9,12 @@
 #include <stdio.h>
 
 enum {
-    STORE_ENTRIES_MAX = 16384,
-    STORE_BYTES_MAX = 16 * 1024 * 1024, /* no registration is accepted beyond this size */
+    /* Limit (count): The services and checks that a Consul client agent stores. An agent that has
+     * this many refuses all registrations. */
+    AGENT_STORE_ENTRIES_MAX = 16384,
+    /* Limit (bytes): The registrations that a Consul client agent stores, together with the body of
+     * a new registration. */
+    AGENT_STORE_BYTES_MAX = 16 * 1024 * 1024,
     /* also has room for the largest output of every check */
     STORE_FILE_MAX = 128 * 1024 * 1024
 };
@@ -26,8 +30,8 @@ json_t *agent_store_find(const struct agent *agent, bool is_check, struct bytes 
 
 bool agent_store_has_room(const struct agent *agent, size_t body_len)
 {
-    return json_object_size(agent->store.entries) < STORE_ENTRIES_MAX &&
-           agent->store.text.len + body_len <= STORE_BYTES_MAX;
+    return json_object_size(agent->store.entries) < AGENT_STORE_ENTRIES_MAX &&
+           agent->store.text.len + body_len <= AGENT_STORE_BYTES_MAX;
 }
 
 void agent_store_put(struct agent *agent, json_t *entries, struct bytes token, const char *flag)

@@ -31,6 +31,7 @@ enum {
 };
 
 enum {
+    /* Limit (count): The prepared queries of a cluster. */
     PREPARED_QUERY_COUNT_MAX = 65536,
     /* Limit (count): The prepared queries of one session. One command deletes them with the
      * session. */

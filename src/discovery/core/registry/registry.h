@@ -89,7 +89,8 @@ enum {
     REGISTRY_ARGS_BYTES_MAX = 64 * 1024, /* a script's command line */
     /* Limit (count): The weight of an instance, as in Consul. */
     REGISTRY_WEIGHT_MAX = 65535,
-    REGISTRY_MODES_MAX = 65536, /* services with an explicitly set mode */
+    /* Limit (count): The services for which a consistency mode (AP or CP) is set explicitly. */
+    REGISTRY_MODES_MAX = 65536,
 };
 
 /* Command kinds. The version of a command body is the feature level that it requires (level.h).

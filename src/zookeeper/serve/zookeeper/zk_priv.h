@@ -80,7 +80,8 @@ enum {
      * together. */
     ZK_CONN_WATCHES_MAX = 128 * 1024,
     ZK_CONN_PATHS_MAX = 16 * 1024 * 1024,
-    /* bytes of a multiRead response; a small request could otherwise ask for any amount */
+    /* Without this limit, a small request could ask for a response of any size. */
+    /* Limit (bytes): The results in a multiRead response, not counting the last result. */
     ZK_MULTI_READ_MAX = 16 * 1024 * 1024,
     ZK_OUTS_CACHED = 64,
     ZK_OUT_KEEP = 64 * 1024,

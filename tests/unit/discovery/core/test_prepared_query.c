@@ -4,15 +4,17 @@
 #include "lock/lock.h"
 #include "world.h"
 
+#include <stdio.h>
+
 #define OK(call) assert_int_equal((call), ERR_OK)
 
 static const struct access_id SESSION = {{[7] = 1}};
 
-static enum err put(struct world *w, uint16_t kind, uint16_t number, const char *name, bool bound)
+static enum err put(struct world *w, uint16_t kind, uint32_t number, const char *name, bool bound)
 {
     struct prepared_query query = {
         .name = bytes_of_str(name), .session = SESSION, .has_session = bound};
-    put_u16(query.id.bytes, number);
+    put_u32(query.id.bytes, number);
     OK(prepared_query_put_encode(&query, &w->body));
     return world_run(w, kind);
 }
@@ -31,8 +33,8 @@ static void a_session_has_so_many_and_takes_all_their_rows_along(void **state)
     size_t rows = 0;
     OK(lock_create_encode(&(struct lock_session){.id = SESSION, .node = 1}, &w->body));
     OK(world_run(w, LOCK_CMD_CREATE));
-    for (size_t i = 0; i < PREPARED_QUERY_OF_SESSION_MAX; i++) {
-        OK(put(w, PREPARED_QUERY_CMD_CREATE, (uint16_t)i, "", true));
+    for (uint32_t i = 0; i < PREPARED_QUERY_OF_SESSION_MAX; i++) {
+        OK(put(w, PREPARED_QUERY_CMD_CREATE, i, "", true));
     }
     assert_int_equal(put(w, PREPARED_QUERY_CMD_CREATE, 999, "", true), ERR_FULL);
     OK(put(w, PREPARED_QUERY_CMD_UPDATE, 1, "goes", true));
@@ -41,6 +43,21 @@ static void a_session_has_so_many_and_takes_all_their_rows_along(void **state)
     OK(world_run(w, LOCK_CMD_END));
     OK(table_each(&w->txn, TABLE_QUERIES, bytes_of(NULL, 0), count_row, &rows));
     assert_int_equal(rows, 3); /* the one that stays, its name, the count */
+}
+
+/* Tests the limit PREPARED_QUERY_COUNT_MAX. */
+static void a_cluster_stores_queries_up_to_the_limit(void **state)
+{
+    struct world *w = *state;
+    char name[16];
+    for (uint32_t i = 0; i < PREPARED_QUERY_COUNT_MAX; i++) {
+        (void)snprintf(name, sizeof(name), "q%u", i);
+        OK(put(w, PREPARED_QUERY_CMD_CREATE, i, name, false));
+    }
+    assert_int_equal(put(w, PREPARED_QUERY_CMD_CREATE, PREPARED_QUERY_COUNT_MAX, "surplus", false),
+                     ERR_FULL);
+    assert_string_equal(w->result.result.reason, "there are at most 65536 prepared queries");
+    OK(put(w, PREPARED_QUERY_CMD_UPDATE, 1, "renamed", false));
 }
 
 static void a_body_has_these_bytes_and_no_part_of_it_is_taken(void **state)
@@ -68,6 +85,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(a_session_has_so_many_and_takes_all_their_rows_along),
+        WORLD_TEST(a_cluster_stores_queries_up_to_the_limit),
         WORLD_TEST(a_body_has_these_bytes_and_no_part_of_it_is_taken),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

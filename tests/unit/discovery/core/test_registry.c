@@ -409,6 +409,28 @@ static void a_mode_is_set_and_taken_back(void **state)
     assert_int_equal(registry_mode_encode(str(""), REGISTRY_AP, &w->body), ERR_BAD_INPUT);
 }
 
+static enum err run_mode(struct world *w, uint32_t service_number, enum registry_mode mode)
+{
+    char name[16];
+    (void)snprintf(name, sizeof(name), "s%u", service_number);
+    assert_int_equal(registry_mode_encode(str(name), mode, &w->body), ERR_OK);
+    return world_run(w, REGISTRY_CMD_MODE);
+}
+
+/* Tests the limit REGISTRY_MODES_MAX. */
+static void services_have_modes_up_to_the_limit(void **state)
+{
+    struct world *w = *state;
+    for (uint32_t i = 0; i < REGISTRY_MODES_MAX; i++) {
+        assert_int_equal(run_mode(w, i, REGISTRY_AP), ERR_OK);
+    }
+    assert_int_equal(run_mode(w, REGISTRY_MODES_MAX, REGISTRY_AP), ERR_FULL);
+    assert_string_equal(w->result.result.reason, "at most 65536 services have a mode of their own");
+    assert_int_equal(run_mode(w, 0, REGISTRY_CP), ERR_OK);
+    assert_int_equal(run_mode(w, 0, REGISTRY_MODE_NONE), ERR_OK);
+    assert_int_equal(run_mode(w, REGISTRY_MODES_MAX, REGISTRY_AP), ERR_OK);
+}
+
 static void ambiguous_id_is_refused_elsewhere_and_found_on_its_node(void **state)
 {
     struct world *w = *state;
@@ -1042,6 +1064,7 @@ int main(void)
         WORLD_TEST(who_means_one_node_removes_nothing_of_another),
         WORLD_TEST(a_registration_for_what_is_known_makes_nothing_new),
         WORLD_TEST(a_mode_is_set_and_taken_back),
+        WORLD_TEST(services_have_modes_up_to_the_limit),
         WORLD_TEST(ambiguous_id_is_refused_elsewhere_and_found_on_its_node),
         WORLD_TEST(an_id_belongs_to_its_node),
         WORLD_TEST(the_same_id_at_the_same_place_has_moved),
