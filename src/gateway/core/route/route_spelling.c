@@ -23,7 +23,7 @@ static bool has_suffix(struct bytes text, struct bytes suffix)
 static unsigned readings_of_dot(struct bytes path, size_t dot)
 {
     size_t end = dot + 1;
-    while (end < path.len && strchr("./;%", path.data[end]) == NULL) {
+    while (end < path.len && memchr("./;%", path.data[end], 4) == NULL) {
         end++;
     }
     const struct bytes name = bytes_of(path.data, end);
