@@ -24,6 +24,18 @@ static bool has_header(const void *context, struct bytes name, struct bytes valu
            (bytes_eq_str(value, "*") || bytes_eq_nocase(found, value));
 }
 
+/* The gateway tries the shortcut first, so it must agree with the full search. */
+static void check_shortcut(const struct traffic_guard_index *index, struct bytes path,
+                           const struct guard_verdict *verdict)
+{
+    const struct traffic_guards *full = &verdict->guards;
+    struct traffic_guards quick;
+    if (traffic_guards_find_quickly(index, &verdict->match, path, &quick)) {
+        CHECK(quick.count == full->count && quick.verifier == full->verifier);
+        CHECK(full->blocker == NULL && !full->needs_https && !full->is_ambiguous);
+    }
+}
+
 bool guard_rig_request(const struct traffic_table *table, const char *line,
                        struct guard_verdict *ret_verdict)
 {
@@ -51,6 +63,7 @@ bool guard_rig_request(const struct traffic_table *table, const char *line,
     if (traffic_table_guards(table) != NULL) {
         traffic_guards_find(traffic_table_guards(table), &request, &ret_verdict->match,
                             &ret_verdict->guards);
+        check_shortcut(traffic_table_guards(table), ask->path, ret_verdict);
     }
     return true;
 }

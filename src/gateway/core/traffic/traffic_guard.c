@@ -28,8 +28,7 @@ struct search {
 
 /* ---- routes ---------------------------------------------------------------------------------- */
 
-/* Returns service number `i` among all that get the route's requests, or NULL after the last. */
-static const struct traffic_service *destination(const struct traffic_rule *rule, uint32_t i)
+const struct traffic_service *guard_destination(const struct traffic_rule *rule, uint32_t i)
 {
     const uint32_t targets = rule->route.to.count;
     if (i < targets) {
@@ -44,9 +43,9 @@ static const struct traffic_service *destination(const struct traffic_rule *rule
 static bool shares_backend(const struct traffic_guard_index *index, const struct traffic_rule *rule,
                            const struct traffic_rule *guard)
 {
-    for (uint32_t i = 0; destination(rule, i) != NULL; i++) {
+    for (uint32_t i = 0; guard_destination(rule, i) != NULL; i++) {
         for (uint32_t k = 0; k < guard->route.to.count; k++) {
-            if (index->backends[destination(rule, i)->number] ==
+            if (index->backends[guard_destination(rule, i)->number] ==
                 index->backends[guard->to[k].service->number]) {
                 return true;
             }
@@ -352,18 +351,15 @@ static void search_tree(struct search *search, const struct guard_node *root, st
     }
 }
 
-typedef void visit_fn(void *context, const struct guard_node *root);
-
-static void visit_root(const struct guard_node *root, visit_fn *visit, void *context)
+static void visit_root(const struct guard_node *root, guard_visit_fn *visit, void *context)
 {
     if (root != NULL) {
         visit(context, root);
     }
 }
 
-/* Visits the tree of each host pattern that matches `name`. */
-static void visit_hosts(const struct traffic_guard_index *index, struct bytes name, visit_fn *visit,
-                        void *context)
+void guard_visit_hosts(const struct traffic_guard_index *index, struct bytes name,
+                       guard_visit_fn *visit, void *context)
 {
     uint8_t lower[ROUTE_HOST_MAX];
     visit_root(index->any_host, visit, context);
@@ -412,19 +408,14 @@ void traffic_guards_find(const struct traffic_guard_index *index,
     const struct traffic_rule *rule = match->rule;
     struct search search = {
         .index = index, .request = request, .winner = match, .found = ret_guards};
-    ret_guards->rules[0] = rule;
-    ret_guards->count = route_is_guarded(&rule->route) ? 1 : 0;
-    ret_guards->verifier = guard_has_verifier(rule) ? rule : NULL;
-    ret_guards->blocker = NULL;
-    ret_guards->needs_https = false;
-    ret_guards->is_ambiguous = false;
+    guard_own_only(rule, ret_guards);
     if (rule->route.to.count == 0) {
         return; /* the request reaches no service */
     }
-    visit_hosts(index, request->ask.host, search_host, &search);
+    guard_visit_hosts(index, request->ask.host, search_host, &search);
     search.is_inner = true;
     const struct traffic_service *service = NULL;
-    for (uint32_t i = 0; (service = destination(rule, i)) != NULL; i++) {
+    for (uint32_t i = 0; (service = guard_destination(rule, i)) != NULL; i++) {
         if (index->backends[service->number]->name.len > 0) {
             search_backend(&search, index->backends[service->number]);
         }
@@ -478,7 +469,7 @@ static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_
     struct review review = {.index = index, .match = match};
     review.is_covered[GUARD_WRITES] = are_reads(match->rule->route.methods);
     review.is_covered[GUARD_DENY_LIST] = route_is_guarded(&match->rule->route);
-    visit_hosts(index, match->place->host, review_host, &review);
+    guard_visit_hosts(index, match->place->host, review_host, &review);
     if (review.is_covered[GUARD_ALL_METHODS]) {
         return NULL;
     }
@@ -504,7 +495,7 @@ bool traffic_guards_find_exposure(const struct traffic_guard_index *index,
         return false;
     }
     const struct traffic_service *service = NULL;
-    for (uint32_t i = 0; (service = destination(rule, i)) != NULL; i++) {
+    for (uint32_t i = 0; (service = guard_destination(rule, i)) != NULL; i++) {
         for (uint32_t k = 0; k < rule->route.match.count; k++) {
             const struct traffic_match match = {rule, &rule->places[k]};
             const struct traffic_rule *guard =

@@ -64,6 +64,12 @@ void traffic_guards_find(const struct traffic_guard_index *index,
                          const struct traffic_guard_request *request,
                          const struct traffic_match *match, struct traffic_guards *ret_guards);
 
+/* Gives the result of traffic_guards_find if the normalized path alone shows that the request
+ * inherits nothing, as it does for most requests. Otherwise returns false. */
+bool traffic_guards_find_quickly(const struct traffic_guard_index *index,
+                                 const struct traffic_match *match, struct bytes path,
+                                 struct traffic_guards *ret_guards);
+
 /* An open route that is an exception to a guard of the same service. */
 struct traffic_exposure {
     const struct traffic_rule *guard;

@@ -122,7 +122,9 @@ static struct guard_node *node_of_area(struct traffic_guard_index *index, struct
     struct bytes literal = bytes_of(area->segments.data, bytes_find(area->segments, '\0'));
     literal.len -= literal.len < area->segments.len ? 1 : 0; /* the slash before the star */
     while (literal.len > 0) {
-        node = find_or_add_node(index, node, route_take_segment(&literal));
+        const struct bytes segment = route_take_segment(&literal);
+        node->children |= guard_segment_bit(segment);
+        node = find_or_add_node(index, node, segment);
     }
     return node;
 }
@@ -177,10 +179,21 @@ static void add_pattern(struct traffic_guard_index *index, struct guard_node *ro
     }
 }
 
+static bool wins_whole_host(const struct traffic_match *match)
+{
+    const struct route *route = &match->rule->route;
+    return match->place->path.len == 0 && !route_place_has_pattern(match->place) &&
+           route->scheme == ROUTE_SCHEME_SAME &&
+           route->methods + route->headers.count + route->query.count == 0;
+}
+
 static void add_guard(struct traffic_guard_index *index, const struct traffic_match *match)
 {
     const struct bytes host = match->place->host;
     add_pattern(index, find_or_add_node(index, NULL, host), match, false);
+    if (host.len > 0 && !wins_whole_host(match)) {
+        add_pattern(index, &index->named_hosts, match, false);
+    }
     index->has_hosts = index->has_hosts || host.len > 0;
     index->has_wildcards = index->has_wildcards || (host.len > 0 && host.data[0] == '*');
     for (uint32_t i = 0; i < match->rule->route.to.count; i++) {
@@ -226,12 +239,20 @@ struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *
     }
     struct traffic_guard_index *index = mem_alloc(sizeof(*index));
     arena_init(&index->arena, CHUNK_BYTES, SIZE_MAX / 2);
+    index->named_hosts.by_name.hash = hash_u64(UINT64_MAX);
     group_backends(index, table);
     index->areas = allocate(index, count * sizeof(struct pattern_areas *));
     for (uint32_t i = 0; i < count; i++) {
         add_rule(index, traffic_table_rule(table, i));
     }
     index->any_host = guard_node_find(index, NULL, (struct bytes){NULL, 0});
+    for (uint32_t i = 0; i < count; i++) {
+        const struct traffic_rule *rule = traffic_table_rule(table, i);
+        for (uint32_t k = 0; k < rule->route.match.count; k++) {
+            const struct traffic_match match = {rule, &rule->places[k]};
+            index->areas[i][k].shortcut = guard_shortcut_of(index, &match);
+        }
+    }
     return index;
 }
 

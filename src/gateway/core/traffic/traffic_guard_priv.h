@@ -35,10 +35,17 @@ struct guard_node {
     struct map_node by_name;
     const struct guard_node *parent; /* NULL for the root of a host */
     struct bytes name;               /* a segment, or the host pattern of a root */
+    uint64_t children;               /* the guard_segment_bit of each child's name */
     struct guard_area *areas;
     /* The directories whose HTML files are protected. A file server also sends those files for
      * paths without an extension. Only the trees of back ends have them. */
     struct guard_area *page_directories;
+};
+
+/* How to tell that a request inherits no guard; see traffic_guard_shortcut.c. */
+struct guard_shortcut {
+    bool is_usable;
+    uint64_t children; /* of the nodes of the route's prefix */
 };
 
 /* The paths of one pattern of any route. */
@@ -48,23 +55,40 @@ struct pattern_areas {
     /* The same with ROUTE_READ_KEEP_CASE. Only set if route_place_has_pattern is true. */
     struct route_area outer_with_case;
     struct route_area inner_with_case;
+    struct guard_shortcut shortcut;
 };
 
 struct traffic_guard_index {
     struct arena arena;
     struct map nodes;
     const struct guard_node *any_host; /* NULL if every guard names a host */
+    /* One more tree with the guards of all named hosts, for the shortcuts of routes that match many
+     * hosts. It lacks the guards that win every request to their host. */
+    struct guard_node named_hosts;
     bool has_hosts;
     bool has_wildcards;
     /* By service number: the root of the service's back end. Services that share a fixed upstream
      * address are one back end. The root's name is empty until a guard leads to it. */
     struct guard_node **backends;
-    const struct pattern_areas **areas; /* by rule number, and then by pattern */
+    struct pattern_areas **areas; /* by rule number, and then by pattern */
 };
 
 /* Returns the child of `parent` with this name, or NULL. */
 const struct guard_node *guard_node_find(const struct traffic_guard_index *index,
                                          const struct guard_node *parent, struct bytes name);
+
+typedef void guard_visit_fn(void *context, const struct guard_node *root);
+/* Visits the tree of each host pattern that matches `name`. */
+void guard_visit_hosts(const struct traffic_guard_index *index, struct bytes name,
+                       guard_visit_fn *visit, void *context);
+/* Returns service number `i` among all that get the route's requests, or NULL after the last. */
+const struct traffic_service *guard_destination(const struct traffic_rule *rule, uint32_t i);
+
+/* Returns a segment's bit in a Bloom filter. */
+uint64_t guard_segment_bit(struct bytes segment);
+/* Computes the shortcut of a route's pattern, once all guards are in the index. */
+struct guard_shortcut guard_shortcut_of(const struct traffic_guard_index *index,
+                                        const struct traffic_match *match);
 
 /* True if the route refuses its requests, so that it has no policy that others could inherit. */
 static inline bool guard_is_blocker(const struct traffic_rule *rule)
@@ -97,6 +121,18 @@ static inline enum guard_kind guard_kind_of(const struct traffic_rule *guard)
         return GUARD_DENY_LIST;
     }
     return guard_is_for_writes(guard) ? GUARD_WRITES : GUARD_ALL_METHODS;
+}
+
+/* Initializes the guards of a request with those of its own route. */
+static inline void guard_own_only(const struct traffic_rule *rule,
+                                  struct traffic_guards *ret_guards)
+{
+    ret_guards->rules[0] = rule;
+    ret_guards->count = route_is_guarded(&rule->route) ? 1 : 0;
+    ret_guards->verifier = guard_has_verifier(rule) ? rule : NULL;
+    ret_guards->blocker = NULL;
+    ret_guards->needs_https = false;
+    ret_guards->is_ambiguous = false;
 }
 
 static inline const struct pattern_areas *guard_areas_of(const struct traffic_guard_index *index,

@@ -34,6 +34,20 @@ static const struct route *route_of(const struct gw_exchange *ex)
 
 /* --- what is known before the route is --- */
 
+/* Some frameworks route by these headers instead of the path, which the guards checked. */
+static void drop_path_overrides(const struct http1_head *head, const uint8_t *data,
+                                struct http1_field_set *drop)
+{
+    for (size_t i = 0; i < head->field_count; i++) {
+        const struct bytes name = http1_span_bytes(head->fields[i].name, data);
+        if ((name.data[0] | 0x20) == 'x' &&
+            (text_same_name(name, BYTES_LITERAL("X-Original-URL")) ||
+             text_same_name(name, BYTES_LITERAL("X-Rewrite-URL")))) {
+            http1_field_set_add(drop, i);
+        }
+    }
+}
+
 static void request_drops(const struct gw_exchange *ex, const struct http1_head *head,
                           const uint8_t *data, struct http1_field_set *drop)
 {
@@ -48,9 +62,7 @@ static void request_drops(const struct gw_exchange *ex, const struct http1_head 
     gw_forwarded_drop(ex, head, drop);
     gw_identity_drop(ex, head, data, drop);
     if (ex->match.rule != NULL && ex->edge->has_guards) {
-        /* Some frameworks route by these headers instead of the path, which the guards checked. */
-        http1_field_set_add_token(drop, head, data, BYTES_LITERAL("X-Original-URL"));
-        http1_field_set_add_token(drop, head, data, BYTES_LITERAL("X-Rewrite-URL"));
+        drop_path_overrides(head, data, drop);
     }
     for (size_t i = 0; i < sizeof(replaced) / sizeof(replaced[0]); i++) {
         http1_field_set_add_name(drop, head, replaced[i]);

@@ -33,6 +33,9 @@ static bool has_header(const void *context, struct bytes name, struct bytes valu
 void gw_guards_find(const struct gw_table *table, const struct gw_asked *asked,
                     const struct traffic_match *match, struct traffic_guards *ret_guards)
 {
+    if (traffic_guards_find_quickly(table->guards, match, asked->path, ret_guards)) {
+        return;
+    }
     struct traffic_guard_request request = {.ask = gw_traffic_ask(asked), .has_header = has_header};
     const bool is_options = asked->head->method == HTTP1_METHOD_OPTIONS;
     request.method = is_options ? ROUTE_METHOD_OPTIONS : request.ask.method;
