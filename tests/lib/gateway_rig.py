@@ -108,6 +108,7 @@ class Gateway:
         if self.changes:
             self.node.start(**self.changes)
             self.cluster.wait_leader()
+            self.cluster.wait_settled()
         self.port = self.node.gateway
         return self
 
