@@ -261,7 +261,7 @@ static enum err start_thread(struct tunnel_client *tunnel, struct err_note *note
     }
     tunnel->fd = pair[0];
     (void)fcntl(pair[1], F_SETFL, O_NONBLOCK);
-    tcp_open(&tunnel->conn, tunnel->loop, pair[1]);
+    tcp_open_unix(&tunnel->conn, tunnel->loop, pair[1]);
     http_client_init(&tunnel->http, tunnel->loop, &HTTP_CLIENT_LIMITS_DEFAULT);
     (void)signal(SIGPIPE, SIG_IGN);
     (void)sigfillset(&all); /* signals go to the caller's thread */

@@ -226,7 +226,7 @@ static enum err open_tunnel(struct tunnels *tunnels, raft_node_id via, uint64_t 
     list_push_back(&tunnels->open, &tunnel->link);
     tunnels->count++;
     (void)fcntl(fd, F_SETFL, O_NONBLOCK);
-    tcp_open(&tunnel->conn, tunnels->controller.loop, fd);
+    tcp_open_unix(&tunnel->conn, tunnels->controller.loop, fd);
     tcp_recv_start(&tunnel->conn, on_socket_data);
     loop_timer_after(tunnels->controller.loop, &tunnel->timer, TUNNEL_SILENCE, on_client_silent);
     return ERR_OK;

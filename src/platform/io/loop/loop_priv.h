@@ -199,6 +199,7 @@ enum tcp_flags {
     TCP_CANCEL_SENT = 1u << 13, /* io_uring: the cancellation for closing is in flight */
     /* io_uring: receive one chunk at a time (slow reader, or chunks are scarce) */
     TCP_RECV_SINGLE = 1u << 14,
+    TCP_UNIX = 1u << 15, /* a Unix socket; see tcp_open_unix */
 };
 
 /* Reports that the connection attempt has finished with the result `err`. */

@@ -62,7 +62,7 @@ void uring_tcp_recv(struct tcp_conn *conn)
         conn->flags |= TCP_RECV_SINGLE;
     }
     struct io_uring_sqe *sqe = uring_sqe(conn->loop);
-    if ((conn->flags & TCP_RECV_SINGLE) != 0) {
+    if ((conn->flags & (TCP_RECV_SINGLE | TCP_UNIX)) != 0) {
         io_uring_prep_recv(sqe, conn->fd, NULL, 0, 0);
     } else {
         io_uring_prep_recv_multishot(sqe, conn->fd, NULL, 0, 0);

@@ -47,6 +47,12 @@ void tcp_open(struct tcp_conn *conn, struct loop *loop, int fd)
     loop->ops->tcp_attach(conn);
 }
 
+void tcp_open_unix(struct tcp_conn *conn, struct loop *loop, int fd)
+{
+    tcp_open(conn, loop, fd);
+    conn->flags |= TCP_UNIX;
+}
+
 /* --- connecting --- */
 
 static void connect_timed_out(struct loop_timer *timer)

@@ -75,6 +75,9 @@ enum {
 /* Takes ownership of a connected stream socket. Sockets from on_accept already have TCP_NODELAY
  * set. Call tcp_recv_start to begin receiving. */
 void tcp_open(struct tcp_conn *conn, struct loop *loop, int fd);
+/* The same for a Unix socket. On io_uring it gets no multishot receives, because Linux can miss the
+ * end of such a stream if the peer closes it right after its last bytes. */
+void tcp_open_unix(struct tcp_conn *conn, struct loop *loop, int fd);
 
 /* Creates a socket and connects it to `addr`, which is copied. `timeout` must be above 0; CLK_NEVER
  * means no timeout. on_connect gets ERR_OK, ERR_REFUSED, ERR_TIMEOUT (after `timeout` or the

@@ -787,6 +787,32 @@ static void close_while_connecting_cancels_the_connect(void **state)
     }
 }
 
+/* A multishot receive loses the end when certain numbers of chunks wait before it. */
+static void end_of_a_unix_stream_is_seen_after_any_number_of_chunks(void **state)
+{
+    (void)state;
+    static uint8_t data[100 * 1024];
+    struct loop *loop = test_loop_with(256, 1024);
+    for (size_t i = 0; i < sizeof(data); i++) {
+        data[i] = stream_byte(i);
+    }
+    for (size_t len = 256; len <= sizeof(data); len += 256) {
+        struct peer peer = {.received = 0};
+        int pair[2];
+        assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, pair), 0);
+        tcp_open_unix(&peer.conn, loop, pair[0]);
+        tcp_recv_start(&peer.conn, on_bytes);
+        loop_turn(loop, 0);
+        assert_int_equal(write(pair[1], data, len), len);
+        assert_int_equal(close(pair[1]), 0);
+        LOOP_UNTIL(loop, peer.ended);
+        assert_int_equal(peer.received, len);
+        tcp_close(&peer.conn, on_closed);
+        LOOP_UNTIL(loop, peer.closed);
+    }
+    loop_free(loop);
+}
+
 int main(void)
 {
     test_skip_without_backend();
@@ -801,6 +827,7 @@ int main(void)
         cmocka_unit_test(stopped_receiver_slows_the_sender_down),
         cmocka_unit_test(slow_reader_gets_every_byte_once),
         cmocka_unit_test(end_of_stream_waits_for_a_stopped_receiver),
+        cmocka_unit_test(end_of_a_unix_stream_is_seen_after_any_number_of_chunks),
         cmocka_unit_test(kept_bytes_stay_valid_and_half_of_the_chunks_at_most),
         cmocka_unit_test(half_closed_connection_still_sends),
         cmocka_unit_test(send_after_shutdown_fails),
