@@ -186,11 +186,13 @@ def the_order_holds_with_a_leader_of_the_released_version() -> str | None:
     with nats_rig.Cluster(program, 3) as nodes:
         nodes.wait_ready()
         upgraded, old, _ = nodes.nodes
+        # Leaders are rebalanced after a restart, and a released leader that steps down can drop the reason of a TERM.
+        stream, _ = add_stream(nodes)
+        move_leader(old, stream, old)
         upgraded.stop()
         upgraded.program = PROGRAM
         upgraded.start()
         nodes.wait_ready()
-        stream, _ = add_stream(nodes)
         move_leader(upgraded, stream, old)
         worker = Worker(upgraded, stream, PAIRS + TRIPLES)
         worker.send()
