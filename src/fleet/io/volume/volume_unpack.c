@@ -59,7 +59,10 @@ static enum err read_chunk(struct unpacker *u, size_t len)
 {
     for (size_t at = 0; at < len;) {
         const ssize_t got = read(u->from, u->chunk + at, len - at);
-        if (got <= 0) {
+        if (got < 0) {
+            return volume_fail(u->note, "read", "the archive");
+        }
+        if (got == 0) {
             return reject(u, "is truncated");
         }
         at += (size_t)got;
@@ -307,30 +310,49 @@ static enum err finish_directories(struct unpacker *u)
     return ERR_OK;
 }
 
-static enum err unpack_all(struct unpacker *u)
+/* A compressed file can be shorter than one header. RFC 1952 defines the first bytes of gzip. */
+static enum err read_first_block(struct unpacker *u)
 {
     struct tar_head head;
-    for (bool is_first = true;; is_first = false) {
-        TRY(read_chunk(u, TAR_BLOCK));
-        enum err err = tar_head_read(u->chunk, &head);
-        if (err == ERR_NOT_FOUND && !is_first) {
-            break;
-        }
-        if (err != ERR_OK) {
-            return reject(u, is_first ? "is empty or not a tar file; decompress it if necessary"
-                                      : "is corrupt");
-        }
-        const bool extends = head.type == TAR_LONG_NAME || head.type == TAR_LONG_TARGET ||
-                             head.type == TAR_PAX || head.type == TAR_PAX_GLOBAL;
-        TRY(extends ? take_extension(u, head.type, head.size) : take_member(u, &head));
+    const enum err err = read_chunk(u, TAR_BLOCK);
+    if (err == ERR_OK && tar_head_read(u->chunk, &head) == ERR_OK) {
+        return ERR_OK;
     }
-    /* The end marker is two blocks of zeros. Data after it means that a header was wiped out. */
+    if (u->chunk[0] == 0x1f && u->chunk[1] == 0x8b) {
+        return reject(u, "is compressed with gzip; decompress it with gunzip");
+    }
+    TRY(err);
+    return reject(u, "is empty or not a tar file; decompress it if necessary");
+}
+
+/* The end marker is two blocks of zeros. Data after it means that a header was wiped out. */
+static enum err read_end_marker(struct unpacker *u)
+{
+    ssize_t got = TAR_BLOCK;
     TRY(read_chunk(u, TAR_BLOCK));
-    for (ssize_t got = TAR_BLOCK; got > 0; got = read(u->from, u->chunk, sizeof(u->chunk))) {
+    for (; got > 0; got = read(u->from, u->chunk, sizeof(u->chunk))) {
         if (u->chunk[0] != 0 || memcmp(u->chunk, u->chunk + 1, (size_t)got - 1) != 0) {
             return reject(u, "is corrupt: it has data after its end marker");
         }
     }
+    return got == 0 ? ERR_OK : volume_fail(u->note, "read", "the archive");
+}
+
+static enum err unpack_all(struct unpacker *u)
+{
+    struct tar_head head;
+    enum err err = ERR_OK;
+    TRY(read_first_block(u));
+    while ((err = tar_head_read(u->chunk, &head)) == ERR_OK) {
+        const bool extends = head.type == TAR_LONG_NAME || head.type == TAR_LONG_TARGET ||
+                             head.type == TAR_PAX || head.type == TAR_PAX_GLOBAL;
+        TRY(extends ? take_extension(u, head.type, head.size) : take_member(u, &head));
+        TRY(read_chunk(u, TAR_BLOCK));
+    }
+    if (err != ERR_NOT_FOUND) {
+        return reject(u, "is corrupt");
+    }
+    TRY(read_end_marker(u));
     return finish_directories(u);
 }
 

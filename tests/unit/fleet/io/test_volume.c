@@ -115,6 +115,23 @@ static void an_archive_that_is_cut_anywhere_leaves_nothing(void **state)
     (void)close(archive);
 }
 
+static void a_read_error_and_a_gzip_file_are_not_called_truncated(void **state)
+{
+    (void)state;
+    int archive = open(s.root, O_RDONLY | O_CLOEXEC);
+    assert_int_not_equal(volume_restore(s.copy, archive, &s.note), ERR_OK);
+    assert_string_equal(s.note.text, "cannot read the archive: Is a directory");
+    (void)close(archive);
+    archive = memfd_create("archive", MFD_CLOEXEC);
+    OK(file_write_fd(archive, BYTES_LITERAL("\x1f\x8b\x08")));
+    for (off_t size = TAR_BLOCK - 1; size <= TAR_BLOCK; size++) {
+        assert_int_equal(ftruncate(archive, size), 0);
+        assert_int_equal(restore_from_start(archive), ERR_BAD_INPUT);
+        assert_non_null(strstr(s.note.text, "compressed with gzip"));
+    }
+    (void)close(archive);
+}
+
 static void a_corrupt_or_erased_header_is_rejected(void **state)
 {
     (void)state;
@@ -191,6 +208,7 @@ int main(void)
         CASE(a_directory_name_cannot_lead_elsewhere),
         CASE(a_service_holds_a_volume_once_and_others_share_it),
         CASE(an_archive_that_is_cut_anywhere_leaves_nothing),
+        CASE(a_read_error_and_a_gzip_file_are_not_called_truncated),
         CASE(a_corrupt_or_erased_header_is_rejected),
         CASE(a_file_that_becomes_a_link_does_not_pass_its_mode_on),
         CASE(repeating_an_interrupted_seed_keeps_the_files_of_others),
