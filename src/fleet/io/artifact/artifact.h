@@ -31,10 +31,10 @@ enum {
 
 /* Limit (bytes): A layer of an image, as the registry stores it. */
 #define ARTIFACT_BYTES_MAX (UINT64_C(64) << 30)
-/* the same below feature level 4, and for a packed directory, whose frames have 32-bit sizes */
-#define ARTIFACT_SMALL_BYTES_MAX (UINT64_C(4) << 30)
-/* Limit (bytes): The uploaded directory of a release, as a tar archive, which must be smaller.
- * After compression it may have 4 GiB. */
+/* Limit (bytes): The uploaded directory of a release after compression, and a layer of an image
+ * below feature version 4. */
+#define ARTIFACT_SMALL_BYTES_MAX (UINT64_C(4) << 30) /* frames have 32-bit sizes */
+/* Limit (bytes): The uploaded directory of a release, as a tar archive, which must be smaller. */
 #define ARTIFACT_CONTENTS_MAX (UINT64_C(8) << 30)
 
 struct artifact_hash {

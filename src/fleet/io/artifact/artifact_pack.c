@@ -62,6 +62,9 @@ static enum err pack_too_large(struct packer *p, const char *limit)
 
 static enum err pack_output(struct packer *p, struct bytes packed)
 {
+    if (p->packed.bytes + packed.len > ARTIFACT_SMALL_BYTES_MAX) {
+        return pack_too_large(p, "4 GiB after compression");
+    }
     artifact_sum_add(p->sum, packed);
     artifact_sum_add(p->frame_sum, packed);
     p->packed.bytes += packed.len;
@@ -80,8 +83,8 @@ static enum err pack_compress(struct packer *p, struct bytes plain, ZSTD_EndDire
         TRY(pack_output(p, bytes_of(p->out, out.pos)));
     }
     p->tar_bytes += plain.len;
-    if (p->tar_bytes >= ARTIFACT_CONTENTS_MAX || p->packed.bytes > ARTIFACT_SMALL_BYTES_MAX) {
-        return pack_too_large(p, "8 GiB, and 4 GiB when packed");
+    if (p->tar_bytes >= ARTIFACT_CONTENTS_MAX) {
+        return pack_too_large(p, "8 GiB");
     }
     return ERR_OK;
 }

@@ -10,6 +10,7 @@
 #include <fcntl.h>
 #include <ftw.h>
 #include <limits.h>
+#include <openssl/evp.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -242,6 +243,56 @@ static void the_size_of_a_release_is_limited(void **state)
     file[0].size++;
     assert_int_equal(unpack_members(file), ERR_TOO_LARGE);
     assert_non_null(strstr(note.text, "8 GiB"));
+}
+
+/* While this is not 0, the compressor reports a frame of this size. The checksums and the file skip
+ * that frame, whose bytes do not exist. */
+static size_t faked_frame_bytes;
+
+__typeof__(ZSTD_compressStream2) __real_ZSTD_compressStream2, __wrap_ZSTD_compressStream2;
+__typeof__(EVP_DigestUpdate) __real_EVP_DigestUpdate, __wrap_EVP_DigestUpdate;
+__typeof__(file_write_fd) __real_file_write_fd, __wrap_file_write_fd;
+
+size_t __wrap_ZSTD_compressStream2(ZSTD_CCtx *zstd, ZSTD_outBuffer *out, ZSTD_inBuffer *in,
+                                   ZSTD_EndDirective how)
+{
+    const size_t left = __real_ZSTD_compressStream2(zstd, out, in, how);
+    if (faked_frame_bytes > 0) {
+        out->pos = how == ZSTD_e_end ? faked_frame_bytes : 0;
+    }
+    return left;
+}
+
+int __wrap_EVP_DigestUpdate(EVP_MD_CTX *sum, const void *data, size_t len)
+{
+    return faked_frame_bytes > 0 ? 1 : __real_EVP_DigestUpdate(sum, data, len);
+}
+
+enum err __wrap_file_write_fd(int fd, struct bytes data)
+{
+    return faked_frame_bytes > 0 ? ERR_OK : __real_file_write_fd(fd, data);
+}
+
+static enum err pack_to_size(size_t size, struct artifact_packed *ret_packed)
+{
+    const int fd = memfd_create("packed", 0);
+    faked_frame_bytes = size;
+    const enum err err =
+        artifact_pack(&(struct artifact_source){.dir = "in"}, fd, ret_packed, &note);
+    faked_frame_bytes = 0;
+    DONE(close(fd));
+    return err;
+}
+
+/* Tests the limit ARTIFACT_SMALL_BYTES_MAX. */
+static void the_compressed_size_of_a_release_is_limited(void **state)
+{
+    (void)state;
+    struct artifact_packed packed;
+    OK(pack_to_size(ARTIFACT_SMALL_BYTES_MAX, &packed));
+    assert_int_equal(packed.bytes, ARTIFACT_SMALL_BYTES_MAX);
+    assert_int_equal(pack_to_size(ARTIFACT_SMALL_BYTES_MAX + 1, &packed), ERR_TOO_LARGE);
+    assert_non_null(strstr(note.text, "limited to 4 GiB after compression"));
 }
 
 /* Appends a zstd frame with `count` copies of an empty member, `times` times. */
@@ -520,6 +571,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(what_is_unpacked_packs_to_the_same_hash, enter, leave),
         cmocka_unit_test_setup_teardown(what_does_not_belong_is_left_out, enter, leave),
         cmocka_unit_test_setup_teardown(nothing_is_written_outside, enter, leave),
+        cmocka_unit_test_setup_teardown(the_compressed_size_of_a_release_is_limited, enter, leave),
         cmocka_unit_test_setup_teardown(the_size_of_a_release_is_limited, enter, leave),
         cmocka_unit_test_setup_teardown(the_files_of_a_release_are_limited, enter, leave),
         cmocka_unit_test_setup_teardown(the_paths_of_a_release_are_limited, enter, leave),
