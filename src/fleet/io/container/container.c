@@ -280,14 +280,20 @@ static enum err run_runtime(const struct container *container, const struct cont
         exec_runtime(container, program, verb);
     }
     struct pollfd polls[] = {{child > 0 ? pidfd_open(child, 0) : -1, POLLIN, 0},
-                             {run->cancel, POLLIN, 0}};
+                             {run->lease_timer, POLLIN, 0}};
     if (polls[0].fd < 0) {
         return container_failed(note, "create a process");
     }
     (void)poll(polls, COUNT_OF(polls), RUNTIME_WAIT_S * 1000);
     (void)close(polls[0].fd);
     int status = 0;
-    if (polls[1].revents != 0 || waitpid(child, &status, WNOHANG) != child) {
+    if (polls[1].revents != 0) {
+        return err_note_set(note, ERR_TIMEOUT,
+                            "the lease expired during %s %s: raise \"lease\", or check the node's "
+                            "load and disk",
+                            container->runtime, verb);
+    }
+    if (waitpid(child, &status, WNOHANG) != child) {
         return err_note_set(note, ERR_TIMEOUT,
                             "%s %s did not finish within %d s: check the node's load and disk",
                             container->runtime, verb, RUNTIME_WAIT_S);

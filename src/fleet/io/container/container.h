@@ -59,7 +59,7 @@ struct container {
 struct container_run {
     char *const *argv;
     bool signals_group; /* true if signals go to the command's whole process group */
-    int cancel;         /* the start fails once this descriptor is readable; may be -1 */
+    int lease_timer;    /* the start fails once this descriptor is readable; may be -1 */
 };
 
 /* Tests whether the programs that containers need are installed. `runtime` is an absolute path, or
