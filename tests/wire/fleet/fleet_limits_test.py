@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """The limits of deployments, at their values and just past them. fleet_limits_test.py PROGRAM [CASE...]."""
 
+import contextlib
 import hashlib
+import itertools
 import json
 import os
 import pathlib
@@ -9,7 +11,7 @@ import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
@@ -26,6 +28,15 @@ IMAGE = {"image": "registry.example/shop:1"}
 VARIABLES, VALUE, ITEMS = map(limits.value, ("MANIFEST_ENV_MAX", "MANIFEST_VALUE_MAX", "MANIFEST_ITEMS_MAX"))
 SECRET, VOLUMES = map(limits.value, ("SECRET_STORE_VALUE_MAX", "MANIFEST_VOLUMES_MAX"))
 BUNDLE = "".join(hashlib.sha256(b"%d" % n).hexdigest()[:63] + "\n" for n in range(SECRET // 64))  # like a PEM file
+ECHO_PORT = 7001
+ECHO = """
+import asyncio, os
+class Echo(asyncio.Protocol):
+    def connection_made(self, transport): self.data_received = transport.write
+loop = asyncio.new_event_loop()
+loop.run_until_complete(loop.create_server(Echo, os.environ["HOST"], int(os.environ["PORT"])))
+loop.run_forever()
+"""
 Keys = dict[str, Any]
 
 
@@ -259,13 +270,84 @@ def a_file_has_many_services() -> None:
         config["services"]["s1"] |= {"environment": dict.fromkeys(each("V{}", VARIABLES), "x"), "expose": ["1000-1400"]}
         out = flotilla("import", "compose", "-", "--dry-run", stdin=json.dumps(config), code=code)
         check(all(text in out for text in (f"s{most}:", f"V{VARIABLES}:", "1400")) if code == 0 else str(most) in out, out[-300:])
-    ports = [{"target": port, "published": str(port), "protocol": "udp"} for port in range(10000, 11501)]
-    out = flotilla("import", "compose", "-", "--dry-run", stdin=json.dumps({"name": "pbx", "services": {"pbx": {"image": "a", "ports": ports}}}))
-    check(out.count("not imported") == 1 and "ports after 10479/udp" in out, out[-500:])
     file.write_text("name: commented\nrun: x\n#".ljust(size, "x"))
     check("commented" in flotilla("deploy", file, "--check"), "the largest file is refused")
     file.write_text("name: commented\nrun: x\n#".ljust(size + 1, "x"))
     check(str(size) in flotilla("deploy", file, "--check", code=1), "the limit is not named")
+
+
+def a_compose_service_is_imported_with_all_its_ports_or_rejected() -> None:
+    most = limits.value("MANIFEST_CONTAINER_PORTS_MAX")
+    for count, code, expected in ((most, 0, f"{most}:{most}/udp"), (most + 1, 1, f"limit of {most} ports"), (1501, 1, f"limit of {most} ports")):
+        ports = [{"target": port, "published": str(port), "protocol": "udp"} for port in range(1, count + 1)]
+        config = {"name": "pbx", "services": {"pbx": {"image": "a", "ports": ports}}}
+        out = flotilla("import", "compose", "-", "--dry-run", stdin=json.dumps(config), code=code)
+        check(expected in out, out[-500:])
+
+
+def deploy_warns_of_ports_of_an_image_that_are_not_forwarded() -> None:
+    directory = project("ranged", image=image(ExposedPorts={"80/tcp": {}, "7000-7010/udp": {}, "9/sctp": {}}), run="exec httpd -f -p 80 -h /")
+    done = subprocess.run([PROGRAM, "deploy", directory, "--addr", f"{node.host}:{node.http}"], text=True, timeout=300, capture_output=True)
+    check(done.returncode == 0 and done.stderr.count("EXPOSE") == 2 and "EXPOSE 7000-7010/udp is ignored" in done.stderr, done.stderr)
+    fleet.remove("ranged")
+
+
+@contextlib.contextmanager
+def published_echo(files: int) -> Iterator[tuple[rig.Node, Callable[[], bool]]]:
+    """Yields a node with this limit of open files, and a function that opens one more connection through its relay."""
+    sources = itertools.count(ECHO_PORT + 1)  # no local ports, and none of the rig's
+    with Fleet(PROGRAM, 1) as small, contextlib.ExitStack() as connections:
+        def connect() -> bool:
+            try:
+                connection = connections.enter_context(socket.create_connection(("127.0.0.1", ECHO_PORT), 60, (f"127.1.0.{files // 1024}", next(sources))))
+                connection.sendall(b"x")
+                return connection.recv(1) == b"x"
+            except ConnectionError:
+                return False
+
+        (relay,) = small.nodes
+        relay.kill()
+        relay.start(["prlimit", f"--nofile={files}"])
+        small.wait_leader()
+        (small.root / "echo.py").write_text(ECHO)
+        small.deploy("echo", run=f"exec {sys.executable} {small.root}/echo.py", publish=[f"{ECHO_PORT}:8080"], health={"ready": {"run": "true"}})
+        wait_until("the port is published", connect, 60, 0.1)
+        yield relay, connect
+        connections.close()
+        wait_until("connections are relayed again", connect, 60, 0.1)
+        connections.close()
+        small.remove("echo")
+        wait_until("the port is closed", lambda: not connect(), 60, 0.1)
+
+
+def wait_refusal(relay: rig.Node, cause: str) -> None:
+    warning = f"connections to port {ECHO_PORT} of echo are refused: {cause}"
+    command = [str(PROGRAM), "ps", "--addr", f"{relay.host}:{relay.http}"]
+    wait_until("ps shows the warning", lambda: warning in subprocess.run(
+        command, text=True, timeout=60, stdout=subprocess.PIPE, stderr=subprocess.STDOUT).stdout, 60, 0.1)
+    wait_until("the warning is logged once", lambda: relay.log().count(warning) == 1)
+
+
+def a_relay_that_runs_out_of_files_names_the_limit() -> None:
+    files = 1024
+    with published_echo(files) as (relay, connect):
+        count = 1
+        while count < files and connect():
+            count += 1
+        check(files // 4 < count <= files // 3 and not connect(), f"{count} connections are relayed")
+        wait_refusal(relay, f"the node's limit is {count} relayed connections")
+
+
+def a_relay_that_runs_out_of_local_ports_names_the_setting() -> None:
+    setting = pathlib.Path("/proc/sys/net/ipv4/ip_local_port_range")  # of the test's own network namespace
+    before = setting.read_text()
+    with published_echo(2048) as (relay, connect):
+        setting.write_text("40000 40015")
+        try:
+            check(not all(connect() for _ in range(17)), "17 connections share 16 ports")
+        finally:
+            setting.write_text(before)
+        wait_refusal(relay, "the node has no free local port")
 
 
 def the_output_of_compose_is_limited() -> None:
@@ -304,7 +386,9 @@ def a_node_has_many_labels() -> None:
 
 CASES = [each_key_is_accepted_at_its_limit_and_refused_past_it, a_secret_is_stored_up_to_its_limits, a_process_gets_everything_at_the_limits,
          a_container_gets_everything_at_the_limits, an_image_past_a_limit_is_refused_with_its_value, the_environment_of_an_instance_is_limited,
-         the_longest_name_gives_a_valid_host_name, the_output_of_compose_is_limited,
+         the_longest_name_gives_a_valid_host_name, the_output_of_compose_is_limited, a_compose_service_is_imported_with_all_its_ports_or_rejected,
+         deploy_warns_of_ports_of_an_image_that_are_not_forwarded, a_relay_that_runs_out_of_files_names_the_limit,
+         a_relay_that_runs_out_of_local_ports_names_the_setting,
          commands_take_long_arguments, a_file_has_many_services, the_size_of_a_layer_is_checked_before_its_upload, a_node_has_many_labels]
 
 

@@ -7,10 +7,6 @@
 #include "manifest/manifest.h"
 #include "text/text.h"
 
-enum {
-    EXPOSED_MAX = MANIFEST_CONTAINER_PORTS_MAX - 32 /* leaves space for the ports of the image */
-};
-
 static const char NODE_PORTS[] = " 2181 4222 8080 8300 8500 8600 8761 ";
 
 /* Reads the port number at the start of `text`. Returns 0 if there is none. */
@@ -22,8 +18,8 @@ static unsigned read_port(const char *text)
     return ok && port <= UINT16_MAX ? (unsigned)port : 0;
 }
 
-/* Makes a port reachable. The first TCP port is the main one. Returns false if there are too many
- * ports. */
+/* Makes a port reachable. The first TCP port is the main one. If there are too many ports, rejects
+ * the service and returns false. */
 static bool add_port(struct compose_service *service, unsigned port, const char *suffix)
 {
     const char *text = compose_text(service->project, "%u%s", port, suffix);
@@ -34,11 +30,13 @@ static bool add_port(struct compose_service *service, unsigned port, const char 
         compose_add(service, "expose", text);
     }
     json_t *exposed = json_object_get(service->out, "expose");
-    if (json_array_remove(exposed, EXPOSED_MAX) == 0) {
-        compose_say(service, COMPOSE_WARNING,
-                    "the ports after %s are not imported: the limit is %d ports in \"expose\"; "
-                    "use a smaller range",
-                    json_string_value(json_array_get(exposed, EXPOSED_MAX - 1)), EXPOSED_MAX);
+    const size_t count = json_array_size(exposed) + (json_object_get(service->out, "port") != NULL);
+    if (count > MANIFEST_CONTAINER_PORTS_MAX) {
+        (void)json_array_remove(exposed, json_array_size(exposed) - 1);
+        compose_say(service, COMPOSE_REJECTED,
+                    "ports and expose exceed the limit of %d ports of a container; use smaller "
+                    "ranges",
+                    MANIFEST_CONTAINER_PORTS_MAX);
         return false;
     }
     return true;
@@ -98,8 +96,9 @@ static void translate_exposed(struct compose_service *service, const char *text)
     while (first > 0 && port <= last && add_port(service, port, suffix)) {
         port++;
     }
-    if (first == 0 || first > last || (port < last && dash != NULL)) {
-        compose_say(service, COMPOSE_WARNING, "expose: \"%s\" is not imported in full", text);
+    if (first == 0 || first > last) {
+        compose_say(service, COMPOSE_WARNING,
+                    "expose: \"%s\" is not imported: it is not a port or a range", text);
     }
 }
 

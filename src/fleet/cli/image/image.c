@@ -3,6 +3,7 @@
 
 #include "file/file.h"
 #include "image/image_priv.h"
+#include "manifest/manifest_network.h"
 #include "text/text.h"
 #include "upload/upload.h"
 
@@ -197,6 +198,25 @@ static __attribute__((noinline)) int pull_image(struct image *image,
 
 /* ---- fetching and uploading ------------------------------------------------------------------ */
 
+/* Nodes do not forward a range, because each of its ports would take a port of the node. */
+static void warn_of_unsupported_ports(const struct image *image)
+{
+    const struct image_list *ports = &image->config.ports;
+    for (size_t i = 0; i < ports->count; i++) {
+        struct manifest_port port;
+        if (!manifest_port_read(ports->items[i], &port)) {
+            char text[32];
+            (void)snprintf(text, sizeof(text), "%.*s", BYTES_PRINT(ports->items[i]));
+            text_hide_controls((uint8_t *)text, strlen(text));
+            (void)client_fail(image->request.client, CLIENT_OK,
+                              "warning: the image's EXPOSE %s is ignored, because only single TCP "
+                              "and UDP ports are supported; list the ports that other services "
+                              "need in \"expose\"",
+                              text);
+        }
+    }
+}
+
 int image_fetch(struct image *image)
 {
     const struct manifest *m = image->request.manifest;
@@ -235,7 +255,11 @@ int image_fetch(struct image *image)
               ? image_config_parse(buf_bytes(&config), &image->arena, &image->config, &note)
               : err_note_wrap(&note, err, "cannot read the image's configuration");
     buf_done(&config);
-    return err == ERR_OK ? CLIENT_OK : reject_image(image, &note);
+    if (err != ERR_OK) {
+        return reject_image(image, &note);
+    }
+    warn_of_unsupported_ports(image);
+    return CLIENT_OK;
 }
 
 static int upload_blob(struct image *image, size_t index)

@@ -155,7 +155,7 @@ static bool map_port(struct supervised_memo *memo, struct bytes text)
 {
     struct manifest_port port;
     if (!manifest_port_read(text, &port)) {
-        return true; /* an image may name a range or another protocol, which is not forwarded */
+        return true; /* an image's range or other protocol, of which `flotilla deploy` warns */
     }
     for (uint32_t i = 0; i < memo->mapped_count; i++) {
         if (memo->mapped[i].number == port.number && memo->mapped[i].is_udp == port.is_udp) {

@@ -49,12 +49,13 @@ struct supervisor_network {
     uint64_t planned; /* number of plans computed */
     uint64_t settled; /* value of `planned` for the last plan that is in effect or has failed */
 
-    int router;      /* connection to the router; -1 if none */
-    bool is_sending; /* true until the router has replied to `plan` */
-    size_t sent;     /* bytes of `plan` sent; SIZE_MAX after the last part */
-    clk_ns sent_at;  /* when sending began */
-    uint32_t losses; /* consecutive connections that ended without a reply */
-    bool has_failed; /* true if containers cannot be connected */
+    int router;       /* connection to the router; -1 if none */
+    bool is_sending;  /* true until the router has replied to `plan` */
+    size_t sent;      /* bytes of `plan` sent; SIZE_MAX after the last part */
+    clk_ns sent_at;   /* when sending began */
+    uint32_t losses;  /* consecutive connections that ended without a reply */
+    bool must_repeat; /* true if the router has a warning for its next reply */
+    bool has_failed;  /* true if containers cannot be connected */
     struct err_note warning;
 };
 

@@ -53,6 +53,7 @@ static void settle_plan(struct supervisor_network *network, bool has_failed, con
 static void begin_sending(struct supervisor_network *network)
 {
     network->is_sending = true;
+    network->must_repeat = false;
     network->sent = 0;
     network->sent_at = loop_now(network->supervisor->controller.loop);
 }
@@ -105,7 +106,10 @@ static void talk_to_router(struct supervisor_network *network)
         return;
     }
     const ssize_t got = recv(network->router, reply, sizeof(reply) - 1, MSG_DONTWAIT);
-    if (got > 0) {
+    if (got == 1 && reply[0] == ROUTER_PORT_FAILED) {
+        network->must_repeat = true;
+        network->is_stale = true;
+    } else if (got > 0) {
         network->losses = 0;
         settle_plan(network, reply[0] >= ROUTER_FAILED, reply + 1);
         if (network->plan.len == 0) {
@@ -160,7 +164,7 @@ static void on_network_due(struct loop_timer *timer)
         network->is_stale = true;
     }
     if (network->is_stale && !network->is_sending && now >= network->plan_at) {
-        compute_plan(network, has_warning);
+        compute_plan(network, has_warning || network->must_repeat);
         talk_to_router(network);
     }
     if (network->is_sending) {

@@ -87,6 +87,8 @@ struct router {
     bool owes_reply;
     bool is_rejected;        /* true if the last plan was invalid */
     struct err_note failure; /* why a port of the last plan is not open; empty if all are */
+    struct err_note warning; /* see router_warn */
+    clk_ns warning_until;
     struct router_firewall firewall;
 
     struct list ports;
@@ -104,6 +106,9 @@ struct router {
 /* Starts waiting for `events` (epoll(7)) on the watch's descriptor. Returns false on failure. */
 bool router_watch_start(struct router *router, struct router_watch *watch, uint32_t events);
 void router_watch_close(struct router *router, struct router_watch *watch);
+/* Has the server show `text` as the node's warning for a minute. Further warnings during that time
+ * are dropped. */
+void router_warn(struct router *router, const char *text);
 
 void router_firewall_init(struct router *router);
 /* Starts a child that makes the node's table and links match the plan, if that is due and no child

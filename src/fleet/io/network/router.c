@@ -17,6 +17,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#define WARNING_TIME CLK_S(60)
+
 enum {
     TICK_MS = 250
 };
@@ -81,18 +83,32 @@ static void on_server_connects(struct router *router, struct router_watch *watch
     }
 }
 
+void router_warn(struct router *router, const char *text)
+{
+    if (router->now < router->warning_until) {
+        return;
+    }
+    router->warning_until = router->now + WARNING_TIME;
+    (void)err_note_set(&router->warning, ERR_FULL, "%s", text);
+    if (router->server.fd >= 0) {
+        (void)send(router->server.fd, &(char){ROUTER_PORT_FAILED}, 1, MSG_DONTWAIT | MSG_NOSIGNAL);
+    }
+}
+
 static void reply_to_server(struct router *router)
 {
     char reply[1 + ERR_NOTE_MAX];
     const char *fatal = router->is_rejected ? "the router is from an older version: send SIGKILL "
                                               "to " ROUTER_NAME ", and it starts again"
                                             : router->firewall.failure.text;
-    const enum router_result result = fatal[0] != '\0'                  ? ROUTER_FAILED
-                                      : router->failure.text[0] != '\0' ? ROUTER_PORT_FAILED
-                                                                        : ROUTER_DONE;
+    const char *partial =
+        router->now < router->warning_until ? router->warning.text : router->failure.text;
+    const enum router_result result = fatal[0] != '\0'     ? ROUTER_FAILED
+                                      : partial[0] != '\0' ? ROUTER_PORT_FAILED
+                                                           : ROUTER_DONE;
     reply[0] = (char)result;
-    const int len = snprintf(reply + 1, sizeof(reply) - 1, "%s",
-                             result == ROUTER_FAILED ? fatal : router->failure.text);
+    const int len =
+        snprintf(reply + 1, sizeof(reply) - 1, "%s", result == ROUTER_FAILED ? fatal : partial);
     (void)send(router->server.fd, reply, 1 + (size_t)len, MSG_DONTWAIT | MSG_NOSIGNAL);
     router->owes_reply = false;
 }

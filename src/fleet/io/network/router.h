@@ -7,7 +7,12 @@
  * left. It then deletes its table and links.
  *
  *   server -> router   is_last u8 | part of a plan
- *   router -> server   when the plan is in effect: enum router_result u8 | text of a failure */
+ *   router -> server   when the plan is in effect: enum router_result u8 | text of a failure
+ *   router -> server   at any time: ROUTER_PORT_FAILED without a text
+ *
+ * The last message says that the router has a new warning. The server then repeats its plan, and
+ * the reply has the text. The message has no result of its own, because older servers take every
+ * further value for ROUTER_FAILED. */
 #ifndef NETWORK_ROUTER_H
 #define NETWORK_ROUTER_H
 

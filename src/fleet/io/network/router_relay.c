@@ -10,6 +10,7 @@
 
 #include <errno.h>
 #include <netinet/tcp.h>
+#include <stdio.h>
 #include <sys/epoll.h>
 #include <unistd.h>
 
@@ -20,7 +21,6 @@
 #define STREAM_EVENTS  (EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET)
 
 enum {
-    CONNECTIONS_MAX = 8192,
     FLOWS_MAX = 1024,
     TRIES_MAX = 4,
     CHUNKS_AT_ONCE = 8,
@@ -43,6 +43,7 @@ struct router_port {
     struct netplan_endpoint at; /* as planned; the port is 0 for DNS */
     uint16_t bound;
     bool is_planned;
+    struct buf name; /* of the service */
     struct buf targets;
     size_t turn; /* selects the next target */
 };
@@ -107,6 +108,15 @@ static size_t count_targets(struct router *router, const struct router_port *por
     return router->resolver_count;
 }
 
+static void warn_of_refusal(struct router *router, const struct router_port *port,
+                            const char *cause)
+{
+    char text[ERR_NOTE_MAX];
+    (void)snprintf(text, sizeof(text), "connections to port %u of %.*s are refused: %s",
+                   port->bound, BYTES_PRINT(buf_bytes(&port->name)), cause);
+    router_warn(router, text);
+}
+
 /* Returns a socket that connects to the port's next target, or -1. Instances take turns, whereas a
  * resolver is used until it fails. */
 static int connect_to_next(struct router *router, struct router_port *port,
@@ -123,6 +133,11 @@ static int connect_to_next(struct router *router, struct router_port *port,
         socket(ret_target->sa.any.sa_family,
                (port->is_udp ? SOCK_DGRAM : SOCK_STREAM) | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd >= 0 && connect(fd, &ret_target->sa.any, ret_target->len) != 0 && errno != EINPROGRESS) {
+        if (errno == EADDRNOTAVAIL && port->use == PORT_RELAY) {
+            warn_of_refusal(router, port,
+                            "the node has no free local port; widen the sysctl "
+                            "net.ipv4.ip_local_port_range, or run more instances");
+        }
         (void)close(fd);
         port->turn += port->use == PORT_DNS;
         return -1;
@@ -234,7 +249,15 @@ static void on_client_connects(struct router *router, struct router_watch *watch
     connection->port = CONTAINER_OF(watch, struct router_port, watch);
     list_init(&connection->link);
     list_push_back(&router->connections, &connection->link);
-    if (++router->connection_count > min_u64(CONNECTIONS_MAX, router->spare_descriptors / 3)) {
+    /* A connection takes two descriptors, and the last third is left for UDP flows. */
+    const size_t limit = router->spare_descriptors / 3;
+    if (++router->connection_count > limit) {
+        char cause[ERR_NOTE_MAX / 2];
+        (void)snprintf(cause, sizeof(cause),
+                       "the node's limit is %zu relayed connections, a third of its open files; "
+                       "raise LimitNOFILE in the server's unit",
+                       limit);
+        warn_of_refusal(router, connection->port, cause);
         close_connection(router, connection, true);
     } else {
         try_next_target(router, connection);
@@ -363,6 +386,7 @@ static void close_port(struct router *router, struct router_port *port)
     }
     router_watch_close(router, &port->watch);
     list_remove(&port->link);
+    buf_done(&port->name);
     buf_done(&port->targets);
     mem_free(port);
 }
@@ -383,6 +407,12 @@ static bool bind_port(struct router *router, struct router_port *port)
            (port->use == PORT_HELD || router_watch_start(router, &port->watch, EPOLLIN));
 }
 
+static void name_port(struct router_port *port, struct bytes name)
+{
+    struct writer w = writer_from_start(&port->name);
+    write_raw(&w, name);
+}
+
 /* Finds or opens the port for one entry of the plan. Returns NULL if it cannot be bound. */
 static struct router_port *take_port(struct router *router, enum port_use use,
                                      const struct netplan_entry *entry)
@@ -390,6 +420,7 @@ static struct router_port *take_port(struct router *router, enum port_use use,
     LIST_FOREACH_ENTRY (struct router_port, port, &router->ports, link) {
         if (!port->is_planned && port->use == use && port->is_udp == entry->is_udp &&
             port->at.address == entry->address && port->at.port == entry->port) {
+            name_port(port, entry->name);
             port->is_planned = true;
             return port;
         }
@@ -399,7 +430,9 @@ static struct router_port *take_port(struct router *router, enum port_use use,
                                  .is_udp = entry->is_udp,
                                  .at = {entry->address, entry->port},
                                  .is_planned = true};
+    buf_init(&port->name, NETPLAN_BYTES_MAX);
     buf_init(&port->targets, NETPLAN_BYTES_MAX);
+    name_port(port, entry->name);
     list_init(&port->link);
     list_push_back(&router->ports, &port->link);
     if (bind_port(router, port)) {

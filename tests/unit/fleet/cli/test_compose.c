@@ -208,9 +208,21 @@ static void ports_come_from_ports_expose_and_the_other_services(void **state)
     HAS("  db:\n    image: x\n    port: 5432\n    rollout");
     HAS("  worker:\n    image: x\n    rollout");
     SAYS("a port for 127.0.0.1 only is not published");
-    import("'a': {'image': 'x', 'expose': ['1000-2000']}");
-    assert_int_equal(result.imported, 1);
-    SAYS("\"1000-2000\" is not imported in full");
+    import("'a': {'image': 'x', 'expose': ['2-1']}");
+    SAYS("\"2-1\" is not imported");
+}
+
+static void all_ports_are_imported_or_the_service_is_rejected(void **state)
+{
+    (void)state;
+    import(
+        "'a': {'image': 'x', 'expose': ['1-512']}, 'b': {'image': 'x', 'expose': ['1-512/udp']}");
+    assert_int_equal(result.imported, 2);
+    HAS("512/udp");
+    import("'a': {'image': 'x', 'expose': ['1-513']}, 'b': {'image': 'x', 'expose': ['1-512/udp', "
+           "'80']}");
+    assert_int_equal(result.rejected, 2);
+    SAYS("the limit of 512 ports");
 }
 
 static void a_number_that_is_lowered_is_reported(void **state)
@@ -353,6 +365,7 @@ int main(void)
         cmocka_unit_test(any_text_survives_the_service_file),
         cmocka_unit_test(passwords_and_secrets_are_named),
         cmocka_unit_test(ports_come_from_ports_expose_and_the_other_services),
+        cmocka_unit_test(all_ports_are_imported_or_the_service_is_rejected),
         cmocka_unit_test(a_number_that_is_lowered_is_reported),
         cmocka_unit_test(a_service_that_others_wait_to_complete_becomes_a_job),
         cmocka_unit_test(data_becomes_volumes_and_project_files_become_mounts),
