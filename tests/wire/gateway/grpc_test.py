@@ -172,8 +172,18 @@ def deadlines_and_cancellations_reach_the_instance_and_open_no_breaker():
                 number = client.ask(http2.request(b"POST", b"/test.Echo/Hang", fields=fields), False)
                 client.send(http2.DATA, http2.END_STREAM, number, bytes(5))
                 equal(client.answer(number), (200, b""))
-        gateway.wait_logged(grpc_status=4, reason="deadline_exceeded")
+        gateway.wait_logged(grpc_status=4)  # from the gateway or from the instance, whose timers fire together
         equal(unary(gateway.channel, "Who"), b"a")
+
+
+def the_gateway_enforces_a_deadline_that_the_instance_ignores():
+    with socket.create_server(("127.0.0.1", 0)) as silent, Proxied([silent.getsockname()[1]]) as gateway:
+        with http2.Client(gateway.port) as client:
+            fields = [(b"content-type", b"application/grpc"), (b"grpc-timeout", b"30m")]
+            number = client.ask(http2.request(b"POST", b"/test.Echo/Hang", fields=fields), False)
+            client.send(http2.DATA, http2.END_STREAM, number, bytes(5))
+            equal(client.answer(number), (200, b""))
+        gateway.wait_logged(grpc_status=4, reason="deadline_exceeded")
 
 
 def a_stream_whose_instance_stops_ends_as_unavailable():
@@ -375,7 +385,7 @@ CASES = [all_four_kinds_of_call_pass_with_their_metadata, an_error_stays_one_fra
          a_client_that_does_not_read_stops_its_stream_and_no_other,
          a_call_that_its_client_cancels_at_the_deadline_counts_as_expired, unavailable_is_not_retried_by_default,
          calls_are_balanced_and_a_route_retries_unavailable_until_the_instance_is_ejected,
-         a_reset_stream_opens_no_further_connection,
+         the_gateway_enforces_a_deadline_that_the_instance_ignores, a_reset_stream_opens_no_further_connection,
          a_post_that_the_instance_has_not_processed_is_sent_again, instances_are_reached_over_tls,
          plain_requests_and_trailers_pass_to_an_http2_server,
          a_deployed_service_is_probed_rolled_out_without_loss_and_judged_by_its_status]
