@@ -112,24 +112,24 @@ $(MESON_BUILD):
 	meson setup build
 
 sim: $(MESON_BUILD)
-	ninja -C build sim sim-soft sim-logs sim-fleet
+	ninja -C build sim sim-ap-store sim-logs sim-fleet
 	build/sim --seeds $(SEEDS)
-	build/sim-soft --seeds $(SEEDS)
+	build/sim-ap-store --seeds $(SEEDS)
 	build/sim-logs --seeds $(SEEDS)
 	build/sim-fleet --seeds $(SEEDS)
 
 sim-sanitized:
 	tools/bootstrap --test
 	test -f build-dev/build.ninja || meson setup build-dev -Dprofile=dev -Dtests=enabled
-	ninja -C build-dev sim sim-soft sim-logs sim-fleet
+	ninja -C build-dev sim sim-ap-store sim-logs sim-fleet
 	build-dev/sim --seeds $(SEEDS)
-	build-dev/sim-soft --seeds $(SEEDS)
+	build-dev/sim-ap-store --seeds $(SEEDS)
 	build-dev/sim-logs --seeds $(SEEDS)
 	build-dev/sim-fleet --seeds $(SEEDS)
 
 sim-mutants:
 	tools/sim-mutants --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)
-	tools/sim-mutants --soft --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)
+	tools/sim-mutants --ap-store --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)
 	tools/sim-mutants --logs --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)
 	tools/sim-mutants --fleet --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)
 

@@ -119,7 +119,7 @@ if cmocka_dep.found()
     sim_exe = executable('sim', sim_sources, dependencies: sim_deps, include_directories: sim_inc,
       implicit_include_directories: false)
   endif
-  sim_soft_exe = executable('sim-soft', sim_soft_sources, dependencies: [base_dep, core_dep, io_dep],
+  sim_ap_store_exe = executable('sim-ap-store', sim_ap_store_sources, dependencies: [base_dep, core_dep, io_dep],
     include_directories: sim_inc, implicit_include_directories: false)
   sim_logs_exe = executable('sim-logs', sim_logs_sources, dependencies: sim_deps,
     include_directories: sim_inc, implicit_include_directories: false)

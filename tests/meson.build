@@ -18,10 +18,10 @@ test('sim_streams', sim_exe, args: ['--profile', 'streams', '--seeds', '8'], sui
 test('sim_random', sim_exe, args: ['--seeds', '140', '--from', 'random'], suite: ['sim', 'raft'], timeout: 300, priority: 1)
 # Five nodes restore at once into a group that commits one entry per round trip.
 test('sim_restore_narrow', sim_exe, args: ['--seed', '944558807', '--profile', 'restore'], suite: ['sim', 'raft'])
-test('sim_soft_fixed', sim_soft_exe, args: ['--seeds', '36'], suite: ['sim', 'cluster'], timeout: 300)
-test('sim_soft_random', sim_soft_exe, args: ['--seeds', '36', '--from', 'random'], suite: ['sim', 'cluster'], timeout: 300)
+test('sim_ap_store_fixed', sim_ap_store_exe, args: ['--seeds', '36'], suite: ['sim', 'cluster'], timeout: 300)
+test('sim_ap_store_random', sim_ap_store_exe, args: ['--seeds', '36', '--from', 'random'], suite: ['sim', 'cluster'], timeout: 300)
 # An instance is removed three times running, each time in the millisecond of its registration.
-test('sim_soft_removed_often', sim_soft_exe, args: ['--seed', '77755890'], suite: ['sim', 'cluster'])
+test('sim_ap_store_removed_often', sim_ap_store_exe, args: ['--seed', '77755890'], suite: ['sim', 'cluster'])
 test('sim_logs_fixed', sim_logs_exe, args: ['--seeds', '9'], suite: ['sim', 'logs'], timeout: 300)
 # The date steps back while a node is paused, and the node fills a segment before its next round.
 test('sim_logs_step_in_pause', sim_logs_exe, args: ['--seeds', '1', '--from', '1000005'], suite: ['sim', 'logs'])

@@ -2,8 +2,8 @@
  * to their rules. */
 #include "anomaly/anomaly.h"
 #include "breaker/breaker_news.h"
+#include "broadcast/news_frame.h"
 #include "check/check.h"
-#include "news/news_frame.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -14,7 +14,7 @@ fuzz_targets = [
   ['grpc_server', 'platform', [io_dep], 'grpc_server'],
   ['proxy', 'platform', [io_dep], 'proxy'],
   ['command', 'raft', [core_dep], 'command'],
-  ['soft', 'cluster', [core_dep], 'soft'],
+  ['ap_store', 'cluster', [core_dep], 'ap_store'],
   ['access', 'cluster', [core_dep], 'access'],
   ['filter', 'consul', [io_dep], 'filter'],
   ['pipeline', 'logs', [io_dep], 'pipeline'],

@@ -33,8 +33,8 @@ sim_sources = files(
 )
 sim_inc = [include_directories('.'), include_directories('../lib')]
 sim_deps = [base_dep, core_dep, proto_dep, io_dep, node_dep]
-# That of the soft map, build/sim-soft.
-sim_soft_sources = files('sim_main.c', 'soft/checks.c', 'soft/clients.c', 'soft/faults.c', 'soft/world.c')
+# That of the AP store, build/sim-ap-store.
+sim_ap_store_sources = files('sim_main.c', 'ap_store/checks.c', 'ap_store/clients.c', 'ap_store/faults.c', 'ap_store/world.c')
 # That of the log store, build/sim-logs.
 sim_logs_sources = files('../lib/mem_disk.c', 'sim_main.c', 'logs/checks.c', 'logs/faults.c', 'logs/world.c')
 # That of the fleet, build/sim-fleet.

@@ -1,5 +1,5 @@
 /* What the command line (sim_main.c) wants of a simulator: that of whole nodes (sim.h), or that of
- * the soft map (soft/world.h). */
+ * the soft map (ap_store/world.h). */
 #ifndef SIM_MAIN_H
 #define SIM_MAIN_H
 

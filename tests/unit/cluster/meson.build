@@ -1,10 +1,10 @@
 # Unit tests of cluster. tests/unit/meson.build describes the table.
 rows = [
-  {'layer': 'core', 'names': ['access', 'budget', 'group', 'group_plan', 'member', 'member_plan', 'soft'],
+  {'layer': 'core', 'names': ['access', 'ap_store', 'disk_budget', 'group', 'group_plan', 'member', 'member_plan'],
     'with': core_rigs, 'timeout': 180},
   {'layer': 'node', 'names': ['node', 'lagging', 'start', 'feed', 'look'],
     'with': node_rigs, 'backends': node_backends, 'timeout': 600},
-  {'layer': 'node', 'names': ['soft_queue']},
+  {'layer': 'node', 'names': ['ap_store_queue']},
   {'layer': 'control', 'names': ['controller', 'groups', 'news', 'gossip', 'token_cache'],
     'with': node_rigs, 'backends': node_backends, 'timeout': 600},
   {'layer': 'serve', 'names': ['api_table', 'web']},

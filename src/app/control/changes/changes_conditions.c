@@ -4,8 +4,8 @@
 
 #include "anomaly/anomaly.h"
 #include "breaker/breaker.h"
+#include "broadcast/news.h"
 #include "mem/mem.h"
-#include "news/news.h"
 #include "node/node_ext.h"
 #include "text/text.h"
 

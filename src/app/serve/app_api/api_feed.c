@@ -7,8 +7,8 @@
 #include "alert_rules/alert_store.h"
 #include "app_api/app_api.h"
 #include "breaker/breaker_news.h"
+#include "broadcast/news.h"
 #include "change_notify/change_notify.h"
-#include "news/news.h"
 #include "node/node_ext.h"
 #include "text/text.h"
 

@@ -3,8 +3,8 @@
  * `flotilla status`, `flotilla doctor` and the console print these texts. */
 #include "app_api/api_publishes.h"
 
+#include "broadcast/news.h"
 #include "member/member.h"
-#include "news/news.h"
 
 #include <stdio.h>
 

@@ -2,10 +2,10 @@
 #include "app_server/app_server.h"
 
 #include "app_api/app_api.h"
+#include "broadcast/news.h"
 #include "change_notify/change_notify.h"
 #include "changes/changes.h"
 #include "console/console.h"
-#include "news/news.h"
 
 static void open_news_hub(void *cluster)
 {

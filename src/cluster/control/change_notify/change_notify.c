@@ -1,9 +1,9 @@
 /* Watches the tables that each topic depends on, and wakes the requests that wait for a change. */
 #include "change_notify/change_notify.h"
 
+#include "broadcast/news.h"
 #include "check/check.h"
 #include "mem/mem.h"
-#include "news/news.h"
 #include "node/node_ext.h"
 
 #include <stdatomic.h>

@@ -1,4 +1,4 @@
-/* The gossip controller runs this node's AP store (soft map, see soft.h).
+/* The gossip controller runs this node's AP store (soft map, see ap_store.h).
  *
  * It carries the store's messages over the lanes, passes changed records to the catalog
  * (soft_queue_show), reports to the catalog which members are reachable, and saves the store in the
@@ -8,8 +8,8 @@
 #ifndef GOSSIP_GOSSIP_H
 #define GOSSIP_GOSSIP_H
 
+#include "ap_store/ap_store.h"
 #include "node/node.h"
-#include "soft/soft.h"
 
 #define GOSSIP_FILE "soft"
 

@@ -9,12 +9,12 @@
 #include "controller/controller.h"
 #include "gossip/gossip.h"
 
+#include "ap_store_queue/ap_store_queue.h"
 #include "disk/disk.h"
 #include "jobs/jobs.h"
 #include "lanes/lanes.h"
 #include "metrics/metrics.h"
 #include "node/node_ext.h"
-#include "soft_queue/soft_queue.h"
 
 #include <semaphore.h>
 

@@ -2,6 +2,7 @@
  * configuration. See members_priv.h; the decisions are core/member/member_plan. */
 #include "members/members_priv.h"
 
+#include "broadcast/news.h"
 #include "check/check.h"
 #include "clk/clk_now.h"
 #include "controller/controller.h"
@@ -9,7 +10,6 @@
 #include "machine_hooks/machine_hooks.h"
 #include "member/member_autopilot.h"
 #include "member/member_plan.h"
-#include "news/news.h"
 #include "setting/setting.h"
 
 /* A removal is called off only so soon after it. Who has died counts as alive for a third of that;

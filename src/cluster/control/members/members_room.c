@@ -6,7 +6,7 @@
  * of their own, workers among them: the same is asked for each when it is written to. */
 #include "members/members_priv.h"
 
-#include "news/news.h"
+#include "broadcast/news.h"
 
 static uint8_t room_of(enum node_lack lack)
 {

@@ -12,7 +12,7 @@
 #include "restore/restore.h"
 #include "restore/restore_rows.h"
 #include "setting/setting.h"
-#include "tomb/tomb.h"
+#include "tombstone/tomb.h"
 
 static enum err admit_commit(struct apply *a, uint16_t kind, struct bytes body)
 {

@@ -161,7 +161,7 @@ enum {
  * each other over the node's own ports. */
 const uint8_t *node_key(const struct node *node);
 
-/* Returns the queue that passes AP store records to the catalog (soft_queue.h). When more of them
+/* Returns the queue that passes AP store records to the catalog (ap_store_queue.h). When more of them
  * have become visible, the controller thread gets NODE_EVENT_SOFT. */
 struct soft_queue *node_soft_queue(struct node *node);
 /* Sets the values that node_side returns. */

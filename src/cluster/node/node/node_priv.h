@@ -32,6 +32,7 @@
 #ifndef NODE_NODE_PRIV_H
 #define NODE_NODE_PRIV_H
 
+#include "ap_store_queue/ap_store_queue.h"
 #include "cluster_clock/cluster_clock.h"
 #include "commit_file/commit_file.h"
 #include "disk/claims.h"
@@ -47,7 +48,6 @@
 #include "node/node_ext.h"
 #include "peers/peers.h"
 #include "secret/secret.h"
-#include "soft_queue/soft_queue.h"
 #include "store/snapshot_file.h"
 #include "store/store.h"
 #include "transfer/transfer.h"

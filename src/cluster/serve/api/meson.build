@@ -2,7 +2,7 @@ serve_sources += files(
   'api.c',
   'api_describe.c',
   'api_group.c',
-  'api_group_far.c',
+  'api_group_forward.c',
   'api_look.c',
   'api_read.c',
 )

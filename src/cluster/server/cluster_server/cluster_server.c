@@ -2,16 +2,16 @@
 #include "cluster_server/cluster_server.h"
 
 #include "api_relay/api_relay.h"
+#include "broadcast/news.h"
 #include "check/check.h"
 #include "cluster_api/cluster_api.h"
 #include "cluster_server/build_version.h"
 #include "cluster_server/cluster_server_priv.h"
-#include "expiry/expiry.h"
 #include "gossip/gossip.h"
 #include "groups/groups.h"
 #include "members/members.h"
-#include "news/news.h"
 #include "token_cache/token_cache.h"
+#include "token_expiry/token_expiry.h"
 
 #include <errno.h>
 

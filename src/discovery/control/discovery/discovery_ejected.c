@@ -6,11 +6,11 @@
  * requests available for probing. A half-open breaker without traffic stays half-open forever, and
  * would otherwise hide the instance from clients that call it directly. */
 #include "breaker_report/breaker_report.h"
+#include "broadcast/news.h"
 #include "discovery/discovery_priv.h"
 #include "map/map_hashed.h"
 #include "mem/mem.h"
 #include "net/net.h"
-#include "news/news.h"
 
 /* The gateways' reports about one instance address. There is at most one per broadcast breaker
  * state. */

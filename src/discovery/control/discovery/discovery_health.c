@@ -1,8 +1,8 @@
 /* Writes the results of health checks to the AP store (soft map), regardless of the mode of their
  * service. */
+#include "ap_store_queue/ap_store_queue.h"
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
-#include "soft_queue/soft_queue.h"
 
 struct health_record {
     uint8_t key[CATALOG_KEY_MAX];

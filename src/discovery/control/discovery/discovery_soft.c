@@ -3,10 +3,10 @@
  * A command has the same meaning in both modes, because the same code applies it:
  *
  *   records --> a temporary registry of just these records --> registry_apply --> records */
+#include "ap_store_queue/ap_store_queue.h"
 #include "check/check.h"
 #include "clk/clk_now.h"
 #include "discovery/discovery_priv.h"
-#include "soft_queue/soft_queue.h"
 
 enum {
     SCRATCH_GROUP = 1

@@ -2,7 +2,7 @@
  *
  * Place: core; see registry.h. */
 #include "registry/registry_priv.h"
-#include "tomb/tomb.h"
+#include "tombstone/tomb.h"
 
 static const struct bytes no_bytes = {NULL, 0};
 

@@ -10,7 +10,7 @@
 #include "map/map.h"
 #include "registry/registry_entry.h"
 #include "registry/registry_priv.h"
-#include "tomb/tomb.h"
+#include "tombstone/tomb.h"
 
 static enum err put_index(struct apply *a, const struct registry_key *key, struct bytes value)
 {

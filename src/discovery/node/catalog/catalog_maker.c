@@ -9,7 +9,7 @@
 #include "mem/mem.h"
 #include "process/process.h"
 #include "registry/registry_entry.h"
-#include "tomb/tomb.h"
+#include "tombstone/tomb.h"
 #include "tree/tree.h"
 
 enum {

@@ -1,4 +1,4 @@
-/* Defines the keys and values that the registry keeps in the AP store (soft map, soft.h).
+/* Defines the keys and values that the registry keeps in the AP store (soft map, ap_store.h).
  *
  * The discovery and health modules write these records, and the catalog reads them.
  *

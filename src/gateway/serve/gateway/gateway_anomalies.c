@@ -2,8 +2,8 @@
 #include "gateway/gateway_anomalies.h"
 
 #include "anomaly/anomaly.h"
+#include "broadcast/news.h"
 #include "mem/mem.h"
-#include "news/news.h"
 #include "process/process.h"
 #include "proxy_series/series.h"
 #include "text/text.h"

@@ -5,11 +5,11 @@
 #ifndef GATEWAY_GATEWAY_MOUNT_H
 #define GATEWAY_GATEWAY_MOUNT_H
 
+#include "broadcast/news.h"
 #include "catalog_watch/catalog_watch.h"
 #include "gateway/gateway.h"
 #include "gateway/gateway_certificates.h"
 #include "loop/loop.h"
-#include "news/news.h"
 #include "node/node.h"
 #include "web/web.h"
 

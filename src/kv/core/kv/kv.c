@@ -10,7 +10,7 @@
 
 #include "check/check.h"
 #include "kv/kv_priv.h"
-#include "tomb/tomb.h"
+#include "tombstone/tomb.h"
 
 enum {
     ROW_VERSION = 1

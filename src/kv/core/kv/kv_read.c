@@ -3,7 +3,7 @@
  * Place: core; see kv.h. */
 #include "check/check.h"
 #include "kv/kv_priv.h"
-#include "tomb/tomb.h"
+#include "tombstone/tomb.h"
 
 /* What a row of the table says, to clients and to commands. */
 static enum err read_row(const struct table_txn *txn, struct bytes row,

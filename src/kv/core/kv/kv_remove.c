@@ -12,7 +12,7 @@
  *   "kv_tidied":  the key up to which the rows of the first marker have been processed */
 #include "check/check.h"
 #include "kv/kv_priv.h"
-#include "tomb/tomb.h"
+#include "tombstone/tomb.h"
 
 enum {
     LINES_VERSION = 1

@@ -3,9 +3,9 @@
 
 #include "alert_rules/alert_rules_priv.h"
 #include "alert_rules/builtin_rules.h"
+#include "broadcast/news.h"
 #include "clk/clk_now.h"
 #include "log/log.h"
-#include "news/news.h"
 
 #define READ_AGAIN CLK_MS(20)
 /* time limit for evaluating one rule; the other rules wait meanwhile */

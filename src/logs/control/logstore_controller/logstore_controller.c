@@ -2,6 +2,7 @@
  * See logstore_controller.h. */
 #include "logstore_controller/logstore_controller.h"
 
+#include "broadcast/news.h"
 #include "cluster_clock/cluster_clock.h"
 #include "controller/controller.h"
 #include "deletion/deletion_row.h"
@@ -9,7 +10,6 @@
 #include "mem/mem.h"
 #include "member/member.h"
 #include "metrics/metrics.h"
-#include "news/news.h"
 #include "node/node_ext.h"
 #include "process/process.h"
 #include "segment/segment.h"

@@ -3,11 +3,11 @@
  *   POST, PUT  delete?query=&start=&end=        adds a request
  *   GET        delete                           lists the requests
  *   DELETE     delete?request_id=&force=true    removes a request */
+#include "broadcast/news.h"
 #include "clk/clk_now.h"
 #include "deletion/deletion_row.h"
 #include "level/level.h"
 #include "loki/loki_priv.h"
-#include "news/news.h"
 #include "setting/setting.h"
 #include "text/text.h"
 #include "web/web_write.h"

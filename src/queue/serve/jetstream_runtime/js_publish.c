@@ -1,9 +1,9 @@
 /* Stores published messages in JetStream streams, republishes them, and sends the PubAcks. */
 #include "jetstream_runtime/js_publish.h"
 
+#include "broadcast/news.h"
 #include "jetstream_runtime/js_home.h"
 #include "natsmsg/natsmsg_header.h"
-#include "news/news.h"
 #include "subject/subject.h"
 #include "text/text.h"
 

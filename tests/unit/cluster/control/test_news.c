@@ -1,5 +1,5 @@
 /* Tests of control/news: three nodes with two edges each, and what they hear of each other. */
-#include "news/news_frame.h"
+#include "broadcast/news_frame.h"
 
 #include "check/check.h"
 #include "loop_test.h"

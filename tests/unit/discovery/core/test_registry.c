@@ -2,7 +2,7 @@
 #include "level/level.h"
 #include "registry/registry.h"
 
-#include "tomb/tomb.h"
+#include "tombstone/tomb.h"
 #include "world.h"
 
 #include <stdio.h>

@@ -6,7 +6,7 @@
 #include "gc/gc.h"
 #include "rnd/rnd.h"
 #include "setting/setting.h"
-#include "tomb/tomb.h"
+#include "tombstone/tomb.h"
 #include "world.h"
 
 #include <stdio.h>

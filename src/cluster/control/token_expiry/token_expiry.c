@@ -1,0 +1,214 @@
+/* Scans for expired ACL tokens and proposes their removal. */
+#include "token_expiry/token_expiry.h"
+
+#include "access/access_table.h"
+#include "clk/clk_now.h"
+#include "controller/controller.h"
+#include "log/log.h"
+#include "loop/loop.h"
+#include "mem/mem.h"
+#include "node/node_ext.h"
+
+#define SOON_MS   250   /* batches many changes into one scan, since a scan reads all tokens */
+#define LATEST_MS 60000 /* longest delay between scans; the machine may be suspended meanwhile */
+#define PRINCIPAL "system:expiry"
+
+enum {
+    /* removals per batch; each edge thread recompiles its ACL table once per batch */
+    AT_ONCE = 256,
+    COMMAND_MAX = 64
+};
+
+struct removal {
+    struct node_proposal proposal;
+    struct expiry *expiry; /* NULL if this removal is not in progress */
+    struct access_id id;
+};
+
+struct expiry {
+    struct controller controller;
+    struct node_reading reading;
+    struct loop_timer timer;
+    bool is_soon;  /* the timer is set for SOON_MS */
+    uint64_t told; /* index of the last change notification */
+
+    /* The time and the results of the last scan. */
+    clk_ms now_ms;
+    clk_ms first_end_ms;      /* earliest expiry time; UINT64_MAX if no token expires */
+    struct removal *removals; /* array of AT_ONCE entries; NULL while no removal is in progress */
+    uint32_t found;
+    uint32_t under_way;
+};
+
+static const struct node_call who = {
+    .principal = {(const uint8_t *)PRINCIPAL, sizeof(PRINCIPAL) - 1}};
+
+static void look_for_ended(struct loop_timer *timer);
+
+static void look_in(struct expiry *expiry, uint64_t ms)
+{
+    ms = ms < SOON_MS ? SOON_MS : ms < LATEST_MS ? ms : LATEST_MS;
+    expiry->is_soon = ms == SOON_MS;
+    loop_timer_after(expiry->controller.loop, &expiry->timer, CLK_MS(ms), look_for_ended);
+}
+
+/* ---- removing tokens ------------------------------------------------------------------------- */
+
+static void free_when_done(struct expiry *expiry)
+{
+    if (expiry->under_way == 0) {
+        mem_free(expiry->removals);
+        expiry->removals = NULL;
+    }
+}
+
+static void on_removed(struct node_proposal *proposal, enum err err,
+                       const struct node_result *result)
+{
+    struct removal *removal = CONTAINER_OF(proposal, struct removal, proposal);
+    struct expiry *expiry = removal->expiry;
+    if (err == ERR_OK && !result->duplicate && result->verdict.err == ERR_OK) {
+        char id[ACCESS_ID_TEXT];
+        access_id_text(&removal->id, id);
+        log_event(LOG_ACCESS_CHANGED, "change=token_expired id=%s who=%s", id, PRINCIPAL);
+    }
+    removal->expiry = NULL;
+    expiry->under_way--;
+    free_when_done(expiry);
+}
+
+static void propose_removals(struct expiry *expiry)
+{
+    struct buf command;
+    buf_init(&command, COMMAND_MAX);
+    for (uint32_t i = 0; i < expiry->found; i++) {
+        struct removal *removal = &expiry->removals[i];
+        removal->proposal.done = on_removed;
+        buf_clear(&command);
+        if (access_remove_encode(ACCESS_TOKEN, &removal->id, &command) != ERR_OK ||
+            node_propose(expiry->controller.edge, &who, ACCESS_CMD_REMOVE, buf_bytes(&command),
+                         &removal->proposal) != ERR_OK) {
+            break; /* the next scan finds the remaining tokens again */
+        }
+        removal->expiry = expiry;
+        expiry->under_way++;
+    }
+    buf_done(&command);
+}
+
+/* ---- scanning for expired tokens ------------------------------------------------------------- */
+
+static enum err note_end(void *context, const struct access_object *token)
+{
+    struct expiry *expiry = context;
+    if (token->expires_ms == 0) {
+        return ERR_OK;
+    }
+    if (token->expires_ms < expiry->first_end_ms) {
+        expiry->first_end_ms = token->expires_ms;
+    }
+    if (token->expires_ms <= expiry->now_ms && expiry->found < AT_ONCE) {
+        if (expiry->removals == NULL) {
+            expiry->removals = mem_alloc_array(AT_ONCE, sizeof(*expiry->removals));
+        }
+        expiry->removals[expiry->found++].id = token->id;
+    }
+    return ERR_OK;
+}
+
+static void on_tokens(struct node_reading *reading, enum err err,
+                      const struct node_snapshot *snapshot)
+{
+    struct expiry *expiry = CONTAINER_OF(reading, struct expiry, reading);
+    /* A change notification can arrive just before a snapshot shows the change. In that case, or on
+     * an error, scan again soon. */
+    if (err != ERR_OK || snapshot->index < expiry->told ||
+        access_each(snapshot->txn, ACCESS_TOKEN, note_end, expiry) != ERR_OK) {
+        expiry->first_end_ms = 0;
+    }
+}
+
+static void look_for_ended(struct loop_timer *timer)
+{
+    struct expiry *expiry = CONTAINER_OF(timer, struct expiry, timer);
+    expiry->is_soon = false;
+    if (expiry->under_way > 0) {
+        look_in(expiry, SOON_MS);
+        return;
+    }
+    expiry->now_ms = clk_cluster_ms();
+    expiry->first_end_ms = UINT64_MAX;
+    expiry->found = 0;
+    if (node_read(expiry->controller.edge, &who, NODE_STALE, &expiry->reading) != ERR_OK) {
+        expiry->first_end_ms = 0;
+    }
+    if (node_is_leader(expiry->controller.node)) {
+        propose_removals(expiry);
+    }
+    free_when_done(expiry);
+    /* Followers also rescan while an expired token exists, since they may become leader. */
+    if (expiry->first_end_ms != UINT64_MAX) {
+        look_in(expiry,
+                expiry->first_end_ms > expiry->now_ms ? expiry->first_end_ms - expiry->now_ms : 0);
+    }
+}
+
+/* Schedules a scan in SOON_MS. A scan that is already scheduled that soon is not postponed, so
+ * continuous changes cannot delay it forever. */
+static void look_soon(struct expiry *expiry)
+{
+    if (!expiry->is_soon) {
+        look_in(expiry, SOON_MS);
+    }
+}
+
+static void on_token_change(struct controller *controller, const struct apply_change *change)
+{
+    struct expiry *expiry = CONTAINER_OF(controller, struct expiry, controller);
+    expiry->told = change->index;
+    look_soon(expiry);
+}
+
+static void on_expiry_upset(struct controller *controller, enum node_event event)
+{
+    if (event == NODE_EVENT_LAGGED) {
+        look_soon(CONTAINER_OF(controller, struct expiry, controller));
+    }
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+static void open_expiry(struct controller *controller)
+{
+    struct expiry *expiry = CONTAINER_OF(controller, struct expiry, controller);
+    expiry->reading.done = on_tokens;
+    controller_watch(controller, 0, TABLE_ACCESS, (struct bytes){NULL, 0}, on_token_change);
+    look_soon(expiry);
+}
+
+static void close_expiry(struct controller *controller)
+{
+    struct expiry *expiry = CONTAINER_OF(controller, struct expiry, controller);
+    loop_timer_cancel(controller->loop, &expiry->timer);
+    for (uint32_t i = 0; expiry->removals != NULL && i < expiry->found; i++) {
+        if (expiry->removals[i].expiry != NULL) {
+            node_propose_cancel(controller->edge, &expiry->removals[i].proposal);
+        }
+    }
+    mem_free(expiry->removals);
+    controller_end(controller);
+}
+
+enum err expiry_start(struct node *node, struct expiry **ret_expiry)
+{
+    static const struct controller_kind kind = {open_expiry, on_expiry_upset, close_expiry};
+    struct expiry *expiry = mem_alloc(sizeof(*expiry));
+    enum err err = controller_start(&expiry->controller, node, &kind);
+    *ret_expiry = err == ERR_OK ? expiry : NULL;
+    return err;
+}
+
+void expiry_stop(struct expiry *expiry, void (*on_stopped)(void *self), void *self)
+{
+    controller_stop(&expiry->controller, on_stopped, self);
+}

@@ -1,0 +1,254 @@
+/* The AP store (soft map): records that every node may write, with or without a quorum, and that
+ * converge on all nodes soon after a partition heals.
+ *
+ * The code is pure: each call passes the time, and struct soft_env sends messages and reports
+ * changes. The gossip controller runs it on a node, and tests/sim/ap_store on a virtual network.
+ *
+ * It is a delta-state CRDT (Almeida, Shoker, Baquero: "Delta State Replicated Data Types", 2018).
+ * Each write has a unique id, its dot {owner, incarnation, counter}. A node's version vector says
+ * which dots the node has seen. If the vector covers a dot that no record has, that write was
+ * replaced and is never accepted again.
+ *
+ * A "keeper" is a node that maintains a record on its own initiative, as opposed to a client. Of
+ * two records with the same key, the record with the greater (stamp, seen, term, dot) wins:
+ *
+ *   event                                   stamp   seen    term
+ *   a client writes or removes              now     0       0
+ *   a keeper knows the record is alive      same    now     0       "confirmed"
+ *   a keeper takes over, amends, retires    same    same    + 1
+ *
+ * So a client's write overrides everything that keepers did in the meantime, and the side of a
+ * partition that gets an instance's heartbeats overrides the side where its lease expired
+ * ("lapsed"). "now" is in milliseconds: the most advanced wall clock that this node has seen, plus
+ * the time since then, and always above the key's previous value.
+ *
+ * Rules:
+ *   1. A record's owner is the node that wrote it last. Only the owner monitors its lease.
+ *   2. A renewal is not a write: it is forwarded to the owner. If the owner is unreachable, or
+ *      the record is not confirmed (term > 0), the node that received the renewal confirms the
+ *      record and becomes its owner.
+ *   3. When a member becomes unreachable, each owner confirms its confirmed records again.
+ *   4. A record of a dead owner, or of an earlier incarnation, is taken over with a new full
+ *      lease: by the same node if it is alive, else by the next live member after it. A starting
+ *      node takes nothing over until it has caught up with the members that it can reach.
+ *   5. If a node received a renewal less than one lease ago and learns that another node let the
+ *      record lapse, it confirms the received record for the rest of that lease. If a node has
+ *      retired a record and learns that another node still keeps it as lapsed, it retires the
+ *      record again if `due` says so.
+ *   6. A member is dead when this node has received nothing from it for SOFT_SILENCE and all
+ *      reachable members report the same. So at least two nodes agree, unless this node is
+ *      isolated.
+ *   7. A removal is remembered until every member has had it for longer than a save takes, or
+ *      until space runs out. Per-owner digests detect nodes that still hold a record whose
+ *      removal was forgotten. Confirming such a record or taking it over does not resurrect it
+ *      elsewhere: the record still names its origin (the write that set its value), which the
+ *      other nodes have seen but no longer hold. By then an origin beyond a gap in the vector
+ *      also counts as seen, whether its writer has restarted or has left.
+ *   8. While a node's process is paused, its lease timers and failure detection do not advance. */
+#ifndef AP_STORE_AP_STORE_H
+#define AP_STORE_AP_STORE_H
+
+#include "bytes/bytes.h"
+#include "clk/clk.h"
+#include "err/err.h"
+#include "map/map.h"
+
+enum {
+    SOFT_NODE_MAX = 255,
+    SOFT_KEY_MAX = 2048,
+    SOFT_VALUE_MAX = 2 * 1024 * 1024,
+    SOFT_MESSAGE_MAX = 3 * 1024 * 1024,
+    SOFT_RECORDS_MAX = 500000, /* this and SOFT_BYTES_MAX are the defaults for struct soft_cfg */
+    SOFT_BYTES_MAX = 256 * 1024 * 1024, /* total size of keys and values */
+    /* Incarnations that a version vector tracks per owner, not counting those that it covers
+     * completely. */
+    SOFT_INCARNATIONS = 8
+};
+
+#define SOFT_ROUND    CLK_MS(250) /* interval between heartbeats to each member */
+#define SOFT_SILENCE  CLK_S(2)
+#define SOFT_FOR_EVER UINT64_MAX
+
+struct soft;
+
+struct soft_now {
+    clk_ns ns;
+    clk_ms wall;
+};
+
+struct soft_dot {
+    uint32_t owner;
+    uint64_t incarnation;
+    uint64_t counter;
+};
+
+/* One record of the AP store. It is borrowed until the next call that changes the store. */
+struct soft_record {
+    struct bytes key;
+    struct bytes value; /* empty for a removed record, unless the record has lapsed */
+    struct soft_dot dot;
+    struct soft_dot origin; /* id of the write that set the value (rule 7 in ap_store.h) */
+    uint64_t stamp;
+    uint64_t seen;
+    uint32_t term;
+    uint64_t lease_ms; /* 0 if the record has no lease */
+    /* The lease has expired. Together with `gone`: a node, not a client, removed the record. */
+    bool lapsed;
+    bool gone;
+};
+
+/* The key, value and lease of a write. */
+struct soft_write {
+    struct bytes key;
+    struct bytes value;
+    uint64_t lease_ms;
+};
+
+/* Callbacks from the AP store to its host. They must not change the store. */
+struct soft_env {
+    void *self;
+    /* Sends a message to node `to`. Messages to one node arrive in order, but some may be lost.
+     * Returns false if the message cannot be accepted now. */
+    bool (*send)(void *self, uint32_t to, struct bytes message);
+    /* Called when a key changes visibly: its value, `lapsed` or `gone`. `was` is NULL if the key
+     * did not exist or had been removed. */
+    void (*changed)(void *self, const struct soft_record *is, const struct soft_record *was);
+    /* Decides what happens to an expired record. Called when the lease of a record owned by this
+     * node ends, or when the grace period that this callback granted ends. Also called for a record
+     * that is retired here but only lapsed on another node, to decide whether the grace period
+     * there should end. Returns 0 to retire (remove) the record; otherwise the milliseconds for
+     * which it stays as lapsed, or SOFT_FOR_EVER. */
+    uint64_t (*due)(void *self, const struct soft_record *record);
+};
+
+struct soft_cfg {
+    uint32_t node;
+    struct hash_seed seed; /* must be random */
+    uint32_t records_max;  /* 0 selects the default, here and in `bytes_max` */
+    uint64_t bytes_max;
+};
+
+/* Creates an AP store. Its incarnation number is derived from the wall clock, and is raised above
+ * any incarnation of this node that the store later loads or receives. The store accepts local
+ * writes up to the configured limits, and records from other nodes up to twice the limits. Removals
+ * have a separate limit. */
+struct soft *soft_new(const struct soft_cfg *cfg, const struct soft_env *env, struct soft_now now);
+/* Accepts NULL. */
+void soft_free(struct soft *soft);
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+/* Returns the record for `key`, or NULL if the key does not exist or was removed. */
+const struct soft_record *soft_get(const struct soft *soft, struct bytes key);
+/* Iterates over the records in order of arrival, skipping removed records. Returns the first record
+ * after *cursor (start with 0), or NULL at the end. The store may change between calls. */
+const struct soft_record *soft_next(struct soft *soft, uint64_t *cursor);
+/* Returns the cursor position after all records that have arrived so far. */
+uint64_t soft_end(const struct soft *soft);
+
+/* Writes a record on behalf of a client. Errors: ERR_TOO_LARGE, ERR_FULL. */
+ERR_CHECKED enum err soft_put(struct soft *soft, struct soft_now now,
+                              const struct soft_write *write);
+/* Removes a key on behalf of a client, even if this node does not know the key. Error:
+ * ERR_TOO_LARGE. */
+ERR_CHECKED enum err soft_remove(struct soft *soft, struct soft_now now, struct bytes key);
+/* Writes a record on the node's own initiative, so that any newer client write overrides it. The
+ * record is no longer lapsed and starts a full lease. An unknown key gets stamp 0. Errors:
+ * ERR_TOO_LARGE, ERR_FULL. */
+ERR_CHECKED enum err soft_amend(struct soft *soft, struct soft_now now,
+                                const struct soft_write *write);
+/* Removes a record on the node's own initiative; does nothing if the key does not exist. A recent
+ * renewal on another node can undo the removal (rule 5) only if the record had lapsed. */
+void soft_retire(struct soft *soft, struct soft_now now, struct bytes key);
+/* Renews a record: restarts its lease, if it has one, and clears `lapsed`. Error: ERR_NOT_FOUND. */
+ERR_CHECKED enum err soft_renew(struct soft *soft, struct soft_now now, struct bytes key);
+
+/* ---- members --------------------------------------------------------------------------------- */
+
+enum soft_sight {
+    SOFT_UNKNOWN, /* not a member, or this node has only just started */
+    SOFT_HEARD,   /* reachable from this node; also this node itself */
+    SOFT_SILENT,  /* unreachable from this node, but reachable from another */
+    SOFT_DEAD
+};
+
+/* Sets the list of cluster members. This node is always a member, even if it is not listed. */
+void soft_set_members(struct soft *soft, struct soft_now now, const uint32_t *nodes, size_t count);
+/* Lets this node send short heartbeats to the members that are in the same state. Call it only when
+ * all members understand them (feature level 3). Every node accepts them without this call. */
+void soft_allow_short_beats(struct soft *soft);
+/* Returns the reachability of `node` as of the last soft_turn. */
+enum soft_sight soft_sight(const struct soft *soft, uint32_t node);
+/* Records this node's position in a sequence that all members go through, such as a log. A mark
+ * that is not higher than the previous mark is ignored. */
+void soft_mark(struct soft *soft, uint64_t mark);
+/* Returns another member whose records, as of the time when that member reached `mark`, may not all
+ * have arrived here. Returns 0 if there is no such member. */
+uint32_t soft_lacks_before(const struct soft *soft, uint64_t mark);
+/* Sets the busy flag. While it is set, records from other nodes are ignored; they are pulled
+ * afterwards. */
+void soft_set_busy(struct soft *soft, bool is_busy);
+/* Processes a message from node `from`. Messages from non-members are ignored. Returns
+ * ERR_BAD_INPUT if the message is malformed. */
+ERR_CHECKED enum err soft_receive(struct soft *soft, struct soft_now now, uint32_t from,
+                                  struct bytes message);
+/* Sends buffered messages and runs the work that is due. Call it after each batch of other calls to
+ * the store. Returns the time at which it must be called next. */
+clk_ns soft_turn(struct soft *soft, struct soft_now now);
+
+/* ---- saving and loading ---------------------------------------------------------------------- */
+
+/* True if there are changes that soft_save has not written yet. Sets `*ret_anew` if records were
+ * dropped without a removal marker, which can only be saved by rewriting the file from the
+ * start. */
+bool soft_is_unsaved(const struct soft *soft, bool *ret_anew);
+/* Restarts saving, so that the next soft_save begins with the first record. */
+void soft_save_anew(struct soft *soft);
+/* Appends one piece of the file to `to`, with the changes since the previous piece. The buffer must
+ * have space for SOFT_MESSAGE_MAX bytes, the maximum size of a piece. Returns true if everything
+ * has now been saved. The store may change between calls. */
+bool soft_save(struct soft *soft, struct buf *to);
+/* Loads one saved piece. Load the pieces in order, before anything is written or received.
+ * `after_gap` means that an earlier piece is missing. Error: ERR_BAD_INPUT. */
+ERR_CHECKED enum err soft_load(struct soft *soft, struct soft_now now, struct bytes piece,
+                               bool after_gap);
+
+/* ---- inspection ------------------------------------------------------------------------------ */
+
+/* Returns the id (dot) of this node's last write. Its counter is 0 before the first write. */
+struct soft_dot soft_last(const struct soft *soft);
+/* True if this node has received the write `dot` and all earlier writes of the same owner and
+ * incarnation. */
+bool soft_covers(const struct soft *soft, struct soft_dot dot);
+
+struct soft_counts {
+    uint64_t records; /* records that are not removed */
+    uint64_t bytes;
+    uint64_t removals; /* removals that are still remembered */
+    uint64_t removal_bytes;
+    uint64_t leases; /* leases that this node monitors */
+    uint64_t digest; /* digest of the records; equal on nodes with equal contents */
+    /* The following counters are totals since the start. */
+    uint64_t writes;
+    uint64_t renewals;
+    uint64_t lapses;
+    uint64_t take_overs;
+    uint64_t pulls;
+    uint64_t audits;
+    uint64_t dropped; /* records dropped because other nodes had removed and forgotten them */
+    uint64_t forgotten_early; /* removals forgotten early because of the size limits */
+    uint64_t refused;         /* records from other nodes rejected because of the size limits */
+    uint64_t pauses;
+};
+
+void soft_count(const struct soft *soft, struct soft_counts *ret_counts);
+bool soft_is_member(const struct soft *soft, uint32_t node);
+/* Return what `node` (which may be this node) reported in its last heartbeat: whether it can reach
+ * `other`, and the digest of its records. They return false and 0 if no heartbeat has arrived. */
+bool soft_hears(const struct soft *soft, uint32_t node, uint32_t other);
+uint64_t soft_digest_at(const struct soft *soft, uint32_t node);
+/* Returns when the last message from a member arrived or, if none has, when the node became a
+ * member. */
+clk_ns soft_heard_at(const struct soft *soft, uint32_t node);
+
+#endif

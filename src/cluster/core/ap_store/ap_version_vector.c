@@ -1,0 +1,297 @@
+/* Implements version vectors and sets of node ids, including their encoding
+ * (ap_version_vector_priv.h). */
+#include "ap_store/ap_version_vector_priv.h"
+#include "mem/mem.h"
+
+enum {
+    LINE_HAS_NAME = 0x80 /* flag in a line's count byte: the `named` write follows the spans */
+};
+
+bool soft_set_is_empty(const struct soft_set *set)
+{
+    const struct soft_set none = {{0}};
+    return memcmp(set, &none, sizeof(none)) == 0;
+}
+
+void soft_set_write(struct writer *w, const struct soft_set *set)
+{
+    const uint8_t *bits = (const uint8_t *)set->words;
+    size_t len = sizeof(set->words);
+    while (len > 0 && bits[len - 1] == 0) {
+        len--;
+    }
+    write_blob(w, bytes_of(bits, len));
+}
+
+void soft_set_read(struct reader *r, struct soft_set *ret_set)
+{
+    struct bytes bits = read_blob(r, sizeof(ret_set->words));
+    *ret_set = (struct soft_set){{0}};
+    bytes_copy(ret_set->words, bits);
+}
+
+void soft_vector_clear(struct soft_vector *vector)
+{
+    mem_free(vector->lines);
+    *vector = (struct soft_vector){0};
+}
+
+void soft_vector_copy(struct soft_vector *vector, const struct soft_vector *other)
+{
+    soft_vector_clear(vector);
+    if (other->count > 0) {
+        const size_t size = other->count * sizeof(*other->lines);
+        *vector = *other;
+        vector->lines = memcpy(mem_alloc(size), other->lines, size);
+    }
+}
+
+const struct soft_line *soft_vector_line(const struct soft_vector *vector, uint32_t owner)
+{
+    static const struct soft_line empty;
+    return vector->place[owner] != 0 ? &vector->lines[vector->place[owner] - 1] : &empty;
+}
+
+static struct soft_line *line_to_change(struct soft_vector *vector, uint32_t owner)
+{
+    CHECK(owner >= 1 && owner <= SOFT_NODE_MAX);
+    if (vector->place[owner] == 0) {
+        vector->lines = mem_resize(vector->lines, (vector->count + 1) * sizeof(*vector->lines));
+        vector->lines[vector->count++] = (struct soft_line){.owner = owner};
+        vector->place[owner] = (uint8_t)vector->count;
+    }
+    return &vector->lines[vector->place[owner] - 1];
+}
+
+uint64_t soft_line_counter(const struct soft_line *line, uint64_t incarnation)
+{
+    for (uint32_t i = line->count; i > 0; i--) {
+        if (line->spans[i - 1].incarnation == incarnation) {
+            return line->spans[i - 1].counter;
+        }
+    }
+    return incarnation <= line->floor ? UINT64_MAX : 0;
+}
+
+/* Returns the index of the span to evict from a full line. The incarnation just above the floor is
+ * kept: it was running when removals were last forgotten, and nothing else shows that its writes
+ * were seen. */
+static uint32_t span_to_drop(const struct soft_line *line)
+{
+    return line->spans[0].incarnation == line->floor + 1 ? 1 : 0;
+}
+
+static bool has_no_room_for(const struct soft_line *line, uint64_t incarnation)
+{
+    return line->count == SOFT_INCARNATIONS && incarnation != line->floor + 1 &&
+           incarnation < line->spans[span_to_drop(line)].incarnation;
+}
+
+bool soft_line_covers(const struct soft_line *line, const struct soft_line *other)
+{
+    for (uint32_t i = 0; i < other->count; i++) {
+        if (soft_line_counter(line, other->spans[i].incarnation) < other->spans[i].counter &&
+            !has_no_room_for(line, other->spans[i].incarnation)) {
+            return false;
+        }
+    }
+    return line->floor >= other->floor;
+}
+
+bool soft_vector_has(const struct soft_vector *vector, struct soft_dot dot)
+{
+    return soft_line_counter(soft_vector_line(vector, dot.owner), dot.incarnation) >= dot.counter;
+}
+
+bool soft_vector_covers(const struct soft_vector *vector, const struct soft_vector *other)
+{
+    for (uint32_t i = 0; i < other->count; i++) {
+        if (!soft_line_covers(soft_vector_line(vector, other->lines[i].owner), &other->lines[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void raise_line_floor(struct soft_line *line, uint64_t floor)
+{
+    if (floor <= line->floor) {
+        return;
+    }
+    uint32_t below = 0;
+    while (below < line->count && line->spans[below].incarnation <= floor) {
+        below++;
+    }
+    line->floor = floor;
+    line->count -= below;
+    memmove(line->spans, line->spans + below, line->count * sizeof(line->spans[0]));
+}
+
+bool soft_vector_seal(struct soft_vector *vector, uint32_t owner, uint64_t incarnation)
+{
+    struct soft_line *line = line_to_change(vector, owner);
+    const bool grows = line->floor < incarnation - 1;
+    raise_line_floor(line, incarnation - 1);
+    return grows;
+}
+
+bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot)
+{
+    if (soft_vector_has(vector, dot) ||
+        has_no_room_for(soft_vector_line(vector, dot.owner), dot.incarnation)) {
+        return false;
+    }
+    struct soft_line *line = line_to_change(vector, dot.owner);
+    uint32_t at = line->count;
+    while (at > 0 && line->spans[at - 1].incarnation > dot.incarnation) {
+        at--;
+    }
+    if (at > 0 && line->spans[at - 1].incarnation == dot.incarnation) {
+        line->spans[at - 1].counter = dot.counter;
+        return false;
+    }
+    if (line->count == SOFT_INCARNATIONS) {
+        const uint32_t drop = span_to_drop(line);
+        line->count--;
+        memmove(line->spans + drop, line->spans + drop + 1,
+                (line->count - drop) * sizeof(line->spans[0]));
+        at -= at > drop ? 1 : 0;
+    }
+    memmove(line->spans + at + 1, line->spans + at, (line->count - at) * sizeof(line->spans[0]));
+    line->spans[at] = (struct soft_span){dot.incarnation, dot.counter};
+    line->count++;
+    return true;
+}
+
+static struct soft_dot dot_of_span(const struct soft_line *line, struct soft_span span)
+{
+    return (struct soft_dot){line->owner, span.incarnation, span.counter};
+}
+
+static bool is_later_span(struct soft_span a, struct soft_span b)
+{
+    return a.incarnation != b.incarnation ? a.incarnation > b.incarnation : a.counter > b.counter;
+}
+
+static bool line_has_name(const struct soft_line *line)
+{
+    return soft_line_counter(line, line->named.incarnation) < line->named.counter;
+}
+
+static uint64_t hash_span(uint64_t hash, struct soft_span span)
+{
+    return hash_u64(hash_u64(hash ^ span.incarnation) ^ span.counter);
+}
+
+uint64_t soft_line_hash(const struct soft_line *line)
+{
+    uint64_t hash = hash_u64(hash_u64(line->owner | line->count << 8) ^ line->floor);
+    for (uint32_t i = 0; i < line->count; i++) {
+        hash = hash_span(hash, line->spans[i]);
+    }
+    return line_has_name(line) ? hash_span(hash, line->named) : hash;
+}
+
+bool soft_vector_name(struct soft_vector *vector, struct soft_dot dot)
+{
+    const struct soft_span span = {dot.incarnation, dot.counter};
+    if (soft_vector_has(vector, dot) ||
+        !is_later_span(span, soft_vector_line(vector, dot.owner)->named)) {
+        return false;
+    }
+    line_to_change(vector, dot.owner)->named = span;
+    return true;
+}
+
+bool soft_vector_join_names(struct soft_vector *vector, const struct soft_vector *other)
+{
+    bool grew = false;
+    for (uint32_t i = 0; i < other->count; i++) {
+        grew |= soft_vector_name(vector, dot_of_span(&other->lines[i], other->lines[i].named));
+    }
+    return grew;
+}
+
+struct soft_dot soft_line_newest(const struct soft_line *line)
+{
+    const struct soft_span covered = line->count > 0 ? line->spans[line->count - 1]
+                                                     : (struct soft_span){line->floor, UINT64_MAX};
+    return dot_of_span(line, is_later_span(line->named, covered) ? line->named : covered);
+}
+
+bool soft_vector_join(struct soft_vector *vector, const struct soft_vector *other)
+{
+    bool grew = false;
+    for (uint32_t i = 0; i < other->count; i++) {
+        const struct soft_line *line = &other->lines[i];
+        raise_line_floor(line_to_change(vector, line->owner), line->floor);
+        for (uint32_t j = 0; j < line->count; j++) {
+            grew |= soft_vector_raise(vector, dot_of_span(line, line->spans[j]));
+        }
+    }
+    (void)soft_vector_join_names(vector, other);
+    return grew;
+}
+
+static void write_vector_span(struct writer *w, struct soft_span span)
+{
+    write_u64(w, span.incarnation);
+    write_varint(w, span.counter);
+}
+
+void soft_vector_write(struct writer *w, const struct soft_vector *vector)
+{
+    write_u8(w, (uint8_t)vector->count);
+    for (uint32_t i = 0; i < vector->count; i++) {
+        const struct soft_line *line = &vector->lines[i];
+        write_u8(w, (uint8_t)line->owner);
+        write_varint(w, line->floor);
+        write_u8(w, (uint8_t)(line->count | (line_has_name(line) ? LINE_HAS_NAME : 0)));
+        for (uint32_t j = 0; j < line->count; j++) {
+            write_vector_span(w, line->spans[j]);
+        }
+        if (line_has_name(line)) {
+            write_vector_span(w, line->named);
+        }
+    }
+}
+
+static bool read_vector_span(struct reader *r, uint64_t above, struct soft_span *span)
+{
+    span->incarnation = read_u64(r);
+    span->counter = read_varint(r);
+    return span->incarnation > above && span->counter != 0 &&
+           (span->incarnation | span->counter) < SOFT_NUMBER_LIMIT;
+}
+
+static bool read_vector_line(struct reader *r, struct soft_line *line)
+{
+    uint64_t before = line->floor = read_varint(r);
+    const uint32_t byte = read_u8(r);
+    const uint32_t count = byte & ~(uint32_t)LINE_HAS_NAME;
+    if (count > SOFT_INCARNATIONS) {
+        return false;
+    }
+    for (line->count = 0; line->count < count; line->count++) {
+        struct soft_span *span = &line->spans[line->count];
+        if (!read_vector_span(r, before, span)) {
+            return false;
+        }
+        before = span->incarnation;
+    }
+    return before < SOFT_NUMBER_LIMIT &&
+           (byte == count || read_vector_span(r, line->floor, &line->named));
+}
+
+bool soft_vector_read(struct reader *r, struct soft_vector *vector)
+{
+    soft_vector_clear(vector);
+    for (uint32_t left = read_u8(r); left > 0; left--) {
+        uint32_t owner = read_u8(r);
+        if (owner == 0 || vector->place[owner] != 0 ||
+            !read_vector_line(r, line_to_change(vector, owner))) {
+            return false;
+        }
+    }
+    return reader_ok(r);
+}

@@ -1,0 +1,48 @@
+/* Computes how much disk space each use must leave free (disk_budget.h). */
+#include "disk_budget/disk_budget.h"
+
+enum {
+    ENOUGH_PART = 32, /* A use that must free space frees an extra 1/ENOUGH_PART of the reserve. */
+    SMALL_RELEASE_PART = 16,
+    SMALL_RELEASE_MIN = 8 * 1024 * 1024
+};
+
+/* Space that each use must leave free in addition to the reserve, in quarters of the reserve. */
+static const uint8_t MORE_QUARTERS[BUDGET_USES] = {
+    [BUDGET_LOGS] = 4, [BUDGET_RELEASES] = 2, [BUDGET_STREAMS] = 1, [BUDGET_STATE] = 0};
+
+static uint64_t floor_of(enum budget_use use, uint64_t reserve_bytes)
+{
+    return reserve_bytes + (reserve_bytes / 4 * MORE_QUARTERS[use]);
+}
+
+uint64_t budget_resume_floor(enum budget_use use, uint64_t reserve_bytes)
+{
+    return floor_of(use, reserve_bytes) + (reserve_bytes / ENOUGH_PART);
+}
+
+void budget_see(struct budget *budget, uint64_t free_bytes, uint64_t reserve_bytes)
+{
+    for (enum budget_use use = 0; use < BUDGET_USES; use++) {
+        uint64_t floor = budget->owes[use] > 0 ? budget_resume_floor(use, reserve_bytes)
+                                               : floor_of(use, reserve_bytes);
+        budget->owes[use] = free_bytes < floor ? floor - free_bytes : 0;
+    }
+}
+
+/* Returns the bytes that stay free after taking up to `allowance` without going below `least`. */
+static uint64_t left_after(uint64_t free_bytes, uint64_t allowance, uint64_t least)
+{
+    return free_bytes > least + allowance ? free_bytes - allowance : least;
+}
+
+uint64_t budget_release_floor(uint64_t free_bytes, uint64_t reserve_bytes)
+{
+    uint64_t small_bytes = reserve_bytes / SMALL_RELEASE_PART;
+    small_bytes = small_bytes > SMALL_RELEASE_MIN ? small_bytes : SMALL_RELEASE_MIN;
+    uint64_t large = budget_resume_floor(BUDGET_STREAMS, reserve_bytes);
+    uint64_t medium = left_after(free_bytes, reserve_bytes / 4, reserve_bytes);
+    uint64_t small = left_after(free_bytes, small_bytes, reserve_bytes / 4);
+    uint64_t floor = medium < large ? medium : large;
+    return small < floor ? small : floor;
+}

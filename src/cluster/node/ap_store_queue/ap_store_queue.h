@@ -1,0 +1,56 @@
+/* The queue that passes AP store (soft map) updates from the controller thread to the apply thread,
+ * which writes them to the catalog.
+ *
+ *   soft_queue_show, soft_queue_see --soft_queue_send--> soft_queue_take --> catalog_hooks
+ *   soft_queue_shown <-----------soft_queue_publish----- the transaction has been committed */
+#ifndef AP_STORE_QUEUE_AP_STORE_QUEUE_H
+#define AP_STORE_QUEUE_AP_STORE_QUEUE_H
+
+#include "ap_store/ap_store.h"
+#include "loop/inbox.h"
+#include "member/member.h"
+#include "node_hooks/catalog_hooks.h"
+
+struct soft_queue {
+    struct loop_inbox to_apply;
+    struct soft_batch *open; /* this and the next field belong to the controller thread */
+    uint64_t given;
+    struct soft_batch *taking; /* this and the next field belong to the apply thread */
+    uint64_t taken;
+    _Atomic uint64_t shown;
+};
+
+/* Initializes a zeroed queue. `loop` belongs to the apply thread, and runs `on_items`. */
+void soft_queue_init(struct soft_queue *queue, struct loop *loop,
+                     void (*on_items)(struct loop_inbox *inbox));
+/* Frees the queue's contents. Call it when neither thread uses the queue any more. */
+void soft_queue_done(struct soft_queue *queue);
+
+/* ---- on the controller thread ---------------------------------------------------------------- */
+
+/* Queues a copy of a changed AP store record. */
+void soft_queue_show(struct soft_queue *queue, const struct soft_record *record);
+/* Queues the current reachability of all nodes: one enum soft_sight per node id. */
+void soft_queue_see(struct soft_queue *queue, const uint8_t sights[MEMBER_COUNT_MAX + 1]);
+/* Sends the queued updates to the apply thread. The node calls it after each loop iteration. */
+void soft_queue_send(struct soft_queue *queue);
+/* Returns the total number of calls to soft_queue_show and soft_queue_see. */
+uint64_t soft_queue_given(const struct soft_queue *queue);
+/* Returns how many of the updates counted by soft_queue_given are visible in the catalog. */
+uint64_t soft_queue_shown(const struct soft_queue *queue);
+/* True if so many updates are waiting that the AP store should accept no more for now. */
+bool soft_queue_is_behind(const struct soft_queue *queue);
+
+/* ---- on the apply thread --------------------------------------------------------------------- */
+
+/* True if updates are pending. */
+bool soft_queue_waits(struct soft_queue *queue);
+/* Passes some of the pending updates to the catalog. Returns the errors of hooks->take. */
+ERR_CHECKED enum err soft_queue_take(struct soft_queue *queue, const struct catalog_hooks *hooks,
+                                     struct catalog *catalog, const struct catalog_work *work);
+/* Reports that the updates taken so far are committed. Returns true if soft_queue_shown rose. */
+bool soft_queue_publish(struct soft_queue *queue);
+/* Discards the pending updates, after the apply thread has failed. */
+void soft_queue_discard(struct soft_queue *queue);
+
+#endif

@@ -1,0 +1,1 @@
+node_sources += files('ap_store_queue.c')

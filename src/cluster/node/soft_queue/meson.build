@@ -1,1 +1,0 @@
-node_sources += files('soft_queue.c')

@@ -1,0 +1,1013 @@
+/* The soft map: claims about core/ap_store, on a few nodes whose messages take a millisecond. */
+#include "ap_store/ap_store.h"
+#include "mem/mem.h"
+#include "test.h"
+
+#include <stdio.h>
+
+enum {
+    NODES_MAX = 32,
+    MESSAGE_TYPES = 8,
+    LEASE_MS = 10000
+};
+
+#define WALL_AT_START UINT64_C(1700000000000)
+
+struct host {
+    uint32_t id;
+    struct soft *soft; /* NULL: down */
+    bool paused;
+    bool is_released; /* sends only the heartbeats of the released versions */
+    int64_t skew_ms;
+    struct buf inbox; /* sender, message */
+    struct buf file;
+    uint32_t changes;
+    uint32_t lapses_shown;
+};
+
+static struct {
+    struct host hosts[NODES_MAX + 1];
+    uint32_t count;
+    uint32_t left; /* so many of the first are no members any more */
+    uint32_t records_max;
+    uint32_t starts;
+    clk_ns now;
+    bool cut[NODES_MAX + 1][NODES_MAX + 1];
+    uint64_t grant_ms; /* to what has not lapsed yet */
+    uint64_t sent_bytes;
+
+    struct {
+        uint8_t data[128];
+        size_t len;
+    } samples[MESSAGE_TYPES + 1]; /* the longest short one of each type */
+} net;
+
+static struct soft *at(uint32_t id)
+{
+    return net.hosts[id].soft;
+}
+
+static struct soft_now now_at(uint32_t id)
+{
+    return (struct soft_now){net.now,
+                             WALL_AT_START + net.now / CLK_MS(1) + (uint64_t)net.hosts[id].skew_ms};
+}
+
+static bool on_send(void *self, uint32_t to, struct bytes message)
+{
+    const struct host *from = self;
+    const uint8_t type = message.data[0];
+    net.sent_bytes += message.len;
+    if (message.len > net.samples[type].len && message.len <= sizeof(net.samples[type].data)) {
+        memcpy(net.samples[type].data, message.data, net.samples[type].len = message.len);
+    }
+    if (!net.cut[from->id][to] && at(to) != NULL) {
+        struct writer w = writer_of(&net.hosts[to].inbox);
+        write_u8(&w, (uint8_t)from->id);
+        write_blob(&w, message);
+    }
+    return true;
+}
+
+static void on_changed(void *self, const struct soft_record *is, const struct soft_record *was)
+{
+    struct host *host = self;
+    (void)was;
+    host->changes++;
+    host->lapses_shown += is->lapsed;
+}
+
+static uint64_t on_due(void *self, const struct soft_record *record)
+{
+    (void)self;
+    return record->lapsed ? 0 : net.grant_ms;
+}
+
+static void tell_members(uint32_t id)
+{
+    uint32_t all[NODES_MAX];
+    for (uint32_t i = 0; i < NODES_MAX; i++) {
+        all[i] = i + 1;
+    }
+    soft_set_members(at(id), now_at(id), all + net.left, net.count - net.left);
+}
+
+static void start(uint32_t id)
+{
+    struct host *host = &net.hosts[id];
+    const struct soft_cfg cfg = {id, {++net.starts, 7}, net.records_max, 0};
+    const struct soft_env env = {host, on_send, on_changed, on_due};
+    host->soft = soft_new(&cfg, &env, now_at(id));
+    struct reader r = reader_of(buf_bytes(&host->file));
+    while (reader_left(&r) > 0) {
+        assert_int_equal(soft_load(host->soft, now_at(id), read_blob(&r, SIZE_MAX), false), ERR_OK);
+    }
+    if (!host->is_released) {
+        soft_allow_short_beats(host->soft);
+    }
+    tell_members(id);
+}
+
+static void save(uint32_t id)
+{
+    struct buf piece;
+    buf_init(&piece, SOFT_MESSAGE_MAX);
+    buf_clear(&net.hosts[id].file);
+    struct writer w = writer_of(&net.hosts[id].file);
+    soft_save_anew(at(id));
+    for (bool is_all = false; !is_all; buf_clear(&piece)) {
+        is_all = soft_save(at(id), &piece);
+        write_blob(&w, buf_bytes(&piece));
+    }
+    buf_done(&piece);
+}
+
+static void crash(uint32_t id)
+{
+    soft_free(at(id));
+    net.hosts[id].soft = NULL;
+    buf_clear(&net.hosts[id].inbox);
+}
+
+static void take_turns(void)
+{
+    for (uint32_t id = 1; id <= net.count; id++) {
+        struct host *host = &net.hosts[id];
+        if (host->soft == NULL || host->paused) {
+            continue;
+        }
+        (void)soft_turn(host->soft, now_at(id));
+        struct reader r = reader_of(buf_bytes(&host->inbox));
+        while (reader_left(&r) > 0) {
+            uint32_t from = read_u8(&r);
+            assert_int_equal(soft_receive(host->soft, now_at(id), from, read_blob(&r, SIZE_MAX)),
+                             ERR_OK);
+        }
+        buf_clear(&host->inbox);
+    }
+}
+
+static void run(uint64_t ms)
+{
+    for (; ms > 0; ms--) {
+        net.now += CLK_MS(1);
+        take_turns();
+    }
+}
+
+static int end_all(void **state)
+{
+    (void)state;
+    for (uint32_t id = 1; id <= net.count; id++) {
+        crash(id);
+        buf_done(&net.hosts[id].inbox);
+        buf_done(&net.hosts[id].file);
+    }
+    memset(&net, 0, sizeof(net));
+    return 0;
+}
+
+static void begin(uint32_t count)
+{
+    net.count = count;
+    for (uint32_t id = 1; id <= count; id++) {
+        net.hosts[id].id = id;
+        buf_init(&net.hosts[id].inbox, 64u << 20);
+        buf_init(&net.hosts[id].file, 64u << 20);
+        start(id);
+    }
+    run(2500);
+}
+
+static void cut(uint32_t a, uint32_t b)
+{
+    net.cut[a][b] = net.cut[b][a] = true;
+}
+
+static void cut_off(uint32_t id)
+{
+    for (uint32_t other = 1; other <= net.count; other++) {
+        cut(id, other);
+    }
+}
+
+static void heal(void)
+{
+    memset(net.cut, 0, sizeof(net.cut));
+}
+
+static void set_left(uint32_t left)
+{
+    net.left = left;
+    for (uint32_t id = left + 1; id <= net.count; id++) {
+        tell_members(id);
+    }
+}
+
+static enum err try_put(uint32_t id, const char *key, const char *value, uint64_t lease_ms)
+{
+    const struct soft_write write = {bytes_of_str(key), bytes_of_str(value), lease_ms};
+    return soft_put(at(id), now_at(id), &write);
+}
+
+static void put(uint32_t id, const char *key, const char *value, uint64_t lease_ms)
+{
+    assert_int_equal(try_put(id, key, value, lease_ms), ERR_OK);
+}
+
+static void amend(uint32_t id, const char *key, const char *value)
+{
+    const struct soft_write write = {bytes_of_str(key), bytes_of_str(value), 0};
+    assert_int_equal(soft_amend(at(id), now_at(id), &write), ERR_OK);
+}
+
+static void take_away(uint32_t id, const char *key)
+{
+    assert_int_equal(soft_remove(at(id), now_at(id), bytes_of_str(key)), ERR_OK);
+}
+
+static void renew(uint32_t id, const char *key)
+{
+    assert_int_equal(soft_renew(at(id), now_at(id), bytes_of_str(key)), ERR_OK);
+}
+
+static const struct soft_record *get(uint32_t id, const char *key)
+{
+    return soft_get(at(id), bytes_of_str(key));
+}
+
+static struct soft_counts counts_at(uint32_t id)
+{
+    struct soft_counts counts;
+    soft_count(at(id), &counts);
+    return counts;
+}
+
+/* value NULL: none has it. */
+static bool all_have(const char *key, const char *value)
+{
+    for (uint32_t id = 1; id <= net.count; id++) {
+        const struct soft_record *record = at(id) != NULL ? get(id, key) : NULL;
+        if (at(id) != NULL && (value == NULL ? record != NULL
+                                             : record == NULL || record->lapsed ||
+                                                   !bytes_eq_str(record->value, value))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+static void a_write_is_everywhere_after_one_hop(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", 0);
+    run(1);
+    assert_true(all_have("a", "1"));
+    assert_true(soft_covers(at(3), soft_last(at(1))));
+    take_away(2, "a");
+    run(2);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(net.hosts[3].changes, 2);
+    assert_int_equal(counts_at(3).pulls, 0);
+}
+
+static void the_later_word_of_a_client_wins_whatever_the_clocks_say(void **state)
+{
+    (void)state;
+    net.hosts[1].skew_ms = INT64_C(1000) * 86400 * 365 * 50;
+    begin(3);
+    cut_off(1);
+    for (int i = 0; i < 50; i++) {
+        put(1, "a", "early", 0);
+    }
+    run(1000);
+    put(2, "a", "late", 0);
+    heal();
+    run(600);
+    assert_true(all_have("a", "late"));
+}
+
+static void a_write_beats_what_it_has_seen_within_one_millisecond(void **state)
+{
+    (void)state;
+    begin(2);
+    put(2, "a", "first", 0);
+    take_turns();
+    take_turns();
+    put(1, "a", "second", 0);
+    run(1);
+    assert_true(all_have("a", "second"));
+}
+
+static void records_travel_through_a_third_node(void **state)
+{
+    (void)state;
+    begin(3);
+    cut(1, 3);
+    run(3000);
+    put(1, "a", "1", LEASE_MS);
+    run(300);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(soft_sight(at(3), 1), SOFT_SILENT);
+}
+
+static void what_its_owner_does_not_get_through_is_pulled_from_another(void **state)
+{
+    (void)state;
+    begin(3);
+    net.cut[1][3] = true;
+    put(1, "a", "1", 0);
+    run(600);
+    assert_int_equal(soft_sight(at(3), 1), SOFT_HEARD);
+    assert_true(all_have("a", "1"));
+}
+
+static void a_full_map_refuses_writes_and_takes_the_other_sides(void **state)
+{
+    (void)state;
+    net.records_max = 1;
+    begin(2);
+    cut_off(1);
+    put(1, "a", "1", 0);
+    put(2, "b", "2", 0);
+    assert_int_equal(try_put(1, "c", "3", 0), ERR_FULL);
+    heal();
+    run(600);
+    assert_true(all_have("a", "1") && all_have("b", "2"));
+    put(1, "b", "3", 0);
+}
+
+static void what_had_no_room_comes_when_there_is_some(void **state)
+{
+    (void)state;
+    net.records_max = 1;
+    begin(3);
+    cut_off(1);
+    cut_off(2);
+    put(1, "a", "1", 0);
+    put(2, "b", "2", 0);
+    put(3, "c", "3", 0);
+    run(1);
+    heal();
+    run(3000);
+    assert_int_equal(counts_at(1).records, 2);
+    assert_true(counts_at(1).refused > 0);
+    take_away(1, "a");
+    run(3000);
+    assert_true(all_have("a", NULL) && all_have("b", "2") && all_have("c", "3"));
+}
+
+static void a_mark_counts_when_all_that_was_written_before_it_has_come(void **state)
+{
+    (void)state;
+    begin(3);
+    soft_mark(at(2), 7);
+    soft_mark(at(3), 6);
+    run(300);
+    assert_int_equal(soft_lacks_before(at(1), 6), 0);
+    assert_int_equal(soft_lacks_before(at(1), 7), 3);
+    soft_set_busy(at(1), true);
+    put(3, "a", "1", 0);
+    soft_mark(at(3), 7);
+    run(1000);
+    assert_int_equal(soft_lacks_before(at(1), 7), 3);
+    soft_set_busy(at(1), false);
+    run(1600);
+    assert_non_null(get(1, "a"));
+    assert_int_equal(soft_lacks_before(at(1), 7), 0);
+}
+
+/* ---- leases ---------------------------------------------------------------------------------- */
+
+static void a_lease_ends_when_it_says_and_renewals_write_nothing(void **state)
+{
+    (void)state;
+    begin(3);
+    net.grant_ms = 500;
+    put(1, "a", "1", LEASE_MS);
+    run(5000);
+    renew(2, "a");
+    run(5000);
+    renew(1, "a");
+    run(LEASE_MS - 1);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(counts_at(1).writes + counts_at(2).writes, 1);
+    run(1);
+    assert_true(get(3, "a")->lapsed);
+    run(500);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(soft_renew(at(2), now_at(2), BYTES_LITERAL("a")), ERR_NOT_FOUND);
+}
+
+static void the_next_living_member_takes_over_with_a_full_lease(void **state)
+{
+    (void)state;
+    begin(4);
+    put(1, "a", "1", LEASE_MS);
+    run(LEASE_MS - 100);
+    crash(1);
+    crash(2);
+    run(2500);
+    assert_int_equal(soft_sight(at(4), 1), SOFT_DEAD);
+    assert_int_equal(get(4, "a")->dot.owner, 3);
+    assert_int_equal(net.hosts[4].changes, 1);
+    run(LEASE_MS - 1000);
+    assert_true(all_have("a", "1"));
+    run(1000);
+    assert_true(all_have("a", NULL));
+}
+
+static void the_side_that_hears_an_instance_beats_the_side_that_retired_it(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    cut_off(1);
+    for (int i = 0; i < 5; i++) {
+        run(LEASE_MS / 3);
+        renew(1, "a");
+    }
+    assert_null(get(2, "a"));
+    heal();
+    run(600);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(net.hosts[1].lapses_shown, 0);
+}
+
+static void what_one_side_has_retired_the_other_does_not_keep_for_it(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    cut_off(1);
+    net.grant_ms = 30000;
+    run(LEASE_MS + 100);
+    net.grant_ms = 0;
+    run(3000);
+    assert_true(get(1, "a")->lapsed && get(2, "a") == NULL);
+    const uint32_t changes = net.hosts[2].changes;
+    heal();
+    run(600);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(net.hosts[2].changes, changes);
+}
+
+static void a_renewal_that_was_lost_on_its_way_still_counts(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(LEASE_MS - 500);
+    cut(1, 2);
+    renew(2, "a");
+    run(10);
+    heal();
+    run(LEASE_MS - 20);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(net.hosts[2].lapses_shown, 0);
+    run(20);
+    assert_true(all_have("a", NULL));
+}
+
+static void what_a_keeper_retires_no_renewal_brings_back(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    soft_retire(at(2), now_at(2), BYTES_LITERAL("a"));
+    run(600);
+    assert_true(all_have("a", NULL));
+}
+
+static void a_pause_ends_no_lease_and_kills_nobody(void **state)
+{
+    (void)state;
+    begin(2);
+    put(1, "a", "1", 1000);
+    run(990);
+    net.hosts[1].paused = net.hosts[2].paused = true;
+    run(30000);
+    net.hosts[1].paused = false;
+    run(1000);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(soft_sight(at(1), 2), SOFT_HEARD);
+}
+
+static void nothing_is_taken_over_from_the_far_end_of_a_chain(void **state)
+{
+    (void)state;
+    begin(4);
+    cut(1, 3);
+    cut(1, 4);
+    cut(2, 4);
+    run(3000);
+    assert_int_equal(soft_sight(at(1), 4), SOFT_DEAD);
+    put(4, "a", "1", LEASE_MS);
+    run(LEASE_MS + 1000);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(counts_at(1).take_overs, 0);
+}
+
+/* ---- removals and files ---------------------------------------------------------------------- */
+
+static void a_removal_is_remembered_while_a_member_is_away(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    cut_off(3);
+    take_away(1, "a");
+    for (int i = 0; i < 14; i++) {
+        run(5000);
+        renew(3, "a");
+    }
+    heal();
+    run(600);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(counts_at(2).removals, 1);
+    run(61000);
+    assert_int_equal(counts_at(2).removals, 0);
+}
+
+static void an_old_file_brings_no_forgotten_record_back(void **state)
+{
+    (void)state;
+    begin(3);
+    put(3, "a", "1", LEASE_MS);
+    put(3, "b", "2", 0);
+    save(3);
+    take_away(3, "a");
+    run(62000);
+    assert_int_equal(counts_at(1).removals, 0);
+    crash(3);
+    start(3);
+    assert_non_null(get(3, "a"));
+    uint32_t changes = net.hosts[1].changes;
+    run(5000);
+    assert_true(all_have("a", NULL) && all_have("b", "2"));
+    assert_int_equal(net.hosts[1].changes, changes);
+    assert_int_equal(counts_at(3).dropped, 1);
+    assert_int_equal(counts_at(3).take_overs, 0);
+}
+
+/* Node 3 starts with its file, is alone until it has made "a" its own, then hears the others. */
+static void assert_that_a_stays_away(void)
+{
+    run(62000);
+    assert_int_equal(counts_at(2).removals, 0);
+    crash(3);
+    cut_off(3);
+    start(3);
+    run(3000);
+    renew(3, "a");
+    const uint32_t changes = net.hosts[2].changes;
+    heal();
+    run(3000);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(net.hosts[2].changes, changes);
+}
+
+static void nor_does_one_that_is_alone_with_it(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    save(3);
+    take_away(1, "a");
+    assert_that_a_stays_away();
+}
+
+static void write_a_after_a_gap_and_die(void)
+{
+    begin(3);
+    cut_off(1);
+    put(1, "lost", "1", 0);
+    run(1);
+    heal();
+    put(1, "a", "1", LEASE_MS);
+    run(1);
+    crash(1);
+}
+
+static void nor_one_that_was_written_after_a_gap_that_nobody_can_close(void **state)
+{
+    (void)state;
+    write_a_after_a_gap_and_die();
+    start(1);
+    run(5000);
+    save(3);
+    take_away(2, "a");
+    assert_that_a_stays_away();
+}
+
+static void nor_when_its_writer_comes_back_below_its_earlier_start(void **state)
+{
+    (void)state;
+    write_a_after_a_gap_and_die();
+    run(5000);
+    net.hosts[1].skew_ms = -86400000;
+    start(1);
+    save(3);
+    take_away(2, "a");
+    assert_that_a_stays_away();
+}
+
+/* By then no node that has seen the record runs, and no file but the old one has it. */
+static void nor_when_its_writer_has_left_the_cluster(void **state)
+{
+    (void)state;
+    write_a_after_a_gap_and_die();
+    run(5000);
+    save(3);
+    take_away(2, "a");
+    run(1000);
+    crash(2);
+    start(2);
+    run(1000);
+    save(2);
+    const struct buf old_file = net.hosts[3].file;
+    crash(2);
+    crash(3);
+    net.hosts[3].file.len = 0;
+    start(2);
+    start(3);
+    net.hosts[3].file = old_file;
+    set_left(1);
+    assert_that_a_stays_away();
+}
+
+static void a_member_that_is_taken_back_brings_what_is_new_and_nothing_removed(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", 0);
+    run(10);
+    cut_off(1);
+    put(1, "b", "2", 0);
+    take_away(2, "a");
+    set_left(1);
+    run(62000);
+    assert_int_equal(counts_at(2).removals, 0);
+    heal();
+    set_left(0);
+    run(3000);
+    assert_true(all_have("a", NULL) && all_have("b", "2"));
+}
+
+static void start_again_and_again(uint32_t id)
+{
+    for (int i = 0; i < SOFT_INCARNATIONS + 2; i++) {
+        crash(id);
+        start(id);
+        put(id, "again", "1", 0);
+        run(600);
+    }
+}
+
+static void nor_after_more_starts_of_its_writer_than_a_vector_holds(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    save(3);
+    take_away(1, "a");
+    run(62000);
+    start_again_and_again(1);
+    assert_that_a_stays_away();
+}
+
+static void nor_do_so_many_starts_lose_what_a_node_that_is_cut_off_has(void **state)
+{
+    (void)state;
+    begin(3);
+    cut(1, 2);
+    cut(2, 3);
+    put(1, "a", "1", 0);
+    run(10);
+    cut_off(3);
+    net.cut[1][2] = net.cut[2][1] = false;
+    start_again_and_again(1);
+    heal();
+    run(5000);
+    assert_true(all_have("a", "1"));
+}
+
+/* Node 3 hears of the removal from one that has forgotten it, then meets one that has not. */
+static void nor_on_a_node_that_remembers_the_removal_longer(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    save(3);
+    cut(1, 3);
+    take_away(1, "a");
+    run(62000);
+    assert_true(counts_at(1).removals == 1 && counts_at(2).removals == 0);
+    crash(3);
+    cut_off(3);
+    start(3);
+    run(3000);
+    renew(3, "a");
+    run(1);
+    soft_set_busy(at(2), true);
+    net.cut[2][3] = net.cut[3][2] = false;
+    run(1000);
+    const uint32_t changes = net.hosts[1].changes;
+    heal();
+    soft_set_busy(at(2), false);
+    run(3000);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(net.hosts[1].changes, changes);
+}
+
+static void a_keepers_write_beats_a_removal_that_only_others_remember(void **state)
+{
+    (void)state;
+    begin(3);
+    cut(2, 3);
+    take_away(1, "a");
+    run(62000);
+    assert_true(counts_at(1).removals == 0 && counts_at(2).removals == 1);
+    amend(1, "a", "anew");
+    run(3000);
+    assert_true(all_have("a", "anew"));
+}
+
+static void a_write_after_a_gap_spreads_although_its_owner_has_died(void **state)
+{
+    (void)state;
+    begin(3);
+    cut_off(1);
+    put(1, "lost", "1", 0);
+    run(1);
+    net.cut[1][2] = false;
+    put(1, "a", "2", 0);
+    run(1);
+    crash(1);
+    run(5000);
+    assert_true(all_have("a", "2"));
+}
+
+static void and_although_its_owner_is_heard_and_cannot_be_asked(void **state)
+{
+    (void)state;
+    begin(3);
+    cut_off(1);
+    put(1, "lost", "1", 0);
+    run(1);
+    net.cut[1][2] = false;
+    put(1, "a", "2", 0);
+    run(5000);
+    assert_true(all_have("a", "2"));
+}
+
+static void a_node_without_its_file_and_with_a_slow_clock_is_heard(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "kept", "0", 0);
+    for (int i = 0; i < SOFT_INCARNATIONS + 2; i++) {
+        put(1, "a", "old", 0);
+        run(3000);
+        crash(1);
+        start(1);
+    }
+    crash(1);
+    net.hosts[1].skew_ms = -86400000;
+    start(1);
+    put(1, "b", "new", 0);
+    run(5000);
+    assert_true(all_have("kept", "0") && all_have("a", "old") && all_have("b", "new"));
+}
+
+static void a_large_map_comes_in_pages_and_from_one_node_only(void **state)
+{
+    (void)state;
+    char key[32];
+    char value[1000];
+    begin(5);
+    crash(5);
+    memset(value, 'v', sizeof(value) - 1);
+    value[sizeof(value) - 1] = '\0';
+    for (int i = 0; i < 3000; i++) {
+        (void)snprintf(key, sizeof(key), "key-%d", i);
+        put(1, key, value, 0);
+    }
+    run(600);
+    net.sent_bytes = 0;
+    start(5);
+    run(600);
+    assert_int_equal(counts_at(5).digest, counts_at(1).digest);
+    assert_in_range(net.sent_bytes, 3000000, 4500000);
+    uint64_t cursor = 0;
+    size_t count = 0;
+    while (soft_next(at(5), &cursor) != NULL) {
+        count++;
+    }
+    assert_int_equal(count, 3000);
+    assert_int_equal(cursor, soft_end(at(5)));
+}
+
+static void a_busy_node_pulls_afterwards_what_it_has_passed_over(void **state)
+{
+    (void)state;
+    begin(2);
+    soft_set_busy(at(2), true);
+    put(1, "a", "1", 0);
+    run(3000);
+    assert_null(get(2, "a"));
+    assert_int_equal(soft_sight(at(2), 1), SOFT_HEARD);
+    soft_set_busy(at(2), false);
+    run(1300);
+    assert_true(all_have("a", "1"));
+}
+
+static void many_records_are_taken_over_in_steps(void **state)
+{
+    (void)state;
+    char key[32];
+    begin(3);
+    for (int i = 0; i < 10000; i++) {
+        (void)snprintf(key, sizeof(key), "key-%d", i);
+        put(1, key, "value", LEASE_MS);
+    }
+    run(10);
+    crash(1);
+    for (uint64_t before = 0, ms = 0; ms < 2500; ms++, before = counts_at(2).writes) {
+        run(1);
+        assert_in_range(counts_at(2).writes - before, 0, 256);
+    }
+    assert_int_equal(counts_at(2).leases, 10000);
+    assert_int_equal(counts_at(3).digest, counts_at(2).digest);
+}
+
+/* ---- short heartbeats ------------------------------------------------------------------------ */
+
+/* Returns the mean size of the heartbeats between `running` nodes, once they have settled. */
+static uint64_t settled_beat_bytes(uint64_t running)
+{
+    run(3000);
+    net.sent_bytes = 0;
+    run(1000);
+    return net.sent_bytes / (4 * running * running);
+}
+
+static void idle_heartbeats_do_not_grow_with_the_cluster(void **state)
+{
+    (void)state;
+    char key[32];
+    begin(NODES_MAX);
+    for (uint32_t id = 1; id <= NODES_MAX; id++) {
+        (void)snprintf(key, sizeof(key), "key-%u", id);
+        put(id, key, "value", 0);
+    }
+    assert_in_range(settled_beat_bytes(NODES_MAX), 20, 40);
+    crash(NODES_MAX);
+    assert_in_range(settled_beat_bytes(NODES_MAX - 1), 20, 80); /* with full ones to the dead */
+    assert_int_equal(soft_sight(at(1), NODES_MAX), SOFT_DEAD);
+}
+
+static void short_heartbeats_carry_marks_and_stand_for_the_vector(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", 0);
+    assert_in_range(settled_beat_bytes(3), 15, 25);
+    soft_mark(at(1), 7);
+    soft_mark(at(2), 7);
+    run(260);
+    assert_int_equal(soft_lacks_before(at(3), 7), 0);
+    assert_int_equal(soft_digest_at(at(3), 2), counts_at(2).digest);
+}
+
+static void a_node_without_short_heartbeats_gets_full_ones(void **state)
+{
+    (void)state;
+    net.hosts[3].is_released = true;
+    begin(3);
+    net.cut[1][3] = true;
+    put(1, "a", "1", 0);
+    run(600);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(soft_sight(at(3), 2), SOFT_HEARD);
+}
+
+/* ---- bytes ----------------------------------------------------------------------------------- */
+
+static void assert_hex(struct bytes bytes, const char *hex)
+{
+    char text[512] = "";
+    assert_true(bytes.len < sizeof(text) / 2);
+    for (size_t i = 0; i < bytes.len; i++) {
+        (void)snprintf(text + 2 * i, 3, "%02x", bytes.data[i]);
+    }
+    assert_string_equal(text, hex);
+}
+
+/* Nodes of two versions run side by side, and a file outlives an upgrade. */
+static void messages_and_pieces_keep_their_bytes(void **state)
+{
+    (void)state;
+    static const char *const golden[] = {
+        /* file */
+        "2fc6e395ffbc3101016a090e8056febc1801c4e395ffbc310000904e01610131000101010100016a090e8056"
+        "febc1801",
+        /* beat */
+        "0126b7038056febc18c6e395ffbc3101020000010100016a090e8056febc18016f413b7f6dfde4c901cde195ff"
+        "bc3102c6e395ffbc31",
+        /* push */
+        "026a090e8056febc18c6e395ffbc3105016a090e8056febc1802c6e395ffbc3100000001610005016a090e80"
+        "56febc1803c6e395ffbc31000000016200",
+        /* want */
+        "0326b7038056febc18c2e595ffbc3100010100016a090e8056febc1801",
+        /* page */
+        "046a090e8056febc18c3e595ffbc3126b7038056febc180005016a090e8056febc1803c6e395ffbc31000000"
+        "016200000301010100016a090e8056febc1803",
+        /* touch */
+        "0526b7038056febc18c5e395ffbc31016100",
+        /* audit */
+        "0626b7038056febc18bce795ffbc31016a090e8056febc180101610002",
+        /* verdict */
+        "076a090e8056febc18bde795ffbc31016a090e8056febc18010161016a090e8056febc18010002",
+        /* summary */
+        "086a090e8056febc18aaed95ffbc316a2cb88d300478de01040000010100016a090e8056febc180300000000"
+        "0000000001aaed95ffbc3102afeb95ffbc31",
+    };
+    net.records_max = 1;
+    net.hosts[1].is_released = net.hosts[2].is_released = true;
+    begin(2);
+    put(1, "a", "1", LEASE_MS);
+    run(1);
+    renew(2, "a");
+    run(1);
+    save(1);
+    cut_off(1);
+    take_away(1, "a");
+    take_away(1, "b");
+    run(1);
+    heal();
+    run(1000);
+    assert_true(all_have("a", NULL));
+    assert_hex(buf_bytes(&net.hosts[1].file), golden[0]);
+    soft_allow_short_beats(at(1));
+    run(250);
+    for (size_t type = 1; type <= MESSAGE_TYPES; type++) {
+        assert_hex(bytes_of(net.samples[type].data, net.samples[type].len), golden[type]);
+    }
+}
+
+#define CASE(name) cmocka_unit_test_teardown(name, end_all)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(a_write_is_everywhere_after_one_hop),
+        CASE(the_later_word_of_a_client_wins_whatever_the_clocks_say),
+        CASE(a_write_beats_what_it_has_seen_within_one_millisecond),
+        CASE(records_travel_through_a_third_node),
+        CASE(what_its_owner_does_not_get_through_is_pulled_from_another),
+        CASE(a_full_map_refuses_writes_and_takes_the_other_sides),
+        CASE(what_had_no_room_comes_when_there_is_some),
+        CASE(a_mark_counts_when_all_that_was_written_before_it_has_come),
+        CASE(a_lease_ends_when_it_says_and_renewals_write_nothing),
+        CASE(the_next_living_member_takes_over_with_a_full_lease),
+        CASE(the_side_that_hears_an_instance_beats_the_side_that_retired_it),
+        CASE(what_one_side_has_retired_the_other_does_not_keep_for_it),
+        CASE(a_renewal_that_was_lost_on_its_way_still_counts),
+        CASE(what_a_keeper_retires_no_renewal_brings_back),
+        CASE(a_pause_ends_no_lease_and_kills_nobody),
+        CASE(nothing_is_taken_over_from_the_far_end_of_a_chain),
+        CASE(a_removal_is_remembered_while_a_member_is_away),
+        CASE(an_old_file_brings_no_forgotten_record_back),
+        CASE(nor_does_one_that_is_alone_with_it),
+        CASE(nor_one_that_was_written_after_a_gap_that_nobody_can_close),
+        CASE(nor_when_its_writer_comes_back_below_its_earlier_start),
+        CASE(nor_when_its_writer_has_left_the_cluster),
+        CASE(a_member_that_is_taken_back_brings_what_is_new_and_nothing_removed),
+        CASE(nor_after_more_starts_of_its_writer_than_a_vector_holds),
+        CASE(nor_do_so_many_starts_lose_what_a_node_that_is_cut_off_has),
+        CASE(nor_on_a_node_that_remembers_the_removal_longer),
+        CASE(a_keepers_write_beats_a_removal_that_only_others_remember),
+        CASE(a_write_after_a_gap_spreads_although_its_owner_has_died),
+        CASE(and_although_its_owner_is_heard_and_cannot_be_asked),
+        CASE(a_node_without_its_file_and_with_a_slow_clock_is_heard),
+        CASE(a_large_map_comes_in_pages_and_from_one_node_only),
+        CASE(a_busy_node_pulls_afterwards_what_it_has_passed_over),
+        CASE(many_records_are_taken_over_in_steps),
+        CASE(idle_heartbeats_do_not_grow_with_the_cluster),
+        CASE(short_heartbeats_carry_marks_and_stand_for_the_vector),
+        CASE(a_node_without_short_heartbeats_gets_full_ones),
+        CASE(messages_and_pieces_keep_their_bytes),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

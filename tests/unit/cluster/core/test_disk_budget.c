@@ -1,0 +1,70 @@
+/* One disk for all: who owes what, in which order. */
+#include "test.h"
+
+#include "disk_budget/disk_budget.h"
+
+enum {
+    RESERVE = 3200
+};
+
+/* The uses that owe something. */
+static unsigned who_owes(struct budget *budget, uint64_t free_bytes)
+{
+    unsigned uses = 0;
+    budget_see(budget, free_bytes, RESERVE);
+    for (unsigned use = 0; use < BUDGET_USES; use++) {
+        uses |= budget->owes[use] > 0 ? 1u << use : 0;
+    }
+    return uses;
+}
+
+static void each_gives_way_before_the_next(void **state)
+{
+    (void)state;
+    struct budget budget = {{0}};
+    const unsigned logs = 1u << BUDGET_LOGS;
+    const unsigned releases = logs | 1u << BUDGET_RELEASES;
+    const unsigned streams = releases | 1u << BUDGET_STREAMS;
+    assert_int_equal(who_owes(&budget, 6400), 0);
+    assert_int_equal(who_owes(&budget, 6399), logs);
+    assert_int_equal(who_owes(&budget, 4799), releases);
+    assert_int_equal(who_owes(&budget, 3999), streams);
+    assert_int_equal(who_owes(&budget, 3200), streams);
+    assert_int_equal(who_owes(&budget, 3199), streams | 1u << BUDGET_STATE);
+}
+
+static void who_owes_gives_a_little_more(void **state)
+{
+    (void)state;
+    struct budget budget = {{0}};
+    budget_see(&budget, RESERVE - 1, RESERVE);
+    assert_int_equal(budget.owes[BUDGET_STATE], 1);
+    budget_see(&budget, RESERVE, RESERVE);
+    assert_int_equal(budget.owes[BUDGET_STATE], 100);
+    budget_see(&budget, RESERVE + 100, RESERVE);
+    assert_int_equal(budget.owes[BUDGET_STATE], 0);
+    budget_see(&budget, RESERVE, RESERVE);
+    assert_int_equal(budget.owes[BUDGET_STATE], 0);
+}
+
+static void a_needed_release_has_room_when_publishes_are_rejected(void **state)
+{
+    (void)state;
+    const uint64_t mib = (uint64_t)1024 * 1024;
+    const uint64_t reserve = 128 * mib;
+    assert_int_equal(budget_release_floor(1000 * mib, reserve), 164 * mib);
+    assert_int_equal(budget_release_floor(170 * mib, reserve), 138 * mib);
+    assert_int_equal(budget_release_floor(150 * mib, reserve), reserve);
+    assert_int_equal(budget_release_floor(100 * mib, reserve), 92 * mib);
+    assert_int_equal(budget_release_floor(1 * mib, reserve), 32 * mib);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(each_gives_way_before_the_next),
+        cmocka_unit_test(who_owes_gives_a_little_more),
+        cmocka_unit_test(a_needed_release_has_room_when_publishes_are_rejected),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

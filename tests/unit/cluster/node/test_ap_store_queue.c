@@ -1,0 +1,74 @@
+/* The queue of AP store updates, with hooks that record what a catalog would receive. */
+#include "ap_store_queue/ap_store_queue.h"
+#include "loop_test.h"
+
+struct catalog {
+    int records;
+    bool gone;
+    uint8_t sights[3];
+};
+
+static enum err take(struct catalog *catalog, const struct catalog_work *work,
+                     const struct catalog_soft *record)
+{
+    (void)work;
+    assert_true(bytes_eq_str(record->key, "key"));
+    catalog->records++;
+    catalog->gone = record->gone;
+    return ERR_OK;
+}
+
+static void see(struct catalog *catalog, const uint8_t *sights)
+{
+    assert_int_equal(catalog->records, 1);
+    memcpy(catalog->sights, sights, sizeof(catalog->sights));
+}
+
+static void ignore_items(struct loop_inbox *inbox)
+{
+    (void)inbox;
+}
+
+static void updates_reach_the_hooks_in_order_and_count_as_shown_once_published(void **state)
+{
+    (void)state;
+    static const struct catalog_hooks hooks = {.take = take, .see = see};
+    const uint8_t sights[MEMBER_COUNT_MAX + 1] = {SOFT_UNKNOWN, SOFT_SILENT, SOFT_DEAD};
+    const uint8_t seen[] = {CATALOG_AS_STORED, CATALOG_ALIVE, CATALOG_DEAD};
+    struct soft_record record = {.key = BYTES_LITERAL("key")};
+    struct catalog catalog = {0};
+    struct soft_queue queue = {0};
+    struct err_note note = {{0}};
+    struct loop *loop = NULL;
+    assert_int_equal(loop_new(&(struct loop_config){.backend = LOOP_BACKEND_EPOLL}, &loop, &note),
+                     ERR_OK);
+    soft_queue_init(&queue, loop, ignore_items);
+
+    soft_queue_show(&queue, &record);
+    soft_queue_see(&queue, sights);
+    record.gone = true;
+    soft_queue_show(&queue, &record);
+    assert_int_equal(soft_queue_given(&queue), 3);
+    assert_false(soft_queue_waits(&queue));
+
+    soft_queue_send(&queue);
+    assert_int_equal(soft_queue_take(&queue, &hooks, &catalog, NULL), ERR_OK);
+    assert_int_equal(catalog.records, 2);
+    assert_true(catalog.gone);
+    assert_memory_equal(catalog.sights, seen, sizeof(seen));
+    assert_int_equal(soft_queue_shown(&queue), 0);
+
+    assert_true(soft_queue_publish(&queue));
+    assert_int_equal(soft_queue_shown(&queue), 3);
+    assert_false(soft_queue_publish(&queue));
+    soft_queue_done(&queue);
+    loop_free(loop);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(updates_reach_the_hooks_in_order_and_count_as_shown_once_published),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
