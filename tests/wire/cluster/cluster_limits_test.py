@@ -191,7 +191,38 @@ def a_relayed_response_past_its_limit_is_refused_and_not_cut_off() -> None:
         check(answer.status >= 400 and f"limit of {limit} bytes" in answer.text(), f"{answer.status} {answer.text()[:300]}")
 
 
-CASES = [a_node_joins_through_the_last_of_many_addresses, a_node_past_the_member_limit_is_told_the_limit,
+def a_token_file_has_a_size_limit() -> None:
+    limit = limits.value("TOKEN_FILE_MAX")
+    with rig.Cluster(PROGRAM, 1) as cluster:
+        (node,) = cluster.nodes
+        bootstrap(node)
+        file, dns = cluster.root / "token", f"127.0.0.1:{rig.free_ports(1)[0]}"
+        client = [str(PROGRAM), "access", "token", "ls", "--addr", f"127.0.0.1:{node.http}", "--token-file", str(file)]
+        file.write_text(ROOT_TOKEN.ljust(limit))
+        subprocess.run(client, check=True, stdout=subprocess.DEVNULL, timeout=90)
+        check(node.stop() == 0, "the node stops")
+        node.start(dns=dns, dns_token_file=file)
+        wait_until("the node serves", lambda: serves(node))
+        check(node.stop() == 0, "the node stops")
+        file.write_text(ROOT_TOKEN.ljust(limit + 1))
+        for arguments in (client, node.arguments(dns=dns, dns_token_file=file)):
+            done = subprocess.run(arguments, capture_output=True, text=True, timeout=90)
+            check(done.returncode != 0 and f"token-file {file}: longer than {limit} bytes" in done.stderr, done.stderr)
+
+
+def the_url_of_a_command_has_a_size_limit() -> None:
+    """At the limit, the request reaches the node, whose limit also counts the method and the HTTP version."""
+    limit = limits.value("CLIENT_TARGET_TEXT_MAX")
+    with rig.Cluster(PROGRAM, 1) as cluster:
+        for size, expected in ((limit, "responded with 414"), (limit + 1, f"the limit is {limit} bytes for the request's URL")):
+            name = "n" * (size - len("/v1/flotilla/settings/"))
+            done = subprocess.run([PROGRAM, "settings", "set", name, "1", "--addr", f"127.0.0.1:{cluster.nodes[0].http}"],
+                                  capture_output=True, text=True, timeout=90)
+            check(expected in done.stderr, done.stderr)
+
+
+CASES = [a_token_file_has_a_size_limit, the_url_of_a_command_has_a_size_limit,
+         a_node_joins_through_the_last_of_many_addresses, a_node_past_the_member_limit_is_told_the_limit,
          the_longest_node_name_is_accepted, each_request_is_accepted_at_its_limit_and_refused_with_the_value_past_it,
          a_relayed_response_past_its_limit_is_refused_and_not_cut_off,
          each_size_is_accepted_at_its_limit_and_refused_with_the_value_past_it,

@@ -153,7 +153,24 @@ def a_server_listens_on_every_http_address() -> None:
         server.kill()
 
 
-CASES = [requests_are_accepted_up_to_each_limit, a_session_has_prepared_queries_up_to_the_limit,
+def a_server_warns_of_node_metadata_past_its_limit() -> None:
+    most = limits.value("MEMBER_META_MAX")
+    for extra in (0, 1):
+        # Each pair takes 4 bytes besides its value: the key, and the two lengths.
+        meta = {key: "v" * (most // 8 - 4) for key in "abcdefgh"}
+        meta["h"] += "v" * extra
+        with consul_agent.Yard(PROGRAM) as yard:
+            server = yard.add("one", "-server", "-bootstrap", "-bind=127.0.0.1")
+            server.write("meta.json", {"node_meta": meta})
+            server.start().wait_settled(1)
+            stored = server.wait("it lists its metadata", lambda server=server: next(
+                (node["Meta"] for node in server.get("/v1/catalog/nodes") or [] if "a" in node["Meta"]), None))
+            same([key for key in meta if stored.get(key) != meta[key]], ["h"] * extra)
+            same(f"a server can have {most} bytes" in server.log(), extra == 1)
+
+
+CASES = [a_server_warns_of_node_metadata_past_its_limit,
+         requests_are_accepted_up_to_each_limit, a_session_has_prepared_queries_up_to_the_limit,
          a_request_can_have_any_number_of_tags_node_metadata_and_comparisons,
          a_prepared_query_has_a_size_limit, a_transaction_returns_keys_up_to_the_limit, an_agent_file_and_its_watches_have_size_limits,
          an_agent_file_is_accepted_up_to_each_limit, an_agent_file_can_have_any_number_of_watches_and_warnings,

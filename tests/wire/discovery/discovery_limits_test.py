@@ -132,6 +132,17 @@ def a_shortened_check_output_gives_its_length() -> None:
     check(expired.startswith("TTL expired") and expired.endswith(f" of {most} bytes)"), expired[-100:])
 
 
+def the_url_of_a_eureka_peer_has_a_size_limit() -> None:
+    most = limits.value("EUREKA_URL_TEXT_MAX")
+    url = f"http://127.0.0.1:{rig.free_ports(1)[0]}/".ljust(most, "e")
+    with eureka_rig.Cluster(PROGRAM, 1, start=False) as cluster:
+        node = cluster.nodes[0]
+        done = subprocess.run(node.arguments(eureka_peers=url + "e"), capture_output=True, text=True, timeout=60)
+        check(done.returncode != 0 and "--eureka-peers" in done.stderr and f"the limit is {most}" in done.stderr, done.stderr)
+        node.start(eureka_peers=url)
+        node.wait_status()
+
+
 def lists_in_flags_are_accepted_up_to_each_limit() -> None:
     ports = rig.free_ports(1)
     items = {"DNS_DOMAINS_MAX": ("dns-domain", "d{}"), "DNS_RECURSORS_MAX": ("dns-recursors", f"127.0.1.{{}}:{ports[0]}"),
@@ -227,7 +238,8 @@ def metadata_limits_rise_with_feature_version_4() -> None:
         same([len(in_consul(name, node)["Meta"]["urls"]) for name in ("large", "late")], [70_000] * 2)
 
 
-CASES = [registrations_are_accepted_up_to_each_limit, a_shortened_check_output_gives_its_length,
+CASES = [the_url_of_a_eureka_peer_has_a_size_limit,
+         registrations_are_accepted_up_to_each_limit, a_shortened_check_output_gives_its_length,
          a_curator_instance_that_is_nested_too_deeply_is_logged, lists_in_flags_are_accepted_up_to_each_limit,
          consul_clients_see_all_metadata_of_a_eureka_instance_in_both_modes, eureka_metadata_that_consul_clients_cannot_see_is_logged,
          consul_and_eureka_clients_see_all_metadata_of_a_curator_instance, what_the_catalog_omits_of_a_znode_is_logged,

@@ -52,7 +52,7 @@ int cli_target(const struct cli_work *work, const char *prefix, const char *word
                const char *suffix, char *dest)
 {
     struct buf target;
-    buf_init(&target, CLIENT_TARGET_MAX - 1);
+    buf_init(&target, CLIENT_TARGET_TEXT_MAX);
     enum err err = buf_append(&target, bytes_of_str(prefix));
     if (err == ERR_OK) {
         err = text_percent_encode(bytes_of_str(word), "/", &target);
@@ -68,7 +68,7 @@ int cli_target(const struct cli_work *work, const char *prefix, const char *word
                          : cli_usage(work->call,
                                      "argument \"%.40s...\" is too long: the limit is %d bytes for "
                                      "the request's URL",
-                                     word, CLIENT_TARGET_MAX - 1);
+                                     word, CLIENT_TARGET_TEXT_MAX);
 }
 
 struct name_guess {

@@ -22,8 +22,7 @@
 #include <unistd.h>
 
 enum {
-    EXPLANATION_MAX = 4096, /* more than any error of a node; other servers may send whole pages */
-    TOKEN_FILE_MAX = 4096
+    EXPLANATION_MAX = 4096 /* more than any error of a node; other servers may send whole pages */
 };
 
 #define OTHER_PORT                                                                                 \

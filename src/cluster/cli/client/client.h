@@ -30,7 +30,10 @@ enum client_exit {
     } while (0)
 
 enum {
-    CLIENT_TARGET_MAX = 8192,
+    /* Limit (bytes): The path and query of a command's request, with its percent-encoded
+     * arguments. */
+    CLIENT_TARGET_TEXT_MAX = 8191,
+    CLIENT_TARGET_MAX = CLIENT_TARGET_TEXT_MAX + 1, /* with the terminating zero */
     CLIENT_TIMEOUT_S = 15
 };
 

@@ -17,6 +17,11 @@
 #include "list/list.h"
 #include "node/node.h"
 
+enum {
+    /* Limit (bytes): The file of `--token-file` or `--dns-token-file`. */
+    TOKEN_FILE_MAX = 4096
+};
+
 struct token_cache;
 
 /* Creates the token cache of an edge. Call on the edge's thread, before its frontends start

@@ -37,7 +37,9 @@ enum {
     MEMBER_NAME_MAX = 63,
     MEMBER_ADDRESS_MAX = 255, /* "host:port" */
     MEMBER_VERSION_MAX = 32,
-    MEMBER_META_MAX = 4096, /* bytes */
+    /* Limit (bytes): The `node_meta` of a server that runs as `consul agent`, with 1 or 2 bytes for
+     * the length of each key and value. Pairs that do not fit are ignored with a warning. */
+    MEMBER_META_MAX = 4096,
     /* A disk may replace a node's previous disk only while its boot count is at most this value. */
     MEMBER_NEW_BOOTS = 3
 };

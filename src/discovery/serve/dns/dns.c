@@ -13,7 +13,6 @@
 enum {
     CHOSEN_BYTES = 64 * 1024 * 1024,
     NETWORK_BUCKETS = 1024,
-    TOKEN_FILE_MAX = 4096,
     LABELS_MAX = 64
 };
 

@@ -26,7 +26,9 @@ enum {
     EUREKA_PEERS_MAX = 32,
     /* Limit (count): The changes in a Eureka replication batch. Eureka sends up to 250. */
     EUREKA_BATCH_MAX = 1000,
-    EUREKA_URL_MAX = 1024
+    /* Limit (bytes): The URL of a server in `--eureka-peers` or `flotilla import eureka`. */
+    EUREKA_URL_TEXT_MAX = 1023,
+    EUREKA_URL_MAX = EUREKA_URL_TEXT_MAX + 1 /* with the terminating zero */
 };
 
 /* Path on the API port that accepts batches like /eureka/peerreplication/batch. It works even if

@@ -35,9 +35,9 @@ enum err eureka_server_parse(struct bytes url, struct eureka_server *ret_server,
 {
     struct text_url parts;
     struct eureka_server server = {.tls = false};
-    if (url.len >= EUREKA_URL_MAX) {
+    if (url.len > EUREKA_URL_TEXT_MAX) {
         return err_note_set(note, ERR_BAD_INPUT, "the URL has %zu bytes, but the limit is %d",
-                            url.len, EUREKA_URL_MAX - 1);
+                            url.len, EUREKA_URL_TEXT_MAX);
     }
     if (!is_plain_url(url) || !text_url_split(url, &parts) || !read_host(&parts, &server) ||
         bytes_find(parts.path, '?') < parts.path.len) {

@@ -116,11 +116,14 @@ static int show_traces(const struct cli_work *work, const char *path, const char
     CLIENT_TRY(read_traces_range(work, &range));
     struct http_reply reply = {.status = 0};
     struct buf target;
-    buf_init(&target, CLIENT_TARGET_MAX);
-    int code = write_traces_target(work, path, id, range, &target) == ERR_OK
-                   ? client_ask(&work->client, HTTP1_METHOD_GET, buf_bytes(&target),
-                                bytes_of(NULL, 0), &reply)
-                   : cli_usage(work->call, "the arguments are too long");
+    buf_init(&target, CLIENT_TARGET_TEXT_MAX);
+    int code =
+        write_traces_target(work, path, id, range, &target) == ERR_OK
+            ? client_ask(&work->client, HTTP1_METHOD_GET, buf_bytes(&target), bytes_of(NULL, 0),
+                         &reply)
+            : cli_usage(work->call,
+                        "the arguments are too long: the limit is %d bytes for the request's URL",
+                        CLIENT_TARGET_TEXT_MAX);
     code = code == CLIENT_OK ? print_traces_reply(work, &reply, print) : code;
     http_reply_done(&reply);
     buf_done(&target);
