@@ -59,7 +59,8 @@ static enum err put_lines(const struct logql_rig *rig, struct logql_pipeline *pi
         }
         cell_add(&open->cell, line->line.time, out.value);
     }
-    return err == ERR_OK ? put_cell(open) : err;
+    TRY(err);
+    return put_cell(open);
 }
 
 static enum err put_leaves(const struct logql_rig *rig, struct evaluation *evaluation,
@@ -72,7 +73,9 @@ static enum err put_leaves(const struct logql_rig *rig, struct evaluation *evalu
         struct open_cell open = {.evaluation = evaluation, .leaf = i};
         buf_init(&open.series, SIZE_MAX / 2);
         err = logql_pipeline_new(leaf->log, leaf->goal, leaf->grouping, &pipeline, note);
-        err = err == ERR_OK ? put_lines(rig, pipeline, &open, note) : err;
+        if (err == ERR_OK) {
+            err = put_lines(rig, pipeline, &open, note);
+        }
         logql_pipeline_free(pipeline);
         buf_done(&open.series);
     }
@@ -112,8 +115,12 @@ enum err logql_rig_ask(const struct logql_rig *rig, struct bytes query, struct b
                   : logql_eval_new(tree.expr, rig->grid, rig->memory_max,
                                    (struct hash_seed){rig->is_backward, 1}, &evaluation, &note);
     }
-    err = err == ERR_OK ? put_leaves(rig, evaluation, &note) : err;
-    err = err == ERR_OK ? logql_eval_finish(evaluation, &progress, &result, &note) : err;
+    if (err == ERR_OK) {
+        err = put_leaves(rig, evaluation, &note);
+    }
+    if (err == ERR_OK) {
+        err = logql_eval_finish(evaluation, &progress, &result, &note);
+    }
     if (err == ERR_OK) {
         print_result(&result, to);
     } else {

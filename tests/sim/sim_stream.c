@@ -188,7 +188,9 @@ static void hand_out(struct sim_node *node, uint32_t group, struct step step, st
     struct consumer_delivery delivery;
     struct stream stream;
     enum err err = consumer_result_decode(more, &result);
-    err = err == ERR_OK ? stream_get(&txn, step.stream, &stream) : err;
+    if (err == ERR_OK) {
+        err = stream_get(&txn, step.stream, &stream);
+    }
     CHECK(err == ERR_OK || err == ERR_NOT_FOUND);
     while (err == ERR_OK && consumer_result_next(&result, &delivery)) {
         step.seq = (uint32_t)delivery.seq;

@@ -79,8 +79,11 @@ static enum err from_utf16(struct bytes text, bool big, struct buf *to)
             err = text_put_letter(unit, to);
         }
     }
-    return err == ERR_OK && (high != 0 || text.len % 2 != 0) ? buf_append(to, BYTES_LITERAL("\xff"))
-                                                             : err;
+    TRY(err);
+    if (high != 0 || text.len % 2 != 0) {
+        return buf_append(to, BYTES_LITERAL("\xff"));
+    }
+    return ERR_OK;
 }
 
 enum err text_to_utf8(struct bytes file, struct buf *scratch, struct bytes *ret_text,

@@ -121,8 +121,8 @@ enum err text_read_thousandths(struct bytes text, uint64_t *ret_thousandths)
 {
     static const struct text_unit rows[] = {{"m", 1}, {"", 1000}};
     static const struct text_units units = UNITS_OF(rows);
-    enum err err = text_take_amount(&text, units, ret_thousandths);
-    return err == ERR_OK && text.len > 0 ? ERR_BAD_INPUT : err;
+    TRY(text_take_amount(&text, units, ret_thousandths));
+    return text.len > 0 ? ERR_BAD_INPUT : ERR_OK;
 }
 
 enum err text_read_host_port(struct bytes text, char *host, size_t host_size, uint16_t *ret_port)
@@ -137,13 +137,13 @@ enum err text_read_host_port(struct bytes text, char *host, size_t host_size, ui
         return text_parse_host_port(text, host, host_size, ret_port);
     }
     uint64_t port = 0;
-    enum err err = text_parse_u64(bytes_from(text, star ? 2 : 1), &port);
-    err = err == ERR_OK && port > UINT16_MAX ? ERR_TOO_LARGE : err;
-    if (err == ERR_OK) {
-        host[0] = '\0';
-        *ret_port = (uint16_t)port;
+    TRY(text_parse_u64(bytes_from(text, star ? 2 : 1), &port));
+    if (port > UINT16_MAX) {
+        return ERR_TOO_LARGE;
     }
-    return err;
+    host[0] = '\0';
+    *ret_port = (uint16_t)port;
+    return ERR_OK;
 }
 
 /* ---- names and lists ------------------------------------------------------------------------- */

@@ -158,9 +158,10 @@ enum err archive_write(struct archive_writer *writer, struct bytes piece, struct
     enum err err = archive_pack(writer, buf_bytes(&writer->plain), Z_NO_FLUSH, to);
     buf_clear(&writer->plain);
     sums_add(&writer->sums, MEMBER_STATE, piece);
+    TRY(err);
     /* Flush after each piece, so that zlib buffers nothing and one call never outputs much more
      * than its input. */
-    return err == ERR_OK ? archive_pack(writer, piece, Z_SYNC_FLUSH, to) : err;
+    return archive_pack(writer, piece, Z_SYNC_FLUSH, to);
 }
 
 void archive_writer_free(struct archive_writer *writer)

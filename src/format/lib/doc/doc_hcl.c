@@ -144,23 +144,29 @@ static enum err tree_member(struct hcl_tree *tree)
     }
     const struct doc *first = tree_node(tree, DOC_TEXT);
     const struct doc *name = first;
-    enum err err = name == NULL ? ERR_FULL : tree_next(tree);
-    if (err == ERR_OK && tree->hcl.sign == HCL_IS) {
-        err = tree_next(tree);
-        return err == ERR_OK ? tree_value(tree, name) : err;
+    if (name == NULL) {
+        return ERR_FULL;
     }
-    while (err == ERR_OK && hcl_is_text(&tree->hcl)) {
-        err = tree_add(tree, name, DOC_MAP);
+    TRY(tree_next(tree));
+    if (tree->hcl.sign == HCL_IS) {
+        TRY(tree_next(tree));
+        return tree_value(tree, name);
+    }
+    while (hcl_is_text(&tree->hcl)) {
+        TRY(tree_add(tree, name, DOC_MAP));
         tree->open[tree->depth - 1].labelled = true;
         name = tree_node(tree, DOC_TEXT);
-        err = err != ERR_OK ? err : name == NULL ? ERR_FULL : tree_next(tree);
+        if (name == NULL) {
+            return ERR_FULL;
+        }
+        TRY(tree_next(tree));
     }
-    if (err == ERR_OK && tree->hcl.sign != HCL_OPEN) {
+    if (tree->hcl.sign != HCL_OPEN) {
         return tree_refuse(tree, first,
                            tree->in_braces ? "expected a colon after" : "expected = or { after",
                            first->text);
     }
-    return err == ERR_OK ? tree_value(tree, name) : err;
+    return tree_value(tree, name);
 }
 
 static enum err tree_step(struct hcl_tree *tree)
@@ -180,17 +186,20 @@ static enum err tree_step(struct hcl_tree *tree)
 
 static enum err tree_read(struct hcl_tree *tree)
 {
-    enum err err = tree_next(tree);
+    TRY(tree_next(tree));
     tree->in_braces = tree->hcl.sign == HCL_OPEN;
-    err = err == ERR_OK ? tree_add(tree, NULL, DOC_MAP) : err;
-    err = err == ERR_OK && tree->in_braces ? tree_next(tree) : err;
-    while (err == ERR_OK && tree->depth > 0) {
-        err = tree_step(tree);
+    TRY(tree_add(tree, NULL, DOC_MAP));
+    if (tree->in_braces) {
+        TRY(tree_next(tree));
     }
-    return err == ERR_OK && tree->hcl.sign != HCL_END
-               ? tree_refuse(tree, NULL,
-                             "unexpected text after the closing bracket:", tree->hcl.word)
-               : err;
+    while (tree->depth > 0) {
+        TRY(tree_step(tree));
+    }
+    if (tree->hcl.sign != HCL_END) {
+        return tree_refuse(tree, NULL,
+                           "unexpected text after the closing bracket:", tree->hcl.word);
+    }
+    return ERR_OK;
 }
 
 enum err doc_parse_hcl(struct bytes file, struct arena *arena, const struct doc **ret_root,

@@ -218,7 +218,10 @@ static enum err open_node(struct build *build, const yaml_event_t *event, enum d
                           const yaml_char_t *anchor)
 {
     struct doc *node = node_new(build, event, kind);
-    TRY(node != NULL ? add(build, node) : ERR_TOO_LARGE);
+    if (node == NULL) {
+        return ERR_TOO_LARGE;
+    }
+    TRY(add(build, node));
     if (build->depth == DOC_DEPTH_MAX) {
         return refuse_at(build, &event->start_mark, DOC_TOO_DEEP);
     }

@@ -116,7 +116,9 @@ static enum err compile_go(struct regex_go *regex, bool is_automaton, struct err
         err = regex_translate(regex->pattern, is_automaton, &text,
                               is_automaton ? NULL : &regex->needles, note);
     }
-    err = err == ERR_OK ? buf_printf(&text, ")%s", is_whole ? "\\z" : "") : err;
+    if (err == ERR_OK) {
+        err = buf_printf(&text, ")%s", is_whole ? "\\z" : "");
+    }
     if (err == ERR_OK) {
         err = compile_translated(regex, buf_bytes(&text), is_automaton ? PCRE2_NO_AUTO_POSSESS : 0,
                                  is_automaton ? &regex->automaton : &regex->code, note);
@@ -331,8 +333,10 @@ enum err regex_go_test(struct regex_go *regex, struct bytes text, bool *ret_foun
 enum err regex_go_first(struct regex_go *regex, struct bytes text, bool *ret_found,
                         struct err_note *note)
 {
-    return begin_text(regex, text, STEPS_PER_BYTE) == ERR_OK ? regex_go_next(regex, ret_found, note)
-                                                             : too_costly(regex, note);
+    if (begin_text(regex, text, STEPS_PER_BYTE) != ERR_OK) {
+        return too_costly(regex, note);
+    }
+    return regex_go_next(regex, ret_found, note);
 }
 
 enum err regex_go_next(struct regex_go *regex, bool *ret_found, struct err_note *note)

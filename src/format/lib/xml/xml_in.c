@@ -88,7 +88,9 @@ static void on_element_end(void *self, const XML_Char *name)
 static void on_letters(void *self, const XML_Char *letters, int len)
 {
     struct xml_reading *r = self;
-    CHECK_OK(r->is_leaf ? buf_append(&r->text, bytes_of(letters, (size_t)len)) : ERR_OK);
+    if (r->is_leaf) {
+        CHECK_OK(buf_append(&r->text, bytes_of(letters, (size_t)len)));
+    }
 }
 
 static void on_doctype(void *self, const XML_Char *name, const XML_Char *system,

@@ -105,7 +105,9 @@ enum err dialer_dial(struct dialer *d, const struct net_addr *to, clk_ns deadlin
 {
     const struct loop_config config = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 8};
     struct err_note note;
-    TRY(d->loop == NULL ? loop_new(&config, &d->loop, &note) : ERR_OK);
+    if (d->loop == NULL) {
+        TRY(loop_new(&config, &d->loop, &note));
+    }
     dialer_drop(d);
     d->is_open = true;
     conn_connect(&d->conn, d->loop, to, NULL, CLK_NEVER, dialer_on_connect);

@@ -49,7 +49,9 @@ enum err http_websocket_accept(const struct http1_head *head, const uint8_t *dat
     struct writer w = writer_of(to);
     write_raw(&w, BYTES_LITERAL("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n"
                                 "Connection: Upgrade\r\nSec-WebSocket-Accept: "));
-    w.err = w.err == ERR_OK ? text_base64_encode(bytes_of(hash, sizeof(hash)), to) : w.err;
+    if (w.err == ERR_OK) {
+        w.err = text_base64_encode(bytes_of(hash, sizeof(hash)), to);
+    }
     struct bytes rest = offered_protocols(head, data);
     for (struct bytes one; text_next_item(&rest, &one);) {
         if (bytes_eq_str(one, "flotilla")) {

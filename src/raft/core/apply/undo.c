@@ -29,7 +29,9 @@ void undo_hold(struct apply_undo *undo, const struct apply_change *change)
     write_u8(&w, change->what);
     write_blob(&w, change->key);
     write_blob(&w, change->more);
-    undo->err = undo->err == ERR_OK ? w.err : undo->err;
+    if (undo->err == ERR_OK) {
+        undo->err = w.err;
+    }
 }
 
 size_t undo_changes(const struct apply_undo *undo)

@@ -55,7 +55,10 @@ enum err snapshot_diff_run(const struct snapshot_diff *diff)
     TRY(diff_move_before(diff->before, &before));
     while (!(now.has_ended && before.has_ended)) {
         const struct snapshot_pair pair = diff_pair(&now, &before);
-        TRY(progress_is_canceled(diff->progress) ? ERR_CANCELED : diff->each(diff->context, &pair));
+        if (progress_is_canceled(diff->progress)) {
+            return ERR_CANCELED;
+        }
+        TRY(diff->each(diff->context, &pair));
         if (pair.now != NULL) {
             TRY(diff_move_now(diff->view, false, &now));
         }

@@ -19,8 +19,13 @@ enum err snapshot_input_corrupt(struct snapshot_input *in, const char *problem)
 static enum err input_read(struct snapshot_input *in, uint64_t at, void *dest, size_t len)
 {
     size_t got = 0;
-    enum err err = len > in->end - at ? ERR_OK : fs_read_at(in->fd, dest, len, at, &got);
-    return err == ERR_OK && got < len ? snapshot_input_corrupt(in, "the file is truncated") : err;
+    if (len <= in->end - at) {
+        TRY(fs_read_at(in->fd, dest, len, at, &got));
+    }
+    if (got < len) {
+        return snapshot_input_corrupt(in, "the file is truncated");
+    }
+    return ERR_OK;
 }
 
 static enum err input_header(struct snapshot_input *in)
@@ -164,6 +169,8 @@ bool snapshot_input_is_before_chunk(const struct snapshot_input *in)
 enum err snapshot_input_next(struct snapshot_input *in)
 {
     CHECK(!in->has_ended);
-    TRY(snapshot_input_is_before_chunk(in) ? input_chunk(in) : ERR_OK);
+    if (snapshot_input_is_before_chunk(in)) {
+        TRY(input_chunk(in));
+    }
     return in->rows_left > 0 ? input_row(in) : input_end(in);
 }

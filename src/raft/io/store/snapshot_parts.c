@@ -101,7 +101,9 @@ static enum err parts_of(int fd, struct snapshot_parts *ret_parts)
         return err_from_errno(errno);
     }
     uint64_t size = (uint64_t)st.st_size;
-    TRY(size < END_BYTES ? ERR_OK : fs_read_at(fd, end, sizeof(end), size - END_BYTES, &got));
+    if (size >= END_BYTES) {
+        TRY(fs_read_at(fd, end, sizeof(end), size - END_BYTES, &got));
+    }
     if (got < END_BYTES || memcmp(end + 8, magic, MAGIC_BYTES) != 0) {
         snapshot_parts_add(&parts, size);
         *ret_parts = parts;
@@ -130,10 +132,12 @@ static enum err parts_of(int fd, struct snapshot_parts *ret_parts)
 
 static enum err note_parts(enum err err, const char *name, struct err_note *note)
 {
-    return err == ERR_OK ? ERR_OK
-                         : err_note_set(note, err, "%s: %s", name,
-                                        err == ERR_CORRUPT ? "the list of its parts is corrupt"
-                                                           : err_system_text(err));
+    if (err == ERR_OK) {
+        return ERR_OK;
+    }
+    return err_note_set(note, err, "%s: %s", name,
+                        err == ERR_CORRUPT ? "the list of its parts is corrupt"
+                                           : err_system_text(err));
 }
 
 enum err snapshot_parts_get(struct snapshot_dir *dir, const char *name,

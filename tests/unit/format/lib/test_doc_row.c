@@ -67,8 +67,12 @@ static const char *read_at(struct bytes file, uint32_t level)
     buf_clear(&row);
     note.text[0] = '\0';
     enum err err = doc_parse(file, &arena, &root, &note);
-    err = err == ERR_OK ? doc_row(&OBJECT, root, NULL, &row, &note) : err;
-    err = err == ERR_OK ? shape_check_level(&OBJECT, buf_bytes(&row), level, &note) : err;
+    if (err == ERR_OK) {
+        err = doc_row(&OBJECT, root, NULL, &row, &note);
+    }
+    if (err == ERR_OK) {
+        err = shape_check_level(&OBJECT, buf_bytes(&row), level, &note);
+    }
     assert_true((err == ERR_OK) == (note.text[0] == '\0'));
     return note.text;
 }
