@@ -4,7 +4,7 @@
 #include "join/join.h"
 
 #include "file/file.h"
-#include "file/typed.h"
+#include "file/password_prompt.h"
 #include "join/join_priv.h"
 #include "json_in/json_in.h"
 #include "resolver/resolver.h"

@@ -3,7 +3,7 @@
 
 #include "error_help/error_help.h"
 #include "file/file.h"
-#include "file/typed.h"
+#include "file/password_prompt.h"
 #include "ports/ports.h"
 #include "secret/secret.h"
 #include "systemd_unit/systemd_unit.h"

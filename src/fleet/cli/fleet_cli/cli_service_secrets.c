@@ -1,7 +1,7 @@
 /* Implements `flotilla secret set`, `list` and `remove`, which manage the secrets of deployed
  * services. */
 #include "file/file.h"
-#include "file/typed.h"
+#include "file/password_prompt.h"
 #include "fleet_cli/fleet_cli.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"

@@ -1,1 +1,1 @@
-io_sources += files('file.c', 'typed.c')
+io_sources += files('file.c', 'password_prompt.c')

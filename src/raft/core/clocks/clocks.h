@@ -136,7 +136,7 @@ ERR_CHECKED enum err clocks_save(const struct clocks *clocks, struct clocks_read
 ERR_CHECKED enum err clocks_load(struct clocks *clocks, struct clocks_reading now,
                                  struct bytes file);
 
-/* ---- the offset in the replicated state (clocks_row.c) --------------------------------------- */
+/* ---- the offset in the replicated state (clocks_offset.c) ------------------------------------ */
 
 /* Encodes the body of the SETTING_CMD_PUT that stores the clock offset. ERR_FULL if the buffer is
  * full. */

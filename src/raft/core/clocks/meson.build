@@ -1,1 +1,1 @@
-core_sources += files('clocks.c', 'clocks_codec.c', 'clocks_row.c')
+core_sources += files('clocks.c', 'clocks_codec.c', 'clocks_offset.c')

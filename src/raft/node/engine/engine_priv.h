@@ -13,7 +13,7 @@
  *   engine_groups.c   opens the groups of the recovered WAL; opens and closes groups at run time
  *   engine_busy.c     tracks which groups have work and which are idle
  *   engine_keep.c     when a snapshot is due, and how much older log is retained
- *   engine_arrival.c  holds a received snapshot until the log's stream messages are saved
+ *   engine_held_snapshot.c  holds a received snapshot until the log's stream messages are saved
  *   engine_boot.c     the bootstrap of a new cluster
  *   engine_cache.c    the newest entries of a log
  *   engine_fifo.c     memory for payloads */
@@ -354,7 +354,7 @@ void engine_keep_turn(struct engine *engine, struct engine_group *group);
 bool engine_keep_less(struct engine *engine, struct engine_group *group);
 clk_ns engine_keep_deadline(const struct engine *engine, const struct engine_group *group);
 
-/* engine_arrival.c */
+/* engine_held_snapshot.c */
 void engine_arrival_turn(struct engine *engine, struct engine_group *group);
 void engine_arrival_forget(struct engine_group *group);
 

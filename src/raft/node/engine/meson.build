@@ -1,6 +1,6 @@
 node_sources += files(
   'engine.c',
-  'engine_arrival.c',
+  'engine_held_snapshot.c',
   'engine_boot.c',
   'engine_busy.c',
   'engine_cache.c',

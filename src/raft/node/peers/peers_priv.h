@@ -266,7 +266,7 @@ void peers_join_answered(struct peers_conn *conn, uint8_t kind, struct bytes bod
 void peers_join_refused(struct peers_conn *conn, const char *reason);
 void peers_join_lost(struct peers_conn *conn, const char *reason);
 
-/* peers_move.c */
+/* peers_address_change.c */
 /* Starts listening on `addr`, to which this node's host name now resolves, if the machine has lost
  * its former address. */
 void peers_move_to(struct peers *peers, const struct net_addr *addr);

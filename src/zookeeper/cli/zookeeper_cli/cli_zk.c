@@ -2,7 +2,7 @@
 #include "zookeeper_cli/zookeeper_cli.h"
 
 #include "file/file.h"
-#include "file/typed.h"
+#include "file/password_prompt.h"
 #include "mem/mem.h"
 #include "tree/tree.h"
 

@@ -1,7 +1,7 @@
 /* Tests of node/lanes: between the edges of a node. */
 #include "lanes/lanes.h"
 
-#include "lanes_ear.h"
+#include "lanes_receiver.h"
 #include "loop_test.h"
 
 #include <pthread.h>

@@ -2,7 +2,7 @@
 #include "lanes/lanes.h"
 
 #include "crc/crc32c.h"
-#include "lanes_ear.h"
+#include "lanes_receiver.h"
 #include "log/log.h"
 #include "loop_test.h"
 #include "mem/mem.h"

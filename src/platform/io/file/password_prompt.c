@@ -1,6 +1,6 @@
 /* Reads a line from the terminal without echo. getpass(3) is not used, because it treats Ctrl-C as
  * a character of the input. */
-#include "file/typed.h"
+#include "file/password_prompt.h"
 
 #include <signal.h>
 #include <stdio.h>

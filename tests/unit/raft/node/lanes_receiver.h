@@ -1,6 +1,6 @@
 /* For the tests of node/lanes: one who hears numbered messages on an edge. */
-#ifndef TEST_LANES_EAR_H
-#define TEST_LANES_EAR_H
+#ifndef TEST_LANES_RECEIVER_H
+#define TEST_LANES_RECEIVER_H
 
 #include "lanes/lanes.h"
 

@@ -1,7 +1,7 @@
 /* Reads secret input, such as a password, from the terminal without echoing it. The call blocks,
  * and is meant for the command line. */
-#ifndef FILE_TYPED_H
-#define FILE_TYPED_H
+#ifndef FILE_PASSWORD_PROMPT_H
+#define FILE_PASSWORD_PROMPT_H
 
 #include "bytes/bytes.h"
 #include "err/err.h"
