@@ -1,10 +1,11 @@
 /* Sessions of Consul's clients, which contend for one key. Each renews through any node, as
  * serve/consul does, and believes that it holds the lock for a TTL from when it sent the last
- * renewal that counted. Nodes keep the leases as control/lock_expiry does, but worse: a keeper is
- * slow to notice that it does not lead, and is reached across every cut. See sim.h.
+ * renewal that counted. Nodes keep the leases as control/lock_expiry does, but worse: a lease
+ * manager is slow to notice that it does not lead, and is reached across every cut. See sim.h.
  *
- * Checked, whatever goes wrong: no two clients believe that they hold the key, and no keeper ends a
- * session that its client may count on. After healing, all sessions of silent clients end. */
+ * Checked, whatever goes wrong: no two clients believe that they hold the key, and no lease manager
+ * ends a session that its client may count on. After healing, all sessions of silent clients
+ * end. */
 #include "lock/lock.h"
 #include "sim.h"
 
@@ -24,7 +25,7 @@ enum {
 enum lock_ask {
     LOCK_ASK_CREATE = 0x80,
     LOCK_ASK_ACQUIRE,
-    LOCK_ASK_CONFIRM, /* the read after the keeper's answer */
+    LOCK_ASK_CONFIRM, /* the read after the lease manager's response */
     LOCK_ASK_KEEP,
     LOCK_ASK_OTHER /* nobody waits for its answer */
 };
@@ -33,7 +34,7 @@ struct contender {
     enum {
         IDLE,
         WAITS,     /* for a proposal or a read */
-        RENEWS,    /* its message is on the way to the keeper */
+        RENEWS,    /* its message is on the way to the lease manager */
         CATCHES_UP /* until its node has applied `wanted` */
     } step;
 
@@ -41,7 +42,7 @@ struct contender {
     struct sim_node *node;
     clk_ns sent;
     raft_index wanted;
-    uint64_t epoch; /* of the keeper that has answered */
+    uint64_t epoch; /* of the lease manager that has responded */
     bool is_ending;
     struct access_id id;
     clk_ns alive_until; /* as it believes; 0: it has no session */
@@ -80,7 +81,7 @@ static bool propose_lock(struct sim_node *node, enum err err, uint16_t kind, uin
     return sim_session_propose(node, kind, tag);
 }
 
-/* ---- keepers --------------------------------------------------------------------------------- */
+/* ---- lease managers -------------------------------------------------------------------------- */
 
 static void resign_keeper(struct keeper *keeper)
 {

@@ -1,9 +1,9 @@
 /* The clients of streams, in each data group. See sim_stream.h.
  *
  * Every node publishes, several batches ahead, and sends again under the same id what it has no
- * answer to. Whoever believes to lead delivers, buries and ticks, as a home does; deliveries are
- * acknowledged, refused or forgotten. People purge, delete messages and streams, and replay dead
- * letters. All go by their own node's rows, however old those are. */
+ * answer to. Whoever believes to lead delivers, writes dead letters and ticks, as a home does;
+ * deliveries are acknowledged, refused or forgotten. People purge, delete messages and streams, and
+ * replay dead letters. All go by their own node's rows, however old those are. */
 #include "sim_stream.h"
 
 enum {

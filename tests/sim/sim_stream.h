@@ -59,7 +59,7 @@ struct stream_model;
 /* The limits of LOG (0: none) and of a subject of BUCKET. */
 struct stream_model *stream_model_new(uint64_t log_messages, uint64_t history);
 void stream_model_free(struct stream_model *model);
-/* Its parts lie in `room`, which begins with its stored form. */
+/* Its parts lie in `buffer`, which begins with its stored form. */
 struct stream_message stream_model_message(uint32_t letter, uint8_t room[SIM_MESSAGE_MAX]);
 /* Of a message that the group has stored. */
 uint32_t stream_model_letter(struct sim *sim, uint32_t group, const struct stream *stream,
@@ -69,7 +69,7 @@ uint8_t stream_model_id(const struct sim *sim, uint32_t group, enum stream_kind 
 /* The node is the first to have applied a batch with these steps. */
 void stream_model_apply(struct sim_node *node, uint32_t group, const struct engine_entry *entry,
                         const struct step *steps, uint32_t count, struct bytes reply);
-/* How many messages have yet to be acknowledged or buried; `insists`: none may. */
+/* How many messages have yet to be acknowledged or dead-lettered; `insists`: none may. */
 uint64_t stream_model_waiting(struct sim *sim, uint32_t group, bool insists);
 
 #endif

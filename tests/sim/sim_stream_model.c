@@ -12,7 +12,7 @@ struct place {
     uint32_t letter;
     uint8_t subject;
     bool live;
-    bool ended; /* by its consumer: acknowledged or buried */
+    bool ended; /* by its consumer: acknowledged or dead-lettered */
     bool terminated;
     uint32_t deliveries;
     clk_ms id_ms; /* when it was stored under an id; 0: it had none */

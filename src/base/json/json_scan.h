@@ -43,8 +43,8 @@ struct json_scan {
     bool failed;
 };
 
-/* Returns a scanner for `text`. `room` is scratch space and must be as large as the text. Scanned
- * strings point into either `text` or `room`. */
+/* Returns a scanner for `text`. `scratch` must be as large as the text. Scanned
+ * strings point into either `text` or `scratch`. */
 static inline struct json_scan json_scan_of(struct bytes text, uint8_t *room)
 {
     return (struct json_scan){.text = text, .room = room};

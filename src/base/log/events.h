@@ -1,7 +1,7 @@
 /* Lists all log events as X(id, name, level, sentence).
  *
- * `name` appears in the log line; it is the id in lower case, without LOG_. `level` is the
- * severity. `sentence` is for the documentation: it says what happened and, for warnings and
+ * `name` appears in the log line; it is public and never changes, even if the id does. `level` is
+ * the severity. `sentence` is for the documentation: it says what happened and, for warnings and
  * errors, what the operator should check. Rows are grouped by subject; add a new row at the end of
  * its group. */
 #ifndef LOG_EVENTS_H

@@ -48,9 +48,9 @@ bool ring_is_refused(const struct ring *ring)
     return atomic_load(&ring->refused);
 }
 
-/* Returns whether `need` bytes are free, and sets the `refused` flag if not. The final check and
- * the consumer's ring_release use sequentially consistent atomics, so either the producer sees the
- * freed space or the consumer sees the flag. */
+/* Returns whether `need` bytes are free, and sets the `producer_blocked` flag if not. The final
+ * check and the consumer's ring_release use sequentially consistent atomics, so either the producer
+ * sees the freed space or the consumer sees the flag. */
 static bool find_room(struct ring *ring, size_t need)
 {
     if (has_room(ring, need)) {

@@ -17,6 +17,7 @@
 
 #include <stdatomic.h>
 
+/* The fields of the producer and of the consumer are on separate cache lines. */
 struct ring {
     uint8_t *data;
     size_t mask;

@@ -59,8 +59,8 @@ enum err text_put_letter(uint32_t letter, struct buf *to)
     return buf_append(to, bytes_of(out, len));
 }
 
-/* Converts UTF-16 to UTF-8. An unpaired surrogate becomes the invalid byte 0xff, so that check()
- * later reports its position. */
+/* Converts UTF-16 to UTF-8. An unpaired surrogate becomes the invalid byte 0xff, so that
+ * validate_utf8() later reports its position. */
 static enum err from_utf16(struct bytes text, bool big, struct buf *to)
 {
     enum err err = ERR_OK;

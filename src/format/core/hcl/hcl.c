@@ -94,7 +94,7 @@ static uint32_t hcl_escape(struct reader *r)
     return pair ? 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00) : 0;
 }
 
-/* Decodes the escapes in `raw` into `hcl->word`. No escape is shorter than the character it
+/* Decodes the escapes in `raw` into `hcl->token_text`. No escape is shorter than the character it
  * encodes, so the buffer never has to grow. */
 static enum err hcl_unescape(struct hcl *hcl, struct bytes raw)
 {
@@ -138,8 +138,8 @@ static struct bytes hcl_line(struct bytes *text)
     return line;
 }
 
-/* Copies `lines` into `hcl->word`. Removes the CR of each CRLF, and up to `indent` leading spaces
- * or tabs from each line. */
+/* Copies `lines` into `hcl->token_text`. Removes the CR of each CRLF, and up to `indent` leading
+ * spaces or tabs from each line. */
 static enum err hcl_join_lines(struct hcl *hcl, struct bytes lines, size_t indent)
 {
     uint8_t *to = arena_alloc(hcl->arena, lines.len + 1);

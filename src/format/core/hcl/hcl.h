@@ -40,8 +40,8 @@ struct hcl {
 /* Returns a scanner that borrows `text` and `arena`. There is no current token until hcl_next is
  * called. */
 struct hcl hcl_of(struct bytes text, struct arena *arena);
-/* Advances to the next token. Returns ERR_BAD_INPUT on a syntax error, which the fields `why` and
- * `word` describe, or ERR_FULL if the arena is full. */
+/* Advances to the next token. Returns ERR_BAD_INPUT on a syntax error, which the fields `error` and
+ * `token_text` describe, or ERR_FULL if the arena is full. */
 ERR_CHECKED enum err hcl_next(struct hcl *hcl);
 
 static inline bool hcl_is_text(const struct hcl *hcl)

@@ -63,7 +63,7 @@ void shape_field_end(size_t value_offset, struct writer *w)
 {
     const size_t len = w->to->len - value_offset;
     if (len >= UINT16_MAX) {
-        write_u32(w, 0); /* makes room for the long length */
+        write_u32(w, 0); /* reserves space for the long length */
     }
     if (w->err != ERR_OK) {
         return;

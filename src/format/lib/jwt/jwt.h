@@ -66,8 +66,8 @@ struct jwt_demands {
     uint64_t skew_ms; /* tolerated clock skew */
 };
 
-/* Validates the token against `demands` at the wall-clock time `now_ms`. Returns ERR_DENIED with a
- * note if a requirement is not met. */
+/* Validates the token against `requirements` at the wall-clock time `now_ms`. Returns ERR_DENIED
+ * with a note if a requirement is not met. */
 ERR_CHECKED enum err jwt_judge(const struct jwt *jwt, const struct jwt_demands *demands,
                                clk_ms now_ms, struct err_note *note);
 /* Returns the claim called `name`, borrowed from `jwt`, or NULL if it is missing. A name such as

@@ -5,10 +5,10 @@
 
 #include "regex/regex_go.h"
 
-/* Literal substrings ("needles") that every match of an expression contains. */
+/* Literal substrings that every match of an expression contains. */
 struct regex_needles {
     struct buf letters;
-    struct bytes list[REGEX_GO_NEEDLES_MAX]; /* slices of `letters`, longest first */
+    struct bytes list[REGEX_GO_NEEDLES_MAX]; /* slices of `text`, longest first */
     size_t count;
 };
 
@@ -16,7 +16,7 @@ struct regex_needles {
  * that a search can backtrack to. With `for_automaton`, repetitions are written so that they keep
  * no unbounded counter, because each counter value would be a separate state.
  *
- * `needles` may be NULL. Otherwise it must be zeroed, and the caller frees its `letters` buffer.
+ * `literals` may be NULL. Otherwise it must be zeroed, and the caller frees its `text` buffer.
  * Returns ERR_BAD_INPUT with a note if the pattern is invalid. */
 ERR_CHECKED enum err regex_translate(struct bytes pattern, bool for_automaton, struct buf *to,
                                      struct regex_needles *needles, struct err_note *note);

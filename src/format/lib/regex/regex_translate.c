@@ -25,7 +25,7 @@ struct translation {
     bool has_choice[DEPTH_MAX + 1]; /* for each open group, whether it contains a | */
     bool folds;                     /* the case-insensitive flag (i) has been seen */
     struct regex_needles *needles;
-    size_t run_at; /* offset in `needles->letters` where the current literal substring starts */
+    size_t run_at; /* offset in `literals->text` where the current literal substring starts */
 };
 
 /* A pattern element that a repetition operator may follow. */
@@ -307,7 +307,7 @@ enum err regex_translate(struct bytes pattern, bool for_automaton, struct buf *t
 {
     struct translation t = {
         .rest = pattern, .out = writer_of(to), .for_automaton = for_automaton, .needles = needles};
-    /* Reserve all the space at once, because `needles->list` points into the buffer. */
+    /* Reserve all the space at once, because `literals->list` points into the buffer. */
     if (needles != NULL) {
         buf_init(&needles->letters, pattern.len + 1);
         t.out.err = buf_reserve(&needles->letters, pattern.len + 1);

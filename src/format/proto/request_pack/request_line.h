@@ -66,7 +66,7 @@ struct request_entry {
 void request_id_from_hex(const void *digits, size_t size, uint8_t *id);
 void request_id_to_hex(const uint8_t *id, size_t size, uint8_t *digits);
 
-/* Writes the entry's line, without a line feed, to `room`, and returns the line. */
+/* Writes the entry's line, without a line feed, to `buffer`, and returns the line. */
 struct bytes request_line_render(const struct request_entry *entry,
                                  uint8_t room[REQUEST_LINE_BYTES_MAX]);
 /* Returns the length of the entry's line without rendering it. */

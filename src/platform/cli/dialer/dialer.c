@@ -9,6 +9,7 @@ enum {
     IN_SLACK = 16 * 1024 * 1024
 };
 
+/* A connection with its private loop and buffers. One thread uses it at a time. */
 struct dialer {
     struct loop *loop; /* NULL until the first dial */
     struct conn conn;

@@ -5,8 +5,8 @@
 
 #include "conn/conn.h"
 
-/* Each sealed_* function is the TLS version of the conn_* function with the same name. It is used
- * if conn->sealed is set. */
+/* Each conn_tls_* function is the TLS version of the conn_* function with the same purpose. It is
+ * used if conn->tls_state is set. */
 void sealed_open(struct conn *conn, struct tls *tls);
 void sealed_secure(struct conn *conn, struct tls *tls, struct bytes rest);
 void sealed_connect(struct conn *conn, struct loop *loop, const struct net_addr *addr,
@@ -19,8 +19,8 @@ void sealed_keep_apart(struct conn *conn, size_t (*first_len)(struct bytes plain
 void sealed_shutdown(struct conn *conn);
 const struct tls *sealed_tls(const struct conn *conn);
 
-/* Prepares a TLS connection for closing; called before the TCP connection is closed. If `politely`
- * is true, notifies the peer that no more data follows (close_notify). */
+/* Prepares a TLS connection for closing; called before the TCP connection is closed. If
+ * `sends_close_notify` is true, notifies the peer that no more data follows (close_notify). */
 void sealed_end(struct conn *conn, bool politely);
 /* Cancels the pending connect and sends, and frees the TLS state. Called after the TCP connection
  * has closed. */

@@ -1,16 +1,16 @@
 /* Implements TLS connections. Incoming data is decrypted as it arrives, and outgoing data is
- * encrypted ("sealed") when it can be sent. A "parcel" is one TCP send of encrypted bytes.
+ * encrypted when it can be sent. The state belongs to the thread of the connection's loop.
  *
- *   conn_send --> waiting --seal--> parcel, queued in TCP --> on_sent for the sends it completes
+ *   conn_send --> waiting --> struct encrypted_send in TCP --> on_sent of the completed sends
  *
  * Invariants:
- *   1. At most two parcels' worth of data is queued in TCP, so a send of any size needs no more
+ *   1. At most 2 * ENCRYPTED_SEND_BYTES are queued in TCP, so a send of any size needs no more
  *      memory than that.
  *   2. TCP receives during the handshake, and afterwards while the caller is receiving. Data that
  *      had arrived when the caller stopped is kept in `held`, still encrypted, and is read before
  *      TCP resumes.
  *   3. Callbacks run only from the loop. An operation that finishes inside a call is reported later
- *      by the deferred call `work`. */
+ *      by the deferred call `deferred`. */
 #include "conn/conn_priv.h"
 
 #include "conn/conn_shutdown.h"
@@ -23,6 +23,7 @@ enum {
     PARCEL_BYTES = 128 * 1024  /* eight maximum-size TLS records (RFC 8446, section 5.1) */
 };
 
+/* The TLS state of one connection, from the start of the handshake until TCP has closed. */
 struct conn_sealed {
     struct conn *conn;
     struct tls *tls;
@@ -51,7 +52,7 @@ struct parcel {
     struct tcp_send_req req;
     struct iovec iov;
     struct conn_sealed *sealed;
-    struct list ends; /* struct tcp_send_req whose last byte is in this parcel */
+    struct list ends; /* struct tcp_send_req whose last byte is in this block */
     struct buf bytes;
     enum err err;
 };
@@ -105,7 +106,7 @@ static void parcel_on_sent(struct tcp_send_req *req, enum err err)
 /* ---- encrypting ------------------------------------------------------------------------------ */
 
 /* Returns the plaintext for the next TLS records. A long slice is returned in place; short slices
- * are copied together into `room`. */
+ * are copied together into `scratch`. */
 static struct bytes next_plain(const struct conn_sealed *sealed, uint8_t room[TOGETHER_BYTES])
 {
     size_t len = 0;
@@ -126,8 +127,8 @@ static struct bytes next_plain(const struct conn_sealed *sealed, uint8_t room[TO
     return bytes_of(room, len);
 }
 
-/* Advances the waiting sends by `count` bytes, which were just encrypted into `parcel`. Sends that
- * are now fully encrypted move to the parcel's list. */
+/* Advances the waiting sends by `count` bytes, which were just encrypted into one block. Sends that
+ * are now fully encrypted move to the block's list. */
 static void move_ends(struct conn_sealed *sealed, size_t count, struct parcel *parcel)
 {
     sealed->unsealed -= count;

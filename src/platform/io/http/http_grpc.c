@@ -28,6 +28,7 @@ enum {
     STATUS_TEXT_MAX = 1024
 };
 
+/* The HTTP/2 session of one server connection, with its calls and its output. */
 struct http_grpc {
     struct http_conn *conn;
     nghttp2_session *session;

@@ -15,6 +15,7 @@ enum {
     OVERHEAD_BYTES = 4 * 1024
 };
 
+/* The unfinished requests of one loop, which owns this struct. */
 struct inflow_budget {
     struct loop *loop;
     /* requests without a reservation, oldest first; includes waiting requests */

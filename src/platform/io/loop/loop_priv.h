@@ -121,6 +121,7 @@ struct loop_ops {
 extern const struct loop_ops loop_uring_ops;
 extern const struct loop_ops loop_epoll_ops;
 
+/* The state of one event loop. loop.h says which thread may use it. */
 struct loop {
     const struct loop_ops *ops;
     void *backend;

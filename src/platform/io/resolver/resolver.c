@@ -3,6 +3,9 @@
  * c-ares creates its sockets through the functions in this file, so that each socket stays open
  * until the loop has stopped watching it. c-ares usually invokes its callbacks from inside our
  * calls to it, so the results are queued and delivered later in the loop iteration.
+ * A query is in flight in c-ares, then in the list `finished`, and is freed after its callback.
+ * Cancelling a lookup only detaches the caller's handle from the query. All functions run on the
+ * loop's thread.
  *
  * Source: ares_set_socket_functions(3), ares_process(3), ares_getaddrinfo(3) of c-ares 1.18. */
 #include "resolver/resolver.h"
@@ -27,6 +30,7 @@ enum {
  * too long for a datagram come over TCP, and c-ares does not signal when it wants to write. */
 #define WRITE_AGAIN CLK_MS(5)
 
+/* One c-ares channel with its sockets and queries. */
 struct resolver {
     struct loop *loop;
     ares_channel channel; /* NULL if not opened yet, or if opening failed */
@@ -231,7 +235,7 @@ static struct net_addr addr_of(const struct ares_addrinfo_node *node)
 }
 
 /* Copies the distinct addresses of `family` from `info` into `addrs`, sorted, and lowers
- * query->valid to their shortest TTL. Returns their number. */
+ * query->ttl to their shortest TTL. Returns their number. */
 static size_t take_addrs(struct resolver_query *query, const struct ares_addrinfo *info, int family,
                          struct net_addr *addrs)
 {

@@ -40,6 +40,7 @@ struct resolver_found {
 size_t resolver_list(const struct resolver_found *found, uint16_t port,
                      struct net_addr ret_addrs[RESOLVER_TRIED_MAX]);
 
+/* The caller's handle of one lookup. Zero-initialize it before its first use. */
 struct resolver_ask {
     /* Private. */
     struct resolver_query *query;
@@ -67,7 +68,7 @@ ERR_CHECKED enum err resolver_resolve(const char *host, uint16_t port,
 /* Cancels all lookups in progress. Their callbacks get ERR_CANCELED later in the current loop
  * iteration. */
 void resolver_give_up(struct resolver *names);
-/* Cancels one lookup without calling its on_found. Does nothing if `ask` has no lookup in
+/* Cancels one lookup without calling its on_found. Does nothing if the lookup is not in
  * progress. */
 void resolver_cancel(struct resolver_ask *ask);
 

@@ -13,6 +13,7 @@ enum {
     PORT_OF_HTTPS = 443
 };
 
+/* An HTTP client with its resolver and TLS context, shared by the requests of one loop. */
 struct url_fetcher {
     struct loop *loop;
     struct http_client client;
@@ -221,7 +222,7 @@ static void on_visited_found(struct resolver_ask *ask, enum err err,
     }
 }
 
-/* Copies the request into `trip`. The copy's `bearer` is the complete header value, including
+/* Copies the request into `operation`. The copy's `bearer` is the complete header value, including
  * "Bearer ". Returns false if the URL is invalid or the request is too large. */
 static bool copy_request(struct trip *trip, const struct url_fetch_request *request)
 {

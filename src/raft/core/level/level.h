@@ -49,7 +49,8 @@ struct level_view {
 /* Delay before the feature level rises automatically. Until then, an upgrade can be rolled back. */
 #define LEVEL_PATIENCE CLK_S(3600)
 
-/* Reads the fields in_force and kept from the replicated state. Errors: ERR_CORRUPT, ERR_IO. */
+/* Reads the fields `active` and `is_held` from the replicated state. Errors: ERR_CORRUPT,
+ * ERR_IO. */
 ERR_CHECKED enum err level_view_read(struct table_txn *txn, struct level_view *ret_view);
 
 /* The highest feature level that all members support, and since when. Zero-initialize it. */

@@ -272,6 +272,7 @@ struct raft_lease {
     struct raft_lease_round *rounds;
 };
 
+/* One node's replica of a Raft group. */
 struct raft_group {
     struct map_node by_id;
     struct heap_node timer;
@@ -392,6 +393,7 @@ struct raft_known_peer {
     clk_ns agreed_at;
 };
 
+/* All Raft groups of one node, and the state that they share. */
 struct raft_host {
     struct raft_host_cfg cfg;
     struct rnd rnd;

@@ -38,7 +38,7 @@ struct secret_box_keys {
     /* number of keys at the start of `at` that come from the current key ring and encrypt new
      * values */
     uint32_t sealing;
-    /* total number of keys; those after the first `sealing` come from earlier key rings and only
+    /* total number of keys; those after the first `encrypting` come from earlier key rings and only
      * decrypt */
     uint32_t count;
     struct secret_box_key at[SECRET_BOX_KEYS_MAX];

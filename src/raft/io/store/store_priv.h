@@ -101,6 +101,7 @@ struct store_reader_slot {
     uint8_t apart[55]; /* padding, so that no two slots share a cache line */
 };
 
+/* The open LMDB environment with its writer and readers. store.h has the invariants. */
 struct store {
     uint32_t magic;
     struct store_cfg cfg;

@@ -176,6 +176,7 @@ struct wal_carry {
     uint64_t credit; /* number of bytes that may be copied now */
 };
 
+/* The open write-ahead log, which all Raft groups of a node share. */
 struct wal {
     struct wal_config config;
     struct wal_callbacks callbacks;

@@ -217,6 +217,7 @@ struct engine_peer {
     struct wal_entry *read_entries;
 };
 
+/* The Raft groups of one node with their log and peer traffic. The core thread owns it. */
 struct engine {
     struct engine_cfg cfg;
     struct engine_env env;

@@ -66,7 +66,7 @@ static uint32_t edge_meant(const struct lanes *lanes, uint32_t edge)
     if (edge == LANES_CONTROLLER_THREAD) {
         return lanes->cfg.controller_thread;
     }
-    /* The controller thread has the last edge number, so `cfg.duties` is also the number of client
+    /* The controller thread has the last edge number, so its number is also the number of client
      * edge threads. */
     return edge >= LANES_SPREAD && lanes->cfg.controller_thread > 0
                ? (edge - LANES_SPREAD) % lanes->cfg.controller_thread

@@ -20,7 +20,7 @@
  *      on all handlers of this edge thread.
  *   3. Memory is bounded: for each kind, at most its window is in flight from an edge thread to
  *      another node, wherever the data is queued. Beyond that, sending returns ERR_FULL, and
- *      room() is called when a retry may succeed. Kinds do not block each other.
+ *      writable() is called when a retry may succeed. Kinds do not block each other.
  *   4. A message over 16 KiB is sent in slices of that size, interleaved with the other kinds.
  *
  * Call all functions on the edge's own thread, unless documented otherwise. */
@@ -139,7 +139,7 @@ void lanes_handle(struct lanes *lanes, enum lanes_kind kind, struct lanes_handle
 void lanes_read(struct lanes *lanes);
 
 /* Sends a message, which is copied. Errors: ERR_FULL (the window or ring is full; retry after the
- * handler's `room` callback), ERR_CLOSED (there is currently no connection to that node, or its
+ * handler's `writable` callback), ERR_CLOSED (there is currently no connection to that node, or its
  * version has no lanes), ERR_UNSUPPORTED (its version does not know this kind), ERR_TOO_LARGE. */
 ERR_CHECKED enum err lanes_send(struct lanes *lanes, struct lanes_at to, enum lanes_kind kind,
                                 struct bytes body);

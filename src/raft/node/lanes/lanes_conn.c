@@ -65,10 +65,12 @@ struct flow {
     bool refused;
     struct list late;
     uint64_t taken;   /* total bytes received and consumed */
-    uint64_t told;    /* the value of `taken` last reported to the other side */
+    uint64_t told;    /* the value of `consumed` last reported to the other side */
     struct buf parts; /* the slices received so far of an incomplete message */
 };
 
+/* One connection of an edge thread to another node, owned by that thread. It is open, then
+ * `closing` until the loop releases the socket, then `closed` until the loss has been reported. */
 struct lanes_conn {
     struct conn net;
     struct list link;
@@ -231,8 +233,8 @@ enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_kind k
     return ERR_OK;
 }
 
-/* Appends up to `room` bytes of the first queued message of this kind. Returns the number of bytes
- * appended. */
+/* Appends up to `budget` bytes of the first queued message of this kind. Returns the number of
+ * bytes appended. */
 static size_t append_part(struct lanes_conn *conn, uint8_t kind, size_t room)
 {
     struct list *late_ones = &conn->flows[kind].late;

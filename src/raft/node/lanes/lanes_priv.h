@@ -54,6 +54,7 @@ struct lanes_behind {
     uint8_t data[];
 };
 
+/* The lanes of one edge thread: its incoming rings, its connections and its handlers. */
 struct lanes {
     struct lanes_cfg cfg;
     struct loop_hook hook;
@@ -86,7 +87,7 @@ void lanes_arrived(struct lanes *lanes, uint32_t edge, const struct lanes_head *
                    struct bytes body);
 /* True if any message from another node is waiting for space in a ring. */
 bool lanes_are_behind(const struct lanes *lanes);
-/* Calls the `room` callback for `node` on the handler of each kind in the bit mask `kinds`. */
+/* Calls the `writable` callback for `node` on the handler of each kind in the bit mask `kinds`. */
 void lanes_tell_room(struct lanes *lanes, raft_node_id node, uint32_t kinds);
 void lanes_tell_lost(struct lanes *lanes, raft_node_id node);
 void lanes_tell_found(struct lanes *lanes, raft_node_id node);

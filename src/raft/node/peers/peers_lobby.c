@@ -1,4 +1,4 @@
-/* Implements the lobby with a loop of its own and a peer listener that has no peers. */
+/* Implements the bootstrap listener: a peer listener without peers, on a loop of its own. */
 #include "peers/peers_lobby.h"
 
 #include "loop/loop.h"

@@ -1,7 +1,8 @@
 /* Serves the peer port of a node that does not know yet whether it bootstraps or joins a cluster.
  *
- * The lobby responds to a look (peers_join.h) with "no cluster", and reports the number that the
- * look carried in place of a storage id. It tells joining nodes to retry, and rejects all peers. */
+ * This bootstrap listener responds to a cluster probe (peers_join.h) with "no cluster", and reports
+ * the number that the probe carried in place of a storage id. It tells joining nodes to retry, and
+ * rejects all peers. */
 #ifndef PEERS_PEERS_LOBBY_H
 #define PEERS_PEERS_LOBBY_H
 
@@ -11,7 +12,7 @@ struct peers_lobby_cfg {
     const struct secret_ring *secret; /* the cluster secret, as in peers_cfg */
     struct net_addr listen;
     clk_ns duration;
-    /* Called for each look. Returning true closes the lobby early. */
+    /* Called for each probe. Returning true closes the listener early. */
     bool (*looked)(void *self, uint64_t number);
     void *self;
 };

@@ -148,6 +148,7 @@ struct peers_told {
     clk_ns at;     /* 0 if this slot is unused */
 };
 
+/* The peer listener and the connections to all other nodes. They run on one loop. */
 struct peers {
     struct loop *loop;
     struct peers_env env;

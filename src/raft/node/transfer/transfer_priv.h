@@ -68,6 +68,7 @@ size_t transfer_encode(const struct transfer_msg *msg, uint8_t *dest);
 
 /* ---- state ----------------------------------------------------------------------------------- */
 
+/* The snapshot transfers that one node sends and receives. */
 struct transfer {
     struct transfer_cfg cfg;
     struct request_table outs; /* outgoing transfers, in the order of their transfer_send calls */

@@ -1,4 +1,4 @@
-/* For the tests of node/lanes: one who hears numbered messages on an edge. */
+/* Receives and checks numbered messages on an edge thread, for the tests of the lanes. */
 #ifndef TEST_LANES_RECEIVER_H
 #define TEST_LANES_RECEIVER_H
 
@@ -51,7 +51,7 @@ static inline void ear_open(struct ear *ear, struct lanes *lanes, enum lanes_kin
     lanes_handle(lanes, kind, &ear->handler);
 }
 
-/* A message that an ear understands; len: from 4 to what the kind may have. */
+/* Sends a numbered message. `len` is from 4 to the kind's maximum. */
 static inline enum err ear_tell(struct lanes *lanes, struct lanes_at to, enum lanes_kind kind,
                                 uint32_t number, size_t len)
 {
