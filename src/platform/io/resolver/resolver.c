@@ -3,6 +3,7 @@
  * c-ares creates its sockets through the functions in this file, so that each socket stays open
  * until the loop has stopped watching it. c-ares usually invokes its callbacks from inside our
  * calls to it, so the results are queued and delivered later in the loop iteration.
+ *
  * A query is in flight in c-ares, then in the list `finished`, and is freed after its callback.
  * Cancelling a lookup only detaches the caller's handle from the query. All functions run on the
  * loop's thread.
