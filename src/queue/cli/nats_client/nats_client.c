@@ -256,8 +256,12 @@ static enum err nats_client_greet(struct nats_client *c, struct err_note *note)
     enum err err = nats_client_dial(c, deadline, note);
     if (err == ERR_OK) {
         bool leads = c->cfg.secure && !c->is_slow && nats_client_is_silent(c);
-        err = leads ? nats_client_shake(c, note) : ERR_OK;
-        err = err == ERR_OK ? nats_client_await(c, NATSMSG_INFO, deadline, &op, note) : err;
+        if (leads) {
+            err = nats_client_shake(c, note);
+        }
+        if (err == ERR_OK) {
+            err = nats_client_await(c, NATSMSG_INFO, deadline, &op, note);
+        }
     }
     if (err != ERR_OK) {
         nats_client_drop(c);

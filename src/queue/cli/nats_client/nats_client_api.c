@@ -66,9 +66,15 @@ enum err nats_client_request(struct nats_client *c, const struct natsmsg_op *mes
         struct natsmsg_op answer;
         size_t number = 0;
         err = nats_client_begin(c, note);
-        err = err == ERR_OK ? nats_client_ask(c, message, note) : err;
-        err = err == ERR_OK ? nats_client_hear(c, &answer, &number, note) : err;
-        err = err == ERR_OK ? nats_client_judge(c, &answer, ret_json, note) : err;
+        if (err == ERR_OK) {
+            err = nats_client_ask(c, message, note);
+        }
+        if (err == ERR_OK) {
+            err = nats_client_hear(c, &answer, &number, note);
+        }
+        if (err == ERR_OK) {
+            err = nats_client_judge(c, &answer, ret_json, note);
+        }
     } while (err == ERR_NO_LEADER && nats_client_bears(c, began));
     return err;
 }
@@ -107,7 +113,9 @@ enum err nats_client_api(struct nats_client *c, struct nats_client_call call, js
 {
     struct api_request request;
     enum err err = api_make(&request, call, body, note);
-    err = err == ERR_OK ? nats_client_request(c, &request.message, ret_json, note) : err;
+    if (err == ERR_OK) {
+        err = nats_client_request(c, &request.message, ret_json, note);
+    }
     buf_done(&request.body);
     return err;
 }
@@ -117,7 +125,9 @@ enum err nats_client_api_ahead(struct nats_client *c, struct nats_client_call ca
 {
     struct api_request request;
     enum err err = api_make(&request, call, body, note);
-    err = err == ERR_OK ? nats_client_ask(c, &request.message, note) : err;
+    if (err == ERR_OK) {
+        err = nats_client_ask(c, &request.message, note);
+    }
     buf_done(&request.body);
     return err;
 }

@@ -11,7 +11,9 @@ static enum err url_keep(struct bytes text, bool is_encoded, char dest[NATS_CLIE
     struct buf plain;
     buf_init(&plain, NATS_CLIENT_SECRET_MAX);
     enum err err = is_encoded ? text_percent_decode(text, false, &plain) : buf_append(&plain, text);
-    err = err == ERR_OK ? bytes_to_cstr(buf_bytes(&plain), dest, NATS_CLIENT_SECRET_MAX) : err;
+    if (err == ERR_OK) {
+        err = bytes_to_cstr(buf_bytes(&plain), dest, NATS_CLIENT_SECRET_MAX);
+    }
     buf_done(&plain);
     return err;
 }

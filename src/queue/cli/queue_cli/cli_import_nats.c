@@ -225,7 +225,8 @@ static enum err beginning_by_count(struct beginning *self, uint64_t deliveries,
     }
     self->spare = self->count > deliveries ? self->count - deliveries : 0;
     self->count = 0;
-    return err == ERR_OK && self->spare > 0 ? nats_client_walk(self->theirs, walk, note) : err;
+    TRY(err);
+    return self->spare > 0 ? nats_client_walk(self->theirs, walk, note) : ERR_OK;
 }
 
 static enum err beginning_note_next(void *context, const struct nats_client_stored *next,
@@ -256,12 +257,12 @@ static enum err beginning_pass_replaced(void *context, const struct nats_client_
         return ERR_OK;
     }
     self->count = 0;
-    enum err err = subject_is_literal(message->subject) &&
-                           bytes_to_cstr(message->subject, subject, sizeof(subject)) == ERR_OK
-                       ? nats_client_walk(self->theirs, &next, note)
-                       : ERR_OK;
-    if (err != ERR_OK || self->count == 0) {
-        return err != ERR_OK ? err : ERR_CANCELED;
+    if (subject_is_literal(message->subject) &&
+        bytes_to_cstr(message->subject, subject, sizeof(subject)) == ERR_OK) {
+        TRY(nats_client_walk(self->theirs, &next, note));
+    }
+    if (self->count == 0) {
+        return ERR_CANCELED;
     }
     self->done = message->sequence;
     return ERR_OK;
@@ -349,7 +350,9 @@ static enum err nats_each_consumer(struct consumers *self, const json_t *list,
         }
         self->durable++;
         enum err err = nats_make_consumer(self, there, key, note);
-        err = err == ERR_OK ? nats_place_consumer(self, there, key, note) : err;
+        if (err == ERR_OK) {
+            err = nats_place_consumer(self, there, key, note);
+        }
         if (nats_is_refusal(err)) {
             nats_import_tell(self->import, "consumer", key, true, note->text);
         } else if (err != ERR_OK) {
@@ -380,11 +383,11 @@ static enum err nats_drop_consumer(struct consumers *self, const char *name, con
     }
     uint64_t unused = 0;
     /* fails if the whole stream is missing at the source */
-    err = nats_count(import, self->stream, &unused, note);
+    TRY(nats_count(import, self->stream, &unused, note));
     call.verb = "CONSUMER.DELETE";
-    err = err == ERR_OK ? nats_client_api(import->ours, call, NULL, NULL, note) : err;
-    import->import.round.removed += err == ERR_OK;
-    return err;
+    TRY(nats_client_api(import->ours, call, NULL, NULL, note));
+    import->import.round.removed++;
+    return ERR_OK;
 }
 
 /* Deletes the copied consumers that the source no longer lists, but only those that this run
@@ -422,10 +425,18 @@ static enum err nats_bring_consumers(struct consumers *self, json_t *list, struc
         bool is_known = json_object_get(self->here, client_text(one, "name")) != NULL;
         (void)json_array_append(is_known ? known : fresh, one);
     }
-    err = err == ERR_OK && self->by_interest ? nats_each_consumer(self, fresh, note) : err;
-    err = err == ERR_OK ? nats_drop_consumers(self, list, note) : err;
-    err = err == ERR_OK ? nats_each_consumer(self, known, note) : err;
-    err = err == ERR_OK && !self->by_interest ? nats_each_consumer(self, fresh, note) : err;
+    if (err == ERR_OK && self->by_interest) {
+        err = nats_each_consumer(self, fresh, note);
+    }
+    if (err == ERR_OK) {
+        err = nats_drop_consumers(self, list, note);
+    }
+    if (err == ERR_OK) {
+        err = nats_each_consumer(self, known, note);
+    }
+    if (err == ERR_OK && !self->by_interest) {
+        err = nats_each_consumer(self, fresh, note);
+    }
     json_decref(fresh);
     json_decref(known);
     json_decref(self->here);
@@ -479,15 +490,20 @@ static enum err nats_attempt(struct nats_import *self, const char *name, json_t 
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     const struct cli_import_round before = self->import.round;
-    err = err == ERR_OK ? nats_import_stream(self, there, here, note) : err;
+    if (err == ERR_OK) {
+        err = nats_import_stream(self, there, here, note);
+    }
     consumers.by_interest =
         strcmp(client_text(json_object_get(there, "config"), "retention"), "interest") == 0;
-    err = err == ERR_OK && list != NULL ? nats_bring_consumers(&consumers, list, note) : err;
+    if (err == ERR_OK && list != NULL) {
+        err = nats_bring_consumers(&consumers, list, note);
+    }
     bool is_calm = self->import.round.copied == before.copied &&
                    self->import.round.removed == before.removed &&
                    nats_state(here, "messages") == nats_state(there, "messages");
-    err = err == ERR_OK && !is_calm && !consumers.work_here ? nats_import_count(self, there, note)
-                                                            : err;
+    if (err == ERR_OK && !is_calm && !consumers.work_here) {
+        err = nats_import_count(self, there, note);
+    }
     if (err == ERR_OK) {
         self->import.round.there += 1 + nats_state(there, "messages") + consumers.durable;
         nats_print_stream(self, there, consumers.durable);
@@ -600,8 +616,12 @@ static enum err nats_round(struct cli_import *import, struct err_note *note)
     json_t *here = NULL;
     import->round = (struct cli_import_round){.pause_ms = NATS_PAUSE_MS};
     enum err err = nats_judge_servers(self, note);
-    err = err == ERR_OK ? nats_list_streams(self, self->theirs, &there, note) : err;
-    err = err == ERR_OK ? nats_list_streams(self, self->ours, &here, note) : err;
+    if (err == ERR_OK) {
+        err = nats_list_streams(self, self->theirs, &there, note);
+    }
+    if (err == ERR_OK) {
+        err = nats_list_streams(self, self->ours, &here, note);
+    }
     for (void *at = json_object_iter(there); at != NULL && err == ERR_OK;
          at = json_object_iter_next(there, at)) {
         const char *name = json_object_iter_key(at);
@@ -640,14 +660,13 @@ int cli_import_nats(const struct cli_work *work)
     struct nats_import self = {
         .import = {.work = *work, .counted = "objects", .json_key = "things", .once = nats_round}};
     struct nats_client_cfg cfg = {.count = 0};
-    int code = nats_read_source(work, &cfg);
-    code = code == CLIENT_OK ? cli_queue_courier(work, &self.ours) : code;
-    CLIENT_TRY(code);
+    CLIENT_TRY(nats_read_source(work, &cfg));
+    CLIENT_TRY(cli_queue_courier(work, &self.ours));
     self.theirs = nats_client_new(&cfg);
     self.configs = json_object();
     self.sources = json_object();
     self.told = json_object();
-    code = cli_import_run(&self.import);
+    int code = cli_import_run(&self.import);
     json_decref(self.configs);
     json_decref(self.sources);
     json_decref(self.told);

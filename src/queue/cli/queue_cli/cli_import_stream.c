@@ -251,11 +251,12 @@ static enum err copy_recognise(struct copying *self, const json_t *there, const 
         err = copy_look_up(self, self->import->ours, self->here.last, NULL, note);
         is_other = self->is_found && self->crc != theirs;
     }
-    return err != ERR_OK || !is_other
-               ? err
-               : err_note_set(note, ERR_EXISTS,
-                              "a stream of this name with different messages exists in this "
-                              "cluster; delete it and import again");
+    if (err != ERR_OK || !is_other) {
+        return err;
+    }
+    return err_note_set(note, ERR_EXISTS,
+                        "a stream of this name with different messages exists in this "
+                        "cluster; delete it and import again");
 }
 
 /* Fails with ERR_EXISTS if, during this run, the source stream's creation time has changed or its
@@ -299,12 +300,13 @@ static enum err copy_judge_subject(struct copying *self, const struct nats_clien
         return err_note_set(note, ERR_TOO_LARGE, "its subject is too long: the limit is %zu bytes",
                             sizeof(filter) - 1);
     }
-    enum err err = copy_look_up(self, self->import->theirs, message->sequence, filter, note);
-    return err != ERR_OK || self->is_found
-               ? err
-               : err_note_set(note, ERR_TOO_LARGE,
-                              "its subject is not valid UTF-8 and cannot be read; delete the "
-                              "message at the source");
+    TRY(copy_look_up(self, self->import->theirs, message->sequence, filter, note));
+    if (self->is_found) {
+        return ERR_OK;
+    }
+    return err_note_set(note, ERR_TOO_LARGE,
+                        "its subject is not valid UTF-8 and cannot be read; delete the "
+                        "message at the source");
 }
 
 static void copy_tell_progress(struct copying *self)
@@ -333,7 +335,9 @@ static enum err copy_lift_size_limit(struct copying *self, size_t size, struct e
     (void)json_object_del(self->import->configs, self->name);
     self->is_unlimited = true;
     enum err err = copy_settle(self, &self->import->import.round.copied, note);
-    err = err == ERR_OK ? copy_configure(self, "STREAM.UPDATE", unlimited, false, note) : err;
+    if (err == ERR_OK) {
+        err = copy_configure(self, "STREAM.UPDATE", unlimited, false, note);
+    }
     json_decref(unlimited);
     return err;
 }
@@ -350,9 +354,15 @@ static enum err copy_message(void *context, const struct nats_client_stored *mes
     const struct natsmsg_op op = {
         .subject = bytes_of_str(subject), .headers = message->headers, .data = message->data};
     enum err err = copy_judge_subject(self, message, note);
-    err = err == ERR_OK ? copy_lift_size_limit(self, op.headers.len + op.data.len, note) : err;
-    err = err == ERR_OK && self->ahead == 0 ? nats_client_begin(self->import->ours, note) : err;
-    err = err == ERR_OK ? nats_client_ask(self->import->ours, &op, note) : err;
+    if (err == ERR_OK) {
+        err = copy_lift_size_limit(self, op.headers.len + op.data.len, note);
+    }
+    if (err == ERR_OK && self->ahead == 0) {
+        err = nats_client_begin(self->import->ours, note);
+    }
+    if (err == ERR_OK) {
+        err = nats_client_ask(self->import->ours, &op, note);
+    }
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "cannot copy the stream starting at message %llu",
                              (unsigned long long)message->sequence);
@@ -376,10 +386,9 @@ static enum err copy_messages(struct copying *self, struct err_note *note)
                                           .context = self};
     self->told_at = loop_clock();
     enum err err = nats_client_walk(self->import->theirs, &walk, note);
-    enum err settled = copy_settle(self, &self->import->import.round.copied, note);
-    err = settled != ERR_OK ? settled : err;
-    return err == ERR_OK && self->sent < self->there.last ? copy_skip(self, self->there.last, note)
-                                                          : err;
+    TRY(copy_settle(self, &self->import->import.round.copied, note));
+    TRY(err);
+    return self->sent < self->there.last ? copy_skip(self, self->there.last, note) : ERR_OK;
 }
 
 /* ---- removing messages that were deleted at the source --------------------------------------- */
@@ -451,12 +460,16 @@ static enum err copy_remove_gaps(struct copying *self, const json_t *there, cons
     uint64_t last = extent_of(here).last < self->sent ? extent_of(here).last : self->sent;
     size_t at = 0;
     for (uint64_t gone = first; gone < front && gone <= last; gone++) {
-        TRY(copy_lists(ours, &at, gone) ? ERR_OK : copy_remove(self, gone, note));
+        if (!copy_lists(ours, &at, gone)) {
+            TRY(copy_remove(self, gone, note));
+        }
     }
     for (size_t i = 0; i < json_array_size(theirs); i++) {
         uint64_t gone = (uint64_t)json_integer_value(json_array_get(theirs, i));
         bool is_live = gone >= first && gone <= last && !copy_lists(ours, &at, gone);
-        TRY(is_live ? copy_remove(self, gone, note) : ERR_OK);
+        if (is_live) {
+            TRY(copy_remove(self, gone, note));
+        }
     }
     return copy_settle(self, &self->import->import.round.removed, note);
 }
@@ -468,8 +481,12 @@ static enum err copy_remove_listed(struct copying *self, bool *ret_is_whole, str
     json_t *there = NULL;
     json_t *here = NULL;
     enum err err = copy_ask_gaps(self, self->import->theirs, &there, note);
-    err = err == ERR_OK ? copy_ask_gaps(self, self->import->ours, &here, note) : err;
-    err = err == ERR_OK ? copy_remove_gaps(self, there, here, note) : err;
+    if (err == ERR_OK) {
+        err = copy_ask_gaps(self, self->import->ours, &here, note);
+    }
+    if (err == ERR_OK) {
+        err = copy_remove_gaps(self, there, here, note);
+    }
     *ret_is_whole = json_array_size(json_object_get(json_object_get(there, "state"), "deleted")) ==
                     extent_gaps(extent_of(there));
     json_decref(there);
@@ -533,9 +550,13 @@ static enum err copy_remove_sifted(struct copying *self, struct err_note *note)
         ours.from = theirs.to + 1;
         err = nats_client_walk(self->import->theirs, &theirs, note);
         for (size_t i = 0; i < sifting.count && err == ERR_OK; i++) {
-            err = sifting.sequences[i] == 0 ? err : copy_remove(self, sifting.sequences[i], note);
+            if (sifting.sequences[i] != 0) {
+                err = copy_remove(self, sifting.sequences[i], note);
+            }
         }
-        err = err == ERR_OK ? copy_settle(self, &self->import->import.round.removed, note) : err;
+        if (err == ERR_OK) {
+            err = copy_settle(self, &self->import->import.round.removed, note);
+        }
     } while (err == ERR_OK);
     return err;
 }
@@ -559,13 +580,15 @@ static enum err copy_compare(struct copying *self, uint64_t most, struct err_not
     }
     bool is_sparse =
         extent_gaps(here) > GAPS_LISTED_MAX || extent_gaps(self->there) > GAPS_LISTED_MAX;
-    err = copy_skip(self, self->here.last, note);
+    TRY(copy_skip(self, self->here.last, note));
     const struct cli_import_round *round = &self->import->import.round;
     size_t before = round->removed;
     bool is_done = false;
-    err = err == ERR_OK && !is_sparse ? copy_remove_listed(self, &is_done, note) : err;
+    if (!is_sparse) {
+        TRY(copy_remove_listed(self, &is_done, note));
+    }
     is_done = is_done || here.messages <= most + (round->removed - before);
-    return err == ERR_OK && !is_done ? copy_remove_sifted(self, note) : err;
+    return is_done ? ERR_OK : copy_remove_sifted(self, note);
 }
 
 /* ---- copying the whole stream ---------------------------------------------------------------- */
@@ -594,8 +617,12 @@ static enum err copy_contents(struct copying *self, struct err_note *note)
         err = copy_purge(self, NULL, below, note);
     }
     self->sent = self->here.last;
-    err = err == ERR_OK && copy_may_push_out(self) ? copy_compare(self, 0, note) : err;
-    err = err == ERR_OK ? copy_messages(self, note) : err;
+    if (err == ERR_OK && copy_may_push_out(self)) {
+        err = copy_compare(self, 0, note);
+    }
+    if (err == ERR_OK) {
+        err = copy_messages(self, note);
+    }
     if (err == ERR_CONFLICT) {
         /* The destination may be full of messages that were deleted at the source. Remove them, so
          * that the next attempt has space. */
@@ -603,8 +630,10 @@ static enum err copy_contents(struct copying *self, struct err_note *note)
         enum err compared = copy_compare(self, 0, &unheard);
         return compared == ERR_OK ? err : err_note_set(note, compared, "%s", unheard.text);
     }
-    return err == ERR_OK && self->here.messages > 0 ? copy_compare(self, self->there.messages, note)
-                                                    : err;
+    if (err == ERR_OK && self->here.messages > 0) {
+        return copy_compare(self, self->there.messages, note);
+    }
+    return err;
 }
 
 static enum err copy_stream(struct copying *self, const json_t *there, const json_t *here,
@@ -624,7 +653,9 @@ static enum err copy_stream(struct copying *self, const json_t *there, const jso
     if (is_set && is_level && !seal) {
         return ERR_OK;
     }
-    TRY(here == NULL ? ERR_OK : copy_recognise(self, there, here, note));
+    if (here != NULL) {
+        TRY(copy_recognise(self, there, here, note));
+    }
     if (!is_set) {
         TRY(copy_configure(self, here == NULL ? "STREAM.CREATE" : "STREAM.UPDATE", wanted, false,
                            note));
@@ -644,7 +675,10 @@ static enum err copy_stream(struct copying *self, const json_t *there, const jso
         }
         (void)json_object_set(configs, self->name, wanted);
     }
-    return err == ERR_OK && seal ? copy_configure(self, "STREAM.UPDATE", wanted, true, note) : err;
+    if (err == ERR_OK && seal) {
+        return copy_configure(self, "STREAM.UPDATE", wanted, true, note);
+    }
+    return err;
 }
 
 enum err nats_import_stream(struct nats_import *import, const json_t *there, const json_t *here,
@@ -663,7 +697,9 @@ enum err nats_import_stream(struct nats_import *import, const json_t *there, con
     json_t *wanted = copy_wanted(&self, there);
     self.wanted = wanted;
     enum err err = copy_check_history(&self, there, here != NULL, note);
-    err = err == ERR_OK ? copy_stream(&self, there, here, wanted, note) : err;
+    if (err == ERR_OK) {
+        err = copy_stream(&self, there, here, wanted, note);
+    }
     json_decref(wanted);
     return err;
 }

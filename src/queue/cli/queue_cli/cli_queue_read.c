@@ -196,8 +196,9 @@ int cli_queue_peek(const struct cli_call *call)
     self.walk.visit = peek_visit;
     self.walk.limit = options->raw ? 1 : self.walk.limit;
     enum err err = options->last ? peek_find_last(&self) : ERR_OK;
-    err = err == ERR_OK ? nats_client_walk(self.queue.nats_client, &self.walk, &self.queue.note)
-                        : err;
+    if (err == ERR_OK) {
+        err = nats_client_walk(self.queue.nats_client, &self.walk, &self.queue.note);
+    }
     if (err == ERR_OK && self.count == 0) {
         bool wants_one = self.walk.from == self.walk.to || options->raw;
         code = client_fail(&self.queue.work.client, wants_one ? CLIENT_FAILED : CLIENT_OK,
@@ -243,7 +244,8 @@ static enum err letters_walk(struct reading *self, uint64_t *ret_total)
     self->walk.stream = self->dead;
     self->walk.filter = self->filter;
     self->walk.to = last < self->walk.to ? last : self->walk.to;
-    return err == ERR_OK ? nats_client_walk(queue->nats_client, &self->walk, &queue->note) : err;
+    TRY(err);
+    return nats_client_walk(queue->nats_client, &self->walk, &queue->note);
 }
 
 static enum err dead_visit(void *context, const struct nats_client_stored *letter,
@@ -361,7 +363,9 @@ static enum err replay_visit(void *context, const struct nats_client_stored *let
         self->sender = nats_client_twin(self->reading.queue.nats_client);
     }
     enum err err = self->ahead == 0 ? nats_client_begin(self->sender, note) : ERR_OK;
-    err = err == ERR_OK ? nats_client_ask(self->sender, &message, note) : err;
+    if (err == ERR_OK) {
+        err = nats_client_ask(self->sender, &message, note);
+    }
     if (err == ERR_TOO_LARGE) {
         replay_refused(self, letter->sequence, note->text);
         return ERR_OK;
@@ -388,7 +392,9 @@ int cli_queue_replay(const struct cli_call *call)
     reading->walk.limit =
         queue_options(&queue->work)->limit > 0 ? queue_options(&queue->work)->limit : UINT64_MAX;
     enum err err = letters_walk(reading, &total);
-    err = err == ERR_OK ? replay_settle(&self, &queue->note) : err;
+    if (err == ERR_OK) {
+        err = replay_settle(&self, &queue->note);
+    }
     nats_client_free(self.sender);
     buf_done(&self.room);
     if (err != ERR_OK && total > 0) {

@@ -245,8 +245,9 @@ int cli_queue_info(const struct cli_call *call)
     enum err err = nats_client_api(queue.nats_client,
                                    (struct nats_client_call){"STREAM.INFO", queue.stream, NULL},
                                    NULL, &stream, &queue.note);
-    err = err == ERR_OK ? nats_client_list(queue.nats_client, queue.stream, &consumers, &queue.note)
-                        : err;
+    if (err == ERR_OK) {
+        err = nats_client_list(queue.nats_client, queue.stream, &consumers, &queue.note);
+    }
     if (err == ERR_OK && queue.work.options.json) {
         (void)json_object_set(stream, "consumers", consumers);
         code = client_print_json(&queue.work.client, stream);

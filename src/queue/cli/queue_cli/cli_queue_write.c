@@ -101,7 +101,9 @@ int cli_queue_publish(const struct cli_call *call)
                ? publish_headers(&queue.work, &headers)
                : cli_usage(call, "the subject must not contain white space or wildcards, for "
                                  "example orders.eu.new");
-    code = code == CLIENT_OK ? cli_read_value(&queue.work, queue.work.words.at[1], &data) : code;
+    if (code == CLIENT_OK) {
+        code = cli_read_value(&queue.work, queue.work.words.at[1], &data);
+    }
     message.headers = buf_bytes(&headers);
     message.data = buf_bytes(&data);
     enum err err = ERR_OK;
@@ -284,7 +286,9 @@ int cli_queue_rm(const struct cli_call *call)
     enum err err = look_up(&queue, consumer, &info);
     describe(queue.stream, consumer, info, what);
     json_decref(info);
-    code = err == ERR_OK ? cli_confirm(&queue.work, "Permanently delete %s?", what) : code;
+    if (err == ERR_OK) {
+        code = cli_confirm(&queue.work, "Permanently delete %s?", what);
+    }
     if (err != ERR_OK || code != CLIENT_OK) {
         return cli_queue_end(&queue, err, code);
     }

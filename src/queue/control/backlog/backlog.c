@@ -170,17 +170,17 @@ static enum err find_backlog_stream(void *context, struct table_txn *txn)
     struct stream_entry entry;
     struct group group;
     bool is_another = false;
-    enum err err = stream_entry_get(txn, look->name, &entry);
-    if (err != ERR_OK || entry.deleting) {
-        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    TRY(stream_entry_get(txn, look->name, &entry));
+    if (entry.deleting) {
+        return ERR_NOT_FOUND;
     }
     look->group = entry.group;
     look->stream = entry.id;
-    err = group_get(txn, entry.group, &group);
-    if (err == ERR_OK && group_role_seen(&group, look->via) != RAFT_VOTER) {
+    TRY(group_get(txn, entry.group, &group));
+    if (group_role_seen(&group, look->via) != RAFT_VOTER) {
         look->via = node_group_via(look->backlogs->edge, &group, &is_another);
     }
-    return err == ERR_OK && look->via == 0 ? ERR_NO_LEADER : err;
+    return look->via == 0 ? ERR_NO_LEADER : ERR_OK;
 }
 
 enum err backlog_ask(struct backlogs *backlogs, struct bytes service, struct bytes queue)

@@ -67,13 +67,17 @@ static enum err ack_up_to(struct consumer_work *work, struct consumer_slot *slot
     for (;;) {
         struct consumer_head head;
         enum err err = consumer_page_store(a, &slot->consumer, &slot->page);
-        err = err == ERR_OK ? consumer_head_seek(a->txn, &slot->consumer, 0, &head) : err;
+        if (err == ERR_OK) {
+            err = consumer_head_seek(a->txn, &slot->consumer, 0, &head);
+        }
         if (err != ERR_OK || head.first_seq > seq) {
             return err == ERR_NOT_FOUND ? ERR_OK : err;
         }
-        TRY(head.top < seq && work->pages_acked++ >= ACKED_PAGES
-                ? ack_pages_below(work, slot, head.first_seq, seq)
-                : ack_in_page(work, slot, &head, seq));
+        if (head.top < seq && work->pages_acked++ >= ACKED_PAGES) {
+            TRY(ack_pages_below(work, slot, head.first_seq, seq));
+        } else {
+            TRY(ack_in_page(work, slot, &head, seq));
+        }
     }
 }
 
@@ -84,7 +88,9 @@ static enum err store_letter(struct consumer_slot *slot, const struct consumer_l
     struct stream_result result = {0};
     struct stream_publish publish = {.message = {letter->subject, letter->headers, letter->data}};
     enum err err = stream_open_other(slot->open, letter->stream, &target);
-    err = err == ERR_OK ? stream_store(target, &publish, &result) : err;
+    if (err == ERR_OK) {
+        err = stream_store(target, &publish, &result);
+    }
     *ret_stored = err == ERR_OK && result.error == 0;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
@@ -94,7 +100,9 @@ static enum err bury_message(struct consumer_work *work, struct consumer_slot *s
 {
     bool is_safe = true;
     struct consumer_entry *entry = NULL;
-    TRY(op->letter.stream == 0 ? ERR_OK : store_letter(slot, &op->letter, &is_safe));
+    if (op->letter.stream != 0) {
+        TRY(store_letter(slot, &op->letter, &is_safe));
+    }
     /* Look up the entry after storing the dead letter: storing may have queried this consumer about
      * another message and replaced its cached page. */
     TRY(consumer_page_find(work->a->txn, work->a, &slot->consumer, &slot->page, op->seq, &entry));

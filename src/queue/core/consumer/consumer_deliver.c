@@ -128,9 +128,13 @@ static enum err deal_pages(struct dealing *d)
             for (uint32_t i = 0; err == ERR_OK && i < page->count; i++) {
                 err = deal_pending(d, &page->entries[i]);
             }
-            err = err == ERR_OK ? consumer_page_store(d->a, consumer, page) : err;
+            if (err == ERR_OK) {
+                err = consumer_page_store(d->a, consumer, page);
+            }
         }
-        err = err == ERR_OK ? consumer_head_next(d->a->txn, consumer, &head) : err;
+        if (err == ERR_OK) {
+            err = consumer_head_next(d->a->txn, consumer, &head);
+        }
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
@@ -232,7 +236,9 @@ enum err consumer_deliver(struct consumer_work *work, struct consumer_slot *slot
     bool has_time = work->dealt < DEALING_EFFORT;
     struct consumer_survey survey;
     enum err err = stream_flush(slot->open);
-    err = err == ERR_OK ? consumer_page_store(work->a, consumer, &slot->page) : err;
+    if (err == ERR_OK) {
+        err = consumer_page_store(work->a, consumer, &slot->page);
+    }
     if (err == ERR_OK) {
         err = consumer_survey(work->a->txn, stream, consumer, work->a->time_ms,
                               has_time ? UINT64_MAX : CHEAP_EFFORT, &survey);
@@ -258,7 +264,9 @@ enum err consumer_deliver(struct consumer_work *work, struct consumer_slot *slot
     consumer_search(&search, work->a->txn, stream, consumer, consumer->delivered.seq, op->seq);
     uint32_t rows = has_time ? search.effort : CHEAP_SEARCH_ROWS;
     search.effort = rows;
-    err = err == ERR_OK ? deal_news(&d, &search, &stop) : err;
+    if (err == ERR_OK) {
+        err = deal_news(&d, &search, &stop);
+    }
     work->dealt += survey.effort + (uint64_t)(rows - search.effort) * CONSUMER_ROW_EFFORT;
     consumer_judge_done(&d.judge);
     slot->is_dirty |= consumer->delivered.seq != seq_before || consumer->erased != stream->erased;

@@ -64,8 +64,8 @@ enum err consumer_index_add(struct consumer_work *work, const struct consumer *c
         write_raw(&w, consumer->config.name);
         struct consumer_key room;
         struct bytes key = filter_row_key(&room, consumer, filter, place);
-        TRY(w.err == ERR_OK ? table_put(a->txn, TABLE_CONSUMERS, key, buf_bytes(a->record))
-                            : w.err);
+        TRY(w.err);
+        TRY(table_put(a->txn, TABLE_CONSUMERS, key, buf_bytes(a->record)));
     }
     return ERR_OK;
 }
@@ -217,7 +217,9 @@ static enum err ask_filter_rows(const struct need *need, struct bytes prefix, st
             need->work->wanting = asked;
         }
         rows++;
-        err = err == ERR_OK ? table_scan_next(&scan) : err;
+        if (err == ERR_OK) {
+            err = table_scan_next(&scan);
+        }
     }
     table_scan_end(&scan);
     return err == ERR_NOT_FOUND ? ERR_OK : err;

@@ -194,7 +194,9 @@ enum err consumer_page_find(struct table_txn *txn, struct apply *a, const struct
     }
     if (page->count == 0 || seq < page->entries[0].seq || seq > page->top) {
         struct consumer_head head;
-        TRY(a == NULL ? ERR_OK : consumer_page_store(a, consumer, page));
+        if (a != NULL) {
+            TRY(consumer_page_store(a, consumer, page));
+        }
         TRY(consumer_head_seek(txn, consumer, seq, &head));
         if (seq < head.first_seq) {
             return ERR_NOT_FOUND;
@@ -214,9 +216,12 @@ static enum err load_open_page(struct apply *a, const struct consumer *consumer,
 {
     struct consumer_head head;
     enum err err = consumer_page_store(a, consumer, page);
-    err = err == ERR_OK ? consumer_head_seek(a->txn, consumer, OPEN_TOP, &head) : err;
+    if (err == ERR_OK) {
+        err = consumer_head_seek(a->txn, consumer, OPEN_TOP, &head);
+    }
     if (err != ERR_NOT_FOUND) {
-        return err == ERR_OK ? consumer_page_read(&head, page) : err;
+        TRY(err);
+        return consumer_page_read(&head, page);
     }
     page->top = OPEN_TOP;
     page->count = 0;
@@ -242,10 +247,14 @@ static enum err seal_open_page(struct apply *a, const struct consumer *consumer,
 enum err consumer_page_append(struct apply *a, const struct consumer *consumer,
                               struct consumer_page *page, const struct consumer_entry *entry)
 {
-    TRY(page->top == OPEN_TOP ? ERR_OK : load_open_page(a, consumer, page));
+    if (page->top != OPEN_TOP) {
+        TRY(load_open_page(a, consumer, page));
+    }
     if (page->count == CONSUMER_PAGE_ENTRIES) {
         drop_ended(page);
-        TRY(page->count == CONSUMER_PAGE_ENTRIES ? seal_open_page(a, consumer, page) : ERR_OK);
+        if (page->count == CONSUMER_PAGE_ENTRIES) {
+            TRY(seal_open_page(a, consumer, page));
+        }
     }
     page->entries[page->count++] = *entry;
     page->is_dirty = true;
@@ -271,7 +280,9 @@ enum err consumer_pages_delete(struct apply *a, const struct consumer *consumer,
         struct consumer_key key;
         *rows += CONSUMER_WRITE_ROWS;
         err = table_delete(a->txn, TABLE_CONSUMERS, page_key(&key, &whole, head.top));
-        err = err == ERR_OK ? consumer_head_next(a->txn, &whole, &head) : err;
+        if (err == ERR_OK) {
+            err = consumer_head_next(a->txn, &whole, &head);
+        }
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }

@@ -212,7 +212,9 @@ enum err consumer_survey(struct table_txn *txn, const struct stream *stream,
         s.survey.effort +=
             CONSUMER_ROW_EFFORT + (consumer_judge_minds(&s.judge, &head) ? head.count : 0);
         err = s.survey.effort <= effort_max ? survey_page(&s, &head) : ERR_INCOMPLETE;
-        err = err == ERR_OK ? consumer_head_next(txn, consumer, &head) : err;
+        if (err == ERR_OK) {
+            err = consumer_head_next(txn, consumer, &head);
+        }
     }
     consumer_judge_done(&s.judge);
     if (err != ERR_NOT_FOUND) {
@@ -328,7 +330,9 @@ enum err consumer_dying(struct table_txn *view, const struct consumer *consumer,
     struct consumer_judge judge;
     consumer_judge_init(&judge, view, &stream, consumer, now_ms);
     enum err err = stream_get(view, consumer->stream, &stream);
-    err = err == ERR_OK ? consumer_head_seek(view, consumer, after + 1, &head) : err;
+    if (err == ERR_OK) {
+        err = consumer_head_seek(view, consumer, after + 1, &head);
+    }
     while (err == ERR_OK) {
         err = dying_in_page(&judge, &head, after, ret_pending);
         if (err != ERR_NOT_FOUND) {

@@ -102,7 +102,10 @@ static enum err put_again(struct consumer_work *work, struct stream_open *open,
     write_blob(&w, bytes_of(search->last.subject, search->last.len));
     op.search = buf_bytes(w.to);
     work->outcome->again = true;
-    enum err err = w.err == ERR_OK ? consumer_op_write(&op, &work->result) : w.err;
+    enum err err = w.err;
+    if (err == ERR_OK) {
+        err = consumer_op_write(&op, &work->result);
+    }
     if (work->result.len > stream_reply_room(open)) {
         buf_clear(&work->result);
     }
@@ -188,9 +191,11 @@ static enum err store_definition(struct consumer_work *work, struct stream_open 
     struct consumer_key room;
     struct bytes key =
         consumer_key_of(&room, consumer->stream, CONSUMER_ROW_CONFIG, consumer->config.name);
-    enum err err = table_put(a->txn, TABLE_CONSUMERS, key, config_row);
-    err = err == ERR_OK && depends_on_consumers(open) ? consumer_index_add(work, consumer) : err;
-    return err == ERR_OK ? consumer_state_put(a, consumer) : err;
+    TRY(table_put(a->txn, TABLE_CONSUMERS, key, config_row));
+    if (depends_on_consumers(open)) {
+        TRY(consumer_index_add(work, consumer));
+    }
+    return consumer_state_put(a, consumer);
 }
 
 static enum err create_consumer(struct consumer_work *work, struct stream_open *open,
@@ -222,7 +227,9 @@ static enum err create_consumer(struct consumer_work *work, struct stream_open *
                                              !depends_on_consumers(open),
                                 .sender_acks = has_no_acks && depends_on_consumers(open)};
     TRY(choose_start(work, open, op, &consumer));
-    TRY(!work->outcome->again ? judge_weight(work, open, 0, config) : ERR_OK);
+    if (!work->outcome->again) {
+        TRY(judge_weight(work, open, 0, config));
+    }
     if (work->outcome->again || work->outcome->verdict != CONSUMER_DONE) {
         return ERR_OK;
     }
@@ -270,22 +277,24 @@ static __attribute__((noinline)) enum err update_consumer(struct consumer_work *
         return ERR_OK;
     }
     struct consumer_totals totals;
-    enum err err = consumer_totals_get(work->a->txn, slot->consumer.stream, &totals);
-    err = err == ERR_OK ? judge_for_queue(work, open, config, totals.count - 1) : err;
-    if (err == ERR_OK && work->outcome->verdict == CONSUMER_DONE) {
-        err = judge_weight(work, open, consumer_weight(&slot->consumer.config), config);
+    TRY(consumer_totals_get(work->a->txn, slot->consumer.stream, &totals));
+    TRY(judge_for_queue(work, open, config, totals.count - 1));
+    if (work->outcome->verdict == CONSUMER_DONE) {
+        TRY(judge_weight(work, open, consumer_weight(&slot->consumer.config), config));
     }
-    if (err != ERR_OK || work->outcome->verdict != CONSUMER_DONE) {
-        return err;
+    if (work->outcome->verdict != CONSUMER_DONE) {
+        return ERR_OK;
     }
     bool has_other_filters = !bytes_eq(slot->consumer.config.filters, config->filters);
-    err = depends_on_consumers(open) ? consumer_index_remove(work, &slot->consumer) : ERR_OK;
-    err = err == ERR_OK ? consumer_slot_close(work, slot) : err;
+    if (depends_on_consumers(open)) {
+        TRY(consumer_index_remove(work, &slot->consumer));
+    }
+    TRY(consumer_slot_close(work, slot));
     struct consumer consumer = slot->consumer;
     consumer.config = *config;
     consumer.version++;
-    err = err == ERR_OK ? store_definition(work, open, &consumer, config_row) : err;
-    return err == ERR_OK && has_other_filters ? review_interest(open) : err;
+    TRY(store_definition(work, open, &consumer, config_row));
+    return has_other_filters ? review_interest(open) : ERR_OK;
 }
 
 enum err consumer_put(struct consumer_work *work, struct stream_open *open,
@@ -329,16 +338,18 @@ enum err consumer_delete(struct consumer_work *work, struct consumer_slot *slot)
     slot->open = NULL;
     TRY(consumer_totals_get(a->txn, consumer->stream, &totals));
     totals.count--;
-    enum err err = consumer_totals_put(a, consumer->stream, &totals);
-    err = err == ERR_OK ? stream_weigh_consumer(open, consumer_weight(&consumer->config), 0) : err;
-    err = err == ERR_OK ? consumer_pages_delete(a, consumer, &work->arranged) : err;
-    err = err == ERR_OK && depends_on_consumers(open) ? consumer_index_remove(work, consumer) : err;
+    TRY(consumer_totals_put(a, consumer->stream, &totals));
+    TRY(stream_weigh_consumer(open, consumer_weight(&consumer->config), 0));
+    TRY(consumer_pages_delete(a, consumer, &work->arranged));
+    if (depends_on_consumers(open)) {
+        TRY(consumer_index_remove(work, consumer));
+    }
     struct bytes key =
         consumer_key_of(&room, consumer->stream, CONSUMER_ROW_CONFIG, consumer->config.name);
-    err = err == ERR_OK ? table_delete(a->txn, TABLE_CONSUMERS, key) : err;
+    TRY(table_delete(a->txn, TABLE_CONSUMERS, key));
     key = consumer_key_of(&room, consumer->stream, CONSUMER_ROW_STATE, consumer->config.name);
-    err = err == ERR_OK ? apply_delete(a, TABLE_CONSUMERS, key) : err;
-    return err == ERR_OK ? review_interest(open) : err;
+    TRY(apply_delete(a, TABLE_CONSUMERS, key));
+    return review_interest(open);
 }
 
 enum err consumer_move(struct consumer_work *work, struct consumer_slot *slot,

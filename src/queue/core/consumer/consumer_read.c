@@ -100,7 +100,8 @@ enum err consumer_state_put(struct apply *a, const struct consumer *consumer)
     struct consumer_key room;
     struct bytes key =
         consumer_key_of(&room, consumer->stream, CONSUMER_ROW_STATE, consumer->config.name);
-    return w.err == ERR_OK ? apply_put(a, TABLE_CONSUMERS, key, buf_bytes(a->record)) : w.err;
+    TRY(w.err);
+    return apply_put(a, TABLE_CONSUMERS, key, buf_bytes(a->record));
 }
 
 bool consumer_row_needs_level_3(enum table_id table, struct bytes key, struct bytes value)
@@ -195,7 +196,8 @@ enum err consumer_totals_put(struct apply *a, uint64_t stream, const struct cons
     write_varint(&w, totals->last_id);
     struct consumer_key room;
     struct bytes key = consumer_key_of(&room, stream, CONSUMER_ROW_TOTALS, (struct bytes){0});
-    return w.err == ERR_OK ? table_put(a->txn, TABLE_CONSUMERS, key, buf_bytes(a->record)) : w.err;
+    TRY(w.err);
+    return table_put(a->txn, TABLE_CONSUMERS, key, buf_bytes(a->record));
 }
 
 enum err consumer_total(struct table_txn *view, uint64_t stream, uint64_t *ret_total)

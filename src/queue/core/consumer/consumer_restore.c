@@ -31,18 +31,20 @@ static enum err note_highest(struct apply *a, const struct consumer *consumer, s
     struct writer w = writer_from_start(a->record);
     write_u64(&w, highest);
     write_raw(&w, name);
-    return w.err == ERR_OK
-               ? table_put(a->txn, TABLE_CONSUMERS, key_by_id(&key, consumer), buf_bytes(a->record))
-               : w.err;
+    TRY(w.err);
+    return table_put(a->txn, TABLE_CONSUMERS, key_by_id(&key, consumer), buf_bytes(a->record));
 }
 
 static enum err raise_totals(struct apply *a, uint64_t stream, uint64_t more, uint64_t id)
 {
     struct consumer_totals totals = {0};
-    enum err err = id < POSITION_MAX ? consumer_totals_get(a->txn, stream, &totals) : ERR_CORRUPT;
+    if (id >= POSITION_MAX) {
+        return ERR_CORRUPT;
+    }
+    TRY(consumer_totals_get(a->txn, stream, &totals));
     totals.count += more;
     totals.last_id = id > totals.last_id ? id : totals.last_id;
-    return err == ERR_OK ? consumer_totals_put(a, stream, &totals) : err;
+    return consumer_totals_put(a, stream, &totals);
 }
 
 /* Checks that no row has this key. Returns ERR_EXISTS if such a row exists. */
@@ -81,13 +83,13 @@ static enum err consumer_made_again(struct consumer_work *work, struct stream_op
         consumer.delivered.seq >= POSITION_MAX || consumer.pages_from > consumer.delivered.seq) {
         return ERR_CORRUPT;
     }
-    enum err err = table_put(a->txn, TABLE_CONSUMERS, key, config_row);
-    err = err == ERR_OK ? stream_weigh_consumer(open, 0, consumer_weight(&consumer.config)) : err;
-    if (err == ERR_OK && stream_rules(open)->retention != STREAM_LIMITS) {
-        err = consumer_index_add(work, &consumer);
+    TRY(table_put(a->txn, TABLE_CONSUMERS, key, config_row));
+    TRY(stream_weigh_consumer(open, 0, consumer_weight(&consumer.config)));
+    if (stream_rules(open)->retention != STREAM_LIMITS) {
+        TRY(consumer_index_add(work, &consumer));
     }
-    err = err == ERR_OK ? raise_totals(a, consumer.stream, 1, consumer.id) : err;
-    return err == ERR_OK ? note_highest(a, &consumer, name, 0) : err;
+    TRY(raise_totals(a, consumer.stream, 1, consumer.id));
+    return note_highest(a, &consumer, name, 0);
 }
 
 static enum err append_again(struct apply *a, const struct consumer *consumer,
@@ -99,7 +101,10 @@ static enum err append_again(struct apply *a, const struct consumer *consumer,
         bool fits = entry->seq > *highest && entry->seq >= consumer->pages_from &&
                     entry->seq <= consumer->delivered.seq && entry->state != CONSUMER_ENDED;
         *highest = entry->seq;
-        TRY(fits ? consumer_page_append(a, consumer, &page, entry) : ERR_CORRUPT);
+        if (!fits) {
+            return ERR_CORRUPT;
+        }
+        TRY(consumer_page_append(a, consumer, &page, entry));
     }
     return consumer_page_store(a, consumer, &page);
 }
@@ -119,11 +124,11 @@ static enum err page_again(struct apply *a, uint64_t stream, struct bytes key, s
     struct bytes name =
         bytes_from(consumer_key_of(&room, stream, ASIDE_STATE, bytes_from(noted, ID_BYTES)),
                    CONSUMER_KEY_HEAD);
-    enum err err = consumer_state_get(a->txn, stream, name, &consumer);
-    if (err == ERR_OK && head.top >= consumer.pages_from) {
-        err = append_again(a, &consumer, &old, &highest);
+    TRY(consumer_state_get(a->txn, stream, name, &consumer));
+    if (head.top >= consumer.pages_from) {
+        TRY(append_again(a, &consumer, &old, &highest));
     }
-    return err == ERR_OK ? note_highest(a, &consumer, name, highest) : err;
+    return note_highest(a, &consumer, name, highest);
 }
 
 static enum err put_state_aside(struct apply *a, struct stream_open *open, struct bytes name,

@@ -24,7 +24,9 @@ static enum err settle_slot(struct apply *a, struct consumer_slot *slot)
     struct consumer *consumer = &slot->consumer;
     struct consumer_head head = {0};
     enum err err = consumer_page_store(a, consumer, &slot->page);
-    err = err == ERR_OK ? consumer_head_seek(a->txn, consumer, 0, &head) : err;
+    if (err == ERR_OK) {
+        err = consumer_head_seek(a->txn, consumer, 0, &head);
+    }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     struct consumer_position first = {.consumer_seq = head.first_consumer_seq,
                                       .seq = head.first_seq};

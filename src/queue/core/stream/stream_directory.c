@@ -54,8 +54,10 @@ enum err stream_forget_encode(struct bytes name, uint64_t id, struct buf *to)
 enum err stream_entry_get(struct table_txn *txn, struct bytes name, struct stream_entry *ret_entry)
 {
     struct bytes row = {NULL, 0};
-    TRY(name.len > STREAM_NAME_MAX ? ERR_NOT_FOUND
-                                   : table_get(txn, TABLE_STREAM_NAMES, name, &row));
+    if (name.len > STREAM_NAME_MAX) {
+        return ERR_NOT_FOUND;
+    }
+    TRY(table_get(txn, TABLE_STREAM_NAMES, name, &row));
     return !stream_entry_decode(row, ret_entry) ? ERR_CORRUPT : ERR_OK;
 }
 
@@ -129,9 +131,9 @@ enum err stream_weigh_in_group(struct table_txn *txn, uint64_t before, uint64_t 
     if (after == before) {
         return ERR_OK;
     }
-    enum err err = figure_get(txn, where, &weight);
-    if (err != ERR_OK || weight < before) {
-        return err == ERR_OK ? ERR_CORRUPT : err;
+    TRY(figure_get(txn, where, &weight));
+    if (weight < before) {
+        return ERR_CORRUPT;
     }
     weight += after - before;
     return after > before && weight > STREAM_WEIGHT_MAX && !txn->other
@@ -193,13 +195,13 @@ static enum err search_rivals_of_subject(struct table_txn *txn, struct rival_sea
     if (err != ERR_NOT_FOUND) {
         return err == ERR_OK && !bytes_eq(owner, search->name) ? ERR_EXISTS : err;
     }
-    err = search_taken(txn, search, stem, "");
-    for (size_t at = 0; at < stem.len && err == ERR_OK;) {
-        err = search_taken(txn, search, bytes_of(stem.data, at), "*");
-        err = err == ERR_OK ? search_taken(txn, search, bytes_of(stem.data, at), ">") : err;
+    TRY(search_taken(txn, search, stem, ""));
+    for (size_t at = 0; at < stem.len;) {
+        TRY(search_taken(txn, search, bytes_of(stem.data, at), "*"));
+        TRY(search_taken(txn, search, bytes_of(stem.data, at), ">"));
         at += bytes_find(bytes_from(stem, at), '.') + 1;
     }
-    return err;
+    return ERR_OK;
 }
 
 /* Checks the configuration's subjects against those of other streams. Returns ERR_EXISTS if any
@@ -224,8 +226,11 @@ static enum err take_subjects(struct table_txn *txn, const struct stream_config 
     while (stream_list_next(&list, &subject)) {
         stream_key_part(&key, STREAM_PART_TAKEN);
         struct bytes where = stream_key_text(&key, subject);
-        TRY(take ? table_put(txn, TABLE_STREAM_PARTS, where, config->name)
-                 : table_delete(txn, TABLE_STREAM_PARTS, where));
+        if (take) {
+            TRY(table_put(txn, TABLE_STREAM_PARTS, where, config->name));
+        } else {
+            TRY(table_delete(txn, TABLE_STREAM_PARTS, where));
+        }
     }
     return ERR_OK;
 }
@@ -245,7 +250,9 @@ static enum err find_entry(struct directory_change *c, struct bytes name)
 {
     struct bytes row = {NULL, 0};
     enum err err = table_get(c->a->txn, TABLE_STREAM_NAMES, name, &row);
-    err = err == ERR_OK ? buf_append(&c->copy, row) : err;
+    if (err == ERR_OK) {
+        err = buf_append(&c->copy, row);
+    }
     c->found = err == ERR_OK;
     if (c->found && !stream_entry_decode(buf_bytes(&c->copy), &c->old)) {
         return ERR_CORRUPT;
@@ -265,10 +272,9 @@ static enum err answer_entry(struct directory_change *c, const struct stream_ent
 
 static enum err put_entry(struct directory_change *c, const struct stream_entry *entry)
 {
-    enum err err = answer_entry(c, entry);
+    TRY(answer_entry(c, entry));
     c->result.flag = true;
-    return err == ERR_OK ? apply_put(c->a, TABLE_STREAM_NAMES, entry->config.name, c->result.more)
-                         : err;
+    return apply_put(c->a, TABLE_STREAM_NAMES, entry->config.name, c->result.more);
 }
 
 static enum err count_entry(struct table_txn *txn, uint32_t group, bool comes)
@@ -314,19 +320,27 @@ static enum err add_entry(struct directory_change *c, struct stream_entry *entry
         return stream_refuse(&c->result, 400, STREAM_E_STREAMS_LIMIT,
                              "maximum number of streams reached");
     }
-    err = err == ERR_OK ? figure_get(txn, where, &highest) : err;
-    err = err == ERR_OK && !entry->deleting ? search_rivals(txn, &entry->config) : err;
-    err = err == ERR_OK ? stream_weigh_in_group(txn, 0, stream_config_weight(&entry->config)) : err;
+    if (err == ERR_OK) {
+        err = figure_get(txn, where, &highest);
+    }
+    if (err == ERR_OK && !entry->deleting) {
+        err = search_rivals(txn, &entry->config);
+    }
+    if (err == ERR_OK) {
+        err = stream_weigh_in_group(txn, 0, stream_config_weight(&entry->config));
+    }
     if (err != ERR_OK) {
         return refuse_entry(c, err);
     }
     /* New IDs are at least the Raft index, so that no ID is reused after an older state is
      * restored. */
     entry->id = entry->id > 0 ? entry->id : max_u64(highest + 1, c->a->index);
-    err = figure_put(txn, where, max_u64(highest, entry->id));
-    err = err == ERR_OK ? count_entry(txn, entry->group, true) : err;
-    err = err == ERR_OK && !entry->deleting ? take_subjects(txn, &entry->config, true) : err;
-    return err == ERR_OK ? put_entry(c, entry) : err;
+    TRY(figure_put(txn, where, max_u64(highest, entry->id)));
+    TRY(count_entry(txn, entry->group, true));
+    if (!entry->deleting) {
+        TRY(take_subjects(txn, &entry->config, true));
+    }
+    return put_entry(c, entry);
 }
 
 /* Returns the existing directory entry in the result, with its configuration replaced by `config`.
@@ -357,11 +371,12 @@ static enum err create_stream(struct directory_change *c, struct stream_config *
     }
     if (c->found) {
         bool same = false;
-        enum err err = answer_as_old(c, config, &same);
-        return err != ERR_OK || same
-                   ? err
-                   : stream_refuse(&c->result, 400, STREAM_E_NAME_IN_USE,
-                                   "stream name already in use with a different configuration");
+        TRY(answer_as_old(c, config, &same));
+        if (same) {
+            return ERR_OK;
+        }
+        return stream_refuse(&c->result, 400, STREAM_E_NAME_IN_USE,
+                             "stream name already in use with a different configuration");
     }
     TRY(stream_origins_judge(c->a->txn, NULL, config, &c->result));
     if (c->result.error != 0) {
@@ -378,9 +393,10 @@ static enum err create_stream(struct directory_change *c, struct stream_config *
         return stream_refuse(&c->result, 503, STREAM_E_UNAVAILABLE,
                              "the stream's data group is not in service");
     }
+    TRY(err);
     struct stream_entry entry = {
         .group = group_id, .version = 1, .created_ms = c->a->time_ms, .config = *config};
-    return err == ERR_OK ? add_entry(c, &entry) : err;
+    return add_entry(c, &entry);
 }
 
 static enum err update_stream(struct directory_change *c, struct stream_config *config)
@@ -406,7 +422,9 @@ static enum err update_stream(struct directory_change *c, struct stream_config *
     }
     bool same = false;
     enum err err = answer_as_old(c, config, &same);
-    err = err == ERR_OK && !same ? search_rivals(c->a->txn, config) : err;
+    if (err == ERR_OK && !same) {
+        err = search_rivals(c->a->txn, config);
+    }
     if (err == ERR_OK) {
         err = stream_weigh_in_group(c->a->txn, stream_config_weight(&c->old.config),
                                     stream_config_weight(config));
@@ -419,9 +437,9 @@ static enum err update_stream(struct directory_change *c, struct stream_config *
     /* The version is at least the Raft index, because a backup may hold a data group's streams from
      * a later moment than their directory entries. */
     entry.version = max_u64(entry.version + 1, c->a->index);
-    err = take_subjects(c->a->txn, &c->old.config, false);
-    err = err == ERR_OK ? take_subjects(c->a->txn, config, true) : err;
-    return err == ERR_OK ? put_entry(c, &entry) : err;
+    TRY(take_subjects(c->a->txn, &c->old.config, false));
+    TRY(take_subjects(c->a->txn, config, true));
+    return put_entry(c, &entry);
 }
 
 static enum err delete_stream(struct directory_change *c)
@@ -499,7 +517,9 @@ enum err stream_entry_again(struct apply *a, struct bytes value)
     bool sound = stream_entry_decode(value, &entry) && entry.group >= GROUP_FIRST_ID &&
                  entry.id < STREAM_SEQUENCE_MAX / 2 && stream_config_settle(&entry.config, &c.text);
     enum err err = sound ? find_entry(&c, entry.config.name) : ERR_BAD_INPUT;
-    err = err == ERR_OK && !c.found ? add_entry(&c, &entry) : err;
+    if (err == ERR_OK && !c.found) {
+        err = add_entry(&c, &entry);
+    }
     buf_done(&c.text);
     buf_done(&c.copy);
     return err == ERR_OK && !c.result.flag ? ERR_BAD_INPUT : err;
@@ -511,7 +531,9 @@ enum err stream_highest_again(struct table_txn *txn, struct bytes value)
     struct bytes where = stream_key_part(&key, STREAM_PART_HIGHEST);
     uint64_t highest = 0;
     uint64_t said = value.len == sizeof(said) ? get_u64(value.data) : 0;
-    TRY(said > 0 && said < STREAM_SEQUENCE_MAX / 2 ? figure_get(txn, where, &highest)
-                                                   : ERR_BAD_INPUT);
+    if (said == 0 || said >= STREAM_SEQUENCE_MAX / 2) {
+        return ERR_BAD_INPUT;
+    }
+    TRY(figure_get(txn, where, &highest));
     return figure_put(txn, where, max_u64(highest, said));
 }

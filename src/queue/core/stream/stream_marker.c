@@ -106,7 +106,10 @@ static enum err replace_with_marker(struct stream_open *open, const struct strea
     struct stream_item earlier;
     memcpy(name, held->name, held->name_len);
     enum err err = stream_peek(open, held->topic.marker, &earlier, NULL);
-    TRY(err == ERR_OK ? stream_remove(open, &earlier, false) : err_ignore(err, ERR_NOT_FOUND));
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    if (err == ERR_OK) {
+        TRY(stream_remove(open, &earlier, false));
+    }
     TRY(stream_remove(open, item, false));
     return is_tombstone ? ERR_OK : store_marker(open, subject);
 }
@@ -156,7 +159,9 @@ enum err stream_marker_expire(struct stream_open *open)
            has_outlived(open, stream->first_ns, longer_lifetime_ns(&open->config))) {
         struct stream_item item;
         enum err err = stream_next_live(open, stream->first, &item);
-        TRY(err == ERR_NOT_FOUND ? ERR_CORRUPT : err);
+        if (err != ERR_OK) {
+            return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+        }
         TRY(expire_if_due(open, &item));
     }
     return ERR_OK;

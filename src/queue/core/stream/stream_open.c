@@ -36,10 +36,9 @@ static enum err slot_write(struct stream_open *open, struct stream_slot *slot)
     slot->dirty = false;
     slot->stored = true;
     work->effort -= STREAM_EFFORT_ROW;
-    return w.err != ERR_OK
-               ? w.err
-               : table_put(work->a->txn, TABLE_STREAM_PARTS,
-                           range_key(&key, open, slot->range.number), buf_bytes(&work->row));
+    TRY(w.err);
+    return table_put(work->a->txn, TABLE_STREAM_PARTS, range_key(&key, open, slot->range.number),
+                     buf_bytes(&work->row));
 }
 
 static struct stream_slot *slot_of(struct stream_open *open, uint64_t number)
@@ -133,7 +132,9 @@ enum err stream_slot_last(struct stream_open *open, uint64_t number, struct stre
     }
     for (size_t i = 0; i < STREAM_SLOTS; i++) {
         struct stream_slot *before = open->slots[i];
-        TRY(before != NULL && !before->stored ? slot_write(open, before) : ERR_OK);
+        if (before != NULL && !before->stored) {
+            TRY(slot_write(open, before));
+        }
     }
     struct stream_slot *slot = NULL;
     TRY(slot_spare(open, &slot));
@@ -264,9 +265,9 @@ static enum err held_numbered(struct stream_open *open, uint32_t number,
         return ERR_OK;
     }
     struct bytes name;
-    enum err err = stream_subject_name(open->work->a->txn, &open->row.stream, number, &name);
-    err = err == ERR_OK ? stream_held_by_name(open, name, ret_held) : err;
-    return err == ERR_OK && (*ret_held)->topic.number != number ? ERR_CORRUPT : err;
+    TRY(stream_subject_name(open->work->a->txn, &open->row.stream, number, &name));
+    TRY(stream_held_by_name(open, name, ret_held));
+    return (*ret_held)->topic.number != number ? ERR_CORRUPT : ERR_OK;
 }
 
 enum err stream_held_by_number(struct stream_open *open, uint32_t number,
@@ -435,9 +436,11 @@ enum err stream_open_get(struct stream_work *work, uint64_t id, struct stream_op
         struct map_node *node = map_find_hashed(&work->by_id, hash_u64(id));
         open = node != NULL ? CONTAINER_OF(node, struct stream_open, by_id) : NULL;
     }
-    enum err err = open != NULL ? ERR_OK : open_load(work, id, &open);
-    if (err != ERR_OK || open->gone) {
-        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    if (open == NULL) {
+        TRY(open_load(work, id, &open));
+    }
+    if (open->gone) {
+        return ERR_NOT_FOUND;
     }
     *ret_open = work->recent = open;
     return ERR_OK;
@@ -463,18 +466,21 @@ enum err stream_peek(struct stream_open *open, uint64_t sequence, struct stream_
 {
     struct stream_item item;
     struct stream_held *held = NULL;
-    enum err err =
-        sequence < open->row.stream.first ? ERR_NOT_FOUND : stream_next_live(open, sequence, &item);
-    if (err != ERR_OK || item.sequence != sequence) {
-        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    if (sequence < open->row.stream.first) {
+        return ERR_NOT_FOUND;
     }
-    if (ret_subject != NULL) {
-        err = open->work->asking ? ERR_OK : stream_make_room(open->work);
-        err = err == ERR_OK ? stream_held_by_number(open, item.subject, &held) : err;
-    }
-    if (err == ERR_OK && held != NULL) {
-        *ret_subject = stream_held_name(held);
+    TRY(stream_next_live(open, sequence, &item));
+    if (item.sequence != sequence) {
+        return ERR_NOT_FOUND;
     }
     *ret_item = item;
-    return err;
+    if (ret_subject == NULL) {
+        return ERR_OK;
+    }
+    if (!open->work->asking) {
+        TRY(stream_make_room(open->work));
+    }
+    TRY(stream_held_by_number(open, item.subject, &held));
+    *ret_subject = stream_held_name(held);
+    return ERR_OK;
 }

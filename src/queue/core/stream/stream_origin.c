@@ -168,7 +168,9 @@ enum err stream_origins_judge(struct table_txn *txn, const struct stream_config 
         return stream_refuse(result, 400, E_MIRROR_UPDATE,
                              "stream mirror configuration can not be updated");
     }
-    TRY(config->is_mirror ? judge_mirror(config, result) : ERR_OK);
+    if (config->is_mirror) {
+        TRY(judge_mirror(config, result));
+    }
     struct bytes list = config->origins;
     struct stream_origin origin;
     for (size_t i = 0;

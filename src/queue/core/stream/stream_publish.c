@@ -98,16 +98,16 @@ static enum err id_note(struct stream_open *open, struct bytes id)
     struct writer w = {&work->row, buf_append(&open->last_id, id)};
     write_varint(&w, row->stream.last);
     write_varint(&w, work->a->time_ms);
-    enum err err = w.err == ERR_OK ? stream_ids_age(open) : w.err;
+    TRY(w.err);
+    TRY(stream_ids_age(open));
     struct stream_key key;
     generation_key(&key, open, row->generation);
     row->ids++;
     /* Each new ID allows one more garbage row to be deleted, so old IDs are removed as fast as new
      * IDs arrive, independently of ticks. */
     work->garbage_rows++;
-    return err == ERR_OK ? table_put(work->a->txn, TABLE_STREAM_PARTS, stream_key_text(&key, id),
-                                     buf_bytes(&work->row))
-                         : err;
+    return table_put(work->a->txn, TABLE_STREAM_PARTS, stream_key_text(&key, id),
+                     buf_bytes(&work->row));
 }
 
 static enum err id_of_last(struct stream_open *open, struct bytes *ret_id)
@@ -239,9 +239,10 @@ static enum err judge_room(const struct arrival *m)
     if (err == ERR_INCOMPLETE) {
         return stream_refuse_busy(m->result);
     }
-    return err == ERR_OK && bytes - freed > config->max_bytes
-               ? stream_refuse(m->result, 503, STREAM_E_STORE_FAILED, "maximum bytes exceeded")
-               : err;
+    if (err == ERR_OK && bytes - freed > config->max_bytes) {
+        return stream_refuse(m->result, 503, STREAM_E_STORE_FAILED, "maximum bytes exceeded");
+    }
+    return err;
 }
 
 static enum err judge_arrival(const struct arrival *m)
@@ -383,10 +384,10 @@ static enum err take_arrival(struct arrival *m)
     if (err == ERR_INCOMPLETE) {
         return stream_refuse_busy(m->result);
     }
-    if (err != ERR_OK || (!wanted && p->take_stream > 0)) {
-        return err != ERR_OK ? err
-                             : stream_refuse(m->result, 503, STREAM_E_STORE_FAILED,
-                                             "no consumer wants the message");
+    TRY(err);
+    if (!wanted && p->take_stream > 0) {
+        return stream_refuse(m->result, 503, STREAM_E_STORE_FAILED,
+                             "no consumer wants the message");
     }
     TRY(stream_history_check(open));
     if (p->copy_sequence > 0) {
@@ -400,11 +401,11 @@ static enum err take_arrival(struct arrival *m)
     }
     m->result->value = stream->last + 1;
     if (wanted) {
-        err = keep_message(m, stream->last_ns);
+        TRY(keep_message(m, stream->last_ns));
     } else {
         stream_skip_to(open, m->result->value);
     }
-    return err == ERR_OK ? id_note(open, p->msg_id) : err;
+    return id_note(open, p->msg_id);
 }
 
 static enum err publish_stored(struct stream_open *open, const struct stream_publish *publish,
@@ -417,20 +418,20 @@ static enum err publish_stored(struct stream_open *open, const struct stream_pub
         .size = (uint32_t)stored.len * 2 + (publish->message.headers.len > 0 ? 1 : 0),
         .result = result,
     };
-    enum err err = stream_make_room(open->work);
-    err = err == ERR_OK ? stream_held_by_name(open, publish->message.subject, &m.held) : err;
-    err = err == ERR_OK ? judge_arrival(&m) : err;
-    if (err != ERR_OK || result->error != 0 || result->flag) {
-        return err;
+    TRY(stream_make_room(open->work));
+    TRY(stream_held_by_name(open, publish->message.subject, &m.held));
+    TRY(judge_arrival(&m));
+    if (result->error != 0 || result->flag) {
+        return ERR_OK;
     }
     uint64_t previous = m.held->topic.last;
-    err = take_arrival(&m);
-    if (err == ERR_OK && result->error == 0 && publish->asks_previous) {
+    TRY(take_arrival(&m));
+    if (result->error == 0 && publish->asks_previous) {
         buf_clear(&open->work->text);
-        err = buf_append(&open->work->text, bytes_of(&previous, sizeof(previous)));
+        TRY(buf_append(&open->work->text, bytes_of(&previous, sizeof(previous))));
         result->more = buf_bytes(&open->work->text);
     }
-    return err;
+    return ERR_OK;
 }
 
 static enum err publish_moved(struct stream_open *open, const struct stream_publish *publish,
@@ -442,9 +443,10 @@ static enum err publish_moved(struct stream_open *open, const struct stream_publ
     if (err == ERR_NOT_FOUND || source == open) {
         return source == open ? stream_refuse_malformed(result) : stream_refuse_missing(result);
     }
-    err = err == ERR_OK ? stream_judge_erase(source, publish->take_sequence, &item, result) : err;
-    if (err != ERR_OK || result->error != 0 || result->again) {
-        return err;
+    TRY(err);
+    TRY(stream_judge_erase(source, publish->take_sequence, &item, result));
+    if (result->error != 0 || result->again) {
+        return ERR_OK;
     }
     TRY(publish_stored(open, publish, stored, result));
     return result->error == 0 && !result->flag ? stream_remove(source, &item, false) : ERR_OK;

@@ -40,10 +40,11 @@ static enum err is_purged(struct purge_step *step, uint32_t subject, bool *ret_p
         return ERR_OK;
     }
     work->effort--;
-    enum err err = stream_make_room(work);
-    err = err == ERR_OK ? stream_held_by_number(step->open, subject, &held) : err;
-    *ret_purged = err == ERR_OK && subject_matches(step->at.purge.filter, stream_held_name(held));
-    return err;
+    *ret_purged = false;
+    TRY(stream_make_room(work));
+    TRY(stream_held_by_number(step->open, subject, &held));
+    *ret_purged = subject_matches(step->at.purge.filter, stream_held_name(held));
+    return ERR_OK;
 }
 
 /* Scans one range row backwards and lowers purge->below past the newest matching messages, which
@@ -79,9 +80,9 @@ static enum err purge_next(struct purge_step *step)
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     step->at.from = item.sequence + 1;
-    err = is_purged(step, item.subject, &purged);
+    TRY(is_purged(step, item.subject, &purged));
     step->at.purged += purged ? 1 : 0;
-    return err == ERR_OK && purged ? stream_remove(step->open, &item, false) : err;
+    return purged ? stream_remove(step->open, &item, false) : ERR_OK;
 }
 
 /* Narrows a purge of one literal subject to the sequence interval recorded in that subject's
@@ -182,7 +183,9 @@ enum err stream_judge_erase(struct stream_open *open, uint64_t sequence,
     }
     enum err err = is_within ? stream_peek(open, sequence, ret_item, NULL) : ERR_NOT_FOUND;
     if (err != ERR_NOT_FOUND) {
-        err = err == ERR_OK ? stream_prepare_removal(open, ret_item) : err;
+        if (err == ERR_OK) {
+            err = stream_prepare_removal(open, ret_item);
+        }
         result->again = err == ERR_INCOMPLETE;
         return result->again ? ERR_OK : err;
     }
@@ -198,8 +201,10 @@ enum err stream_erase_apply(struct stream_open *open, struct bytes body,
 {
     struct reader r = reader_of(body);
     struct stream_item item = {.sequence = read_varint(&r)};
-    TRY(apply_body_whole(&r) ? stream_judge_erase(open, item.sequence, &item, result)
-                             : stream_refuse_malformed(result));
+    if (!apply_body_whole(&r)) {
+        return stream_refuse_malformed(result);
+    }
+    TRY(stream_judge_erase(open, item.sequence, &item, result));
     return result->error == 0 && !result->again ? stream_remove(open, &item, false) : ERR_OK;
 }
 

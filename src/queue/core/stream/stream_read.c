@@ -39,15 +39,13 @@ enum err stream_get_after(struct table_txn *txn, uint64_t id, struct stream *ret
 enum err stream_each(struct table_txn *txn, stream_visit_fn *visit, void *context)
 {
     struct stream stream = {.id = 0};
-    enum err err = ERR_OK;
-    while (err == ERR_OK) {
-        err = stream_get_after(txn, stream.id, &stream);
-        if (err == ERR_NOT_FOUND) {
-            return ERR_OK;
+    for (;;) {
+        enum err err = stream_get_after(txn, stream.id, &stream);
+        if (err != ERR_OK) {
+            return err_ignore(err, ERR_NOT_FOUND);
         }
-        err = err == ERR_OK ? visit(context, &stream) : err;
+        TRY(visit(context, &stream));
     }
-    return err;
 }
 
 /* ---- subjects -------------------------------------------------------------------------------- */
@@ -102,7 +100,10 @@ enum err stream_subject_each(struct table_txn *txn, const struct stream *stream,
     if (filter.len > 0 && stem.len == filter.len) {
         struct stream_subject subject;
         enum err err = stream_subject_get(txn, stream, filter, &subject);
-        return err == ERR_OK ? visit(context, &subject) : (err == ERR_NOT_FOUND ? ERR_OK : err);
+        if (err != ERR_OK) {
+            return err_ignore(err, ERR_NOT_FOUND);
+        }
+        return visit(context, &subject);
     }
     struct stream_key key;
     struct subject_walk walk = {filter, visit, context};
@@ -140,7 +141,9 @@ enum err stream_subject_step(struct table_txn *txn, const struct stream *stream,
                               stream_key_text(&from, bytes_of(search->subject, search->len)));
     for (; err == ERR_OK && search->rows > 0; search->rows--) {
         err = visit_subject_row(&walk, scan.key, scan.value);
-        err = err == ERR_OK ? table_scan_next(&scan) : err;
+        if (err == ERR_OK) {
+            err = table_scan_next(&scan);
+        }
     }
     search->len = 0;
     if (err == ERR_OK) {
@@ -173,11 +176,11 @@ enum err stream_last_of(struct table_txn *txn, const struct stream *stream, stru
 enum err stream_last_get(struct table_txn *txn, const struct stream *stream, struct bytes filter,
                          struct stream_last_search *search, struct stream_item *ret_item)
 {
-    enum err err = stream_last_of(txn, stream, filter, search);
-    if (err != ERR_OK || search->found == 0) {
-        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    TRY(stream_last_of(txn, stream, filter, search));
+    if (search->found == 0) {
+        return ERR_NOT_FOUND;
     }
-    err = stream_item_get(txn, stream, search->found, ret_item);
+    enum err err = stream_item_get(txn, stream, search->found, ret_item);
     if (err == ERR_NOT_FOUND) {
         /* The message was removed after an earlier step of the search found it. Look for a later
          * match: that message was published since then, and was the last at that time. */
@@ -198,8 +201,8 @@ static enum err range_from(struct table_txn *txn, const struct stream *stream, u
 {
     uint64_t number = 0;
     struct bytes row;
-    enum err err = stream_range_seek(txn, stream, from, &number, &row);
-    return err == ERR_OK && !stream_range_decode(number, row, range) ? ERR_CORRUPT : err;
+    TRY(stream_range_seek(txn, stream, from, &number, &row));
+    return stream_range_decode(number, row, range) ? ERR_OK : ERR_CORRUPT;
 }
 
 enum err stream_item_get(struct table_txn *txn, const struct stream *stream, uint64_t sequence,
@@ -265,7 +268,9 @@ static enum err each_word(struct table_txn *txn, const struct stream *stream, ui
             uint64_t bits = below < 64 ? get_u64(scan.value.data + word * 8) >> below << below : 0;
             err = visit(context, begin, bits) ? ERR_OK : ERR_NOT_FOUND;
         }
-        err = err == ERR_OK ? table_scan_next(&scan) : err;
+        if (err == ERR_OK) {
+            err = table_scan_next(&scan);
+        }
     }
     table_scan_end(&scan);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -294,9 +299,9 @@ enum err stream_live(struct table_txn *txn, const struct stream *stream, uint64_
                      uint64_t *ret_first, uint64_t *ret_mask)
 {
     struct live_window window = {0, 0};
-    enum err err = each_word(txn, stream, from, fill_window, &window);
-    if (err != ERR_OK || window.mask == 0) {
-        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    TRY(each_word(txn, stream, from, fill_window, &window));
+    if (window.mask == 0) {
+        return ERR_NOT_FOUND;
     }
     *ret_first = window.first;
     *ret_mask = window.mask;
@@ -531,7 +536,9 @@ static enum err count_live(struct table_txn *txn, const struct stream *stream, s
     struct counting before = {.choice.to = from - 1};
     struct counting after = {.choice.to = stream->last};
     enum err err = each_word(txn, stream, stream->first, count_bits, &before);
-    err = err == ERR_OK ? each_word(txn, stream, c->choice.to + 1, count_bits, &after) : err;
+    if (err == ERR_OK) {
+        err = each_word(txn, stream, c->choice.to + 1, count_bits, &after);
+    }
     c->count = stream->messages - before.count - after.count;
     return err;
 }
@@ -642,7 +649,9 @@ static enum err count_straddlers(struct table_txn *txn, struct subject_count *c)
         c->count += marked.count;
     } else {
         err = count_marked(txn, c->stream, rest->first, from - 1, &marked);
-        err = err == ERR_OK ? count_marked(txn, c->stream, to + 1, rest->last, &marked) : err;
+        if (err == ERR_OK) {
+            err = count_marked(txn, c->stream, to + 1, rest->last, &marked);
+        }
         c->count += rest->messages - marked.count;
     }
     mem_free(marked.marks);
@@ -671,7 +680,9 @@ static enum err count_by_subjects(struct table_txn *txn, const struct stream *st
                   ? stream_subject_step(txn, stream, filter, c.search, count_subject, &c)
                   : ERR_FULL;
     }
-    err = err == ERR_OK && c.rest.messages > 0 ? count_straddlers(txn, &c) : err;
+    if (err == ERR_OK && c.rest.messages > 0) {
+        err = count_straddlers(txn, &c);
+    }
     buf_done(&c.rest.numbers);
     mem_free(c.search);
     counting->count = c.count;
@@ -703,7 +714,9 @@ static enum err count_part(struct table_txn *txn, const struct stream *stream,
     }
     bool all = choice.filters.len == 0 && choice.lasts_to == 0;
     enum err err = all ? count_live(txn, stream, &c) : count_by_subjects(txn, stream, &c);
-    err = err == ERR_FULL ? count_by_cursor(txn, stream, &c) : err;
+    if (err == ERR_FULL) {
+        err = count_by_cursor(txn, stream, &c);
+    }
     *count += c.count;
     return err;
 }

@@ -232,7 +232,9 @@ enum err stream_relay_apply(struct stream_open *open, struct bytes body,
     }
     /* The key is built before the first write, which invalidates `origin`. */
     struct bytes where = position_key(&key, entry.id, &origin);
-    TRY(is_first ? limit_positions(work->a->txn, &entry) : ERR_OK);
+    if (is_first) {
+        TRY(limit_positions(work->a->txn, &entry));
+    }
     position.lag = relay.lag + count;
     position.is_blocked = false;
     TRY(store_relayed(open, &relay, &position, &skipped));

@@ -207,8 +207,10 @@ static enum err remove_first(struct stream_open *open)
 {
     struct stream_item item;
     enum err err = stream_next_live(open, open->row.stream.first, &item);
-    return err == ERR_OK ? stream_remove(open, &item, false)
-                         : (err == ERR_NOT_FOUND ? ERR_CORRUPT : err);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+    }
+    return stream_remove(open, &item, false);
 }
 
 enum err stream_remove_all(struct stream_open *open)
@@ -274,7 +276,9 @@ enum err stream_trim_subject(struct stream_open *open, struct stream_held *held,
     while (topic->messages > most || topic->floor > 0) {
         uint64_t oldest = 0;
         enum err err = may ? stream_held_change(open, held) : ERR_INCOMPLETE;
-        err = err == ERR_OK ? stream_oldest_of(open, held, &oldest) : err;
+        if (err == ERR_OK) {
+            err = stream_oldest_of(open, held, &oldest);
+        }
         if (err == ERR_INCOMPLETE) {
             uint64_t sweep = open->row.sweep > 0 ? open->row.sweep : UINT64_MAX;
             open->row.sweep = min_u64(sweep, topic->number);
@@ -310,13 +314,14 @@ static enum err sweep_one(struct stream_open *open)
         open->row.sweep = 0;
         return ERR_OK;
     }
-    if (err != ERR_OK || rest.len != sizeof(uint32_t)) {
-        return err == ERR_OK ? ERR_CORRUPT : err;
+    TRY(err);
+    if (rest.len != sizeof(uint32_t)) {
+        return ERR_CORRUPT;
     }
     uint32_t number = get_u32_be(rest.data);
     open->row.sweep = (uint32_t)(number + 1);
-    err = stream_held_by_number(open, number, &held);
-    return err == ERR_OK ? stream_trim_subject(open, held, 0) : err;
+    TRY(stream_held_by_number(open, number, &held));
+    return stream_trim_subject(open, held, 0);
 }
 
 /* ---- removing messages that consumers are done with ------------------------------------------ */
@@ -372,18 +377,24 @@ static enum err remove_unless_needed(struct stream_open *open, const struct stre
     TRY(stream_make_room(open->work));
     TRY(stream_held_by_number(open, item->subject, &held));
     TRY(ask_if_needed(open, item->sequence, stream_held_name(held), &needed));
-    TRY(!needed ? stream_prepare_removal(open, item) : ERR_OK);
-    return !needed ? stream_remove(open, item, true) : ERR_OK;
+    if (needed) {
+        return ERR_OK;
+    }
+    TRY(stream_prepare_removal(open, item));
+    return stream_remove(open, item, true);
 }
 
 enum err stream_prepare_release(struct stream_open *open, uint64_t sequence)
 {
     struct stream_item item;
-    enum err err = open->config.retention == STREAM_WORK_QUEUE
-                       ? stream_peek(open, sequence, &item, NULL)
-                       : ERR_NOT_FOUND;
-    return err == ERR_OK ? stream_prepare_removal(open, &item)
-                         : (err == ERR_NOT_FOUND ? ERR_OK : err);
+    if (open->config.retention != STREAM_WORK_QUEUE) {
+        return ERR_OK;
+    }
+    enum err err = stream_peek(open, sequence, &item, NULL);
+    if (err != ERR_OK) {
+        return err_ignore(err, ERR_NOT_FOUND);
+    }
+    return stream_prepare_removal(open, &item);
 }
 
 enum err stream_release(struct stream_open *open, uint64_t sequence)
@@ -447,12 +458,16 @@ enum err stream_review(struct stream_open *open, uint64_t from, uint64_t to)
 
 enum err stream_catch_up(struct stream_open *open)
 {
-    enum err err = open->row.sweep > 0 ? stream_flush(open) : ERR_OK;
-    stream_note(open, 0);
-    while (err == ERR_OK && open->row.sweep > 0 && open->work->effort > 0) {
-        err = sweep_one(open);
+    if (open->row.sweep > 0) {
+        TRY(stream_flush(open));
     }
-    err = err == ERR_OK ? stream_trim(open, 0) : err;
-    err = err == ERR_OK && open->config.marker_ttl_ns > 0 ? stream_marker_expire(open) : err;
-    return err == ERR_OK ? review_on(open) : err;
+    stream_note(open, 0);
+    while (open->row.sweep > 0 && open->work->effort > 0) {
+        TRY(sweep_one(open));
+    }
+    TRY(stream_trim(open, 0));
+    if (open->config.marker_ttl_ns > 0) {
+        TRY(stream_marker_expire(open));
+    }
+    return review_on(open);
 }

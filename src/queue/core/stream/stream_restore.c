@@ -308,7 +308,9 @@ static enum err message_again(struct apply *a, struct reader *r)
     message.seq = read_u64(r);
     message.bytes = read_raw(r, reader_left(r));
     enum err err = stream_get(a->txn, message.stream, &stream);
-    err = err == ERR_OK ? stream_item_get(a->txn, &stream, message.seq, &item) : err;
+    if (err == ERR_OK) {
+        err = stream_item_get(a->txn, &stream, message.seq, &item);
+    }
     if (err != ERR_OK || !stream_message_decode(message.bytes, &parts) ||
         item.size != message.bytes.len) {
         return err == ERR_OK || err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err;

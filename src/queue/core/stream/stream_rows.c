@@ -133,8 +133,8 @@ enum err stream_row_get(struct table_txn *txn, uint64_t id, struct stream_row *r
     put_u64_be(raw, id);
     struct bytes key = bytes_of(raw, sizeof(raw));
     struct bytes value;
-    enum err err = table_get(txn, TABLE_STREAMS, key, &value);
-    return err == ERR_OK && !stream_row_decode(key, value, ret_row) ? ERR_CORRUPT : err;
+    TRY(table_get(txn, TABLE_STREAMS, key, &value));
+    return stream_row_decode(key, value, ret_row) ? ERR_OK : ERR_CORRUPT;
 }
 
 /* ---- ranges ---------------------------------------------------------------------------------- */

@@ -53,8 +53,12 @@ static enum err delete_garbage(struct stream_work *work, enum table_id table, st
         work->garbage_rows -= (uint32_t)min_u64(weight, work->garbage_rows);
         buf_clear(&work->row);
         err = buf_append(&work->row, scan.key);
-        err = err == ERR_OK ? table_delete(work->a->txn, table, buf_bytes(&work->row)) : err;
-        err = err == ERR_OK ? table_scan_next(&scan) : err;
+        if (err == ERR_OK) {
+            err = table_delete(work->a->txn, table, buf_bytes(&work->row));
+        }
+        if (err == ERR_OK) {
+            err = table_scan_next(&scan);
+        }
     }
     table_scan_end(&scan);
     return err;
@@ -177,12 +181,13 @@ static enum err tick_stream(struct stream_work *work, uint64_t id, clk_ms due_ms
     if (err == ERR_NOT_FOUND) {
         struct stream_key key;
         stream_key_part(&key, STREAM_PART_DROPPED);
-        err = table_delete(work->a->txn, TABLE_STREAM_PARTS, stream_key_u64(&key, id));
-        return err == ERR_OK ? stream_due_move(work->a->txn, id, due_ms, UINT64_MAX) : err;
+        TRY(table_delete(work->a->txn, TABLE_STREAM_PARTS, stream_key_u64(&key, id)));
+        return stream_due_move(work->a->txn, id, due_ms, UINT64_MAX);
     }
-    err = err == ERR_OK ? stream_ids_age(open) : err;
-    err = err == ERR_OK ? stream_catch_up(open) : err;
-    return err == ERR_OK ? stream_schedule(open, true) : err;
+    TRY(err);
+    TRY(stream_ids_age(open));
+    TRY(stream_catch_up(open));
+    return stream_schedule(open, true);
 }
 
 enum err stream_tick_apply(struct stream_work *work, struct stream_result *result)
@@ -197,14 +202,14 @@ enum err stream_tick_apply(struct stream_work *work, struct stream_result *resul
         work->garbage_rows += STREAM_GARBAGE_ROWS;
         work->ticked = true;
     }
-    enum err err = first_due(txn, &due_ms, &id);
-    while (err == ERR_OK && id != 0 && due_ms <= work->a->time_ms && work->effort > 0) {
-        err = tick_stream(work, id, due_ms);
+    TRY(first_due(txn, &due_ms, &id));
+    while (id != 0 && due_ms <= work->a->time_ms && work->effort > 0) {
+        TRY(tick_stream(work, id, due_ms));
         work->effort -= (int64_t)3 * STREAM_EFFORT_ROW;
-        err = err == ERR_OK ? first_due(txn, &due_ms, &id) : err;
+        TRY(first_due(txn, &due_ms, &id));
     }
-    err = err == ERR_OK ? stream_garbage_collect(work) : err;
-    err = err == ERR_OK ? stream_due(txn, &due_ms) : err;
+    TRY(stream_garbage_collect(work));
+    TRY(stream_due(txn, &due_ms));
     result->flag = due_ms <= work->a->time_ms;
-    return err;
+    return ERR_OK;
 }

@@ -86,9 +86,9 @@ static enum err configure_stream(struct stream_work *work, uint64_t id, struct b
     stream_open_configure(open, &entry);
     stream_note(open, STREAM_CHANGE_CONFIGURED);
     result->flag = true;
-    err = table_put(work->a->txn, TABLE_STREAM_PARTS, stream_key_own(&key, id, STREAM_OWN_ENTRY),
-                    body);
-    return err == ERR_OK ? stream_catch_up(open) : err;
+    TRY(table_put(work->a->txn, TABLE_STREAM_PARTS, stream_key_own(&key, id, STREAM_OWN_ENTRY),
+                  body));
+    return stream_catch_up(open);
 }
 
 static enum err discard_stream(struct stream_open *open)
@@ -101,11 +101,21 @@ static enum err discard_stream(struct stream_open *open)
     struct bytes entry = stream_key_own(&key, open->row.stream.id, STREAM_OWN_ENTRY);
     struct bytes own = bytes_of(entry.data, entry.len - 1);
     struct bytes id = bytes_from(own, 1);
-    err = err == ERR_OK ? stream_weigh_in_group(a->txn, open->row.weight, 0) : err;
-    err = err == ERR_OK ? table_delete(a->txn, TABLE_STREAM_PARTS, entry) : err;
-    err = err == ERR_OK ? stream_garbage_add(a->txn, TABLE_STREAM_PARTS, own) : err;
-    err = err == ERR_OK ? stream_garbage_add(a->txn, TABLE_CONSUMERS, id) : err;
-    err = err == ERR_OK ? table_delete(a->txn, TABLE_STREAMS, id) : err;
+    if (err == ERR_OK) {
+        err = stream_weigh_in_group(a->txn, open->row.weight, 0);
+    }
+    if (err == ERR_OK) {
+        err = table_delete(a->txn, TABLE_STREAM_PARTS, entry);
+    }
+    if (err == ERR_OK) {
+        err = stream_garbage_add(a->txn, TABLE_STREAM_PARTS, own);
+    }
+    if (err == ERR_OK) {
+        err = stream_garbage_add(a->txn, TABLE_CONSUMERS, id);
+    }
+    if (err == ERR_OK) {
+        err = table_delete(a->txn, TABLE_STREAMS, id);
+    }
     apply_report(a, &(struct apply_change){.table = TABLE_STREAMS, .deleted = true, .key = id});
     /* ERR_NOT_FOUND means that the stream was created in this Raft entry and has no row yet. */
     return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -122,8 +132,10 @@ static enum err drop_stream(struct stream_work *work, uint64_t id, struct stream
     }
     err = stream_open_get(work, id, &open);
     result->flag = err == ERR_OK;
-    err = err == ERR_OK ? discard_stream(open) : (err == ERR_NOT_FOUND ? ERR_OK : err);
-    TRY(err);
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    if (err == ERR_OK) {
+        TRY(discard_stream(open));
+    }
     TRY(table_put(txn, TABLE_STREAM_PARTS, dropped_key(&key, id), bytes_of(NULL, 0)));
     clk_ms due_ms = result->flag ? open->row.due_ms : UINT64_MAX;
     return stream_due_move(txn, id, due_ms, work->a->time_ms + DROPPED_MS);
@@ -139,14 +151,19 @@ static enum err close_stream(struct stream_open *open)
     struct bytes last_id = stream_key_own(&key, open->row.stream.id, STREAM_OWN_LAST_ID);
     struct bytes id = bytes_of(last_id.data + 1, sizeof(uint64_t));
     enum err err = stream_flush(open);
-    err = err == ERR_OK ? stream_schedule(open, false) : err;
+    if (err == ERR_OK) {
+        err = stream_schedule(open, false);
+    }
     if (err == ERR_OK && open->has_new_id) {
         err = table_put(work->a->txn, TABLE_STREAM_PARTS, last_id, buf_bytes(&open->last_id));
     }
     buf_clear(&work->row);
     struct writer w = {&work->row, err};
     stream_row_encode(&open->row, &w);
-    err = w.err == ERR_OK ? table_put(work->a->txn, TABLE_STREAMS, id, buf_bytes(w.to)) : w.err;
+    err = w.err;
+    if (err == ERR_OK) {
+        err = table_put(work->a->txn, TABLE_STREAMS, id, buf_bytes(w.to));
+    }
     apply_report(work->a,
                  &(struct apply_change){.table = TABLE_STREAMS, .what = open->changes, .key = id});
     return err;
@@ -169,10 +186,14 @@ void stream_work_begin(struct stream_work *work, struct apply *a, const struct s
 enum err stream_work_end(struct stream_work *work, enum err err)
 {
     LIST_FOREACH_ENTRY_SAFE (struct stream_open, open, &work->opened, link) {
-        err = err == ERR_OK ? close_stream(open) : err;
+        if (err == ERR_OK) {
+            err = close_stream(open);
+        }
         stream_open_free(open);
     }
-    err = err == ERR_OK ? stream_garbage_collect(work) : err;
+    if (err == ERR_OK) {
+        err = stream_garbage_collect(work);
+    }
     map_done(&work->by_id);
     buf_done(&work->row);
     buf_done(&work->text);
@@ -233,7 +254,8 @@ static enum err run_operation(struct stream_work *work, const struct stream_oper
     if (err == ERR_NOT_FOUND) {
         return stream_refuse_missing(result);
     }
-    return err == ERR_OK ? operate_on(open, o, result) : err;
+    TRY(err);
+    return operate_on(open, o, result);
 }
 
 static enum err run_batch(struct stream_work *work, struct reader *r)
@@ -246,7 +268,8 @@ static enum err run_batch(struct stream_work *work, struct reader *r)
         stream_result_write(&reply, &result);
     }
     work->a->result->value = work->ops;
-    return reply.err == ERR_OK ? work->hooks->finish(work->self) : reply.err;
+    TRY(reply.err);
+    return work->hooks->finish(work->self);
 }
 
 static enum err apply_batch(struct apply *a, struct reader *r, const struct stream_hooks *hooks,
@@ -267,7 +290,10 @@ enum err stream_apply(struct apply *a, uint16_t kind, struct bytes body,
     bool known = kind >= STREAM_CMD_CREATE && kind <= STREAM_CMD_MESSAGE_AGAIN;
     const uint8_t newest = kind == STREAM_CMD_AGAIN ? LEVEL_FOURTH : APPLY_BODY_VERSION;
     uint8_t version = 0;
-    TRY(known ? apply_body_open_up_to(newest, body, &r, &version) : ERR_UNSUPPORTED);
+    if (!known) {
+        return ERR_UNSUPPORTED;
+    }
+    TRY(apply_body_open_up_to(newest, body, &r, &version));
     if (kind >= STREAM_CMD_AGAIN) {
         return stream_again_apply(a, kind, &r, hooks, self);
     }

@@ -37,7 +37,9 @@ static enum err block_weigh(struct shelf *shelf, struct block *block, struct blo
             judge->next(judge, span.first, &wanted) ? blocks_span_at(wanted, span.first) : 0;
         weight->spans[i] = span;
     }
-    err = err == ERR_OK ? shelf_lacks(shelf, block->number, weight->spans, weight->count) : err;
+    if (err == ERR_OK) {
+        err = shelf_lacks(shelf, block->number, weight->spans, weight->count);
+    }
     for (size_t i = 0; i < weight->count; i++) {
         if (weight->spans[i].mask != 0) {
             weight->bytes += stretches[i].bytes /
@@ -112,9 +114,13 @@ static enum err block_move(struct shelf *shelf, struct block *block, const struc
         err = move_spans(shelf, m, weight->spans + i, left < MOVE_SPANS ? left : MOVE_SPANS, note);
     }
     shelf_lock(shelf);
-    err = err == ERR_OK ? shelf_sync(shelf, note) : err;
+    if (err == ERR_OK) {
+        err = shelf_sync(shelf, note);
+    }
     shelf_unlock(shelf);
-    err = err == ERR_OK ? blocks_sync_names(shelf->blocks, note) : err;
+    if (err == ERR_OK) {
+        err = blocks_sync_names(shelf->blocks, note);
+    }
     shelf_lock(shelf);
     if (err == ERR_OK && !m->lacks) {
         block_remove(shelf, block);
@@ -243,7 +249,9 @@ enum err blocks_cut(struct blocks *blocks, const struct blocks_key *key, uint64_
         number = block->number;
         if (block->head.last > last) {
             err = block_weigh(shelf, block, &cutting.judge, &weight);
-            err = err == ERR_OK ? block_move(shelf, block, &weight, note) : err;
+            if (err == ERR_OK) {
+                err = block_move(shelf, block, &weight, note);
+            }
             /* Visit this number again. If the move found corruption, the file still exists, and the
              * next attempt moves it without the corrupt records. */
             number--;

@@ -122,8 +122,12 @@ static void block_seal(struct shelf *shelf, struct block *block)
     block->head.index_crc = crc32c(block->seed, index.data, index.len);
     block_head_put(head, block->seed, &block->head);
     enum err err = block_file(shelf, block, false, &file, NULL);
-    err = err == ERR_OK ? disk_write(file, block->bytes, index, NULL) : err;
-    err = err == ERR_OK ? disk_write(file, 0, bytes_of(head, sizeof(head)), NULL) : err;
+    if (err == ERR_OK) {
+        err = disk_write(file, block->bytes, index, NULL);
+    }
+    if (err == ERR_OK) {
+        err = disk_write(file, 0, bytes_of(head, sizeof(head)), NULL);
+    }
     disk_close(file);
     if (err == ERR_OK) {
         shelf->blocks->written += index.len + sizeof(head);
@@ -216,5 +220,6 @@ enum err blocks_sync(struct blocks *blocks, uint32_t group, struct err_note *not
         }
     }
     mem_free(keys);
-    return err == ERR_OK ? blocks_sync_names(blocks, note) : err;
+    TRY(err);
+    return blocks_sync_names(blocks, note);
 }

@@ -157,12 +157,16 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
         /* The block directory may have just been created, so sync its parent. */
         err = disk_sync_dir(node_disk(cfg->node), note);
     }
-    err = err == ERR_OK ? store_reader_new(cfg->store, &payloads->writer_view) : err;
+    if (err == ERR_OK) {
+        err = store_reader_new(cfg->store, &payloads->writer_view);
+    }
     if (err == ERR_OK) {
         forget_strangers(payloads, cfg);
         err = cfg->lacks_state ? ERR_OK : payloads_cut(payloads, note);
     }
-    err = err == ERR_OK ? doubt_replicas(payloads) : err;
+    if (err == ERR_OK) {
+        err = doubt_replicas(payloads);
+    }
     if (err != ERR_OK) {
         payloads_close(payloads);
         payloads_free(payloads);

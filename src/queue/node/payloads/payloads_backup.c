@@ -238,8 +238,8 @@ enum err payloads_export_choose(struct payloads_export *export, struct snapshot_
     }
     /* Flush buffered messages to the block files. That has not happened yet if the snapshot came
      * from another node or was found at startup. */
-    err = payloads_tail_write(export->payloads, export->group, UINT64_MAX, &note);
-    return err == ERR_OK ? buf_append(&export->records, SNAPSHOT_MESSAGES_MAGIC) : err;
+    TRY(payloads_tail_write(export->payloads, export->group, UINT64_MAX, &note));
+    return buf_append(&export->records, SNAPSHOT_MESSAGES_MAGIC);
 }
 
 static bool export_take(struct blocks_reader *reader, size_t at, const struct bytes *bytes)
@@ -386,7 +386,9 @@ static enum err import_record(struct payloads_import *import, raft_group_id grou
     *ret_key = key_at(&import->list, &import->place, group);
     enum err err = import_fill(import, BLOCKS_RECORD_HEAD, note);
     uint64_t bytes = err == ERR_OK ? blocks_record_bytes(import->records.data + import->taken) : 0;
-    err = err == ERR_OK ? import_fill(import, bytes, note) : err;
+    if (err == ERR_OK) {
+        err = import_fill(import, bytes, note);
+    }
     if (err == ERR_OK &&
         blocks_record_decode(ret_key, bytes_of(import->records.data + import->taken, bytes),
                              ret_message) &&
@@ -394,12 +396,11 @@ static enum err import_record(struct payloads_import *import, raft_group_id grou
         import->taken += bytes;
         return ERR_OK;
     }
-    return err != ERR_OK && err != ERR_CORRUPT
-               ? err
-               : err_note_set(note, ERR_CORRUPT,
-                              "cannot restore the backup: message %llu of stream id %llu in group "
-                              "%u is corrupt or missing",
-                              (unsigned long long)seq, (unsigned long long)ret_key->stream, group);
+    TRY(err_ignore(err, ERR_CORRUPT));
+    return err_note_set(note, ERR_CORRUPT,
+                        "cannot restore the backup: message %llu of stream id %llu in group "
+                        "%u is corrupt or missing",
+                        (unsigned long long)seq, (unsigned long long)ret_key->stream, group);
 }
 
 enum err payloads_import_next(struct payloads_import *import, raft_group_id group,
@@ -457,8 +458,12 @@ static enum err import_all(struct payloads_import *import, raft_group_id group,
     if (disk != NULL) {
         err = payloads_blocks_open(disk, &g->blocks, note);
     }
-    err = err == ERR_OK ? import_into(import, group, g, note) : err;
-    err = err == ERR_OK && g->blocks != NULL ? blocks_sync(g->blocks, group, note) : err;
+    if (err == ERR_OK) {
+        err = import_into(import, group, g, note);
+    }
+    if (err == ERR_OK && g->blocks != NULL) {
+        err = blocks_sync(g->blocks, group, note);
+    }
     blocks_close(g->blocks);
     disk_loop_close(disk);
     arena_done(&g->bytes);
@@ -475,7 +480,9 @@ struct part_reading {
 static enum err part_row(void *context, enum table_id stored, struct bytes key, struct bytes value)
 {
     const struct part_reading *r = context;
-    TRY(r->rows != NULL ? r->rows->row(r->rows->context, stored, key, value) : ERR_OK);
+    if (r->rows != NULL) {
+        TRY(r->rows->row(r->rows->context, stored, key, value));
+    }
     return payloads_import_row(r->import, stored, key, value);
 }
 
@@ -485,8 +492,9 @@ static enum err part_bytes(void *context, uint64_t offset, size_t len, struct bu
     const struct part_reading *r = context;
     size_t got = 0;
     enum err err = buf_reserve(to, len);
-    err = err == ERR_OK ? snapshot_source_read(r->source, offset, to->data + to->len, len, &got)
-                        : err;
+    if (err == ERR_OK) {
+        err = snapshot_source_read(r->source, offset, to->data + to->len, len, &got);
+    }
     to->len += got;
     return err == ERR_OK ? ERR_OK
                          : err_note_set(note, err, "cannot read the backup: %s", err_text(err));
@@ -503,7 +511,9 @@ enum err payloads_backup_read(const struct payloads_backup_part *from,
     if (err == ERR_OK && from->part->messages > 0) {
         err = snapshot_source_open(from->dir, from->name, &r.source);
     }
-    err = err == ERR_OK ? import_all(r.import, ret_info->group, data_dir, note) : err;
+    if (err == ERR_OK) {
+        err = import_all(r.import, ret_info->group, data_dir, note);
+    }
     snapshot_source_close(r.source);
     payloads_import_free(r.import);
     return err;

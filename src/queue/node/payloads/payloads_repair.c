@@ -182,8 +182,9 @@ static enum err compare_window(struct payloads_mend *mend, struct table_txn *txn
     mend->width *= listed < WINDOW_SPANS / 4 && mend->width < UINT64_MAX / 2 ? 2 : 1;
     mend->below = low > stream->first ? low : 0;
     payloads_tail_lacks(mend->payloads, &mend->key, mend->spans, listed);
-    err =
-        err == ERR_OK ? blocks_lacks(mend->payloads->blocks, &mend->key, mend->spans, listed) : err;
+    if (err == ERR_OK) {
+        err = blocks_lacks(mend->payloads->blocks, &mend->key, mend->spans, listed);
+    }
     for (size_t i = 0; i < listed && err == ERR_OK; i++) {
         if (mend->spans[i].mask != 0) {
             mend->spans[mend->span_count++] = mend->spans[i];
@@ -212,7 +213,8 @@ static enum err compare_next(struct payloads_mend *mend, struct table_txn *txn)
         mend->below = 0;
         return ERR_OK;
     }
-    return err == ERR_OK ? compare_window(mend, txn, &stream) : err;
+    TRY(err);
+    return compare_window(mend, txn, &stream);
 }
 
 static enum err compare_some(void *context, struct table_txn *txn)
@@ -241,7 +243,9 @@ static void mend_work(struct job *job)
     struct payloads_mend *mend = CONTAINER_OF(job, struct payloads_mend, job);
     struct payloads *payloads = mend->payloads;
     enum err err = mend->key.stream == 0 ? payloads_sync(payloads, mend->key.group, NULL) : ERR_OK;
-    err = err == ERR_OK ? store_look(payloads->store, mend->key.group, compare_some, mend) : err;
+    if (err == ERR_OK) {
+        err = store_look(payloads->store, mend->key.group, compare_some, mend);
+    }
     if (err == ERR_OK && (mend->over || mend->unsynced >= SYNC_BYTES)) {
         mend->unsynced = 0;
         err = blocks_sync(payloads->blocks, mend->key.group, NULL);

@@ -49,7 +49,9 @@ enum err payloads_rows_any(struct table_txn *txn)
     }
     err = payloads_rows_filling(txn);
     table_turn(txn, true);
-    err = err == ERR_OK ? stream_get_after(txn, 0, &any) : err;
+    if (err == ERR_OK) {
+        err = stream_get_after(txn, 0, &any);
+    }
     table_turn(txn, false);
     return err;
 }

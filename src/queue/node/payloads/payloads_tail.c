@@ -248,7 +248,9 @@ static enum err take_all(struct writing *w, raft_group_id group, bool keeps, str
         next = tail_after(w->payloads, &tail->link, group);
         do {
             choose_front(w, tail);
-            TRY(keeps && w->count > 0 ? write_front(w, &tail->key, note) : ERR_OK);
+            if (keeps && w->count > 0) {
+                TRY(write_front(w, &tail->key, note));
+            }
         } while (w->count > 0 && remove_front(w, tail));
     }
     return ERR_OK;
@@ -296,6 +298,8 @@ enum err payloads_make_room(struct payloads *payloads, struct err_note *note)
 enum err payloads_sync(struct payloads *payloads, raft_group_id group, struct err_note *note)
 {
     enum err err = payloads_tail_write(payloads, group, UINT64_MAX, note);
-    err = err == ERR_OK ? blocks_sync(payloads->blocks, group, note) : err;
+    if (err == ERR_OK) {
+        err = blocks_sync(payloads->blocks, group, note);
+    }
     return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "cannot write message blocks");
 }

@@ -113,9 +113,10 @@ static enum err cut_group(struct payloads *payloads, raft_group_id group, struct
         }
     }
     mem_free(keys);
-    err = err == ERR_OK ? blocks_sync(payloads->blocks, 0, note) : err;
-    err = err == ERR_OK ? disk_remove(disk, name, note) : err;
-    return err == ERR_OK ? disk_sync_dir(disk, note) : err;
+    TRY(err);
+    TRY(blocks_sync(payloads->blocks, 0, note));
+    TRY(disk_remove(disk, name, note));
+    return disk_sync_dir(disk, note);
 }
 
 struct mark_search {
@@ -138,10 +139,10 @@ enum err payloads_cut(struct payloads *payloads, struct err_note *note)
 {
     for (;;) {
         struct mark_search search = {0};
-        enum err err = disk_list(disk_loop_base(payloads->disk), find_mark, &search, note);
-        err = err == ERR_OK && search.found ? cut_group(payloads, search.group, note) : err;
-        if (err != ERR_OK || !search.found) {
-            return err;
+        TRY(disk_list(disk_loop_base(payloads->disk), find_mark, &search, note));
+        if (!search.found) {
+            return ERR_OK;
         }
+        TRY(cut_group(payloads, search.group, note));
     }
 }

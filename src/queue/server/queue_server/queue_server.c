@@ -102,7 +102,9 @@ static enum err plan_nats_websocket(const struct queue_settings *given, struct n
                                   BYTES_PRINT(item));
         }
     }
-    TRY(given->websocket_tls ? planner_need_certificate(p, "nats-websocket-tls") : ERR_OK);
+    if (given->websocket_tls) {
+        TRY(planner_need_certificate(p, "nats-websocket-tls"));
+    }
     if (cfg->verifies && !given->websocket_tls) {
         return PLANNER_REJECT(p, "--nats-websocket without --nats-websocket-tls would let clients "
                                  "connect without the certificate that --tls-clients requires");
