@@ -22,7 +22,7 @@
 #define CONSUMER_CONSUMER_PRIV_H
 
 #include "consumer/consumer.h"
-#include "stream/stream_work.h"
+#include "stream/stream_apply.h"
 
 enum {
     CONSUMER_ROW_VERSION = 1,

@@ -8,7 +8,7 @@
  *   the streams    in data groups: changed by batches of independently validated operations
  *
  * This header has what frontends need: configuration, the directory, batches and reads.
- * stream_work.h has what consumer operations need while a Raft entry is applied. stream_priv.h
+ * stream_apply.h has what consumer operations need while a Raft entry is applied. stream_priv.h
  * describes the table rows.
  *
  * Rules:

@@ -40,8 +40,8 @@
 
 #include "list/list.h"
 #include "map/map.h"
+#include "stream/stream_apply.h"
 #include "stream/stream_origin.h"
-#include "stream/stream_work.h"
 
 /* highest sequence number that a client may request */
 #define STREAM_SEQUENCE_MAX (UINT64_C(1) << 62)
@@ -136,8 +136,8 @@ struct stream_row {
     uint64_t own;    /* 1 once the stream has accepted a message not copied from another server */
     uint64_t weight; /* total weight (estimated memory) of the stream's consumers */
     uint64_t last_id_len; /* length of the last message's Nats-Msg-Id; 0 if it had none */
-    /* The cursor of stream_marker.c: the last sequence number visited, and a lower bound of the
-     * next message's time. Both are encoded last, and only if either is not 0. */
+    /* The cursor of stream_delete_marker.c: the last sequence number visited, and a lower bound of
+     * the next message's time. Both are encoded last, and only if either is not 0. */
     uint64_t aged;
     uint64_t aged_ns;
 };
@@ -265,7 +265,7 @@ ERR_CHECKED enum err stream_highest_again(struct table_txn *txn, struct bytes va
 ERR_CHECKED enum err stream_again_apply(struct apply *a, uint16_t kind, struct reader *r,
                                         const struct stream_hooks *hooks, void *self);
 
-/* ---- stream_open.c: rows cached while a Raft entry is applied -------------------------------- */
+/* ---- stream_cache.c: rows cached while a Raft entry is applied ------------------------------- */
 
 struct stream_work {
     struct apply *a;
@@ -341,7 +341,7 @@ static inline void stream_note(struct stream_open *open, uint8_t change)
     open->changes |= change;
 }
 
-/* These two functions start and finish applying one Raft entry, and are defined in stream_work.c.
+/* These two functions start and finish applying one Raft entry, and are defined in stream_apply.c.
  * stream_work_end writes all changes if `err` is ERR_OK. */
 void stream_work_begin(struct stream_work *work, struct apply *a, const struct stream_hooks *hooks,
                        void *self);
@@ -390,7 +390,7 @@ ERR_CHECKED enum err stream_held_by_number(struct stream_open *open, uint32_t nu
  * the subject has none. */
 ERR_CHECKED enum err stream_held_change(struct stream_open *open, struct stream_held *held);
 
-/* ---- stream_remove.c ------------------------------------------------------------------------- */
+/* ---- stream_retention.c ---------------------------------------------------------------------- */
 
 /* Returns the bytes that a message adds to the stream's byte count. `size` is encoded as in
  * stream_range.sizes. */
@@ -427,7 +427,7 @@ ERR_CHECKED enum err stream_is_wanted(struct stream_open *open, struct bytes sub
 /* Performs the stream's outstanding message removals, as far as the work budget allows. */
 ERR_CHECKED enum err stream_catch_up(struct stream_open *open);
 
-/* ---- stream_marker.c: for streams whose marker_ttl_ns is not 0 ------------------------------- */
+/* ---- stream_delete_marker.c: for streams whose marker_ttl_ns is not 0 ------------------------ */
 
 /* Removes expired messages and markers, and stores new markers, as far as the work budget
  * allows. */
@@ -453,7 +453,7 @@ ERR_CHECKED enum err stream_history_again(struct stream_open *open, struct bytes
 ERR_CHECKED enum err stream_epoch_apply(struct stream_open *open, struct bytes body,
                                         struct stream_result *result);
 
-/* ---- stream_origin.c, stream_relay.c --------------------------------------------------------- */
+/* ---- stream_origin.c, stream_mirror_relay.c -------------------------------------------------- */
 
 /* True if the encoded list has an origin with the same name, filter and destinations. */
 bool stream_origins_have(struct bytes list, const struct stream_origin *wanted);
@@ -466,7 +466,7 @@ bool stream_position_decode(struct bytes value, struct stream_position *ret_posi
 ERR_CHECKED enum err stream_relay_apply(struct stream_open *open, struct bytes body,
                                         struct stream_result *result);
 
-/* ---- stream_publish.c, stream_purge.c, stream_tick.c ----------------------------------------- */
+/* ---- stream_publish.c, stream_purge.c, stream_maintenance.c ---------------------------------- */
 
 ERR_CHECKED enum err stream_publish_apply(struct stream_open *open, struct bytes body,
                                           struct stream_result *result);

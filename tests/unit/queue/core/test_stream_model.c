@@ -2,7 +2,7 @@
  * kind of read compared. The consumers are two made-up operations and a coin. */
 #include "map/map.h"
 #include "rnd/rnd.h"
-#include "stream/stream_work.h"
+#include "stream/stream_apply.h"
 #include "stream_test.h"
 #include "subject/subject.h"
 

@@ -12,8 +12,8 @@
  * Keys in TABLE_CONSUMERS start with the stream's ID (big-endian u64). When a stream is dropped,
  * those rows are deleted incrementally along with the stream's own rows, without change
  * notifications. */
-#ifndef STREAM_STREAM_WORK_H
-#define STREAM_STREAM_WORK_H
+#ifndef STREAM_STREAM_APPLY_H
+#define STREAM_STREAM_APPLY_H
 
 #include "stream/stream.h"
 

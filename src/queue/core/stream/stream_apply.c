@@ -1,6 +1,6 @@
 /* Applies a batch of stream operations one at a time, and creates and drops streams in a data
  * group. */
-#include "stream/stream_work.h"
+#include "stream/stream_apply.h"
 
 #include "level/level.h"
 #include "stream/stream_priv.h"
