@@ -250,7 +250,7 @@ uint64_t consumer_window(const struct consumer *consumer);
 struct consumer_position consumer_floor(const struct consumer *consumer,
                                         const struct consumer_position *first, clk_ms now_ms);
 
-/* ---- consumer_work.c ---- */
+/* ---- consumer_apply.c ---- */
 
 /* A consumer cached in memory while a Raft entry is applied. */
 struct consumer_slot {
@@ -286,7 +286,7 @@ ERR_CHECKED enum err consumer_slot_open(struct consumer_work *work, struct strea
 /* Writes the cached consumer's changes and makes the slot available for reuse. */
 ERR_CHECKED enum err consumer_slot_close(struct consumer_work *work, struct consumer_slot *slot);
 
-/* ---- consumer_index.c ---- */
+/* ---- consumer_filter_index.c ---- */
 
 ERR_CHECKED enum err consumer_index_add(struct consumer_work *work,
                                         const struct consumer *consumer);
