@@ -9,5 +9,5 @@ node_sources += files(
   'payloads_read.c',
   'payloads_rows.c',
   'payloads_tail.c',
-  'payloads_complete.c',
+  'payloads_completeness.c',
 )

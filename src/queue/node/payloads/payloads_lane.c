@@ -3,7 +3,7 @@
  *
  *   1 request   ticket u64 | group u32 | stream u64 | born u64 | sequence u64 ...
  *   2 response  ticket u64 | {0 if not stored here, or 1 | message blob} ...
- *   3 to 5      see payloads_complete.c
+ *   3 to 5      see payloads_completeness.c
  *
  * A response covers as many of the first requested messages as fit. A response without items means
  * that the replica cannot tell at the moment. Malformed requests get no response. */

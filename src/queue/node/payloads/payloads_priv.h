@@ -6,7 +6,7 @@
  *   payloads_tail.c    the tail: the newest messages in memory, and writing them to block files
  *   payloads_read.c    reads on an edge thread: from the tail, block files or other replicas
  *   payloads_lane.c    requests between replicas
- *   payloads_complete.c   controller thread: tracks which replicas have all messages
+ *   payloads_completeness.c   controller thread: tracks which replicas have all messages
  *   payloads_repair.c    controller thread: finds and fetches missing messages
  *   payloads_maintenance.c    controller thread: flushes the tail, reclaims space, scrubs
  *   payloads_truncate.c     startup: removes possibly wrong messages from the block files
@@ -198,7 +198,7 @@ ERR_CHECKED enum err payloads_lane_ask(const struct payloads_run *run, raft_node
  * Returns false at the end of the response. */
 bool payloads_lane_item(struct reader *answer, bool *ret_has, struct bytes *ret_message);
 
-/* payloads_complete.c */
+/* payloads_completeness.c */
 /* Handles a message about replica completeness from another node. `what` is the message type (its
  * first byte), and `r` reads the rest. */
 void payloads_whole_heard(struct payloads_edge *controller_thread, raft_node_id from, uint8_t what,
