@@ -7,9 +7,9 @@
  * it would let a client that may publish to $JS.ACK.mine.> name any stream.
  *
  * An ack, NAK or +WPI is proposed by the edge thread that received it. A TERM is forwarded to the
- * stream's home edge, which may have to write a dead letter; deliver_order.c keeps the two paths in
- * order. Nodes at feature level 3 also forward NAKs. A client that requests a reply gets it after
- * the commit, and gets none if the outcome is unknown. Source: NATS ADR-15. */
+ * stream's home edge, which may have to write a dead letter; deliver_ack_order.c keeps the two
+ * paths in order. Nodes at feature level 3 also forward NAKs. A client that requests a reply gets
+ * it after the commit, and gets none if the outcome is unknown. Source: NATS ADR-15. */
 #include "jetstream_delivery/deliver_priv.h"
 #include "jetstream_runtime/js_suspend.h"
 #include "level/level.h"

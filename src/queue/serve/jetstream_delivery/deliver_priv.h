@@ -1,9 +1,10 @@
 /* Internal declarations of JetStream message delivery.
  *
  *   the client's edge                      the group's home
- *   ticket (deliver_ticket.c) <--lane--> pull (deliver_pull.c) --+
- *   subscriber <------broker------------ push (deliver_push.c) --+-- outlet (deliver_outlet.c)
- *   ack (deliver_order.c) -----TERM----> grave (deliver_dead_letter.c)   | round (deliver_round.c)
+ *   ticket (deliver_client_pull.c) <--lane--> pull (deliver_pull.c) --+
+ *   subscriber <------broker------------ push (deliver_push.c) --+-- outlet (deliver_dispatcher.c)
+ *   ack (deliver_ack_order.c) -----TERM----> grave (deliver_dead_letter.c)   | round
+ *   (deliver_round.c)
  *          \--------------------------------> the log <------------------+
  *
  * Terms:
@@ -335,7 +336,7 @@ static inline uint64_t fence_next(const struct fence *fence)
  * the outlet is woken when it should check again. */
 bool fence_has_passed(struct fence *fence, uint64_t number, struct outlet *outlet);
 
-/* ---- deliver_outlet.c ------------------------------------------------------------------------ */
+/* ---- deliver_dispatcher.c -------------------------------------------------------------------- */
 
 /* The snapshot of stream and consumer that an outlet works with during one step. */
 struct sight {
@@ -389,7 +390,7 @@ void round_drop(struct outlet *outlet);
 bool reader_enter(struct outlet *outlet);
 void reader_leave(struct deliver *deliver);
 
-/* ---- pull requests (home edge: deliver_pull.c; client's edge: deliver_ticket.c) -------------- */
+/* ---- pull requests (home edge: deliver_pull.c; client's edge: deliver_client_pull.c) --------- */
 
 /* Kinds of LANES_PULL frames. A frame is: kind u8 | ticket u64 | fields that depend on the kind.
  * Never change the meaning of a value. */
@@ -491,7 +492,7 @@ void barriers_settle(struct outlet *outlet);
 /* Passes all barriers of a push consumer that is about to be freed. */
 void barriers_drop(struct push *push);
 
-/* ---- deliver_order.c ------------------------------------------------------------------------- */
+/* ---- deliver_ack_order.c --------------------------------------------------------------------- */
 
 struct ack_order;
 

@@ -3,7 +3,7 @@
  *   arrived --pulls_admit--> waiting <--> in a round
  *       \--------------------->\--pull_finish--> ended --client's edge notified--> (freed)
  *
- * The status messages for the client are built on the client's edge (deliver_ticket.c). */
+ * The status messages for the client are built on the client's edge (deliver_client_pull.c). */
 #include "jetstream_delivery/deliver_priv.h"
 #include "mem/mem.h"
 
