@@ -6,7 +6,7 @@
 #include "jetstream_api/js_api.h"
 
 #include "jetstream_api/js_consumer.h"
-#include "jetstream_api/js_move.h"
+#include "jetstream_api/js_replay_import.h"
 #include "jetstream_api/js_streams.h"
 #include "jetstream_delivery/deliver.h"
 #include "jetstream_runtime/js_home.h"

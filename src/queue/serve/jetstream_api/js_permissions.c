@@ -8,7 +8,7 @@
  * the messages of its origin. */
 #include "jetstream_api/js_api.h"
 #include "jetstream_api/js_consumer.h"
-#include "jetstream_api/js_move.h"
+#include "jetstream_api/js_replay_import.h"
 #include "jetstream_api/js_streams.h"
 #include "jetstream_runtime/js_publish.h"
 #include "subject/subject.h"

@@ -6,8 +6,8 @@
 
 #include "jetstream_runtime/js_survey.h"
 
-/* Defined in js_change.c. CREATE, UPDATE and DELETE start on the client's edge thread; CREATE and
- * UPDATE finish on the stream's home edge. */
+/* Defined in js_stream_admin.c. CREATE, UPDATE and DELETE start on the client's edge thread; CREATE
+ * and UPDATE finish on the stream's home edge. */
 void js_on_create(const struct js_request *request);
 void js_on_update(const struct js_request *request);
 void js_on_delete(const struct js_request *request);
@@ -26,7 +26,7 @@ bool js_refuse_level(const struct js_request *request);
 bool js_refuse_before_level(const struct js_request *request, uint32_t needed, enum js_error error,
                             const char *feature);
 
-/* Defined in js_info.c: */
+/* Defined in js_stream_info.c: */
 void js_on_info(const struct js_request *request);
 void js_on_names(const struct js_request *request);
 void js_on_list(const struct js_request *request);
@@ -38,7 +38,7 @@ void js_answer_info(const struct js_request *request, bool did_create);
 void js_out_surveyed(struct json_out *out, const struct js_stream *stream,
                      const struct js_state *state);
 
-/* Defined in js_get.c: */
+/* Defined in js_message_get.c: */
 void js_on_get(const struct js_request *request);
 void js_on_direct(const struct js_request *request);
 void js_gets_close(struct js_edge *edge);

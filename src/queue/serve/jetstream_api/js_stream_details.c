@@ -2,7 +2,7 @@
  *
  * Between steps, request->progress holds:
  *   stream ID | born | total | has_subjects u8 | next | blobs: the next subject, subjects, gaps */
-#include "jetstream_api/js_details.h"
+#include "jetstream_api/js_stream_details.h"
 
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_suspend.h"

@@ -2,8 +2,8 @@
  * `flotilla import nats`.
  *
  * The route table in js_api.c calls these handlers. */
-#ifndef JETSTREAM_API_JS_MOVE_H
-#define JETSTREAM_API_JS_MOVE_H
+#ifndef JETSTREAM_API_JS_REPLAY_IMPORT_H
+#define JETSTREAM_API_JS_REPLAY_IMPORT_H
 
 #include "jetstream_runtime/js_request.h"
 

@@ -1,5 +1,5 @@
 /* Replays dead letters into their stream, and sets the position of an imported consumer. */
-#include "jetstream_api/js_move.h"
+#include "jetstream_api/js_replay_import.h"
 
 #include "consumer/consumer.h"
 #include "jetstream_runtime/js_publish.h"

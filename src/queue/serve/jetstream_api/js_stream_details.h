@@ -1,7 +1,7 @@
 /* Collects the optional details of STREAM.INFO: a page of subjects, and the deleted sequence
  * numbers. The work is done in steps, so that other clients are served in between. */
-#ifndef JETSTREAM_API_JS_DETAILS_H
-#define JETSTREAM_API_JS_DETAILS_H
+#ifndef JETSTREAM_API_JS_STREAM_DETAILS_H
+#define JETSTREAM_API_JS_STREAM_DETAILS_H
 
 #include "jetstream_runtime/js_request.h"
 #include "stream/stream.h"

@@ -1,7 +1,7 @@
 /* Handles the JetStream requests that report on streams: STREAM.INFO, STREAM.NAMES, STREAM.LIST and
  * the account's INFO. */
 #include "clk/clk_now.h"
-#include "jetstream_api/js_details.h"
+#include "jetstream_api/js_stream_details.h"
 #include "jetstream_api/js_streams.h"
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_survey.h"
