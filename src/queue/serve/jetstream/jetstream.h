@@ -15,7 +15,7 @@
 #ifndef JETSTREAM_JETSTREAM_H
 #define JETSTREAM_JETSTREAM_H
 
-#include "jetstream_runtime/js_port.h"
+#include "jetstream_runtime/js_settings.h"
 
 struct jetstream;
 struct node;

@@ -11,7 +11,7 @@
 #include "jetstream_delivery/deliver.h"
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_publish.h"
-#include "jetstream_runtime/js_survey.h"
+#include "jetstream_runtime/js_state_query.h"
 #include "jetstream_runtime/js_suspend.h"
 #include "mem/mem.h"
 #include "subject/subject.h"

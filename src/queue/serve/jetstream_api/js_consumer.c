@@ -5,7 +5,7 @@
 #include "jetstream_delivery/deliver.h"
 #include "jetstream_runtime/advisory.h"
 #include "jetstream_runtime/js_home.h"
-#include "jetstream_runtime/js_survey.h"
+#include "jetstream_runtime/js_state_query.h"
 #include "jetstream_runtime/js_suspend.h"
 #include "level/level.h"
 #include "log/log.h"

@@ -4,7 +4,7 @@
 #include "jetstream_api/js_stream_details.h"
 #include "jetstream_api/js_streams.h"
 #include "jetstream_runtime/js_home.h"
-#include "jetstream_runtime/js_survey.h"
+#include "jetstream_runtime/js_state_query.h"
 #include "jetstream_runtime/js_suspend.h"
 #include "mem/mem.h"
 #include "subject/subject.h"

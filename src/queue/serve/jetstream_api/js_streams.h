@@ -4,7 +4,7 @@
 #ifndef JETSTREAM_API_JS_STREAMS_H
 #define JETSTREAM_API_JS_STREAMS_H
 
-#include "jetstream_runtime/js_survey.h"
+#include "jetstream_runtime/js_state_query.h"
 
 /* Defined in js_stream_admin.c. CREATE, UPDATE and DELETE start on the client's edge thread; CREATE
  * and UPDATE finish on the stream's home edge. */

@@ -4,7 +4,7 @@
  * ?streams (or ?config) adds its streams, and ?consumers adds their consumers. */
 #include "jetstream_api/js_streams.h"
 #include "jetstream_http/js_web.h"
-#include "jetstream_runtime/js_survey.h"
+#include "jetstream_runtime/js_state_query.h"
 #include "mem/mem.h"
 #include "web/web_route.h"
 

@@ -1,7 +1,7 @@
 /* Serves the HTTP queue API's list of streams, and the details of one stream with its consumers. */
 #include "jetstream_api/js_streams.h"
 #include "jetstream_http/js_web.h"
-#include "jetstream_runtime/js_survey.h"
+#include "jetstream_runtime/js_state_query.h"
 #include "mem/mem.h"
 #include "text/text.h"
 #include "web/web_access.h"

@@ -79,7 +79,7 @@ bool js_metadata_write(const json_t *metadata, struct buf *to);
 /* True if `value` is missing, null, false, 0 or empty, or is an object with only such values. */
 bool js_is_default(json_t *value);
 
-/* ---- mirrors and sources (js_origins.c) ------------------------------------------------------ */
+/* ---- mirrors and sources (js_mirror_config.c) ------------------------------------------------ */
 
 /* The reason why a stream's origins cannot be used. */
 struct js_origins_fault {

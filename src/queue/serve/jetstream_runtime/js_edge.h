@@ -10,8 +10,8 @@
 #include "group/group.h"
 #include "jetstream_runtime/js_batch.h"
 #include "jetstream_runtime/js_config.h"
-#include "jetstream_runtime/js_port.h"
 #include "jetstream_runtime/js_request.h"
+#include "jetstream_runtime/js_settings.h"
 #include "metrics/metrics.h"
 #include "node/node.h"
 #include "request_table/request_table.h"
@@ -230,7 +230,7 @@ struct js_group *js_group_get(struct js_edge *edge, raft_group_id id);
 /* True if the group is serving and a quorum of its voters has been reachable recently. */
 bool js_group_is_there(const struct js_edge *edge, const struct group *row);
 
-/* Defined in js_usage.c: */
+/* Defined in js_storage_usage.c: */
 void js_usage_open(struct js_edge *edge);
 /* Call it after js_surveys_close. */
 void js_usage_close(struct js_edge *edge);

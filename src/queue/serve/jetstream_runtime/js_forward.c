@@ -8,7 +8,7 @@
  *   request: 1 | origin node u32 | origin edge u8 | hops u8 | memo u64 | stream blob | message
  *   publish: 2 | to blob | message */
 #include "jetstream_runtime/js_home.h"
-#include "jetstream_runtime/js_survey.h"
+#include "jetstream_runtime/js_state_query.h"
 #include "jetstream_runtime/js_suspend.h"
 #include "node/node_ext.h"
 

@@ -9,7 +9,7 @@
 #define JETSTREAM_RUNTIME_JS_HOME_H
 
 #include "jetstream_runtime/js_maintenance.h"
-#include "jetstream_runtime/js_relay.h"
+#include "jetstream_runtime/js_mirror_relay.h"
 #include "jetstream_runtime/js_request.h"
 #include "node/node.h"
 

@@ -3,8 +3,8 @@
  *
  * A relay serves one origin of one receiving stream, the target. It keeps no essential state: the
  * position is stored with the target, and every relay operation reports it. */
-#ifndef JETSTREAM_RUNTIME_JS_RELAY_H
-#define JETSTREAM_RUNTIME_JS_RELAY_H
+#ifndef JETSTREAM_RUNTIME_JS_MIRROR_RELAY_H
+#define JETSTREAM_RUNTIME_JS_MIRROR_RELAY_H
 
 #include "list/list.h"
 #include "loop/loop.h"

@@ -1,6 +1,6 @@
 /* Collects the states of many JetStream streams from their home edges, and waits for other edges to
  * catch up with the stream directory. */
-#include "jetstream_runtime/js_survey.h"
+#include "jetstream_runtime/js_state_query.h"
 
 #include "consumer/consumer.h"
 #include "jetstream_runtime/js_home.h"

@@ -5,7 +5,7 @@
  * that has proposed its share of the free space instead pauses its publishers until its next
  * measurement. An edge stops measuring while it stores nothing and no limit is exceeded. */
 #include "jetstream_runtime/js_edge.h"
-#include "jetstream_runtime/js_survey.h"
+#include "jetstream_runtime/js_state_query.h"
 #include "mem/mem.h"
 
 #include <stdlib.h>

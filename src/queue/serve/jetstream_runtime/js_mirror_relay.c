@@ -7,7 +7,7 @@
  *
  * Before that, and after each restore, a relay gives the origin's epoch an ID
  * (stream_history.h). */
-#include "jetstream_runtime/js_relay.h"
+#include "jetstream_runtime/js_mirror_relay.h"
 
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_publish.h"

@@ -1,6 +1,6 @@
 /* Chooses the data Raft group and the number of replicas of a JetStream stream. */
-#ifndef JETSTREAM_RUNTIME_JS_PLACE_H
-#define JETSTREAM_RUNTIME_JS_PLACE_H
+#ifndef JETSTREAM_RUNTIME_JS_PLACEMENT_H
+#define JETSTREAM_RUNTIME_JS_PLACEMENT_H
 
 #include "jetstream_runtime/js_edge.h"
 

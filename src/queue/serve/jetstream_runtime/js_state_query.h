@@ -5,8 +5,8 @@
  *
  *   request:  {index u32 | stream ID u64} ...
  *   response: {index u32 | the numeric fields of a js_state} ... */
-#ifndef JETSTREAM_RUNTIME_JS_SURVEY_H
-#define JETSTREAM_RUNTIME_JS_SURVEY_H
+#ifndef JETSTREAM_RUNTIME_JS_STATE_QUERY_H
+#define JETSTREAM_RUNTIME_JS_STATE_QUERY_H
 
 #include "jetstream_runtime/js_suspend.h"
 

@@ -1,6 +1,6 @@
 /* Settings that the NATS frontend's owner passes to JetStream. */
-#ifndef JETSTREAM_RUNTIME_JS_PORT_H
-#define JETSTREAM_RUNTIME_JS_PORT_H
+#ifndef JETSTREAM_RUNTIME_JS_SETTINGS_H
+#define JETSTREAM_RUNTIME_JS_SETTINGS_H
 
 #include <stdbool.h>
 #include <stdint.h>
