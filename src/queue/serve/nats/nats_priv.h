@@ -5,9 +5,9 @@
  *   nats_conn.c       a connection's lifecycle, input and timer
  *   nats_handshake.c      INFO and CONNECT
  *   nats_ops.c        PUB, SUB, UNSUB, PING and message delivery
- *   nats_out.c        output buffers, slow consumers and backpressure on publishers
- *   nats_access.c     authentication
- *   nats_secret.c     bcrypt and nkeys
+ *   nats_output.c        output buffers, slow consumers and backpressure on publishers
+ *   nats_auth.c     authentication
+ *   nats_credentials.c     bcrypt and nkeys
  *   nats_permissions.c     authorization
  *   nats_websocket.c  WebSocket handshake and framing
  *   nats_monitor.c    the monitoring port
@@ -381,7 +381,7 @@ void nats_subs_end(struct nats_conn *conn);
 void nats_refuse_sub(struct nats_conn *conn, struct bytes filter, struct bytes queue,
                      struct bytes sid);
 
-/* ---- nats_out.c ------------------------------------------------------------------------------ */
+/* ---- nats_output.c --------------------------------------------------------------------------- */
 
 void nats_out_open(struct nats_edge *edge);
 void nats_out_init(struct nats_conn *conn);
@@ -409,7 +409,7 @@ void nats_out_flush(struct nats_conn *conn);
  * `conn` itself is closed. */
 bool nats_memory_count(struct nats_conn *conn, size_t more);
 
-/* ---- nats_access.c --------------------------------------------------------------------------- */
+/* ---- nats_auth.c --------------------------------------------------------------------------- */
 
 /* The credentials from a CONNECT. All fields are borrowed. */
 struct nats_shown {
@@ -439,7 +439,7 @@ struct bytes nats_principal(const struct nats_conn *conn);
  * the configuration file, or if the token has just been removed. */
 const struct access_holder *nats_holder(const struct nats_conn *conn);
 
-/* ---- nats_secret.c --------------------------------------------------------------------------- */
+/* ---- nats_credentials.c ---------------------------------------------------------------------- */
 
 /* True if `secret` has the form of a bcrypt hash. */
 bool nats_is_hashed(struct bytes secret);
