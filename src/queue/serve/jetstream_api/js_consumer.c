@@ -88,7 +88,10 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     TRY(consumer_look(request->txn, &consumer, 0, &outlook));
     struct deliver_view view = deliver_view(request->home, &consumer);
     enum err err = consumer_count(request->txn, &consumer, view.position.seq, view.tally, &coming);
-    TRY(may_wait ? err : err_ignore(err, ERR_INCOMPLETE));
+    if (!may_wait) {
+        err = err_ignore(err, ERR_INCOMPLETE);
+    }
+    TRY(err);
     if (consumer.config.acks == CONSUMER_ACKS_NONE) {
         bool has_sent = view.position.consumer_seq > 0;
         outlook = (struct consumer_outlook){.floor = has_sent ? view.position : outlook.floor};
@@ -204,10 +207,11 @@ static enum err list_one_consumer(void *context, struct bytes name)
     } else {
         json_out_bytes(listing->out, name);
     }
-    if (err == ERR_OK && listing->request->edge->answer.len > CONSUMER_PAGE_BYTES) {
+    TRY(err);
+    if (listing->request->edge->answer.len > CONSUMER_PAGE_BYTES) {
         listing->room = 1;
     }
-    return err == ERR_OK && --listing->room == 0 ? ERR_FULL : err;
+    return --listing->room == 0 ? ERR_FULL : ERR_OK;
 }
 
 static void answer_consumer_page(const struct js_request *request, uint64_t limit, bool is_whole)

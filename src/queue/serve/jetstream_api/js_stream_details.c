@@ -91,7 +91,8 @@ static enum err collect_gaps(struct js_details *details, struct table_txn *txn,
             collect_live(details, &w, first + (uint64_t)__builtin_ctzll(mask));
         }
     }
-    return w.err == ERR_OK ? ERR_INCOMPLETE : w.err;
+    TRY(w.err);
+    return ERR_INCOMPLETE;
 }
 
 static bool lists_gaps(const struct js_details *details, const struct stream *stream)

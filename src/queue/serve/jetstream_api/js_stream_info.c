@@ -73,7 +73,9 @@ static bool begin_stream_info(const struct js_request *request, struct stream_vi
     uint64_t id = request->stream->id;
     view->txn = request->txn;
     enum err err = js_state_read(request, id, &view->stream, &view->state);
-    err = err == ERR_OK ? stream_get_entry(view->txn, id, &view->entry) : err;
+    if (err == ERR_OK) {
+        err = stream_get_entry(view->txn, id, &view->entry);
+    }
     if (err != ERR_OK) {
         if (err != ERR_NOT_FOUND || !js_hold_moment(request, js_pass_named)) {
             js_refuse_err(request, err);

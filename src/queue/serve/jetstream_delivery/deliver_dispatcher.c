@@ -327,7 +327,9 @@ static enum err outlet_see(void *context, struct table_txn *txn)
     if (outlet->round != NULL) {
         return round_wants_sight(outlet->round) ? round_see(outlet, &sight) : ERR_OK;
     }
-    TRY(outlet_has_takers(outlet) ? outlet_serve(outlet, &sight) : ERR_OK);
+    if (outlet_has_takers(outlet)) {
+        TRY(outlet_serve(outlet, &sight));
+    }
     if (outlet->round == NULL && sight.outlook.can_give_up) {
         round_give_up(outlet);
     }

@@ -27,8 +27,10 @@ struct writer pull_frame_begin(struct deliver *deliver, enum pull_frame kind, ui
 
 enum err pull_frame_send(struct deliver *deliver, struct lanes_at to, const struct writer *frame)
 {
-    return frame->err != ERR_OK ? ERR_TOO_LARGE
-                                : lanes_send(deliver->lanes, to, LANES_PULL, buf_bytes(frame->to));
+    if (frame->err != ERR_OK) {
+        return ERR_TOO_LARGE;
+    }
+    return lanes_send(deliver->lanes, to, LANES_PULL, buf_bytes(frame->to));
 }
 
 /* ---- ending ---------------------------------------------------------------------------------- */

@@ -377,7 +377,9 @@ enum err round_see(struct outlet *outlet, const struct sight *sight)
 {
     struct round *round = outlet->round;
     uint64_t pending = 0;
-    TRY(round->count > 0 ? outlet_count(outlet, sight, &pending) : ERR_OK);
+    if (round->count > 0) {
+        TRY(outlet_count(outlet, sight, &pending));
+    }
     for (uint32_t i = round->count; i-- > 0;) {
         round->parcels[i].pending = pending;
         pending += round->parcels[i].delivery.deliveries == 1;

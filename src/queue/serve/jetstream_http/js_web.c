@@ -59,7 +59,9 @@ void js_web_call_answer(struct js_web_call *call)
     struct json_out out;
     web_json_begin(&call->ask, &out);
     json_out_raw(&out, buf_bytes(&call->text));
-    out.err = call->out.err != ERR_OK ? call->out.err : out.err;
+    if (call->out.err != ERR_OK) {
+        out.err = call->out.err;
+    }
     end_call(call);
     web_answer_json(&call->ask, &out, NULL, 0);
 }

@@ -76,8 +76,12 @@ static void on_walked(struct js_web_call *call, const json_t *answer)
         end_web_walk(walk, true);
         return;
     }
-    err = err == ERR_OK ? decode_walked(message, "hdrs", &call->headers) : err;
-    err = err == ERR_OK ? decode_walked(message, "data", &call->data) : err;
+    if (err == ERR_OK) {
+        err = decode_walked(message, "hdrs", &call->headers);
+    }
+    if (err == ERR_OK) {
+        err = decode_walked(message, "data", &call->data);
+    }
     if (err != ERR_OK) {
         js_web_call_refuse(call, err, why);
         return;

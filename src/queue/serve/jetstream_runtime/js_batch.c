@@ -352,8 +352,12 @@ void *js_op_end_noted(struct js_edge *edge, enum err encoded, js_done_fn *done, 
     bool is_new = !list_linked(&entry->link);
     bool is_full = queue->bytes > QUEUE_BYTES_MAX || edge->queued_bytes > EDGE_BYTES_MAX;
     edge->adding = NULL;
-    *ret_err = encoded != ERR_OK ? encoded : edge->closing ? ERR_STOPPING : ERR_OK;
-    *ret_err = *ret_err == ERR_OK && is_full ? ERR_FULL : *ret_err;
+    *ret_err = encoded;
+    if (encoded == ERR_OK && edge->closing) {
+        *ret_err = ERR_STOPPING;
+    } else if (encoded == ERR_OK && is_full) {
+        *ret_err = ERR_FULL;
+    }
     if (*ret_err != ERR_OK) {
         entry->batch.body.len = entry->before;
         entry->batch.count = entry->count;

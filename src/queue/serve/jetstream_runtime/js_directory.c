@@ -101,7 +101,9 @@ enum err js_directory_read_cluster(struct js_edge *edge, struct table_txn *txn)
     }
     MAP_FOREACH (node, &directory->groups) {
         struct js_group *group = CONTAINER_OF(node, struct js_group, by_id);
-        err = err == ERR_OK ? group_get(txn, group->id, &group->row) : err;
+        if (err == ERR_OK) {
+            err = group_get(txn, group->id, &group->row);
+        }
         if (err == ERR_NOT_FOUND) {
             group->row = (struct group){.id = 0};
             err = ERR_OK;

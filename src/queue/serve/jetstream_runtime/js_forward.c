@@ -35,9 +35,10 @@ static enum err send_passed(struct js_edge *edge, struct lanes_at to, struct wri
     write_blob(w, msg->reply);
     write_blob(w, msg->headers);
     write_blob(w, msg->data);
-    enum err err = w->err != ERR_OK ? w->err
-                                    : lanes_send(node_lanes(edge->node_edge), to, LANES_STREAM,
-                                                 buf_bytes(&edge->letter));
+    enum err err = w->err;
+    if (err == ERR_OK) {
+        err = lanes_send(node_lanes(edge->node_edge), to, LANES_STREAM, buf_bytes(&edge->letter));
+    }
     buf_recycle(&edge->letter, PASS_KEPT_BYTES);
     return err;
 }

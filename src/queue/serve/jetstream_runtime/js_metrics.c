@@ -242,7 +242,9 @@ static enum err count_consumer(struct consumer_refresh *refresh, const struct co
     if (coming + outlook.first > 0) {
         const uint64_t after = outlook.first > 0 ? outlook.first - 1 : consumer->delivered.seq;
         const enum err err = consumer_next_time(refresh->txn, consumer, after, &oldest_ns);
-        TRY(err == ERR_NOT_FOUND || err == ERR_INCOMPLETE ? ERR_OK : err);
+        if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
+            return err;
+        }
     }
     *ret_numbers =
         (struct consumer_numbers){.is_counted = true,
@@ -353,7 +355,9 @@ struct gauge_output {
 static enum err print_sample(struct gauge_output *output, const char *labels, uint64_t value)
 {
     const struct metric_entry entry = metric_of(output->id);
-    TRY(output->has_head ? ERR_OK : metrics_print_head(&entry, output->to));
+    if (!output->has_head) {
+        TRY(metrics_print_head(&entry, output->to));
+    }
     output->has_head = true;
     return buf_printf(output->to, "%s{%s} %llu\n", entry.name, labels, (unsigned long long)value);
 }

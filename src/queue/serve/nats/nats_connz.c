@@ -312,7 +312,10 @@ static void add_conn_row(struct tour *tour, struct row *row, struct bytes user)
     row->texts_at = tour->texts.len;
     write_raw(&w, row->facts.texts.len > 0 ? buf_bytes(&row->facts.texts) : bytes_of("\0\0", 3));
     write_blob(&w, user);
-    tour->err = w.err == ERR_OK ? buf_append(&tour->rows, bytes_of(row, sizeof(*row))) : w.err;
+    tour->err = w.err;
+    if (tour->err == ERR_OK) {
+        tour->err = buf_append(&tour->rows, bytes_of(row, sizeof(*row)));
+    }
 }
 
 static void collect_conns(struct tour *tour, struct nats_edge *edge)
