@@ -210,7 +210,7 @@ def alternates_and_client_names_are_complete() -> None:
 
 
 def lists_say_what_they_omit() -> None:
-    most = limits.value("JS_SURVEY_CONSUMERS_MAX")
+    most = limits.value("JS_LISTED_CONSUMERS_MAX")
 
     def listed() -> tuple[int, int]:
         stream = rig.ask(CLUSTER.nodes[0].http, "GET", "/v1/flotilla/queues/L").json()

@@ -226,7 +226,7 @@ static void answer_consumer_page(const struct js_request *request, uint64_t limi
     uint64_t offset = asked > 0 ? (uint64_t)asked : 0;
     bool with_oldest = json_is_true(json_object_get(root, "oldest"));
     if (json_is_true(json_object_get(root, "long_page"))) {
-        limit = JS_SURVEY_CONSUMERS_MAX;
+        limit = JS_LISTED_CONSUMERS_MAX;
     }
     json_decref(root);
     if (!is_number) {

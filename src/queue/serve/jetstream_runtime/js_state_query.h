@@ -16,7 +16,7 @@
 enum {
     /* Limit (count): The consumers of one stream that the console, the queues API and `/jsz` list
      * and sum. The field `consumers_omitted` counts the others. */
-    JS_SURVEY_CONSUMERS_MAX = 2048
+    JS_LISTED_CONSUMERS_MAX = 2048
 };
 
 /* The backlog summed over the first page of a stream's consumers. */
