@@ -175,7 +175,7 @@ static enum err add_to_stream_page(void *context, const struct stream_entry *ent
 }
 
 /* Parses a list request and selects the streams on its page. Returns false after rejecting the
- * request and freeing page->survey.states. */
+ * request and freeing page->query.states. */
 static bool read_stream_page(const struct js_request *request, struct stream_page *page)
 {
     json_t *root = js_body_parse(request->msg.data);

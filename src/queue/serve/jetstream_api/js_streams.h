@@ -34,7 +34,7 @@ void js_on_account(const struct js_request *request);
 /* Sends the stream info that is the response to CREATE and UPDATE. Runs on the stream's home
  * edge. */
 void js_answer_info(const struct js_request *request, bool did_create);
-/* Writes the JSON fields of a stream's info from its surveyed state. */
+/* Writes the JSON fields of a stream's info from its queried state. */
 void js_out_surveyed(struct json_out *out, const struct js_stream *stream,
                      const struct js_state *state);
 

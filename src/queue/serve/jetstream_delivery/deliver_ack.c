@@ -193,7 +193,7 @@ static void ack_reply_at_home(const struct js_request *request, uint64_t stream_
     js_home_pass(&passed, stream);
 }
 
-/* Returns ERR_OK if the consumer at the address in `context` exists and expects acks. */
+/* Returns ERR_OK if the consumer that `context` refers to exists and expects acks. */
 static enum err ack_is_expected(void *context, struct table_txn *txn)
 {
     const struct address *address = context;
@@ -217,7 +217,8 @@ struct ack_note {
     struct js_request *request; /* a copy, owned by this struct */
     enum consumer_op_kind kind;
     bool holds_pulls; /* counted in deliver->naks_in_flight */
-    uint64_t id;      /* ID of the consumer whose outlet->refusals counts this NAK; 0 if none */
+    /* ID of the consumer whose dispatcher->naks_in_flight counts this NAK; 0 if none */
+    uint64_t id;
     struct address address;
     struct ack_order *order;
 };

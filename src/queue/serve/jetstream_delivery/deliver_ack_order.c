@@ -57,6 +57,7 @@ struct kept_ack {
     struct loop_timer timer;
 };
 
+/* One message's acknowledgements in flight. It is freed when none is proposed or waiting. */
 struct ack_order {
     struct map_node by_key;
     struct deliver *deliver;

@@ -96,8 +96,8 @@ struct awaited {
     struct list link; /* in push->barriers */
     struct lanes_at from;
     uint64_t id;
-    uint64_t fence;  /* number of the home->fresh read that must succeed first */
-    uint64_t rounds; /* the value of outlet->rounds_ended to wait for; 0 before that read */
+    uint64_t fence;  /* number of the home->data_fence read that must succeed first */
+    uint64_t rounds; /* the value of dispatcher->rounds_ended to wait for; 0 before that read */
     bool is_sent;    /* the deliveries were sent, and only their confirmation is missing */
 };
 

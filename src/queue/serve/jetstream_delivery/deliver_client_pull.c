@@ -1,7 +1,7 @@
-/* Tracks a JetStream pull request on its client's edge thread (as a "ticket"), so that it survives
- * a change of the consumer's home edge.
+/* Tracks a JetStream pull request on its client's edge thread (a "client pull"), so that it
+ * survives a change of the consumer's home edge.
  *
- * Everything that a home edge sends for a pull passes through here, so the ticket knows exactly how
+ * Everything that a home edge sends for a pull passes through here, so this edge knows exactly how
  * much of the pull remains. When the home moves or fails, the remainder is sent to the next home
  * under a new ID, and the client notices only a pause. Messages that arrive for an old ID are
  * returned for redelivery. The status texts are part of the API, because clients compare them.
@@ -25,7 +25,7 @@
 #define HEARTBEAT_MIN CLK_MS(1)
 
 enum {
-    TICKET_BYTES_MAX = 128 * 1024 * 1024, /* memory limit for all tickets of one edge */
+    TICKET_BYTES_MAX = 128 * 1024 * 1024, /* memory limit for all client pulls of one edge */
     /* Limit (bytes): The JSON body of a pull request. */
     PULL_BODY_MAX = 4096,
     /* Limit (bytes): The reply subject of a pull request. */
@@ -35,6 +35,7 @@ enum {
     PULL_REPLY_TOKENS = 32
 };
 
+/* A pull request on its client's edge. It is unsent, sent or parked. */
 struct ticket {
     struct pending_request request; /* in deliver->sent while the pull is at a home edge */
     struct list link;               /* otherwise in deliver->unsent or deliver->parked */

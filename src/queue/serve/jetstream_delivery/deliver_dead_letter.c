@@ -23,23 +23,24 @@ enum {
     BURIAL_BYTES_MAX = 1024 * 1024
 };
 
-/* A message that needs a dead letter. Its struct burial owns it until the letter is proposed;
+/* A message that needs a dead letter. Its queue owns it until the letter is proposed;
  * afterwards the operation owns it. */
 struct grave {
     struct list link;
     struct address address;
-    uint64_t burial; /* the `number` of its struct burial */
+    uint64_t burial; /* the `number` of its queue */
     struct consumer_pending pending;
     struct js_request *request; /* the NAK or TERM request to reply to, or NULL; owned */
     size_t size;
 };
 
+/* The dead letters that one consumer has yet to write. Its dispatcher owns the queue. */
 struct burial {
     struct outlet *outlet;
     uint64_t number;
     char *subject; /* subject for dead letters; NULL for the stream NAME-dead */
     struct list graves;
-    uint32_t count; /* dead letters queued in `graves` or in flight */
+    uint32_t count; /* dead letters queued in `letters` or in flight */
     size_t bytes;   /* bytes of dead letters in flight */
     clk_ns not_before;
     struct payloads_read read;
@@ -76,7 +77,7 @@ static struct grave *grave_add(struct burial *burial, const struct consumer_pend
     return grave;
 }
 
-/* Returns the parsed NAK or TERM of `grave`, whose `request` must not be NULL. */
+/* Returns the parsed NAK or TERM of `letter`, whose `request` must not be NULL. */
 static struct ack grave_ack(const struct grave *grave)
 {
     struct ack ack = {0};
@@ -287,8 +288,8 @@ static void burial_on_read(struct payloads_read *read)
     outlet_wake(burial->outlet);
 }
 
-/* Reads the payload of `grave`, the first message in the queue. Returns false if the payload is not
- * available yet. */
+/* Reads the payload of `letter`, the first message in the queue. Returns false if the payload is
+ * not available yet. */
 static bool burial_read(struct burial *burial, const struct grave *grave)
 {
     struct outlet *outlet = burial->outlet;

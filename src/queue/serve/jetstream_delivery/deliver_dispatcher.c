@@ -1,6 +1,6 @@
-/* Implements one step of an outlet, the in-memory state of a JetStream consumer. A step reads the
- * consumer's rows, starts the work that is possible, and registers the events that will wake the
- * outlet next. */
+/* Implements one step of a dispatcher, the in-memory state of a JetStream consumer. A step reads
+ * the consumer's rows, starts the work that is possible, and registers the events that will wake
+ * the dispatcher next. */
 #include "jetstream_delivery/deliver_priv.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -105,7 +105,8 @@ static void outlet_load(struct outlet *outlet, struct sight *sight)
     }
 }
 
-/* Publishes an advisory when a pause begins, changes or ends, and wakes the outlet at the end. */
+/* Publishes an advisory when a pause begins, changes or ends, and wakes the dispatcher at the
+ * end. */
 static void outlet_follow_pause(struct outlet *outlet, const struct sight *sight)
 {
     const uint64_t until_ns = sight->consumer.pause_until_ns;
@@ -318,7 +319,7 @@ static enum err outlet_see(void *context, struct table_txn *txn)
         return ERR_OK;
     }
     if (outlet->round != NULL && !round_wants_sight(outlet->round) && outlet->burial == NULL) {
-        return ERR_OK; /* the end of the round wakes the outlet */
+        return ERR_OK; /* the end of the round wakes the dispatcher */
     }
     TRY(outlet_look_out(outlet, &sight));
     if (sight.outlook.can_bury) {

@@ -1,13 +1,13 @@
-/* Manages the outlets (in-memory consumer states) of a home edge and the events that wake them.
+/* Manages the dispatchers (in-memory consumer states) of a home edge and the events that wake them.
  *
- * A publish costs one lookup of its stream if some outlet waits for that stream, one subject match
- * if the waiting outlets have filters, and one step of each outlet that matches. Other outlets are
- * not touched. */
+ * A publish costs one lookup of its stream if some dispatcher waits for that stream, one subject
+ * match if the waiting dispatchers have filters, and one step of each dispatcher that matches.
+ * Other dispatchers are not touched. */
 #include "jetstream_delivery/deliver_priv.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
 
-#define RUN_TIME CLK_MS(1) /* time budget per loop turn for all outlets together */
+#define RUN_TIME CLK_MS(1) /* time budget per loop turn for all dispatchers together */
 
 enum {
     MATCHES_AT_ONCE = 4096
@@ -79,8 +79,8 @@ static void outlets_run_timed(struct loop_timer *timer)
     outlets_run(CONTAINER_OF(timer, struct deliver, run_on));
 }
 
-/* Steps the woken outlets for up to RUN_TIME. The remaining outlets run in the next loop turn,
- * after the connections have been served. */
+/* Steps the woken dispatchers for up to RUN_TIME. The remaining dispatchers run in the next loop
+ * turn, after the connections have been served. */
 static void outlets_run(struct deliver *deliver)
 {
     struct loop *loop = deliver->edge->loop;
@@ -119,8 +119,8 @@ void outlet_wake_at(struct outlet *outlet, clk_ns at)
     }
 }
 
-/* An outlet can be on only one wait list. If it is moved off another list, a timer makes it retry
- * later what it was waiting for there. */
+/* A dispatcher can be on only one wait list. If it is moved off another list, a timer makes it
+ * retry later what it was waiting for there. */
 void outlet_wait_in(struct outlet *outlet, struct list *waiting)
 {
     if (list_linked(&outlet->waits) && outlet->waits_in != waiting) {
@@ -142,8 +142,8 @@ void outlets_wake(struct list *waiting)
 
 /* ---- fences ---------------------------------------------------------------------------------- */
 
-/* Handles a failed read. Resets the inactivity time of the waiting outlets, so that no consumer is
- * deleted as inactive while the cluster is unavailable. */
+/* Handles a failed read. Resets the inactivity time of the waiting dispatchers, so that no consumer
+ * is deleted as inactive while the cluster is unavailable. */
 static void fence_fail(struct fence *fence)
 {
     clk_ns now = loop_now(fence->deliver->edge->loop);
@@ -201,7 +201,7 @@ static void fence_done(struct fence *fence)
     }
 }
 
-/* ---- feeds ----------------------------------------------------------------------------------- */
+/* ---- stream watchers ------------------------------------------------------------------------- */
 
 static bool feed_has_id(const struct map_node *node, const void *key)
 {
@@ -246,9 +246,9 @@ static void feed_wake_all(struct feed *feed)
     }
 }
 
-/* Sets the outlet's gap (sequences known not to match) to end at `upto`. If the position is at the
- * end of the old gap, the gap is extended rather than restarted, because the position in the row
- * lags behind and needs the whole range. */
+/* Sets the dispatcher's gap (sequences known not to match) to end at `upto`. If the position is at
+ * the end of the old gap, the gap is extended rather than restarted, because the position in the
+ * row lags behind and needs the whole range. */
 static void feed_begin_gap(struct outlet *outlet, uint64_t upto)
 {
     struct consumer_gap *gap = &outlet->gap;
@@ -319,7 +319,7 @@ void feed_forget(struct outlet *outlet)
 static void feed_serve(struct outlet *outlet, uint64_t seq)
 {
     if (seq <= outlet->gap.upto) {
-        return; /* the outlet saw this message before it began to wait */
+        return; /* the dispatcher saw this message before it began to wait */
     }
     if (outlet->last_match == 0) {
         outlet->gap.upto = seq - 1;
@@ -330,7 +330,7 @@ static void feed_serve(struct outlet *outlet, uint64_t seq)
     }
 }
 
-/* Matches new messages against the waiting outlets' filters. Returns ERR_INCOMPLETE if more
+/* Matches new messages against the waiting dispatchers' filters. Returns ERR_INCOMPLETE if more
  * messages remain. */
 static enum err feed_match(struct feed *feed, struct table_txn *txn, const struct stream *stream)
 {
@@ -391,7 +391,7 @@ static enum err feed_look(struct feed *feed, struct table_txn *txn)
                                                               : ERR_OK;
 }
 
-/* ---- outlets --------------------------------------------------------------------------------- */
+/* ---- dispatchers ----------------------------------------------------------------------------- */
 
 struct outlet_key {
     uint64_t stream;
@@ -519,7 +519,7 @@ static enum err home_see(void *context, struct table_txn *txn)
             continue;
         }
         if (err != ERR_OK) {
-            feed_wake_all(feed); /* each outlet then checks the stream on its own */
+            feed_wake_all(feed); /* each dispatcher then checks the stream on its own */
         }
         list_remove(link);
     }

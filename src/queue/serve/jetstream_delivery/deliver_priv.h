@@ -1,29 +1,28 @@
 /* Internal declarations of JetStream message delivery.
  *
- *   the client's edge                      the group's home
- *   ticket (deliver_client_pull.c) <--lane--> pull (deliver_pull.c) --+
- *   subscriber <------broker------------ push (deliver_push.c) --+-- outlet (deliver_dispatcher.c)
- *   ack (deliver_ack_order.c) -----TERM----> grave (deliver_dead_letter.c)   | round
- *   (deliver_round.c)
- *          \--------------------------------> the log <------------------+
+ *   the client's edge             the group's home
+ *   client pull <-----lane------> waiting pull ---+
+ *   subscriber <------broker----- push consumer --+-- dispatcher
+ *   ack --------------TERM------> dead letter         | round
+ *    \--------------------------> the log <-----------+
  *
  * Terms:
- *   home    the edge thread, on the group's leader, that serves the group's streams (js_home.h)
- *   outlet  the in-memory state of a consumer on its home edge
- *   feed    the in-memory state of a stream on its home edge (deliver_home.c)
- *   round   one batch of deliveries by an outlet
- *   ticket  a pull request as the client's edge tracks it
- *   barrier a client's wait for the deliveries that a push consumer can make now
- *   grave   a message whose dead letter is being written
- *   cursor  a consumer whose position is kept in memory; its deliveries are not logged
+ *   home          the edge thread, on the group's leader, that serves its streams (js_home.h)
+ *   dispatcher    the in-memory state of a consumer on its home edge (deliver_dispatcher.c)
+ *   watcher       the in-memory state of a stream, which wakes its dispatchers (deliver_home.c)
+ *   round         one batch of deliveries by a dispatcher (deliver_round.c)
+ *   client pull   a pull request as the client's edge tracks it (deliver_client_pull.c)
+ *   waiting pull  the same request on the home edge (deliver_pull.c)
+ *   barrier       a client's wait for the deliveries that a push consumer can make now
+ *   cursor        a consumer whose position is kept in memory; its deliveries are not logged
  *
  * Invariants:
- *   1. Nothing polls. An outlet runs only when woken by an event that it waits for: a pull, a
+ *   1. Nothing polls. A dispatcher runs only when woken by an event that it waits for: a pull, a
  *      subscriber, a change of its row, a message that its filters match, free capacity, a timer.
- *   2. Callbacks only record an event and wake the outlet, because any read can trigger them. An
- *      outlet is freed in its own step or with its home. Operations refer to an outlet by stream,
- *      name and round number, never by pointer.
- *   3. An outlet has one round at a time, so its messages are sent in sequence order.
+ *   2. Callbacks only record an event and wake the dispatcher, because any read can trigger them. A
+ *      dispatcher is freed in its own step or with its home. Operations refer to a dispatcher by
+ *      stream, name and round number, never by pointer.
+ *   3. A dispatcher has one round at a time, so its messages are sent in sequence order.
  *   4. A logged delivery that cannot be sent is returned, and is due for redelivery at once. */
 #ifndef JETSTREAM_DELIVERY_DELIVER_PRIV_H
 #define JETSTREAM_DELIVERY_DELIVER_PRIV_H
@@ -74,9 +73,10 @@ struct deliver {
     struct buf headers; /* scratch buffer for building or rewriting message headers */
 
     /* State for the pull requests of this edge's own clients. */
-    struct request_table sent; /* tickets that were sent to a home edge */
-    struct list unsent;        /* tickets that wait for a home edge */
-    struct list parked;        /* tickets that wait for their client to reconnect, oldest first */
+    struct request_table sent; /* client pulls that were sent to a home edge */
+    struct list unsent;        /* client pulls that wait for a home edge */
+    /* client pulls that wait for their client to reconnect, oldest first */
+    struct list parked;
     size_t ticket_bytes;
     struct loop_timer resend;
 
@@ -92,11 +92,11 @@ struct deliver {
     struct request_table barriers;
 
     /* State for the consumers whose home is this edge. */
-    struct map pulls;   /* keyed by the client's edge and ticket ID */
+    struct map pulls;   /* keyed by the client's edge and pull ID */
     struct list ended;  /* ended pulls whose client's edge has not been notified yet */
-    struct list ready;  /* outlets that were woken and wait to run */
-    struct list choked; /* outlets that wait because a lane is full */
-    struct list unread; /* outlets that wait for a slot to read payloads */
+    struct list ready;  /* dispatchers that were woken and wait to run */
+    struct list choked; /* dispatchers that wait because a lane is full */
+    struct list unread; /* dispatchers that wait for a slot to read payloads */
     struct loop_call run;
     struct loop_timer run_on;
     uint64_t next_round;
@@ -107,18 +107,19 @@ struct deliver {
 
 /* ---- deliver_home.c -------------------------------------------------------------------------- */
 
-/* A series of numbered linearizable reads. Each read serves all outlets that requested one before
- * it began. */
+/* A series of numbered linearizable reads. Each read serves all dispatchers that requested one
+ * before it began. */
 struct fence {
     struct deliver *deliver;
     raft_group_id group;
     struct node_reading reading;
-    struct list waiting; /* outlets that wait for a read */
+    struct list waiting; /* dispatchers that wait for a read */
     uint64_t begun;      /* number of the last read that was started */
     uint64_t passed;     /* number of the last read that succeeded */
     bool is_reading;
 };
 
+/* The delivery state of one data group on its home edge. It owns the watchers and dispatchers. */
 struct deliver_home {
     struct deliver *deliver;
     struct js_home *home;
@@ -127,28 +128,29 @@ struct deliver_home {
     struct node_watch streams;
     struct node_watch consumers;
     struct node_listener listener;
-    struct list moved; /* feeds whose streams have changed */
+    struct list moved; /* stream watchers whose streams have changed */
     struct loop_call look;
     struct loop_timer look_again;
-    bool must_load;     /* some consumers may have no outlet yet */
+    bool must_load;     /* some consumers may have no dispatcher yet */
     struct fence fresh; /* reads of the data group, which make all acknowledged writes visible */
     struct fence here;  /* reads of Raft group 1, which confirm that this edge is still the home */
 };
 
+/* Wakes the dispatchers of one stream when it changes. It is freed with its last dispatcher. */
 struct feed {
     struct map_node by_id;
     struct deliver_home *home;
     uint64_t id;
     struct list outlets;
     struct list moved;
-    /* Outlets that wait for a new message: `hungry` holds those without filters, and `filters`
-     * indexes the filters of the others. */
+    /* Dispatchers that wait for a new message: `unfiltered` holds those without filters, and
+     * `filters` indexes the filters of the others. */
     struct list hungry;
     struct subject_tree *filters;
     size_t filter_count;
     uint64_t seen; /* messages up to this sequence have been matched against `filters` */
-    /* Outlets that wait for unacknowledged messages to complete, keyed by the lowest such sequence.
-     * They are woken if that message is removed from the stream. */
+    /* Dispatchers that wait for unacknowledged messages to complete, keyed by the lowest such
+     * sequence. They are woken if that message is removed from the stream. */
     struct heap blocked;
     uint64_t erased;
     uint8_t name_len;
@@ -160,6 +162,7 @@ struct round;
 struct sight;
 struct burial;
 
+/* The interest, flow control and heartbeat state of a push consumer. Its dispatcher owns it. */
 struct push {
     struct outlet *outlet;
     char *subject;
@@ -178,6 +181,7 @@ struct push {
     struct list barriers; /* barriers that wait for this consumer, oldest first */
 };
 
+/* The in-memory state of one consumer on its home edge. It decides when to deliver, and to whom. */
 struct outlet {
     struct map_node by_name;
     struct feed *feed;
@@ -211,7 +215,7 @@ struct outlet {
     struct list hungry;
 
     struct hunger {
-        struct subject_entry entry; /* entry in feed->filters */
+        struct subject_entry entry; /* entry in watcher->filters */
         struct outlet *outlet;
     } * filters;
 
@@ -238,8 +242,8 @@ struct outlet {
     uint64_t replayed_ns; /* stored timestamp of the last message sent */
     clk_ns replayed_at;   /* when the last message was sent */
     clk_ns not_before;    /* backoff after a failure: start nothing before this time */
-    clk_ns active_at;     /* time of the last activity, compared with rules.inactive_ns */
-    /* number of the home->here read that must succeed before deletion; 0 if not idle */
+    clk_ns active_at;     /* time of the last activity, compared with settings.inactive_ns */
+    /* number of the home->meta_fence read that must succeed before deletion; 0 if not idle */
     uint64_t idle_fence;
     clk_ns delete_at; /* when to delete the idle consumer after that read; 0 if not scheduled */
     uint8_t name_len;
@@ -275,11 +279,11 @@ struct address {
     uint8_t name[STREAM_NAME_MAX];
 };
 
-/* Builds an address from a consumer name. An overlong name is truncated; such a name was either
- * rejected earlier or matches no outlet. */
+/* Builds a reference from a consumer name. An overlong name is truncated; such a name was either
+ * rejected earlier or matches no dispatcher. */
 struct address address_named(raft_group_id group, uint64_t stream, struct bytes name);
 struct address address_of(const struct outlet *outlet);
-/* Starts an operation on the consumer, filling in op.name and op.id from `address`. The caller must
+/* Starts an operation on the consumer, filling in op.name and op.id from `ref`. The caller must
  * call js_op_end next. */
 ERR_CHECKED enum err address_write(struct js_edge *edge, const struct address *address,
                                    struct consumer_op op);
@@ -295,35 +299,35 @@ void address_tell(struct js_edge *edge, const struct address *address, struct co
 ERR_CHECKED enum err outcome_result(const struct js_outcome *outcome,
                                     struct consumer_result *ret_result);
 
-/* Returns the outlet (in-memory state) of a consumer, or NULL if it has none or this edge is not
- * its home. */
+/* Returns the dispatcher (in-memory state) of a consumer, or NULL if it has none or this edge is
+ * not its home. */
 struct outlet *outlet_at(struct js_edge *edge, const struct address *address);
-/* Returns the consumer's outlet, creating and waking it if necessary. The outlet's next step checks
- * whether the consumer really exists. */
+/* Returns the consumer's dispatcher, creating and waking it if necessary. The dispatcher's next
+ * step checks whether the consumer really exists. */
 struct outlet *outlet_ensure(struct deliver_home *home, uint64_t stream, struct bytes name);
-/* Returns the outlet of a push consumer of `stream` that delivers to `subject`, or NULL. */
+/* Returns the dispatcher of a push consumer of `stream` that delivers to `subject`, or NULL. */
 struct outlet *outlet_pushing_to(const struct deliver_home *home, uint64_t stream,
                                  struct bytes subject);
 void outlet_free(struct outlet *outlet);
 void outlet_wake(struct outlet *outlet);
-/* Makes sure that the outlet is woken no later than `at`. */
+/* Makes sure that the dispatcher is woken no later than `at`. */
 void outlet_wake_at(struct outlet *outlet, clk_ns at);
 void outlet_wait_in(struct outlet *outlet, struct list *waiting);
 void outlets_wake(struct list *waiting);
 
-/* Makes the outlet wait for the next message that matches `filters`. The caller has found no match
- * between the outlet's position and sequence `last`. */
+/* Makes the dispatcher wait for the next message that matches `filters`. The caller has found no
+ * match between the dispatcher's position and sequence `last`. */
 void feed_await(struct outlet *outlet, struct bytes filters, uint64_t last);
-/* Also wakes the outlet when a message with sequence `first` or higher is removed from the
+/* Also wakes the dispatcher when a message with sequence `first` or higher is removed from the
  * stream. */
 void feed_await_removal(struct outlet *outlet, uint64_t first);
-/* Cancels feed_await and feed_await_removal. New messages are still matched against the outlet's
- * filters, which saves a search after its round. */
+/* Cancels feed_await and feed_await_removal. New messages are still matched against the
+ * dispatcher's filters, which saves a search after its round. */
 void feed_stop_awaiting(struct outlet *outlet);
-/* Stops matching new messages against the outlet's filters. */
+/* Stops matching new messages against the dispatcher's filters. */
 void feed_forget(struct outlet *outlet);
-/* Updates outlet->gap to the snapshot in `sight`. Returns the sequence of the consumer's last
- * matching message in that snapshot, or 0 if it is unknown. */
+/* Updates dispatcher->gap to `snapshot`. Returns the sequence of the consumer's
+ * last matching message in that snapshot, or 0 if it is unknown. */
 uint64_t feed_update_gap(struct outlet *outlet, const struct sight *sight);
 
 /* Returns the number that the fence's next read will have. */
@@ -333,12 +337,12 @@ static inline uint64_t fence_next(const struct fence *fence)
 }
 
 /* True if read `number` of the fence, or a later read, has succeeded. Otherwise returns false, and
- * the outlet is woken when it should check again. */
+ * the dispatcher is woken when it should check again. */
 bool fence_has_passed(struct fence *fence, uint64_t number, struct outlet *outlet);
 
 /* ---- deliver_dispatcher.c -------------------------------------------------------------------- */
 
-/* The snapshot of stream and consumer that an outlet works with during one step. */
+/* The snapshot of stream and consumer that a dispatcher works with during one step. */
 struct sight {
     struct table_txn *txn;
     struct stream stream;
@@ -349,12 +353,12 @@ struct sight {
     clk_ms now_ms;
 };
 
-/* Does the outlet's pending work, or a bounded part of it. May free the outlet. */
+/* Does the dispatcher's pending work, or a bounded part of it. May free the dispatcher. */
 void outlet_step(struct outlet *outlet);
-/* Ends the outlet's waiting pull requests with reason `why`, and cancels all its other work in
+/* Ends the dispatcher's waiting pull requests with reason `why`, and cancels all its other work in
  * progress. */
 void outlet_clear(struct outlet *outlet, enum pull_end why);
-/* Backs off after a failure: the outlet starts nothing for DELIVER_RETRY. */
+/* Backs off after a failure: the dispatcher starts nothing for DELIVER_RETRY. */
 void outlet_pause(struct outlet *outlet);
 /* Counts the messages that the consumer has yet to receive after its current position. Returns
  * ERR_INCOMPLETE if the count needs another step. */
@@ -365,11 +369,11 @@ ERR_CHECKED enum err outlet_count(struct outlet *outlet, const struct sight *sig
 
 enum handed {
     HANDED_OVER,
-    HANDED_LATER, /* cannot be sent now; the outlet is woken for a retry */
+    HANDED_LATER, /* cannot be sent now; the dispatcher is woken for a retry */
     HANDED_BACK   /* no recipient accepts this message or the messages after it */
 };
 
-/* Starts a delivery round for the outlet's pull requests or subscribers, if they can accept
+/* Starts a delivery round for the dispatcher's pull requests or subscribers, if they can accept
  * messages now. */
 ERR_CHECKED enum err round_begin(struct outlet *outlet, const struct sight *sight);
 /* Starts a round that delivers nothing and only gives up on messages that have reached their
@@ -381,21 +385,21 @@ ERR_CHECKED enum err round_see(struct outlet *outlet, const struct sight *sight)
 /* Sends as many of the round's messages as possible, and ends the round after the last one. Must
  * not be called inside a read of the tables. */
 void round_send(struct outlet *outlet);
-/* Ends the outlet's round and returns its unsent messages for redelivery. Does nothing if there is
- * no round. */
+/* Ends the dispatcher's round and returns its unsent messages for redelivery. Does nothing if there
+ * is no round. */
 void round_drop(struct outlet *outlet);
 
 /* Acquires a slot for reading payloads; release it with reader_leave. Returns false if no slot is
- * free, and the outlet is woken later. */
+ * free, and the dispatcher is woken later. */
 bool reader_enter(struct outlet *outlet);
 void reader_leave(struct deliver *deliver);
 
 /* ---- pull requests (home edge: deliver_pull.c; client's edge: deliver_client_pull.c) --------- */
 
-/* Kinds of LANES_PULL frames. A frame is: kind u8 | ticket u64 | fields that depend on the kind.
+/* Kinds of LANES_PULL frames. A frame is: kind u8 | pull ID u64 | fields that depend on the kind.
  * Never change the meaning of a value. */
 enum pull_frame {
-    /* group varint | stream varint | consumer blob | struct wish as varints and flags u8 */
+    /* group varint | stream varint | consumer blob | remainder as varints and flags u8 */
     PULL_ASK = 1,
     PULL_CANCEL,
     PULL_MESSAGE, /* from the home edge: subject, reply and headers as blobs | data */
@@ -421,9 +425,10 @@ static inline bool wish_has_room(const struct wish *wish, const struct js_msg *m
  * fulfilled. */
 bool wish_take(struct wish *wish, const struct js_msg *msg);
 
+/* A pull request on the consumer's home edge. See deliver_pull.c for its states. */
 struct pull {
     struct map_node by_ticket;
-    struct list link; /* in a list of its outlet, or in deliver->ended */
+    struct list link; /* in a list of its dispatcher, or in deliver->ended */
     struct deliver *deliver;
     struct outlet *outlet; /* NULL once the pull has ended */
     struct lanes_at from;
@@ -432,9 +437,9 @@ struct pull {
     clk_ns expires_at; /* CLK_NEVER if the pull does not expire */
     clk_ns beat_at;    /* when the next heartbeat is due; CLK_NEVER for none */
     struct loop_timer timer;
-    /* number of the home->fresh read that must succeed before replying "no messages" */
+    /* number of the home->data_fence read that must succeed before replying "no messages" */
     uint64_t fence;
-    bool is_waiting; /* was admitted, and is counted in outlet->pull_count */
+    bool is_waiting; /* was admitted, and is counted in dispatcher->pull_count */
     bool in_round;   /* takes part in a round, and cannot end until the round does */
     bool is_over;    /* the client's edge needs no further frames for this pull */
     enum pull_end end;
@@ -447,7 +452,7 @@ void pulls_close(struct deliver *deliver);
 struct writer pull_frame_begin(struct deliver *deliver, enum pull_frame kind, uint64_t ticket);
 ERR_CHECKED enum err pull_frame_send(struct deliver *deliver, struct lanes_at to,
                                      const struct writer *frame);
-/* Moves the outlet's newly arrived pull requests to its waiting list, or rejects them. */
+/* Moves the dispatcher's newly arrived pull requests to its waiting list, or rejects them. */
 void pulls_admit(struct outlet *outlet);
 /* Ends the no_wait pull requests for which no message is available. */
 void pulls_settle(struct outlet *outlet, const struct sight *sight);
@@ -468,11 +473,11 @@ struct writer heartbeat_begin(struct deliver *deliver, struct consumer_position 
 
 /* ---- deliver_push.c -------------------------------------------------------------------------- */
 
-/* Creates, replaces or frees outlet->push to match the consumer's configuration. */
+/* Creates, replaces or frees dispatcher->push to match the consumer's configuration. */
 void push_configure(struct outlet *outlet, const struct consumer_config *config);
 void push_free(struct outlet *outlet);
 /* Returns how many bytes the push consumer may send now, or UINT64_MAX for no limit. If the result
- * is 0, the outlet is woken when it may send again. */
+ * is 0, the dispatcher is woken when it may send again. */
 uint64_t push_allowance(struct outlet *outlet);
 enum handed push_hand(struct outlet *outlet, const struct js_msg *msg);
 
@@ -484,10 +489,10 @@ void barriers_close(struct deliver *deliver);
 void barrier_on_request(struct deliver *deliver, struct lanes_at from, uint64_t id,
                         struct reader *r);
 void barrier_on_passed(struct deliver *deliver, raft_node_id from, uint64_t id);
-/* Call at the start of a step, before the outlet reads the tables. */
+/* Call at the start of a step, before the dispatcher reads the tables. */
 void barriers_prepare(struct outlet *outlet);
-/* Passes the barriers whose deliveries have arrived. Call it after the outlet has read the tables
- * and has had the chance to begin a round. */
+/* Passes the barriers whose deliveries have arrived. Call it after the dispatcher has read the
+ * tables and has had the chance to begin a round. */
 void barriers_settle(struct outlet *outlet);
 /* Passes all barriers of a push consumer that is about to be freed. */
 void barriers_drop(struct push *push);
@@ -531,7 +536,7 @@ bool burial_take(const struct js_request *request, const struct ack *ack,
                  const struct address *address);
 /* Queues the consumer's messages that still need a dead letter written. */
 ERR_CHECKED enum err burial_see(struct outlet *outlet, const struct sight *sight);
-/* Writes the outlet's queued dead letters. Must not be called inside a read of the tables. */
+/* Writes the dispatcher's queued dead letters. Must not be called inside a read of the tables. */
 void burial_work(struct outlet *outlet);
 void burial_drop(struct outlet *outlet);
 

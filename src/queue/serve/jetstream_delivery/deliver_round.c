@@ -1,7 +1,7 @@
-/* Implements a round: one batch of messages that a JetStream consumer's outlet delivers. Its
+/* Implements a round: one batch of messages that a JetStream consumer's dispatcher delivers. Its
  * phases:
  *
- *   ASKED    one operation is proposed per pull that gets a share, or one for a push consumer
+ *   PROPOSED one operation is proposed per pull that gets a share, or one for a push consumer
  *   GRANTED  the log has chosen the messages; their timestamps and pending counts are looked up
  *   SENDING  the payloads are read and sent, one read at a time
  *
@@ -36,6 +36,7 @@ enum round_phase {
     ROUND_SENDING
 };
 
+/* One batch of deliveries: its recipients, its messages and the read of their payloads. */
 struct round {
     struct outlet *outlet;
     uint64_t number;
@@ -52,7 +53,7 @@ struct round {
     uint64_t cursor_end; /* sequence up to which an in-memory cursor has searched */
     uint64_t last_sent;  /* stream sequence of the last message sent */
     struct payloads_read read;
-    uint32_t read_from; /* index in `parcels` of the first item of `read` */
+    uint32_t read_from; /* index in `messages` of the first item of `read` */
     bool has_read;
     bool is_reading;
     uint32_t room;
@@ -66,7 +67,7 @@ struct round_note {
     struct address address;
 };
 
-/* ---- readers --------------------------------------------------------------------------------- */
+/* ---- read slots ------------------------------------------------------------------------------ */
 
 bool reader_enter(struct outlet *outlet)
 {
@@ -420,7 +421,7 @@ static enum err round_take(struct outlet *outlet, const struct sight *sight, uin
 }
 
 /* Implements replay_policy "original": lowers `*most` to the number of upcoming messages that are
- * due now. If none is due, the outlet is woken when the first one is. */
+ * due now. If none is due, the dispatcher is woken when the first one is. */
 static enum err round_pace(struct outlet *outlet, const struct sight *sight, uint64_t *most)
 {
     struct consumer_delivery next[ROUND_ASKS_MAX];

@@ -3,7 +3,7 @@
  * Runs on the edge thread of the HTTP server, and can do nothing that a NATS client could not. Each
  * HTTP request (struct js_web_call) acts as a broker client that sends JetStream API requests one
  * at a time, and each of those requires the caller's permission to publish to its subject. Lists
- * come from a survey (js_survey.h) and require the same permissions.
+ * come from a state query (js_state_query.h) and require the same permissions.
  *
  * js_web.c has the routing and the API requests. Lists of streams and consumers are in
  * js_web_list.c; peek, replay, publish, purge and create are in js_web_messages.c. */
@@ -29,8 +29,8 @@ struct bytes js_web_subject(const char *verb, struct bytes stream, char dest[JS_
 const struct js_stream *js_web_stream(const struct web_ask *ask, struct bytes name);
 
 struct js_web_call;
-/* Callback for a JetStream API response. `answer` is a borrowed JSON object. The callback must send
- * another API request or finish the HTTP request. */
+/* Callback for a JetStream API response. `response` is a borrowed JSON object. The callback must
+ * send another API request or finish the HTTP request. */
 typedef void js_web_call_fn(struct js_web_call *call, const json_t *answer);
 
 /* An HTTP request that is served by sending JetStream API requests. This struct is the first member

@@ -16,7 +16,7 @@ enum {
     QUEUES_LISTED_MAX = 1000
 };
 
-/* The state of a list or info request, allocated by web_op_new. Its survey has two states per
+/* The state of a list or info request, allocated by web_op_new. Its state query has two states per
  * stream: the stream's own, and that of its dead-letter stream (ID 0 if there is none). */
 struct queues_ask {
     struct web_op op; /* must be the first field */
@@ -103,7 +103,7 @@ static void out_queue_row(struct json_out *out, const struct web_ask *ask,
     }
 }
 
-/* ---- surveys --------------------------------------------------------------------------------- */
+/* ---- state queries --------------------------------------------------------------------------- */
 
 static void cancel_queues(struct web_op *op)
 {

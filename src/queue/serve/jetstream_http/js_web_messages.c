@@ -32,7 +32,7 @@ struct web_walk {
     uint64_t data_max;
     uint64_t replayed;
     bool replays;
-    /* Called for each message, whose content is in `errand.headers` and `errand.data` and whose
+    /* Called for each message, whose content is in `call.headers` and `call.data` and whose
      * sequence is `from` - 1. It must eventually call walk_on. */
     void (*visit)(struct web_walk *walk, const json_t *message);
     char subject[JS_WEB_SUBJECT_MAX];

@@ -1,9 +1,9 @@
 /* Batches JetStream operations into one log entry per Raft group and loop turn. The states of an
  * entry:
  *
- *   WAITING --send_entries--> SENT --on_entry_done--> ENDED --settle_queue--> callbacks, freed
- *      ^                        |                       ^
- *      +--- settle_refused --- REFUSED -----------------+
+ *   WAITING --proposed--> SENT --result--> ENDED --first in the queue--> callbacks, freed
+ *      ^                    |                ^
+ *      +------ retry --- REJECTED -- fail ---+
  *
  * The node preserves the order of the entries that it accepts, as long as they are forwarded
  * through the same node. But it may reject one entry and accept the next. So sending stops as soon
@@ -44,6 +44,7 @@ struct entry_op {
     bool is_mark;
 };
 
+/* One Raft log entry with a batch of operations and their callbacks. */
 struct js_entry {
     struct list link;
     struct js_group *group;

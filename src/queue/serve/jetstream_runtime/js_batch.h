@@ -50,10 +50,10 @@ ERR_CHECKED enum err js_op_end(struct js_edge *edge, enum err encoded, js_done_f
 void *js_op_end_noted(struct js_edge *edge, enum err encoded, js_done_fn *done, size_t size,
                       enum err *ret_err);
 
-/* js_op_end_for is like js_op_end, but keeps a copy of `request` and calls `answer` to respond to
- * it. If the operation was not applied, the request is rejected (js_refuse_err) and `answer` is not
- * called. If the route has JS_AT_HOME, the request's `stream`, `home` and `txn` are set inside
- * `answer`. If the stream is gone by then, the request is rejected; if the home is gone, no
+/* js_op_end_for is like js_op_end, but keeps a copy of `request` and calls `respond` to respond to
+ * it. If the operation was not applied, the request is rejected (js_refuse_err) and `respond` is
+ * not called. If the route has JS_AT_HOME, the request's `stream`, `home` and `txn` are set inside
+ * `respond`. If the stream is gone by then, the request is rejected; if the home is gone, no
  * response is sent. */
 struct js_request;
 typedef void js_answer_fn(const struct js_request *request, const struct stream_result *result);

@@ -67,7 +67,7 @@ void js_field_time(const json_t *object, const char *key, uint64_t *value, bool 
 const json_t *js_field_of_type(const json_t *object, const char *key, json_type type, bool *ok);
 /* Reads the fields "src" and "dest". If only "dest" is set, "src" is ">". */
 void js_field_mapping(const json_t *object, struct js_mapping *mapping, bool *ok);
-/* Returns the index of the field's value in the NULL-terminated list `words`, or 0 if the field is
+/* Returns the index of the field's value in the NULL-terminated list `names`, or 0 if the field is
  * missing. */
 unsigned js_field_word(const json_t *object, const char *key, const char *const *words, bool *ok);
 /* Returns the "metadata" field, which must be an object of strings, or NULL if there is no

@@ -89,6 +89,7 @@ struct js_stream {
     size_t sub_count;
 };
 
+/* An edge thread's copy of the stream directory, and the watches that keep it current. */
 struct js_directory {
     struct map by_name;
     struct map by_id;
@@ -98,7 +99,7 @@ struct js_directory {
     uint32_t members;
     uint64_t min_replicas;
     uint64_t group_replicas;
-    raft_group_id added_to; /* expected ID of the last group that this edge asked to create */
+    raft_group_id added_to; /* expected ID of the last group that this edge requested */
     uint64_t reloads;       /* how often the whole directory was read, as it is after a restore */
     /* What has changed since the directory was last read. */
     struct buf changed; /* stream names, encoded as blobs */
@@ -129,6 +130,7 @@ struct js_hooks {
     bool (*on_response)(struct js_edge *edge, struct bytes to, const struct js_msg *msg);
 };
 
+/* The JetStream state of one edge thread. */
 struct js_edge {
     struct jetstream *frontend;
     const struct js_hooks *hooks;
@@ -174,7 +176,7 @@ struct js_edge {
     size_t queued_bytes;
     struct list gets;
     struct request_table surveys;
-    size_t surveyed;      /* total number of streams in all running surveys */
+    size_t surveyed;      /* total number of streams in all running state queries */
     uint64_t names_given; /* number of names generated for unnamed consumers */
     struct js_gauges *gauges;
     struct js_usage *usage;

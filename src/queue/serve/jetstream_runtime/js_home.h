@@ -16,6 +16,7 @@
 struct deliver_home;
 struct js_group;
 
+/* A group's state on its home edge. It handles requests only while `is_open` is set. */
 struct js_home {
     struct js_edge *edge;
     raft_group_id group;

@@ -220,7 +220,7 @@ void js_out_origins(struct json_out *out, const struct stream_config *config)
 
 /* ---- the state ------------------------------------------------------------------------------- */
 
-/* Returns the nanoseconds since this node heard from the origin's leader, or -1 if it never did. */
+/* Returns the nanoseconds since the last contact with the origin's leader, or -1 if none. */
 static int64_t origin_silence_ns(const struct js_edge *edge, const struct js_stream *origin)
 {
     raft_node_id leader = origin != NULL ? origin->place->row.seen.leader : 0;

@@ -1,7 +1,7 @@
 /* Reads an origin's new messages on its home edge, and proposes them to the target's group. Each
  * relay has at most one operation in flight:
  *
- *   ask for the position --> select messages --> read payloads --> propose
+ *   request the position --> select messages --> read payloads --> propose
  *                                  ^                                  |
  *                                  +-------- the new position --------+
  *
@@ -50,6 +50,7 @@ struct relay_load {
     uint64_t times_ns[STREAM_RELAY_MESSAGES];
 };
 
+/* Copies the messages of one origin to one target. The origin's home owns the relay. */
 struct relay {
     struct map_node by_key;
     struct list link;
@@ -269,7 +270,7 @@ static struct bytes transformed_or(struct bytes result, struct bytes subject,
     return result.len > 0 ? result : subject;
 }
 
-/* Appends message `i` of the load to an operation's messages, as the target will store it. */
+/* Appends message `i` of the batch to an operation's messages, as the target will store it. */
 static void add_relayed(const struct relay_load *load, uint32_t i, const struct js_stream *target,
                         const struct stream_origin *origin, struct writer *w)
 {
@@ -301,12 +302,12 @@ static void add_relayed(const struct relay_load *load, uint32_t i, const struct 
         sourced.message.headers =
             sourced_headers(home->edge, message.headers, origin->name, publish.copy_sequence);
     }
-    /* A message that has no room for another header is copied unchanged. */
+    /* A message that has no space for another header is copied unchanged. */
     stream_relay_add(w, stream_publish_fits(&sourced) ? &sourced : &publish);
 }
 
-/* Returns ERR_CONFLICT if the origin was restored after the load was selected. The payloads of such
- * a load are not found, although the origin may still have the messages. */
+/* Returns ERR_CONFLICT if the origin was restored after the batch was selected. The payloads of
+ * such a batch are not found, although the origin may still have the messages. */
 static enum err check_not_restored(void *context, struct table_txn *txn)
 {
     const struct stream *selected = context;
@@ -315,7 +316,7 @@ static enum err check_not_restored(void *context, struct table_txn *txn)
     return origin.born == selected->born ? ERR_OK : ERR_CONFLICT;
 }
 
-/* Proposes the leading messages of the load that were read and fit in one operation. */
+/* Proposes the leading messages of the batch that were read and fit in one operation. */
 static enum err propose_load(struct relay_load *load)
 {
     struct stream_origin origin;

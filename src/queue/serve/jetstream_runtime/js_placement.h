@@ -4,8 +4,8 @@
 
 #include "jetstream_runtime/js_edge.h"
 
-/* Returns the number of replicas that a stream gets when its client requests `asked`, provided that
- * the cluster has enough nodes. */
+/* Returns the number of replicas that a stream gets for the `requested` number, provided
+ * that the cluster has enough nodes. */
 uint32_t js_replicas_kept(const struct js_edge *edge, uint32_t asked);
 /* Returns the target number of replicas of a group. */
 uint32_t js_replicas_of(const struct js_edge *edge, const struct group *row);

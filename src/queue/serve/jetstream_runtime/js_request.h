@@ -5,8 +5,9 @@
  * the receiving edge and is published there, so it can never arrive before the client's
  * subscription to the reply subject is known.
  *
- *   client --> edge: js_api.c -----lane--> home: [newest state] --> route handler --> js_answer
- *   client <-- edge: broker <---------lane------------------------------------------------+ */
+ *   client --> edge: js_api.c -----lane--> home: [newest state] --> route handler --> response
+ *   client <-- edge: broker <---------lane------------------------------------------------+
+ */
 #ifndef JETSTREAM_RUNTIME_JS_REQUEST_H
 #define JETSTREAM_RUNTIME_JS_REQUEST_H
 

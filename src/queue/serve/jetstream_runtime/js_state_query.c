@@ -12,11 +12,11 @@
 #include <stdlib.h>
 
 enum {
-    /* most streams in all surveys of an edge; each survey counts as one extra */
+    /* most streams in all queries of an edge; each query counts as one extra */
     SURVEYED_MAX = 4 * STREAM_COUNT_MAX,
     STATE_BYTES = offsetof(struct js_state, is_known),
-    /* Length of a survey's reply subject: a space, so that no client can use the subject, then the
-     * survey's number (u64) and, for a consumer list, the stream's index (u32). */
+    /* Length of a query's reply subject: a space, so that no client can use the subject, then the
+     * query's number (u64) and, for a consumer list, the stream's index (u32). */
     SURVEY_REPLY_BYTES = 13,
     SURVEY_LISTS_MAX = 16 * 1024 * 1024
 };
@@ -67,7 +67,7 @@ void js_on_states(const struct js_request *request)
     buf_done(&answer);
 }
 
-/* ---- running a survey ------------------------------------------------------------------------ */
+/* ---- running a query ------------------------------------------------------------------------- */
 
 static void unlist_survey(struct js_survey *survey)
 {

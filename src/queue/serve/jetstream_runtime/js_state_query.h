@@ -1,4 +1,4 @@
-/* Collects the states of many streams from the home edges of their Raft groups (a "survey").
+/* Collects the states of many streams from the home edges of their Raft groups (a "state query").
  *
  * Callable on any edge thread. Each home edge gets one ordinary request, and responds after a
  * linearizable read. If a home does not respond in time, the states of its streams stay unknown.
@@ -40,7 +40,7 @@ struct js_state {
     uint64_t subjects;
     uint64_t consumers;
     bool is_known;
-    /* Offset and length, in the survey's `lists`, of the JSON array of this stream's consumer
+    /* Offset and length, in the query's `lists`, of the JSON array of this stream's consumer
      * infos. The length is 0 if there is none. */
     uint32_t list_at;
     uint32_t list_len;
@@ -53,12 +53,13 @@ struct js_state {
 ERR_CHECKED enum err js_state_read(const struct js_request *request, uint64_t id,
                                    struct stream *ret_stream, struct js_state *ret_state);
 
+/* One state query in progress. The caller owns this struct. */
 struct js_survey {
-    /* Called from the event loop when the survey ends, and also when the frontend closes. It may
-     * free the survey. `states` is freed after it returns. */
+    /* Called from the event loop when the query ends, and also when the frontend closes. It may
+     * free the query. `states` is freed after it returns. */
     void (*done)(struct js_survey *survey);
     struct js_edge *edge;
-    /* allocated with mem_alloc and with the IDs filled in; the survey takes ownership */
+    /* allocated with mem_alloc and with the IDs filled in; the query takes ownership */
     struct js_state *states;
     size_t count;
     /* also fetch the first page of each stream's consumers, as memory allows */
@@ -72,12 +73,12 @@ struct js_survey {
     struct loop_timer timer;
 };
 
-/* Starts the survey. Returns false if too many are in progress; `states` is then freed and done()
+/* Starts the query. Returns false if too many are in progress; `states` is then freed and done()
  * is not called. */
 bool js_survey_start(struct js_survey *survey);
-/* Fills survey->states with all streams in the edge's directory. */
+/* Fills query->states with all streams in the edge's directory. */
 void js_survey_all(struct js_survey *survey);
-/* Cancels the survey and frees its states. done() is not called. */
+/* Cancels the query and frees its states. done() is not called. */
 void js_survey_cancel(struct js_survey *survey);
 void js_surveys_close(struct js_edge *edge);
 
@@ -97,8 +98,8 @@ struct js_totals js_survey_totals(const struct js_survey *survey);
  * edge is queried first and replies with the number of edges: node u32 | edges u8. */
 void js_survey_catch_up(const struct js_request *request, js_next_fn *next);
 
-/* Handlers of the two internal survey requests. js_survey_hear consumes their responses, and
- * returns false if `to` is not a survey's reply subject. */
+/* Handlers of the two internal query requests. js_survey_hear consumes their responses, and
+ * returns false if `to` is not a query's reply subject. */
 void js_on_catch_up(const struct js_request *request);
 void js_on_states(const struct js_request *request);
 bool js_survey_hear(struct js_edge *edge, struct bytes to, struct bytes data);

@@ -1,9 +1,10 @@
 /* Enforces the limits on the size of all streams together (max_file_store and max_memory_store).
  *
- * Each edge that stores messages measures the streams with a survey. Only a measurement rejects a
- * publish, never an estimate, because retention may have removed what the edge has stored. An edge
- * that has proposed its share of the free space instead pauses its publishers until its next
- * measurement. An edge stops measuring while it stores nothing and no limit is exceeded. */
+ * Each edge that stores messages measures the streams with a state query. Only a measurement
+ * rejects a publish, never an estimate, because retention may have removed what the edge has
+ * stored. An edge that has proposed its share of the free space instead pauses its publishers until
+ * its next measurement. An edge stops measuring while it stores nothing and no limit is
+ * exceeded. */
 #include "jetstream_runtime/js_edge.h"
 #include "jetstream_runtime/js_state_query.h"
 #include "mem/mem.h"
@@ -11,7 +12,7 @@
 #include <stdlib.h>
 
 #define MEASURE_EVERY   CLK_MS(100)
-#define REST_PER_STREAM CLK_US(20) /* bounds the share of time that surveys take */
+#define REST_PER_STREAM CLK_US(20) /* bounds the share of time that queries take */
 
 enum {
     MESSAGE_OVERHEAD = 34 /* most bytes that a stream counts for a message besides its content */
@@ -24,7 +25,7 @@ struct store_usage {
     /* This edge's messages that `used` may not include. They pass through these stages in order. */
     uint64_t in_flight;
     uint64_t added;
-    uint64_t in_survey; /* added before the running survey began */
+    uint64_t in_survey; /* added before the running query began */
 };
 
 struct stream_size {
@@ -32,11 +33,12 @@ struct stream_size {
     uint64_t bytes;
 };
 
+/* An edge thread's measurement of the space that all streams use. */
 struct js_usage {
     struct js_survey survey;
     bool is_measuring;
     struct store_usage stores[2]; /* indexed by stream_config.in_memory */
-    struct stream_size *sizes;    /* the last known size of each stream of the last survey */
+    struct stream_size *sizes;    /* the last known size of each stream of the last query */
     size_t size_count;
     struct broker_gate gate; /* publishers that wait for the next measurement */
     clk_ns rest_until;
@@ -98,7 +100,7 @@ static void carry_sizes_over(struct js_usage *usage)
         struct js_state *state = &survey->states[i];
         sizes[i].id = state->id;
         if (js_stream_of(survey->edge, state->id) == NULL) {
-            state->bytes = 0; /* deleted during the survey */
+            state->bytes = 0; /* deleted during the query */
         } else if (!state->is_known && usage->size_count > 0) {
             if (!is_sorted) {
                 qsort(usage->sizes, usage->size_count, sizeof(*sizes), by_id_of_size);

@@ -177,8 +177,8 @@ void js_op_end_for(const struct js_request *request, enum err encoded, js_answer
 {
     struct js_edge *edge = request->edge;
     enum err err = encoded;
-    /* Charge the held request to the operation queue, whose limit is the only one that can still
-     * reject the operation at this point. */
+    /* Charge the suspended request to the operation queue, whose limit is the only one that can
+     * still reject the operation at this point. */
     size_t size = sizeof(struct js_held) + js_request_size(request);
     struct js_held **note = js_op_end_noted(edge, encoded, on_held_op, size, &err);
     if (note == NULL) {

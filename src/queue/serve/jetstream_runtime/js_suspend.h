@@ -13,8 +13,9 @@
 
 typedef void js_next_fn(const struct js_request *request);
 
+/* A copy of a request that waits, with the function that continues it. */
 struct js_held {
-    struct list link; /* in edge->held or group->waiting */
+    struct list link; /* in edge->suspended or group->waiting */
     struct js_edge *edge;
     struct js_request *request; /* NULL if no request waits for the command's result */
     size_t size;
@@ -26,7 +27,7 @@ struct js_held {
     struct loop_timer timer;
 };
 
-/* Allocates a held copy of the request, not yet in any list. Returns NULL after rejecting the
+/* Allocates a suspended copy of the request, not yet in any list. Returns NULL after rejecting the
  * request. */
 struct js_held *js_held_new(const struct js_request *request);
 void js_held_free(struct js_held *held);
@@ -47,7 +48,7 @@ bool js_hold_moment(const struct js_request *request, js_next_fn *next);
 /* Returns the buffer in which to encode a command for the replicated state. Call js_hold_command or
  * js_command_end next. */
 struct buf *js_command_begin(struct js_edge *edge);
-/* Proposes the encoded stream directory command and calls `answer` on success. If the command is
+/* Proposes the encoded stream directory command and calls `respond` on success. If the command is
  * rejected, this function sends the error response. */
 void js_hold_command(const struct js_request *request, uint16_t kind, enum err encoded,
                      js_answer_fn *answer);

@@ -1,8 +1,8 @@
-/* Serves /connz and /subsz. A request visits each edge thread in turn (a "tour"), and each adds
- * rows for its own connections. The first edge thread then sorts the rows and writes the requested
- * page.
+/* Serves /connz and /subsz. A request visits each edge thread in turn (a "thread scan"), and each
+ * adds rows for its own connections. The first edge thread then sorts the rows and writes the
+ * requested page.
  *
- * If /connz is asked for subscriptions, it makes a second tour to collect those of the connections
+ * If /connz includes subscriptions, it makes a second scan to collect those of the connections
  * on the page. */
 #include "nats/nats_priv.h"
 #include "text/text.h"
@@ -24,16 +24,17 @@ enum listed {
     LISTS_DETAILS
 };
 
-/* One connection in a /connz response. Its strings are stored in tour.texts. */
+/* One connection in a /connz response. Its strings are stored in scan.texts. */
 struct row {
     uint64_t key; /* sort key, in ascending order */
     struct nats_facts facts;
     bool is_secure;
-    size_t texts_at; /* offset in tour.texts of four blobs: name, language, version, user */
-    size_t subs_at;  /* offset of its subscriptions in tour.subs */
+    size_t texts_at; /* offset in scan.texts of four blobs: name, language, version, user */
+    size_t subs_at;  /* offset of its subscriptions in scan.subs */
     size_t subs_len;
 };
 
+/* The rows collected for one request. Only the thread being visited adds to them. */
 struct tour {
     struct nats *nats;
     struct asking *asking; /* the waiting HTTP request; NULL if it was cancelled */
@@ -67,7 +68,7 @@ struct asking {
     struct tour *tour;
 };
 
-/* The sort orders of /connz. `falls` means descending, which applies to the counters and to most
+/* The sort orders of /connz. Descending order applies to the counters and to most
  * timestamps. */
 static const struct {
     const char *name;
@@ -169,7 +170,7 @@ static bool read_number_param(const struct web_ask *ask, const char *name, uint6
     return true;
 }
 
-/* Starts collecting rows from all edge threads. `question` is copied. `match` names the query
+/* Starts collecting rows from all edge threads. `options` is copied. `match` names the query
  * parameter that filters the rows. */
 static void start_tour(const struct web_ask *ask, struct tour *question, const char *match)
 {

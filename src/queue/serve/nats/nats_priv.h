@@ -1,22 +1,22 @@
 /* Declarations shared by the files of the NATS frontend.
  *
- *   nats.c            start, reload and stop on all edge threads
- *   nats_edge.c       one edge thread: listeners, token and member changes, end of turn, lame duck
- *   nats_conn.c       a connection's lifecycle, input and timer
- *   nats_handshake.c      INFO and CONNECT
- *   nats_ops.c        PUB, SUB, UNSUB, PING and message delivery
- *   nats_output.c        output buffers, slow consumers and backpressure on publishers
- *   nats_auth.c     authentication
- *   nats_credentials.c     bcrypt and nkeys
- *   nats_permissions.c     authorization
- *   nats_websocket.c  WebSocket handshake and framing
- *   nats_monitor.c    the monitoring port
- *   nats_connz.c       collects rows for the monitoring port from all edge threads
+ *   nats.c              start, reload and stop on all edge threads
+ *   nats_edge.c         one edge thread: listeners, token and member changes, lame duck mode
+ *   nats_conn.c         a connection's lifecycle, input and timer
+ *   nats_handshake.c    INFO and CONNECT
+ *   nats_ops.c          PUB, SUB, UNSUB, PING and message delivery
+ *   nats_output.c       output buffers, slow consumers and backpressure on publishers
+ *   nats_auth.c         authentication
+ *   nats_credentials.c  bcrypt and nkeys
+ *   nats_permissions.c  authorization
+ *   nats_websocket.c    WebSocket handshake and framing
+ *   nats_monitor.c      the monitoring port
+ *   nats_connz.c        collects rows for the monitoring port from all edge threads
  *
  * Connection states:
  *
- *   accept -> NEW -INFO-> OPEN -nats_conn_leave-> LEAVING -all is sent-> CLOSING -> freed
- *                          +-------------- nats_conn_cut ---------------^
+ *   accept -> NEW -INFO-> OPEN -nats_conn_close-> LEAVING -all is sent-> CLOSING -> freed
+ *                           +------------- nats_conn_abort --------------^
  *
  * Invariants:
  *   1. No part of a connection is freed inside a delivery or an operation. Its input and its
@@ -166,6 +166,7 @@ enum nats_state {
     NATS_CLOSING
 };
 
+/* One client connection. The edge thread that accepted it owns it. */
 struct nats_conn {
     struct nats_edge *edge;
     struct broker_client client;
@@ -196,7 +197,7 @@ struct nats_conn {
     struct nats_facts facts;
     struct nats_who who;
     struct nats_password *password; /* password waiting for a bcrypt check, or NULL */
-    uint64_t told_change;           /* value of edge->changes when the last INFO was sent */
+    uint64_t told_change;           /* value of edge->info_version when the last INFO was sent */
     struct token_cache_wait wait;
 
     struct buf in; /* input received but not yet processed */
@@ -232,6 +233,7 @@ struct nats_metrics {
     struct metric_gauge memory;
 };
 
+/* The NATS frontend's listeners, connections and buffers on one edge thread. */
 struct nats_edge {
     struct nats *nats;
     struct node_edge *node;
@@ -299,6 +301,7 @@ struct nats_monitor {
     double cpu;
 };
 
+/* The NATS frontend of a node: the state that its edge threads share. */
 struct nats {
     struct node *node;
     struct nats_cfg cfg;
@@ -349,7 +352,7 @@ void nats_conn_leave(struct nats_conn *conn, enum nats_end end);
 void nats_conn_cut(struct nats_conn *conn, enum nats_end end);
 /* Resumes processing the input of a paused connection, later in this loop turn. */
 void nats_conn_resume(struct nats_conn *conn);
-/* Rearms the connection's timer. Call it after `hello_by`, `ping_at` or `who.expires_ms`
+/* Rearms the connection's timer. Call it after `hello_by`, `ping_at` or `identity.expires_ms`
  * changes. */
 void nats_conn_set_timer(struct nats_conn *conn);
 /* Runs at the end of the loop turn: flushes the output and advances a graceful close. */
@@ -445,7 +448,7 @@ const struct access_holder *nats_holder(const struct nats_conn *conn);
 bool nats_is_hashed(struct bytes secret);
 /* Compares two secrets in constant time, so that timing does not reveal where they differ. */
 bool nats_is_same_secret(struct bytes known, struct bytes shown);
-/* Checks `password` against the bcrypt hash of `conn->who.user`. The result is passed to
+/* Checks `password` against the bcrypt hash of `conn->identity.user`. The result is passed to
  * nats_login_end, immediately or later. */
 void nats_try_password(struct nats_conn *conn, struct bytes password);
 void nats_password_forget(struct nats_conn *conn);
