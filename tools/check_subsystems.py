@@ -5,6 +5,9 @@ Rejects an include of a subsystem that the table does not allow, a cycle between
 names that differ only by a plural ending, a layer folder with too many modules, a module with too many files,
 and a subsystem whose README does not list exactly its modules.
 
+A subsystem's drop_in folder replaces another program's command, and therefore configures the whole server. Its modules may also
+include app's server and tools. Only app and the same drop_in folder may include them.
+
 tools/subsystem_allow.txt lists the violations that are tolerated, one per line, in the form that this gate prints in brackets.
 An entry that is no longer needed is rejected, so the list only shrinks.
 """
@@ -20,6 +23,7 @@ from gatelib import Gate, c_files, includes
 
 MODULES_PER_FOLDER, FILES_PER_MODULE = 12, 30
 FLAT_SUBSYSTEM = "base"  # It is a single layer, so its modules are directly below it.
+TOP_SUBSYSTEM, DROP_IN = "app", "drop_in"
 
 Module = pathlib.Path
 Violation = tuple[pathlib.Path, int, str, str]  # path, line, message, entry of the allow list
@@ -79,7 +83,14 @@ def check_readmes(gate: Gate, source: Source) -> None:
 def forbidden_includes(source: Source, table: dict[str, set[str]]) -> Iterator[Violation]:
     for path, line, name, module in source.includes:
         user, used = source.subsystem(path), source.subsystem(module)
-        if user in table and used not in table[user]:
+        own_folder = path.parent.parent
+        if module.parent.name == DROP_IN:
+            is_allowed = user == TOP_SUBSYSTEM or own_folder == module.parent
+        elif own_folder.name == DROP_IN and used == TOP_SUBSYSTEM:
+            is_allowed = module.parent.name in ("server", "tools")
+        else:
+            is_allowed = user not in table or used in table[user]
+        if not is_allowed:
             yield (path, line, f'subsystem {user} may not include "{name}" of subsystem {used}',
                    f"include {path.parent.name}/{path.name} {name}")
 

@@ -1,10 +1,11 @@
-# The modules of consul: Consul's HTTP API.
+# The modules of consul: Consul's HTTP API and agent.
 modules = [
   'core/consul_machine',
   'core/event',
   'core/filter',
   'core/restore_merge',
   'core/txn',
+  'io/addr_template',
   'control/lock_expiry',
   'serve/consul',
   'serve/consul_acl',
@@ -18,4 +19,9 @@ modules = [
   'serve/consul_snapshot',
   'cli/consul_cli',
   'server/consul_server',
+  'drop_in/agent',
+  'drop_in/agent_conf',
+  'drop_in/agent_server',
+  'drop_in/agent_sync',
+  'drop_in/agent_watch',
 ]

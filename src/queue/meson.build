@@ -19,4 +19,5 @@ modules = [
   'cli/nats_client',
   'cli/queue_cli',
   'server/queue_server',
+  'drop_in/nats_conf',
 ]

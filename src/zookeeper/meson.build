@@ -6,4 +6,5 @@ modules = [
   'cli/keeper',
   'cli/zookeeper_cli',
   'server/zookeeper_server',
+  'drop_in/zoo_cfg',
 ]

@@ -7,7 +7,7 @@ import sys
 import tempfile
 
 GATE = pathlib.Path(__file__).resolve().parents[2] / "tools/check_subsystems.py"
-TABLE = "base:\nraft: base\nkv: base raft\nlogs: base kv\n"
+TABLE = "base:\nraft: base\nkv: base raft\nlogs: base kv\napp: base raft kv\n"
 GOOD = {
     "tools/subsystems.txt": TABLE,
     "src/base/mem/mem.h": "",
@@ -16,6 +16,7 @@ GOOD = {
     "src/kv/core/kv/kv.h": '#include "table/table.h"\n',
 }
 UPWARD = {"src/raft/io/wal/wal.c": '#include "kv/kv.h"\n'}
+DROP_IN = {"src/app/server/config/config.h": "", "src/kv/drop_in/agent/agent.h": '#include "config/config.h"\n'}
 PLURALS = {"src/kv/core/session/a.c": "", "src/kv/control/sessions/b.c": ""}
 
 # The claim, the changed files, and what the gate must print (None if it must accept the tree).
@@ -23,6 +24,9 @@ CASES: list[tuple[str, dict[str, str], str | None]] = [
     ("good_tree_is_accepted", {}, None),
     ("upward_include_is_rejected", UPWARD, 'subsystem raft may not include "kv/kv.h" of subsystem kv'),
     ("dependencies_are_not_transitive", {"src/logs/io/part/part.c": '#include "raft/raft.h"\n'}, "subsystem logs may not include"),
+    ("drop_in_and_app_may_include_each_other", {**DROP_IN, "src/app/tools/cli/cli.c": '#include "agent/agent.h"\n'}, None),
+    ("other_folders_may_not_include_app", {**DROP_IN, "src/kv/server/kv_server/a.c": '#include "config/config.h"\n'}, 'include "config/'),
+    ("other_folders_may_not_include_drop_in", {**DROP_IN, "src/kv/server/kv_server/a.c": '#include "agent/agent.h"\n'}, 'include "agent/'),
     ("listed_violation_is_tolerated", {**UPWARD, "tools/subsystem_allow.txt": "include wal/wal.c kv/kv.h\n"}, None),
     ("unused_entry_is_rejected", {"tools/subsystem_allow.txt": "include wal/wal.c kv/kv.h\n"}, "is no longer needed"),
     ("table_with_a_cycle_is_rejected", {"tools/subsystems.txt": TABLE.replace("raft: base", "raft: base kv")}, "not listed above it"),

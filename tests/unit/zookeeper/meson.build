@@ -3,4 +3,5 @@ rows = [
   {'layer': 'proto', 'names': ['jute']},
   {'layer': 'core', 'names': ['watch'], 'with': core_rigs, 'timeout': 180},
   {'layer': 'serve', 'names': ['zookeeper'], 'with': [mem_node_stub, no_discovery_stub]},
+  {'layer': 'drop_in', 'names': ['zoo']},
 ]

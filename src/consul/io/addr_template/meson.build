@@ -1,4 +1,4 @@
-app_sources += files(
+io_sources += files(
   'addr_template.c',
   'addr_template_call.c',
   'addr_template_machine.c',

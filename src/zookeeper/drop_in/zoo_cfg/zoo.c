@@ -1,5 +1,5 @@
 /* Settings of a zoo.cfg, one by one. */
-#include "zoo/zoo.h"
+#include "zoo_cfg/zoo.h"
 
 #include "file/file.h"
 #include "text/text.h"

@@ -4,7 +4,7 @@
  * nothing but another program: its flags and the name of the class are passed over. */
 #include "compat_cli/compat_cli.h"
 #include "wiring/server.h"
-#include "zoo/zoo.h"
+#include "zoo_cfg/zoo.h"
 
 #include <limits.h>
 #include <stdio.h>

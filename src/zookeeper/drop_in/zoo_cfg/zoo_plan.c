@@ -1,5 +1,5 @@
 /* From the settings of a zoo.cfg to those of a node. */
-#include "zoo/zoo.h"
+#include "zoo_cfg/zoo.h"
 
 #include "cluster_server/config_address.h"
 #include "file/file.h"

@@ -1,7 +1,7 @@
 /* A zoo.cfg: what is read, what is said, and what becomes of it. */
 #include "test.h"
 
-#include "zoo/zoo.h"
+#include "zoo_cfg/zoo.h"
 
 #include <stdio.h>
 #include <stdlib.h>

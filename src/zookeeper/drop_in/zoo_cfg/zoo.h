@@ -21,8 +21,8 @@
  *   peer-listen      the first port of the node's own server line; if its address is 0.0.0.0,
  *                    the node advertises the address that routes to the other servers;
  *                    for a single server, clientPort + 6119 or any free port */
-#ifndef ZOO_ZOO_H
-#define ZOO_ZOO_H
+#ifndef ZOO_CFG_ZOO_H
+#define ZOO_CFG_ZOO_H
 
 #include "config/config.h"
 
