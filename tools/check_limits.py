@@ -39,6 +39,7 @@ HEADINGS = {
     "cluster": "Cluster", "raft": "Replication", "app": "Command line and server", "format": "File formats",
     "platform": "HTTP, TLS and flags", "base": "General",
 }
+SHARED_HEADINGS = dict.fromkeys(("telemetry", "metrics", "traces", "alerts"), "logs")
 UNITS = {  # each with the larger units in which a value is shown if they divide it
     "count": ((1, ""),),
     "bytes": ((1 << 30, " GiB"), (1 << 20, " MiB"), (1 << 10, " KiB"), (1, " bytes")),
@@ -144,6 +145,7 @@ def page_of(gate: Gate, limits: list[Limit]) -> str:
             if before is not None and before.name == limit.name:
                 raise ValueError(f"{limit.name} is also a limit in {before.path.name}: rename one of them")
             subsystem = limit.path.relative_to(gate.root).parts[1]
+            subsystem = SHARED_HEADINGS.get(subsystem, subsystem)
             text = limit.text.replace("|", "\\|")
             text = text if ". " in text else text.removesuffix(".")
             row = f"| {text} | {shown(value(gate.root, limit), limit.unit)} | `{limit.name}` |\n"

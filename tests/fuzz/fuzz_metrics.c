@@ -1,8 +1,8 @@
 /* Fuzz target of the decoders of pushed metrics; the first byte selects the decoder and the form of
  * the samples. An accepted request is a batch of valid series whose values can all be read. */
-#include "logql/logql.h"
+#include "logql_promql_parser/logql.h"
 #include "otlp/otlp.h"
-#include "promwrite/promwrite.h"
+#include "remote_write/remote_write.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,15 +1,5 @@
 # Unit tests of logs. tests/unit/meson.build describes the table.
 rows = [
-  {'layer': 'proto', 'names': ['lines', 'logql', 'pushes', 'syslogmsg']},
-  {'layer': 'lib', 'names': ['logql_pipeline'], 'timeout': 180},
-  {'layer': 'lib', 'names': ['logql_eval'], 'with': logql_rig_dep, 'timeout': 180},
-  {'layer': 'lib', 'names': ['trace']},
-  {'layer': 'io', 'names': ['part', 'part_packs'], 'with': wal_rig, 'timeout': 120},
-  {'layer': 'node', 'names': ['logstore'], 'with': [node_rigs, mem_disk_dep], 'timeout': 30},
-  {'layer': 'control', 'names': ['ingest', 'tails'], 'with': logs_node_rig, 'backend': 'epoll', 'timeout': 600},
-  {'layer': 'control', 'names': ['search'],
-    'with': [logs_node_rig, mem_disk_dep], 'backend': 'epoll', 'timeout': 600,
-    'sources': files('control/search_model.c', 'control/search_nodes.c')},
-  {'layer': 'control', 'names': ['alert_rules']},
-  {'layer': 'control', 'names': ['ingest_series', 'scrape'], 'timeout': 120},
+  {'layer': 'proto', 'names': ['pushes', 'syslogmsg']},
+  {'layer': 'control', 'names': ['tails'], 'with': logs_node_rig, 'backend': 'epoll', 'timeout': 600},
 ]

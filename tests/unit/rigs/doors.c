@@ -1,13 +1,13 @@
 /* For tests of the HTTP doors: see doors.h. */
 #include "doors.h"
 
+#include "alerts_api/alerts_api.h"
 #include "app_machine/app_machine.h"
 #include "cluster_api/cluster_api.h"
 #include "discovery_api/discovery_api.h"
 #include "gateway_api/gateway_api.h"
 #include "kv_api/kv_api.h"
 #include "level/level.h"
-#include "logs_api/logs_api.h"
 #include "loop_test.h"
 #include "mem/mem.h"
 #include "net/net.h"

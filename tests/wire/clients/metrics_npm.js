@@ -1,5 +1,5 @@
 // Records one metric of each kind with OpenTelemetry's Node.js SDK, exports them and exits. The SDK is configured only
-// by OTEL_* variables (tests/wire/logs/metrics_test.py).
+// by OTEL_* variables (tests/wire/metrics/metrics_test.py).
 'use strict';
 const { NodeSDK } = require('@opentelemetry/sdk-node');
 const { metrics, ValueType } = require('@opentelemetry/api');

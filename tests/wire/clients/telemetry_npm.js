@@ -1,4 +1,4 @@
-// A program that uses OpenTelemetry's Node.js SDK, configured only by OTEL_* variables (tests/wire/logs/spans_test.py).
+// A program that uses OpenTelemetry's Node.js SDK, configured only by OTEL_* variables (tests/wire/traces/spans_test.py).
 // With $PORT, it is a traced HTTP server that responds with its OTEL_* variables.
 // Otherwise it records one trace and one log record, exports them, and prints the trace ID.
 'use strict';

@@ -14,7 +14,7 @@
 #include "loop/inflow.h"
 #include "node/node_ext.h"
 #include "otlp/otlp.h"
-#include "promwrite/promwrite.h"
+#include "remote_write/remote_write.h"
 #include "text/text.h"
 #include "token_cache/token_cache_sender.h"
 #include "zipkin/zipkin.h"

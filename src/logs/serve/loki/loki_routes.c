@@ -3,7 +3,7 @@
 #include "loki/loki_summary_priv.h"
 #include "loop/inflow.h"
 #include "otlp/otlp.h"
-#include "promwrite/promwrite.h"
+#include "remote_write/remote_write.h"
 #include "web_handlers/web_metrics.h"
 
 /* Grafana enables features based on these version numbers. */

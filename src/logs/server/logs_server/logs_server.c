@@ -2,9 +2,9 @@
 #include "logs_server/logs_server.h"
 
 #include "alert_rules/alert_rules.h"
+#include "alerts_api/alerts_api.h"
 #include "ingest/ingest.h"
 #include "journal/journal.h"
-#include "logs_api/logs_api.h"
 #include "loki/loki.h"
 #include "scrape/scrape.h"
 #include "search/search.h"

@@ -1,0 +1,102 @@
+/* Tracks the alerts of one rule: which series its query has returned, since when, and what its
+ * receiver has been notified of.
+ *
+ * This code only makes decisions; the current time is a parameter.
+ *
+ *   found --> PENDING --(for `for_ms`)--> FIRING --(not found)--> RESOLVED --(notified)--> removed
+ *                +--(not found)--> removed   ^--(found for `for_ms` again)--+
+ *
+ * The *sender* is the node that is responsible for notifications. It replicates a *record* of the
+ * alerts whose resolution the receiver has not accepted yet, from which the next sender continues.
+ *
+ *   record = 3 | sender u32 | { series blob | since varint | value u64 | is notified u8 } */
+#ifndef ALERT_RULES_ALERTS_H
+#define ALERT_RULES_ALERTS_H
+
+#include "alert_rules/rule.h"
+#include "clk/clk.h"
+#include "logql_promql_eval/logql_eval.h"
+#include "json/json_out.h"
+
+#define ALERT_NAME_LABEL BYTES_LITERAL("alertname")
+
+enum {
+    ALERTS_MAX = 64,            /* alerts per rule; further series are only counted */
+    ALERTS_RETRY_MS = 3600000,  /* how long an undelivered resolution is kept */
+    ALERTS_RECORD_HEAD = 1 + 4, /* bytes of a record before its first alert */
+};
+
+enum alert_state {
+    ALERT_PENDING,
+    ALERT_FIRING,
+    ALERT_RESOLVED
+};
+
+extern const char *const ALERT_STATES[];
+
+struct alert {
+    struct buf series; /* the series' labels, which identify the alert; truncated if very large */
+    /* The series' and the rule's labels, with "alertname". They do not change while the alert
+     * fires, because receivers identify the alert by them. */
+    struct buf labels;
+    struct buf annotations; /* a label set, expanded with the most recent value */
+    enum alert_state state;
+    /* last state that the receiver has accepted; ALERT_PENDING if none */
+    enum alert_state told;
+    enum alert_state sent;     /* the value that `told` gets if the request in progress succeeds */
+    enum alert_state reported; /* last state that the alert history has */
+    bool is_silenced;
+    bool is_recorded; /* the replicated record has this alert */
+    double value;     /* most recent value of the series */
+    /* since when every evaluation has returned the series; 0 if the last evaluation did not */
+    clk_ms found_ms;
+    clk_ms since_ms; /* value of `found_ms` when the alert started to fire */
+    clk_ms until_ms; /* when the alert was resolved; valid in ALERT_RESOLVED */
+};
+
+/* The alerts of one rule. Initialize by zeroing. */
+struct alerts {
+    struct alert *at;
+    size_t count;
+    size_t more; /* number of series in the last evaluation that exceeded ALERTS_MAX */
+};
+
+void alerts_done(struct alerts *alerts);
+/* Updates the alerts with the series that an evaluation of the rule has returned. Returns whether
+ * any alert started or stopped firing. */
+bool alerts_see(struct alerts *alerts, const struct logql_eval_result *found,
+                const struct rule *rule, clk_ms now_ms);
+size_t alerts_firing(const struct alerts *alerts);
+
+/* Returns whether the receiver must be notified. The sender reports all changes, except those of
+ * silenced alerts that the receiver does not know. Any other node reports only the resolution of
+ * unrecorded alerts that it reported as firing. Also discards the resolved alerts that no node has
+ * to report. */
+bool alerts_have_news(struct alerts *alerts, bool is_sender);
+/* True if a notification lists this alert. */
+bool alert_is_listed(const struct alert *alert);
+/* Call alerts_sending when a notification is sent, and alerts_told if the receiver accepts it. */
+void alerts_sending(struct alerts *alerts);
+void alerts_told(struct alerts *alerts);
+/* Forgets what the receiver was told. Call when the rule's receiver changes. */
+void alerts_untell(struct alerts *alerts);
+/* Abandons the resolutions that are undelivered after ALERTS_RETRY_MS. Returns their number. */
+size_t alerts_give_up(struct alerts *alerts, clk_ms now_ms);
+
+/* Appends the record of the alerts, as far as they fit. */
+void alerts_write_record(const struct alerts *alerts, uint32_t sender, struct buf *to);
+/* True if two records differ in more than their senders and values. */
+bool alerts_records_differ(struct bytes one, struct bytes other);
+/* Takes note of the replicated record, which is empty if there is none. Also adopts its alerts,
+ * unless the node `self` wrote it. Pass 0 as `self` for the first record after a start. */
+void alerts_read_record(struct alerts *alerts, struct bytes record, const struct rule *rule,
+                        uint32_t self);
+
+/* Writes a cluster time as a JSON field. */
+void alerts_write_time(struct json_out *out, const char *key, clk_ms time_ms);
+/* Writes a label set, except the label `but`, into an open JSON object. */
+void alerts_write_pairs(struct json_out *out, struct bytes pairs, struct bytes but);
+/* Writes the pending and firing alerts as a JSON array, for the API. */
+void alerts_write(const struct alerts *alerts, struct json_out *out);
+
+#endif

@@ -1,0 +1,202 @@
+/* Translates alert templates to line_format templates and runs them. The series' value becomes the
+ * text of the log line, and its labels become the stream's labels. */
+#include "alert_template/alert_template.h"
+
+#include "logql_pipeline/logql_pipeline.h"
+#include "logql_promql_eval/logql_eval.h"
+#include "text/text.h"
+
+#include <ctype.h>
+
+/* the label that holds the text of $labels */
+#define ALL_LABELS "__labels__"
+
+enum {
+    TRANSLATION_MAX = 256 * 1024,
+    TEMPLATE_LABELS_MAX = 128
+};
+
+/* A name that ends with a dot is a prefix, which a label name follows. */
+static const struct {
+    const char *prometheus;
+    const char *logql;
+} TRANSLATIONS[] = {
+    {"$labels.", "."},
+    {".Labels.", "."},
+    {"$labels", "." ALL_LABELS},
+    {".Labels", "." ALL_LABELS},
+    {"$value", "(float64 __line__)"},
+    {".Value", "(float64 __line__)"},
+    {"$externalLabels.", ".__external_"},
+    {".ExternalLabels.", ".__external_"},
+    {"$externalURL", "\"\""},
+    {".ExternalURL", "\"\""},
+    {"toUpper", "upper"},
+    {"toLower", "lower"},
+};
+
+static bool is_word_byte(uint8_t byte)
+{
+    return isalnum(byte) || byte == '_' || byte == '.' || byte == '$';
+}
+
+/* Returns the length of the string, word or single byte at the start of an action's text. */
+static size_t action_token_len(struct bytes text)
+{
+    const uint8_t first = text.data[0];
+    size_t len = 1;
+    if (first == '"' || first == '`') {
+        while (len < text.len && text.data[len] != first) {
+            len += first == '"' && text.data[len] == '\\' ? 2 : 1;
+        }
+        return min_u64(len + 1, text.len);
+    }
+    while (is_word_byte(first) && len < text.len && is_word_byte(text.data[len])) {
+        len++;
+    }
+    return len;
+}
+
+static void translate_token(struct bytes token, struct writer *to)
+{
+    for (size_t i = 0; i < COUNT_OF(TRANSLATIONS); i++) {
+        const struct bytes name = bytes_of_str(TRANSLATIONS[i].prometheus);
+        if (name.data[name.len - 1] == '.' ? bytes_has_prefix(token, name)
+                                           : bytes_eq(token, name)) {
+            write_raw(to, bytes_of_str(TRANSLATIONS[i].logql));
+            token = bytes_from(token, name.len);
+            break;
+        }
+    }
+    write_raw(to, token);
+}
+
+/* Returns false if the template has a loop, which cannot work because $labels becomes a text. */
+static bool translate_template(struct bytes text, struct writer *to)
+{
+    const struct bytes lookup = BYTES_LITERAL("index $labels \"");
+    bool is_in_action = false;
+    while (text.len > 0) {
+        size_t len = 2;
+        if (bytes_has_prefix(text, is_in_action ? BYTES_LITERAL("}}") : BYTES_LITERAL("{{"))) {
+            is_in_action = !is_in_action;
+            write_raw(to, bytes_of(text.data, len));
+        } else if (!is_in_action) {
+            len = 1;
+            write_u8(to, text.data[0]);
+        } else if (bytes_has_prefix(text, lookup)) {
+            const struct bytes name = bytes_from(text, lookup.len);
+            write_u8(to, '.');
+            write_raw(to, bytes_of(name.data, bytes_find(name, '"')));
+            len = min_u64(lookup.len + bytes_find(name, '"') + 1, text.len);
+        } else {
+            len = action_token_len(text);
+            if (bytes_eq_str(bytes_of(text.data, len), "range")) {
+                return false;
+            }
+            translate_token(bytes_of(text.data, len), to);
+        }
+        text = bytes_from(text, len);
+    }
+    return true;
+}
+
+/* Appends `labels` plus ALL_LABELS, whose value is the label set as Go prints a map. */
+static enum err add_all_labels(struct bytes labels, struct buf *to)
+{
+    struct label list[TEMPLATE_LABELS_MAX + 1];
+    size_t count = 0;
+    struct buf text;
+    buf_init(&text, TRANSLATION_MAX);
+    enum err err = buf_printf(&text, "map[");
+    while (err == ERR_OK && count < TEMPLATE_LABELS_MAX && labels_next(&labels, &list[count])) {
+        err = buf_printf(&text, "%s%.*s:%.*s", count > 0 ? " " : "", BYTES_PRINT(list[count].name),
+                         BYTES_PRINT(list[count].value));
+        count++;
+    }
+    err = err != ERR_OK ? err : buf_printf(&text, "]");
+    list[count++] = (struct label){BYTES_LITERAL(ALL_LABELS), buf_bytes(&text)};
+    err = err != ERR_OK ? err : labels_encode(list, count, to);
+    buf_done(&text);
+    return err;
+}
+
+/* A pipeline that consists of one template, and the query that the pipeline borrows. */
+struct compiled_template {
+    struct buf text;
+    struct logql_matcher matcher;
+    struct logql_stage stage;
+    struct logql_log log;
+    struct logql_pipeline *pipeline;
+};
+
+/* The caller must call release_template, also after a failure. */
+static enum err compile_template(struct bytes text, struct compiled_template *to,
+                                 struct err_note *note)
+{
+    *to = (struct compiled_template){0};
+    buf_init(&to->text, TRANSLATION_MAX);
+    struct writer writer = writer_of(&to->text);
+    if (!translate_template(text, &writer)) {
+        return err_note_set(note, ERR_BAD_INPUT, "template: range is not supported");
+    }
+    if (writer.err != ERR_OK) {
+        return err_note_set(note, ERR_TOO_LARGE, "the template is too long");
+    }
+    to->matcher = (struct logql_matcher){
+        .name = BYTES_LITERAL(ALL_LABELS), .op = LOGQL_NE, .value = BYTES_LITERAL("")};
+    to->stage = (struct logql_stage){.kind = LOGQL_LINE_FORMAT, .text = buf_bytes(&to->text)};
+    to->log = (struct logql_log){
+        .dialect = LOGQL_OF_LINES, .matchers = &to->matcher, .stages = &to->stage};
+    return logql_pipeline_new(&to->log, LOGQL_PIPELINE_LINES, NULL, &to->pipeline, note);
+}
+
+static void release_template(struct compiled_template *compiled)
+{
+    logql_pipeline_free(compiled->pipeline);
+    buf_done(&compiled->text);
+}
+
+static bool has_action(struct bytes text)
+{
+    return bytes_find(text, '{') < text.len;
+}
+
+enum err alert_template_check(struct bytes text, struct err_note *note)
+{
+    if (!has_action(text)) {
+        return ERR_OK;
+    }
+    struct compiled_template compiled;
+    const enum err err = compile_template(text, &compiled, note);
+    release_template(&compiled);
+    return err;
+}
+
+static void append_what_fits(struct bytes text, struct buf *to)
+{
+    CHECK_OK(buf_append(to, text_truncate(text, to->max - to->len)));
+}
+
+void alert_template_expand(struct bytes text, struct bytes labels, double value, struct buf *to)
+{
+    if (!has_action(text)) {
+        append_what_fits(text, to);
+        return;
+    }
+    char number[LOGQL_EVAL_NUMBER_MAX];
+    const struct line line = {.text = logql_eval_number(value, number)};
+    struct err_note note = {""};
+    struct logql_pipeline_out out = {0};
+    struct compiled_template compiled;
+    struct buf stream;
+    buf_init(&stream, TRANSLATION_MAX);
+    const bool has_run =
+        compile_template(text, &compiled, &note) == ERR_OK &&
+        add_all_labels(labels, &stream) == ERR_OK &&
+        logql_pipeline_run(compiled.pipeline, buf_bytes(&stream), &line, &out, &note) == ERR_OK &&
+        out.passes && !out.has_error;
+    append_what_fits(has_run ? out.text : text, to);
+    release_template(&compiled);
+    buf_done(&stream);
+}

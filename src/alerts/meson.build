@@ -1,0 +1,7 @@
+# The modules of alerts: alerting rules, silences and notifications.
+modules = [
+  'lib/alert_template',
+  'lib/rule_file',
+  'control/alert_rules',
+  'serve/alerts_api',
+]

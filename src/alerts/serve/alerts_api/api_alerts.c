@@ -1,0 +1,222 @@
+/* Implements the API endpoints for alerts, receivers and silences.
+ *
+ *   GET         alerts                 all rules with their alerts, the receivers and the silences
+ *   PUT, DELETE alerts/receivers/NAME  {"url", "format", "secret"}
+ *   PUT, DELETE alerts/silences/ID     {"matchers", "duration", "comment"}
+ *   POST        alerts/test            {"receiver"} or {"rule"} */
+#include "alert_rules/alert_rules.h"
+#include "alert_rules/builtin_rules.h"
+#include "alert_rules/notification.h"
+#include "alert_rules/silence.h"
+#include "alerts_api/alerts_api.h"
+#include "clk/clk_now.h"
+#include "text/text.h"
+#include "web/web_url_cache.h"
+
+struct receiver_listing {
+    struct alert_rules *rules;
+    struct json_out *out;
+};
+
+static enum err write_receiver(void *context, const char *name, struct bytes value)
+{
+    const struct receiver_listing *listing = context;
+    struct json_out *out = listing->out;
+    struct receiver receiver;
+    if (receiver_decode(bytes_of_str(name), value, &receiver)) {
+        const char *fault = alert_rules_receiver_fault(listing->rules, &receiver);
+        json_out_object(out);
+        json_out_field_str(out, "name", name);
+        json_out_field_str(out, "format", RECEIVER_FORMATS[receiver.format]);
+        json_out_field_bytes(out, "host", receiver.host);
+        json_out_field_bool(out, "signed", receiver.is_signed);
+        json_out_field_bool(out, "encrypted", receiver.is_encrypted);
+        json_out_field_str(out, "problem", fault != NULL ? fault : "");
+        json_out_object_end(out);
+    }
+    return out->err;
+}
+
+static enum err write_silence(void *context, const char *id, struct bytes value)
+{
+    struct json_out *out = context;
+    struct silence silence;
+    if (silence_decode(value, clk_cluster_ms(), &silence)) {
+        json_out_object(out);
+        json_out_field_str(out, "id", id);
+        json_out_field_bytes(out, "matchers", silence.matchers);
+        alerts_write_time(out, "starts_at", silence.start_ms);
+        alerts_write_time(out, "ends_at", silence.end_ms);
+        json_out_field_bytes(out, "comment", silence.comment);
+        json_out_field_bytes(out, "created_by", silence.author);
+        json_out_object_end(out);
+    }
+    return out->err;
+}
+
+static enum err render_alerts(struct api_read *read, struct json_out *out,
+                              const struct node_snapshot *snapshot, uint64_t index)
+{
+    (void)index;
+    json_out_object(out);
+    json_out_field_u64(out, "sender", alert_rules_sender(api_context(&read->ask)));
+    enum err err = api_write_rules(&read->ask, snapshot->txn, true, out);
+    json_out_field_array(out, "receivers");
+    if (err == ERR_OK) {
+        struct receiver_listing listing = {api_context(&read->ask), out};
+        err = alert_store_each(snapshot->txn, ALERT_ITEM_RECEIVER, write_receiver, &listing);
+    }
+    json_out_array_end(out);
+    json_out_field_array(out, "silences");
+    if (err == ERR_OK) {
+        err = alert_store_each(snapshot->txn, ALERT_ITEM_SILENCE, write_silence, out);
+    }
+    json_out_array_end(out);
+    json_out_object_end(out);
+    return err;
+}
+
+void api_alerts(const struct web_ask *ask)
+{
+    api_read_render(ask, render_alerts);
+}
+
+static enum err encode_receiver(void *context, struct table_txn *txn)
+{
+    const struct api_alert_put *put = context;
+    struct receiver receiver = {.name = put->ask->rest};
+    struct bytes format = {NULL, 0};
+    const struct web_field fields[] = {{"url", WEB_STRING, &receiver.url},
+                                       {"format", WEB_STRING, &format},
+                                       {"secret", WEB_STRING, &receiver.secret}};
+    TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
+    TRY(receiver_check(&receiver, format, put->note));
+    TRY(alert_rules_encode_receiver(api_context(put->ask), &receiver, put->command, put->note));
+    return api_check_alert_count(put, txn, ALERT_ITEM_RECEIVER, RECEIVERS_MAX);
+}
+
+void api_receiver(const struct web_ask *ask)
+{
+    api_change_alert_item(ask, ALERT_ITEM_RECEIVER, encode_receiver);
+}
+
+static enum err encode_silence(void *context, struct table_txn *txn)
+{
+    const struct api_alert_put *put = context;
+    struct silence silence = {.start_ms = clk_cluster_ms(),
+                              .author = web_call(put->ask->http).principal};
+    uint64_t duration_ms = 0;
+    const struct web_field fields[] = {{"matchers", WEB_STRING, &silence.matchers},
+                                       {"duration", WEB_DURATION, &duration_ms},
+                                       {"comment", WEB_STRING, &silence.comment}};
+    TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
+    silence.end_ms = silence.start_ms + duration_ms;
+    TRY(silence_put_encode(put->ask->rest, &silence, put->command, put->note));
+    return api_check_alert_count(put, txn, ALERT_ITEM_SILENCE, SILENCES_MAX);
+}
+
+void api_silence(const struct web_ask *ask)
+{
+    api_change_alert_item(ask, ALERT_ITEM_SILENCE, encode_silence);
+}
+
+/* ---- test notifications ---------------------------------------------------------------------- */
+
+struct test_notification {
+    struct web_visit visit; /* must be the first member, because it begins with struct web_op */
+    struct web_ask ask;
+    enum receiver_format format;
+};
+
+/* The destination of a test notification, and the request for it. */
+struct test_target {
+    struct alert_rules *rules;
+    struct bytes receiver;
+    struct bytes rule;
+    const char *console;
+    enum receiver_format format;
+    struct notification_request request;
+    struct err_note note;
+};
+
+static enum err write_test_request(void *context, struct table_txn *txn)
+{
+    struct test_target *target = context;
+    struct rule rule = {.receiver = target->receiver};
+    struct receiver receiver;
+    if (target->rule.len > 0) {
+        struct bytes value = {NULL, 0};
+        TRY(err_ignore(alert_store_get(txn, ALERT_ITEM_RULE, target->rule, &value), ERR_NOT_FOUND));
+        struct builtin_options builtin;
+        if (value.len == 0 && builtin_options_get(txn, target->rule, &builtin) == ERR_OK) {
+            rule.receiver = builtin.receiver;
+        } else if (!rule_decode("", value, &rule)) {
+            return err_note_set(&target->note, ERR_NOT_FOUND, "the rule does not exist");
+        }
+    }
+    enum err err = receiver_of_rule(txn, &rule, &receiver);
+    if (err == ERR_NOT_FOUND) {
+        const struct bytes name =
+            rule.receiver.len > 0 ? rule.receiver : BYTES_LITERAL(RECEIVER_DEFAULT);
+        return err_note_set(&target->note, err, "receiver \"%.*s\" does not exist",
+                            BYTES_PRINT(text_truncate(name, ALERT_NAME_MAX)));
+    }
+    TRY(err);
+    target->format = receiver.format;
+    struct buf plain;
+    const char *fault = alert_rules_open_receiver(target->rules, &receiver, &plain);
+    err = fault != NULL ? err_note_set(&target->note, ERR_CONFLICT, "%s", fault)
+                        : notification_write_test(&receiver, target->console, clk_cluster_ms(),
+                                                  &target->request, &target->note);
+    secret_box_wipe(&plain);
+    return err;
+}
+
+static void on_test_notified(struct web_visit *visit, enum err err, struct bytes answer,
+                             struct err_note *note)
+{
+    const struct test_notification *test = CONTAINER_OF(visit, struct test_notification, visit);
+    struct json_out out;
+    err = err != ERR_OK ? err : notification_check_response(test->format, answer, note);
+    if (err != ERR_OK) {
+        web_refuse_status(test->ask.frontend, test->ask.http, 502, "notification_failed",
+                          "the test notification was not delivered: %s",
+                          note->text[0] != '\0' ? note->text : err_text(err));
+        return;
+    }
+    web_object_begin(&test->ask, &out);
+    json_out_field_str(&out, "format", RECEIVER_FORMATS[test->format]);
+    web_answer_object(&test->ask, &out);
+}
+
+void api_test_notification(const struct web_ask *ask)
+{
+    struct test_notification *test = web_op_new(ask->frontend, ask->http, sizeof(*test));
+    if (test == NULL) {
+        return;
+    }
+    json_t *body = NULL;
+    struct test_target target = {.rules = api_context(ask),
+                                 .console = node_config(ask->frontend->web->node)->http_addr};
+    const struct web_field fields[] = {{"receiver", WEB_STRING, &target.receiver},
+                                       {"rule", WEB_STRING, &target.rule}};
+    enum err err = web_json_parse(ask->http->body, &body, &target.note);
+    err = err != ERR_OK ? err : web_json_fields_only(body, fields, COUNT_OF(fields), &target.note);
+    if (err == ERR_OK && target.receiver.len > 0 && target.rule.len > 0) {
+        err = err_note_set(&target.note, ERR_BAD_INPUT, "name a receiver or a rule, not both");
+    }
+    err = err != ERR_OK ? err : node_peek(ask->frontend->web->edge, 0, write_test_request, &target);
+    if (err != ERR_OK) {
+        web_refuse(ask->frontend, ask->http, err, "%s",
+                   target.note.text[0] != '\0' ? target.note.text : err_text(err));
+    } else {
+        test->ask = *ask;
+        test->format = target.format;
+        test->visit.done = on_test_notified;
+        web_visit_start(&test->visit,
+                        &(struct web_fetch_request){.url = buf_bytes(&target.request.url),
+                                                    .body = buf_bytes(&target.request.body)});
+    }
+    notification_request_done(&target.request);
+    json_decref(body);
+}

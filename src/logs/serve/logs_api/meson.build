@@ -1,1 +1,0 @@
-serve_sources += files('api_alerts.c', 'api_rules.c', 'logs_api.c')

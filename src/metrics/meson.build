@@ -1,0 +1,6 @@
+# The modules of metrics: Prometheus' APIs and scraping.
+modules = [
+  'proto/promtext',
+  'proto/remote_write',
+  'control/scrape',
+]

@@ -1,0 +1,250 @@
+/* Parses metrics in the Prometheus text format, line by line, into a batch of samples. */
+#include "promtext/promtext.h"
+
+#include "lines/sample.h"
+#include "logql_promql_parser/logql.h"
+#include "text/text.h"
+
+enum {
+    /* allows one label too many, so that the batch writer rejects the sample */
+    SAMPLE_LABELS_MAX = BATCH_LABELS_MAX + 2,
+    SAMPLE_BEHIND_MS = 3600000,
+    SAMPLE_AHEAD_MS = 600000
+};
+
+/* Parser state for one sample line. */
+struct sample {
+    struct bytes rest;
+    const struct promtext_target *target;
+    double time_unit_ms; /* the unit of timestamps */
+    struct label labels[SAMPLE_LABELS_MAX];
+    size_t count;
+    struct buf made; /* storage for renamed label names and unescaped values */
+};
+
+static bool is_sample_blank(uint8_t byte)
+{
+    return byte == ' ' || byte == '\t';
+}
+
+/* Skips spaces and tabs, then consumes `byte` and returns true if it is next. */
+static bool take_sample_byte(struct sample *sample, uint8_t byte)
+{
+    while (sample->rest.len > 0 && is_sample_blank(sample->rest.data[0])) {
+        sample->rest = bytes_from(sample->rest, 1);
+    }
+    const bool is_next = sample->rest.len > 0 && sample->rest.data[0] == byte;
+    sample->rest = bytes_from(sample->rest, is_next ? 1 : 0);
+    return is_next;
+}
+
+/* Skips spaces and tabs, then consumes and returns the text up to the next space, tab or `end`
+ * byte. */
+static struct bytes take_sample_word(struct sample *sample, uint8_t end)
+{
+    (void)take_sample_byte(sample, ' ');
+    struct bytes word = bytes_of(sample->rest.data, 0);
+    while (word.len < sample->rest.len && word.data[word.len] != end &&
+           !is_sample_blank(word.data[word.len])) {
+        word.len++;
+    }
+    sample->rest = bytes_from(sample->rest, word.len);
+    return word;
+}
+
+/* Reads and unescapes a quoted label value, starting after the opening quote. As in Prometheus, a
+ * backslash that begins none of the three escapes is kept. */
+static bool take_sample_value(struct sample *sample, struct bytes *ret_value)
+{
+    struct writer to = writer_of(&sample->made);
+    const size_t at = sample->made.len;
+    const struct bytes rest = sample->rest;
+    size_t i = 0;
+    for (; i < rest.len && rest.data[i] != '"'; i++) {
+        const bool is_escape =
+            rest.data[i] == '\\' && i + 1 < rest.len &&
+            (rest.data[i + 1] == '\\' || rest.data[i + 1] == '"' || rest.data[i + 1] == 'n');
+        i += is_escape ? 1 : 0;
+        write_u8(&to, is_escape && rest.data[i] == 'n' ? '\n' : rest.data[i]);
+    }
+    sample->rest = bytes_from(rest, i);
+    *ret_value = bytes_of(sample->made.data + at, sample->made.len - at);
+    return take_sample_byte(sample, '"') && to.err == ERR_OK;
+}
+
+static bool has_sample_label(const struct sample *sample, struct bytes name)
+{
+    for (size_t i = 0; i < sample->count; i++) {
+        if (bytes_eq(sample->labels[i].name, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Puts "exported_" before the name of `label` until no other label has that name. */
+static bool export_label(struct sample *sample, struct label *label)
+{
+    struct writer to = writer_of(&sample->made);
+    struct bytes name = label->name;
+    while (to.err == ERR_OK && has_sample_label(sample, name)) {
+        const size_t at = sample->made.len;
+        write_raw(&to, BYTES_LITERAL("exported_"));
+        write_raw(&to, name);
+        name = bytes_of(sample->made.data + at, sample->made.len - at);
+    }
+    label->name = name;
+    return to.err == ERR_OK;
+}
+
+/* Renames the sample's labels that collide with the labels of the target. */
+static bool export_colliding_labels(struct sample *sample)
+{
+    const struct promtext_target *target = sample->target;
+    for (size_t i = 1 + target->label_count; i < sample->count; i++) {
+        for (size_t k = 0; k < target->label_count; k++) {
+            if (bytes_eq(sample->labels[i].name, target->labels[k].name) &&
+                !export_label(sample, &sample->labels[i])) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+/* Reads a sample's labels, starting after the opening brace. A trailing comma is allowed. */
+static bool take_sample_labels(struct sample *sample)
+{
+    while (!take_sample_byte(sample, '}')) {
+        struct label label = {.name = take_sample_word(sample, '=')};
+        if (!label_name_is_valid(label.name) || !take_sample_byte(sample, '=') ||
+            !take_sample_byte(sample, '"') || !take_sample_value(sample, &label.value)) {
+            return false;
+        }
+        if (label.value.len > 0 && sample->count < SAMPLE_LABELS_MAX) {
+            sample->labels[sample->count++] = label;
+        }
+        if (!take_sample_byte(sample, ',')) {
+            return take_sample_byte(sample, '}');
+        }
+    }
+    return true;
+}
+
+/* True if `name` is a valid metric name: the syntax of a label name, with colons also allowed. */
+static bool is_metric_name(struct bytes name)
+{
+    for (size_t i = 0; i < name.len; i++) {
+        const uint8_t byte = name.data[i];
+        const bool is_digit = i > 0 && byte >= '0' && byte <= '9';
+        if (byte != ':' && !is_digit && !label_name_is_valid(bytes_of(&byte, 1))) {
+            return false;
+        }
+    }
+    return name.len > 0;
+}
+
+/* Reads the optional timestamp that follows the value. Returns ERR_BAD_INPUT if it is not a number,
+ * and ERR_TOO_LARGE if it is too far from the time of the scrape. */
+static enum err take_sample_time(struct sample *sample, int64_t *ret_time)
+{
+    const struct bytes word = take_sample_word(sample, '#');
+    double time_ms = 0;
+    if (word.len == 0) {
+        *ret_time = sample->target->time;
+        return ERR_OK;
+    }
+    if (!logql_read_number(word, LOGQL_NUMBER, &time_ms)) {
+        return ERR_BAD_INPUT;
+    }
+    time_ms *= sample->time_unit_ms;
+    const double ahead_ms = time_ms - (double)sample->target->time / 1e6;
+    if (!(ahead_ms >= -SAMPLE_BEHIND_MS && ahead_ms <= SAMPLE_AHEAD_MS)) {
+        return ERR_TOO_LARGE;
+    }
+    *ret_time = sample_time_of_ms((int64_t)(time_ms + 0.5));
+    return ERR_OK;
+}
+
+/* Writes the sample of one line. Returns the same errors as take_sample_time. */
+static enum err read_sample(struct bytes line, const struct promtext_target *target,
+                            double time_unit_ms, struct batch_writer *to)
+{
+    uint8_t room[BATCH_LABELS_BYTES_MAX];
+    struct sample sample = {.rest = line,
+                            .target = target,
+                            .time_unit_ms = time_unit_ms,
+                            .made = {room, 0, sizeof(room), sizeof(room)}};
+    const struct bytes name = take_sample_word(&sample, '{');
+    sample.labels[sample.count++] = (struct label){LABEL_METRIC, name};
+    for (size_t i = 0; i < target->label_count; i++) {
+        sample.labels[sample.count++] = target->labels[i];
+    }
+    double value = 0;
+    int64_t time = 0;
+    if (!is_metric_name(name) || (take_sample_byte(&sample, '{') && !take_sample_labels(&sample)) ||
+        !export_colliding_labels(&sample) ||
+        !logql_read_number(take_sample_word(&sample, ' '), LOGQL_NUMBER, &value)) {
+        return ERR_BAD_INPUT;
+    }
+    TRY(take_sample_time(&sample, &time));
+    batch_series(to, sample.labels, sample.count);
+    batch_sample(to, time, value);
+    return ERR_OK;
+}
+
+/* Returns the unit of timestamps. OpenMetrics, which always ends with "# EOF", uses seconds. */
+static double time_unit_ms_of(struct bytes text)
+{
+    const struct bytes end = BYTES_LITERAL("\n# EOF");
+    text = text_trim(text);
+    return text.len >= end.len && bytes_eq(bytes_from(text, text.len - end.len), end) ? 1000 : 1;
+}
+
+static void refuse_sample(struct batch_writer *to, enum err err, size_t line_number)
+{
+    struct err_note why;
+    (void)err_note_set(&why, err, "line %zu %s", line_number,
+                       err == ERR_BAD_INPUT
+                           ? "is not a valid sample in the Prometheus text format"
+                           : "has a timestamp more than 1 h in the past or 10 min in the future");
+    batch_refuse(to, 1, &why);
+}
+
+enum err promtext_read(struct bytes text, const struct promtext_target *target,
+                       struct batch_writer *to, struct err_note *note)
+{
+    CHECK(target->label_count <= PROMTEXT_TARGET_LABELS_MAX);
+    /* UTF-8 byte order mark, which .NET writers put first */
+    const struct bytes mark = BYTES_LITERAL("\xef\xbb\xbf");
+    text = bytes_from(text, bytes_has_prefix(text, mark) ? mark.len : 0);
+    const double time_unit_ms = time_unit_ms_of(text);
+    bool has_sample = false;
+    size_t samples = 0;
+    for (size_t number = 1; text.len > 0; number++) {
+        const size_t end = bytes_find(text, '\n');
+        const struct bytes line = text_trim(bytes_of(text.data, end));
+        text = bytes_from(text, end < text.len ? end + 1 : end);
+        if (line.len == 0 || line.data[0] == '#') {
+            continue;
+        }
+        const enum err err = read_sample(line, target, time_unit_ms, to);
+        if (err != ERR_OK) {
+            refuse_sample(to, err, number);
+        }
+        has_sample |= err != ERR_BAD_INPUT;
+        if (samples++ == 0 && line.data[0] == '<') {
+            /* The text is HTML. Stop, because lines such as "margin: 0 auto" would parse as
+             * samples. */
+            break;
+        }
+        if (samples > PROMTEXT_SAMPLES_MAX || to->err != ERR_OK) {
+            return err_note_set(note, ERR_TOO_LARGE, "the response exceeds %d samples or %d MiB",
+                                PROMTEXT_SAMPLES_MAX, BATCH_BYTES_MAX >> 20);
+        }
+    }
+    if (samples > 0 && !has_sample) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s", to->why.text);
+    }
+    return ERR_OK;
+}

@@ -1,0 +1,117 @@
+/* Distributed log search: runs one query over the log lines of all nodes, and counts each batch
+ * once (ADR 0047).
+ *
+ * There is one instance per node. Worker threads read the lines and compute the results.
+ *
+ *   coordinating node                            each member, including the coordinator
+ *   search_run: search_plan -- list files -->  search_replies: logstore_controller_units
+ *     search_calls            -- read file --->    a job: search_unit
+ *     jobs: search_gather     <-- response ----
+ *
+ * Guarantees:
+ *   1. A result is never silently incomplete: its warnings name each node that did not respond,
+ *      and each limit that was reached.
+ *   2. The time and memory of a search, and the number of concurrent searches, are bounded.
+ *   3. A search needs no leader and no quorum. */
+#ifndef SEARCH_SEARCH_H
+#define SEARCH_SEARCH_H
+
+#include "logql_promql_eval/logql_eval.h"
+#include "logstore_controller/logstore_controller.h"
+
+struct searches;
+struct search_run;
+
+enum {
+    SEARCH_LIMIT_MAX = 50000, /* maximum number of log lines that a search may request */
+    SEARCH_SELECTORS_MAX = 32,
+    SEARCH_WARNINGS_MAX = 40
+};
+
+enum search_kind {
+    SEARCH_QUERY, /* returns log lines or time series, depending on the query text */
+    /* returns the streams that match any of the selectors, or all streams if there is no
+     * selector */
+    SEARCH_STREAMS,
+    SEARCH_TEMPLATES /* returns the templates (patterns) of the lines in the matching streams */
+};
+
+struct search_line {
+    int64_t time;
+    struct bytes text;
+    /* `stream`, `metadata` and `parsed` are label sets, as in struct logql_pipeline_out */
+    struct bytes stream;
+    struct bytes metadata;
+    struct bytes parsed;
+    struct batch_id batch;
+};
+
+/* Totals for one log stream or one line template. The counts cover whole files that overlap the
+ * requested time range. */
+struct search_tally {
+    struct bytes key; /* the stream's labels, or the template's text */
+    int64_t newest;
+    uint64_t files;
+    uint64_t lines;
+    uint64_t text_bytes;
+};
+
+struct search_result {
+    /* for SEARCH_QUERY: true if the result is in `series`, false if it is in `lines` */
+    bool has_series;
+    struct logql_eval_result series;
+    const struct search_line *lines; /* in the requested order */
+    size_t line_count;
+    const struct search_tally *tallies; /* sorted by key */
+    size_t tally_count;
+    bool is_cut;     /* true if the time or memory limit ended the search; implies `is_partial` */
+    bool is_partial; /* true if lines may be missing; a complete result can still have warnings */
+    const char *warnings[SEARCH_WARNINGS_MAX]; /* human-readable sentences */
+    size_t warning_count;
+    uint64_t bytes_read;
+    uint64_t blocks_read;
+    uint64_t blocks_spared;
+};
+
+struct search {
+    enum search_kind kind;
+    enum logql_dialect dialect;
+    const struct bytes *texts; /* the query text, or the selectors; copied by search_start */
+    size_t text_count;
+    /* The time range. For lines, streams and templates it is start <= time < end. For time series,
+     * see struct logql_eval_grid. */
+    struct logql_eval_grid grid;
+    uint32_t limit; /* maximum number of log lines to return */
+    bool backward;
+    clk_ns time; /* time limit for reading; 0 selects the default, which is also the maximum */
+    /* true to bypass the queue of searches; for callers that run only one search at a time */
+    bool is_urgent;
+    /* If true, the result stays valid after done() returns, and any thread may read it until
+     * search_cancel is called. Call search_cancel soon, because until then the search counts as
+     * running. */
+    bool keeps;
+    /* Completion callback. Runs on the edge thread that started the search, never inside
+     * search_start. All arguments are borrowed for the duration of the call. With ERR_OK, `result`
+     * is set. Otherwise `why` is a human-readable message and `err` is ERR_BAD_INPUT (invalid
+     * query), ERR_TOO_LARGE, ERR_FULL (too many concurrent searches) or ERR_STOPPING. */
+    void (*done)(struct search *search, enum err err, const struct search_result *result,
+                 const char *why);
+    /* The remaining field is private to this module. */
+    struct search_run *run;
+};
+
+ERR_CHECKED enum err searches_start(struct node *node, struct logstore_controller *logs,
+                                    struct searches **ret_searches);
+/* Stops the search service and then calls `on_stopped`. May be called on any thread, once no search
+ * started on this node is in progress. */
+void searches_stop(struct searches *searches, void (*on_stopped)(void *self), void *self);
+
+/* Starts a search. May be called on any edge thread or on the controller thread. Returns ERR_FULL
+ * if there are too many searches; nothing is started then. */
+ERR_CHECKED enum err search_start(struct searches *searches, struct node_edge *edge,
+                                  struct search *search);
+/* Cancels a search: done() will not be called, and the work stops on all nodes. Call on the thread
+ * that started the search. Does nothing if the search has finished or was never started. */
+void search_cancel(struct search *search);
+
+#endif

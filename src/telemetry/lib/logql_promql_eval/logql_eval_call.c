@@ -1,0 +1,117 @@
+/* Evaluates the query functions that are not aggregations, such as abs, clamp and the date
+ * functions. */
+#include "logql_promql_eval/logql_eval_priv.h"
+#include "text/text.h"
+
+#include <stdlib.h>
+
+static double negate_value(double value)
+{
+    return -value;
+}
+
+static double sign_of_value(double value)
+{
+    return value < 0 ? -1 : value > 0 ? 1 : value;
+}
+
+/* Clamps `value` to [low, high]. Returns NaN if either bound is NaN. */
+static double clamp_value(double value, double low, double high)
+{
+    return isnan(low) || isnan(high) ? (double)NAN
+           : value < low             ? low
+           : value > high            ? high
+                                     : value;
+}
+
+/* Returns the date or time component that `call` selects, in UTC. Returns NaN if the Unix time
+ * `seconds` is outside the years 1970 to 9999. */
+static double part_of_date(enum logql_call call, double seconds)
+{
+    if (!(seconds >= 0 && seconds < 253402300800.0)) {
+        return (double)NAN;
+    }
+    if (call == LOGQL_CALL_DAY_OF_WEEK) {
+        return (double)(((uint64_t)seconds / 86400 + 4) % 7); /* 1970-01-01 was a Thursday */
+    }
+    static const uint8_t places[] = {[LOGQL_CALL_YEAR] = 0,
+                                     [LOGQL_CALL_MONTH] = 5,
+                                     [LOGQL_CALL_DAY_OF_MONTH] = 8,
+                                     [LOGQL_CALL_HOUR] = 11,
+                                     [LOGQL_CALL_MINUTE] = 14};
+    char date[sizeof("1970-01-01T00:00:00.000Z")];
+    text_utc((uint64_t)seconds * 1000, date);
+    return (double)strtol(date + places[call], NULL, 10);
+}
+
+static double map_value(enum logql_call call, double value, const double parameters[2], int64_t now)
+{
+    static double (*const plain[])(double) = {[LOGQL_CALL_NEGATE] = negate_value,
+                                              [LOGQL_CALL_ABS] = fabs,
+                                              [LOGQL_CALL_CEIL] = ceil,
+                                              [LOGQL_CALL_FLOOR] = floor,
+                                              [LOGQL_CALL_SQRT] = sqrt,
+                                              [LOGQL_CALL_EXP] = exp,
+                                              [LOGQL_CALL_LN] = log,
+                                              [LOGQL_CALL_LOG2] = log2,
+                                              [LOGQL_CALL_LOG10] = log10,
+                                              [LOGQL_CALL_SGN] = sign_of_value};
+    if (call >= LOGQL_CALL_MINUTE) {
+        return part_of_date(call, value);
+    }
+    if (call == LOGQL_CALL_ROUND) {
+        /* dividing by the inverse is more accurate: 3 / 10 is 0.3, but 3 * 0.1 is not */
+        double inverse = 1 / parameters[0];
+        return floor(value * inverse + 0.5) / inverse;
+    }
+    if (call == LOGQL_CALL_CLAMP || call == LOGQL_CALL_CLAMP_MIN) {
+        return clamp_value(value, parameters[0],
+                           call == LOGQL_CALL_CLAMP ? parameters[1] : HUGE_VAL);
+    }
+    if (call == LOGQL_CALL_CLAMP_MAX) {
+        return clamp_value(value, -HUGE_VAL, parameters[0]);
+    }
+    return call == LOGQL_CALL_TIMESTAMP ? logql_seconds(now) : plain[call](value);
+}
+
+void logql_eval_call(struct evaluation *evaluation, const struct logql_expr *expr)
+{
+    const enum logql_call call = expr->call;
+    double parameters[2];
+    for (size_t i = 0; i < 2; i++) {
+        parameters[i] = logql_eval_scalar(evaluation, expr->parameters[i]);
+    }
+    if (expr->input == NULL) {
+        double now = logql_seconds(logql_eval_now(evaluation));
+        logql_eval_push(evaluation, &evaluation->no_labels,
+                        call == LOGQL_CALL_VECTOR ? parameters[0]
+                        : call == LOGQL_CALL_TIME ? now
+                                                  : part_of_date(call, now));
+        return;
+    }
+    size_t base = evaluation->top;
+    logql_eval_vector(evaluation, expr->input);
+    struct vector vector = logql_eval_top(evaluation, base);
+    if (call == LOGQL_CALL_SCALAR) {
+        evaluation->top = base;
+        logql_eval_push(evaluation, &evaluation->no_labels,
+                        vector.count == 1 ? vector.at->value : (double)NAN);
+    } else if (call == LOGQL_CALL_ABSENT) {
+        logql_eval_absent(evaluation, expr->input->is_selector ? expr->input : expr, base);
+    } else if (call == LOGQL_CALL_HISTOGRAM_QUANTILE) {
+        logql_eval_histogram(evaluation, base, parameters[0]);
+        logql_eval_drop_names(evaluation, expr, logql_eval_top(evaluation, base));
+    } else if (expr->texts != NULL) {
+        logql_eval_relabel(evaluation, expr, vector);
+    } else if (call == LOGQL_CALL_SORT || call == LOGQL_CALL_SORT_DESC) {
+        logql_eval_sort(vector, call == LOGQL_CALL_SORT_DESC);
+    } else if (call == LOGQL_CALL_CLAMP && parameters[0] > parameters[1]) {
+        evaluation->top = base;
+    } else {
+        for (size_t i = 0; i < vector.count; i++) {
+            vector.at[i].value =
+                map_value(call, vector.at[i].value, parameters, logql_eval_now(evaluation));
+        }
+        logql_eval_drop_names(evaluation, expr, vector);
+    }
+}

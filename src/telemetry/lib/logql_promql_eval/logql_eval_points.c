@@ -1,0 +1,108 @@
+/* Compresses the points of one series without loss.
+ *
+ * Scrapes happen at regular intervals on whole milliseconds, and counters are integers that rise at
+ * a fairly steady rate. Each time and value is therefore stored as its deviation from the straight
+ * line through the previous two (delta-of-delta encoding, as used for timestamps in Pelkonen and
+ * others, "Gorilla", 2015). Points in reverse order compress equally well. Any other order works
+ * too, but takes more space.
+ *
+ *   point  = time number | value number
+ *   number = varint of 2 * zigzag(deviation), for an integer
+ *            or the byte 1 followed by the raw bits as u64, otherwise */
+#include "logql_promql_eval/logql_eval_priv.h"
+
+#include "bytes/word.h"
+
+enum {
+    NS_OF_MS = 1000000,
+    NUMBER_IS_RAW = 1,
+    /* integers are below 2^53, so each of the two deviations takes at most 9 bytes */
+    POINT_BYTES_MAX = 18
+};
+
+static void follow_trend(struct trend *trend, uint64_t miss)
+{
+    trend->stride += miss;
+    trend->last += trend->stride;
+}
+
+static void pack_whole(struct writer *to, struct trend *trend, int64_t number)
+{
+    uint64_t miss = (uint64_t)number - trend->last - trend->stride;
+    write_varint(to, 2 * zigzag_of(miss));
+    follow_trend(trend, miss);
+}
+
+static void pack_raw(struct writer *to, const void *bits)
+{
+    write_u8(to, NUMBER_IS_RAW);
+    write_u64(to, get_u64(bits));
+}
+
+/* Decodes one number. For an integer, stores it in `trend->last` and returns true. Otherwise writes
+ * the 8 raw bytes to `raw` and returns false. */
+static bool unpack_number(struct reader *from, struct trend *trend, void *raw)
+{
+    uint64_t head = read_varint(from);
+    if (head == NUMBER_IS_RAW) {
+        put_u64(raw, read_u64(from));
+        return false;
+    }
+    follow_trend(trend, zigzag_undo(head / 2));
+    return true;
+}
+
+size_t logql_eval_pack_growth(const struct point_pack *pack)
+{
+    const struct buf *bytes = &pack->bytes;
+    return bytes->cap - bytes->len < POINT_BYTES_MAX ? bytes->cap / 16 + POINT_BYTES_MAX : 0;
+}
+
+void logql_eval_pack(struct evaluation *evaluation, struct point_pack *pack,
+                     struct logql_eval_point point)
+{
+    size_t cap = pack->bytes.cap;
+    /* limit the growth; by default the buffer would double */
+    pack->bytes.max = cap + logql_eval_pack_growth(pack);
+    CHECK_OK(buf_reserve(&pack->bytes, POINT_BYTES_MAX));
+    evaluation->arrays_bytes += pack->bytes.cap - cap;
+    struct writer to = writer_of(&pack->bytes);
+    if (point.time % NS_OF_MS == 0) {
+        pack_whole(&to, &pack->time, point.time / NS_OF_MS);
+    } else {
+        pack_raw(&to, &point.time);
+    }
+    if (fabs(point.value) < 0x1p53 &&
+        logql_eval_order((double)(int64_t)point.value, point.value) == 0) {
+        pack_whole(&to, &pack->value, (int64_t)point.value);
+    } else {
+        pack_raw(&to, &point.value);
+    }
+    CHECK(to.err == ERR_OK);
+    pack->count++;
+}
+
+void logql_eval_pack_rewind(struct point_pack *pack)
+{
+    pack->time = pack->value = (struct trend){0};
+    pack->read = 0;
+}
+
+struct logql_eval_point logql_eval_unpack(struct point_pack *pack)
+{
+    CHECK(pack->count > 0);
+    struct reader from = reader_of(bytes_from(buf_bytes(&pack->bytes), pack->read));
+    struct logql_eval_point point = {0};
+    if (unpack_number(&from, &pack->time, &point.time)) {
+        point.time = (int64_t)pack->time.last * NS_OF_MS;
+    }
+    if (unpack_number(&from, &pack->value, &point.value)) {
+        point.value = (double)(int64_t)pack->value.last;
+    }
+    pack->read = pack->bytes.len - reader_left(&from);
+    if (--pack->count == 0) {
+        buf_clear(&pack->bytes);
+        logql_eval_pack_rewind(pack);
+    }
+    return point;
+}

@@ -1,0 +1,88 @@
+/* Implements the query functions label_replace and label_join. */
+#include "logql_promql_eval/logql_eval_priv.h"
+#include "regex/regex_go.h"
+#include "text/text.h"
+
+enum err logql_eval_plan_relabel(struct evaluation *evaluation, const struct logql_expr *expr,
+                                 struct err_note *note)
+{
+    struct bytes name = expr->texts->text;
+    for (size_t len = 1; len > 0 && name.len > 0; name = bytes_from(name, len)) {
+        len = text_letter_len(name);
+    }
+    if (expr->texts->text.len == 0 || name.len > 0) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "the destination label must have a non-empty UTF-8 name");
+    }
+    if (expr->kind != LOGQL_CALL || expr->call != LOGQL_CALL_LABEL_REPLACE) {
+        return ERR_OK;
+    }
+    if (evaluation->replace_count == LOGQL_EVAL_REPLACES_MAX) {
+        return err_note_set(note, ERR_TOO_LARGE, "a query can use label_replace at most %d times",
+                            LOGQL_EVAL_REPLACES_MAX);
+    }
+    size_t number = evaluation->replace_count++;
+    evaluation->replaces[number].expr = expr;
+    enum err err = regex_go_new(expr->texts->next->next->next->text, REGEX_GO_WHOLE,
+                                &evaluation->replaces[number].regex, note);
+    return err == ERR_OK
+               ? ERR_OK
+               : err_note_wrap(note, err, "cannot compile the regular expression of label_replace");
+}
+
+/* Writes the new label value for a label_replace call. Returns false if the regular expression does
+ * not match the source label. */
+static bool write_replaced(struct evaluation *evaluation, const struct logql_expr *expr,
+                           struct bytes labels, struct writer *to)
+{
+    size_t number = 0;
+    while (evaluation->replaces[number].expr != expr) {
+        number++;
+    }
+    struct regex_go *regex = evaluation->replaces[number].regex;
+    const struct logql_operand *replacement = expr->texts->next;
+    struct bytes source = labels_get(labels, replacement->next->text);
+    bool fits = false;
+    if (regex_go_first(regex, source, &fits, NULL) != ERR_OK) {
+        logql_eval_refuse(evaluation,
+                          "the regular expression of label_replace is too expensive; simplify it",
+                          &(struct label_set){.labels = labels});
+    }
+    for (struct bytes rest = replacement->text; fits && rest.len > 0;) {
+        write_raw(to, regex_go_expand(regex, &rest));
+    }
+    return fits;
+}
+
+static void labels_with_one_set(struct evaluation *evaluation, const struct logql_expr *expr,
+                                struct bytes labels, struct bytes other)
+{
+    (void)other;
+    struct writer to = writer_of(&evaluation->value);
+    bool is_set = expr->call == LOGQL_CALL_LABEL_JOIN;
+    if (is_set) {
+        const struct logql_operand *separator = expr->texts->next;
+        for (const struct logql_operand *name = separator->next; name != NULL; name = name->next) {
+            write_raw(&to, labels_get(labels, name->text));
+            write_raw(&to, name->next != NULL ? separator->text : BYTES_LITERAL(""));
+        }
+    } else {
+        is_set = write_replaced(evaluation, expr, labels, &to);
+    }
+    logql_eval_check_labels(evaluation, to.err);
+    logql_eval_add_label(evaluation, expr->texts->text, buf_bytes(&evaluation->value));
+    for (struct label label; labels_next(&labels, &label);) {
+        if (!is_set || !bytes_eq(label.name, expr->texts->text)) {
+            logql_eval_add_label(evaluation, label.name, label.value);
+        }
+    }
+}
+
+void logql_eval_relabel(struct evaluation *evaluation, const struct logql_expr *expr,
+                        struct vector vector)
+{
+    for (size_t i = 0; i < vector.count; i++) {
+        vector.at[i].set =
+            logql_eval_derive(evaluation, labels_with_one_set, expr, vector.at[i].set, NULL);
+    }
+}

@@ -1,0 +1,13 @@
+# Unit tests of telemetry. tests/unit/meson.build describes the table.
+rows = [
+  {'layer': 'proto', 'names': ['lines', 'logql']},
+  {'layer': 'lib', 'names': ['logql_pipeline'], 'timeout': 180},
+  {'layer': 'lib', 'names': ['logql_eval'], 'with': logql_rig_dep, 'timeout': 180},
+  {'layer': 'io', 'names': ['part', 'part_packs'], 'with': wal_rig, 'timeout': 120},
+  {'layer': 'node', 'names': ['logstore'], 'with': [node_rigs, mem_disk_dep], 'timeout': 30},
+  {'layer': 'control', 'names': ['ingest'], 'with': logs_node_rig, 'backend': 'epoll', 'timeout': 600},
+  {'layer': 'control', 'names': ['search'],
+    'with': [logs_node_rig, mem_disk_dep], 'backend': 'epoll', 'timeout': 600,
+    'sources': files('control/search_model.c', 'control/search_nodes.c')},
+  {'layer': 'control', 'names': ['ingest_series'], 'timeout': 120},
+]

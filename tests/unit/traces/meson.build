@@ -1,0 +1,4 @@
+# Unit tests of traces. tests/unit/meson.build describes the table.
+rows = [
+  {'layer': 'lib', 'names': ['trace']},
+]

@@ -1,0 +1,5 @@
+# Wire tests of traces. tests/wire/meson.build describes the table.
+rows = {
+  'wire_spans': {'args': [flotilla_exe, wire_build / 'telemetry'], 'timeout': 600},
+  'wire_trace_reading': {},
+}
