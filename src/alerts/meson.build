@@ -4,4 +4,5 @@ modules = [
   'lib/rule_file',
   'control/alert_rules',
   'serve/alerts_api',
+  'cli/alerts_cli',
 ]

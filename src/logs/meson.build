@@ -4,9 +4,9 @@ modules = [
   'proto/syslogmsg',
   'control/journal',
   'control/tails',
-  'serve/loki',
+  'serve/loki_api',
   'serve/syslog',
   'cli/logs_cli',
-  'cli/traces_cli',
   'server/logs_server',
+  'server/loki_listener',
 ]

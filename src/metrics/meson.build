@@ -3,4 +3,5 @@ modules = [
   'proto/promtext',
   'proto/remote_write',
   'control/scrape',
+  'serve/prometheus_api',
 ]

@@ -15,4 +15,7 @@ modules = [
   'control/ingest',
   'control/logstore_controller',
   'control/search',
+  'serve/otlp_api',
+  'serve/telemetry_http',
+  'cli/telemetry_cli',
 ]

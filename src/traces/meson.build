@@ -2,4 +2,7 @@
 modules = [
   'proto/zipkin',
   'lib/trace',
+  'serve/traces_api',
+  'serve/zipkin_api',
+  'cli/traces_cli',
 ]

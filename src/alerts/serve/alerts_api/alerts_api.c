@@ -1,4 +1,4 @@
-/* Lists the logs subsystem's routes in the HTTP API. */
+/* Lists the alerts subsystem's routes in the HTTP API. */
 #include "alerts_api/alerts_api.h"
 
 static const struct web_route ROUTES[] = {

@@ -1,4 +1,4 @@
-/* Declares the logs subsystem's part of the HTTP API: alerting. */
+/* Declares the alerts subsystem's part of the HTTP API. */
 #ifndef ALERTS_API_ALERTS_API_H
 #define ALERTS_API_ALERTS_API_H
 

@@ -4,12 +4,12 @@
  * Any node gives the member table; what a node knows best then comes from the node itself, so that
  * a node that is gone is seen to be gone. Of that one the table tells its part and how far it
  * lags. Nobody keeps the table true without a leader: what it says then is marked or left out. */
+#include "alerts_cli/alerts_cli.h"
 #include "cli/cli_priv.h"
 #include "cluster_cli/cluster_cli.h"
 #include "fleet_cli/fleet_cli.h"
 #include "gateway_cli/gateway_cli.h"
 #include "grid/grid.h"
-#include "logs_cli/logs_cli.h"
 #include "mem/mem.h"
 #include "net/net.h"
 

@@ -1,6 +1,7 @@
 /* Combines the command tables of all subsystems, and looks up commands by exact or similar name. */
 #include "cli/cli_table.h"
 
+#include "alerts_cli/alerts_cli.h"
 #include "check/check.h"
 #include "cli/cli_priv.h"
 #include "cluster_cli/cluster_cli.h"
@@ -41,7 +42,7 @@ static const struct cli_table SERVERS_CLI = {.topics = {&CLI_AREA_SERVERS}};
 /* Where several tables have commands under the same topic, the help lists them in this order. */
 static const struct cli_table *const TABLES[] = {
     &CONSUL_CLI, &DISCOVERY_CLI, &QUEUE_CLI, &APP_CLI, &CLUSTER_CLI, &FLEET_CLI, &GATEWAY_CLI,
-    &LOGS_CLI, &TRACES_CLI, &KV_CLI, &ZOOKEEPER_CLI, &SERVERS_CLI,
+    &LOGS_CLI, &ALERTS_CLI, &TRACES_CLI, &KV_CLI, &ZOOKEEPER_CLI, &SERVERS_CLI,
 };
 
 /* The order of the topics in the help. */

@@ -44,25 +44,6 @@ static int read_logs_span(const struct cli_call *call, const char *flag, const c
     return CLIENT_OK;
 }
 
-int cli_logs_read_time(const struct cli_call *call, const char *flag, const char *text, int64_t now,
-                       int64_t *ret_time)
-{
-    const uint64_t ms_max = INT64_MAX / CLI_LOGS_MS;
-    uint64_t ms = 0;
-    if (text_parse_utc(bytes_of_str(text), &ms) == ERR_OK && ms <= ms_max) {
-        *ret_time = (int64_t)ms * CLI_LOGS_MS;
-    } else if (text_read_time_ms(bytes_of_str(text), &ms) == ERR_OK && ms <= ms_max) {
-        const int64_t age = (int64_t)ms * CLI_LOGS_MS;
-        *ret_time = now > age ? now - age : 0;
-    } else {
-        return cli_usage(call,
-                         "--%s: invalid time \"%s\": expected an age such as 10m, 2h or 7d, or a "
-                         "timestamp such as 2026-01-31T12:00:00Z",
-                         flag, text);
-    }
-    return CLIENT_OK;
-}
-
 static int read_logs_range(const struct cli_call *call, struct cli_logs *logs)
 {
     const struct logs_cli_options *options = logs_options(&logs->work);

@@ -5,7 +5,7 @@
 #include "alerts_api/alerts_api.h"
 #include "ingest/ingest.h"
 #include "journal/journal.h"
-#include "loki/loki.h"
+#include "loki_listener/loki_listener.h"
 #include "scrape/scrape.h"
 #include "search/search.h"
 #include "syslog/syslog.h"

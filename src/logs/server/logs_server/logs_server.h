@@ -5,7 +5,7 @@
 
 #include "cluster_server/cluster_server.h"
 #include "logstore_controller/logstore_controller.h"
-#include "loki/loki.h"
+#include "loki_listener/loki_listener.h"
 
 /* Settings of log storage and of the Loki and syslog frontends, as the user gave them. */
 struct logs_settings {

@@ -1,0 +1,75 @@
+/* Declares the commands for alerting: rules, alerts, receivers and silences. */
+#ifndef ALERTS_CLI_ALERTS_CLI_H
+#define ALERTS_CLI_ALERTS_CLI_H
+
+#include "telemetry_cli/telemetry_cli.h"
+#include "json/json_out.h"
+
+#define CLI_RULE_TARGET "/v1/flotilla/rules/"
+
+extern const struct cli_table ALERTS_CLI;
+
+/* The flag values of this subsystem's commands. */
+struct alerts_cli_options {
+    struct cli_options common;
+    const char *since; /* --since, or --for of a rule or a silence */
+    uint64_t limit;    /* CLI_NOT_GIVEN without --limit */
+    const char *every;
+    const char *webhook;
+    const char *receiver;
+    const char *alertname;
+    const char *format;
+    const char *signing_secret;
+    const char *comment;
+    struct flag_texts labels;
+    struct flag_texts annotations;
+    bool all;
+};
+
+static inline struct alerts_cli_options *alerts_options(const struct cli_work *work)
+{
+    return work->own;
+}
+
+/* Appends a line for each alerting rule that is firing or failing. `rows` are the per-node results
+ * collected by `flotilla status`. */
+ERR_CHECKED enum err cli_rules_add_unwell(const json_t *rows, struct buf *to);
+
+int cli_rules_ls(const struct cli_work *work);
+int cli_rules_set(const struct cli_work *work);
+int cli_rules_rm(const struct cli_work *work);
+int cli_rules_import(const struct cli_work *work);
+int cli_rules_test(const struct cli_work *work);
+int cli_rules_enable(const struct cli_work *work);
+int cli_rules_disable(const struct cli_work *work);
+int cli_alerts_ls(const struct cli_work *work);
+int cli_alerts_history(const struct cli_work *work);
+int cli_receivers_ls(const struct cli_work *work);
+int cli_receivers_set(const struct cli_work *work);
+int cli_receivers_rm(const struct cli_work *work);
+int cli_receivers_test(const struct cli_work *work);
+int cli_silences_ls(const struct cli_work *work);
+int cli_silences_add(const struct cli_work *work);
+int cli_silences_rm(const struct cli_work *work);
+
+/* A field of a request's JSON body. */
+struct cli_alert_field {
+    const char *key;   /* NULL ends a list of fields */
+    const char *value; /* NULL omits the field */
+
+    enum {
+        CLI_ALERT_TEXT,
+        CLI_ALERT_DURATION,
+        CLI_ALERT_JSON
+    } kind;
+};
+
+/* Sends a JSON object with `fields` to the path `prefix` followed by `name`. */
+int cli_alerts_send(const struct cli_work *work, enum http1_method method, const char *prefix,
+                    const char *name, const struct cli_alert_field *fields);
+/* Asks for confirmation, and deletes the path `prefix` followed by the command's argument. */
+int cli_alerts_remove(const struct cli_work *work, const char *prefix, const char *noun);
+/* Sends a test notification. `key` says what the argument names: "receiver" or "rule". */
+int cli_alerts_test(const struct cli_work *work, const char *key);
+
+#endif

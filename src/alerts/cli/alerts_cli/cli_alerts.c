@@ -1,0 +1,346 @@
+/* Implements `flotilla alerts`, `flotilla receivers` and `flotilla silences`. */
+#include "alerts_cli/alerts_cli.h"
+#include "grid/grid.h"
+#include "process/process.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+#define ALERTS_PATH "/v1/flotilla/alerts"
+
+enum {
+    ALERT_TEXT_MAX = 64 * 1024,
+    HISTORY_DEFAULT = 100,
+    SILENCE_ID_LEN = 8
+};
+
+int cli_alerts_send(const struct cli_work *work, enum http1_method method, const char *prefix,
+                    const char *name, const struct cli_alert_field *fields)
+{
+    char target[CLIENT_TARGET_MAX];
+    CLIENT_TRY(cli_target(work, prefix, name, "", target));
+    struct buf body;
+    struct json_out out;
+    buf_init(&body, 16 * ALERT_TEXT_MAX);
+    json_out_init(&out, &body, false);
+    json_out_object(&out);
+    int code = CLIENT_OK;
+    for (const struct cli_alert_field *field = fields; field->key != NULL; field++) {
+        uint64_t ms = 0;
+        char duration[TEXT_DURATION_MAX];
+        if (field->value == NULL) {
+            continue;
+        }
+        if (field->kind == CLI_ALERT_JSON) {
+            json_out_field_raw(&out, field->key, bytes_of_str(field->value));
+        } else if (field->kind == CLI_ALERT_TEXT) {
+            json_out_field_str(&out, field->key, field->value);
+        } else if (text_read_time_ms(bytes_of_str(field->value), &ms) == ERR_OK) {
+            text_duration(ms, duration);
+            json_out_field_str(&out, field->key, duration);
+        } else if (code == CLIENT_OK) {
+            code = cli_usage(work->call, "--for and --every must be durations, such as 30s or 5m");
+        }
+    }
+    json_out_object_end(&out);
+    if (code == CLIENT_OK) {
+        code = client_do(&work->client, method, bytes_of_str(target), buf_bytes(&body));
+    }
+    buf_done(&body);
+    return code;
+}
+
+int cli_alerts_remove(const struct cli_work *work, const char *prefix, const char *noun)
+{
+    char target[CLIENT_TARGET_MAX];
+    const char *name = work->words.at[0];
+    CLIENT_TRY(cli_target(work, prefix, name, "", target));
+    CLIENT_TRY(cli_confirm(work, "Remove %s %s?", noun, name));
+    CLIENT_TRY(
+        client_do(&work->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));
+    cli_report_removal(work, "Removed %s %s", noun, name);
+    return CLIENT_OK;
+}
+
+int cli_alerts_test(const struct cli_work *work, const char *key)
+{
+    const struct cli_alert_field fields[] = {{key, work->words.at[0], CLI_ALERT_TEXT}, {0}};
+    CLIENT_TRY(cli_alerts_send(work, HTTP1_METHOD_POST, ALERTS_PATH "/test", "", fields));
+    return work->options.json
+               ? CLIENT_OK
+               : client_print(&work->client,
+                              BYTES_LITERAL("The test notification was accepted.\n"));
+}
+
+static int print_alert_rows(const struct cli_work *work, const struct cli_column *columns,
+                            size_t count, json_t *rows)
+{
+    const int code = work->options.json ? client_print_json(&work->client, rows)
+                                        : cli_print_columns(work, columns, count, rows);
+    json_decref(rows);
+    return code;
+}
+
+static void alert_labels_cell(struct grid *grid, const json_t *row, const char *key)
+{
+    const char *name = NULL;
+    const json_t *value = NULL;
+    struct buf text;
+    buf_init(&text, ALERT_TEXT_MAX);
+    struct writer to = writer_of(&text);
+    json_object_foreach(json_object_get(row, key), name, value)
+    {
+        write_raw(&to, bytes_of_str(text.len > 0 ? " " : ""));
+        write_raw(&to, bytes_of_str(name));
+        write_u8(&to, '=');
+        write_raw(&to, json_in_text(value));
+    }
+    grid_cell(grid, "%.*s", BYTES_PRINT(text.len > 0 ? buf_bytes(&text) : BYTES_LITERAL("-")));
+    buf_done(&text);
+}
+
+/* ---- alerts ---------------------------------------------------------------------------------- */
+
+/* Reads the alerts from the node that sends the notifications, or else from the contacted node. */
+static int read_alerts(const struct cli_work *work, json_t **ret_alerts)
+{
+    char target[CLIENT_TARGET_MAX];
+    struct http_reply reply = {0};
+    struct err_note note;
+    json_t *remote = NULL;
+    CLIENT_TRY(client_json(&work->client, BYTES_LITERAL(ALERTS_PATH "?stale"), ret_alerts));
+    const unsigned long long sender = client_number(*ret_alerts, "sender");
+    (void)snprintf(target, sizeof(target), "/v1/flotilla/nodes/%llu" ALERTS_PATH "?stale", sender);
+    if (sender != 0 &&
+        client_try(&work->client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0), &reply,
+                   &note) == ERR_OK &&
+        reply.status == 200 && client_parse(buf_bytes(&reply.body), &remote) == ERR_OK) {
+        json_decref(*ret_alerts);
+        *ret_alerts = remote;
+    }
+    http_reply_done(&reply);
+    return CLIENT_OK;
+}
+
+static void alert_state_cell(struct grid *grid, const json_t *row, const char *key)
+{
+    grid_cell(grid, "%s%s", client_text(row, key),
+              json_is_true(json_object_get(row, "silenced")) ? " (silenced)" : "");
+}
+
+static void alert_summary_cell(struct grid *grid, const json_t *row, const char *key)
+{
+    cli_field_cell(grid, json_object_get(row, "annotations"), key);
+}
+
+int cli_alerts_ls(const struct cli_work *work)
+{
+    static const struct cli_column COLUMNS[] = {
+        {"RULE", "rule", cli_text_cell},         {"STATE", "state", alert_state_cell},
+        {"SINCE", "since", cli_text_cell},       {"VALUE", "value", cli_text_cell},
+        {"LABELS", "labels", alert_labels_cell}, {"SUMMARY", "summary", alert_summary_cell}};
+    json_t *all = NULL;
+    CLIENT_TRY(read_alerts(work, &all));
+    json_t *rows = json_array();
+    JSON_IN_FOREACH (rule, json_object_get(all, "rules")) {
+        JSON_IN_FOREACH (alert, json_object_get(rule, "alerts")) {
+            json_t *row = json_deep_copy(alert);
+            (void)json_object_set(row, "rule", json_object_get(rule, "name"));
+            (void)json_array_append_new(rows, row);
+        }
+    }
+    json_decref(all);
+    return print_alert_rows(work, COLUMNS, COUNT_OF(COLUMNS), rows);
+}
+
+static int history_target(const struct cli_work *work, char target[CLIENT_TARGET_MAX])
+{
+    const struct alerts_cli_options *options = alerts_options(work);
+    const char *rule = work->words.count > 0 ? work->words.at[0] : "";
+    uint64_t since_ms = 0;
+    if (text_read_time_ms(bytes_of_str(options->since != NULL ? options->since : "7d"),
+                          &since_ms) != ERR_OK) {
+        return cli_usage(work->call, "--since must be a duration, such as 2h or 30d");
+    }
+    if (rule[strspn(rule, "abcdefghijklmnopqrstuvwxyz0123456789_-")] != '\0') {
+        return cli_usage(work->call, "a rule name consists of a-z, 0-9, - and _");
+    }
+    /* The query is {service_name="flotilla-alerts"} |= `"rule":"RULE"`. */
+    (void)snprintf(
+        target, CLIENT_TARGET_MAX,
+        "/loki/api/v1/query_range?since=%llums&limit=%llu&query=%%7Bservice_name%%3D%%22"
+        "flotilla-alerts%%22%%7D%%7C%%3D%%60%%22rule%%22%%3A%%22%.100s%s%%60",
+        (unsigned long long)since_ms,
+        (unsigned long long)(options->limit != CLI_NOT_GIVEN ? options->limit : HISTORY_DEFAULT),
+        rule, rule[0] != '\0' ? "%22" : "");
+    return CLIENT_OK;
+}
+
+int cli_alerts_history(const struct cli_work *work)
+{
+    static const struct cli_column COLUMNS[] = {
+        {"TIME", "time", cli_text_cell},         {"RULE", "rule", cli_text_cell},
+        {"EVENT", "event", alert_state_cell},    {"RECEIVER", "receiver", cli_field_cell},
+        {"LABELS", "labels", alert_labels_cell}, {"DETAIL", "detail", cli_field_cell}};
+    char target[CLIENT_TARGET_MAX];
+    json_t *answer = NULL;
+    size_t count = 0;
+    CLIENT_TRY(history_target(work, target));
+    CLIENT_TRY(client_json(&work->client, bytes_of_str(target), &answer));
+    cli_logs_warn(work, answer);
+    struct cli_line *lines =
+        cli_logs_gather(json_object_get(json_object_get(answer, "data"), "result"), true, &count);
+    json_t *rows = json_array();
+    for (size_t i = 0; i < count; i++) {
+        char stamp[25];
+        json_t *row = cli_logs_parse(json_in_text(json_array_get(lines[i].value, 1)));
+        text_utc((uint64_t)(lines[i].time / CLI_LOGS_MS), stamp);
+        if (json_object_set_new(row, "time", json_string(stamp)) == 0) {
+            (void)json_array_append(rows, row);
+        }
+        json_decref(row);
+    }
+    mem_free(lines);
+    json_decref(answer);
+    return print_alert_rows(work, COLUMNS, COUNT_OF(COLUMNS), rows);
+}
+
+/* ---- receivers ------------------------------------------------------------------------------- */
+
+static int print_receivers(const struct cli_work *work, const json_t *rows)
+{
+    static const struct cli_column COLUMNS[] = {{"RECEIVER", "name", cli_text_cell},
+                                                {"FORMAT", "format", cli_text_cell},
+                                                {"HOST", "host", cli_text_cell},
+                                                {"PROBLEM", "problem", cli_field_cell}};
+    return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), rows);
+}
+
+int cli_receivers_ls(const struct cli_work *work)
+{
+    return cli_show(work, ALERTS_PATH "?stale", "receivers", print_receivers);
+}
+
+/* Reads an argument with cli_read_value. `*ret_text` is trimmed and borrowed from `room`. */
+static int read_credential(const struct cli_work *work, const char *word, struct buf *room,
+                           const char **ret_text)
+{
+    CLIENT_TRY(cli_read_value(work, word, room));
+    room->max++; /* for the terminating zero */
+    while (room->len > 0 && room->data[room->len - 1] <= ' ') {
+        room->len--;
+    }
+    CHECK_OK(buf_append(room, bytes_of("", 1)));
+    *ret_text = (const char *)room->data;
+    return CLIENT_OK;
+}
+
+int cli_receivers_set(const struct cli_work *work)
+{
+    const struct alerts_cli_options *options = alerts_options(work);
+    struct cli_alert_field fields[] = {{"url", NULL, CLI_ALERT_TEXT},
+                                       {"secret", NULL, CLI_ALERT_TEXT},
+                                       {"format", options->format, CLI_ALERT_TEXT},
+                                       {0}};
+    struct buf url;
+    struct buf secret;
+    buf_init(&url, ALERT_TEXT_MAX);
+    buf_init(&secret, ALERT_TEXT_MAX);
+    int code = read_credential(work, work->words.at[1], &url, &fields[0].value);
+    if (code == CLIENT_OK && options->signing_secret != NULL) {
+        code = read_credential(work, options->signing_secret, &secret, &fields[1].value);
+    }
+    if (code == CLIENT_OK) {
+        code = cli_alerts_send(work, HTTP1_METHOD_PUT, ALERTS_PATH "/receivers/", work->words.at[0],
+                               fields);
+    }
+    buf_done(&url);
+    buf_done(&secret);
+    return code;
+}
+
+int cli_receivers_rm(const struct cli_work *work)
+{
+    return cli_alerts_remove(work, ALERTS_PATH "/receivers/", "receiver");
+}
+
+int cli_receivers_test(const struct cli_work *work)
+{
+    return cli_alerts_test(work, "receiver");
+}
+
+/* ---- silences -------------------------------------------------------------------------------- */
+
+static int print_silences(const struct cli_work *work, const json_t *rows)
+{
+    static const struct cli_column COLUMNS[] = {{"ID", "id", cli_text_cell},
+                                                {"MATCHERS", "matchers", cli_text_cell},
+                                                {"ENDS AT", "ends_at", cli_text_cell},
+                                                {"CREATED BY", "created_by", cli_text_cell},
+                                                {"COMMENT", "comment", cli_field_cell}};
+    return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), rows);
+}
+
+int cli_silences_ls(const struct cli_work *work)
+{
+    return cli_show(work, ALERTS_PATH "?stale", "silences", print_silences);
+}
+
+/* Appends an argument such as job=shop, job=~shop.* or ALERTNAME in the syntax of a selector. */
+static void add_silence_matcher(const char *word, struct writer *to)
+{
+    const size_t name_len = strcspn(word, "=!");
+    const bool is_bare = word[name_len] == '\0';
+    const size_t head_len = is_bare ? 0 : name_len + min_u64(strspn(word + name_len, "=!~"), 2);
+    struct bytes value = bytes_of_str(word + head_len);
+    write_raw(to, is_bare ? BYTES_LITERAL("alertname=") : bytes_of(word, head_len));
+    if (bytes_has_prefix(value, BYTES_LITERAL("\""))) {
+        write_raw(to, value);
+        return;
+    }
+    write_u8(to, '"');
+    for (size_t i = 0; i < value.len; i++) {
+        if (value.data[i] == '"' || value.data[i] == '\\') {
+            write_u8(to, '\\');
+        }
+        write_u8(to, value.data[i]);
+    }
+    write_u8(to, '"');
+}
+
+int cli_silences_add(const struct cli_work *work)
+{
+    const struct alerts_cli_options *options = alerts_options(work);
+    const bool is_selector = work->words.count == 1 && work->words.at[0][0] == '{';
+    uint64_t random = 0;
+    char id[17];
+    process_random(&random, sizeof(random));
+    text_hex64(random, id);
+    id[SILENCE_ID_LEN] = '\0';
+    struct buf selector;
+    buf_init(&selector, ALERT_TEXT_MAX);
+    struct writer to = writer_of(&selector);
+    for (size_t i = 0; i < work->words.count; i++) {
+        write_raw(&to, bytes_of_str(i == 0 ? "{" : ", "));
+        add_silence_matcher(work->words.at[i], &to);
+    }
+    write_raw(&to, bytes_of("}", 2));
+    const struct cli_alert_field fields[] = {
+        {"matchers", is_selector ? work->words.at[0] : (const char *)selector.data, CLI_ALERT_TEXT},
+        {"duration", options->since != NULL ? options->since : "2h", CLI_ALERT_DURATION},
+        {"comment", options->comment, CLI_ALERT_TEXT},
+        {0}};
+    const int code = to.err != ERR_OK ? cli_usage(work->call, "the matchers are too long")
+                                      : cli_alerts_send(work, HTTP1_METHOD_PUT,
+                                                        ALERTS_PATH "/silences/", id, fields);
+    buf_done(&selector);
+    CLIENT_TRY(code);
+    char line[32];
+    (void)snprintf(line, sizeof(line), work->options.json ? "{\"id\": \"%s\"}\n" : "%s\n", id);
+    return client_print(&work->client, bytes_of_str(line));
+}
+
+int cli_silences_rm(const struct cli_work *work)
+{
+    return cli_alerts_remove(work, ALERTS_PATH "/silences/", "silence");
+}

@@ -1,0 +1,187 @@
+/* Implements `flotilla rules`, which manages alerting rules. A rule is a log or metric query that
+ * fires when it returns a result. */
+#include "alerts_cli/alerts_cli.h"
+#include "json_in/json_in.h"
+#include "text/text.h"
+#include "json/json_out.h"
+
+enum {
+    RULE_BODY_MAX = 1024 * 1024 /* generous, because the server enforces the real limits */
+};
+
+/* Appends the rule's firing and pending alerts and its error, if any. They are printed below the
+ * table. */
+static enum err add_rule_details(const json_t *rule, struct buf *to)
+{
+    const char *name = client_text(rule, "name");
+    const json_t *alerts = json_object_get(rule, "alerts");
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < json_array_size(alerts) && err == ERR_OK; i++) {
+        const json_t *alert = json_array_get(alerts, i);
+        const char *key = NULL;
+        const json_t *value = NULL;
+        const size_t at = to->len;
+        err = buf_printf(to, "%s is %s since %s with the value %s%s", name,
+                         client_text(alert, "state"), client_text(alert, "since"),
+                         client_text(alert, "value"),
+                         json_object_size(json_object_get(alert, "labels")) > 0 ? ":" : "");
+        json_object_foreach(json_object_get(alert, "labels"), key, value)
+        {
+            err = err != ERR_OK ? err : buf_printf(to, " %s=%s", key, json_string_value(value));
+        }
+        text_hide_controls(to->data + at, to->len - at);
+        err = err != ERR_OK ? err : buf_printf(to, "\n");
+    }
+    if (err == ERR_OK && client_text(rule, "problem")[0] != '\0') {
+        const size_t at = to->len;
+        err = buf_printf(to, "%s: %s", name, client_text(rule, "problem"));
+        const json_t *delivery = json_object_get(rule, "delivery");
+        if (err == ERR_OK && client_number(delivery, "failures") > 0) {
+            err = buf_printf(to, " (attempt %llu; next attempt at %s)",
+                             (unsigned long long)client_number(delivery, "failures"),
+                             client_text(delivery, "next_attempt"));
+        }
+        text_hide_controls(to->data + at, to->len - at);
+        err = err != ERR_OK ? err : buf_printf(to, "\n");
+    }
+    return err;
+}
+
+static int print_rules(const struct cli_work *work, const json_t *rules)
+{
+    static const struct cli_column COLUMNS[] = {{"RULE", "name", cli_text_cell},
+                                                {"STATE", "state", cli_text_cell},
+                                                {"FOR", "for", cli_text_cell},
+                                                {"RECEIVER", "receiver", cli_text_cell},
+                                                {"WEBHOOK", "webhook_host", cli_text_cell},
+                                                {"QUERY", "query", cli_text_cell}};
+    struct buf details;
+    enum err err = ERR_OK;
+    buf_init(&details, 64 * RULE_BODY_MAX);
+    for (size_t i = 0; i < json_array_size(rules) && err == ERR_OK; i++) {
+        err = add_rule_details(json_array_get(rules, i), &details);
+    }
+    int code = cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), rules);
+    if (code == CLIENT_OK) {
+        code = client_print(&work->client, buf_bytes(&details));
+    }
+    buf_done(&details);
+    return code;
+}
+
+int cli_rules_ls(const struct cli_work *work)
+{
+    return cli_show(
+        work, alerts_options(work)->all ? "/v1/flotilla/alerts?stale" : "/v1/flotilla/rules?stale",
+        "rules", print_rules);
+}
+
+/* Converts NAME=VALUE arguments to a JSON object in `room`. `*ret_json` is borrowed from `room`,
+ * and stays unchanged if there are no arguments. */
+static int read_rule_pairs(const struct cli_work *work, const struct flag_texts *pairs,
+                           struct buf *room, const char **ret_json)
+{
+    struct json_out out;
+    json_out_init(&out, room, false);
+    json_out_object(&out);
+    for (size_t i = 0; i < pairs->count; i++) {
+        const char *value = strchr(pairs->at[i], '=');
+        if (value == NULL) {
+            return cli_usage(work->call, "--label and --annotation must have the form NAME=VALUE");
+        }
+        json_out_key_bytes(&out, bytes_of(pairs->at[i], (size_t)(value - pairs->at[i])));
+        json_out_str(&out, value + 1);
+    }
+    json_out_object_end(&out);
+    if (out.err != ERR_OK || buf_append(room, bytes_of("", 1)) != ERR_OK) {
+        return cli_usage(work->call, "the labels or annotations are too long");
+    }
+    *ret_json = pairs->count > 0 ? (const char *)room->data : *ret_json;
+    return CLIENT_OK;
+}
+
+int cli_rules_set(const struct cli_work *work)
+{
+    const struct alerts_cli_options *options = alerts_options(work);
+    struct cli_alert_field fields[] = {{"labels", NULL, CLI_ALERT_JSON},
+                                       {"annotations", NULL, CLI_ALERT_JSON},
+                                       {"query", work->words.at[1], CLI_ALERT_TEXT},
+                                       {"webhook", options->webhook, CLI_ALERT_TEXT},
+                                       {"receiver", options->receiver, CLI_ALERT_TEXT},
+                                       {"alertname", options->alertname, CLI_ALERT_TEXT},
+                                       {"for", options->since, CLI_ALERT_DURATION},
+                                       {"every", options->every, CLI_ALERT_DURATION},
+                                       {0}};
+    struct buf labels;
+    struct buf annotations;
+    buf_init(&labels, RULE_BODY_MAX / 4);
+    buf_init(&annotations, RULE_BODY_MAX / 4);
+    int code = read_rule_pairs(work, &options->labels, &labels, &fields[0].value);
+    if (code == CLIENT_OK) {
+        code = read_rule_pairs(work, &options->annotations, &annotations, &fields[1].value);
+    }
+    if (code == CLIENT_OK) {
+        code = cli_alerts_send(work, HTTP1_METHOD_PUT, CLI_RULE_TARGET, work->words.at[0], fields);
+    }
+    buf_done(&labels);
+    buf_done(&annotations);
+    return code;
+}
+
+int cli_rules_rm(const struct cli_work *work)
+{
+    return cli_alerts_remove(work, CLI_RULE_TARGET, "alerting rule");
+}
+
+int cli_rules_test(const struct cli_work *work)
+{
+    return cli_alerts_test(work, "rule");
+}
+
+static int set_builtin_rule(const struct cli_work *work, const char *enabled)
+{
+    const struct alerts_cli_options *options = alerts_options(work);
+    const struct cli_alert_field fields[] = {{"enabled", enabled, CLI_ALERT_JSON},
+                                             {"receiver", options->receiver, CLI_ALERT_TEXT},
+                                             {"for", options->since, CLI_ALERT_DURATION},
+                                             {"every", options->every, CLI_ALERT_DURATION},
+                                             {0}};
+    return cli_alerts_send(work, HTTP1_METHOD_PUT, "/v1/flotilla/alerts/builtin/",
+                           work->words.at[0], fields);
+}
+
+int cli_rules_enable(const struct cli_work *work)
+{
+    return set_builtin_rule(work, "true");
+}
+
+int cli_rules_disable(const struct cli_work *work)
+{
+    return set_builtin_rule(work, "false");
+}
+
+/* Appends a line for each firing or failing rule. It uses the node that reports the most rules,
+ * because nodes evaluate rules at different times and most nodes do not evaluate them at all. */
+enum err cli_rules_add_unwell(const json_t *rows, struct buf *to)
+{
+    const json_t *rules = NULL;
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        const json_t *said =
+            json_object_get(json_object_get(json_array_get(rows, i), "status"), "rules");
+        rules = json_array_size(said) > json_array_size(rules) ? said : rules;
+    }
+    JSON_IN_FOREACH (rule, rules) {
+        const unsigned long long firing = client_number(rule, "firing");
+        const char *all = json_is_true(json_object_get(rule, "builtin")) ? " --all" : "";
+        if (firing > 0) {
+            TRY(buf_printf(to, "rule %s is FIRING for %llu series (flotilla rules ls%s)\n",
+                           client_text(rule, "name"), firing, all));
+        }
+        if (json_is_true(json_object_get(rule, "failing"))) {
+            TRY(buf_printf(to,
+                           "rule %s: its query or its webhook is failing (flotilla rules ls%s)\n",
+                           client_text(rule, "name"), all));
+        }
+    }
+    return ERR_OK;
+}

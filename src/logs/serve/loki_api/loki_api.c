@@ -1,0 +1,78 @@
+/* Defines the routes and the constant responses of the Loki API. */
+#include "loki_api/loki_api.h"
+
+#include "loki_api/loki_api_priv.h"
+#include "lokimsg/lokimsg.h"
+#include "web_handlers/web_metrics.h"
+
+/* Grafana enables features based on this version number. */
+#define LOKI_BUILD                                                                                 \
+    "{\"version\":\"3.0.0\",\"revision\":\"flotilla\",\"branch\":\"\",\"buildUser\":\"\","         \
+    "\"buildDate\":\"\",\"goVersion\":\"\"}"
+/* Logs Drilldown hides the features that are not enabled here. */
+#define DRILLDOWN_LIMITS                                                                           \
+    "{\"version\":\"3.0.0\",\"pattern_ingester_enabled\":true,\"limits\":{\"volume_enabled\":"     \
+    "true,\"max_entries_limit_per_query\":50000}}"
+
+static void answer_loki_ready(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "text/plain; charset=utf-8", "ready\n");
+}
+
+static void answer_loki_build(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "application/json", LOKI_BUILD);
+}
+
+static void answer_drilldown_limits(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "application/json", DRILLDOWN_LIMITS);
+}
+
+static enum err decode_loki_push(struct bytes body, bool is_json, int64_t now,
+                                 struct batch_writer *to, struct err_note *note)
+{
+    (void)now;
+    return is_json ? lokimsg_read_json(body, to, note) : lokimsg_read_protobuf(body, to, note);
+}
+
+static void take_loki_push(const struct web_ask *ask)
+{
+    loki_push(ask, decode_loki_push);
+}
+
+/* clang-format off */
+static const struct web_route LOKI_ROUTES[] = {
+    {"/loki/api/v1/push", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, take_loki_push},
+    READS("/loki/api/v1/query", loki_query),
+    READS("/loki/api/v1/query_range", loki_query_range),
+    READS("/loki/api/v1/labels", loki_labels),
+    READS("/loki/api/v1/label", loki_labels),
+    READS("/loki/api/v1/label/*", loki_label_values),
+    READS("/loki/api/v1/series", loki_series),
+    READS("/loki/api/v1/index/stats", loki_index_stats),
+    READS("/loki/api/v1/patterns", loki_patterns),
+    READS("/loki/api/v1/index/volume", loki_volume),
+    READS("/loki/api/v1/index/volume_range", loki_volume_range),
+    READS("/loki/api/v1/detected_labels", loki_detected_labels),
+    READS("/loki/api/v1/detected_fields", loki_detected_fields),
+    READS("/loki/api/v1/detected_field/*", loki_detected_values),
+    READS("/loki/api/v1/drilldown-limits", answer_drilldown_limits),
+    {"/loki/api/v1/tail", WEB_GET, ACCESS_LOGS, WEB_READS, loki_tail},
+    {"/loki/api/v1/delete", WEB_GET | WEB_POST | WEB_PUT | WEB_DELETE, ACCESS_LOGS, WEB_WRITES,
+     loki_delete},
+    {"/loki/api/v1/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_loki_build},
+    {"/ready", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_loki_ready},
+    {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_answer_numbers},
+};
+
+/* clang-format on */
+
+static bool is_large_loki_push(const struct http_request *request)
+{
+    return loki_is_large_post(request) && bytes_eq_str(request->path, "/loki/api/v1/push");
+}
+
+const struct web_frontend LOKI_API = {ROUTES(LOKI_ROUTES), .errors = WEB_ERRORS_JSON,
+                                      .wants_pieces = is_large_loki_push,
+                                      .word_refusal = loki_word_as_text};

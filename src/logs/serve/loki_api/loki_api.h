@@ -1,0 +1,10 @@
+/* Declares the Loki API: pushes, LogQL queries, tailing and deletion. */
+#ifndef LOKI_API_LOKI_API_H
+#define LOKI_API_LOKI_API_H
+
+#include "web/web_route.h"
+
+/* The routes and the error format. Mount a copy as part of a struct loki_frontend. */
+extern const struct web_frontend LOKI_API;
+
+#endif

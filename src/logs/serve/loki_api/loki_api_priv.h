@@ -1,0 +1,60 @@
+/* Declarations shared by the files of the Loki API. Each endpoint of Grafana's Logs Drilldown runs
+ * one ordinary search and summarizes its result, so nodes exchange no special messages for them. */
+#ifndef LOKI_API_LOKI_API_PRIV_H
+#define LOKI_API_LOKI_API_PRIV_H
+
+#include "telemetry_http/summary.h"
+
+/* ---- loki_census.c --------------------------------------------------------------------------- */
+
+struct census_row {
+    struct label key;
+    uint64_t sum;
+    unsigned flags;
+};
+
+/* A table of bounded size, with one row for each distinct pair of a name and a value. */
+struct census {
+    struct buf rows;
+    struct arena copies;
+    size_t count; /* number of rows after the last call of census_settle */
+    bool is_full; /* true if something was left out */
+};
+
+void census_init(struct census *census);
+void census_done(struct census *census);
+/* Returns a copy that lives as long as the census. If there is no room, sets `is_full`. */
+struct bytes census_keep(struct census *census, struct bytes text);
+/* Adds a row, whose key must outlive the census. Does nothing if the census is full. */
+void census_add(struct census *census, struct census_row row);
+/* Sorts the rows by name and value, and merges equal keys: sums are added and flags are united.
+ * Returns `count` rows, which are valid until the next census_add. */
+struct census_row *census_settle(struct census *census);
+
+/* ---- loki_json_paths.c ----------------------------------------------------------------------- */
+
+/* Adds a row for each value in the JSON object `line`: its label name, and its encoded path. */
+void loki_find_json_paths(struct bytes line, struct census *paths);
+/* Writes an encoded path as a JSON array of keys. */
+void loki_write_json_path(struct json_out *out, struct bytes path);
+
+/* ---- loki_volume.c --------------------------------------------------------------------------- */
+
+void loki_volume(const struct web_ask *ask);
+void loki_volume_range(const struct web_ask *ask);
+
+/* ---- loki_detected.c ------------------------------------------------------------------------- */
+
+void loki_detected_labels(const struct web_ask *ask);
+void loki_detected_fields(const struct web_ask *ask);
+void loki_detected_values(const struct web_ask *ask);
+
+/* ---- loki_delete.c --------------------------------------------------------------------------- */
+
+void loki_delete(const struct web_ask *ask);
+
+/* ---- loki_tail.c ----------------------------------------------------------------------------- */
+
+void loki_tail(const struct web_ask *ask);
+
+#endif

@@ -1,0 +1,298 @@
+/* Serves detected_labels, detected_fields and detected_field/NAME/values.
+ *
+ * Labels come from the list of streams. Fields come from a sample of the newest lines: their
+ * metadata, the labels that the query extracts, and the keys of their JSON or logfmt text. */
+#include "loki_api/loki_api_priv.h"
+#include "text/text.h"
+
+#define DETECTED_SINCE (3600 * LOKI_SECOND)
+
+enum {
+    DETECTED_LINES_USUAL = 1000,
+    DETECTED_LINES_MAX = 5000,
+    DETECTED_LIMIT_USUAL = 1000,
+    DETECTED_LIMIT_MAX = 50000
+};
+
+/* The parsers in the order in which they are tried. A census row has one flag bit for each. */
+enum detected_parser {
+    DETECTED_JSON,
+    DETECTED_LOGFMT,
+    DETECTED_PARSERS
+};
+
+/* ---- labels ---------------------------------------------------------------------------------- */
+
+/* Returns how many of the `count` rows have the name of the first row. */
+static size_t count_rows_of_name(const struct census_row *rows, size_t count)
+{
+    size_t same = 1;
+    while (same < count && bytes_eq(rows[same].key.name, rows->key.name)) {
+        same++;
+    }
+    return same;
+}
+
+static bool write_detected_labels(const struct loki_summary *summary,
+                                  const struct search_result *result, struct json_out *out)
+{
+    (void)summary;
+    struct census census;
+    census_init(&census);
+    for (size_t i = 0; i < result->tally_count && !census.is_full; i++) {
+        struct bytes labels = result->tallies[i].key;
+        for (struct label label; labels_next(&labels, &label);) {
+            census_add(&census, (struct census_row){.key = label});
+        }
+    }
+    const struct census_row *rows = census_settle(&census);
+    json_out_field_array(out, "detectedLabels");
+    for (size_t at = 0; at < census.count;) {
+        const size_t values = count_rows_of_name(&rows[at], census.count - at);
+        json_out_object(out);
+        json_out_field_bytes(out, "label", rows[at].key.name);
+        json_out_field_u64(out, "cardinality", values);
+        json_out_object_end(out);
+        at += values;
+    }
+    json_out_array_end(out);
+    census_done(&census);
+    return !census.is_full;
+}
+
+void loki_detected_labels(const struct web_ask *ask)
+{
+    struct loki_params params = loki_params_of(ask);
+    struct loki_summary summary = {.kind = SEARCH_STREAMS, .write = write_detected_labels};
+    summary.text = loki_param(&params, "query");
+    summary.grid = loki_param_range(&params, DETECTED_SINCE);
+    loki_summarize(ask, &params, &summary);
+}
+
+/* ---- finding the fields of lines ------------------------------------------------------------- */
+
+struct field_finder {
+    struct census *census;
+    struct bytes only; /* the name of the field to find, or empty for all fields */
+    struct logql_pipeline *parsers[DETECTED_PARSERS];
+};
+
+/* Counts the names and values in `fields`. If `is_borrowed`, their memory is temporary, so the
+ * census keeps a copy. */
+static void add_found_fields(struct field_finder *finder, struct bytes fields, unsigned flags,
+                             bool is_borrowed)
+{
+    const bool wants_all = finder->only.len == 0;
+    fields = is_borrowed && wants_all ? census_keep(finder->census, fields) : fields;
+    for (struct label field; labels_next(&fields, &field);) {
+        if (wants_all && !bytes_has_prefix(field.name, BYTES_LITERAL("__error"))) {
+            census_add(finder->census, (struct census_row){.key = field, .flags = flags});
+        } else if (bytes_eq(field.name, finder->only)) {
+            const struct label kept = {finder->only, census_keep(finder->census, field.value)};
+            census_add(finder->census, (struct census_row){.key = kept});
+        }
+    }
+}
+
+static void find_fields_of_line(struct field_finder *finder, const struct search_line *found)
+{
+    const struct line line = {
+        .time = found->time, .text = found->text, .metadata = found->metadata};
+    unsigned flags = 0;
+    for (unsigned parser = 0; parser < DETECTED_PARSERS && flags == 0; parser++) {
+        struct logql_pipeline_out out;
+        if (logql_pipeline_run(finder->parsers[parser], found->stream, &line, &out, NULL) ==
+                ERR_OK &&
+            out.passes && !out.has_error) {
+            flags = 1U << parser;
+            add_found_fields(finder, out.parsed, flags, true);
+        }
+    }
+    add_found_fields(finder, found->parsed, flags, false);
+    add_found_fields(finder, found->metadata, 0, false);
+}
+
+/* Initializes `census` with the fields of the result's lines, and returns its sorted rows. */
+static const struct census_row *find_fields(const struct search_result *result, struct bytes only,
+                                            struct census *census)
+{
+    const struct logql_stage stages[DETECTED_PARSERS] = {{.kind = LOGQL_JSON},
+                                                         {.kind = LOGQL_LOGFMT}};
+    const struct logql_log logs[DETECTED_PARSERS] = {{.stages = &stages[0]},
+                                                     {.stages = &stages[1]}};
+    struct field_finder finder = {.census = census, .only = only};
+    census_init(census);
+    for (size_t i = 0; i < DETECTED_PARSERS; i++) {
+        CHECK_OK(
+            logql_pipeline_new(&logs[i], LOGQL_PIPELINE_LINES, NULL, &finder.parsers[i], NULL));
+    }
+    for (size_t i = 0; i < result->line_count && !census->is_full; i++) {
+        find_fields_of_line(&finder, &result->lines[i]);
+    }
+    for (size_t i = 0; i < DETECTED_PARSERS; i++) {
+        logql_pipeline_free(finder.parsers[i]);
+    }
+    return census_settle(census);
+}
+
+/* ---- types ----------------------------------------------------------------------------------- */
+
+static bool value_has_unit(struct bytes value, enum logql_unit unit)
+{
+    double number = 0;
+    return logql_read_number(value, unit, &number);
+}
+
+static bool value_is_int(struct bytes value)
+{
+    uint64_t number = 0;
+    return text_parse_u64(bytes_from(value, bytes_has_prefix(value, BYTES_LITERAL("-"))),
+                          &number) == ERR_OK;
+}
+
+static bool value_is_boolean(struct bytes value)
+{
+    return bytes_eq_nocase(value, BYTES_LITERAL("true")) ||
+           bytes_eq_nocase(value, BYTES_LITERAL("false"));
+}
+
+/* Returns the first of Loki's types that all values have. Grafana unwraps the numeric types. */
+static const char *type_of_field(const struct census_row *rows, size_t count)
+{
+    static const char *const NAMES[] = {"int", "float", "boolean", "duration", "bytes"};
+    bool fits[] = {true, true, true, true, true};
+    for (size_t i = 0; i < count; i++) {
+        const struct bytes value = rows[i].key.value;
+        fits[0] = fits[0] && value_is_int(value);
+        fits[1] = fits[1] && value_has_unit(value, LOGQL_NUMBER);
+        fits[2] = fits[2] && value_is_boolean(value);
+        fits[3] = fits[3] && value_has_unit(value, LOGQL_DURATION);
+        fits[4] = fits[4] && value_has_unit(value, LOGQL_BYTES);
+    }
+    for (size_t type = 0; type < COUNT_OF(NAMES); type++) {
+        if (fits[type]) {
+            return NAMES[type];
+        }
+    }
+    return "string";
+}
+
+/* ---- fields and their values ----------------------------------------------------------------- */
+
+/* Returns the JSON path of a field, or an empty path unless there is exactly one. `*at` is the
+ * position in the sorted `paths`; ask for names in ascending order. */
+static struct bytes path_of_field(const struct census_row *paths, size_t count, size_t *at,
+                                  struct bytes name)
+{
+    while (*at < count && bytes_cmp(paths[*at].key.name, name) < 0) {
+        ++*at;
+    }
+    const bool has_one = *at < count && bytes_eq(paths[*at].key.name, name) &&
+                         count_rows_of_name(&paths[*at], count - *at) == 1;
+    return has_one ? paths[*at].key.value : BYTES_LITERAL("");
+}
+
+static void write_one_field(const struct census_row *rows, size_t count, struct bytes path,
+                            struct json_out *out)
+{
+    /* Indexed by the flags. Grafana takes a field without parsers for structured metadata. */
+    static const char *const PARSERS[] = {"null", "[\"json\"]", "[\"logfmt\"]",
+                                          "[\"json\",\"logfmt\"]"};
+    unsigned flags = 0;
+    for (size_t i = 0; i < count; i++) {
+        flags |= rows[i].flags;
+    }
+    json_out_object(out);
+    json_out_field_bytes(out, "label", rows->key.name);
+    json_out_field_str(out, "type", type_of_field(rows, count));
+    json_out_field_u64(out, "cardinality", count);
+    json_out_field_raw(out, "parsers", bytes_of_str(PARSERS[flags]));
+    if (path.len > 0) {
+        json_out_key(out, "jsonPath");
+        loki_write_json_path(out, path);
+    }
+    json_out_object_end(out);
+}
+
+static bool write_detected_fields(const struct loki_summary *summary,
+                                  const struct search_result *result, struct json_out *out)
+{
+    struct census census;
+    const struct census_row *rows = find_fields(result, BYTES_LITERAL(""), &census);
+    struct census paths;
+    census_init(&paths);
+    for (size_t i = 0; i < result->line_count && !paths.is_full; i++) {
+        loki_find_json_paths(result->lines[i].text, &paths);
+    }
+    const struct census_row *all_paths = census_settle(&paths);
+    json_out_field_array(out, "fields");
+    for (size_t at = 0, path_at = 0, fields = 0; at < census.count && fields < summary->limit;
+         fields++) {
+        const size_t values = count_rows_of_name(&rows[at], census.count - at);
+        write_one_field(&rows[at], values,
+                        path_of_field(all_paths, paths.count, &path_at, rows[at].key.name), out);
+        at += values;
+    }
+    census_done(&paths);
+    json_out_array_end(out);
+    json_out_field_u64(out, "limit", summary->limit);
+    census_done(&census);
+    return !census.is_full;
+}
+
+static bool write_detected_values(const struct loki_summary *summary,
+                                  const struct search_result *result, struct json_out *out)
+{
+    struct census census;
+    const struct census_row *rows = find_fields(result, summary->names, &census);
+    json_out_field_array(out, "values");
+    for (size_t i = 0; i < census.count && i < summary->limit; i++) {
+        json_out_bytes(out, rows[i].key.value);
+    }
+    json_out_array_end(out);
+    json_out_field_u64(out, "limit", summary->limit);
+    census_done(&census);
+    return !census.is_full;
+}
+
+/* Starts the search for a sample of lines. `name` is a field, or empty to list all fields. */
+static void sample_fields(const struct web_ask *ask, struct bytes name)
+{
+    struct loki_params params = loki_params_of(ask);
+    struct loki_summary summary = {.kind = SEARCH_QUERY,
+                                   .names = name,
+                                   .write = name.len > 0 ? write_detected_values
+                                                         : write_detected_fields};
+    summary.text = loki_param(&params, "query");
+    summary.grid = loki_param_range(&params, DETECTED_SINCE);
+    summary.line_limit =
+        loki_param_count(&params, "line_limit", DETECTED_LINES_USUAL, DETECTED_LINES_MAX);
+    summary.limit =
+        loki_param_count(&params, "field_limit", DETECTED_LIMIT_USUAL, DETECTED_LIMIT_MAX);
+    summary.limit = loki_param_count(&params, "limit", summary.limit, DETECTED_LIMIT_MAX);
+    struct logql_query parsed = {NULL, NULL};
+    if (summary.text.len == 0) {
+        loki_params_fail(&params, "the parameter \"query\" is missing");
+    }
+    if (params.err == ERR_OK) {
+        params.err =
+            logql_parse(summary.text, LOGQL_OF_LINES, ask->http->arena, &parsed, &params.note);
+    }
+    if (parsed.log == NULL) {
+        loki_params_fail(&params, "fields are detected in a log query, not in a metric query");
+    }
+    loki_summarize(ask, &params, &summary);
+}
+
+void loki_detected_fields(const struct web_ask *ask)
+{
+    sample_fields(ask, BYTES_LITERAL(""));
+}
+
+void loki_detected_values(const struct web_ask *ask)
+{
+    const struct bytes name = loki_name_of_values(ask);
+    if (name.len > 0) {
+        sample_fields(ask, name);
+    }
+}

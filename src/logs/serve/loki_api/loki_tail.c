@@ -1,0 +1,269 @@
+/* Implements GET /loki/api/v1/tail, which streams a live tail (tails.h) over a WebSocket.
+ *
+ *   parameters --> tail_open --> begun: 101 --> messages, as fast as the client reads them
+ *
+ * The handshake is completed only after the tail has begun. Errors are therefore reported as HTTP
+ * responses, and every line pushed after the 101 is delivered. A node that stops closes the
+ * connection without a close frame, because that makes logcli reconnect. */
+#include "http/http_websocket.h"
+#include "loki_api/loki_api_priv.h"
+#include "tails/tails.h"
+#include "text/text.h"
+#include "web/web_access.h"
+#include "websocket/websocket.h"
+
+/* ping interval: proxies close idle connections, and the client may have disappeared */
+#define TAIL_PING CLK_S(25)
+
+enum {
+    TAIL_LIMIT_USUAL = 100,
+    TAIL_LIMIT_MAX = 5000,
+    /* bytes written per round; the backlog stays in the tail's queue, where readers share it */
+    TAIL_ROUND_BYTES = 32 * 1024,
+    TAIL_NOTES_MAX = 1024 * 1024,
+    TAIL_CLOSE_POLICY = 1008
+};
+
+/* State of one tail connection. Allocated by web_op_new. */
+struct loki_tail {
+    struct web_op op; /* must be the first member */
+    struct web_ask ask;
+    struct tail tail;
+    struct websocket_reader frames;
+    struct loop_timer ping;
+    bool waits; /* true while waiting for the client to read the data already written */
+};
+
+/* ---- messages, each sent as one WebSocket frame ---------------------------------------------- */
+
+/* Starts a JSON message, reserving space for the WebSocket frame header. Returns the offset of that
+ * space in `to`. */
+static size_t begin_tail_message(struct json_out *out, struct buf *to)
+{
+    static const uint8_t room[WEBSOCKET_HEAD_MAX];
+    size_t at = to->len;
+    json_out_init(out, to, false);
+    out->err = buf_append(to, bytes_of(room, sizeof(room)));
+    json_out_object(out);
+    json_out_key(out, "streams");
+    return at;
+}
+
+static enum err end_tail_message(struct json_out *out, size_t at)
+{
+    json_out_object_end(out);
+    if (out->err == ERR_OK) {
+        uint8_t *frame = out->to->data + at;
+        size_t len = out->to->len - at - WEBSOCKET_HEAD_MAX;
+        size_t head = websocket_write_head(WEBSOCKET_TEXT, len, frame);
+        memmove(frame + head, frame + WEBSOCKET_HEAD_MAX, len);
+        out->to->len = at + head + len;
+    }
+    return out->err;
+}
+
+static enum err write_tail_plain(const struct search_line *lines, size_t count, struct buf *to)
+{
+    struct json_out out;
+    size_t at = begin_tail_message(&out, to);
+    loki_write_lines(&out, lines, count, false);
+    return end_tail_message(&out, at);
+}
+
+static enum err write_tail_categories(const struct search_line *lines, size_t count, struct buf *to)
+{
+    struct json_out out;
+    size_t at = begin_tail_message(&out, to);
+    loki_write_lines(&out, lines, count, true);
+    json_out_field_raw(&out, "encodingFlags", BYTES_LITERAL("[\"categorize-labels\"]"));
+    return end_tail_message(&out, at);
+}
+
+static void write_tail_dropped(struct json_out *out, struct bytes dropped)
+{
+    json_out_field_array(out, "dropped_entries");
+    for (struct reader from = reader_of(dropped); reader_left(&from) > 0;) {
+        char digits[TEXT_U64_MAX];
+        json_out_object(out);
+        json_out_field_bytes(out, "timestamp", text_u64(read_u64(&from), digits));
+        json_out_key(out, "labels");
+        loki_write_set(out, read_blob(&from, dropped.len));
+        json_out_object_end(out);
+    }
+    json_out_array_end(out);
+}
+
+static void write_tail_notes(const struct tail_news *news, struct buf *to)
+{
+    struct json_out out;
+    size_t at = begin_tail_message(&out, to);
+    json_out_raw(&out, BYTES_LITERAL("[]"));
+    if (news->dropped_count > 0) {
+        write_tail_dropped(&out, news->dropped);
+        json_out_field_u64(&out, "dropped_lines", news->dropped_count);
+    } else {
+        json_out_field_array(&out, "warnings");
+        for (struct reader from = reader_of(news->warnings); reader_left(&from) > 0;) {
+            json_out_bytes(&out, read_blob(&from, news->warnings.len));
+        }
+        json_out_array_end(&out);
+    }
+    CHECK_OK(end_tail_message(&out, at));
+}
+
+/* ---- the connection -------------------------------------------------------------------------- */
+
+static void cancel_tail(struct web_op *op)
+{
+    struct loki_tail *tail = CONTAINER_OF(op, struct loki_tail, op);
+    loop_timer_cancel(op->frontend->web->loop, &tail->ping);
+    tail_close(&tail->tail);
+}
+
+/* Sends a WebSocket control frame. The frame is dropped if the client has too much unread data. */
+static void say_tail_control(struct loki_tail *tail, enum websocket_opcode opcode,
+                             struct bytes payload)
+{
+    uint8_t frame[WEBSOCKET_CONTROL_FRAME_MAX];
+    enum err err =
+        http_respond_write(tail->op.request, websocket_control_frame(opcode, payload, frame));
+    (void)err;
+}
+
+static void end_tail(struct loki_tail *tail, unsigned status, const char *why)
+{
+    struct http_request *request = tail->op.request;
+    uint8_t payload[WEBSOCKET_CONTROL_MAX] = {(uint8_t)(status >> 8), (uint8_t)status};
+    memcpy(payload + 2, why, strlen(why));
+    say_tail_control(tail, WEBSOCKET_CLOSE, bytes_of(payload, 2 + strlen(why)));
+    cancel_tail(&tail->op);
+    web_op_end(&tail->op);
+    http_respond_end(request);
+}
+
+static void send_tail_news(struct loki_tail *tail);
+
+static void on_tail_room(struct http_request *request)
+{
+    struct loki_tail *tail = request->user;
+    tail->waits = false;
+    send_tail_news(tail);
+}
+
+static void send_tail_news(struct loki_tail *tail)
+{
+    if (!web_may(&tail->ask, ACCESS_LOGS, ACCESS_READ, bytes_of(NULL, 0))) {
+        end_tail(tail, TAIL_CLOSE_POLICY,
+                 "denied: the token no longer has permission to read logs");
+        return;
+    }
+    struct buf notes;
+    buf_init(&notes, TAIL_NOTES_MAX);
+    enum err err = ERR_OK;
+    size_t written = 0;
+    for (struct tail_news news;
+         err == ERR_OK && written < TAIL_ROUND_BYTES && tail_next(&tail->tail, &news);) {
+        if (news.message.len == 0) {
+            buf_clear(&notes);
+            write_tail_notes(&news, &notes);
+            news.message = buf_bytes(&notes);
+        }
+        err = http_respond_write(tail->op.request, news.message);
+        written += news.message.len;
+    }
+    buf_done(&notes);
+    /* The client has disconnected, or sends thousands of pings without reading the pongs. */
+    if (err != ERR_OK) {
+        end_tail(tail, TAIL_CLOSE_POLICY, "full: the client is not reading");
+    } else if (written > 0) {
+        tail->waits = true;
+        http_respond_on_room(tail->op.request, on_tail_room);
+    }
+}
+
+static void on_tail_more(struct tail *more)
+{
+    struct loki_tail *tail = CONTAINER_OF(more, struct loki_tail, tail);
+    if (!tail->waits) {
+        send_tail_news(tail);
+    }
+}
+
+/* Handles data from the client. Everything except ping and close frames is ignored. */
+static void on_tail_bytes(struct http_request *request, struct bytes data)
+{
+    struct loki_tail *tail = request->user;
+    struct buf said;
+    buf_init(&said, data.len);
+    enum err err = websocket_read(&tail->frames, data, &said);
+    buf_done(&said);
+    if (tail->frames.is_pinged) {
+        tail->frames.is_pinged = false;
+        say_tail_control(tail, WEBSOCKET_PONG,
+                         bytes_of(tail->frames.ping.data, tail->frames.ping.len));
+    }
+    if (err != ERR_OK || tail->frames.is_closed) {
+        end_tail(tail, err != ERR_OK ? WEBSOCKET_PROTOCOL_ERROR : WEBSOCKET_NORMAL, "");
+    }
+}
+
+static void on_tail_ping(struct loop_timer *timer)
+{
+    struct loki_tail *tail = CONTAINER_OF(timer, struct loki_tail, ping);
+    struct loop *loop = tail->op.frontend->web->loop;
+    say_tail_control(tail, WEBSOCKET_PING, bytes_of(NULL, 0));
+    loop_timer_after(loop, timer, TAIL_PING, on_tail_ping);
+}
+
+static void on_tail_begun(struct tail *begun, enum err err, const char *why)
+{
+    struct loki_tail *tail = CONTAINER_OF(begun, struct loki_tail, tail);
+    struct loop *loop = tail->op.frontend->web->loop;
+    if (err != ERR_OK) {
+        cancel_tail(&tail->op);
+        web_op_end(&tail->op);
+        loki_refuse(tail->op.frontend, tail->op.request, err, why);
+        return;
+    }
+    http_respond_websocket(tail->op.request, on_tail_bytes);
+    http_request_rests(tail->op.request);
+    loop_timer_after(loop, &tail->ping, TAIL_PING, on_tail_ping);
+    send_tail_news(tail);
+}
+
+void loki_tail(const struct web_ask *ask)
+{
+    struct loki_params params = loki_params_of(ask);
+    int64_t since = loki_param_span(&params, "since", 3600 * LOKI_SECOND);
+    const struct tail asked = {
+        .query = loki_param(&params, "query"),
+        .start = loki_param_time(&params, "start", since < params.now ? params.now - since : 0),
+        .limit = loki_param_count(&params, "limit", TAIL_LIMIT_USUAL, TAIL_LIMIT_MAX),
+        .write = loki_wants_categories(ask->http) ? write_tail_categories : write_tail_plain,
+        .begun = on_tail_begun,
+        .more = on_tail_more};
+    if (!http_websocket_is_asked(ask->http->head, ask->http->head_data)) {
+        loki_params_fail(&params,
+                         "tail requires a WebSocket connection: open one, or use flotilla logs -f");
+    }
+    if (params.err != ERR_OK) {
+        loki_refuse(ask->frontend, ask->http, params.err, params.note.text);
+        return;
+    }
+    struct loki_tail *tail = web_op_new(ask->frontend, ask->http, sizeof(*tail));
+    if (tail == NULL) {
+        return;
+    }
+    tail->ask = *ask;
+    tail->tail = asked;
+    enum err err = tail_open(loki_frontend_of(ask)->cfg->tails, ask->frontend->web->edge,
+                             &tail->tail, &params.note);
+    if (err != ERR_OK) {
+        loki_refuse(ask->frontend, ask->http, err, params.note.text);
+        return;
+    }
+    tail->op.cancel = cancel_tail;
+    tail->op.for_client_only = true;
+    tail->op.is_endless = true;
+    web_op_begin(&tail->op);
+}

@@ -1,0 +1,230 @@
+/* Starts and stops the Loki frontend's listeners on the edge threads, and manages its memory
+ * budgets. See loki_listener.h. */
+#include "loki_listener/loki_listener.h"
+
+#include "loki_api/loki_api.h"
+#include "mutex/mutex.h"
+#include "otlp_api/otlp_api.h"
+#include "prometheus_api/prometheus_api.h"
+#include "traces_api/traces_api.h"
+#include "zipkin_api/zipkin_api.h"
+
+#include <semaphore.h>
+
+enum {
+    /* few edge threads suffice: they only move bytes, and each adds sockets to hand over in an
+     * upgrade */
+    PORT_EDGES_MAX = 4,
+    BODIES_BYTES_MAX = 32 * 1024 * 1024,
+    ANSWERS_BYTES_MAX = 96 * 1024 * 1024
+};
+
+struct loki_port {
+    struct web web;
+    struct loki *loki;
+    struct node_edge *edge;
+    struct loki_frontend doors[LOKI_APIS];
+};
+
+struct loki {
+    struct loki_cfg cfg;
+    struct loki_room bodies;
+    atomic_size_t held[LOKI_SENDERS];
+    struct loki_room answers;
+    struct loki_turns turns[NODE_EDGES_MAX];
+    /* the frontends mounted on the node's HTTP port, per edge thread */
+    struct loki_frontend beside[NODE_EDGES_MAX][LOKI_APIS];
+    struct loki_port *ports[PORT_EDGES_MAX + 1]; /* the last is for the receivers */
+    uint32_t port_count;
+
+    sem_t answered;
+    enum err err; /* result of opening the listeners */
+    struct err_note note;
+    atomic_uint closing; /* number of listeners that are still closing */
+    void (*on_stopped)(void *self);
+    void *stopped_self;
+};
+
+static void init_apis(struct loki *loki, struct web *web, struct loki_frontend doors[LOKI_APIS])
+{
+    static const struct web_frontend *const APIS[LOKI_APIS] = {[LOKI_API_LOKI] = &LOKI_API,
+                                                               [LOKI_API_OTLP] = &OTLP_API,
+                                                               [LOKI_API_PROMETHEUS] =
+                                                                   &PROMETHEUS_API,
+                                                               [LOKI_API_ZIPKIN] = &ZIPKIN_API,
+                                                               [LOKI_API_TRACES] = &TRACES_API,
+                                                               [LOKI_API_JAEGER] = &JAEGER_API};
+    for (enum loki_api api = LOKI_API_LOKI; api < LOKI_APIS; api++) {
+        doors[api] = (struct loki_frontend){.frontend = *APIS[api],
+                                            .api = api,
+                                            .cfg = &loki->cfg,
+                                            .bodies = &loki->bodies,
+                                            .held = loki->held,
+                                            .answers = &loki->answers,
+                                            .turns = &loki->turns[node_edge_number(web->edge)]};
+    }
+}
+
+static void mount_apis(struct loki *loki, struct web *web, struct loki_frontend doors[LOKI_APIS])
+{
+    static const char *const PREFIXES[LOKI_APIS] = {
+        "/loki/", "/otlp/", "/prometheus/", "/zipkin/", "/v1/flotilla/traces", "/jaeger/"};
+    init_apis(loki, web, doors);
+    for (enum loki_api api = LOKI_API_LOKI; api < LOKI_APIS; api++) {
+        web_mount(web, bytes_of_str(PREFIXES[api]), &doors[api].frontend);
+    }
+    web_mount(web, BYTES_LITERAL("/v1/flotilla/service-map"), &doors[LOKI_API_TRACES].frontend);
+}
+
+void loki_mount(struct loki *loki, struct web *web)
+{
+    mount_apis(loki, web, loki->beside[node_edge_number(web->edge)]);
+}
+
+static void tell_loki_answered(void *self)
+{
+    (void)sem_post(&((struct loki *)self)->answered);
+}
+
+static void open_port_web(struct loki_port *port)
+{
+    struct web_config config = WEB_CONFIG_DEFAULT;
+    config.passwords = true;
+    web_open(&port->web, port->edge, &config);
+    http_server_grpc(&port->web.server, BYTES_LITERAL(LOKI_GRPC_PREFIX));
+}
+
+/* Mounts the paths that OpenTelemetry and Zipkin senders use by default. */
+static void mount_standard_paths(struct loki_port *port)
+{
+    web_mount(&port->web, BYTES_LITERAL("/v1/"), &port->doors[LOKI_API_OTLP].frontend);
+    web_mount(&port->web, BYTES_LITERAL(LOKI_GRPC_PREFIX), &port->doors[LOKI_API_OTLP].frontend);
+    web_mount(&port->web, BYTES_LITERAL("/api/v2/"), &port->doors[LOKI_API_ZIPKIN].frontend);
+}
+
+static void open_receivers(void *self)
+{
+    struct loki_port *port = self;
+    struct loki *loki = port->loki;
+    open_port_web(port);
+    init_apis(loki, &port->web, port->doors);
+    mount_standard_paths(port);
+    for (size_t i = 0; i < LOKI_RECEIVERS && loki->err == ERR_OK; i++) {
+        const struct net_addr *addr = &loki->cfg.receivers[i];
+        if (addr->len > 0) {
+            loki->err = http_server_listen(&port->web.server, addr, NULL, true, &loki->note);
+        }
+    }
+    tell_loki_answered(loki);
+}
+
+static void open_loki_port(void *self)
+{
+    struct loki_port *port = self;
+    struct loki *loki = port->loki;
+    const struct loki_cfg *cfg = &loki->cfg;
+    open_port_web(port);
+    mount_apis(loki, &port->web, port->doors);
+    mount_standard_paths(port);
+    web_mount(&port->web, BYTES_LITERAL("/"), &port->doors[LOKI_API_LOKI].frontend);
+    web_mount(&port->web, BYTES_LITERAL("/api/v1/"), &port->doors[LOKI_API_PROMETHEUS].frontend);
+    if (cfg->addr.len > 0) {
+        loki->err = http_server_listen(&port->web.server, &cfg->addr, NULL, true, &loki->note);
+    }
+    if (cfg->secure.len > 0 && loki->err == ERR_OK) {
+        loki->err = http_server_listen(&port->web.server, &cfg->secure,
+                                       cfg->tls[node_edge_number(port->edge)], true, &loki->note);
+    }
+    tell_loki_answered(loki);
+}
+
+/* Runs `open` for a new port on the edge's thread, and waits for it. */
+static void add_port(struct loki *loki, struct node_edge *edge, void (*open)(void *port))
+{
+    struct loki_port *port = mem_alloc_aligned(64, sizeof(*port));
+    port->loki = loki;
+    port->edge = edge;
+    loki->ports[loki->port_count++] = port;
+    NODE_EDGE_MUST_POST(edge, open, port);
+    semaphore_wait(&loki->answered);
+}
+
+static bool has_receivers(const struct loki_cfg *cfg)
+{
+    for (size_t i = 0; i < LOKI_RECEIVERS; i++) {
+        if (cfg->receivers[i].len > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+enum err loki_start(struct node *node, const struct loki_cfg *cfg, struct loki **ret_loki,
+                    struct err_note *note)
+{
+    struct loki *loki = mem_alloc(sizeof(*loki));
+    CHECK(sem_init(&loki->answered, 0, 0) == 0);
+    loki->cfg = *cfg;
+    loki->bodies.max = BODIES_BYTES_MAX;
+    loki->answers.max = ANSWERS_BYTES_MAX;
+    for (size_t i = 0; i < NODE_EDGES_MAX; i++) {
+        list_init(&loki->turns[i].waiting);
+    }
+    uint32_t edges = cfg->addr.len > 0 || cfg->secure.len > 0 ? node_edge_count(node) : 0;
+    for (uint32_t i = 0; i < edges && i < PORT_EDGES_MAX && loki->err == ERR_OK; i++) {
+        add_port(loki, node_edge_at(node, i), open_loki_port);
+    }
+    if (loki->err == ERR_OK && has_receivers(cfg)) {
+        add_port(loki, node_edge_at(node, node_edge_count(node) - 1), open_receivers);
+    }
+    enum err err = loki->err;
+    if (err != ERR_OK) {
+        *note = loki->note;
+        loki_stop(loki, tell_loki_answered, loki);
+        semaphore_wait(&loki->answered);
+        loki_free(loki);
+        return err_note_wrap(note, err, "loki");
+    }
+    *ret_loki = loki;
+    return ERR_OK;
+}
+
+static void count_loki_closed(struct loki *loki)
+{
+    if (atomic_fetch_sub(&loki->closing, 1) == 1) {
+        loki->on_stopped(loki->stopped_self);
+    }
+}
+
+static void on_loki_port_closed(struct web *web)
+{
+    count_loki_closed(CONTAINER_OF(web, struct loki_port, web)->loki);
+}
+
+static void close_loki_port(void *self)
+{
+    web_drain(&((struct loki_port *)self)->web, on_loki_port_closed);
+}
+
+void loki_stop(struct loki *loki, void (*on_stopped)(void *self), void *self)
+{
+    loki->on_stopped = on_stopped;
+    loki->stopped_self = self;
+    loki->closing = loki->port_count + 1;
+    for (uint32_t i = 0; i < loki->port_count; i++) {
+        NODE_EDGE_MUST_POST(loki->ports[i]->edge, close_loki_port, loki->ports[i]);
+    }
+    count_loki_closed(loki);
+}
+
+void loki_free(struct loki *loki)
+{
+    if (loki == NULL) {
+        return;
+    }
+    for (uint32_t i = 0; i < loki->port_count; i++) {
+        mem_free(loki->ports[i]);
+    }
+    (void)sem_destroy(&loki->answered);
+    mem_free(loki);
+}

@@ -1,0 +1,92 @@
+/* Defines the routes, the constant responses and the error format of the Prometheus HTTP API. */
+#include "prometheus_api/prometheus_api.h"
+
+#include "remote_write/remote_write.h"
+#include "telemetry_http/telemetry_http.h"
+
+/* Grafana enables features based on this version number. */
+#define PROMETHEUS_BUILD                                                                           \
+    "{\"version\":\"2.45.0\",\"revision\":\"flotilla\",\"branch\":\"\",\"buildUser\":\"\","        \
+    "\"buildDate\":\"\",\"goVersion\":\"\"}"
+#define SUCCESS(data) "{\"status\":\"success\",\"data\":" data "}"
+
+static void answer_prometheus_build(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "application/json", SUCCESS(PROMETHEUS_BUILD));
+}
+
+static void answer_no_metadata(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "application/json", SUCCESS("{}"));
+}
+
+static void answer_no_exemplars(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "application/json", SUCCESS("[]"));
+}
+
+static enum err decode_remote_write(struct bytes body, bool is_json, int64_t now,
+                                    struct batch_writer *to, struct err_note *note)
+{
+    (void)is_json;
+    (void)now;
+    return promwrite_read(body, to, note);
+}
+
+/* A sender of remote write 2.0 names its message in the Content-Type, and expects 415 from a
+ * receiver that supports only version 1.0. */
+static void take_remote_write(const struct web_ask *ask)
+{
+    const struct bytes type = http_request_header(ask->http, BYTES_LITERAL("Content-Type"));
+    const struct bytes newer = BYTES_LITERAL("io.prometheus.write.");
+    if (type.len > 0 && memmem(type.data, type.len, newer.data, newer.len) != NULL) {
+        web_refuse_status(ask->frontend, ask->http, 415, "unknown_encoding",
+                          PROMWRITE_ONLY_VERSION_1);
+    } else {
+        loki_push(ask, decode_remote_write);
+    }
+}
+
+static bool is_large_remote_write(const struct http_request *request)
+{
+    return loki_is_large_post(request) && (bytes_eq_str(request->path, "/api/v1/write") ||
+                                           bytes_eq_str(request->path, "/prometheus/api/v1/write"));
+}
+
+static const char *word_as_prometheus(struct http_request *request, uint16_t status,
+                                      const char *text)
+{
+    bool passes = status == 429 || status >= 500;
+    struct json_out out;
+    json_out_init(&out, request->out, false);
+    json_out_object(&out);
+    json_out_field_str(&out, "status", "error");
+    json_out_field_str(&out, "errorType",
+                       status == 404 ? "not_found" : (passes ? "unavailable" : "bad_data"));
+    json_out_field_str(&out, "error", text);
+    json_out_object_end(&out);
+    CHECK(out.err == ERR_OK);
+    return "application/json";
+}
+
+/* clang-format off */
+#define PROMETHEUS_AT(root)                                                                        \
+    {root "/write", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, take_remote_write},                  \
+    READS(root "/query", loki_query),                                                              \
+    READS(root "/query_range", loki_query_range),                                                  \
+    READS(root "/labels", loki_labels),                                                            \
+    READS(root "/label/*", loki_label_values),                                                     \
+    READS(root "/series", loki_series),                                                            \
+    READS(root "/metadata", answer_no_metadata),                                                   \
+    READS(root "/query_exemplars", answer_no_exemplars),                                           \
+    {root "/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_prometheus_build}
+
+static const struct web_route PROMETHEUS_ROUTES[] = {
+    PROMETHEUS_AT("/api/v1"),
+    PROMETHEUS_AT("/prometheus/api/v1"),
+};
+/* clang-format on */
+
+const struct web_frontend PROMETHEUS_API = {ROUTES(PROMETHEUS_ROUTES), .errors = WEB_ERRORS_JSON,
+                                            .wants_pieces = is_large_remote_write,
+                                            .word_refusal = word_as_prometheus};

@@ -1,0 +1,1 @@
+serve_sources += files('otlp_api.c')

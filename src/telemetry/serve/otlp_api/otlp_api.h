@@ -1,0 +1,10 @@
+/* Declares the OTLP API, which receives logs, metrics and traces. */
+#ifndef OTLP_API_OTLP_API_H
+#define OTLP_API_OTLP_API_H
+
+#include "web/web_route.h"
+
+/* The routes and the error format. Mount a copy as part of a struct loki_frontend. */
+extern const struct web_frontend OTLP_API;
+
+#endif

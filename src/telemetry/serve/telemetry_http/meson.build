@@ -1,0 +1,1 @@
+serve_sources += files('params.c', 'push.c', 'query.c', 'result_json.c', 'telemetry_http.c')

@@ -1,0 +1,186 @@
+/* Parses request parameters, in all the formats that Loki and Prometheus accept. */
+#include "telemetry_http/telemetry_http.h"
+#include "text/text.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#define TIME_MAX (INT64_C(1) << 62) /* in ns since 1970; falls in the year 2116 */
+#define SPAN_MAX (INT64_C(1) << 61)
+
+enum {
+    SECONDS_DIGITS_MAX = 10,
+    STEPS_USUAL = 250,
+    VALUE_SHOWN_MAX = 60
+};
+
+#define SHOWN(value)                                                                               \
+    (int)((value).len < VALUE_SHOWN_MAX ? (value).len : VALUE_SHOWN_MAX), (value).data
+
+struct loki_params loki_params_of(const struct web_ask *ask)
+{
+    /* Round up to the end of the current millisecond, so that a log line stamped within it is not
+     * in the future. */
+    int64_t now_ms = (int64_t)loop_wall_clock() + 1;
+    return (struct loki_params){.request = ask->http, .now = now_ms * (LOKI_SECOND / 1000)};
+}
+
+void loki_params_fail(struct loki_params *params, const char *format, ...)
+{
+    if (params->err == ERR_OK) {
+        va_list args;
+        va_start(args, format);
+        (void)vsnprintf(params->note.text, sizeof(params->note.text), format, args);
+        va_end(args);
+        params->err = ERR_BAD_INPUT;
+    }
+}
+
+static struct bytes decode_param(struct loki_params *params, struct bytes raw)
+{
+    struct bytes plain = {NULL, 0};
+    if (http_percent_decode(raw, HTTP_PLUS_IS_SPACE, params->request->arena, &plain) != ERR_OK) {
+        loki_params_fail(params, "\"%.*s\" has a malformed escape: write %% as %%25", SHOWN(raw));
+    }
+    return plain;
+}
+
+/* Returns the next non-empty value of the parameter `name` in `*rest`, or an empty string if there
+ * is none left. */
+static struct bytes next_param(struct loki_params *params, struct bytes *rest, const char *name)
+{
+    for (struct http_param param; params->err == ERR_OK && http_query_next(rest, &param);) {
+        bool may_fit = param.name.len <= 3 * strlen(name) && param.value.len > 0;
+        if (may_fit && bytes_eq_str(decode_param(params, param.name), name)) {
+            return decode_param(params, param.value);
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+struct bytes loki_param(struct loki_params *params, const char *name)
+{
+    struct bytes form = params->request->body;
+    struct bytes target = params->request->query.text;
+    struct bytes value = next_param(params, &form, name);
+    return value.len > 0 ? value : next_param(params, &target, name);
+}
+
+size_t loki_param_all(struct loki_params *params, const char *name, struct bytes *values,
+                      size_t count, size_t max)
+{
+    struct bytes places[] = {params->request->body, params->request->query.text};
+    for (size_t i = 0; i < 2; i++) {
+        struct bytes value = next_param(params, &places[i], name);
+        for (; value.len > 0 && count < max; value = next_param(params, &places[i], name)) {
+            values[count++] = value;
+        }
+        if (value.len > 0) {
+            loki_params_fail(params, "%s: at most %zu values are allowed", name, max);
+        }
+    }
+    return count;
+}
+
+uint32_t loki_param_count(struct loki_params *params, const char *name, uint32_t usual,
+                          uint32_t max)
+{
+    struct bytes text = loki_param(params, name);
+    uint64_t count = usual;
+    if (text.len > 0 && (text_parse_u64(text, &count) != ERR_OK || count == 0 || count > max)) {
+        loki_params_fail(params, "%s: \"%.*s\" is not a number from 1 to %u", name, SHOWN(text),
+                         max);
+        return usual;
+    }
+    return (uint32_t)count;
+}
+
+/* Converts seconds to ns, limited to `max`. Rounds to milliseconds, which a double represents
+ * reliably for present-day timestamps. */
+static int64_t ns_of_seconds(double seconds, int64_t max)
+{
+    if (seconds >= (double)max / (double)LOKI_SECOND) {
+        return max;
+    }
+    int64_t half_ms = seconds > 0 ? (int64_t)(seconds * 2000) : 0;
+    return (half_ms + 1) / 2 * (LOKI_SECOND / 1000);
+}
+
+static bool read_seconds(struct bytes text, double *ret_seconds)
+{
+    return logql_read_number(text, LOGQL_NUMBER, ret_seconds) && !__builtin_isnan(*ret_seconds);
+}
+
+int64_t loki_param_time(struct loki_params *params, const char *name, int64_t usual)
+{
+    struct bytes text = loki_param(params, name);
+    uint64_t ns = 0;
+    double seconds = 0;
+    if (text.len == 0) {
+        return usual;
+    }
+    if ((text.len > SECONDS_DIGITS_MAX && text_parse_u64(text, &ns) == ERR_OK) ||
+        text_parse_utc_ns(text, &ns) == ERR_OK) {
+        return ns < TIME_MAX ? (int64_t)ns : TIME_MAX;
+    }
+    if (read_seconds(text, &seconds)) {
+        return ns_of_seconds(seconds, TIME_MAX);
+    }
+    loki_params_fail(params,
+                     "%s: \"%.*s\" is not a valid time: use Unix seconds or nanoseconds, or a "
+                     "timestamp such as 2026-01-31T12:00:00Z",
+                     name, SHOWN(text));
+    return usual;
+}
+
+int64_t loki_param_span(struct loki_params *params, const char *name, int64_t usual)
+{
+    struct bytes text = loki_param(params, name);
+    double seconds = 0;
+    if (text.len == 0) {
+        return usual;
+    }
+    if ((read_seconds(text, &seconds) || logql_read_number(text, LOGQL_DURATION, &seconds)) &&
+        seconds >= 0) {
+        return ns_of_seconds(seconds, SPAN_MAX);
+    }
+    uint64_t ms = 0;
+    if (text_read_time_ms(text, &ms) == ERR_OK) { /* has days, which LogQL's durations lack */
+        return ns_of_seconds((double)ms / 1000, SPAN_MAX);
+    }
+    loki_params_fail(params, "%s: \"%.*s\" is not a duration such as 30, 500ms or 1h", name,
+                     SHOWN(text));
+    return usual;
+}
+
+struct logql_eval_grid loki_param_range(struct loki_params *params, int64_t usual_since)
+{
+    int64_t since = loki_param_span(params, "since", usual_since);
+    int64_t end = loki_param_time(params, "end", params->now);
+    int64_t latest = end < params->now ? end : params->now;
+    int64_t start = loki_param_time(params, "start", latest > since ? latest - since : 0);
+    if (end < start) {
+        loki_params_fail(params, "end is before start");
+    }
+    return (struct logql_eval_grid){.start = start, .end = end};
+}
+
+int64_t loki_param_step(struct loki_params *params, struct logql_eval_grid range)
+{
+    const int64_t usual_s = (range.end - range.start) / LOKI_SECOND / STEPS_USUAL;
+    const int64_t step = loki_param_span(params, "step", (usual_s > 0 ? usual_s : 1) * LOKI_SECOND);
+    if (step == 0) {
+        loki_params_fail(params, "step must be at least 1ms");
+    }
+    return step;
+}
+
+struct bytes loki_name_of_values(const struct web_ask *ask)
+{
+    const struct bytes name = bytes_of(ask->rest.data, bytes_find(ask->rest, '/'));
+    if (name.len > 0 && bytes_eq_str(bytes_from(ask->rest, name.len), "/values")) {
+        return name;
+    }
+    web_refuse_path(ask->frontend, ask->http);
+    return BYTES_LITERAL("");
+}

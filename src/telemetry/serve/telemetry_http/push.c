@@ -1,0 +1,434 @@
+/* Handles a Loki, OTLP, Zipkin or remote write push, from its first byte to the response.
+ *
+ *   RECEIVES --body complete--> WAITS --dequeued--> IS_READ --decoded on a worker--> IS_STORED
+ *
+ * Once its body is complete, a push continues even if the client disconnects. */
+#include "crc/crc32c.h"
+#include "decompress/decompress.h"
+#include "grpc/grpc_message.h"
+#include "ingest/ingest.h"
+#include "jobs/jobs.h"
+#include "level/level.h"
+#include "loop/inflow.h"
+#include "node/node_ext.h"
+#include "otlp/otlp.h"
+#include "telemetry_http/telemetry_http.h"
+#include "text/text.h"
+#include "token_cache/token_cache_sender.h"
+
+/* Time limit for receiving the whole body. Without it, a few slow clients could hold the entire
+ * memory budget. */
+#define PUSH_BODY_TIME CLK_S(60)
+#define PUSH_TOO_LARGE                                                                             \
+    "the push exceeds 16 MiB as sent, decompressed or decoded: send smaller batches"
+
+enum {
+    PUSH_BYTES_MAX = BATCH_BYTES_MAX,
+    PUSH_BYTES_OWN = 16 * 1024 /* fixed overhead charged per push, in addition to its body */
+};
+
+enum push_state {
+    PUSH_RECEIVES,
+    PUSH_WAITS,
+    PUSH_IS_READ,
+    PUSH_IS_STORED
+};
+
+/* State of one push request. Allocated by web_op_new. */
+struct push {
+    struct web_op op; /* must be the first member */
+    struct loki_frontend *frontend;
+    enum push_state state;
+    struct list link; /* link in the edge thread's queue, in PUSH_WAITS */
+    clk_ns until;
+    struct loop_timer pace; /* checks the upload rate while the body is being received */
+    size_t paced_bytes;     /* body length when the `pace` timer was set */
+    struct ingest_sender sender;
+    size_t room;         /* bytes that this push has reserved from the `door->bodies` budget */
+    atomic_size_t *held; /* bytes reserved from that budget by all pushes of the same sender */
+
+    /* The worker thread owns the following fields while it decodes the push. */
+    struct buf body;
+    enum otlp_signal signal; /* for OTLP */
+    loki_decode_fn *decode;  /* for the other APIs */
+    bool is_grpc;
+    bool is_json;
+    bool is_packed;
+    enum packing packing;
+    int64_t now;
+    struct job job;
+    struct ingest_push ingest;
+    enum err err;
+    struct err_note note;
+};
+
+bool loki_is_json(const struct http_request *request)
+{
+    struct bytes type = http_request_header(request, BYTES_LITERAL("Content-Type"));
+    type.len = bytes_find(type, ';');
+    return !request->is_grpc && bytes_eq_nocase(text_trim(type), BYTES_LITERAL("application/json"));
+}
+
+static struct otlp_format otlp_format_of(const struct push *push)
+{
+    return (struct otlp_format){push->signal, push->is_json ? OTLP_JSON : OTLP_PROTOBUF};
+}
+
+/* ---- finishing a push ------------------------------------------------------------------------ */
+
+static void drop_push_body(struct push *push)
+{
+    loop_timer_cancel(push->op.frontend->web->loop, &push->pace);
+    buf_done(&push->body);
+    loki_room_give(push->frontend->bodies, push->room);
+    *push->held -= push->room;
+    push->room = 0;
+}
+
+/* Rejects a push with an error response. The statuses for ERR_FULL and ERR_STOPPING make the sender
+ * retry; other errors make it discard the log lines. By default Prometheus discards its samples
+ * after a 429 too, so it gets 503 instead. */
+static void refuse_push(struct push *push, enum err err, const char *why)
+{
+    drop_push_body(push);
+    web_op_end(&push->op);
+    if (err == ERR_FULL && push->frontend->api == LOKI_API_PROMETHEUS) {
+        web_refuse_status(push->op.frontend, push->op.request, 503, err_name(err), "%s", why);
+    } else {
+        web_refuse(push->op.frontend, push->op.request, err, "%s", why);
+    }
+}
+
+/* Responds with 503 and Retry-After, whichever status `err` normally maps to. Used for errors that
+ * are not the sender's fault. */
+static void put_push_off(struct push *push, enum err err)
+{
+    struct http_request *request = push->op.request;
+    drop_push_body(push);
+    web_op_end(&push->op);
+    request->also = (struct http_field){BYTES_LITERAL("Retry-After"), BYTES_LITERAL("1")};
+    web_refuse_status(push->op.frontend, request, 503, err_name(err),
+                      "the entries were not stored durably (%s): send them again, to any node",
+                      err_text(err));
+}
+
+static void answer_otlp_push(struct push *push)
+{
+    const struct batch_writer *writer = &push->ingest.writer;
+    struct http_request *request = push->op.request;
+    CHECK_OK(
+        otlp_write_answer(otlp_format_of(push), writer->refused, writer->why.text, request->out));
+    const struct http_answer answer = {
+        .status = 200,
+        .content_type = bytes_of_str(push->is_json ? "application/json" : "application/x-protobuf"),
+        .body = buf_bytes(request->out)};
+    http_respond(request, &answer);
+}
+
+static void on_push_stored(struct ingest_push *ingest, enum err err)
+{
+    struct push *push = CONTAINER_OF(ingest, struct push, ingest);
+    const struct batch_writer *writer = &ingest->writer;
+    if (err != ERR_OK) {
+        put_push_off(push, err);
+        return;
+    }
+    web_op_end(&push->op);
+    const bool is_zipkin = push->frontend->api == LOKI_API_ZIPKIN;
+    const char *items = push->frontend->api == LOKI_API_PROMETHEUS ? "samples"
+                        : is_zipkin                                ? "spans"
+                                                                   : "entries";
+    if (push->frontend->api == LOKI_API_OTLP) {
+        answer_otlp_push(push);
+    } else if (writer->refused > 0 && writer->lines == 0) {
+        web_refuse_status(push->op.frontend, push->op.request, 400, "push_refused",
+                          "none of the %u %s were stored: %s", writer->refused, items,
+                          writer->why.text);
+    } else if (writer->refused > 0) {
+        web_refuse_status(push->op.frontend, push->op.request, 400, "lines_refused",
+                          "%u of %llu %s were rejected and the others were stored; first error: %s",
+                          writer->refused, (unsigned long long)writer->refused + writer->lines,
+                          items, writer->why.text);
+    } else if (writer->why.text[0] != '\0') {
+        web_refuse_status(push->op.frontend, push->op.request, 400, "label_refused",
+                          "all entries were stored, but %s", writer->why.text);
+    } else {
+        http_respond(push->op.request,
+                     &(const struct http_answer){.status = is_zipkin ? 202 : 204});
+    }
+}
+
+/* ---- decoding, on a worker thread ------------------------------------------------------------ */
+
+static enum err unpack_push(struct push *push, enum packing packing, const char *if_not)
+{
+    struct buf plain;
+    buf_init(&plain, PUSH_BYTES_MAX);
+    enum err err = decompress(packing, buf_bytes(&push->body), PUSH_BYTES_MAX, &plain);
+    buf_done(&push->body);
+    push->body = plain;
+    return err == ERR_OK ? err : err_note_set(&push->note, err, "%s", if_not);
+}
+
+static enum err decode_push(struct push *push)
+{
+    struct batch_writer *to = &push->ingest.writer;
+    if (push->frontend->api == LOKI_API_OTLP) {
+        return otlp_read(otlp_format_of(push), buf_bytes(&push->body), push->now, to, &push->note);
+    }
+    if (push->frontend->api == LOKI_API_PROMETHEUS && !push->is_packed) {
+        TRY(unpack_push(push, PACKING_SNAPPY, "the body is not a snappy-compressed WriteRequest"));
+    }
+    if (push->frontend->api == LOKI_API_LOKI && !push->is_json) {
+        TRY(unpack_push(push, PACKING_SNAPPY,
+                        "the body is not snappy-compressed protobuf; JSON needs Content-Type: "
+                        "application/json"));
+    }
+    return push->decode(buf_bytes(&push->body), push->is_json, push->now, to, &push->note);
+}
+
+/* Removes gRPC's framing from the body. The framing says whether this message is compressed. */
+static enum err unframe_push(struct push *push)
+{
+    struct grpc_message message;
+    if (!grpc_message_read(buf_bytes(&push->body), &message) ||
+        (message.is_compressed && !push->is_packed)) {
+        return err_note_set(&push->note, ERR_BAD_INPUT,
+                            "the call must have exactly one message, which may be compressed only "
+                            "if grpc-encoding is set");
+    }
+    push->is_packed = message.is_compressed;
+    buf_consume(&push->body, GRPC_MESSAGE_HEAD);
+    return ERR_OK;
+}
+
+static void read_push(struct job *job)
+{
+    struct push *push = CONTAINER_OF(job, struct push, job);
+    enum err err = push->is_grpc ? unframe_push(push) : ERR_OK;
+    if (err == ERR_OK && push->is_packed) {
+        err = unpack_push(push, push->packing, "the body does not match its Content-Encoding");
+    }
+    push->err = err == ERR_OK ? decode_push(push) : err;
+    buf_done(&push->body);
+    if (push->err == ERR_OK) {
+        ingest_check(&push->ingest);
+    }
+}
+
+/* ---- the queue of pushes to decode ----------------------------------------------------------- */
+
+static void begin_reading_push(struct push *push)
+{
+    struct web *web = push->op.frontend->web;
+    enum err err =
+        ingest_begin(push->frontend->cfg->ingest, web->edge, &push->sender, &push->ingest);
+    if (err != ERR_OK) {
+        refuse_push(push, ERR_FULL,
+                    "this client sends logs faster than they can be stored: retry later");
+        return;
+    }
+    push->now = (int64_t)loop_wall_ms(web->loop) * (LOKI_SECOND / 1000);
+    err = jobs_run(node_jobs(web->edge), &push->job);
+    if (err != ERR_OK) {
+        ingest_cancel(&push->ingest);
+        put_push_off(push, err);
+        return;
+    }
+    push->state = PUSH_IS_READ;
+    push->frontend->turns->is_reading = true;
+}
+
+static void next_push(struct loki_turns *turns)
+{
+    while (!turns->is_reading && !list_empty(&turns->waiting)) {
+        begin_reading_push(CONTAINER_OF(list_pop_front(&turns->waiting), struct push, link));
+    }
+}
+
+static void on_push_read(struct job *job)
+{
+    struct push *push = CONTAINER_OF(job, struct push, job);
+    struct loki_turns *turns = push->frontend->turns;
+    if (push->err == ERR_OK) {
+        drop_push_body(push);
+        push->state = PUSH_IS_STORED;
+        ingest_commit(&push->ingest);
+    } else {
+        ingest_cancel(&push->ingest);
+        refuse_push(push, push->err, push->err == ERR_TOO_LARGE ? PUSH_TOO_LARGE : push->note.text);
+    }
+    turns->is_reading = false;
+    next_push(turns);
+}
+
+static void cancel_push(struct web_op *op)
+{
+    struct push *push = CONTAINER_OF(op, struct push, op);
+    if (push->state == PUSH_WAITS) {
+        list_remove(&push->link);
+    }
+    if (push->state == PUSH_IS_READ) {
+        jobs_stop(&push->job);
+        push->frontend->turns->is_reading = false;
+    }
+    if (push->state == PUSH_IS_READ || push->state == PUSH_IS_STORED) {
+        ingest_cancel(&push->ingest);
+    }
+    drop_push_body(push);
+    next_push(push->frontend->turns);
+}
+
+/* ---- receiving ------------------------------------------------------------------------------- */
+
+/* Rejects a push that arrives below the minimum rate while more than half of the memory budget for
+ * bodies is in use. */
+static void on_push_pace(struct loop_timer *timer)
+{
+    struct push *push = CONTAINER_OF(timer, struct push, pace);
+    struct loop *loop = push->op.frontend->web->loop;
+    const struct loki_room *room = push->frontend->bodies;
+    if (push->body.len - push->paced_bytes < INFLOW_RATE * INFLOW_GRACE / CLK_S(1) &&
+        atomic_load(&room->used) > room->max / 2) {
+        refuse_push(push, ERR_FULL, "the push arrived too slowly on a busy node: send it again");
+        return;
+    }
+    push->paced_bytes = push->body.len;
+    loop_timer_after(loop, timer, INFLOW_GRACE, on_push_pace);
+}
+
+/* Handles the next piece of a request body. The memory budget is charged for the bytes received,
+ * not for the announced length. */
+static void on_push_piece(struct http_request *request, struct bytes piece)
+{
+    struct push *push = CONTAINER_OF(request->user, struct push, op);
+    if (buf_append(&push->body, piece) != ERR_OK) {
+        refuse_push(push, ERR_TOO_LARGE, PUSH_TOO_LARGE);
+        return;
+    }
+    size_t more = PUSH_BYTES_OWN + push->body.len - push->room;
+    bool is_small = !request->in_pieces && push->body.len <= INFLOW_SMALL_BYTES;
+    if (!loki_room_take(push->frontend->bodies, is_small ? 0 : *push->held, more)) {
+        refuse_push(push, ERR_FULL,
+                    "too many pushes are in progress: retry later, or send smaller batches");
+        return;
+    }
+    push->room += more;
+    *push->held += more;
+    if (!request->in_pieces) {
+        loop_timer_cancel(request->server->loop, &push->pace);
+        push->state = PUSH_WAITS;
+        push->op.for_client_only = false;
+        list_push_back(&push->frontend->turns->waiting, &push->link);
+        next_push(push->frontend->turns);
+    } else if (loop_now(request->server->loop) < push->until) {
+        http_request_take(request, on_push_piece);
+    } else {
+        put_push_off(push, ERR_TIMEOUT);
+    }
+}
+
+/* Selects the decompression for the Content-Encoding value `coding`. Returns false if the encoding
+ * is not supported. */
+static bool read_push_coding(struct push *push, struct bytes coding)
+{
+    static const struct {
+        const char *name;
+        enum packing packing;
+    } CODINGS[] = {{"gzip", PACKING_GZIP},
+                   {"deflate", PACKING_DEFLATE},
+                   {"zlib", PACKING_DEFLATE},
+                   {"zstd", PACKING_ZSTD}};
+
+    for (size_t i = 0; i < COUNT_OF(CODINGS); i++) {
+        if (bytes_eq_nocase(coding, bytes_of_str(CODINGS[i].name))) {
+            push->is_packed = true;
+            push->packing = CODINGS[i].packing;
+            return true;
+        }
+    }
+    /* The protobuf bodies of Loki and remote write are snappy-compressed, whether or not the client
+     * declares that. */
+    return coding.len == 0 || bytes_eq_nocase(coding, BYTES_LITERAL("identity")) ||
+           (push->frontend->api != LOKI_API_OTLP &&
+            bytes_eq_nocase(coding, BYTES_LITERAL("snappy")));
+}
+
+/* Rejects a push of spans and returns true while a released version may still be in the cluster,
+ * because it would show the spans as log lines. */
+static bool refuses_spans(const struct web_ask *ask)
+{
+    if (node_level(ask->frontend->web->node) >= LEVEL_THIRD) {
+        return false;
+    }
+    web_refuse_status(ask->frontend, ask->http, 503, err_name(ERR_UNSUPPORTED),
+                      "traces need the cluster's feature version 3: upgrade all nodes, and see "
+                      "\"flotilla members level\"");
+    return true;
+}
+
+/* Returns the name under which a push is charged. Deployed services share one address and have no
+ * token, so their sender keys tell them apart. */
+static struct bytes sender_name(const struct web_ask *ask)
+{
+    const struct bytes key = http_request_header(ask->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
+    const struct bytes service = token_cache_sender_of(ask->frontend->web->node, key);
+    return service.len > 0 ? service : web_registrar(ask->http).principal;
+}
+
+static void begin_push(const struct web_ask *ask, enum otlp_signal signal, loki_decode_fn *decode)
+{
+    struct http_request *request = ask->http;
+    struct push *push = web_op_new(ask->frontend, request, sizeof(*push));
+    if (push == NULL) {
+        return;
+    }
+    push->frontend = loki_frontend_of(ask);
+    push->signal = signal;
+    push->decode = decode;
+    push->is_grpc = request->is_grpc;
+    const char *coding = request->is_grpc ? "grpc-encoding" : "Content-Encoding";
+    if (!read_push_coding(push, http_request_header(request, bytes_of_str(coding)))) {
+        web_refuse_status(ask->frontend, request, request->is_grpc ? 501 : 415, "unknown_encoding",
+                          "%s must be gzip, deflate, zstd or absent", coding);
+        return;
+    }
+    if (request->head->content_length > PUSH_BYTES_MAX) {
+        web_refuse(ask->frontend, request, ERR_TOO_LARGE, PUSH_TOO_LARGE);
+        return;
+    }
+    push->is_json = loki_is_json(request);
+    push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
+    push->sender =
+        (struct ingest_sender){.name = sender_name(ask),
+                               .repeats = true,
+                               .merges = bytes_eq_str(request->path, "/loki/api/v1/push")};
+    push->held =
+        &push->frontend
+             ->held[crc32c(0, push->sender.name.data, push->sender.name.len) % LOKI_SENDERS];
+    push->job = (struct job){.work = read_push, .done = on_push_read, .rank = JOB_WEB};
+    push->ingest.done = on_push_stored;
+    push->op.cancel = cancel_push;
+    push->op.for_client_only = true;
+    buf_init(&push->body, PUSH_BYTES_MAX);
+    web_op_begin(&push->op);
+    if (request->in_pieces) {
+        struct loop *loop = request->server->loop;
+        loop_timer_after(loop, &push->pace, INFLOW_GRACE, on_push_pace);
+    }
+    on_push_piece(request, request->body);
+}
+
+void loki_push(const struct web_ask *ask, loki_decode_fn *decode)
+{
+    if (loki_frontend_of(ask)->api != LOKI_API_ZIPKIN || !refuses_spans(ask)) {
+        begin_push(ask, OTLP_LOGS, decode);
+    }
+}
+
+void loki_push_otlp(const struct web_ask *ask, enum otlp_signal signal)
+{
+    if (signal != OTLP_TRACES || !refuses_spans(ask)) {
+        begin_push(ask, signal, NULL);
+    }
+}

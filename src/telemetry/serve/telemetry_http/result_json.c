@@ -1,0 +1,279 @@
+/* Encodes search results in the JSON formats of Loki and Prometheus. */
+#include "telemetry_http/telemetry_http.h"
+#include "text/text.h"
+
+#include <stdlib.h>
+
+enum {
+    WORDS_BYTES_MAX = 1 << 30, /* never reached, because the search's own memory limit is lower */
+    WORDS_UNSORTED_MIN = 1024
+};
+
+bool loki_wants_categories(const struct http_request *request)
+{
+    struct bytes rest =
+        http_request_header(request, BYTES_LITERAL("X-Loki-Response-Encoding-Flags"));
+    for (struct bytes flag; rest.len > 0 && text_next_item(&rest, &flag);) {
+        if (bytes_eq_str(flag, "categorize-labels")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void write_label_members(struct json_out *out, struct bytes labels)
+{
+    for (struct label label; labels_next(&labels, &label);) {
+        json_out_key_bytes(out, label.name);
+        json_out_bytes(out, label.value);
+    }
+}
+
+void loki_write_set(struct json_out *out, struct bytes labels)
+{
+    json_out_object(out);
+    write_label_members(out, labels);
+    json_out_object_end(out);
+}
+
+/* ---- lines ----------------------------------------------------------------------------------- */
+
+struct line_order {
+    const struct search_line *lines;
+    bool categories;
+};
+
+static int compare_streams(const struct line_order *order, size_t left, size_t right)
+{
+    const struct search_line *a = &order->lines[left];
+    const struct search_line *b = &order->lines[right];
+    int sign = bytes_cmp(a->stream, b->stream);
+    if (sign == 0 && !order->categories) {
+        sign = bytes_cmp(a->metadata, b->metadata);
+        sign = sign == 0 ? bytes_cmp(a->parsed, b->parsed) : sign;
+    }
+    return sign;
+}
+
+static int compare_line_places(const void *left, const void *right, void *order)
+{
+    size_t a = *(const size_t *)left;
+    size_t b = *(const size_t *)right;
+    int sign = compare_streams(order, a, b);
+    return sign != 0 ? sign : (a > b) - (a < b);
+}
+
+static void write_category(struct json_out *out, const char *name, struct bytes labels)
+{
+    if (labels.len > 0) {
+        json_out_key(out, name);
+        loki_write_set(out, labels);
+    }
+}
+
+static void write_line_value(struct json_out *out, const struct search_line *line, bool categories)
+{
+    char digits[TEXT_U64_MAX];
+    json_out_array(out);
+    json_out_bytes(out, text_u64((uint64_t)line->time, digits));
+    json_out_bytes(out, line->text);
+    if (categories) {
+        json_out_object(out);
+        write_category(out, "structuredMetadata", line->metadata);
+        write_category(out, "parsed", line->parsed);
+        json_out_object_end(out);
+    }
+    json_out_array_end(out);
+}
+
+void loki_write_lines(struct json_out *out, const struct search_line *lines, size_t count,
+                      bool categories)
+{
+    struct line_order order = {lines, categories};
+    size_t *places = mem_alloc_array(count + 1, sizeof(*places));
+    for (size_t i = 0; i < count; i++) {
+        places[i] = i;
+    }
+    qsort_r(places, count, sizeof(*places), compare_line_places, &order);
+    json_out_array(out);
+    for (size_t i = 0; i < count;) {
+        size_t first = places[i];
+        json_out_object(out);
+        json_out_field_object(out, "stream");
+        write_label_members(out, lines[first].stream);
+        if (!categories) {
+            write_label_members(out, lines[first].metadata);
+            write_label_members(out, lines[first].parsed);
+        }
+        json_out_object_end(out);
+        json_out_field_array(out, "values");
+        for (; i < count && compare_streams(&order, first, places[i]) == 0; i++) {
+            write_line_value(out, &lines[places[i]], categories);
+        }
+        json_out_array_end(out);
+        json_out_object_end(out);
+    }
+    json_out_array_end(out);
+    mem_free(places);
+}
+
+/* ---- series ---------------------------------------------------------------------------------- */
+
+static void write_series_point(struct json_out *out, struct logql_eval_point point)
+{
+    char digits[LOGQL_EVAL_NUMBER_MAX];
+    int64_t ms = point.time / (LOKI_SECOND / 1000);
+    json_out_array(out);
+    json_out_double(out, (double)ms / 1000);
+    json_out_bytes(out, logql_eval_number(point.value, digits));
+    json_out_array_end(out);
+}
+
+static void write_one_series(struct json_out *out, const struct logql_eval_series *series,
+                             bool instant)
+{
+    json_out_object(out);
+    json_out_key(out, "metric");
+    loki_write_set(out, series->labels);
+    if (instant) {
+        json_out_key(out, "value");
+        write_series_point(out, series->points[0]);
+    } else {
+        json_out_field_array(out, "values");
+        for (size_t i = 0; i < series->count; i++) {
+            write_series_point(out, series->points[i]);
+        }
+        json_out_array_end(out);
+    }
+    json_out_object_end(out);
+}
+
+void loki_write_series(struct json_out *out, const struct logql_eval_result *result, bool instant)
+{
+    if (instant && result->is_scalar && result->count > 0) {
+        json_out_field_str(out, "resultType", "scalar");
+        json_out_key(out, "result");
+        write_series_point(out, result->series[0].points[0]);
+        return;
+    }
+    json_out_field_str(out, "resultType", instant ? "vector" : "matrix");
+    json_out_field_array(out, "result");
+    for (size_t i = 0; i < result->count && out->err == ERR_OK; i++) {
+        write_one_series(out, &result->series[i], instant);
+    }
+    json_out_array_end(out);
+}
+
+/* ---- streams and templates ------------------------------------------------------------------- */
+
+void loki_write_streams(struct json_out *out, const struct search_result *result)
+{
+    json_out_array(out);
+    for (size_t i = 0; i < result->tally_count; i++) {
+        loki_write_set(out, result->tallies[i].key);
+    }
+    json_out_array_end(out);
+}
+
+static int compare_label_words(const void *left, const void *right)
+{
+    return bytes_cmp(*(const struct bytes *)left, *(const struct bytes *)right);
+}
+
+/* Sorts `words`, an array of struct bytes, and removes duplicates. Returns the number of remaining
+ * elements. */
+static size_t settle_label_words(struct buf *words)
+{
+    struct bytes *all = (struct bytes *)(void *)words->data;
+    size_t count = words->len / sizeof(*all);
+    size_t kept = 0;
+    if (count > 0) {
+        qsort(all, count, sizeof(*all), compare_label_words);
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (kept == 0 || !bytes_eq(all[kept - 1], all[i])) {
+            all[kept++] = all[i];
+        }
+    }
+    words->len = kept * sizeof(*all);
+    return kept;
+}
+
+void loki_write_labels(struct json_out *out, const struct search_result *result, struct bytes name)
+{
+    struct buf words;
+    size_t settled = 0;
+    buf_init(&words, WORDS_BYTES_MAX);
+    struct writer to = writer_of(&words);
+    for (size_t i = 0; i < result->tally_count; i++) {
+        struct bytes labels = result->tallies[i].key;
+        for (struct label label; labels_next(&labels, &label);) {
+            if (name.len == 0 || bytes_eq(label.name, name)) {
+                write_raw(&to, bytes_of(name.len == 0 ? &label.name : &label.value, sizeof(name)));
+            }
+        }
+        if (words.len / sizeof(name) > 2 * settled + WORDS_UNSORTED_MIN) {
+            settled = settle_label_words(&words);
+        }
+    }
+    settled = settle_label_words(&words);
+    out->err = out->err == ERR_OK ? to.err : out->err;
+    json_out_array(out);
+    for (size_t i = 0; i < settled; i++) {
+        json_out_bytes(out, ((const struct bytes *)(void *)words.data)[i]);
+    }
+    json_out_array_end(out);
+    buf_done(&words);
+}
+
+void loki_write_sums(struct json_out *out, const struct search_result *result)
+{
+    struct search_tally sum = {.files = 0};
+    for (size_t i = 0; i < result->tally_count; i++) {
+        sum.files += result->tallies[i].files;
+        sum.lines += result->tallies[i].lines;
+        sum.text_bytes += result->tallies[i].text_bytes;
+    }
+    json_out_field_u64(out, "streams", result->tally_count);
+    json_out_field_u64(out, "chunks", sum.files);
+    json_out_field_u64(out, "entries", sum.lines);
+    json_out_field_u64(out, "bytes", sum.text_bytes);
+}
+
+static int compare_ranks(const void *left, const void *right)
+{
+    const struct loki_rank *a = left;
+    const struct loki_rank *b = right;
+    const int sign = (a->size < b->size) - (a->size > b->size);
+    return sign != 0 ? sign : (a->index > b->index) - (a->index < b->index);
+}
+
+void loki_sort_ranks(struct loki_rank *ranks, size_t count)
+{
+    qsort(ranks, count, sizeof(*ranks), compare_ranks);
+}
+
+/* Logs Drilldown shows only the first 500 patterns. */
+void loki_write_patterns(struct json_out *out, const struct search_result *result)
+{
+    struct loki_rank *ranks = mem_alloc_array(result->tally_count + 1, sizeof(*ranks));
+    for (size_t i = 0; i < result->tally_count; i++) {
+        ranks[i] = (struct loki_rank){i, (double)result->tallies[i].lines};
+    }
+    loki_sort_ranks(ranks, result->tally_count);
+    json_out_array(out);
+    for (size_t i = 0; i < result->tally_count; i++) {
+        const struct search_tally *tally = &result->tallies[ranks[i].index];
+        json_out_object(out);
+        json_out_field_bytes(out, "pattern", tally->key);
+        json_out_field_array(out, "samples");
+        json_out_array(out);
+        json_out_i64(out, tally->newest / LOKI_SECOND);
+        json_out_u64(out, tally->lines);
+        json_out_array_end(out);
+        json_out_array_end(out);
+        json_out_object_end(out);
+    }
+    json_out_array_end(out);
+    mem_free(ranks);
+}

@@ -1,0 +1,28 @@
+/* Runs one search and sends a summary of its result. Defined in query.c. */
+#ifndef TELEMETRY_HTTP_SUMMARY_H
+#define TELEMETRY_HTTP_SUMMARY_H
+
+#include "telemetry_http/telemetry_http.h"
+
+/* A request for a summary. All slices are borrowed from the HTTP request. */
+struct loki_summary {
+    enum search_kind kind;
+    struct bytes text; /* the query or selector to search for; empty selects all streams */
+    struct logql_eval_grid grid;
+    uint32_t line_limit; /* number of lines to search for, if `text` is a log query */
+    uint32_t limit;      /* maximum number of items in the response */
+    /* For volumes, a label set with the names to group by. For the values of a field, its name. */
+    struct bytes names;
+    bool needs_all_names; /* streams that lack one of `names` are left out */
+    bool by_label;        /* volumes are summed per label name, instead of per set of values */
+    /* Writes the JSON members of the response, on a worker thread. Returns false if the memory
+     * limit allowed only a part of the result to be examined. */
+    bool (*write)(const struct loki_summary *summary, const struct search_result *result,
+                  struct json_out *out);
+};
+
+/* Runs the search and sends the summary, or rejects the request if `params` has an error. */
+void loki_summarize(const struct web_ask *ask, struct loki_params *params,
+                    const struct loki_summary *summary);
+
+#endif

@@ -1,0 +1,145 @@
+/* Defines the routes and the error format of Jaeger's query API, and parses its parameters. */
+#include "text/text.h"
+#include "traces_api/traces_api.h"
+#include "traces_api/traces_api_priv.h"
+#include "json/json_scan.h"
+
+/* Jaeger's default for searches is two days, and for dependencies one day. */
+#define DAY (24 * HOUR)
+
+enum {
+    JAEGER_FOUND_USUAL = 100
+};
+
+/* Returns a parameter that is a whole number of `unit` ns, in ns. */
+static int64_t jaeger_param(struct loki_params *params, const char *name, int64_t unit,
+                            int64_t usual)
+{
+    const struct bytes text = loki_param(params, name);
+    uint64_t number = 0;
+    if (text.len == 0) {
+        return usual;
+    }
+    if (text_parse_u64(text, &number) != ERR_OK) {
+        loki_params_fail(params, "%s: \"%.*s\" is not a whole number", name,
+                         BYTES_PRINT(text_truncate(text, 60)));
+    }
+    return (int64_t)min_u64(number, (uint64_t)(TIME_MAX / unit - 1)) * unit;
+}
+
+static void read_jaeger_tags(struct loki_params *params, struct trace_request *request)
+{
+    const struct bytes text = loki_param(params, "tags");
+    if (text.len == 0) {
+        return;
+    }
+    uint8_t *room = arena_alloc(params->request->arena, text.len);
+    struct json_scan scan = json_scan_of(room != NULL ? text : BYTES_LITERAL(""), room);
+    struct bytes name;
+    json_scan_object(&scan);
+    while (json_scan_key(&scan, &name)) {
+        add_trace_tag(params, request, name, json_scan_text(&scan));
+    }
+    if (!json_scan_end(&scan)) {
+        loki_params_fail(params, "tags: expected a JSON object such as {\"error\":\"true\"}");
+    }
+}
+
+static void get_jaeger_trace(const struct web_ask *ask)
+{
+    read_trace_by_id(ask, true);
+}
+
+static void search_jaeger_traces(const struct web_ask *ask)
+{
+    struct loki_params params = loki_params_of(ask);
+    const int64_t limit = jaeger_param(&params, "limit", 1, 0);
+    struct trace_request request = {
+        .goal = TRACE_SEARCH,
+        .as_jaeger = true,
+        .limit =
+            limit > 0 ? (uint32_t)min_u64((uint64_t)limit, TRACE_FOUND_MAX) : JAEGER_FOUND_USUAL};
+    request.start = jaeger_param(&params, "start", 1000, params.now - 2 * DAY);
+    request.end = jaeger_param(&params, "end", 1000, params.now) + 1000;
+    request.service = loki_param(&params, "service");
+    request.operation = loki_param(&params, "operation");
+    request.min_duration_us = duration_param_us(&params, "minDuration");
+    request.max_duration_us = duration_param_us(&params, "maxDuration");
+    read_tag_params(&params, ':', &request);
+    read_jaeger_tags(&params, &request);
+    if (request.service.len == 0) {
+        loki_params_fail(&params, "parameter 'service' is required");
+    } else if (request.start < 0 || request.start >= request.end) {
+        loki_params_fail(&params, "end is before start");
+    }
+    loki_read_traces(ask, &params, &request);
+}
+
+static void list_jaeger_services(const struct web_ask *ask)
+{
+    struct loki_params params = loki_params_of(ask);
+    const struct trace_request request = {
+        .goal = TRACE_SERVICES, .as_jaeger = true, .end = TIME_MAX};
+    loki_read_traces(ask, &params, &request);
+}
+
+static void list_jaeger_operations(const struct web_ask *ask)
+{
+    const struct bytes suffix = BYTES_LITERAL("/operations");
+    const size_t len = ask->rest.len > suffix.len ? ask->rest.len - suffix.len : 0;
+    if (len == 0 || !bytes_eq(bytes_from(ask->rest, len), suffix)) {
+        web_refuse_path(ask->frontend, ask->http);
+        return;
+    }
+    struct loki_params params = loki_params_of(ask);
+    const struct trace_request request = {.goal = TRACE_OPERATIONS,
+                                          .as_jaeger = true,
+                                          .end = TIME_MAX,
+                                          .service = bytes_of(ask->rest.data, len)};
+    loki_read_traces(ask, &params, &request);
+}
+
+static void list_jaeger_dependencies(const struct web_ask *ask)
+{
+    const int64_t ms = LOKI_SECOND / 1000;
+    struct loki_params params = loki_params_of(ask);
+    const int64_t end = jaeger_param(&params, "endTs", ms, params.now) + ms;
+    const int64_t lookback = jaeger_param(&params, "lookback", ms, DAY) + ms;
+    const struct trace_request request = {.goal = TRACE_MAP,
+                                          .as_jaeger = true,
+                                          .start = end > lookback ? end - lookback : 0,
+                                          .end = end,
+                                          .service = loki_param(&params, "service")};
+    loki_read_traces(ask, &params, &request);
+}
+
+static const char *word_as_jaeger(struct http_request *request, uint16_t status, const char *text)
+{
+    struct json_out out;
+    json_out_init(&out, request->out, false);
+    json_out_object(&out);
+    json_out_field_raw(&out, "data", BYTES_LITERAL("null"));
+    json_out_field_u64(&out, "total", 0);
+    json_out_field_u64(&out, "limit", 0);
+    json_out_field_u64(&out, "offset", 0);
+    json_out_field_array(&out, "errors");
+    json_out_object(&out);
+    json_out_field_u64(&out, "code", status);
+    json_out_field_str(&out, "msg", text);
+    json_out_object_end(&out);
+    json_out_array_end(&out);
+    json_out_object_end(&out);
+    CHECK(out.err == ERR_OK);
+    return "application/json";
+}
+
+static const struct web_route JAEGER_ROUTES[] = {
+    {"/jaeger/api/services", WEB_GET, ACCESS_LOGS, WEB_READS, list_jaeger_services},
+    {"/jaeger/api/services/*", WEB_GET, ACCESS_LOGS, WEB_READS, list_jaeger_operations},
+    {"/jaeger/api/traces", WEB_GET, ACCESS_LOGS, WEB_READS, search_jaeger_traces},
+    {"/jaeger/api/traces/*", WEB_GET, ACCESS_LOGS, WEB_READS, get_jaeger_trace},
+    {"/jaeger/api/dependencies", WEB_GET, ACCESS_LOGS, WEB_READS, list_jaeger_dependencies},
+};
+
+const struct web_frontend JAEGER_API = {ROUTES(JAEGER_ROUTES), .errors = WEB_ERRORS_JSON,
+                                        .word_refusal = word_as_jaeger};

@@ -1,0 +1,26 @@
+/* Defines the routes that receive Zipkin spans. */
+#include "zipkin_api/zipkin_api.h"
+
+#include "telemetry_http/telemetry_http.h"
+#include "zipkin/zipkin.h"
+
+static enum err decode_zipkin_spans(struct bytes body, bool is_json, int64_t now,
+                                    struct batch_writer *to, struct err_note *note)
+{
+    (void)is_json;
+    return zipkin_read(body, now, to, note);
+}
+
+static void take_zipkin_spans(const struct web_ask *ask)
+{
+    loki_push(ask, decode_zipkin_spans);
+}
+
+static const struct web_route ZIPKIN_ROUTES[] = {
+    TAKES("/zipkin/api/v2/spans", take_zipkin_spans),
+    TAKES("/api/v2/spans", take_zipkin_spans),
+};
+
+const struct web_frontend ZIPKIN_API = {ROUTES(ZIPKIN_ROUTES), .errors = WEB_ERRORS_JSON,
+                                        .wants_pieces = loki_is_large_post,
+                                        .word_refusal = loki_word_as_text};
