@@ -5,7 +5,7 @@
  * Whatever happens to the files:
  *   - a message that is given out has the bytes that were appended under its name;
  *   - without damage all are there;
- *   - after the scrubber, what cannot be read is told to be lacking;
+ *   - after the scrubber, what cannot be read is reported as missing;
  *   - once that is appended again, damaged files go, and the next start finds all. */
 #include "blocks/blocks.h"
 #include "check/check.h"

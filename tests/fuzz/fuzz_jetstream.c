@@ -9,7 +9,7 @@
  *
  * Whatever the bytes:
  *   - a configuration is taken, or refused with one answer;
- *   - one that was stored is told as JSON that is taken again, and then told the same;
+ *   - one that was stored is written as JSON that is accepted again and gives the same JSON;
  *   - nothing that the door lets through is malformed to the state machine, or stops it. */
 #include "app_machine/app_machine.h"
 #include "jetstream_api/js_consumer.h"

@@ -22,6 +22,7 @@ enum {
 #define AGAIN_PAUSE CLK_MS(100)
 #define SILENCE     CLK_MS(500)
 
+/* A client with at most one connection, to cfg.servers[server]. */
 struct nats_client {
     struct nats_client_cfg cfg;
     size_t server;

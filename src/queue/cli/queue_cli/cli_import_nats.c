@@ -179,7 +179,7 @@ static enum err nats_make_consumer(struct consumers *self, const json_t *there, 
 struct beginning {
     struct nats_client *theirs;
     struct nats_client_walk walk;
-    /* the consumer's subject filters; NULL if `walk` holds its only filter */
+    /* the consumer's subject filters; NULL if `scan` holds its only filter */
     const json_t *filters;
     uint64_t created_ns; /* creation time of the consumer */
     uint64_t count;      /* number of visited messages that match the consumer */
@@ -459,9 +459,9 @@ static void nats_print_stream(const struct nats_import *self, const json_t *ther
     }
 }
 
-/* Makes one attempt to copy a stream and its consumers. `there` and `here` are the stream info from
- * the source's and the destination's lists; if `there` is NULL, both are fetched. Consumers are
- * read before the stream, so that no consumer is positioned past the last copied message. */
+/* Makes one attempt to copy a stream and its consumers. `source` and `dest` are the stream info
+ * from the source's and the destination's lists; if `source` is NULL, both are fetched. Consumers
+ * are read before the stream, so that no consumer is positioned past the last copied message. */
 static enum err nats_attempt(struct nats_import *self, const char *name, json_t *there,
                              json_t *here, struct err_note *note)
 {

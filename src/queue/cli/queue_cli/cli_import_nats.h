@@ -1,7 +1,5 @@
 /* Internal interface of `flotilla import nats`. cli_import_stream.c copies one stream;
- * cli_import_nats.c runs the rounds over all streams and their consumers. In names, "there" and
- * "theirs" mean the source NATS server, and "here" and "ours" mean the destination Flotilla
- * cluster.
+ * cli_import_nats.c runs the rounds over all streams and their consumers.
  *
  * The import keeps no state between runs: the destination stream shows how far the copy has
  * progressed. The node accepts a copied message only directly after its predecessor, and only into
@@ -13,6 +11,7 @@
 #include "cli_common/cli_import.h"
 #include "queue_cli/queue_cli.h"
 
+/* The state of one run of the import, which lasts for all its rounds. */
 struct nats_import {
     struct cli_import import;
     struct nats_client *theirs;
@@ -31,9 +30,9 @@ struct nats_import {
  * omission also makes the exit code non-zero. */
 void nats_import_tell(struct nats_import *self, const char *kind, const char *name, bool is_loss,
                       const char *why);
-/* Updates the destination stream to match the source stream. `there` and `here` are the stream info
- * from the source and from the destination; `here` is NULL if the stream does not exist there yet.
- * After a failure, the call may be retried with freshly fetched `here`. */
+/* Updates the destination stream to match the source stream. `source` and `dest` are the stream
+ * info from the source and from the destination; `dest` is NULL if the stream does not exist there
+ * yet. After a failure, the call may be retried with freshly fetched `dest`. */
 ERR_CHECKED enum err nats_import_stream(struct nats_import *self, const json_t *there,
                                         const json_t *here, struct err_note *note);
 /* Compares message counts, and reports source messages that are missing at the destination although

@@ -1,5 +1,4 @@
-/* Copies one stream's configuration and messages for `flotilla import nats`. In names, "there" and
- * "theirs" mean the source, and "here" and "ours" mean the destination. */
+/* Copies one stream's configuration and messages for `flotilla import nats`. */
 #include "cli_common/cli_dump.h"
 #include "crc/crc32c.h"
 #include "json_in/json_in.h"
@@ -30,6 +29,7 @@ struct extent {
     uint64_t last;
 };
 
+/* The state of one attempt to copy a stream. */
 struct copying {
     struct nats_import *import;
     const char *name;

@@ -16,11 +16,12 @@ enum {
     BACKLOG_QUESTION = 'q',
     BACKLOG_ANSWER = 'a',
     BACKLOG_MESSAGE_MAX = 1024,
-    /* Time for counting all consumers of a stream. The next request continues from the tallies. */
+    /* Time for counting all consumers of a stream. The next request continues from these counts. */
     BACKLOG_COUNT_MS = 250,
     BACKLOG_TALLIES = 4096
 };
 
+/* Sends and serves backlog requests. Only the controller thread uses it. */
 struct backlogs {
     struct lanes_handler handler;
     struct node_edge *edge;

@@ -201,7 +201,7 @@ static size_t end_of_group(const struct broker *broker, size_t first, size_t end
     return at;
 }
 
-/* Returns the edge that owns `claim`, to which a message is about to be sent. Pauses the publisher
+/* Returns the edge that owns `remote`, to which a message is about to be sent. Pauses the publisher
  * if that edge has asked for backpressure. */
 static inline struct broker_peer *heed_claim(struct broker *broker,
                                              const struct broker_claim *claim)
@@ -212,8 +212,8 @@ static inline struct broker_peer *heed_claim(struct broker *broker,
     return claim->peer;
 }
 
-/* Returns the claim that contains member number `member`, counting only members on other edges.
- * Returns NULL if there are not that many members. */
+/* Returns the remote interest that contains member number `member`, counting only members on other
+ * edges. Returns NULL if there are not that many members. */
 static const struct broker_claim *claim_of_member(const struct broker_interest *interest,
                                                   uint64_t member)
 {

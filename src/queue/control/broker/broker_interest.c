@@ -1,5 +1,5 @@
 /* Tracks the broker's interests: the subscriptions of this edge, those announced by other edges
- * (claims), and watches on them.
+ * (remote interests), and watches on them.
  *
  * Each edge limits its own interests, which also limits the memory that other edges spend on it. */
 #include "broker/broker_priv.h"
@@ -209,7 +209,7 @@ struct bytes broker_sub_queue(const struct broker_sub *sub)
     return broker_queue_of(sub->interest);
 }
 
-/* ---- claims ---------------------------------------------------------------------------------- */
+/* ---- remote interests ------------------------------------------------------------------------ */
 
 static void count_claim(struct broker *broker, struct broker_claim *claim, uint32_t count)
 {

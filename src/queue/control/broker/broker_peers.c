@@ -2,8 +2,8 @@
  *
  * A LANES_BROKER message is a batch of records. Each record is a type u8 followed by:
  *
- *   HELLO     edges u8, asks u8    `edges` is the number of edges on the sender's node. All of the
- *                                  sender's interests follow. If `asks` is set, the sender knows
+ *   HELLO     edges u8, reply u8   `edges` is the number of edges on the sender's node. All of the
+ *                                  sender's interests follow. If `reply` is set, the sender knows
  *                                  nothing about the receiver, which must send its own HELLO.
  *   INTEREST  count u32, filter length u16, queue length u16, filter, queue
  *                                  A count of 0 removes the interest.

@@ -24,7 +24,7 @@ struct broker_interest {
     uint16_t filter_len;
     uint16_t queue_len;
     bool local;
-    uint64_t weight; /* sub_count plus the counts of all claims */
+    uint64_t weight; /* sub_count plus the counts of all remote interests */
     uint8_t text[];  /* the filter, followed by the queue group name */
 };
 
@@ -35,7 +35,7 @@ struct broker_claim {
     struct broker_interest *interest;
     struct broker_peer *peer;
     uint32_t count; /* number of queue group members; 1 for plain subscriptions */
-    uint32_t round; /* value of peer->round when the peer last announced this claim */
+    uint32_t round; /* value of peer->round when the peer last announced this interest */
     uint64_t hold;  /* if equal to peer->hold, clients that publish to this filter must wait */
 };
 
@@ -81,6 +81,7 @@ struct broker_cursor {
     struct broker_cursor *outer;
 };
 
+/* The broker of one edge thread. Only that thread uses it. */
 struct broker {
     struct node *node;
     struct loop *loop;
@@ -152,7 +153,7 @@ void broker_arrived(struct broker *broker, const struct broker_msg *msg, struct 
  * valid. */
 void broker_claim_set(struct broker *broker, struct broker_peer *peer, struct bytes filter,
                       struct bytes queue, uint32_t count);
-/* Removes the claims that the peer has not announced again since its last HELLO. */
+/* Removes the remote interests that the peer has not announced again since its last HELLO. */
 void broker_claims_sweep(struct broker *broker, struct broker_peer *peer);
 
 /* broker_peers.c */

@@ -15,10 +15,10 @@
  *   4. A key-shared consumer has at most one message per key in flight, and it is the oldest of
  *      that key.
  *
- * States of a message ("out" means in flight, "due" means awaiting redelivery, "dying" means
- * waiting to be dead-lettered, and "bury" is the operation that dead-letters it):
+ * States of a message ("out" means in flight, "due" means awaiting redelivery, "failed" means
+ * waiting to be dead-lettered, and "dead" is the operation DEAD_LETTER):
  *
- *   new --deliver--> out --ack, term--> done <--bury-- dying
+ *   new --deliver--> out --ack, term--> done <--dead-- failed
  *    |              ^ | ^                                ^
  *    +--> held -----+ v |                                | with dead letters: term, or due
  *                     due (ack_wait, nak) ---------------+ after the last delivery */
@@ -136,7 +136,7 @@ enum consumer_op_kind {
     CONSUMER_OP_NAK,      /* requests redelivery; uses `seq`, `consumer_seq` and `delay_ms` */
     CONSUMER_OP_PROGRESS, /* extends the ack deadline of message `seq` */
     /* Stops redelivery of message `seq`. With dead letters enabled, the message then waits for a
-     * BURY, so prefer proposing BURY directly. */
+     * DEAD_LETTER, so prefer proposing DEAD_LETTER directly. */
     CONSUMER_OP_TERM,
     /* Undoes a delivery (`seq`, `consumer_seq`) that was never sent. The message is due again, and
      * the attempt is not counted. */
@@ -159,6 +159,7 @@ enum consumer_put {
     CONSUMER_PUT_UPDATE
 };
 
+/* The message that CONSUMER_OP_DEAD_LETTER stores. */
 struct consumer_letter {
     /* ID of the target stream in this group; 0 if the dead letter is already stored elsewhere */
     uint64_t stream;
@@ -184,6 +185,7 @@ static inline uint64_t consumer_gap_end(const struct consumer_gap *gap, uint64_t
     return gap->version == version && seq >= gap->after && seq < gap->upto ? gap->upto : seq;
 }
 
+/* An operation on a consumer. enum consumer_op_kind says which fields each kind uses. */
 struct consumer_op {
     enum consumer_op_kind kind;
     struct bytes name;
@@ -267,8 +269,8 @@ struct consumer_delivery {
 
 struct consumer_result {
     enum consumer_verdict verdict;
-    /* For PUT, the consumer ID. For DELIVER, an enum consumer_stop. For ACK, NAK, TERM and BURY,
-     * the message's delivery count. */
+    /* For PUT, the consumer ID. For DELIVER, an enum consumer_stop. For ACK, NAK, TERM and
+     * DEAD_LETTER, the message's delivery count. */
     uint64_t value;
     /* For an ACK selected by sample_percent: 1 + the milliseconds since the message was sent or
      * last reported as in progress. Otherwise 0. */
@@ -302,8 +304,9 @@ struct consumer {
     /* For CONSUMER_START_LAST_PER_SUBJECT: up to this sequence number, only each subject's last
      * message is delivered. */
     uint64_t lasts_upto;
-    uint64_t taken;  /* number of distinct messages delivered or held back */
-    uint64_t erased; /* the stream's `erased` counter when the pending messages were last checked */
+    uint64_t taken; /* number of distinct messages delivered or held back */
+    /* the stream's counter of this name when the pending messages were last checked */
+    uint64_t erased;
     uint64_t pages_from;     /* private to the consumer module */
     uint64_t pause_until_ns; /* no deliveries before this time of the group; 0 if not set */
     /* True if deliveries bypass the Raft log (see consumer_cursor_next). This applies to an
@@ -365,7 +368,7 @@ struct consumer_pending {
     uint64_t consumer_seq; /* consumer sequence number of the message's latest delivery */
     uint64_t deliveries;
     clk_ms due_ms;
-    /* No redelivery follows a NAK. With dead letters enabled, propose BURY instead. */
+    /* No redelivery follows a NAK. With dead letters enabled, propose DEAD_LETTER instead. */
     bool is_last;
     enum consumer_cause cause;
 };
@@ -396,7 +399,7 @@ ERR_CHECKED enum err consumer_cursor_next(struct table_txn *view, const struct c
                                           struct consumer_take *take);
 
 /* A cached count from which num_pending is computed, since num_pending is not part of the
- * replicated state. The caller keeps the tally and zeroes it initially. New messages are counted
+ * replicated state. The caller keeps the cache and zeroes it initially. New messages are counted
  * incrementally; a full recount happens only if a counted message may have been removed. */
 struct consumer_tally {
     uint64_t born; /* the stream's `born` index */
@@ -425,7 +428,7 @@ ERR_CHECKED enum err consumer_next_time(struct table_txn *view, const struct con
  * pending count, the delivery before it one more, and so on.
  *
  * Each call does a few milliseconds of work at most. If it returns ERR_INCOMPLETE, call again with
- * the same tally, in this or a later transaction. *ret_count is then an estimate: the previous
+ * the same cache, in this or a later transaction. *ret_count is then an estimate: the previous
  * count (or more, if more messages have been found), or an upper bound if there is none. A count
  * that took several calls may include messages that were removed between the calls. */
 ERR_CHECKED enum err consumer_count(struct table_txn *view, const struct consumer *consumer,
@@ -434,7 +437,7 @@ ERR_CHECKED enum err consumer_count(struct table_txn *view, const struct consume
 
 /* Counts like consumer_count from delivered.seq, for a caller that samples many consumers at
  * intervals and cannot wait. All counts of one sample share `*extra_steps`, which starts at 0 and
- * limits the steps beyond each count's first. If a count is unfinished, tally->is_partial is set,
+ * limits the steps beyond each count's first. If a count is unfinished, cache->is_partial is set,
  * and *ret_count is the previous count or the messages found so far, whichever is higher. */
 ERR_CHECKED enum err consumer_count_soon(struct table_txn *view, const struct consumer *consumer,
                                          struct consumer_tally *tally, uint32_t *extra_steps,

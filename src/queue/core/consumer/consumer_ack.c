@@ -1,5 +1,5 @@
 /* Applies acknowledgements and the other operations on in-flight messages (NAK, PROGRESS, TERM,
- * RETURN and BURY).
+ * RETURN and DEAD_LETTER).
  *
  * Each operation may arrive late or twice. It has no effect if the message is no longer in
  * flight. */

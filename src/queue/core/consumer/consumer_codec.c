@@ -155,7 +155,7 @@ enum err consumer_write(struct stream_batch *batch, uint64_t stream, const struc
     if (op->name.len > CONSUMER_NAME_MAX || op->count > CONSUMER_BATCH_MAX) {
         return ERR_TOO_LARGE;
     }
-    /* Every operation except PUT and BURY fits in this stack buffer, so an acknowledgement
+    /* Every operation except PUT and DEAD_LETTER fits in this stack buffer, so an acknowledgement
      * allocates no memory. */
     uint8_t small[CONSUMER_NAME_MAX + 96];
     struct buf body = {.data = small, .cap = sizeof(small), .max = sizeof(small)};

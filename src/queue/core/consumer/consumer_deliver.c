@@ -18,6 +18,7 @@ enum {
     CHEAP_SEARCH_ROWS = 8
 };
 
+/* The state of one DELIVER operation, with what is left of its limits. */
 struct dealing {
     struct apply *a;
     struct consumer_slot *slot;

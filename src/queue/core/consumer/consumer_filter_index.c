@@ -125,7 +125,7 @@ static enum err visit_for_overlap(void *context, struct bytes key, struct bytes 
                                                                                   : ERR_OK;
 }
 
-/* Searches the index for filters that overlap claim->filter. Such a filter is stored either under
+/* Searches the index for filters that overlap search->filter. Such a filter is stored either under
  * some leading tokens of this filter's prefix, or under a key that starts with the whole prefix. */
 static enum err search_claims(struct table_txn *txn, uint64_t stream, struct claim *claim)
 {

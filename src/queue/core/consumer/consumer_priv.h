@@ -262,13 +262,15 @@ struct consumer_slot {
     struct consumer_page page;
 };
 
+/* The consumer module's state while one Raft entry is applied. It owns the cached consumers, whose
+ * changes are written when their slot is reused or the batch ends. */
 struct consumer_work {
     struct apply *a;
     uint64_t uses;
     struct consumer_slot *slots[CONSUMER_SLOTS];
     struct consumer_outcome *outcome; /* outcome of the current operation */
     struct buf result;
-    uint64_t dealt; /* effort spent on deliveries so far, in the units of consumer_survey.effort */
+    uint64_t dealt;       /* so far, in the units of consumer_pending_summary.cost */
     uint64_t arranged;    /* rows charged against CONSUMER_ARRANGING_ROWS */
     uint32_t pages_acked; /* pages processed by cumulative acks in this Raft entry */
     /* Key of the filter row at which the `needs` hook last found an interested consumer after
@@ -304,11 +306,11 @@ ERR_CHECKED enum err consumer_needs(void *self, struct stream_open *open, uint64
 
 /* ---- consumer_restore.c ---- */
 
-/* Implements stream_hooks.again: restores one consumer row from a backup. */
+/* Implements stream_hooks.restore_row: restores one consumer row from a backup. */
 ERR_CHECKED enum err consumer_again(void *self, struct stream_open *open, struct bytes key,
                                     struct bytes value);
 
-/* ---- the operations: each fills in work->outcome ---- */
+/* ---- the operations: each fills in ctx->outcome ---- */
 
 ERR_CHECKED enum err consumer_put(struct consumer_work *work, struct stream_open *open,
                                   const struct consumer_op *op, struct bytes config_row);
@@ -317,7 +319,7 @@ ERR_CHECKED enum err consumer_move(struct consumer_work *work, struct consumer_s
                                    const struct consumer_op *op);
 ERR_CHECKED enum err consumer_deliver(struct consumer_work *work, struct consumer_slot *slot,
                                       const struct consumer_op *op);
-/* Applies an operation on one pending message: ACK, NAK, PROGRESS, TERM, RETURN or BURY. */
+/* Applies an operation on one pending message: ACK, NAK, PROGRESS, TERM, RETURN or DEAD_LETTER. */
 ERR_CHECKED enum err consumer_answer(struct consumer_work *work, struct consumer_slot *slot,
                                      const struct consumer_op *op);
 /* Returns the redelivery deadline of a message sent at `now_ms`. `deliveries` is the number of this

@@ -308,7 +308,7 @@ static bool tally_is_of(const struct consumer_tally *tally, const struct stream 
 
 /* True if a counted message may no longer be pending. Removals caused by acknowledgements are
  * irrelevant: they never affect a message that a consumer has yet to receive, and the stream does
- * not count them in `cut` or `erased`. */
+ * not count them in `front_removals` or `interior_removals`. */
 static bool tally_is_stale(const struct consumer_tally *tally, const struct stream *stream,
                            const struct consumer *consumer)
 {
@@ -320,8 +320,9 @@ static bool tally_is_stale(const struct consumer_tally *tally, const struct stre
     return tally->is_stale || front_came || hole_came || lasts_changed;
 }
 
-/* Moves the start of the tally to `after`, or empties the tally if it cannot be updated. A count in
- * progress continues despite removals; in a busy stream it would otherwise never finish. */
+/* Moves the start of the cached count to `after`, or empties the cached count if it cannot be
+ * updated. A count in progress continues despite removals; in a busy stream it would otherwise
+ * never finish. */
 static enum err tally_follow(struct table_txn *view, const struct stream *stream,
                              const struct consumer *consumer, uint64_t after,
                              struct consumer_tally *tally)
@@ -353,7 +354,7 @@ static enum err tally_follow(struct table_txn *view, const struct stream *stream
     return ERR_OK;
 }
 
-/* Adds the messages after tally->upto. The subjects' counters usually give their number at once. If
+/* Adds the messages after cache->upto. The subjects' counters usually give their number at once. If
  * that is too much work for one step, the messages are counted in sequence order, and
  * ERR_INCOMPLETE is returned until the end of the stream is reached. */
 static enum err tally_extend(struct table_txn *view, const struct stream *stream,
@@ -388,8 +389,8 @@ enum err consumer_count(struct table_txn *view, const struct consumer *consumer,
                         struct consumer_tally *tally, uint64_t *ret_count)
 {
     struct stream stream;
-    /* The consumer's `taken` counter refers to delivered.seq, so the tally is anchored at that
-     * position. */
+    /* The consumer's `taken` counter refers to delivered.seq, so the cached count is anchored at
+     * that position. */
     uint64_t base = consumer->is_cursor ? after : consumer->delivered.seq;
     uint64_t before = 0;
     uint64_t beyond = 0;

@@ -1,5 +1,5 @@
-/* Rebuilds the state of consumers from the rows of a backup. This is the `again` hook of the stream
- * module.
+/* Rebuilds the state of consumers from the rows of a backup. This is the `restore_row` hook of the
+ * stream module.
  *
  * Rows arrive in key order. A consumer's state is saved in a temporary row until its configuration
  * arrives. The consumer count and the filter index are recomputed, and pending messages are

@@ -396,7 +396,7 @@ ERR_CHECKED enum err stream_due(struct table_txn *txn, clk_ms *ret_due_ms);
 struct stream;
 
 /* Bitmap of the live messages among the STREAM_RANGE sequence numbers from `first`. It is valid
- * only if `shelf` (the generation of message rows) is still the stream's current one. */
+ * only if `row_generation` is still the stream's current one. */
 struct stream_live_row {
     uint64_t id;
     uint64_t shelf;
@@ -441,7 +441,7 @@ struct stream {
     /* Incremented when a message other than the first is removed, unless it is removed because
      * consumers are done with it (stream_release, stream_review). */
     uint64_t erased;
-    uint64_t cut; /* like `erased`, but for removals of the first message */
+    uint64_t cut; /* like the previous field, but for removals of the first message */
     /* More than STREAM_MSG_IDS message IDs have recently arrived within one duplicate window.
      * Derived from the row, and not stored. */
     bool has_excess_ids;
@@ -547,7 +547,7 @@ struct stream_choice {
  * Without filters, this takes about 1 ms per million messages inside (or outside) the range
  * from..to, and no time if the stream has no gaps. With filters or `lasts_to`, it iterates over the
  * subjects (1 ms per 4,000). Where their counters are not enough, it also scans at most half of
- * their messages (1 ms per 80,000). Returns ERR_INCOMPLETE if that exceeds choice->max_rows. */
+ * their messages (1 ms per 80,000). Returns ERR_INCOMPLETE if that exceeds selection->max_rows. */
 ERR_CHECKED enum err stream_count(struct table_txn *txn, const struct stream *stream,
                                   const struct stream_choice *choice, uint64_t *ret_count);
 
@@ -569,7 +569,7 @@ struct stream_range {
 /* Iterates over selected messages in sequence order. A cursor needs no cleanup. It is valid until
  * the transaction ends or the stream's rows are written. */
 struct stream_cursor {
-    /* Sequence number at which to resume. No selected message is left between choice.from and
+    /* Sequence number at which to resume. No selected message is left between selection.from and
      * here. */
     uint64_t next;
     uint32_t effort; /* remaining lookups; starts at UINT32_MAX, and the caller may lower it */
@@ -586,11 +586,11 @@ struct stream_cursor {
     uint64_t memo_from[STREAM_MEMO]; /* per cached subject, the first selected sequence number */
 };
 
-/* Initializes a cursor. `stream` and the filters of `choice` must outlive the cursor. */
+/* Initializes a cursor. `stream` and the filters of `selection` must outlive the cursor. */
 void stream_cursor_init(struct stream_cursor *cursor, struct table_txn *txn,
                         const struct stream *stream, const struct stream_choice *choice);
 /* Reads the next selected message. Returns ERR_NOT_FOUND at the end, or ERR_INCOMPLETE if
- * cursor->effort is used up. */
+ * cursor->budget is used up. */
 ERR_CHECKED enum err stream_cursor_next(struct stream_cursor *cursor, struct stream_item *ret_item);
 
 /* ---- commands for the restore module --------------------------------------------------------- */

@@ -51,7 +51,7 @@ enum err stream_refuse(struct stream_result *result, uint16_t status, uint16_t e
 /* Returns the bytes available for `more` in the current operation's result: at least 256, and
  * megabytes unless other operations have used the space. */
 size_t stream_reply_room(const struct stream_open *open);
-/* Charges work done by the `needs` hook to the Raft entry's budget. One unit of effort is about 0.1
+/* Charges work done by the `needs` hook to the Raft entry's budget. One unit of cost is about 0.1
  * microseconds. */
 void stream_spend(struct stream_open *open, uint32_t effort);
 
@@ -98,7 +98,7 @@ ERR_CHECKED enum err stream_review(struct stream_open *open, uint64_t from, uint
 ERR_CHECKED enum err stream_consumer_garbage_below(struct stream_open *open, struct bytes prefix,
                                                    uint64_t below);
 /* Marks the rows of TABLE_CONSUMERS whose key is the stream's ID followed by `letter` for deletion
- * by ticks after the restore. For use by the `again` hook. */
+ * by ticks after the restore. For use by the `restore_row` hook. */
 ERR_CHECKED enum err stream_consumer_garbage(struct stream_open *open, uint8_t letter);
 
 #endif

@@ -277,7 +277,7 @@ enum err stream_held_by_number(struct stream_open *open, uint32_t number,
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
-/* Assigns the next free subject number to `held`. Numbers wrap around at 32 bits, so a number can
+/* Assigns the next free subject number to `cached`. Numbers wrap around at 32 bits, so a number can
  * already be in use only after the first wraparound. */
 static enum err give_number(struct stream_open *open, struct stream_held *held)
 {

@@ -99,7 +99,7 @@ static enum err store_marker(struct stream_open *open, struct bytes subject)
 static enum err replace_with_marker(struct stream_open *open, const struct stream_item *item,
                                     const struct stream_held *held)
 {
-    /* The removals may evict `held` from the cache. */
+    /* The removals may evict `cached` from the cache. */
     uint8_t name[STREAM_SUBJECT_MAX];
     const struct bytes subject = bytes_of(name, held->name_len);
     const bool is_tombstone = held->topic.tombstone == item->sequence;

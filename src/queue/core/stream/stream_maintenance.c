@@ -37,7 +37,7 @@ enum err stream_consumer_garbage_below(struct stream_open *open, struct bytes pr
     return note_garbage(open->work->a->txn, TABLE_CONSUMERS, prefix, bytes_of(raw, sizeof(raw)));
 }
 
-/* Deletes garbage rows under `prefix` while work->garbage_rows allows. Returns ERR_NOT_FOUND once
+/* Deletes garbage rows under `prefix` while ctx->garbage_rows allows. Returns ERR_NOT_FOUND once
  * all of them are deleted. */
 static enum err delete_garbage(struct stream_work *work, enum table_id table, struct bytes prefix,
                                struct bytes below)

@@ -22,13 +22,13 @@
  *     'p' id 'h'                                    -> the epochs of an origin (stream_history.c)
  *     'p' id 'l'                                    -> Nats-Msg-Id of the last message
  *     'p' id 'm' generation, Nats-Msg-Id            -> sequence, time in ms
- *     'p' id 's' shelf 'r' number                   -> range row
- *     'p' id 's' shelf 's' subject                  -> struct stream_topic
- *     'p' id 's' shelf 'n' number u32               -> subject
+ *     'p' id 's' gen   'r' number                   -> range row
+ *     'p' id 's' gen   's' subject                  -> struct stream_topic
+ *     'p' id 's' gen   'n' number u32               -> subject
  *
- * A shelf is one generation of a stream's range and subject rows. A full purge starts a new shelf,
- * and the old shelf becomes garbage. Message IDs are looked up in the two newest ID generations,
- * each as long as the duplicate window. Older ID generations are garbage.
+ * `gen` is the generation of a stream's range and subject rows. A full purge starts a new
+ * generation, and the old one becomes garbage. Message IDs are looked up in the two newest ID
+ * generations, each as long as the duplicate window. Older ID generations are garbage.
  *
  * A range row holds the metadata of STREAM_RANGE sequence numbers and has at least one live
  * message. It starts with the live bitmap (2 x u64), followed by one column each for subjects,
@@ -56,8 +56,8 @@ enum {
     STREAM_TEXT_MAX = 256
 };
 
-/* Budgets and costs of the work that one Raft entry may do beyond storing its messages. One unit of
- * effort is about 0.1 microseconds. */
+/* Budgets and costs of the work that one Raft entry may do beyond storing its messages. One unit is
+ * about 0.1 microseconds. */
 enum {
     STREAM_EFFORT = 40000,
     STREAM_OVERDRAFT = 200000, /* extra budget for removing messages that a publish displaces */
@@ -120,6 +120,7 @@ struct bytes stream_key_text(struct stream_key *key, struct bytes text);
 ERR_CHECKED enum err stream_seek(struct table_txn *txn, struct bytes key, size_t fixed,
                                  struct bytes *ret_rest, struct bytes *ret_value);
 
+/* A stream's row in TABLE_STREAMS: its public state and the progress of its maintenance. */
 struct stream_row {
     struct stream stream;
     uint64_t numbered; /* the subject number assigned most recently */
@@ -267,14 +268,16 @@ ERR_CHECKED enum err stream_again_apply(struct apply *a, uint16_t kind, struct r
 
 /* ---- stream_cache.c: rows cached while a Raft entry is applied ------------------------------- */
 
+/* The state of applying one Raft entry. It lives on the stack of the thread that applies the entry,
+ * and owns the handles of the streams that the entry touches. */
 struct stream_work {
     struct apply *a;
     const struct stream_hooks *hooks;
     void *self;
     uint64_t now_ns;
     int64_t effort;        /* remaining work budget */
-    int64_t for_interest;  /* effort spent on consumer interest; see STREAM_INTEREST_EFFORT */
-    int64_t for_searches;  /* effort spent on searches; see STREAM_SEARCH_EFFORT */
+    int64_t for_interest;  /* budget spent on consumer interest; see STREAM_INTEREST_EFFORT */
+    int64_t for_searches;  /* budget spent on searches; see STREAM_SEARCH_EFFORT */
     uint32_t for_purges;   /* messages that purges examined after the work budget ran out */
     uint32_t garbage_rows; /* number of garbage rows that may still be deleted */
     uint32_t ops;          /* number of operations completed */
@@ -289,6 +292,7 @@ struct stream_work {
     struct buf letter; /* the encoded message that stream_store is storing */
 };
 
+/* A cached range row. */
 struct stream_slot {
     uint64_t used; /* LRU stamp; 0 if the slot is free */
     bool dirty;
@@ -296,6 +300,8 @@ struct stream_slot {
     struct stream_range range;
 };
 
+/* A cached subject row. It is in the handle's `changed` list if it is dirty, otherwise in
+ * `clean`. */
 struct stream_held {
     struct map_node by_name;
     struct map_node by_number;
@@ -307,6 +313,8 @@ struct stream_held {
     uint8_t name[];
 };
 
+/* A stream that the current Raft entry has opened, with its cached rows. Changes are written when
+ * the entry ends, at the latest. stream_cache.c lists the invariants. */
 struct stream_open {
     struct map_node by_id;
     struct list link;
@@ -406,7 +414,7 @@ ERR_CHECKED enum err stream_oldest_of(struct stream_open *open, struct stream_he
 ERR_CHECKED enum err stream_prepare_removal(struct stream_open *open,
                                             const struct stream_item *item);
 /* Removes a message, which must be live. Set `by_consumers` if the reason is that consumers are
- * done with it; the stream's `erased` and `cut` counters then do not change. */
+ * done with it; the stream's two removal counters then do not change. */
 ERR_CHECKED enum err stream_remove(struct stream_open *open, const struct stream_item *item,
                                    bool by_consumers);
 ERR_CHECKED enum err stream_remove_all(struct stream_open *open);
@@ -498,7 +506,7 @@ ERR_CHECKED enum err stream_due_move(struct table_txn *txn, uint64_t id, clk_ms 
                                      clk_ms to_ms);
 ERR_CHECKED enum err stream_garbage_add(struct table_txn *txn, enum table_id table,
                                         struct bytes prefix);
-/* Deletes as many garbage rows as work->garbage_rows allows. */
+/* Deletes as many garbage rows as ctx->garbage_rows allows. */
 ERR_CHECKED enum err stream_garbage_collect(struct stream_work *work);
 
 /* Each of these functions stores a common rejection in `result` and returns ERR_OK. */

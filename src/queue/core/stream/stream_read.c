@@ -703,8 +703,8 @@ static enum err count_by_cursor(struct table_txn *txn, const struct stream *stre
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-/* Adds the number of selected messages to *count. The interval in `choice` must select either only
- * each subject's last message or all messages, not a mix of both. */
+/* Adds the number of selected messages to *count. The interval in `selection` must select either
+ * only each subject's last message or all messages, not a mix of both. */
 static enum err count_part(struct table_txn *txn, const struct stream *stream,
                            struct stream_choice choice, uint64_t *count)
 {

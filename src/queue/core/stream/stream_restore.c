@@ -10,8 +10,8 @@
  *   subject names    saved in temporary rows ('p' id 't' number)
  *   ranges           append the messages, using the saved names
  *
- * The temporary rows are marked as garbage. Rows of shelves, ID generations and streams that were
- * garbage in the backup are skipped. Consumer rows are passed to the `again` hook.
+ * The temporary rows are marked as garbage. Rows of row generations, ID generations and streams
+ * that were garbage in the backup are skipped. Consumer rows are passed to the `restore_row` hook.
  *
  * Command bodies, after version u8 = 1:
  *   again:    table u8 | key blob | value

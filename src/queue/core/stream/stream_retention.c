@@ -11,8 +11,8 @@ enum {
     EFFORT_OF_ASKING = 4, /* cost of calling the `needs` hook, on top of what the hook charges */
     ASKING_EFFORT_MAX = 4 * STREAM_INTEREST_EFFORT,
     FEW_RANGES = 2,
-    /* Up to this many messages are faster to remove one by one than by starting a new shelf
-     * (generation of rows). */
+    /* Up to this many messages are faster to remove one by one than by starting a new generation of
+     * rows. */
     FEW_MESSAGES = 8
 };
 
@@ -32,7 +32,7 @@ uint32_t stream_heads_wanted(const struct stream_open *open)
 /* ---- removing one message -------------------------------------------------------------------- */
 
 /* True if a search may read another range row. Every search may read FEW_RANGES rows; beyond that,
- * all searches in a Raft entry share one budget. *before holds the entry's remaining effort at the
+ * all searches in a Raft entry share one budget. *before holds the entry's remaining budget at the
  * previous call, and is updated. */
 static bool may_search_on(struct stream_work *work, uint32_t ranges, int64_t *before)
 {
@@ -133,7 +133,7 @@ enum err stream_prepare_removal(struct stream_open *open, const struct stream_it
     return find_before_last(open, &held->topic, true, &before);
 }
 
-/* Updates topic->last after the subject's last message was removed while others remain. Any search
+/* Updates state->last after the subject's last message was removed while others remain. Any search
  * here repeats the search already done by stream_prepare_removal. */
 static enum err find_last_of(struct stream_open *open, struct stream_topic *topic)
 {

@@ -1,4 +1,4 @@
-/* Manages shelves (the files of one stream) and file names. A file is named
+/* Manages the set of files of each stream, and file names. A file is named
  * GROUP-STREAM-BORN-NUMBER.blk, with all numbers in hex. */
 #include "blocks/blocks.h"
 
@@ -111,7 +111,7 @@ void block_remove(struct shelf *shelf, struct block *block)
     }
 }
 
-/* ---- shelves --------------------------------------------------------------------------------- */
+/* ---- streams --------------------------------------------------------------------------------- */
 
 uint64_t blocks_key_hash(const struct blocks_key *key)
 {
@@ -147,7 +147,7 @@ static void shelf_trash(struct shelf *shelf)
     list_push_back(&shelf->blocks->trash, &shelf->trashed);
 }
 
-/* Frees a shelf, which must be on the trash list and have no users. */
+/* Frees a stream's file set, which must be on the trash list and have no users. */
 static void shelf_free(struct shelf *shelf)
 {
     LIST_FOREACH_SAFE (link, after, &shelf->files) {

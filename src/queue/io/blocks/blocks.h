@@ -2,9 +2,9 @@
  * (docs/internals/disk-format.md).
  *
  * All I/O goes through the disk module, so that the simulator can run this code. Any call may
- * block, and any thread may make it. The set of one stream's files is called a shelf. Calls on the
- * same shelf are serialized, but no call waits for another call's sync. Only the stream's table
- * rows determine which messages should exist; this module reports which messages it has.
+ * block, and any thread may make it. Calls for the same stream are serialized, but no call waits
+ * for another call's sync. Only the stream's table rows determine which messages should exist; this
+ * module reports which messages it has.
  *
  * Invariants:
  *   1. A record's checksum covers its group, stream, `born` and sequence number, so a read returns
@@ -13,7 +13,7 @@
  *      message body cannot contain a forged record.
  *   2. Data appended before blocks_sync began survives a crash once that call has succeeded. Any
  *      part of later data may survive. Files from an earlier process start are never appended to.
- *   3. Startup reads only file names. A shelf's files are examined when the shelf is first read.
+ *   3. Startup reads only file names. A stream's files are examined when the stream is first read.
  *   4. A call has at most two files open, and leaves none open. The indexes of unsealed files are
  *      kept in memory, at 24 bytes per 64 messages.
  *   5. A file is deleted only when every message in it that the rows still need is synced in
@@ -61,8 +61,8 @@ struct blocks_span {
 uint64_t blocks_span_at(struct blocks_span span, uint64_t first);
 
 /* Opens the block store in `disk`, which must be a dedicated directory and is borrowed.
- * `file_bytes` is the size of a full file, at most BLOCKS_FILE_BYTES. `leap` is a random count of
- * file numbers to skip. May return ERR_IO. */
+ * `file_bytes` is the size of a full file, at most BLOCKS_FILE_BYTES. `skip_count` is a random
+ * count of file numbers to skip. May return ERR_IO. */
 ERR_CHECKED enum err blocks_open(struct disk *disk, uint32_t file_bytes, uint32_t leap,
                                  struct blocks **ret_blocks, struct err_note *note);
 /* Frees the block store without writing anything. No other call may be in progress. Accepts
@@ -101,8 +101,8 @@ struct blocks_reader {
     bool (*take)(struct blocks_reader *reader, size_t at, const struct bytes *message);
 };
 
-/* Reads the requested messages and passes them to reader->take. The errors, ERR_FULL (out of file
- * descriptors) and ERR_DENIED, do not mean that a message is missing. */
+/* Reads the requested messages and passes them to reader->on_message. The errors, ERR_FULL (out of
+ * file descriptors) and ERR_DENIED, do not mean that a message is missing. */
 ERR_CHECKED enum err blocks_read(struct blocks *blocks, const struct blocks_key *key,
                                  struct blocks_reader *reader);
 /* Clears the bits of all messages that are stored here according to the indexes, so that only the

@@ -98,7 +98,7 @@ static enum err move_spans(struct shelf *shelf, struct moving *m, const struct b
     return err;
 }
 
-/* Moves the file's needed messages to another file, then deletes the file. The shelf is unlocked
+/* Moves the file's needed messages to another file, then deletes the file. The file set is unlocked
  * during the copy, so other threads may use it. If corruption is found, the file is kept until it
  * has been repaired. */
 static enum err block_move(struct shelf *shelf, struct block *block, const struct weight *weight,
@@ -147,7 +147,7 @@ static bool shelf_is_crowded(struct shelf *shelf)
 }
 
 /* Deletes one file that holds no needed message, and returns whether there was such a file. Only
- * one is deleted per call, because a deletion takes milliseconds while the shelf is locked. */
+ * one is deleted per call, because a deletion takes milliseconds while the file set is locked. */
 static bool remove_unwanted(struct shelf *shelf, struct blocks_judge *judge)
 {
     LIST_FOREACH (link, &shelf->files) {

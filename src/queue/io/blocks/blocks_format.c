@@ -1,12 +1,12 @@
 /* Encodes and decodes the contents of block files, without doing any I/O. Numbers are
  * little-endian:
  *
- *   head    magic 8 | first u64 | last u64 | index at u32 | stretches u32 |
+ *   head    magic 8 | first u64 | last u64 | index at u32 | runs u32 |
  *           index crc u32 | crc u32
  *   record  crc u32 | size u32 | sequence u64 | message
- *   index   stretches x (first u64 | mask u64 | offset u32 | bytes u32)
+ *   index   runs x (first u64 | mask u64 | offset u32 | bytes u32)
  *
- * A stretch is a run of adjacent records. The head is all zeroes until the file is sealed. Every
+ * A run is a sequence of adjacent records. The head is all zeroes until the file is sealed. Every
  * checksum is seeded with the checksum of the stream's key and the file number; in a backup, of the
  * key alone. */
 #include "blocks/blocks_priv.h"

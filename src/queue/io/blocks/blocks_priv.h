@@ -1,6 +1,6 @@
 /* Declares the internals shared by the files of the blocks module.
  *
- *   blocks.c         shelves (the files of one stream) and file names
+ *   blocks.c         the file set of each stream, and file names
  *   blocks_format.c  encoding of records, file headers and indexes
  *   blocks_write.c   appending, syncing and sealing
  *   blocks_read.c    loading indexes, reading and scrubbing
@@ -8,10 +8,10 @@
  *
  * States of a file:
  *   OPEN --full, or corrupt--> CLOSED --synced, index written--> SEALED
- *   UNSEEN (from an earlier start) --valid header--> SEALED, or --full scan--> CLOSED
+ *   UNEXAMINED (from an earlier start) --valid header--> SEALED, or --full scan--> CLOSED
  *
- * Lock order: a thread that holds a shelf's lock may take the lock of `struct blocks`, never the
- * reverse. */
+ * Lock order: a thread that holds the lock of a stream's files may take the lock of `struct
+ * blocks`, never the reverse. */
 #ifndef BLOCKS_BLOCKS_PRIV_H
 #define BLOCKS_BLOCKS_PRIV_H
 
@@ -61,8 +61,9 @@ enum block_state {
     BLOCK_SEALED
 };
 
+/* One block file. The lock of its stream's file set guards it. */
 struct block {
-    struct list link; /* in shelf->files, which is sorted by ascending file number */
+    struct list link; /* in owner->files, which is sorted by ascending file number */
     uint64_t number;
     uint32_t seed; /* initial value of all checksums in the file */
     enum block_state state;
@@ -75,6 +76,7 @@ struct block {
     uint32_t weighed;
 };
 
+/* The block files of one stream. */
 struct shelf {
     struct map_node by_key;
     struct list trashed;
@@ -88,15 +90,16 @@ struct shelf {
     bool restless;    /* this compaction pass saw a sparse file that was still changing */
 };
 
+/* The block store of one node. Any thread may use it. */
 struct blocks {
     struct disk *disk;
     uint32_t file_bytes;
-    pthread_mutex_t lock; /* guards `shelves` and `trash` */
+    pthread_mutex_t lock; /* guards `streams` and `trash` */
     struct map shelves;
     struct list trash;
     _Atomic uint64_t numbers;      /* highest file number assigned */
     _Atomic uint64_t names;        /* incremented when a file is created */
-    _Atomic uint64_t names_synced; /* value of `names` before the last directory sync */
+    _Atomic uint64_t names_synced; /* value of `created_files` before the last directory sync */
     atomic_bool poisoned;
     _Atomic uint64_t files;
     _Atomic uint64_t bytes;
@@ -110,7 +113,7 @@ struct blocks {
 #define BLOCK_OF(at) CONTAINER_OF(at, struct block, link)
 
 /* blocks.c */
-/* Returns the stream's shelf (its set of files), locked until shelf_give. If the shelf does not
+/* Returns the stream's set of files, locked until shelf_give. If the set does not
  * exist, creates it if `make` is set, and otherwise returns NULL. */
 struct shelf *shelf_take(struct blocks *blocks, const struct blocks_key *key, bool make);
 void shelf_give(struct shelf *shelf);
@@ -147,13 +150,14 @@ struct block_stretch *block_index_find(const struct block_index *index, uint64_t
 void block_index_done(struct block_index *index);
 
 /* blocks_write.c */
-/* Syncs one stream's files, with the same errors as blocks_sync. The caller holds the shelf's lock,
- * which is released while waiting for the disk. */
+/* Syncs one stream's files, with the same errors as blocks_sync. The caller holds the file set's
+ * lock, which is released while waiting for the disk. */
 ERR_CHECKED enum err shelf_sync(struct shelf *shelf, struct err_note *note);
 ERR_CHECKED enum err blocks_sync_names(struct blocks *blocks, struct err_note *note);
 
 /* blocks_read.c; these functions return the same errors as blocks_read */
-/* Examines the shelf's files from earlier starts, so that no file remains in state BLOCK_UNSEEN. */
+/* Examines the stream's files from earlier starts, so that no file remains in state
+ * BLOCK_UNSEEN. */
 ERR_CHECKED enum err shelf_see(struct shelf *shelf);
 /* Loads the file's index into memory, where it stays until block_rest. */
 ERR_CHECKED enum err block_wake(struct shelf *shelf, struct block *block);

@@ -138,7 +138,7 @@ static void block_seal(struct shelf *shelf, struct block *block)
     }
 }
 
-/* Syncs one file. The shelf is unlocked during the sync, so `block` may have been freed on
+/* Syncs one file. The file set is unlocked during the sync, so `block` may have been freed on
  * return. */
 static enum err block_sync(struct shelf *shelf, struct block *block, struct err_note *note)
 {

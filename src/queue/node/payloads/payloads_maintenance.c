@@ -32,6 +32,8 @@ struct round {
     size_t at;
 };
 
+/* The state of the three maintenance jobs. The controller thread owns it, and the jobs run on
+ * worker threads. */
 struct payloads_care {
     struct payloads *payloads;
     struct node_edge *edge;
@@ -164,8 +166,8 @@ static enum err tidy_shelf(void *context, struct table_txn *txn)
     return err;
 }
 
-/* Runs one step of reclaiming space. Time spent deleting files is not added to care->spent, which
- * determines the next pause, because that work does not recur. */
+/* Runs one step of reclaiming space. Time spent deleting files is not added to maintenance->spent,
+ * which determines the next pause, because that work does not recur. */
 static void tidy_some(struct job *job)
 {
     struct payloads_care *care = CONTAINER_OF(job, struct payloads_care, tidy.job);

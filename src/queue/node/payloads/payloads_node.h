@@ -48,8 +48,8 @@ void payloads_free(struct payloads *payloads);
  * does not have. Returns disk errors. */
 ERR_CHECKED enum err payloads_doubt(const char *data_dir, struct err_note *note);
 /* Works like payloads_doubt on a running node: records that the group's state is wrong, and was
- * still correct at Raft index `sound`. Group 0 means that any group's state may be wrong, but the
- * snapshot files are correct. This call blocks, and logs any failure. */
+ * still correct at Raft index `trusted_index`. Group 0 means that any group's state may be wrong,
+ * but the snapshot files are correct. This call blocks, and logs any failure. */
 void payloads_distrust(struct payloads *payloads, raft_group_id group, raft_index sound);
 /* True if payloads_distrust was called for this group, which only a restart can repair. Callable
  * from any thread. */

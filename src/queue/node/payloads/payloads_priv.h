@@ -71,6 +71,8 @@ struct payloads_doubt {
     bool hopeless;    /* all other replicas reported that they lack the missing messages too */
 };
 
+/* The payload store of one node. The apply thread, the edge threads, the controller thread and
+ * worker threads share it. payloads_node.h lists the invariants. */
 struct payloads {
     struct node *node;
     struct store *store;
@@ -90,7 +92,7 @@ struct payloads {
     struct list doubts;
     struct list exports;
     uint64_t doubt_versions;
-    uint64_t blocks_doubts; /* value of blocks_stats.doubts already reflected in `doubts` */
+    uint64_t blocks_doubts; /* value of blocks_stats.suspicions that was last handled */
 
     _Atomic uint32_t export_count;
     _Atomic raft_group_id loading;
@@ -154,6 +156,8 @@ enum payloads_reach {
     PAYLOADS_FOR_PEER
 };
 
+/* One read in progress. It belongs to the edge thread that started it, except that a worker thread
+ * uses it while `working` is set. payloads_read.c lists its steps. */
 struct payloads_run {
     struct list link;
     struct payloads_edge *at;
@@ -178,12 +182,12 @@ struct payloads_run {
     struct payloads_item items[];
 };
 
-/* Works like payloads_read. `reach` selects whether other replicas are queried and whether missing
- * messages are logged. */
+/* Works like payloads_read. `purpose` selects whether other replicas are queried and whether
+ * missing messages are logged. */
 bool payloads_read_for(struct payloads_edge *at, enum payloads_reach reach,
                        struct payloads_read *read);
-/* Handles another replica's response to the request identified by `ticket`. `answer` is positioned
- * just after the ticket. */
+/* Handles another replica's response to the request identified by `ticket`. `response` is
+ * positioned just after the ticket. */
 void payloads_read_answered(struct payloads_edge *at, raft_node_id from, uint64_t ticket,
                             struct reader *answer);
 void payloads_read_lost(struct payloads_edge *at, raft_node_id node);

@@ -322,8 +322,8 @@ static void on_read(struct job *job)
     ask_next(run);
 }
 
-/* Fills `run` with the leading items that are either all in the in-memory buffer (the tail) or all
- * absent from it. Returns true in the first case. */
+/* Fills `state` with the leading items that are either all in the in-memory buffer (the tail) or
+ * all absent from it. Returns true in the first case. */
 static bool read_tail(struct payloads_run *run, uint32_t count)
 {
     struct payloads *payloads = run->at->payloads;

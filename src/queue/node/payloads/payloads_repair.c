@@ -28,6 +28,8 @@ enum {
 #define AGAIN_SOON  CLK_S(2)
 #define AGAIN_LATER CLK_S(30)
 
+/* The progress of repairing one replica. The controller thread owns it, and a worker thread uses it
+ * while `job` runs. */
 struct payloads_mend {
     struct payloads *payloads;
     struct node_edge *edge;
@@ -145,8 +147,8 @@ static void look_for_damage(struct payloads *payloads)
 
 /* ---- comparing (worker thread) --------------------------------------------------------------- */
 
-/* Lists the live messages from `low` up to, but excluding, `mend->below` in `mend->spans`. Returns
- * ERR_FULL if they do not fit. */
+/* Lists the live messages from `low` up to, but excluding, `repair->below` in `repair->spans`.
+ * Returns ERR_FULL if they do not fit. */
 static enum err list_window(struct payloads_mend *mend, struct table_txn *txn,
                             const struct stream *stream, uint64_t low)
 {

@@ -20,7 +20,7 @@ struct payloads_rows {
     struct blocks_judge judge;
     struct table_txn *txn;
     enum payloads_fate fate;
-    struct stream stream;     /* valid only if `fate` is PAYLOADS_THERE */
+    struct stream stream;     /* valid only if `status` is PAYLOADS_THERE */
     struct payloads *backups; /* NULL if no running backup needs to be considered */
     struct blocks_key key;
 };

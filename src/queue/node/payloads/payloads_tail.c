@@ -48,7 +48,7 @@ static struct tail *tail_find(struct payloads *payloads, const struct blocks_key
     return payloads->last_tail;
 }
 
-/* Returns the index in tail->kept of the first message with sequence number `seq` or higher. */
+/* Returns the index in tail->messages of the first message with sequence number `seq` or higher. */
 static size_t tail_seek(const struct tail *tail, uint64_t seq)
 {
     size_t low = tail->begin;

@@ -24,9 +24,9 @@ struct natsmsg_letter {
 struct bytes natsmsg_letter_subject(const struct natsmsg_letter *letter);
 
 /* Builds the subject and headers of the replay request. The headers are the original message's ID
- * and fields, and are empty if it had none. Both results point into `room`, which is cleared first.
- * The caller sends the dead letter's data as the request body. Returns ERR_FULL if `room` is too
- * small. */
+ * and fields, and are empty if it had none. Both results point into `scratch`, which is cleared
+ * first. The caller sends the dead letter's data as the request body. Returns ERR_FULL if `scratch`
+ * is too small. */
 ERR_CHECKED enum err natsmsg_letter_replay(const struct natsmsg_letter *letter, struct buf *room,
                                            struct bytes *ret_subject, struct bytes *ret_headers);
 

@@ -564,7 +564,7 @@ static bool restore(struct world *w, struct restore_rows *rows)
     return world_run(w, RESTORE_CMD_COMMIT) == ERR_OK;
 }
 
-/* With gaps, ids, an old shelf, a dropped stream and one that is being deleted. */
+/* With gaps, ids, an old row generation, a dropped stream and one that is being deleted. */
 static void make_past(struct world *w)
 {
     struct stream_batch batch;

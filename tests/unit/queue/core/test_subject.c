@@ -91,7 +91,7 @@ static void overlap_and_subset_are_what_the_subjects_say(void **state)
     }
 }
 
-/* Entries of `held` come and go, and the tree is asked for those of `asked`. */
+/* Entries of `held` come and go, and the tree is searched for those of `queries`. */
 static void compare_with_a_list(const struct names *held, const struct names *asked, bool under)
 {
     struct subject_entry entries[NAMES_MAX] = {0};
