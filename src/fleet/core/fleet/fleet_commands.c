@@ -6,7 +6,7 @@
  *   order:   verb u8 | name blob | number u32
  *   run:     an order with the verb FLEET_RUN_JOB | arguments blob */
 #include "fleet/fleet_priv.h"
-#include "fleet/fleet_way_back.h"
+#include "fleet/fleet_rollback.h"
 #include "level/level.h"
 
 /* The state of a service, loaded before a command changes it. The slices in its releases are valid

@@ -1,12 +1,12 @@
 core_sources += files(
   'rollout.c',
-  'rollout_command.c',
+  'rollout_release_command.c',
   'rollout_instance.c',
   'rollout_job.c',
-  'rollout_move.c',
+  'rollout_rebalance.c',
   'rollout_release.c',
   'rollout_capacity.c',
   'rollout_servers.c',
   'rollout_volume.c',
-  'rollout_work.c',
+  'rollout_evaluation.c',
 )

@@ -3,16 +3,16 @@
  *
  * An evaluation copies the service's rows, changes the copies, and writes the differences to the
  * plan.
- *   rollout.c           loads the rows and writes the plan
- *   rollout_release.c   advances the phases of a release, and sets the instance count
- *   rollout_command.c   runs the `release` command
- *   rollout_servers.c   starts and stops server instances to match the phase and the count
- *   rollout_move.c      moves instances to even out their spread
- *   rollout_job.c       handles job schedules, runs and tasks
- *   rollout_capacity.c      tracks the free capacity of nodes, and places instances
- *   rollout_volume.c    keeps instances on the node of their volumes
- *   rollout_instance.c  has the predicates on one instance, and deletes obsolete rows
- *   rollout_work.c      maintains the state of one evaluation, for all the files above */
+ *   rollout.c                  loads the rows and writes the plan
+ *   rollout_release.c          advances the phases of a release, and sets the instance count
+ *   rollout_release_command.c  runs the `release` command
+ *   rollout_servers.c          starts and stops server instances to match the phase and the count
+ *   rollout_rebalance.c        moves instances to even out their spread
+ *   rollout_job.c              handles job schedules, runs and tasks
+ *   rollout_capacity.c         tracks the free capacity of nodes, and places instances
+ *   rollout_volume.c           keeps instances on the node of their volumes
+ *   rollout_instance.c         has the predicates on one instance, and deletes obsolete rows
+ *   rollout_evaluation.c       maintains the state of one evaluation, for all the files above */
 #ifndef ROLLOUT_ROLLOUT_PRIV_H
 #define ROLLOUT_ROLLOUT_PRIV_H
 
@@ -160,7 +160,7 @@ static inline uint32_t rollout_part(uint32_t count, uint32_t thousandths)
     return (uint32_t)(((uint64_t)count * thousandths + 999) / 1000);
 }
 
-/* ---- rollout_work.c -------------------------------------------------------------------------- */
+/* ---- rollout_evaluation.c -------------------------------------------------------------------- */
 
 /* Allocates zeroed memory from the arena. */
 void *rollout_alloc(struct arena *arena, size_t size);
@@ -259,7 +259,7 @@ void rollout_explain_volumes(struct rollout_work *work, const struct rollout_ite
 /* Appends the volumes of a new instance to the plan. */
 ERR_CHECKED enum err rollout_put_volumes(const struct rollout_item *item, struct buf *to);
 
-/* ---- rollout_command.c ----------------------------------------------------------------------- */
+/* ---- rollout_release_command.c --------------------------------------------------------------- */
 
 /* True if the instance runs the `release` command. */
 bool rollout_is_command(const struct rollout_item *item);
@@ -270,7 +270,7 @@ bool rollout_command_is_lost(const struct rollout_item *item);
 /* Starts the candidate's release command when needed. Returns true once it has succeeded. */
 bool rollout_follow_command(struct rollout_work *work);
 
-/* ---- rollout_move.c -------------------------------------------------------------------------- */
+/* ---- rollout_rebalance.c --------------------------------------------------------------------- */
 
 /* True if the instance is a rebalancing replacement that is still starting, and so counts against
  * its node's limit on concurrent moves. */

@@ -1,5 +1,5 @@
 /* Implements the frames of exec.h, and the exec session: a child of the shim that starts one
- * command like a probe, and relays its input and output. See life_priv.h.
+ * command like a probe, and relays its input and output. See runner_priv.h.
  *
  * The session is a subreaper. It kills all its descendants when the command exits, the caller
  * disconnects or the instance's run ends. It never blocks on the caller, because the run is not
@@ -8,7 +8,7 @@
 
 #include "mem/mem.h"
 #include "process/descriptors.h"
-#include "shim/life_priv.h"
+#include "shim/runner_priv.h"
 
 #include <errno.h>
 #include <fcntl.h>

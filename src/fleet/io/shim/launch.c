@@ -1,9 +1,9 @@
 /* Starts an instance's processes (from fork to exec), runs the warden process that enforces a
- * lease, and finds processes. See life_priv.h.
+ * lease, and finds processes. See runner_priv.h.
  *
  * The shim has one thread, so its forked child may call any function. The child reports a failure
  * through a pipe that a successful exec closes. */
-#include "shim/life_priv.h"
+#include "shim/runner_priv.h"
 
 #include "file/file.h"
 #include "mem/mem.h"

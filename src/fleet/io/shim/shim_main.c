@@ -1,11 +1,11 @@
-/* The main loop of a shim, and its communication with the server. See life_priv.h.
+/* The main loop of a shim, and its communication with the server. See runner_priv.h.
  *
  * A shim serves only the server that connected most recently, and never blocks on that server. The
  * shim exits when a connection closes and its spool file has been deleted, when no server could
  * find its socket any more, or on SIGTERM. Before exiting it stops its processes and sends no
  * further status, so a server that still wants the instance sees it as lost. */
 #include "network/router.h"
-#include "shim/life_priv.h"
+#include "shim/runner_priv.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -10,7 +10,7 @@
 #include "mem/mem.h"
 #include "network/router.h"
 #include "process/process.h"
-#include "shim/life_priv.h"
+#include "shim/runner_priv.h"
 #include "text/text.h"
 
 #include <poll.h>

@@ -3,7 +3,7 @@
  *
  * The server sends only the name of a directory. The process that uses it derives the path. */
 #include "shim/client_priv.h"
-#include "shim/life_priv.h"
+#include "shim/runner_priv.h"
 
 #include "mem/mem.h"
 

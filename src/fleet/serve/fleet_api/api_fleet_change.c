@@ -12,7 +12,7 @@
 #include "artifact/artifact.h"
 #include "artifact_sync/artifact_sync.h"
 #include "catalog/catalog.h"
-#include "fleet/fleet_way_back.h"
+#include "fleet/fleet_rollback.h"
 #include "fleet_api/api_fleet.h"
 #include "level/level.h"
 #include "manifest/manifest_network.h"

@@ -8,7 +8,7 @@
 #include "loop_test.h"
 #include "map/map.h"
 #include "mem/mem.h"
-#include "shim/lines.h"
+#include "shim/line_splitter.h"
 #include "shim/spawner.h"
 #include "shim/spool.h"
 #include "shim/wire.h"

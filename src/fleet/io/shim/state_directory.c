@@ -1,9 +1,9 @@
-/* Creates and removes an instance's $STATE_DIRECTORY. See life_priv.h.
+/* Creates and removes an instance's $STATE_DIRECTORY. See runner_priv.h.
  *
  * A root spawner puts the directory in LIFE_SERVICES_DIR, because an instance's user may not enter
  * the data directory. Any other spawner runs instances as its own user, and puts the directory next
  * to the shim's files. */
-#include "shim/life_priv.h"
+#include "shim/runner_priv.h"
 
 #include "mem/mem.h"
 #include "process/descriptors.h"

@@ -1,8 +1,8 @@
-/* Sets up what all runs of an instance share: its user, cgroup and secret files. See life_priv.h.
+/* Sets up what all runs of an instance share: its user, cgroup and secret files. See runner_priv.h.
  *
  * This code may run as root, while the spec comes from the server's user and deserves no more trust
  * than that user. */
-#include "shim/life_priv.h"
+#include "shim/runner_priv.h"
 
 #include "file/file.h"
 #include "mem/mem.h"

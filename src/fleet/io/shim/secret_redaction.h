@@ -5,8 +5,8 @@
  *
  * A secret of several lines is found line by line, without the white space around each line. Lines
  * of under four bytes are skipped when the secret has longer ones: a brace alone is no secret. */
-#ifndef SHIM_MASK_H
-#define SHIM_MASK_H
+#ifndef SHIM_SECRET_REDACTION_H
+#define SHIM_SECRET_REDACTION_H
 
 #include "shim/shim.h"
 

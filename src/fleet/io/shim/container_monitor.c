@@ -1,10 +1,10 @@
-/* Runs an instance that is a container. See life_priv.h and ADR 0067.
+/* Runs an instance that is a container. See runner_priv.h and ADR 0067.
  *
  * The main process of each run is the keeper. It starts the container, forwards signals to it, and
  * exits with its status. The keeper is process 1 of a PID namespace that contains the runtime and
  * the container, so the kernel kills both when the keeper ends. The keeper ends with its shim, and
  * when the lease expires; it is therefore also the warden of an exclusive instance. */
-#include "shim/life_priv.h"
+#include "shim/runner_priv.h"
 
 #include "manifest/manifest.h"
 #include "process/descriptors.h"

@@ -1,24 +1,24 @@
 /* Private declarations of the shim process, which runs one service instance. A shim has one thread,
  * sleeps in poll(2), and never frees memory that it needs until it exits.
  *
- *   shim_main.c   main loop, and communication with the server
- *   life.c        starting, stopping and restarting; output, probes
- *   setting.c     what all runs share: user, cgroup, secret files
- *   account.c     the user that is allocated for a service
- *   state.c       $STATE_DIRECTORY
- *   volumes.c     the instance's volumes
- *   view.c        the instance's mounts
- *   keeper.c      an instance that is a container
- *   exec.c        commands that `flotilla exec` runs in the instance
- *   launch.c      from fork to exec; finding and killing processes
+ *   shim_main.c          main loop, and communication with the server
+ *   instance_runner.c    starting, stopping and restarting; output, probes
+ *   instance_context.c   what all runs share: user, cgroup, secret files
+ *   service_user.c       the user that is allocated for a service
+ *   state_directory.c    $STATE_DIRECTORY
+ *   volumes.c            the instance's volumes
+ *   mount_namespace.c    the instance's mounts
+ *   container_monitor.c  an instance that is a container
+ *   exec.c               commands that `flotilla exec` runs in the instance
+ *   launch.c             from fork to exec; finding and killing processes
  *
- * lines.c, mask.c, spool.c and wire.c have their own headers. spawner_main.c forks shims. shim.c,
- * shim_link.c and spawner.c run in the server. */
-#ifndef SHIM_LIFE_PRIV_H
-#define SHIM_LIFE_PRIV_H
+ * line_splitter.c, secret_redaction.c, spool.c and wire.c have their own headers. spawner_main.c
+ * forks shims. shim.c, shim_link.c and spawner.c run in the server. */
+#ifndef SHIM_RUNNER_PRIV_H
+#define SHIM_RUNNER_PRIV_H
 
 #include "container/container.h"
-#include "shim/lines.h"
+#include "shim/line_splitter.h"
 #include "shim/spool.h"
 #include "shim/wire.h"
 #include "volume/volume.h"
@@ -149,7 +149,7 @@ struct life {
  * `fds` holds the descriptors of the START request. */
 _Noreturn void shim_main(const struct life_rights *rights, const char *tag, struct wire_fds *fds);
 
-/* ---- life.c ---------------------------------------------------------------------------------- */
+/* ---- instance_runner.c ----------------------------------------------------------------------- */
 
 /* Sets up the instance from the descriptors of the START request. Any failure puts it into the
  * state SHIM_GIVEN_UP. */
@@ -171,7 +171,7 @@ void life_read_notify(struct life *life);
 /* Sets the timerfd `timer` to fire at the shim_clock time `at`. CLK_NEVER disarms the timer. */
 void life_set_timer(int timer, clk_ns at);
 
-/* ---- setting.c, view.c ----------------------------------------------------------------------- */
+/* ---- instance_context.c, mount_namespace.c --------------------------------------------------- */
 
 /* Prepares what all runs of the instance share, such as its user, cgroup and secret files. The
  * caller must set `setting->tag` first. */
@@ -196,7 +196,7 @@ bool view_make(struct life_setting *setting);
  * Returns false and sets errno on failure. */
 bool view_enter(const struct life_setting *setting);
 
-/* ---- account.c, state.c ---------------------------------------------------------------------- */
+/* ---- service_user.c, state_directory.c ------------------------------------------------------- */
 
 /* Tests whether this process can run services under their own users. Forks a child for the test and
  * waits for it. */
@@ -285,7 +285,7 @@ void launch_kill_children(bool (*is_spared)(pid_t child));
  * (CONFIG_PROC_CHILDREN), only the process group `group` is measured. */
 void launch_measure(pid_t group, clk_ns *cpu, uint64_t *memory);
 
-/* ---- keeper.c -------------------------------------------------------------------------------- */
+/* ---- container_monitor.c --------------------------------------------------------------------- */
 
 /* Sets `setting->user` and `setting->container` for a spec that has a container. */
 ERR_CHECKED enum err keeper_prepare(struct life_setting *setting, const struct life_rights *rights,

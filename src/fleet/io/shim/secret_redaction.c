@@ -1,6 +1,6 @@
 /* Finds secrets in output lines, including their JSON-escaped and percent-encoded forms. See
- * mask.h. Sources: RFC 8259, section 7; RFC 3986, section 2.1. */
-#include "shim/mask.h"
+ * secret_redaction.h. Sources: RFC 8259, section 7; RFC 3986, section 2.1. */
+#include "shim/secret_redaction.h"
 
 #include "mem/mem.h"
 #include "text/text.h"

@@ -1,10 +1,10 @@
-/* Allocates a dedicated user for each service. See life_priv.h and ADR 0063.
+/* Allocates a dedicated user for each service. See runner_priv.h and ADR 0063.
  *
  * A user ID is reserved by a symbolic link, USERS_DIR/ID -> OWNER:SERVICE. Creating a link is
  * atomic, so shims need no lock. Links are never removed, so no service inherits the files of
  * another service. The search for a free ID starts at a hash of the name, so a service usually has
  * the same ID on all machines. */
-#include "shim/life_priv.h"
+#include "shim/runner_priv.h"
 
 #include "crc/crc32c.h"
 #include "file/file.h"

@@ -1,7 +1,7 @@
 /* Finds the release that a rollback would restore, for callers that must first make sure that its
  * files are available. */
-#ifndef FLEET_FLEET_WAY_BACK_H
-#define FLEET_FLEET_WAY_BACK_H
+#ifndef FLEET_FLEET_ROLLBACK_H
+#define FLEET_FLEET_ROLLBACK_H
 
 #include "fleet/fleet.h"
 

@@ -9,7 +9,7 @@
  * Therefore the directory is passed as a descriptor, no symbolic link is followed, nothing is
  * created outside those empty file systems, and the shim itself never enters the namespace: a child
  * creates it. Source: mount_namespaces(7). */
-#include "shim/life_priv.h"
+#include "shim/runner_priv.h"
 
 #include "mem/mem.h"
 #include "writable/writable.h"

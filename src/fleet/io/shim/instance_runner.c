@@ -1,4 +1,4 @@
-/* The state machine that starts, stops and restarts an instance inside its shim. See life_priv.h,
+/* The state machine that starts, stops and restarts an instance inside its shim. See runner_priv.h,
  * and the states in shim.h.
  *
  * The shim is a subreaper, so a run is over when the shim has no children left. If the shell has
@@ -6,7 +6,7 @@
  * cleanly; the rest of the process group is signalled after the program exits. If the shell is
  * still running, the whole group is signalled at once. When the main process exits on its own, the
  * remaining processes are killed. */
-#include "shim/life_priv.h"
+#include "shim/runner_priv.h"
 
 #include "process/process.h"
 

@@ -2,10 +2,10 @@
  *
  * Lines are assembled before they are masked, so the result does not depend on how the output was
  * divided into writes and reads. */
-#ifndef SHIM_LINES_H
-#define SHIM_LINES_H
+#ifndef SHIM_LINE_SPLITTER_H
+#define SHIM_LINE_SPLITTER_H
 
-#include "shim/mask.h"
+#include "shim/secret_redaction.h"
 
 struct lines {
     const struct mask *mask;

@@ -1,5 +1,5 @@
-/* Splits output into lines and masks the secrets in them. See lines.h. */
-#include "shim/lines.h"
+/* Splits output into lines and masks the secrets in them. See line_splitter.h. */
+#include "shim/line_splitter.h"
 
 #include "mem/mem.h"
 #include "text/text.h"
