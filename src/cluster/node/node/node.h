@@ -236,7 +236,8 @@ enum node_lack node_refuses_data(const struct node *node);
  * those of the meta group. Callable from any thread. */
 enum node_lack node_lacks_room(const struct node *node, const raft_node_id *voters, uint32_t count);
 /* True if publishes to a group with these voters must be rejected: one voter's disk has no space
- * for more messages (disk_budget.h), or node_lacks_room reports a shortage. Callable from any thread. */
+ * for more messages (disk_budget.h), or node_lacks_room reports a shortage. Callable from any
+ * thread. */
 bool node_refuses_messages(const struct node *node, const raft_node_id *voters, uint32_t count);
 /* Returns a static message for users that says why a write was rejected and what would help. */
 const char *node_lack_text(enum node_lack lack);

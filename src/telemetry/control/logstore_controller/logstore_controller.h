@@ -14,7 +14,8 @@ struct logstore_controller;
 
 struct logstore_controller_cfg {
     uint64_t retention_ms;
-    /* disk space limit for logs on this node; 0 if only the disk budget (disk_budget.h) limits it */
+    /* disk space limit for logs on this node; 0 if only the disk budget (disk_budget.h) limits
+     * it */
     uint64_t disk_bytes;
 };
 
