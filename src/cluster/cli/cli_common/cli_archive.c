@@ -52,7 +52,9 @@ enum err cli_unpack(const char *path, enum err (*take)(void *context, struct byt
             err = take(context, state);
         }
     }
-    err = err == ERR_INCOMPLETE ? archive_end(reader, note) : err;
+    if (err == ERR_INCOMPLETE) {
+        err = archive_end(reader, note);
+    }
     mem_free(packed);
     archive_reader_free(reader);
     (void)close(fd);
@@ -83,8 +85,10 @@ int cli_with_bare_file(const struct cli_call *call, const char *path,
                            "the file is a Consul snapshot; load it with flotilla import consul or "
                            "flotilla snapshot restore --addr");
     }
-    int code = err == ERR_OK ? run(context, bare) : CLIENT_FAILED;
-    if (err != ERR_OK) {
+    int code = CLIENT_FAILED;
+    if (err == ERR_OK) {
+        code = run(context, bare);
+    } else {
         (void)fprintf(stderr, "%s: %s: %s\n", call->title, fd < 0 ? bare : path,
                       note.text[0] != '\0' ? note.text : err_text(err));
     }

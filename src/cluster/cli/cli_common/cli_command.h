@@ -115,7 +115,11 @@ int cli_usage(const struct cli_call *call, const char *format, ...)
 
 /* Appends formatted text to the writer `w`, unless an earlier write to it has failed. */
 #define CLI_WRITE(w, ...)                                                                          \
-    ((w)->err = (w)->err == ERR_OK ? buf_printf((w)->to, __VA_ARGS__) : (w)->err)
+    do {                                                                                           \
+        if ((w)->err == ERR_OK) {                                                                  \
+            (w)->err = buf_printf((w)->to, __VA_ARGS__);                                           \
+        }                                                                                          \
+    } while (0)
 
 /* Writes one row of a two-column table: `left`, and then `text`, which starts at `column` and is
  * wrapped to fit a terminal. */

@@ -61,10 +61,11 @@ int cli_import_run(struct cli_import *import)
     enum err err = import->once(import, &note);
     bool answered =
         err == ERR_DENIED || err == ERR_BAD_INPUT || err == ERR_TOO_LARGE || err == ERR_CORRUPT;
-    CLIENT_TRY(err == ERR_OK
-                   ? print_round(import)
-                   : client_fail(&import->work.client,
-                                 answered ? CLIENT_FAILED : CLIENT_UNREACHABLE, "%s", note.text));
+    if (err != ERR_OK) {
+        return client_fail(&import->work.client, answered ? CLIENT_FAILED : CLIENT_UNREACHABLE,
+                           "%s", note.text);
+    }
+    CLIENT_TRY(print_round(import));
     return import->work.options.follow  ? follow_source(import)
            : import->round.left_out > 0 ? CLIENT_FAILED
                                         : CLIENT_OK;

@@ -10,7 +10,10 @@ int cli_open(const struct cli_call *call, struct client *client, const char *add
     int code = client_open(client, call->title, addr, timeout_s);
     client->listed_by = call->listed_by;
     client->find_reason = call->program->find_reason;
-    return code == CLIENT_OK && token_file != NULL ? client_token_file(client, token_file) : code;
+    if (code != CLIENT_OK || token_file == NULL) {
+        return code;
+    }
+    return client_token_file(client, token_file);
 }
 
 int cli_begin(const struct cli_call *call, size_t min, size_t max, struct cli_work *work)

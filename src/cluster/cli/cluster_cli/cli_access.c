@@ -80,18 +80,18 @@ static int init_with(const struct cli_work *work, const char *target)
     json_t *token = NULL;
     int code = client_ask_json(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target),
                                bytes_of(NULL, 0), &token);
-    code = code == CLIENT_OK ? tell_token(work, token) : code;
+    if (code == CLIENT_OK) {
+        code = tell_token(work, token);
+    }
     json_decref(token);
     return code;
 }
 
 int cli_access_init(const struct cli_work *work)
 {
-    int code = check_saving(work);
-    return code == CLIENT_OK
-               ? init_with(work, cluster_options(work)->allow ? "/v1/acl/bootstrap?default=allow"
-                                                              : "/v1/acl/bootstrap")
-               : code;
+    CLIENT_TRY(check_saving(work));
+    return init_with(work, cluster_options(work)->allow ? "/v1/acl/bootstrap?default=allow"
+                                                        : "/v1/acl/bootstrap");
 }
 
 int cli_access_default(const struct cli_work *work)

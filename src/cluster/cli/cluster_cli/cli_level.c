@@ -29,7 +29,6 @@ static int print_level(const struct cli_work *work, const json_t *level)
 
 int cli_members_level(const struct cli_work *work)
 {
-    int code = CLIENT_OK;
     const struct cluster_cli_options *options = cluster_options(work);
     if (options->raise + options->keep + options->automatic > 1) {
         return cli_usage(work->call, "use only one of --raise, --keep and --auto");
@@ -39,7 +38,8 @@ int cli_members_level(const struct cli_work *work)
                        : options->automatic ? "{\"keep\": false}"
                                             : NULL;
     if (body != NULL) {
-        code = client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(TARGET), bytes_of_str(body));
+        CLIENT_TRY(
+            client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(TARGET), bytes_of_str(body)));
     }
-    return code == CLIENT_OK ? cli_show(work, TARGET, NULL, print_level) : code;
+    return cli_show(work, TARGET, NULL, print_level);
 }

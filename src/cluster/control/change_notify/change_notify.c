@@ -220,7 +220,9 @@ enum err change_notify_take(struct node_edge *edge, topic_set wanted,
     struct topics *t = node_topics(edge);
     loop_timer_ensure(t->loop, &t->tidy, FOLLOW_FOR, leave_idle_topics);
     for (int i = 0; i < TOPIC_COUNT; i++) {
-        TRY((wanted & ~t->followed & TOPIC_BIT(i)) != 0 ? follow_topic(t, (enum topic)i) : ERR_OK);
+        if ((wanted & ~t->followed & TOPIC_BIT(i)) != 0) {
+            TRY(follow_topic(t, (enum topic)i));
+        }
         t->of[i].asked = (wanted & TOPIC_BIT(i)) != 0 ? loop_now(t->loop) : t->of[i].asked;
     }
     const clk_ns now = loop_clock();

@@ -72,7 +72,9 @@ enum err gossip_file_bequeath(struct disk *disk, uint64_t cluster_id, struct err
         memcmp(head, sound, sizeof(head)) == 0) {
         make_file_head(head, 0);
         err = disk_write(file, 0, bytes_of(head, sizeof(head)), note);
-        err = err == ERR_OK ? disk_sync(file, note) : err;
+        if (err == ERR_OK) {
+            err = disk_sync(file, note);
+        }
     }
     disk_close(file);
     return err;
@@ -172,10 +174,8 @@ bool gossip_file_load(struct gossip *gossip)
 static enum err begin_soft_file(struct disk *disk, struct gossip_file *file)
 {
     close_soft_file(file);
-    enum err err = disk_remove(disk, NEW_NAME, &file->note);
-    return err == ERR_OK || err == ERR_NOT_FOUND
-               ? disk_create(disk, NEW_NAME, &file->file, &file->note)
-               : err;
+    TRY(err_ignore(disk_remove(disk, NEW_NAME, &file->note), ERR_NOT_FOUND));
+    return disk_create(disk, NEW_NAME, &file->file, &file->note);
 }
 
 static void write_pieces(struct job *job)
@@ -192,7 +192,9 @@ static void write_pieces(struct job *job)
     }
     if (err == ERR_OK && file->is_new && file->is_all) {
         err = disk_rename(file->file, GOSSIP_FILE, &file->note);
-        err = err == ERR_OK ? disk_sync_dir(disk, &file->note) : err;
+        if (err == ERR_OK) {
+            err = disk_sync_dir(disk, &file->note);
+        }
     }
     if (err != ERR_OK) {
         struct err_note unused;

@@ -73,7 +73,10 @@ static void on_look(struct node_reading *reading, enum err err,
 {
     struct looking *looking = CONTAINER_OF(reading, struct looking, reading);
     const struct raft_view *meta = &looking->members->status.meta;
-    looking->err = err == ERR_OK ? level_view_read(snapshot->txn, &looking->view) : err;
+    if (err == ERR_OK) {
+        err = level_view_read(snapshot->txn, &looking->view);
+    }
+    looking->err = err;
     looking->view.known = LEVEL_NEWEST;
     looking->lowest = LEVEL_NEWEST;
     for (uint32_t i = 0; i < meta->config.count; i++) {

@@ -29,7 +29,9 @@ struct page {
 static void put_head(struct page *page, enum metric_id id)
 {
     const struct metric_entry entry = metric_of(id);
-    page->err = page->err == ERR_OK ? metrics_print_head(&entry, page->out) : page->err;
+    if (page->err == ERR_OK) {
+        page->err = metrics_print_head(&entry, page->out);
+    }
 }
 
 /* Writes one sample of a metric whose header put_head has written. */
@@ -40,7 +42,9 @@ static void put_one(struct page *page, enum metric_id id, const char *labels, ui
     entry.kind = METRIC_GAUGE; /* prints the value as a plain number */
     entry.labels = labels;
     entry.metric = &gauge;
-    page->err = page->err == ERR_OK ? metrics_print_entry(&entry, page->out) : page->err;
+    if (page->err == ERR_OK) {
+        page->err = metrics_print_entry(&entry, page->out);
+    }
 }
 
 static void put(struct page *page, enum metric_id id, uint64_t value)
@@ -135,7 +139,9 @@ static void put_members(struct page *page, struct table_txn *txn)
                    BYTES_PRINT(member_version_number(version)));
     put_head(page, METRIC_NODE_INFO);
     put_one(page, METRIC_NODE_INFO, labels, 1);
-    page->err = page->err == ERR_OK ? member_each(txn, count_member, counts) : page->err;
+    if (page->err == ERR_OK) {
+        page->err = member_each(txn, count_member, counts);
+    }
     put_head(page, METRIC_MEMBERS);
     for (enum member_state state = MEMBER_ALIVE; state <= MEMBER_LEFT; state++) {
         (void)snprintf(labels, sizeof(labels), "state=\"%s\"", member_state_name(state));

@@ -148,8 +148,8 @@ static enum err state_put(struct apply *a, const struct access_state *state)
     write_u32(&w, state->tokens);
     write_u32(&w, state->policies);
     write_u32(&w, state->roles);
-    return w.err == ERR_OK ? apply_put(a, TABLE_ACCESS, ACCESS_STATE_KEY, buf_bytes(a->record))
-                           : w.err;
+    TRY(w.err);
+    return apply_put(a, TABLE_ACCESS, ACCESS_STATE_KEY, buf_bytes(a->record));
 }
 
 uint32_t access_count_max(enum access_kind kind, uint32_t level)
@@ -379,11 +379,10 @@ static enum err put_resolved(struct putting *put)
     if (put->mode == ACCESS_CREATE && has_method(put->object)) {
         struct access_object method;
         err = access_find(put->a->txn, ACCESS_METHOD, put->object->name, &method);
-        if (err != ERR_OK) {
-            return err != ERR_NOT_FOUND ? err
-                                        : apply_refuse_about(put->a, err, "No such ACL auth method",
-                                                             put->object->name);
+        if (err == ERR_NOT_FOUND) {
+            return apply_refuse_about(put->a, err, "No such ACL auth method", put->object->name);
         }
+        TRY(err);
     }
     keep_old(put);
     TRY(look_for_twin(put, &fault));
@@ -417,15 +416,18 @@ static enum err log_in(struct apply *a, struct access_object *token, uint64_t me
     struct access_object method;
     struct access_state state;
     enum err err = access_state_get(a->txn, &state);
-    err = err == ERR_OK ? access_find(a->txn, ACCESS_METHOD, token->name, &method) : err;
+    if (err == ERR_OK) {
+        err = access_find(a->txn, ACCESS_METHOD, token->name, &method);
+    }
     if (err == ERR_NOT_FOUND || (err == ERR_OK && method.modify_index != method_index)) {
         return apply_refuse(a, ERR_CONFLICT,
                             "the auth method changed during the login: log in again");
     }
-    if (err == ERR_OK && state.tokens >= ACCESS_LOGINS_UP_TO) {
+    TRY(err);
+    if (state.tokens >= ACCESS_LOGINS_UP_TO) {
         return apply_refuse(a, ERR_FULL, ACCESS_LOGINS_FULL);
     }
-    return err == ERR_OK ? put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, token) : err;
+    return put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, token);
 }
 
 /* State of the scan that removes an auth method's binding rules and tokens. They are removed in the
@@ -459,7 +461,9 @@ static enum err remove_what_follows(struct apply *a, struct bytes method,
     struct following following = {.txn = a->txn, .name_len = method.len};
     memcpy(following.name, method.data, method.len);
     enum err err = access_each(a->txn, ACCESS_BINDING, follow_method, &following);
-    err = err == ERR_OK ? access_each(a->txn, ACCESS_TOKEN, follow_method, &following) : err;
+    if (err == ERR_OK) {
+        err = access_each(a->txn, ACCESS_TOKEN, follow_method, &following);
+    }
     state->tokens = following.tokens;
     for (size_t i = 0; i < sizeof(kinds); i++) {
         apply_report(a, &(struct apply_change){
@@ -513,13 +517,15 @@ static enum err put_builtins(struct apply *a)
                                       .id = ACCESS_ANONYMOUS,
                                       .description = BYTES_LITERAL("Anonymous Token"),
                                       .created_ms = a->time_ms};
-    enum err err = put_object(a, APPLY_BODY_VERSION, ACCESS_AGAIN, &management);
-    if (err == ERR_OK && a->result->err == ERR_OK) {
-        err = access_get(a->txn, ACCESS_TOKEN, &ACCESS_ANONYMOUS, &there);
-        err = err == ERR_NOT_FOUND ? put_object(a, APPLY_BODY_VERSION, ACCESS_AGAIN, &anonymous)
-                                   : err;
+    TRY(put_object(a, APPLY_BODY_VERSION, ACCESS_AGAIN, &management));
+    if (a->result->err != ERR_OK) {
+        return ERR_OK;
     }
-    return err;
+    enum err err = access_get(a->txn, ACCESS_TOKEN, &ACCESS_ANONYMOUS, &there);
+    if (err != ERR_NOT_FOUND) {
+        return err;
+    }
+    return put_object(a, APPLY_BODY_VERSION, ACCESS_AGAIN, &anonymous);
 }
 
 static enum err begin(struct apply *a, struct access_object *token, bool allow, uint64_t proof)
@@ -545,16 +551,17 @@ static enum err begin(struct apply *a, struct access_object *token, bool allow, 
     if (err == ERR_OK) {
         return apply_refuse(a, ERR_EXISTS, "a token with this ID or secret already exists");
     }
-    if (err == ERR_NOT_FOUND && state.tokens + 2 > ACCESS_TOKENS_MAX) {
-        return apply_refuse(a, ERR_FULL, "the cluster has reached its limit of ACL tokens");
-    }
-    err = err == ERR_NOT_FOUND ? put_builtins(a) : err;
-    if (err == ERR_OK && a->result->err == ERR_OK) {
-        err = access_state_get(a->txn, &state);
-    }
-    if (err != ERR_OK || a->result->err != ERR_OK) {
+    if (err != ERR_NOT_FOUND) {
         return err;
     }
+    if (state.tokens + 2 > ACCESS_TOKENS_MAX) {
+        return apply_refuse(a, ERR_FULL, "the cluster has reached its limit of ACL tokens");
+    }
+    TRY(put_builtins(a));
+    if (a->result->err != ERR_OK) {
+        return ERR_OK;
+    }
+    TRY(access_state_get(a->txn, &state));
     memcpy(grant + 2, ACCESS_MANAGEMENT.bytes, ACCESS_ID_BYTES);
     token->grants = bytes_of(grant, sizeof(grant));
     state.on = true;
@@ -562,8 +569,8 @@ static enum err begin(struct apply *a, struct access_object *token, bool allow, 
     state.allow = allow || state.allow;
     state.since = a->index;
     state.proof = proof > state.proof ? proof : state.proof;
-    err = state_put(a, &state);
-    return err == ERR_OK ? put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, token) : err;
+    TRY(state_put(a, &state));
+    return put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, token);
 }
 
 static enum err set(struct apply *a, const struct access_state *wanted)
@@ -629,8 +636,8 @@ enum err access_apply(struct apply *a, uint16_t kind, struct bytes body)
     struct reader r;
     uint8_t version = 0;
     const bool has_versions = kind == ACCESS_CMD_PUT || kind == ACCESS_CMD_LOGIN;
-    TRY(apply_body_open_up_to(has_versions ? LEVEL_FOURTH : APPLY_BODY_VERSION, body, &r,
-                              &version));
+    const uint8_t version_max = has_versions ? LEVEL_FOURTH : APPLY_BODY_VERSION;
+    TRY(apply_body_open_up_to(version_max, body, &r, &version));
     if (version > APPLY_BODY_VERSION && version < LEVEL_FOURTH) {
         return ERR_UNSUPPORTED;
     }

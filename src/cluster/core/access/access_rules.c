@@ -101,7 +101,10 @@ static enum err fail(struct parser *p, const char *why, struct bytes what)
 static enum err next(struct parser *p)
 {
     enum err err = hcl_next(&p->hcl);
-    return err == ERR_BAD_INPUT ? fail(p, p->hcl.why, p->hcl.word) : err;
+    if (err == ERR_BAD_INPUT) {
+        return fail(p, p->hcl.why, p->hcl.word);
+    }
+    return err;
 }
 
 /* ---- turning paths and values into rules ----------------------------------------------------- */
@@ -208,9 +211,10 @@ static enum err close_level(struct parser *p)
     const struct level *level = &p->open[--p->depth];
     bool is_block = !level->is_list && level->names == 2;
     if (is_block && !p->has_level) {
-        TRY(find_resource(p->path[0], &resource, &is_prefix)
-                ? fail(p, "this block has no policy:", p->path[1])
-                : note_unknown(p));
+        if (find_resource(p->path[0], &resource, &is_prefix)) {
+            return fail(p, "this block has no policy:", p->path[1]);
+        }
+        TRY(note_unknown(p));
     }
     end_value(p);
     return next(p);
@@ -227,21 +231,24 @@ static enum err read_value(struct parser *p)
     }
     enum err err = take(p, word);
     end_value(p);
-    return err == ERR_OK ? next(p) : err;
+    TRY(err);
+    return next(p);
 }
 
 /* Appends names to the path until the first token of the value is reached. */
 static enum err read_names(struct parser *p)
 {
-    enum err err = ERR_OK;
-    while (hcl_is_text(&p->hcl) && err == ERR_OK) {
+    while (hcl_is_text(&p->hcl)) {
         if (p->names == PATH_MAX_NAMES) {
             return fail(p, "too many nested blocks in", p->path[0]);
         }
         p->path[p->names++] = p->hcl.word;
-        err = next(p);
+        TRY(next(p));
     }
-    return err == ERR_OK && p->hcl.sign == HCL_IS ? next(p) : err;
+    if (p->hcl.sign == HCL_IS) {
+        return next(p);
+    }
+    return ERR_OK;
 }
 
 static enum err step(struct parser *p)
@@ -279,5 +286,6 @@ enum err access_rules_read(struct bytes text, struct arena *arena, access_rule_f
         }
         err = step(&p);
     }
-    return err == ERR_OK ? p.unknown : err;
+    TRY(err);
+    return p.unknown;
 }

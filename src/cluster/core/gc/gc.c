@@ -13,14 +13,19 @@ enum err gc_step_encode(uint32_t rows, struct buf *to)
 enum err gc_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
     struct reader r;
-    TRY(kind == GC_CMD_STEP ? apply_body_open(body, &r) : ERR_UNSUPPORTED);
+    if (kind != GC_CMD_STEP) {
+        return ERR_UNSUPPORTED;
+    }
+    TRY(apply_body_open(body, &r));
     struct table_allowance left = {read_u32(&r), GC_BYTES};
     if (!apply_body_whole(&r) || left.rows == 0 || left.rows > GC_ROWS) {
         return apply_refuse(a, ERR_BAD_INPUT, "the garbage collection command is malformed");
     }
     for (size_t rank = 0; rank < MACHINE_GC_RANKS; rank++) {
         MACHINE_HOOKS_FOREACH (hooks, a->machine, gc[rank].collect) {
-            TRY(table_is_spent(&left) ? ERR_OK : hooks->gc[rank].collect(a, &left));
+            if (!table_is_spent(&left)) {
+                TRY(hooks->gc[rank].collect(a, &left));
+            }
         }
     }
     a->result->value = table_is_spent(&left) ? 1 : 0;
@@ -32,7 +37,9 @@ enum err gc_is_wanted(const struct machine_table *machine, struct table_txn *txn
     *ret_wanted = false;
     for (size_t rank = 0; rank < MACHINE_GC_RANKS; rank++) {
         MACHINE_HOOKS_FOREACH (hooks, machine, gc[rank].is_wanted) {
-            TRY(*ret_wanted ? ERR_OK : hooks->gc[rank].is_wanted(txn, ret_wanted));
+            if (!*ret_wanted) {
+                TRY(hooks->gc[rank].is_wanted(txn, ret_wanted));
+            }
         }
     }
     return ERR_OK;

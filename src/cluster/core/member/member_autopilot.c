@@ -75,7 +75,10 @@ enum err member_pilot_apply(struct apply *a, struct reader *r)
     struct writer w = writer_of(&value);
     wanted.modify_index = a->index;
     write_pilot(&w, &wanted);
-    err = w.err == ERR_OK ? setting_store(a, PILOT_SETTING, buf_bytes(&value)) : w.err;
+    err = w.err;
+    if (err == ERR_OK) {
+        err = setting_store(a, PILOT_SETTING, buf_bytes(&value));
+    }
     buf_done(&value);
     return err;
 }

@@ -104,7 +104,10 @@ static void on_row(struct node_reading *reading, enum err err, const struct node
     struct placing *placing = CONTAINER_OF(reading, struct placing, reading);
     struct group group;
     bool other = false;
-    placing->err = err == ERR_OK ? group_get(snapshot->txn, placing->group, &group) : err;
+    if (err == ERR_OK) {
+        err = group_get(snapshot->txn, placing->group, &group);
+    }
+    placing->err = err;
     if (placing->err == ERR_OK &&
         group_role_seen(&group, placing->edge->node->cfg.id) != RAFT_VOTER) {
         placing->via = node_group_via(placing->edge, &group, &other);
@@ -117,7 +120,8 @@ enum err node_group_place(struct node_edge *edge, raft_group_id group, raft_node
     struct placing placing = {.reading = {.done = on_row}, .edge = edge, .group = group};
     enum err err = node_read(edge, &(struct node_call){.group = 0}, NODE_STALE, &placing.reading);
     *ret_via = placing.via;
-    return err == ERR_OK ? placing.err : err;
+    TRY(err);
+    return placing.err;
 }
 
 /* ---- forwarding writes ----------------------------------------------------------------------- */

@@ -83,7 +83,10 @@ enum err node_hold(struct node_edge *edge, const struct node_snapshot *snapshot,
     if (held == NULL) {
         CHECK(view != NULL && view->open);
         struct store_reader *fresh = NULL;
-        TRY(edge->held_count == HELD_MAX ? ERR_FULL : store_reader_new(edge->node->store, &fresh));
+        if (edge->held_count == HELD_MAX) {
+            return ERR_FULL;
+        }
+        TRY(store_reader_new(edge->node->store, &fresh));
         held = take(edge, snapshot, view, fresh);
     }
     held->holders++;

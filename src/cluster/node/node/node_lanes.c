@@ -118,7 +118,10 @@ static enum err send_by_core(struct node_edge *edge, raft_node_id to, uint8_t ki
 enum err node_frame_send(struct node_edge *edge, raft_node_id to, uint8_t kind, struct bytes body)
 {
     enum err err = node_frame_by_lane(edge, to, kind, body);
-    return err == ERR_CLOSED ? send_by_core(edge, to, kind, body) : err;
+    if (err == ERR_CLOSED) {
+        return send_by_core(edge, to, kind, body);
+    }
+    return err;
 }
 
 void node_frame_handler_set(struct node *node, uint8_t kind, struct node_frame_handler *handler)

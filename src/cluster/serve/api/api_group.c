@@ -68,7 +68,10 @@ static void on_lookup(struct node_reading *reading, enum err err,
     struct lookup *lookup = CONTAINER_OF(reading, struct lookup, reading);
     struct group group;
     struct web *web = lookup->ask->frontend->web;
-    lookup->err = err == ERR_OK ? group_get(snapshot->txn, lookup->place.group, &group) : err;
+    if (err == ERR_OK) {
+        err = group_get(snapshot->txn, lookup->place.group, &group);
+    }
+    lookup->err = err;
     if (lookup->err == ERR_OK) {
         lookup->state = group.state;
         lookup->here = group_role_seen(&group, lookup->self) == RAFT_VOTER;
@@ -134,7 +137,9 @@ bool api_group_find(const struct web_ask *ask, raft_group_id group,
                             .self = node_config(web->node)->id};
     struct node_call call = web_call(ask->http);
     enum err err = node_read(web->edge, &call, NODE_STALE, &lookup.reading);
-    err = err == ERR_OK ? lookup.err : err;
+    if (err == ERR_OK) {
+        err = lookup.err;
+    }
     if (err == ERR_NOT_FOUND) {
         refuse_missing(ask, group);
     } else if (err != ERR_OK) {

@@ -65,7 +65,9 @@ void api_node(const struct web_ask *ask)
     struct bytes query = ask->http->query.text;
     enum err err = buf_printf(&target, "/%.*s%s%.*s", BYTES_PRINT(path), query.len > 0 ? "?" : "",
                               BYTES_PRINT(query));
-    err = err == ERR_OK ? api_add_caller(ask->http, &target) : err;
+    if (err == ERR_OK) {
+        err = api_add_caller(ask->http, &target);
+    }
     struct asking *asking = NULL;
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, ERR_TOO_LARGE,

@@ -16,7 +16,9 @@ static void on_fleet_use(struct node_reading *reading, enum err err,
 {
     struct fleet_use *use = CONTAINER_OF(reading, struct fleet_use, reading);
     bool has_fleet = false;
-    err = err == ERR_OK ? admit_has_fleet(use->machine, snapshot->txn, &has_fleet) : err;
+    if (err == ERR_OK) {
+        err = admit_has_fleet(use->machine, snapshot->txn, &has_fleet);
+    }
     use->err = has_fleet ? ERR_EXISTS : err;
 }
 
@@ -28,8 +30,8 @@ static enum err read_fleet_use(const struct web_ask *ask)
     struct fleet_use use = {.reading.done = on_fleet_use,
                             .machine = node_config(ask->frontend->web->node)->machine,
                             .err = ERR_UNKNOWN};
-    enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &use.reading);
-    return err == ERR_OK ? use.err : err;
+    TRY(node_read(ask->frontend->web->edge, &call, NODE_STALE, &use.reading));
+    return use.err;
 }
 
 bool web_has_cluster_secret(const struct web_ask *ask)

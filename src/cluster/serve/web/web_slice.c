@@ -88,7 +88,9 @@ enum err web_slice_start(struct web *web, struct web_slice *slice,
     enum err err = do_parts(slice, snapshot);
     if (err == ERR_INCOMPLETE) {
         err = web->long_count == LONG_MAX ? ERR_FULL : node_hold(web->edge, snapshot, &slice->held);
-        err = err == ERR_OK ? ERR_INCOMPLETE : err;
+        if (err == ERR_OK) {
+            err = ERR_INCOMPLETE;
+        }
     }
     if (err == ERR_INCOMPLETE) {
         web->long_count++;

@@ -113,7 +113,9 @@ static bool route_to_others(const char *others, struct net_addr *ret_addr)
         size_t equals = bytes_find(one, '=');
         one = bytes_from(one, equals < one.len ? equals + 1 : 0);
         err = text_parse_host_port(one, host, sizeof(host), &port);
-        err = err == ERR_OK ? resolver_resolve(host, port, addrs, &count, &unused) : err;
+        if (err == ERR_OK) {
+            err = resolver_resolve(host, port, addrs, &count, &unused);
+        }
         for (size_t i = 0; err == ERR_OK && i < count; i++) {
             if (!reach_is_local(&addrs[i]) && net_addr_toward(&addrs[i], ret_addr) == ERR_OK) {
                 return true;

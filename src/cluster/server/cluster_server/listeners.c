@@ -56,8 +56,11 @@ static enum err probe_listener(const struct planned_listener *it, struct node_cf
     enum err err = (row->traits & LISTENER_UDP) != 0 ? ports_probe_both(it->addr, note)
                                                      : ports_probe(it->addr, note);
     (void)net_addr_format(it->addr, addr);
+    if (err == ERR_OK) {
+        return ERR_OK;
+    }
     if (err != ERR_IN_USE || !it->unnamed) {
-        return err == ERR_OK ? err : err_note_wrap(note, err, "--%s %s", row->name, addr);
+        return err_note_wrap(note, err, "--%s %s", row->name, addr);
     }
     log_event(LOG_DOOR_LEFT_OUT, "door=%s addr=%s detail=%s", row->name, addr, note->text);
     CHECK(node->left_out_count < NODE_FRONTENDS_MAX);
@@ -77,8 +80,11 @@ static enum err probe_peers(struct cluster_plan *plan, struct err_note *note)
     struct net_addr addr;
     CHECK_OK(node_peer_listen(node, &addr));
     enum err err = ports_probe(&addr, note);
+    if (err == ERR_OK) {
+        return ERR_OK;
+    }
     if (err != ERR_IN_USE || !plan->peer_unnamed) {
-        return err == ERR_OK ? err : err_note_wrap(note, err, "--peer-listen %s", node->peer_addr);
+        return err_note_wrap(note, err, "--peer-listen %s", node->peer_addr);
     }
     char before[NODE_ADDR_MAX];
     memcpy(before, node->peer_addr, sizeof(before));

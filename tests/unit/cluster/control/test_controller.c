@@ -20,7 +20,10 @@ static void on_proposed(struct controller *controller, enum err err,
                         const struct node_result *result)
 {
     seen.is_pending_in_callback = controller->is_proposing;
-    seen.err = err == ERR_OK ? result->verdict.err : err;
+    seen.err = err;
+    if (err == ERR_OK) {
+        seen.err = result->verdict.err;
+    }
     (void)sem_post(&seen.done);
 }
 
