@@ -1,4 +1,4 @@
-/* Fuzz target: whatever a file and members say, between writes and as time passes, the soft map
+/* Fuzz target: whatever a file and members say, between writes and as time passes, the AP store
  * takes or refuses it; an honest member takes all that it says then, and its own file gives the
  * same map again.
  *

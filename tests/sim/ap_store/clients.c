@@ -3,7 +3,7 @@
  *   instances   have a lease, renew three times in it, register again when they are not known,
  *               change the node that they talk to, are removed by others, die, or leave in order
  *   plain keys  are put and removed by clients, without a lease
- *   kept keys   are amended and retired by keepers */
+ *   kept keys   are amended and retired by the nodes themselves */
 #include "ap_store/world.h"
 
 uint32_t key_number(struct bytes key)

@@ -2,7 +2,7 @@
 #include "ap_store/world.h"
 
 #define BIT(fault) (1u << FAULT_##fault)
-#define CUTS       (BIT(PARTITION) | BIT(BRIDGE) | BIT(CHAIN) | BIT(ONE_WAY) | BIT(MEND))
+#define CUTS       (BIT(PARTITION) | BIT(BRIDGE) | BIT(CHAIN) | BIT(ONE_WAY) | BIT(REPAIR))
 #define NETWORK    (CUTS | BIT(LOSS) | BIT(DELAY) | BIT(STALL) | BIT(BUSY))
 #define PROCESSES  (BIT(PAUSE) | BIT(CRASH) | BIT(WIPE) | BIT(CLOCK))
 #define MEMBERS    (BIT(JOIN) | BIT(LEAVE) | BIT(FADE))
@@ -23,7 +23,7 @@ static const struct profile {
     /* clang-format off */
     {"cuts",       CUTS,                                           0,            0,     false},
     {"network",    NETWORK,                                        0,            0,     false},
-    {"processes",  PROCESSES | BIT(PARTITION) | BIT(MEND),         0,            0,     false},
+    {"processes",  PROCESSES | BIT(PARTITION) | BIT(REPAIR),       0,            0,     false},
     {"restarts",   BIT(CRASH_LOOP) | BIT(WIPE) | BIT(CLOCK) | BIT(LOSS), 0,      0,     false},
     {"members",    MEMBERS | CUTS | BIT(CRASH),                    0,            0,     false},
     {"pages",      NETWORK | PROCESSES | BIT(DAMAGE),              0,            60000, false},
@@ -215,7 +215,7 @@ static void strike(struct world *world, enum fault fault, struct host *host)
         cut_by_places(world, places, fault != FAULT_PARTITION);
     } else if (fault <= FAULT_STALL) {
         spoil_links(world, fault, host->id);
-    } else if (fault == FAULT_MEND) {
+    } else if (fault == FAULT_REPAIR) {
         mend_links(world);
     } else if (fault == FAULT_PAUSE) {
         if (host_runs(host)) {

@@ -1,15 +1,15 @@
-/* The simulator of the soft map: core/ap_store on up to seven nodes, with a virtual clock and
+/* The simulator of the AP store: core/ap_store on up to seven nodes, with a virtual clock and
  * network.
  *
- * Place: tests. Everything follows from the seed. A run is a row of storms and calms; after each
- * storm all is healed, and the maps must become equal.
+ * Place: tests. Everything follows from the seed. A run alternates between periods with and without
+ * faults. After each period of faults everything is healed, and the stores must become equal.
  *
  *   world.c    events, the network, nodes and their files; the run
  *   faults.c   profiles, and what goes wrong
- *   clients.c  instances that renew, die and leave; plain records; records of keepers
+ *   clients.c  instances that renew, die and leave; plain records; records that nodes maintain
  *   checks.c   the invariants */
-#ifndef SIM_SOFT_WORLD_H
-#define SIM_SOFT_WORLD_H
+#ifndef SIM_AP_STORE_WORLD_H
+#define SIM_AP_STORE_WORLD_H
 
 #include "ap_store/ap_store.h"
 #include "heap/heap.h"
@@ -40,7 +40,7 @@ enum fault {
     FAULT_LOSS,
     FAULT_DELAY,
     FAULT_STALL,
-    FAULT_MEND,
+    FAULT_REPAIR,
     FAULT_PAUSE,
     FAULT_BUSY,
     FAULT_CRASH,

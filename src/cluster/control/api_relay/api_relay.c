@@ -13,6 +13,7 @@
 
 #include <string.h>
 
+/* A request from another node that is being served by this node's HTTP API. */
 struct question {
     struct list link;
     struct api_relay *answers;
@@ -25,6 +26,7 @@ struct question {
     struct http_field field;
 };
 
+/* The relay controller: its HTTP client, and the requests in progress. */
 struct api_relay {
     struct controller controller;
     struct net_addr http;

@@ -48,6 +48,7 @@ struct news_hub {
     struct buf frame;
 };
 
+/* One edge thread's broadcast state: its own facts, and the last frame of each node. */
 struct news {
     struct node_edge *edge;
     struct hash_seed seed;

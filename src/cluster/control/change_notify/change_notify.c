@@ -18,6 +18,7 @@ struct topic_watch {
     topic_set topic;
 };
 
+/* One edge thread's change notification: the watched topics, and the requests that wait. */
 struct topics {
     struct node_edge *edge;
     const struct change_notify_table *table;

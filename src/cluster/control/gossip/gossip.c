@@ -1,4 +1,4 @@
-/* Runs the AP store (soft map) on the controller thread's event loop: startup, message passing,
+/* Runs the AP store on the controller thread's event loop: startup, message passing,
  * periodic rounds and shutdown. */
 #include "gossip/gossip.h"
 

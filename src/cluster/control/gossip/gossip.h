@@ -1,4 +1,4 @@
-/* The gossip controller runs this node's AP store (soft map, see ap_store.h).
+/* The gossip controller runs this node's AP store (ap_store.h).
  *
  * It carries the store's messages over the lanes, passes changed records to the catalog
  * (soft_queue_show), reports to the catalog which members are reachable, and saves the store in the

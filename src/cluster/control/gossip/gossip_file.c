@@ -1,5 +1,5 @@
-/* Loads and saves the file of the AP store (soft map). The file has a header followed by pieces
- * encoded by the soft module, each with checksums. docs/internals/disk-format.md describes the
+/* Loads and saves the file of the AP store. The file has a header followed by pieces
+ * encoded by the ap_store module, each with checksums. docs/internals/disk-format.md describes the
  * format.
  *
  * Changes are appended. A new file is written under a temporary name and replaces the old file once

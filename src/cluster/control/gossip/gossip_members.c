@@ -1,4 +1,4 @@
-/* Tracks which nodes are members of the AP store (soft map), and reports their reachability to the
+/* Tracks which nodes are members of the AP store, and reports their reachability to the
  * rest of this node.
  *
  * The members are the nodes in the member table that have not left, plus the nodes in the Raft

@@ -2,7 +2,17 @@
  *
  * gossip.c runs the AP store. gossip_members.c tracks its members and their reachability.
  * gossip_wait.c waits for writes to reach other nodes. gossip_file.c loads and saves the store's
- * file. */
+ * file.
+ *
+ * States, all on the controller thread:
+ *
+ *   loading    the file is read, no faster than the catalog consumes the records; gossip_start
+ *              blocks, and no messages are received
+ *   running    the store runs after each loop iteration; a periodic round updates the members,
+ *              saves changes and updates the metrics
+ *   stopping   waits are completed and the last changes are saved; then the controller is freed
+ *
+ * At most one job writes the file at a time. */
 #ifndef GOSSIP_GOSSIP_PRIV_H
 #define GOSSIP_GOSSIP_PRIV_H
 
@@ -43,6 +53,7 @@ struct gossip_peer {
     } owed[GOSSIP_OWED_MAX];
 };
 
+/* The state of loading and saving the AP store's file. */
 struct gossip_file {
     struct disk_file *file; /* NULL if the next save must start a new file */
     uint64_t cluster_id;    /* the cluster ID in the file header */
@@ -60,6 +71,7 @@ struct gossip_file {
     struct err_note note;
 };
 
+/* The gossip controller. It owns the node's AP store. */
 struct gossip {
     struct controller controller;
     struct soft *soft;

@@ -34,6 +34,7 @@ struct groups_transfer {
     bool busy;
 };
 
+/* The group controller: its schedule of passes, and its proposals and transfers in progress. */
 struct groups {
     struct controller controller;
 

@@ -7,7 +7,7 @@
  *   members_level.c    leader: raises the cluster's feature level
  *   members_clock.c    leader: records the offset between wall time and cluster time
  *   members_restore.c  leader: cleans up after restores
- *   members_gc.c     leader: deletes the rows that commands have left behind
+ *   members_gc.c       leader: deletes the rows that commands have left behind
  *   members_room.c     tracks nodes low on disk space, and whether to reject new data
  *   members_join.c     handles join requests from other nodes
  *   members_peers.c    gives the core thread the list of peers to connect to */
@@ -48,6 +48,7 @@ struct members_join {
     bool busy;
 };
 
+/* The member controller. Each of its proposals has a flag that is set while it is pending. */
 struct members {
     struct node *node;
     struct node_edge *edge;

@@ -23,6 +23,9 @@ enum {
     DENIAL_MAX = 64
 };
 
+/* One edge thread's token cache. `table` is recompiled by a stale read after each change of the ACL
+ * rows. At most one linearizable read is in progress: it serves `waits`, and a wait that begins
+ * during that read goes into `later`. */
 struct token_cache {
     struct node_edge *edge;
     struct access_table *table; /* the last compiled ACL table; NULL before the first read */

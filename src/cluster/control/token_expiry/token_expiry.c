@@ -25,6 +25,7 @@ struct removal {
     struct access_id id;
 };
 
+/* The expiry controller. It does not scan again while removals are in progress. */
 struct expiry {
     struct controller controller;
     struct node_reading reading;

@@ -64,6 +64,7 @@ struct token {
     struct access_holder holder;
 };
 
+/* The compiled tokens, roles and policies. They are all allocated in `arena`. */
 struct access_table {
     struct arena arena;
     struct access_state state;

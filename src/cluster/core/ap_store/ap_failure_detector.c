@@ -264,7 +264,7 @@ static void note_mark(const struct soft *soft, struct soft_peer *peer, uint64_t 
     peer->mark = mark;
 }
 
-/* A received heartbeat. Its vector is in soft->said. */
+/* A received heartbeat. Its vector is in store->received_vector. */
 struct beat {
     struct soft_set hears;
     struct soft_set unsure;

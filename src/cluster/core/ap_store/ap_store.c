@@ -1,4 +1,4 @@
-/* Implements the lifecycle, clocks and local writes of the AP store (soft map, ap_store.h). */
+/* Implements the lifecycle, clocks and local writes of the AP store (ap_store.h). */
 #include "ap_store/ap_store.h"
 
 #include "ap_store/ap_store_priv.h"

@@ -1,4 +1,4 @@
-/* The AP store (soft map): records that every node may write, with or without a quorum, and that
+/* The AP store: records that every node may write, with or without a quorum, and that
  * converge on all nodes soon after a partition heals.
  *
  * The code is pure: each call passes the time, and struct soft_env sends messages and reports
@@ -9,15 +9,15 @@
  * which dots the node has seen. If the vector covers a dot that no record has, that write was
  * replaced and is never accepted again.
  *
- * A "keeper" is a node that maintains a record on its own initiative, as opposed to a client. Of
+ * A record is written by a client, or by a node that maintains it on its own initiative. Of
  * two records with the same key, the record with the greater (stamp, seen, term, dot) wins:
  *
  *   event                                   stamp   seen    term
  *   a client writes or removes              now     0       0
- *   a keeper knows the record is alive      same    now     0       "confirmed"
- *   a keeper takes over, amends, retires    same    same    + 1
+ *   a node knows the record is alive        same    now     0       "confirmed"
+ *   a node takes over, amends, retires      same    same    + 1
  *
- * So a client's write overrides everything that keepers did in the meantime, and the side of a
+ * So a client's write overrides everything that nodes did in the meantime, and the side of a
  * partition that gets an instance's heartbeats overrides the side where its lease expired
  * ("lapsed"). "now" is in milliseconds: the most advanced wall clock that this node has seen, plus
  * the time since then, and always above the key's previous value.

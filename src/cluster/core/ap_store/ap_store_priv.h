@@ -1,4 +1,4 @@
-/* Private data structures and functions of the AP store (soft map).
+/* Private data structures and functions of the AP store.
  *
  * Invariants:
  *   1. For each dot that the vector covers, the store has a record for that key that is at least
@@ -23,7 +23,7 @@ enum {
     SOFT_PAGE_LOOKS = 8192        /* maximum number of records examined in one step of a scan */
 };
 
-#define SOFT_EPOCH   (UINT64_C(1) << 60) /* offset of `soft->real` from the caller's clock */
+#define SOFT_EPOCH   (UINT64_C(1) << 60) /* offset of `store->real` from the caller's clock */
 #define SOFT_ASK_FOR CLK_S(1) /* timeout after which a request to a peer counts as lost */
 
 /* Message types. The numbers are part of the wire format: never change their meaning. */
@@ -38,6 +38,7 @@ enum soft_message {
     SOFT_SUMMARY /* a heartbeat that begins with a summary, and may omit what the summary covers */
 };
 
+/* A stored record, with its index links and its lease timer. `bytes` holds the key and value. */
 struct soft_entry {
     struct map_node by_key;
     struct soft_record record;
@@ -51,6 +52,7 @@ struct soft_entry {
     uint8_t bytes[];
 };
 
+/* The records in memory, indexed by key, by arrival number and by the end of their lease. */
 struct soft_store {
     struct map by_key;
 
@@ -68,11 +70,12 @@ struct soft_store {
     uint64_t digests[SOFT_NODE_MAX + 1];
 };
 
+/* What this node knows about another member, and the exchanges in progress with that member. */
 struct soft_peer {
     uint32_t node;
     uint64_t incarnation; /* 0 if no message has arrived from the peer */
     clk_ns since;         /* when the peer became a member */
-    clk_ns heard;         /* time of the peer's last message, on the `soft->now` clock */
+    clk_ns heard;         /* time of the peer's last message, on the `store->now` clock */
     clk_ns heard_real;
     bool in_touch; /* the peer was reachable and is not known to have become unreachable */
 
@@ -127,6 +130,7 @@ struct soft_keeping {
     bool is_sealed;   /* earlier incarnations have been sealed during the wait for `forget_at` */
 };
 
+/* One node's replica of the AP store. It has no lock: its host calls it from one thread. */
 struct soft {
     struct soft_cfg cfg;
     struct soft_env env;
@@ -197,7 +201,7 @@ void soft_write_kept(struct soft *soft, struct soft_entry *old, struct soft_reco
 /* Writes the record as confirmed alive, with a lease that ends at `until`. */
 void soft_write_confirmed(struct soft *soft, struct soft_entry *old, struct soft_record record,
                           clk_ns until);
-/* Returns when the lease that started at old->renewed ends, on the `soft->now` clock. Returns 0 if
+/* Returns when the lease that started at old->renewed ends, on the `store->now` clock. Returns 0 if
  * the lease has already ended. */
 clk_ns soft_alive_until(const struct soft *soft, const struct soft_entry *old, uint64_t lease_ms);
 /* Renews the entry on this node, without forwarding the renewal to its owner. */
@@ -267,10 +271,10 @@ bool soft_page_write(struct soft *soft, struct writer *w, const struct soft_vect
  * failed. */
 bool soft_page_next(struct reader *r, struct soft_record *ret_record);
 /* Reads the trailer that follows a page's records. The vector of a last page is stored in
- * soft->said. Returns false if the trailer is malformed. */
+ * store->received_vector. Returns false if the trailer is malformed. */
 bool soft_page_end(struct soft *soft, struct reader *r, uint64_t *ret_cursor, bool *ret_is_last);
-/* Merges the received vector soft->said into this node's vector. Call only when this node has all
- * the writes that soft->said covers. */
+/* Merges the received vector store->received_vector into this node's vector. Call only when this
+ * node has all the writes that store->received_vector covers. */
 void soft_join_said(struct soft *soft);
 
 /* ---- ap_audit.c ---------------------------------------------------------------------------- */
@@ -286,7 +290,7 @@ bool soft_take_verdict(struct soft *soft, struct soft_peer *peer, struct reader 
 /* Restarts the scans for records to take over. Call when the vector gains an incarnation, since any
  * record may then be orphaned or no longer covered. */
 void soft_keep_look_again(struct soft *soft);
-/* Runs one step of background maintenance. Returns when to call it next, on the `soft->now`
+/* Runs one step of background maintenance. Returns when to call it next, on the `store->now`
  * clock. */
 clk_ns soft_keep_turn(struct soft *soft);
 

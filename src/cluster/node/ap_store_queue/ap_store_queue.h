@@ -1,4 +1,4 @@
-/* The queue that passes AP store (soft map) updates from the controller thread to the apply thread,
+/* The queue that passes AP store updates from the controller thread to the apply thread,
  * which writes them to the catalog.
  *
  *   soft_queue_show, soft_queue_see --soft_queue_send--> soft_queue_take --> catalog_hooks
@@ -11,6 +11,8 @@
 #include "member/member.h"
 #include "node_hooks/catalog_hooks.h"
 
+/* Batches of updates on their way to the apply thread. The counts of updates that were added, taken
+ * and made visible only rise, and each is at most the previous one. */
 struct soft_queue {
     struct loop_inbox to_apply;
     struct soft_batch *open; /* this and the next field belong to the controller thread */

@@ -42,6 +42,7 @@ struct watched_skew {
     bool is_reported;
 };
 
+/* A node's clock state, with the timer that updates it and the job that saves it. */
 struct cluster_clock {
     struct loop *loop;
     struct disk *disk;

@@ -15,6 +15,7 @@ enum {
     COMMIT_BYTES = COMMIT_FIELDS_BYTES + 4
 };
 
+/* The open `commit` file. At most one write job runs at a time. */
 struct commit_file {
     struct job job;
     struct disk_file *file;

@@ -163,6 +163,7 @@ const uint8_t *node_key(const struct node *node);
 
 /* Returns the queue that passes AP store records to the catalog (ap_store_queue.h). When more of
  * them have become visible, the controller thread gets NODE_EVENT_SOFT. */
+struct soft_queue;
 struct soft_queue *node_soft_queue(struct node *node);
 /* Sets the values that node_side returns. */
 void node_note_side(struct node *node, uint32_t heard, uint32_t members, clk_ns whole_until);

@@ -5,12 +5,12 @@
  *   node_core.c         the core thread: engine and peers on one loop; requests from edges
  *   node_apply.c        the apply thread: the store's only writer; fills the rings
  *   node_aside.c        sets aside a state that is ahead of a corrupt log
- *   node_remote_request.c          requests to other nodes
+ *   node_remote_request.c  requests to other nodes
  *   node_backup.c       delivers the state as a file, in pieces
  *   node_edge.c         the edge threads: proposals, reading the ring, posts, events
  *   node_read.c         stale and consistent reads
  *   node_feed.c         watches
- *   node_held_snapshot.c         snapshots that are held for several iterations of an edge's loop
+ *   node_held_snapshot.c  snapshots that are held for several iterations of an edge's loop
  *   node_lanes.c        connections between edges of different nodes, and frames sent over them
  *   node_cluster.c      the cluster's feature level, time and AP store, as seen by this node
  *   node_look.c         snapshots for long reads on another thread
@@ -18,7 +18,7 @@
  *   node_scrub.c        rereads snapshot files to find corruption
  *   node_snapshot.c     writes and installs snapshot files
  *   node_groups.c       opens, closes and lists replicas of data groups
- *   node_forward.c         data groups without a replica here: chooses a node, forwards writes
+ *   node_forward.c      data groups without a replica here: chooses a node, forwards writes
  *   node_hand_over.c    transfers leadership before the node stops
  *   node_members.c      requests from other threads about peers and the Raft configuration
  *   node_peers.c        the other nodes' addresses: from flags, the `peers` file, the table
@@ -214,6 +214,7 @@ struct watch_lengths {
     size_t count;
 };
 
+/* An edge thread or the controller thread: its loop, inboxes, and pending requests and watches. */
 struct node_edge {
     struct node *node;
     uint32_t number;
@@ -286,6 +287,7 @@ struct node_edge {
     _Atomic bool has_posts;
 };
 
+/* The state of the core thread, which runs Raft and the peer connections. */
 struct node_core {
     struct loop *loop;
     pthread_t thread;
@@ -307,6 +309,7 @@ struct node_core {
     struct node_status status;                /* the status that is being built for publication */
 };
 
+/* The state of the apply thread, including the write transaction in progress. */
 struct node_apply {
     struct loop *loop;
     pthread_t thread;
@@ -402,6 +405,8 @@ enum node_wrong {
     WRONG_UNTIL_START = 2 /* any other part; only a restart repairs it */
 };
 
+/* A running node. node_start creates it, node_let_go ends all threads but the edges, and node_stop
+ * frees it. */
 struct node {
     struct node_cfg cfg;
     uint8_t key[NODE_KEY_BYTES];

@@ -10,7 +10,7 @@
 
 /* An API request whose work runs on a worker thread. Allocated by web_op_new. */
 struct api_look {
-    struct web_op op; /* private, except for `op.door` and `op.request` */
+    struct web_op op; /* private, except for `op.frontend` and `op.request` */
     struct web_ask ask;
     enum node_consistency consistency;
     /* Does the work, on the worker thread. The result is stored in `err`. */

@@ -99,6 +99,7 @@ struct web_mount {
     struct web_frontend *frontend;
 };
 
+/* The HTTP port on one edge thread: its server, frontends and operations in progress. */
 struct web {
     struct http_server server;
     struct node_edge *edge; /* frontends may only read this field and those below */

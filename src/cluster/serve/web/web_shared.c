@@ -42,6 +42,7 @@ struct making {
     bool takes_gzip;
 };
 
+/* A response body. The cache, its builder and each response that is being sent hold references. */
 struct web_body {
     struct web *web;
     struct map_node node;

@@ -22,8 +22,8 @@ struct web_fetch_request {
     clk_ns age_max; /* maximum age of a cached response; 0 to neither use nor fill the cache */
 };
 
-/* A URL fetch on behalf of an HTTP request. Allocate it in the request's arena, and set `op.door`
- * and `op.request`. */
+/* A URL fetch on behalf of an HTTP request. Allocate it in the request's arena, and set
+ * `op.frontend` and `op.request`. */
 struct web_visit {
     struct web_op op;
     /* Called with the result. With ERR_OK, `answer` is the body of a 2xx response, borrowed during

@@ -162,7 +162,16 @@ static void release_certificates(void *state)
 
 /* ---- edge threads ---------------------------------------------------------------------------- */
 
-FRONTEND_OPEN_CLOSE(news)
+static void open_broadcast(const struct frontend_edge *at)
+{
+    news_open(at->edge);
+}
+
+static void close_broadcast(const struct frontend_edge *at)
+{
+    news_close(at->edge);
+}
+
 FRONTEND_OPEN_CLOSE(token_cache)
 
 static void open_web(const struct frontend_edge *at)
@@ -226,7 +235,7 @@ static const struct component COMPONENTS[] = {
 };
 
 static const struct frontend FRONTENDS[] = {
-    {10, open_news, .close = close_news},
+    {10, open_broadcast, .close = close_broadcast},
     {30, open_token_cache, .close = close_token_cache},
     {100, .open = open_web}, /* frontends that mount paths have higher ranks */
     {110, mount_api, .state_size = sizeof(struct api)},

@@ -9,6 +9,7 @@
 
 #include <semaphore.h>
 
+/* The cluster subsystem's running components. The main thread starts and stops them. */
 struct cluster_server {
     /* The application sets the following fields before the first component starts. */
     struct cluster_server *cluster; /* this struct, for the macros below */

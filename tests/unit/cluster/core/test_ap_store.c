@@ -1,4 +1,4 @@
-/* The soft map: claims about core/ap_store, on a few nodes whose messages take a millisecond. */
+/* The AP store: claims about core/ap_store, on a few nodes whose messages take a millisecond. */
 #include "ap_store/ap_store.h"
 #include "mem/mem.h"
 #include "test.h"
