@@ -21,6 +21,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests" / "lib"))
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
+from measurements import metric_sum  # noqa: E402
 
 LIMIT_S = 1800
 PURGE_S = 10  # at least so long a purge is watched: its rows go after the answer
@@ -32,10 +33,6 @@ def api(node, suffix, data=b""):
             answer = link.api(suffix, data)
         return answer if answer and "error" not in answer else None
     return rig.wait_until(f"an answer to {suffix}", answered, LIMIT_S, 0.005)
-
-
-def metric(node, name):
-    return sum(float(line.split()[-1]) for line in rig.ask(node.http, "GET", "/metrics").text().splitlines() if line.startswith(name))
 
 
 def written(node):
@@ -77,10 +74,10 @@ def catch_up(asked, first, third):
     third.start()
 
     def is_whole():
-        return metric(third, "flotilla_blocks_bytes") > asked.gb * 0.8e9 and metric(third, "flotilla_blocks_incomplete_replicas") == 0
+        return metric_sum(third.http, "flotilla_blocks_bytes") > asked.gb * 0.8e9 and metric_sum(third.http, "flotilla_blocks_incomplete_replicas") == 0
 
     during, text = latency(asked, first, lambda _: not is_whole() and time.monotonic() - began < LIMIT_S)
-    print(f"caught up    {metric(third, 'flotilla_blocks_fetched') / 1e9:.1f} GB fetched in {time.monotonic() - began:.0f} s; meanwhile {text}")
+    print(f"caught up    {metric_sum(third.http, 'flotilla_blocks_fetched') / 1e9:.1f} GB fetched in {time.monotonic() - began:.0f} s; meanwhile {text}")
     usual, text = latency(asked, first, lambda runs: runs < 10)
     print(f"usual        {text}; the catch-up's p99 is {during / usual:.1f} times that", flush=True)
 

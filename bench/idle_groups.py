@@ -7,26 +7,16 @@ Standard library only.
 """
 
 import argparse
-import os
 import pathlib
 import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests" / "lib"))
 import rig  # noqa: E402
+from measurements import anonymous_kib, cpu_s  # noqa: E402
 
 FIRST = 8
 ADD = 500  # a person adds so many at a time
-
-
-def cpu_s(pid):
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
-def private_kib(pid):
-    lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
-    return sum(int(line.split()[1]) for line in lines if line.startswith(("RssAnon", "RssShmem")))
 
 
 def wait_settled(cluster, count):
@@ -43,7 +33,7 @@ def measure(cluster, asked):
     before, began = [cpu_s(node.process.pid) for node in cluster.nodes], time.monotonic()
     time.sleep(asked.seconds)
     took = time.monotonic() - began
-    return [(private_kib(node.process.pid), 100 * (cpu_s(node.process.pid) - cpu) / took)
+    return [(anonymous_kib(node.process.pid), 100 * (cpu_s(node.process.pid) - cpu) / took)
             for node, cpu in zip(cluster.nodes, before)]
 
 

@@ -15,34 +15,22 @@ import tempfile
 import clusters  # sets the path to tests/lib
 import nats_rig
 import rig
-from nats_rig import Link
+from measurements import metric_sum
+from nats_rig import Link, request_all
 
 MIB = 1 << 20
 SUBJECTS, MANY = 100000, 10000
 
 
-def ask_all(link, requests, window=500):
-    for at in range(0, len(requests), window):
-        for subject, body in requests[at:at + window]:
-            link.ask(subject, body)
-        for _ in requests[at:at + window]:
-            rig.check(b'"error"' not in (answer := link.next_answer()).data and answer.data, answer)
-
-
-def metric(node, name):
-    """Of all edges together."""
-    return sum(float(line.split()[-1]) for line in rig.ask(node.http, "GET", "/metrics").text().splitlines() if line.startswith(name + "{"))
-
-
 def sizes(node):
     status = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{node.process.pid}/status").read_text().splitlines())
     own, mapped, peak = (int(status[name].split()[0]) * 1024 for name in ("RssAnon", "RssFile", "VmHWM"))
-    return own, mapped, peak, metric(node, "flotilla_queue_memory_bytes") + metric(node, "flotilla_nats_memory_bytes")
+    return own, mapped, peak, metric_sum(node.http, "flotilla_queue_memory_bytes{") + metric_sum(node.http, "flotilla_nats_memory_bytes{")
 
 
 def stored_subjects(node, link, held):
     link.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"]})
-    ask_all(link, [(f"s.{i}.old", b"x" * 128) for i in range(SUBJECTS)])
+    request_all(link, [(f"s.{i}.old", b"x" * 128) for i in range(SUBJECTS)], window=500)
     rig.check(link.api("STREAM.INFO.S")["state"]["num_subjects"] == SUBJECTS, "subjects are missing")
 
 
@@ -54,7 +42,7 @@ def subscribed_subjects(node, link, held):
 
 def consumers(node, link, held):
     configs = [{"durable_name": f"c{i}", "ack_policy": "explicit", "filter_subject": f"s.{i}.new"} for i in range(MANY)]
-    ask_all(link, [(f"$JS.API.CONSUMER.CREATE.S.c{i}", {"stream_name": "S", "config": config}) for i, config in enumerate(configs)])
+    request_all(link, [(f"$JS.API.CONSUMER.CREATE.S.c{i}", {"stream_name": "S", "config": config}) for i, config in enumerate(configs)], window=500)
     held.append(Link(node.nats))
     for i in range(MANY):
         held[-1].ask(f"$JS.API.CONSUMER.MSG.NEXT.S.c{i}", b"1")
@@ -75,7 +63,7 @@ def deaf_subscriber(node, link, held):
     for _ in range(256):
         link.send((b"PUB flood 1024\r\n" + b"x" * 1024 + b"\r\n") * 1024)
     link.flush()
-    rig.wait_until("it is cut off", lambda: metric(node, "flotilla_nats_slow_consumers_total") == 1)
+    rig.wait_until("it is cut off", lambda: metric_sum(node.http, "flotilla_nats_slow_consumers_total{") == 1)
 
 
 # What it is, how many, and the MiB by which the highest resident memory may rise.

@@ -21,16 +21,12 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests" / "lib"))
 import rig  # noqa: E402
+from measurements import cpu_s, metric_sum  # noqa: E402
 
 
 def load(build, port, *words):
     run = subprocess.run([build / "bench/load", *words, f"127.0.0.1:{port}"], capture_output=True, text=True, check=True)
     return json.loads(run.stdout)
-
-
-def metric(port, name):
-    lines = rig.ask(port, "GET", "/metrics").body.decode().splitlines()
-    return sum(float(line.split()[1]) for line in lines if line.startswith(name + "{"))
 
 
 def block(port, number):
@@ -40,26 +36,21 @@ def block(port, number):
     return link
 
 
-def cpu_s(pid):
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
 def writes(asked, node):
     port, rates, cpu = node.http, {count: [] for count in asked.clients}, {count: [] for count in asked.clients}
     for _ in range(asked.rounds):
         for count in asked.clients:
             links = [block(port, number) for number in range(count)]
-            while metric(port, "flotilla_http_waiting") < count:
+            while metric_sum(port, "flotilla_http_waiting{") < count:
                 time.sleep(0.05)
-            before, busy = metric(port, "flotilla_http_woken_total"), cpu_s(node.process.pid)
+            before, busy = metric_sum(port, "flotilla_http_woken_total{"), cpu_s(node.process.pid)
             seen = load(asked.build, port, "--connections", "64", "--ahead", "16", "--warm", "0", "--seconds", str(asked.seconds))
             cpu[count].append(1e6 * (cpu_s(node.process.pid) - busy) / (seen["per_s"] * asked.seconds))
-            rig.check(metric(port, "flotilla_http_woken_total") == before, "nobody is woken by others' keys")
+            rig.check(metric_sum(port, "flotilla_http_woken_total{") == before, "nobody is woken by others' keys")
             rates[count].append(seen["per_s"])
             for link in links:
                 link.close()
-            while metric(port, "flotilla_http_waiting") > 0:
+            while metric_sum(port, "flotilla_http_waiting{") > 0:
                 time.sleep(0.05)
     print("\n| clients that block | writes/s: median (lowest to highest) | of none | CPU us a write |\n|---|---|---|---|")
     alone = statistics.median(rates[asked.clients[0]])

@@ -15,6 +15,7 @@ import threading
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import rig  # noqa: E402
 from gateway_rig import Gateway  # noqa: E402
+from measurements import anonymous_kib  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM = sys.argv[1]
@@ -23,11 +24,6 @@ BODY = 100 << 20
 MEMORY_MAX_KIB = 64 << 10
 SLICE = 100_000  # more than the gateway passes on at a time: it stops and goes on again and again
 BLOCK = bytes(range(256)) * 4096
-
-
-def private_kib(pid):
-    lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
-    return sum(int(line.split()[1]) for line in lines if line.startswith(("RssAnon", "RssShmem")))
 
 
 def send_body(connection):
@@ -79,12 +75,12 @@ def move_slowly(readers, enough, pid):
     while moved < enough:
         check(all(take(reader) == SLICE for reader in readers), f"broken off after {moved} bytes")
         moved += SLICE
-        most = max(most, private_kib(pid))
+        most = max(most, anonymous_kib(pid))
     return most
 
 
 def judge(gateway, what, readers, enough):
-    before = private_kib(gateway.node.process.pid)
+    before = anonymous_kib(gateway.node.process.pid)
     most = move_slowly(readers, enough, gateway.node.process.pid)
     print(f"# {len(readers)} {what}: {before} KiB at first, at most {most} KiB", flush=True)
     check(most <= MEMORY_MAX_KIB, f"{len(readers)} {what} take {most} KiB")

@@ -13,6 +13,7 @@ import threading
 
 import consul_real
 import rig
+from assertions import equal
 from rig import check
 
 TYPES = {"A": 1, "NS": 2, "CNAME": 5, "SOA": 6, "PTR": 12, "MX": 15, "TXT": 16, "AAAA": 28, "SRV": 33, "OPT": 41, "AXFR": 252, "ANY": 255}
@@ -22,10 +23,6 @@ FLAGS = {"aa": 0x400, "tc": 0x200, "rd": 0x100, "ra": 0x80}
 ASKED = b"\xc0\x0c"  # the name of the question
 
 Record = collections.namedtuple("Record", "name kind ttl data")
-
-
-def same(got, wanted, what=""):
-    check(got == wanted, f"{what}: {got!r}, not {wanted!r}")
 
 
 def wire(name):
@@ -120,7 +117,7 @@ def exchange(port, raw, tcp=False, host="127.0.0.1"):
         with datagrams(port, host) as client:
             client.send(raw)
             answer = Message(client.recv(65536))
-    same(answer.raw[:2], raw[:2], "the id")
+    equal(answer.raw[:2], raw[:2], "the id")
     return answer
 
 
@@ -174,7 +171,7 @@ class Node(rig.Node):
 
     def call(self, method, path, body=None, status=200):
         answer = rig.ask(self.http, method, f"/v1/{path}", None if body is None else json.dumps(body), self.headers)
-        same(answer.status, status, f"{method} {path}: {answer.text()}")
+        equal(answer.status, status, f"{method} {path}: {answer.text()}")
         return answer
 
     def register(self, service, name, address="", port=80, **more):

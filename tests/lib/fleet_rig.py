@@ -189,3 +189,8 @@ if __name__ == "__main__":
     sys.stdin.read()
     while signal_shims(sys.argv[1], signal.SIGTERM):
         pass
+
+
+def can_isolate() -> bool:
+    """Whether a server started by this process can give services a user and a mount namespace of their own."""
+    return os.geteuid() == 0 and subprocess.run(["unshare", "--mount", "true"], check=False).returncode == 0

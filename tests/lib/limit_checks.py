@@ -15,7 +15,3 @@ def check_boundaries(requests: dict[str, Request]) -> None:
         at, past = request(value), request(value + 1)
         rig.check(at.status < 300, f"{name} at {value}: {at.status} {at.text()[:300]}")
         rig.check(past.status >= 400 and str(value) in past.text(), f"{name} past {value}: {past.status} {past.text()[:300]}")
-
-
-def same(seen: object, wanted: object) -> None:
-    rig.check(seen == wanted, f"{str(seen)[:400]} is not {str(wanted)[:400]}")

@@ -229,3 +229,19 @@ class Real:
             if kind is not None:
                 print(f"--- nats-server {node.number}:\n{node.log()[-1500:]}", file=sys.stderr)
         shutil.rmtree(self.root, ignore_errors=True)
+
+
+def api(link: Link, suffix: str, data: dict | bytes = b"") -> dict:
+    """Returns the response to a JetStream API request, which must succeed."""
+    response = link.api(suffix, data)
+    rig.check(response and "error" not in response, f"{suffix}: {response}")
+    return response
+
+
+def request_all(link: Link, requests: list[tuple[str, dict | bytes]], window: int = 1000) -> None:
+    """Sends (subject, body) requests, `window` at a time. Each must succeed."""
+    for at in range(0, len(requests), window):
+        for subject, body in requests[at:at + window]:
+            link.ask(subject, body)
+        for _ in requests[at:at + window]:
+            rig.check(b'"error"' not in (response := link.next_answer()).data and response.data, response)

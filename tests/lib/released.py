@@ -77,6 +77,14 @@ def program(version: str = FIRST) -> pathlib.Path | None:
     return found
 
 
+def replace(cluster: rig.Cluster, node: rig.Node, new_program: pathlib.Path, **changes: object) -> None:
+    """Restarts the node with another program, as a supervisor does, and waits until the node has caught up."""
+    check(node.stop() == 0, node.log()[-2000:])
+    node.program = new_program
+    node.start(**changes)
+    cluster.wait_caught_up(node)
+
+
 def archive(version: str) -> pathlib.Path:
     return ROOT / "tests" / "released" / f"{version}.tar.xz"
 

@@ -13,7 +13,9 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import consul_agent  # noqa: E402
+import measurements  # noqa: E402
 import rig  # noqa: E402
+from assertions import has  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
@@ -25,10 +27,6 @@ def consul(at, *arguments, code=0):
                           env={**os.environ, "CONSUL_HTTP_ADDR": f"127.0.0.1:{at.http}"}, preexec_fn=rig.die_with_parent)
     check(done.returncode == code, f"consul {arguments}: exit status {done.returncode}: {done.stdout}{done.stderr}")
     return done.stdout + done.stderr
-
-
-def has(text, *words):
-    check(all(word in text for word in words), f"{words} in {text}")
 
 
 def passing(service):
@@ -118,8 +116,7 @@ def its_snapshot_comes_whole_or_not_at_all_while_the_leader_dies():
 
 
 def cpu_s(processes):
-    fields = [pathlib.Path(f"/proc/{one.process.pid}/stat").read_text().rsplit(")", 1)[1].split() for one in processes]
-    return sum(int(of[11]) + int(of[12]) for of in fields) / os.sysconf("SC_CLK_TCK")
+    return measurements.cpu_s(*(one.process.pid for one in processes))
 
 
 def many_agents_outlive_a_server_and_the_dead_ones_fail():

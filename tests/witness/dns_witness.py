@@ -16,7 +16,8 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import dns_rig  # noqa: E402
 import machines  # noqa: E402
 import rig  # noqa: E402
-from dns_rig import Consul, same  # noqa: E402
+from assertions import equal  # noqa: E402
+from dns_rig import Consul  # noqa: E402
 from machines import PROGRAM, run  # noqa: E402
 
 CONSUL, ROOT = os.environ["CONSUL"], pathlib.Path(os.environ["RESOLVED"]).resolve()
@@ -108,7 +109,7 @@ def dig_and_glibc_find_services_while_the_leader_dies():
             leader.kill()
             until = time.monotonic() + 5  # beyond the election, and the moment at which the dead one is missed
             while time.monotonic() < until:
-                same([glibc(), dig_at(others[0]), dig_at(others[1], "+tcp")], [addresses] * 3)
+                equal([glibc(), dig_at(others[0]), dig_at(others[1], "+tcp")], [addresses] * 3)
             leader.start()
             cluster.wait_caught_up(leader)
 
@@ -137,9 +138,9 @@ def systemd_resolved_finds_services_while_the_leader_dies():
         try:
             for _ in range(2):
                 rig.wait_until("it finds one", lambda: found("blue.web.service").data == ["10.0.0.1"], 60, 0.2)
-                same(found("web.service", "AAAA").data, ["fd00::1"])
-                same([len(found(name, kind).data) for name, kind in (("big.service", "A"), ("_big._tcp.service", "SRV"))], [40, 40])
-                same([found(name).code for name in ("down.service", "no.node")], ["NXDOMAIN"] * 2)
+                equal(found("web.service", "AAAA").data, ["fd00::1"])
+                equal([len(found(name, kind).data) for name, kind in (("big.service", "A"), ("_big._tcp.service", "SRV"))], [40, 40])
+                equal([found(name).code for name in ("down.service", "no.node")], ["NXDOMAIN"] * 2)
                 leader.kill()
         finally:
             resolved.kill()

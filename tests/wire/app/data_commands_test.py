@@ -14,6 +14,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal, has  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -51,14 +52,6 @@ def terminal(reply: str, *words: str, code: int = 0) -> str:
     os.close(theirs)
     check(done.returncode == code, f"{words}: exit code {done.returncode}: {shown!r}")
     return shown.decode().replace("\r\n", "\n")
-
-
-def equal(got: object, wanted: object) -> None:
-    check(got == wanted, f"got {got!r}, wanted {wanted!r}")
-
-
-def has(text: str, *parts: str) -> None:
-    check(all(part in text for part in parts), f"not all of {parts} in: {text}")
 
 
 def send(port: int, method: str, target: str, body: object) -> None:

@@ -203,13 +203,6 @@ def this_version_applies_the_commands_of_level_1_alike() -> str | None:
     return compare_under_load(FIRST, SECOND, None)
 
 
-def replace(cluster: records.Cluster, node: records.Node, program: pathlib.Path) -> None:
-    check(node.stop() == 0, "it stops in order")
-    node.program = program
-    node.start()
-    cluster.wait_caught_up(node)
-
-
 def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
     def check_raise_rejected(behind: records.Node) -> None:
         wait_until("the older member is named", lambda: f"node {behind.number} supports no higher" in level_of(new)["wait"])
@@ -223,16 +216,16 @@ def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
         cluster.found(1)
         new, first, second = cluster.nodes
         check_raise_rejected(first)
-        replace(cluster, first, PROGRAM)
+        released.replace(cluster, first, PROGRAM)
         raise_level(new, 2)
         check_raise_rejected(second)
         check(second.put("a", "1"), "the node of level 2 still serves")
-        replace(cluster, second, released.program(THIRD))
+        released.replace(cluster, second, released.program(THIRD))
         raise_level(new, 3)
         check_raise_rejected(second)
         check(second.put("a", "2"), "the node of level 3 still serves")
         new.cli("members", "level", "--keep")
-        replace(cluster, second, PROGRAM)
+        released.replace(cluster, second, PROGRAM)
         wait_until("the level is kept", lambda: "pinned" in level_of(new)["wait"])
         new.cli("members", "level", "--auto")
         wait_until("the raise is due in an hour", lambda: " min" in level_of(new)["wait"])
@@ -257,7 +250,7 @@ def status_shows_the_commits_while_nodes_differ() -> str | None:
         check(ask(new, "GET", "/v1/agent/self").json()["Member"]["Tags"]["build"] == own["version"], "Consul clients see no commit")
         check(f'version="{own["version"]}"' in ask(new, "GET", "/metrics").text(), "the metric has no commit")
         for node in old:
-            replace(cluster, node, PROGRAM)
+            released.replace(cluster, node, PROGRAM)
         check_same([own["version"]] * 3, lambda: versions("status"))
     return None
 

@@ -147,14 +147,6 @@ def snapshots_are_whole_files_until_the_level_rises():
         check(since(node) > 0, "now it has what changed")
 
 
-def replace(cluster, node, program):
-    """By a plain restart, as a supervisor does it."""
-    check(node.stop() == 0, "it stops in order")
-    node.program = program
-    node.start()
-    cluster.wait_caught_up(node)
-
-
 def replace_under_load_and_back_until_the_level_is_raised(version):
     old = released.program(version)
     if old is None:
@@ -166,7 +158,7 @@ def replace_under_load_and_back_until_the_level_is_raised(version):
                 cluster.wait_caught_up(node)
         first, second, _ = cluster.nodes
         for program in (old, PROGRAM):
-            replace(cluster, second, program)
+            released.replace(cluster, second, program)
         check(level_of(first) == released.LEVELS[version], "nobody has raised it")
         wait_until("all have said what they know", lambda: "raised automatically" in level(first))
         check(f"feature version {NEWEST} of {NEWEST}" in level(first, "--raise"), "it rises")
@@ -205,13 +197,13 @@ def tokens_are_asked_for_when_every_member_knows_them():
             done = subprocess.run([PROGRAM, "access", "init", "--addr", f"127.0.0.1:{first.http}"], capture_output=True, text=True, timeout=60)
             return done.returncode, done.stdout + done.stderr
 
-        replace(cluster, first, PROGRAM)
+        released.replace(cluster, first, PROGRAM)
         code, text = begin()
         check(code == 1 and "upgrade every node" in text, text)
         for node in cluster.nodes:
             check(node.put("a", "1"), "all take writes as before")
         for node in others:
-            replace(cluster, node, PROGRAM)
+            released.replace(cluster, node, PROGRAM)
         wait_until("all have said what they know", lambda: "raised automatically" in level(first))
         level(first, "--raise")
         wait_until("it begins", lambda: begin()[0] == 0)

@@ -19,6 +19,8 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import jute  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
+from nats_rig import api  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
@@ -35,10 +37,6 @@ class Cluster(nats_rig.Cluster):
 
 def digest(proof):
     return proof.split(":")[0] + ":" + base64.b64encode(hashlib.sha1(proof.encode()).digest()).decode()
-
-
-def equal(got, wanted):
-    check(got == wanted, f"{str(got)[:1500]}, and not {str(wanted)[:1500]}")
 
 
 def ask(method, path, body=None, token=None, user=None, at=2, **more):
@@ -67,11 +65,6 @@ def refused(status, reason, *what, **how):
 
 def nats():
     return nats_rig.Link(CLUSTER.nodes[0].nats, **({"auth_token": ROOT[0]} if ROOT else {}))
-
-
-def api(link, suffix, data=b""):
-    answer = link.api(suffix, data)
-    check(answer and "error" not in answer, f"{suffix}: {answer}")
 
 
 def make(link, name, **config):

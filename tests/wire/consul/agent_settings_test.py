@@ -22,8 +22,8 @@ import consul_agent  # noqa: E402
 import consul_real  # noqa: E402
 import dns_rig  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from consul_agent import Process  # noqa: E402
-from dns_rig import same  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
@@ -61,7 +61,7 @@ def runs(name: str) -> list[Any]:
 
 
 def put(at: Process, path: str, body: Any = b"", token: str | None = None) -> None:
-    same(at.ask("PUT", f"/v1/{path}", body, token).status, 200, path)
+    equal(at.ask("PUT", f"/v1/{path}", body, token).status, 200, path)
 
 
 def register(at: Process, service: str, node: str, address: str, status: str = "passing", **more: Any) -> None:
@@ -115,12 +115,12 @@ def watches_run_their_handlers(start: Start = flotilla_agent) -> None:
     put(agent, "kv/app/%22%7D", b"two")
     expect("keyprefix", lambda data: [(one["Key"], one["Session"]) for one in data or []], [('app/"}', ""), ("app/a b", "")])
     entry = runs(own + "key")[-1]
-    same(entry, {**agent.get("/v1/kv/app/a%20b")[0], "Session": "", "Flags": 2**64 - 1})
+    equal(entry, {**agent.get("/v1/kv/app/a%20b")[0], "Session": "", "Flags": 2**64 - 1})
     _, headers, _ = agent.wait("the webhook is called", lambda: [call for call in Webhook.calls if call[::2] == (f"/{own}?a=1", entry)])[0]
-    same((headers["Content-Type"], headers.get_all("X-Team"), int(headers["X-Consul-Index"])), ("application/json", ["a", "b"], entry["ModifyIndex"]))
-    same(agent.ask("DELETE", "/v1/kv/app/a%20b").status, 200)
+    equal((headers["Content-Type"], headers.get_all("X-Team"), int(headers["X-Consul-Index"])), ("application/json", ["a", "b"], entry["ModifyIndex"]))
+    equal(agent.ask("DELETE", "/v1/kv/app/a%20b").status, 200)
     expect("key", value, None)
-    same([value(data) for data in runs(own + "key")], [None, b"one", None], "only changes run the handler")
+    equal([value(data) for data in runs(own + "key")], [None, b"one", None], "only changes run the handler")
 
     register(agent, "web", "w1", "10.1.0.1", "warning", Tags=["v1"])
     register(agent, "web", "w2", "10.1.0.2")
@@ -141,7 +141,7 @@ def watches_run_their_handlers(start: Start = flotilla_agent) -> None:
     put(agent, "kv/app/a%20b", b"unwatched")
     put(agent, "kv/later", b"seen")
     expect("later", value, b"seen")
-    same(len(runs(own + "key")), 3, "runs of a removed watch")
+    equal(len(runs(own + "key")), 3, "runs of a removed watch")
     check(agent.stop() == 0 or start is not flotilla_agent, agent.log())
 
 
@@ -164,7 +164,7 @@ def dns_follows_the_agents_own_settings(start: Start = flotilla_agent) -> None:
         register(agent, "shop", f"shop{number}", f"10.2.0.{number}", status)
     for number in range(3):
         register(agent, "many", f"many{number}", f"10.3.0.{number}")
-    same(agent.ask("POST", "/v1/query", {"Name": "best", "Service": {"Service": "shop", "OnlyPassing": True}}).status, 200)
+    equal(agent.ask("POST", "/v1/query", {"Name": "best", "Service": {"Service": "shop", "OnlyPassing": True}}).status, 200)
     for one, name in ((agent, "best.query.lan"), (limited, "best.query.consul"), (strict, "best.query.consul")):
         one.wait("its server has everything", lambda: dns_rig.ask(one.dns, name).answers)
 
@@ -172,20 +172,20 @@ def dns_follows_the_agents_own_settings(start: Start = flotilla_agent) -> None:
         def records(name: str, kind: str = "A", at: Process = agent) -> list[tuple[int, str]]:
             return [(one.ttl, one.data) for one in dns_rig.ask(at.dns, name, kind, tcp).answers]
 
-        same(records("shop.service.lan"), [(9, "10.2.0.0")])
-        same(records("best.query.lan"), [(9, "10.2.0.0")])
-        same(records("shop1.node.lan"), [(7, "10.2.0.1")])
-        same([ttl for ttl, _ in records("many.service.lan")], [2, 2])
-        same([ttl for ttl, _ in records("many.service.consul", at=limited)], [4] * (3 if tcp else 1))
-        same([data for _, data in records("db.service.lan")], ["main.example", "writer.example", "10.0.0.77"])
-        same([data for _, data in records("www.example")], ["writer.example", "10.0.0.77"])
-        same([data for _, data in records(dns_rig.reverse("10.9.9.9"), "PTR")], ["far.example"])
-        same([data for _, data in records(dns_rig.reverse("10.2.0.1"), "PTR")], ["shop1.node.dc1.lan"])
+        equal(records("shop.service.lan"), [(9, "10.2.0.0")])
+        equal(records("best.query.lan"), [(9, "10.2.0.0")])
+        equal(records("shop1.node.lan"), [(7, "10.2.0.1")])
+        equal([ttl for ttl, _ in records("many.service.lan")], [2, 2])
+        equal([ttl for ttl, _ in records("many.service.consul", at=limited)], [4] * (3 if tcp else 1))
+        equal([data for _, data in records("db.service.lan")], ["main.example", "writer.example", "10.0.0.77"])
+        equal([data for _, data in records("www.example")], ["writer.example", "10.0.0.77"])
+        equal([data for _, data in records(dns_rig.reverse("10.9.9.9"), "PTR")], ["far.example"])
+        equal([data for _, data in records(dns_rig.reverse("10.2.0.1"), "PTR")], ["shop1.node.dc1.lan"])
     missing = dns_rig.ask(agent.dns, "nothing.service.lan")
-    same((missing.code, "ra" in missing.flags, recursor.count("nothing.service.lan")), ("NXDOMAIN", True, 0))
+    equal((missing.code, "ra" in missing.flags, recursor.count("nothing.service.lan")), ("NXDOMAIN", True, 0))
     check("tc" not in dns_rig.ask(limited.dns, "many.service.consul").flags, "the response is marked as truncated")
-    same(dns_rig.ask(limited.dns, "shop.service.consul", tcp=True).data, ["10.2.0.0", "10.2.0.1"], "another agent's view")
-    same(dns_rig.ask(strict.dns, "shop.service.consul", size=4096).data, ["10.2.0.0"], "a single setting, with EDNS")
+    equal(dns_rig.ask(limited.dns, "shop.service.consul", tcp=True).data, ["10.2.0.0", "10.2.0.1"], "another agent's view")
+    equal(dns_rig.ask(strict.dns, "shop.service.consul", size=4096).data, ["10.2.0.0"], "a single setting, with EDNS")
     register(agent, "shop", "shop1", "10.2.0.1")
     agent.wait("a change is visible", lambda: len(dns_rig.ask(agent.dns, "shop.service.lan").answers) == 2)
     check(agent.stop() == 0 or start is not flotilla_agent, agent.log())
@@ -204,11 +204,11 @@ def recursors_work_without_a_server() -> None:
     recursor = dns_rig.Recursor(lambda asked, tcp: [] if asked.name == "silent.example" else outside(asked, tcp))
     agent = YARD.add("alone", "-recursor", recursor.address).start()
     agent.wait("it listens", lambda: "door=dns" in agent.log())
-    same(dns_rig.ask(agent.dns, "www.example").data, ["10.0.0.77", "writer.example"])
+    equal(dns_rig.ask(agent.dns, "www.example").data, ["10.0.0.77", "writer.example"])
     with dns_rig.datagrams(agent.dns) as client:
         client.send(dns_rig.question("silent.example"))
         agent.wait("a lookup is in flight", lambda: recursor.count("silent.example"))
-        same(agent.stop(), 0, agent.log())
+        equal(agent.stop(), 0, agent.log())
 
 
 def invalid_watches_are_ignored_with_their_position() -> None:
@@ -241,7 +241,7 @@ def a_servers_watches_use_their_tokens_and_fail_separately() -> None:
                  'handler detail="the server responded with status 500'):
         server.wait(f"{text} is logged", lambda: text in server.log())
     check(not any(runs("denied")) and root not in server.log(), server.log())
-    same(server.stop(), 0, server.log())
+    equal(server.stop(), 0, server.log())
 
 
 def a_watch_outlives_each_server() -> None:
@@ -251,7 +251,7 @@ def a_watch_outlives_each_server() -> None:
         agent.wait("a write succeeds", lambda: agent.ask("PUT", "/v1/kv/round", server.name.encode()).status == 200)
         agent.wait("the handler gets it", lambda: server.name.encode() in map(value, runs("round")))
         server.start().wait("it is back", lambda: server.get("/v1/kv/round"))
-    same(agent.stop(), 0, agent.log())
+    equal(agent.stop(), 0, agent.log())
 
 
 if __name__ == "__main__":

@@ -19,6 +19,7 @@ import consul_agent  # noqa: E402
 import limits  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from consul_agent import Process  # noqa: E402
 from rig import check  # noqa: E402
 
@@ -34,10 +35,6 @@ class Consul(Process):
                 [self.program, "agent", "-node", self.name, "-config-dir", self.files, "-data-dir", self.data, *self.flags, *flags],
                 stdout=log, stderr=log, preexec_fn=rig.die_with_parent)
         return self
-
-
-def equal(got: Any, wanted: Any) -> None:
-    check(got == wanted, f"{got!r}, and not {wanted!r}")
 
 
 def put(process: Process, target: str, body: Any = None, token: str | None = None, status: int = 200) -> None:

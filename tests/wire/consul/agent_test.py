@@ -21,15 +21,12 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import consul_agent  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="
 ALIVE, LEFT, FAILED = 1, 3, 4
-
-
-def equal(got, wanted):
-    check(got == wanted, f"{got!r}, and not {wanted!r}")
 
 
 def agent(name, *flags, files=None):

@@ -15,7 +15,8 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import consul_agent  # noqa: E402
 import limits  # noqa: E402
 import rig  # noqa: E402
-from limit_checks import check_boundaries, same  # noqa: E402
+from assertions import equal  # noqa: E402
+from limit_checks import check_boundaries  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -44,7 +45,7 @@ def requests_are_accepted_up_to_each_limit() -> None:
     checks = [f"c{i}" for i in range(limits.value("LOCK_CHECKS_MAX") + 1)]
     body = {"Node": "db", "Address": "127.0.0.1"}
     for some in (checks[:1], checks[1:]):
-        same(ask("PUT", "catalog/register", body | {"Checks": [{"Name": name, "Status": "passing"} for name in some]}).status, 200)
+        equal(ask("PUT", "catalog/register", body | {"Checks": [{"Name": name, "Status": "passing"} for name in some]}).status, 200)
     check_boundaries({
         "KV_KEY_MAX": lambda n: ask("PUT", "kv/" + "k" * n, b""),
         "KV_VALUE_MAX": lambda n: ask("PUT", "kv/value", b"v" * n),
@@ -62,7 +63,7 @@ def requests_are_accepted_up_to_each_limit() -> None:
     at, past = (ask("PUT", "session/create", {"TTL": f"{n}ms"}) for n in (ttl, ttl + 1))
     check(at.status == 200 and f"={ttl // 3_600_000}h" in past.text(), at.text() + past.text())
     parts = limits.value("FILTER_PATH_MAX")
-    same([f"the limit is {parts}" in filtered(".".join(["Meta"] * n) + " == x").text() for n in (parts, parts + 1)], [False, True])
+    equal([f"the limit is {parts}" in filtered(".".join(["Meta"] * n) + " == x").text() for n in (parts, parts + 1)], [False, True])
 
 
 def a_prepared_query_has_a_size_limit() -> None:
@@ -80,24 +81,24 @@ def a_transaction_returns_keys_up_to_the_limit() -> None:
                    + [{"KV": {"Verb": "get-tree", "Key": "tree/199"}}] * (count % 200))
 
     for first in (0, 100):
-        same(ask("PUT", "txn", [{"KV": {"Verb": "set", "Key": f"tree/{first + i}"}} for i in range(100)]).status, 200)
+        equal(ask("PUT", "txn", [{"KV": {"Verb": "set", "Key": f"tree/{first + i}"}} for i in range(100)]).status, 200)
     check_boundaries({"TXN_KEYS_MAX": read})
 
 
 def a_session_has_prepared_queries_up_to_the_limit() -> None:
     query = {"Session": ask("PUT", "session/create", {}).json()["ID"], "Service": {"Service": "web"}}
-    same({ask("POST", "query", query).status for _ in range(limits.value("PREPARED_QUERY_OF_SESSION_MAX") - 1)}, {200})
+    equal({ask("POST", "query", query).status for _ in range(limits.value("PREPARED_QUERY_OF_SESSION_MAX") - 1)}, {200})
     check_boundaries({"PREPARED_QUERY_OF_SESSION_MAX": lambda _: ask("POST", "query", query)})
 
 
 def a_request_can_have_any_number_of_tags_node_metadata_and_comparisons() -> None:
     names = [f"n{i}" for i in range(200)]
-    same(ask("PUT", "catalog/register", {"Node": "tagged", "Address": "127.0.0.1", "NodeMeta": dict.fromkeys(names, "v"),
+    equal(ask("PUT", "catalog/register", {"Node": "tagged", "Address": "127.0.0.1", "NodeMeta": dict.fromkeys(names, "v"),
                                          "Service": {"Service": "tagged", "Tags": names}}).status, 200)
     for parameter in ("tag={}", "node-meta={}:v"):
         query = "health/service/tagged?" + "&".join(map(parameter.format, names))
-        same([len(ask("GET", target).json()) for target in (query, query + "&" + parameter.format("other"))], [1, 0])
-    same([row["Node"] for row in filtered("Node==x or " * 400 + "Node==tagged").json()], ["tagged"])
+        equal([len(ask("GET", target).json()) for target in (query, query + "&" + parameter.format("other"))], [1, 0])
+    equal([row["Node"] for row in filtered("Node==x or " * 400 + "Node==tagged").json()], ["tagged"])
 
 
 def an_agent_file_is_accepted_up_to_each_limit() -> None:

@@ -24,16 +24,13 @@ import threading
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import consul_agent  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 REAL = pathlib.Path(__file__).resolve().parent / "consul-1.7.3.snap"
 SESSION, QUERY = "a2d742f7-f4a9-ac78-cd1a-b3bb87d4c3c0", "22222222-1111-4111-8111-111111111111"
 FIRST, READER = "6b1d2f3a-58a0-4c0e-9b52-7d3e0c9f1a44", "11111111-1111-4111-8111-111111111111"
-
-
-def equal(got, wanted):
-    check(got == wanted, f"{got!r}, and not {wanted!r}")
 
 
 def run(*arguments, code=0, token=""):

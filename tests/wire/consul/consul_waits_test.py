@@ -15,7 +15,8 @@ import urllib.parse
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import rig  # noqa: E402
-from dns_rig import Cluster, Message, datagrams, question, same  # noqa: E402
+from assertions import equal  # noqa: E402
+from dns_rig import Cluster, Message, datagrams, question  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
@@ -59,7 +60,7 @@ def the_servers_wake_for_their_own_checks():
     other = functools.partial(node.register, "other", "other", Check={"TTL": "1h"})
     for step, body, states in (("register", {"Name": "disk", "TTL": "1h"}, ["critical"]), ("pass/disk", None, ["passing"]), ("deregister/disk", None, [])):
         rows = wakes(path, functools.partial(node.call, "PUT", f"agent/check/{step}", body), other)
-        same([one["Status"] for one in rows[0]["Checks"][1:]], states)
+        equal([one["Status"] for one in rows[0]["Checks"][1:]], states)
 
 
 def a_node_that_is_missing_is_waited_for():
@@ -79,8 +80,8 @@ def coordinates_have_positions_in_the_log():
     node.call("PUT", "kv/later", 1)
     check(index_of("coordinate/nodes") < index_of("kv/later"), "no clock is in it")
     wakes("coordinate/node/here", place("here"), place("there"))
-    same(len(wakes("coordinate/nodes", lambda: node.call("PUT", "catalog/deregister", {"Node": "there"}))), 2)
-    same(len(wakes("coordinate/nodes", lambda: machine("renamed", ID=known))), 1)
+    equal(len(wakes("coordinate/nodes", lambda: node.call("PUT", "catalog/deregister", {"Node": "there"}))), 2)
+    equal(len(wakes("coordinate/nodes", lambda: machine("renamed", ID=known))), 1)
 
 
 def a_query_and_the_sessions_of_a_node_wake_for_themselves():
@@ -110,7 +111,7 @@ def a_node_that_is_registered_anew_is_still_waited_for():
         check(not concurrent.futures.wait([waits], QUIET_S).done, f"{path} has not waited")
         anew(name)
         node.call("PUT", change, {"Node": name, **body})
-        same([row["Node"] for row in waits.result().json()], [name])
+        equal([row["Node"] for row in waits.result().json()], [name])
 
 
 def tokens_policies_and_roles_block():
@@ -122,11 +123,11 @@ def tokens_policies_and_roles_block():
     policy = wakes("acl/policies", lambda: put("policy", Name="p"), lambda: put("role", Name="r"))
     policy = next(one["ID"] for one in policy if one["Name"] == "p")
     token = put("token", Policies=[{"ID": policy}])["AccessorID"]
-    same(wakes(f"acl/token/{token}", lambda: put(f"policy/{policy}", Name="q"), lambda: put("token"))["Policies"][0]["Name"], "q")
+    equal(wakes(f"acl/token/{token}", lambda: put(f"policy/{policy}", Name="q"), lambda: put("token"))["Policies"][0]["Name"], "q")
     wakes("acl/tokens", lambda: node.call("DELETE", f"acl/token/{token}"))
     wakes("acl/list", lambda: put("create", Name="old"))
     list(POOL.map(lambda _: put("token"), range(150)))
-    same(len({one["AccessorID"] for one in node.call("GET", "acl/tokens").json()}), 154, "in several parts")
+    equal(len({one["AccessorID"] for one in node.call("GET", "acl/tokens").json()}), 154, "in several parts")
 
 
 def a_token_that_is_removed_while_it_reads_itself_is_refused():
@@ -135,7 +136,7 @@ def a_token_that_is_removed_while_it_reads_itself_is_refused():
     waits = POOL.submit(rig.ask, node.http, "GET", f"/v1/acl/token/self?index={index_of('acl/tokens')}", headers={"X-Consul-Token": own["SecretID"]})
     check(not concurrent.futures.wait([waits], QUIET_S).done, "it has not waited")
     node.call("DELETE", f"acl/token/{own['AccessorID']}")
-    same(waits.result().status, 403)
+    equal(waits.result().status, 403)
 
 
 def the_index_of_events_stays_when_they_are_pushed_out():
@@ -143,7 +144,7 @@ def the_index_of_events_stays_when_they_are_pushed_out():
     node.call("PUT", "event/fire/rare")
     before = index_of(path)
     list(POOL.map(lambda _: node.call("PUT", "event/fire/often"), range(256)))
-    same(node.call("GET", path).json(), [])
+    equal(node.call("GET", path).json(), [])
     check(index_of(path) >= before, "it has gone back")
     wakes(path, lambda: node.call("PUT", "event/fire/rare"), lambda: node.call("PUT", "event/fire/often"))
 
@@ -177,10 +178,10 @@ def a_query_chooses_in_parts():
     node.call("PUT", "coordinate/update", {"Node": "box7", "Coord": PLACE})
     node.call("PUT", "coordinate/update", {"Node": "box9", "Coord": PLACE})
     few = node.call("GET", "query/many/execute?limit=2&near=box9")
-    same([row["Service"]["ID"] for row in few.json()["Nodes"]], ["m9", "m7"])
+    equal([row["Service"]["ID"] for row in few.json()["Nodes"]], ["m9", "m7"])
     check(is_in_parts(few), "all were looked at in one turn")
     rows = node.call("GET", "query/many/execute?near=box9").json()["Nodes"]
-    same(([row["Service"]["ID"] for row in rows[:2]], len({row["Service"]["ID"] for row in rows})), (["m9", "m7"], MANY))
+    equal(([row["Service"]["ID"] for row in rows[:2]], len({row["Service"]["ID"] for row in rows})), (["m9", "m7"], MANY))
 
 
 def others_are_served_while_a_filter_goes_through_one_service():
@@ -191,7 +192,7 @@ def others_are_served_while_a_filter_goes_through_one_service():
     while not long.done():
         node.call("GET", "catalog/datacenters")
         served += 1
-    same(long.result().json(), {"many": [f"t5-{n}" for n in range(5)] + ["all"]})
+    equal(long.result().json(), {"many": [f"t5-{n}" for n in range(5)] + ["all"]})
     check(served > 20, f"{served} were")
 
 
@@ -212,32 +213,32 @@ def the_names_of_a_template_share_a_tenth_of_the_time_of_dns():
         check(any(is_refused_one() for _ in range(20)), "each has gone through all instances")
 
     began = time.monotonic()
-    same(node.ask("any-0.query.consul").data, ["10.0.0.1"])
+    equal(node.ask("any-0.query.consul").data, ["10.0.0.1"])
     rested = began + 12 * (time.monotonic() - began)
     flood()
-    same(node.ask("any-0.query.consul").data, ["10.0.0.1"], "what was rendered is answered")
+    equal(node.ask("any-0.query.consul").data, ["10.0.0.1"], "what was rendered is answered")
     machine("box1", Service={"ID": "m1", "Service": "many", "Address": "10.0.0.2", "Tags": [f"t1-{n}" for n in range(5)] + ["all"]})
     while time.monotonic() < rested:
         flood()
     flood()
-    same(node.ask("any-0.query.consul").data, ["10.0.0.2"], "new names keep a known one out of date")
+    equal(node.ask("any-0.query.consul").data, ["10.0.0.2"], "new names keep a known one out of date")
 
 
 def sums_over_a_large_service_are_whole():
     node = crowded()
-    same(len(node.call("GET", "catalog/services").json()["many"]), 5 * MANY + 1)
+    equal(len(node.call("GET", "catalog/services").json()["many"]), 5 * MANY + 1)
     (row,) = [row for row in node.call("GET", "internal/ui/services").json() if row["Name"] == "many"]
-    same((row["InstanceCount"], len(row["Nodes"]), row["Tags"]), (MANY, 101, sorted(set(row["Tags"]))))
+    equal((row["InstanceCount"], len(row["Nodes"]), row["Tags"]), (MANY, 101, sorted(set(row["Tags"]))))
     member = node.call("GET", "internal/ui/node/n1")
     check(is_in_parts(member), "a node was written in one turn")
-    same([sum(one[key] == "many" for one in member.json()[part]) for part, key in (("Services", "Service"), ("Checks", "ServiceName"))], [MANY - 100] * 2)
+    equal([sum(one[key] == "many" for one in member.json()[part]) for part, key in (("Services", "Service"), ("Checks", "ServiceName"))], [MANY - 100] * 2)
     nodes = node.call("GET", "internal/ui/nodes").json()
-    same([one["Node"] for one in nodes], [one["Node"] for one in node.call("GET", "catalog/nodes").json()])
+    equal([one["Node"] for one in nodes], [one["Node"] for one in node.call("GET", "catalog/nodes").json()])
     check(member.json() in nodes, "the same in the list")
-    same(node.call("GET", "operator/usage").json()["Usage"]["dc1"]["Nodes"], len(nodes))
+    equal(node.call("GET", "operator/usage").json()["Usage"]["dc1"]["Nodes"], len(nodes))
     for tag, count in (("t1-0", 0), ("t999-0", 1)):
         node.call("PUT", f"event/fire/{tag}?service=many&tag=^{tag}$")
-        same(len(node.call("GET", f"event/list?name={tag}").json()), count)
+        equal(len(node.call("GET", f"event/list?name={tag}").json()), count)
 
 
 def one_service_with_too_many_tags_does_not_end_the_list_of_all():
@@ -246,7 +247,7 @@ def one_service_with_too_many_tags_does_not_end_the_list_of_all():
         machine("tagged", Service={"ID": f"t{number}", "Service": "tagged", "Tags": own})
     machine("tagged", Service={"Service": "then", "Tags": ["0-0"]})
     services = node.call("GET", "catalog/services").json()
-    same((set(services["tagged"]) == set(itertools.chain(*tags)), services["then"]), (True, ["0-0"]))
+    equal((set(services["tagged"]) == set(itertools.chain(*tags)), services["then"]), (True, ["0-0"]))
 
 
 CASES = [the_servers_wake_for_their_own_checks, a_node_that_is_missing_is_waited_for, coordinates_have_positions_in_the_log,

@@ -16,6 +16,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import limits  # noqa: E402
+from assertions import equal  # noqa: E402
 from certificates import certificate  # noqa: E402
 from issuer import Issuer, Key, coded, unsigned  # noqa: E402
 from rig import Cluster, ask, check, run_cases, wait_until  # noqa: E402
@@ -32,10 +33,6 @@ def call(request, body=None, status=200, part="", token=None, at=0, source=None)
                  {"X-Consul-Token": shared["root"] if token is None else token}, source=source)
     check(status in (None, answer.status) and part in answer.text(), f"{request}: {answer.status} {answer.text()[:500]}")
     return answer
-
-
-def equal(seen, wanted):
-    check(seen == wanted, f"{seen} is not {wanted}")
 
 
 def login(method, bearer, status=200, part="", at=1, source=None):

@@ -10,6 +10,7 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from assertions import equal  # noqa: E402
 from rig import Cluster, ask, check, check_calm, run_cases, wait_until  # noqa: E402
 
 shared = {"token": None}
@@ -22,10 +23,6 @@ def call(node, request, body=None, status=200, part="", token=None):
                  {"X-Consul-Token": token} if token else {})
     check(status in (None, answer.status) and part in answer.text(), f"{request}: {answer.status} {answer.text()[:500]}")
     return answer
-
-
-def equal(seen, wanted):
-    check(seen == wanted, f"{seen} is not {wanted}")
 
 
 def names(node, **more):

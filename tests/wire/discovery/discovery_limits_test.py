@@ -17,8 +17,9 @@ import jute  # noqa: E402
 import limits  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from eureka_rig import Node, change, instance  # noqa: E402
-from limit_checks import check_boundaries, same  # noqa: E402
+from limit_checks import check_boundaries  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -119,15 +120,15 @@ def registrations_are_accepted_up_to_each_limit() -> None:
 def a_shortened_check_output_gives_its_length() -> None:
     def report(ttl: str, size: int, status: str) -> str:
         name = f"output-{ttl}-{size}"
-        same(register(Name=name, Check={"TTL": ttl}).status, 200)
-        same(put(f"agent/check/update/service:{name}", {"Status": "warning", "Output": "o" * size}).status, 200)
+        equal(register(Name=name, Check={"TTL": ttl}).status, 200)
+        equal(put(f"agent/check/update/service:{name}", {"Status": "warning", "Output": "o" * size}).status, 200)
         return wait_until(f"{name} is {status}", lambda: [
             one["Output"] for one in rig.ask(NODE.http, "GET", f"/v1/health/checks/{name}").json()
             if one["Status"] == status and "ooo" in one["Output"]])[0]
 
     most = limits.value("REGISTRY_OUTPUT_MAX")
-    same(report("1h", most, "warning"), "o" * most)
-    same(report("1h", most + 1, "warning"), "o" * 4096 + f" ... (captured 4096 of {most + 1} bytes)")
+    equal(report("1h", most, "warning"), "o" * most)
+    equal(report("1h", most + 1, "warning"), "o" * 4096 + f" ... (captured 4096 of {most + 1} bytes)")
     expired = report("1s", most, "critical")
     check(expired.startswith("TTL expired") and expired.endswith(f" of {most} bytes)"), expired[-100:])
 
@@ -167,31 +168,31 @@ def consul_clients_see_all_metadata_of_a_eureka_instance_in_both_modes() -> None
     NODE.door.register(instance("rich", "a", metadata=metadata))
     for mode, store in (("AP", "CP"), ("CP", "AP")):
         seen = in_consul("rich")
-        same((seen["Meta"], seen["Tags"]), (metadata, tags))
-        same(put("flotilla/services/rich/mode", {"mode": store}).status, 200)
+        equal((seen["Meta"], seen["Tags"]), (metadata, tags))
+        equal(put("flotilla/services/rich/mode", {"mode": store}).status, 200)
         wait_until(f"the instance has left the {mode} store",
                    lambda store=store: [one["mode"] for one in rig.ask(NODE.http, "GET", "/v1/flotilla/services/rich").json()["instances"]] == [store])
 
 
 def eureka_metadata_that_consul_clients_cannot_see_is_logged() -> None:
     NODE.door.register(instance("clash", "a", metadata={"a.b": "1", "a_b": "2", "c.d": "3", "c_d": "3"}))
-    same(in_consul("clash")["Meta"], {"a_b": "1", "c_d": "3"})
+    equal(in_consul("clash")["Meta"], {"a_b": "1", "c_d": "3"})
     wait_logged(NODE, "service=clash", "1 metadata pairs", "'a_b'")
 
 
 def consul_and_eureka_clients_see_all_metadata_of_a_curator_instance() -> None:
     metadata = pairs(1000) | {"k" * 300: "long key", "urls": "u" * 100_000}
     create_znodes(NODE, {"/services/curated/a": curator(metadata)})
-    same(in_consul("curated")["Meta"], metadata)
+    equal(in_consul("curated")["Meta"], metadata)
     listed = wait_until("Eureka lists the instance", lambda: eureka_rig.instances_of(NODE.door.listed("/vips/curated")))
-    same([{key: one["metadata"].get(key) for key in metadata} for one in listed.values()], [metadata])
+    equal([{key: one["metadata"].get(key) for key in metadata} for one in listed.values()], [metadata])
 
 
 def what_the_catalog_omits_of_a_znode_is_logged() -> None:
     most = limits.value("REGISTRY_META_MAX")
     long_name = "n" * (limits.value("REGISTRY_NAME_MAX") + 1)
     create_znodes(NODE, {"/services/crowded/a": curator(pairs(most + 1)), f"/services/{long_name}/a": curator({})})
-    same(in_consul("crowded")["Meta"], pairs(most))
+    equal(in_consul("crowded")["Meta"], pairs(most))
     wait_logged(NODE, "/services/crowded/a", f"'k{most}'", f"at most {most} pairs")
     wait_logged(NODE, long_name, f"at most {len(long_name) - 1} bytes")
 
@@ -200,7 +201,7 @@ def a_curator_instance_that_is_nested_too_deeply_is_logged() -> None:
     most = limits.value("INSTANCE_DEPTH_MAX")
     create_znodes(NODE, {f"/services/depth{n}/a": b'{"address":"127.0.0.1","port":80,"payload":%s}' % (b"[" * (n - 1) + b"]" * (n - 1))
                          for n in (most, most + 1)})
-    same(in_consul(f"depth{most}")["Port"], 80)
+    equal(in_consul(f"depth{most}")["Port"], 80)
     wait_logged(NODE, f"/services/depth{most + 1}/a", f"at most {most} levels")
 
 
@@ -221,13 +222,13 @@ def metadata_limits_rise_with_feature_version_4() -> None:
     with eureka_rig.Cluster(PROGRAM, 1, start=False) as cluster:
         cluster.nodes[0].directory, _, _ = released.unpack(cluster.root, released.SECOND)
         node = start(cluster)
-        same(register(node, Meta=pairs(256)).status, 200)
+        equal(register(node, Meta=pairs(256)).status, 200)
         large = instance("large", "a", metadata={"urls": "u" * 70_000})
         for refused in (register(node, Meta=pairs(257)), register(node, Meta={"k": "v" * 8193}), register(node, Meta={"k" * 256: ""}),
                         node.door.ask("POST", "/apps/large", {"instance": large})):
             check(refused.status == 413 and "feature version 4" in refused.text(), refused.text())
         node.door.register(instance("early", "a", metadata={"fits": "v" * 8192, "urls": "v" * 8193}))
-        same(list(in_consul("early", node)["Meta"]), ["fits"])
+        equal(list(in_consul("early", node)["Meta"]), ["fits"])
         wait_logged(node, "service=early", "'urls'", "values of 8192 bytes")
         create_znodes(node, {"/services/late/a": curator({"urls": "u" * 70_000})})
         wait_logged(node, "/services/late/a", "65536 bytes below feature version 4")
@@ -235,7 +236,7 @@ def metadata_limits_rise_with_feature_version_4() -> None:
         wait_until("the level can rise", lambda: put("flotilla/level", {"raise": True}, node).status == 200)
         wait_until("the limit has risen", lambda: register(node, Meta=pairs(257)).status == 200)
         node.door.register(large)
-        same([len(in_consul(name, node)["Meta"]["urls"]) for name in ("large", "late")], [70_000] * 2)
+        equal([len(in_consul(name, node)["Meta"]["urls"]) for name in ("large", "late")], [70_000] * 2)
 
 
 CASES = [the_url_of_a_eureka_peer_has_a_size_limit,

@@ -13,8 +13,8 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import eureka_rig  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from eureka_rig import Node, instance  # noqa: E402
-from limit_checks import same  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -59,7 +59,7 @@ TOO_LARGE: list[Callable[[], rig.Answer]] = [
 
 def released_members_get_only_what_they_accept() -> None:
     upgrade(FIRST)
-    same((register(256).status, apply_route(16, 2048, 16).status), (200, 200))
+    equal((register(256).status, apply_route(16, 2048, 16).status), (200, 200))
     FIRST.door.register(instance("eureka-app", "a", metadata=pairs(100)))
     for request in TOO_LARGE:
         refused = request()

@@ -16,7 +16,8 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import dns_rig  # noqa: E402
 import machines  # noqa: E402
 import rig  # noqa: E402
-from dns_rig import ASKED, Cluster, Message, Recursor, question, record, response, same  # noqa: E402
+from assertions import equal  # noqa: E402
+from dns_rig import ASKED, Cluster, Message, Recursor, question, record, response  # noqa: E402
 from machines import PROGRAM, run  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
@@ -51,7 +52,7 @@ def strangers_get_nothing_before_tokens_and_unknown_sources_little():
             node.register("web", f"w{number}", f"10.1.0.{number}")
 
         def restart(**flags):
-            same(node.stop(), 0)
+            equal(node.stop(), 0)
             node.start(dns=f":{node.dns}", dns_clients=",".join([*OTHER_CLIENTS, KNOWN]), dns_recursors=recursor().address, edges=1, **flags)
             cluster.wait_leader()
 
@@ -61,10 +62,10 @@ def strangers_get_nothing_before_tokens_and_unknown_sources_little():
                 return Message(client.recv(65536))
 
         restart(secret_file=os.path.join(place.root, "secret"))
-        same([ask(source, "web.service.consul").why for source in (PRIVATE, KNOWN)], ["no_tokens_yet"] * 2)
-        same(len(node.ask("web.service.consul", size=4096, host=HERE).data), 40, "its own machine is served")
+        equal([ask(source, "web.service.consul").why for source in (PRIVATE, KNOWN)], ["no_tokens_yet"] * 2)
+        equal(len(node.ask("web.service.consul", size=4096, host=HERE).data), 40, "its own machine is served")
         restart(insecure_clients="true")
-        same(len(ask(KNOWN, "web.service.consul", SECOND).data), 40, "from the address that was asked")
+        equal(len(ask(KNOWN, "web.service.consul", SECOND).data), 40, "from the address that was asked")
         for mtu in (1500, 600):  # answers of one size leave as one where the way takes that
             run("ip", "route", "replace", KNOWN, "dev", "br0", "mtu", mtu)
             with on(far), dns_rig.datagrams(node.dns, SECOND, KNOWN) as client:
@@ -72,11 +73,11 @@ def strangers_get_nothing_before_tokens_and_unknown_sources_little():
                 for number in range(40):
                     client.send(question("web.service.consul" if number % 3 else "n1.node.consul", size=4096, number=number))
                 node.process.send_signal(signal.SIGCONT)
-                same(sorted((one.number, len(one.data)) for one in (Message(client.recv(65536)) for _ in range(40))),
+                equal(sorted((one.number, len(one.data)) for one in (Message(client.recv(65536)) for _ in range(40))),
                      [(number, 40 if number % 3 else 1) for number in range(40)])
         small = ask(PRIVATE, "web.service.consul")
         check(len(small.raw) <= 512 and "tc" in small.flags and small.data, repr(small.raw))
-        same([ask(source, "a.test").why for source in (PRIVATE, KNOWN, PUBLIC)], ["", "", "no_recursion"])
+        equal([ask(source, "a.test").why for source in (PRIVATE, KNOWN, PUBLIC)], ["", "", "no_recursion"])
         raw, sizes, began = question("web.service.consul", size=4096), [], time.monotonic()
         with on(far):
             client, stream = dns_rig.datagrams(node.dns, HERE, PUBLIC), socket.socket()
@@ -85,14 +86,14 @@ def strangers_get_nothing_before_tokens_and_unknown_sources_little():
             for _ in range(160):
                 for _ in range(50):
                     client.send(raw)
-                same(len(node.ask("n1.node.consul").data), 1, "known ones are served, and the node has come so far")
+                equal(len(node.ask("n1.node.consul").data), 1, "known ones are served, and the node has come so far")
                 with contextlib.suppress(BlockingIOError):
                     while True:
                         sizes.append(len(client.recv(4096)))
             stream.bind((PUBLIC, 0))
             stream.connect((HERE, node.dns))
             stream.sendall(dns_rig.framed(raw))
-            same(len(Message(dns_rig.read_framed(stream.makefile("rb"))).data), 40, "by TCP it gets all")
+            equal(len(Message(dns_rig.read_framed(stream.makefile("rb"))).data), 40, "by TCP it gets all")
         seconds = time.monotonic() - began + 1  # one is the burst
         check(sum(size > len(raw) for size in sizes) <= 500 * seconds and len(sizes) <= 2500 * seconds, f"{len(sizes)} in {seconds} s")
         rig.check_calm(len(raw) in sizes and node.metric('"sent_to_tcp"') and node.metric('"dropped"'), "beyond its rate it is sent to TCP, then nothing")
@@ -105,7 +106,7 @@ def the_usual_port_is_left_out_when_another_program_has_it():
         node.start(dns="127.0.0.1:8600")
         check(node.wait_end() != 0 and f"in use by process {os.getpid()}" in node.log(), node.log())
         node.start(dns=None)
-        same(node.wait_status()["node"]["doors_left_out"], [{"door": "dns", "address": "127.0.0.1:8600"}])
+        equal(node.wait_status()["node"]["doors_left_out"], [{"door": "dns", "address": "127.0.0.1:8600"}])
         node.stop()
         holder.close()
         node.start(dns=None)
@@ -124,10 +125,10 @@ def glibc_resolves_services_aliases_and_addresses():
         def getent(*words):
             return run("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec getent -A -s dns "$@"', settings, *words, expected=None).split()
 
-        same({word for word in getent("ahosts", "web") if word[0] in "1f"}, {"fd00::1", *(f"10.1.0.{number}" for number in range(5))})
-        same(getent("ahosts", "db.service.consul")[:3], ["10.9.9.9", "STREAM", "rds.test"])
-        same(getent("hosts", "10.1.0.3"), ["10.1.0.3", "web.service.dc1.consul"])
-        same(getent("ahosts", "no.service.consul"), [])
+        equal({word for word in getent("ahosts", "web") if word[0] in "1f"}, {"fd00::1", *(f"10.1.0.{number}" for number in range(5))})
+        equal(getent("ahosts", "db.service.consul")[:3], ["10.9.9.9", "STREAM", "rds.test"])
+        equal(getent("hosts", "10.1.0.3"), ["10.1.0.3", "web.service.dc1.consul"])
+        equal(getent("ahosts", "no.service.consul"), [])
 
 
 if __name__ == "__main__":

@@ -14,16 +14,13 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import eureka_rig  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from eureka_rig import DIRTY, Node, change, instance, instances_of  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 BRIDGE = "172.17.0.2"
 OUT = "OUT_OF_SERVICE"
-
-
-def same(seen: object, wanted: object) -> None:
-    check(seen == wanted, f"{seen!r} is not {wanted!r}")
 
 
 def consul(node: Node, path: str, body: object = None) -> Any:
@@ -70,7 +67,7 @@ def the_override_up_brings_up_an_instance_that_started_out_of_service() -> None:
         door.done("PUT", f"/apps/{app}/blue/status?value={OUT}")
         all_list(app, "green", "UP", "UP")
         all_serve(app, {"green": "127.0.0.1"})
-        same(door.beat(app, "green").status, 200)
+        equal(door.beat(app, "green").status, 200)
         door.register(instance(app, "green", 2, status="DOWN", lastDirtyTimestamp=DIRTY + 1))
         all_list(app, "green", "DOWN", "UP")
         all_serve(app, {})
@@ -106,18 +103,18 @@ def a_heartbeat_after_a_deleted_override_asks_for_a_registration() -> None:
     door = cluster.nodes[0].door
     door.register(instance("again", "a"))
     door.done("DELETE", "/apps/again/a/status")
-    same(door.beat("again", "a").status, 200)
+    equal(door.beat("again", "a").status, 200)
     for dirty in (DIRTY, DIRTY - 1):
         door.done("PUT", f"/apps/again/a/status?value={OUT}")
         door.done("DELETE", "/apps/again/a/status")
         for node in cluster.nodes:
             wait_until("the heartbeat gets 404", lambda node=node: node.door.beat("again", "a").status == 404)
         door.register(instance("again", "a", lastDirtyTimestamp=dirty))
-        same(door.beat("again", "a").status, 200)
+        equal(door.beat("again", "a").status, 200)
     door.done("PUT", f"/apps/again/a/status?value={OUT}")
     door.done("DELETE", "/apps/again/a/status?value=GONE", status=400)
     door.done("DELETE", "/apps/again/a/status?value=UP")
-    same(door.beat("again", "a").status, 200)
+    equal(door.beat("again", "a").status, 200)
 
 
 def a_status_change_stores_a_newer_timestamp() -> None:
@@ -129,9 +126,9 @@ def a_status_change_stores_a_newer_timestamp() -> None:
                                          ("DELETE", "UP", DIRTY + 3, DIRTY + 3)):
         door.done(method, f"/apps/dirty/a/status?value={value}&lastDirtyTimestamp={dirty}")
         found = door.one("dirty", "a")
-        same((found["status"], found["lastDirtyTimestamp"]), (value, str(stored)))
+        equal((found["status"], found["lastDirtyTimestamp"]), (value, str(stored)))
     door.batch([change("StatusUpdate", sent, status=OUT, lastDirtyTimestamp=DIRTY + 4)])
-    same(door.beat("dirty", "a", DIRTY + 4).status, 200)
+    equal(door.beat("dirty", "a", DIRTY + 4).status, 200)
 
 
 def a_registration_after_a_cancel_is_added_with_its_group_in_upper_case() -> None:
@@ -144,7 +141,7 @@ def a_registration_after_a_cancel_is_added_with_its_group_in_upper_case() -> Non
             seen.append(found["actionType"])
         door.done("DELETE", "/apps/back/a")
         seen.append(instances_of(door.listed("/apps/delta"))["BACK", "a"]["actionType"])
-    same((seen, found["appGroupName"]), (["ADDED", "MODIFIED", "DELETED"] * 2, "SHOP-GROUP"))
+    equal((seen, found["appGroupName"]), (["ADDED", "MODIFIED", "DELETED"] * 2, "SHOP-GROUP"))
 
 
 def the_tag_secure_selects_the_secure_port_unless_metadata_says_otherwise() -> None:
@@ -152,14 +149,14 @@ def the_tag_secure_selects_the_secure_port_unless_metadata_says_otherwise() -> N
     for name, meta, enabled in (("tagged", {}, "securePort"), ("plain", {"secure": "false"}, "port")):
         consul(node, "agent/service/register", {"Name": name, "Port": 8445, "Tags": ["secure=true"], "Meta": meta})
         found = wait_until("the instance is listed", lambda name=name: node.door.one(name, f"n1:{name}:{name}"))
-        same([(port, found[port]["$"]) for port in ("port", "securePort") if found[port]["@enabled"] == "true"], [(enabled, 8445)])
+        equal([(port, found[port]["$"]) for port in ("port", "securePort") if found[port]["@enabled"] == "true"], [(enabled, 8445)])
 
 
 def metadata_keys_outside_ascii_stay_distinct() -> None:
     node = cluster.nodes[0]
     node.door.register(instance("keys", "a", metadata={"区域": "1", "版本": "2", "é.a": "3", "域" * 15: "4"}))
     meta = consul(node, "health/service/keys")[0]["Service"]["Meta"]
-    same((sorted(meta.values()), meta.get("_C3_A9_a")), (["1", "2", "3", "4"], "3"))
+    equal((sorted(meta.values()), meta.get("_C3_A9_a")), (["1", "2", "3", "4"], "3"))
     check(all(re.fullmatch(r"[\w-]+", key, re.ASCII) for key in meta), f"{meta}")
 
 
@@ -171,9 +168,9 @@ def an_old_registration_without_heartbeats_stays_hidden() -> None:
     door = cluster.nodes[0].door
     for name in ("old", "new"):
         door.register(in_container("restarted", name))
-    same(door.beat("restarted", "new").status, 200)
+    equal(door.beat("restarted", "new").status, 200)
     body = json.dumps({"replicationList": [change("Heartbeat", in_container("restarted", "old"))]})
-    same(rig.ask(cluster.nodes[0].http, "POST", "/v1/flotilla/eureka/batch", body).json()["responseList"], [{"statusCode": 200}])
+    equal(rig.ask(cluster.nodes[0].http, "POST", "/v1/flotilla/eureka/batch", body).json()["responseList"], [{"statusCode": 200}])
     all_serve("restarted", {"new": BRIDGE})
 
 
@@ -186,12 +183,12 @@ def instances_that_share_an_ip_address_are_served_at_their_host_names() -> None:
             first.door.register(in_container(app, name))
         all_serve(app, {"c": BRIDGE})
         for name in "abc":
-            same(first.door.beat(app, name).status, 200)
+            equal(first.door.beat(app, name).status, 200)
         first.door.register(in_container(app, "d"))
         first.door.register(in_container(app, "a", lastDirtyTimestamp=DIRTY + 1))
         first.door.done("PUT", f"/apps/{app}/b/status?value={OUT}")
         all_serve(app, {name: f"{name}.test" for name in "acd"})
-        same(second.door.one(app, "a")["ipAddr"], BRIDGE)
+        equal(second.door.one(app, "a")["ipAddr"], BRIDGE)
     third.kill()
     first.door.register(in_container("bridgeap", "e", hostName="no address"))
     third.start()
@@ -214,10 +211,10 @@ def below_level_3_only_what_released_nodes_understand_is_stored() -> None:
         wait_until("a registration is accepted",
                    lambda: door.ask("POST", "/apps/early", {"instance": instance("early", "a", status=OUT)}).status == 204)
         door.done("PUT", "/apps/early/a/status?value=UP")
-        same(states(node, "early", "a"), ("UP", "UNKNOWN"))
+        equal(states(node, "early", "a"), ("UP", "UNKNOWN"))
         door.done("PUT", f"/apps/early/a/status?value={OUT}")
         door.done("DELETE", "/apps/early/a/status")
-        same(door.beat("early", "a").status, 200)
+        equal(door.beat("early", "a").status, 200)
 
 
 CASES = [the_override_up_brings_up_an_instance_that_started_out_of_service, a_failing_check_wins_over_the_override_up,

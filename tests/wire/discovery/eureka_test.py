@@ -28,6 +28,7 @@ import jute  # noqa: E402
 import npm_clients  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from eureka_rig import DIRTY, JSON, MY_OWN, Door, change, hash_code, instance, instances_of  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
@@ -60,12 +61,8 @@ def alone(**flags):
         check(cluster.nodes[0].stop() == 0, "it stops in order")
 
 
-def same(seen, wanted, what=""):
-    check(seen == wanted, f"{what}: {seen!r} is not {wanted!r}")
-
-
 def check_strictly(listed):
-    same(set(listed), {"versions__delta", "apps__hashcode", "application"})
+    equal(set(listed), {"versions__delta", "apps__hashcode", "application"})
     check(listed["versions__delta"].isdigit() and isinstance(listed["application"], list), f"{listed}")
     for app in listed["application"]:
         check(set(app) == {"name", "instance"} and isinstance(app["instance"], list) and app["instance"], f"{app}")
@@ -131,7 +128,7 @@ def an_instance_comes_back_as_eureka_writes_it():
     times = {"registrationTimestamp", "lastRenewalTimestamp", "serviceUpTimestamp"}
     check(all(abs(one["leaseInfo"].pop(name) / 1000 - time.time()) < 60 for name in times), "its times are the server's")
     check(one.pop("lastUpdatedTimestamp").isdigit(), "a text")
-    same(one, {"instanceId": "host:shop:8080", "hostName": "host", "app": "SHOP", "ipAddr": "127.0.0.1", "status": "UP",
+    equal(one, {"instanceId": "host:shop:8080", "hostName": "host", "app": "SHOP", "ipAddr": "127.0.0.1", "status": "UP",
                "overriddenStatus": "UNKNOWN", "port": {"$": 8080, "@enabled": "true"}, "securePort": {"$": 443, "@enabled": "false"},
                "countryId": 1, "dataCenterInfo": MY_OWN,
                "leaseInfo": {"renewalIntervalInSecs": 30, "durationInSecs": 90, "evictionTimestamp": 0},
@@ -144,14 +141,14 @@ def an_instance_comes_back_as_eureka_writes_it():
             listed = Door(first.eureka, base).listed(path)
             check_strictly(listed)
             check(("SHOP", "host:shop:8080") in instances_of(listed), base + path)
-    same(first.door.done("GET", "/apps/Shop").json()["application"]["name"], "SHOP")
-    same(first.door.done("GET", "/instances/host%3Ashop%3A8080").json()["instance"]["app"], "SHOP")
-    same(first.door.listed("/vips/nobody")["application"], [])
+    equal(first.door.done("GET", "/apps/Shop").json()["application"]["name"], "SHOP")
+    equal(first.door.done("GET", "/instances/host%3Ashop%3A8080").json()["instance"]["app"], "SHOP")
+    equal(first.door.listed("/vips/nobody")["application"], [])
     for path in ("/apps/NOBODY", "/apps/SHOP/nobody", "/instances/nobody"):
         answer = first.door.ask("GET", path)
         check((answer.status, answer.body) == (404, b"") and "X-Flotilla-Consistency" in answer.headers, path)
-    same((rig.ask(first.eureka, "GET", "/apps").status, first.door.ask("PUT", "/apps/SHOP").headers["Allow"]), (404, "GET,POST"))
-    same(rig.ask(first.eureka, "GET", "/actuator/health").json(), {"status": "UP"})
+    equal((rig.ask(first.eureka, "GET", "/apps").status, first.door.ask("PUT", "/apps/SHOP").headers["Allow"]), (404, "GET,POST"))
+    equal(rig.ask(first.eureka, "GET", "/actuator/health").json(), {"status": "UP"})
     for method, path in (("GET", "/apps"), ("PUT", "/eureka/apps/SHOP"), ("PATCH", "/eureka/apps"), ("GET", "/actuator/health")):
         check("side=whole" in rig.ask(first.eureka, method, path).headers.get("X-Flotilla-Consistency", ""), f"{method} {path}")
 
@@ -164,26 +161,26 @@ def xml_is_spoken_unless_json_is_asked_for():
       <dataCenterInfo><name>Amazon</name><metadata><instance-id>i-1/2</instance-id></metadata></dataCenterInfo>
       <leaseInfo><durationInSecs>0</durationInSecs></leaseInfo>
       <metadata class="java.util.HashMap"><a__b_->\xe9 &lt;&amp;</a__b_-><_.0031_.d83d_.de00/></metadata></instance>"""
-    same(door.ask("POST", "/apps/FARGO", sent.encode("latin-1"), {"Content-Type": "application/xml"}).status, 204)
+    equal(door.ask("POST", "/apps/FARGO", sent.encode("latin-1"), {"Content-Type": "application/xml"}).status, 204)
     one = door.one("FARGO", "i-1/2")
-    same((one["hostName"], one["metadata"], one["leaseInfo"]["durationInSecs"], one["securePort"], one["dataCenterInfo"]),
+    equal((one["hostName"], one["metadata"], one["leaseInfo"]["durationInSecs"], one["securePort"], one["dataCenterInfo"]),
          ("far", {"a_b$": "é <&", "1😀": ""}, 90, {"$": 8443, "@enabled": "true"},
           {"@class": "com.netflix.appinfo.AmazonInfo", "name": "Amazon", "metadata": {"instance-id": "i-1/2"}}))
     door.register(instance("odd", "<odd>", metadata={"a:b c": "\x01\uffff]]>", "@class": "x", "größe": 1, "on": True, "no": None}))
     door.register(instance("odd", "bare", 1, metadata={"@class": "java.util.Collections$EmptyMap"}))
     for headers in ({}, {"Accept": "*/*"}, {"Accept": "application/xml"}):
         answer = door.ask("GET", "/apps", headers=headers)
-        same(answer.headers["Content-Type"], "application/xml")
+        equal(answer.headers["Content-Type"], "application/xml")
         found = {one.findtext("instanceId"): one for one in xml.fromstring(answer.body).iterfind("application/instance")}
-    same([(pair.tag, pair.text) for pair in found["<odd>"].find("metadata")],
+    equal([(pair.tag, pair.text) for pair in found["<odd>"].find("metadata")],
          [("a_.003ab_.0020c", "\ufffd\ufffd]]>"), ("größe", "1"), ("on", "true")])
-    same([pair.tag for pair in found["i-1/2"].find("metadata")], ["a__b_-", "_.0031_.d83d_.de00"])
-    same((found["bare"].find("metadata").attrib, found["bare"].find("port").attrib, found["bare"].findtext("overriddenstatus")),
+    equal([pair.tag for pair in found["i-1/2"].find("metadata")], ["a__b_-", "_.0031_.d83d_.de00"])
+    equal((found["bare"].find("metadata").attrib, found["bare"].find("port").attrib, found["bare"].findtext("overriddenstatus")),
          ({"class": "java.util.Collections$EmptyMap"}, {"enabled": "true"}, "UNKNOWN"))
-    same(door.one("ODD", "bare")["metadata"], {"@class": "java.util.Collections$EmptyMap"})
+    equal(door.one("ODD", "bare")["metadata"], {"@class": "java.util.Collections$EmptyMap"})
     for path, root in (("/apps/ODD", "application"), ("/apps/ODD/bare", "instance"), ("/vips/b", "applications")):
-        same(xml.fromstring(door.ask("GET", path, headers={}).body).tag, root)
-    same(list(instances_of(door.listed("/vips/b"))), [("FARGO", "i-1/2")])
+        equal(xml.fromstring(door.ask("GET", path, headers={}).body).tag, root)
+    equal(list(instances_of(door.listed("/vips/b"))), [("FARGO", "i-1/2")])
     check_strictly(door.listed())
 
 
@@ -192,9 +189,9 @@ def what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named():
     least = {"app": "least", "hostName": "h", "ipAddr": "10.0.0.2", "port": 81, "dataCenterInfo": {"name": "MyOwn"}}
     door.register(least)
     one = door.one("LEAST", "h")
-    same((one["status"], one["port"], one["securePort"]["$"], one["dataCenterInfo"]), ("UP", {"$": 81, "@enabled": "true"}, 7002, MY_OWN))
+    equal((one["status"], one["port"], one["securePort"]["$"], one["dataCenterInfo"]), ("UP", {"$": 81, "@enabled": "true"}, 7002, MY_OWN))
     packed = door.ask("POST", "/apps/least", gzip.compress(json.dumps({"instance": least}).encode()), {"Content-Encoding": "gzip"})
-    same(packed.status, 204)
+    equal(packed.status, 204)
     for changes, status, words in [
             ({"hostName": None}, 400, "Missing instanceId"), ({"instanceId": "i", "hostName": " "}, 400, "Missing hostname"),
             ({"ipAddr": ""}, 400, "Missing ip address"), ({"app": None}, 400, "Missing appName"),
@@ -206,9 +203,9 @@ def what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named():
         answer = door.ask("POST", "/apps/least", {"instance": {**least, **changes}})
         check(answer.status == status and words in answer.text() and answer.headers["X-Flotilla-Reason"], f"{words}: {answer.text()}")
     for body in (b"", b"{", b"[]", json.dumps(least), b"<instance>", b"<a>" * 99, b'<!DOCTYPE a [<!ENTITY b "c">]><instance>&b;</instance>'):
-        same(door.ask("POST", "/apps/least", body).status, 400, body)
-    same(door.ask("POST", "/apps/least", gzip.compress(b" " * 5000000), {"Content-Encoding": "gzip"}).status, 413)
-    same(door.ask("POST", "/apps/least", gzip.compress(b"{}")[:-9], {"Content-Encoding": "gzip"}).status, 400)
+        equal(door.ask("POST", "/apps/least", body).status, 400, body)
+    equal(door.ask("POST", "/apps/least", gzip.compress(b" " * 5000000), {"Content-Encoding": "gzip"}).status, 413)
+    equal(door.ask("POST", "/apps/least", gzip.compress(b"{}")[:-9], {"Content-Encoding": "gzip"}).status, 400)
 
 
 @across_nodes
@@ -219,16 +216,16 @@ def heartbeats_go_by_timestamps_and_never_into_the_log():
     for node, name, dirty, status in [(second, "a", DIRTY, 200), (third, "a", DIRTY - 1, 200), (first, "a", "None", 200),
                                       (first, "a", DIRTY + 1, 404), (first, "b", DIRTY, 404)] * 20:
         answer = node.door.beat("BEAT", name, dirty)
-        same((answer.status, answer.body), (status, b""), f"{name} {dirty}")
+        equal((answer.status, answer.body), (status, b""), f"{name} {dirty}")
     check(first.wait_status()["indices"]["commit"] < before + 20, "no heartbeat is an entry")
     second.door.register(instance("beat", "a", status="DOWN", lastDirtyTimestamp=DIRTY - 1))
-    same(first.door.one("BEAT", "a")["status"], "UP", "an older registration changes nothing")
+    equal(first.door.one("BEAT", "a")["status"], "UP", "an older registration changes nothing")
     answer = Door(first.eureka, headers={"x-netflix-discovery-replication": "true"}).beat("BEAT", "a", DIRTY - 1)
-    same((answer.status, answer.json()["instance"]["lastDirtyTimestamp"]), (409, str(DIRTY)))
+    equal((answer.status, answer.json()["instance"]["lastDirtyTimestamp"]), (409, str(DIRTY)))
     first.door.register(instance("beat", "a", status="whatever", lastDirtyTimestamp=DIRTY + 1))
-    same(first.door.beat("BEAT", "a", DIRTY + 1).status, 404, "one whose status is unknown shall say it")
+    equal(first.door.beat("BEAT", "a", DIRTY + 1).status, 404, "one whose status is unknown shall say it")
     first.door.register(instance("other", "b"))
-    same([first.door.ask("DELETE", f"/apps/BEAT/{name}").status for name in "baa"], [404, 200, 404])
+    equal([first.door.ask("DELETE", f"/apps/BEAT/{name}").status for name in "baa"], [404, 200, 404])
     check(first.door.one("OTHER", "b"), "an id belongs to its app")
 
 
@@ -243,19 +240,19 @@ def an_override_outlasts_registrations_and_metadata_is_merged():
     first.door.register(instance("over", "a"))
     first.door.done("PUT", "/apps/OVER/a/status?value=OUT_OF_SERVICE")
     first.door.register(instance("over", "a", lastDirtyTimestamp=DIRTY + 1))
-    same(states(), ("OUT_OF_SERVICE", "OUT_OF_SERVICE"))
+    equal(states(), ("OUT_OF_SERVICE", "OUT_OF_SERVICE"))
     first.door.register(instance("over", "a", status="DOWN", lastDirtyTimestamp=DIRTY + 2))
-    same(states(), ("DOWN", "OUT_OF_SERVICE"))
+    equal(states(), ("DOWN", "OUT_OF_SERVICE"))
     first.door.register(instance("over", "a", lastDirtyTimestamp=DIRTY + 3))
     for method, query in (("DELETE", ""), ("DELETE", "?value=UP"), ("PUT", "?value=UP")):
         first.door.done("PUT", "/apps/OVER/a/status?value=DOWN")
-        same(states(), ("DOWN", "DOWN"))
+        equal(states(), ("DOWN", "DOWN"))
         first.door.done(method, f"/apps/OVER/a/status{query}")
-        same(states(), ("UP", "UNKNOWN"))
+        equal(states(), ("UP", "UNKNOWN"))
     first.door.done("PUT", "/apps/OVER/a/metadata?weight=0&flotilla.kept=true")
     first.door.done("PUT", "/apps/OVER/a/metadata?weight=1&note=a+b%26c")
-    same(second.door.one("OVER", "a")["metadata"], {"weight": "1", "note": "a b&c", "management.port": "8080"})
-    same(first.door.beat("OVER", "a", DIRTY + 3).status, 200, "its client need not register again")
+    equal(second.door.one("OVER", "a")["metadata"], {"weight": "1", "note": "a b&c", "management.port": "8080"})
+    equal(first.door.beat("OVER", "a", DIRTY + 3).status, 200, "its client need not register again")
     for path, status in (("a/status?value=GONE", 400), ("a/status", 400), ("b/status?value=UP", 404), ("b/metadata?a=b", 404)):
         first.door.done("PUT", f"/apps/OVER/{path}", status=status)
 
@@ -283,12 +280,12 @@ def what_is_registered_is_in_the_next_poll_and_deltas_always_add_up():
             for name, one in instances_of(delta).items():
                 held.pop(name, None) if one["actionType"] == "DELETED" else held.update({name: one})
             check(("NEXT", str(turn)) in held, f"turn {turn}: it is there at once, at another node")
-            same(delta["apps__hashcode"], hash_code(held.values()), f"turn {turn}")
+            equal(delta["apps__hashcode"], hash_code(held.values()), f"turn {turn}")
             versions.add(delta["versions__delta"])
     finally:
         stopping.set()
         others.join()
-    same(len(versions), 40, "py-eureka-client passes over a delta whose version it has seen")
+    equal(len(versions), 40, "py-eureka-client passes over a delta whose version it has seen")
     doors[0].register(instance("next", "again", 40))
     doors[0].done("DELETE", "/apps/NEXT/39")
     news = [(one["instanceId"], one["actionType"]) for app in doors[0].listed("/apps/delta")["application"] for one in app["instance"]]
@@ -318,7 +315,7 @@ def the_requests_of_the_java_and_python_clients_get_what_they_need():
             answer.begin()
             body = gzip.decompress(answer.read()) if answer.headers["Content-Encoding"] == "gzip" else answer.read()
         method, path, _ = request.split(" ", 2)
-        same((answer.status, body if method != "GET" else b""), (int(line[:3]), b""), f"{method} {path}")
+        equal((answer.status, body if method != "GET" else b""), (int(line[:3]), b""), f"{method} {path}")
         if method != "GET":
             continue
         if "Accept: application/json" in request:
@@ -327,8 +324,8 @@ def the_requests_of_the_java_and_python_clients_get_what_they_need():
         else:
             listed = as_python_reads(body)
         known = {**(known if path.endswith("delta") else {}), **instances_of(listed)}
-        same(hash_code(one for one in known.values() if one["actionType"] != "DELETED"), listed["apps__hashcode"], path)
-    same([one["actionType"] for (app, _), one in known.items() if app in ("JNETFLIX", "JSPRING", "PYC")], ["DELETED"] * 3)
+        equal(hash_code(one for one in known.values() if one["actionType"] != "DELETED"), listed["apps__hashcode"], path)
+    equal([one["actionType"] for (app, _), one in known.items() if app in ("JNETFLIX", "JSPRING", "PYC")], ["DELETED"] * 3)
 
 
 @across_nodes
@@ -344,7 +341,7 @@ def a_lease_ends_when_it_says_and_self_preservation_is_shown():
     took = time.monotonic() - began
     check(took >= 2, f"not before its time: {took:.1f} s")
     rig.check_calm(took < 3.8, f"not after twice its time: {took:.1f} s")
-    same(second.door.one("LAST", "<script>")["metadata"].get("flotilla.kept"), "true", "the last of its service is kept, and marked")
+    equal(second.door.one("LAST", "<script>")["metadata"].get("flotilla.kept"), "true", "the last of its service is kept, and marked")
     page = rig.ask(second.eureka, "GET", "/")
     check("<mark>active: " in page.text() and "&lt;script&gt;</a>" in page.text() and "<th>LEASE</th>" in page.text(), page.text())
     check("<script" not in page.text() and "javascript:" not in page.text() and "Content-Security-Policy" in page.headers, page.text())
@@ -356,9 +353,9 @@ def a_consul_check_that_stays_critical_deregisters_an_instance() -> None:
     with alone() as node:
         node.door.register_all([instance("checked", name, port) for port, name in enumerate(("stays", "fails"), 1)])
         body = {"Name": "ttl", "ServiceID": "fails", "TTL": "1m", "DeregisterCriticalServiceAfter": "1s"}
-        same(rig.ask(node.http, "PUT", "/v1/agent/check/register", json.dumps(body)).status, 200)
+        equal(rig.ask(node.http, "PUT", "/v1/agent/check/register", json.dumps(body)).status, 200)
         wait_until("the critical instance is deregistered", lambda: not node.door.one("CHECKED", "fails"))
-        same([row["Service"]["ID"] for row in consul(node, "checked")], ["stays"])
+        equal([row["Service"]["ID"] for row in consul(node, "checked")], ["stays"])
 
 
 @across_nodes
@@ -366,25 +363,25 @@ def consul_and_eureka_see_each_other_with_one_override():
     first, second, _ = nodes()
     first.door.register(instance("mixed", "e", 1, metadata={"management.port": "2", "zone": "z1", "tags": "a, b", "management_port": "3"}))
     seen = consul(second, "mixed")[0]["Service"]
-    same((seen["ID"], seen["Address"], seen["Port"], seen["Tags"], seen["Meta"]),
+    equal((seen["ID"], seen["Address"], seen["Port"], seen["Tags"], seen["Meta"]),
          ("e", "127.0.0.1", 1, ["zone=z1", "a", "b"], {"management_port": "2", "zone": "z1", "tags": "a, b"}))
-    same(metric(first, "metadata_left_out_total"), 1)
+    equal(metric(first, "metadata_left_out_total"), 1)
     for node, port in ((first, 2), (second, 3)):
         body = {"Name": "Mixed", "ID": "c", "Port": port, "Tags": ["v1", "v2"], "Meta": {"k": "v"}}
-        same(rig.ask(node.http, "PUT", "/v1/agent/service/register", json.dumps(body)).status, 200)
+        equal(rig.ask(node.http, "PUT", "/v1/agent/service/register", json.dumps(body)).status, 200)
     listed = instances_of(second.door.listed("/vips/mixed"))
-    same(sorted(listed), [("MIXED", "e"), ("MIXED", "n1:mixed:c"), ("MIXED", "n2:mixed:c")])
+    equal(sorted(listed), [("MIXED", "e"), ("MIXED", "n1:mixed:c"), ("MIXED", "n2:mixed:c")])
     one = listed["MIXED", "n2:mixed:c"]
-    same((one["hostName"], one["port"]["$"], one["status"], one["metadata"]),
+    equal((one["hostName"], one["port"]["$"], one["status"], one["metadata"]),
          ("127.0.0.1", 3, "UP", {"k": "v", "consul-tags": "v1,v2", "flotilla.origin": "consul"}))
     check_strictly(second.door.listed())
     second.door.done("PUT", "/apps/MIXED/n1:mixed:c/status?value=OUT_OF_SERVICE")
-    same(second.door.one("MIXED", "n2:mixed:c"), one, "the other one of that id is as it was, with its times")
+    equal(second.door.one("MIXED", "n2:mixed:c"), one, "the other one of that id is as it was, with its times")
     failing = [row["Service"]["Port"] for row in consul(second, "mixed") if any(c["Status"] == "critical" for c in row["Checks"])]
-    same(failing, [2])
-    same(rig.ask(second.http, "PUT", "/v1/agent/service/maintenance/e?enable=true").status, 200)
-    same(second.door.one("MIXED", "e")["overriddenStatus"], "OUT_OF_SERVICE")
-    same([second.door.ask(method, "/apps/MIXED/n1:mixed:c").status for method in ("DELETE", "PUT")], [409, 404])
+    equal(failing, [2])
+    equal(rig.ask(second.http, "PUT", "/v1/agent/service/maintenance/e?enable=true").status, 200)
+    equal(second.door.one("MIXED", "e")["overriddenStatus"], "OUT_OF_SERVICE")
+    equal([second.door.ask(method, "/apps/MIXED/n1:mixed:c").status for method in ("DELETE", "PUT")], [409, 404])
 
 
 @across_nodes
@@ -398,7 +395,7 @@ def who_wants_to_be_told_of_one_app_waits_for_it_by_consul():
     first.door.register(instance("unheard", "a"))
     first.door.beat("PUSHED", "a")
     first.door.register(instance("pushed", "b", 2))
-    same([row["Service"]["ID"] for row in json.load(waiting.getresponse())], ["a", "b"])
+    equal([row["Service"]["ID"] for row in json.load(waiting.getresponse())], ["a", "b"])
 
 
 @across_nodes
@@ -408,45 +405,45 @@ def apps_whose_names_have_one_hash_keep_their_ids():
     apps = ("APP18152", "APP60353")
     for port, app in enumerate(apps, 1):
         first.door.register(instance(app, "host", port))
-    same([second.door.one(app, "host")["port"]["$"] for app in apps], [1, 2])
+    equal([second.door.one(app, "host")["port"]["$"] for app in apps], [1, 2])
     second.door.done("DELETE", f"/apps/{apps[0]}/host")
     second.door.done("PUT", f"/apps/{apps[1]}/host/metadata?a=b")
-    same([first.door.beat(app, "host").status for app in apps], [404, 200])
-    same([len(consul(first, app)) for app in apps], [0, 1])
+    equal([first.door.beat(app, "host").status for app in apps], [404, 200])
+    equal([len(consul(first, app)) for app in apps], [0, 1])
     at_once = first.door.batch([change("Register", instance(app, "racer")) for app in apps])
-    same([first.door.beat(app, "racer").status == 200 for app in apps], [result["statusCode"] == 200 for result in at_once], "none is evicted")
+    equal([first.door.beat(app, "racer").status == 200 for app in apps], [result["statusCode"] == 200 for result in at_once], "none is evicted")
 
 
 def an_id_that_another_protocols_instance_would_have_is_listed_once():
     node = nodes()[0]
-    same(rig.ask(node.http, "PUT", "/v1/agent/service/register", json.dumps({"Name": "clash", "ID": "a", "Port": 1})).status, 200)
-    same(node.door.one("CLASH", "n1:clash:a")["port"]["$"], 1)
+    equal(rig.ask(node.http, "PUT", "/v1/agent/service/register", json.dumps({"Name": "clash", "ID": "a", "Port": 1})).status, 200)
+    equal(node.door.one("CLASH", "n1:clash:a")["port"]["$"], 1)
     node.door.register(instance("clash", "n1:clash:a", 2))
-    same(len(node.door.done("GET", "/apps/CLASH").json()["application"]["instance"]), 1)
-    same(rig.ask(node.http, "PUT", "/v1/agent/service/deregister/a").status, 200)
-    same(node.door.one("CLASH", "n1:clash:a")["port"]["$"], 2)
+    equal(len(node.door.done("GET", "/apps/CLASH").json()["application"]["instance"]), 1)
+    equal(rig.ask(node.http, "PUT", "/v1/agent/service/deregister/a").status, 200)
+    equal(node.door.one("CLASH", "n1:clash:a")["port"]["$"], 2)
 
 
 def programs_need_no_token_against_forgery_and_foreign_pages_are_refused():
     door = nodes()[0].door
     forged = door.ask("POST", "/apps/FORGED", {"instance": instance("forged", "a")}, {"Origin": "https://elsewhere.example"})
-    same((forged.status, door.one("FORGED", "a")), (403, None))
+    equal((forged.status, door.one("FORGED", "a")), (403, None))
     said = cli(nodes()[0], "status").stdout
     check("Eureka clients connect to " + ",".join(node.door.url for node in nodes()) + "\n" in said, said)
 
 
 def a_node_that_is_alone_takes_ap_services_and_refuses_cp_ones():
     first, *others = nodes()
-    same(cli(first, "service", "mode", "strict", "cp").returncode, 0)
+    equal(cli(first, "service", "mode", "strict", "cp").returncode, 0)
     check(first.door.register(instance("strict", "a")).headers["X-Flotilla-Consistency"].startswith("CP"), "it says so")
     for node in others:
-        same(node.stop(), 0)
+        equal(node.stop(), 0)
     try:
         wait_until("it knows", lambda: "side=minority" in first.door.done("GET", "/apps").headers["X-Flotilla-Consistency"])
         first.door.register(instance("lenient", "a"))
         refusal = wait_until("it is refused", lambda: (answer := first.door.ask("DELETE", "/apps/STRICT/a")).status == 503 and answer)
         check("is in CP mode" in refusal.text() and refusal.headers["X-Flotilla-Reason"] == "no_leader", refusal.text())
-        same([first.door.beat(app, "a").status for app in ("STRICT", "LENIENT")], [200, 200])
+        equal([first.door.beat(app, "a").status for app in ("STRICT", "LENIENT")], [200, 200])
     finally:
         for node in others:
             node.start()
@@ -469,7 +466,7 @@ def a_cluster_of_the_released_version_is_read_and_takes_writes_at_level_2():
         curator = {"name": "new", "id": "z", "address": "10.0.0.9", "port": 9, "sslPort": None, "payload": None}
         for path, data in (("/services", b""), ("/services/new", b""), ("/services/new/z", json.dumps(curator).encode())):
             link.call("create", path, data, jute.OPEN, 0)
-        same({name: (one["ipAddr"], one["metadata"].get("flotilla.origin")) for (_, name), one in instances_of(node.door.listed("/vips/new")).items()},
+        equal({name: (one["ipAddr"], one["metadata"].get("flotilla.origin")) for (_, name), one in instances_of(node.door.listed("/vips/new")).items()},
              {"a": ("127.0.0.1", None), "zookeeper:new:/services/new/z": ("10.0.0.9", "zookeeper")})
 
 
@@ -479,13 +476,13 @@ def a_batch_of_a_peer_is_taken_in_its_order():
     results = door.batch([change("Heartbeat", one), change("Register", one), change("Register", overridden), change("Heartbeat", one),
                           change("StatusUpdate", one, status="DOWN"), change("Heartbeat", one, lastDirtyTimestamp=1),
                           change("Cancel", one), change("Cancel", one), change("Dance", one), change("Register", one, id="c"), 7])
-    same([result["statusCode"] for result in results], [404, 200, 200, 200, 200, 409, 200, 404, 400, 400, 400])
+    equal([result["statusCode"] for result in results], [404, 200, 200, 200, 200, 409, 200, 404, 400, 400, 400])
     check(all(set(result) <= {"statusCode", "responseEntity"} for result in results), "Eureka's reader takes no other field")
-    same(door.batch([change("Heartbeat", overridden, lastDirtyTimestamp=1)])[0]["responseEntity"]["overriddenStatus"], "OUT_OF_SERVICE")
+    equal(door.batch([change("Heartbeat", overridden, lastDirtyTimestamp=1)])[0]["responseEntity"]["overriddenStatus"], "OUT_OF_SERVICE")
     door.batch([change("DeleteStatusOverride", overridden, status="UNKNOWN")])
-    same(door.one("PEER", "b")["status"], "UP")
-    same(door.batch([change("Heartbeat", overridden)]), [{"statusCode": 404}])
-    same(door.batch([]), [])
+    equal(door.one("PEER", "b")["status"], "UP")
+    equal(door.batch([change("Heartbeat", overridden)]), [{"statusCode": 404}])
+    equal(door.batch([]), [])
     door.done("POST", "/peerreplication/batch", {"replicationList": [{}] * 1001}, 400)
 
 
@@ -529,7 +526,7 @@ class Foreign(http.server.ThreadingHTTPServer):
         at = getattr(self, "at", 0)
         self.at = at + len(actions)
         wait_until(f"it hears {actions}", lambda: len(self.heard) >= self.at)
-        same([(item["action"], item["id"]) for item in self.heard[at:]], list(actions))
+        equal([(item["action"], item["id"]) for item in self.heard[at:]], list(actions))
         return self.heard[-1]
 
 
@@ -544,7 +541,7 @@ def real_servers_hear_of_our_clients_and_of_nobody_else():
         door.beat("A", "theirs")
         peer.wait_heard(("Heartbeat", "theirs"), ("Register", "theirs"))
         door.done("PUT", "/apps/A/ours/status?value=OUT_OF_SERVICE")
-        same(peer.wait_heard(("StatusUpdate", "ours")),
+        equal(peer.wait_heard(("StatusUpdate", "ours")),
              {"appName": "A", "id": "ours", "lastDirtyTimestamp": DIRTY, "status": "OUT_OF_SERVICE", "action": "StatusUpdate"})
         peer.down = True
         door.done("DELETE", "/apps/A/ours/status")
@@ -565,9 +562,9 @@ def import_copies_and_follows_and_leaves_alone_who_has_changed_over():
     a, b, moves = (instance("moved", name, port, lease=3) for port, name in enumerate(("a", "b", "moves"), 1))
     source.listed = [a, {**b, "status": "OUT_OF_SERVICE", "overriddenStatus": "OUT_OF_SERVICE"}, moves, {**a, "ipAddr": None}]
     done = cli(node, "import", "eureka", source.url)
-    same((done.returncode, done.stdout), (1, "instances found: 3, copied: 3, removed: 0, skipped: 1\n"))
+    equal((done.returncode, done.stdout), (1, "instances found: 3, copied: 3, removed: 0, skipped: 1\n"))
     check("MOVED/a was skipped: Missing ip address" in done.stderr, done.stderr)
-    same(node.door.one("MOVED", "b")["overriddenStatus"], "OUT_OF_SERVICE")
+    equal(node.door.one("MOVED", "b")["overriddenStatus"], "OUT_OF_SERVICE")
     for url, code, words in ((source.url.replace("p%40ss", "no"), 1, "status 401"), ("eureka:8761", 2, "expected a URL such as"),
                              (f"http://127.0.0.1:{rig.free_ports(1)[0]}", 3, "refused")):
         done = cli(node, "import", "eureka", url)
@@ -577,7 +574,7 @@ def import_copies_and_follows_and_leaves_alone_who_has_changed_over():
                                 stdout=subprocess.PIPE, preexec_fn=rig.die_with_parent)
     try:
         follower.stdout.readline()
-        same(node.door.beat("MOVED", "moves").status, 404, "its first heartbeat here makes it register")
+        equal(node.door.beat("MOVED", "moves").status, 404, "its first heartbeat here makes it register")
         node.door.register(instance("moved", "moves", 3))
         source.listed = [{**b, "status": "OUT_OF_SERVICE", "overriddenStatus": "UP"}, a]
         wait_until("the override UP is copied", lambda: node.door.one("MOVED", "b")["overriddenStatus"] == "UP")
@@ -614,16 +611,16 @@ def the_password_is_a_token_and_lists_show_what_it_may_read():
                 check("X-Flotilla-Consistency" in answer.headers, path)
         for path in ("/apps", "/apps/delta"):
             listed = mine.listed(path)
-            same((list(instances_of(listed)), listed["apps__hashcode"]), ([("MINE", "a")], "UP_1_"))
+            equal((list(instances_of(listed)), listed["apps__hashcode"]), ([("MINE", "a")], "UP_1_"))
         check("HIDDEN" not in mine.done("GET", "/").text() + mine.done("GET", "/vips/hidden").text(), "nor on the page")
-        same([mine.ask(method, path).status for method, path in (("PUT", "/apps/MINE/a"), ("GET", "/apps/HIDDEN"), ("GET", "/instances/b"),
+        equal([mine.ask(method, path).status for method, path in (("PUT", "/apps/MINE/a"), ("GET", "/apps/HIDDEN"), ("GET", "/instances/b"),
                                                                  ("PUT", "/apps/HIDDEN/b"), ("DELETE", "/apps/HIDDEN/b"))],
              [200, 403, 404, 403, 403])
-        same(rig.ask(node.http, "POST", "/v1/flotilla/eureka/batch", '{"replicationList": []}').status, 403, "nobody imports")
+        equal(rig.ask(node.http, "POST", "/v1/flotilla/eureka/batch", '{"replicationList": []}').status, 403, "nobody imports")
         mine.done("PUT", "/apps/MINE/a/metadata?token=a+key+like+any")
-        same(mine.batch([change("Cancel", instance("hidden", "b"))]), [{"statusCode": 403}])
-        same(len(instances_of(logged_in(root["X-Consul-Token"]).listed())), 2)
-        same(rig.ask(node.http, "GET", "/v1/kv/a", headers=logged_in(root["X-Consul-Token"]).headers).status, 403, "on this port alone")
+        equal(mine.batch([change("Cancel", instance("hidden", "b"))]), [{"statusCode": 403}])
+        equal(len(instances_of(logged_in(root["X-Consul-Token"]).listed())), 2)
+        equal(rig.ask(node.http, "GET", "/v1/kv/a", headers=logged_in(root["X-Consul-Token"]).headers).status, 403, "on this port alone")
 
 
 def a_change_renders_one_page_and_slow_clients_hold_bounded_memory():
@@ -633,12 +630,12 @@ def a_change_renders_one_page_and_slow_clients_hold_bounded_memory():
         plain = door.done("GET", "/apps").body
         packed = door.ask("GET", "/apps", headers={**JSON, "Accept-Encoding": "deflate, gzip"})
         check(packed.headers["Content-Encoding"] == "gzip" and gzip.decompress(packed.body) == plain, "gzip is the same list")
-        same((len(instances_of(json.loads(plain)["applications"])), door.ask("HEAD", "/apps").headers["Content-Length"]), (1500, str(len(plain))))
+        equal((len(instances_of(json.loads(plain)["applications"])), door.ask("HEAD", "/apps").headers["Content-Length"]), (1500, str(len(plain))))
         before = metric(node, "pages_rendered_total")
         door.done("PUT", "/apps/APP0/0/metadata?a=b")
         door.listed()
         door.listed()
-        same(metric(node, "pages_rendered_total"), before + 1)
+        equal(metric(node, "pages_rendered_total"), before + 1)
         twice = rig.talk(node.eureka, b"GET /eureka/apps HTTP/1.1\r\nHost: a\r\n\r\nGET /eureka/apps/APP1/1 HTTP/1.1\r\nHost: a\r\n\r\n")
         check(b"</applications>\nHTTP/1.1 200" in twice and twice.endswith(b"</instance>\n"), "answers keep their order")
         slow = []
@@ -655,7 +652,7 @@ def a_change_renders_one_page_and_slow_clients_hold_bounded_memory():
         wait_until("the oldest is cut off", one_more_is_cut_off)
         with contextlib.suppress(ConnectionResetError):
             check(b"</applications>" not in slow[0].makefile("rb").read(), "its list has no end")
-        same(len(instances_of(door.listed())), 1500, "others are served")
+        equal(len(instances_of(door.listed())), 1500, "others are served")
 
 
 def the_port_is_handed_over_speaks_tls_and_is_not_beyond_loopback():
@@ -672,13 +669,13 @@ def the_port_is_handed_over_speaks_tls_and_is_not_beyond_loopback():
         node.door.register_all([instance(f"app{number}", "a") for number in range(100)])
         secure = http.client.HTTPSConnection("127.0.0.1", port, context=certificates.client(authority))
         secure.request("GET", "/eureka/apps", headers=JSON)
-        same(len(instances_of(json.load(secure.getresponse())["applications"])), 100)
+        equal(len(instances_of(json.load(secure.getresponse())["applications"])), 100)
         before, node.process = node.process, None
         node.start(take_over="true")
 
         def beats_until_the_old_one_has_gone():
             try:
-                same(node.door.beat("APP7", "a").status, 200, "no heartbeat is refused")
+                equal(node.door.beat("APP7", "a").status, 200, "no heartbeat is refused")
             except ConnectionRefusedError:
                 raise rig.Failure("the port was closed") from None
             except ConnectionError:  # it was idle when the old one let go, as a kept one may be
@@ -686,7 +683,7 @@ def the_port_is_handed_over_speaks_tls_and_is_not_beyond_loopback():
             return before.poll() is not None
 
         wait_until("it has taken over", beats_until_the_old_one_has_gone)
-        same(len(instances_of(node.door.listed("/apps/delta"))), 100, "the first deltas have everything")
+        equal(len(instances_of(node.door.listed("/apps/delta"))), 100, "the first deltas have everything")
 
 
 def the_usual_port_is_left_out_when_another_program_has_it():

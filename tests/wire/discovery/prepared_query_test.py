@@ -14,7 +14,8 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import rig  # noqa: E402
-from dns_rig import Cluster, Consul, reverse, same  # noqa: E402
+from assertions import equal  # noqa: E402
+from dns_rig import Cluster, Consul, reverse  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
@@ -49,24 +50,24 @@ def a_query_is_kept_changed_and_deleted():
     number = create(node, "Kept", Tags=["blue"], Failover={"NearestN": 2, "Datacenters": ["dc2"]}, more={"DNS": {"TTL": "1m30s"}})
     first = node.call("GET", f"query/{number}")
     (query,) = first.json()
-    same([query[key] for key in ("ID", "Name", "Session", "Token", "DNS")] + [query["Service"][key] for key in ("Tags", "Failover")],
+    equal([query[key] for key in ("ID", "Name", "Session", "Token", "DNS")] + [query["Service"][key] for key in ("Tags", "Failover")],
          [number, "Kept", "", "", {"TTL": "1m30s"}, ["blue"], {"NearestN": 2, "Datacenters": ["dc2"]}])
     check(query in node.call("GET", "query").json(), "it is listed")
-    same(node.call("GET", "query/kept/explain").json()["Query"], query)
+    equal(node.call("GET", "query/kept/explain").json()["Query"], query)
     answer = node.call("GET", f"query/{number}/execute").json()
-    same([answer[key] for key in ("Service", "DNS", "Datacenter", "Failovers")], ["web", {"TTL": "1m30s"}, "dc1", 0])
-    same(sorted(answer["Nodes"], key=lambda row: row["Service"]["ID"]), node.call("GET", "health/service/web").json()[:2], "rows as in /health")
-    same({(one.ttl, one.data) for one in node.ask("kept.query.consul").answers}, {(90, "10.0.0.1"), (90, "10.0.0.2")})
+    equal([answer[key] for key in ("Service", "DNS", "Datacenter", "Failovers")], ["web", {"TTL": "1m30s"}, "dc1", 0])
+    equal(sorted(answer["Nodes"], key=lambda row: row["Service"]["ID"]), node.call("GET", "health/service/web").json()[:2], "rows as in /health")
+    equal({(one.ttl, one.data) for one in node.ask("kept.query.consul").answers}, {(90, "10.0.0.1"), (90, "10.0.0.2")})
     with concurrent.futures.ThreadPoolExecutor() as pool:
         waits = pool.submit(node.call, "GET", f"query/{number}?index={first.headers['X-Consul-Index']}")
         query["Service"]["Tags"] = ["green"]
         node.call("PUT", f"query/{number}", {**query, "Name": "other.name"})
-        same([(one["Name"], one["CreateIndex"]) for one in waits.result().json()], [("other.name", query["CreateIndex"])])
-    same([node.ask(f"{name}.consul", "SRV").data for name in ("other.name.query", f"{number}.query.dc1", "kept.query")], [["1 1 80 m3.node.dc1.consul"]] * 2 + [[]])
+        equal([(one["Name"], one["CreateIndex"]) for one in waits.result().json()], [("other.name", query["CreateIndex"])])
+    equal([node.ask(f"{name}.consul", "SRV").data for name in ("other.name.query", f"{number}.query.dc1", "kept.query")], [["1 1 80 m3.node.dc1.consul"]] * 2 + [[]])
     node.call("DELETE", f"query/{number}")
     for path in (number, f"{number}/execute", "other.name/explain"):
-        same(node.call("GET", f"query/{path}", status=404).text(), "Query not found")
-    same(node.ask("other.name.query.consul").code, "NXDOMAIN")
+        equal(node.call("GET", f"query/{path}", status=404).text(), "Query not found")
+    equal(node.ask("other.name.query.consul").code, "NXDOMAIN")
 
 
 def there_is_nowhere_to_fail_over_to():
@@ -74,9 +75,9 @@ def there_is_nowhere_to_fail_over_to():
     for number, failover in enumerate(({"NearestN": 2}, {"Datacenters": ["dc2"]}, {"NearestN": 1, "Datacenters": ["dc1", "dc2"]})):
         create(node, f"over{number}", "nothing", Failover=failover)
         answer = node.call("GET", f"query/over{number}/execute").json()
-        same([answer[key] for key in ("Service", "Nodes", "Datacenter", "Failovers")], ["nothing", [], "dc1", 0])
-        same(node.ask(f"over{number}.query.consul").code, "NXDOMAIN")
-    same(node.call("POST", "query", {"Name": "over", "Service": {"Service": "x", "Failover": {"NearestN": -1}}}, 500).text(),
+        equal([answer[key] for key in ("Service", "Nodes", "Datacenter", "Failovers")], ["nothing", [], "dc1", 0])
+        equal(node.ask(f"over{number}.query.consul").code, "NXDOMAIN")
+    equal(node.call("POST", "query", {"Name": "over", "Service": {"Service": "x", "Failover": {"NearestN": -1}}}, 500).text(),
          "Invalid prepared query: Bad NearestN '-1', must be >= 0")
 
 
@@ -86,11 +87,11 @@ def a_query_chooses_by_health_tags_and_metadata():
                                               ({"OnlyPassing": True, "IgnoreCheckIDs": ["c2"]}, "123"), ({"NodeMeta": {"rack": "y"}}, "2"),
                                               ({"ServiceMeta": {"zone": "x"}}, "13"), ({"Connect": True}, ""), ({"Tags": ["red"]}, ""))):
         create(node, f"chooses{number}", **terms)
-        same(sorted(found(node, f"chooses{number}")), [f"w{digit}" for digit in wanted], str(terms))
-        same(node.ask(f"chooses{number}.query.consul", size=1232).data, [f"10.0.0.{digit}" for digit in wanted], str(terms))
-    same({tuple(found(node, "chooses0", "limit=1")) for _ in range(60)}, {("w1",), ("w2",), ("w3",)}, "any may be the first")
+        equal(sorted(found(node, f"chooses{number}")), [f"w{digit}" for digit in wanted], str(terms))
+        equal(node.ask(f"chooses{number}.query.consul", size=1232).data, [f"10.0.0.{digit}" for digit in wanted], str(terms))
+    equal({tuple(found(node, "chooses0", "limit=1")) for _ in range(60)}, {("w1",), ("w2",), ("w3",)}, "any may be the first")
     create(node, "servers", "consul")
-    same(found(node, "servers"), ["consul"])
+    equal(found(node, "servers"), ["consul"])
 
 
 def the_template_with_the_longest_name_is_filled():
@@ -99,10 +100,10 @@ def the_template_with_the_longest_name_is_filled():
     create(node, "geo-", "${match(1)}", {"Template": {"Type": TEMPLATE, "Regexp": "^geo-(.*?)(?:-([^-]+))?$", "RemoveEmptyTags": True}}, Tags=["${match(2)}"])
     create(node, "geo-db", "a${name.prefix}|${ name.suffix }|$${x}$", {"Template": {"Type": TEMPLATE}}, Tags=["${match(5)}"], NodeMeta={"k": "${agent.segment}"})
     create(node, "geo-w", Tags=["v1"])
-    same([sorted(found(node, name)) for name in ("web", "geo-web-green", "geo-web", "geo-w", "nothing")], [["w1", "w2", "w3"], ["w3"], ["w1", "w2", "w3"], ["w1"], []])
+    equal([sorted(found(node, name)) for name in ("web", "geo-web-green", "geo-web", "geo-w", "nothing")], [["w1", "w2", "w3"], ["w3"], ["w1", "w2", "w3"], ["w1"], []])
     filled = node.call("GET", "query/geo-db2/explain").json()["Query"]["Service"]
-    same([filled[key] for key in ("Service", "Tags", "NodeMeta")], ["ageo-db|2|${x}$", [""], {"k": ""}])
-    same([node.ask(f"{name}.query.consul").data for name in ("geo-web-green", "GEO-web-v1", "nothing")], [["10.0.0.3"], ["10.0.0.1"], []])
+    equal([filled[key] for key in ("Service", "Tags", "NodeMeta")], ["ageo-db|2|${x}$", [""], {"k": ""}])
+    equal([node.ask(f"{name}.query.consul").data for name in ("geo-web-green", "GEO-web-v1", "nothing")], [["10.0.0.3"], ["10.0.0.1"], []])
     node.call("GET", f"query/{every}/execute", status=500)
     node.call("POST", "query", {"Service": {"Service": "x"}, "Template": {"Type": TEMPLATE}}, 500)
     node.call("DELETE", f"query/{every}")
@@ -112,11 +113,11 @@ def a_query_goes_with_its_session():
     node = shared()
     session = node.call("PUT", "session/create").json()["ID"]
     numbers = [create(node, name, more={"Session": session}) for name in ("", "bound")]
-    same([len(node.ask(f"{number}.query.consul").data) for number in numbers], [3, 3])
+    equal([len(node.ask(f"{number}.query.consul").data) for number in numbers], [3, 3])
     node.call("PUT", f"session/destroy/{session}")
     for number in numbers:
         node.call("GET", f"query/{number}", status=404)
-        same(node.ask(f"{number}.query.consul").code, "NXDOMAIN")
+        equal(node.ask(f"{number}.query.consul").code, "NXDOMAIN")
     create(node, "bound")
 
 
@@ -133,7 +134,7 @@ def what_is_wrong_is_said_in_consuls_words():
                                 ({**good, "Service": {"Service": "x", "Tags": [1]}}, 400, "decode failed"), ([], 400, "")):
         check(words in node.call("POST", "query", body, status).text(), words)
     for method in ("PUT", "DELETE"):
-        same(node.call(method, f"query/{NOBODY}", good, 500).text(), f"Cannot modify non-existent prepared query: '{NOBODY}'")
+        equal(node.call(method, f"query/{NOBODY}", good, 500).text(), f"Cannot modify non-existent prepared query: '{NOBODY}'")
     if not REAL:
         for body in ({**good, "Name": "n" * 256}, {**good, "Service": {"Service": "x", "Tags": ["t" * 9000] * 2}}):
             node.call("POST", "query", body, 413)
@@ -143,15 +144,15 @@ def what_is_wrong_is_said_in_consuls_words():
 
 def a_machine_without_a_node_has_its_metadata_in_dns():
     node, texts = shared(), ["a b", "rack=x"]
-    same(node.ask("m1.node.consul", "TXT").data, texts)
-    same(sorted(one.data for one in node.ask("m1.node.consul").additional), texts)
-    same(sorted(one.data for one in node.ask("green.web.service.consul", "SRV").additional), ["10.0.0.3", *texts])
-    same(node.ask(reverse("10.0.0.2"), "PTR").data, ["m2.node.dc1.consul"])
+    equal(node.ask("m1.node.consul", "TXT").data, texts)
+    equal(sorted(one.data for one in node.ask("m1.node.consul").additional), texts)
+    equal(sorted(one.data for one in node.ask("green.web.service.consul", "SRV").additional), ["10.0.0.3", *texts])
+    equal(node.ask(reverse("10.0.0.2"), "PTR").data, ["m2.node.dc1.consul"])
     for address, meta in (("10.0.1.1", "v"), ("10.0.1.2", "`" + "v" * (1 if REAL else 300))):
         node.call("PUT", "catalog/register", {"Node": "moves", "Address": address, "NodeMeta": {"k": meta}, "Service": {"Service": "moves"}})
-        same([node.ask(f"moves.{kind}.consul").data for kind in ("node", "service")], [[address]] * 2)
+        equal([node.ask(f"moves.{kind}.consul").data for kind in ("node", "service")], [[address]] * 2)
     if not REAL:  # which does not answer when a text has more than 255 bytes
-        same(node.ask("moves.node.consul", "TXT").data, [f"k=``{'v' * 251} {'v' * 49}"])
+        equal(node.ask("moves.node.consul", "TXT").data, [f"k=``{'v' * 251} {'v' * 49}"])
 
 
 def written_coordinates_order_what_is_near():
@@ -160,14 +161,14 @@ def written_coordinates_order_what_is_near():
     for name, place in places.items():
         node.call("PUT", "coordinate/update", {"Node": name, "Coord": place})
     wait_until("they are shown", lambda: {row["Node"]: row["Coord"] for row in node.call("GET", "coordinate/nodes").json() if row["Node"] != "n1"} == places, pause_s=0.2)
-    same(node.call("GET", "coordinate/node/m2").json(), [{"Node": "m2", "Segment": "", "Coord": places["m2"]}])
+    equal(node.call("GET", "coordinate/node/m2").json(), [{"Node": "m2", "Segment": "", "Coord": places["m2"]}])
     node.call("GET", "coordinate/node/m4", status=404)
-    same(node.call("PUT", "coordinate/update", {"Node": "m1", "Coord": {"Vec": [1]}}, 500).text(), "incompatible coordinate")
-    same([row["Node"]["Node"] for row in node.call("GET", "health/service/web?near=m2").json()], ["m2", "m3", "m1", "m4"])
+    equal(node.call("PUT", "coordinate/update", {"Node": "m1", "Coord": {"Vec": [1]}}, 500).text(), "incompatible coordinate")
+    equal([row["Node"]["Node"] for row in node.call("GET", "health/service/web?near=m2").json()], ["m2", "m3", "m1", "m4"])
     create(node, "near", Near="m1")
     for _ in range(5):
-        same((found(node, "near"), found(node, "near", "near=m2&limit=2")), (["w1", "w3", "w2"], ["w2", "w3"]))
-        same([one.data for one in node.ask("near.query.consul").answers], ["10.0.0.1", "10.0.0.3", "10.0.0.2"])
+        equal((found(node, "near"), found(node, "near", "near=m2&limit=2")), (["w1", "w3", "w2"], ["w2", "w3"]))
+        equal([one.data for one in node.ask("near.query.consul").answers], ["10.0.0.1", "10.0.0.3", "10.0.0.2"])
 
 
 def tokens_rule_queries_and_a_query_may_lend_its_own():
@@ -183,13 +184,13 @@ def tokens_rule_queries_and_a_query_may_lend_its_own():
         reader = token("reader", 'service "web" { policy = "read" } node_prefix "" { policy = "read" }')
         writer = {"X-Consul-Token": token("writer", 'query_prefix "my" { policy = "write" }')["SecretID"]}
         node.headers = {"X-Consul-Token": token("blind", 'service "web" { policy = "read" }')["SecretID"]}
-        same([list(node.call("GET", f"catalog/services?{terms}").json()) for terms in ("", "filter=Node==n1")], [["web"], []], "no filter tells of a hidden node")
+        equal([list(node.call("GET", f"catalog/services?{terms}").json()) for terms in ("", "filter=Node==n1")], [["web"], []], "no filter tells of a hidden node")
         node.headers = root
         other, unnamed = create(node, "other"), create(node, "", more={"Session": node.call("PUT", "session/create").json()["ID"]})
         node.headers = writer
         lends = create(node, "my-lends", more={"Token": reader["SecretID"]})
         (shown,) = node.call("GET", "query").json()
-        same((shown["ID"], shown["Token"]), (lends, "<hidden>"))
+        equal((shown["ID"], shown["Token"]), (lends, "<hidden>"))
         node.call("GET", f"query/{unnamed}")
         for method, path, body in (("POST", "query", {**shown, "ID": "", "Name": "yours"}), ("PUT", f"query/{lends}", {**shown, "Name": "yours"}),
                                    ("PUT", f"query/{other}", shown), ("DELETE", f"query/{other}", None), ("GET", f"query/{other}", None),
@@ -197,20 +198,20 @@ def tokens_rule_queries_and_a_query_may_lend_its_own():
                                    ("PUT", "coordinate/update", {"Node": "n1", "Coord": {"Vec": [0] * 8}})):
             node.call(method, path, body, 403)
         node.call("PUT", f"query/{lends}", shown, 500)
-        same(node.call("GET", "coordinate/nodes").json(), [])
+        equal(node.call("GET", "coordinate/nodes").json(), [])
         node.headers = root
         node.call("PUT", f"query/{lends}", shown)
         backup = node.call("GET", "snapshot").body
         node.call("DELETE", f"query/{lends}")
-        same(rig.ask(node.http, "PUT", "/v1/snapshot", backup, root).status, 200)
-        same(len(node.call("GET", "query").json()), 3, "all are back")
+        equal(rig.ask(node.http, "PUT", "/v1/snapshot", backup, root).status, 200)
+        equal(len(node.call("GET", "query").json()), 3, "all are back")
         node.headers = {}
-        same([found(node, "my-lends"), found(node, "other")], [["w"], []])
-        same([node.ask(f"{name}.query.consul").data for name in ("my-lends", "other")], [["10.0.0.1"], []])
+        equal([found(node, "my-lends"), found(node, "other")], [["w"], []])
+        equal([node.ask(f"{name}.query.consul").data for name in ("my-lends", "other")], [["10.0.0.1"], []])
         node.headers = root
         node.call("DELETE", f"acl/token/{reader['AccessorID']}")
         node.call("GET", "query/my-lends/execute", status=403)
-        same(node.ask("my-lends.query.consul", size=512).why, "unknown_token")
+        equal(node.ask("my-lends.query.consul", size=512).why, "unknown_token")
 
 
 def members_measure_their_coordinates_and_queries_need_no_leader():
@@ -228,14 +229,14 @@ def members_measure_their_coordinates_and_queries_need_no_leader():
         rows = wait_until("all have moved", measured)
         check(all(math.dist(row["Vec"], rows[0]["Vec"]) < 5 for row in rows), str(rows))
         check(any(last.call("GET", "agent/self").json()["Coord"]["Vec"]), "its own")
-        same([one["Node"] for one in last.call("GET", "coordinate/datacenters").json()[0]["Coordinates"]], ["n1", "n2", "n3"])
+        equal([one["Node"] for one in last.call("GET", "coordinate/datacenters").json()[0]["Coordinates"]], ["n1", "n2", "n3"])
         for node in cluster.nodes:
-            same((found(node, "here")[0], node.ask("here.query.consul").answers[0].data), (f"w{node.number}", f"10.0.0.{node.number}"))
+            equal((found(node, "here")[0], node.ask("here.query.consul").answers[0].data), (f"w{node.number}", f"10.0.0.{node.number}"))
         leader.kill()
         other.kill()
         wait_until("it has missed the others", lambda: len(last.call("GET", "health/state/critical").json()) == 2)
-        same((found(last, "here")[0], len(found(last, "here"))), (f"w{last.number}", 3))  # their machine lives
-        same(last.ask("here.query.consul").answers[0].data, f"10.0.0.{last.number}")
+        equal((found(last, "here")[0], len(found(last, "here"))), (f"w{last.number}", 3))  # their machine lives
+        equal(last.ask("here.query.consul").answers[0].data, f"10.0.0.{last.number}")
 
 
 ANYWHERE = [a_query_is_kept_changed_and_deleted, there_is_nowhere_to_fail_over_to,

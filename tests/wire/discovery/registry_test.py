@@ -17,6 +17,7 @@ import eureka_rig  # noqa: E402
 import jute  # noqa: E402
 import rig  # noqa: E402
 import upstream  # noqa: E402
+from assertions import equal  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
@@ -57,10 +58,6 @@ class Cluster(eureka_rig.Cluster):
 
 
 cluster = None
-
-
-def equal(got, wanted):
-    check(got == wanted, f"got {got!r}, wanted {wanted!r}")
 
 
 def consul(node, method, path, body=None, status=200):

@@ -12,14 +12,11 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from assertions import equal  # noqa: E402
 from machines import Machines, run_cases  # noqa: E402
 from rig import check, check_calm, wait_until  # noqa: E402
 
 NOBODY_MS = 5000  # for a word about what cannot be done
-
-def equal(got, wanted):
-    check(got == wanted, f"got {got!r}, wanted {wanted!r}")
-
 
 def rows(machine, service, query=""):
     """(node, address at which a client would go there) of each instance that passes."""

@@ -22,6 +22,7 @@ import images  # noqa: E402
 import machines  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
+from assertions import has  # noqa: E402
 from fleet_rig import AT_ONCE, Fleet, signal_shims  # noqa: E402
 from images import Layer  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -69,10 +70,6 @@ def deploy(fleet, service, *words, **how):
     file = fleet.root / "flotilla.yaml"
     file.write_text(json.dumps({"name": "app", "listen": "none", "rollout": AT_ONCE, **service}))
     return flotilla(fleet, "deploy", file, *words, **how)
-
-
-def has(output, *texts):
-    check(all(text in output for text in texts), f"expected {texts} in: {output}")
 
 
 def saying(fleet, text, *more, **options):

@@ -9,7 +9,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import released  # noqa: E402
-from fleet_rig import Fleet, FleetNode, has_ended  # noqa: E402
+from fleet_rig import Fleet, FleetNode, can_isolate, has_ended  # noqa: E402
 from rig import check, run_cases, wait_until  # noqa: E402
 
 OWNER = pwd.getpwnam("daemon")
@@ -67,10 +67,6 @@ def give_away(fleet: Fleet) -> FleetNode:
     for path in (node.directory, fleet.root / "cluster-secret"):
         os.chown(path, OWNER.pw_uid, 0)
     return node
-
-
-def can_isolate() -> bool:
-    return os.geteuid() == 0 and subprocess.run(["unshare", "--mount", "true"], check=False).returncode == 0
 
 
 def a_service_reads_nothing_of_the_node_or_of_another_service() -> str | None:

@@ -67,13 +67,6 @@ def check_new_keys_are_rejected(node: FleetNode, reason: str) -> None:
     check(reason in out and "upgrade all nodes" in out, out)
 
 
-def upgrade(node: FleetNode) -> None:
-    check(node.stop() == 0, node.log()[-2000:])
-    node.program = NEW
-    node.start()
-    fleet.wait_caught_up(node)
-
-
 def lead(node: FleetNode) -> None:
     if not node.leads():
         cli(NEW, node, "members", "transfer", str(node.number))
@@ -103,7 +96,7 @@ def the_new_cli_deploys_to_old_nodes() -> None:
 def an_upgraded_node_keeps_its_instances_and_its_responses() -> None:
     node, pids = fleet.nodes[0], kept_pids()
     before = [settled(node.api("GET", page)) for page in PAGES]
-    upgrade(node)
+    released.replace(fleet, node, NEW)
     check(kept_pids() == pids, "instances were restarted")
     found = released.difference(before, [node.api("GET", page) for page in PAGES])
     check(found is None, found)
@@ -122,7 +115,7 @@ def both_clis_deploy_to_a_mixed_cluster_under_either_leader() -> None:
 def new_keys_work_once_the_feature_version_is_raised() -> None:
     node, pids = fleet.nodes[0], kept_pids()
     for other in fleet.nodes[1:]:
-        upgrade(other)
+        released.replace(fleet, other, NEW)
     wait_until("all nodes have reported their version", lambda: node.wait_status()["level"]["known"] == released.NEWEST)
     cli(NEW, node, "members", "level", "--raise")
     wait_until("it is raised", lambda: node.wait_status()["level"]["level"] == released.NEWEST)

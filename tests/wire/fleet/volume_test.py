@@ -20,7 +20,7 @@ import tarfile
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import images  # noqa: E402
 import machines  # noqa: E402
-from fleet_rig import AT_ONCE, VOLUMES, Fleet, has_ended  # noqa: E402
+from fleet_rig import AT_ONCE, VOLUMES, Fleet, can_isolate, has_ended  # noqa: E402
 from rig import ask, check, run_cases, wait_until  # noqa: E402
 
 GUIDE = pathlib.Path(__file__).resolve().parents[3] / "docs/guides/volumes.md"
@@ -43,10 +43,6 @@ def flotilla(node, *words, stdin="", code=0):
                           stderr=subprocess.STDOUT, check=False)
     check(done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout}")
     return done.stdout
-
-
-def can_isolate():
-    return os.geteuid() == 0 and subprocess.run(["unshare", "--mount", "true"], check=False).returncode == 0
 
 
 @contextlib.contextmanager

@@ -23,6 +23,7 @@ if sys.executable != PYTHON:
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import grpc
+from assertions import equal
 from grpc import StatusCode
 
 from certificates import certificate
@@ -38,10 +39,6 @@ PROGRAM = sys.argv[1] if len(sys.argv) > 1 else "build/flotilla"
 LIMIT_S = 60
 INTERNAL_ERROR, REFUSED_STREAM, CANCEL = 2, 7, 8  # error codes of HTTP/2
 RUN = f"exec {PYTHON} -B {grpc_service.__file__}"
-
-
-def equal(seen, wanted):
-    check(seen == wanted, f"{str(seen)[:500]} is not {str(wanted)[:500]}")
 
 
 def connect(port):

@@ -13,6 +13,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from assertions import equal
 from gateway_rig import OK, Gateway, Origin
 import http2
 import rig
@@ -27,10 +28,6 @@ def curl(gateway, *arguments, path="/", data=None, expected=0):
                            "-H", "X-Service: web", *arguments, f"http://127.0.0.1:{gateway.port}{path}"], input=data, capture_output=True, timeout=60)
     check(done.returncode == expected, f"curl {arguments} exits with {done.returncode}: {done.stderr.decode(errors='replace')[-2000:]}")
     return done.stdout
-
-
-def equal(got, wanted):
-    check(got == wanted, f"got {str(got)[:600]}, wanted {str(wanted)[:600]}")
 
 
 def requests_reach_instances_as_those_of_http1():

@@ -21,7 +21,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import browser  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
-from fleet_rig import Fleet  # noqa: E402
+from fleet_rig import Fleet, can_isolate  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = sys.argv[1]
@@ -298,10 +298,6 @@ def a_restarted_node_still_needs_the_files_of_earlier_releases():
 
 
 # ---- a node that was started as root ----
-
-def can_isolate():
-    return os.geteuid() == 0 and subprocess.run(["unshare", "--mount", "true"], check=False).returncode == 0
-
 
 def install(fleet, program):
     """Replaces the binary in a directory that only the node's user can enter."""

@@ -18,15 +18,12 @@ import urllib.parse
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import cluster
+from assertions import equal
 from cluster import Cluster, run_cases, until
 
 MANY = 30000
 LARGEST = 2**64 - 1
 shared = {}
-
-
-def equal(got, wanted):
-    assert got == wanted, f"got {got!r}, wanted {wanted!r}"
 
 
 def command(*words, code=0, stdin=None):

@@ -38,13 +38,6 @@ def cli(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command(cluster.nodes[1], *words), capture_output=True, text=True, timeout=120)
 
 
-def upgrade(node: rig.Node, **changes: Any) -> None:
-    check(node.stop() == 0, node.log()[-2000:])
-    node.program = NEW
-    node.start(**changes)
-    cluster.wait_caught_up(node)
-
-
 def file_lines() -> list[str]:
     return (cluster.root / "access.log").read_text().split("\n")[:-1]
 
@@ -86,14 +79,14 @@ def a_released_node_reads_the_access_log_of_an_upgraded_node() -> None:
     for path, body in (("/v1/agent/service/register", instance), ("/v1/flotilla/gateway", "routes: [{match: /app/*, to: app}]")):
         answer = rig.until_accepted(path, lambda path=path, body=body: rig.ask(first.http, "PUT", path, body), rig.server_error)
         check(answer.status == 200, answer.text())
-    upgrade(first, access_log=cluster.root / "access.log")
+    released.replace(cluster, first, NEW, access_log=cluster.root / "access.log")
     expect(cluster.nodes[1], send_requests())
     check(not any(map(has_packs, cluster.nodes)), "packs are stored below feature level 3")
 
 
 def packs_are_read_together_with_the_older_lines() -> None:
     for node in cluster.nodes[1:]:
-        upgrade(node)
+        released.replace(cluster, node, NEW)
     wait_until("the feature level is raised", lambda: cli("members", "level", "--raise").returncode == 0)
     wait_until("the first node knows it", lambda: cluster.nodes[0].status()["level"]["level"] >= 3)
     expect(cluster.nodes[1], send_requests())

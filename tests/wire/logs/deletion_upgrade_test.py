@@ -24,13 +24,6 @@ def cli(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run([NEW, *words, "--addr", f"127.0.0.1:{cluster.nodes[0].http}"], capture_output=True, text=True, timeout=120)
 
 
-def upgrade(node: rig.Node) -> None:
-    check(node.stop() == 0, node.log()[-2000:])
-    node.program = NEW
-    node.start()
-    cluster.wait_caught_up(node)
-
-
 def texts(service: str = "login") -> list[str]:
     params = urllib.parse.urlencode({"query": f'{{service_name="{service}"}}', "direction": "forward"})
     answer = rig.ask(cluster.nodes[0].http, "GET", f"/loki/api/v1/query_range?{params}")
@@ -41,7 +34,7 @@ def a_deletion_is_rejected_while_a_member_is_old() -> None:
     at = time.time_ns() - 60 * 10 ** 9
     body = json.dumps({"streams": [{"stream": {"service_name": "login"}, "values": [[str(at), "password=1"], [str(at + 1), "logged in"]]}]})
     check(rig.ask(cluster.nodes[1].http, "POST", "/loki/api/v1/push", body, {"Content-Type": "application/json"}).status == 204, "push")
-    upgrade(cluster.nodes[0])
+    released.replace(cluster, cluster.nodes[0], NEW)
     done = cli(*DELETE)
     check(done.returncode == 1 and "upgrade all nodes" in done.stderr, done)
     wait_until("both entries are returned", lambda: texts() == ["password=1", "logged in"])
@@ -58,7 +51,7 @@ def a_push_with_equal_entries_counts_once_if_both_versions_receive_it() -> None:
 
 def entries_of_the_released_version_are_deleted_after_the_upgrade() -> None:
     for node in cluster.nodes[1:]:
-        upgrade(node)
+        released.replace(cluster, node, NEW)
     wait_until("the feature version is raised", lambda: cli("members", "level", "--raise").returncode == 0)
     wait_until("the deletion is accepted", lambda: cli(*DELETE).returncode == 0)
     wait_until("it is processed", lambda: {row["status"] for row in json.loads(cli("log-deletions", "ls", "--json").stdout)} == {"processed"}, 120)

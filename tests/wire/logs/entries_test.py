@@ -15,6 +15,7 @@ from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -23,14 +24,10 @@ AT = (int(time.time()) - 600) * SECOND
 JSON = {"Content-Type": "application/json"}
 
 
-def same(got: Any, wanted: Any) -> None:
-    check(got == wanted, f"{str(got)[:1500]} is not {str(wanted)[:1500]}")
-
-
 def push(node: int, service: str, entries: list[Any]) -> None:
     values = [[str(at), *rest] for at, *rest in entries]
     body = json.dumps({"streams": [{"stream": {"service_name": service}, "values": values}]})
-    same(rig.ask(NODES[node].http, "POST", "/loki/api/v1/push", body, JSON).status, 204)
+    equal(rig.ask(NODES[node].http, "POST", "/loki/api/v1/push", body, JSON).status, 204)
 
 
 def query(path: str, node: int = 0, partial: bool = False, **params: Any) -> Any:
@@ -58,10 +55,10 @@ def entries_resent_in_other_batches_count_once() -> None:
         push(node, "till", batch)
 
     def is_counted_once(**params: Any) -> None:
-        same(texts("till", **params), [text for _, text in orders])
-        same(texts("till", direction="backward", limit=30, **params), [text for _, text in orders[:89:-1]])
-        same(number('sum(sum_over_time({service_name="till"} | logfmt | unwrap euros [1h]))', **params), 240)
-        same(number('sum(count_over_time({service_name="till"}[1h]))', **params), 120)
+        equal(texts("till", **params), [text for _, text in orders])
+        equal(texts("till", direction="backward", limit=30, **params), [text for _, text in orders[:89:-1]])
+        equal(number('sum(sum_over_time({service_name="till"} | logfmt | unwrap euros [1h]))', **params), 240)
+        equal(number('sum(count_over_time({service_name="till"}[1h]))', **params), 120)
 
     is_counted_once()
     NODES[1].kill()
@@ -74,23 +71,23 @@ def entries_resent_in_other_batches_count_once() -> None:
 def only_equal_loki_entries_are_merged() -> None:
     push(0, "near", [(AT, "a"), (AT, "a"), (AT, "a", {"user": "1"})])
     push(1, "near", [(AT, "a", {"user": "1"}), (AT, "a", {"user": "2"}), (AT, "b"), (AT + 1, "a")])
-    same(texts("near", '| drop user | line_format "x"'), ["x"] * 5)
-    same(number('sum(count_over_time({service_name="near"}[1h]))'), 5)
+    equal(texts("near", '| drop user | line_format "x"'), ["x"] * 5)
+    equal(number('sum(count_over_time({service_name="near"}[1h]))'), 5)
     resource = {"attributes": [{"key": "service.name", "value": {"stringValue": "otlp"}}]}
     for node, words in ((0, "aab"), (1, "ac"), (2, "aab")):  # The last request is a retry of the first.
         records = [{"timeUnixNano": str(AT), "body": {"stringValue": word}} for word in words]
         body = json.dumps({"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": records}]}]})
-        same(rig.ask(NODES[node].http, "POST", "/otlp/v1/logs", body, JSON).status, 200)
-    same(sorted(texts("otlp")), list("aaabc"))
-    same(number('sum(count_over_time({service_name="otlp"}[1h]))'), 5)
+        equal(rig.ask(NODES[node].http, "POST", "/otlp/v1/logs", body, JSON).status, 200)
+    equal(sorted(texts("otlp")), list("aaabc"))
+    equal(number('sum(count_over_time({service_name="otlp"}[1h]))'), 5)
 
 
 def entries_with_one_timestamp_keep_their_order() -> None:
     trace = [f"at frame {i * 37 % 41}" for i in range(40)]
     for first in range(0, 40, 4):
         push(0, "trace", [(AT, text) for text in trace[first:first + 4]])
-    same(texts("trace", node=1), trace)
-    same(texts("trace", node=2, direction="backward", limit=15), trace[:-16:-1])
+    equal(texts("trace", node=1), trace)
+    equal(texts("trace", node=2, direction="backward", limit=15), trace[:-16:-1])
 
 
 def a_query_with_too_many_overlaps_says_so() -> None:
@@ -99,12 +96,12 @@ def a_query_with_too_many_overlaps_says_so() -> None:
         for first in range(0, 9000, 900):
             streams = [{"stream": {"service_name": "shared", "a": str(i // 100), "b": str(i % 100)},
                         "values": [[str(AT + 2 * i), f"sender {sender}"]]} for i in range(first, first + 900)]
-            same(rig.ask(NODES[0].http, "POST", "/loki/api/v1/push", json.dumps({"streams": streams}), JSON).status, 204)
+            equal(rig.ask(NODES[0].http, "POST", "/loki/api/v1/push", json.dumps({"streams": streams}), JSON).status, 204)
     response = query("query", query='sum(count_over_time({service_name="shared"}[1h]))')
-    same(response["data"]["result"][0]["value"][1], "18000")
+    equal(response["data"]["result"][0]["value"][1], "18000")
     check("may count twice" in response["warnings"][0], str(response))
     response = query("query", query='sum(count_over_time({service_name="shared", a="1"}[1h]))')
-    same((response["data"]["result"][0]["value"][1], response.get("warnings", [])), ("200", []))
+    equal((response["data"]["result"][0]["value"][1], response.get("warnings", [])), ("200", []))
 
 
 def deletions(method: str = "GET", node: int = 0, token: str = "", **params: Any) -> rig.Answer:
@@ -175,14 +172,14 @@ def deleted_entries_leave_every_disk() -> None:
 
     check("teacake" in patterns(), patterns())
     NODES[2].kill()
-    same(deletions("POST", query='{service_name="login"} |= "password"', start=AT // SECOND).status, 204)
+    equal(deletions("POST", query='{service_name="login"} |= "password"', start=AT // SECOND).status, 204)
     check("teacake" not in patterns(partial=True), "a pattern shows the entry")
     for node in range(2):
-        same(texts("login", node=node, partial=True), kept)
-    same(number('sum(count_over_time({service_name="login"}[1h]))', partial=True), 4)
-    same(statuses(), {"received"})
+        equal(texts("login", node=node, partial=True), kept)
+    equal(number('sum(count_over_time({service_name="login"}[1h]))', partial=True), 4)
+    equal(statuses(), {"received"})
     restart(2)
-    same(texts("login", node=2), kept)
+    equal(texts("login", node=2), kept)
     wait_processed()
     check("logged in" in patterns() and "teacake" not in patterns(), patterns())
     for path in (path for node in NODES for path in (node.directory / "logs").iterdir()):
@@ -193,15 +190,15 @@ def deleted_entries_leave_every_disk() -> None:
     for node in NODES[:2]:
         node.start()
     CLUSTER.wait_settled()
-    same(set(copies), set(kept))
-    same(texts("other"), ["password=of-another-service"])
+    equal(set(copies), set(kept))
+    equal(texts("other"), ["password=of-another-service"])
 
 
 def a_node_that_is_killed_during_the_rewrite_finishes_it() -> None:
     for first in range(0, 40000, 5000):
         push(1, "bulk", [(AT + i, f"entry={i} {'drop' if i % 4 == 0 else 'keep'} {i * 7919:x}") for i in range(first, first + 5000)])
     logs = NODES[1].directory / "logs"
-    same(deletions("POST", query='{service_name="bulk"} |= "drop"', start=AT // SECOND).status, 204)
+    equal(deletions("POST", query='{service_name="bulk"} |= "drop"', start=AT // SECOND).status, 204)
     deadline = time.monotonic() + 120
 
     def is_rewriting() -> bool:
@@ -213,28 +210,28 @@ def a_node_that_is_killed_during_the_rewrite_finishes_it() -> None:
     restart(1)
     wait_processed()
     remove_requests()
-    same(number('sum(count_over_time({service_name="bulk"} |= "keep" [1h]))'), 30000)
-    same(texts("bulk", '|= "drop"'), [])
+    equal(number('sum(count_over_time({service_name="bulk"} |= "keep" [1h]))'), 30000)
+    equal(texts("bulk", '|= "drop"'), [])
 
 
 def the_command_deletes_by_metadata() -> None:
     push(1, "users", [(AT, "a", {"user": "7"}), (AT, "b", {"user": "8"})])
     command("log-deletions", "add", '{service_name="users"} | user="7"', "--since", "1h")
-    same(texts("users"), ["b"])
+    equal(texts("users"), ["b"])
     check('{service_name="users"} | user="7"' in command("log-deletions", "ls"), "the request is not listed")
     request, = json.loads(command("log-deletions", "ls", "--json"))
-    same(round(request["end_time"] - request["start_time"], -1), 3600)
-    same(deletions("DELETE", request_id=request["request_id"]).status, 400)
-    same(deletions("DELETE", request_id="none", force="true").status, 404)
+    equal(round(request["end_time"] - request["start_time"], -1), 3600)
+    equal(deletions("DELETE", request_id=request["request_id"]).status, 400)
+    equal(deletions("DELETE", request_id="none", force="true").status, 404)
     remove_requests()
 
 
 def the_command_deletes_the_range_that_a_query_shows() -> None:
     push(0, "edges", [(AT - 1, "before"), (AT, "first"), (AT + SECOND - 1, "last"), (AT + SECOND, "after")])
     since, until = (time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(AT // SECOND + more)) for more in (0, 1))
-    same(texts("edges", start=since, end=until), ["first", "last"])
+    equal(texts("edges", start=since, end=until), ["first", "last"])
     command("log-deletions", "add", '{service_name="edges"}', "--since", since, "--until", until)
-    same(texts("edges"), ["before", "after"])
+    equal(texts("edges"), ["before", "after"])
     remove_requests()
 
 
@@ -247,7 +244,7 @@ def invalid_deletions_are_rejected() -> None:
                           ("samples cannot", {"query": '{__name__="up"}', "start": 1}), ("", {"query": '{a="b"} |~ "("', "start": 1})):
         answer = deletions("POST", **params)
         check(answer.status == 400 and words in answer.text(), f"{params}: {answer.status} {answer.text()}")
-    same(deletions().json(), [])
+    equal(deletions().json(), [])
 
 
 def queries_work_at_the_limit_of_requests() -> None:
@@ -256,9 +253,9 @@ def queries_work_at_the_limit_of_requests() -> None:
         text = '{service_name="many"} |= "entry %03d" != "%s"' % (i, "x" * 900)
         answer = deletions("POST", query=text, start=AT // SECOND)
         check(answer.status == 204 if i < 100 else "limit of 100" in answer.text(), answer.text())
-    same(texts("many"), ["entry 100"])
+    equal(texts("many"), ["entry 100"])
     for request in deletions().json():
-        same(deletions("DELETE", request_id=request["request_id"], force="true").status, 204)
+        equal(deletions("DELETE", request_id=request["request_id"], force="true").status, 204)
 
 
 def deleting_requires_write_permission() -> None:
@@ -266,9 +263,9 @@ def deleting_requires_write_permission() -> None:
     root = {"X-Consul-Token": (CLUSTER.root / "token").read_text().strip()}
     for resource, level, expected in (("logs", "read", [403, 403]), ("logs_intake", "write", [403, 403]), ("logs", "write", [204, 200])):
         policy = {"Name": f"{resource}-{level}", "Rules": f'{resource} = "{level}"'}
-        same(rig.ask(NODES[0].http, "PUT", "/v1/acl/policy", json.dumps(policy), root).status, 200)
+        equal(rig.ask(NODES[0].http, "PUT", "/v1/acl/policy", json.dumps(policy), root).status, 200)
         token = rig.ask(NODES[0].http, "PUT", "/v1/acl/token", json.dumps({"Policies": [{"Name": policy["Name"]}]}), root).json()["SecretID"]
-        same([deletions(method, token=token, query='{a="b"}', start=1).status for method in ("POST", "GET")], expected)
+        equal([deletions(method, token=token, query='{a="b"}', start=1).status for method in ("POST", "GET")], expected)
 
 
 CASES = [entries_resent_in_other_batches_count_once, only_equal_loki_entries_are_merged, entries_with_one_timestamp_keep_their_order,

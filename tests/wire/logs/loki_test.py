@@ -23,6 +23,8 @@ import zlib
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import certificates  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
+from protobuf_fields import field, varint  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 from websocket_frames import ACCEPT, CLOSE, KEY, PING, PONG, TEXT, frame, read_frame  # noqa: E402
 
@@ -55,12 +57,8 @@ class Cluster(rig.Cluster):
         self.nodes[0].more = {"edges": 2, "loki_tls": f"127.0.0.1:{self.tls_port}", "tls_certificate": shown["pem"], "tls_key": shown["key"]}
 
 
-def same(got, wanted):
-    check(got == wanted, f"{str(got)[:1500]} is not {wanted}")
-
-
 def refused(answer, status, reason, words):
-    same((answer.status, answer.headers.get("X-Flotilla-Reason")), (status, reason))
+    equal((answer.status, answer.headers.get("X-Flotilla-Reason")), (status, reason))
     check(words in answer.text(), answer.text())
 
 
@@ -75,7 +73,7 @@ def post(body, headers=JSON, path=PUSH, node=0):
 
 def push(service, values, node=0, **labels):
     answer = post(body_of(service, values, **labels), node=node)
-    same((answer.status, answer.body), (204, b""))
+    equal((answer.status, answer.body), (204, b""))
 
 
 def ask(path, node=1, headers=None, **params):
@@ -112,15 +110,6 @@ def run(*words, code=0):
     return done
 
 
-def field(number, data):
-    check(len(data) < 128, "one byte says the length")
-    return bytes([number << 3 | 2, len(data)]) + data
-
-
-def varint(number):
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
-
-
 def snappy(data):
     """One literal."""
     return varint(len(data)) + bytes([60 << 2, len(data) - 1]) + data
@@ -142,28 +131,28 @@ def pushes_come_in_every_coding_and_count_once():
         return zlib.compress(data)[2:-4]
 
     for number, (coding, pack) in enumerate((("gzip", gzip.compress), ("deflate", zlib.compress), ("deflate", bare_deflate), ("zstd", zstd))):
-        same(post(pack(body_of("coded", [(AT + number, pack.__name__)])), {**JSON, "Content-Encoding": coding}).status, 204)
+        equal(post(pack(body_of("coded", [(AT + number, pack.__name__)])), {**JSON, "Content-Encoding": coding}).status, 204)
     message = snappy(field(1, field(1, b'{service_name="coded"}') + field(2, field(1, b"\x08" + varint(MINUTE + 1)) + field(2, b"protobuf"))))
-    same(post(message, {}).status, 204)
-    same(post(message, {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}, node=2).status, 204)
-    same(post(iter([b"", *(bytes([byte]) for byte in body_of("coded", [(AT + 2 * SECOND, "chunked")]))])).status, 204)
-    same(rig.ask(NODES[2].http, "POST", PUSH, body_of("coded", [(AT + 3 * SECOND, "at the API")]), JSON).status, 204)
+    equal(post(message, {}).status, 204)
+    equal(post(message, {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}, node=2).status, 204)
+    equal(post(iter([b"", *(bytes([byte]) for byte in body_of("coded", [(AT + 2 * SECOND, "chunked")]))])).status, 204)
+    equal(rig.ask(NODES[2].http, "POST", PUSH, body_of("coded", [(AT + 3 * SECOND, "at the API")]), JSON).status, 204)
     secure = http.client.HTTPSConnection("127.0.0.1", CLUSTER.tls_port, context=certificates.client(CLUSTER.authority))
     secure.request("POST", PUSH, body_of("coded", [(AT + 4 * SECOND, "TLS")]), JSON)
-    same(secure.getresponse().status, 204)
-    same(texts("coded", direction="FORWARD"), ["compress", "compress", "bare_deflate", "zstd", "protobuf", "chunked", "at the API", "TLS"])
+    equal(secure.getresponse().status, 204)
+    equal(texts("coded", direction="FORWARD"), ["compress", "compress", "bare_deflate", "zstd", "protobuf", "chunked", "at the API", "TLS"])
     answer = post(zstd(otlp_of(AT)), {**JSON, "Content-Encoding": "zstd"}, "/otlp/v1/logs")
-    same((answer.status, answer.headers["Content-Type"], answer.json()), (200, "application/json", {}))
-    same(int(post(otlp_of(AT + 2, 2 * AT), path="/v1/logs").json()["partialSuccess"]["rejectedLogRecords"]), 1)
+    equal((answer.status, answer.headers["Content-Type"], answer.json()), (200, "application/json", {}))
+    equal(int(post(otlp_of(AT + 2, 2 * AT), path="/v1/logs").json()["partialSuccess"]["rejectedLogRecords"]), 1)
     check("timestamp too old" in post(otlp_of(AT + 1, 5), path="/v1/logs").json()["partialSuccess"]["errorMessage"], "the reason")
     answer = post(b"", {"Content-Type": "application/x-protobuf"}, "/v1/logs")
-    same((answer.status, answer.headers["Content-Type"], answer.body), (200, "application/x-protobuf", b""))
+    equal((answer.status, answer.headers["Content-Type"], answer.body), (200, "application/x-protobuf", b""))
     body = body_of("ahead", [(AT, "x")])
     head = f"POST {PUSH} HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n".encode()
     with socket.create_connection(("127.0.0.1", NODES[0].loki), timeout=60) as conn:
         conn.sendall((head + b"\r\n" + body) * 2 + head + b"Connection: close\r\n\r\n" + body)
-        same(conn.makefile("rb").read().count(b"HTTP/1.1 204"), 3)
-    same(texts("otlp"), ["by otlp"] * 3)
+        equal(conn.makefile("rb").read().count(b"HTTP/1.1 204"), 3)
+    equal(texts("otlp"), ["by otlp"] * 3)
 
 
 def bad_pushes_are_refused_for_good():
@@ -172,10 +161,10 @@ def bad_pushes_are_refused_for_good():
         refused(post(body_of("mixed", [(2 * AT, "ahead"), (AT + 1, "kept")]), node=node), 400, "lines_refused",
                 """entry for stream '{service_name="mixed"}' has timestamp too new""")
     refused(post(body_of("mixed", [(5, "old"), (2 * AT, "ahead")])), 400, "push_refused", "none of the 2 entries were stored")
-    same(sorted(texts("mixed")), ["good", "kept"])
+    equal(sorted(texts("mixed")), ["good", "kept"])
     users = [{"stream": {"service_name": "users", "user": str(user)}, "values": [[str(AT), f"of {user}"]]} for user in range(1001)]
     refused(post(json.dumps({"streams": users}).encode()), 400, "label_refused", "the label user of service users reached 1000 values")
-    same([value[1] for stream in whole("query_range", query='{service_name="users"} | user="1000"', **AROUND)["data"]["result"] for value in stream["values"]], ["of 1000"])
+    equal([value[1] for stream in whole("query_range", query='{service_name="users"} | user="1000"', **AROUND)["data"]["result"] for value in stream["values"]], ["of 1000"])
     refused(post(b'{"streams": [{'), 400, "bad_input", "")
     refused(post(body_of("untyped", [(AT, "x")]), {}), 400, "bad_input", "Content-Type: application/json")
     refused(post(b"plain", {**JSON, "Content-Encoding": "gzip"}), 400, "bad_input", "Content-Encoding")
@@ -215,7 +204,7 @@ def who_floods_with_small_bodies_waits_while_another_sender_goes_on():
                 conn.sendall(f"POST {PUSH} HTTP/1.1\r\nHost: a\r\nContent-Length: {MIB}\r\n\r\n".encode() + body)
         ready = wait_until("the flood waits", lambda: len(found := select.select(held, [], [], 0)[0]) >= 10 and found)
         check(ready[0].recv(4096).startswith(b"HTTP/1.1 429"), "it is told so")
-        same(rig.ask(NODES[1].loki, "POST", PUSH, body, JSON, source="127.0.0.2").status, 204)
+        equal(rig.ask(NODES[1].loki, "POST", PUSH, body, JSON, source="127.0.0.2").status, 204)
     wait_until("it has room again", lambda: post(body_of("modest", [(AT, "y")]), node=1).status == 204)
 
 
@@ -223,29 +212,29 @@ def grafana_gets_what_it_asks_for():
     push("shop", [(AT + SECOND, "level=info total=5", {"trace_id": "abc"}), (AT + 61 * SECOND, "level=error total=7")], env="prod")
     push("shop", [(AT + 2 * SECOND, "level=info total=1")], node=2, env="test")
     health = whole("query", query="vector(1)+vector(1)", time=4 * SECOND, direction="backward")["data"]
-    same((health["resultType"], [one["value"][1] for one in health["result"]]), ("vector", ["2"]))
-    same((ask("/ready").status, ask("status/buildinfo").json()["version"], ask("format_query").status), (200, "3.0.0", 404))
+    equal((health["resultType"], [one["value"][1] for one in health["result"]]), ("vector", ["2"]))
+    equal((ask("/ready").status, ask("status/buildinfo").json()["version"], ask("format_query").status), (200, "3.0.0", 404))
     shop = '{service_name="shop"}'
     explore = {"query": shop + ' | logfmt | total > 2', "step": "2000ms", "limit": 1000, "direction": "backward", **AROUND}
     data = whole("query_range", headers={"X-Loki-Response-Encoding-Flags": "categorize-labels"}, **explore)["data"]
-    same((data["encodingFlags"], [one["stream"] for one in data["result"]]), (["categorize-labels"], [{"env": "prod", "service_name": "shop"}]))
-    same(data["result"][0]["values"][1], [str(AT + SECOND), "level=info total=5", {
+    equal((data["encodingFlags"], [one["stream"] for one in data["result"]]), (["categorize-labels"], [{"env": "prod", "service_name": "shop"}]))
+    equal(data["result"][0]["values"][1], [str(AT + SECOND), "level=info total=5", {
         "structuredMetadata": {"detected_level": "info", "trace_id": "abc"}, "parsed": {"level": "info", "total": "5"}}])
-    same(sorted(one["stream"]["total"] for one in whole("query_range", **explore)["data"]["result"]), ["5", "7"])
+    equal(sorted(one["stream"]["total"] for one in whole("query_range", **explore)["data"]["result"]), ["5", "7"])
     volume = whole("query_range", query=f"sum by (level, detected_level) (count_over_time({shop} | drop __error__ [60000ms]))", step="60000ms",
                    start=AT + 1, end=AT + 61 * SECOND, headers={"X-Query-Tags": "Source=logvolhist"})["data"]
-    same((volume["resultType"], volume["result"]), ("matrix", [{"metric": {"detected_level": "error"}, "values": [[MINUTE + 120, "1"]]},
+    equal((volume["resultType"], volume["result"]), ("matrix", [{"metric": {"detected_level": "error"}, "values": [[MINUTE + 120, "1"]]},
                                                                {"metric": {"detected_level": "info"}, "values": [[MINUTE + 60, "2"]]}]))
     finest = whole("query_range", query="vector(1)", step="1ms", start=AT + 1, end=AT + 11 * SECOND + 1)["data"]["result"][0]["values"]
-    same((finest[0][0], finest[-1][0]), (MINUTE + 0.001, MINUTE + 11.001))
+    equal((finest[0][0], finest[-1][0]), (MINUTE + 0.001, MINUTE + 11.001))
     check({"env", "service_name"} <= set(whole("labels", **AROUND)["data"]), "the names of labels")
-    same(whole("label/env/values", query=shop)["data"], ["prod", "test"])
-    same(whole("label/env/values", query="{}")["data"], ["prod", "test"])
-    same(whole("series", **{"match[]": ['{env="test"}', '{env="none"}']})["data"], [{"env": "test", "service_name": "shop"}])
-    same(len(whole("series", match=shop)["data"]), 2)
+    equal(whole("label/env/values", query=shop)["data"], ["prod", "test"])
+    equal(whole("label/env/values", query="{}")["data"], ["prod", "test"])
+    equal(whole("series", **{"match[]": ['{env="test"}', '{env="none"}']})["data"], [{"env": "test", "service_name": "shop"}])
+    equal(len(whole("series", match=shop)["data"]), 2)
     sums = whole("index/stats", query=shop, **AROUND)
-    same((sums["streams"], sums["entries"], sums["bytes"]), (2, 3, 55))
-    same(sum(one["samples"][0][1] for one in whole("patterns", query=shop, **AROUND)["data"]), 3)
+    equal((sums["streams"], sums["entries"], sums["bytes"]), (2, 3, 55))
+    equal(sum(one["samples"][0][1] for one in whole("patterns", query=shop, **AROUND)["data"]), 3)
 
 
 def drilldown(path: str, query: str, **params: object) -> dict:
@@ -263,24 +252,24 @@ def drilldown_lists_services_by_volume() -> None:
     push("dd-large", [(AT + SECOND, "x" * 20), (AT + 61 * SECOND, "x" * 30)], node=1, zone="a")
     push("dd-large", [(AT + 2 * SECOND, "x" * 40)], node=2, zone="b", rack="r")
     limits = whole("drilldown-limits")
-    same((limits["pattern_ingester_enabled"], limits["limits"]["volume_enabled"]), (True, True))
-    same(texts("dd-small", limit=limits["limits"]["max_entries_limit_per_query"]), ["x" * 10])
+    equal((limits["pattern_ingester_enabled"], limits["limits"]["volume_enabled"]), (True, True))
+    equal(texts("dd-small", limit=limits["limits"]["max_entries_limit_per_query"]), ["x" * 10])
     both, large, small = "{service_name=~`dd-.+`}", {"service_name": "dd-large"}, {"service_name": "dd-small"}
-    same(volumes(both, limit=5000), [(large, 90), (small, 10)])
-    same(volumes(both, limit=1), [(large, 90)])
-    same(volumes('{zone="a", service_name=~"dd-.+"}'), [({**large, "zone": "a"}, 50), ({**small, "zone": "a"}, 10)])
-    same(volumes(both, targetLabels="zone"), [({"zone": "a"}, 60), ({"zone": "b"}, 40)])
-    same(volumes(both, targetLabels="zone,rack"), [({"rack": "r", "zone": "b"}, 40)])
-    same(volumes(both, aggregateBy="labels"), [({"service_name": ""}, 100), ({"zone": ""}, 100), ({"rack": ""}, 40)])
-    same(volumes('{service_name="dd-none"}'), [])
+    equal(volumes(both, limit=5000), [(large, 90), (small, 10)])
+    equal(volumes(both, limit=1), [(large, 90)])
+    equal(volumes('{zone="a", service_name=~"dd-.+"}'), [({**large, "zone": "a"}, 50), ({**small, "zone": "a"}, 10)])
+    equal(volumes(both, targetLabels="zone"), [({"zone": "a"}, 60), ({"zone": "b"}, 40)])
+    equal(volumes(both, targetLabels="zone,rack"), [({"rack": "r", "zone": "b"}, 40)])
+    equal(volumes(both, aggregateBy="labels"), [({"service_name": ""}, 100), ({"zone": ""}, 100), ({"rack": ""}, 40)])
+    equal(volumes('{service_name="dd-none"}'), [])
     steps = {"path": "index/volume_range", "step": "1m"}
-    same(volumes(both + " # comment", **steps), [(large, [[MINUTE + 60, "60"], [MINUTE + 120, "30"]]), (small, [[MINUTE + 60, "10"]])])
-    same(volumes(both, targetLabels="zone", limit=1, **steps), [({"zone": "a"}, [[MINUTE + 60, "30"], [MINUTE + 120, "30"]])])
-    same(volumes(both, targetLabels="rack", **steps), [({"rack": "r"}, [[MINUTE + 60, "40"]])])
-    same(drilldown("detected_labels", both)["detectedLabels"],
+    equal(volumes(both + " # comment", **steps), [(large, [[MINUTE + 60, "60"], [MINUTE + 120, "30"]]), (small, [[MINUTE + 60, "10"]])])
+    equal(volumes(both, targetLabels="zone", limit=1, **steps), [({"zone": "a"}, [[MINUTE + 60, "30"], [MINUTE + 120, "30"]])])
+    equal(volumes(both, targetLabels="rack", **steps), [({"rack": "r"}, [[MINUTE + 60, "40"]])])
+    equal(drilldown("detected_labels", both)["detectedLabels"],
          [{"label": label, "cardinality": count} for label, count in (("rack", 1), ("service_name", 2), ("zone", 2))])
     check("rack" in str(drilldown("detected_labels", "")), "an empty query selects all streams")
-    same(drilldown("label/__stream_shard__/values", both)["data"], [])
+    equal(drilldown("label/__stream_shard__/values", both)["data"], [])
     for path, params, words in (("index/volume", {"query": ""}, "missing"), ("index/volume", {"query": both + ' |= "x"'}, "the end of the selector"),
                                 ("index/volume", {"aggregateBy": "x"}, "series or labels"), ("index/volume_range", {"step": 0}, "1ms"),
                                 ("index/volume_range", {"targetLabels": "a) or (b"}, "label names"), ("detected_fields", {"line_limit": 5001}, "5000"),
@@ -295,27 +284,27 @@ def drilldown_breaks_a_service_down_by_fields_and_patterns() -> None:
     service, parsers = '{service_name="fields"}', "| json  | logfmt | drop __error__, __error_details__"
     for query in (service, f"{service} {parsers}"):
         found = {one["label"]: (one["type"], one["cardinality"], one["parsers"], one.get("jsonPath")) for one in drilldown("detected_fields", query)["fields"]}
-        same(found, {"code": ("int", 3, ["json", "logfmt"], ["code"]), "level": ("string", 2, ["json", "logfmt"], ["level"]),
+        equal(found, {"code": ("int", 3, ["json", "logfmt"], ["code"]), "level": ("string", 2, ["json", "logfmt"], ["level"]),
                      "took": ("duration", 2, ["logfmt"], None), "size": ("bytes", 2, ["logfmt"], None), "ratio": ("float", 1, ["json"], ["ratio"]),
                      "user_is_new": ("boolean", 1, ["json"], ["user", "is.new"]), "service_name_extracted": ("string", 1, ["json"], None),
                      "trace_id": ("string", 1, None, None), "detected_level": ("string", 2, None, None)})
-    same(len(drilldown("detected_fields", service, limit=2)["fields"]), 2)
-    same(drilldown("detected_field/code/values", f'{service} | detected_level="info" {parsers}', limit=1000)["values"], ["-1", "200"])
-    same(drilldown("detected_field/code/values", service, line_limit=1)["values"], ["500"])
-    same(drilldown("detected_field/detected_level/values", service)["values"], ["error", "info"])
-    same(drilldown("detected_field/absent/values", service)["values"], [])
-    same(ask("detected_field/code", query=service).status, 404)
+    equal(len(drilldown("detected_fields", service, limit=2)["fields"]), 2)
+    equal(drilldown("detected_field/code/values", f'{service} | detected_level="info" {parsers}', limit=1000)["values"], ["-1", "200"])
+    equal(drilldown("detected_field/code/values", service, line_limit=1)["values"], ["500"])
+    equal(drilldown("detected_field/detected_level/values", service)["values"], ["error", "info"])
+    equal(drilldown("detected_field/absent/values", service)["values"], [])
+    equal(ask("detected_field/code", query=service).status, 404)
     for panel, wanted in ((f'sum(count_over_time({service} | detected_level != "" [1m])) by (detected_level)', ["1", "2"]),
                           (f'avg_over_time({service} | logfmt | took!="" | unwrap duration(took) | __error__="" [1m]) by ()', ["1"]),
                           (f'avg_over_time({service} | logfmt | size!="" | unwrap bytes(size) | __error__="" [1m]) by ()', ["1006"]),
                           (f'sum by (user_is_new) (count_over_time({service} | json user_is_new="[\\"user\\"][\\"is.new\\"]" '
                            '| drop __error__, __error_details__ | user_is_new!="" [1m]))', ["1"])):
-        same([one["values"][0][1] for one in drilldown("query_range", panel, step="1m")["data"]["result"]], wanted)
+        equal([one["values"][0][1] for one in drilldown("query_range", panel, step="1m")["data"]["result"]], wanted)
     push("patterns", [(AT, "a rare event"), *((AT + number, f"order {number} was paid") for number in (1, 2, 3))])
     patterns = drilldown("patterns", '{service_name="patterns"}', step="2s")["data"]
-    same([(one["pattern"], one["samples"][0][1]) for one in patterns], [("order <_> was paid", 3), ("a rare event", 1)])
+    equal([(one["pattern"], one["samples"][0][1]) for one in patterns], [("order <_> was paid", 3), ("a rare event", 1)])
     for one in patterns:
-        same(len(texts("", query=f'{{service_name="patterns"}} |> "{one["pattern"]}"')), one["samples"][0][1])
+        equal(len(texts("", query=f'{{service_name="patterns"}} |> "{one["pattern"]}"')), one["samples"][0][1])
 
 
 def too_many_distinct_fields_give_a_partial_response() -> None:
@@ -326,39 +315,39 @@ def too_many_distinct_fields_give_a_partial_response() -> None:
         return answer.status == 200 and "lower line_limit" in answer.text() and answer
 
     answer = wait_until("the response names the limit", attempt)
-    same((answer.headers.get("X-Flotilla-Partial"), len(answer.json()["fields"])), ("true", 201))
-    same(len(drilldown("detected_field/k7/values", '{service_name="wide"}')["values"]), 1000)
+    equal((answer.headers.get("X-Flotilla-Partial"), len(answer.json()["fields"])), ("true", 201))
+    equal(len(drilldown("detected_field/k7/values", '{service_name="wide"}')["values"]), 1000)
 
 
 def templates_read_the_clock_and_the_time_zones() -> None:
     push("zoned", [(AT, '{"at":{"local":"2030-07-01 12:00"}}')])
     stage = '{service_name="zoned"} | line_format `{{%s}}`'
     local = 'toDateInZone "2006-01-02 15:04" "%s" (fromJson __line__).at.local | date "15:04"'
-    same(texts("", query=stage % (local % "Europe/Berlin")), ["10:00"])
+    equal(texts("", query=stage % (local % "Europe/Berlin")), ["10:00"])
     for zone in ("Mars/Olympus", "Europe", "../zoneinfo/Europe/Berlin"):
-        same(whole("query_range", query=stage % (local % zone), **AROUND)["data"]["result"][0]["stream"]["__error__"], "TemplateFormatErr")
+        equal(whole("query_range", query=stage % (local % zone), **AROUND)["data"]["result"][0]["stream"]["__error__"], "TemplateFormatErr")
     check(MINUTE + 600 <= int(texts("", query=stage % "unixEpoch now")[0]) <= time.time(), "now is the current time")
 
 
 def prometheus_is_answered_in_its_own_forms():
     form = {"Content-Type": "application/x-www-form-urlencoded"}
-    same(post("query=1%2B1&time=4", form, "/api/v1/query").json()["data"], {"resultType": "scalar", "result": [4, "2"]})
+    equal(post("query=1%2B1&time=4", form, "/api/v1/query").json()["data"], {"resultType": "scalar", "result": [4, "2"]})
     ranged = whole("/prometheus/api/v1/query_range", query="vector(time())", start=MINUTE + 0.5, end=MINUTE + 20, step=15)["data"]
-    same([point[0] for point in ranged["result"][0]["values"]], [MINUTE + 0.5, MINUTE + 15.5])
-    same([ask(f"/api/v1/{path}").json()["status"] for path in ("status/buildinfo", "metadata", "labels", "label/__name__/values")], ["success"] * 4)
-    same(whole("/api/v1/series", **{"match[]": '{service_name="shop"}'})["data"], [])
+    equal([point[0] for point in ranged["result"][0]["values"]], [MINUTE + 0.5, MINUTE + 15.5])
+    equal([ask(f"/api/v1/{path}").json()["status"] for path in ("status/buildinfo", "metadata", "labels", "label/__name__/values")], ["success"] * 4)
+    equal(whole("/api/v1/series", **{"match[]": '{service_name="shop"}'})["data"], [])
     wrong = ask("/api/v1/query", query="sum(")
-    same((wrong.status, wrong.json()["status"], wrong.json()["errorType"]), (400, "error", "bad_data"))
+    equal((wrong.status, wrong.json()["status"], wrong.json()["errorType"]), (400, "error", "bad_data"))
 
 
 def times_have_all_their_forms_and_bad_parameters_are_named():
     push("timed", [(AT + number * SECOND, str(number)) for number in range(6)])
     written = time.strftime("%Y-%m-%dT%H:%M:02Z", time.gmtime(MINUTE))
     for start in (AT + 2 * SECOND, MINUTE + 2, MINUTE + 1.5, written):
-        same(texts("timed", start=start, end=MINUTE + 4), ["3", "2"])
-    same(texts("timed", start="", end=MINUTE + 4, since="1s"), ["3"])
-    same(texts("timed", start=-1, end="9" * 19, limit=2, direction="forward"), ["0", "1"])
-    same(texts("timed", interval="2s", limit=2), ["5", "3"])
+        equal(texts("timed", start=start, end=MINUTE + 4), ["3", "2"])
+    equal(texts("timed", start="", end=MINUTE + 4, since="1s"), ["3"])
+    equal(texts("timed", start=-1, end="9" * 19, limit=2, direction="forward"), ["0", "1"])
+    equal(texts("timed", interval="2s", limit=2), ["5", "3"])
     timed = '{service_name="timed"}'
     count = f"count_over_time({timed}[1m])"
     for params, words in (({"query": ""}, '"query" is missing'), ({"query": "{"}, ""), ({"start": "noon"}, "start: "), ({"end": 1}, "before start"),
@@ -384,7 +373,7 @@ def a_query_that_reaches_its_time_says_so():
 
     push("late", [(AT + number, "lately") for number in range(5000)])
     answer = wait_until("an answer that is cut", cut)
-    same((answer.status, answer.headers.get("X-Flotilla-Partial"), answer.json()["status"]), (200, "true", "success"))
+    equal((answer.status, answer.headers.get("X-Flotilla-Partial"), answer.json()["status"]), (200, "true", "success"))
 
 
 def the_command_shows_lines_as_text_and_numbers_as_plots():
@@ -392,10 +381,10 @@ def the_command_shows_lines_as_text_and_numbers_as_plots():
                   (AT + 2, "both 4bf9", {"trace_id": "4bf9"}), (AT + 3, "other")], host="h\x1b1")
     before = time.strftime("%Y-%m-%dT%H:%M:00.000Z h\\x1b1 till ", time.gmtime(MINUTE))
     lines = [before + text for text in ('paid "4bf9" \\', "level=error \\x1b[2J\\xe2\\x80\\xae\\x00\\nnext", "both 4bf9", "other")]
-    same(run("till").stdout.splitlines(), lines)
-    same(run("--trace", "4bf9").stdout.splitlines(), lines[:3])
-    same(run("till", "--grep", '" \\', "--grep", "paid").stdout.splitlines(), lines[:1])
-    same(run("query", '{service_name="till"}', "--limit", "1").stdout.splitlines(), lines[3:])
+    equal(run("till").stdout.splitlines(), lines)
+    equal(run("--trace", "4bf9").stdout.splitlines(), lines[:3])
+    equal(run("till", "--grep", '" \\', "--grep", "paid").stdout.splitlines(), lines[:1])
+    equal(run("query", '{service_name="till"}', "--limit", "1").stdout.splitlines(), lines[3:])
     printed = run("till", "--json").stdout
     check(printed.isascii() and json.loads(printed.splitlines()[1])["metadata"]["trace_id"] == "4bf9", printed)
     ours, theirs = pty.openpty()
@@ -404,12 +393,12 @@ def the_command_shows_lines_as_text_and_numbers_as_plots():
     shown = os.read(ours, 4096)
     check(b"\x1b[31mlevel=error \\x1b[2J" in shown, shown)
     count = 'sum by (host) (count_over_time({service_name="till"}[1h]))'
-    same(run("query", count, "--instant").stdout.split(), ["VALUE", "SERIES", "4", '{host="h\\x1b1"}'])
+    equal(run("query", count, "--instant").stdout.split(), ["VALUE", "SERIES", "4", '{host="h\\x1b1"}'])
     plot = run("query", count).stdout.splitlines()
     check(plot[0].split()[0] == "4" and plot[0].endswith("**") and plot[-1].split()[:4] == ["*", "4", "4", "4"], plot)
     last = json.loads(run("query", count, "--step", "1d", "--json").stdout)["result"][0]["values"][-1]
     check(last[0] <= time.time() + 1 and last[1] == "4", f"the last point is of now: {last}")
-    same(run("query", "--promql", "--instant", "1+1").stdout.split()[2], "2")
+    equal(run("query", "--promql", "--instant", "1+1").stdout.split()[2], "2")
     check("--promql" not in run("query", "sum(", code=2).stderr, "what is wrong in both languages gets no advice")
     check("--promql" in run("query", "rate(up[1m])", code=2).stderr, "PromQL is known as such")
     check("logs query" in run('{service_name="till"}', code=2).stderr, "a query is not taken for a service")
@@ -426,12 +415,12 @@ def the_command_filters_by_count_time_and_level() -> None:
     def stamp(seconds: int) -> str:
         return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(MINUTE + seconds))
 
-    same((shown("--tail", "2"), shown("-n", "1")), (texts[3:], texts[4:]))
-    same((shown("--level", "WARNING"), shown("--level", "error", "--trace", "9f")), (texts[2:4], texts[3:4]))
-    same((shown("--until", stamp(2)), shown("--since", stamp(1), "--until", stamp(3))), (texts[:2], texts[1:3]))
-    same((shown("--until", "1m"), shown("--until", "50m")), (texts, []))
+    equal((shown("--tail", "2"), shown("-n", "1")), (texts[3:], texts[4:]))
+    equal((shown("--level", "WARNING"), shown("--level", "error", "--trace", "9f")), (texts[2:4], texts[3:4]))
+    equal((shown("--until", stamp(2)), shown("--since", stamp(1), "--until", stamp(3))), (texts[:2], texts[1:3]))
+    equal((shown("--until", "1m"), shown("--until", "50m")), (texts, []))
     count = 'sum(count_over_time({service_name="ledger"}[1h]))'
-    same(run("query", count, "--instant", "--until", stamp(2)).stdout.split()[2], "3")
+    equal(run("query", count, "--instant", "--until", stamp(2)).stdout.split()[2], "3")
     for flags, error in [(["--level", "loud"], "unknown level"), (["--until", "noon"], "invalid time"), (["-n", "0"], "from 1 to"),
                          (["--until", "1m", "-f"], "--follow"), (["--since", "1m", "--until", "2m"], "earlier than")]:
         check(error in run("ledger", *flags, code=2).stderr, f"{flags} is not rejected with {error}")
@@ -456,7 +445,7 @@ class Tail:
         self.socket.sendall("".join([f"GET {target} HTTP/1.1\r\n", *(f"{name}: {value}\r\n" for name, value in fields.items()), "\r\n"]).encode())
         self.status, self.headers = int(self.file.readline().split()[1]), http.client.parse_headers(self.file)
         if self.status == 101:
-            same(self.headers["Sec-WebSocket-Accept"], ACCEPT)
+            equal(self.headers["Sec-WebSocket-Accept"], ACCEPT)
             self.socket.sendall(frame(b"all?", PING))
             self.first = [json.loads(data) for kind, data in iter(lambda: read_frame(self.file), (PONG, b"all?")) if kind == TEXT]
 
@@ -465,7 +454,7 @@ class Tail:
         while True:
             kind, data = read_frame(self.file)
             if kind == CLOSE:
-                same(name, "end")
+                equal(name, "end")
                 return int.from_bytes(data[:2], "big")
             if kind == TEXT and (found := json.loads(data).get(name)):
                 return found
@@ -474,7 +463,7 @@ class Tail:
 def whole_tail(query, **more):
     def attempt():
         tail = Tail(query, **more)
-        same(tail.status, 101)
+        equal(tail.status, 101)
         return not any("warnings" in message for message in tail.first) and tail
 
     return wait_until("a tail that all nodes feed", attempt)
@@ -484,17 +473,17 @@ def a_tail_gives_the_last_lines_and_then_the_new_ones():
     push("tailed", [(AT, "n=0"), (AT + 1, "n=1")])
     query, stream = '{service_name="tailed"} | logfmt | n != 2 | drop detected_level', {"service_name": "tailed"}
     plain, apart = whole_tail(query, limit=1), whole_tail(query, node=2, headers={"X-Loki-Response-Encoding-Flags": "categorize-labels"})
-    same(plain.first, [{"streams": [{"stream": {**stream, "n": "1"}, "values": [[str(AT + 1), "n=1"]]}]}])
+    equal(plain.first, [{"streams": [{"stream": {**stream, "n": "1"}, "values": [[str(AT + 1), "n=1"]]}]}])
     long = "n=3 " + "x" * 70000
     push("tailed", [(AT + 2, "n=2"), (AT + 3, long, {"t": "7"})])
-    same(plain.until("streams"), [{"stream": {**stream, "t": "7", "n": "3"}, "values": [[str(AT + 3), long]]}])
-    same(apart.until("streams"), [{"stream": stream, "values": [[str(AT + 3), long, {"structuredMetadata": {"t": "7"}, "parsed": {"n": "3"}}]]}])
+    equal(plain.until("streams"), [{"stream": {**stream, "t": "7", "n": "3"}, "values": [[str(AT + 3), long]]}])
+    equal(apart.until("streams"), [{"stream": stream, "values": [[str(AT + 3), long, {"structuredMetadata": {"t": "7"}, "parsed": {"n": "3"}}]]}])
     plain.socket.sendall(frame(b"means nothing") + frame(b"", CLOSE))
     apart.socket.sendall(b"\x82\x01x")
-    same((plain.until("end"), read_frame(plain.file), apart.until("end")), (1000, None, 1002))
+    equal((plain.until("end"), read_frame(plain.file), apart.until("end")), (1000, None, 1002))
     refused(ask("tail", query=query), 400, "bad_input", "WebSocket")
     wrong = [Tail("{a=}"), Tail('rate({a="b"}[1m])'), Tail(query, limit=5001), Tail(query, {"Origin": "https://elsewhere.example"})]
-    same([(tail.status, tail.headers["X-Flotilla-Reason"]) for tail in wrong], [(400, "bad_input")] * 3 + [(403, "foreign_origin")])
+    equal([(tail.status, tail.headers["X-Flotilla-Reason"]) for tail in wrong], [(400, "bad_input")] * 3 + [(403, "foreign_origin")])
 
 
 def a_tail_that_is_not_read_is_told_what_it_has_lost():
@@ -505,7 +494,7 @@ def a_tail_that_is_not_read_is_told_what_it_has_lost():
         return "\nflotilla_logs_tail_lines_dropped_total 0" not in ask("/metrics").text()
 
     wait_until("lines are dropped", one_more_is_dropped)
-    same(tail.until("dropped_entries")[0]["labels"], {"service_name": "unread"})
+    equal(tail.until("dropped_entries")[0]["labels"], {"service_name": "unread"})
 
 
 def a_node_that_is_gone_is_named_and_nothing_is_lost():
@@ -516,12 +505,12 @@ def a_node_that_is_gone_is_named_and_nothing_is_lost():
     answer = ask("query_range", query='{service_name="lasting"}', **AROUND)
     check(answer.headers.get("X-Flotilla-Partial") == "true" and "n1" in answer.json()["warnings"][0], answer.text())
     answer = ask("index/volume", query='{service_name="lasting"}', **AROUND)
-    same((answer.headers.get("X-Flotilla-Partial"), "n1" in answer.json()["warnings"][0]), ("true", True))
+    equal((answer.headers.get("X-Flotilla-Partial"), "n1" in answer.json()["warnings"][0]), ("true", True))
     check("warning: " in run("lasting", code=4).stderr, "the command says so, too")
     NODES[0].start()
     CLUSTER.wait_caught_up(NODES[0])
     push("lasting", [(AT, "before")])
-    same(texts("lasting", node=0), ["before"])
+    equal(texts("lasting", node=0), ["before"])
     status = NODES[0].status()
     check(status["node"]["loki"] == f"127.0.0.1:{NODES[0].loki}" and status["logs"]["damaged"] == 0, status)
     said = subprocess.run([PROGRAM, "status", "--addr", f"127.0.0.1:{NODES[0].http}"], capture_output=True, text=True, timeout=60).stdout
@@ -533,10 +522,10 @@ def the_command_follows_through_the_end_of_its_node():
 
     def waits_for(*wanted):
         wait_until(f"it shows {wanted}", lambda: shown.read_text().count("\n") >= len(wanted), 90)
-        same([line.split(" ", 3)[3] for line in shown.read_text().splitlines()], list(wanted))
+        equal([line.split(" ", 3)[3] for line in shown.read_text().splitlines()], list(wanted))
 
-    equal = otlp_of(AT, AT).replace(b"by otlp", b"old 77ab").replace(b'"otlp"', b'"followed"')  # OTLP does not merge equal records.
-    same(post(equal, path="/v1/logs").status, 200)
+    duplicate = otlp_of(AT, AT).replace(b"by otlp", b"old 77ab").replace(b'"otlp"', b'"followed"')  # OTLP does not merge equal records.
+    equal(post(duplicate, path="/v1/logs").status, 200)
     with open(shown, "w") as out, open(said, "w") as errors, contextlib.ExitStack() as stack:
         follower = subprocess.Popen(command("followed", "-f", "--trace", "77ab", node=0), stdout=out, stderr=errors, preexec_fn=rig.die_with_parent)
         stack.callback(follower.wait)
@@ -568,7 +557,7 @@ def the_port_stays_open_while_another_process_takes_over():
         return before.poll() is not None
 
     wait_until("it has taken over", pushes_until_the_old_one_has_gone, 60)
-    same(texts("upgrade", direction="forward", limit=5000)[:len(sent)], sent)
+    equal(texts("upgrade", direction="forward", limit=5000)[:len(sent)], sent)
 
 
 def tokens_are_bearers_or_passwords():
@@ -592,19 +581,19 @@ def tokens_are_bearers_or_passwords():
     wait_until("tokens are asked for", lambda: ask("labels").status == 401)
     refused(post(body, node=1), 401, "password_needed", "")
     refused(post(body, {**JSON, "Authorization": f"Bearer {reader}"}, node=1), 403, "denied", "logs_intake:write")
-    same(post(body, {**JSON, **password}, node=1).status, 204)
-    same(post(otlp_of(AT), {**JSON, **password}, "/v1/logs", 1).status, 200)
-    same([ask(path, headers=password).status for path in ("query_range", "labels", "tail", "/api/v1/query")], [403] * 4)
+    equal(post(body, {**JSON, **password}, node=1).status, 204)
+    equal(post(otlp_of(AT), {**JSON, **password}, "/v1/logs", 1).status, 200)
+    equal([ask(path, headers=password).status for path in ("query_range", "labels", "tail", "/api/v1/query")], [403] * 4)
     for path in ("index/volume", "index/volume_range", "detected_labels", "detected_fields", "detected_field/a/values", "drilldown-limits"):
-        same([ask(path, headers=headers, query='{a="b"}').status for headers in (None, password)], [401, 403])
+        equal([ask(path, headers=headers, query='{a="b"}').status for headers in (None, password)], [401, 403])
         whole(path, headers={"Authorization": f"Bearer {reader}"}, query='{a="b"}')
-    same(texts("guarded", headers={"Authorization": f"Bearer {reader}"}), ["x"])
-    same([ask(path).status for path in ("/ready", "/api/v1/labels", "/metrics")] + [post(otlp_of(AT), JSON, "/v1/logs", 1).status], [200, 401, 401, 401])
+    equal(texts("guarded", headers={"Authorization": f"Bearer {reader}"}), ["x"])
+    equal([ask(path).status for path in ("/ready", "/api/v1/labels", "/metrics")] + [post(otlp_of(AT), JSON, "/v1/logs", 1).status], [200, 401, 401, 401])
     tail = whole_tail('{service_name="guarded"}', headers={"Authorization": f"Bearer {reader}"})
-    same(Tail('{service_name="guarded"}').status, 401)
+    equal(Tail('{service_name="guarded"}').status, 401)
     offers = [Tail('{service_name="guarded"}', {"Sec-WebSocket-Protocol": f"flotilla, flotilla.token.{secret}"}) for secret in (reader.replace("-", "%2D"), writer, "%zz")]
-    same([(one.status, one.headers["Sec-WebSocket-Protocol"]) for one in (*offers, tail)], [(101, "flotilla"), (403, None), (401, None), (101, None)])
-    same(ask("labels", headers={"Sec-WebSocket-Protocol": f"flotilla.token.{reader}"}).status, 401)
+    equal([(one.status, one.headers["Sec-WebSocket-Protocol"]) for one in (*offers, tail)], [(101, "flotilla"), (403, None), (401, None), (101, None)])
+    equal(ask("labels", headers={"Sec-WebSocket-Protocol": f"flotilla.token.{reader}"}).status, 401)
     accessor = rig.ask(NODES[1].http, "GET", "/v1/acl/token/self?stale", headers={"X-Consul-Token": reader}).json()["AccessorID"]
 
     def is_revoked():
@@ -612,8 +601,8 @@ def tokens_are_bearers_or_passwords():
         return ask("labels", headers={"Authorization": f"Bearer {reader}"}).status == 401
 
     wait_until("the reader's token is gone", is_revoked)
-    same(post(body_of("guarded", [(AT - 3600 * SECOND, "y")]), {**JSON, **password}, node=1).status, 204)
-    same(tail.until("end"), 1008)
+    equal(post(body_of("guarded", [(AT - 3600 * SECOND, "y")]), {**JSON, **password}, node=1).status, 204)
+    equal(tail.until("end"), 1008)
     check("FLOTILLA_TOKEN" in run("guarded", code=1).stderr, "the command says how to show one")
     check(run("guarded", "--token-file", saved).stdout.endswith(" - guarded x\n"), "the command shows it")
 

@@ -21,6 +21,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import certificates  # noqa: E402
 import npm_clients  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM, FOLDER = pathlib.Path(sys.argv[1]).resolve(), pathlib.Path(sys.argv[2]).resolve()
@@ -29,10 +30,6 @@ PORT, TLS_PORT = rig.free_ports(2)
 RSYSLOGD = shutil.which("rsyslogd", path=f"{os.environ['PATH']}:/usr/sbin")
 TOKEN = {}
 os.environ["TZ"] = ZONE = "Asia/Shanghai"  # The senders use the zone of --syslog-timezone.
-
-
-def same(got, wanted):
-    check(got == wanted, f"{str(got)[:1500]} is not {str(wanted)[:1500]}")
 
 
 def start():
@@ -55,7 +52,7 @@ def lines(service):
 
 def arrived(service, words, **fields):
     line = wait_until(f"{service} has {words!r}", lambda: next((line for line in lines(service) if words in line["text"]), None))
-    same({name: line.get(name) for name in fields}, fields)
+    equal({name: line.get(name) for name in fields}, fields)
     return line
 
 
@@ -90,11 +87,11 @@ def frames_are_mixed_cut_and_kept_in_order():
     long = b"<14>frames: " + b"x" * 40000
     rig.talk(PORT, b"<14>frames: a\n15 <14>frames: b\nc" + long + b"\n<14>frames: d\0no syslog\n<14>frames: no end")
     arrived("frames", "no end")
-    same([line["text"] for line in lines("frames")], ["a", "b\nc", "x" * (32768 - 12), "d", "no end"])
+    equal([line["text"] for line in lines("frames")], ["a", "b\nc", "x" * (32768 - 12), "d", "no end"])
     arrived("syslog", "no syslog", host=HOST, severity=None)
     by_udp(long.replace(b"frames", b"packet"))
-    same(len(arrived("packet", "x")["text"]), 32768 - 12)
-    same(metric("cut_total"), 2)
+    equal(len(arrived("packet", "x")["text"]), 32768 - 12)
+    equal(metric("cut_total"), 2)
 
 
 def a_wrong_clock_moves_no_line():
@@ -127,9 +124,9 @@ def a_flood_waits_and_what_was_read_outlasts_a_stop():
     with socket.create_connection((HOST, PORT)) as conn:
         conn.sendall(b"".join(b"<14>flood: %d %s\n" % (i, b"y" * 2000) for i in range(count)) + b"<14>half: a messa")
         wait_until("all is read", lambda: metric('messages_total{by="tcp"}') == taken + count)
-        same(NODE.stop(), 0)
+        equal(NODE.stop(), 0)
     start()
-    same([each["value"][1] for each in ask("query", query='sum(count_over_time({app="flood"}[1h]))', time=time.time() + 60)], [str(count)])
+    equal([each["value"][1] for each in ask("query", query='sum(count_over_time({app="flood"}[1h]))', time=time.time() + 60)], [str(count)])
     arrived("half", "a messa")
 
 
@@ -169,13 +166,13 @@ def rsyslog_forwards_in_all_its_ways_and_keeps_lines_through_a_restart():
         say("before")
         for way in ways:
             arrived(f"by-{way}", "before", text="before", host="relay", facility="daemon", severity="error")
-        same(NODE.stop(), 0)
+        equal(NODE.stop(), 0)
         say("meanwhile")
         start()
         say("after")
         for way in ("tcp", "counted", "tls"):
             arrived(f"by-{way}", "after")
-            same([way] + [line["text"] for line in lines(f"by-{way}")], [way, "before", "meanwhile", "after"])
+            equal([way] + [line["text"] for line in lines(f"by-{way}")], [way, "before", "meanwhile", "after"])
 
 
 def npm_senders_are_understood_before_and_after_a_restart():
@@ -189,7 +186,7 @@ def npm_senders_are_understood_before_and_after_a_restart():
         node.stdin.write("before \u20ac\n".encode())
         for name, fields in senders.items():
             arrived(name, "before \u20ac", detected_level="warn", **fields)
-        same(NODE.stop(), 0)
+        equal(NODE.stop(), 0)
         start()
         node.stdin.write(b"after\n")
         for name in senders:
@@ -220,8 +217,8 @@ def with_tokens_a_certificate_or_the_anonymous_rule_lets_send():
     wait_until("the log says what to do", lambda: "anonymous token" in NODE.log())
     acl("token/00000000-0000-0000-0000-000000000002", {"Policies": [{"Name": "sends"}]})
     wait_until("the anonymous rule counts", lambda: by_udp(b"<14>anybody: yes") or lines("anybody"), pause_s=0.1)
-    same({line["text"] for line in lines("guarded")}, {"certified"})
-    same(rig.ask(NODE.http, "GET", "/loki/api/v1/labels").status, 403)
+    equal({line["text"] for line in lines("guarded")}, {"certified"})
+    equal(rig.ask(NODE.http, "GET", "/loki/api/v1/labels").status, 403)
 
 
 CASES = [frames_are_mixed_cut_and_kept_in_order, a_wrong_clock_moves_no_line, late_messages_keep_their_time, logger_and_python_are_understood,
@@ -236,5 +233,5 @@ if __name__ == "__main__":
         SERVER = certificates.certificate(CLUSTER.root, "server", AUTHORITY)
         start()
         status = rig.run_cases([case for case in CASES if not sys.argv[3:] or case.__name__ in sys.argv[3:]])
-        same(NODE.stop(), 0)
+        equal(NODE.stop(), 0)
     sys.exit(status)

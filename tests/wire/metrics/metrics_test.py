@@ -22,6 +22,8 @@ from typing import Any, Callable, Iterator
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import npm_clients  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
+from protobuf_fields import field, varint  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM, FOLDER = pathlib.Path(sys.argv[1]).resolve(), pathlib.Path(sys.argv[2]).resolve()
@@ -33,10 +35,6 @@ LIMIT_S = 90
 
 Labels = dict[str, str]
 Series = dict[tuple[tuple[str, str], ...], str]
-
-
-def same(got: object, wanted: object) -> None:
-    check(got == wanted, f"{str(got)[:2500]} is not {str(wanted)[:2500]}")
 
 
 def now_ms() -> int:
@@ -63,20 +61,11 @@ def agree(what: str, ours: Callable[[], object], theirs: Callable[[], object]) -
     with contextlib.suppress(rig.Failure):
         wait_until(what, lambda: ours() == theirs(), LIMIT_S, 0.1)
         return
-    same((what, ours()), (what, theirs()))
+    equal((what, ours()), (what, theirs()))
 
 
 def becomes(query: str, wanted: list[float], at: int = 2) -> None:
     agree(query, lambda: values(query, at), lambda: wanted)
-
-
-def varint(number: int) -> bytes:
-    number %= 1 << 64
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
-
-
-def field(number: int, content: bytes) -> bytes:
-    return varint(number * 8 + 2) + varint(len(content)) + content
 
 
 def time_series(labels: Labels | list[tuple[str, str]], value: float, time_ms: int, more: bytes = b"") -> bytes:
@@ -269,11 +258,11 @@ def the_node_sdk_exports_by_every_protocol() -> str | None:
                               ('shop_request_duration_seconds_bucket{JOB,le=~"0.00005|0.25|1|.Inf"}', [0, 2, 3, 4]),
                               ("histogram_quantile(0.625, shop_request_duration_seconds_bucket{JOB})", [0.625]),
                               ('shop_request_duration_seconds_sum{JOB,http_route="/pay"}', [4.875])]:
-            same((query, values(query.replace("JOB", f'job="{job}"'))), (query, wanted))
+            equal((query, values(query.replace("JOB", f'job="{job}"'))), (query, wanted))
     said = run_sdk("protobuf", "http/protobuf", api, EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE="delta")
     check("shop.orders is not cumulative" in said, said)
     becomes('shop_carts{job="protobuf"}', [-2, -2])  # Each process has its own series.
-    same(values('shop_orders_total{job="protobuf"}'), [3])
+    equal(values('shop_orders_total{job="protobuf"}'), [3])
     return None
 
 
@@ -282,19 +271,19 @@ def otlp_ends_series_and_rejects_only_what_is_wrong() -> None:
     partial = export(otlp_gauge("level", {"asInt": 5, "timeUnixNano": now - 10 ** 9}, {"asInt": 6, "timeUnixNano": 10 ** 9})).json()["partialSuccess"]
     check(partial["rejectedDataPoints"] == "1" and "too old" in partial["errorMessage"], partial)
     becomes("level", [5])
-    same(export(otlp_gauge("level", {"flags": 1, "timeUnixNano": now})).json(), {})
+    equal(export(otlp_gauge("level", {"flags": 1, "timeUnixNano": now})).json(), {})
     becomes("level", [])
     answer = export(gzip.compress(b" " * (17 << 20)), headers={"Content-Encoding": "gzip"})
     check(answer.status == 413 and "16 MiB" in answer.text(), answer.text())
-    same(export(b'{"resourceMetrics":').status, 400)
+    equal(export(b'{"resourceMetrics":').status, 400)
 
 
 def acknowledged_samples_survive_the_loss_of_each_node() -> None:
     name = f"kept{now_ms()}"  # A retry of the case has its own series.
     for at, node in enumerate(CLUSTER.nodes):
         request = time_series({"__name__": name, "by": str(at)}, at + 0.1, now_ms())
-        same(write(request, at).status, 204)
-        same(export(otlp_gauge(f"{name}_{at}", {"asInt": 7}), at).json(), {})
+        equal(write(request, at).status, 204)
+        equal(export(otlp_gauge(f"{name}_{at}", {"asInt": 7}), at).json(), {})
         node.kill()
         try:
             becomes(name, [each + 0.1 for each in range(at + 1)], (at + 1) % 3)
@@ -303,7 +292,7 @@ def acknowledged_samples_survive_the_loss_of_each_node() -> None:
             rig.check_calm(False, str(failure))  # After a stall of 2 s, a node acknowledges a single copy.
         finally:
             restart(at)
-        same(write(request, (at + 1) % 3).status, 204)
+        equal(write(request, (at + 1) % 3).status, 204)
     becomes(f"count_over_time({name}[10m])", [1, 1, 1])
 
 
@@ -323,9 +312,9 @@ def a_bad_series_costs_only_itself() -> None:
         answer = write(bad + time_series({**name, "case": str(number)}, number, now))
         check(answer.status == 400 and words in answer.text() and "1 of 2 samples" in answer.text(), f"{words}: {answer.status} {answer.text()}")
     becomes("mixed", list(range(len(cases))))
-    same(write(field(3, b"")).status, 204)  # only metadata
-    same(write(b"\xff").status, 400)
-    same(write(field(5, b""), headers={"Content-Type": "application/x-protobuf;proto=io.prometheus.write.v2.Request"}).status, 415)
+    equal(write(field(3, b"")).status, 204)  # only metadata
+    equal(write(b"\xff").status, 400)
+    equal(write(field(5, b""), headers={"Content-Type": "application/x-protobuf;proto=io.prometheus.write.v2.Request"}).status, 415)
     check("only remote write 1.0" in write(field(5, b"")).text(), "version 2 is accepted as an empty request")
 
 
@@ -337,15 +326,15 @@ def series_beyond_the_limit_are_rejected_and_other_senders_go_on() -> None:
         return write(b"".join(b"%s%06d%s" % (head, user, tail) for user in range(first, first + count)), source=source)
 
     for first in range(0, 250000, 25000):
-        same(send(first, 25000).status, 204)
+        equal(send(first, 25000).status, 204)
     answer = send(249999, 1001)
     check(answer.status == 400 and "limit of 250000 active series for this job" in answer.text(), answer.text())
     partial = export(otlp_gauge("flood", {"asInt": 1}), source="127.0.0.2").json()["partialSuccess"]
     check(partial["rejectedDataPoints"] == "1" and "limit of 250000 active series" in partial["errorMessage"], partial)
-    same(send(5, 1).status, 204)
-    same(send(300000, 1, "127.0.0.1").status, 204)
-    same(write(time_series({"__name__": "calm", "job": "calm"}, 1, now), source="127.0.0.2").status, 204)
-    same([dict(labels)["user"] for labels in series(CLUSTER.nodes[1].http, 'flood{user=~"249999|250999|300000|"}')], ["249999", "300000"])
+    equal(send(5, 1).status, 204)
+    equal(send(300000, 1, "127.0.0.1").status, 204)
+    equal(write(time_series({"__name__": "calm", "job": "calm"}, 1, now), source="127.0.0.2").status, 204)
+    equal([dict(labels)["user"] for labels in series(CLUSTER.nodes[1].http, 'flood{user=~"249999|250999|300000|"}')], ["249999", "300000"])
 
 
 def pushing_needs_the_intake_permission() -> None:
@@ -362,8 +351,8 @@ def pushing_needs_the_intake_permission() -> None:
 
     request = time_series({"__name__": "guarded"}, 1, now_ms())
     reader, sender = bearer("logs", "read"), bearer("logs_intake", "write")
-    same([write(request, headers=headers).status for headers in (None, reader, sender)], [403, 403, 204])
-    same([export(otlp_gauge("guarded", {"asInt": 1}), headers=headers).status for headers in (None, reader, sender)], [403, 403, 200])
+    equal([write(request, headers=headers).status for headers in (None, reader, sender)], [403, 403, 204])
+    equal([export(otlp_gauge("guarded", {"asInt": 1}), headers=headers).status for headers in (None, reader, sender)], [403, 403, 200])
 
 
 CASES = [scrapes_give_the_same_series_as_in_prometheus,

@@ -15,6 +15,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import faultfs  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
+from measurements import metric_sum  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM, LIBRARY = (pathlib.Path(argument).resolve() for argument in sys.argv[1:3])
@@ -70,11 +71,6 @@ def has_exactly(node, stream, kept):
         check(base64.b64decode(answer.get("message", {}).get("data", "")) == data, f"message {seq} is {str(answer)[:200]}")
 
 
-def metric(node, name):
-    lines = rig.ask(node.http, "GET", "/metrics").text().splitlines()
-    return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
-
-
 def flip(path, text):
     content = bytearray(path.read_bytes())
     content[content.index(text)] ^= 1
@@ -128,7 +124,7 @@ def one_node_loses_nothing_with_its_power_and_refuses_publishes_before_its_disk_
         wait_streams(node, "s")
         has_exactly(node, "s", kept)
 
-        disk.leave(int(metric(node, "flotilla_disk_reserve_bytes") * 1.12) >> 20)
+        disk.leave(int(metric_sum(node.http, "flotilla_disk_reserve_bytes") * 1.12) >> 20)
         rig.wait_until("it says so", lambda: "messages_refused node=1" in node.log())
         with nats_rig.Link(node.nats) as link:
             answer = json.loads(link.request("s", b"too much").data)

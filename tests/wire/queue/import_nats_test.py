@@ -18,17 +18,12 @@ from collections.abc import Callable, Iterator
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
+from nats_rig import api  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 CLEAN = {name: value for name, value in os.environ.items() if not name.startswith("FLOTILLA_")}
 PAGE = 256  # entries in one response to STREAM.LIST or CONSUMER.LIST
-
-
-def api(link: nats_rig.Link, suffix: str, data: dict | bytes = b"") -> dict:
-    response = link.api(suffix, data)
-    check(response and "error" not in response, f"{suffix}: {response}")
-    return response
 
 
 def create(link: nats_rig.Link, stream: str, *messages: str, consumers: tuple[str, ...] = (), **config: object) -> None:

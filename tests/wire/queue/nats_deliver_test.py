@@ -20,6 +20,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import limits
 import nats_rig
 import rig
+from assertions import equal
 
 MS, S = 10 ** 6, 10 ** 9
 PATIENCE_S = 1  # the shortest time limit of a wait for deliveries
@@ -34,10 +35,6 @@ def both(case):
 def ours(case):
     OURS.append(case)
     return case
-
-
-def same(got, wanted):
-    rig.check(got == wanted, f"{got!r} instead of {wanted!r}"[:2000])
 
 
 def fields(msg):
@@ -114,11 +111,11 @@ class Stream:
 
     def expect(self, *texts):
         got = self.take(len(texts))
-        same([said(msg) for msg in got], list(texts))
+        equal([said(msg) for msg in got], list(texts))
         return got
 
     def answer(self, msg, body):
-        same(said(self.link.request(msg.reply, body)), "")
+        equal(said(self.link.request(msg.reply, body)), "")
 
     def has_nothing(self, name="c"):
         self.pull({"no_wait": True}, name)
@@ -151,11 +148,11 @@ def a_pull_gets_what_it_asks_for(s):
     s.put(*"123456")
     for body in ("", "junk", {"batch": -1}):
         s.pull(body)
-    same([numbers(msg) for msg in s.expect("1", "2", "3")], [(1, 1, 1, 5), (1, 2, 2, 4), (1, 3, 3, 3)])
+    equal([numbers(msg) for msg in s.expect("1", "2", "3")], [(1, 1, 1, 5), (1, 2, 2, 4), (1, 3, 3, 3)])
     s.pull("2")
     s.expect("4", "5")
     s.pull({"batch": 5, "no_wait": True})
-    same(s.expect("6", "408 Request Timeout 4 0")[0].subject, f"{s.name}.a")
+    equal(s.expect("6", "408 Request Timeout 4 0")[0].subject, f"{s.name}.a")
     s.pull({"batch": 2, "expires": 20 * S})
     s.until(num_waiting=1)
     s.put("7", "8")
@@ -173,7 +170,7 @@ def an_idle_pull_has_heartbeats_and_expires(s):
     s.link.send(f"UNSUB in\r\nSUB {s.inbox}.2 two\r\n")
     s.inbox += ".2"
     s.pull({"batch": 3, "max_bytes": 500, "expires": 50 * MS})
-    same(said(s.next("two")), "408 Request Timeout 3 500")
+    equal(said(s.next("two")), "408 Request Timeout 3 500")
 
 
 @both
@@ -206,7 +203,7 @@ def max_bytes_counts_what_the_client_gets(s):
     size = len(first.subject) + len(first.reply) + 100
     s.expect(f"409 Message Size Exceeds MaxBytes 4 {250 - size}")
     s.pull({"batch": 5, "max_bytes": size})
-    same(numbers(s.next()), (1, 2, 2, 0))
+    equal(numbers(s.next()), (1, 2, 2, 0))
     s.has_nothing()
 
 
@@ -220,7 +217,7 @@ def the_rest_of_max_bytes_is_told(s):
     s.pull({"batch": 1, "max_bytes": 10})
     s.expect("409 Message Size Exceeds MaxBytes 1 10")
     s.pull()
-    same(numbers(s.next())[:2], (1, 2))
+    equal(numbers(s.next())[:2], (1, 2))
 
 
 @ours
@@ -244,7 +241,7 @@ def a_pull_that_nobody_listens_for_gets_nothing(s):
     s.until(num_waiting=0)
     s.put("1")
     s.pull()
-    same(numbers(s.next()), (1, 1, 1, 0))
+    equal(numbers(s.next()), (1, 1, 1, 0))
 
 
 @both
@@ -256,9 +253,9 @@ def the_rest_of_a_pull_survives_a_reconnect_to_any_node(s):
             link.send(f"SUB {inbox} 1\r\n")
             if number == 1:
                 link.publish(f"$JS.API.CONSUMER.MSG.NEXT.{s.name}.c", {"batch": 3, "expires": 300 * S}, inbox)
-            same(link.flush(), [])
+            equal(link.flush(), [])
             s.put(str(number))
-            same(said(link.hear()), str(number))
+            equal(said(link.hear()), str(number))
             link.send("UNSUB 1\r\n")  # so that the server has seen the client leave before it returns
             link.flush()
     s.until(num_waiting=0)
@@ -273,7 +270,7 @@ def waiting_pulls_take_turns(s):
     s.until(num_waiting=2)
     for text, sid in zip("1234", ("in", "two") * 2):
         s.put(text)
-        same(said(s.next(sid)), text)
+        equal(said(s.next(sid)), text)
 
 
 @both
@@ -305,12 +302,12 @@ def only_what_a_filter_matches_is_delivered_and_counted(s):
     s.until(num_waiting=1)
     s.put("no")
     s.put("1", to="b.x")
-    same(numbers(s.expect("1")[0]), (1, 2, 1, 0))
+    equal(numbers(s.expect("1")[0]), (1, 2, 1, 0))
     for text in "23":
         s.put(text, to="b.y")
         s.put("no")
     s.pull("2")
-    same([numbers(msg) for msg in s.expect("2", "3")], [(1, 3, 2, 1), (1, 5, 3, 0)])
+    equal([numbers(msg) for msg in s.expect("2", "3")], [(1, 3, 2, 1), (1, 5, 3, 0)])
 
 
 @ours
@@ -323,11 +320,11 @@ def what_consumers_have_waited_through_is_passed_and_nothing_else(s):
     for number in range(1, 4):
         s.put(*["no"] * 99)
         s.put("yes", to="b.x")
-        same([numbers(s.next(sid)) for sid in ("in", "cursor")], [(1, 100 * number, number, 0)] * 2)
+        equal([numbers(s.next(sid)) for sid in ("in", "cursor")], [(1, 100 * number, number, 0)] * 2)
     s.put("now", to="d")
     s.put("no")
     s.consumer(filter_subject=f"{s.name}.d")
-    same(numbers(s.expect("now")[0]), (1, 301, 4, 0))
+    equal(numbers(s.expect("now")[0]), (1, 301, 4, 0))
 
 
 # ---- acks ----
@@ -342,17 +339,17 @@ def every_body_of_an_ack_is_understood(s):
     got = s.take(7)
     for msg, body in zip(got, ("", "+ACK", "+OK", "+TERM", "+WPI", "junk")):
         s.answer(msg, body)
-    same(s.advisory("ADVISORY.CONSUMER.MSG_TERMINATED"), {"stream": s.name, "consumer": "c", "consumer_seq": 4, "stream_seq": 4, "deliveries": 1})
-    same(s.info()["num_ack_pending"], 3)
+    equal(s.advisory("ADVISORY.CONSUMER.MSG_TERMINATED"), {"stream": s.name, "consumer": "c", "consumer_seq": 4, "stream_seq": 4, "deliveries": 1})
+    equal(s.info()["num_ack_pending"], 3)
     s.link.publish(got[6].reply, "+NXT", s.inbox)
     s.expect("8")
     s.answer(got[4], "-NAK")
-    same(s.advisory("ADVISORY.CONSUMER.MSG_NAKED")["stream_seq"], 5)
+    equal(s.advisory("ADVISORY.CONSUMER.MSG_NAKED")["stream_seq"], 5)
     s.pull({"no_wait": True})
-    same(numbers(s.next()), (2, 5, 9, 0))
+    equal(numbers(s.next()), (2, 5, 9, 0))
     s.answer(got[0], "+ACK")
-    same(said(s.link.request(got[0].reply.replace(".c.", ".nobody."))), "503")
-    same(said(s.link.request(f"$JS.ACK.{s.name}.c.1")), "503")
+    equal(said(s.link.request(got[0].reply.replace(".c.", ".nobody."))), "503")
+    equal(said(s.link.request(f"$JS.ACK.{s.name}.c.1")), "503")
 
 
 @ours
@@ -366,7 +363,7 @@ def an_ack_for_a_consumer_without_acks_has_no_responders(s: Stream) -> None:
         for node in s.nodes.nodes:
             with nats_rig.Link(node.nats) as link:
                 link.api(f"STREAM.INFO.{s.name}")
-                same({said(link.request(reply, body)) for body in ("+ACK", "-NAK", "+WPI", "+TERM", "junk")}, {"503"})
+                equal({said(link.request(reply, body)) for body in ("+ACK", "-NAK", "+WPI", "+TERM", "junk")}, {"503"})
 
 
 @ours
@@ -376,10 +373,10 @@ def acks_are_sampled_and_have_one_form_of_subject(s):
     s.put("1", "2")
     s.pull("2")
     for msg, tail in zip(s.take(2), ("", ".more")):
-        same(said(s.link.request(msg.reply.replace("$JS.ACK.", "$JS.ACK._.account.") + tail)), "503")
-        same(said(s.link.request(msg.reply)), "")
-        same(s.advisory("METRIC.CONSUMER.ACK")["stream_seq"], numbers(msg)[1])
-    same(s.info()["num_ack_pending"], 0)
+        equal(said(s.link.request(msg.reply.replace("$JS.ACK.", "$JS.ACK._.account.") + tail)), "503")
+        equal(said(s.link.request(msg.reply)), "")
+        equal(s.advisory("METRIC.CONSUMER.ACK")["stream_seq"], numbers(msg)[1])
+    equal(s.info()["num_ack_pending"], 0)
 
 
 @both
@@ -388,8 +385,8 @@ def what_is_not_acknowledged_comes_again_until_max_deliver(s):
     s.listen("ADVISORY.CONSUMER.MAX_DELIVERIES")
     s.put("1")
     s.pull("9")
-    same([numbers(msg)[:3] for msg in s.take(3)], [(1, 1, 1), (2, 1, 2), (3, 1, 3)])
-    same(s.advisory("ADVISORY.CONSUMER.MAX_DELIVERIES"), {"stream": s.name, "consumer": "c", "stream_seq": 1, "deliveries": 3})
+    equal([numbers(msg)[:3] for msg in s.take(3)], [(1, 1, 1), (2, 1, 2), (3, 1, 3)])
+    equal(s.advisory("ADVISORY.CONSUMER.MAX_DELIVERIES"), {"stream": s.name, "consumer": "c", "stream_seq": 1, "deliveries": 3})
 
 
 @both
@@ -421,7 +418,7 @@ def keeps_order_on_each_node(s: Stream, play: Callable[[str], None], wanted: lis
         heard = [said(msg) for msg in s.link.flush()]
         if heard != wanted and time.monotonic() - began >= PATIENCE_S:
             return False
-        same(heard, wanted)
+        equal(heard, wanted)
         return True
 
     for node in s.nodes.nodes:
@@ -454,7 +451,7 @@ def a_publish_to_the_delivery_subject_does_not_overtake_a_delivery(s: Stream) ->
     def play(name: str) -> None:
         s.consumer(name, deliver_subject=f"{s.inbox}.{name}")
         s.put("1")
-        same(said(s.next("push")), "1")
+        equal(said(s.next("push")), "1")
         s.put("2")
         s.link.publish(f"{s.inbox}.{name}", "direct")
     keeps_order_on_each_node(s, play, ["2", "direct"])
@@ -472,14 +469,14 @@ def a_drain_respects_max_ack_pending(s: Stream) -> None:
 def a_push_waits_for_its_group(s):
     s.consumer(deliver_subject=f"to.{s.name}", deliver_group="g")
     s.put("1")
-    same((s.info().get("push_bound"), s.info()["num_pending"]), (None, 1))
+    equal((s.info().get("push_bound"), s.info()["num_pending"]), (None, 1))
     s.link.send(f"SUB to.{s.name} g in2\r\n")
-    same((said(s.next("in2")), s.info()["push_bound"]), ("1", True))
+    equal((said(s.next("in2")), s.info()["push_bound"]), ("1", True))
     s.link.send("UNSUB in2\r\n")
     rig.wait_until("nobody is bound", lambda: not s.info().get("push_bound"))
     s.put("2")
     s.link.send(f"SUB to.{s.name} g in3\r\n")
-    same(numbers(s.next("in3")), (1, 2, 2, 0))
+    equal(numbers(s.next("in3")), (1, 2, 2, 0))
 
 
 @both
@@ -489,12 +486,12 @@ def a_watch_gets_the_last_of_each_subject_and_then_what_comes(s):
     s.cursor(deliver_subject=s.inbox, deliver_policy="last_per_subject", filter_subject=f"{s.name}.>", headers_only=True,
              flow_control=True, idle_heartbeat=300 * MS)
     got = [s.delivery(), s.delivery()]
-    same([(numbers(msg), fields(msg), msg.data) for msg in got],
+    equal([(numbers(msg), fields(msg), msg.data) for msg in got],
          [((1, 3, 1, 1), {"Own": "3", "Nats-Msg-Size": "3"}, b""), ((1, 4, 2, 0), {"Own": "4", "Nats-Msg-Size": "3"}, b"")])
     s.expect("100 Idle Heartbeat 2 4")
     s.put("5", to="c")
-    same(numbers(s.delivery()), (1, 5, 3, 0))
-    same({**s.info()["delivered"], "last_active": 0}, {"consumer_seq": 3, "stream_seq": 5, "last_active": 0})
+    equal(numbers(s.delivery()), (1, 5, 3, 0))
+    equal({**s.info()["delivered"], "last_active": 0}, {"consumer_seq": 3, "stream_seq": 5, "last_active": 0})
 
 
 @both
@@ -505,7 +502,7 @@ def flow_control_stops_a_subscriber_that_does_not_answer(s):
     while "Nats-Consumer-Stalled" not in fields(msg := s.next()):
         got += bool(msg.data)
         request = msg.reply if said(msg) == "100 FlowControl Request" else request
-    same(fields(msg)["Nats-Consumer-Stalled"], request)
+    equal(fields(msg)["Nats-Consumer-Stalled"], request)
     s.link.publish(request[:-1] + "!")
     rig.check(got < 25 and s.info()["num_pending"] > 15, f"{got} have come")
     s.link.publish(request)
@@ -523,7 +520,7 @@ def a_rate_limit_and_the_original_distances_are_kept(s):
     for name, config in (("rate", {"rate_limit_bps": 8 * 50000}), ("replay", {"replay_policy": "original"})):
         began = time.monotonic()
         s.consumer(name, deliver_subject=s.inbox, **config)
-        same([numbers(msg)[1] for msg in s.take(4)], [1, 2, 3, 4])
+        equal([numbers(msg)[1] for msg in s.take(4)], [1, 2, 3, 4])
         rig.check(time.monotonic() - began > 0.25, name)
 
 
@@ -537,17 +534,17 @@ def a_consumer_ends_when_it_is_inactive_and_not_before(s):
     s.until("pulled", num_waiting=1)
     s.consumer("pulled", inactive_threshold=200 * MS)
     s.link.api(f"CONSUMER.CREATE.{s.name}.left", {"stream_name": s.name, "config": {"name": "left", "inactive_threshold": 500 * MS}})
-    same(s.advisory("ADVISORY.CONSUMER.DELETED"), {"stream": s.name, "consumer": "left", "action": "delete"})
+    equal(s.advisory("ADVISORY.CONSUMER.DELETED"), {"stream": s.name, "consumer": "left", "action": "delete"})
     s.link.send("UNSUB in\r\nUNSUB two\r\n")
-    same({s.advisory("ADVISORY.CONSUMER.DELETED")["consumer"] for _ in "12"}, {"bound", "pulled"})
+    equal({s.advisory("ADVISORY.CONSUMER.DELETED")["consumer"] for _ in "12"}, {"bound", "pulled"})
 
 
 @ours
 def a_pause_does_not_keep_an_inactive_consumer(s: Stream) -> None:
     """nats-server 2.11 does not look at the pause when it deletes an inactive consumer."""
     s.listen("ADVISORY.CONSUMER.DELETED")
-    same(s.consumer(inactive_threshold=200 * MS, pause_until="2100-01-01T00:00:00Z")["paused"], True)
-    same(s.advisory("ADVISORY.CONSUMER.DELETED")["consumer"], "c")
+    equal(s.consumer(inactive_threshold=200 * MS, pause_until="2100-01-01T00:00:00Z")["paused"], True)
+    equal(s.advisory("ADVISORY.CONSUMER.DELETED")["consumer"], "c")
 
 
 @ours
@@ -573,14 +570,14 @@ def the_last_refusal_moves_a_message_into_the_dead_stream(s):
     got = s.take(3)
     for count, body in enumerate(("-NAK", "+TERM no such user"), 1):
         s.answer(got[count - 1], body)
-        same((s.link.api(f"STREAM.INFO.{s.name}-dead")["state"]["messages"], s.info()["num_ack_pending"]), (count, 3 - count))
+        equal((s.link.api(f"STREAM.INFO.{s.name}-dead")["state"]["messages"], s.info()["num_ack_pending"]), (count, 3 - count))
     s.answer(got[1], "+TERM")
-    same(s.link.api(f"STREAM.INFO.{s.name}-dead")["state"]["messages"], 2)
+    equal(s.link.api(f"STREAM.INFO.{s.name}-dead")["state"]["messages"], 2)
     first, second = (s.message(f"{s.name}-dead", seq) for seq in (1, 2))
     about = {"Reason": "max_deliver", "Stream": s.name, "Subject": f"{s.name}.a", "Sequence": "1", "Consumer": "c", "Deliveries": "1", "Msg-Id": "one"}
-    same((first.subject, first.data), (f"$DEAD.{s.name}.c", b"1"))
-    same(fields(first), {**{f"Flotilla-Dead-{name}": value for name, value in about.items()}, "Own": "mine"})
-    same([fields(second)[f"Flotilla-Dead-{name}"] for name in ("Reason", "Detail")], ["terminated", "no such user"])
+    equal((first.subject, first.data), (f"$DEAD.{s.name}.c", b"1"))
+    equal(fields(first), {**{f"Flotilla-Dead-{name}": value for name, value in about.items()}, "Own": "mine"})
+    equal([fields(second)[f"Flotilla-Dead-{name}"] for name in ("Reason", "Detail")], ["terminated", "no such user"])
 
 
 @ours
@@ -593,8 +590,8 @@ def a_reason_past_the_limit_says_that_it_was_shortened(s: Stream) -> None:
     note = f" [truncated: a reason may have at most {most} bytes]"
     for seq, (msg, wanted) in enumerate(zip(s.take(2), ('"' * most, '"' * (most - len(note)) + note)), 1):
         s.answer(msg, "+TERM " + '"' * (most + seq - 1))
-        same(s.advisory("ADVISORY.CONSUMER.MSG_TERMINATED")["reason"], wanted)
-        same(fields(s.message(f"{s.name}-dead", seq))["Flotilla-Dead-Detail"], wanted)
+        equal(s.advisory("ADVISORY.CONSUMER.MSG_TERMINATED")["reason"], wanted)
+        equal(fields(s.message(f"{s.name}-dead", seq))["Flotilla-Dead-Detail"], wanted)
 
 
 @ours
@@ -603,8 +600,8 @@ def the_last_time_out_makes_a_letter_without_a_client(s):
     s.listen("ADVISORY.CONSUMER.MAX_DELIVERIES")
     s.put(*map(str, range(100)))
     s.pull("100")
-    same(sorted(s.advisory("ADVISORY.CONSUMER.MAX_DELIVERIES")["stream_seq"] for _ in range(100)), list(range(1, 101)))
-    same((s.link.api(f"STREAM.INFO.{s.name}-dead")["state"]["messages"], s.info()["num_ack_pending"]), (100, 0))
+    equal(sorted(s.advisory("ADVISORY.CONSUMER.MAX_DELIVERIES")["stream_seq"] for _ in range(100)), list(range(1, 101)))
+    equal((s.link.api(f"STREAM.INFO.{s.name}-dead")["state"]["messages"], s.info()["num_ack_pending"]), (100, 0))
 
 
 @ours
@@ -614,10 +611,10 @@ def a_letter_waits_until_a_stream_takes_its_copy(s):
     s.pull()
     s.answer(s.next(), "+TERM")
     s.has_nothing()
-    same(s.info()["num_ack_pending"], 1)
+    equal(s.info()["num_ack_pending"], 1)
     s.link.api("STREAM.CREATE.elsewhere", {"name": "elsewhere", "subjects": ["elsewhere.*"]})
     letter = s.message("elsewhere", 1)
-    same((letter.data, fields(letter)["Flotilla-Dead-Reason"]), (b"1", "terminated"))
+    equal((letter.data, fields(letter)["Flotilla-Dead-Reason"]), (b"1", "terminated"))
     s.until(num_ack_pending=0)
 
 
@@ -630,7 +627,7 @@ def a_stream_keeps_advisories(s):
     s.put("1")
     s.pull()
     s.answer(s.next(), "+TERM")
-    same(json.loads(s.message("advice", 1).data)["type"], "io.nats.jetstream.advisory.v1.terminated")
+    equal(json.loads(s.message("advice", 1).data)["type"], "io.nats.jetstream.advisory.v1.terminated")
 
 
 # ---- homes ----
@@ -645,28 +642,28 @@ def goes_on_after(s, fault):
     s.consumer("keys", deliver_subject=f"{s.inbox}.keys", ack_wait=600 * S, metadata={"key_shared": "2"})
     s.pull("3")
     s.put("1")
-    same([said(s.next(sid)) for sid in ("in", "push", "cursor")], ["1"] * 3)
+    equal([said(s.next(sid)) for sid in ("in", "push", "cursor")], ["1"] * 3)
     first_of_key = s.next("keys")
     fault()
     for text in "234":
         rig.wait_until("it is stored", lambda text=text: json.loads(s.link.request(f"{s.name}.a", text, {"Nats-Msg-Id": text}).data or "{}").get("seq"))
-    same([sorted(numbers(msg)[:2] for msg in s.take(count, sid)) for count, sid in ((2, "in"), (3, "push"))],
+    equal([sorted(numbers(msg)[:2] for msg in s.take(count, sid)) for count, sid in ((2, "in"), (3, "push"))],
          [[(1, 2), (1, 3)], [(1, 2), (1, 3), (1, 4)]])
     while said(msg := s.next("cursor")) != "4":
-        same(numbers(msg)[2], int(said(msg)))
+        equal(numbers(msg)[2], int(said(msg)))
     s.until(num_waiting=0, num_pending=1)
     s.put("5", to="b")
-    same(numbers(s.next("keys"))[:3], (1, 5, 2))
+    equal(numbers(s.next("keys"))[:3], (1, 5, 2))
     s.until("keys", num_ack_pending=2, num_pending=3)
     s.answer(first_of_key, "+ACK")
-    same(numbers(s.next("keys"))[:3], (1, 2, 3))
+    equal(numbers(s.next("keys"))[:3], (1, 2, 3))
 
 
 @ours
 def consumers_go_on_when_their_home_moves(s):
     def move():
         heir = next(node for node in s.nodes.nodes if node not in (s.home, s.node))
-        same(rig.ask(s.node.http, "PUT", f"/v1/flotilla/groups/{s.group()}", json.dumps({"leader": heir.number})).status, 200)
+        equal(rig.ask(s.node.http, "PUT", f"/v1/flotilla/groups/{s.group()}", json.dumps({"leader": heir.number})).status, 200)
         rig.wait_until("it has moved", lambda: s.link.api(f"STREAM.INFO.{s.name}").get("cluster", {}).get("leader") == f"n{heir.number}")
     goes_on_after(s, move)
 
@@ -690,7 +687,7 @@ def a_drain_ends_while_the_home_is_frozen(program: str) -> None:
             s.home.process.send_signal(signal.SIGSTOP)
             try:
                 s.link.send("UNSUB in\r\n")
-                same(s.link.flush(), [])
+                equal(s.link.flush(), [])
             finally:
                 s.home.process.send_signal(signal.SIGCONT)
 

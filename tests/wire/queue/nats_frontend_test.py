@@ -18,15 +18,12 @@ sys.path.insert(0, str(ROOT / "tests/lib"))
 import certificates  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from nats_rig import Link, Msg  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 QUIET = b'CONNECT {"verbose":false}\r\n'
-
-
-def same(got, wanted):
-    check(got == wanted, f"{str(got)[:600]} is not {str(wanted)[:600]}")
 
 
 class One(nats_rig.Cluster):
@@ -101,10 +98,10 @@ def operations_and_faults_are_answered_as_clients_know_it():
               (b"PUB a\r\n", None), (b"CONNECT {\r\n", None), (b'CONNECT {"verbose":1}\r\n', None)]
     with One(nats_subscriptions=2, nats_max_payload=100000, nats_domain="hub") as it:
         for said, wanted in served:
-            same(dialogue(it.port, said), wanted)
-            same(dialogue(it.port, said, piece=1), wanted)
+            equal(dialogue(it.port, said), wanted)
+            equal(dialogue(it.port, said, piece=1), wanted)
         for said, text in closed:
-            same(dialogue(it.port, said + b"PING\r\n"), error(text) if text else b"")
+            equal(dialogue(it.port, said + b"PING\r\n"), error(text) if text else b"")
         wait_until("it is in the log", lambda: "nats_client_closed reason=unknown_operation" in it.node.log())
         with Link(it.port) as new, Link(it.port, headers=False, no_responders=False) as old:
             old.send("SUB a 1\r\n")
@@ -112,17 +109,17 @@ def operations_and_faults_are_answered_as_clients_know_it():
             bodies = [bytes([size % 251]) * size for size in (0, 900, 1100, 8100, 16384, 65400, 65536, 99000)] * 3
             for body in bodies:
                 new.publish("a", body, headers={"A": 1})
-            same([old.hear() for _ in bodies], [Msg("a", "1", "", "", body) for body in bodies])
+            equal([old.hear() for _ in bodies], [Msg("a", "1", "", "", body) for body in bodies])
 
 
 def too_many_and_silent_clients_are_sent_away():
     with One(nats_clients=1, nats_ping="200ms", nats_pings=2) as it:
         raw, _ = greeted(it.port)
-        same(until_end(raw), b"PING\r\n" * 2 + error("Stale Connection"))
+        equal(until_end(raw), b"PING\r\n" * 2 + error("Stale Connection"))
         wait_until("it has gone", lambda: it.get("/varz")["connections"] == 0)
     with One(nats_clients=1) as it, Link(it.port) as first:
-        same(until_end(greeted(it.port)[0]), error("maximum connections exceeded"))
-        same(first.flush(), [])
+        equal(until_end(greeted(it.port)[0]), error("maximum connections exceeded"))
+        equal(first.flush(), [])
 
 
 def deaf(port, name, subject):
@@ -138,9 +135,9 @@ def who_does_not_read_is_cut_off_and_who_reads_gets_all():
     with One(edges=1, nats_max_pending="6MiB", nats_write_deadline="5min") as it, deaf(it.port, "deaf", "a"), Link(it.port) as writer:
         for _ in range(count):
             writer.publish("a", body)
-        same(writer.flush(), [])
-        same(wait_until("it is cut off", it.reasons), {"deaf": "Slow Consumer (Pending Bytes)"})
-        same(it.get("/varz")["slow_consumers"], 1)
+        equal(writer.flush(), [])
+        equal(wait_until("it is cut off", it.reasons), {"deaf": "Slow Consumer (Pending Bytes)"})
+        equal(it.get("/varz")["slow_consumers"], 1)
     with One(edges=1, nats_memory="16MiB", nats_write_deadline="5min") as it, deaf(it.port, "one", "a"), deaf(it.port, "two", "a"), deaf(it.port, "reader", "b") as reader:
         with Link(it.port) as writer:
             flood = threading.Thread(target=lambda: [writer.publish(subject, body) for subject in "ab" for _ in range(count)])
@@ -171,42 +168,42 @@ def tokens_say_who_may_publish_and_see_what_also_on_open_connections():
     rules = 'subject_prefix "jobs." { policy = "read" }  subject "jobs.secret" { policy = "deny" }  subject "done" { policy = "write" }'
     with One() as it:
         before = Link(it.port)
-        same((before.flush(), before.info.get("auth_required")), ([], None))
+        equal((before.flush(), before.info.get("auth_required")), ([], None))
         root = begin_access(it.node)
-        same([before.hear(), before.hear()], ["-ERR 'Authorization Violation'", None])
+        equal([before.hear(), before.hear()], ["-ERR 'Authorization Violation'", None])
         policy = acl(it.node, "PUT", "policy", {"Name": "worker", "Rules": rules}, root)
         token = acl(it.node, "PUT", "token", {"Policies": [{"ID": policy["ID"]}]}, root)
         for said in (b"PING\r\n", b"PUB a 0\r\n\r\n", b"CONNECT {}\r\n", b'CONNECT {"auth_token":"guess"}\r\n'):
-            same(dialogue(it.port, said), error("Authorization Violation"))
+            equal(dialogue(it.port, said), error("Authorization Violation"))
         with Link(it.port, auth_token=root) as boss, Link(it.port, user="any", **{"pass": token["SecretID"]}) as worker:
-            same(worker.info["auth_required"], True)
+            equal(worker.info["auth_required"], True)
             worker.send("SUB > 1\r\nSUB jobs.secret q 2\r\nSUB jobs.* 3\r\nPUB jobs.a 0\r\n\r\nPUB done 0\r\n\r\n")
-            same(worker.flush(), ["-ERR 'Permissions Violation for Subscription to \">\"'",
+            equal(worker.flush(), ["-ERR 'Permissions Violation for Subscription to \">\"'",
                                   "-ERR 'Permissions Violation for Subscription to \"jobs.secret\" using queue \"q\"'",
                                   "-ERR 'Permissions Violation for Publish to \"jobs.a\"'"])
             boss.publish("jobs.secret")
             boss.ask("jobs.open")
             request = worker.hear()
-            same(request.subject, "jobs.open")
+            equal(request.subject, "jobs.open")
             worker.publish(request.reply, "once")
             worker.publish(request.reply, "twice")
-            same((boss.next_answer().data, worker.flush()), (b"once", [f"-ERR 'Permissions Violation for Publish to \"{request.reply}\"'"]))
+            equal((boss.next_answer().data, worker.flush()), (b"once", [f"-ERR 'Permissions Violation for Publish to \"{request.reply}\"'"]))
             for path in ("/varz", "/connz", "/subsz", "/subscriptionsz", "/routez", "/jsz"):
-                same((path, rig.ask(it.monitor, "GET", path).status), (path, 401))
+                equal((path, rig.ask(it.monitor, "GET", path).status), (path, 401))
             users = rig.ask(it.monitor, "GET", "/connz?auth=1", headers={"X-Consul-Token": root}).json()["connections"]
             check(token["AccessorID"] in [row.get("authorized_user") for row in users], users)
             acl(it.node, "PUT", f"policy/{policy['ID']}", {"Name": "worker", "Rules": 'subject "done" { policy = "write" }'}, root)
-            same(worker.hear(), "-ERR 'Permissions Violation for Subscription to \"jobs.*\" (sid \"3\")'")
+            equal(worker.hear(), "-ERR 'Permissions Violation for Subscription to \"jobs.*\" (sid \"3\")'")
             acl(it.node, "DELETE", f"token/{token['AccessorID']}", None, root)
-            same([worker.hear(), worker.hear()], ["-ERR 'User Authentication Revoked'", None])
-            same(boss.flush(), [])
+            equal([worker.hear(), worker.hear()], ["-ERR 'User Authentication Revoked'", None])
+            equal(boss.flush(), [])
         brief = acl(it.node, "PUT", "token", {"Policies": [{"ID": policy["ID"]}], "ExpirationTTL": "1s"}, root)
         with Link(it.port, auth_token=brief["SecretID"]) as late:
             end = late.hear()
             rig.check_calm(end == "-ERR 'User Authentication Expired'", end)  # or it was over before it came
         it.node.stop()
         it.node.start(nats_connect_timeout="50ms")
-        same(until_end(wait_until("it is back", lambda: greeted(it.port))[0]), error("Authentication Timeout"))
+        equal(until_end(wait_until("it is back", lambda: greeted(it.port))[0]), error("Authentication Timeout"))
 
 
 def tls_begins_after_info_or_before_it():
@@ -233,7 +230,7 @@ def tls_begins_after_info_or_before_it():
         check(echoes(socket.create_connection(("127.0.0.1", it.port), timeout=30)), "TLS first")
         root = begin_access(it.node)
         start(nats_tls="on", tls_clients=authority["pem"])
-        same(dialogue(it.port, QUIET), error("Secure Connection - TLS Required"))
+        equal(dialogue(it.port, QUIET), error("Secure Connection - TLS Required"))
         raw, info = greeted(it.port)
         check(info["tls_required"] and info["tls_verify"] and not echoes(raw, own), "no token names the certificate yet")
         subprocess.run([PROGRAM, "access", "token", "add", "--certificate", "worker", "--policy", "global-management"], check=True,
@@ -248,17 +245,17 @@ def the_monitoring_port_tells_of_clients_on_all_threads():
             link.send("".join(f"SUB s.{sid} q {sid}\r\n" for sid in range(number)))
             link.flush()
         links[0].publish("s.6", "hello")
-        same(links[7].hear().data, b"hello")
+        equal(links[7].hear().data, b"hello")
         varz = wait_until("all are counted", lambda: (got := it.get("/varz"))["subscriptions"] == 28 and got["in_msgs"] and got["out_bytes"] and got)
-        same([varz[name] for name in ("server_id", "connections", "in_msgs", "out_bytes", "port")], [links[0].info["server_id"], 8, 1, 5, it.port])
+        equal([varz[name] for name in ("server_id", "connections", "in_msgs", "out_bytes", "port")], [links[0].info["server_id"], 8, 1, 5, it.port])
         page = it.get("/connz?sort=subs&offset=4&limit=2&subs=1")
-        same((page["total"], [(row["name"], row["subscriptions_list"]) for row in page["connections"]]),
+        equal((page["total"], [(row["name"], row["subscriptions_list"]) for row in page["connections"]]),
              (8, [("c3", ["s.0", "s.1", "s.2"]), ("c2", ["s.0", "s.1"])]))
         cid = links[7].info["client_id"]
-        same(it.get("/subsz?subs=1&test=s.6")["subscriptions_list"], [{"subject": "s.6", "qgroup": "q", "sid": "6", "msgs": 1, "cid": cid}])
-        same([row["out_msgs"] for row in it.get(f"/connz?cid={cid}")["connections"]], [1])
-        same((it.get("/healthz"), it.get("/connz?offset=99")["connections"]), ({"status": "ok"}, []))
-        same([rig.ask(it.monitor, "GET", target).status for target in ("/connz?sort=x", "/connz?limit=-", "/subsz?test=a.*", "/x")], [400, 400, 400, 404])
+        equal(it.get("/subsz?subs=1&test=s.6")["subscriptions_list"], [{"subject": "s.6", "qgroup": "q", "sid": "6", "msgs": 1, "cid": cid}])
+        equal([row["out_msgs"] for row in it.get(f"/connz?cid={cid}")["connections"]], [1])
+        equal((it.get("/healthz"), it.get("/connz?offset=99")["connections"]), ({"status": "ok"}, []))
+        equal([rig.ask(it.monitor, "GET", target).status for target in ("/connz?sort=x", "/connz?limit=-", "/subsz?test=a.*", "/x")], [400, 400, 400, 404])
 
 
 def next_info(link, fits):
@@ -275,24 +272,24 @@ def clients_learn_of_the_others_and_are_told_to_go():
         links = [wait_until("it listens", lambda node=node: Link(node.nats, protocol=1)) for node in cluster.nodes]
         for link in links:
             link.send("PING\r\n")
-            same(link.hear(), "PONG")
+            equal(link.hear(), "PONG")
             next_info(link, lambda info: info.get("connect_urls") == urls)
         new = Link(three.nats, protocol=1)
         before = one.process
         one.process = None
         one.start(take_over="true")
         next_info(links[0], lambda info: info.get("ldm") and urls[0] not in info.get("connect_urls", []))
-        same({line[:4] for line in iter(links[0].hear, None)} - {"INFO"}, set())
-        same(before.wait(60), 0)
+        equal({line[:4] for line in iter(links[0].hear, None)} - {"INFO"}, set())
+        equal(before.wait(60), 0)
         with Link(one.nats) as again:
-            same(again.flush(), [])
+            equal(again.flush(), [])
         two.process.send_signal(signal.SIGUSR2)
         next_info(links[1], lambda info: info.get("ldm"))
-        same(two.wait_end(), 0)
+        equal(two.wait_end(), 0)
         next_info(links[2], lambda info: info.get("connect_urls") == [urls[0], urls[2]])
         new.send("PING\r\n")
-        same([new.hear()[:4] for _ in range(2)], ["PONG", "INFO"])  # clients expect nothing else before their first PONG
-        same((three.stop(), one.stop()), (0, 0))
+        equal([new.hear()[:4] for _ in range(2)], ["PONG", "INFO"])  # clients expect nothing else before their first PONG
+        equal((three.stop(), one.stop()), (0, 0))
 
 
 def a_node_without_a_majority_answers_before_clients_give_up():
@@ -302,12 +299,12 @@ def a_node_without_a_majority_answers_before_clients_give_up():
         wait_until("it listens", lambda: "door=nats " in node.log() or check(node.runs(), node.log()), rig.START_LIMIT_S)
         began = time.monotonic()
         with Link(node.nats) as link:
-            same(link.flush(), [])
+            equal(link.flush(), [])
             rig.check_calm(time.monotonic() - began < 2 or link.info.get("auth_required"), "it has waited until it knew of the tokens")
             link.send("SUB a 1\r\n")
             link.publish("a", "alone")
-            same(link.hear().data, b"alone")
-        same(node.stop(), 0)
+            equal(link.hear().data, b"alone")
+        equal(node.stop(), 0)
 
 
 CASES = [operations_and_faults_are_answered_as_clients_know_it, too_many_and_silent_clients_are_sent_away,

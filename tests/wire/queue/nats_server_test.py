@@ -22,16 +22,13 @@ sys.path.insert(0, str(ROOT / "tests/lib"))
 import certificates  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from nats_rig import Link  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 HASHED = "$2a$04$abcdefghijklmnopqrstuu/BYbvqhCJEjQ85mpeBiVCp54ZPOVxUS"  # of "cheese"
 REFUSED = ["-ERR 'Authorization Violation'", "closed"]
-
-
-def same(got, wanted):
-    check(got == wanted, f"{got} is not {wanted}")
 
 
 class Server(rig.Node):
@@ -103,7 +100,7 @@ def files_are_judged_with_their_lines():
         path.write_text('leafnodes {\nremotes: [{url: "nats://hub"}] }')
         code, said = run("-t", "-c", path)
         check(code == 0 and "a.conf:2: remotes: leaf nodes are not supported" in said, said)
-        same(run("-v"), (0, "nats-server: v2.10.29\n"))
+        equal(run("-v"), (0, "nats-server: v2.10.29\n"))
         check("unknown flag -x" in run("-x")[1], "a flag that there is not")
 
 
@@ -113,14 +110,14 @@ def flags_count_more_than_the_file_and_nothing_stays_without_a_store():
         with Server(folder, "one", "-c", folder / "a.conf", "-n=flag", "--auth", "word", "-P", folder / "pid", "--ports_file_dir", folder) as server:
             server.wait_ready()
             ports = json.loads((folder / f"nats-server_{server.process.pid}.ports").read_text())
-            same(ports["nats"], [f"nats://127.0.0.1:{server.nats}"])
-            same(rig.ask(int(ports["monitoring"][0].split(":")[2]), "GET", "/varz").json()["max_payload"], 64000)
+            equal(ports["nats"], [f"nats://127.0.0.1:{server.nats}"])
+            equal(rig.ask(int(ports["monitoring"][0].split(":")[2]), "GET", "/varz").json()["max_payload"], 64000)
             with Link(server.nats, auth_token="word") as good, Link(server.nats, auth_token="wor") as bad:
-                same((good.info["server_name"], good.flush(), bad.flush()), ("flag", [], REFUSED))
+                equal((good.info["server_name"], good.flush(), bad.flush()), ("flag", [], REFUSED))
             check("settings_passed_over names=mqtt" in server.log(), server.log())
-            same(run("--signal", f"ldm={folder / 'pid'}"), (0, ""))
-            same(server.wait_end(), 0)
-        same(sorted(os.listdir(folder)), ["a.conf", "nats-server", "one.log"])
+            equal(run("--signal", f"ldm={folder / 'pid'}"), (0, ""))
+            equal(server.wait_end(), 0)
+        equal(sorted(os.listdir(folder)), ["a.conf", "nats-server", "one.log"])
 
 
 def js_counts_more_than_the_file_and_a_store_of_nats_server_is_named():
@@ -150,17 +147,17 @@ def a_disabled_jetstream_has_no_responders_and_keeps_its_streams() -> None:
         for number, text in enumerate(("jetstream: disabled", "jetstream: false", "jetstream { enabled: false }")):
             file.write_text(text)
             with Server(folder, f"ours{number}", "-c", file, "-sd", folder / "store") as server:
-                same(observe(server), (None, True, True))
+                equal(observe(server), (None, True, True))
             if nats_rig.SERVER is not None:
                 real = Server(folder, f"real{number}")
                 real.command = [nats_rig.SERVER, "-a", "127.0.0.1", "-p", str(real.nats), "-c", str(file)]
                 with contextlib.ExitStack() as stack:
                     stack.callback(real.kill)
                     real.start()
-                    same(observe(real), (None, True, True))
+                    equal(observe(real), (None, True, True))
         with Server(folder, "after", "-c", file, "-sd", folder / "store", "-js") as server:
             nats_rig.wait_serving([server.nats])
-            same(observe(server), (True, False, False))
+            equal(observe(server), (True, False, False))
         status, said = run("-t", "-c", file, "--cluster=nats://127.0.0.1:6222")
         check(status == 0 and "ignored: jetstream" in said, said)
 
@@ -183,12 +180,12 @@ def a_disabled_jetstream_delivers_nothing() -> None:
                 link.send("SUB pushed 1\r\n")
                 heard = link.flush()
                 rig.wait_until("the stream is open", lambda: rig.ask(port, "GET", "/jsz").json()["messages"] == 1)
-                same(heard + link.flush(), [])
+                equal(heard + link.flush(), [])
         with Server(folder, "after", "-sd", folder / "store") as server:
             nats_rig.wait_serving([server.nats])
             with Link(server.nats) as link:
                 link.send("SUB pushed 1\r\n")
-                same(link.hear().data, b"one")
+                equal(link.hear().data, b"one")
 
 
 def a_wait_for_the_name_of_a_route_is_told():
@@ -237,33 +234,33 @@ def the_files_users_have_their_permissions_also_after_a_reload():
             server.wait_ready()
             for user, password in [("boss", "very"), ("worker", "chees"), ("worker", HASHED), ("nobody", "cheese"), (key, "")]:
                 with login(server, user, password) as link:
-                    same(link.flush(), REFUSED)
-            same([answer_to_key(server, key, sign), answer_to_key(server, key, lambda _: sign("another"))], ["+OK", REFUSED[0]])
+                    equal(link.flush(), REFUSED)
+            equal([answer_to_key(server, key, sign), answer_to_key(server, key, lambda _: sign("another"))], ["+OK", REFUSED[0]])
             with login(server, "boss", "very secret") as boss, login(server, "worker", "cheese") as worker, Link(server.nats) as guest:
                 guest.publish("a")
-                same(guest.flush(), ["-ERR 'Permissions Violation for Publish to \"a\"'"])
+                equal(guest.flush(), ["-ERR 'Permissions Violation for Publish to \"a\"'"])
                 worker.send("SUB jobs.* 1\r\nSUB jobs.* workers 2\r\nSUB news.* 3\r\n")
                 worker.publish("a")
-                same(worker.flush(), ["-ERR 'Permissions Violation for Subscription to \"jobs.*\"'", "-ERR 'Permissions Violation for Publish to \"a\"'"])
+                equal(worker.flush(), ["-ERR 'Permissions Violation for Subscription to \"jobs.*\"'", "-ERR 'Permissions Violation for Publish to \"a\"'"])
                 worker.send("SUB news.b readers 4\r\nSUB news.b others 5\r\n")
-                same(worker.flush(), ["-ERR 'Permissions Violation for Subscription to \"news.b\" using queue \"others\"'"])
+                equal(worker.flush(), ["-ERR 'Permissions Violation for Subscription to \"news.b\" using queue \"others\"'"])
                 boss.publish("news.secret")
                 boss.ask("jobs.a")
                 worker.publish(worker.hear().reply, "done")
-                same(boss.next_answer().data, b"done")
+                equal(boss.next_answer().data, b"done")
                 (folder / "users.conf").write_text("users = [")
-                same(run("-sl", f"reload={server.process.pid}"), (0, ""))
+                equal(run("-sl", f"reload={server.process.pid}"), (0, ""))
                 wait_until("it is said", lambda: "nats_users_unusable" in server.log())
                 (folder / "users.conf").write_text(users.replace("$BOSS", "another"))
                 (folder / "a.conf").write_text((folder / "a.conf").read_text().replace("jobs.*", "work.*"))
                 run("-sl", f"reload={server.process.pid}")
-                same(boss.hear(), REFUSED[0])
-                same(worker.hear(), "-ERR 'Permissions Violation for Subscription to \"jobs.*\" using queue \"workers\" (sid \"2\")'")
+                equal(boss.hear(), REFUSED[0])
+                equal(worker.hear(), "-ERR 'Permissions Violation for Subscription to \"jobs.*\" using queue \"workers\" (sid \"2\")'")
                 with login(server, "worker", "cheese") as again:
-                    same((again.flush(), guest.flush()), ([], []))
+                    equal((again.flush(), guest.flush()), ([], []))
                 (folder / "a.conf").write_text((folder / "a.conf").read_text().replace("no_auth_user: guest", ""))
                 run("-sl", f"reload={server.process.pid}")
-                same(guest.hear(), REFUSED[0])
+                equal(guest.hear(), REFUSED[0])
 
 
 def the_clusters_tokens_are_let_in_beside_a_hashed_one():
@@ -276,7 +273,7 @@ def the_clusters_tokens_are_let_in_beside_a_hashed_one():
                 return link.flush()
 
         wait_until("its holder is let in", lambda: said_to(root) == [])
-        same([said_to("cheese"), said_to("chees")], [[], REFUSED])
+        equal([said_to("cheese"), said_to("chees")], [[], REFUSED])
 
 
 def wrong_passwords_keep_no_other_user_or_machine_waiting():
@@ -289,7 +286,7 @@ def wrong_passwords_keep_no_other_user_or_machine_waiting():
         wrong = [stack.enter_context(login(server, "a", f"guess {number}")) for number in range(300)]
         for user, source in (("b", "127.0.0.1"), ("a", "127.0.0.2")):
             with login(server, user, "cheese", source=source) as link:
-                same(link.flush(), [])
+                equal(link.flush(), [])
         last = select.poll()
         last.register(wrong[-1].socket, select.POLLIN)
         rig.check_calm(not last.poll(0), "they have waited for all wrong ones")
@@ -304,7 +301,7 @@ def who_is_greeted_before_a_majority_runs_is_judged_before_anything_is_done():
             with Link(server.nats, auth_token="guess") as bad, Link(server.nats, auth_token="word") as good:
                 for link in (bad, good):
                     link.send("SUB a 1\r\nPUB a 0\r\n\r\n")
-                same((bad.flush(), len(good.flush())), (REFUSED, 1))
+                equal((bad.flush(), len(good.flush())), (REFUSED, 1))
 
 
 def certificates_name_users_and_the_monitoring_port_speaks_tls():
@@ -326,11 +323,11 @@ def certificates_name_users_and_the_monitoring_port_speaks_tls():
 
         with Server(folder, "one", "-c", folder / "a.conf") as server:
             server.wait_ready()
-            same([said_to(worker), said_to(stranger)], ["-ERR 'Permissions Violation for Publish to \"a\"'", REFUSED[0]])
+            equal([said_to(worker), said_to(stranger)], ["-ERR 'Permissions Violation for Publish to \"a\"'", REFUSED[0]])
             with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", monitor, timeout=30, context=certificates.client(authority, worker))) as secure:
                 secure.request("GET", "/varz")
                 varz = json.load(secure.getresponse())
-            same((varz["https_port"], varz["tls_verify"]), (monitor, True))
+            equal((varz["https_port"], varz["tls_verify"]), (monitor, True))
 
 
 def routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again():
@@ -342,12 +339,12 @@ def routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again():
             stack.enter_context(server)
         nats_rig.wait_serving([server.nats for server in servers], streams=False)
         wait_until("it knows the members", (folder / "b/flotilla/peers").exists)
-        same(servers[1].stop(), 0)
+        equal(servers[1].stop(), 0)
         servers[1].start()
         nats_rig.wait_serving([server.nats for server in servers], streams=False)
         wait_until("all are in the table", lambda: sorted(row["name"] for row in servers[1].members()) == list("abcd"))
         with Link(servers[3].nats) as link:
-            same(link.info["cluster"], "shop")
+            equal(link.info["cluster"], "shop")
 
 
 CASES = [files_are_judged_with_their_lines, flags_count_more_than_the_file_and_nothing_stays_without_a_store,

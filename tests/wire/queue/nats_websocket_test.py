@@ -15,15 +15,12 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import certificates  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from rig import check  # noqa: E402
 from websocket_frames import ACCEPT, BINARY, CLOSE, KEY, PING, PONG, frame, read_frame  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 QUIET = b'CONNECT {"verbose":false}\r\n'
-
-
-def same(got, wanted):
-    check(got == wanted, f"{str(got)[:600]} is not {str(wanted)[:600]}")
 
 
 class Page:
@@ -37,7 +34,7 @@ class Page:
                              f"Sec-WebSocket-Key: {KEY}\r\nSec-WebSocket-Version: 13\r\n" + (f"Origin: {origin}\r\n" if origin else "") + "\r\n").encode())
         self.status, headers = int(self.file.readline().split()[1]), http.client.parse_headers(self.file)
         if self.status == 101:
-            same(headers["Sec-WebSocket-Accept"], ACCEPT)
+            equal(headers["Sec-WebSocket-Accept"], ACCEPT)
             self.info = json.loads(self.line()[5:])
 
     def line(self):
@@ -62,25 +59,25 @@ def a_page_and_a_program_hear_each_other():
     with nats_rig.Cluster(PROGRAM, 1, start=False) as cluster:
         port, node = start(cluster), cluster.nodes[0]
         page, large = Page(port, "http://localhost:5173"), b"x" * 300000
-        same(page.info["port"], port)
+        equal(page.info["port"], port)
         page.socket.sendall(frame(QUIET + b"SUB a", 0x01) + frame(b"there?", PING) + frame(b" 1\r\nPING\r\n", 0x80))
-        same((page.line(), page.controls), (b"PONG", [(PONG, b"there?")]))
+        equal((page.line(), page.controls), (b"PONG", [(PONG, b"there?")]))
         with nats_rig.Link(node.nats) as program:
             program.send("SUB b 1\r\n")
             program.publish("a", large)
-            same(program.flush(), [])
-            same([page.line(), page.line()], [b"MSG a 1 300000", large])
+            equal(program.flush(), [])
+            equal([page.line(), page.line()], [b"MSG a 1 300000", large])
             page.socket.sendall(frame(b"PUB b 300000\r\n" + large + b"\r\n") + frame(b"", CLOSE))
-            same(program.hear().data, large)
-        same((page.line(), page.controls[1:]), (b"", [(CLOSE, (1000).to_bytes(2, "big"))]))
+            equal(program.hear().data, large)
+        equal((page.line(), page.controls[1:]), (b"", [(CLOSE, (1000).to_bytes(2, "big"))]))
         wrong, last = Page(port), Page(port)
         wrong.socket.sendall(b"\x82\x06PING\r\n")
-        same((wrong.line(), wrong.controls), (b"", [(CLOSE, (1002).to_bytes(2, "big"))]))
+        equal((wrong.line(), wrong.controls), (b"", [(CLOSE, (1002).to_bytes(2, "big"))]))
         for request in (b"GET / HTTP/1.1\r\nHost: a\r\n\r\n", QUIET):
             check(rig.talk(port, request).startswith(b"HTTP/1.1 400 "), f"{request} opens no WebSocket")
         with socket.create_connection(("127.0.0.1", port)):  # and one that has said nothing yet
-            same(node.stop(), 0)
-        same((last.line(), last.controls), (b"", [(CLOSE, (1001).to_bytes(2, "big"))]))
+            equal(node.stop(), 0)
+        equal((last.line(), last.controls), (b"", [(CLOSE, (1001).to_bytes(2, "big"))]))
 
 
 def only_pages_of_named_origins_connect():
@@ -89,7 +86,7 @@ def only_pages_of_named_origins_connect():
     for named, allowed in ((None, origins[:3]), ("https://Shop.example/, same", origins[3:5]), ("*", origins)):
         with nats_rig.Cluster(PROGRAM, 1, start=False) as cluster:
             port = start(cluster, nats_websocket_origins=named)
-            same([Page(port, origin).status for origin in origins], [101 if origin in allowed else 403 for origin in origins])
+            equal([Page(port, origin).status for origin in origins], [101 if origin in allowed else 403 for origin in origins])
 
 
 def the_file_of_a_nats_server_opens_it_with_its_users_and_no_wider():
@@ -110,12 +107,12 @@ def the_file_of_a_nats_server_opens_it_with_its_users_and_no_wider():
         node.arguments = lambda: [PROGRAM, "nats-server", "-c", path]
         node.start()
         rig.wait_until("it is ready", lambda: cluster.none_has_ended() and "Server is ready" in node.log(), rig.START_LIMIT_S)
-        same(Page(port, "https://c.example", certificates.client(authority)).status, 403)
+        equal(Page(port, "https://c.example", certificates.client(authority)).status, 403)
         for token, answer in ((b"word", b"PONG"), (b"wor", b"-ERR 'Authorization Violation'")):
             page = Page(port, "https://b.example", certificates.client(authority))
             page.socket.sendall(frame(b'CONNECT {"verbose":false,"auth_token":"%s"}\r\nPING\r\n' % token))
-            same((page.info["tls_required"], page.line()), (True, answer))
-        same(node.stop(), 0)
+            equal((page.info["tls_required"], page.line()), (True, answer))
+        equal(node.stop(), 0)
 
 
 CASES = [a_page_and_a_program_hear_each_other, only_pages_of_named_origins_connect, the_file_of_a_nats_server_opens_it_with_its_users_and_no_wider]

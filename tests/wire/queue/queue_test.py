@@ -20,19 +20,13 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import certificates  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal, has  # noqa: E402
+from nats_rig import api  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 CLEAN = {name: value for name, value in os.environ.items() if not name.startswith("FLOTILLA_")}
 BUCKET = {"max_msgs_per_subject": 2, "discard": "new", "allow_rollup_hdrs": True, "deny_delete": True, "allow_direct": True}
-
-
-def equal(got, wanted):
-    check(got == wanted, f"{str(got)[:1500]}, and not {str(wanted)[:1500]}")
-
-
-def has(text, *parts):
-    check(all(part in text for part in parts), f"not all of {parts} in: {text}")
 
 
 def command(*words):
@@ -45,12 +39,6 @@ def run(*words, code=0, data=b"", **environment):
     text = (done.stdout + done.stderr).decode(errors="surrogateescape")
     check(done.returncode == code, f"{words}: exit status {done.returncode}: {text}")
     return text
-
-
-def api(link, suffix, data=b""):
-    answer = link.api(suffix, data)
-    check(answer and "error" not in answer, f"{suffix}: {answer}")
-    return answer
 
 
 def make(link, name, **config):

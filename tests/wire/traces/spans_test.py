@@ -21,6 +21,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import fleet_rig  # noqa: E402
 import npm_clients  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM, FOLDER = pathlib.Path(sys.argv[1]).resolve(), pathlib.Path(sys.argv[2]).resolve()
@@ -32,10 +33,6 @@ EXPORT = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 READER: dict[str, str] = {}  # the header of a token that may read, once ACLs are enabled
 
 Entry = dict[str, Any]
-
-
-def same(got: object, wanted: object) -> None:
-    check(got == wanted, f"{str(got)[:1500]} is not {str(wanted)[:1500]}")
 
 
 def loki(path: str, node: rig.Node | None = None, **params: object) -> Any:
@@ -102,18 +99,18 @@ def run_sdk(service: str, **variables: str) -> str:
 
 def check_sdk_trace(service: str, trace_id: str) -> None:
     found = spans(service, f'| trace_id="{trace_id}"')
-    same(len(found), 102)
+    equal(len(found), 102)
     root, child = (next(span for span in found if span["name"] == name) for name in ("order", "charge"))
-    same((root["kind"], root.get("parent_id"), json.loads(root["text"])["attributes"]["customer"]), ("server", None, 'Zoë "Z"'))
+    equal((root["kind"], root.get("parent_id"), json.loads(root["text"])["attributes"]["customer"]), ("server", None, 'Zoë "Z"'))
     text = json.loads(child["text"])
-    same((child["kind"], child["parent_id"], child["status"], text["message"], text["events"][0]["name"]),
+    equal((child["kind"], child["parent_id"], child["status"], text["message"], text["events"][0]["name"]),
          ("client", root["span_id"], "error", "card declined", "retry"))
     waterfall = rig.ask(FLEET.nodes[2].http, "GET", f"/v1/flotilla/traces/{trace_id}").json()
-    same([span["depth"] for span in waterfall["spans"]], [0] + [1] * 101)
-    same([(log["text"], log["span_id"]) for log in waterfall["logs"]], [] if service == "zipkin" else [("order failed", root["span_id"])])
+    equal([span["depth"] for span in waterfall["spans"]], [0] + [1] * 101)
+    equal([(log["text"], log["span_id"]) for log in waterfall["logs"]], [] if service == "zipkin" else [("order failed", root["span_id"])])
     conditions = urllib.parse.urlencode({"service": service, "tag": ['customer=Zoë "Z"', "items=3"]}, doseq=True)
     [summary] = rig.ask(FLEET.nodes[2].http, "GET", f"/v1/flotilla/traces?{conditions}").json()["traces"]
-    same((summary["trace_id"], summary["spans"], summary["cause"]["message"]), (trace_id, 102, "card declined"))
+    equal((summary["trace_id"], summary["spans"], summary["cause"]["message"]), (trace_id, 102, "card declined"))
 
 
 def the_node_sdk_exports_by_every_protocol() -> str | None:
@@ -125,25 +122,25 @@ def the_node_sdk_exports_by_every_protocol() -> str | None:
         trace_id = run_sdk(service, EXPORTER_OTLP_PROTOCOL=protocol, EXPORTER_OTLP_ENDPOINT=f"http://{HOST}:{ports[listener]}",
                            EXPORTER_OTLP_COMPRESSION=compression)
         check_sdk_trace(service, trace_id)
-        same([(entry["text"], entry["trace_id"]) for entry in entries(f'{{service_name="{service}"}}')], [("order failed", trace_id)])
+        equal([(entry["text"], entry["trace_id"]) for entry in entries(f'{{service_name="{service}"}}')], [("order failed", trace_id)])
     check_sdk_trace("zipkin", run_sdk("zipkin", TRACES_EXPORTER="zipkin", LOGS_EXPORTER="none",
                                       EXPORTER_ZIPKIN_ENDPOINT=f"http://{HOST}:{ports['zipkin']}/api/v2/spans"))
     return None
 
 
 def only_a_selector_that_names_spans_sees_them() -> None:
-    same(post("otlp_http", "/v1/traces", otlp_json("hidden", 3)).json(), {})
-    same(len(spans("hidden")), 3)
-    same(loki("query", query='sum(count_over_time({__span__="1", service_name="hidden"}[1h]))')["result"][0]["value"][1], "3")
-    same(entries('{service_name="hidden"}') + entries('{service_name="hidden", __span__!="2"}'), [])
+    equal(post("otlp_http", "/v1/traces", otlp_json("hidden", 3)).json(), {})
+    equal(len(spans("hidden")), 3)
+    equal(loki("query", query='sum(count_over_time({__span__="1", service_name="hidden"}[1h]))')["result"][0]["value"][1], "3")
+    equal(entries('{service_name="hidden"}') + entries('{service_name="hidden", __span__!="2"}'), [])
     check("hidden" not in loki("label/service_name/values") and "__span__" not in loki("labels"), "label lists have no spans")
     forged = {"streams": [{"stream": {"__span__": "1", "service_name": "hidden"}, "values": [[str(time.time_ns()), "{}"]]}]}
-    same(post("loki", "/loki/api/v1/push", json.dumps(forged).encode()).status, 400)
+    equal(post("loki", "/loki/api/v1/push", json.dumps(forged).encode()).status, 400)
 
 
 def the_receivers_serve_no_queries() -> None:
     for path in ("/loki/api/v1/labels", "/api/v1/labels", "/metrics"):
-        same([rig.ask(PORTS[1][listener], "GET", path).status for listener in LISTENERS], [200, 404, 404, 404])
+        equal([rig.ask(PORTS[1][listener], "GET", path).status for listener in LISTENERS], [200, 404, 404, 404])
 
 
 def a_bad_span_costs_only_itself() -> None:
@@ -153,8 +150,8 @@ def a_bad_span_costs_only_itself() -> None:
         check(partial["rejectedSpans"] == "1" and words in partial["errorMessage"], partial)
     answer = post("zipkin", "/api/v2/spans", gzip.compress(zipkin_json("partial", "a1", "no")), {"Content-Encoding": "gzip"})
     check(answer.status == 400 and "1 of 2 spans were rejected" in answer.text(), answer.text())
-    same(rig.ask(FLEET.nodes[0].http, "POST", "/zipkin/api/v2/spans", zipkin_json("partial", "a2")).status, 202)
-    same(len(spans("partial")), 5)
+    equal(rig.ask(FLEET.nodes[0].http, "POST", "/zipkin/api/v2/spans", zipkin_json("partial", "a2")).status, 202)
+    equal(len(spans("partial")), 5)
 
 
 def oversized_and_malformed_requests_are_rejected_clearly() -> None:
@@ -167,13 +164,13 @@ def oversized_and_malformed_requests_are_rejected_clearly() -> None:
                                          (framed(b"", True), [], 3, "grpc-encoding"), (framed(b""), [], 0, "")]:
         got = grpc(EXPORT, data, *headers)
         check(got[0] == status and words in got[1], got)
-    same(grpc("/loki/api/v1/labels", b"")[0], 12)
+    equal(grpc("/loki/api/v1/labels", b"")[0], 12)
 
 
 def acknowledged_spans_survive_the_crash_of_any_node() -> None:
     for node in FLEET.nodes:
         service, other = f"crash-{node.number}", FLEET.nodes[node.number % 3]
-        same(post("otlp_http", "/v1/traces", otlp_json(service, 50), number=node.number).status, 200)
+        equal(post("otlp_http", "/v1/traces", otlp_json(service, 50), number=node.number).status, 200)
         node.kill()
         try:
             # A node that waits in vain for the copy acknowledges a single copy, which only it can show.
@@ -192,10 +189,10 @@ def too_many_instances_harm_no_other_sender() -> None:
         group["resource"]["attributes"].append({"key": "service.instance.id", "value": {"stringValue": f"i{number}"}})
     partial = post("otlp_http", "/v1/traces", json.dumps({"resourceSpans": groups}).encode()).json()["partialSuccess"]
     check("instance" in partial["errorMessage"] and "metadata" in partial["errorMessage"], partial)
-    same(len(spans("restless", '| instance="i2999"')), 1)
+    equal(len(spans("restless", '| instance="i2999"')), 1)
     groups[0]["resource"]["attributes"] = [{"key": key, "value": {"stringValue": "calm"}} for key in ("service.name", "service.instance.id")]
-    same(post("otlp_http", "/v1/traces", json.dumps({"resourceSpans": groups[:1]}).encode()).json(), {})
-    same(len(entries('{__span__="1", instance="calm"}')), 1)
+    equal(post("otlp_http", "/v1/traces", json.dumps({"resourceSpans": groups[:1]}).encode()).json(), {})
+    equal(len(entries('{__span__="1", instance="calm"}')), 1)
 
 
 def deploy_on_first_node(name: str, **file: object) -> dict[str, Any]:
@@ -215,8 +212,8 @@ def the_variables_of_a_service_win_over_the_defaults() -> None:
                  for name, own in (("named", named), ("elsewhere", elsewhere))]
     first, second = (wait_until("the command runs", functools.partial(otel_variables, instance)) for instance in instances)
     check(first.pop("EXPORTER_OTLP_HEADERS").startswith("x-flotilla-sender=named."), "the service has its sender key")
-    same(first, {**named, "EXPORTER_OTLP_ENDPOINT": f"http://{HOST}:{PORTS[1]['otlp_http']}", "EXPORTER_OTLP_PROTOCOL": "http/protobuf"})
-    same(second, {**elsewhere, "RESOURCE_ATTRIBUTES": f"service.instance.id={instances[1]['id']},service.version=1"})
+    equal(first, {**named, "EXPORTER_OTLP_ENDPOINT": f"http://{HOST}:{PORTS[1]['otlp_http']}", "EXPORTER_OTLP_PROTOCOL": "http/protobuf"})
+    equal(second, {**elsewhere, "RESOURCE_ATTRIBUTES": f"service.instance.id={instances[1]['id']},service.version=1"})
     FLEET.remove("named", "elsewhere")
 
 
@@ -237,7 +234,7 @@ def check_request_is_traced(service: str, instance: dict[str, Any]) -> dict[str,
     variables = wait_until(f"{service} responds", call, 60, 0.2)
     span, *_ = wait_until(f"{service} exports its span", lambda: spans(service, '|= "/order"'), 90, 0.2)
     logged, = wait_until("the gateway logs its span", lambda: entries(f'{{service_name="flotilla-gateway"}} |= "{span["trace_id"]}"'), 60, 0.2)
-    same((span["kind"], span["instance"], span["release"], span["parent_id"]), ("server", instance["id"], "1", json.loads(logged["text"])["span_id"]))
+    equal((span["kind"], span["instance"], span["release"], span["parent_id"]), ("server", instance["id"], "1", json.loads(logged["text"])["span_id"]))
     return variables
 
 
@@ -253,12 +250,12 @@ def a_deployed_service_is_traced_without_settings_even_with_acls() -> str | None
     wait_until("the restarted node asks for tokens", lambda: rig.ask(PORTS[1]["otlp_http"], "POST", "/v1/traces").status == 401, 60, 0.1)
     check_request_is_traced("by-grpc", by_grpc)
     variables = check_request_is_traced("plain", plain)
-    same(variables["OTEL_LOGS_EXPORTER"], "none")
+    equal(variables["OTEL_LOGS_EXPORTER"], "none")
 
     header, key = variables["OTEL_EXPORTER_OTLP_HEADERS"].split("=")
-    same([post("otlp_http", "/v1/traces", b"{}", {header: shown}, number).status
+    equal([post("otlp_http", "/v1/traces", b"{}", {header: shown}, number).status
           for shown, number in ((key, 1), (key, 2), (key[:-1], 1), (key.replace("plain", "other"), 1), ("x" * 500, 1))], [200, 401, 401, 401, 401])
-    same(rig.ask(PORTS[1]["loki"], "GET", "/loki/api/v1/labels", headers={header: key}).status, 401)
+    equal(rig.ask(PORTS[1]["loki"], "GET", "/loki/api/v1/labels", headers={header: key}).status, 401)
     return None
 
 
@@ -276,12 +273,12 @@ def with_acls_sending_and_reading_need_their_permissions() -> None:
     sends, reads = token("sends", 'logs_intake = "write"'), token("reads", 'logs = "read"')
     for secret, otlp, zipkin, call in [(sends, 200, 202, 0), (reads, 403, 403, 7), ("", 401, 401, 16)]:
         headers = {"Authorization": secret} if secret else {}
-        same((post("otlp_http", "/v1/traces", otlp_json("guarded"), headers).status,
+        equal((post("otlp_http", "/v1/traces", otlp_json("guarded"), headers).status,
               post("zipkin", "/api/v2/spans", zipkin_json("guarded", "b1"), headers).status,
               grpc(EXPORT, b"" if call else framed(b""), f"authorization: {secret}")[0]), (otlp, zipkin, call))
-    same(len(spans("guarded")), 2)
+    equal(len(spans("guarded")), 2)
     target = "/loki/api/v1/query_range?" + urllib.parse.urlencode({"query": '{__span__="1"}'})
-    same([rig.ask(FLEET.nodes[0].http, "GET", target, headers={"Authorization": secret}).status for secret in (sends, reads)], [403, 200])
+    equal([rig.ask(FLEET.nodes[0].http, "GET", target, headers={"Authorization": secret}).status for secret in (sends, reads)], [403, 200])
 
 
 CASES = [only_a_selector_that_names_spans_sees_them, the_receivers_serve_no_queries, a_bad_span_costs_only_itself,

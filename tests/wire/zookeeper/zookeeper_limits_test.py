@@ -18,7 +18,8 @@ import jute  # noqa: E402
 import limits  # noqa: E402
 import rig  # noqa: E402
 import zookeeper_rig  # noqa: E402
-from limit_checks import check_boundaries, same  # noqa: E402
+from assertions import equal  # noqa: E402
+from limit_checks import check_boundaries  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -42,7 +43,7 @@ def ask(method: str, path: str, body: object = None) -> rig.Answer:
 
 def release(prefix: str, keys: int = 1) -> rig.Answer:
     names = [f"k{i}" for i in range(keys)]
-    same(ask("PUT", f"flotilla/config/values/{prefix}/", {"values": dict.fromkeys(names, "old")}).status, 200)
+    equal(ask("PUT", f"flotilla/config/values/{prefix}/", {"values": dict.fromkeys(names, "old")}).status, 200)
     return ask("PUT", f"flotilla/config/releases/{prefix}/", {"label": "canary", "values": dict.fromkeys(names, "new")})
 
 
@@ -53,7 +54,7 @@ def releases() -> list[dict[str, Any]]:
 def an_acl_has_entries_up_to_the_limit() -> None:
     most = limits.value("TREE_ACLS_MAX")
     with session() as link:
-        same([link.call("create", f"/acl{n}", b"", [(31, "digest", f"user{i}:hash") for i in range(n)], 0).error for n in (most, most + 1)],
+        equal([link.call("create", f"/acl{n}", b"", [(31, "digest", f"user{i}:hash") for i in range(n)], 0).error for n in (most, most + 1)],
              [0, INVALID_ACL])
     wait_logged(f'limit={most} of="entries per ACL"')
 
@@ -69,20 +70,20 @@ def the_log_names_the_size_limits_of_an_acl_in_a_multi() -> None:
                             (limits.value("TREE_ID_MAX"), lambda n: [(31, "digest", "user:".ljust(n, "h"))], "bytes per identity")):
         with session() as link:
             link.call("multi", [("create", f"/multi{most}", b"", acl(most), 0)])
-            same(link.call("exists", f"/multi{most}", False).error, 0)
+            equal(link.call("exists", f"/multi{most}", False).error, 0)
             check(unit not in NODE.log(), NODE.log())
             link.call("multi", [("create", "/refused", b"", acl(most + 1), 0)])
-            same(link.call("exists", "/refused", False).error, NO_NODE)
+            equal(link.call("exists", "/refused", False).error, NO_NODE)
         wait_logged(f'limit={most} of="{unit}')
 
 
 def a_client_has_identities_up_to_the_limit() -> None:
     most = limits.value("ZK_IDS_MAX")
     with session() as link:
-        same({link.call("auth", 0, "digest", b"user%d:secret" % i).error for i in range(most - 1)}, {0})
-        same(link.call("create", "/owned", b"", [(31, "auth", "")], 0).error, 0)
-        same(len(link.call("get_acl", "/owned").body[0]), most - 1)
-        same(link.call("auth", 0, "digest", b"surplus:secret").error, AUTH_FAILED)
+        equal({link.call("auth", 0, "digest", b"user%d:secret" % i).error for i in range(most - 1)}, {0})
+        equal(link.call("create", "/owned", b"", [(31, "auth", "")], 0).error, 0)
+        equal(len(link.call("get_acl", "/owned").body[0]), most - 1)
+        equal(link.call("auth", 0, "digest", b"surplus:secret").error, AUTH_FAILED)
     wait_logged(f'limit={most} of="identities')
 
 
@@ -91,15 +92,15 @@ def a_connection_has_watches_up_to_the_limit() -> None:
     paths = [f"/w{i}" for i in range(most - 1)]
     with session() as link:
         for at in range(0, len(paths), 50_000):
-            same(link.call("set_watches", 0, [], paths[at:at + 50_000], []).error, 0)
-        same([link.call("exists", path, True).error for path in ("/last", "/surplus")], [NO_NODE, BAD_ARGUMENTS])
+            equal(link.call("set_watches", 0, [], paths[at:at + 50_000], []).error, 0)
+        equal([link.call("exists", path, True).error for path in ("/last", "/surplus")], [NO_NODE, BAD_ARGUMENTS])
     wait_logged(f'limit={most} of="watches')
 
 
 def the_log_names_other_limits_that_a_client_exceeds() -> None:
     with session() as link:
         path, frame = limits.value("TREE_PATH_MAX"), limits.value("JUTE_FRAME_MAX")
-        same([link.call("create", "/".ljust(n, "p"), b"", jute.OPEN, 0).error for n in (path, path + 1)], [0, BAD_ARGUMENTS])
+        equal([link.call("create", "/".ljust(n, "p"), b"", jute.OPEN, 0).error for n in (path, path + 1)], [0, BAD_ARGUMENTS])
         wait_logged(f'limit={path} of="bytes per path"')
         check("shared prefix" not in NODE.log(), NODE.log())
         depth = limits.value("TREE_QUOTA_DEPTH_MAX")
@@ -108,9 +109,9 @@ def the_log_names_other_limits_that_a_client_exceeds() -> None:
             link.call("create", "/zookeeper/quota" + "/d" * n + "/zookeeper_limits", b"count=1,bytes=-1", jute.OPEN, 0)
         wait_logged(f'limit={depth} of="components in a path with a quota')
         overhead = 8 + len(jute.put_body(("create", "/large", b"", jute.OPEN, 0)))
-        same(link.call("create", "/large", bytes(frame - overhead), jute.OPEN, 0).error, 0)
+        equal(link.call("create", "/large", bytes(frame - overhead), jute.OPEN, 0).error, 0)
         link.send(struct.pack(">i", frame + 1))
-        same(link.hear(), None)
+        equal(link.hear(), None)
         wait_logged(f'limit={frame} of="bytes per request"')
 
 
@@ -120,11 +121,11 @@ def a_multi_read_has_results_up_to_the_limit() -> None:
     size = most // parts - overhead
     with session() as link:
         for path, length in (("/part", size), ("/longer", size + 1)):
-            same(link.call("create", path, bytes(length), jute.OPEN, 0).error, 0)
+            equal(link.call("create", path, bytes(length), jute.OPEN, 0).error, 0)
         reads = [("get", "/part", False)] * parts
         at = link.call("multi_read", [*reads, reads[0]])
-        same((at.error, len(at.body[0])), (0, parts + 1))
-        same(link.call("multi_read", [("get", "/longer", False), *reads]).error, BAD_ARGUMENTS)
+        equal((at.error, len(at.body[0])), (0, parts + 1))
+        equal(link.call("multi_read", [("get", "/longer", False), *reads]).error, BAD_ARGUMENTS)
     wait_logged(f'limit={most} of="bytes per multiRead response"')
 
 
@@ -132,7 +133,7 @@ def a_list_of_watches_that_is_too_long_is_an_error() -> None:
     with contextlib.ExitStack() as stack:
         for _ in range(5):
             link = stack.enter_context(session())
-            same({link.call("exists", f"/{i}".ljust(60_000, "p"), True).error for i in range(230)}, {NO_NODE})
+            equal({link.call("exists", f"/{i}".ljust(60_000, "p"), True).error for i in range(230)}, {NO_NODE})
         error = rig.ask(NODE.http, "GET", "/commands/watches").json()["error"]
         check("64 MiB" in (error or ""), f"{error}")
 
@@ -146,11 +147,11 @@ def a_command_takes_servers_up_to_the_limit() -> None:
 
 def shared_configuration_is_accepted_up_to_each_limit() -> None:
     check_boundaries({"SHARED_CONFIG_PREFIX_MAX": lambda n: ask("PUT", f"flotilla/config/shares/{'p' * (n - 1)}/")})
-    same(ask("DELETE", "flotilla/config/shares/" + ask("GET", "flotilla/config").json()["shares"][0]["prefix"]).status, 200)
+    equal(ask("DELETE", "flotilla/config/shares/" + ask("GET", "flotilla/config").json()["shares"][0]["prefix"]).status, 200)
     for i in range(1, limits.value("SHARED_CONFIG_PREFIXES_MAX")):
-        same(ask("PUT", f"flotilla/config/shares/c{i}/").status, 200)
+        equal(ask("PUT", f"flotilla/config/shares/c{i}/").status, 200)
     for i in range(1, limits.value("SHARED_CONFIG_RELEASES_MAX")):
-        same(release(f"c1/r{i}").status, 200)
+        equal(release(f"c1/r{i}").status, 200)
     check_boundaries({
         "SHARED_CONFIG_PREFIXES_MAX": lambda n: ask("PUT", f"flotilla/config/shares/c{n}/"),
         "SHARED_CONFIG_STEP_KEYS": lambda n: ask("PUT", "flotilla/config/values/c2/", {"values": {f"k{i}": "v" for i in range(n)}}),
@@ -158,25 +159,25 @@ def shared_configuration_is_accepted_up_to_each_limit() -> None:
         "SHARED_CONFIG_RELEASE_KEYS": lambda n: release("c1/r1", n),
     })
     for one in releases():
-        same(ask("DELETE", f"flotilla/config/releases/{one['prefix']}").status, 200)
+        equal(ask("DELETE", f"flotilla/config/releases/{one['prefix']}").status, 200)
 
 
 def the_log_names_the_limit_of_a_shared_znode() -> None:
     most = limits.value("KV_VALUE_MAX")
-    same(ask("PUT", "flotilla/config/shares/c1/").status, 200)
+    equal(ask("PUT", "flotilla/config/shares/c1/").status, 200)
     with session() as link:
         link.call("create", "/c1", b"", jute.OPEN, 0)
-        same([link.call("create", f"/c1/{n}", bytes(n), jute.OPEN, 0).error for n in (most, most + 1)], [0, BAD_ARGUMENTS])
+        equal([link.call("create", f"/c1/{n}", bytes(n), jute.OPEN, 0).error for n in (most, most + 1)], [0, BAD_ARGUMENTS])
     wait_logged(f'limit={most} of="bytes per znode under a shared prefix')
 
 
 def the_history_lists_as_many_versions_as_requested() -> None:
-    same(ask("PUT", "flotilla/config/shares/c1/").status, 200)
+    equal(ask("PUT", "flotilla/config/shares/c1/").status, 200)
     with session() as link:
         link.call("create", "/c1", b"", jute.OPEN, 0)
         link.ask([("create", f"/c1/h{i}", b"v", jute.OPEN, 0) for i in range(1100)])
-        same({link.hear().error for _ in range(1100)}, {0})
-    same(len(ask("GET", "flotilla/config/history/c1/?limit=1100").json()["versions"]), 1100)
+        equal({link.hear().error for _ in range(1100)}, {0})
+    equal(len(ask("GET", "flotilla/config/history/c1/?limit=1100").json()["versions"]), 1100)
 
 
 def readers_of_a_release_beyond_the_limit_are_logged() -> None:
@@ -184,12 +185,12 @@ def readers_of_a_release_beyond_the_limit_are_logged() -> None:
         operations = [{"Service": {"Verb": "set", "Node": "canaries", "Service": {
             "ID": f"i{i}", "Service": "web", "Address": f"198.18.{i // 250}.{i % 250 + 1}", "Tags": ["canary"]}}} for i in numbers]
         for at in range(0, len(operations), 128):
-            same(ask("PUT", "txn", operations[at:at + 128]).status, 200)
+            equal(ask("PUT", "txn", operations[at:at + 128]).status, 200)
 
     most = limits.value("SHARED_CONFIG_READERS_MAX")
-    same(ask("PUT", "catalog/register", {"Node": "canaries", "Address": "127.0.0.1"}).status, 200)
+    equal(ask("PUT", "catalog/register", {"Node": "canaries", "Address": "127.0.0.1"}).status, 200)
     register(range(most))
-    same((ask("PUT", "flotilla/config/shares/c1/").status, release("c1/wide").status), (200, 200))
+    equal((ask("PUT", "flotilla/config/shares/c1/").status, release("c1/wide").status), (200, 200))
     wait_until("every address is a reader", lambda: [len(one.get("readers") or []) for one in releases()] == [most])
     check("config_readers_omitted" not in NODE.log(), NODE.log())
     register(range(most, most + 1))
