@@ -17,7 +17,7 @@ import sys
 import time
 
 import clusters
-from eureka_rig import Door, instance  # of tests/lib, as clusters has arranged
+from eureka_rig import EurekaClient, instance  # of tests/lib, as clusters has arranged
 
 API, GATEWAY, EUREKA = 0, 1, 3
 
@@ -31,7 +31,7 @@ class Flotilla(clusters.Flotilla):
     def register(self, mode, service, name, address, port):
         """At the first node; by Consul it is CP, by Eureka AP."""
         if mode == "AP":
-            Door(self.ports[0][EUREKA]).register(instance(service, name, port, lease=3600, hostName=address, ipAddr=address))
+            EurekaClient(self.ports[0][EUREKA]).register(instance(service, name, port, lease=3600, hostName=address, ipAddr=address))
             return
         body = json.dumps({"Name": service, "ID": name, "Address": address, "Port": port})
         refusal = clusters.ask(self.hosts[0], self.ports[0][API], "PUT", "/v1/agent/service/register", body, timeout=30)
@@ -69,7 +69,7 @@ def until_shown_ms(cluster, mode, n, service):
 
 
 def measure_large(cluster, args):
-    door, had = Door(cluster.ports[0][EUREKA]), 0
+    door, had = EurekaClient(cluster.ports[0][EUREKA]), 0
     print("\n| In a service of | median, ms | p99 | CPU, ms |\n|---|---|---|---|")
     for size in (args.large // 100, args.large // 10, args.large):
         door.register_all([instance("large", str(i), 1 + i, lease=3600, status="DOWN") for i in range(had, size)])
@@ -100,7 +100,7 @@ def main():
     parser.add_argument("--large", type=int, default=2000)
     args = parser.parse_args()
     with Flotilla() as cluster:
-        clusters.wait_until("the cluster has its level", lambda: Door(cluster.ports[0][EUREKA]).ask("DELETE", "/apps/NO/body").status == 404)
+        clusters.wait_until("the cluster has its level", lambda: EurekaClient(cluster.ports[0][EUREKA]).request("DELETE", "/apps/NO/body").status == 404)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
             list(pool.map(lambda i: cluster.register(("CP", "AP")[i % 2], f"app{i % 200}", f"i{i}", f"10.0.{i >> 8}.{i & 255}", 80),
                           range(args.instances)))

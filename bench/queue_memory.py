@@ -45,7 +45,7 @@ def consumers(node, link, held):
     request_all(link, [(f"$JS.API.CONSUMER.CREATE.S.c{i}", {"stream_name": "S", "config": config}) for i, config in enumerate(configs)], window=500)
     held.append(Link(node.nats))
     for i in range(MANY):
-        held[-1].ask(f"$JS.API.CONSUMER.MSG.NEXT.S.c{i}", b"1")
+        held[-1].send_request(f"$JS.API.CONSUMER.MSG.NEXT.S.c{i}", b"1")
     rig.wait_until("all pulls wait", lambda: link.api(f"CONSUMER.INFO.S.c{MANY - 1}")["num_waiting"] == 1)
 
 

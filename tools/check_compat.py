@@ -112,7 +112,7 @@ class Subject:
         done = subprocess.run([self.program, *words], cwd=self.home, env=env, stdin=subprocess.DEVNULL, capture_output=True, timeout=120)
         return done.returncode, (done.stdout + done.stderr).decode(errors="replace")
 
-    def ask(self, listener: str, method: str, target: str, body: str | None = None) -> rig.Answer:
+    def request(self, listener: str, method: str, target: str, body: str | None = None) -> rig.Answer:
         headers = {"Accept": "application/json", "Content-Type": "application/json"}
         if listener.startswith("gateway:"):
             listener, headers["X-Service"] = listener.split(":")
@@ -131,12 +131,12 @@ class Subject:
             with nats_rig.Link(self.node.nats) as link:
                 message = link.request(*rest.split(" ", 1))
             return "reply", documents(message.data.decode())
-        answer = self.ask(listener, *rest.split(" ", 2))
+        answer = self.request(listener, *rest.split(" ", 2))
         return f"{answer.status} {answer.headers.get('X-Flotilla-Reason', '')}".strip(), documents(answer.text())
 
     def metrics(self) -> dict[str, tuple[str, set[str]]]:
         """The type and the label names of each exported metric that has a series."""
-        text = self.ask("http", "GET", "/metrics").text()
+        text = self.request("http", "GET", "/metrics").text()
         types, found = dict(re.findall(r"^# TYPE (\w+) (\w+)", text, re.M)), {}
         for name, labels in re.findall(r"^(\w+)(\{.*\})? \S+$", text, re.M):
             name = name if name in types else name.rpartition("_")[0]
@@ -211,14 +211,14 @@ def check_server_keys(subject: Subject, items: list[Item]) -> Broken:
 def check_file_keys(subject: Subject, items: list[Item]) -> Broken:
     """Each key has a small valid file. Both parsers reject unknown keys."""
     for item in items:
-        answer = subject.ask("http", *DRY_RUNS[item.kind], item.text.split(" ", 1)[1])
+        answer = subject.request("http", *DRY_RUNS[item.kind], item.text.split(" ", 1)[1])
         if answer.status != 200:
             yield item, f"{answer.status} {answer.text().strip()}"
 
 
 def check_settings(subject: Subject, items: list[Item]) -> Broken:
     for item in items:
-        answer = subject.ask("http", "PUT", *f"/v1/flotilla/settings/{item.text}".split(" ", 1))
+        answer = subject.request("http", "PUT", *f"/v1/flotilla/settings/{item.text}".split(" ", 1))
         if answer.status != 200:
             yield item, f"{answer.status} {answer.text().strip()}"
 
@@ -227,7 +227,7 @@ def check_routes(subject: Subject, items: list[Item]) -> Broken:
     """No route takes PATCH, so nothing is executed and the response lists the route's methods."""
     for item in items:
         listener, method, path = item.text.split()
-        answer = subject.ask(listener, "PATCH", path.replace("*", "x"))
+        answer = subject.request(listener, "PATCH", path.replace("*", "x"))
         if method not in re.findall(r"\w+", answer.headers.get("Allow", "")):
             yield item, f"{answer.status}, allowed methods: {answer.headers.get('Allow', 'none')}"
 

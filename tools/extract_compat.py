@@ -297,7 +297,7 @@ def file_with(path: list[str], value: Any, context: dict) -> str:
 def file_keys(subject: Subject, kind: str, shapes: str, path: list[str]) -> Iterator[str]:
     """Tries the name of every field of the shapes below this path, and finds a valid file for each one that is known there."""
     def is_unknown(name: str) -> bool:
-        error = subject.ask("http", *DRY_RUNS[kind], file_with([*path, name], [[]], {})).text()
+        error = subject.request("http", *DRY_RUNS[kind], file_with([*path, name], [[]], {})).text()
         return re.search(rf'unknown (name|key) \\"{name}', error) is not None
 
     rows = re.findall(r'(?:\.name = "|\{[A-Z]+\(\w*, (?:\w+, ")?)(\w+)([^}]*)\}', shapes) + [("id", "")] * (path == ["routes"])
@@ -418,7 +418,7 @@ def names(subject: Subject) -> list[Item]:
         "event-name": [name for name, symbol in rows if symbol.startswith("LOG_")],
         "reason": re.findall(r"\b[a-z][a-z0-9_]+\b", re.sub(r"^  \w+ \w+  ", "", subject.run("help", "reasons")[1].rpartition("\n\n")[2], flags=re.M)),
         "setting": [f'{row["name"]} {json.dumps({"value": row["default"] if "min" in row else "/" + row["name"]})}'
-                    for row in subject.ask("http", "GET", "/v1/flotilla/settings").json()["settings"]]}
+                    for row in subject.request("http", "GET", "/v1/flotilla/settings").json()["settings"]]}
     return [item for kind, texts in found.items() for item in listed(kind, texts)]
 
 

@@ -139,7 +139,7 @@ class Run:
         self.cgroups: set[pathlib.Path] = set()
 
     def service(self, name: str) -> dict:
-        answer = next(machine for machine in self.cluster.all if machine.server).ask("GET", f"/v1/fleet/services/{name}")
+        answer = next(machine for machine in self.cluster.all if machine.server).request("GET", f"/v1/fleet/services/{name}")
         return answer.json() if answer.status == 200 else {"ready": 0, "instances": []}
 
     def machine_of(self, name: str) -> Machine:
@@ -216,7 +216,7 @@ class Run:
         self.start(machine)
 
     def check_rows(self) -> None:
-        answer = self.cluster.all[0].ask("GET", "/all", port=GATEWAY)
+        answer = self.cluster.all[0].request("GET", "/all", port=GATEWAY)
         check(answer.status == 200, answer.text())
         for store, numbers in answer.json().items():
             lost = sorted(set(self.load.acknowledged) - set(numbers))

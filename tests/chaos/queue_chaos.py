@@ -34,7 +34,7 @@ class Clients:
     """Their program, and what it has told, by the first word of its lines."""
 
     def __init__(self, program, nodes):
-        self.told, self.last_got, self.longest = collections.defaultdict(list), None, 0.0
+        self.reports, self.last_got, self.longest = collections.defaultdict(list), None, 0.0
         self.process = subprocess.Popen([program, *(f"nats://127.0.0.1:{node.nats}" for node in nodes)], stdin=subprocess.PIPE,
                                         stdout=subprocess.PIPE, text=True, preexec_fn=rig.die_with_parent)
         self.listener = threading.Thread(target=self.listen, daemon=True)
@@ -43,27 +43,27 @@ class Clients:
     def listen(self):
         for line in self.process.stdout:
             word, seq, *rest = line.split()
-            self.told[word].append((int(seq), *rest))
+            self.reports[word].append((int(seq), *rest))
             if word == "got":
                 now = time.monotonic()
                 self.longest, self.last_got = max(self.longest, now - (self.last_got or now)), now
 
     def wait_progress(self):
         for word in ("stored", "settled", "read"):
-            before = len(self.told[word])
-            rig.wait_until(f"more is {word}", lambda: self.process.poll() is not None or len(self.told[word]) > before, PROGRESS_LIMIT_S)
+            before = len(self.reports[word])
+            rig.wait_until(f"more is {word}", lambda: self.process.poll() is not None or len(self.reports[word]) > before, PROGRESS_LIMIT_S)
         rig.check(self.process.poll() is None, "the clients have ended")
 
     def reached(self):
-        return {word: max(line[0] for line in self.told[word][:]) for word in ("stored", "got", "read")}
+        return {word: max(line[0] for line in self.reports[word][:]) for word in ("stored", "got", "read")}
 
     def end(self, node):
         """On a busy machine the workers are far behind: they have time while they get on."""
         self.process.stdin.close()
-        while not self.told["end"]:
+        while not self.reports["end"]:
             before = self.reached()
             self.listener.join(PROGRESS_LIMIT_S / 2)
-            if not self.told["end"] and self.reached() == before:
+            if not self.reports["end"] and self.reached() == before:
                 with nats_rig.Link(node.nats) as link:
                     raise rig.Failure(f"not all is consumed: {before}, {link.api('CONSUMER.INFO.ORDERS.work')}")
 
@@ -120,7 +120,7 @@ def read_whole(link, stream):
     name = link.api(f"CONSUMER.CREATE.{stream}", {"stream_name": stream, "config": {"ack_policy": "none"}})["name"]
     while len(messages) < last:
         count = min(last - len(messages), 10000)
-        link.ask(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", {"batch": count})
+        link.send_request(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", {"batch": count})
         for _ in range(count):
             msg = link.next_answer()
             messages[int(msg.reply.split(".")[5])] = msg
@@ -186,8 +186,8 @@ def run(args):
         clients.wait_progress()
         clients.end(cluster.nodes[0])
         replicas = [read_replica(node, group) for node in cluster.nodes]
-        judge(clients.told, replicas)
-    told, faults = clients.told, ", ".join(f"{count} {name}" for name, count in sorted(nemesis.counts.items()))
+        judge(clients.reports, replicas)
+    told, faults = clients.reports, ", ".join(f"{count} {name}" for name, count in sorted(nemesis.counts.items()))
     print(f"queue: {len(told['stored'])} publishes acknowledged, {len(replicas[0][0])} stored, {len(told['got'])} deliveries, "
           f"{len(told['settled'])} confirmed acks, {len(replicas[0][1])} dead letters; {faults}; "
           f"the longest time without a delivery was {clients.longest:.1f} s", flush=True)

@@ -79,7 +79,7 @@ class Instance:
         self.node, self.due = node, due  # whom it talks to, and when next
         self.known, self.leaves = False, False
         self.in_doubt = False  # a registration had no answer: a node that was paused may still take it
-        self.heard = self.heard_by = self.steady = None  # its last answer, from whom; since when it has had one in time
+        self.renewed_at = self.renewed_by = self.steady = None  # its last answer, from whom; since when it has had one in time
 
     def request(self):
         path = b"/eureka/apps/APP-%d" % self.app
@@ -186,10 +186,10 @@ class World:
         else:
             self.beats += instance.known
             self.registrations += not instance.known
-            if instance.heard is None or now - instance.heard > LEASE_S - PATIENCE_S:
-                self.late += instance.heard is not None
+            if instance.renewed_at is None or now - instance.renewed_at > LEASE_S - PATIENCE_S:
+                self.late += instance.renewed_at is not None
                 instance.steady = time.monotonic()
-            instance.known, instance.heard, instance.heard_by, instance.due = True, now, node, now + BEAT_S
+            instance.known, instance.renewed_at, instance.renewed_by, instance.due = True, now, node, now + BEAT_S
 
     # ---- reading ----
 
@@ -220,14 +220,14 @@ class World:
     def judge_missing(self, node, shown, app, missing, began, side):
         owed = {one.id for one in self.live.values()
                 if app in (None, one.app) and one.id not in shown and not one.leaves and one.steady is not None and
-                one.steady < began and began - one.heard < LEASE_S - PATIENCE_S and one.heard_by in side}
+                one.steady < began and began - one.renewed_at < LEASE_S - PATIENCE_S and one.renewed_by in side}
         for name in [name for name in missing if name not in owed and app in (None, int(name[1:]) % APPS)]:
             del missing[name]
         for name in owed:
             self.gaps += name not in missing
             gap_s = began - max(missing.setdefault(name, began), self.live[name].steady)
             self.longest_gap = max(self.longest_gap, gap_s)
-            rig.check(gap_s <= LEASE_S, f"{name} beats at node {self.live[name].heard_by.number}, and node {node.number} has not "
+            rig.check(gap_s <= LEASE_S, f"{name} beats at node {self.live[name].renewed_by.number}, and node {node.number} has not "
                                         f"listed it for {gap_s:.1f} s")
 
     def agree(self):
@@ -235,7 +235,7 @@ class World:
         the others and after them, and each instance by itself must be the same everywhere in one look since the fault."""
         began = time.monotonic()
         with self.lock:
-            beating = [(one.id, one.heard) for one in self.live.values() if one.heard is not None and not one.leaves]
+            beating = [(one.id, one.renewed_at) for one in self.live.values() if one.renewed_at is not None and not one.leaves]
         lists = [node.instances() for node in self.nodes + self.nodes[:1]]
         owed = {name for name, heard in beating if time.monotonic() - heard < LEASE_S}
         if None in lists:
@@ -245,7 +245,7 @@ class World:
         odd = set().union(*(((least | owed) - one) | (one - most) for one in lists))
         with self.lock:  # who has not beaten in time may have gone and come back between two lists
             odd -= {one.id for one in self.live.values()
-                    if one.heard is not None and (one.steady > began or time.monotonic() - one.heard > LEASE_S - PATIENCE_S)}
+                    if one.renewed_at is not None and (one.steady > began or time.monotonic() - one.renewed_at > LEASE_S - PATIENCE_S)}
         self.odd = odd if self.odd is None else odd & self.odd
         if not self.odd:
             return least

@@ -37,7 +37,7 @@ class Counter:
 
     def take(self, name: str) -> int:
         """Returns the instructions of all nodes since the last call."""
-        self.scheduler.tell_all(lockstep.Command.DUMP_COUNTS)
+        self.scheduler.broadcast(lockstep.Command.DUMP_COUNTS)
         dumps = sorted(self.folder.glob("dump-*.*"))
         rig.check(len(dumps) == len(self.scheduler.pids), f"callgrind wrote these profiles: {dumps}")
         profiles = [dump.replace(self.folder / f"{name}-{dump.stem.removeprefix('dump-')}") for dump in dumps]
@@ -62,7 +62,7 @@ def count_workload(client: workloads.Client, counter: Counter, name: str, worklo
 def count_workloads(client: workloads.Client, counter: Counter) -> dict[str, int]:
     client.wait_settled()
     client.pass_time(WINDOW_S)  # the new data groups become idle
-    client.scheduler.tell_all(lockstep.Command.START_COUNTING)
+    client.scheduler.broadcast(lockstep.Command.START_COUNTING)
     client.pass_time(WINDOW_S)
     idle = counter.take("idle")
     return {prepare.__name__: count_workload(client, counter, prepare.__name__, prepare(client), idle)

@@ -96,7 +96,7 @@ class Scheduler:
             if not self._run_ready_loops():
                 self._skip_idle_time(end_ns)
 
-    def tell_all(self, command: Command) -> None:
+    def broadcast(self, command: Command) -> None:
         """Has every node carry out the command."""
         for pid in self.pids:
             self._grant(next(loop for loop in self.loops if loop.pid == pid and loop.is_paused), command)

@@ -54,13 +54,13 @@ class Client:
     def connect(self, port: int) -> lockstep.Connection:
         return lockstep.Connection(self.scheduler, port)
 
-    def ask(self, port: int, message: bytes) -> bytes:
+    def request(self, port: int, message: bytes) -> bytes:
         with self.connect(port) as link:
             link.sendall(message)
             return expect(link)
 
     def status(self, node: nats_rig.Node) -> dict[str, Any]:
-        return json.loads(self.ask(node.http, request("GET", "/v1/flotilla/status")))
+        return json.loads(self.request(node.http, request("GET", "/v1/flotilla/status")))
 
     def leader(self) -> nats_rig.Node:
         return next(node for node in self.nodes if self.status(node)["role"] == "leader")
@@ -102,8 +102,8 @@ def proxied_request(client: Client) -> Workload:
     """Sends requests along a route to a registered instance, with the default access log."""
     node, listener, upstreams = client.leader(), socket.create_server(("127.0.0.1", 0)), []
     instance = {"Name": "web", "Address": "127.0.0.1", "Port": listener.getsockname()[1]}
-    client.ask(node.http, request("PUT", "/v1/agent/service/register", json.dumps(instance).encode()))
-    client.ask(node.http, request("PUT", "/v1/flotilla/gateway", b"routes:\n  - {id: web, match: /*, to: web}\n"))
+    client.request(node.http, request("PUT", "/v1/agent/service/register", json.dumps(instance).encode()))
+    client.request(node.http, request("PUT", "/v1/flotilla/gateway", b"routes:\n  - {id: web, match: /*, to: web}\n"))
     client.pass_time(0.2)
     links = [client.connect(node.gateway) for _ in range(IN_FLIGHT)]
 

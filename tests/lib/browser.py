@@ -43,7 +43,7 @@ class Browser:
     """One window with one tab; use it in a `with` statement."""
 
     def __init__(self, origin=""):
-        self.origin, self.session, self.serial, self.heard, self.errors = origin, None, 0, b"", []
+        self.origin, self.session, self.serial, self.unread, self.errors = origin, None, 0, b"", []
 
     def __enter__(self):
         self.profile = pathlib.Path(tempfile.mkdtemp(prefix="flotilla-browser-"))
@@ -78,12 +78,12 @@ class Browser:
         shutil.rmtree(self.profile, ignore_errors=True)
 
     def next_message(self):
-        while b"\0" not in self.heard:
+        while b"\0" not in self.unread:
             more = select.select([self.hearing], [], [], 2 * LIMIT_S)[0] and os.read(self.hearing, 1 << 20)
             if not more:
                 raise Failure(f"the browser does not answer: {(self.profile / 'output').read_text(errors='replace')[-2000:]}")
-            self.heard += more
-        message, _, self.heard = self.heard.partition(b"\0")
+            self.unread += more
+        message, _, self.unread = self.unread.partition(b"\0")
         return json.loads(message)
 
     def note(self, event, about):
@@ -121,7 +121,7 @@ class Browser:
 
     def until(self, what, condition):
         """As rig.wait_until, and tells what was on the screen. An error of the page ends the wait."""
-        def look():
+        def poll():
             self.check_no_errors()
             try:
                 return condition()
@@ -129,7 +129,7 @@ class Browser:
                 return None
 
         try:
-            return wait_until(what, look, LIMIT_S, PAUSE_S)
+            return wait_until(what, poll, LIMIT_S, PAUSE_S)
         except Failure as failure:
             raise type(failure)(f"{failure}\n{self.js('location.href')} shows:\n{self.text('body')[:3000]}") from None
 

@@ -27,14 +27,14 @@ class World(Fleet):
             node.flags.update(nats=f"{node.host}:{node.nats}", zookeeper=f"{node.host}:{node.zookeeper}", secret_file=secret)
         self.node = self.nodes[0]
 
-    def ask(self, method, path, body=None, node=None):
+    def request(self, method, path, body=None, node=None):
         """An answer of the API, with the first token once there is one. A body that is no text is sent as JSON."""
         headers = {"Authorization": f"Bearer {self.root_token}"} if self.root_token else {}
         return rig.ask((node or self.node).http, method, path, body if isinstance(body, (str, bytes, type(None))) else json.dumps(body), headers)
 
     def must(self, method, path, body=None, node=None):
         """A success; asked again while there is no leader, so for what may be done twice."""
-        answer = rig.until_accepted(f"{method} {path}", lambda: self.ask(method, path, body, node), rig.server_error)
+        answer = rig.until_accepted(f"{method} {path}", lambda: self.request(method, path, body, node), rig.server_error)
         check(answer.status < 300, f"{method} {path}: {answer.status} {answer.text()}")
         return answer
 
@@ -64,7 +64,7 @@ class World(Fleet):
         """Of the cluster and of its data groups."""
         return [self.must("GET", "/v1/flotilla/status").json()["term"], *(one["term"] for one in self.must("GET", "/v1/flotilla/groups").json()["groups"])]
 
-    def ask_for_tokens(self):
+    def enable_acls(self):
         """From now on, for good."""
         if self.root_token is None:
             self.shell(f"flotilla access init --save {self.root}/root.token")

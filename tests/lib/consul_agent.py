@@ -30,20 +30,20 @@ class Process:
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=bounded(self.program))
         return self
 
-    def door(self):
+    def serf_address(self):
         return f"127.0.0.1:{self.serf}"
 
     def log(self):
         return self.log_path.read_text()
 
-    def ask(self, method, target, body=None, token=None, **more):
+    def request(self, method, target, body=None, token=None, **more):
         body = json.dumps(body) if isinstance(body, (dict, list)) else body
         return rig.ask(self.http, method, target, body, {"X-Consul-Token": token} if token else None, **more)
 
     def get(self, target, token=None):
         """Its JSON; None for any other status than 200, and while it changes from waiting to serving."""
         try:
-            answer = self.ask("GET", target, token=token)
+            answer = self.request("GET", target, token=token)
         except ConnectionResetError:
             return None
         return answer.json() if answer.status == 200 else None
@@ -87,7 +87,7 @@ class Yard:
         """Three that have found each other; each but the first knows the first alone."""
         three = [self.add(f"s{number}", "-server", "-bootstrap-expect=3", "-bind=127.0.0.1", *flags) for number in (1, 2, 3)]
         for server in three:
-            server.start(*([] if server is three[0] else ["-retry-join", three[0].door()]))
+            server.start(*([] if server is three[0] else ["-retry-join", three[0].serf_address()]))
         for server in three:
             server.wait_settled(3)
         return three

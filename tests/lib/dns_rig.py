@@ -20,7 +20,7 @@ TYPES = {"A": 1, "NS": 2, "CNAME": 5, "SOA": 6, "PTR": 12, "MX": 15, "TXT": 16, 
 KINDS = {number: name for name, number in TYPES.items()}
 CODES = {0: "NOERROR", 1: "FORMERR", 2: "SERVFAIL", 3: "NXDOMAIN", 4: "NOTIMP", 5: "REFUSED", 16: "BADVERS"}
 FLAGS = {"aa": 0x400, "tc": 0x200, "rd": 0x100, "ra": 0x80}
-ASKED = b"\xc0\x0c"  # the name of the question
+QUESTION_NAME = b"\xc0\x0c"  # the name of the question
 
 Record = collections.namedtuple("Record", "name kind ttl data")
 
@@ -121,12 +121,12 @@ def exchange(port, raw, tcp=False, host="127.0.0.1"):
     return answer
 
 
-def ask(port, name, kind="A", tcp=False, host="127.0.0.1", **more):
+def query(port, name, kind="A", tcp=False, host="127.0.0.1", **more):
     return exchange(port, question(name, kind, **more), tcp, host)
 
 
-def response(asked, answers=(), authority=(), code=0, cut=False):
-    return struct.pack(">6H", asked.number, 0x8180 | code | (0x200 if cut else 0), 1, len(answers), len(authority), 0) + asked.head + b"".join(
+def response(query, answers=(), authority=(), code=0, cut=False):
+    return struct.pack(">6H", query.number, 0x8180 | code | (0x200 if cut else 0), 1, len(answers), len(authority), 0) + query.head + b"".join(
         [*answers, *authority])
 
 
@@ -134,7 +134,7 @@ class Recursor:
     """On loopback. says(question, tcp): the messages that it sends back."""
 
     def __init__(self, says):
-        self.says, self.asked, self.port = says, [], rig.free_ports(1)[0]
+        self.says, self.queries, self.port = says, [], rig.free_ports(1)[0]
         self.address = f"127.0.0.1:{self.port}"
         self.datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.datagrams.bind(("127.0.0.1", self.port))
@@ -145,8 +145,8 @@ class Recursor:
     def serve_datagrams(self):
         while True:
             raw, client = self.datagrams.recvfrom(4096)
-            self.asked.append((Message(raw), client))
-            for one in self.says(self.asked[-1][0], False):
+            self.queries.append((Message(raw), client))
+            for one in self.says(self.queries[-1][0], False):
                 self.datagrams.sendto(one, client)
 
     def serve_streams(self):
@@ -155,7 +155,7 @@ class Recursor:
                 client.sendall(b"".join(map(framed, self.says(Message(read_framed(client.makefile("rb"))), True))))
 
     def count(self, name):
-        return sum(one.name == name for one, _ in self.asked)
+        return sum(one.name == name for one, _ in self.queries)
 
 
 class Node(rig.Node):
@@ -166,8 +166,8 @@ class Node(rig.Node):
     def arguments(self, **changes):
         return super().arguments(**{"dns": f"{self.host}:{self.dns}", **self.flags, **changes})
 
-    def ask(self, name, kind="A", **more):
-        return ask(self.dns, name, kind, **more)
+    def query(self, name, kind="A", **more):
+        return query(self.dns, name, kind, **more)
 
     def call(self, method, path, body=None, status=200):
         answer = rig.ask(self.http, method, f"/v1/{path}", None if body is None else json.dumps(body), self.headers)

@@ -35,19 +35,19 @@ def hash_code(instances):
     return "".join(f"{status}_{count}_" for status, count in sorted(collections.Counter(one["status"] for one in instances).items()))
 
 
-class Door:
+class EurekaClient:
     """A server of Eureka's protocol, ours or not."""
 
     def __init__(self, port, base="/eureka", headers=None, host="127.0.0.1"):
         self.port, self.base, self.headers, self.host = port, base, headers or {}, host
         self.url = f"http://{host}:{port}{base}"
 
-    def ask(self, method, path, body=None, headers=JSON):
+    def request(self, method, path, body=None, headers=JSON):
         body = json.dumps(body) if isinstance(body, dict) else body
         return rig.ask(self.port, method, self.base + path, body, {**headers, **self.headers}, host=self.host)
 
     def done(self, method, path, body=None, status=200):
-        answer = self.ask(method, path, body)
+        answer = self.request(method, path, body)
         check(answer.status == status, f"{method} {path}: {answer.status} {answer.text()}")
         return answer
 
@@ -55,14 +55,14 @@ class Door:
         return self.done("POST", f"/apps/{urllib.parse.quote(one['app'])}", {"instance": one}, 204)
 
     def beat(self, app, name, dirty=DIRTY):
-        return self.ask("PUT", f"/apps/{app}/{urllib.parse.quote(name, safe='')}?status=UP&lastDirtyTimestamp={dirty}")
+        return self.request("PUT", f"/apps/{app}/{urllib.parse.quote(name, safe='')}?status=UP&lastDirtyTimestamp={dirty}")
 
     def listed(self, path="/apps/"):
         return self.done("GET", path).json()["applications"]
 
     def one(self, app, name):
         """None: it is not there."""
-        answer = self.ask("GET", f"/apps/{app}/{urllib.parse.quote(name, safe='')}")
+        answer = self.request("GET", f"/apps/{app}/{urllib.parse.quote(name, safe='')}")
         return answer.json()["instance"] if answer.status == 200 else None
 
     def batch(self, changes):
@@ -85,7 +85,7 @@ class Node(rig.Node):
     def __init__(self, program, number, ports, directory, peers):
         super().__init__(program, number, ports[:3], directory, peers)
         self.eureka, self.more = ports[3], {}  # more flags, for every start
-        self.door = Door(self.eureka)
+        self.eureka_client = EurekaClient(self.eureka)
 
     def arguments(self, **changes):
         return super().arguments(**{"eureka": f"{self.host}:{self.eureka}", **self.more, **changes})

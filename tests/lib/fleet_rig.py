@@ -83,8 +83,8 @@ class FleetNode(rig.Node):
 
     def lines(self, query):
         """(labels with metadata, text) of the last hour, the oldest first."""
-        asked = urllib.parse.urlencode({"query": query, "limit": 5000, "start": time.time_ns() - 3600 * 10**9, "end": time.time_ns() + 60 * 10**9})
-        answer = rig.ask(self.http, "GET", f"/loki/api/v1/query_range?{asked}")
+        query_string = urllib.parse.urlencode({"query": query, "limit": 5000, "start": time.time_ns() - 3600 * 10**9, "end": time.time_ns() + 60 * 10**9})
+        answer = rig.ask(self.http, "GET", f"/loki/api/v1/query_range?{query_string}")
         streams = answer.json()["data"]["result"] if answer.status == 200 else []
         return [line[1:] for line in sorted(((int(at), stream["stream"], text) for stream in streams for at, text, *_ in stream["values"]),
                                             key=lambda line: line[0])]
@@ -153,7 +153,7 @@ class Fleet(rig.Cluster):
 
     def wait(self, name, what, condition, path="", limit_s=60, pause_s=0.05):
         """Returns the first true value of condition(what the API says of the service)."""
-        def look():
+        def poll():
             nonlocal seen
             answer = rig.ask(self.any().http, "GET", f"/v1/fleet/services/{name}{path}?stale")
             seen = answer.text()
@@ -161,7 +161,7 @@ class Fleet(rig.Cluster):
 
         seen = ""
         try:
-            return wait_until(f"{name}: {what}", look, limit_s, pause_s)
+            return wait_until(f"{name}: {what}", poll, limit_s, pause_s)
         except Failure as failure:
             raise Failure(f"{failure}\n{seen[:6000]}") from None
 

@@ -53,7 +53,7 @@ class Client:
     def send(self, kind, flags, stream, payload=b""):
         self.put(struct.pack(">I", len(payload))[1:] + bytes([kind, flags]) + struct.pack(">I", stream) + payload)
 
-    def ask(self, block, end=True):
+    def send_request(self, block, end=True):
         """Returns the stream's number."""
         stream, self.next = self.next, self.next + 2
         self.send(HEADERS, END_HEADERS | (END_STREAM if end else 0), stream, block)

@@ -18,8 +18,8 @@ def coded(raw):
     return base64.urlsafe_b64encode(raw if isinstance(raw, bytes) else json.dumps(raw).encode()).decode().rstrip("=")
 
 
-def openssl(*words):
-    return subprocess.run(["openssl", *words], check=True, capture_output=True).stdout
+def openssl(*args):
+    return subprocess.run(["openssl", *args], check=True, capture_output=True).stdout
 
 
 def unsigned(claims, signature=b"x", **header):
@@ -72,7 +72,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         issuer = self.server.issuer
         user = issuer.users.get(json.loads(self.rfile.read(int(self.headers["Content-Length"])))["spec"]["token"])
-        issuer.asked.append(self.path)
+        issuer.requested_paths.append(self.path)
         issuer.goes_on.wait()
         if self.headers["Authorization"] != "Bearer " + issuer.account or self.path != "/apis/authentication.k8s.io/v1/tokenreviews":
             return self.answer(401, {})
@@ -81,7 +81,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         issuer = self.server.issuer
-        issuer.asked.append(self.path)
+        issuer.requested_paths.append(self.path)
         parts = self.path.split("/")
         if self.path == "/.well-known/openid-configuration":
             return self.answer(200, {"issuer": issuer.url, "jwks_uri": issuer.url + "/keys"})
@@ -100,7 +100,7 @@ class Issuer:
     def __init__(self, folder):
         files = certificate(folder, "issuer", others="IP:127.0.0.1,DNS:localhost")
         self.authority, self.authority_file = files["pem"].read_text(), files["pem"]
-        self.account, self.users, self.keys, self.asked = unsigned({"sub": "reviewer"}), {}, [], []
+        self.account, self.users, self.keys, self.requested_paths = unsigned({"sub": "reviewer"}), {}, [], []
         self.instead = {}  # bodies by path
         self.goes_on = threading.Event()  # cleared: reviews hang
         self.goes_on.set()

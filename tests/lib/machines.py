@@ -20,9 +20,9 @@ PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").r
 INSIDE = "FLOTILLA_MACHINES"
 
 
-def run(*words, expected=0):
-    done = subprocess.run([str(word) for word in words], capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
-    check(expected is None or done.returncode == expected, f"{words}: {done.returncode} {done.stdout}{done.stderr}")
+def run(*args, expected=0):
+    done = subprocess.run([str(word) for word in args], capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
+    check(expected is None or done.returncode == expected, f"{args}: {done.returncode} {done.stdout}{done.stderr}")
     return done.stdout + done.stderr
 
 
@@ -44,8 +44,8 @@ class Machine:
         self.on("ip", "link", "set", "eth0", "up")
         self.on("ip", "addr", "add", f"{self.address}/24", "dev", "eth0")
 
-    def on(self, *words, expected=0):
-        return run("nsenter", "-t", self.holder.pid, "-n", *words, expected=expected)
+    def on(self, *args, expected=0):
+        return run("nsenter", "-t", self.holder.pid, "-n", *args, expected=expected)
 
     def move(self, address):
         self.on("ip", "addr", "del", f"{self.address}/24", "dev", "eth0")
@@ -66,16 +66,16 @@ class Machine:
             self.server.wait(30)
             self.server = None
 
-    def spawn(self, *words, cwd=None):
+    def spawn(self, *args, cwd=None):
         """Another program of this machine; it dies with the test."""
-        return subprocess.Popen(["nsenter", "-t", str(self.holder.pid), "-n", *map(str, words)], stdin=subprocess.DEVNULL,
+        return subprocess.Popen(["nsenter", "-t", str(self.holder.pid), "-n", *map(str, args)], stdin=subprocess.DEVNULL,
                                 stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=cwd, preexec_fn=rig.die_with_parent)
 
-    def ask(self, method, path, body=None, port=8500, headers=()):
+    def request(self, method, path, body=None, port=8500, headers=()):
         """An HTTP request by a program of this machine. Status 0: no answer."""
-        words = ["curl", "-s", "-m", "15", "-X", method, "-w", "\n%{http_code}", f"http://127.0.0.1:{port}{path}"]
-        words += [] if body is None else ["-d", json.dumps(body)]
-        text, _, status = self.on(*words, *[word for header in headers for word in ("-H", header)], expected=None).rpartition("\n")
+        args = ["curl", "-s", "-m", "15", "-X", method, "-w", "\n%{http_code}", f"http://127.0.0.1:{port}{path}"]
+        args += [] if body is None else ["-d", json.dumps(body)]
+        text, _, status = self.on(*args, *[word for header in headers for word in ("-H", header)], expected=None).rpartition("\n")
         return rig.Answer(int(status), {}, text.encode())
 
     def log(self):
@@ -117,8 +117,8 @@ class Machines:
         for one in self.all[:self.founders]:
             wait_until("all are well", lambda one=one: self.says(one, self.founders, self.founders), 60, 0.2)
 
-    def says(self, asked, answering, count):
-        return f"{answering} of {count} nodes reachable" in asked.status()
+    def says(self, observer, answering, count):
+        return f"{answering} of {count} nodes reachable" in observer.status()
 
 
 def run_cases(cases):

@@ -15,7 +15,7 @@ class NameServer:
     """names: {name: [address, ...]}, or None for a name that it never answers for. Others are unknown."""
 
     def __init__(self, address="127.0.0.1"):
-        self.names, self.ttl, self.asked = {}, 1, 0
+        self.names, self.ttl, self.query_count = {}, 1, 0
         self.long = set()  # names whose answers are too long for a datagram
         self.datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.datagrams.bind((address, 53))
@@ -34,7 +34,7 @@ class NameServer:
         found = self.names.get(name, ())
         if found is None:
             return None
-        self.asked += 1
+        self.query_count += 1
         packed = [ipaddress.ip_address(a).packed for a in found if ipaddress.ip_address(a).version == TYPES.get(kind)]
         cut = name in self.long and not whole
         flags = 0x8180 | (0x0200 if cut else 0) | (0 if name in self.names else 3)

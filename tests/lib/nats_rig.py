@@ -28,7 +28,7 @@ class Link:
         if self.info is None:
             raise ConnectionResetError("closed before INFO")
         self.send(f"CONNECT {json.dumps({'verbose': False, 'headers': True, 'no_responders': True, **options})}\r\n")
-        self.inbox, self.asked, self.others = f"_INBOX.{port}_{self.socket.getsockname()[1]}", 0, []
+        self.inbox, self.request_count, self.others = f"_INBOX.{port}_{self.socket.getsockname()[1]}", 0, []
 
     def close(self):
         self.file.close()
@@ -69,17 +69,17 @@ class Link:
     def flush(self):
         """All that comes before the answer to a PING, and was not taken by a request."""
         self.send("PING\r\n")
-        heard, self.others = self.others, []
+        received, self.others = self.others, []
         while (one := self.hear()) not in ("PONG", None):
-            heard.append(one)
-        return heard if one else heard + ["closed"]
+            received.append(one)
+        return received if one else received + ["closed"]
 
-    def ask(self, subject, data=b"", headers=None):
+    def send_request(self, subject, data=b"", headers=None):
         """A request, whose answers are next_answer's."""
-        if self.asked == 0:
+        if self.request_count == 0:
             self.send(f"SUB {self.inbox}.* inbox\r\n")
-        self.asked += 1
-        self.publish(subject, data, f"{self.inbox}.{self.asked}", headers)
+        self.request_count += 1
+        self.publish(subject, data, f"{self.inbox}.{self.request_count}", headers)
 
     def next_answer(self):
         while not (isinstance(one := self.hear(), Msg) and one.sid == "inbox"):
@@ -89,7 +89,7 @@ class Link:
         return one
 
     def request(self, subject, data=b"", headers=None):
-        self.ask(subject, data, headers)
+        self.send_request(subject, data, headers)
         return self.next_answer()
 
     def api(self, suffix, data=b""):
@@ -198,10 +198,10 @@ class RealNode(rig.Node):
 
     def rests(self):
         """There was a moment in which all its threads slept: it has done what it does after an answer, but for timers."""
-        def look():
+        def poll():
             return [re.findall(r"(?:State|switches):\s+(\w+)", path.read_text()) for path in pathlib.Path(f"/proc/{self.process.pid}/task").glob("*/status")]
-        before = look()
-        return all(state == "S" for state, *_ in before) and look() == before
+        before = poll()
+        return all(state == "S" for state, *_ in before) and poll() == before
 
 
 class Real:
@@ -242,6 +242,6 @@ def request_all(link: Link, requests: list[tuple[str, dict | bytes]], window: in
     """Sends (subject, body) requests, `window` at a time. Each must succeed."""
     for at in range(0, len(requests), window):
         for subject, body in requests[at:at + window]:
-            link.ask(subject, body)
+            link.send_request(subject, body)
         for _ in requests[at:at + window]:
             rig.check(b'"error"' not in (response := link.next_answer()).data and response.data, response)

@@ -51,7 +51,7 @@ class Pebble:
         self.process.kill()
         self.process.wait()
 
-    def ask(self, method: str, path: str, body: bytes | None = None, headers=(), port: int | None = None) -> rig.Answer:
+    def request(self, method: str, path: str, body: bytes | None = None, headers=(), port: int | None = None) -> rig.Answer:
         connection = http.client.HTTPSConnection(self.address, port or self.port, context=self.trust, timeout=60)
         try:
             connection.request(method, path, body, dict(headers))
@@ -62,8 +62,8 @@ class Pebble:
 
     def root_pem(self) -> str | None:
         try:
-            self.ask("GET", "/dir")
-            return self.ask("GET", "/roots/0", port=self.management_port).body.decode()
+            self.request("GET", "/dir")
+            return self.request("GET", "/roots/0", port=self.management_port).body.decode()
         except OSError:
             return None
 
@@ -83,8 +83,8 @@ class Pebble:
         file = self.write_gateway_file(machine, hosts, directory)
 
         def applied() -> str | bool:
-            said = machine.on(machines.PROGRAM, "gateway", "apply", "-f", file, expected=None)
-            return "The gateway configuration is" in said and said
+            output = machine.on(machines.PROGRAM, "gateway", "apply", "-f", file, expected=None)
+            return "The gateway configuration is" in output and output
 
         return rig.wait_until("the gateway file is applied", applied, 120, 0.05)
 

@@ -72,12 +72,12 @@ class Node(fleet_rig.FleetNode):
                      {"dns": "off", "syslog": "off", "logs_retention": "3650d", "dev_cuts": self.directory.parent / "cuts"})
         return super().arguments(**{**flags, **changes})
 
-    def cli(self, *words: Any, stdin: str = "") -> str:
-        at = words.index("--") if "--" in words else len(words)
-        command = [*self.cli_prefix, self.program, *words[:at], f"--addr={self.host}:{self.http}", *words[at:]]
+    def cli(self, *args: Any, stdin: str = "") -> str:
+        at = args.index("--") if "--" in args else len(args)
+        command = [*self.cli_prefix, self.program, *args[:at], f"--addr={self.host}:{self.http}", *args[at:]]
         done = subprocess.run(list(map(str, command)), input=stdin, text=True, capture_output=True, timeout=120,
                               env={**os.environ, "FLOTILLA_TOKEN": self.token})
-        check(done.returncode == 0, f"flotilla {' '.join(map(str, words))}: {done.stdout}{done.stderr}")
+        check(done.returncode == 0, f"flotilla {' '.join(map(str, args))}: {done.stdout}{done.stderr}")
         return done.stdout
 
 
@@ -172,10 +172,10 @@ def write_ap_records(node: Node) -> None:
 
 
 def write_shared_config(node: Node) -> None:
-    for words in ("share config/", "set config/ db/pool=10 db/url=one", "set config/ db/pool=20", "rollback config/",
-                  "release config/ db/pool=30 --label canary", "promote config/", "release config/ db/pool=40 --label beta",
-                  "withdraw config/", "release config/ db/url=two --label beta", "share other/", "unshare other/"):
-        node.cli("config", *words.split())
+    for command_line in ("share config/", "set config/ db/pool=10 db/url=one", "set config/ db/pool=20", "rollback config/",
+                         "release config/ db/pool=30 --label canary", "promote config/", "release config/ db/pool=40 --label beta",
+                         "withdraw config/", "release config/ db/url=two --label beta", "share other/", "unshare other/"):
+        node.cli("config", *command_line.split())
 
 
 def resumes(node: Node, session: list) -> bool:
@@ -253,8 +253,8 @@ def write_deployments(node: Node) -> None:
         for text in (SERVICE % 1, SERVICE % 2, JOB):
             file.write_text(text)
             node.cli("deploy", file)
-    for words in ("job run proof", "stop shop", "drain n1 --detach", "drain n1 --undo"):
-        node.cli(*words.split())
+    for command_line in ("job run proof", "stop shop", "drain n1 --detach", "drain n1 --undo"):
+        node.cli(*command_line.split())
 
 
 def write_access(node: Node, now_s: int) -> str:

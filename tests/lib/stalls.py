@@ -64,9 +64,9 @@ def serve(root: int) -> None:
     sampler.longest_wait()
     while True:
         due = time.monotonic() + SAMPLE_S
-        is_asked = select.select([0], [], [], SAMPLE_S)[0]
+        has_request = select.select([0], [], [], SAMPLE_S)[0]
         longest = max(longest, (time.monotonic() - due, "the whole machine"), sampler.longest_wait())
-        if is_asked:
+        if has_request:
             if not os.read(0, 1):
                 return
             print(f"{longest[1]} waited {longest[0]:.2f} s for a CPU" if longest[0] >= STALL_S else "", flush=True)

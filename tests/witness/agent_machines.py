@@ -33,7 +33,7 @@ def start(machine, *flags):
 
 
 def passing(machine):
-    answer = machine.ask("GET", "/v1/health/service/web?passing")
+    answer = machine.request("GET", "/v1/health/service/web?passing")
     return [row["Node"]["Address"] for row in answer.json()] if answer.status == 200 else None
 
 
@@ -53,14 +53,14 @@ def servers_and_an_agent_on_four_machines():
         check("Node" not in one.on("curl", "-s", "-m", "5", "http://10.0.0.2:8301/v1/catalog/nodes", expected=None), "nor is there a way without the key")
 
         two.on("ip", "link", "set", "eth0", "down")
-        wait_until("the agent writes", lambda: agent.ask("PUT", "/v1/kv/a", 1).status == 200, 60)
+        wait_until("the agent writes", lambda: agent.request("PUT", "/v1/kv/a", 1).status == 200, 60)
         two.stop()
         two.on("ip", "link", "set", "eth0", "up")
         three.stop()
         three.move("10.0.0.33")
         start(two)
         start(three)
-        wait_until("a server with a new address is back", lambda: three.ask("GET", "/v1/kv/a").status == 200 and passing(three) == ["10.0.0.4"], 60, 0.2)
+        wait_until("a server with a new address is back", lambda: three.request("GET", "/v1/kv/a").status == 200 and passing(three) == ["10.0.0.4"], 60, 0.2)
 
         before = one.server
         start(one, "-take-over")
@@ -68,7 +68,7 @@ def servers_and_an_agent_on_four_machines():
         wait_until("it serves", lambda: passing(one) == ["10.0.0.4"] and passing(agent) == ["10.0.0.4"], 60, 0.2)
         agent.on("ip", "link", "set", "eth0", "down")
         wait_until("a machine that is cut off fails", lambda: passing(two) == [], 60, 0.5)
-        check(agent.ask("GET", "/v1/kv/a").text() == "No known Consul servers", "and knows it")
+        check(agent.request("GET", "/v1/kv/a").text() == "No known Consul servers", "and knows it")
         agent.on("ip", "link", "set", "eth0", "up")
         wait_until("it is back", lambda: passing(two) == ["10.0.0.4"], 60, 0.5)
 

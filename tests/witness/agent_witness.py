@@ -36,7 +36,7 @@ def passing(service):
 def the_command_line_works_at_an_agent():
     one = YARD.add("a", "-encrypt", KEY).start()
     one.wait("it listens", lambda: "door=dns" in one.log())
-    has(consul(one, "join", SERVERS[0].door()), "Successfully joined")
+    has(consul(one, "join", SERVERS[0].serf_address()), "Successfully joined")
     one.wait("it has joined", lambda: "agent_joined" in one.log())
     row = next(line.split() for line in consul(one, "members").splitlines() if line.startswith("a "))
     check(row[2:4] == ["alive", "client"], row)
@@ -74,11 +74,11 @@ def a_real_consul_is_followed_and_its_snapshot_restored():
                                          "-config-dir", real.files], stdout=log, stderr=log, preexec_fn=rig.die_with_parent)
     real.wait("it leads", lambda: real.get("/v1/status/leader") and real.get("/v1/catalog/nodes"))
     for first in range(0, 2048, 64):
-        check(real.ask("PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": f"old/{n}", "Value": "MQ=="}} for n in range(first, first + 64)]).status == 200, "keys")
+        check(real.request("PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": f"old/{n}", "Value": "MQ=="}} for n in range(first, first + 64)]).status == 200, "keys")
     consul(real, "services", "register", "-name", "old", "-port", "1")
-    session = real.ask("PUT", "/v1/session/create", {"TTL": "5m"}).json()["ID"]
-    check(real.ask("PUT", f"/v1/kv/old/0?acquire={session}", b"1").json(), "a key is held")
-    query = real.ask("POST", "/v1/query", {"Name": "any-", "Template": {"Type": "name_prefix_match"}, "Service": {"Service": "${name.suffix}"}}).json()["ID"]
+    session = real.request("PUT", "/v1/session/create", {"TTL": "5m"}).json()["ID"]
+    check(real.request("PUT", f"/v1/kv/old/0?acquire={session}", b"1").json(), "a key is held")
+    query = real.request("POST", "/v1/query", {"Name": "any-", "Template": {"Type": "name_prefix_match"}, "Service": {"Service": "${name.suffix}"}}).json()["ID"]
     with subprocess.Popen([PROGRAM, "import", "consul", f"http://127.0.0.1:{real.http}", "--addr", f"127.0.0.1:{SERVERS[2].http}", "--follow"],
                           stdout=subprocess.DEVNULL, preexec_fn=rig.die_with_parent) as follower:
         try:
@@ -94,7 +94,7 @@ def a_real_consul_is_followed_and_its_snapshot_restored():
     has(consul(SERVERS[1], "snapshot", "restore", YARD.root / "real.snap"), "Restored snapshot")
     check(len(SERVERS[2].get("/v1/kv/?keys")) == 2048 and passing("old") == 1, "it is as the snapshot says, and no more")
     check([row["ID"] for row in SERVERS[0].get("/v1/query")] == [query] and SERVERS[0].get("/v1/query/any-old/execute")["Nodes"], "the query is there")
-    check(SERVERS[0].get("/v1/kv/old/0")[0]["Session"] == session and SERVERS[2].ask("PUT", f"/v1/session/renew/{session}").status == 200, "so is the lock")
+    check(SERVERS[0].get("/v1/kv/old/0")[0]["Session"] == session and SERVERS[2].request("PUT", f"/v1/session/renew/{session}").status == 200, "so is the lock")
     real.kill()
 
 
@@ -102,11 +102,11 @@ def its_snapshot_comes_whole_or_not_at_all_while_the_leader_dies():
     archive = (YARD.root / "real.snap").read_bytes()
     with concurrent.futures.ThreadPoolExecutor() as pool:
         for after_ms in range(0, 60, 10):
-            SERVERS[0].wait("there is one key", lambda: all(SERVERS[0].ask(method, f"/v1/kv/{rest}").status == 200
+            SERVERS[0].wait("there is one key", lambda: all(SERVERS[0].request(method, f"/v1/kv/{rest}").status == 200
                                                             for method, rest in (("DELETE", "?recurse"), ("PUT", "one"))))
             leader = next(one for one in SERVERS if SERVERS[0].get("/v1/status/leader").endswith(f":{one.server}"))
             other = next(one for one in SERVERS if one is not leader)
-            put = pool.submit(other.ask, "PUT", "/v1/snapshot", archive, timeout_s=120)
+            put = pool.submit(other.request, "PUT", "/v1/snapshot", archive, timeout_s=120)
             time.sleep(after_ms / 1000)
             leader.kill()
             wanted = 2048 if put.result().status == 200 else 1
@@ -123,7 +123,7 @@ def many_agents_outlive_a_server_and_the_dead_ones_fail():
     ports, many = rig.free_ports(4), []
     for number in range(AGENTS):
         address = f"127.1.{number // 250}.{number % 250 + 1}"
-        many.append(YARD.add(f"m{number}", "-encrypt", KEY, "-retry-join", SERVERS[0].door(), "-bind", address, "-client", address, ports=ports))
+        many.append(YARD.add(f"m{number}", "-encrypt", KEY, "-retry-join", SERVERS[0].serf_address(), "-bind", address, "-client", address, ports=ports))
         many[-1].write("many.json", {"service": {"name": "many", "check": {"tcp": f"{address}:{ports[0]}", "interval": "10s"}}})
         many[-1].start().wait("it has joined", lambda: "agent_joined" in many[-1].log())
     rig.wait_until("all pass", lambda: passing("many") == AGENTS, 300, 1)

@@ -57,7 +57,7 @@ def fill(server):
         server.register(service, service + address, address)
     for number in range(40):
         server.register("big", f"b{number}", f"10.1.0.{number}")
-    rig.wait_until("all are shown", lambda: len(server.ask("big.service.consul", size=4096).data) == 40 and server.ask("mixed.service.consul").data)
+    rig.wait_until("all are shown", lambda: len(server.query("big.service.consul", size=4096).data) == 40 and server.query("mixed.service.consul").data)
 
 
 def dig(server, asked):
@@ -133,7 +133,7 @@ def systemd_resolved_finds_services_while_the_leader_dies():
                                     stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
 
         def found(name, kind="A"):
-            return dns_rig.ask(53, f"{name}.consul", kind, tcp=True, host="127.0.0.53")
+            return dns_rig.query(53, f"{name}.consul", kind, tcp=True, host="127.0.0.53")
 
         try:
             for _ in range(2):

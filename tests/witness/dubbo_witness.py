@@ -30,7 +30,7 @@ def all_show(nodes, count):
             return sorted(row["Service"]["Port"] for row in rig.ask(node.http, "GET", f"/v1/health/service/{SERVICE}?passing&stale").json())
 
         def by_eureka(node=node):
-            return sorted(row["port"]["$"] for row in eureka_rig.instances_of(node.door.listed("/apps")).values() if row["status"] == "UP")
+            return sorted(row["port"]["$"] for row in eureka_rig.instances_of(node.eureka_client.listed("/apps")).values() if row["status"] == "UP")
 
         wait_until(f"n{node.number} shows {count} in both protocols", lambda: len(by_consul()) == count and by_eureka() == by_consul())
 
@@ -38,7 +38,7 @@ def all_show(nodes, count):
 def providers_are_called_and_seen_by_all_while_the_leader_dies():
     with zookeeper_rig.Cluster(machines.PROGRAM, start=False) as cluster:
         for node, port in zip(cluster.nodes, rig.free_ports(3)):
-            node.more["eureka"], node.door = f"127.0.0.1:{port}", eureka_rig.Door(port)
+            node.more["eureka"], node.eureka_client = f"127.0.0.1:{port}", eureka_rig.EurekaClient(port)
             node.start()
         cluster.wait_ready()
         cluster.wait_settled()

@@ -107,7 +107,7 @@ class Engine:
     def add(self, time, labels, metadata, text):
         self.send(b"l" + struct.pack("<q", time) + encoded(labels) + encoded(metadata) + blob(text if text is STALE else text.encode()))
 
-    def ask(self, dialect, is_backward, grid, query):
+    def evaluate(self, dialect, is_backward, grid, query):
         """A refusal or "", and [(labels or None for a scalar, {ms: value})]."""
         self.send(b"q" + struct.pack("<BBqqq", dialect, is_backward, *grid) + blob(query.encode()))
         self.process.stdin.flush()
@@ -178,7 +178,7 @@ class Evaluation:
         return [series for series in result if series[1] or self.touches("{{")]
 
     def agrees(self, is_backward):
-        self.refusal, self.result = self.engine.ask(self.dialect, is_backward, self.grid, self.query)
+        self.refusal, self.result = self.engine.evaluate(self.dialect, is_backward, self.grid, self.query)
         if self.must_fail or self.refusal:
             return self.must_fail == bool(self.refusal) and "not supported" not in self.refusal
         sides = [self.result, self.expected()]

@@ -54,7 +54,7 @@ class Flink:
                 self.processes[name, script, port] = self.ground.start(
                     f"flink-{name}", ["bash", self.home / "bin" / script, "start-foreground"], env=self.environment(name, port))
 
-    def ask(self, path):
+    def request(self, path):
         """What a job manager says of the cluster; None: none can just now."""
         self.start()
         for port in self.ports:
@@ -67,7 +67,7 @@ class Flink:
         return None
 
     def has_slot(self):
-        return (self.ask("/overview") or {}).get("slots-available") == 1
+        return (self.request("/overview") or {}).get("slots-available") == 1
 
     def submit(self):
         script = self.ground.root / "job.py"
@@ -80,7 +80,7 @@ class Flink:
 
     def checkpoints(self):
         """The number of the newest one that is whole. They are counted in ZooKeeper's tree."""
-        said = self.ask(f"/jobs/{self.job}/checkpoints") or {}
+        said = self.request(f"/jobs/{self.job}/checkpoints") or {}
         newest = (said.get("latest") or {}).get("completed") or {}
         self.newest = max(self.newest, newest.get("id", 0))
         return self.newest

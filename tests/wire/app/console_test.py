@@ -68,7 +68,7 @@ def prepared(case, kind, stage, tab):
     def run():
         with stage.act(kind) as world:
             if kind == "WITH_TOKENS":
-                world.ask_for_tokens()
+                world.enable_acls()
             tab.origin = f"http://{world.node.host}:{world.node.http}"
             tab.screen()
             tab.use_token(world.root_token)

@@ -154,7 +154,7 @@ def counted(node, name):
 
 def the_summary_follows_every_protocol():
     one, two, _ = shared(3).nodes
-    eureka = eureka_rig.Door(one.eureka)
+    eureka = eureka_rig.EurekaClient(one.eureka)
 
     def becomes(deed, *wanted):
         def holds(got):
@@ -265,7 +265,7 @@ def it_needs_no_leader():
     told(one, "cluster", lambda: (two.kill(), three.kill()))
     wait_until("it knows no leader", lambda: one.status()["leader"] is None)
     follow(one, "services", "/v1/flotilla/services?stale", lambda got: "soft" in [service["name"].lower() for service in got["services"]],
-           lambda: eureka_rig.Door(one.eureka).register(eureka_rig.instance("soft", "s1")))
+           lambda: eureka_rig.EurekaClient(one.eureka).register(eureka_rig.instance("soft", "s1")))
     Poller(one, "keys").send()
     check(one.stop() == 0, "who waits does not keep it from ending well")
 

@@ -108,7 +108,7 @@ class Installed(Machine):
 
 
 def leads(one):
-    wait_until("it leads", lambda: '"known_leader":true' in one.ask("GET", "/v1/flotilla/status").body.decode(), 60, 0.2)
+    wait_until("it leads", lambda: '"known_leader":true' in one.request("GET", "/v1/flotilla/status").body.decode(), 60, 0.2)
 
 
 def commands_of(heading):
@@ -149,7 +149,7 @@ def the_first_node_invites_and_keeps_its_data_and_services():
     (first.lib / "home/hello/flotilla.yaml").write_text(HELLO)
     (first.lib / "home/hello/hello").write_text("hi")
     first.sh("flotilla kv put old 1 && cd hello && flotilla deploy --no-watch")
-    wait_until("it is served", lambda: first.ask("GET", "/hello", port=8080).body == b"hi", 60, 0.2)
+    wait_until("it is served", lambda: first.request("GET", "/hello", port=8080).body == b"hi", 60, 0.2)
     first.sh("for n in $(seq 20); do ip addr add 10.9.$n.1/24 dev eth0; done")
     first.refuses("flotilla invite", "flotilla invite --peer-listen 10.9.20.1", 2)
     first.sh("for n in $(seq 20); do ip addr del 10.9.$n.1/24 dev eth0; done")
@@ -158,7 +158,7 @@ def the_first_node_invites_and_keeps_its_data_and_services():
     check("flotilla join 10.0.0.1 --secret-file - < /etc/flotilla/secret" in said, said)
     check(first.settings.read_text().startswith(SETTINGS), "the settings are still its writer's")
     check(first.sh("flotilla kv get old") == "1", "the data is there")
-    wait_until("so is the service", lambda: first.ask("GET", "/hello", port=8080).body == b"hi", 60, 0.2)
+    wait_until("so is the service", lambda: first.request("GET", "/hello", port=8080).body == b"hi", 60, 0.2)
     first.refuses("flotilla invite", "flotilla join 10.0.0.1 ", 0)
 
 
@@ -190,7 +190,7 @@ def the_page_leads_to_three_machines_with_tokens_and_tls():
     check(not list(second.data.glob("aside*")) and (second.data / "notes").exists(), "an unused node is gone, and nothing else")
     if "tolerates one node failure" not in said:
         wait_until("three vote", lambda: "tolerates one node failure" in world[2].sh(JOIN), 120, 0.5)
-    groups = world[2].ask("GET", "/v1/flotilla/groups?stale").json()["groups"]
+    groups = world[2].request("GET", "/v1/flotilla/groups?stale").json()["groups"]
     check(all([one["role"] for one in row["members"]] == ["voter"] * 3 for row in groups), f"and so do the queues: {groups}")
     second.refuses(JOIN, "nothing was changed", 0)
     check(second.sh("flotilla kv get old") == "1", "the data is the cluster's")
@@ -226,7 +226,7 @@ def a_used_node_is_kept_and_a_join_that_was_cut_short_goes_on():
     last.sh("cd /var/lib/flotilla && install -d -o flotilla aside.moving && mv identity logs aside.moving")
     last.sh("flotilla server --config /etc/flotilla/flotilla.yaml", 1)
     last.sh(f"CUT=start {JOIN}", None)
-    wait_until("the server has the directory", lambda: last.ask("GET", "/v1/flotilla/status").status == 200, 60, 0.2)
+    wait_until("the server has the directory", lambda: last.request("GET", "/v1/flotilla/status").status == 200, 60, 0.2)
     check("This machine is now the member n4" in last.sh(JOIN), "into a cluster with tokens")
     kept = list(last.data.glob("aside*"))
     check(len(kept) == 1 and set(os.listdir(kept[0])) == had, f"all of the node is kept: {kept} {had}")
@@ -246,7 +246,7 @@ def the_doctor_works_without_root_and_without_a_server():
     check(first.doctor()["peer_unreachable"] == "fail", "it is missed")
     squatter = last.spawn("python3", "-m", "http.server", "--bind", "127.0.0.1", "8500")
     story.callback(lambda: (squatter.kill(), squatter.wait()))
-    wait_until("it listens", lambda: last.ask("GET", "/").status == 200)
+    wait_until("it listens", lambda: last.request("GET", "/").status == 200)
     last.sh("cp saved/old.snap saved/new.snap.part && touch -d '3 days ago' saved/old.snap")
     found = last.doctor(flags="--backups saved")
     check(found["server_down"] == found["port_taken"] == "fail" and {"peers_reached", "clocks_agree", "backup_old"} <= set(found), found)

@@ -85,7 +85,7 @@ def consume(link, stream, name, **config):
 
 
 def take(link, stream, consumer, count, word):
-    link.ask(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", {"batch": count})
+    link.send_request(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", {"batch": count})
     for message in [link.next_answer() for _ in range(count)]:
         if word:
             link.request(message.reply, word)

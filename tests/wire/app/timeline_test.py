@@ -125,7 +125,7 @@ def a_flood_of_keys_evicts_only_its_own_writes_and_the_rest_survives_a_restart()
 
 
 def a_token_sees_only_the_changes_that_it_may_read() -> None:
-    WORLD.ask_for_tokens()
+    WORLD.enable_acls()
     long_key = "team/" + "x" * 200
     for key in ("team/open", "team/secret", long_key, 'team/"quoted', "other/key"):
         put(key)

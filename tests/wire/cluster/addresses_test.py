@@ -44,7 +44,7 @@ class Machine(rig.Node):
 
     def __init__(self, number: int, root: pathlib.Path) -> None:
         super().__init__(PROGRAM, number, (8500, 8080, 8300), root / f"m{number}", None)
-        self.name, self.secret, self.words = f"m{number}.test", root / "secret", []
+        self.name, self.secret, self.args = f"m{number}.test", root / "secret", []
         self.holder = subprocess.Popen(["unshare", "-n", "sh", "-c", "echo; exec cat"], stdin=subprocess.PIPE,
                                        stdout=subprocess.PIPE)
         self.holder.stdout.readline()
@@ -68,11 +68,11 @@ class Machine(rig.Node):
         return f"[{self.host}]:8300" if ":" in self.host else f"{self.host}:8300"
 
     def arguments(self) -> list[str]:
-        return [str(word) for word in (self.program, *self.words)]
+        return [str(word) for word in (self.program, *self.args)]
 
     def launch(self, *words: object) -> None:
         """Without words: as the last time."""
-        self.words = words or self.words
+        self.args = words or self.args
         self.start(self.enter)
 
     def server(self, *flags: str) -> None:
@@ -344,10 +344,10 @@ def zookeeper_servers_follow_their_names() -> None:
 
 
 class Page(http.server.BaseHTTPRequestHandler):
-    asked: set[str] = set()
+    requested_paths: set[str] = set()
 
     def do_GET(self) -> None:
-        self.asked.add(self.path)
+        self.requested_paths.add(self.path)
         self.send_response(200)
         self.send_header("Content-Length", "0")
         self.end_headers()
@@ -394,8 +394,8 @@ def every_address_of_a_name_is_tried() -> None:
         for kind in ("HTTP", "TCP"):
             wait_until(f"the {kind} check passes", lambda k=kind: node.get_json(f"/v1/health/service/{k}?passing"))
         wait_until("the gateway reaches it", lambda: rig.ask(node.gateway, "GET", "/", host=node.host).status == 200)
-        wait_until("it is scraped", lambda: "/scraped" in Page.asked, LIMIT_S)
-        wait_until("the webhook is called", lambda: "/hook" in Page.asked, LIMIT_S)
+        wait_until("it is scraped", lambda: "/scraped" in Page.requested_paths, LIMIT_S)
+        wait_until("the webhook is called", lambda: "/hook" in Page.requested_paths, LIMIT_S)
         statuses = [rig.ask(node.gateway, "POST", "/crowd", "body", host=node.host).status for _ in range(10)]
         check(statuses == [200] * 10, f"more dead addresses than retries fail no request: {statuses}")
         pages.shutdown()

@@ -63,24 +63,24 @@ class Machines:
         for node in self.nodes:
             wait_until("the node follows the date", lambda node=node: is_near(self.clock_of(node)["wall_time"], step_s))
 
-    def ask(self, node: rig.Node, method: str, target: str, body: Any = None, token: str = "") -> rig.Answer:
+    def request(self, node: rig.Node, method: str, target: str, body: Any = None, token: str = "") -> rig.Answer:
         return rig.ask(node.http, method, target, body and json.dumps(body),
                        {"X-Consul-Token": token or self.token, "Content-Type": "application/json"})
 
     def call(self, method: str, target: str, body: Any = None) -> Any:
-        answer = self.ask(self.nodes[0], method, target, body)
+        answer = self.request(self.nodes[0], method, target, body)
         check(answer.status in (200, 204), f"{method} {target}: {answer.status} {answer.text()}")
         return answer.body and answer.json()
 
     def clock_of(self, node: rig.Node) -> dict[str, Any]:
-        return self.ask(node, "GET", "/v1/flotilla/status").json()["clock"]
+        return self.request(node, "GET", "/v1/flotilla/status").json()["clock"]
 
     def new_token(self, ttl: str) -> dict[str, Any]:
         self.token = self.token or self.call("PUT", "/v1/acl/bootstrap")["SecretID"]
         return self.call("PUT", "/v1/acl/token", {"ExpirationTTL": ttl})
 
     def accepts(self, node: rig.Node, token: dict[str, Any]) -> bool:
-        return self.ask(node, "GET", "/v1/acl/token/self", token=token["SecretID"]).status == 200
+        return self.request(node, "GET", "/v1/acl/token/self", token=token["SecretID"]).status == 200
 
     def link(self) -> nats_rig.Link:
         return nats_rig.Link(self.nodes[0].nats, **({"auth_token": self.token} if self.token else {}))
@@ -157,7 +157,7 @@ def check_dates(link: nats_rig.Link, name: str, step_s: int) -> None:
 def lines(them: Machines, node: rig.Node, query: str) -> int:
     """How many lines of the last true hour match."""
     asked = urllib.parse.urlencode({"query": query, "start": time.time_ns() - HOUR * NS, "end": time.time_ns() + NEAR_S * NS})
-    answer = them.ask(node, "GET", f"/loki/api/v1/query_range?{asked}")
+    answer = them.request(node, "GET", f"/loki/api/v1/query_range?{asked}")
     return sum(len(stream["values"]) for stream in answer.json()["data"]["result"]) if answer.status == 200 else 0
 
 
@@ -182,7 +182,7 @@ def one_wrong_clock_expires_nothing_and_is_reported() -> None:
             check([messages(link, name) for name in streams] == [2] * len(streams), "messages have expired")
         check(all(them.accepts(node, token) for node in them.nodes), "the token has expired")
         check(is_near(them.clock_of(wrong)["wall_time"], 0), "the wrong clock sets the date")
-        metrics = them.ask(wrong, "GET", "/metrics").text()
+        metrics = them.request(wrong, "GET", "/metrics").text()
         skew_ms = int(re.search(r"^flotilla_clock_skew_milliseconds (\S+)", metrics, re.M)[1])
         check(abs(skew_ms / 1000 - 40 * DAY) < 2, f"the metric is {skew_ms}")
         status = subprocess.run([PROGRAM, "status", "--addr", f"127.0.0.1:{right.http}"], env={"FLOTILLA_TOKEN": them.token},

@@ -61,7 +61,7 @@ def runs(name: str) -> list[Any]:
 
 
 def put(at: Process, path: str, body: Any = b"", token: str | None = None) -> None:
-    equal(at.ask("PUT", f"/v1/{path}", body, token).status, 200, path)
+    equal(at.request("PUT", f"/v1/{path}", body, token).status, 200, path)
 
 
 def register(at: Process, service: str, node: str, address: str, status: str = "passing", **more: Any) -> None:
@@ -74,7 +74,7 @@ def value(entry: dict[str, Any] | None) -> bytes | None:
 
 
 def flotilla_agent(name: str, settings: dict[str, Any]) -> Process:
-    agent = YARD.add(name, "-retry-join", SERVERS[0].door())
+    agent = YARD.add(name, "-retry-join", SERVERS[0].serf_address())
     agent.write("own.json", settings)
     agent.start().wait("it has joined", lambda: "agent_joined" in agent.log())
     return agent
@@ -118,7 +118,7 @@ def watches_run_their_handlers(start: Start = flotilla_agent) -> None:
     equal(entry, {**agent.get("/v1/kv/app/a%20b")[0], "Session": "", "Flags": 2**64 - 1})
     _, headers, _ = agent.wait("the webhook is called", lambda: [call for call in Webhook.calls if call[::2] == (f"/{own}?a=1", entry)])[0]
     equal((headers["Content-Type"], headers.get_all("X-Team"), int(headers["X-Consul-Index"])), ("application/json", ["a", "b"], entry["ModifyIndex"]))
-    equal(agent.ask("DELETE", "/v1/kv/app/a%20b").status, 200)
+    equal(agent.request("DELETE", "/v1/kv/app/a%20b").status, 200)
     expect("key", value, None)
     equal([value(data) for data in runs(own + "key")], [None, b"one", None], "only changes run the handler")
 
@@ -147,9 +147,9 @@ def watches_run_their_handlers(start: Start = flotilla_agent) -> None:
 
 def outside(asked: dns_rig.Message, _: bool) -> list[bytes]:
     if asked.kind == "PTR":
-        return [dns_rig.response(asked, [dns_rig.record(dns_rig.ASKED, "PTR", 5, dns_rig.wire("far.example"))])]
+        return [dns_rig.response(asked, [dns_rig.record(dns_rig.QUESTION_NAME, "PTR", 5, dns_rig.wire("far.example"))])]
     writer = dns_rig.wire("writer.example")
-    return [dns_rig.response(asked, [dns_rig.record(dns_rig.ASKED, "CNAME", 5, writer), dns_rig.record(writer, "A", 5, bytes([10, 0, 0, 77]))])]
+    return [dns_rig.response(asked, [dns_rig.record(dns_rig.QUESTION_NAME, "CNAME", 5, writer), dns_rig.record(writer, "A", 5, bytes([10, 0, 0, 77]))])]
 
 
 def dns_follows_the_agents_own_settings(start: Start = flotilla_agent) -> None:
@@ -164,13 +164,13 @@ def dns_follows_the_agents_own_settings(start: Start = flotilla_agent) -> None:
         register(agent, "shop", f"shop{number}", f"10.2.0.{number}", status)
     for number in range(3):
         register(agent, "many", f"many{number}", f"10.3.0.{number}")
-    equal(agent.ask("POST", "/v1/query", {"Name": "best", "Service": {"Service": "shop", "OnlyPassing": True}}).status, 200)
+    equal(agent.request("POST", "/v1/query", {"Name": "best", "Service": {"Service": "shop", "OnlyPassing": True}}).status, 200)
     for one, name in ((agent, "best.query.lan"), (limited, "best.query.consul"), (strict, "best.query.consul")):
-        one.wait("its server has everything", lambda: dns_rig.ask(one.dns, name).answers)
+        one.wait("its server has everything", lambda: dns_rig.query(one.dns, name).answers)
 
     for tcp in (False, True):
         def records(name: str, kind: str = "A", at: Process = agent) -> list[tuple[int, str]]:
-            return [(one.ttl, one.data) for one in dns_rig.ask(at.dns, name, kind, tcp).answers]
+            return [(one.ttl, one.data) for one in dns_rig.query(at.dns, name, kind, tcp).answers]
 
         equal(records("shop.service.lan"), [(9, "10.2.0.0")])
         equal(records("best.query.lan"), [(9, "10.2.0.0")])
@@ -181,13 +181,13 @@ def dns_follows_the_agents_own_settings(start: Start = flotilla_agent) -> None:
         equal([data for _, data in records("www.example")], ["writer.example", "10.0.0.77"])
         equal([data for _, data in records(dns_rig.reverse("10.9.9.9"), "PTR")], ["far.example"])
         equal([data for _, data in records(dns_rig.reverse("10.2.0.1"), "PTR")], ["shop1.node.dc1.lan"])
-    missing = dns_rig.ask(agent.dns, "nothing.service.lan")
+    missing = dns_rig.query(agent.dns, "nothing.service.lan")
     equal((missing.code, "ra" in missing.flags, recursor.count("nothing.service.lan")), ("NXDOMAIN", True, 0))
-    check("tc" not in dns_rig.ask(limited.dns, "many.service.consul").flags, "the response is marked as truncated")
-    equal(dns_rig.ask(limited.dns, "shop.service.consul", tcp=True).data, ["10.2.0.0", "10.2.0.1"], "another agent's view")
-    equal(dns_rig.ask(strict.dns, "shop.service.consul", size=4096).data, ["10.2.0.0"], "a single setting, with EDNS")
+    check("tc" not in dns_rig.query(limited.dns, "many.service.consul").flags, "the response is marked as truncated")
+    equal(dns_rig.query(limited.dns, "shop.service.consul", tcp=True).data, ["10.2.0.0", "10.2.0.1"], "another agent's view")
+    equal(dns_rig.query(strict.dns, "shop.service.consul", size=4096).data, ["10.2.0.0"], "a single setting, with EDNS")
     register(agent, "shop", "shop1", "10.2.0.1")
-    agent.wait("a change is visible", lambda: len(dns_rig.ask(agent.dns, "shop.service.lan").answers) == 2)
+    agent.wait("a change is visible", lambda: len(dns_rig.query(agent.dns, "shop.service.lan").answers) == 2)
     check(agent.stop() == 0 or start is not flotilla_agent, agent.log())
 
 
@@ -204,7 +204,7 @@ def recursors_work_without_a_server() -> None:
     recursor = dns_rig.Recursor(lambda asked, tcp: [] if asked.name == "silent.example" else outside(asked, tcp))
     agent = YARD.add("alone", "-recursor", recursor.address).start()
     agent.wait("it listens", lambda: "door=dns" in agent.log())
-    equal(dns_rig.ask(agent.dns, "www.example").data, ["10.0.0.77", "writer.example"])
+    equal(dns_rig.query(agent.dns, "www.example").data, ["10.0.0.77", "writer.example"])
     with dns_rig.datagrams(agent.dns) as client:
         client.send(dns_rig.question("silent.example"))
         agent.wait("a lookup is in flight", lambda: recursor.count("silent.example"))
@@ -248,7 +248,7 @@ def a_watch_outlives_each_server() -> None:
     agent = flotilla_agent("patient", {"watches": [{"type": "key", "key": "round", "args": script("round")}]})
     for server in SERVERS:
         server.kill()
-        agent.wait("a write succeeds", lambda: agent.ask("PUT", "/v1/kv/round", server.name.encode()).status == 200)
+        agent.wait("a write succeeds", lambda: agent.request("PUT", "/v1/kv/round", server.name.encode()).status == 200)
         agent.wait("the handler gets it", lambda: server.name.encode() in map(value, runs("round")))
         server.start().wait("it is back", lambda: server.get("/v1/kv/round"))
     equal(agent.stop(), 0, agent.log())

@@ -38,7 +38,7 @@ class Consul(Process):
 
 
 def put(process: Process, target: str, body: Any = None, token: str | None = None, status: int = 200) -> None:
-    answer = process.ask("PUT", f"/v1/{target}", body, token, timeout_s=60)
+    answer = process.request("PUT", f"/v1/{target}", body, token, timeout_s=60)
     check(answer.status == status, f"{target}: {answer.status} {answer.text()}")
 
 
@@ -59,7 +59,7 @@ def becomes(server: Process, wanted: dict[str, Any], token: str | None = None) -
 def pair(yard: consul_agent.Yard, *flags: str, kind: type[Process] = Process) -> tuple[Process, Process]:
     """A running server, and an agent that has not been started."""
     server = kind(yard.program, yard.root, "server", "-server", "-bootstrap", "-bind=127.0.0.1", *flags)
-    agent = kind(yard.program, yard.root, "app", "-bind=127.0.0.1", "-retry-join", server.door())
+    agent = kind(yard.program, yard.root, "app", "-bind=127.0.0.1", "-retry-join", server.serf_address())
     yard.all += [server, agent]
     server.start().wait("it leads", lambda: server.get("/v1/status/leader"))
     return server, agent
@@ -99,10 +99,10 @@ def outage_story(program: Any, kind: type[Process]) -> None:
         put(agent, "agent/check/update/disk", {"Status": "warning", "Output": "90%"})
         equal(sorted(agent.get("/v1/agent/services")), ["db", "file", "new"])
         equal(list(agent.get("/v1/agent/services?filter=v2+in+Tags")), ["new"])
-        equal((agent.get("/v1/agent/service/new")["Port"], agent.ask("GET", "/v1/agent/service/old").status), (4, 404))
+        equal((agent.get("/v1/agent/service/new")["Port"], agent.request("GET", "/v1/agent/service/old").status), (4, 404))
         checks = agent.get("/v1/agent/checks")
         equal((checks["disk"]["Output"], checks["_service_maintenance:db"]["Notes"], checks["service:new"]["ServiceName"]), ("90%", "repair", "shop"))
-        equal([agent.ask("GET", f"/v1/agent/health/service/{what}").status for what in ("name/shop", "id/db", "id/old")], [429, 503, 404])
+        equal([agent.request("GET", f"/v1/agent/health/service/{what}").status for what in ("name/shop", "id/db", "id/old")], [429, 503, 404])
 
         server.start()
         after = {"file": 1, "new": 4, "db": 3, "service:db:1": "passing", "service:new": "passing", "disk": "warning",
@@ -111,7 +111,7 @@ def outage_story(program: Any, kind: type[Process]) -> None:
         server.kill()
         shutil.rmtree(server.data)
         server.start().wait("it leads", lambda: server.get("/v1/status/leader"))
-        put(agent, f"agent/join/{server.door()}")
+        put(agent, f"agent/join/{server.serf_address()}")
         becomes(server, after)
 
 
@@ -130,7 +130,7 @@ def the_catalog_is_corrected_but_a_reaped_service_stays_away() -> None:
         agent.start()
         becomes(server, {"file": 1})
         put(agent, "agent/service/register", {"Name": "web", "Port": 2, "Check": {"TTL": "1h"}})
-        equal(agent.ask("PUT", "//v1/agent/service/register", {"Name": "slashes", "Port": 3}).status, 200)
+        equal(agent.request("PUT", "//v1/agent/service/register", {"Name": "slashes", "Port": 3}).status, 200)
         put(agent, "agent/service/register", {"Name": "dead", "Check": {"TTL": "1h", "DeregisterCriticalServiceAfter": "2s"}})
         put(agent, "agent/check/pass/service:web")
         wanted = {"file": 1, "web": 2, "slashes": 3, "service:web": "passing"}
@@ -175,7 +175,7 @@ def start_with_services(yard: consul_agent.Yard, count: int, entry_size: int = 0
 
 
 def check_store_is_full(agent: Process, body: str, limit: str) -> None:
-    answer = agent.ask("PUT", "/v1/agent/service/register", body, timeout_s=60)
+    answer = agent.request("PUT", "/v1/agent/service/register", body, timeout_s=60)
     check(answer.status == 429 and limit in answer.text(), f"{answer.status} {answer.text()}")
 
 
@@ -272,7 +272,7 @@ def registrations_of_a_released_agent_are_adopted() -> str | None:
 def without_a_server_a_token_reaches_only_its_own_services() -> None:
     with consul_agent.Yard(PROGRAM) as yard:
         server, agent = pair(yard, "-hcl", f'acl {{ enabled = true, default_policy = "deny", tokens {{ master = "{ROOT}" }} }}')
-        node, shop, db = (server.ask("PUT", "/v1/acl/token", body, ROOT).json()["SecretID"] for body in (
+        node, shop, db = (server.request("PUT", "/v1/acl/token", body, ROOT).json()["SecretID"] for body in (
             {"NodeIdentities": [{"NodeName": "app", "Datacenter": "dc1"}]},
             {"ServiceIdentities": [{"ServiceName": "shop"}]}, {"ServiceIdentities": [{"ServiceName": "db"}]}))
         agent.write("acl.json", {"acl": {"enabled": True, "tokens": {"agent": node}}})

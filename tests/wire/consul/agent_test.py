@@ -30,7 +30,7 @@ ALIVE, LEFT, FAILED = 1, 3, 4
 
 
 def agent(name, *flags, files=None):
-    one = YARD.add(name, "-encrypt", KEY, "-retry-join", SERVERS[0].door(), *flags)
+    one = YARD.add(name, "-encrypt", KEY, "-retry-join", SERVERS[0].serf_address(), *flags)
     for file, content in (files or {}).items():
         one.write(file, content)
     one.start().wait("it has joined", lambda: "agent_joined" in one.log())
@@ -46,7 +46,7 @@ def members(at=None):
 
 
 def register(one, body):
-    equal(one.ask("PUT", "/v1/agent/service/register", body).status, 200)
+    equal(one.request("PUT", "/v1/agent/service/register", body).status, 200)
 
 
 def resolve(port, name, tcp):
@@ -66,22 +66,22 @@ def an_agent_is_a_node_with_its_own_services_and_ids():
     for one in (a, b):
         register(one, {"Name": "web", "Port": 80, "Check": {"TTL": "1h"}})
     register(a, {"Name": "only-a"})
-    equal(a.ask("PUT", "/v1/agent/check/pass/service:web").status, 200)
+    equal(a.request("PUT", "/v1/agent/check/pass/service:web").status, 200)
     SERVERS[0].wait("a's passes, and b's does not", lambda: passing("web") == ["a"])
     equal((sorted(b.get("/v1/agent/services")), sorted(b.get("/v1/agent/checks")), SERVERS[0].get("/v1/agent/services")), (["web"], ["service:web"], {}))
-    equal([b.ask(*call).status for call in (("PUT", "/v1/agent/service/deregister/only-a"), ("GET", "/v1/agent/service/only-a"),
-                                            ("PUT", "/v1/agent/check/fail/serfHealth"))], [404] * 3)
+    equal([b.request(*call).status for call in (("PUT", "/v1/agent/service/deregister/only-a"), ("GET", "/v1/agent/service/only-a"),
+                                                ("PUT", "/v1/agent/check/fail/serfHealth"))], [404] * 3)
     me = a.get("/v1/agent/self")
     equal((me["Config"]["NodeName"], me["Config"]["Server"], me["Member"]["Addr"], me["Meta"]), ("a", False, "127.0.0.7", {"rack": "1"}))
     equal((members(b)["a"], members(b)["s1"]), (("node", ALIVE), ("consul", ALIVE)))
-    session = a.ask("PUT", "/v1/session/create").json()["ID"]
+    session = a.request("PUT", "/v1/session/create").json()["ID"]
     equal(b.get(f"/v1/session/info/{session}")[0]["Node"], "a")
     for tcp in (False, True):
         b.wait("its DNS has it", lambda: resolve(b.dns, "web.service.consul", tcp) == (0, "127.0.0.7"))
         equal(resolve(b.dns, "nothing.service.consul", tcp)[0], 3)
-    twin = YARD.add("twin", "-encrypt", KEY, "-join", SERVERS[1].door(), "-node", "a").start()
+    twin = YARD.add("twin", "-encrypt", KEY, "-join", SERVERS[1].serf_address(), "-node", "a").start()
     twin.wait("a name that lives elsewhere is refused", lambda: "choose a different -node" in twin.log())
-    equal((twin.stop(), a.ask("PUT", "/v1/agent/leave").status, a.process.wait(30), b.stop()), (0, 200, 0, 0))
+    equal((twin.stop(), a.request("PUT", "/v1/agent/leave").status, a.process.wait(30), b.stop()), (0, 200, 0, 0))
     SERVERS[0].wait("who has what no file says has failed", lambda: (members().get("a"), members()["b"]) == (("node", LEFT), ("node", FAILED)))
     SERVERS[0].wait("its session has ended", lambda: SERVERS[0].get(f"/v1/session/info/{session}") == [])
 
@@ -90,24 +90,24 @@ def who_has_left_is_listed_so_until_it_is_back_or_pruned():
     server = SERVERS[0]
     one = YARD.add("leaver", "-encrypt", KEY).start()
     one.wait("it listens", lambda: "door_listening" in one.log())
-    equal([one.ask("PUT", f"/v1/agent/{what}").status for what in (f"join/{server.door()}", "leave")], [200, 200])
-    equal(server.ask("GET", "/v1/catalog/node/leaver?consistent").json(), None)
+    equal([one.request("PUT", f"/v1/agent/{what}").status for what in (f"join/{server.serf_address()}", "leave")], [200, 200])
+    equal(server.request("GET", "/v1/catalog/node/leaver?consistent").json(), None)
     equal((members().get("leaver"), one.process.wait(30)), (("node", LEFT), 0))
     SERVERS[2].kill()
     SERVERS[2].start().wait("a server knows it after its start", lambda: SERVERS[2].get("/v1/status/leader") and members(SERVERS[2]).get("leaver") == ("node", LEFT))
-    one.start("-join", server.door()).wait("it is back", lambda: members().get("leaver") == ("node", ALIVE))
+    one.start("-join", server.serf_address()).wait("it is back", lambda: members().get("leaver") == ("node", ALIVE))
     equal([row["Name"] for row in server.get("/v1/agent/members")].count("leaver"), 1)
     register(one, {"Name": "stays"})
     equal(one.stop(), 0)
     server.wait("it has failed", lambda: members()["leaver"] == ("node", FAILED))
     for target, after in (("leaver", ("node", LEFT)), ("leaver", ("node", LEFT)), ("leaver?prune", None), ("b?prune", None)):
-        equal((server.ask("PUT", f"/v1/agent/force-leave/{target}").status, members().get(target.split("?")[0])), (200, after))
+        equal((server.request("PUT", f"/v1/agent/force-leave/{target}").status, members().get(target.split("?")[0])), (200, after))
 
 
 def each_process_tells_its_own_settings():
     one = YARD.add("told", "-encrypt", KEY, "-bind", "127.0.0.8", "-domain", "lan.", "-alt-domain", "other").start()
     alone = one.wait("it answers", lambda: one.get("/v1/agent/self"))["DebugConfig"]
-    equal(one.ask("PUT", f"/v1/agent/join/{SERVERS[0].door()}").status, 200)
+    equal(one.request("PUT", f"/v1/agent/join/{SERVERS[0].serf_address()}").status, 200)
     equal(one.get("/v1/agent/self?pretty")["DebugConfig"], alone)
     for process, ip, more in ((one, "127.0.0.8", {"ServerMode": False, "BootstrapExpect": 0, "DNSDomain": "lan."}),
                               (SERVERS[0], "127.0.0.1", {"ServerMode": True, "BootstrapExpect": 3, "DNSDomain": "consul."})):
@@ -132,7 +132,7 @@ def an_empty_file_is_taken_with_a_warning():
     one.wait("its service is there", lambda: one.get("/v1/agent/services"))
     one.write("first.json", {"service": {"name": "first"}})
     one.write("later.json", "\n")
-    equal((one.ask("PUT", "/v1/agent/reload").status, list(one.get("/v1/agent/services"))), (200, ["first"]))
+    equal((one.request("PUT", "/v1/agent/reload").status, list(one.get("/v1/agent/services"))), (200, ["first"]))
     equal([line.split(" ", 1)[1] for line in one.log().splitlines() if "the file is empty" in line],
           [f'WARN settings_passed_over names="{name}.json (the file is empty)"' for name in ("first", "later")])
     one.write("later.json", {"service": {"name": "later"}})
@@ -148,7 +148,7 @@ def it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files():
         register(one, {"Name": "port", "Check": {"TCP": f"127.0.0.1:{port}", "Interval": "1s"}})
         one.wait("both pass", lambda: passing("port") == ["c"] and passing("job") == ["c"])
     one.wait("a closed port fails", lambda: passing("port") == [])
-    equal(one.ask("PUT", "/v1/agent/check/pass/service:port").status, 500)
+    equal(one.request("PUT", "/v1/agent/check/pass/service:port").status, 500)
     script = '{"Name": "x", "Args": ["touch", "%s/ran"], "Interval": "1s"}' % YARD.root
     said = {"X-Flotilla-Agent": "c", "X-Flotilla-Scripts": "1"}
     equal(rig.ask(one.http, "PUT", "/v1/agent/check/register", script, said).status, 500)
@@ -156,7 +156,7 @@ def it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files():
     one.wait("it says why it does not run one that the servers have", lambda: one.get("/v1/agent/checks").get("x", {}).get("Output"))
     check(not (YARD.root / "ran").exists(), "it has not run")
     (one.files / "job.hcl").unlink()
-    equal((one.ask("PUT", "/v1/agent/reload").status, sorted(one.get("/v1/agent/services"))), (200, ["port"]))
+    equal((one.request("PUT", "/v1/agent/reload").status, sorted(one.get("/v1/agent/services"))), (200, ["port"]))
     equal(one.stop(), 0)
 
 
@@ -164,13 +164,13 @@ def its_services_fail_when_it_dies_and_come_back_without_its_disk():
     one = agent("d", files={"kept.json": {"service": {"name": "kept"}}})
     register(one, {"Name": "db", "Check": {"TCP": f"127.0.0.1:{SERVERS[0].http}", "Interval": "1s"}})
     one.wait("it passes", lambda: passing("db") == ["d"])
-    session = one.ask("PUT", "/v1/session/create").json()["ID"]
+    session = one.request("PUT", "/v1/session/create").json()["ID"]
     one.kill()
     SERVERS[0].wait("its session ends", lambda: SERVERS[0].get(f"/v1/session/info/{session}") == [])
     SERVERS[0].wait("it has failed", lambda: passing("db") == [] and passing("kept") == [] and members()["d"] == ("node", FAILED))
     shutil.rmtree(one.data)
     one.start().wait("it is back", lambda: passing("db") == ["d"])
-    equal(SERVERS[0].ask("PUT", "/v1/catalog/deregister", {"Node": "d"}).status, 200)
+    equal(SERVERS[0].request("PUT", "/v1/catalog/deregister", {"Node": "d"}).status, 200)
     one.wait("a node that was removed comes again, with its files", lambda: one.log().count("agent_joined") == 3 and passing("kept") == ["d"])
     one.wait("the adopted service is registered again", lambda: passing("db") == ["d"])
     one.kill()
@@ -179,19 +179,19 @@ def its_services_fail_when_it_dies_and_come_back_without_its_disk():
 def a_wait_goes_on_while_each_server_dies_or_hangs():
     one = agent("e")
     register(one, {"Name": "steady"})
-    equal(one.ask("PUT", "/v1/kv/watched", b"1").status, 200)
-    index = one.ask("GET", "/v1/kv/watched").headers["X-Consul-Index"]
+    equal(one.request("PUT", "/v1/kv/watched", b"1").status, 200)
+    index = one.request("GET", "/v1/kv/watched").headers["X-Consul-Index"]
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        waiting = pool.submit(one.ask, "GET", f"/v1/kv/watched?raw&index={index}&wait=5m", timeout_s=200)
+        waiting = pool.submit(one.request, "GET", f"/v1/kv/watched?raw&index={index}&wait=5m", timeout_s=200)
         for server in SERVERS:
             server.kill()
-            one.wait("a write is done", lambda: one.ask("PUT", "/v1/kv/other", b"1", timeout_s=30).status == 200)
+            one.wait("a write is done", lambda: one.request("PUT", "/v1/kv/other", b"1", timeout_s=30).status == 200)
             server.start().wait("it is back", lambda: server.get("/v1/kv/other"))
         used = rig.wait_until("it waits at one", lambda: next((server for server in SERVERS if waits(server)), None))
         used.process.send_signal(signal.SIGSTOP)
         other = next(server for server in SERVERS if server is not used)
         try:
-            other.wait("a write is done", lambda: other.ask("PUT", "/v1/kv/watched", b"2", timeout_s=30).status == 200)
+            other.wait("a write is done", lambda: other.request("PUT", "/v1/kv/watched", b"2", timeout_s=30).status == 200)
             equal((waiting.result().status, waiting.result().body), (200, b"2"))
         finally:
             used.process.send_signal(signal.SIGCONT)
@@ -206,22 +206,22 @@ def servers_that_started_without_names_tell_of_each_other():
         server.start()
     one = agent("h")
     SERVERS[0].kill()
-    one.wait("it goes on at another one", lambda: one.ask("PUT", "/v1/kv/other", b"2", timeout_s=30).status == 200)
+    one.wait("it goes on at another one", lambda: one.request("PUT", "/v1/kv/other", b"2", timeout_s=30).status == 200)
     SERVERS[0].start().wait("it is back", lambda: SERVERS[0].get("/v1/kv/other"))
     equal(one.stop(), 0)
 
 
 def waits(server):
-    return any(line.startswith("flotilla_http_waiting") and not line.endswith(" 0") for line in server.ask("GET", "/metrics").text().splitlines())
+    return any(line.startswith("flotilla_http_waiting") and not line.endswith(" 0") for line in server.request("GET", "/metrics").text().splitlines())
 
 
 def agents_that_join_one_server_spread_over_all() -> None:
     """By chance, all twelve agents choose the first server in one of 500,000 runs."""
-    agents = [YARD.add(f"spread{number}", "-encrypt", KEY, "-retry-join", SERVERS[0].door()).start() for number in range(12)]
+    agents = [YARD.add(f"spread{number}", "-encrypt", KEY, "-retry-join", SERVERS[0].serf_address()).start() for number in range(12)]
     with contextlib.ExitStack() as links:
         for one in agents:
             one.wait("it has joined", lambda: "agent_joined" in one.log())
-            index = one.wait("it reads", lambda: one.ask("GET", "/v1/kv/unchanged").headers.get("X-Consul-Index"))
+            index = one.wait("it reads", lambda: one.request("GET", "/v1/kv/unchanged").headers.get("X-Consul-Index"))
             link = links.enter_context(socket.create_connection(("127.0.0.1", one.http), 20))
             link.sendall(f"GET /v1/kv/unchanged?index={index}&wait=5m HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n".encode())
         rig.wait_until("a query waits at another server", lambda: any(map(waits, SERVERS[1:])), 60, 0.1)
@@ -232,7 +232,7 @@ def the_consoles_feed_is_a_wait_too():
     """What is no wait has 30 s, after which the server counts as lost; and it goes on without its client."""
     one = agent("i")
     one.wait("nobody waits", lambda: not any(map(waits, SERVERS)))
-    check(b"<html" in one.ask("GET", "/ui").body, "the console comes through")
+    check(b"<html" in one.request("GET", "/ui").body, "the console comes through")
 
     def asks():
         link = socket.create_connection(("127.0.0.1", one.http), 20)
@@ -247,18 +247,18 @@ def the_consoles_feed_is_a_wait_too():
 
 
 def tokens_decide_as_at_a_server():
-    root = SERVERS[0].ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
-    made = {kind: SERVERS[0].ask("PUT", "/v1/acl/token", body, root).json()["SecretID"] for kind, body in (
+    root = SERVERS[0].request("PUT", "/v1/acl/bootstrap").json()["SecretID"]
+    made = {kind: SERVERS[0].request("PUT", "/v1/acl/token", body, root).json()["SecretID"] for kind, body in (
         ("node", {"NodeIdentities": [{"NodeName": "f", "Datacenter": "dc1"}]}), ("service", {"ServiceIdentities": [{"ServiceName": "shop"}]}))}
-    nobody = YARD.add("g", "-encrypt", KEY, "-join", SERVERS[0].door()).start()
+    nobody = YARD.add("g", "-encrypt", KEY, "-join", SERVERS[0].serf_address()).start()
     nobody.wait("it says what it lacks", lambda: "acl.tokens.agent" in nobody.log())
-    equal((nobody.ask("PUT", "/v1/kv/a", b"1", root).status, nobody.get("/v1/agent/self", root)["Config"]["NodeName"]), (200, "g"))
-    equal([nobody.ask("PUT", "/v1/agent/token/agent", {"Token": root}, token).status for token in (None, root)], [403, 200])
+    equal((nobody.request("PUT", "/v1/kv/a", b"1", root).status, nobody.get("/v1/agent/self", root)["Config"]["NodeName"]), (200, "g"))
+    equal([nobody.request("PUT", "/v1/agent/token/agent", {"Token": root}, token).status for token in (None, root)], [403, 200])
     nobody.wait("it joins with the token that it is given", lambda: "agent_joined" in nobody.log())
     one = agent("f", files={"f.json": {"acl": {"tokens": {"agent": made["node"]}}, "service": {
         "name": "shop", "token": made["service"], "check": {"tcp": f"127.0.0.1:{SERVERS[0].http}", "interval": "1s"}}}})
     one.wait("it passes", lambda: one.get("/v1/health/service/shop?passing", root))
-    equal([one.ask("PUT", target, {"Name": "x"}).status for target in ("/v1/kv/a", "/v1/agent/leave", "/v1/agent/service/register")], [403] * 3)
+    equal([one.request("PUT", target, {"Name": "x"}).status for target in ("/v1/kv/a", "/v1/agent/leave", "/v1/agent/service/register")], [403] * 3)
     equal(one.stop(), 0)
     SERVERS[0].wait("with nothing but its files' it leaves", lambda: SERVERS[0].get("/v1/catalog/node/f", root) is None)
 

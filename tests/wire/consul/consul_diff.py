@@ -169,7 +169,7 @@ class Teller:
     def __init__(self, their_ports, our_ports):
         self.ports, self.reasons, self.steps = (their_ports, our_ports), Reasons(), 0
 
-    def tell(self, story):
+    def play(self, story):
         """The story up to its first difference that has no reason, and that; None when there is none."""
         root = next(ROOTS)
         sides = [Side(ports, root) for ports in self.ports]
@@ -189,7 +189,7 @@ class Teller:
         while size > 0:
             at = 0
             while at < len(story) - 1:
-                found = self.tell(story[:at] + story[min(at + size, len(story) - 1):])
+                found = self.play(story[:at] + story[min(at + size, len(story) - 1):])
                 if found:
                     story, lines = found
                 else:
@@ -201,7 +201,7 @@ class Teller:
 def run(args, teller):
     found = 0
     for seed in range(args.seed, args.seed + args.stories):
-        differs = teller.tell(consul_story.tell(random.Random(seed), args.length, args.themes))
+        differs = teller.play(consul_story.generate(random.Random(seed), args.length, args.themes))
         if differs:
             story, lines = teller.shorten(*differs)
             print(f"# seed {seed}:", *(f"{method} {urllib.parse.unquote_plus(path)} {'' if body is None else json.dumps(body)}" for method, path, body in story),

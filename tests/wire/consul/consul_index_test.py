@@ -37,7 +37,7 @@ class Reader:
     """Remembers what each node has said."""
 
     def __init__(self, nodes):
-        self.nodes, self.said = nodes, {}
+        self.nodes, self.last_seen = nodes, {}
 
     def read(self, node, path):
         def answered():
@@ -45,10 +45,10 @@ class Reader:
             return answer if answer.status in (200, 404) else None
         answer = rig.wait_until(path, answered)
         index, place = int(answer.headers["X-Consul-Index"]), (0 if path in KEYS else node.number, path)  # those of keys hold everywhere
-        before, body = self.said.get(place, (1, answer.body))
+        before, body = self.last_seen.get(place, (1, answer.body))
         rig.check(index > before or (index == before and body == answer.body),
                   f"n{node.number}, {path}: index {before} with {body}, then {index} with {answer.body}")
-        self.said[place] = index, answer.body
+        self.last_seen[place] = index, answer.body
         return index
 
     def read_all(self):

@@ -43,7 +43,7 @@ def run(*arguments, code=0, token=""):
 def server(yard, name):
     one = yard.add(name, "-server", "-bootstrap").start()
     one.wait_settled(1)
-    equal(one.ask("PUT", f"/v1/kv/of/{name}", b"1").status, 200)
+    equal(one.request("PUT", f"/v1/kv/of/{name}", b"1").status, 200)
     return one
 
 
@@ -82,13 +82,13 @@ def real_with(*records):
 def our_state_goes_out_and_comes_back_in_consuls_archive():
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
-        equal(one.ask("PUT", "/v1/kv/noise", os.urandom(500000)).status, 200)
-        archive = one.ask("GET", "/v1/snapshot").body
+        equal(one.request("PUT", "/v1/kv/noise", os.urandom(500000)).status, 200)
+        archive = one.request("GET", "/v1/snapshot").body
         files = unpacked(archive)
         equal(sorted(files["SHA256SUMS"].splitlines()), sorted(unpacked(packed(files))["SHA256SUMS"].splitlines()))
         meta = json.loads(files["meta.json"])
         check(meta["Size"] == len(files["state.bin"]) and meta["Index"] > 0 and meta["Term"] > 0, meta)
-        equal(one.ask("GET", "/v1/snapshot?format=flotilla").body[:8], b"FLOTSNAP")
+        equal(one.request("GET", "/v1/snapshot?format=flotilla").body[:8], b"FLOTSNAP")
         with socket.create_connection(("127.0.0.1", one.http)) as client:
             client.sendall(b"GET /v1/snapshot HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
             check(b"FLOTSNAP" in client.makefile("rb").read(600), "as the command line of the first version asks")
@@ -96,8 +96,8 @@ def our_state_goes_out_and_comes_back_in_consuls_archive():
         run("snapshot", "inspect", yard.root / "a.snap")
         check("is a Flotilla snapshot" in run("import", "consul", yard.root / "a.snap", code=1), "import names the right command")
         for form in (archive, files["state.bin"]):
-            equal(one.ask("PUT", "/v1/kv/later", b"1").status, 200)
-            one.wait("it is restored", lambda: one.ask("PUT", "/v1/snapshot", form, timeout_s=60).status == 200)
+            equal(one.request("PUT", "/v1/kv/later", b"1").status, 200)
+            one.wait("it is restored", lambda: one.request("PUT", "/v1/snapshot", form, timeout_s=60).status == 200)
             equal(one.get("/v1/kv/?keys"), ["noise", "of/one"])
 
 
@@ -111,16 +111,16 @@ def a_damaged_archive_changes_nothing():
                      packed({**files, "more": b""}), packed({**files, "state.bin": files["state.bin"][:-3]}), packed({**files, "state.bin": b""}),
                      packed({**files, "state.bin": files["state.bin"] + b"\0\xdd\0\4\0\0" + b"\x80" * 0x40000}),
                      packed({**files, "state.bin": files["state.bin"] + b"\2\xdd\xff\xff\xff\xff"})):
-            answer = one.ask("PUT", "/v1/snapshot", body)
+            answer = one.request("PUT", "/v1/snapshot", body)
             check(answer.status == 400 and "nothing was changed" in answer.text(), f"{answer.status} {answer.text()}")
         crowded = real_with(*[(0, {"Node": "db1", "Service": {"Service": "s"}})] * 1000, *[(0, {"Node": "DB1", "Check": {"Name": "c"}})] * 1000)
-        equal(one.ask("PUT", "/v1/snapshot", crowded).status, 413)
+        equal(one.request("PUT", "/v1/snapshot", crowded).status, 413)
         equal(one.get("/v1/kv/?keys"), ["of/one"])
 
 
 def check_arrived(one, token):
     row = one.get("/v1/kv/app/bytes", token)[0]
-    equal((row["Flags"], one.ask("GET", "/v1/kv/app/bytes?raw", token=token).body), (16210313421097356768, bytes(range(256))))
+    equal((row["Flags"], one.request("GET", "/v1/kv/app/bytes?raw", token=token).body), (16210313421097356768, bytes(range(256))))
     equal(one.get("/v1/kv/app/?keys", token), ["app/bytes", "app/empty/", "app/lock", "app/\u00e4 ?"])
     web, db = one.get("/v1/health/service/web", token)[0], one.get("/v1/health/service/db?passing", token)[0]
     equal((web["Node"]["Node"], web["Service"]["Tags"], web["Service"]["Meta"], [c["Status"] for c in web["Checks"]]),
@@ -131,20 +131,20 @@ def check_arrived(one, token):
 def consuls_snapshot_replaces_what_its_api_shows_and_no_more():
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
-        ours = one.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
-        other = one.ask("PUT", "/v1/acl/token", {}, ours).json()["SecretID"]
-        equal(one.ask("PUT", "/v1/agent/service/register", {"Name": "own"}, ours).status, 200)
-        equal(one.ask("PUT", "/v1/catalog/register", {"Node": "far", "Address": "192.0.2.1", "Service": {"Service": "gone"}}, ours).status, 200)
+        ours = one.request("PUT", "/v1/acl/bootstrap").json()["SecretID"]
+        other = one.request("PUT", "/v1/acl/token", {}, ours).json()["SecretID"]
+        equal(one.request("PUT", "/v1/agent/service/register", {"Name": "own"}, ours).status, 200)
+        equal(one.request("PUT", "/v1/catalog/register", {"Node": "far", "Address": "192.0.2.1", "Service": {"Service": "gone"}}, ours).status, 200)
         run("route", "add", "--id", "kept", "--host", "*", "--path", "/kept", "--service", "web", "--addr", f"127.0.0.1:{one.http}", token=ours)
-        equal(one.ask("PUT", "/v1/snapshot", REAL.read_bytes(), other).status, 403)
+        equal(one.request("PUT", "/v1/snapshot", REAL.read_bytes(), other).status, 403)
         with_own_rules = (17, {"AccessorID": SESSION, "SecretID": QUERY, "Rules": 'operator = "read"'})
-        answer = one.ask("PUT", "/v1/snapshot", real_with(with_own_rules), ours, timeout_s=60)
+        answer = one.request("PUT", "/v1/snapshot", real_with(with_own_rules), ours, timeout_s=60)
         check(answer.status == 200 and answer.headers["X-Flotilla-Left-Out"] == "1", f"{answer.text()} {answer.headers} {one.log()[-900:]}")
         equal(one.get("/v1/acl/policy/name/elsewhere", ours)["Datacenters"], ["dc2"])
         check_arrived(one, FIRST)
         equal((one.get("/v1/kv/of/one", ours), sorted(one.get("/v1/catalog/services", ours))), (None, ["consul", "db", "own", "web"]))
         check("kept" in run("route", "ls", "--addr", f"127.0.0.1:{one.http}", token=ours), "the route stays")
-        equal([one.ask(method, "/v1/kv/app/lock", token=token).status for method, token in (("GET", READER), ("PUT", READER), ("GET", other))],
+        equal([one.request(method, "/v1/kv/app/lock", token=token).status for method, token in (("GET", READER), ("PUT", READER), ("GET", other))],
               [200, 403, 403])
 
 
@@ -155,23 +155,23 @@ def sessions_locks_and_queries_are_restored_with_their_ids():
                         (2, {"Key": "orphan", "Session": QUERY, "LockIndex": 1}))
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
-        before = one.ask("PUT", "/v1/session/create").json()["ID"]
-        equal(one.ask("POST", "/v1/query", {"Name": "gone", "Service": {"Service": "db"}}).status, 200)
+        before = one.request("PUT", "/v1/session/create").json()["ID"]
+        equal(one.request("POST", "/v1/query", {"Name": "gone", "Service": {"Service": "db"}}).status, 200)
         for _ in range(2):
-            equal(one.ask("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)
+            equal(one.request("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)
             held = one.get("/v1/kv/app/lock")[0]
             equal((held.get("Session"), held["LockIndex"], one.get(f"/v1/session/info/{SESSION}")[0]["Node"]), (SESSION, 1, "old1"))
         equal((one.get(f"/v1/session/info/{before}"), one.get("/v1/kv/orphan")[0].get("Session")), ([], None))
         equal(([query["ID"] for query in one.get("/v1/query")], len(one.get("/v1/query/data/execute")["Nodes"])), ([QUERY], 1))
         one.wait("a session that nobody renews ends", lambda: one.get("/v1/kv/brief") is None)
-        equal((one.ask("PUT", f"/v1/session/destroy/{SESSION}").status, one.get("/v1/kv/app/lock")[0].get("Session")), (200, None))
+        equal((one.request("PUT", f"/v1/session/destroy/{SESSION}").status, one.get("/v1/kv/app/lock")[0].get("Session")), (200, None))
 
 
 def restores_of_consul_are_whole_also_two_at_once():
     archives = [real_with(*((2, {"Key": f"{name}/{number}", "Value": "x" * 1000}) for number in range(600))) for name in "ab"]
     with consul_agent.Yard(PROGRAM) as yard, concurrent.futures.ThreadPoolExecutor() as pool:
         one = server(yard, "one")
-        puts = [pool.submit(one.ask, "PUT", "/v1/snapshot", archive, timeout_s=60) for archive in archives]
+        puts = [pool.submit(one.request, "PUT", "/v1/snapshot", archive, timeout_s=60) for archive in archives]
         seen = set()
         rig.wait_until("both are answered", lambda: [all(put.done() for put in puts), seen.add(len(one.get("/v1/kv/?keys")))][0], pause_s=0.01)
         check(sorted(put.result().status for put in puts) in ([200, 200], [200, 409]), [put.result().text() for put in puts])
@@ -183,8 +183,8 @@ def shared_keys_stay_their_znodes():
         one = server(yard, "one")
         here = ("--addr", f"127.0.0.1:{one.http}")
         run("config", "share", "app/", *here)
-        equal(one.ask("PUT", "/v1/kv/app/before", b"1").status, 200)
-        equal(one.ask("PUT", "/v1/snapshot", REAL.read_bytes(), timeout_s=60).status, 200)
+        equal(one.request("PUT", "/v1/kv/app/before", b"1").status, 200)
+        equal(one.request("PUT", "/v1/snapshot", REAL.read_bytes(), timeout_s=60).status, 200)
         run("config", "unshare", "app/", *here)
         run("config", "share", "app/", *here)  # which is refused when they differ
 
@@ -195,19 +195,19 @@ def what_servers_and_agents_have_outlives_a_restore_of_either_kind():
 
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
-        equal(one.ask("PUT", "/v1/catalog/register", {"Node": "far", "Address": "192.0.2.1", "Service": {"Service": "db"}}).status, 200)
-        ours = one.ask("GET", "/v1/snapshot").body
-        agent = yard.add("agent", "-join", one.door()).start()
+        equal(one.request("PUT", "/v1/catalog/register", {"Node": "far", "Address": "192.0.2.1", "Service": {"Service": "db"}}).status, 200)
+        ours = one.request("GET", "/v1/snapshot").body
+        agent = yard.add("agent", "-join", one.serf_address()).start()
         for process in (one, agent):
             process.wait("it serves", lambda: process.get("/v1/agent/services") is not None)
             process.write("a.json", {"service": {"name": "filed", "check": {"tcp": f"127.0.0.1:{one.http}", "interval": "1s"}}})
-            process.wait("it reads its files", lambda: process.ask("PUT", "/v1/agent/reload").status == 200)
-            equal(process.ask("PUT", "/v1/agent/service/register", {"Name": "asked", "Check": {"TTL": "1h"}}).status, 200)
-            equal(process.ask("PUT", "/v1/agent/check/pass/service:asked").status, 200)
+            process.wait("it reads its files", lambda: process.request("PUT", "/v1/agent/reload").status == 200)
+            equal(process.request("PUT", "/v1/agent/service/register", {"Name": "asked", "Check": {"TTL": "1h"}}).status, 200)
+            equal(process.request("PUT", "/v1/agent/check/pass/service:asked").status, 200)
         wanted = [(node, name, "passing") for node in ("agent", "one") for name in ("serfHealth", "service:asked", "service:filed")]
         one.wait("all pass", lambda: catalog() == wanted)
         for archive in (REAL.read_bytes(), ours):
-            equal(one.ask("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)
+            equal(one.request("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)
             equal(catalog(), wanted)
         equal([row["Node"] for row in one.get("/v1/catalog/service/db")], ["far"])
 
@@ -215,13 +215,13 @@ def what_servers_and_agents_have_outlives_a_restore_of_either_kind():
 def an_agent_registers_its_files_at_servers_that_come_back_older():
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
-        agent = yard.add("agent", "-join", one.door()).start()
+        agent = yard.add("agent", "-join", one.serf_address()).start()
         agent.wait("it has joined", lambda: "agent_joined" in agent.log())
         one.process.send_signal(signal.SIGSTOP)
         shutil.copytree(one.data, yard.root / "older", ignore=shutil.ignore_patterns("*.sock", "state"))
         one.process.send_signal(signal.SIGCONT)
         agent.write("a.json", {"service": {"name": "filed"}})
-        agent.wait("it is registered", lambda: agent.ask("PUT", "/v1/agent/reload").status == 200 and one.get("/v1/catalog/service/filed"))
+        agent.wait("it is registered", lambda: agent.request("PUT", "/v1/agent/reload").status == 200 and one.get("/v1/catalog/service/filed"))
         one.kill()
         shutil.rmtree(one.data)
         (yard.root / "older").rename(one.data)
@@ -233,18 +233,18 @@ def a_join_fails_where_no_server_answers():
     with consul_agent.Yard(PROGRAM) as yard, concurrent.futures.ThreadPoolExecutor() as pool, socket.socket() as dead:
         dead.bind(("127.0.0.1", 0))
         one = server(yard, "one")
-        agent = yard.add("agent", "-join", one.door()).start()
+        agent = yard.add("agent", "-join", one.serf_address()).start()
         agent.wait("it has joined", lambda: "agent_joined" in agent.log())
-        joins = [pool.submit(process.ask, "PUT", f"/v1/agent/join/{door}", timeout_s=30)
-                 for door in (f"127.0.0.1:{dead.getsockname()[1]}", one.door(), f"localhost:{one.serf}") for process in (agent, one)]
+        joins = [pool.submit(process.request, "PUT", f"/v1/agent/join/{door}", timeout_s=30)
+                 for door in (f"127.0.0.1:{dead.getsockname()[1]}", one.serf_address(), f"localhost:{one.serf}") for process in (agent, one)]
         equal([join.result().status for join in joins], [500, 500, 200, 200, 200, 200])
 
 
 def a_restore_does_not_freeze_a_members_check():
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "old1")
-        equal(one.ask("PUT", "/v1/agent/service/register", {"Name": "web", "ID": "web-1", "Check": {"TTL": "1h", "Status": "passing"}}).status, 200)
-        equal(one.ask("PUT", "/v1/snapshot", REAL.read_bytes(), timeout_s=60).status, 200)
+        equal(one.request("PUT", "/v1/agent/service/register", {"Name": "web", "ID": "web-1", "Check": {"TTL": "1h", "Status": "passing"}}).status, 200)
+        equal(one.request("PUT", "/v1/snapshot", REAL.read_bytes(), timeout_s=60).status, 200)
         equal([(row["Type"], row["Status"]) for row in one.get("/v1/health/checks/web")], [("ttl", "passing")])
 
 
@@ -275,7 +275,7 @@ def a_check_comes_with_its_definition_for_whoever_watches_it():
         one = server(yard, "one")
         (yard.root / "a.snap").write_bytes(archive)
         for bring in (lambda: run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1),
-                      lambda: equal(one.ask("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)):
+                      lambda: equal(one.request("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)):
             bring()
             shown = [row["Definition"] for row in one.get("/v1/health/node/db1") if row["CheckID"] == "up"]
             equal([(row.get("HTTP"), row.get("Interval")) for row in shown], [(definition["HTTP"], "30s")])
@@ -299,9 +299,9 @@ def a_source_that_asks_for_a_password_is_not_an_empty_one():
 def an_import_follows_a_living_cluster():
     with consul_agent.Yard(PROGRAM) as yard:
         old, new = server(yard, "old"), server(yard, "new")
-        there, here = (one.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"] for one in (old, new))
-        equal(old.ask("PUT", "/v1/agent/service/register", {"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}, there).status, 200)
-        policy = old.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'operator = "read"'}, there).json()
+        there, here = (one.request("PUT", "/v1/acl/bootstrap").json()["SecretID"] for one in (old, new))
+        equal(old.request("PUT", "/v1/agent/service/register", {"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}, there).status, 200)
+        policy = old.request("PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'operator = "read"'}, there).json()
         check("CONSUL_HTTP_TOKEN" in run("import", "consul", f"http://127.0.0.1:{old.http}", "--addr", f"127.0.0.1:{new.http}", code=1, token=here), "403")
         with subprocess.Popen([PROGRAM, "import", "consul", f"http://127.0.0.1:{old.http}", "--addr", f"127.0.0.1:{new.http}", "--follow"],
                               env={**os.environ, "FLOTILLA_TOKEN": here, "CONSUL_HTTP_TOKEN": there}, stdout=subprocess.PIPE,
@@ -310,9 +310,9 @@ def an_import_follows_a_living_cluster():
                 follower.stdout.readline()
                 new.wait("all has come", lambda: new.get("/v1/acl/policy/name/p", here) and new.get("/v1/health/service/web?passing", here))
                 old.kill()
-                old.start().wait("it takes a write again", lambda: old.ask("PUT", "/v1/kv/later", b"1", there).status == 200)
+                old.start().wait("it takes a write again", lambda: old.request("PUT", "/v1/kv/later", b"1", there).status == 200)
                 for method, target in (("DELETE", "/v1/kv/of/old"), ("PUT", "/v1/agent/check/fail/service:web"), ("DELETE", f"/v1/acl/policy/{policy['ID']}")):
-                    equal(old.ask(method, target, token=there).status, 200)
+                    equal(old.request(method, target, token=there).status, 200)
                 new.wait("it has followed", lambda: new.get("/v1/kv/?keys", here) == ["later", "of/new"] and not new.get("/v1/acl/policy/name/p", here)
                          and new.get("/v1/health/service/web?passing", here) == [])
             finally:
@@ -322,21 +322,21 @@ def an_import_follows_a_living_cluster():
 def what_was_left_out_is_not_removed_later():
     with consul_agent.Yard(PROGRAM) as yard:
         old, new = server(yard, "old"), server(yard, "new")
-        there = old.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
-        policy = old.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'operator = "read"'}, there).json()
-        query = old.ask("POST", "/v1/query", {"Name": "q", "Service": {"Service": "db"}}, there).json()
+        there = old.request("PUT", "/v1/acl/bootstrap").json()["SecretID"]
+        policy = old.request("PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'operator = "read"'}, there).json()
+        query = old.request("POST", "/v1/query", {"Name": "q", "Service": {"Service": "db"}}, there).json()
         here = "44444444-1111-4111-8111-111111111111"
         with subprocess.Popen([PROGRAM, "import", "consul", f"http://127.0.0.1:{old.http}", "--addr", f"127.0.0.1:{new.http}", "--follow"],
                               env={**os.environ, "FLOTILLA_TOKEN": here, "CONSUL_HTTP_TOKEN": there}, stdout=subprocess.PIPE,
                               stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent) as follower:
             try:
                 check(b"skipped: 1" in follower.stdout.readline(), "tokens are, since there are none here")
-                equal(new.ask("PUT", "/v1/acl/bootstrap", {"BootstrapSecret": here}).status, 200)
-                equal(new.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'operator = "write"'}, here).status, 200)
-                equal(old.ask("DELETE", f"/v1/acl/policy/{policy['ID']}", token=there).status, 200)
+                equal(new.request("PUT", "/v1/acl/bootstrap", {"BootstrapSecret": here}).status, 200)
+                equal(new.request("PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'operator = "write"'}, here).status, 200)
+                equal(old.request("DELETE", f"/v1/acl/policy/{policy['ID']}", token=there).status, 200)
                 follower.stdout.readline()
                 check(new.get("/v1/acl/policy/name/p", here) and new.get("/v1/query", here), "the namesake stays")
-                equal(old.ask("DELETE", f"/v1/query/{query['ID']}", token=there).status, 200)
+                equal(old.request("DELETE", f"/v1/query/{query['ID']}", token=there).status, 200)
                 new.wait("a query that was copied goes", lambda: new.get("/v1/query", here) == [])
             finally:
                 follower.kill()
@@ -366,12 +366,12 @@ def nobody_arrives_without_a_policy_that_holds_them_back():
                       "state.bin": message({"LastIndex": 1}) + b"".join(bytes([kind]) + message(record) for kind, record in records)})
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
-        ours = one.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
+        ours = one.request("PUT", "/v1/acl/bootstrap").json()["SecretID"]
         (yard.root / "a.snap").write_bytes(archive)
         for bring in (lambda: run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1, token=ours),
-                      lambda: (equal(one.ask("PUT", "/v1/snapshot", archive, ours, timeout_s=60).status, 200), one.log())[1]):
+                      lambda: (equal(one.request("PUT", "/v1/snapshot", archive, ours, timeout_s=60).status, 200), one.log())[1]):
             said = bring()
-            equal([one.ask("PUT", "/v1/kv/s", b"1", id_of(number + 10)).status for number in tokens], [403, 403, 403, 200, 200, 403, 403, 200])
+            equal([one.request("PUT", "/v1/kv/s", b"1", id_of(number + 10)).status for number in tokens], [403, 403, 403, 200, 200, 403, 403, 200])
             equal((one.get("/v1/acl/roles", ours), said.count("it might do more")), ([], 5))
 
 
@@ -386,9 +386,9 @@ def an_instance_that_a_restore_brings_again_has_no_history_of_it():
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
         for node in ("dddd", "ccc", "bb", "a"):
-            equal(one.ask("PUT", "/v1/catalog/register", web(node)).status, 200)
+            equal(one.request("PUT", "/v1/catalog/register", web(node)).status, 200)
         one.wait("four have come", lambda: history().count("instance_came") == 4)
-        equal(one.ask("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)
+        equal(one.request("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)
         one.wait("one has gone, one has come", lambda: "instance_gone" in history() and "192.0.2.5" in history())
         equal([history().count(f"instance_{what}") for what in ("came", "gone", "changed")], [5, 1, 0])
 
@@ -406,7 +406,7 @@ def a_token_gets_a_policy_that_comes_after_it():
     with consul_agent.Yard(PROGRAM) as yard, http.server.ThreadingHTTPServer(("127.0.0.1", 0), Source) as old:
         threading.Thread(target=old.serve_forever, daemon=True).start()
         new = server(yard, "new")
-        here = new.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
+        here = new.request("PUT", "/v1/acl/bootstrap").json()["SecretID"]
         with subprocess.Popen([PROGRAM, "import", "consul", f"http://127.0.0.1:{old.server_port}", "--addr", f"127.0.0.1:{new.http}", "--follow"],
                               env={**os.environ, "FLOTILLA_TOKEN": here}, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
                               preexec_fn=rig.die_with_parent) as follower:

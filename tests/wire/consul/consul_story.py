@@ -235,7 +235,7 @@ def queries(rnd):
                        ("GET", f"query/{asked}/{rnd.choice(['execute', 'explain'])}", None)])
 
 
-def tell(rnd, length, themes):
+def generate(rnd, length, themes):
     """Some of the themes, and looks at the catalog in between."""
     chosen = [THEMES[name] for name in rnd.sample(themes, min(len(themes), rnd.randint(1, 3)))]
     return [look(rnd) if rnd.random() < 0.4 else rnd.choice(chosen)(rnd) for _ in range(length)]

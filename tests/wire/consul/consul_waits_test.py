@@ -213,15 +213,15 @@ def the_names_of_a_template_share_a_tenth_of_the_time_of_dns():
         check(any(is_refused_one() for _ in range(20)), "each has gone through all instances")
 
     began = time.monotonic()
-    equal(node.ask("any-0.query.consul").data, ["10.0.0.1"])
+    equal(node.query("any-0.query.consul").data, ["10.0.0.1"])
     rested = began + 12 * (time.monotonic() - began)
     flood()
-    equal(node.ask("any-0.query.consul").data, ["10.0.0.1"], "what was rendered is answered")
+    equal(node.query("any-0.query.consul").data, ["10.0.0.1"], "what was rendered is answered")
     machine("box1", Service={"ID": "m1", "Service": "many", "Address": "10.0.0.2", "Tags": [f"t1-{n}" for n in range(5)] + ["all"]})
     while time.monotonic() < rested:
         flood()
     flood()
-    equal(node.ask("any-0.query.consul").data, ["10.0.0.2"], "new names keep a known one out of date")
+    equal(node.query("any-0.query.consul").data, ["10.0.0.2"], "new names keep a known one out of date")
 
 
 def sums_over_a_large_service_are_whole():

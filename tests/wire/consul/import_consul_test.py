@@ -51,7 +51,7 @@ class Server:
         self.process.wait("the server is in the catalog", lambda: self.get("/v1/catalog/service/consul"))
 
     def bootstrap(self) -> str | None:
-        response = self.process.ask("PUT", "/v1/acl/bootstrap")
+        response = self.process.request("PUT", "/v1/acl/bootstrap")
         return self.remember(response.json()) if response.status == 200 else None
 
     def remember(self, token: dict) -> str:
@@ -63,7 +63,7 @@ class Server:
         return json.dumps({**json.loads(body), "SecretID": secret}).encode() if secret and not CONSUL else body
 
     def do(self, method: str, target: str, body: object = None) -> dict:
-        response = self.process.ask(method, target, body, self.token)
+        response = self.process.request(method, target, body, self.token)
         check(response.status == 200, f"{method} {target}: {response.status} {response.text()}")
         return response.json() if response.body else {}
 
@@ -89,7 +89,7 @@ class Move(http.server.ThreadingHTTPServer):
         def do_GET(self) -> None:
             with self.server.lock:
                 source, edit = self.server.old, self.server.edit
-            got = source.process.ask("GET", self.path, token=self.headers["X-Consul-Token"])
+            got = source.process.request("GET", self.path, token=self.headers["X-Consul-Token"])
             headers = {name.lower(): value for name, value in got.headers.items() if name.startswith("X-Consul-")}
             headers.pop(FILTERED.lower(), None)
             status, body = edit(self.path, headers, got.body) or (got.status, source.with_secret(self.path, got.body))
@@ -285,7 +285,7 @@ def keys_that_are_not_utf8_keep_their_bytes() -> None:
         move.run(code=1, says="3 keys that are not UTF-8")
         move.edit = lambda *_: None
         move.run()
-        values = [move.new.process.ask("GET", f"/v1/kv/{key}?raw", token=move.new.token).body.decode() for key in keys]
+        values = [move.new.process.request("GET", f"/v1/kv/{key}?raw", token=move.new.token).body.decode() for key in keys]
         check(values == keys and len(move.new.keys()) == len(KEYS + keys), f"{values} {move.new.keys()}")
 
 

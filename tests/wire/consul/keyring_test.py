@@ -18,7 +18,7 @@ RING = "/v1/operator/keyring"
 
 
 def change(at, method, key, status=200, text=""):
-    answer = at.ask(method, RING, {"Key": key}, timeout_s=40)
+    answer = at.request(method, RING, {"Key": key}, timeout_s=40)
     check(answer.status == status and text in answer.text(), f"{method} {key}: {answer.status} {answer.text()}")
 
 
@@ -36,7 +36,7 @@ def joined(one):
 def a_key_that_is_removed_opens_nothing():
     with consul_agent.Yard(PROGRAM) as yard:
         first, second, third = yard.servers("-encrypt", OLD)
-        agent = joined(yard.add("a", "-encrypt", OLD, "-join", first.door()))
+        agent = joined(yard.add("a", "-encrypt", OLD, "-join", first.serf_address()))
         change(first, "POST", "secret", 500, "consul keygen")
         change(first, "POST", 7, 400)
         change(first, "PUT", NEW, 500, "not in the keyring")
@@ -48,13 +48,13 @@ def a_key_that_is_removed_opens_nothing():
         change(agent, "DELETE", OLD)
         shows(agent, [NEW], NEW)
         check(len(first.get(RING + "?local-only=true")) == 1, "the servers' list, too")
-        stranger = yard.add("stranger", "-encrypt", OLD, "-join", second.door()).start()
+        stranger = yard.add("stranger", "-encrypt", OLD, "-join", second.serf_address()).start()
         stranger.wait("it is refused", lambda: "uses a different -encrypt key" in stranger.log())
-        joined(yard.add("b", "-encrypt", NEW, "-join", second.door()))
+        joined(yard.add("b", "-encrypt", NEW, "-join", second.serf_address()))
         for one in (agent, third):  # their flags still have the old key
             one.kill()
         third.start().wait("it has its ring", lambda: [list(row["Keys"]) for row in third.get(RING) or []] == [[NEW]] * 2)
-        check(joined(agent).ask("PUT", "/v1/kv/a", b"1").status == 200, "the agent is not served")
+        check(joined(agent).request("PUT", "/v1/kv/a", b"1").status == 200, "the agent is not served")
         check((agent.data / "keyring").stat().st_mode & 0o077 == 0 and NEW not in agent.log() + first.log(), "the key is shown")
         agent.kill()
         (agent.data / "keyring").write_text("4,half")

@@ -71,7 +71,7 @@ def all_of_it_outlives_a_start_and_comes_back_with_a_backup():
 
         def is_all_there():
             wait_until("the gateway reaches it", lambda: rig.ask(node.gateway, "GET", "/").status == 200)
-            check(node.ask("far.node.consul").data == node.ask("db.service.consul").data == ["127.0.0.1"], "DNS has it")
+            check(node.query("far.node.consul").data == node.query("db.service.consul").data == ["127.0.0.1"], "DNS has it")
             check(put(node, f"session/renew/{mine}")[0]["Node"] == "far" and get(node, "kv/held")[0]["Session"] == mine, "the lock")
 
         is_all_there()
@@ -81,7 +81,7 @@ def all_of_it_outlives_a_start_and_comes_back_with_a_backup():
         is_all_there()
         put(node, "catalog/register", {"Node": "far", "Address": "127.0.0.2"})  # nothing listens there
         wait_until("the gateway follows the address", lambda: rig.ask(node.gateway, "GET", "/").status != 200)
-        check(node.ask("db.service.consul").data == ["127.0.0.2"], "and so does DNS")
+        check(node.query("db.service.consul").data == ["127.0.0.2"], "and so does DNS")
         put(node, "catalog/deregister", {"Node": "far"})
         check(rig.ask(node.http, "GET", "/v1/kv/held").status == 404, "the key has gone with the session, and that with its node")
         check(rig.ask(node.http, "PUT", "/v1/snapshot", backup).status == 200, "restored")

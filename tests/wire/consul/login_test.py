@@ -72,7 +72,7 @@ def each_algorithm_counts_with_its_own_kind_of_key():
         equal([login(method, bearer)["AuthMethod"] for method in ("pem", "set")], ["pem", "set"])
         head, _, signature = bearer.split(".")
         login("pem", f"{head}.{coded(claims(admin=True))}.{signature}", 500, UNSIGNED, at=2)
-    check(len(issuer.asked) <= 8, f"the keys are kept by each thread: {issuer.asked}")
+    check(len(issuer.requested_paths) <= 8, f"the keys are kept by each thread: {issuer.requested_paths}")
     text = f"{coded({'alg': 'HS256'})}.{coded(claims())}"
     stranger = Key(shared["folder"], "Ed25519", "stranger")
     for forged in (unsigned(claims(), b"", alg="none"), text + "." + coded(hmac.digest(keys["RSA"].pem.encode(), text.encode(), hashlib.sha256)),
@@ -211,9 +211,9 @@ def kubernetes_is_asked_and_its_secret_is_for_writers():
 def hanging_login(pool, at):
     issuer = shared["issuer"]
     issuer.goes_on.clear()
-    issuer.asked.clear()
+    issuer.requested_paths.clear()
     waiting = pool.submit(login, "pods", issuer.pod("shop:web"), None, at=at)
-    wait_until("the review is asked for", lambda: issuer.asked)
+    wait_until("the review is asked for", lambda: issuer.requested_paths)
     return waiting
 
 

@@ -104,7 +104,7 @@ def a_client_behind_a_load_balancer_reaches_its_instance_through_every_node() ->
 def consul_agents_know_only_their_own_ids() -> None:
     with consul_agent.Yard(PROGRAM) as yard:
         servers = yard.servers()
-        client = yard.add("client", "-bind=127.0.0.1", "-retry-join", servers[0].door()).start()
+        client = yard.add("client", "-bind=127.0.0.1", "-retry-join", servers[0].serf_address()).start()
         client.wait("it has joined", lambda: client.get("/v1/agent/services") is not None)
         ports = [server.http for server in servers]
         for mode in MODES:

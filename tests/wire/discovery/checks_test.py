@@ -64,7 +64,7 @@ class Pages(http.server.ThreadingHTTPServer):
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
-            self.server.asked.append((self.path, time.monotonic()))
+            self.server.requests.append((self.path, time.monotonic()))
             body = str(self.headers).encode()
             self.send_response(302 if self.path.startswith("/to/") else 200)
             self.send_header("Location", self.path[4:])
@@ -79,7 +79,7 @@ class Pages(http.server.ThreadingHTTPServer):
 
     def __init__(self, secure=False):
         super().__init__(("127.0.0.1", free_ports(1)[0]), Pages.Handler)
-        self.asked, self.at = [], f"127.0.0.1:{self.server_port}"
+        self.requests, self.at = [], f"127.0.0.1:{self.server_port}"
         if secure:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(shared["own"]["pem"], shared["own"]["key"])
@@ -225,7 +225,7 @@ def checks_that_begin_together_spread_over_their_interval():
     put(node, "service/register", {"Name": "many", "Checks": [{"HTTP": f"http://{pages.at}/{n}", "Interval": "2s"} for n in range(40)]})
 
     def pauses():
-        times = [[at for path, at in pages.asked if path == f"/{n}"] for n in range(40)]
+        times = [[at for path, at in pages.requests if path == f"/{n}"] for n in range(40)]
         return all(len(row) >= 2 for row in times) and sorted(row[1] - row[0] for row in times)
 
     seen = wait_until("all are asked twice", pauses, pause_s=0.2)

@@ -81,7 +81,7 @@ def curator_finds_them_follows_their_health_and_is_found():
         follower.until(f"asked [{secure} UP, {first} UP]")
         rows = rig.ask(B.http, "GET", "/v1/health/service/follower?passing&consistent").json()
         check([(row["Service"]["Address"], row["Service"]["Port"]) for row in rows] == [("127.0.0.6", 86)], f"by Consul: {rows}")
-        rows = eureka_rig.instances_of(eureka_rig.Door(EUREKA).listed("/vips/follower")).values()
+        rows = eureka_rig.instances_of(eureka_rig.EurekaClient(EUREKA).listed("/vips/follower")).values()
         check([(row["ipAddr"], row["port"]["$"], row["status"]) for row in rows] == [("127.0.0.6", 86, "UP")], f"by Eureka: {rows}")
         agent(A, "check/pass/service:down")
         follower.until(f"[{down} UP, {secure} UP, {first} UP]")
@@ -96,7 +96,7 @@ def curator_finds_them_follows_their_health_and_is_found():
 
 
 def eurekas_instances_are_there_while_they_are_up():
-    zk, door, path = link(C), eureka_rig.Door(EUREKA), "/apps/BILLING/host:billing:88"
+    zk, door, path = link(C), eureka_rig.EurekaClient(EUREKA), "/apps/BILLING/host:billing:88"
     door.register(eureka_rig.instance("billing", "host:billing:88", 88))
     become(zk, "/services/billing", ["host:billing:88"])
     found = json.loads(zk.call("get", "/services/billing/host:billing:88", True).body[0])

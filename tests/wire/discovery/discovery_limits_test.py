@@ -110,9 +110,9 @@ def registrations_are_accepted_up_to_each_limit() -> None:
         "REGISTRY_HEADER_VALUE_MAX": lambda n: register_check(Header={"h": ["v" * n]}),
         "EXTERNAL_NODE_NAME_MAX": lambda n: put("catalog/register", {"Node": "n" * n, "Address": "127.0.0.1"}),
         "EXTERNAL_NODE_META_MAX": lambda n: put("catalog/register", {"Node": "db", "Address": "127.0.0.1", "NodeMeta": pairs(n)}),
-        "EUREKA_PAIRS_MAX": lambda n: NODE.door.ask("POST", "/apps/pairs", {"instance": instance("pairs", "a", metadata=pairs(n))}),
-        "EUREKA_BATCH_MAX": lambda n: NODE.door.ask("POST", "/peerreplication/batch/",
-                                                    {"replicationList": [change("Heartbeat", instance("pairs", "a"))] * n}),
+        "EUREKA_PAIRS_MAX": lambda n: NODE.eureka_client.request("POST", "/apps/pairs", {"instance": instance("pairs", "a", metadata=pairs(n))}),
+        "EUREKA_BATCH_MAX": lambda n: NODE.eureka_client.request("POST", "/peerreplication/batch/",
+                                                                 {"replicationList": [change("Heartbeat", instance("pairs", "a"))] * n}),
     })
     check_boundaries({"REGISTRY_NOTES_MAX": lambda n: put(f"agent/service/maintenance/sized?enable=true&reason={'r' * n}", None)})
 
@@ -165,7 +165,7 @@ def lists_in_flags_are_accepted_up_to_each_limit() -> None:
 def consul_clients_see_all_metadata_of_a_eureka_instance_in_both_modes() -> None:
     tags = [f"tag{i}" for i in range(300)] + ["t" * 2000]
     metadata = pairs(1000) | {"k" * 300: "long key", "urls": "u" * 100_000, "tags": ",".join(tags)}
-    NODE.door.register(instance("rich", "a", metadata=metadata))
+    NODE.eureka_client.register(instance("rich", "a", metadata=metadata))
     for mode, store in (("AP", "CP"), ("CP", "AP")):
         seen = in_consul("rich")
         equal((seen["Meta"], seen["Tags"]), (metadata, tags))
@@ -175,7 +175,7 @@ def consul_clients_see_all_metadata_of_a_eureka_instance_in_both_modes() -> None
 
 
 def eureka_metadata_that_consul_clients_cannot_see_is_logged() -> None:
-    NODE.door.register(instance("clash", "a", metadata={"a.b": "1", "a_b": "2", "c.d": "3", "c_d": "3"}))
+    NODE.eureka_client.register(instance("clash", "a", metadata={"a.b": "1", "a_b": "2", "c.d": "3", "c_d": "3"}))
     equal(in_consul("clash")["Meta"], {"a_b": "1", "c_d": "3"})
     wait_logged(NODE, "service=clash", "1 metadata pairs", "'a_b'")
 
@@ -184,7 +184,7 @@ def consul_and_eureka_clients_see_all_metadata_of_a_curator_instance() -> None:
     metadata = pairs(1000) | {"k" * 300: "long key", "urls": "u" * 100_000}
     create_znodes(NODE, {"/services/curated/a": curator(metadata)})
     equal(in_consul("curated")["Meta"], metadata)
-    listed = wait_until("Eureka lists the instance", lambda: eureka_rig.instances_of(NODE.door.listed("/vips/curated")))
+    listed = wait_until("Eureka lists the instance", lambda: eureka_rig.instances_of(NODE.eureka_client.listed("/vips/curated")))
     equal([{key: one["metadata"].get(key) for key in metadata} for one in listed.values()], [metadata])
 
 
@@ -225,9 +225,9 @@ def metadata_limits_rise_with_feature_version_4() -> None:
         equal(register(node, Meta=pairs(256)).status, 200)
         large = instance("large", "a", metadata={"urls": "u" * 70_000})
         for refused in (register(node, Meta=pairs(257)), register(node, Meta={"k": "v" * 8193}), register(node, Meta={"k" * 256: ""}),
-                        node.door.ask("POST", "/apps/large", {"instance": large})):
+                        node.eureka_client.request("POST", "/apps/large", {"instance": large})):
             check(refused.status == 413 and "feature version 4" in refused.text(), refused.text())
-        node.door.register(instance("early", "a", metadata={"fits": "v" * 8192, "urls": "v" * 8193}))
+        node.eureka_client.register(instance("early", "a", metadata={"fits": "v" * 8192, "urls": "v" * 8193}))
         equal(list(in_consul("early", node)["Meta"]), ["fits"])
         wait_logged(node, "service=early", "'urls'", "values of 8192 bytes")
         create_znodes(node, {"/services/late/a": curator({"urls": "u" * 70_000})})
@@ -235,7 +235,7 @@ def metadata_limits_rise_with_feature_version_4() -> None:
 
         wait_until("the level can rise", lambda: put("flotilla/level", {"raise": True}, node).status == 200)
         wait_until("the limit has risen", lambda: register(node, Meta=pairs(257)).status == 200)
-        node.door.register(large)
+        node.eureka_client.register(large)
         equal([len(in_consul(name, node)["Meta"]["urls"]) for name in ("large", "late")], [70_000] * 2)
 
 

@@ -60,7 +60,7 @@ TOO_LARGE: list[Callable[[], rig.Answer]] = [
 def released_members_get_only_what_they_accept() -> None:
     upgrade(FIRST)
     equal((register(256).status, apply_route(16, 2048, 16).status), (200, 200))
-    FIRST.door.register(instance("eureka-app", "a", metadata=pairs(100)))
+    FIRST.eureka_client.register(instance("eureka-app", "a", metadata=pairs(100)))
     for request in TOO_LARGE:
         refused = request()
         check(refused.status >= 400 and "feature version 4" in refused.text(), refused.text())

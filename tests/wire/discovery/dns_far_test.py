@@ -17,7 +17,7 @@ import dns_rig  # noqa: E402
 import machines  # noqa: E402
 import rig  # noqa: E402
 from assertions import equal  # noqa: E402
-from dns_rig import ASKED, Cluster, Message, Recursor, question, record, response  # noqa: E402
+from dns_rig import QUESTION_NAME, Cluster, Message, Recursor, question, record, response  # noqa: E402
 from machines import PROGRAM, run  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
@@ -38,7 +38,7 @@ def on(machine):
 
 
 def recursor():
-    return Recursor(lambda asked, tcp: [response(asked, [record(ASKED, "A", 60, bytes([10, 9, 9, 9]))] if asked.kind == "A" else [])])
+    return Recursor(lambda asked, tcp: [response(asked, [record(QUESTION_NAME, "A", 60, bytes([10, 9, 9, 9]))] if asked.kind == "A" else [])])
 
 
 def strangers_get_nothing_before_tokens_and_unknown_sources_little():
@@ -63,7 +63,7 @@ def strangers_get_nothing_before_tokens_and_unknown_sources_little():
 
         restart(secret_file=os.path.join(place.root, "secret"))
         equal([ask(source, "web.service.consul").why for source in (PRIVATE, KNOWN)], ["no_tokens_yet"] * 2)
-        equal(len(node.ask("web.service.consul", size=4096, host=HERE).data), 40, "its own machine is served")
+        equal(len(node.query("web.service.consul", size=4096, host=HERE).data), 40, "its own machine is served")
         restart(insecure_clients="true")
         equal(len(ask(KNOWN, "web.service.consul", SECOND).data), 40, "from the address that was asked")
         for mtu in (1500, 600):  # answers of one size leave as one where the way takes that
@@ -86,7 +86,7 @@ def strangers_get_nothing_before_tokens_and_unknown_sources_little():
             for _ in range(160):
                 for _ in range(50):
                     client.send(raw)
-                equal(len(node.ask("n1.node.consul").data), 1, "known ones are served, and the node has come so far")
+                equal(len(node.query("n1.node.consul").data), 1, "known ones are served, and the node has come so far")
                 with contextlib.suppress(BlockingIOError):
                     while True:
                         sizes.append(len(client.recv(4096)))
@@ -110,7 +110,7 @@ def the_usual_port_is_left_out_when_another_program_has_it():
         node.stop()
         holder.close()
         node.start(dns=None)
-        wait_until("it answers", lambda: dns_rig.ask(8600, "n1.node.consul").data)
+        wait_until("it answers", lambda: dns_rig.query(8600, "n1.node.consul").data)
 
 
 def glibc_resolves_services_aliases_and_addresses():

@@ -18,9 +18,9 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import rig  # noqa: E402
 from assertions import equal  # noqa: E402
-from dns_rig import (ASKED, Cluster, Message, Record, Recursor, datagrams, exchange, framed, question, read_framed, record,  # noqa: E402
+from dns_rig import (QUESTION_NAME, Cluster, Message, Record, Recursor, datagrams, exchange, framed, question, read_framed, record,  # noqa: E402
                      response, reverse, wire)
-from eureka_rig import Door, instance  # noqa: E402
+from eureka_rig import EurekaClient, instance  # noqa: E402
 from nats_rig import Link  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
@@ -34,7 +34,7 @@ MANY = 300
 def shared():
     eureka = rig.free_ports(1)[0]
     node = STACK.enter_context(Cluster(PROGRAM, edges=2, eureka=f"127.0.0.1:{eureka}")).nodes[0]
-    node.eureka = Door(eureka)
+    node.eureka = EurekaClient(eureka)
     node.register("Web", "w1", "10.0.0.1", 80, Tags=["Blue", "v1.2"], Weights={"Passing": 5, "Warning": 2})
     node.register("web", "w2", "", 81)
     node.register("web", "w3", "fd00::1", 82, Tags=["blue"])
@@ -50,22 +50,22 @@ def absent(answer, code="NXDOMAIN"):
 
 def services_have_addresses_and_places_in_every_form():
     node = shared()
-    answer = node.ask("WEB.Service.consul")
+    answer = node.query("WEB.Service.consul")
     equal((answer.code, answer.flags, answer.data), ("NOERROR", {"aa", "rd"}, ["10.0.0.1", "127.0.0.1"]), "each address once")
     equal({(one.name, one.ttl) for one in answer.answers}, {("WEB.Service.consul", 0)}, "letters stay as they were asked")
-    equal(node.ask("web.service.consul", "AAAA").data, ["fd00::1"])
-    equal(len(node.ask("web.service.consul", "ANY").data), 3)
+    equal(node.query("web.service.consul", "AAAA").data, ["fd00::1"])
+    equal(len(node.query("web.service.consul", "ANY").data), 3)
     six = "fd000000000000000000000000000001.addr.dc1.consul"
     places = ["1 1 81 n1.node.dc1.consul", f"1 1 82 {six}", "1 1 83 0a000001.addr.dc1.consul", "1 5 80 0a000001.addr.dc1.consul"]
     for name in ("web.service", "web.service.dc1", "web.service.DC1.dc", "web.service.default.ns.dc1.dc", "_web._tcp.service", "_web._tcp",
                  "_web._tcp.dc1", "_web._tcp.service.dc1"):
-        equal(node.ask(f"{name}.consul", "SRV", size=1232).data, places, name)
-    equal(sorted((one.name, one.data) for one in node.ask("web.service.consul", "SRV", tcp=True).additional),
+        equal(node.query(f"{name}.consul", "SRV", size=1232).data, places, name)
+    equal(sorted((one.name, one.data) for one in node.query("web.service.consul", "SRV", tcp=True).additional),
          [("0a000001.addr.dc1.consul", "10.0.0.1"), (six, "fd00::1"), ("n1.node.dc1.consul", "127.0.0.1")])
     for name, wanted in (("blue.web.service", [1, 3]), ("_web._BLUE", [1, 3]), ("v1.2.web.service", [3])):
-        equal(node.ask(f"{name}.consul", "SRV").data, [places[n] for n in wanted], name)
+        equal(node.query(f"{name}.consul", "SRV").data, [places[n] for n in wanted], name)
     node.register("both", "both", "10.0.0.2", TaggedAddresses={"lan_ipv6": {"Address": "fd00::2", "Port": 80}})
-    equal([node.ask("both.service.consul", kind).data for kind in ("A", "AAAA", "SRV")], [["10.0.0.2"], ["fd00::2"], ["1 1 80 0a000002.addr.dc1.consul"]])
+    equal([node.query("both.service.consul", kind).data for kind in ("A", "AAAA", "SRV")], [["10.0.0.2"], ["fd00::2"], ["1 1 80 0a000002.addr.dc1.consul"]])
 
 
 def nodes_addresses_and_the_domain_have_theirs():
@@ -74,23 +74,23 @@ def nodes_addresses_and_the_domain_have_theirs():
                              ("0a000063.addr.dc1.consul", "A", "10.0.0.99"), (f"fd{'0' * 29}9.addr.consul", "AAAA", "fd00::9"),
                              (reverse("127.0.0.1"), "PTR", "n1.node.dc1.consul"), (reverse("10.0.0.1"), "PTR", "web.service.dc1.consul"),
                              (reverse("fd00::1"), "PTR", "web.service.dc1.consul"), ("consul", "NS", "n1.node.dc1.consul"), ("consul", "SOA", SOA.data)):
-        equal(node.ask(name, kind).data, [data], name)
-    equal([one.data for one in node.ask("consul", "NS").additional], ["127.0.0.1"])
-    equal(node.ask(reverse("10.7.7.7"), "PTR").code, "NXDOMAIN")
+        equal(node.query(name, kind).data, [data], name)
+    equal([one.data for one in node.query("consul", "NS").additional], ["127.0.0.1"])
+    equal(node.query(reverse("10.7.7.7"), "PTR").code, "NXDOMAIN")
     node.register("late", "late", "10.7.7.7")
-    wait_until("a new address has its name", lambda: node.ask(reverse("10.7.7.7"), "PTR").data == ["late.service.dc1.consul"])
+    wait_until("a new address has its name", lambda: node.query(reverse("10.7.7.7"), "PTR").data == ["late.service.dc1.consul"])
 
 
 def what_is_not_there_is_said_as_resolvers_expect():
     node = shared()
     for name in ("no.service", "red.web.service", "no.node", "service", "", "zz.addr", "web.connect", "web.service.a.b", "_web._udp", "no.query"):
-        absent(node.ask(f"{name}.consul"))
+        absent(node.query(f"{name}.consul"))
     for name, kind in (("web.service", "MX"), ("web.service", "TXT"), ("v1.2.web.service", "AAAA"), ("n1.node", "SRV"), ("0a000001.addr", "AAAA")):
-        absent(node.ask(f"{name}.consul", kind), "NOERROR")
+        absent(node.query(f"{name}.consul", kind), "NOERROR")
     for name, more, code, why in (("web.service.dc2.consul", {}, "SERVFAIL", "other_datacenter"), ("example.test", {}, "REFUSED", "no_recursors"),
                                   ("consul", {"kind": "AXFR"}, "NOTIMP", "not_built"), ("consul", {"group": 3}, "NOTIMP", "not_built"),
                                   ("consul", {"flags": 0x2800}, "NOTIMP", "not_built"), ("consul", {"version": 1}, "BADVERS", "")):
-        answer = node.ask(name, size=1232, **more)
+        answer = node.query(name, size=1232, **more)
         equal((answer.code, answer.why, answer.answers), (code, why, []), name)
 
 
@@ -98,12 +98,12 @@ def host_names_are_aliases():
     node = shared()
     for name, address in (("far", "db.example.test"), ("near", "n1.node.consul"), ("round", "round.service.consul"), ("odd", "a..b")):
         node.register(name, name, address)
-    equal(node.ask("far.service.consul").answers, [Record("far.service.consul", "CNAME", 0, "db.example.test")])
-    equal([one.data for one in node.ask("near.service.consul").answers], ["n1.node.consul", "127.0.0.1"])
-    answer = node.ask("near.service.consul", "SRV")
+    equal(node.query("far.service.consul").answers, [Record("far.service.consul", "CNAME", 0, "db.example.test")])
+    equal([one.data for one in node.query("near.service.consul").answers], ["n1.node.consul", "127.0.0.1"])
+    answer = node.query("near.service.consul", "SRV")
     equal((answer.data, [one.data for one in answer.additional]), (["1 1 80 n1.node.consul"], ["127.0.0.1"]))
-    equal([len(node.ask("round.service.consul", kind).answers) for kind in ("A", "SRV")], [3, 1], "a circle ends")
-    absent(node.ask("odd.service.consul"))
+    equal([len(node.query("round.service.consul", kind).answers) for kind in ("A", "SRV")], [3, 1], "a circle ends")
+    absent(node.query("odd.service.consul"))
 
 
 def the_next_answer_shows_what_was_acknowledged_and_others_render_nothing():
@@ -112,42 +112,42 @@ def the_next_answer_shows_what_was_acknowledged_and_others_render_nothing():
     for _ in range(10):
         for word, weights in (("pass", ["7"]), ("warn", ["3"]), ("fail", [])):
             node.call("PUT", f"agent/check/{word}/service:j")
-            equal([one.split()[1] for one in node.ask("job.service.consul", "SRV").data], weights, word)
+            equal([one.split()[1] for one in node.query("job.service.consul", "SRV").data], weights, word)
     for word, data in (("warn", ["10.0.1.1"]), ("fail", []), ("pass", ["10.0.1.1"])):
         before = node.metric("rendered")
         node.call("PUT", f"agent/check/{word}/service:j")
         for _ in range(50):
-            equal(node.ask("job.service.consul").data, data)
+            equal(node.query("job.service.consul").data, data)
         check(before < node.metric("rendered") <= before + 4, f"{word}: kept, once or twice on each edge")
     for enable, data in (("true", []), ("false", ["10.0.1.1"])) * 2:
         node.call("PUT", f"agent/maintenance?enable={enable}")
-        equal(node.ask("job.service.consul").data, data, "the node's maintenance")
-        equal({len(node.ask("consul.service.consul").data) for _ in range(8)}, {len(data)}, "of the members, too")
+        equal(node.query("job.service.consul").data, data, "the node's maintenance")
+        equal({len(node.query("consul.service.consul").data) for _ in range(8)}, {len(data)}, "of the members, too")
         equal({len(node.call("GET", "health/service/consul?passing").json()) for _ in range(8)}, {len(data)}, "and by HTTP")
     node.call("PUT", "agent/service/deregister/j")
-    absent(node.ask("job.service.consul"))
+    absent(node.query("job.service.consul"))
 
 
 def a_datagram_has_what_fits_and_says_so():
     node = shared()
-    plain = [node.ask("many.service.consul") for _ in range(20)]
+    plain = [node.query("many.service.consul") for _ in range(20)]
     equal({(len(one.answers), "tc" in one.flags, one.options) for one in plain}, {(3, True, None)})
     check(len({one.answers[0] for one in plain}) > 10, "each in another order")
     for kind, size in (("A", 0), ("A", 1232), ("SRV", 512), ("SRV", 4096)):
-        answer = node.ask("many.service.consul", kind, size=size)
+        answer = node.query("many.service.consul", kind, size=size)
         check(max(size, 512) - 70 < len(answer.raw) <= max(size, 512) and "tc" in answer.flags, f"{kind} in {size}: {len(answer.raw)}")
         equal(len(answer.additional), len(answer.answers) if kind == "SRV" else 0, "each place has its address")
     for more in ({"kind": "A", "size": 8192}, {"kind": "SRV", "size": 65535}, {"kind": "SRV", "tcp": True}):
-        answer = node.ask("many.service.consul", **more)
+        answer = node.query("many.service.consul", **more)
         equal((len(set(answer.data)), "tc" in answer.flags), (MANY, False), str(more))
     equal(len({one.data for one in answer.additional}), MANY)
     subnet = struct.pack(">HBB", 1, 8, 0) + b"\x0a"
-    equal(node.ask("web.service.consul", size=1232, options=struct.pack(">HH", 8, 5) + subnet + b"\0\x63\0\0").options, {8: subnet})
+    equal(node.query("web.service.consul", size=1232, options=struct.pack(">HH", 8, 5) + subnet + b"\0\x63\0\0").options, {8: subnet})
 
 
 def bad_messages_get_an_error_or_nothing():
     node, good = shared(), question("web.service.consul", size=1232)
-    for raw in (good[:12], good[:20], good[:-1], good[:12] + ASKED + b"\0\1\0\1", good[:5] + b"\2" + good[6:], good[:11] + b"\2" + good[12:] + good[-11:],
+    for raw in (good[:12], good[:20], good[:-1], good[:12] + QUESTION_NAME + b"\0\1\0\1", good[:5] + b"\2" + good[6:], good[:11] + b"\2" + good[12:] + good[-11:],
                 question("consul", size=512, options=b"\0\x08\0\x04\0\1\x21\0")):
         equal({exchange(node.dns, raw, tcp).code for tcp in (False, True)}, {"FORMERR"}, repr(raw))
     with datagrams(node.dns) as client:
@@ -173,11 +173,11 @@ def a_connection_takes_many_questions_and_idle_ones_give_way():
 
 
 def connections_that_take_no_answers_are_bounded_together():
-    recursor = Recursor(lambda asked, tcp: [response(asked, [record(ASKED, "A", 60, bytes(4))] * (4000 if tcp else 0), cut=not tcp)])
+    recursor = Recursor(lambda asked, tcp: [response(asked, [record(QUESTION_NAME, "A", 60, bytes(4))] * (4000 if tcp else 0), cut=not tcp)])
     with Cluster(PROGRAM, edges=1, dns_recursors=recursor.address) as cluster, contextlib.ExitStack() as stack:
         node, began = cluster.nodes[0], time.monotonic()
         modest = stack.enter_context(socket.create_connection(("127.0.0.1", node.dns), rig.ANSWER_S))
-        equal(len(node.ask("huge.test", tcp=True).answers), 4000)
+        equal(len(node.query("huge.test", tcp=True).answers), 4000)
         for _ in range(200):
             client = stack.enter_context(socket.socket())
             client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -190,11 +190,11 @@ def connections_that_take_no_answers_are_bounded_together():
 
 
 def internet(asked, tcp):
-    address = functools.partial(record, ASKED, "A")
-    soa = record(wire("test"), "SOA", 900, wire("ns.test") + ASKED + struct.pack(">5I", 1, 2, 3, 4, 30))
+    address = functools.partial(record, QUESTION_NAME, "A")
+    soa = record(wire("test"), "SOA", 900, wire("ns.test") + QUESTION_NAME + struct.pack(">5I", 1, 2, 3, 4, 30))
     right, wrong = response(asked, [address(60, bytes([192, 0, 2, 1]))]), response(asked, [address(60, bytes([192, 0, 2, 66]))])
     return {"brief.test": [response(asked, [address(1, bytes(4))])],
-            "mail.test": [response(asked, [record(ASKED, "MX", 99999, b"\0\x0a\2mx" + ASKED)])],
+            "mail.test": [response(asked, [record(QUESTION_NAME, "MX", 99999, b"\0\x0a\2mx" + QUESTION_NAME)])],
             "none.test": [response(asked, authority=[soa], code=3)],
             "long.test": [response(asked, [address(60, bytes([10, 0, 0, n])) for n in range(200 if tcp else 0)], cut=not tcp)],
             "forged.test": [bytes([wrong[0] ^ 1]) + wrong[1:], wrong.replace(b"forged", b"others"), b"", right],
@@ -208,26 +208,26 @@ def other_names_go_to_recursors_and_are_kept_as_long_as_they_say():
     with Cluster(PROGRAM, edges=1, dns_recursors=f"{nobody},{recursor.address}") as cluster:
         node = cluster.nodes[0]
         for name, tcp in (("a.test", True), ("A.Test", False), ("forged.test", False), ("old.test", False), (reverse("10.7.7.7"), False)):
-            answer = node.ask(name, tcp=tcp)
+            answer = node.query(name, tcp=tcp)
             equal((answer.name, answer.flags, answer.data), (name, {"rd", "ra"}, ["192.0.2.1"]))
         check(f"dns_recursor_failing addr={nobody} reason=refused" in node.log(), node.log())
-        equal(node.ask("mail.test", "MX").answers, [Record("mail.test", "MX", 3600, "10 mx.mail.test")])
-        equal([(one.code, one.authority[0].ttl <= 30) for one in (node.ask("none.test"), node.ask("none.test"))], [("NXDOMAIN", True)] * 2)
-        equal(("tc" in node.ask("long.test").flags, len(node.ask("long.test", tcp=True).answers)), (True, 200))
+        equal(node.query("mail.test", "MX").answers, [Record("mail.test", "MX", 3600, "10 mx.mail.test")])
+        equal([(one.code, one.authority[0].ttl <= 30) for one in (node.query("none.test"), node.query("none.test"))], [("NXDOMAIN", True)] * 2)
+        equal(("tc" in node.query("long.test").flags, len(node.query("long.test", tcp=True).answers)), (True, 200))
         equal([recursor.count(f"{name}.test") for name in ("a", "none", "long")], [1, 1, 1], "each was asked once")
-        wait_until("it is asked again after its time", lambda: node.ask("brief.test").data and recursor.count("brief.test") == 2, pause_s=0.2)
-        equal([node.ask(name, size=512).why for name in ("broken.test", "fails.test")], ["recursors_failed"] * 2)
-        check(len({client for _, client in recursor.asked}) > 5, "the ports differ")
+        wait_until("it is asked again after its time", lambda: node.query("brief.test").data and recursor.count("brief.test") == 2, pause_s=0.2)
+        equal([node.query(name, size=512).why for name in ("broken.test", "fails.test")], ["recursors_failed"] * 2)
+        check(len({client for _, client in recursor.queries}) > 5, "the ports differ")
         node.register("db", "db", "rds.test")
-        equal([one[:2] + one[3:] for one in node.ask("db.service.consul").answers], [("db.service.consul", "CNAME", "rds.test"), ("rds.test", "A", "192.0.2.1")])
-        absent(node.ask("no.service.consul"))
-        check(not any(one.name.endswith("consul") for one, _ in recursor.asked), "our own names stay here")
+        equal([one[:2] + one[3:] for one in node.query("db.service.consul").answers], [("db.service.consul", "CNAME", "rds.test"), ("rds.test", "A", "192.0.2.1")])
+        absent(node.query("no.service.consul"))
+        check(not any(one.name.endswith("consul") for one, _ in recursor.queries), "our own names stay here")
         with datagrams(node.dns) as client, socket.create_connection(("127.0.0.1", node.dns)) as leaves:
             leaves.sendall(framed(question("0.silent.test")))
             for n in range(257):
                 client.send(question(f"{n}.silent.test", size=512))
             rig.check_calm(Message(client.recv(4096)).why == "busy", "lookups are bounded")
-            equal(node.ask("n1.node.consul").data, ["127.0.0.1"], "and hold nobody up")
+            equal(node.query("n1.node.consul").data, ["127.0.0.1"], "and hold nobody up")
             equal(Message(client.recv(4096)).why, "recursors_failed")
             check(recursor.count("0.silent.test") <= 1, "the same questions wait together")
             leaves.sendall(framed(question("last.silent.test")))  # is under way at the end
@@ -241,9 +241,9 @@ def settings_change_domains_times_and_sizes():
         for number, service in enumerate(["web"] * 4 + ["wiki", "db"]):
             node.register(service, f"i{number}", f"10.0.0.{number}")
         node.register("db", "warns", "10.0.1.1", Check={"TTL": "1h", "Status": "warning"})
-        equal([node.ask(f"{name}.consul").answers[0].ttl for name in ("web.service", "wiki.service", "db.service", "n1.node")], [5, 60, 2, 9])
-        equal(node.ask("db.service.east.in.example", "SRV").data, ["1 1 80 0a000005.addr.east.in.example"])
-        equal([(len(one.data), "tc" in one.flags) for one in (node.ask("web.service.consul"), node.ask("web.service.consul", tcp=True))], [(2, False), (3, False)])
+        equal([node.query(f"{name}.consul").answers[0].ttl for name in ("web.service", "wiki.service", "db.service", "n1.node")], [5, 60, 2, 9])
+        equal(node.query("db.service.east.in.example", "SRV").data, ["1 1 80 0a000005.addr.east.in.example"])
+        equal([(len(one.data), "tc" in one.flags) for one in (node.query("web.service.consul"), node.query("web.service.consul", tcp=True))], [(2, False), (3, False)])
         for flags, words in (({"dns": "0.0.0.0:1"}, "non-loopback address"), ({"dns": f"127.0.0.1:{node.http}"}, "--http and --dns need different"),
                              ({"dns_domain": "a..b"}, "--dns-domain: "), ({"dns_recursors": "ns.test"}, "--dns-recursors: "),
                              ({"dns_recursors": f"127.0.0.1:{node.dns}"}, "this node's own DNS address"), ({"dns_service_ttl": "w*b=1s"}, "--dns-service-ttl: "),
@@ -261,7 +261,7 @@ def answers_show_what_the_token_may_read_and_an_upgrade_loses_no_question():
 
         def shown():
             names = ("web.service.consul", "db.service.consul", "n1.node.consul", reverse("10.0.0.1"), reverse("10.0.0.2"))
-            return [node.ask(name).code == "NOERROR" for name in names]
+            return [node.query(name).code == "NOERROR" for name in names]
 
         def policy(name, rules):
             return {"ID": node.call("PUT", "acl/policy", {"Name": name, "Rules": rules}).json()["ID"]}
@@ -280,15 +280,15 @@ def answers_show_what_the_token_may_read_and_an_upgrade_loses_no_question():
 
         def asks_until_the_old_one_has_gone():
             try:
-                equal(node.ask("web.service.consul").data, ["10.0.0.1"])
+                equal(node.query("web.service.consul").data, ["10.0.0.1"])
             except OSError as error:
                 raise rig.Failure(f"a question was lost: {error}") from None
             return before.poll() is not None
 
         wait_until("it has taken over", asks_until_the_old_one_has_gone, pause_s=0.002)
-        equal((before.returncode, shown(), node.ask("db.service.consul", tcp=True).data), (0, [True] * 5, ["10.0.0.2"]))
+        equal((before.returncode, shown(), node.query("db.service.consul", tcp=True).data), (0, [True] * 5, ["10.0.0.2"]))
         node.call("DELETE", f"acl/token/{token['AccessorID']}")
-        wait_until("its token is gone", lambda: node.ask("web.service.consul", size=512).why == "unknown_token")
+        wait_until("its token is gone", lambda: node.query("web.service.consul", size=512).why == "unknown_token")
 
 
 def names_are_answered_while_the_leader_dies_and_without_any():
@@ -298,17 +298,17 @@ def names_are_answered_while_the_leader_dies_and_without_any():
             node.register("checked", f"c{node.number}", f"10.0.1.{node.number}", Check={"TTL": "1h", "Status": "passing"})
         leader = cluster.wait_leader()
         last, other = [node for node in cluster.nodes if node is not leader]
-        wait_until("it shows all", lambda: len(last.ask("web.service.consul").data) == len(last.ask("consul", "NS").data) == 3)
+        wait_until("it shows all", lambda: len(last.query("web.service.consul").data) == len(last.query("consul", "NS").data) == 3)
         for dies, left in ((leader, (last, other)), (other, (last,))):
             dies.kill()
 
             def shows_who_is_left(left=left):
-                count = len(last.ask("consul.service.consul", "SRV").data)
-                equal(len(last.ask("web.service.consul").data), 3)  # their machine lives
+                count = len(last.query("consul.service.consul", "SRV").data)
+                equal(len(last.query("web.service.consul").data), 3)  # their machine lives
                 return count == len(left)
 
             wait_until("the dead node is left out", shows_who_is_left)
-            wait_until("those whose checks others have taken over stay", lambda: len(last.ask("checked.service.consul").data) == 3)
+            wait_until("those whose checks others have taken over stay", lambda: len(last.query("checked.service.consul").data) == 3)
 
 
 def a_node_that_has_started_alone_goes_on_serving_when_the_others_come():
@@ -319,13 +319,13 @@ def a_node_that_has_started_alone_goes_on_serving_when_the_others_come():
         for node in cluster.nodes:
             node.stop()
         alone.start(nats=f"127.0.0.1:{nats}")
-        wait_until("it serves what it has", lambda: alone.ask("n1.node.consul").code == "NOERROR", rig.START_LIMIT_S)
+        wait_until("it serves what it has", lambda: alone.query("n1.node.consul").code == "NOERROR", rig.START_LIMIT_S)
         with wait_until("the NATS port is open", lambda: Link(nats)) as link, concurrent.futures.ThreadPoolExecutor(1) as pool:
             link.send("SUB a 1\r\n")
             other.start()
             whole = pool.submit(wait_until, "there is a majority", lambda: rig.ask(alone.http, "PUT", "/v1/kv/a", "b").status == 200, rig.START_LIMIT_S)
             codes = set()
-            wait_until("it is over", lambda: codes.add(alone.ask("n1.node.consul").code) or whole.done(), 2 * rig.START_LIMIT_S, pause_s=0.002)
+            wait_until("it is over", lambda: codes.add(alone.query("n1.node.consul").code) or whole.done(), 2 * rig.START_LIMIT_S, pause_s=0.002)
             whole.result()
             link.publish("a")
             equal((codes, [one.subject for one in link.flush()]), ({"NOERROR"}, ["a"]))

@@ -35,7 +35,7 @@ def passing(node: Node, service: str) -> dict[str, str]:
 
 
 def states(node: Node, app: str, name: str) -> tuple[str, str] | None:
-    found = node.door.one(app, name)
+    found = node.eureka_client.one(app, name)
     return (found["status"], found["overriddenStatus"]) if found else None
 
 
@@ -57,7 +57,7 @@ def set_mode(service: str, mode: str) -> None:
 
 
 def the_override_up_brings_up_an_instance_that_started_out_of_service() -> None:
-    door = cluster.nodes[0].door
+    door = cluster.nodes[0].eureka_client
     for mode in ("AP", "CP"):
         app = f"switch{mode.lower()}"
         set_mode(app, mode)
@@ -82,8 +82,8 @@ def the_override_up_brings_up_an_instance_that_started_out_of_service() -> None:
 
 def a_failing_check_wins_over_the_override_up() -> None:
     node = cluster.nodes[0]
-    node.door.register(instance("checked", "sick", status=OUT))
-    node.door.done("PUT", "/apps/checked/sick/status?value=UP")
+    node.eureka_client.register(instance("checked", "sick", status=OUT))
+    node.eureka_client.done("PUT", "/apps/checked/sick/status?value=UP")
     consul(node, "agent/check/register", {"Name": "ttl", "ServiceID": "sick", "TTL": "1h"})
     all_list("checked", "sick", "DOWN", "UP")
 
@@ -91,16 +91,16 @@ def a_failing_check_wins_over_the_override_up() -> None:
 def the_override_up_ends_the_maintenance_of_the_same_process_in_consul() -> None:
     node = cluster.nodes[0]
     consul(node, "agent/service/register", {"Name": "twice", "ID": "by-consul", "Address": "127.0.0.1", "Port": 8080})
-    node.door.register(instance("twice", "by-eureka", status=OUT))
-    node.door.done("PUT", f"/apps/twice/by-eureka/status?value={OUT}")
+    node.eureka_client.register(instance("twice", "by-eureka", status=OUT))
+    node.eureka_client.done("PUT", f"/apps/twice/by-eureka/status?value={OUT}")
     all_serve("twice", {})
-    node.door.done("PUT", "/apps/twice/by-eureka/status?value=UP")
+    node.eureka_client.done("PUT", "/apps/twice/by-eureka/status?value=UP")
     all_serve("twice", {"by-consul": "127.0.0.1"})
     all_list("twice", "by-eureka", "UP", "UP")
 
 
 def a_heartbeat_after_a_deleted_override_asks_for_a_registration() -> None:
-    door = cluster.nodes[0].door
+    door = cluster.nodes[0].eureka_client
     door.register(instance("again", "a"))
     door.done("DELETE", "/apps/again/a/status")
     equal(door.beat("again", "a").status, 200)
@@ -108,7 +108,7 @@ def a_heartbeat_after_a_deleted_override_asks_for_a_registration() -> None:
         door.done("PUT", f"/apps/again/a/status?value={OUT}")
         door.done("DELETE", "/apps/again/a/status")
         for node in cluster.nodes:
-            wait_until("the heartbeat gets 404", lambda node=node: node.door.beat("again", "a").status == 404)
+            wait_until("the heartbeat gets 404", lambda node=node: node.eureka_client.beat("again", "a").status == 404)
         door.register(instance("again", "a", lastDirtyTimestamp=dirty))
         equal(door.beat("again", "a").status, 200)
     door.done("PUT", f"/apps/again/a/status?value={OUT}")
@@ -118,7 +118,7 @@ def a_heartbeat_after_a_deleted_override_asks_for_a_registration() -> None:
 
 
 def a_status_change_stores_a_newer_timestamp() -> None:
-    door = cluster.nodes[0].door
+    door = cluster.nodes[0].eureka_client
     sent = instance("dirty", "a")
     door.register(sent)
     for method, value, dirty, stored in (("PUT", "UP", DIRTY + 9, DIRTY), ("PUT", OUT, DIRTY + 2, DIRTY + 2),
@@ -132,7 +132,7 @@ def a_status_change_stores_a_newer_timestamp() -> None:
 
 
 def a_registration_after_a_cancel_is_added_with_its_group_in_upper_case() -> None:
-    door = cluster.nodes[0].door
+    door = cluster.nodes[0].eureka_client
     seen = []
     for _ in range(2):
         for status in ("STARTING", "UP"):
@@ -148,13 +148,13 @@ def the_tag_secure_selects_the_secure_port_unless_metadata_says_otherwise() -> N
     node = cluster.nodes[0]
     for name, meta, enabled in (("tagged", {}, "securePort"), ("plain", {"secure": "false"}, "port")):
         consul(node, "agent/service/register", {"Name": name, "Port": 8445, "Tags": ["secure=true"], "Meta": meta})
-        found = wait_until("the instance is listed", lambda name=name: node.door.one(name, f"n1:{name}:{name}"))
+        found = wait_until("the instance is listed", lambda name=name: node.eureka_client.one(name, f"n1:{name}:{name}"))
         equal([(port, found[port]["$"]) for port in ("port", "securePort") if found[port]["@enabled"] == "true"], [(enabled, 8445)])
 
 
 def metadata_keys_outside_ascii_stay_distinct() -> None:
     node = cluster.nodes[0]
-    node.door.register(instance("keys", "a", metadata={"区域": "1", "版本": "2", "é.a": "3", "域" * 15: "4"}))
+    node.eureka_client.register(instance("keys", "a", metadata={"区域": "1", "版本": "2", "é.a": "3", "域" * 15: "4"}))
     meta = consul(node, "health/service/keys")[0]["Service"]["Meta"]
     equal((sorted(meta.values()), meta.get("_C3_A9_a")), (["1", "2", "3", "4"], "3"))
     check(all(re.fullmatch(r"[\w-]+", key, re.ASCII) for key in meta), f"{meta}")
@@ -165,7 +165,7 @@ def in_container(app: str, name: str, **more: object) -> dict[str, Any]:
 
 
 def an_old_registration_without_heartbeats_stays_hidden() -> None:
-    door = cluster.nodes[0].door
+    door = cluster.nodes[0].eureka_client
     for name in ("old", "new"):
         door.register(in_container("restarted", name))
     equal(door.beat("restarted", "new").status, 200)
@@ -180,23 +180,23 @@ def instances_that_share_an_ip_address_are_served_at_their_host_names() -> None:
         app = f"bridge{mode.lower()}"
         set_mode(app, mode)
         for name in "abc":
-            first.door.register(in_container(app, name))
+            first.eureka_client.register(in_container(app, name))
         all_serve(app, {"c": BRIDGE})
         for name in "abc":
-            equal(first.door.beat(app, name).status, 200)
-        first.door.register(in_container(app, "d"))
-        first.door.register(in_container(app, "a", lastDirtyTimestamp=DIRTY + 1))
-        first.door.done("PUT", f"/apps/{app}/b/status?value={OUT}")
+            equal(first.eureka_client.beat(app, name).status, 200)
+        first.eureka_client.register(in_container(app, "d"))
+        first.eureka_client.register(in_container(app, "a", lastDirtyTimestamp=DIRTY + 1))
+        first.eureka_client.done("PUT", f"/apps/{app}/b/status?value={OUT}")
         all_serve(app, {name: f"{name}.test" for name in "acd"})
-        equal(second.door.one(app, "a")["ipAddr"], BRIDGE)
+        equal(second.eureka_client.one(app, "a")["ipAddr"], BRIDGE)
     third.kill()
-    first.door.register(in_container("bridgeap", "e", hostName="no address"))
+    first.eureka_client.register(in_container("bridgeap", "e", hostName="no address"))
     third.start()
     cluster.wait_settled()
     all_serve("bridgeap", {"e": BRIDGE, **{name: f"{name}.test" for name in "acd"}})
     for name in "abcde":
-        first.door.done("DELETE", f"/apps/bridgeap/{name}")
-    first.door.register(in_container("bridgeap", "alone"))
+        first.eureka_client.done("DELETE", f"/apps/bridgeap/{name}")
+    first.eureka_client.register(in_container("bridgeap", "alone"))
     all_serve("bridgeap", {"alone": BRIDGE})
 
 
@@ -207,9 +207,9 @@ def below_level_3_only_what_released_nodes_understand_is_stored() -> None:
         node.start()
         old.wait_leader()
         wait_until("the level is 2", lambda: node.wait_status()["level"]["level"] == 2)
-        door = node.door
+        door = node.eureka_client
         wait_until("a registration is accepted",
-                   lambda: door.ask("POST", "/apps/early", {"instance": instance("early", "a", status=OUT)}).status == 204)
+                   lambda: door.request("POST", "/apps/early", {"instance": instance("early", "a", status=OUT)}).status == 204)
         door.done("PUT", "/apps/early/a/status?value=UP")
         equal(states(node, "early", "a"), ("UP", "UNKNOWN"))
         door.done("PUT", f"/apps/early/a/status?value={OUT}")

@@ -29,7 +29,7 @@ import npm_clients  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
 from assertions import equal  # noqa: E402
-from eureka_rig import DIRTY, JSON, MY_OWN, Door, change, hash_code, instance, instances_of  # noqa: E402
+from eureka_rig import DIRTY, JSON, MY_OWN, EurekaClient, change, hash_code, instance, instances_of  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -122,9 +122,9 @@ def cli(node, *words, **more):
 @across_nodes
 def an_instance_comes_back_as_eureka_writes_it():
     first, second, _ = nodes()
-    answer = first.door.register(instance("shop", "host:shop:8080", unknown={"to": "Eureka"}))
+    answer = first.eureka_client.register(instance("shop", "host:shop:8080", unknown={"to": "Eureka"}))
     check(answer.headers["X-Flotilla-Consistency"].startswith("AP"), f"{answer.headers}")
-    one = second.door.one("shop", "host:shop:8080")
+    one = second.eureka_client.one("shop", "host:shop:8080")
     times = {"registrationTimestamp", "lastRenewalTimestamp", "serviceUpTimestamp"}
     check(all(abs(one["leaseInfo"].pop(name) / 1000 - time.time()) < 60 for name in times), "its times are the server's")
     check(one.pop("lastUpdatedTimestamp").isdigit(), "a text")
@@ -138,30 +138,30 @@ def an_instance_comes_back_as_eureka_writes_it():
                "lastDirtyTimestamp": str(DIRTY), "actionType": "ADDED"})
     for base in ("/eureka", "/eureka/v2", "/v2", "/eureka/", "//eureka"):
         for path in ("/apps", "/apps/", "/apps/delta", "/apps/?regions=far", "/vips/shop", "/svips/SHOP"):
-            listed = Door(first.eureka, base).listed(path)
+            listed = EurekaClient(first.eureka, base).listed(path)
             check_strictly(listed)
             check(("SHOP", "host:shop:8080") in instances_of(listed), base + path)
-    equal(first.door.done("GET", "/apps/Shop").json()["application"]["name"], "SHOP")
-    equal(first.door.done("GET", "/instances/host%3Ashop%3A8080").json()["instance"]["app"], "SHOP")
-    equal(first.door.listed("/vips/nobody")["application"], [])
+    equal(first.eureka_client.done("GET", "/apps/Shop").json()["application"]["name"], "SHOP")
+    equal(first.eureka_client.done("GET", "/instances/host%3Ashop%3A8080").json()["instance"]["app"], "SHOP")
+    equal(first.eureka_client.listed("/vips/nobody")["application"], [])
     for path in ("/apps/NOBODY", "/apps/SHOP/nobody", "/instances/nobody"):
-        answer = first.door.ask("GET", path)
+        answer = first.eureka_client.request("GET", path)
         check((answer.status, answer.body) == (404, b"") and "X-Flotilla-Consistency" in answer.headers, path)
-    equal((rig.ask(first.eureka, "GET", "/apps").status, first.door.ask("PUT", "/apps/SHOP").headers["Allow"]), (404, "GET,POST"))
+    equal((rig.ask(first.eureka, "GET", "/apps").status, first.eureka_client.request("PUT", "/apps/SHOP").headers["Allow"]), (404, "GET,POST"))
     equal(rig.ask(first.eureka, "GET", "/actuator/health").json(), {"status": "UP"})
     for method, path in (("GET", "/apps"), ("PUT", "/eureka/apps/SHOP"), ("PATCH", "/eureka/apps"), ("GET", "/actuator/health")):
         check("side=whole" in rig.ask(first.eureka, method, path).headers.get("X-Flotilla-Consistency", ""), f"{method} {path}")
 
 
 def xml_is_spoken_unless_json_is_asked_for():
-    door = nodes()[0].door
+    door = nodes()[0].eureka_client
     sent = """<?xml version="1.0" encoding="ISO-8859-1"?>
     <instance><hostName> far </hostName><app>fargo</app><ipAddr>10.0.0.1</ipAddr><port enabled="false">80</port>
       <securePort enabled="true">8443</securePort><vipAddress>a,b</vipAddress><overriddenstatus/>
       <dataCenterInfo><name>Amazon</name><metadata><instance-id>i-1/2</instance-id></metadata></dataCenterInfo>
       <leaseInfo><durationInSecs>0</durationInSecs></leaseInfo>
       <metadata class="java.util.HashMap"><a__b_->\xe9 &lt;&amp;</a__b_-><_.0031_.d83d_.de00/></metadata></instance>"""
-    equal(door.ask("POST", "/apps/FARGO", sent.encode("latin-1"), {"Content-Type": "application/xml"}).status, 204)
+    equal(door.request("POST", "/apps/FARGO", sent.encode("latin-1"), {"Content-Type": "application/xml"}).status, 204)
     one = door.one("FARGO", "i-1/2")
     equal((one["hostName"], one["metadata"], one["leaseInfo"]["durationInSecs"], one["securePort"], one["dataCenterInfo"]),
          ("far", {"a_b$": "é <&", "1😀": ""}, 90, {"$": 8443, "@enabled": "true"},
@@ -169,7 +169,7 @@ def xml_is_spoken_unless_json_is_asked_for():
     door.register(instance("odd", "<odd>", metadata={"a:b c": "\x01\uffff]]>", "@class": "x", "größe": 1, "on": True, "no": None}))
     door.register(instance("odd", "bare", 1, metadata={"@class": "java.util.Collections$EmptyMap"}))
     for headers in ({}, {"Accept": "*/*"}, {"Accept": "application/xml"}):
-        answer = door.ask("GET", "/apps", headers=headers)
+        answer = door.request("GET", "/apps", headers=headers)
         equal(answer.headers["Content-Type"], "application/xml")
         found = {one.findtext("instanceId"): one for one in xml.fromstring(answer.body).iterfind("application/instance")}
     equal([(pair.tag, pair.text) for pair in found["<odd>"].find("metadata")],
@@ -179,18 +179,18 @@ def xml_is_spoken_unless_json_is_asked_for():
          ({"class": "java.util.Collections$EmptyMap"}, {"enabled": "true"}, "UNKNOWN"))
     equal(door.one("ODD", "bare")["metadata"], {"@class": "java.util.Collections$EmptyMap"})
     for path, root in (("/apps/ODD", "application"), ("/apps/ODD/bare", "instance"), ("/vips/b", "applications")):
-        equal(xml.fromstring(door.ask("GET", path, headers={}).body).tag, root)
+        equal(xml.fromstring(door.request("GET", path, headers={}).body).tag, root)
     equal(list(instances_of(door.listed("/vips/b"))), [("FARGO", "i-1/2")])
     check_strictly(door.listed())
 
 
 def what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named():
-    door = nodes()[0].door
+    door = nodes()[0].eureka_client
     least = {"app": "least", "hostName": "h", "ipAddr": "10.0.0.2", "port": 81, "dataCenterInfo": {"name": "MyOwn"}}
     door.register(least)
     one = door.one("LEAST", "h")
     equal((one["status"], one["port"], one["securePort"]["$"], one["dataCenterInfo"]), ("UP", {"$": 81, "@enabled": "true"}, 7002, MY_OWN))
-    packed = door.ask("POST", "/apps/least", gzip.compress(json.dumps({"instance": least}).encode()), {"Content-Encoding": "gzip"})
+    packed = door.request("POST", "/apps/least", gzip.compress(json.dumps({"instance": least}).encode()), {"Content-Encoding": "gzip"})
     equal(packed.status, 204)
     for changes, status, words in [
             ({"hostName": None}, 400, "Missing instanceId"), ({"instanceId": "i", "hostName": " "}, 400, "Missing hostname"),
@@ -200,33 +200,33 @@ def what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named():
             ({"dataCenterInfo": {"name": "Moon"}}, 400, "MyOwn, Amazon or Netflix"), ({"metadata": {"a": {}}}, 400, "a must be a string"),
             ({"instanceId": "a\nb"}, 400, "control characters"), ({"instanceId": "i" * 513}, 413, "at most 512"),
             ({"metadata": {"big": "x" * 270000}}, 413, "256 KiB"), ({"metadata": dict.fromkeys(range(1025), "")}, 413, "1024 metadata pairs")]:
-        answer = door.ask("POST", "/apps/least", {"instance": {**least, **changes}})
+        answer = door.request("POST", "/apps/least", {"instance": {**least, **changes}})
         check(answer.status == status and words in answer.text() and answer.headers["X-Flotilla-Reason"], f"{words}: {answer.text()}")
     for body in (b"", b"{", b"[]", json.dumps(least), b"<instance>", b"<a>" * 99, b'<!DOCTYPE a [<!ENTITY b "c">]><instance>&b;</instance>'):
-        equal(door.ask("POST", "/apps/least", body).status, 400, body)
-    equal(door.ask("POST", "/apps/least", gzip.compress(b" " * 5000000), {"Content-Encoding": "gzip"}).status, 413)
-    equal(door.ask("POST", "/apps/least", gzip.compress(b"{}")[:-9], {"Content-Encoding": "gzip"}).status, 400)
+        equal(door.request("POST", "/apps/least", body).status, 400, body)
+    equal(door.request("POST", "/apps/least", gzip.compress(b" " * 5000000), {"Content-Encoding": "gzip"}).status, 413)
+    equal(door.request("POST", "/apps/least", gzip.compress(b"{}")[:-9], {"Content-Encoding": "gzip"}).status, 400)
 
 
 @across_nodes
 def heartbeats_go_by_timestamps_and_never_into_the_log():
     first, second, third = nodes()
-    first.door.register(instance("beat", "a"))
+    first.eureka_client.register(instance("beat", "a"))
     before = first.wait_status()["indices"]["commit"]
     for node, name, dirty, status in [(second, "a", DIRTY, 200), (third, "a", DIRTY - 1, 200), (first, "a", "None", 200),
                                       (first, "a", DIRTY + 1, 404), (first, "b", DIRTY, 404)] * 20:
-        answer = node.door.beat("BEAT", name, dirty)
+        answer = node.eureka_client.beat("BEAT", name, dirty)
         equal((answer.status, answer.body), (status, b""), f"{name} {dirty}")
     check(first.wait_status()["indices"]["commit"] < before + 20, "no heartbeat is an entry")
-    second.door.register(instance("beat", "a", status="DOWN", lastDirtyTimestamp=DIRTY - 1))
-    equal(first.door.one("BEAT", "a")["status"], "UP", "an older registration changes nothing")
-    answer = Door(first.eureka, headers={"x-netflix-discovery-replication": "true"}).beat("BEAT", "a", DIRTY - 1)
+    second.eureka_client.register(instance("beat", "a", status="DOWN", lastDirtyTimestamp=DIRTY - 1))
+    equal(first.eureka_client.one("BEAT", "a")["status"], "UP", "an older registration changes nothing")
+    answer = EurekaClient(first.eureka, headers={"x-netflix-discovery-replication": "true"}).beat("BEAT", "a", DIRTY - 1)
     equal((answer.status, answer.json()["instance"]["lastDirtyTimestamp"]), (409, str(DIRTY)))
-    first.door.register(instance("beat", "a", status="whatever", lastDirtyTimestamp=DIRTY + 1))
-    equal(first.door.beat("BEAT", "a", DIRTY + 1).status, 404, "one whose status is unknown shall say it")
-    first.door.register(instance("other", "b"))
-    equal([first.door.ask("DELETE", f"/apps/BEAT/{name}").status for name in "baa"], [404, 200, 404])
-    check(first.door.one("OTHER", "b"), "an id belongs to its app")
+    first.eureka_client.register(instance("beat", "a", status="whatever", lastDirtyTimestamp=DIRTY + 1))
+    equal(first.eureka_client.beat("BEAT", "a", DIRTY + 1).status, 404, "one whose status is unknown shall say it")
+    first.eureka_client.register(instance("other", "b"))
+    equal([first.eureka_client.request("DELETE", f"/apps/BEAT/{name}").status for name in "baa"], [404, 200, 404])
+    check(first.eureka_client.one("OTHER", "b"), "an id belongs to its app")
 
 
 @across_nodes
@@ -234,39 +234,39 @@ def an_override_outlasts_registrations_and_metadata_is_merged():
     first, second, _ = nodes()
 
     def states():
-        one = second.door.one("OVER", "a")
+        one = second.eureka_client.one("OVER", "a")
         return one["status"], one["overriddenStatus"]
 
-    first.door.register(instance("over", "a"))
-    first.door.done("PUT", "/apps/OVER/a/status?value=OUT_OF_SERVICE")
-    first.door.register(instance("over", "a", lastDirtyTimestamp=DIRTY + 1))
+    first.eureka_client.register(instance("over", "a"))
+    first.eureka_client.done("PUT", "/apps/OVER/a/status?value=OUT_OF_SERVICE")
+    first.eureka_client.register(instance("over", "a", lastDirtyTimestamp=DIRTY + 1))
     equal(states(), ("OUT_OF_SERVICE", "OUT_OF_SERVICE"))
-    first.door.register(instance("over", "a", status="DOWN", lastDirtyTimestamp=DIRTY + 2))
+    first.eureka_client.register(instance("over", "a", status="DOWN", lastDirtyTimestamp=DIRTY + 2))
     equal(states(), ("DOWN", "OUT_OF_SERVICE"))
-    first.door.register(instance("over", "a", lastDirtyTimestamp=DIRTY + 3))
+    first.eureka_client.register(instance("over", "a", lastDirtyTimestamp=DIRTY + 3))
     for method, query in (("DELETE", ""), ("DELETE", "?value=UP"), ("PUT", "?value=UP")):
-        first.door.done("PUT", "/apps/OVER/a/status?value=DOWN")
+        first.eureka_client.done("PUT", "/apps/OVER/a/status?value=DOWN")
         equal(states(), ("DOWN", "DOWN"))
-        first.door.done(method, f"/apps/OVER/a/status{query}")
+        first.eureka_client.done(method, f"/apps/OVER/a/status{query}")
         equal(states(), ("UP", "UNKNOWN"))
-    first.door.done("PUT", "/apps/OVER/a/metadata?weight=0&flotilla.kept=true")
-    first.door.done("PUT", "/apps/OVER/a/metadata?weight=1&note=a+b%26c")
-    equal(second.door.one("OVER", "a")["metadata"], {"weight": "1", "note": "a b&c", "management.port": "8080"})
-    equal(first.door.beat("OVER", "a", DIRTY + 3).status, 200, "its client need not register again")
+    first.eureka_client.done("PUT", "/apps/OVER/a/metadata?weight=0&flotilla.kept=true")
+    first.eureka_client.done("PUT", "/apps/OVER/a/metadata?weight=1&note=a+b%26c")
+    equal(second.eureka_client.one("OVER", "a")["metadata"], {"weight": "1", "note": "a b&c", "management.port": "8080"})
+    equal(first.eureka_client.beat("OVER", "a", DIRTY + 3).status, 200, "its client need not register again")
     for path, status in (("a/status?value=GONE", 400), ("a/status", 400), ("b/status?value=UP", 404), ("b/metadata?a=b", 404)):
-        first.door.done("PUT", f"/apps/OVER/{path}", status=status)
+        first.eureka_client.done("PUT", f"/apps/OVER/{path}", status=status)
 
 
 @across_nodes
 def what_is_registered_is_in_the_next_poll_and_deltas_always_add_up():
     """Eureka's users wait for its caches, and its deltas and hash codes are of different moments."""
-    doors, chance, stopping = [node.door for node in nodes()], random.Random(15), threading.Event()
+    doors, chance, stopping = [node.eureka_client for node in nodes()], random.Random(15), threading.Event()
 
     def churn():
         while not stopping.is_set():
             number = chance.randrange(90)
             if chance.random() < 0.3:
-                doors[2].ask("DELETE", f"/apps/CHURN{number % 2}/{number}")
+                doors[2].request("DELETE", f"/apps/CHURN{number % 2}/{number}")
             else:
                 doors[2].register(instance(f"churn{number % 2}", str(number), number + 1, status=chance.choice(["UP", "DOWN", "STARTING"])))
 
@@ -332,36 +332,36 @@ def the_requests_of_the_java_and_python_clients_get_what_they_need():
 def a_lease_ends_when_it_says_and_self_preservation_is_shown():
     """With Eureka it takes twice the time and a minute; and on a small registry self-preservation keeps everything for ever."""
     first, second, _ = nodes()
-    second.door.register_all([instance("lease", name, port) for port, name in enumerate("ab", 1)])
-    first.door.register(instance("last", "<script>", lease=1, statusPageUrl="javascript:alert(1)"))
+    second.eureka_client.register_all([instance("lease", name, port) for port, name in enumerate("ab", 1)])
+    first.eureka_client.register(instance("last", "<script>", lease=1, statusPageUrl="javascript:alert(1)"))
     began = time.monotonic()
-    first.door.register(instance("lease", "dies", 3, lease=2))
-    first.door.register(instance("lease", "lives", 4, lease=2))
-    wait_until("it goes", lambda: second.door.beat("LEASE", "lives").status == 200 and not second.door.one("LEASE", "dies"))
+    first.eureka_client.register(instance("lease", "dies", 3, lease=2))
+    first.eureka_client.register(instance("lease", "lives", 4, lease=2))
+    wait_until("it goes", lambda: second.eureka_client.beat("LEASE", "lives").status == 200 and not second.eureka_client.one("LEASE", "dies"))
     took = time.monotonic() - began
     check(took >= 2, f"not before its time: {took:.1f} s")
     rig.check_calm(took < 3.8, f"not after twice its time: {took:.1f} s")
-    equal(second.door.one("LAST", "<script>")["metadata"].get("flotilla.kept"), "true", "the last of its service is kept, and marked")
+    equal(second.eureka_client.one("LAST", "<script>")["metadata"].get("flotilla.kept"), "true", "the last of its service is kept, and marked")
     page = rig.ask(second.eureka, "GET", "/")
     check("<mark>active: " in page.text() and "&lt;script&gt;</a>" in page.text() and "<th>LEASE</th>" in page.text(), page.text())
     check("<script" not in page.text() and "javascript:" not in page.text() and "Content-Security-Policy" in page.headers, page.text())
-    first.door.done("DELETE", "/apps/LEASE/lives")
-    first.door.done("DELETE", "/apps/LAST/%3Cscript%3E")
+    first.eureka_client.done("DELETE", "/apps/LEASE/lives")
+    first.eureka_client.done("DELETE", "/apps/LAST/%3Cscript%3E")
 
 
 def a_consul_check_that_stays_critical_deregisters_an_instance() -> None:
     with alone() as node:
-        node.door.register_all([instance("checked", name, port) for port, name in enumerate(("stays", "fails"), 1)])
+        node.eureka_client.register_all([instance("checked", name, port) for port, name in enumerate(("stays", "fails"), 1)])
         body = {"Name": "ttl", "ServiceID": "fails", "TTL": "1m", "DeregisterCriticalServiceAfter": "1s"}
         equal(rig.ask(node.http, "PUT", "/v1/agent/check/register", json.dumps(body)).status, 200)
-        wait_until("the critical instance is deregistered", lambda: not node.door.one("CHECKED", "fails"))
+        wait_until("the critical instance is deregistered", lambda: not node.eureka_client.one("CHECKED", "fails"))
         equal([row["Service"]["ID"] for row in consul(node, "checked")], ["stays"])
 
 
 @across_nodes
 def consul_and_eureka_see_each_other_with_one_override():
     first, second, _ = nodes()
-    first.door.register(instance("mixed", "e", 1, metadata={"management.port": "2", "zone": "z1", "tags": "a, b", "management_port": "3"}))
+    first.eureka_client.register(instance("mixed", "e", 1, metadata={"management.port": "2", "zone": "z1", "tags": "a, b", "management_port": "3"}))
     seen = consul(second, "mixed")[0]["Service"]
     equal((seen["ID"], seen["Address"], seen["Port"], seen["Tags"], seen["Meta"]),
          ("e", "127.0.0.1", 1, ["zone=z1", "a", "b"], {"management_port": "2", "zone": "z1", "tags": "a, b"}))
@@ -369,32 +369,32 @@ def consul_and_eureka_see_each_other_with_one_override():
     for node, port in ((first, 2), (second, 3)):
         body = {"Name": "Mixed", "ID": "c", "Port": port, "Tags": ["v1", "v2"], "Meta": {"k": "v"}}
         equal(rig.ask(node.http, "PUT", "/v1/agent/service/register", json.dumps(body)).status, 200)
-    listed = instances_of(second.door.listed("/vips/mixed"))
+    listed = instances_of(second.eureka_client.listed("/vips/mixed"))
     equal(sorted(listed), [("MIXED", "e"), ("MIXED", "n1:mixed:c"), ("MIXED", "n2:mixed:c")])
     one = listed["MIXED", "n2:mixed:c"]
     equal((one["hostName"], one["port"]["$"], one["status"], one["metadata"]),
          ("127.0.0.1", 3, "UP", {"k": "v", "consul-tags": "v1,v2", "flotilla.origin": "consul"}))
-    check_strictly(second.door.listed())
-    second.door.done("PUT", "/apps/MIXED/n1:mixed:c/status?value=OUT_OF_SERVICE")
-    equal(second.door.one("MIXED", "n2:mixed:c"), one, "the other one of that id is as it was, with its times")
+    check_strictly(second.eureka_client.listed())
+    second.eureka_client.done("PUT", "/apps/MIXED/n1:mixed:c/status?value=OUT_OF_SERVICE")
+    equal(second.eureka_client.one("MIXED", "n2:mixed:c"), one, "the other one of that id is as it was, with its times")
     failing = [row["Service"]["Port"] for row in consul(second, "mixed") if any(c["Status"] == "critical" for c in row["Checks"])]
     equal(failing, [2])
     equal(rig.ask(second.http, "PUT", "/v1/agent/service/maintenance/e?enable=true").status, 200)
-    equal(second.door.one("MIXED", "e")["overriddenStatus"], "OUT_OF_SERVICE")
-    equal([second.door.ask(method, "/apps/MIXED/n1:mixed:c").status for method in ("DELETE", "PUT")], [409, 404])
+    equal(second.eureka_client.one("MIXED", "e")["overriddenStatus"], "OUT_OF_SERVICE")
+    equal([second.eureka_client.request(method, "/apps/MIXED/n1:mixed:c").status for method in ("DELETE", "PUT")], [409, 404])
 
 
 @across_nodes
 def who_wants_to_be_told_of_one_app_waits_for_it_by_consul():
     """Eureka has no push, and no way to hear of a part of the registry."""
     first, second, _ = nodes()
-    first.door.register(instance("pushed", "a", 1))
+    first.eureka_client.register(instance("pushed", "a", 1))
     index = rig.ask(second.http, "GET", "/v1/health/service/pushed").headers["X-Consul-Index"]
     waiting = http.client.HTTPConnection("127.0.0.1", second.http, timeout=rig.ANSWER_S)
     waiting.request("GET", f"/v1/health/service/pushed?index={index}")
-    first.door.register(instance("unheard", "a"))
-    first.door.beat("PUSHED", "a")
-    first.door.register(instance("pushed", "b", 2))
+    first.eureka_client.register(instance("unheard", "a"))
+    first.eureka_client.beat("PUSHED", "a")
+    first.eureka_client.register(instance("pushed", "b", 2))
     equal([row["Service"]["ID"] for row in json.load(waiting.getresponse())], ["a", "b"])
 
 
@@ -404,50 +404,50 @@ def apps_whose_names_have_one_hash_keep_their_ids():
     first, second, _ = nodes()
     apps = ("APP18152", "APP60353")
     for port, app in enumerate(apps, 1):
-        first.door.register(instance(app, "host", port))
-    equal([second.door.one(app, "host")["port"]["$"] for app in apps], [1, 2])
-    second.door.done("DELETE", f"/apps/{apps[0]}/host")
-    second.door.done("PUT", f"/apps/{apps[1]}/host/metadata?a=b")
-    equal([first.door.beat(app, "host").status for app in apps], [404, 200])
+        first.eureka_client.register(instance(app, "host", port))
+    equal([second.eureka_client.one(app, "host")["port"]["$"] for app in apps], [1, 2])
+    second.eureka_client.done("DELETE", f"/apps/{apps[0]}/host")
+    second.eureka_client.done("PUT", f"/apps/{apps[1]}/host/metadata?a=b")
+    equal([first.eureka_client.beat(app, "host").status for app in apps], [404, 200])
     equal([len(consul(first, app)) for app in apps], [0, 1])
-    at_once = first.door.batch([change("Register", instance(app, "racer")) for app in apps])
-    equal([first.door.beat(app, "racer").status == 200 for app in apps], [result["statusCode"] == 200 for result in at_once], "none is evicted")
+    at_once = first.eureka_client.batch([change("Register", instance(app, "racer")) for app in apps])
+    equal([first.eureka_client.beat(app, "racer").status == 200 for app in apps], [result["statusCode"] == 200 for result in at_once], "none is evicted")
 
 
 def an_id_that_another_protocols_instance_would_have_is_listed_once():
     node = nodes()[0]
     equal(rig.ask(node.http, "PUT", "/v1/agent/service/register", json.dumps({"Name": "clash", "ID": "a", "Port": 1})).status, 200)
-    equal(node.door.one("CLASH", "n1:clash:a")["port"]["$"], 1)
-    node.door.register(instance("clash", "n1:clash:a", 2))
-    equal(len(node.door.done("GET", "/apps/CLASH").json()["application"]["instance"]), 1)
+    equal(node.eureka_client.one("CLASH", "n1:clash:a")["port"]["$"], 1)
+    node.eureka_client.register(instance("clash", "n1:clash:a", 2))
+    equal(len(node.eureka_client.done("GET", "/apps/CLASH").json()["application"]["instance"]), 1)
     equal(rig.ask(node.http, "PUT", "/v1/agent/service/deregister/a").status, 200)
-    equal(node.door.one("CLASH", "n1:clash:a")["port"]["$"], 2)
+    equal(node.eureka_client.one("CLASH", "n1:clash:a")["port"]["$"], 2)
 
 
 def programs_need_no_token_against_forgery_and_foreign_pages_are_refused():
-    door = nodes()[0].door
-    forged = door.ask("POST", "/apps/FORGED", {"instance": instance("forged", "a")}, {"Origin": "https://elsewhere.example"})
+    door = nodes()[0].eureka_client
+    forged = door.request("POST", "/apps/FORGED", {"instance": instance("forged", "a")}, {"Origin": "https://elsewhere.example"})
     equal((forged.status, door.one("FORGED", "a")), (403, None))
     said = cli(nodes()[0], "status").stdout
-    check("Eureka clients connect to " + ",".join(node.door.url for node in nodes()) + "\n" in said, said)
+    check("Eureka clients connect to " + ",".join(node.eureka_client.url for node in nodes()) + "\n" in said, said)
 
 
 def a_node_that_is_alone_takes_ap_services_and_refuses_cp_ones():
     first, *others = nodes()
     equal(cli(first, "service", "mode", "strict", "cp").returncode, 0)
-    check(first.door.register(instance("strict", "a")).headers["X-Flotilla-Consistency"].startswith("CP"), "it says so")
+    check(first.eureka_client.register(instance("strict", "a")).headers["X-Flotilla-Consistency"].startswith("CP"), "it says so")
     for node in others:
         equal(node.stop(), 0)
     try:
-        wait_until("it knows", lambda: "side=minority" in first.door.done("GET", "/apps").headers["X-Flotilla-Consistency"])
-        first.door.register(instance("lenient", "a"))
-        refusal = wait_until("it is refused", lambda: (answer := first.door.ask("DELETE", "/apps/STRICT/a")).status == 503 and answer)
+        wait_until("it knows", lambda: "side=minority" in first.eureka_client.done("GET", "/apps").headers["X-Flotilla-Consistency"])
+        first.eureka_client.register(instance("lenient", "a"))
+        refusal = wait_until("it is refused", lambda: (answer := first.eureka_client.request("DELETE", "/apps/STRICT/a")).status == 503 and answer)
         check("is in CP mode" in refusal.text() and refusal.headers["X-Flotilla-Reason"] == "no_leader", refusal.text())
-        equal([first.door.beat(app, "a").status for app in ("STRICT", "LENIENT")], [200, 200])
+        equal([first.eureka_client.beat(app, "a").status for app in ("STRICT", "LENIENT")], [200, 200])
     finally:
         for node in others:
             node.start()
-    wait_until("the others learn of it", lambda: all(node.door.one("LENIENT", "a") for node in others))
+    wait_until("the others learn of it", lambda: all(node.eureka_client.one("LENIENT", "a") for node in others))
 
 
 def a_cluster_of_the_released_version_is_read_and_takes_writes_at_level_2():
@@ -456,22 +456,22 @@ def a_cluster_of_the_released_version_is_read_and_takes_writes_at_level_2():
         node.directory, _, _ = released.unpack(cluster.root)
         node.start(zookeeper=f"127.0.0.1:{port}")
         cluster.wait_leader()
-        wait_until("its services are listed", lambda: "WEB" in (app["name"] for app in node.door.listed()["application"]))
-        refusal = node.door.done("POST", "/apps/NEW", {"instance": instance("new", "a")}, 503)
+        wait_until("its services are listed", lambda: "WEB" in (app["name"] for app in node.eureka_client.listed()["application"]))
+        refusal = node.eureka_client.done("POST", "/apps/NEW", {"instance": instance("new", "a")}, 503)
         check("feature version 2" in refusal.text(), refusal.text())
         wait_until("it rises", lambda: cli(node, "members", "level", "--raise").returncode == 0)
-        node.door.register(instance("new", "a"))
+        node.eureka_client.register(instance("new", "a"))
         link = jute.Link(port)
         link.connect()
         curator = {"name": "new", "id": "z", "address": "10.0.0.9", "port": 9, "sslPort": None, "payload": None}
         for path, data in (("/services", b""), ("/services/new", b""), ("/services/new/z", json.dumps(curator).encode())):
             link.call("create", path, data, jute.OPEN, 0)
-        equal({name: (one["ipAddr"], one["metadata"].get("flotilla.origin")) for (_, name), one in instances_of(node.door.listed("/vips/new")).items()},
+        equal({name: (one["ipAddr"], one["metadata"].get("flotilla.origin")) for (_, name), one in instances_of(node.eureka_client.listed("/vips/new")).items()},
              {"a": ("127.0.0.1", None), "zookeeper:new:/services/new/z": ("10.0.0.9", "zookeeper")})
 
 
 def a_batch_of_a_peer_is_taken_in_its_order():
-    door = nodes()[0].door
+    door = nodes()[0].eureka_client
     one, overridden = instance("peer", "a"), instance("peer", "b", 2, status="OUT_OF_SERVICE", overriddenStatus="OUT_OF_SERVICE")
     results = door.batch([change("Heartbeat", one), change("Register", one), change("Register", overridden), change("Heartbeat", one),
                           change("StatusUpdate", one, status="DOWN"), change("Heartbeat", one, lastDirtyTimestamp=1),
@@ -499,7 +499,7 @@ class Foreign(http.server.ThreadingHTTPServer):
             self.wfile.write(body)
 
         def do_GET(self):
-            self.server.asked += 1
+            self.server.request_count += 1
             self.answer({"applications": {"application": [{"name": one["app"], "instance": one} for one in self.server.listed]}})
 
         def do_POST(self):
@@ -507,8 +507,8 @@ class Foreign(http.server.ThreadingHTTPServer):
             down = self.server.down  # the test may change it as soon as something is heard
             if self.path == "/eureka/peerreplication/batch/" and not down:
                 for item in changes:
-                    self.server.heard.append(item)
-                    known = any(past["action"] == "Register" and past["id"] == item["id"] for past in self.server.heard)
+                    self.server.received.append(item)
+                    known = any(past["action"] == "Register" and past["id"] == item["id"] for past in self.server.received)
                     results.append({"statusCode": 200 if known else 404})
             self.answer({"responseList": results}, down)
 
@@ -517,31 +517,31 @@ class Foreign(http.server.ThreadingHTTPServer):
 
     def __init__(self):
         super().__init__(("127.0.0.1", rig.free_ports(1)[0]), self.Handler)
-        self.listed, self.heard, self.down, self.asked = [], [], False, 0
+        self.listed, self.received, self.down, self.request_count = [], [], False, 0
         self.url = f"http://me:p%40ss@localhost:{self.server_port}/eureka/"
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
-    def wait_heard(self, *actions):
+    def wait_received(self, *actions):
         """So many more, and no others."""
         at = getattr(self, "at", 0)
         self.at = at + len(actions)
-        wait_until(f"it hears {actions}", lambda: len(self.heard) >= self.at)
-        equal([(item["action"], item["id"]) for item in self.heard[at:]], list(actions))
-        return self.heard[-1]
+        wait_until(f"it hears {actions}", lambda: len(self.received) >= self.at)
+        equal([(item["action"], item["id"]) for item in self.received[at:]], list(actions))
+        return self.received[-1]
 
 
 def real_servers_hear_of_our_clients_and_of_nobody_else():
     peer = Foreign()
     with alone(eureka_peers=peer.url) as node:
-        door = node.door
+        door = node.eureka_client
         door.batch([change("Register", instance("a", "theirs", 1))])
         door.register(instance("a", "ours", 2))
         check_strictly({"versions__delta": "1", "apps__hashcode": "",
-                        "application": [{"name": "A", "instance": [peer.wait_heard(("Register", "ours"))["instanceInfo"]]}]})
+                        "application": [{"name": "A", "instance": [peer.wait_received(("Register", "ours"))["instanceInfo"]]}]})
         door.beat("A", "theirs")
-        peer.wait_heard(("Heartbeat", "theirs"), ("Register", "theirs"))
+        peer.wait_received(("Heartbeat", "theirs"), ("Register", "theirs"))
         door.done("PUT", "/apps/A/ours/status?value=OUT_OF_SERVICE")
-        equal(peer.wait_heard(("StatusUpdate", "ours")),
+        equal(peer.wait_received(("StatusUpdate", "ours")),
              {"appName": "A", "id": "ours", "lastDirtyTimestamp": DIRTY, "status": "OUT_OF_SERVICE", "action": "StatusUpdate"})
         peer.down = True
         door.done("DELETE", "/apps/A/ours/status")
@@ -551,7 +551,7 @@ def real_servers_hear_of_our_clients_and_of_nobody_else():
             door.beat("A", "ours")
         door.done("DELETE", "/apps/A/theirs")
         peer.down = False
-        peer.wait_heard(("DeleteStatusOverride", "ours"), ("Heartbeat", "ours"), ("Cancel", "theirs"))
+        peer.wait_received(("DeleteStatusOverride", "ours"), ("Heartbeat", "ours"), ("Cancel", "theirs"))
         wait_until("that is said, too", lambda: "eureka_peer_back" in node.log())
         page = rig.ask(node.eureka, "GET", "/").text()
         check(f"http://localhost:{peer.server_port}/eureka" in page and "p%40ss" not in page + node.log(), "no password is shown")
@@ -564,7 +564,7 @@ def import_copies_and_follows_and_leaves_alone_who_has_changed_over():
     done = cli(node, "import", "eureka", source.url)
     equal((done.returncode, done.stdout), (1, "instances found: 3, copied: 3, removed: 0, skipped: 1\n"))
     check("MOVED/a was skipped: Missing ip address" in done.stderr, done.stderr)
-    equal(node.door.one("MOVED", "b")["overriddenStatus"], "OUT_OF_SERVICE")
+    equal(node.eureka_client.one("MOVED", "b")["overriddenStatus"], "OUT_OF_SERVICE")
     for url, code, words in ((source.url.replace("p%40ss", "no"), 1, "status 401"), ("eureka:8761", 2, "expected a URL such as"),
                              (f"http://127.0.0.1:{rig.free_ports(1)[0]}", 3, "refused")):
         done = cli(node, "import", "eureka", url)
@@ -574,16 +574,16 @@ def import_copies_and_follows_and_leaves_alone_who_has_changed_over():
                                 stdout=subprocess.PIPE, preexec_fn=rig.die_with_parent)
     try:
         follower.stdout.readline()
-        equal(node.door.beat("MOVED", "moves").status, 404, "its first heartbeat here makes it register")
-        node.door.register(instance("moved", "moves", 3))
+        equal(node.eureka_client.beat("MOVED", "moves").status, 404, "its first heartbeat here makes it register")
+        node.eureka_client.register(instance("moved", "moves", 3))
         source.listed = [{**b, "status": "OUT_OF_SERVICE", "overriddenStatus": "UP"}, a]
-        wait_until("the override UP is copied", lambda: node.door.one("MOVED", "b")["overriddenStatus"] == "UP")
+        wait_until("the override UP is copied", lambda: node.eureka_client.one("MOVED", "b")["overriddenStatus"] == "UP")
         source.listed = [b, instance("moved", "new", 4)]
-        wait_until("it follows", lambda: {name: one["status"] for (_, name), one in instances_of(node.door.listed("/vips/moved")).items()}
+        wait_until("it follows", lambda: {name: one["status"] for (_, name), one in instances_of(node.eureka_client.listed("/vips/moved")).items()}
                    == {"b": "UP", "moves": "UP", "new": "UP"})
-        wait_until("the override is removed", lambda: node.door.one("MOVED", "b")["overriddenStatus"] == "UNKNOWN")
-        node.door.done("DELETE", "/apps/MOVED/new")
-        wait_until("what is lost here is copied again", lambda: node.door.one("MOVED", "new"))
+        wait_until("the override is removed", lambda: node.eureka_client.one("MOVED", "b")["overriddenStatus"] == "UNKNOWN")
+        node.eureka_client.done("DELETE", "/apps/MOVED/new")
+        wait_until("what is lost here is copied again", lambda: node.eureka_client.one("MOVED", "new"))
     finally:
         follower.kill()
         follower.wait()
@@ -593,27 +593,27 @@ def the_password_is_a_token_and_lists_show_what_it_may_read():
     """Eureka has no authentication of its own."""
     with alone() as node:
         def logged_in(secret):
-            return Door(node.eureka, headers={"Authorization": "Basic " + base64.b64encode(f"any:{secret}".encode()).decode()})
+            return EurekaClient(node.eureka, headers={"Authorization": "Basic " + base64.b64encode(f"any:{secret}".encode()).decode()})
 
         logged_in("from before").register(instance("mine", "a", 1))
-        node.door.register(instance("hidden", "b", 2, status="DOWN"))
+        node.eureka_client.register(instance("hidden", "b", 2, status="DOWN"))
         root = {"X-Consul-Token": rig.ask(node.http, "PUT", "/v1/acl/bootstrap").json()["SecretID"]}
         policy = rig.ask(node.http, "PUT", "/v1/acl/policy", json.dumps({"Name": "p", "Rules": 'service "mine" { policy = "write" }'}), root)
         token = rig.ask(node.http, "PUT", "/v1/acl/token", json.dumps({"Policies": [{"ID": policy.json()["ID"]}]}), root).json()
         mine = logged_in(token["SecretID"])
-        for door in (node.door, logged_in("wrong"), Door(node.eureka, headers={"Authorization": "Basic !"})):
+        for door in (node.eureka_client, logged_in("wrong"), EurekaClient(node.eureka, headers={"Authorization": "Basic !"})):
             for method, path in [*(("GET", path) for path in "/ /apps /apps/delta /apps/MINE /apps/MINE/a /instances/a /vips/mine /svips/mine".split()),
                                  *(("PUT", f"/apps/MINE/a{rest}") for rest in ("", "/status?value=DOWN", "/metadata?a=b")),
                                  ("DELETE", "/apps/MINE/a"), ("DELETE", "/apps/MINE/a/status"), ("POST", "/apps/MINE"),
                                  ("POST", "/peerreplication/batch")]:
-                answer = door.ask(method, path)
+                answer = door.request(method, path)
                 check(answer.status == 401 and answer.headers["WWW-Authenticate"].startswith("Basic"), f"{path}: {answer.status}")
                 check("X-Flotilla-Consistency" in answer.headers, path)
         for path in ("/apps", "/apps/delta"):
             listed = mine.listed(path)
             equal((list(instances_of(listed)), listed["apps__hashcode"]), ([("MINE", "a")], "UP_1_"))
         check("HIDDEN" not in mine.done("GET", "/").text() + mine.done("GET", "/vips/hidden").text(), "nor on the page")
-        equal([mine.ask(method, path).status for method, path in (("PUT", "/apps/MINE/a"), ("GET", "/apps/HIDDEN"), ("GET", "/instances/b"),
+        equal([mine.request(method, path).status for method, path in (("PUT", "/apps/MINE/a"), ("GET", "/apps/HIDDEN"), ("GET", "/instances/b"),
                                                                  ("PUT", "/apps/HIDDEN/b"), ("DELETE", "/apps/HIDDEN/b"))],
              [200, 403, 404, 403, 403])
         equal(rig.ask(node.http, "POST", "/v1/flotilla/eureka/batch", '{"replicationList": []}').status, 403, "nobody imports")
@@ -625,12 +625,12 @@ def the_password_is_a_token_and_lists_show_what_it_may_read():
 
 def a_change_renders_one_page_and_slow_clients_hold_bounded_memory():
     with alone() as node:
-        door, filler = node.door, random.Random(1).randbytes(4000).hex()
+        door, filler = node.eureka_client, random.Random(1).randbytes(4000).hex()
         door.register_all([instance(f"app{number % 3}", str(number), number + 1, metadata={"filler": filler}) for number in range(1500)])
         plain = door.done("GET", "/apps").body
-        packed = door.ask("GET", "/apps", headers={**JSON, "Accept-Encoding": "deflate, gzip"})
+        packed = door.request("GET", "/apps", headers={**JSON, "Accept-Encoding": "deflate, gzip"})
         check(packed.headers["Content-Encoding"] == "gzip" and gzip.decompress(packed.body) == plain, "gzip is the same list")
-        equal((len(instances_of(json.loads(plain)["applications"])), door.ask("HEAD", "/apps").headers["Content-Length"]), (1500, str(len(plain))))
+        equal((len(instances_of(json.loads(plain)["applications"])), door.request("HEAD", "/apps").headers["Content-Length"]), (1500, str(len(plain))))
         before = metric(node, "pages_rendered_total")
         door.done("PUT", "/apps/APP0/0/metadata?a=b")
         door.listed()
@@ -666,7 +666,7 @@ def the_port_is_handed_over_speaks_tls_and_is_not_beyond_loopback():
         shown = certificates.certificate(cluster.root, "server", authority)
         node.more = {"eureka_tls": f"127.0.0.1:{port}", "tls_certificate": shown["pem"], "tls_key": shown["key"]}
         cluster.start()
-        node.door.register_all([instance(f"app{number}", "a") for number in range(100)])
+        node.eureka_client.register_all([instance(f"app{number}", "a") for number in range(100)])
         secure = http.client.HTTPSConnection("127.0.0.1", port, context=certificates.client(authority))
         secure.request("GET", "/eureka/apps", headers=JSON)
         equal(len(instances_of(json.load(secure.getresponse())["applications"])), 100)
@@ -675,7 +675,7 @@ def the_port_is_handed_over_speaks_tls_and_is_not_beyond_loopback():
 
         def beats_until_the_old_one_has_gone():
             try:
-                equal(node.door.beat("APP7", "a").status, 200, "no heartbeat is refused")
+                equal(node.eureka_client.beat("APP7", "a").status, 200, "no heartbeat is refused")
             except ConnectionRefusedError:
                 raise rig.Failure("the port was closed") from None
             except ConnectionError:  # it was idle when the old one let go, as a kept one may be
@@ -683,7 +683,7 @@ def the_port_is_handed_over_speaks_tls_and_is_not_beyond_loopback():
             return before.poll() is not None
 
         wait_until("it has taken over", beats_until_the_old_one_has_gone)
-        equal(len(instances_of(node.door.listed("/apps/delta"))), 100, "the first deltas have everything")
+        equal(len(instances_of(node.eureka_client.listed("/apps/delta"))), 100, "the first deltas have everything")
 
 
 def the_usual_port_is_left_out_when_another_program_has_it():

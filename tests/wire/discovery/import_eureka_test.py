@@ -68,7 +68,7 @@ def following() -> Iterator[subprocess.Popen]:
 def next_round(follower: subprocess.Popen, app: str, removed: int, has_b: bool) -> None:
     line = follower.stdout.readline()
     check(f"removed: {removed}" in line, line)
-    check((NODE.door.ask("GET", f"/apps/{app.upper()}/b").status == 200) == has_b, f"after {line}")
+    check((NODE.eureka_client.request("GET", f"/apps/{app.upper()}/b").status == 200) == has_b, f"after {line}")
 
 
 def a_list_that_is_shorter_than_its_count_fails_and_cancels_nothing() -> None:
@@ -79,7 +79,7 @@ def a_list_that_is_shorter_than_its_count_fails_and_cancels_nothing() -> None:
         done = subprocess.run(command(), capture_output=True, text=True, timeout=60)
         check(done.returncode == 1 and "counts 3, but only 2 are listed" in done.stderr, done)
         SOURCE.show("short", "ac")
-        rig.wait_until("a complete list cancels it", lambda: NODE.door.ask("GET", "/apps/SHORT/b").status == 404)
+        rig.wait_until("a complete list cancels it", lambda: NODE.eureka_client.request("GET", "/apps/SHORT/b").status == 404)
 
 
 def a_server_that_has_restarted_cancels_nothing() -> None:
@@ -92,7 +92,7 @@ def a_server_that_has_restarted_cancels_nothing() -> None:
 
 
 def a_batch_that_a_peer_has_not_confirmed_is_sent_again() -> None:
-    NODE.door.register(eureka_rig.instance("peer", "p"))
+    NODE.eureka_client.register(eureka_rig.instance("peer", "p"))
     rig.wait_until("it is sent twice", lambda: SOURCE.batches[:2] == [["p"], ["p"]])
 
 

@@ -57,17 +57,17 @@ def a_query_is_kept_changed_and_deleted():
     answer = node.call("GET", f"query/{number}/execute").json()
     equal([answer[key] for key in ("Service", "DNS", "Datacenter", "Failovers")], ["web", {"TTL": "1m30s"}, "dc1", 0])
     equal(sorted(answer["Nodes"], key=lambda row: row["Service"]["ID"]), node.call("GET", "health/service/web").json()[:2], "rows as in /health")
-    equal({(one.ttl, one.data) for one in node.ask("kept.query.consul").answers}, {(90, "10.0.0.1"), (90, "10.0.0.2")})
+    equal({(one.ttl, one.data) for one in node.query("kept.query.consul").answers}, {(90, "10.0.0.1"), (90, "10.0.0.2")})
     with concurrent.futures.ThreadPoolExecutor() as pool:
         waits = pool.submit(node.call, "GET", f"query/{number}?index={first.headers['X-Consul-Index']}")
         query["Service"]["Tags"] = ["green"]
         node.call("PUT", f"query/{number}", {**query, "Name": "other.name"})
         equal([(one["Name"], one["CreateIndex"]) for one in waits.result().json()], [("other.name", query["CreateIndex"])])
-    equal([node.ask(f"{name}.consul", "SRV").data for name in ("other.name.query", f"{number}.query.dc1", "kept.query")], [["1 1 80 m3.node.dc1.consul"]] * 2 + [[]])
+    equal([node.query(f"{name}.consul", "SRV").data for name in ("other.name.query", f"{number}.query.dc1", "kept.query")], [["1 1 80 m3.node.dc1.consul"]] * 2 + [[]])
     node.call("DELETE", f"query/{number}")
     for path in (number, f"{number}/execute", "other.name/explain"):
         equal(node.call("GET", f"query/{path}", status=404).text(), "Query not found")
-    equal(node.ask("other.name.query.consul").code, "NXDOMAIN")
+    equal(node.query("other.name.query.consul").code, "NXDOMAIN")
 
 
 def there_is_nowhere_to_fail_over_to():
@@ -76,7 +76,7 @@ def there_is_nowhere_to_fail_over_to():
         create(node, f"over{number}", "nothing", Failover=failover)
         answer = node.call("GET", f"query/over{number}/execute").json()
         equal([answer[key] for key in ("Service", "Nodes", "Datacenter", "Failovers")], ["nothing", [], "dc1", 0])
-        equal(node.ask(f"over{number}.query.consul").code, "NXDOMAIN")
+        equal(node.query(f"over{number}.query.consul").code, "NXDOMAIN")
     equal(node.call("POST", "query", {"Name": "over", "Service": {"Service": "x", "Failover": {"NearestN": -1}}}, 500).text(),
          "Invalid prepared query: Bad NearestN '-1', must be >= 0")
 
@@ -88,7 +88,7 @@ def a_query_chooses_by_health_tags_and_metadata():
                                               ({"ServiceMeta": {"zone": "x"}}, "13"), ({"Connect": True}, ""), ({"Tags": ["red"]}, ""))):
         create(node, f"chooses{number}", **terms)
         equal(sorted(found(node, f"chooses{number}")), [f"w{digit}" for digit in wanted], str(terms))
-        equal(node.ask(f"chooses{number}.query.consul", size=1232).data, [f"10.0.0.{digit}" for digit in wanted], str(terms))
+        equal(node.query(f"chooses{number}.query.consul", size=1232).data, [f"10.0.0.{digit}" for digit in wanted], str(terms))
     equal({tuple(found(node, "chooses0", "limit=1")) for _ in range(60)}, {("w1",), ("w2",), ("w3",)}, "any may be the first")
     create(node, "servers", "consul")
     equal(found(node, "servers"), ["consul"])
@@ -103,7 +103,7 @@ def the_template_with_the_longest_name_is_filled():
     equal([sorted(found(node, name)) for name in ("web", "geo-web-green", "geo-web", "geo-w", "nothing")], [["w1", "w2", "w3"], ["w3"], ["w1", "w2", "w3"], ["w1"], []])
     filled = node.call("GET", "query/geo-db2/explain").json()["Query"]["Service"]
     equal([filled[key] for key in ("Service", "Tags", "NodeMeta")], ["ageo-db|2|${x}$", [""], {"k": ""}])
-    equal([node.ask(f"{name}.query.consul").data for name in ("geo-web-green", "GEO-web-v1", "nothing")], [["10.0.0.3"], ["10.0.0.1"], []])
+    equal([node.query(f"{name}.query.consul").data for name in ("geo-web-green", "GEO-web-v1", "nothing")], [["10.0.0.3"], ["10.0.0.1"], []])
     node.call("GET", f"query/{every}/execute", status=500)
     node.call("POST", "query", {"Service": {"Service": "x"}, "Template": {"Type": TEMPLATE}}, 500)
     node.call("DELETE", f"query/{every}")
@@ -113,11 +113,11 @@ def a_query_goes_with_its_session():
     node = shared()
     session = node.call("PUT", "session/create").json()["ID"]
     numbers = [create(node, name, more={"Session": session}) for name in ("", "bound")]
-    equal([len(node.ask(f"{number}.query.consul").data) for number in numbers], [3, 3])
+    equal([len(node.query(f"{number}.query.consul").data) for number in numbers], [3, 3])
     node.call("PUT", f"session/destroy/{session}")
     for number in numbers:
         node.call("GET", f"query/{number}", status=404)
-        equal(node.ask(f"{number}.query.consul").code, "NXDOMAIN")
+        equal(node.query(f"{number}.query.consul").code, "NXDOMAIN")
     create(node, "bound")
 
 
@@ -144,15 +144,15 @@ def what_is_wrong_is_said_in_consuls_words():
 
 def a_machine_without_a_node_has_its_metadata_in_dns():
     node, texts = shared(), ["a b", "rack=x"]
-    equal(node.ask("m1.node.consul", "TXT").data, texts)
-    equal(sorted(one.data for one in node.ask("m1.node.consul").additional), texts)
-    equal(sorted(one.data for one in node.ask("green.web.service.consul", "SRV").additional), ["10.0.0.3", *texts])
-    equal(node.ask(reverse("10.0.0.2"), "PTR").data, ["m2.node.dc1.consul"])
+    equal(node.query("m1.node.consul", "TXT").data, texts)
+    equal(sorted(one.data for one in node.query("m1.node.consul").additional), texts)
+    equal(sorted(one.data for one in node.query("green.web.service.consul", "SRV").additional), ["10.0.0.3", *texts])
+    equal(node.query(reverse("10.0.0.2"), "PTR").data, ["m2.node.dc1.consul"])
     for address, meta in (("10.0.1.1", "v"), ("10.0.1.2", "`" + "v" * (1 if REAL else 300))):
         node.call("PUT", "catalog/register", {"Node": "moves", "Address": address, "NodeMeta": {"k": meta}, "Service": {"Service": "moves"}})
-        equal([node.ask(f"moves.{kind}.consul").data for kind in ("node", "service")], [[address]] * 2)
+        equal([node.query(f"moves.{kind}.consul").data for kind in ("node", "service")], [[address]] * 2)
     if not REAL:  # which does not answer when a text has more than 255 bytes
-        equal(node.ask("moves.node.consul", "TXT").data, [f"k=``{'v' * 251} {'v' * 49}"])
+        equal(node.query("moves.node.consul", "TXT").data, [f"k=``{'v' * 251} {'v' * 49}"])
 
 
 def written_coordinates_order_what_is_near():
@@ -168,7 +168,7 @@ def written_coordinates_order_what_is_near():
     create(node, "near", Near="m1")
     for _ in range(5):
         equal((found(node, "near"), found(node, "near", "near=m2&limit=2")), (["w1", "w3", "w2"], ["w2", "w3"]))
-        equal([one.data for one in node.ask("near.query.consul").answers], ["10.0.0.1", "10.0.0.3", "10.0.0.2"])
+        equal([one.data for one in node.query("near.query.consul").answers], ["10.0.0.1", "10.0.0.3", "10.0.0.2"])
 
 
 def tokens_rule_queries_and_a_query_may_lend_its_own():
@@ -207,11 +207,11 @@ def tokens_rule_queries_and_a_query_may_lend_its_own():
         equal(len(node.call("GET", "query").json()), 3, "all are back")
         node.headers = {}
         equal([found(node, "my-lends"), found(node, "other")], [["w"], []])
-        equal([node.ask(f"{name}.query.consul").data for name in ("my-lends", "other")], [["10.0.0.1"], []])
+        equal([node.query(f"{name}.query.consul").data for name in ("my-lends", "other")], [["10.0.0.1"], []])
         node.headers = root
         node.call("DELETE", f"acl/token/{reader['AccessorID']}")
         node.call("GET", "query/my-lends/execute", status=403)
-        equal(node.ask("my-lends.query.consul", size=512).why, "unknown_token")
+        equal(node.query("my-lends.query.consul", size=512).why, "unknown_token")
 
 
 def members_measure_their_coordinates_and_queries_need_no_leader():
@@ -231,12 +231,12 @@ def members_measure_their_coordinates_and_queries_need_no_leader():
         check(any(last.call("GET", "agent/self").json()["Coord"]["Vec"]), "its own")
         equal([one["Node"] for one in last.call("GET", "coordinate/datacenters").json()[0]["Coordinates"]], ["n1", "n2", "n3"])
         for node in cluster.nodes:
-            equal((found(node, "here")[0], node.ask("here.query.consul").answers[0].data), (f"w{node.number}", f"10.0.0.{node.number}"))
+            equal((found(node, "here")[0], node.query("here.query.consul").answers[0].data), (f"w{node.number}", f"10.0.0.{node.number}"))
         leader.kill()
         other.kill()
         wait_until("it has missed the others", lambda: len(last.call("GET", "health/state/critical").json()) == 2)
         equal((found(last, "here")[0], len(found(last, "here"))), (f"w{last.number}", 3))  # their machine lives
-        equal(last.ask("here.query.consul").answers[0].data, f"10.0.0.{last.number}")
+        equal(last.query("here.query.consul").answers[0].data, f"10.0.0.{last.number}")
 
 
 ANYWHERE = [a_query_is_kept_changed_and_deleted, there_is_nowhere_to_fail_over_to,

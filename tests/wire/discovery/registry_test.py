@@ -98,7 +98,7 @@ def by_consul(node, service, query="&passing"):
 
 
 def by_eureka(node, service):
-    answer = node.door.ask("GET", f"/apps/{service}")
+    answer = node.eureka_client.request("GET", f"/apps/{service}")
     found = answer.json()["application"]["instance"] if answer.status == 200 else []
     return sorted(one["port"]["$"] for one in found if one["status"] == "UP")
 
@@ -135,14 +135,14 @@ def in_znode(node, service, name, port):
 def every_protocol_and_the_gateway_show_the_same_set():
     one, two, three = cluster.nodes
     equal(consistency(register(one, "trio", "c", 7001))["kind"], "CP")
-    equal(consistency(two.door.register(eureka_rig.instance("trio", "e", 7002)))["kind"], "AP")
+    equal(consistency(two.eureka_client.register(eureka_rig.instance("trio", "e", 7002)))["kind"], "AP")
     for node in cluster.nodes:
         check(7002 in by_consul(node, "trio"), "what is AP is on every node when it is acknowledged")
     link = in_znode(three, "trio", "z", 7003)
     all_show("trio", [7001, 7002, 7003])
     equal(kind(one, "trio"), "AP+CP")
     link.call("close")
-    two.door.register(eureka_rig.instance("trio", "e", 7002, status="STARTING", lastDirtyTimestamp=eureka_rig.DIRTY + 1))
+    two.eureka_client.register(eureka_rig.instance("trio", "e", 7002, status="STARTING", lastDirtyTimestamp=eureka_rig.DIRTY + 1))
     all_show("trio", [7001])
     equal(outputs(three, "trio"), ["STARTING"])
 
@@ -150,15 +150,15 @@ def every_protocol_and_the_gateway_show_the_same_set():
 def a_process_that_is_there_twice_is_shown_once_and_has_one_override():
     one, two, three = cluster.nodes
     register(one, "twice", "by-consul", 7001)
-    two.door.register(eureka_rig.instance("twice", "by-eureka", 7001))
+    two.eureka_client.register(eureka_rig.instance("twice", "by-eureka", 7001))
     link = in_znode(three, "twice", "z", 7001)
     all_show("twice", [7001])
     equal(consul(two, "GET", "catalog/service/twice").json()[0]["ServiceID"], "by-consul")
-    equal(list(eureka_rig.instances_of(one.door.listed("/vips/twice"))), [("TWICE", "by-eureka")])
+    equal(list(eureka_rig.instances_of(one.eureka_client.listed("/vips/twice"))), [("TWICE", "by-eureka")])
     consul(three, "PUT", "agent/service/maintenance/by-consul?enable=true")
     all_show("twice", [])
     consul(one, "PUT", "agent/service/deregister/by-consul")
-    two.door.done("DELETE", "/apps/TWICE/by-eureka")
+    two.eureka_client.done("DELETE", "/apps/TWICE/by-eureka")
     wait_until("the znode's is left", lambda: by_consul(one, "twice", "") == [7001])
     all_show("twice", [])
     consul(one, "PUT", "agent/service/maintenance/%2Fservices%2Ftwice%2Fz?enable=false")
@@ -169,7 +169,7 @@ def a_process_that_is_there_twice_is_shown_once_and_has_one_override():
 def a_ghost_gives_way_to_who_has_its_port_now():
     one, two, _ = cluster.nodes
     for name in ("old", "new"):
-        one.door.register(eureka_rig.instance("ghost", name, 7001))
+        one.eureka_client.register(eureka_rig.instance("ghost", name, 7001))
     equal([row["ServiceID"] for row in consul(two, "GET", "catalog/service/ghost").json()], ["new"])
     equal(by_eureka(two, "ghost"), [7001, 7001])  # its own clients get back what they have put there
 
@@ -177,8 +177,8 @@ def a_ghost_gives_way_to_who_has_its_port_now():
 def services_of_eureka_may_share_an_id():
     one, two, _ = cluster.nodes
     for service in ("left", "right"):
-        one.door.register(eureka_rig.instance(service, "host", 7001))
-    two.door.done("DELETE", "/apps/LEFT/host")
+        one.eureka_client.register(eureka_rig.instance(service, "host", 7001))
+    two.eureka_client.done("DELETE", "/apps/LEFT/host")
     equal((by_consul(one, "left"), by_consul(one, "right")), ([], [7001]))
 
 
@@ -256,26 +256,26 @@ def a_program_behind_a_balancer_is_one_instance_and_needs_no_node_in_particular(
 def who_waits_for_a_large_service_is_woken_by_no_other():
     """Above 682 instances Consul watches whole tables."""
     one, two, _ = cluster.nodes
-    one.door.register_all([eureka_rig.instance("large", str(number), 1 + number) for number in range(700)])
+    one.eureka_client.register_all([eureka_rig.instance("large", str(number), 1 + number) for number in range(700)])
     index = consul(one, "GET", "health/service/large").headers["X-Consul-Index"]
     register(one, "slight", "slight", 7001, **with_ttl())
-    one.door.register(eureka_rig.instance("slight", "0", 7002))
+    one.eureka_client.register(eureka_rig.instance("slight", "0", 7002))
     equal(consul(one, "GET", "health/service/large").headers["X-Consul-Index"], index)
-    one.door.done("DELETE", "/apps/LARGE/0")
+    one.eureka_client.done("DELETE", "/apps/LARGE/0")
     all_show("large", list(range(2, 701)), [two])
-    one.door.batch([eureka_rig.change("Cancel", eureka_rig.instance("large", str(number))) for number in range(1, 700)])
+    one.eureka_client.batch([eureka_rig.change("Cancel", eureka_rig.instance("large", str(number))) for number in range(1, 700)])
 
 
 def who_waits_is_woken_by_its_own_service_alone():
     one, two, _ = cluster.nodes
-    one.door.register(eureka_rig.instance("awaited", "a", 7001))
+    one.eureka_client.register(eureka_rig.instance("awaited", "a", 7001))
     index = int(consul(two, "GET", "health/service/awaited").headers["X-Consul-Index"])
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(consul, two, "GET", f"health/service/awaited?index={index}&wait=1m")
-        one.door.register(eureka_rig.instance("another", "a", 7001))
-        equal(one.door.beat("AWAITED", "a").status, 200)
+        one.eureka_client.register(eureka_rig.instance("another", "a", 7001))
+        equal(one.eureka_client.beat("AWAITED", "a").status, 200)
         equal(int(consul(two, "GET", "health/service/awaited").headers["X-Consul-Index"]), index)
-        one.door.register(eureka_rig.instance("awaited", "b", 7002))
+        one.eureka_client.register(eureka_rig.instance("awaited", "b", 7002))
         answer = waiting.result()
     equal(len(answer.json()), 2)
     check(int(answer.headers["X-Consul-Index"]) > index, "the index has risen")
@@ -300,7 +300,7 @@ def commands_mean_the_same_for_an_ap_service_and_stay_out_of_the_log():
     consul(one, "PUT", "agent/check/deregister/more")
     equal(by_consul(three, "soft"), [7001])
     consul(one, "PUT", "agent/service/maintenance/s?enable=true&reason=night")
-    equal(two.door.ask("GET", "/apps/soft").json()["application"]["instance"][0]["overriddenStatus"], "OUT_OF_SERVICE")
+    equal(two.eureka_client.request("GET", "/apps/soft").json()["application"]["instance"][0]["overriddenStatus"], "OUT_OF_SERVICE")
     consul(three, "PUT", "agent/service/deregister/s")
     equal(by_consul(one, "soft", ""), [])
     dump = subprocess.run([PROGRAM, "wal", "dump", "--data", one.directory], capture_output=True, text=True, timeout=60).stdout
@@ -321,7 +321,7 @@ def a_mode_changes_while_nobody_misses_an_instance():
     for port in ports[:20]:
         register(cluster.nodes[port % 3], "moving", f"c{port}", port, Check={"TTL": "1h"})
         consul(cluster.nodes[port % 3], "PUT", f"agent/check/pass/service:c{port}")
-    one.door.register_all([eureka_rig.instance("moving", f"e{port}", port) for port in ports[20:]])
+    one.eureka_client.register_all([eureka_rig.instance("moving", f"e{port}", port) for port in ports[20:]])
     consul(two, "PUT", "agent/service/maintenance/c7000?enable=true")
     all_show("moving", ports[1:])
 
@@ -336,7 +336,7 @@ def a_mode_changes_while_nobody_misses_an_instance():
     for port in ports[:20]:
         consul(two, "PUT", f"agent/service/deregister/c{port}")
     for port in ports[20:]:
-        two.door.done("DELETE", f"/apps/MOVING/e{port}")
+        two.eureka_client.done("DELETE", f"/apps/MOVING/e{port}")
     for node in cluster.nodes:
         wait_until("nothing is left in either map", lambda node=node: by_consul(node, "moving", "") == [])
 
@@ -378,11 +378,11 @@ def what_is_removed_while_its_mode_changes_stays_away():
     asked = next(node for node in cluster.nodes if node is not leader)
     ports = range(7000, 7300)
     for mode in ("CP", "AP"):
-        leader.door.register_all([eureka_rig.instance("leaving", f"e{port}", port) for port in ports])
+        leader.eureka_client.register_all([eureka_rig.instance("leaving", f"e{port}", port) for port in ports])
         set_mode(leader, "leaving", mode)
         wait_until("the move begins", lambda mode=mode: mode in kind(leader, "leaving"), pause_s=0.001)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
-            list(pool.map(lambda port: asked.door.done("DELETE", f"/apps/LEAVING/e{port}"), ports))
+            list(pool.map(lambda port: asked.eureka_client.done("DELETE", f"/apps/LEAVING/e{port}"), ports))
         for node in cluster.nodes:
             wait_until("none has come back", lambda node=node: by_consul(node, "leaving", "") == [])
 
@@ -412,38 +412,38 @@ def what_is_changed_while_its_mode_changes_stays_so():
 def a_backup_has_modes_and_what_is_cp():
     one, two, _ = cluster.nodes
     set_mode(one, "saved", "CP")
-    one.door.register(eureka_rig.instance("saved", "before", 7001))
-    one.door.register(eureka_rig.instance("unsaved", "before", 7001))
+    one.eureka_client.register(eureka_rig.instance("saved", "before", 7001))
+    one.eureka_client.register(eureka_rig.instance("unsaved", "before", 7001))
     backup = consul(one, "GET", "snapshot").body
-    one.door.register(eureka_rig.instance("saved", "after", 7002))
-    one.door.register(eureka_rig.instance("unsaved", "after", 7002))
-    one.door.done("DELETE", "/apps/SAVED/before")
-    one.door.done("DELETE", "/apps/UNSAVED/before")
+    one.eureka_client.register(eureka_rig.instance("saved", "after", 7002))
+    one.eureka_client.register(eureka_rig.instance("unsaved", "after", 7002))
+    one.eureka_client.done("DELETE", "/apps/SAVED/before")
+    one.eureka_client.done("DELETE", "/apps/UNSAVED/before")
     equal(rig.ask(two.http, "PUT", "/v1/snapshot", backup).status, 200)
     all_show("saved", [7001])
     all_show("unsaved", [7002])
-    equal(consistency(two.door.beat("SAVED", "before"))["kind"], "CP")
+    equal(consistency(two.eureka_client.beat("SAVED", "before"))["kind"], "CP")
 
 
 def leases_of_a_cp_service_end_too():
     one, two, _ = cluster.nodes
     set_mode(one, "strict", "CP")
     for name, port, lease in (("a", 7001, 90), ("b", 7002, 90), ("brief", 7003, 1)):
-        equal(consistency(two.door.register(eureka_rig.instance("strict", name, port, lease)))["kind"], "CP")
+        equal(consistency(two.eureka_client.register(eureka_rig.instance("strict", name, port, lease)))["kind"], "CP")
     for node in (two, one):  # the other one may not have heard of it yet
         wait_until("it goes", lambda node=node: by_consul(node, "strict", "") == [7001, 7002])
-    equal(two.door.beat("STRICT", "brief").status, 404)
+    equal(two.eureka_client.beat("STRICT", "brief").status, 404)
 
 
 def half_of_a_service_is_kept_when_all_fall_silent():
     one, two, _ = cluster.nodes
-    one.door.register_all([eureka_rig.instance("silent", f"s{port}", port, 2) for port in range(7000, 7010)])
+    one.eureka_client.register_all([eureka_rig.instance("silent", f"s{port}", port, 2) for port in range(7000, 7010)])
     wait_until("all leases have ended", lambda: all("kept" in text for text in outputs(two, "silent")))
     equal(len(by_consul(two, "silent")), 5)
     name = consul(two, "GET", "catalog/service/silent").json()[0]["ServiceID"]
-    equal(two.door.beat("SILENT", name).status, 200)
+    equal(two.eureka_client.beat("SILENT", name).status, 200)
     wait_until("a heartbeat takes the mark away", lambda: "UP" in outputs(one, "silent"))
-    one.door.register_all([eureka_rig.instance("silent", f"s{port}", port) for port in range(7010, 7015)])
+    one.eureka_client.register_all([eureka_rig.instance("silent", f"s{port}", port) for port in range(7010, 7015)])
     wait_until("half are there again, and none is kept", lambda: by_consul(two, "silent") == list(range(7010, 7015)), 15)
 
 
@@ -465,8 +465,8 @@ def both_sides_of_a_cut_go_on_and_agree_after_it():
         register(alone, "free", "small", 7001, **with_ttl())
         register(others[0], "free", "large", 7002, **with_ttl())
         consul(alone, "PUT", "agent/service/deregister/gone")
-        alone.door.register(eureka_rig.instance("free", "spring", 7003))
-        alone.door.done("PUT", "/apps/FREE/spring/status?value=OUT_OF_SERVICE")
+        alone.eureka_client.register(eureka_rig.instance("free", "spring", 7003))
+        alone.eureka_client.done("PUT", "/apps/FREE/spring/status?value=OUT_OF_SERVICE")
         all_show("free", [7001], [alone])
         equal(by_consul(others[1], "free", ""), [7002, 7009])
 
@@ -553,11 +553,11 @@ def mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it():
 def the_side_that_hears_an_instance_wins_after_a_cut():
     alone, *others = cluster.nodes
     for name, port, lease in (("a", 7001, 90), ("b", 7002, 90), ("beats", 7003, 4)):
-        alone.door.register(eureka_rig.instance("lively", name, port, lease))
+        alone.eureka_client.register(eureka_rig.instance("lively", name, port, lease))
 
     def beating(condition):
         def look():
-            rig.check_calm(alone.door.beat("LIVELY", "beats").status == 200, "its own side keeps it")
+            rig.check_calm(alone.eureka_client.beat("LIVELY", "beats").status == 200, "its own side keeps it")
             return condition()
         return look
 
@@ -578,14 +578,14 @@ def apps_with_one_hash_keep_their_ids_when_they_meet_after_a_cut():
     small, large = "app18152", "app60353"
     set_mode(one, large, "CP")
     with cluster.cut(alone):
-        one.door.register(eureka_rig.instance(large, "strong", 7003))
-        alone.door.register(eureka_rig.instance(small, "strong", 7001))
+        one.eureka_client.register(eureka_rig.instance(large, "strong", 7003))
+        alone.eureka_client.register(eureka_rig.instance(small, "strong", 7001))
     all_show(small, [7001])
     all_show(large, [7003])
     set_mode(one, large, "AP")
     with cluster.cut(alone):
-        one.door.register(eureka_rig.instance(large, "soft", 7004))
-        alone.door.register(eureka_rig.instance(small, "soft", 7002))
+        one.eureka_client.register(eureka_rig.instance(large, "soft", 7004))
+        alone.eureka_client.register(eureka_rig.instance(small, "soft", 7002))
     for mode in ("AP", "CP"):
         for app in (small, large):
             set_mode(one, app, mode)
@@ -593,11 +593,11 @@ def apps_with_one_hash_keep_their_ids_when_they_meet_after_a_cut():
         all_show(small, [7001, 7002])
         all_show(large, [7003, 7004])
         for app, left in ((small, 7001), (large, 7003)):
-            equal(alone.door.beat(app, "soft").status, 200)
-            alone.door.done("PUT", f"/apps/{app}/soft/status?value=OUT_OF_SERVICE")
+            equal(alone.eureka_client.beat(app, "soft").status, 200)
+            alone.eureka_client.done("PUT", f"/apps/{app}/soft/status?value=OUT_OF_SERVICE")
             all_show(app, [left])
-            one.door.done("DELETE", f"/apps/{app}/soft/status?value=UP")
-    one.door.done("DELETE", f"/apps/{small}/soft")
+            one.eureka_client.done("DELETE", f"/apps/{app}/soft/status?value=UP")
+    one.eureka_client.done("DELETE", f"/apps/{small}/soft")
     all_show(small, [7001])
     all_show(large, [7003, 7004])
 
@@ -606,7 +606,7 @@ def what_is_soft_outlasts_the_death_of_all_nodes():
     one = cluster.nodes[0]
     set_mode(one, "lasting", "AP")
     register(one, "lasting", "l", 7001, Check={"TTL": "1h"})
-    one.door.register(eureka_rig.instance("lasting", "e", 7002))
+    one.eureka_client.register(eureka_rig.instance("lasting", "e", 7002))
     consul(one, "PUT", "agent/check/pass/service:l?note=the-last-write")
     wait_until("it is saved", lambda: b"the-last-write" in (one.directory / "soft").read_bytes())
     cluster.kill_all()

@@ -240,7 +240,7 @@ def who_flaps_is_held_but_never_the_last():
 def origin():
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
-            self.server.asked += 1
+            self.server.request_count += 1
             self.send_response(self.server.status)
             self.send_header("Content-Length", "0")
             self.end_headers()
@@ -249,7 +249,7 @@ def origin():
             pass
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        server.status, server.asked = 200, 0
+        server.status, server.request_count = 200, 0
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         yield server
         server.shutdown()
@@ -277,8 +277,8 @@ def what_gateways_eject_all_protocols_avoid_until_it_is_well():
         wait_served(nodes, "shop", {good.server_port}, call)
         wait_told(nodes, "shop", event="instance_ejected", instance="bad")
         wait_mirrored(two, "shop", ["good"], call)
-        asked = bad.asked
-        wait_until("it is still probed", lambda: call() or bad.asked > asked)
+        asked = bad.request_count
+        wait_until("it is still probed", lambda: call() or bad.request_count > asked)
         rig.check_calm(not told(two, event="ejection_ended"), "and stays ejected meanwhile")  # if no two calls were 2 s apart
         bad.status = 200
         wait_until("it is probed back to life", lambda: not is_ejected())

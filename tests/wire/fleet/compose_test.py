@@ -136,7 +136,7 @@ def serve_base_images(machine, home):
         "node:20-slim": ([images.node()], {}),
         "postgres:15": ([images.postgres(), database], {"Entrypoint": ["entrypoint"], "Cmd": ["postgres"], "User": "app", "StopSignal": "SIGINT",
                                                         "Env": [images.PATH, f"PGDATA={data}"], "ExposedPorts": {"5432/tcp": {}}, "Volumes": {data: {}}})}
-    wait_until("the registry responds", lambda: machine.ask("GET", "/v2/", port=5000).status == 200, 60, 0.1)
+    wait_until("the registry responds", lambda: machine.request("GET", "/v2/", port=5000).status == 200, 60, 0.1)
     for name, (layers, config) in bases.items():
         image = images.write(home / "bases", [images.busybox(), *layers], tag=name.split(":")[0], **config)
         machine.on("skopeo", "copy", "--quiet", "--preserve-digests", "--dest-tls-verify=false", image.reference, f"docker://{REGISTRY}/library/{name}")
@@ -177,7 +177,7 @@ def check_habits(project, run):
 
 def end_services(cluster):
     """Instances outlive their servers, and volumes are outside the test's directory."""
-    answer = cluster.all[0].ask("GET", "/v1/fleet/volumes?stale")
+    answer = cluster.all[0].request("GET", "/v1/fleet/volumes?stale")
     for machine in cluster.all:
         machine.stop(signal.SIGKILL)
     while signal_shims(cluster.root, signal.SIGTERM):

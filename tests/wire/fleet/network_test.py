@@ -58,7 +58,7 @@ class Machine(machines.Machine):
     def api(self, method, path, *words):
         key = self.home / "data/fleet.key"
         if not key.exists():
-            self.ask("GET", "/v1/fleet/key")
+            self.request("GET", "/v1/fleet/key")
         return self.on("curl", "-s", "-m", "50", "-X", method, "-w", "\n%{http_code}", "-H", f"X-Flotilla-Key: {key.read_text().split()[0]}",
                        *words, f"http://127.0.0.1:8500/v1/fleet/{path}", expected=None).rpartition("\n")
 
@@ -96,7 +96,7 @@ def routers(directory):
 
 
 def instances(name):
-    answer = cluster.all[0].ask("GET", f"/v1/fleet/services/{name}")
+    answer = cluster.all[0].request("GET", f"/v1/fleet/services/{name}")
     return [one for one in answer.json()["instances"] if one["alive"]] if answer.status == 200 else []
 
 
@@ -117,7 +117,7 @@ def remove(*names):
     for name in names:
         cluster.all[0].order("DELETE", f"services/{name}")
     for name in names:
-        wait_until(f"{name} is gone", lambda name=name: cluster.all[0].ask("GET", f"/v1/fleet/services/{name}").status == 404, 60, 0.1)
+        wait_until(f"{name} is gone", lambda name=name: cluster.all[0].request("GET", f"/v1/fleet/services/{name}").status == 404, 60, 0.1)
 
 
 class Shell:

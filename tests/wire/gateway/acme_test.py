@@ -73,7 +73,7 @@ class FrontHandler(http.server.BaseHTTPRequestHandler):
         elif front.downloads_fail and self.path.startswith("/certZ/"):
             status, headers, text = 502, {}, "<html>bad gateway</html>"
         else:
-            answer = front.ca.ask(self.command, self.path, body or None, self.headers.items())
+            answer = front.ca.request(self.command, self.path, body or None, self.headers.items())
             status, headers, text = answer.status, answer.headers, answer.text()
         if host and "badNonce" not in text:
             front.orders[host] += 1
@@ -102,7 +102,7 @@ def found(cluster: Machines) -> tuple[Machine, list[Machine]]:
 
 def leader_of(cluster: Machines) -> Machine:
     def elected():
-        answer = next(one for one in cluster.all if one.server).ask("GET", "/v1/status/leader")
+        answer = next(one for one in cluster.all if one.server).request("GET", "/v1/status/leader")
         return next((one for one in cluster.all if one.server and f"{one.address}:" in answer.text()), None)
     return wait_until("a leader is elected", elected, 120, 0.1)
 
@@ -116,7 +116,7 @@ def served(ca: pebble.Pebble, nodes: list[Machine], host: str, other_than: str |
 
 
 def rows(machine: Machine) -> dict[str, dict]:
-    answer = machine.ask("GET", "/v1/flotilla/certificates")
+    answer = machine.request("GET", "/v1/flotilla/certificates")
     return {row["name"]: row for row in answer.json()["certificates"]} if answer.status == 200 else {}
 
 
@@ -215,7 +215,7 @@ def hosts_that_get_no_certificate_are_reported_and_keep_their_challenges():
         for text in (said, only.on(PROGRAM, "certificate", "ls")):
             check(re.findall(r"no certificate is ordered for (\S+),", text) in (["*.any.example", "10.0.0.1"], ["10.0.0.1", "*.any.example"]), text)
         for host, status in (("shop.example", 200), ("10.0.0.1", 302)):
-            answer = only.ask("GET", "/.well-known/acme-challenge/abc", port=80, headers=[f"Host: {host}"])
+            answer = only.request("GET", "/.well-known/acme-challenge/abc", port=80, headers=[f"Host: {host}"])
             check(answer.status == status, f"{host}: {answer.status}")
         check("ordered for a_b.example" in only.on(PROGRAM, "route", "add", "--host", "a_b.example", "--service", "web"), "route add warns")
         file = only.home / "app.yaml"
@@ -233,7 +233,7 @@ def challenges_and_redirects_need_no_client_certificate() -> None:
         only.start("--public", "--gateway-tls-clients", certificates.certificate(only.home, "clients")["pem"])
         ca.configure(only, ["shop.example"])
         wait_until("the certificate is issued, and HTTP redirects",
-                   lambda: only.ask("GET", "/", port=80, headers=["Host: shop.example"]).status == 308, 180, 0.1)
+                   lambda: only.request("GET", "/", port=80, headers=["Host: shop.example"]).status == 308, 180, 0.1)
 
 
 if __name__ == "__main__":

@@ -122,7 +122,7 @@ def forged_identities_are_removed_from_headers_and_trailers():
         check(b"forged" not in seen and verified in seen and b"abc" in seen and b"X-Sum: 1" in seen, seen)
     check(b"forged" not in login.take()[0][-1], "the authentication service got a forged header")
     with http2.Client(gateway.port) as client:
-        stream = client.ask(http2.request(b"POST", b"/account", b"shop.example"), end=False)
+        stream = client.send_request(http2.request(b"POST", b"/account", b"shop.example"), end=False)
         client.send(http2.DATA, 0, stream, b"abc")
         trailers = ((b"remote-user", b"forged"), (b"x_auth_subject", b"forged"), (b"x-sum", b"1"))
         client.send(http2.HEADERS, http2.END_HEADERS | http2.END_STREAM, stream,
@@ -151,7 +151,7 @@ def grpc_metadata_with_underscores_cannot_imitate_a_header():
     fields = [(b"content-type", b"application/grpc"), (b"x_forwarded_uri", b"forged"), (b"x_original_url", b"forged")]
     app.take()
     with http2.Client(gateway.port) as client:
-        client.answer(client.ask(http2.request(b"POST", b"/account", b"shop.example", fields)))
+        client.answer(client.send_request(http2.request(b"POST", b"/account", b"shop.example", fields)))
     check(not any(b"forged" in seen for origin in (app, login) for seen in origin.take()[0]), "an HTTP/1 service got the headers")
 
 
@@ -184,7 +184,7 @@ def clients_may_leave_and_policies_may_change_during_a_check():
     with socket.create_connection(("127.0.0.1", gateway.port)) as leaving, http2.Client(gateway.port) as client, \
             concurrent.futures.ThreadPoolExecutor(1) as pool:
         leaving.sendall(request("/account", "Cookie: session=held", "Content-Length: 9", method="POST", body="abc"))
-        stream = client.ask(http2.request(b"GET", b"/account", b"shop.example", [(b"cookie", b"session=held")]))
+        stream = client.send_request(http2.request(b"GET", b"/account", b"shop.example", [(b"cookie", b"session=held")]))
         staying = pool.submit(status_of, request("/account", "Cookie: session=held"))
         check(all(held.acquire(timeout=60) for _ in range(3)), "the service is asked")
         leaving.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))

@@ -226,7 +226,7 @@ def the_server_name_cannot_bypass_a_certificate_policy() -> None:
         client.socket = context.wrap_socket(connect(tls_port), server_hostname="a.devices.example")
         client.put(http2.PREFACE)
         client.send(http2.SETTINGS, 0, 0, b"")
-        device, partner, other = (client.answer(client.ask(http2.request(host=host)))[1]
+        device, partner, other = (client.answer(client.send_request(http2.request(host=host)))[1]
                                   for host in (b"a.devices.example", b"partners.example", b"open.example"))
     check(b"CN=sensor" in device and b'"misdirected"' in partner and other.startswith(b"GET") and b"sensor" not in other, (partner, other))
 

@@ -233,7 +233,7 @@ def clients_cannot_forge_identity_headers():
     check("X-Auth-Subject: alice\r\n" in seen and 'X-Roles: ["a","b"]\r\n' in seen and "X-Email" not in seen, seen)
     with http2.Client(node.gateway) as client:
         fields = [(b"authorization", f"Bearer {token}".encode()), *((name.lower().encode(), b"forged") for name in names)]
-        status, seen = client.answer(client.ask(http2.request(host=b"a.example", fields=fields)))
+        status, seen = client.answer(client.send_request(http2.request(host=b"a.example", fields=fields)))
         check(status == 200 and b"forged" not in seen and b"X-Auth-Subject: alice" in seen, seen)
     seen = get(token=shared_token(email="a\r\nX-Admin: 1")).text()
     check('X-Email: "a\\r\\nX-Admin: 1"\r\n' in seen, seen)

@@ -82,10 +82,10 @@ def http2_requests_with_two_hosts_or_another_scheme_are_rejected():
             ftp = http2.request(fields=[web]).replace(http2.literal(b"http"), http2.literal(b"ftp"))
             two_hosts = http2.request(fields=[web, (b"host", b"admin")])
             for block, reason in ((ftp, b"scheme_unsupported"), (two_hosts, b"host_mismatch")):
-                status, body = client.answer(client.ask(block))
+                status, body = client.answer(client.send_request(block))
                 check(status == 400 and reason in body, f"{reason}: {status} {body}")
             check(origin.take() == ([], 0), "a rejected request reached the instance")
-            response = client.answer(client.ask(http2.request(fields=[web, (b"host", b"WEB")])))
+            response = client.answer(client.send_request(http2.request(fields=[web, (b"host", b"WEB")])))
             check(response == (200, b"ok"), response)
 
 

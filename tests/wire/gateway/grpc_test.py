@@ -133,7 +133,7 @@ def an_error_stays_one_frame_and_is_logged_and_counted():
         equal(unary(gateway.channel, "Missing"), (StatusCode.NOT_FOUND, "no such order: 100% gone"))
         gateway.wait_logged(status=200, grpc_status=5)
         with http2.Client(gateway.port) as client:
-            number = client.ask(http2.request(b"POST", b"/test.Echo/Missing", fields=[(b"content-type", b"application/grpc")]), False)
+            number = client.send_request(http2.request(b"POST", b"/test.Echo/Missing", fields=[(b"content-type", b"application/grpc")]), False)
             client.send(http2.DATA, http2.END_STREAM, number, bytes(5))
             first = next(frame for frame in iter(client.frame, None) if frame[2] == number)
             equal(first[:2], (http2.HEADERS, http2.END_HEADERS | http2.END_STREAM))
@@ -166,7 +166,7 @@ def deadlines_and_cancellations_reach_the_instance_and_open_no_breaker():
         with http2.Client(gateway.port) as client:  # a client that does not watch its own deadline
             fields = [(b"content-type", b"application/grpc"), (b"grpc-timeout", b"30m")]
             for _ in range(6):
-                number = client.ask(http2.request(b"POST", b"/test.Echo/Hang", fields=fields), False)
+                number = client.send_request(http2.request(b"POST", b"/test.Echo/Hang", fields=fields), False)
                 client.send(http2.DATA, http2.END_STREAM, number, bytes(5))
                 equal(client.answer(number), (200, b""))
         gateway.wait_logged(grpc_status=4)  # from the gateway or from the instance, whose timers fire together
@@ -212,7 +212,7 @@ def silent_streams_outnumber_the_default_limits():
 def a_client_that_does_not_read_stops_its_stream_and_no_other():
     total = 20_000
     with Service() as service, Proxied([service.port]) as gateway, http2.Client(gateway.port) as client:
-        number = client.ask(http2.request(b"POST", b"/test.Echo/Flood", fields=[(b"content-type", b"application/grpc")]), False)
+        number = client.send_request(http2.request(b"POST", b"/test.Echo/Flood", fields=[(b"content-type", b"application/grpc")]), False)
         client.send(http2.DATA, http2.END_STREAM, number, struct.pack(">BI", 0, 5) + str(total).encode())
         wait_until("the stream flows", lambda: service.flooded > 60)
 
@@ -234,7 +234,7 @@ def a_call_that_its_client_cancels_at_the_deadline_counts_as_expired():
         fields = [(b"content-type", b"application/grpc"), (b"grpc-timeout", b"4m")]
         number = client.next  # both frames leave in one write, so the cancellation precedes the gateway's timer
         client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
-        client.ask(http2.request(b"POST", b"/test.Echo/Hang", fields=fields), False)
+        client.send_request(http2.request(b"POST", b"/test.Echo/Hang", fields=fields), False)
         client.send(http2.RESET, 0, number, struct.pack(">I", CANCEL))
         client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
         gateway.wait_logged(status=0, grpc_status=4, reason="deadline_exceeded")
@@ -291,7 +291,7 @@ def a_reset_stream_opens_no_further_connection():
         threading.Thread(target=refusing_server, args=(listener, [None, INTERNAL_ERROR]), daemon=True).start()
         with http2.Client(gateway.port) as client:
             for reason in (b"", b"upstream_closed", b""):
-                number = client.ask(http2.request(b"PUT", b"/test.Echo/One"), False)
+                number = client.send_request(http2.request(b"PUT", b"/test.Echo/One"), False)
                 client.send(http2.DATA, http2.END_STREAM, number, b"body")
                 body = client.answer(number)[1]
                 check(reason in body if reason else body == b"", body)

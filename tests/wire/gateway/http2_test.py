@@ -42,10 +42,10 @@ def requests_reach_instances_as_those_of_http1():
         check(b"\r\nX-Forwarded-For: 127.0.0.1\r\n" in request, request)
         with http2.Client(gateway.port) as client:
             crumbs = [(b"x-service", b"web"), (b"cookie", b"a=1"), (b"cookie", b"b=2"), (b"te", b"trailers")]
-            equal(client.answer(client.ask(http2.request(fields=crumbs))), (200, b"ok"))
+            equal(client.answer(client.send_request(http2.request(fields=crumbs))), (200, b"ok"))
         (request,), _ = origin.take()
         with http2.Client(gateway.port, whole=False) as client:
-            equal(client.answer(client.ask(http2.request(fields=crumbs))), (200, b"ok"))
+            equal(client.answer(client.send_request(http2.request(fields=crumbs))), (200, b"ok"))
         check(b"\r\nCookie: a=1; b=2\r\n" in request and b"\r\nTE: trailers\r\n" in request, request)
 
 
@@ -89,7 +89,7 @@ def many_requests_are_under_way_at_once():
     with Gateway(PROGRAM) as gateway:
         gateway.serve("web", Origin(answer).port)
         with http2.Client(gateway.port) as client:
-            streams = {client.ask(http2.request(path=b"/all%d" % i, fields=[(b"x-service", b"web")])): b"/all%d" % i for i in range(50)}
+            streams = {client.send_request(http2.request(path=b"/all%d" % i, fields=[(b"x-service", b"web")])): b"/all%d" % i for i in range(50)}
             bodies = {}
             while len(bodies) < 50:
                 kind, _, stream, payload = client.frame()
@@ -107,9 +107,9 @@ def what_fails_is_its_stream_alone():
         gateway.serve("web", origin.port)
         service = [(b"x-service", b"web")]
         with http2.Client(gateway.port) as client:
-            half = client.ask(http2.request(path=b"/half", fields=service))
+            half = client.send_request(http2.request(path=b"/half", fields=service))
             wait_until("it is there", lambda: any(b"/half" in request for request in origin.requests))
-            equal(client.answer(client.ask(http2.request(fields=[(b"x-service", b"nobody")])))[0], 404)
+            equal(client.answer(client.send_request(http2.request(fields=[(b"x-service", b"nobody")])))[0], 404)
             for connection in list(origin.connections):
                 connection.shutdown(2)
             equal(client.answer(half), ("reset", 2))
@@ -117,12 +117,12 @@ def what_fails_is_its_stream_alone():
                    http2.request(fields=[*service, (b"a", b"1\r\nx-service: other")]), http2.request(host=b"a\r\nb", fields=service))
             origin.take()
             for block in bad:
-                check(client.answer(client.ask(block))[0] in (400, "reset"), block)
-            wrong = client.ask(http2.request(b"POST", fields=[*service, (b"content-length", b"5")]), end=False)
+                check(client.answer(client.send_request(block))[0] in (400, "reset"), block)
+            wrong = client.send_request(http2.request(b"POST", fields=[*service, (b"content-length", b"5")]), end=False)
             client.send(http2.DATA, http2.END_STREAM, wrong, b"123")
             equal(client.answer(wrong)[0], "reset")
             check(not origin.take()[0], "none has reached the instance whole")
-            equal(client.answer(client.ask(http2.request(fields=service))), (200, b"ok"))
+            equal(client.answer(client.send_request(http2.request(fields=service))), (200, b"ok"))
 
 
 def who_does_not_read_holds_nobody_up():
@@ -132,8 +132,8 @@ def who_does_not_read_holds_nobody_up():
         service, before = [(b"x-service", b"web")], gateway.node.wait_status()["memory"]["private"]
         with http2.Client(gateway.port, window=1000) as client:
             for _ in range(20):
-                client.ask(http2.request(path=b"/long", fields=service))
-            equal(client.answer(client.ask(http2.request(fields=service))), (200, b"ok"))
+                client.send_request(http2.request(path=b"/long", fields=service))
+            equal(client.answer(client.send_request(http2.request(fields=service))), (200, b"ok"))
             grown = gateway.node.wait_status()["memory"]["private"] - before
             check(grown < 20_000_000, f"{grown} bytes wait for it")
 
@@ -144,7 +144,7 @@ def who_takes_back_all_it_asks_is_sent_away():
         with http2.Client(gateway.port) as client:
             try:
                 for _ in range(5000):
-                    client.send(http2.RESET, 0, client.ask(http2.request(fields=[(b"x-service", b"web")])), struct.pack(">I", 8))
+                    client.send(http2.RESET, 0, client.send_request(http2.request(fields=[(b"x-service", b"web")])), struct.pack(">I", 8))
             except OSError:
                 pass  # it was sent away before its end
             ended = client.answer(-1)[0]
@@ -180,7 +180,7 @@ def a_stop_lets_requests_end():
     with Gateway(PROGRAM) as gateway:
         gateway.serve("web", Origin(answer).port)
         with http2.Client(gateway.port) as client:
-            stream = client.ask(http2.request(path=b"/wait", fields=[(b"x-service", b"web")]))
+            stream = client.send_request(http2.request(path=b"/wait", fields=[(b"x-service", b"web")]))
             check(asked.wait(20), "the instance is asked")
             gateway.node.process.send_signal(signal.SIGTERM)
             while client.frame()[0] != http2.GOAWAY:

@@ -51,14 +51,14 @@ def machine(*flags):
             (one.home / name / "index.html").write_text(name)
             server = one.spawn(sys.executable, "-m", "http.server", "--bind", "127.0.0.1", port, cwd=one.home / name)
             stack.callback(lambda server=server: (server.kill(), server.wait()))
-            wait_until(f"{name} listens", lambda port=port: one.ask("GET", "/", port=port).status == 200, 60)
+            wait_until(f"{name} listens", lambda port=port: one.request("GET", "/", port=port).status == 200, 60)
         one.files = certificates.certificate(one.home, "shop", others="IP:10.0.0.1")
         (one.home / "data").mkdir(0o700)
         (one.home / "gateway.yaml").write_text(FILE)
         run("chown", "-R", OWNER, world.root)
         one.start("--public", "--edges", 2, "--tls-certificate", one.files["pem"], "--tls-key", one.files["key"], *flags)
         stack.callback(signal_shims, one.home, 9)
-        wait_until("it leads", lambda: b'"known_leader":true' in one.ask("GET", "/v1/flotilla/status").body, 60, 0.2)
+        wait_until("it leads", lambda: b'"known_leader":true' in one.request("GET", "/v1/flotilla/status").body, 60, 0.2)
         one.on(PROGRAM, "gateway", "apply", "-f", one.home / "gateway.yaml")
         yield one
 
@@ -87,7 +87,7 @@ def outside_clients_reach_only_routed_services():
         check(f"Uid:\t{OWNER}\t" in pathlib.Path(f"/proc/{one.server.pid}/status").read_text(), "the server has dropped root")
         url = naming_url(one)
         check(url.startswith("http://127.0.0.1:8080/.") and one.on("curl", "-s", url) == "private", url)
-        check(one.ask("GET", "/", port=8080, headers=["Host: private"]).body == b"private", "local callers use names")
+        check(one.request("GET", "/", port=8080, headers=["Host: private"]).body == b"private", "local callers use names")
         path = url.removeprefix("http://127.0.0.1:8080")
         for port in (80, 443):
             check(get(one, port) == "site", f"the site is served on port {port}")
@@ -134,7 +134,7 @@ def explicit_addresses_replace_the_default_ports():
             check(get(one, public, headers={"Host": "private"}) == "no_route", address)
             check(get(one, closed) is None and get(one, 443) is None, f"{address}: the default ports are closed")
             check(one.on("curl", "-sk", "-H", "Host: shop.example", "https://10.0.0.1:444/") == "site", address)
-            check(one.ask("GET", "/", port=local, headers=["Host: private"]).body == b"private", address)
+            check(one.request("GET", "/", port=local, headers=["Host: private"]).body == b"private", address)
 
 
 def containers_on_port_80_are_public_only_through_a_route():

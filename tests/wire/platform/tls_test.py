@@ -44,7 +44,7 @@ class Secure:
                            **flags})
         self.cluster.wait_leader()
 
-    def ask(self, method, target, body=None, own=None, name="127.0.0.1"):
+    def request(self, method, target, body=None, own=None, name="127.0.0.1"):
         """The answer, and what the server has shown."""
         context = certificates.client(self.authority, own)
         connection = http.client.HTTPSConnection(name, self.port, timeout=rig.ANSWER_S, context=context)
@@ -65,8 +65,8 @@ def the_api_is_served_to_curl_python_and_node():
     with Secure() as it:
         it.start()
         value = b"0123456789abcdef" * 30000
-        check(it.ask("PUT", "/v1/kv/large", value)[0].text().strip() == "true", "a write is taken")
-        check(it.ask("GET", "/v1/kv/large?raw")[0].body == value, "and read again")
+        check(it.request("PUT", "/v1/kv/large", value)[0].text().strip() == "true", "a write is taken")
+        check(it.request("GET", "/v1/kv/large?raw")[0].body == value, "and read again")
         url = f"https://127.0.0.1:{it.port}/v1/kv/large?raw"
         for version in (["--tls-max", "1.2"], ["--tlsv1.3"]):
             command = ["curl", "-s", *version, "--cacert", it.authority["pem"], "-w", "%{http_version}", url, url]
@@ -84,9 +84,9 @@ def who_has_no_certificate_is_not_served_where_one_is_asked_for():
     with Secure() as it:
         it.start(**{"tls-clients": it.authority["pem"]})
         own = certificate(it.root, "ann", it.authority)
-        check(it.ask("GET", "/v1/status/leader", own=own)[0].status == 200, "who shows one is served")
+        check(it.request("GET", "/v1/status/leader", own=own)[0].status == 200, "who shows one is served")
         try:
-            answer, _ = it.ask("GET", "/v1/status/leader")
+            answer, _ = it.request("GET", "/v1/status/leader")
             raise rig.Failure(f"without one: {answer.status}")
         except (ssl.SSLError, ConnectionError, http.client.HTTPException):
             pass
@@ -106,9 +106,9 @@ def a_token_may_belong_to_a_certificate():
                            ("token", {"Policies": [{"Name": "reader"}], "CertificateName": "ann"})):
             answer = rig.ask(it.node.http, "PUT", f"/v1/acl/{path}", json.dumps(body), root)
             check(answer.status == 200, answer.text())
-        check(it.ask("GET", "/v1/kv/a", own=ann)[0].status == 404, "hers may read")
-        check(it.ask("PUT", "/v1/kv/a", b"1", own=ann)[0].status == 403, "and not write")
-        check(it.ask("GET", "/v1/kv/a", own=bob)[0].status == 403, "his may not")
+        check(it.request("GET", "/v1/kv/a", own=ann)[0].status == 404, "hers may read")
+        check(it.request("PUT", "/v1/kv/a", b"1", own=ann)[0].status == 403, "and not write")
+        check(it.request("GET", "/v1/kv/a", own=bob)[0].status == 403, "his may not")
 
 
 def clients_that_come_again_take_up_their_session():
@@ -144,8 +144,8 @@ def names_choose_certificates_which_are_read_again():
     with Secure() as it:
         other = certificate(it.root, "other", it.authority, "DNS:*.two.example")
         it.start(**{"tls-certificate": f"{it.server['pem']},{other['pem']}", "tls-key": f"{it.server['key']},{other['key']}"})
-        check(it.ask("GET", "/v1/status/leader", name="a.two.example")[1] == "other", "the one for the name is shown")
-        check(it.ask("GET", "/v1/status/leader", name="one.example")[1] == "server", "the first one is, too")
+        check(it.request("GET", "/v1/status/leader", name="a.two.example")[1] == "other", "the one for the name is shown")
+        check(it.request("GET", "/v1/status/leader", name="one.example")[1] == "server", "the first one is, too")
         kept = http.client.HTTPSConnection("127.0.0.1", it.port, timeout=rig.ANSWER_S, context=certificates.client(it.authority))
         kept.request("GET", "/v1/status/leader")
         check(kept.getresponse().read() != b"", "a connection is open")
@@ -153,7 +153,7 @@ def names_choose_certificates_which_are_read_again():
         for kind in ("key", "pem"):
             other[kind].write_bytes(renewed[kind].read_bytes())
         it.node.process.send_signal(signal.SIGHUP)
-        rig.wait_until("the new one is shown", lambda: it.ask("GET", "/v1/status/leader", name="a.two.example")[1] == "renewed")
+        rig.wait_until("the new one is shown", lambda: it.request("GET", "/v1/status/leader", name="a.two.example")[1] == "renewed")
         kept.request("GET", "/v1/status/leader")
         check(kept.getresponse().status == 200, "what was open goes on")
 
@@ -289,18 +289,18 @@ def the_gateway_serves_clients_that_speak_tls():
         file.write_text("routes:\n- {match: /away/*, redirect: /there/}\n- {match: /*, to: web}\n")
         told = subprocess.run([PROGRAM, "apply", "-f", file, "--addr", f"127.0.0.1:{it.node.http}"], capture_output=True, text=True, timeout=60)
         check(told.returncode == 0, told.stderr)
-        seen = rig.wait_until("the route is there", lambda: found(it.ask("GET", "/x", name="one.example")))
+        seen = rig.wait_until("the route is there", lambda: found(it.request("GET", "/x", name="one.example")))
         check(seen["x-forwarded-proto"] == "https", seen)
         check(found((rig.ask(it.node.gateway, "GET", "/x"), ""))["x-forwarded-proto"] == "http", "the port beside it is in the clear")
         body = os.urandom(3000000)
-        answer, shown = it.ask("POST", "/echo", body, name="one.example")
+        answer, shown = it.request("POST", "/echo", body, name="one.example")
         check(answer.body == body and shown == "server", "bodies pass both ways")
         for version in (b"2", b"1.1"):
             url = f"https://127.0.0.1:{it.port}/echo"
             told = subprocess.run(["curl", "-s", f"--http{version.decode()}", "--cacert", it.authority["pem"], "-w", "%{http_version}", "--data-binary", "@-", url],
                                   input=body, capture_output=True, timeout=60)
             check(told.stdout == body + version, f"curl speaks HTTP/{version.decode()}: {told.stderr}")
-        answer = it.ask("GET", "/away/a", name="one.example")[0]
+        answer = it.request("GET", "/away/a", name="one.example")[0]
         check(answer.status in (301, 302, 307, 308) and answer.headers["Location"] in ("/there/", "/there/a"), answer.headers)
         it.node.stop()
 
@@ -407,7 +407,7 @@ def the_next_process_takes_clients_over():
         def ask_on():
             while not over.is_set():
                 try:
-                    if it.ask("GET", "/nothing", name="one.example")[0].status not in (404, 503):
+                    if it.request("GET", "/nothing", name="one.example")[0].status not in (404, 503):
                         failures.append("no answer of the gateway's own")
                 except (OSError, http.client.HTTPException) as failure:
                     failures.append(repr(failure))
@@ -422,7 +422,7 @@ def the_next_process_takes_clients_over():
             over.set()
             asker.join()
         check(not failures, failures[:3])
-        check(it.ask("GET", "/nothing", name="one.example")[1] == "server", "the next one serves")
+        check(it.request("GET", "/nothing", name="one.example")[1] == "server", "the next one serves")
 
 
 def a_load_balancer_speaks_before_the_handshake():

@@ -47,9 +47,9 @@ class Worker:
         made = self.link.api(f"CONSUMER.CREATE.{stream}.{self.name}", {"stream_name": stream, "config": config})
         rig.check("config" in made, made)
         for number in range(len(sequences)):
-            self.link.ask(f"{stream}.{self.name}", str(number))
+            self.link.send_request(f"{stream}.{self.name}", str(number))
         rig.check(all(b'"seq"' in self.link.next_answer().data for _ in sequences), "a publish failed")
-        self.link.ask(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{self.name}", str(len(sequences)))
+        self.link.send_request(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{self.name}", str(len(sequences)))
         self.subjects = [self.link.next_answer().reply for _ in sequences]
 
     def send(self) -> None:
@@ -69,11 +69,11 @@ class Worker:
         self.link.others += self.link.flush()
 
     def request(self, subject: str, body: str) -> None:
-        self.link.ask(subject, body)
-        self.unanswered.add(f"{self.link.inbox}.{self.link.asked}")
+        self.link.send_request(subject, body)
+        self.unanswered.add(f"{self.link.inbox}.{self.link.request_count}")
 
     def available(self, stream: str, consumer: str) -> set[int]:
-        self.link.ask(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", {"batch": 5000, "no_wait": True})
+        self.link.send_request(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", {"batch": 5000, "no_wait": True})
         messages = list(itertools.takewhile(lambda msg: msg.reply, iter(self.link.next_answer, None)))
         rig.check(stream == self.stream or all("Detail: bad job" in msg.headers for msg in messages), "a dead letter lacks its reason")
         return {int(msg.data) for msg in messages}

@@ -162,7 +162,7 @@ def a_pull_consumer_without_acks_gets_the_default_of_its_stream(link: nats_rig.L
     assert [create("later")["config"].get("max_ack_pending") for _ in range(2)] == [2, 2]
     for _ in range(5):
         link.request("LOOSE", b"x")
-    link.ask("$JS.API.CONSUMER.MSG.NEXT.LOOSE.later", {"batch": 5})
+    link.send_request("$JS.API.CONSUMER.MSG.NEXT.LOOSE.later", {"batch": 5})
     assert [link.next_answer().data for _ in range(5)] == [b"x"] * 5
 
 
@@ -222,7 +222,7 @@ def a_push_consumer_stays_with_who_listens(link):
 def of_subscribers_that_start_at_once_one_gets_a_push_consumer(link):
     link.send("SUB race.* race\r\n")
     for subject, body in (durable("raced", {"deliver_subject": f"race.{i}", "deliver_policy": "new"}) for i in range(8)):
-        link.ask(f"$JS.API.{subject}", body)
+        link.send_request(f"$JS.API.{subject}", body)
     errors = sorted(json.loads(link.next_answer().data).get("error", {}).get("err_code", 0) for _ in range(8))
     assert errors == [0] + [10013] * 7, errors
 
@@ -245,7 +245,7 @@ def lists_come_in_pages(link):
     for at in range(0, len(names), 103):
         for name in names[at:at + 103]:
             subject, body = durable(name, {}, "MANY")
-            link.ask(f"$JS.API.{subject}", body)
+            link.send_request(f"$JS.API.{subject}", body)
         assert all(b"error" not in link.next_answer().data for _ in range(103))
     assert link.api("CONSUMER.NAMES.MANY")["consumers"] + link.api("CONSUMER.NAMES.MANY", {"offset": 1024})["consumers"] == names
     assert [one["name"] for one in link.api("CONSUMER.LIST.MANY", {"offset": 5})["consumers"]] == names[5:5 + 256]

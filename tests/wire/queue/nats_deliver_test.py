@@ -57,7 +57,7 @@ class Stream:
     """A stream, and a client of it."""
 
     def __init__(self, nodes, name, **config):
-        self.nodes, self.name, self.heard = nodes, name, []
+        self.nodes, self.name, self.received = nodes, name, []
         with nats_rig.Link(next(node for node in nodes.nodes if node.runs()).nats) as link:
             made = link.api(f"STREAM.CREATE.{name}", {"name": name, "subjects": [f"{name}.>"], **config})
         rig.check("config" in made, made)
@@ -70,7 +70,7 @@ class Stream:
 
     def put(self, *texts, to="a", headers=None):
         for text in texts:
-            self.link.ask(f"{self.name}.{to}", text, headers)
+            self.link.send_request(f"{self.name}.{to}", text, headers)
         for _ in texts:
             rig.check(b"error" not in (answer := self.link.next_answer()).data and answer.data, answer)
 
@@ -94,13 +94,13 @@ class Stream:
 
     def next(self, sid="in"):
         while True:
-            self.heard += self.link.others
+            self.received += self.link.others
             self.link.others.clear()
-            for at, one in enumerate(self.heard):
+            for at, one in enumerate(self.received):
                 if isinstance(one, nats_rig.Msg) and one.sid == sid:
-                    return self.heard.pop(at)
-            self.heard.append(self.link.hear())
-            rig.check(self.heard[-1] is not None, "the connection was closed")
+                    return self.received.pop(at)
+            self.received.append(self.link.hear())
+            rig.check(self.received[-1] is not None, "the connection was closed")
 
     def delivery(self):
         """The next one that is no heartbeat."""
@@ -236,7 +236,7 @@ def a_pull_for_nothing_has_no_responders(s):
 def a_pull_that_nobody_listens_for_gets_nothing(s):
     s.consumer()
     with nats_rig.Link(s.node.nats) as other:
-        other.ask(f"$JS.API.CONSUMER.MSG.NEXT.{s.name}.c", "10")
+        other.send_request(f"$JS.API.CONSUMER.MSG.NEXT.{s.name}.c", "10")
         s.until(num_waiting=1)
     s.until(num_waiting=0)
     s.put("1")
@@ -397,7 +397,7 @@ def a_nak_with_a_delay_is_not_delivered_sooner(s):
     for body in ('-NAK {"delay": 200000000}', "-NAK 200ms"):
         msg, began = s.next(), time.monotonic()
         s.link.publish(msg.reply, body)
-        s.heard.append(s.next())
+        s.received.append(s.next())
         rig.check(time.monotonic() - began > 0.19, body)
 
 

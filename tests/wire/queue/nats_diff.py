@@ -101,7 +101,7 @@ class Side:
         rig.wait_until("nats-server rests", lambda: all(node.rests() for node in self.lagging), pause_s=0.001)
         return json.loads(json.dumps(heard).replace(self.name, "@"))
 
-    def heard(self, who):
+    def received_by_client(self, who):
         """By client and subscription, or by queue group. The one who has acted is asked first, and again."""
         heard = {}
         for number in (who, *range(nats_story.CLIENTS)):
@@ -117,22 +117,22 @@ class Side:
         self.links[who].flush()
         self.links[who].close()
         self.open(who, options)
-        return self.heard(who)
+        return self.received_by_client(who)
 
     def subscribe(self, who, subject, queue, sid):
         self.sids[who].add(sid)
         self.queues[str(sid)] = queue
         self.links[who].send(f"SUB {subject} {queue} {sid}\r\n")
-        return self.heard(who)
+        return self.received_by_client(who)
 
     def unsubscribe(self, who, sid, limit):
         self.links[who].send(f"UNSUB {sid}{'' if limit is None else f' {limit}'}\r\n")
-        return self.heard(who)
+        return self.received_by_client(who)
 
     def publish(self, who, subject, data, wants_reply, headers, times):
         for _ in range(times):
             self.links[who].publish(subject, data, f"reply.{self.name}.{who}" if wants_reply and times == 1 else "", headers)
-        return self.heard(who)
+        return self.received_by_client(who)
 
     def state(self, who, **options):
         return self.links[who].api(f"STREAM.INFO.{self.name}", options).get("state", {})
@@ -166,7 +166,7 @@ class Side:
             batch = min(batch, info["config"]["max_ack_pending"] - info["num_ack_pending"])
         if batch <= 0:
             return "no room"
-        link.ask(f"$JS.API.CONSUMER.MSG.NEXT.{self.name}.{consumer}", {"batch": batch, "no_wait": True})
+        link.send_request(f"$JS.API.CONSUMER.MSG.NEXT.{self.name}.{consumer}", {"batch": batch, "no_wait": True})
         while len(heard) < batch and (not heard or heard[-1].reply):
             heard.append(link.next_answer())
         self.unanswered.setdefault(consumer, []).extend(one.reply for one in heard if one.reply)
@@ -409,7 +409,7 @@ class Teller:
             raise rig.Disturbed(f"step {found[0]}: {'; '.join(found[1])}", election)
         return found
 
-    def tell(self, story, name):
+    def compare_story(self, story, name):
         """"" or what differs."""
         found = rig.attempt(lambda: self.play_without_election(story), name)
         if not found:
@@ -430,7 +430,7 @@ def case_of(kind, teller, args):
     def case():
         found, before = [], teller.steps
         for seed in range(args.seed, args.seed + args.stories):
-            if len(found) < args.most and (text := teller.tell(nats_story.KINDS[kind](seed, args.length), f"{case.__name__} (seed {seed})")):
+            if len(found) < args.most and (text := teller.compare_story(nats_story.KINDS[kind](seed, args.length), f"{case.__name__} (seed {seed})")):
                 found.append(f"--kinds {kind} --seed {seed} --stories 1 --length {args.length}: {text}")
         print(f"# {teller.steps - before} steps")
         rig.check(not found, "".join(found))

@@ -182,7 +182,7 @@ def tokens_say_who_may_publish_and_see_what_also_on_open_connections():
                                   "-ERR 'Permissions Violation for Subscription to \"jobs.secret\" using queue \"q\"'",
                                   "-ERR 'Permissions Violation for Publish to \"jobs.a\"'"])
             boss.publish("jobs.secret")
-            boss.ask("jobs.open")
+            boss.send_request("jobs.open")
             request = worker.hear()
             equal(request.subject, "jobs.open")
             worker.publish(request.reply, "once")

@@ -154,7 +154,7 @@ def every_odd_request_is_answered():
             asks = [(subject, odd) for odd in with_odd_values(body)] + [(subject, body)]
             asks += [(".".join([*tokens[:at], odd, *tokens[at + 1:]]), body) for at in range(2, len(tokens)) for odd in ODD_TOKENS]
             for ask in asks:
-                link.ask(*ask)
+                link.send_request(*ask)
             check(len({link.next_answer().subject for _ in asks}) == len(asks), f"{subject} was answered twice")
         lines = {one for one in link.flush() if isinstance(one, str)}
         check(lines <= {"-ERR 'Invalid Publish Subject'"}, lines)
@@ -165,11 +165,11 @@ def the_node_stops_cleanly_with_requests_under_way():
         stream(link, "last", 1)
         consumer(link, "last", dead_letter="true")
         for number in range(30):
-            link.ask("$JS.API.CONSUMER.MSG.NEXT.last.c", {"batch": 5})
-            link.ask("last.a")
-            link.ask(f"$JS.ACK.last.c.1.{number}.{number}.0.0", "+TERM")
-            link.ask("$JS.API.STREAM.LIST")
-            link.ask(f"$JS.API.STREAM.CREATE.s{number}", {"name": f"s{number}"})
+            link.send_request("$JS.API.CONSUMER.MSG.NEXT.last.c", {"batch": 5})
+            link.send_request("last.a")
+            link.send_request(f"$JS.ACK.last.c.1.{number}.{number}.0.0", "+TERM")
+            link.send_request("$JS.API.STREAM.LIST")
+            link.send_request(f"$JS.API.STREAM.CREATE.s{number}", {"name": f"s{number}"})
         link.next_answer()
         check(CLUSTER.nodes[0].stop() == 0, "the node has failed")
 

@@ -80,7 +80,7 @@ def messages(node: rig.Node, name: str) -> list[Json]:
         with Link(node.nats, timeout_s=10) as link:
             numbers = range(state["first_seq"], state["last_seq"] + 1)
             for seq in numbers:
-                link.ask(f"$JS.API.STREAM.MSG.GET.{name}", {"seq": seq})
+                link.send_request(f"$JS.API.STREAM.MSG.GET.{name}", {"seq": seq})
             found = [one["message"] for one in (json.loads(link.next_answer().data) for _ in numbers) if "message" in one]
         return [found] if len(found) == state["messages"] else None
     found = wait_until(f"{name} is read", read, rig.START_LIMIT_S)[0]
@@ -253,7 +253,7 @@ def each_message_is_copied_once_and_in_order_through_crashes() -> None:
         survivor = CLUSTER.nodes[victim.number % 3]
         with Link(survivor.nats) as link:  # without IDs, so that deduplication hides no second copy
             for number in range(400):
-                link.ask("log", f"{victim.number} {number}")
+                link.send_request("log", f"{victim.number} {number}")
             link.next_answer()
             victim.kill()
         publish(survivor, "log", f"after {victim.number}")

@@ -245,7 +245,7 @@ def the_files_users_have_their_permissions_also_after_a_reload():
                 worker.send("SUB news.b readers 4\r\nSUB news.b others 5\r\n")
                 equal(worker.flush(), ["-ERR 'Permissions Violation for Subscription to \"news.b\" using queue \"others\"'"])
                 boss.publish("news.secret")
-                boss.ask("jobs.a")
+                boss.send_request("jobs.a")
                 worker.publish(worker.hear().reply, "done")
                 equal(boss.next_answer().data, b"done")
                 (folder / "users.conf").write_text("users = [")

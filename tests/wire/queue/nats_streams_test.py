@@ -119,15 +119,15 @@ def what_is_acknowledged_outlives_the_leader_in_its_order():
     count, acknowledged = 600, {}
     with Link(others[0].nats) as link:
         stored(link, "life", "first")
-        before = link.asked
+        before = link.request_count
         for number in range(count):
-            link.ask("life", str(number))
+            link.send_request("life", str(number))
             if number == count // 2:
                 early = [link.next_answer()]
                 home.kill()
         nats_rig.wait_successor(others[0], "life", home)
-        link.ask("life", "last")
-        while not (answer := early.pop() if early else link.next_answer()).subject.endswith(f".{link.asked}"):
+        link.send_request("life", "last")
+        while not (answer := early.pop() if early else link.next_answer()).subject.endswith(f".{link.request_count}"):
             if seq := json.loads(answer.data)["seq"]:
                 acknowledged[int(answer.subject.rsplit(".", 1)[1]) - before - 1] = seq
     check(acknowledged and list(acknowledged) == sorted(acknowledged) and list(acknowledged.values()) == sorted(set(acknowledged.values())),
@@ -163,7 +163,7 @@ def publishers_wait_for_slow_disks_and_full_ones_refuse():
     count, body = 100, bytes(100 * 1024)
     with Link(home.nats) as link:
         first = stored(link, "flood")
-        sender = threading.Thread(target=lambda: [link.ask("flood", body) for _ in range(count)])
+        sender = threading.Thread(target=lambda: [link.send_request("flood", body) for _ in range(count)])
         try:
             for node in CLUSTER.nodes:
                 node.disk.stall()
@@ -195,7 +195,7 @@ def requests_that_wait_for_slow_disks_count_whole():
             for node in CLUSTER.nodes:
                 node.disk.stall()
             for _ in range(52):
-                link.ask("$JS.API.STREAM.SKIP.heavy.1", headers={"K": "v" * 1000000})
+                link.send_request("$JS.API.STREAM.SKIP.heavy.1", headers={"K": "v" * 1000000})
             answers = link.flush()
         finally:
             for node in CLUSTER.nodes:
@@ -280,7 +280,7 @@ def a_new_stream_is_known_at_all_edges_of_a_node_that_has_more():
         made = maker.api("STREAM.CREATE.wide", {"name": "wide"})
         rig.check_calm("config" in made and time.monotonic() - begun < 1, f"a node was not waited for: {made}")
         for link in links:
-            link.ask("wide")
+            link.send_request("wide")
         check(all(link.next_answer().data for link in links), "no responders")
 
 
@@ -299,7 +299,7 @@ def many_consumers_do_not_make_the_metrics_too_large_to_scrape() -> None:
         names = [f"{number:03}{stream}" for number in range(800)]
         for name in names:
             config = {"durable_name": name, "ack_policy": "explicit"}
-            link.ask(f"$JS.API.CONSUMER.DURABLE.CREATE.{stream}.{name}", json.dumps({"stream_name": stream, "config": config}).encode())
+            link.send_request(f"$JS.API.CONSUMER.DURABLE.CREATE.{stream}.{name}", json.dumps({"stream_name": stream, "config": config}).encode())
         check(all("config" in json.loads(link.next_answer().data) for _ in names), "a consumer was not created")
         stored(link, "crowd")
     label = re.escape(stream.replace('"', r'\"'))
@@ -405,7 +405,7 @@ def searches_over_many_subjects_go_on_to_their_end():
     def store_all():
         with Link(home.nats) as link:
             for i in range(9000):
-                link.ask(f"wide.{i:04}.{'y' if i in (0, 8999) else 'x'}")
+                link.send_request(f"wide.{i:04}.{'y' if i in (0, 8999) else 'x'}")
             return all("seq" in json.loads(link.next_answer().data or "{}") for _ in range(9000))
 
     def got(**wish):

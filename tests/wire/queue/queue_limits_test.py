@@ -219,7 +219,7 @@ def lists_say_what_they_omit() -> None:
     with connect() as link:
         rig.check(not add_stream(link, "L", subjects=subjects(200)), "no stream")
         for name in range(most):
-            link.ask(f"$JS.API.CONSUMER.CREATE.L.c{name}", {"stream_name": "L", "config": {"durable_name": f"c{name}"}})
+            link.send_request(f"$JS.API.CONSUMER.CREATE.L.c{name}", {"stream_name": "L", "config": {"durable_name": f"c{name}"}})
         rig.check(not any(error_of(json.loads(link.next_answer().data)) for _ in range(most)), "a consumer is missing")
         rig.wait_until("all consumers are listed", lambda: listed() == (most, 0))
         add_consumer(link, "L")

@@ -51,20 +51,20 @@ def make_consumer(link, stream, name, **config):
 
 def store(link, subject, *all_data, headers=None):
     for data in all_data:
-        link.ask(subject, data, headers)
+        link.send_request(subject, data, headers)
     for _ in all_data:
         ack = link.next_answer()
         check(b'"error"' not in ack.data and ack.data, ack)
 
 
 def pull(link, stream, consumer, count):
-    link.ask(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", {"batch": count})
+    link.send_request(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", {"batch": count})
     return [link.next_answer() for _ in range(count)]
 
 
 def answer(link, messages, word="+ACK"):
     for message in messages:
-        link.ask(message.reply, word)
+        link.send_request(message.reply, word)
     for _ in messages:
         link.next_answer()
 

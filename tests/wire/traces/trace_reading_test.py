@@ -102,7 +102,7 @@ def a_search_matches_the_tags_of_a_process_and_shortens_long_names() -> None:
 def bad_requests_are_rejected_with_a_reason() -> None:
     for target, status, reason in [("/xyz", 400, "not a trace ID"), ("/123", 404, "not found"), ("?limit=201", 400, "1 to 200"),
                                    ("?min_duration=soon", 400, "not a duration"), ("?tag=x", 400, "NAME=VALUE"), ("?since=0", 400, "empty")]:
-        answer = world.ask("GET", f"/v1/flotilla/traces{target}")
+        answer = world.request("GET", f"/v1/flotilla/traces{target}")
         check(answer.status == status and reason in answer.json()["error"], f"{target}: {answer.status} {answer.text()}")
     output = world.shell("! flotilla traces --limit 201 2>&1")
     check("Next: flotilla traces --help" in output, output)
@@ -160,7 +160,7 @@ def a_program_without_an_sdk_has_traces_and_edges() -> None:
 
 
 def reading_needs_permission_to_read_logs() -> None:
-    world.ask_for_tokens()
+    world.enable_acls()
     narrow, reader = world.token('service_prefix "" { policy = "write" }'), world.token('logs = "read"')
     for path in (f"/v1/flotilla/traces/{CHECKOUT}", "/v1/flotilla/traces", "/v1/flotilla/service-map", "/jaeger/api/services",
                  "/jaeger/api/services/web/operations", f"/jaeger/api/traces/{CHECKOUT}", "/jaeger/api/traces?service=web", "/jaeger/api/dependencies"):

@@ -64,7 +64,7 @@ def a_dashboard_is_built_and_deleted(world: World, tab: Tab) -> None:
     tab.see(MARKUP, within=".panels h2")
     tab.click("Delete dashboard")
     tab.confirm()
-    check(world.ask("GET", url_of(name)).status == 404, "the key still exists")
+    check(world.request("GET", url_of(name)).status == 404, "the key still exists")
 
 
 def concurrent_edits_are_merged_or_rejected(world: World, tab: Tab) -> None:

@@ -38,8 +38,8 @@ def paths_that_are_no_page_are_refused(world, tab):
     for method, target, status in (("GET", "/ui", 200), ("HEAD", "/ui/", 200), ("GET", "/uix", 404), ("GET", "/ui/lib/none.js", 404),
                                    ("GET", "/ui/README.md", 404), ("GET", "/ui/../meson.build", 404), ("GET", "/ui/" + "x" * 500, 404),
                                    ("GET", "/ui//", 404), ("PUT", "/ui/app.js", 405)):
-        check((got := world.ask(method, target).status) == status, f"{method} {target}: {got}")
-    check("/ui" in world.ask("GET", "/").text(), "/ does not point to the console")
+        check((got := world.request(method, target).status) == status, f"{method} {target}: {got}")
+    check("/ui" in world.request("GET", "/").text(), "/ does not point to the console")
     tab.open("/ui/nothing")
     tab.see("Page not found", "live")
 
@@ -229,7 +229,7 @@ def every_page_has_names_and_contrast_in_light_and_dark(world, tab):
 def every_page_goes_on_while_the_leader_is_killed(world, tab):
     def has_taken_over():
         """Always the same one, and not that of the tab: what the pages show afterwards does not depend on an election."""
-        world.ask("PUT", "/v1/flotilla/leader", {"node": leader.number}, world.wait_leader())
+        world.request("PUT", "/v1/flotilla/leader", {"node": leader.number}, world.wait_leader())
         return leader.leads()
 
     leader = world.nodes[1]

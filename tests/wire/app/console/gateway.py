@@ -157,7 +157,7 @@ def a_route_is_edited_without_overwriting_another_change(world, tab):
     tab.confirm()
     after = world.must("GET", url).json()
     check(after == {**before, "to": {"gw-shop": 1}, "changed": after["changed"]}, after)
-    statuses = [world.ask("PUT", f"{url}?if-version={version}", route).status for version in (old, 0, "x")]
+    statuses = [world.request("PUT", f"{url}?if-version={version}", route).status for version in (old, 0, "x")]
     check(statuses == [409, 400, 400] and world.must("GET", url).json() == after, statuses)
     world.must("DELETE", url)
 

@@ -15,7 +15,7 @@ def put(world, key, value, query=""):
 
 def held(world, key):
     """Its value and flags; None: there is no such key."""
-    row = world.ask("GET", f"/v1/flotilla/keys/{quote(key, safe='')}").json()
+    row = world.request("GET", f"/v1/flotilla/keys/{quote(key, safe='')}").json()
     return (base64.b64decode(row["value"]), int(row["flags"])) if "value" in row else None
 
 

@@ -130,7 +130,7 @@ def failing_and_expiring_certificates_are_reported(world, tab):
 def without_a_majority_it_tells_who_is_missing(world, tab):
     def is_dated():
         """A node that has just started dates nothing."""
-        rows = world.ask("GET", "/v1/flotilla/summary?search=overview+%3C").json().get("services", [])
+        rows = world.request("GET", "/v1/flotilla/summary?search=overview+%3C").json().get("services", [])
         if rows and rows[0]["state"] == "failing" and rows[0]["since"]:
             return True
         return register(world, "passing" if rows and rows[0]["state"] == "failing" else "critical")
@@ -145,7 +145,7 @@ def without_a_majority_it_tells_who_is_missing(world, tab):
         for text in ("The cluster has no leader", *(f"n{node.number} is unreachable" for node in others), f"{SHOWN} is failing"):
             has_age(trouble(tab, text))
         tab.see_row("changes")
-        if world.ask("GET", "/v1/flotilla/queues").json()["total"] > 0:
+        if world.request("GET", "/v1/flotilla/queues").json()["total"] > 0:
             trouble(tab, "unavailable", "No leader is reachable")
             tab.see("Pending messages\n–")
     finally:

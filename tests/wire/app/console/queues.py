@@ -11,7 +11,7 @@ VIEWS = {"/ui/queues": "PARCELS", "/ui/queues/PARCELS": "sorter", "/ui/queues/PA
 
 
 def told(world, stream, condition):
-    return wait_until(f"{stream} is as it should be", lambda: (got := world.ask("GET", f"/v1/flotilla/queues/{stream}")).status == 200 and condition(got.json()), 60, 0.1)
+    return wait_until(f"{stream} is as it should be", lambda: (got := world.request("GET", f"/v1/flotilla/queues/{stream}")).status == 200 and condition(got.json()), 60, 0.1)
 
 
 def store(world, stream, subject, data):

@@ -54,7 +54,7 @@ def releases_are_compared_without_showing_their_values(world, tab):
     tab.see('+ env.RATE: "*** (changed)"', "exit 3", within=".diff ins")
     check("KEPT" not in tab.text(".diff ins") and "hunter" not in tab.text(), tab.text())
     for against in ("9", "first"):
-        check(world.ask("GET", f"/v1/fleet/services/rl-diff/releases/2?against={against}").status == 404, against)
+        check(world.request("GET", f"/v1/fleet/services/rl-diff/releases/2?against={against}").status == 404, against)
     world.remove("rl-diff")
 
 

@@ -28,12 +28,12 @@ def on_machine(world, machine, names):
 
 
 def instances(world, name):
-    answer = world.ask("GET", f"/v1/flotilla/services/{urllib.parse.quote(name, safe='')}?stale")
+    answer = world.request("GET", f"/v1/flotilla/services/{urllib.parse.quote(name, safe='')}?stale")
     return {row["node"]: row["served"] for row in answer.json().get("instances", [])}
 
 
 def seed(world):
-    wait_until("the node knows since when things are so", lambda: "node_started" in world.ask("GET", "/v1/flotilla/changes").text())
+    wait_until("the node knows since when things are so", lambda: "node_started" in world.request("GET", "/v1/flotilla/changes").text())
     register(world, "svc-cart", "cart-1", Tags=["v2", "blue"], Meta={"zone": "a"})
     register(world, "svc-cart", "cart-2", Port=81)
     world.must("PUT", "/v1/agent/check/fail/beat-cart-2?note=database%20gone%0Asecond%20line")
