@@ -32,25 +32,25 @@ def environment() -> dict[str, str]:
     return {**clean, "FLOTILLA_ADDR": f"127.0.0.1:{NODE.http}", "FLOTILLA_ZOOKEEPER": f"127.0.0.1:{ZOOKEEPER}"}
 
 
-def script(*words: str, code: int = 0, stdin: str = "") -> tuple[str, str]:
+def script(*args: str, code: int = 0, stdin: str = "") -> tuple[str, str]:
     """Runs a command without a terminal, and returns its standard output and standard error."""
-    done = subprocess.run([PROGRAM, *words], input=stdin, capture_output=True, text=True, env=environment(), timeout=60, check=False)
-    check(done.returncode == code, f"{words}: {done}")
+    done = subprocess.run([PROGRAM, *args], input=stdin, capture_output=True, text=True, env=environment(), timeout=60, check=False)
+    check(done.returncode == code, f"{args}: {done}")
     return done.stdout, done.stderr
 
 
-def terminal(reply: str, *words: str, code: int = 0) -> str:
+def terminal(reply: str, *args: str, code: int = 0) -> str:
     """Runs a command on a terminal on which `reply` is typed, and returns what the terminal shows."""
     ours, theirs = pty.openpty()
     os.write(ours, f"{reply}\n".encode())
-    done = subprocess.run([PROGRAM, *words], stdin=theirs, stdout=theirs, stderr=theirs, env=environment(), timeout=60, check=False)
+    done = subprocess.run([PROGRAM, *args], stdin=theirs, stdout=theirs, stderr=theirs, env=environment(), timeout=60, check=False)
     os.write(theirs, b"\0")
     shown = b""
     while not shown.endswith(b"\0"):
         shown += os.read(ours, 65536)
     os.close(ours)
     os.close(theirs)
-    check(done.returncode == code, f"{words}: exit code {done.returncode}: {shown!r}")
+    check(done.returncode == code, f"{args}: exit code {done.returncode}: {shown!r}")
     return shown.decode().replace("\r\n", "\n")
 
 
@@ -89,18 +89,18 @@ def a_gateway_rollback_prints_the_same_changes_as_a_diff() -> None:
     equal({row["id"]: row["change"] for row in changes}, {"*": "removed", "one": "removed", "a": "changed", "b": "removed", "c": "added"})
 
 
-def rollback_without_a_service_asks_on_a_terminal() -> None:
+def rollback_without_a_service_prompts_on_a_terminal() -> None:
     version = apply("routes: [{id: first, match: /first, to: one}]")
     apply("routes: [{id: second, match: /second, to: one}]")
-    for words in (["rollback"], ["rollback", str(version)]):
-        has(terminal("n", *words, code=1), f"whole cluster's gateway configuration to version {version}? [y/N]", "rollback SERVICE")
+    for args in (["rollback"], ["rollback", str(version)]):
+        has(terminal("n", *args, code=1), f"whole cluster's gateway configuration to version {version}? [y/N]", "rollback SERVICE")
     has(script("route", "ls")[0], "second")
     has(terminal("y", "rollback"), "[y/N]", "- route second\n")
     has(terminal("n", "rollback", "--yes"), "- route first\n")
     has(script("rollback", stdin="n\n")[0], "- route second\n")
 
 
-def queue_deletions_ask_on_a_terminal_and_report() -> None:
+def queue_deletions_prompt_on_a_terminal_and_report() -> None:
     equal(script("queue", "add", "NOTES", "notes.*"), ("", "flotilla queue add: created stream NOTES (subjects notes.*, retention limits)\n"))
     for subject in ("notes.a", "notes.b", "notes.b"):
         script("queue", "publish", subject, "text")
@@ -133,7 +133,7 @@ def keys_with_a_prefix_are_printed_and_deleted() -> None:
     equal(script("kv", "delete", "b/", "--recurse"), ("", 'flotilla kv delete: deleted 1 key with prefix "b/"\n'))
 
 
-def a_recursive_znode_deletion_asks_on_a_terminal_and_reports() -> None:
+def a_recursive_znode_deletion_prompts_on_a_terminal_and_reports() -> None:
     for path in ("/a/b/c", "/d/e", "/f"):
         script("zk", "create", path, "--parents")
     has(terminal("n", "zk", "rm", "/a", "-r", code=1), "Delete /a recursively (3 znodes)? [y/N]")
@@ -180,8 +180,8 @@ def a_removal_is_not_reported_on_standard_output() -> None:
 
 def ls_lists_services_unless_one_has_that_name() -> None:
     register("shelf", "shelf-1", 1)
-    for words in (["service", "ls"], ["service", "list"], ["services", "ls"]):
-        has(script(*words)[0], "shelf")
+    for args in (["service", "ls"], ["service", "list"], ["services", "ls"]):
+        has(script(*args)[0], "shelf")
     register("list", "list-1", 2)
     for command in ("service", "services"):
         has(script(command, "list")[0], "list-1")
@@ -190,8 +190,8 @@ def ls_lists_services_unless_one_has_that_name() -> None:
 
 
 CASES = [gateway_commands_keep_their_top_level_spellings, a_gateway_rollback_prints_the_same_changes_as_a_diff,
-         rollback_without_a_service_asks_on_a_terminal, queue_deletions_ask_on_a_terminal_and_report,
-         keys_with_a_prefix_are_printed_and_deleted, a_recursive_znode_deletion_asks_on_a_terminal_and_reports,
+         rollback_without_a_service_prompts_on_a_terminal, queue_deletions_prompt_on_a_terminal_and_report,
+         keys_with_a_prefix_are_printed_and_deleted, a_recursive_znode_deletion_prompts_on_a_terminal_and_reports,
          deregister_removes_exactly_one_instance, a_mistyped_service_name_gets_a_suggestion,
          a_removal_is_not_reported_on_standard_output, ls_lists_services_unless_one_has_that_name]
 

@@ -56,16 +56,16 @@ def running(*arguments):
         dev = subprocess.Popen([*DEV, *arguments], stdin=subprocess.DEVNULL, stdout=out, stderr=out, env={**os.environ, "TMPDIR": str(DIR)},
                                start_new_session=True)
     try:
-        until(lambda: "Ctrl-C stops everything" in said(), "all is deployed")
+        until(lambda: "Ctrl-C stops everything" in read_output(), "all is deployed")
         yield dev
     except AssertionError as failure:
-        raise AssertionError(said()) from failure
+        raise AssertionError(read_output()) from failure
     finally:
         dev.terminate()
         dev.wait()
 
 
-def said():
+def read_output():
     return (DIR / "out").read_text()
 
 
@@ -73,10 +73,10 @@ def a_service_outlives_its_node_ends_with_dev_and_comes_back_with_the_data():
     data = DIR / "data"
     (DIR / "wrong.yaml").write_text("name: wrong\nrnu: x\n")
     with running("--data", data, DIR / "wrong.yaml", service_file("steady")) as dev:
-        assert "wrong.yaml: line 2" in said() and "wrong.yaml was not deployed" in said()
+        assert "wrong.yaml: line 2" in read_output() and "wrong.yaml was not deployed" in read_output()
         first = start_of("steady", 1)
         os.kill(int((data / "n1" / "flotilla.pid").read_text()), signal.SIGKILL)
-        until(lambda: "n1 will be restarted" in said() and rig.ask(BASE + 500, "GET", "/v1/fleet/services/steady").status == 200,
+        until(lambda: "n1 will be restarted" in read_output() and rig.ask(BASE + 500, "GET", "/v1/fleet/services/steady").status == 200,
               "n1 is back", ignore=(OSError, http.client.HTTPException))
         assert not has_ended(first[0])
         dev.send_signal(signal.SIGINT)
@@ -92,7 +92,7 @@ def a_dev_that_is_killed_leaves_nothing_also_of_a_service_that_does_not_stop():
         assert list(DIR.glob("flotilla-dev-*"))
         os.killpg(dev.pid, signal.SIGKILL)
         until(lambda: not list(DIR.glob("flotilla-dev-*")), "its directory is removed")
-        assert is_gone(*start) and "deaf-1 did not stop in time and was killed" in said()
+        assert is_gone(*start) and "deaf-1 did not stop in time and was killed" in read_output()
 
 
 def io_threads_and_its_old_name_reach_the_nodes() -> None:

@@ -52,24 +52,24 @@ def shared(size):
         SHARED[size] = STACK.enter_context(Cluster(PROGRAM, size, edges=min(size, 2)))
         SHARED[size].wait_ready()
         for node in SHARED[size].nodes:
-            wait_until("it has caught up", lambda n=node: "node_started" in ask(n, "GET", "/v1/flotilla/changes").text())
+            wait_until("it has caught up", lambda n=node: "node_started" in request(n, "GET", "/v1/flotilla/changes").text())
     return SHARED[size]
 
 
-def ask(node, method, target, body=None, token=None):
+def request(node, method, target, body=None, token=None):
     return rig.ask(node.http, method, target, json.dumps(body) if isinstance(body, dict) else body, {"X-Consul-Token": token} if token else {})
 
 
 def do(node, method, target, body=None, token=None):
     """Again while there is an election: all that is written here may be written twice."""
-    answer = wait_until(f"{method} {target} is served", lambda: (a := ask(node, method, target, body, token)).status not in (429, 500, 503, 504) and a)
+    answer = wait_until(f"{method} {target} is served", lambda: (a := request(node, method, target, body, token)).status not in (429, 500, 503, 504) and a)
     check(answer.status == 200, f"{method} {target}: {answer.status} {answer.text()}")
     return answer.json() if answer.body else None
 
 
-def run(*words):
-    done = subprocess.run([PROGRAM, *map(str, words)], input="x", capture_output=True, text=True, timeout=60)
-    check(done.returncode == 0, f"{words}: {done.stdout}{done.stderr}")
+def run(*args):
+    done = subprocess.run([PROGRAM, *map(str, args)], input="x", capture_output=True, text=True, timeout=60)
+    check(done.returncode == 0, f"{args}: {done.stdout}{done.stderr}")
 
 
 def register(node, name, id, port, status="passing", token=None):
@@ -99,7 +99,7 @@ class Poller:
         return self.hear()
 
 
-def told(node, topic, deed):
+def check_notified(node, topic, deed):
     poller = Poller(node, topic)
     poller.send()
     deed()
@@ -116,27 +116,27 @@ def follow(node, topic, target, holds, deed):
             return
 
 
-def each_topic_tells_of_what_it_covers():
+def each_topic_reports_the_changes_that_it_covers():
     one, two, _ = shared(3).nodes
-    told(two, "cluster", lambda: do(one, "PUT", "/v1/flotilla/settings/zookeeper.fresh_reads", {"value": 1}))
-    told(two, "services", lambda: register(one, "cart", "c1", rig.free_ports(1)[0]))
-    told(two, "services", lambda: do(one, "PUT", "/v1/agent/check/pass/c1?note=other"))
-    told(two, "services", lambda: do(one, "PUT", "/v1/flotilla/services/none/mode", {"mode": "AP"}))
-    told(two, "routes", lambda: do(one, "PUT", "/v1/flotilla/routes/cart", {"match": "/*", "to": "cart"}))
-    told(two, "breakers", lambda: do(one, "PUT", "/v1/flotilla/breakers", {"service": "none", "order": "open"}))
-    told(two, "fleet", lambda: run("secret", "set", "cart/key", "--addr", f"127.0.0.1:{one.http}"))
-    told(two, "queues", lambda: wait_until("it is made", lambda: "config" in nats_rig.Link(one.nats).api("STREAM.CREATE.ORDERS", {"name": "ORDERS"})))
-    told(two, "keys", lambda: do(one, "PUT", "/v1/kv/a", "1"))
-    told(two, "tree", lambda: run("zk", "create", "/a", "1", "--zookeeper", f"127.0.0.1:{one.zookeeper}"))
+    check_notified(two, "cluster", lambda: do(one, "PUT", "/v1/flotilla/settings/zookeeper.fresh_reads", {"value": 1}))
+    check_notified(two, "services", lambda: register(one, "cart", "c1", rig.free_ports(1)[0]))
+    check_notified(two, "services", lambda: do(one, "PUT", "/v1/agent/check/pass/c1?note=other"))
+    check_notified(two, "services", lambda: do(one, "PUT", "/v1/flotilla/services/none/mode", {"mode": "AP"}))
+    check_notified(two, "routes", lambda: do(one, "PUT", "/v1/flotilla/routes/cart", {"match": "/*", "to": "cart"}))
+    check_notified(two, "breakers", lambda: do(one, "PUT", "/v1/flotilla/breakers", {"service": "none", "order": "open"}))
+    check_notified(two, "fleet", lambda: run("secret", "set", "cart/key", "--addr", f"127.0.0.1:{one.http}"))
+    check_notified(two, "queues", lambda: wait_until("it is made", lambda: "config" in nats_rig.Link(one.nats).api("STREAM.CREATE.ORDERS", {"name": "ORDERS"})))
+    check_notified(two, "keys", lambda: do(one, "PUT", "/v1/kv/a", "1"))
+    check_notified(two, "tree", lambda: run("zk", "create", "/a", "1", "--zookeeper", f"127.0.0.1:{one.zookeeper}"))
 
 
-def what_is_in_no_table_is_told_when_it_can_be_read():
+def changes_outside_the_tables_are_reported_once_readable():
     one, two, _ = shared(3).nodes
     follow(two, "changes", "/v1/flotilla/changes", lambda got: any(change.get("instance") == "d1" for change in got["changes"]),
            lambda: register(one, "down", "d1", rig.free_ports(1)[0]))
     follow(two, "rules", "/v1/flotilla/rules?stale", lambda got: [rule["state"] for rule in got["rules"]] == ["firing"],
            lambda: do(one, "PUT", "/v1/flotilla/rules/always", {"query": "vector(1)", "for": "1s", "every": "1s"}))
-    told(two, "rules", lambda: do(one, "DELETE", "/v1/flotilla/rules/always"))
+    check_notified(two, "rules", lambda: do(one, "DELETE", "/v1/flotilla/rules/always"))
     do(one, "PUT", "/v1/flotilla/routes/down", {"match": "/down", "to": "down"})
     poller = Poller(two, "breakers")
     wait_until("a breaker opens", lambda: rig.ask(one.gateway, "GET", "/down") and any(
@@ -147,7 +147,7 @@ def what_is_in_no_table_is_told_when_it_can_be_read():
 def counted(node, name):
     """A service's row of the summary, if its numbers are those of its instances."""
     rows = [row for row in do(node, "GET", f"/v1/flotilla/summary?search={name}")["services"] if row["name"].lower() == name]
-    answer = ask(node, "GET", f"/v1/flotilla/services/{name}?stale")
+    answer = request(node, "GET", f"/v1/flotilla/services/{name}?stale")
     statuses = [row["status"] for row in answer.json().get("instances", [])]
     return rows and rows[0]["instances"] == {status: statuses.count(status) for status in ("passing", "warning", "critical")} and rows[0]
 
@@ -188,7 +188,7 @@ def the_summary_is_filtered_and_paged():
     totals = do(node, "GET", "/v1/flotilla/summary?search=b")["totals"]
     check(totals == {"services": 3, "failing": 1, "degraded": 1, "passing": 1, "instances": {"passing": 1, "warning": 1, "critical": 1}}, totals)
     for query in ("limit=501", "limit=x", "offset=-1", "state=failing,well"):
-        check(ask(node, "GET", f"/v1/flotilla/summary?{query}").status == 400, query)
+        check(request(node, "GET", f"/v1/flotilla/summary?{query}").status == 400, query)
     check(node.stop() == 0, "it ends well")
     node.start()
     again = wait_until("they are counted after a start", lambda: (got := do(node, "GET", "/v1/flotilla/summary"))["matching"] == 6 and got)
@@ -232,7 +232,7 @@ def no_change_is_missed_from_edge_to_edge():
         poller.cursor = cursor
         changed, cursor = poller.poll(), poller.cursor
         check(changed, f"nothing after {value}")
-        if "keys" in changed and (answer := ask(one, "GET", "/v1/kv/n?raw&stale")).status == 200 and answer.body != value:
+        if "keys" in changed and (answer := request(one, "GET", "/v1/kv/n?raw&stale")).status == 200 and answer.body != value:
             value = answer.body
             seen.release()
 
@@ -249,7 +249,7 @@ def a_snapshot_that_is_installed_changes_everything():
     def is_cut(node):
         """A backup makes its node write a snapshot."""
         do(node, "PUT", "/v1/kv/cut", "again")
-        ask(node, "GET", "/v1/snapshot?format=flotilla")
+        request(node, "GET", "/v1/snapshot?format=flotilla")
         return node.wait_status()["indices"]["first"] > three.wait_status()["indices"]["last"] + 1
 
     for node in (one, two):
@@ -262,7 +262,7 @@ def a_snapshot_that_is_installed_changes_everything():
 
 def it_needs_no_leader():
     one, two, three = shared(3).nodes
-    told(one, "cluster", lambda: (two.kill(), three.kill()))
+    check_notified(one, "cluster", lambda: (two.kill(), three.kill()))
     wait_until("it knows no leader", lambda: one.status()["leader"] is None)
     follow(one, "services", "/v1/flotilla/services?stale", lambda got: "soft" in [service["name"].lower() for service in got["services"]],
            lambda: eureka_rig.EurekaClient(one.eureka).register(eureka_rig.instance("soft", "s1")))
@@ -273,7 +273,7 @@ def it_needs_no_leader():
 def what_is_no_topic_is_refused():
     node = shared(1).nodes[0]
     for query, says in (("topics=keys,key", ", ".join(TOPICS)), ("topics=", "cluster"), ("wait=soon", "30s")):
-        answer = ask(node, "GET", f"/v1/flotilla/feed?{query}")
+        answer = request(node, "GET", f"/v1/flotilla/feed?{query}")
         check((answer.status, answer.json()["reason"]) == (400, "bad_input") and says in answer.json()["error"], answer.text())
 
 
@@ -314,7 +314,7 @@ def those_who_wait_are_counted():
         (refused, _), = answered.poll(60_000)
         check(crowd.pop(refused).recv(4096).startswith(b"HTTP/1.1 429"), "one is too many")
         crowd.popitem()[1].close()
-        wait_until("who has left makes room", lambda: ask(node, "GET", f"{target}&wait=1ms").status == 200)
+        wait_until("who has left makes room", lambda: request(node, "GET", f"{target}&wait=1ms").status == 200)
         do(node, "PUT", "/v1/flotilla/routes/a", {"match": "/a", "to": "a"})
         check(all(b'"changed":["routes"]' in one.recv(4096) for one in crowd.values()), "all are told")
 
@@ -325,7 +325,7 @@ def a_restore_changes_everything():
     run("snapshot", "save", path, "--addr", f"127.0.0.1:{node.http}")
     register(node, "later", "later", 80)
     wait_until("it is counted", lambda: counted(node, "later"))
-    told(node, "tree", lambda: run("snapshot", "restore", path, "--addr", f"127.0.0.1:{node.http}"))
+    check_notified(node, "tree", lambda: run("snapshot", "restore", path, "--addr", f"127.0.0.1:{node.http}"))
     wait_until("it is counted no more", lambda: do(node, "GET", "/v1/flotilla/summary?search=later")["matching"] == 0)
 
 
@@ -354,7 +354,7 @@ def tokens_hear_of_what_they_may_read():
     check(poller.hear() == 403, f"it has ended while it waited: {poller.answer}")
 
 
-CASES = [each_topic_tells_of_what_it_covers, what_is_in_no_table_is_told_when_it_can_be_read, the_summary_follows_every_protocol,
+CASES = [each_topic_reports_the_changes_that_it_covers, changes_outside_the_tables_are_reported_once_readable, the_summary_follows_every_protocol,
          a_cursor_keeps_what_was_not_reported, no_change_is_missed_from_edge_to_edge, a_snapshot_that_is_installed_changes_everything, it_needs_no_leader,
          the_summary_is_filtered_and_paged, what_is_no_topic_is_refused, an_edge_that_begins_to_follow_knows_nothing_of_before, those_who_wait_are_counted,
          a_restore_changes_everything, tokens_hear_of_what_they_may_read, a_restored_directory_does_not_repeat_the_process_id_in_cursors]

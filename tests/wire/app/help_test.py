@@ -49,10 +49,10 @@ class World:
         with nats_rig.Link(self.node.nats) as link:
             check("config" in link.api("STREAM.CREATE.ORDERS", {"name": "ORDERS"}), "no stream")
 
-    def run(self, *words, code=0, prefix=(), **env):
-        done = subprocess.run([*prefix, PROGRAM, *map(str, words)], capture_output=True, text=True, timeout=90, cwd=self.home,
+    def run(self, *args, code=0, prefix=(), **env):
+        done = subprocess.run([*prefix, PROGRAM, *map(str, args)], capture_output=True, text=True, timeout=90, cwd=self.home,
                               stdin=subprocess.DEVNULL, env={**self.env, "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", ""), **env})
-        check(done.returncode == code, f"{words}: exit code {done.returncode}, not {code}: {done.stdout}{done.stderr}")
+        check(done.returncode == code, f"{args}: exit code {done.returncode}, not {code}: {done.stdout}{done.stderr}")
         return done
 
     def offers(self, line, **env):
@@ -81,10 +81,10 @@ def lacks(*programs):
 def help_is_short_and_leads_to_everything():
     overview = WORLD.run("help").stdout
     check(len(overview.splitlines()) <= 36 and max(map(len, overview.splitlines())) <= 100, overview)
-    for words, said in [("all", "access policy show"), ("ports", "8500  --http"), ("exit codes", "4  Partial result"), ("access token", "access token add"),
-                        ("service-file", "to become ready (default 5m)"), ("no_endpoint", "flotilla service NAME"), ("kv get --json", "--stale"),
-                        ("gateway", "Usage: flotilla gateway"), ("migration", "import consul"), ("moving", "import consul")]:
-        check(said in WORLD.run("help", *words.split()).stdout, f"help {words} does not say {said}")
+    for command_line, expected in [("all", "access policy show"), ("ports", "8500  --http"), ("exit codes", "4  Partial result"), ("access token", "access token add"),
+                                   ("service-file", "to become ready (default 5m)"), ("no_endpoint", "flotilla service NAME"), ("kv get --json", "--stale"),
+                                   ("gateway", "Usage: flotilla gateway"), ("migration", "import consul"), ("moving", "import consul")]:
+        check(expected in WORLD.run("help", *command_line.split()).stdout, f"help {command_line} does not say {expected}")
 
 
 def reasons_and_variables_of_the_source_are_explained():
@@ -105,11 +105,11 @@ def man_pages_are_clean_and_print_what_the_help_says():
     check(" 2023-11-14 " in pages[0].read_text(), "SOURCE_DATE_EPOCH is not the date")
     for command in (["mandoc", "-Tlint", "-Wstyle"], ["groff", "-man", "-ww", "-z", "-Tutf8"]):
         done = subprocess.run([*command, *pages], capture_output=True, text=True, timeout=60)
-        said = [line for line in (done.stdout + done.stderr).splitlines() if "referenced manual not found" not in line]
-        check(not said, "\n".join(said))
-    for page, words in [("man1/flotilla-logs.1", "logs query"), ("man1/flotilla-server.1", "server"), ("man1/flotilla.1", "services")]:
+        output = [line for line in (done.stdout + done.stderr).splitlines() if "referenced manual not found" not in line]
+        check(not output, "\n".join(output))
+    for page, command_line in [("man1/flotilla-logs.1", "logs query"), ("man1/flotilla-server.1", "server"), ("man1/flotilla.1", "services")]:
         printed = subprocess.run(["mandoc", "-Tutf8", WORLD.home / "man" / page], capture_output=True, text=True, timeout=60).stdout
-        examples = [line.strip() for line in WORLD.run("help", *words.split()).stdout.splitlines() if re.match("  (flotilla|curl) .*[\\\\']", line)]
+        examples = [line.strip() for line in WORLD.run("help", *command_line.split()).stdout.splitlines() if re.match("  (flotilla|curl) .*[\\\\']", line)]
         check(examples and all(example in printed for example in examples), f"{page} lacks one of {examples}")
 
 
@@ -162,12 +162,12 @@ def typed_into(shell, setup):
 
     try:
         enter(f"{setup}; flotilla begun")
-        for typed, words in TYPED:
+        for typed, expected in TYPED:
             # A node gets a second for its names, which may be too little on a busy machine.
             for _ in range(5):
-                if (got := enter(f"flotilla {typed}")) == words:
+                if (got := enter(f"flotilla {typed}")) == expected:
                     break
-            check(got == words, f"{shell[0]}: {typed!r} became {got!r}")
+            check(got == expected, f"{shell[0]}: {typed!r} became {got!r}")
         check(not (WORLD.home / "ran").exists(), f"{shell[0]} has run a name")
     finally:
         process.kill()
@@ -190,7 +190,7 @@ def fish_completes():
                                        "set fish_autosuggestion_enabled 0; flotilla completion fish | source")
 
 
-def completion_asks_the_node_of_the_line_and_does_without_one():
+def completion_queries_the_node_on_the_command_line_and_works_without_one():
     wait_until("the node of --addr is asked", lambda: WORLD.offers(f"flotilla drain --addr {WORLD.addr} ", FLOTILLA_ADDR=WORLD.nobody) == ["n1"])
     check(WORLD.offers("flotilla service ", FLOTILLA_ADDR=WORLD.nobody) == ["mode", "deregister", "history"], "no commands without a node")
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -232,9 +232,9 @@ def version_prints_the_commit() -> None:
 def all_say(rows, **more):
     """rows: the command line, its exit code, a part of the cause, and a part of what is to be done next."""
     for line, code, cause, advice in rows:
-        said = WORLD.run(*line.split(), code=code, **more).stderr.splitlines()
-        check(len(said) >= 2 and said[-2].startswith("flotilla") and cause in said[-2] and said[-1].startswith("Next: ") and advice in said[-1],
-              f"flotilla {line}: {said}")
+        output = WORLD.run(*line.split(), code=code, **more).stderr.splitlines()
+        check(len(output) >= 2 and output[-2].startswith("flotilla") and cause in output[-2] and output[-1].startswith("Next: ") and advice in output[-1],
+              f"flotilla {line}: {output}")
 
 
 def a_wrong_command_line_names_the_right_one():
@@ -274,7 +274,7 @@ def a_missing_file_names_the_nearest():
              ("upgrade --data store", 3, "no server", "--data")])
 
 
-def no_server_and_a_wrong_port_say_where_to_look():
+def no_server_and_a_wrong_port_say_what_to_check():
     all_say([(line, 3, "refused", "--addr HOST:PORT") for line in ("status", "logs", "kv export", "kv watch", "snapshot save b", "deploy shop.yaml", "queue ls")] +
             [("zk ls", 3, "refused", "--zookeeper HOST:PORT"), (f"queue ls --nats {WORLD.nobody}", 3, "refused", "--nats URL")], FLOTILLA_ADDR=WORLD.nobody)
     all_say([(f"kv get a --addr 127.0.0.1:{WORLD.node.gateway}", 1, "a gateway", "flotilla help ports"),
@@ -367,9 +367,9 @@ def a_missing_or_wrong_token_says_how_to_show_one():
 
 
 CASES = [help_is_short_and_leads_to_everything, reasons_and_variables_of_the_source_are_explained, man_pages_are_clean_and_print_what_the_help_says,
-         bash_completes, zsh_completes, fish_completes, completion_asks_the_node_of_the_line_and_does_without_one,
+         bash_completes, zsh_completes, fish_completes, completion_queries_the_node_on_the_command_line_and_works_without_one,
          global_flags_may_precede_the_command, version_prints_the_commit,
-         a_wrong_command_line_names_the_right_one, a_missing_file_names_the_nearest, no_server_and_a_wrong_port_say_where_to_look,
+         a_wrong_command_line_names_the_right_one, a_missing_file_names_the_nearest, no_server_and_a_wrong_port_say_what_to_check,
          with_the_package_no_server_names_its_unit, what_is_not_there_names_its_list, what_breaks_a_rule_names_the_rules,
          a_server_that_cannot_start_says_what_to_do, a_node_without_a_leader_says_who_is_missing,
          a_missing_or_wrong_token_says_how_to_show_one]  # the last: from then on the node asks for tokens

@@ -23,15 +23,15 @@ PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").r
 SOURCE = pathlib.Path(__file__).resolve().parents[3]
 
 
-def run(*words, code=0, **how):
-    done = subprocess.run(list(map(str, words)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120,
+def run(*args, code=0, **how):
+    done = subprocess.run(list(map(str, args)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120,
                           stdin=subprocess.DEVNULL, preexec_fn=rig.die_with_parent, **how)
-    check(done.returncode == code, f"{words}: exit status {done.returncode}, not {code}: {done.stdout[-2000:]}")
+    check(done.returncode == code, f"{args}: exit status {done.returncode}, not {code}: {done.stdout[-2000:]}")
     return done.stdout
 
 
-def says(text, words):
-    check(words in text, f"\"{words}\" is not in: {text[-2000:]}")
+def says(text, expected):
+    check(expected in text, f"\"{expected}\" is not in: {text[-2000:]}")
 
 
 def at(node):
@@ -53,9 +53,9 @@ def the_installed_program_runs_as_its_units_say():
         commands = [shlex.split(line.split("=", 1)[1].replace("${KEEP}", "7")) for unit in pathlib.Path(root).glob("**/*.service")
                     for line in unit.read_text().splitlines() if line.startswith(("ExecStart=", "ExecReload="))]
         check(len(commands) == 3, commands)
-        for first, *words in commands:
+        for first, *args in commands:
             check(root + first == str(program), f"{first} is not installed")
-            run(program, *(word.replace("/etc/flotilla", str(share)) for word in words), "--help")
+            run(program, *(word.replace("/etc/flotilla", str(share)) for word in args), "--help")
         says(run(program, "deploy", share / "examples" / "fleet" / "hello", "--check", "--addr", f"127.0.0.1:{rig.free_ports(1)[0]}"), "hello.py")
         with rig.Cluster(program, 1, start=False) as cluster:
             cluster.nodes[0].start(config=share / "flotilla.yaml")
@@ -79,8 +79,8 @@ def a_purge_deletes_nothing_where_links_or_settings_lead_elsewhere():
                 file.write_text(f"data: {data}\n")
             if link:
                 pathlib.Path(root, link).symlink_to(pathlib.Path(root, link).rename(pathlib.Path(root, "var/lib/flotilla/moved")))
-            said = run("sh", SOURCE / "debian" / "flotilla.postrm", "purge", env={**os.environ, "DPKG_ROOT": root})
-            check([file.exists() for file in files] == [stays] * 3 and ("nothing was deleted" in said) == stays, f"{data}, {link}: {said}")
+            output = run("sh", SOURCE / "debian" / "flotilla.postrm", "purge", env={**os.environ, "DPKG_ROOT": root})
+            check([file.exists() for file in files] == [stays] * 3 and ("nothing was deleted" in output) == stays, f"{data}, {link}: {output}")
 
 
 def a_purge_deletes_only_where_the_settings_surely_have_the_data():

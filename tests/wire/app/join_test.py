@@ -90,17 +90,17 @@ class Installed(Machine):
         """What a refusal leaves as it is."""
         return [self.settings.read_text(), sorted(os.listdir(self.etc / "flotilla")), (self.data / "flotilla.pid").read_text()]
 
-    def refuses(self, line, words, expected=1):
+    def refuses(self, line, message, expected=1):
         before = self.files()
-        said = self.sh(line, expected)
-        check(words in said and self.files() == before, said)
+        output = self.sh(line, expected)
+        check(message in output and self.files() == before, output)
 
     def doctor(self, before="", flags=""):
         """The verdicts by their reasons. A test's directory may be in memory."""
-        said = self.sh(f"{before} flotilla doctor --json {flags}; echo $?")
-        text, _, code = said.rstrip().rpartition("\n")
+        output = self.sh(f"{before} flotilla doctor --json {flags}; echo $?")
+        text, _, code = output.rstrip().rpartition("\n")
         rows = json.loads(text)
-        check(int(code) == any(row["verdict"] == "fail" for row in rows), said)
+        check(int(code) == any(row["verdict"] == "fail" for row in rows), output)
         return {row["reason"]: row["verdict"] for row in rows if row["topic"] != "disk" or row["verdict"] == "unseen"}
 
     def finds_no_failure(self, before=""):
@@ -119,19 +119,19 @@ def commands_of(heading):
 def follow(heading):
     """Runs them on the first machine. Its ssh leaves a command and its input in a folder, and the test brings the answer."""
     first = world[0]
-    ask, answer = first.lib / "ask", first.lib / "answer"
+    request_file, answer = first.lib / "ask", first.lib / "answer"
     if not answer.exists():
         os.mkfifo(answer)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         script = pool.submit(first.sh, f"set -e\n[ ! -e root.token ] || export FLOTILLA_TOKEN=$(cat root.token)\n{STAND_INS}{commands_of(heading)}")
-        while wait_until("it asks, or ends", lambda: ask.exists() or script.done(), 200, 0.05) and ask.exists():
-            address, line, given = ask.read_text().split("\n", 2)
-            ask.unlink()
-            said = ""  # with which ssh fails
+        while wait_until("it asks, or ends", lambda: request_file.exists() or script.done(), 200, 0.05) and request_file.exists():
+            address, line, given = request_file.read_text().split("\n", 2)
+            request_file.unlink()
+            output = ""  # with which ssh fails
             try:
-                said = next(one for one in world if one.address == address).sh(line, given=given) + "done\n"
+                output = next(one for one in world if one.address == address).sh(line, given=given) + "done\n"
             finally:
-                answer.write_text(said)
+                answer.write_text(output)
         return script.result()
 
 
@@ -154,8 +154,8 @@ def the_first_node_invites_and_keeps_its_data_and_services():
     first.refuses("flotilla invite", "flotilla invite --peer-listen 10.9.20.1", 2)
     first.sh("for n in $(seq 20); do ip addr del 10.9.$n.1/24 dev eth0; done")
     first.refuses(f"setpriv --reuid {USER + 1} flotilla invite", "as root")
-    said = follow("1.")
-    check("flotilla join 10.0.0.1 --secret-file - < /etc/flotilla/secret" in said, said)
+    output = follow("1.")
+    check("flotilla join 10.0.0.1 --secret-file - < /etc/flotilla/secret" in output, output)
     check(first.settings.read_text().startswith(SETTINGS), "the settings are still its writer's")
     check(first.sh("flotilla kv get old") == "1", "the data is there")
     wait_until("so is the service", lambda: first.request("GET", "/hello", port=8080).body == b"hi", 60, 0.2)
@@ -185,10 +185,10 @@ def the_page_leads_to_three_machines_with_tokens_and_tls():
     first, second = world[:2]
     (second.data / "notes").write_text("not the node's")
     second.sh("flotilla zk ls / && flotilla snapshot save looked.snap && systemctl reload flotilla")
-    said = follow("2.")
-    check("A 2-node cluster cannot tolerate a node failure" in said and "This machine is now the member n3" in said, said)
+    output = follow("2.")
+    check("A 2-node cluster cannot tolerate a node failure" in output and "This machine is now the member n3" in output, output)
     check(not list(second.data.glob("aside*")) and (second.data / "notes").exists(), "an unused node is gone, and nothing else")
-    if "tolerates one node failure" not in said:
+    if "tolerates one node failure" not in output:
         wait_until("three vote", lambda: "tolerates one node failure" in world[2].sh(JOIN), 120, 0.5)
     groups = world[2].request("GET", "/v1/flotilla/groups?stale").json()["groups"]
     check(all([one["role"] for one in row["members"]] == ["voter"] * 3 for row in groups), f"and so do the queues: {groups}")
@@ -196,8 +196,8 @@ def the_page_leads_to_three_machines_with_tokens_and_tls():
     check(second.sh("flotilla kv get old") == "1", "the data is the cluster's")
     follow("3.")
     check(follow("4.").count("hello") == 1, "the key comes back")
-    said = first.sh("curl -sS --cacert ca.pem https://10.0.0.2:8501/v1/kv/shop/greeting -w '%{http_code}'")
-    check(said.endswith("403"), said)
+    output = first.sh("curl -sS --cacert ca.pem https://10.0.0.2:8501/v1/kv/shop/greeting -w '%{http_code}'")
+    check(output.endswith("403"), output)
     found = first.finds_no_failure()
     check({"peers_reached", "clocks_agree", "versions_same", "secret_fine", "certificate_fine", "tokens_on", "ports_fine"} <= set(found), found)
 
@@ -250,8 +250,8 @@ def the_doctor_works_without_root_and_without_a_server():
     last.sh("cp saved/old.snap saved/new.snap.part && touch -d '3 days ago' saved/old.snap")
     found = last.doctor(flags="--backups saved")
     check(found["server_down"] == found["port_taken"] == "fail" and {"peers_reached", "clocks_agree", "backup_old"} <= set(found), found)
-    said = last.sh(f"chmod 644 /etc/flotilla/secret\n{commands_of('6.')}", 1)
-    check("-> run chmod 600 /etc/flotilla/secret" in said, said)
+    output = last.sh(f"chmod 644 /etc/flotilla/secret\n{commands_of('6.')}", 1)
+    check("-> run chmod 600 /etc/flotilla/secret" in output, output)
 
 
 CASES = [a_node_that_has_not_invited_is_not_joined, the_first_node_invites_and_keeps_its_data_and_services, what_does_not_fit_changes_nothing,

@@ -24,19 +24,19 @@ class Operator:
     def __init__(self, node: rig.Node) -> None:
         self.env = {**os.environ, "FLOTILLA_ADDR": f"127.0.0.1:{node.http}"}
 
-    def run(self, *words: object) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([PROGRAM, *map(str, words)], env=self.env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=90)
+    def run(self, *args: object) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([PROGRAM, *map(str, args)], env=self.env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=90)
 
-    def output(self, *words: object) -> str:
-        done = self.run(*words)
+    def output(self, *args: object) -> str:
+        done = self.run(*args)
         check(done.returncode == 0, f"{done}")
         return done.stdout
 
-    def on_terminal(self, reply: str, *words: object) -> tuple[int, str]:
+    def on_terminal(self, reply: str, *args: object) -> tuple[int, str]:
         """Returns the exit code and all output. `reply` is typed ahead, so an unexpected prompt cannot block."""
         ours, theirs = pty.openpty()
         os.write(ours, f"{reply}\n".encode())
-        done = subprocess.run([PROGRAM, *map(str, words)], env=self.env, stdin=theirs, stdout=subprocess.PIPE, stderr=theirs, text=True, timeout=90)
+        done = subprocess.run([PROGRAM, *map(str, args)], env=self.env, stdin=theirs, stdout=subprocess.PIPE, stderr=theirs, text=True, timeout=90)
         shown = b""
         os.write(theirs, b"\0")  # marks the end of the command's output
         while not shown.endswith(b"\0"):
@@ -45,16 +45,16 @@ class Operator:
         os.close(ours)
         return done.returncode, shown[:-1].decode() + done.stdout
 
-    def declines(self, question: str, *words: object) -> None:
-        code, shown = self.on_terminal("n", *words)
-        check(code == 1 and question in shown and "[y/N]" in shown, f"{words}: {code} {shown}")
+    def declines(self, question: str, *args: object) -> None:
+        code, shown = self.on_terminal("n", *args)
+        check(code == 1 and question in shown and "[y/N]" in shown, f"{args}: {code} {shown}")
 
-    def succeeds(self, reply: str, report: str, *words: object) -> None:
-        code, shown = self.on_terminal(reply, *words)
-        check(code == 0 and report in shown and ("[y/N]" in shown) == (reply == "y"), f"{words}: {code} {shown}")
+    def succeeds(self, reply: str, report: str, *args: object) -> None:
+        code, shown = self.on_terminal(reply, *args)
+        check(code == 0 and report in shown and ("[y/N]" in shown) == (reply == "y"), f"{args}: {code} {shown}")
 
 
-def destructive_commands_ask_on_a_terminal_and_report_what_they_removed() -> None:
+def destructive_commands_prompt_on_a_terminal_and_report_what_they_removed() -> None:
     with rig.Cluster(PROGRAM) as cluster:
         leader = cluster.wait_leader()
         operator = Operator(leader)
@@ -112,5 +112,5 @@ def doctor_checks_the_voters_without_a_configuration_file() -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(rig.run_cases([destructive_commands_ask_on_a_terminal_and_report_what_they_removed,
+    sys.exit(rig.run_cases([destructive_commands_prompt_on_a_terminal_and_report_what_they_removed,
                             doctor_checks_the_voters_without_a_configuration_file]))

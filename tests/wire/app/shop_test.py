@@ -37,21 +37,21 @@ def environment(**more):
     return {**os.environ, "FLOTILLA": str(PROGRAM), "TMPDIR": str(DIR), "PATH": f"/usr/bin:{os.environ['PATH']}", **TOKEN, **more}
 
 
-def run(*words, code=0, **more):
-    done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=LIMIT_S, env=environment(**more))
-    check(done.returncode == code and "Traceback" not in done.stdout, f"{words}: exit code {done.returncode}\n{done.stdout}")
+def run(*args, code=0, **more):
+    done = subprocess.run(args, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=LIMIT_S, env=environment(**more))
+    check(done.returncode == code and "Traceback" not in done.stdout, f"{args}: exit code {done.returncode}\n{done.stdout}")
     return done.stdout
 
 
-def shop(*words, **more):
-    return run(sys.executable, SOURCE / "shop", *words, **more)
+def shop(*args, **more):
+    return run(sys.executable, SOURCE / "shop", *args, **more)
 
 
-def begin(*words, **more):
+def begin(*args, **more):
     """It runs until it is stopped."""
     out = DIR / f"{len(STARTED)}.out"
     with open(out, "w") as file:
-        process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=file, stderr=file, env=environment(**more),
+        process = subprocess.Popen(args, stdin=subprocess.DEVNULL, stdout=file, stderr=file, env=environment(**more),
                                    preexec_fn=lambda: rig.LIBC.prctl(1, signal.SIGTERM, 0, 0, 0))  # PR_SET_PDEATHSIG
     STARTED.append(process)
     wait_until("it is up", lambda: process.poll() is not None or "Ctrl-C" in out.read_text(), LIMIT_S, 0.2)
@@ -84,11 +84,11 @@ def check_gone(pids):
 
 
 def broken_by(way, *texts):
-    said = shop("break", way, *ADDR)
-    check(all(re.search(text, said) for text in (*texts, "/ui/", "The books agree")), said)
+    output = shop("break", way, *ADDR)
+    check(all(re.search(text, output) for text in (*texts, "/ui/", "The books agree")), output)
 
 
-def what_is_wrong_is_told_with_what_to_do():
+def problems_are_reported_with_what_to_do():
     check("sudo apt install nodejs" in shop("start", code=1, PATH=str(DIR)), "a missing package")
     check("bad-release" in shop("break", "window", code=2), "the ways")
     check("the shop is not running" in shop("books", *ADDR, code=1), "no shop")
@@ -96,8 +96,8 @@ def what_is_wrong_is_told_with_what_to_do():
 
 
 def it_starts_and_its_services_find_each_other_across_the_protocols():
-    said = begin(sys.executable, SOURCE / "shop", "start", "--port-base", str(BASE))[1].read_text()
-    check(f"http://127.0.0.1:{HTTP}/ui" in said and f"http://127.0.0.1:{GATEWAY}/shop" in said and said.count("tested") == 9, said)
+    output = begin(sys.executable, SOURCE / "shop", "start", "--port-base", str(BASE))[1].read_text()
+    check(f"http://127.0.0.1:{HTTP}/ui" in output and f"http://127.0.0.1:{GATEWAY}/shop" in output and output.count("tested") == 9, output)
     check("<title>The tea shop" in get("/shop/", GATEWAY).text() and rig.ask(GATEWAY, "GET", "/shop").status == 301, "the page")
     calls = [re.sub(r"-\d+", "", line) for line in get("/shop/calls", GATEWAY).json()]
     check(calls == ["storefront asked Consul and called stock and prices", "stock asked Eureka and called storefront and prices",
@@ -239,24 +239,24 @@ def orders_go_on_in_a_partition():
 
 def every_acknowledged_order_is_billed_once_and_the_logs_have_the_same_revenue():
     """Counted here once more, with the customers gone."""
-    def read(*words):
+    def read(*args):
         """A node that is late with its lines, or an election, makes a command fail."""
         def once():
-            return subprocess.run([PROGRAM, *words, "--limit", "5000", *ADDR], capture_output=True, text=True, timeout=LIMIT_S, env=environment())
+            return subprocess.run([PROGRAM, *args, "--limit", "5000", *ADDR], capture_output=True, text=True, timeout=LIMIT_S, env=environment())
 
-        return rig.until_accepted(f"flotilla {words}", once, lambda done: f"exit code {done.returncode}: {done.stderr}" if done.returncode else "",
+        return rig.until_accepted(f"flotilla {args}", once, lambda done: f"exit code {done.returncode}: {done.stderr}" if done.returncode else "",
                                   LIMIT_S).stdout.splitlines()
 
     def lines(service, text):
         return [line for line in read("logs", service, "--grep", text) if text in line]
 
     run(PROGRAM, "stop", "customers", "--timeout", "120", *ADDR)
-    said = shop("books", *ADDR)
+    output = shop("books", *ADDR)
     bills = [json.loads(base64.b64decode(json.loads(line)["data"])) for line in read("queue", "peek", "BILLS", "--json")]
     names = [bill["order"] for bill in bills]
     acknowledged = {re.search(r'order="(\w+)"', line)[1] for line in lines("customers", "order acknowledged")}
     check(acknowledged and acknowledged | {"mine"} <= set(names) and len(names) == len(set(names)), f"{acknowledged} and {names}")
-    check("Revenue per minute" in said and "The books agree" in said, said)
+    check("Revenue per minute" in output and "The books agree" in output, output)
     paid = dict(re.search(r"order=(\S+) .* euros=(\S+)", line).groups() for line in lines("till", "order paid"))
     check(all(round(float(paid[bill["order"]]) * 100) == bill["cents"] for bill in bills if bill["order"] in acknowledged), f"{paid} and {bills}")
 
@@ -327,7 +327,7 @@ with tempfile.TemporaryDirectory(prefix="flotilla-shop-") as TEMPORARY:
     DIR = pathlib.Path(TEMPORARY)
     try:
         STATUS = rig.run_cases([
-            what_is_wrong_is_told_with_what_to_do, it_starts_and_its_services_find_each_other_across_the_protocols,
+            problems_are_reported_with_what_to_do, it_starts_and_its_services_find_each_other_across_the_protocols,
             an_order_that_is_sent_again_is_the_same_and_a_wrong_one_is_refused, a_browser_logs_in_and_buys_on_the_static_page,
             the_page_the_jwt_api_and_the_grpc_service_are_released_by_canary_over_https_with_no_failed_request, a_bad_release_is_rolled_back,
             a_failing_instance_is_left_alone_and_comes_back, a_poison_order_is_a_dead_letter_until_it_is_replayed,

@@ -39,7 +39,7 @@ def digest(proof):
     return proof.split(":")[0] + ":" + base64.b64encode(hashlib.sha1(proof.encode()).digest()).decode()
 
 
-def ask(method, path, body=None, token=None, user=None, at=2, **more):
+def send_request(method, path, body=None, token=None, user=None, at=2, **more):
     """Asked again while it is certain that nothing was done for lack of a leader."""
     token = token or "".join(ROOT)
     headers = {**({"Authorization": f"Bearer {token}"} if token else {}), **({"X-Flotilla-Digest": base64.b64encode(user.encode())} if user else {})}
@@ -50,13 +50,13 @@ def ask(method, path, body=None, token=None, user=None, at=2, **more):
 
 
 def done(*what, **how):
-    answer = ask(*what, **how)
+    answer = send_request(*what, **how)
     check(answer.status == 200, f"{what[:2]}: {answer.status} {answer.text()}")
     return answer.json()
 
 
 def refused(status, reason, *what, **how):
-    answer = ask(*what, **how)
+    answer = send_request(*what, **how)
     equal((what[:2], answer.status, answer.headers.get("X-Flotilla-Reason")), (what[:2], status, reason))
     return answer.text()
 
@@ -69,15 +69,15 @@ def nats():
 
 def make(link, name, **config):
     api(link, f"STREAM.CREATE.{name}", {"name": name, "subjects": [f"{name}.>"], "num_replicas": 3, **config})
-    told(name, lambda stream: stream["messages"] == 0)
+    wait_for_stream(name, lambda stream: stream["messages"] == 0)
 
 
-def told(name, condition):
+def wait_for_stream(name, condition):
     """The stream, once it is so: any one answer may lack what a group did not tell in time."""
-    def look():
-        answer = ask("GET", f"queues/{name}")
+    def poll():
+        answer = send_request("GET", f"queues/{name}")
         return answer.status == 200 and "waiting" in answer.json() and condition(answer.json()) and answer.json()
-    return wait_until(f"{name} is as it should be", look, 60, 0.05)
+    return wait_until(f"{name} is as it should be", poll, 60, 0.05)
 
 
 def consume(link, stream, name, **config):
@@ -104,29 +104,29 @@ def peek(stream, query="", **how):
     return page["messages"]
 
 
-def bury(link, stream, subjects):
+def make_dead_letters(link, stream, subjects):
     make(link, stream)
     consume(link, stream, "worker", metadata={"dead_letter": "true"})
     for number, subject in enumerate(subjects):
         link.request(f"{stream}.{subject}", bytes([255, number]), {"Nats-Msg-Id": f"id{number}", "Colour": "red"})
     take(link, stream, "worker", len(subjects), "+TERM no such customer")
-    return told(stream, lambda seen: seen.get("dead_letters") == len(subjects))
+    return wait_for_stream(stream, lambda seen: seen.get("dead_letters") == len(subjects))
 
 
-def the_list_tells_what_waits_and_since_when():
+def the_list_shows_what_is_pending_and_since_when():
     with nats() as link:
         make(link, "LIST_a")
         make(link, "LIST_b", retention="workqueue")
         for subject in "xxy":
             publish("LIST_a", f"LIST_a.{subject}", "old")
         consume(link, "LIST_a", "late", deliver_policy="new")
-        check("oldest_waiting_ms" not in told("LIST_a", lambda seen: seen["consumers"] == 1), "what no consumer gets does not wait")
+        check("oldest_waiting_ms" not in wait_for_stream("LIST_a", lambda seen: seen["consumers"] == 1), "what no consumer gets does not wait")
         consume(link, "LIST_a", "xs", filter_subject="LIST_a.x")
         take(link, "LIST_a", "xs", 1, None)
-        wait_until("they grow old", lambda: told("LIST_a", lambda seen: seen["consumers"] == 2)["oldest_waiting_ms"] > 300, pause_s=0.1)
+        wait_until("they grow old", lambda: wait_for_stream("LIST_a", lambda seen: seen["consumers"] == 2)["oldest_waiting_ms"] > 300, pause_s=0.1)
         publish("LIST_a", "LIST_a.y", "new")
         take(link, "LIST_a", "late", 1, None)
-        late, xs = sorted(told("LIST_a", lambda seen: seen["unacknowledged"] == 2)["consumer_detail"], key=lambda consumer: consumer["name"])
+        late, xs = sorted(wait_for_stream("LIST_a", lambda seen: seen["unacknowledged"] == 2)["consumer_detail"], key=lambda consumer: consumer["name"])
         check(late["oldest_waiting_ms"] + 200 < xs["oldest_waiting_ms"], f"each has the age of its own: {late} {xs}")
         check("oldest_waiting_ms" not in link.api("CONSUMER.LIST.LIST_a")["consumers"][0], "clients of NATS get what they know")
     first = wait_until("the list", lambda: "waiting" in (page := done("GET", "queues?from=LIST_&limit=1"))["streams"][0] and page)
@@ -162,9 +162,9 @@ def messages_are_published_shown_in_bounds_and_purged():
 
 def letters_go_back_once_as_they_were():
     with nats() as link:
-        stream = bury(link, "BACK", "abcd")
+        stream = make_dead_letters(link, "BACK", "abcd")
         link.request("$DEAD.BACK.worker", "no letter")
-        equal(told("BACK-dead", lambda seen: seen["messages"] == 5)["dead_of"], "BACK")
+        equal(wait_for_stream("BACK-dead", lambda seen: seen["messages"] == 5)["dead_of"], "BACK")
         letter = dict(peek("BACK-dead")[0]["headers"])
         equal((letter["Flotilla-Dead-Reason"], letter["Flotilla-Dead-Detail"]), ("terminated", "no such customer"))
         equal(done("POST", "queues/BACK/replay?from=2&to=2"), {"refused": [], "replayed": 1})
@@ -173,7 +173,7 @@ def letters_go_back_once_as_they_were():
         equal(done("POST", f"queues/BACK/replay?to={stream['last_letter']}&limit=1"), {"refused": [], "replayed": 1, "next": 3})
         equal(done("POST", "queues/BACK/replay?from=5&to=5")["refused"], [{"letter": 5, "error": "its headers do not say that it is of this stream"}])
         api(link, "STREAM.UPDATE.BACK", {"name": "BACK", "subjects": ["BACK.c"], "num_replicas": 3})
-        told("BACK", lambda seen: seen["subjects"] == ["BACK.c"])
+        wait_for_stream("BACK", lambda seen: seen["subjects"] == ["BACK.c"])
         equal(done("POST", "queues/BACK/replay?from=3&to=3")["replayed"], 1)
         wait_until("it stays", lambda: "no longer accepts" in done("POST", "queues/BACK/replay?from=4&to=4")["refused"][0]["error"])
     equal([(one["subject"], one["headers"], base64.b64decode(one["data"])) for one in peek("BACK") if one["seq"] > 4],
@@ -320,10 +320,10 @@ def nodes_are_read_by_pages_and_changed_by_version():
 
 def same_as_at_the_port(link, path, **how):
     """Each operation is allowed by both ways or by none. Changes name a version that the node has not, or a child that is there."""
-    answer = ask("GET", f"tree?path={path}", **how)
+    answer = send_request("GET", f"tree?path={path}", **how)
     seen = answer.json() if answer.status == 200 else {}
     ours = ["version" in seen, "data" in seen, "children" in seen, "acl" in seen,
-            *(ask(method, f"tree?path={path}{rest}", **how).status != 403 for method, rest in [("PUT", "&version=9"), ("POST", "/c"), ("DELETE", "/c&version=9")])]
+            *(send_request(method, f"tree?path={path}{rest}", **how).status != 403 for method, rest in [("PUT", "&version=9"), ("POST", "/c"), ("DELETE", "/c&version=9")])]
     theirs = [link.call(*request).error != -102 for request in [("exists", path, False), ("get", path, False), ("children", path, False), ("get_acl", path),
                                                                 ("set", path, b"", 9), ("create", f"{path}/c", b"", jute.OPEN, 0), ("delete", f"{path}/c", 9)]]
     equal((path, how, ours), (path, how, theirs))
@@ -364,7 +364,7 @@ def token(rules):
     if not ROOT:
         ROOT.append(done("PUT", "/v1/acl/bootstrap")["SecretID"])
         for at in range(3):
-            wait_until("tokens are asked for", lambda: ask("GET", "queues", token="anonymous", at=at).status == 403)
+            wait_until("tokens are asked for", lambda: send_request("GET", "queues", token="anonymous", at=at).status == 403)
     policy = done("PUT", "/v1/acl/policy", {"Name": f"p{len(done('GET', '/v1/acl/policies'))}", "Rules": rules})
     return done("PUT", "/v1/acl/token", {"Policies": [{"ID": policy["ID"]}]})["SecretID"]
 
@@ -377,7 +377,7 @@ def queues_need_leave_to_publish_to_each_subject():
     listener, lister = token('subject_prefix "" { policy = "read" }'), subjects("$JS.API.STREAM.LIST", "$JS.API.STREAM.INFO.MAY")
     reader, mender = subjects("$JS.API.STREAM.MSG.GET.MAY"), subjects("$JS.API.STREAM.MSG.GET.MAY-dead", "$JS.API.STREAM.REPLAY.MAY.", "MAY.a")
     with nats() as link:
-        bury(link, "MAY", "ab")
+        make_dead_letters(link, "MAY", "ab")
     for method, path in [("GET", ""), ("GET", "/MAY"), ("GET", "/NONE"), ("GET", "/MAY/messages"), ("POST", "/MAY/messages?subject=MAY.a"), ("POST", "/MAY/replay?to=2"),
                          ("POST", "/MAY/purge"), ("POST", "/NONE")]:
         for who in ("anonymous", listener):
@@ -419,7 +419,7 @@ def tokens_hold_in_the_tree_as_at_the_port():
     link.close()
 
 
-CASES = [the_list_tells_what_waits_and_since_when, messages_are_published_shown_in_bounds_and_purged, letters_go_back_once_as_they_were,
+CASES = [the_list_shows_what_is_pending_and_since_when, messages_are_published_shown_in_bounds_and_purged, letters_go_back_once_as_they_were,
          a_stream_is_created_once, bad_requests_of_queues_do_nothing, users_of_a_nats_file_are_not_gone_round, keys_are_listed_by_folders_and_pages, an_odd_key_is_never_another_one,
          nodes_are_read_by_pages_and_changed_by_version, access_lists_hold_as_at_the_port, an_imported_row_of_an_unknown_version_is_rejected,
          queues_need_leave_to_publish_to_each_subject, keys_that_a_token_may_not_read_are_not_named, tokens_hold_in_the_tree_as_at_the_port]

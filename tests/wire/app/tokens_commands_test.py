@@ -193,10 +193,10 @@ snapshot restore state.snap --addr 127.0.0.1:{BASE + HTTP}
 """.strip().splitlines()
 
 
-def run(*words: str, **environment: str) -> str:
-    done = subprocess.run([PROGRAM, *words], cwd=DIR, env={**ENVIRONMENT, **environment}, stdin=subprocess.DEVNULL,
+def run(*args: str, **environment: str) -> str:
+    done = subprocess.run([PROGRAM, *args], cwd=DIR, env={**ENVIRONMENT, **environment}, stdin=subprocess.DEVNULL,
                           capture_output=True, timeout=120, check=False)
-    check(done.returncode == 0, f"{words}: {done.returncode} {done.stdout[-1000:]!r} {done.stderr!r}")
+    check(done.returncode == 0, f"{args}: {done.returncode} {done.stdout[-1000:]!r} {done.stderr!r}")
     return done.stdout.decode()
 
 
@@ -205,22 +205,22 @@ def token() -> str:
 
 
 @contextlib.contextmanager
-def started(words: list[str], expected: str, **environment: str) -> Iterator[str]:
+def started(args: list[str], expected: str, **environment: str) -> Iterator[str]:
     """Runs a command until it has printed the words; yields its output so far, then stops it."""
     with tempfile.NamedTemporaryFile(dir=DIR) as out:
-        process = subprocess.Popen([PROGRAM, *words], cwd=DIR, env={**ENVIRONMENT, **environment}, stdin=subprocess.DEVNULL,
+        process = subprocess.Popen([PROGRAM, *args], cwd=DIR, env={**ENVIRONMENT, **environment}, stdin=subprocess.DEVNULL,
                                    stdout=out, stderr=out)
         try:
-            said = pathlib.Path(out.name)
+            output = pathlib.Path(out.name)
 
-            def has_said_it() -> bool:
-                if words[:2] == ["zk", "watch"]:  # it is silent until something happens
-                    run("zk", "set", words[2], "changed", FLOTILLA_TOKEN=token())
-                return process.poll() is not None or expected in said.read_text()
+            def has_expected_output() -> bool:
+                if args[:2] == ["zk", "watch"]:  # it is silent until something happens
+                    run("zk", "set", args[2], "changed", FLOTILLA_TOKEN=token())
+                return process.poll() is not None or expected in output.read_text()
 
-            wait_until(f"{words} says {expected}", has_said_it, 90)
-            check(expected in said.read_text(), f"{words}: {said.read_text()}")
-            yield said.read_text()
+            wait_until(f"{args} says {expected}", has_expected_output, 90)
+            check(expected in output.read_text(), f"{args}: {output.read_text()}")
+            yield output.read_text()
         finally:
             process.terminate()
             process.wait()
@@ -251,10 +251,10 @@ def write_files() -> None:
 def dev_comes_up_again_after_access_init() -> None:
     with dev(BASE, "app.yaml"):
         run("access", "init", "--save", "root.token")
-    with dev(BASE, "--demo") as said:
-        check("requires tokens" in said and "--demo is skipped" in said, said)
-    with dev(BASE, "changed.yaml", FLOTILLA_TOKEN=token()) as said:
-        check("app: release 2" in said and "was not deployed" not in said, said)
+    with dev(BASE, "--demo") as output:
+        check("requires tokens" in output and "--demo is skipped" in output, output)
+    with dev(BASE, "changed.yaml", FLOTILLA_TOKEN=token()) as output:
+        check("app: release 2" in output and "was not deployed" not in output, output)
         run("remove", "app", FLOTILLA_TOKEN=token())
 
 
@@ -269,21 +269,21 @@ def run_commands(flags: list[str], **environment: str) -> None:
     for line in COMMANDS:
         text, _, expected = line.partition(" => ")
         own, dashes, passed_on = text.partition(" -- ")
-        words = [found.get(word, word) for word in shlex.split(own)] + flags + shlex.split(dashes + passed_on)
+        args = [found.get(word, word) for word in shlex.split(own)] + flags + shlex.split(dashes + passed_on)
         if expected:
-            with started(words, expected, **environment) as said:
-                check(not re.search("403|denied|token", said), f"{line}: {said}")
+            with started(args, expected, **environment) as output:
+                check(not re.search("403|denied|token", output), f"{line}: {output}")
             continue
-        said = run(*words, **environment)
+        output = run(*args, **environment)
         if text == "groups add":
             groups = json.loads(run("groups", "--json", FLOTILLA_TOKEN=token()))
             found["GROUP"] = str(max(group["id"] for group in groups))
         elif text.startswith("log-deletions ls"):
-            found["DELETION"] = json.loads(said)[0]["request_id"]
+            found["DELETION"] = json.loads(output)[0]["request_id"]
         elif text.startswith("silences add"):
-            found["SILENCE"] = said.strip()
+            found["SILENCE"] = output.strip()
         elif text.startswith("access token add"):
-            found["TOKEN"] = json.loads(said)["AccessorID"]
+            found["TOKEN"] = json.loads(output)["AccessorID"]
 
 
 def every_command_takes_the_token_from_the_environment_or_a_file() -> None:
@@ -306,9 +306,9 @@ def certificates_need_the_gateway_permission() -> None:
             check([answer.status for answer in answers] == expected, f"{rules}: {[answer.text() for answer in answers]}")
 
 
-def on_terminal(*words: str) -> str:
+def on_terminal(*args: str) -> str:
     ours, theirs = pty.openpty()
-    with subprocess.Popen([PROGRAM, *words], cwd=DIR, env={**ENVIRONMENT, "FLOTILLA_TOKEN": token(), "NO_COLOR": "1"},
+    with subprocess.Popen([PROGRAM, *args], cwd=DIR, env={**ENVIRONMENT, "FLOTILLA_TOKEN": token(), "NO_COLOR": "1"},
                           stdin=subprocess.DEVNULL, stdout=theirs, stderr=theirs):
         os.close(theirs)
         shown = b""
@@ -324,11 +324,11 @@ def control_characters_are_escaped_on_a_terminal_and_raw_in_a_pipe() -> None:
     rules = f'# {TITLE}\noperator = "read"\n'
     write_service("loud.yaml", name="loud", run='echo "$TEXT"', env={"TEXT": TITLE}, job={})
     with dev(BASE):
-        for words in (["kv", "put", "loud", TITLE], ["kv", "put", f"loud{TITLE}", "1"], ["zk", "create", "/loud", TITLE],
-                      ["access", "policy", "put", "loud", rules], ["access", "token", "add", "--note", TITLE],
-                      ["queue", "add", "LOUD", "loud"], ["queue", "publish", "loud", TITLE], ["config", "share", "shared/"],
-                      ["config", "set", "shared/", "a=1"], ["config", "set", "shared/", f"a={TITLE}"], ["job", "run", "loud.yaml"]):
-            run(*words, **root)
+        for args in (["kv", "put", "loud", TITLE], ["kv", "put", f"loud{TITLE}", "1"], ["zk", "create", "/loud", TITLE],
+                     ["access", "policy", "put", "loud", rules], ["access", "token", "add", "--note", TITLE],
+                     ["queue", "add", "LOUD", "loud"], ["queue", "publish", "loud", TITLE], ["config", "share", "shared/"],
+                     ["config", "set", "shared/", "a=1"], ["config", "set", "shared/", f"a={TITLE}"], ["job", "run", "loud.yaml"]):
+            run(*args, **root)
         instance = {"Name": "noisy", "Tags": [TITLE], "Meta": {"a": TITLE}, "Check": {"TTL": "1h", "CheckID": "c"}}
         for target, body in (("service/register", instance), ("check/update/c", {"Status": "critical", "Output": TITLE})):
             answer = rig.ask(BASE + HTTP, "PUT", f"/v1/agent/{target}", json.dumps(body), {"X-Consul-Token": token()})

@@ -6,7 +6,7 @@ from kazoo.client import KazooClient
 from kazoo.recipe.cache import TreeCache, TreeEvent
 
 
-def told(event):
+def on_event(event):
     if event.event_type == TreeEvent.INITIALIZED:
         print("ready", flush=True)
     elif event.event_data:
@@ -22,6 +22,6 @@ both.set_data(f"{sys.argv[2]}/a", b"1")
 both.create(f"{sys.argv[2]}/b", b"1")
 both.commit()
 cache = TreeCache(client, sys.argv[2])
-cache.listen(told)
+cache.listen(on_event)
 cache.start()
 sys.stdin.read()

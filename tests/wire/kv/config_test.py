@@ -30,10 +30,10 @@ CHANGED, NO_AUTH, RECURSIVE = 3, -102, 1
 POOL = concurrent.futures.ThreadPoolExecutor(4)
 
 
-def flotilla(*words, code=0, token="", at=None):
-    done = subprocess.run([PROGRAM, *map(str, words), "--addr", f"127.0.0.1:{(at or A).http}"], capture_output=True, text=True,
+def flotilla(*args, code=0, token="", at=None):
+    done = subprocess.run([PROGRAM, *map(str, args), "--addr", f"127.0.0.1:{(at or A).http}"], capture_output=True, text=True,
                           timeout=100, env={**os.environ, "FLOTILLA_TOKEN": token})
-    check(done.returncode == code, f"{words}: {done.returncode} {done.stdout} {done.stderr}")
+    check(done.returncode == code, f"{args}: {done.returncode} {done.stdout} {done.stderr}")
     return done.stdout + done.stderr
 
 
@@ -59,10 +59,10 @@ def znode(zk, path, watch=False):
 def events(zk):
     """All that it has been told up to now."""
     zk.ask([("sync", "/")])
-    told = []
-    while isinstance(heard := zk.hear(), jute.Event):
-        told.append((heard.type, heard.path))
-    return told
+    notified = []
+    while isinstance(event := zk.hear(), jute.Event):
+        notified.append((event.type, event.path))
+    return notified
 
 
 def folder(node, prefix, source=None, query=""):
@@ -90,8 +90,8 @@ def sharing_lists_what_differs_and_wants_a_side():
     A.put("config/shop/\x1b[2J", b"no znode is called so")
     for path, data in (("/config", b""), ("/config/shop", b""), ("/config/shop/a", b"znode"), ("/config/shop/old", b"\x1b[2Jx")):
         check(zk.call("create", path, data, jute.OPEN, 0).error == 0, "nothing is shared yet")
-    said = flotilla("config", "share", "/config", code=1)
-    check('"key"' in said and '"znode"' in said and "config/shop/old" in said and "the side to keep" in said and "\x1b" not in said, said)
+    output = flotilla("config", "share", "/config", code=1)
+    check('"key"' in output and '"znode"' in output and "config/shop/old" in output and "the side to keep" in output and "\x1b" not in output, output)
     check("No prefixes are shared" in flotilla("config", "ls") and znode(zk, "/config/shop/a") == b"znode", "nothing was done")
     zk.call("create", "/config/held", b"", jute.OPEN, 1)
     A.put("config/held", b"1")
@@ -121,7 +121,7 @@ def either_protocol_wakes_both_once_and_the_same_value_nobody():
     check(events(zk) == [(2, "/config/one/b"), (2, "/config/one/a"), (2, "/config/one")], "a folder goes with its last key")
 
 
-def a_context_that_is_not_there_yet_is_told_of_its_first_key_and_of_its_last():
+def a_context_that_does_not_exist_yet_is_notified_of_its_first_and_last_key():
     """Spring Cloud Consul watches folders of profiles that nobody has written, and refreshes for an index that it has not seen."""
     indices = [folder(C, "config/late,dev/")[0]]
     A.put("config/beside/a", b"1")
@@ -133,7 +133,7 @@ def a_context_that_is_not_there_yet_is_told_of_its_first_key_and_of_its_last():
         indices.append(poll.result()[0])
 
 
-def who_comes_back_is_told_of_the_znodes_that_have_changed_and_no_others():
+def a_client_that_reconnects_is_notified_only_of_changed_znodes():
     flotilla("config", "set", "config/back/", "a=1", "b=1", "c=1", "d=1")
     register(B, "back", GREY, Tags=["canary"])
     flotilla("config", "release", "config/back/", "a=2", "--label", "canary", "--service", "back")
@@ -145,12 +145,12 @@ def who_comes_back_is_told_of_the_znodes_that_have_changed_and_no_others():
     zk = link(C, GREY)
     wait_until("it reads both", lambda: znode(zk, paths[2]) == b"2")
     zk.ask([("set_watches", seen, paths, [], [])])
-    told = events(zk)
-    check(told == [(CHANGED, path) for path in paths[1:3]], f"{told}")
+    notified = events(zk)
+    check(notified == [(CHANGED, path) for path in paths[1:3]], f"{notified}")
     flotilla("config", "withdraw", "config/back/")
 
 
-def history_tells_and_a_rollback_is_one_change():
+def history_lists_changes_and_a_rollback_is_one_change():
     zk = link(B)
     text = "".join(f"line {i}\n" for i in range(20))
     good = api("PUT", "/values/config/two/", {"values": {"a": "1", "b": "1", "text": text, "raw": {"base64": "/wA="}}})["version"]
@@ -188,8 +188,8 @@ def bad_requests_say_why():
             (400, "PUT", "/rollback/config/?version=-1", None), (404, "PUT", "/rollback/config/?version=99999", None),
             (404, "GET", "/diff/none/", None), (400, "GET", "/diff/config/?from=2&to=1", None)):
         check(api(method, path, body, status), "with a reason")
-    for words in (("set", "config/", "a"), ("set", "config/", "a=1", "a=2"), ("release", "config/", "a=1"), ("diff", "config/", "x")):
-        flotilla("config", *words, code=2)
+    for args in (("set", "config/", "a"), ("set", "config/", "a=1", "a=2"), ("release", "config/", "a=1"), ("diff", "config/", "x")):
+        flotilla("config", *args, code=2)
 
 
 def many_keys_are_joined_deleted_and_brought_back_in_steps():
@@ -220,8 +220,8 @@ def a_release_follows_the_label():
         znode(zk, "/config/cart/a", watch=True)
     index = folder(C, "config/cart/", OTHER)[0]
     polls = waiting(C, "config/cart/", GREY), waiting(C, "config/cart/", OTHER)
-    said = flotilla("config", "release", "config/cart", "a=new", "b=new", "--label", "track=beta", "--service", "cart")
-    check("no instance has this label" in said, said)
+    output = flotilla("config", "release", "config/cart", "a=new", "b=new", "--label", "track=beta", "--service", "cart")
+    check("no instance has this label" in output, output)
     register(C, "cart", GREY, Meta={"track": "beta"})
     check(polls[0].result()[1] == {"a": b"new", "b": b"new"} and GREY in flotilla("config", "ls"), "who gets the label reads it")
     check(events(grey) == [(CHANGED, "/config/cart/a")] and znode(grey, "/config/cart/a", True) == b"new", "as a znode, too")
@@ -242,7 +242,7 @@ def story(name, follower, lines_of):
     """What a real client on this machine is told; lines_of makes its lines of (what has changed, all values)."""
     values = {"a": "1", "b": "1"}
 
-    def told(**changed):
+    def expect_changes(**changed):
         values.update(changed)
         wanted = lines_of(*([f"/config/{name}/{key}={value}" for key, value in sorted(part.items())] for part in (changed, values)))
         seen = [follower.lines.get(timeout=30) for _ in wanted]
@@ -251,28 +251,28 @@ def story(name, follower, lines_of):
     A.put(f"config/{name}/a", b"1")
     link(C).call("set", f"/config/{name}/b", b"1", -1)
     A.put(f"config/{name}/a", b"2")
-    told(a="2")
+    expect_changes(a="2")
     flotilla("config", "set", f"config/{name}/", "a=3", "b=3")
-    told(a="3", b="3")
+    expect_changes(a="3", b="3")
     flotilla("config", "rollback", f"config/{name}/")
-    told(a="2", b="1")
+    expect_changes(a="2", b="1")
     register(B, name, "", Tags=["canary"])
     for value in ("grey", "greyer"):
         flotilla("config", "release", f"config/{name}/", f"b={value}", "--label", "canary", "--service", name)
-        told(b=value)
+        expect_changes(b=value)
     flotilla("config", "withdraw", f"config/{name}/")
-    told(b="1")
+    expect_changes(b="1")
     link(C).call("set", f"/config/{name}/a", b"last", -1)
-    told(a="last")
+    expect_changes(a="last")
 
 
-def kazoo_is_told_each_change_once():
+def kazoo_is_notified_of_each_change_once():
     with Follower([zookeeper_test.PYTHON, npm_clients.SOURCE / "config_kazoo.py", f"127.0.0.1:{B.zookeeper}", "/config/py"]) as follower:
         check(folder(A, "config/py")[1] == {"/a": b"1", "/b": b"1"}, "what it has written, without its folder")
         story("py", follower, lambda changed, _: changed)
 
 
-def curator_is_told_each_change_once():
+def curator_is_notified_of_each_change_once():
     java = zookeeper_test.java(FOLDER, "CuratorFollower", "ZookeeperInstance")
     for recipe in ("tree", "cache"):
         flotilla("config", "set", f"config/{recipe}/", "a=1", "b=1")
@@ -280,7 +280,7 @@ def curator_is_told_each_change_once():
             story(recipe, follower, lambda changed, _: changed)
 
 
-def npm_is_told_each_change_once():
+def npm_is_notified_of_each_change_once():
     trouble = npm_clients.install(FOLDER / "npm", "config_npm.js", only="consul")
     if trouble:
         return trouble
@@ -321,7 +321,7 @@ def a_backup_has_all_of_it():
     check(znode(link(C), "/config/cart/a") == b"old", "going back goes on")
 
 
-def tokens_decide_at_each_door():
+def tokens_decide_on_each_listener():
     root = rig.ask(A.http, "PUT", "/v1/acl/bootstrap").json()["SecretID"]
 
     def token(name, rules):
@@ -349,18 +349,18 @@ def tokens_decide_at_each_door():
 CASES = [
     sharing_lists_what_differs_and_wants_a_side,
     either_protocol_wakes_both_once_and_the_same_value_nobody,
-    a_context_that_is_not_there_yet_is_told_of_its_first_key_and_of_its_last,
-    who_comes_back_is_told_of_the_znodes_that_have_changed_and_no_others,
-    history_tells_and_a_rollback_is_one_change,
+    a_context_that_does_not_exist_yet_is_notified_of_its_first_and_last_key,
+    a_client_that_reconnects_is_notified_only_of_changed_znodes,
+    history_lists_changes_and_a_rollback_is_one_change,
     bad_requests_say_why,
     many_keys_are_joined_deleted_and_brought_back_in_steps,
     a_release_follows_the_label,
-    kazoo_is_told_each_change_once,
-    curator_is_told_each_change_once,
-    npm_is_told_each_change_once,
+    kazoo_is_notified_of_each_change_once,
+    curator_is_notified_of_each_change_once,
+    npm_is_notified_of_each_change_once,
     a_release_outlives_its_leader,
     a_backup_has_all_of_it,
-    tokens_decide_at_each_door,
+    tokens_decide_on_each_listener,
 ]
 with zookeeper_rig.Cluster(PROGRAM) as CLUSTER:
     CLUSTER.wait_ready()

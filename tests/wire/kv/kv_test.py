@@ -26,9 +26,9 @@ LARGEST = 2**64 - 1
 shared = {}
 
 
-def command(*words, code=0, stdin=None):
+def command(*args, code=0, stdin=None):
     """One command of the command line, with bytes in and out."""
-    done = subprocess.run([cluster.PROGRAM, "kv", *words, "--addr", f"127.0.0.1:{shared['node'].http_port}"],
+    done = subprocess.run([cluster.PROGRAM, "kv", *args, "--addr", f"127.0.0.1:{shared['node'].http_port}"],
                           input=stdin, capture_output=True, timeout=120)
     equal((done.returncode, done.stderr.decode() if done.returncode != code else ""), (code, ""))
     return done
@@ -212,7 +212,7 @@ def a_file_is_read_as_people_save_it():
             equal((name, json.loads(command("export", "saved/").stdout)), (name, rows))
 
 
-def a_wrong_file_changes_nothing_and_is_told_where():
+def an_invalid_file_changes_nothing_and_the_error_gives_the_position():
     good = entry("wrong/a", b"1")
     cases = {
         json.dumps([good])[:-1]: "line 1: unterminated list; the file may be truncated",
@@ -237,9 +237,9 @@ def a_wrong_file_changes_nothing_and_is_told_where():
 class Watch:
     """flotilla kv watch in the background."""
 
-    def __init__(self, *words):
+    def __init__(self, *args):
         self.process = subprocess.Popen(
-            [cluster.PROGRAM, "kv", "watch", *words, "--addr", f"127.0.0.1:{shared['node'].http_port}"],
+            [cluster.PROGRAM, "kv", "watch", *args, "--addr", f"127.0.0.1:{shared['node'].http_port}"],
             stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, preexec_fn=cluster.rig.die_with_parent)
         self.lines = []
         self.thread = threading.Thread(target=self.read, daemon=True)
@@ -259,7 +259,7 @@ class Watch:
         self.thread.join(60)
 
 
-def a_watch_tells_each_change_also_after_a_restart():
+def a_watch_reports_each_change_also_after_a_restart():
     node = shared["node"]
     node.put("/v1/kv/seen/a", "1")
     tree, one = Watch("seen/", "--json"), Watch("seen/a")
@@ -306,7 +306,7 @@ def main():
             an_empty_store_has_a_list_of_no_keys, a_large_list_is_of_one_state_while_others_are_served,
             a_list_waits_for_its_reader_outside_of_memory, who_waits_for_a_prefix_is_woken_by_its_keys_alone,
             slashes_in_keys_lose_nothing, keys_may_have_any_letters, limits_are_those_of_the_original, an_export_is_what_an_import_takes, a_file_is_read_as_people_save_it,
-            a_wrong_file_changes_nothing_and_is_told_where, a_watch_tells_each_change_also_after_a_restart,
+            an_invalid_file_changes_nothing_and_the_error_gives_the_position, a_watch_reports_each_change_also_after_a_restart,
             a_page_from_elsewhere_cannot_write])
     finally:
         one.__exit__(Exception if status else None, None, None)

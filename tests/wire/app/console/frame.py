@@ -23,7 +23,7 @@ def files_are_served_as_written_and_within_the_budget(world, tab):
     sent = 0
     for path in (path for path in SOURCES.rglob("*.*") if path.suffix != ".md"):
         target = f"/ui/{path.relative_to(SOURCES)}"
-        plain, packed = (rig.ask(world.node.http, "GET", target, headers=asked) for asked in ({}, {"Accept-Encoding": "gzip"}))
+        plain, packed = (rig.ask(world.node.http, "GET", target, headers=headers) for headers in ({}, {"Accept-Encoding": "gzip"}))
         check(plain.body == gzip.decompress(packed.body) == path.read_bytes(), f"{target} is not what is in console/")
         policy = packed.headers["Content-Security-Policy"]
         check("frame-ancestors 'none'" in policy and "unsafe" not in policy and packed.headers["X-Content-Type-Options"] == "nosniff", policy)
@@ -74,12 +74,12 @@ def updates_keep_focus_selection_and_typed_text(world, tab):
     check(kept == ["<b>\\u202e\\u0000cxxa", True, "typed", 1, 3], kept)
 
 
-def a_shell_reads_shown_words_as_they_were(world, tab):
-    words = ["plain", "", "a b", "it's", '"$HOME" `id` $(id) \\ !x', "*", "~", "a=b", "#", "{a,b}", "two\nlines", "\x1b[2J'\\\u202e", "é船"]
+def a_shell_reads_displayed_arguments_unchanged(world, tab):
+    args = ["plain", "", "a b", "it's", '"$HOME" `id` $(id) \\ !x', "*", "~", "a=b", "#", "{a,b}", "two\nlines", "\x1b[2J'\\\u202e", "é船"]
     open_frame(tab)
-    line = tab.js(f"import('/ui/lib/format.js').then(({{ shell }}) => shell({json.dumps(words)}))")
+    line = tab.js(f"import('/ui/lib/format.js').then(({{ shell }}) => shell({json.dumps(args)}))")
     read = subprocess.run(["bash", "-c", f"printf '%s\\0' {line}"], capture_output=True, text=True, timeout=60).stdout
-    check(read.split("\0")[:-1] == words and "\x1b" not in line and "\u202e" not in line, line)
+    check(read.split("\0")[:-1] == args and "\x1b" not in line and "\u202e" not in line, line)
 
 
 def a_dialog_ignores_a_held_key_and_moves_nobody_who_has_left(world, tab):
@@ -106,7 +106,7 @@ def of_ten_thousand_rows_few_are_drawn(world, tab):
     check(drawn == [[50, "s0"], [50, "s9949"], [11, "s999"], [50, "s9950"]], drawn)
 
 
-def a_tab_holds_one_long_poll_and_asks_nothing_while_hidden(world, tab):
+def a_tab_holds_one_long_poll_and_sends_no_request_while_hidden(world, tab):
     def polls():
         return tab.js("[...globalThis.asked].filter(url => url.includes('/feed?'))")
 
@@ -263,7 +263,7 @@ def when_its_node_dies_it_says_so_offers_the_others_and_recovers(world, tab):
     tab.see_no("not responding")
 
 
-def nobody_is_asked_to_sign_in_while_there_are_no_tokens(world, tab):
+def no_sign_in_is_required_while_there_are_no_tokens(world, tab):
     tab.use_token("left-from-another-cluster")
     tab.open("/ui/cluster?show=settings")
     tab.see_row("settings")
@@ -296,11 +296,11 @@ def a_token_signs_in_is_revoked_and_signs_out(world, tab):
 
 
 CASES = [files_are_served_as_written_and_within_the_budget, paths_that_are_no_page_are_refused, a_link_from_another_site_opens_it,
-         the_browser_refuses_to_make_markup_of_text, updates_keep_focus_selection_and_typed_text, a_shell_reads_shown_words_as_they_were,
+         the_browser_refuses_to_make_markup_of_text, updates_keep_focus_selection_and_typed_text, a_shell_reads_displayed_arguments_unchanged,
          a_dialog_ignores_a_held_key_and_moves_nobody_who_has_left, of_ten_thousand_rows_few_are_drawn,
-         a_tab_holds_one_long_poll_and_asks_nothing_while_hidden, the_language_follows_the_browser_until_the_user_chooses,
+         a_tab_holds_one_long_poll_and_sends_no_request_while_hidden, the_language_follows_the_browser_until_the_user_chooses,
          a_diff_shows_changed_lines_with_context,
          every_page_fits_a_phone_and_is_reached_by_keyboard, every_page_works_in_chinese_and_leaves_data_as_it_is,
-         every_page_has_names_and_contrast_in_light_and_dark, nobody_is_asked_to_sign_in_while_there_are_no_tokens]
+         every_page_has_names_and_contrast_in_light_and_dark, no_sign_in_is_required_while_there_are_no_tokens]
 HARMFUL = [every_page_goes_on_while_the_leader_is_killed, when_its_node_dies_it_says_so_offers_the_others_and_recovers]
 WITH_TOKENS = [a_token_signs_in_is_revoked_and_signs_out]

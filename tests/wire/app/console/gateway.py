@@ -17,7 +17,7 @@ class Shop(http.server.BaseHTTPRequestHandler):
         self.send_header("Content-Length", "0")
         self.end_headers()
 
-    def log_message(self, *words):
+    def log_message(self, *args):
         pass
 
 
@@ -49,17 +49,17 @@ def rates_are_those_of_all_nodes(world, tab):
     tab.see_row("routes", "gw.test/*", "gw-shop", "body_max")
 
 
-def a_node_that_goes_or_starts_anew_makes_no_jump(world, tab):
+def a_node_that_leaves_or_restarts_causes_no_jump(world, tab):
     def top(node, second, good, bad=0):
         return {"node": {"id": node}, "time_ms": second * 1000, "services": [], "instances": [], "routes": [],
                 "all": [{"results": {"2xx": good, "5xx": bad}, "times_us": [[1000, good], [9000, bad]]}]}
 
-    looks = [[top(1, 0, 500), top(2, 70, 9000)], [top(1, 1, 510), top(2, 72, 9010, 10)], [top(1, 2, 520)], [top(1, 3, 530), top(2, 74, 20000)],
+    polls = [[top(1, 0, 500), top(2, 70, 9000)], [top(1, 1, 510), top(2, 72, 9010, 10)], [top(1, 2, 520)], [top(1, 3, 530), top(2, 74, 20000)],
              [top(1, 4, 3), top(2, 75, 20005)]]
     tab.open("/ui/gateway?tab=explain")
     got = tab.js(f"""import('/ui/lib/traffic.js').then(({{ Traffic }}) => {{
       const traffic = new Traffic();
-      return {json.dumps(looks)}.map((answers, i) => traffic.add(answers, i * 1000)).at(-1).all[0].samples.map(one => [one.requests, one.errors, one.p50, one.p99]);
+      return {json.dumps(polls)}.map((answers, i) => traffic.add(answers, i * 1000)).at(-1).all[0].samples.map(one => [one.requests, one.errors, one.p50, one.p99]);
     }})""")
     check(got == [[20, 5, 1, 9], [10, 0, 1, 1], [10, 0, 1, 1], [8, 0, 1, 1]], got)
 
@@ -184,7 +184,7 @@ def a_rate_is_unknown_until_the_second_reading(world, tab):
 
 
 CASES = [a_rate_is_unknown_until_the_second_reading,
-         rates_are_those_of_all_nodes, a_node_that_goes_or_starts_anew_makes_no_jump, a_breaker_is_opened_explained_and_let_go,
+         rates_are_those_of_all_nodes, a_node_that_leaves_or_restarts_causes_no_jump, a_breaker_is_opened_explained_and_let_go,
          an_order_by_id_is_taken_back_where_the_address_is_shown, a_route_is_added_removed_and_brought_back,
          a_route_with_a_suffix_is_added_and_explained, a_route_is_edited_without_overwriting_another_change]
 HARMFUL = [a_node_that_does_not_answer_is_named]

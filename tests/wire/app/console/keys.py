@@ -112,7 +112,7 @@ def odd_keys_are_each_their_own(world, tab):
     tab.see("cannot request an item named", "bad_input")
 
 
-def keys_are_made_and_a_folder_is_deleted_after_asking(world, tab):
+def keys_are_created_and_a_folder_is_deleted_after_confirmation(world, tab):
     put(world, "made/there", "old")
     put(world, "made-other", "stays")
     tab.open("/ui/keys?prefix=made/")
@@ -149,7 +149,7 @@ def shared_keys_have_a_history_and_go_back(world, tab):
     check(held(world, "tariffs/night/rate") == (b"good", 0), held(world, "tariffs/night/rate"))
 
 
-def a_reader_of_keys_is_told_why_it_cannot_write(world, tab):
+def a_reader_of_keys_sees_why_it_cannot_write(world, tab):
     tab.use_token(world.token('key_prefix "depot/" { policy = "read" }'))
     tab.open("/ui/keys")
     tab.until("its folder alone", lambda: [row[0] for row in tab.rows("keys")] == ["depot/"])
@@ -160,5 +160,5 @@ def a_reader_of_keys_is_told_why_it_cannot_write(world, tab):
 
 
 CASES = [folders_are_walked_by_keyboard_a_page_at_a_time, an_edit_keeps_what_is_typed_and_overwrites_nothing, odd_keys_are_each_their_own,
-         the_editor_checks_the_syntax_and_shows_the_changes, keys_are_made_and_a_folder_is_deleted_after_asking, shared_keys_have_a_history_and_go_back]
-WITH_TOKENS = [a_reader_of_keys_is_told_why_it_cannot_write]
+         the_editor_checks_the_syntax_and_shows_the_changes, keys_are_created_and_a_folder_is_deleted_after_confirmation, shared_keys_have_a_history_and_go_back]
+WITH_TOKENS = [a_reader_of_keys_sees_why_it_cannot_write]

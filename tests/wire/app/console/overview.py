@@ -20,21 +20,21 @@ def register(world, status):
 
 def trouble(tab, *texts):
     """Its row, on whichever page of the list it is."""
-    def look():
+    def poll():
         found = next((row for row in tab.rows("problems") if all(text in "\t".join(row) for text in texts)), None)
         if not found and tab.text(".card:first-child .pager"):
             is_last = tab.js("document.querySelector('.card:first-child .pager button:last-child').ariaDisabled") == "true"
             tab.open("/ui/") if is_last else tab.click("Next", within=".card:first-child")
         return found
 
-    return tab.until(f"the trouble {texts}", look)
+    return tab.until(f"the trouble {texts}", poll)
 
 
 def has_age(row):
     check(re.fullmatch(r"[\d.]+ (s|min)", row[-1]), f"since when is not said: {row}")
 
 
-def a_service_that_fails_is_told_live_with_what_changed(world, tab):
+def a_failing_service_is_reported_live_with_what_changed(world, tab):
     register(world, "passing")
     tab.open("/ui")
     tab.see("3 of 3", "leader: n")
@@ -53,7 +53,7 @@ def a_service_that_fails_is_told_live_with_what_changed(world, tab):
     tab.see_no("overview <", within="[aria-label=problems]")
 
 
-def breakers_releases_dead_letters_and_rules_are_told(world, tab):
+def breakers_releases_dead_letters_and_rules_are_reported(world, tab):
     order = {"service": "overview-shut", "order": "open"}
     world.must("PUT", "/v1/flotilla/breakers", order)
     world.must("PUT", "/v1/flotilla/rules/overview-rule", {"query": "vector(1)", "every": "1s", "annotations": {"summary": "the depth is {{ $value }}"}})
@@ -127,7 +127,7 @@ def failing_and_expiring_certificates_are_reported(world, tab):
           == [("warn", "could not be"), ("warn", "expires in 5"), ("bad", "has expired")], got)
 
 
-def without_a_majority_it_tells_who_is_missing(world, tab):
+def without_a_quorum_the_missing_nodes_are_reported(world, tab):
     def is_dated():
         """A node that has just started dates nothing."""
         rows = world.request("GET", "/v1/flotilla/summary?search=overview+%3C").json().get("services", [])
@@ -177,7 +177,7 @@ def what_a_token_may_not_read_is_not_called_well(world, tab):
     check("Checked: nodes" not in tab.text(), tab.text())
 
 
-CASES = [a_service_that_fails_is_told_live_with_what_changed, breakers_releases_dead_letters_and_rules_are_told,
+CASES = [a_failing_service_is_reported_live_with_what_changed, breakers_releases_dead_letters_and_rules_are_reported,
          a_problem_is_as_old_as_its_start_in_the_timeline_and_lists_the_changes_before, failing_and_expiring_certificates_are_reported]
-HARMFUL = [a_wrong_clock_is_named, without_a_majority_it_tells_who_is_missing]
+HARMFUL = [a_wrong_clock_is_named, without_a_quorum_the_missing_nodes_are_reported]
 WITH_TOKENS = [what_a_token_may_not_read_is_not_called_well]

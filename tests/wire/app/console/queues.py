@@ -10,7 +10,7 @@ ODD = "<b&?#%"  # a stream's name has no > and no /
 VIEWS = {"/ui/queues": "PARCELS", "/ui/queues/PARCELS": "sorter", "/ui/queues/PARCELS?show=dead": "no such street"}
 
 
-def told(world, stream, condition):
+def wait_for_stream(world, stream, condition):
     return wait_until(f"{stream} is as it should be", lambda: (got := world.request("GET", f"/v1/flotilla/queues/{stream}")).status == 200 and condition(got.json()), 60, 0.1)
 
 
@@ -19,7 +19,7 @@ def store(world, stream, subject, data):
     world.must("POST", f"/v1/flotilla/queues/{stream}/messages?subject={subject}&id={hash((subject, data))}", data)
 
 
-def asked(world, suffix, config):
+def jetstream_request(world, suffix, config):
     def attempt():
         with nats_rig.Link(world.node.nats, timeout_s=10, auth_token=world.root_token or "") as link:
             return link.api(suffix, config)
@@ -27,14 +27,14 @@ def asked(world, suffix, config):
 
 
 def make(world, name, prefix=None):
-    asked(world, f"STREAM.CREATE.{name}", {"name": name, "subjects": [f"{prefix or name}.>"], "num_replicas": 3})
+    jetstream_request(world, f"STREAM.CREATE.{name}", {"name": name, "subjects": [f"{prefix or name}.>"], "num_replicas": 3})
 
 
-def bury(world, stream, all_data):
+def make_dead_letters(world, stream, all_data):
     """Each is given up with a reason; more than once delivered, if an answer is lost."""
     make(world, stream)
     config = {"durable_name": "sorter", "ack_policy": "explicit", "ack_wait": 3 * 10**9, "metadata": {"dead_letter": "true"}}
-    asked(world, f"CONSUMER.DURABLE.CREATE.{stream}.sorter", {"stream_name": stream, "config": config})
+    jetstream_request(world, f"CONSUMER.DURABLE.CREATE.{stream}.sorter", {"stream_name": stream, "config": config})
     for data in all_data:
         store(world, stream, f"{stream}.eu", data)
 
@@ -43,11 +43,11 @@ def bury(world, stream, all_data):
             if seen.get("dead_letters") != len(all_data) and (message := link.request(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.sorter", {"batch": 1, "no_wait": True})).reply:
                 link.request(message.reply, "+TERM no such street")
         return seen.get("dead_letters") == len(all_data)
-    told(world, stream, give_up)
+    wait_for_stream(world, stream, give_up)
 
 
 def seed(world):
-    bury(world, "PARCELS", ['{"parcel": 17, "to": "Nowhere Lane 3"}', MARKUP])
+    make_dead_letters(world, "PARCELS", ['{"parcel": 17, "to": "Nowhere Lane 3"}', MARKUP])
     for data in (bytes(range(256)), "long " * 100_000, '{"parcel": 18}'):
         store(world, "PARCELS", "PARCELS.us", data)
     make(world, ODD, "odd")
@@ -82,7 +82,7 @@ def payloads_are_text_or_hex_and_bounded(world, tab):
     tab.until("three of them", lambda: [row[0] for row in tab.rows("messages")] == ["3", "4", "5"])
 
 
-def a_message_is_published_and_a_purge_asks(world, tab):
+def a_message_is_published_and_a_purge_needs_confirmation(world, tab):
     make(world, "NOTES")
     tab.open("/ui/queues/NOTES?show=messages")
     tab.click("Publish")
@@ -106,7 +106,7 @@ def a_message_is_published_and_a_purge_asks(world, tab):
 
 
 def dead_letters_say_why_and_go_back(world, tab):
-    bury(world, "RETURNS", ["one", "two", "three"])
+    make_dead_letters(world, "RETURNS", ["one", "two", "three"])
     tab.open("/ui/queues/RETURNS?show=dead")
     tab.see_row("dead letters", "terminated", "no such street", "consumer: sorter", "RETURNS.eu", "two")
     tab.tab_to("Replay dead letter 2")
@@ -117,13 +117,13 @@ def dead_letters_say_why_and_go_back(world, tab):
     tab.click("Replay all")
     tab.confirm()
     tab.see("No dead letters")
-    told(world, "RETURNS", lambda seen: seen["messages"] == 6)
-    bury(world, "RETURNS", ["one", "two", "three"])
+    wait_for_stream(world, "RETURNS", lambda seen: seen["messages"] == 6)
+    make_dead_letters(world, "RETURNS", ["one", "two", "three"])
     tab.see("Dead letters\n3", within=".stats")
     tab.click("Discard all")
     tab.see("permanently deleted", within="dialog")
     tab.confirm()
-    told(world, "RETURNS", lambda seen: seen["dead_letters"] == 0 and seen["messages"] >= 6)
+    wait_for_stream(world, "RETURNS", lambda seen: seen["dead_letters"] == 0 and seen["messages"] >= 6)
 
 
 def a_token_sees_the_parts_that_it_may(world, tab):
@@ -149,5 +149,5 @@ def a_stream_is_created_with_limits(world, tab):
 
 
 CASES = [a_stream_is_created_with_limits,
-         streams_show_what_waits_and_follow_it, payloads_are_text_or_hex_and_bounded, a_message_is_published_and_a_purge_asks, dead_letters_say_why_and_go_back]
+         streams_show_what_waits_and_follow_it, payloads_are_text_or_hex_and_bounded, a_message_is_published_and_a_purge_needs_confirmation, dead_letters_say_why_and_go_back]
 WITH_TOKENS = [a_token_sees_the_parts_that_it_may]

@@ -62,11 +62,11 @@ def deploy(world, name, **file):
     world.must("POST", "/v1/fleet/deploy", {"name": name, **file})
 
 
-def give(tab, title, words, **fields):
+def give(tab, title, button_text, **fields):
     tab.click(title)
     for name, text in fields.items():
         tab.fill(name, text)
-    check(tab.command().startswith(f"flotilla {words} --addr"), tab.command())
+    check(tab.command().startswith(f"flotilla {button_text} --addr"), tab.command())
     tab.confirm()
 
 
