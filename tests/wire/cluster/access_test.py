@@ -22,19 +22,19 @@ PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").r
 ANONYMOUS = "00000000-0000-0000-0000-000000000002"
 
 
-def ask(node, method, path, body=None, token=None):
+def request(node, method, path, body=None, token=None):
     headers = {"X-Consul-Token": token} if token else {}
     return rig.ask(node.http, method, path, json.dumps(body) if isinstance(body, dict) else body, headers)
 
 
 def done(node, method, path, body=None, token=None):
-    answer = ask(node, method, path, body, token)
+    answer = request(node, method, path, body, token)
     check(answer.status == 200, f"{method} {path}: {answer.status} {answer.text()}")
     return answer.json() if answer.body else None
 
 
 def refused(node, method, path, body=None, token=None, why="Permission denied: token with AccessorID"):
-    answer = ask(node, method, path, body, token)
+    answer = request(node, method, path, body, token)
     check(answer.status == 403 and why in answer.text(), f"{method} {path}: {answer.status} {answer.text()}")
     return answer.text()
 
@@ -42,7 +42,7 @@ def refused(node, method, path, body=None, token=None, why="Permission denied: t
 def begin(node):
     """The first token, as soon as the new cluster has its level."""
     def begun():
-        answer = ask(node, "PUT", "/v1/acl/bootstrap")
+        answer = request(node, "PUT", "/v1/acl/bootstrap")
         check(answer.status == 200 or "level" in answer.text(), f"bootstrap: {answer.status} {answer.text()}")
         return answer.status == 200 and answer.json()["SecretID"]
 
@@ -53,7 +53,7 @@ def begin_everywhere(cluster):
     """Until the news is there, a node asks nobody, and has no tokens to change."""
     root = begin(cluster.nodes[0])
     for node in cluster.nodes:
-        wait_until("it asks", lambda n=node: ask(n, "GET", "/v1/acl/tokens").status == 403)
+        wait_until("it asks", lambda n=node: request(n, "GET", "/v1/acl/tokens").status == 403)
     return root
 
 
@@ -63,15 +63,15 @@ def make_token(node, root, rules, **more):
     return done(node, "PUT", "/v1/acl/token", {"Policies": [{"ID": policy["ID"]}], **more}, root)
 
 
-def nobody_is_asked_until_it_begins_once():
+def no_token_is_required_until_the_single_bootstrap():
     with rig.Cluster(PROGRAM) as cluster:
         one, two, three = cluster.nodes
         check(one.put("a", "1"), "a write without a token")
-        answer = ask(one, "GET", "/v1/acl/tokens")
+        answer = request(one, "GET", "/v1/acl/tokens")
         check((answer.status, answer.text()) == (401, "ACL support disabled"), answer.text())
         root = begin(two)
         for node in cluster.nodes:  # also where the news comes a moment later
-            wait_until("it asks", lambda n=node: ask(n, "GET", "/v1/kv/a").status == 403)
+            wait_until("it asks", lambda n=node: request(n, "GET", "/v1/kv/a").status == 403)
             check(done(node, "GET", "/v1/kv/a", token=root)[0]["Value"] == "MQ==", "with the token")
         text = refused(one, "PUT", "/v1/kv/a", "2")
         check(text == f"Permission denied: token with AccessorID '{ANONYMOUS}' lacks permission 'key:write' on \"a\"", text)
@@ -104,12 +104,12 @@ def calls_at_once_by_an_id_alone_spare_a_namesake_that_the_token_may_not_write()
                            ("check/deregister/service:twice", None), ("check/register", {"Name": "more", "ServiceID": "twice", "TTL": "1h"})):
             done(one, "PUT", "/v1/agent/service/register", {"Name": "meant", "ID": "twice", "Check": {"TTL": "1h"}}, token)
             calls = [("service/deregister/twice", None), (path, body)] * 4
-            list(pool.map(lambda call: ask(one, "PUT", f"/v1/agent/{call[0]}", call[1], token), calls))
+            list(pool.map(lambda call: request(one, "PUT", f"/v1/agent/{call[0]}", call[1], token), calls))
             left = [row["CheckID"] for row in done(one, "GET", "/v1/health/checks/spared?consistent", token=root)]
             check(left == ["service:twice"], f"{path}: {left}")
         done(one, "PUT", "/v1/agent/service/register", {"Name": "meant", "ID": "once"}, token)
         done(three, "PUT", "/v1/agent/service/deregister/once", token=token)  # the only one, though the news may not be there yet
-        check(ask(three, "PUT", "/v1/agent/service/deregister/once", token=token).status == 404, "it is still there")
+        check(request(three, "PUT", "/v1/agent/service/deregister/once", token=token).status == 404, "it is still there")
 
 
 def a_token_may_what_its_policy_says_and_lists_leave_out_the_rest():
@@ -162,15 +162,15 @@ def what_is_taken_away_ends_at_once():
         one, two, three = cluster.nodes
         root = begin_everywhere(cluster)
         token = make_token(one, root, 'key_prefix "" { policy = "read" }')
-        check(ask(two, "GET", "/v1/kv/x", token=token["SecretID"]).status == 404, "it may look")
+        check(request(two, "GET", "/v1/kv/x", token=token["SecretID"]).status == 404, "it may look")
         policy = token["Policies"][0]
         done(three, "PUT", f"/v1/acl/policy/{policy['ID']}", {"Name": policy["Name"], "Rules": 'key_prefix "a" { policy = "read" }'}, root)
         refused(three, "GET", "/v1/kv/x", token=token["SecretID"])
         for node in (one, two):
-            wait_until("the policy is another", lambda n=node: ask(n, "GET", "/v1/kv/x", token=token["SecretID"]).status == 403)
+            wait_until("the policy is another", lambda n=node: request(n, "GET", "/v1/kv/x", token=token["SecretID"]).status == 403)
         done(two, "DELETE", f"/v1/acl/token/{token['AccessorID']}", token=root)
         for node in cluster.nodes:
-            wait_until("it is nobody's", lambda n=node: "not found" in ask(n, "GET", "/v1/kv/a", token=token["SecretID"]).text())
+            wait_until("it is nobody's", lambda n=node: "not found" in request(n, "GET", "/v1/kv/a", token=token["SecretID"]).text())
 
 
 def who_waits_at_a_node_that_has_started_alone_sees_all_when_the_others_come():
@@ -180,12 +180,12 @@ def who_waits_at_a_node_that_has_started_alone_sees_all_when_the_others_come():
         for node in cluster.nodes:
             node.stop()
         alone.start()
-        first = wait_until("it serves what it has", lambda: (answer := ask(alone, "GET", "/v1/catalog/service/web?stale")).status == 200 and answer)
+        first = wait_until("it serves what it has", lambda: (answer := request(alone, "GET", "/v1/catalog/service/web?stale")).status == 200 and answer)
         waiting = pool.submit(rig.ask, alone.http, "GET", f"/v1/catalog/service/web?stale&index={first.headers['X-Consul-Index']}", timeout_s=90)
-        wait_until("it waits", lambda: waiting.done() or re.search(r"^flotilla_http_waiting\S* 1$", ask(alone, "GET", "/metrics").text(), re.M))
+        wait_until("it waits", lambda: waiting.done() or re.search(r"^flotilla_http_waiting\S* 1$", request(alone, "GET", "/metrics").text(), re.M))
         for node in others:
             node.start()
-        wait_until("another one is taken", lambda: ask(others[0], "PUT", "/v1/agent/service/register", {"Name": "web", "ID": "new"}).status == 200)
+        wait_until("another one is taken", lambda: request(others[0], "PUT", "/v1/agent/service/register", {"Name": "web", "ID": "new"}).status == 200)
         listed = [row["ServiceID"] for row in waiting.result().json()]
         check("web" in listed, f"it lists {listed}")
 
@@ -198,13 +198,13 @@ def who_waits_is_judged_again_before_the_answer():
 
         def change():
             for path in keys:
-                wait_until("it is written", lambda p=path: ask(node, "PUT", p, "1", root).status == 200)
+                wait_until("it is written", lambda p=path: request(node, "PUT", p, "1", root).status == 200)
             done(node, "PUT", operators[0], {"add": 1}, root)
 
         def wait_on(paths, token):
-            return [pool.submit(ask, node, "GET", f"{path}&index={index}&wait=10s", token=token["SecretID"])
-                    for path in paths for told in [ask(node, "GET", path, token=root).headers]
-                    for index in [told.get("X-Consul-Index") or told["X-Flotilla-Index"]]]
+            return [pool.submit(request, node, "GET", f"{path}&index={index}&wait=10s", token=token["SecretID"])
+                    for path in paths for notified in [request(node, "GET", path, token=root).headers]
+                    for index in [notified.get("X-Consul-Index") or notified["X-Flotilla-Index"]]]
 
         change()
         wait_until("the groups are at rest", lambda: node.wait_status()["groups"]["settled"] == 9)
@@ -213,7 +213,7 @@ def who_waits_is_judged_again_before_the_answer():
         of_gone = wait_on([f"{keys[0]}?raw", f"{keys[0]}?recurse"], gone)
         of_less = wait_on([f"{path}?" for path in keys + operators], less)
         wait_until("all wait", lambda: 5 == sum(map(int, re.findall(r"^flotilla_http_waiting\S* (\d+)$",
-                                                                    ask(node, "GET", "/metrics", token=root).text(), re.M))))
+                                                                    request(node, "GET", "/metrics", token=root).text(), re.M))))
         done(node, "DELETE", f"/v1/acl/token/{gone['AccessorID']}", token=root)
         done(node, "DELETE", f"/v1/acl/policy/{less['Policies'][0]['ID']}", token=root)
         change()
@@ -234,7 +234,7 @@ def a_shared_answer_is_of_one_token_and_of_its_rules_of_today():
         token = make_token(node, root, 'service "web" { policy = "read" }')
 
         def seen(secret):
-            answer = ask(node, "GET", "/v1/catalog/services", token=secret)
+            answer = request(node, "GET", "/v1/catalog/services", token=secret)
             return answer.json(), answer.headers["X-Consul-Default-ACL-Policy"], answer.headers.get("X-Consul-Results-Filtered-By-ACLs")
 
         for _ in range(2):
@@ -244,7 +244,7 @@ def a_shared_answer_is_of_one_token_and_of_its_rules_of_today():
         check(seen(token["SecretID"])[0] == {"db": []}, "the new rules")
 
 
-def a_token_is_as_its_maker_has_said():
+def a_token_has_the_properties_that_its_creator_set():
     with rig.Cluster(PROGRAM, size=1) as cluster:
         node, secret = cluster.nodes[0], "DEADBEEF-0000-4000-8000-00000000000A"
         root = begin(node)
@@ -256,11 +256,11 @@ def a_token_is_as_its_maker_has_said():
         check(done(node, "PUT", path, {"Description": "other"}, root)["Hash"] != token["Hash"], "its hash is that of what it says")
         done(node, "DELETE", path, token=root)
         refused(node, "GET", path, token=root, why="ACL not found")
-        check(ask(node, "GET", "/v1/acl/policy/x", token=root).status == 400, "that is no ID")
+        check(request(node, "GET", "/v1/acl/policy/x", token=root).status == 400, "that is no ID")
         check(done(node, "GET", "/v1/acl/token/00000000-0000-0000-0000-000000000002", token=root)["SecretID"] == "anonymous", "no secret")
 
 
-def a_token_ends_when_it_was_told_to_and_so_does_its_clone():
+def a_token_and_its_clone_expire_at_the_configured_time():
     with rig.Cluster(PROGRAM, size=1) as cluster:
         node = cluster.nodes[0]
         root = begin(node)
@@ -270,7 +270,7 @@ def a_token_ends_when_it_was_told_to_and_so_does_its_clone():
         check(clone.get("ExpirationTime") == token["ExpirationTime"], clone)
         for body, why in (({"ExpirationTime": "soon"}, "must be a timestamp"), ({"ExpirationTime": "2001-01-01T00:00:00Z"}, "is in the past"),
                           ({"ExpirationTime": "2999-01-01T00:00:00Z", "ExpirationTTL": "1h"}, "both")):
-            answer = ask(node, "PUT", "/v1/acl/token", body, root)
+            answer = request(node, "PUT", "/v1/acl/token", body, root)
             check(answer.status == 400 and why in answer.text(), f"{body}: {answer.status} {answer.text()}")
 
 
@@ -283,7 +283,7 @@ def tokens_that_have_ended_are_removed_by_whoever_leads():
         done(first, "PUT", "/v1/acl/token", {"CertificateName": "ann", "ExpirationTTL": "1s"}, root)
         first.kill()
         wait_until("a certificate whose token has ended can have another",
-                   lambda: ask(other, "PUT", "/v1/acl/token", {"CertificateName": "ann"}, root).status == 200)
+                   lambda: request(other, "PUT", "/v1/acl/token", {"CertificateName": "ann"}, root).status == 200)
         count = done(other, "GET", "/v1/flotilla/access", token=root)["tokens"]
         check(count == 4, f"the first, anonymous, that of an hour and the new one stay: {count}")
 
@@ -319,7 +319,7 @@ def no_route_lets_anybody_in():
                                             "/v1/flotilla/services/*": "x/mode" if method != "GET" else "x"}.get(path, session if "/session/" in path else "x"))
                 target += "?enable=true" if "maintenance" in path else "?recurse" if path == "/v1/kv" else ""
                 target += "?path=/x" if path == "/v1/flotilla/tree" else ""
-                answer = ask(node, method, target, bodies.get(path, "").replace("NODE", name))
+                answer = request(node, method, target, bodies.get(path, "").replace("NODE", name))
                 if verb == "WEB_LISTS" or (method, path) == ("GET", "/v1/query"):
                     fine = answer.status == 403 or (answer.status == 200 and "web" not in answer.text() and "secret" not in answer.text())
                 else:
@@ -341,7 +341,7 @@ def a_node_that_comes_does_not_let_in_before_it_knows():
         seen = set()
 
         def closed():
-            status = ask(two, "GET", "/v1/kv/a?stale").status
+            status = request(two, "GET", "/v1/kv/a?stale").status
             seen.add(status)
             return status == 403
 
@@ -350,15 +350,15 @@ def a_node_that_comes_does_not_let_in_before_it_knows():
         check(done(two, "GET", "/v1/kv/a", token=root)[0]["Key"] == "a", "with the token")
 
 
-def flotilla(*words, token="", at=None):
+def flotilla(*args, token="", at=None):
     """(exit code, output) of a command."""
     address = ["--addr", f"127.0.0.1:{at.http}"] if at else []
-    done = subprocess.run([PROGRAM, *map(str, words), *address], capture_output=True, text=True, timeout=60,
+    done = subprocess.run([PROGRAM, *map(str, args), *address], capture_output=True, text=True, timeout=60,
                           env={**os.environ, "FLOTILLA_TOKEN": token})
     return done.returncode, done.stdout + done.stderr
 
 
-def one_node_asks_another_in_its_callers_name():
+def one_node_queries_another_on_behalf_of_its_caller():
     with rig.Cluster(PROGRAM) as cluster:
         one, two, _ = cluster.nodes
         root = begin_everywhere(cluster)
@@ -380,10 +380,10 @@ def zookeepers_clients_show_a_token_as_their_password():
         node.start(zookeeper=f"127.0.0.1:{port}")
         cluster.wait_settled()
 
-        def zk(*words, secret=None):
+        def zk(*args, secret=None):
             path = cluster.root / "auth"
             path.write_text(f"any:{secret}\n")
-            return flotilla("zk", *words, "--zookeeper", f"127.0.0.1:{port}", *(["--auth-file", path] if secret else []))
+            return flotilla("zk", *args, "--zookeeper", f"127.0.0.1:{port}", *(["--auth-file", path] if secret else []))
 
         check(zk("create", "/app", "1")[0] == 0, "without tokens")
         root = begin(node)
@@ -392,12 +392,12 @@ def zookeepers_clients_show_a_token_as_their_password():
         check(code == 1 and "any:TOKEN" in text, f"nobody reads: {text}")
         check(zk("get", "/app", secret=token) == (0, "1"), zk("get", "/app", secret=token))
         check(zk("create", "/app/a", "2", secret=token)[0] == 0, "it may write there")
-        for words in (("create", "/other", "x"), ("set", "/app/fixed", "x"), ("ls", "/")):
-            check(zk(*words, secret=token)[0] == 1, f"{words} is refused")
+        for arguments in (("create", "/other", "x"), ("set", "/app/fixed", "x"), ("ls", "/")):
+            check(zk(*arguments, secret=token)[0] == 1, f"{arguments} is refused")
         check(zk("create", "/app/fixed", "x", secret=root)[0] == 0, "who may everything may that")
 
 
-def a_watch_tells_nothing_that_its_token_may_not_read():
+def a_watch_reports_nothing_that_its_token_may_not_read():
     with rig.Cluster(PROGRAM, size=1, start=False) as cluster:
         node, port = cluster.nodes[0], rig.free_ports(1)[0]
         node.start(zookeeper=f"127.0.0.1:{port}")
@@ -409,21 +409,21 @@ def a_watch_tells_nothing_that_its_token_may_not_read():
             link.connect()
             check(link.call("auth", 0, "digest", f"any:{secret}".encode()).error == 0, "it shows its token")
 
-        def told_of(*paths):
+        def events_after(*paths):
             """Events come before an answer that shows their change."""
             for path in paths:
                 check(writer.call("create", path, b"", jute.OPEN, 0).error == 0, f"{path} is made")
             watcher.ask([("sync", "/")])
-            told = []
-            while isinstance(heard := watcher.hear(), jute.Event):
-                told.append(heard.path)
-            return told
+            notified = []
+            while isinstance(event := watcher.hear(), jute.Event):
+                notified.append(event.path)
+            return notified
 
         watcher.call("set_watches2", 0, [], [], [], [], ["/"])  # as a client does that comes again
-        check((told := told_of("/hidden", "/open")) == ["/open"], f"what its rules deny is left out: {told}")
+        check((paths_seen := events_after("/hidden", "/open")) == ["/open"], f"what its rules deny is left out: {paths_seen}")
         done(node, "DELETE", f"/v1/acl/token/{token['AccessorID']}", token=root)
         wait_until("the token is gone", lambda: watcher.call("exists", "/open", False).error != 0)
-        check((told := told_of("/later")) == [], f"nothing is told when the token is gone: {told}")
+        check((paths_seen := events_after("/later")) == [], f"nothing is told when the token is gone: {paths_seen}")
 
 
 def the_command_line_has_tokens_policies_and_roles():
@@ -494,7 +494,7 @@ def sessions_outside_nodes_and_transactions_need_what_they_touch():
                                        'key "mine" { policy = "write" } session "far" { policy = "write" }')["SecretID"]
 
         def txn(what, **op):
-            return ask(node, "PUT", "/v1/txn", json.dumps([{what: op}]), token)
+            return request(node, "PUT", "/v1/txn", json.dumps([{what: op}]), token)
 
         mine = done(node, "PUT", "/v1/session/create", {"Node": "far", "Checks": []}, token)["ID"]
         check([row["ID"] for row in done(node, "GET", "/v1/session/list", token=token)] == [mine], "it lists its own")
@@ -506,7 +506,7 @@ def sessions_outside_nodes_and_transactions_need_what_they_touch():
             refused(node, "PUT", "/v1/catalog/register", {**far, **change}, token)
         for change in ({}, {"ServiceID": "db"}, {"CheckID": "up"}):
             refused(node, "PUT", "/v1/catalog/deregister", {"Node": "far", **change}, token)
-        check(ask(node, "PUT", "/v1/agent/check/deregister/up", token=token).status == 404, "an ID alone means nothing of an outside node")
+        check(request(node, "PUT", "/v1/agent/check/deregister/up", token=token).status == 404, "an ID alone means nothing of an outside node")
         for answer in (txn("KV", Verb="delete-tree", Key="mine"), txn("Node", Verb="delete", Node={**far, "Node": "mine"}),
                        txn("Service", Verb="delete", Node="far", Service={"ID": "db"}), txn("Check", Verb="set", Check={"Node": "far", "Name": "x"})):
             check(answer.status == 409 and "Permission denied" in answer.text(), f"{answer.status} {answer.text()}")
@@ -541,11 +541,11 @@ def an_alias_sees_what_its_token_may_read_today():
         until_shown(hidden, hidden)
 
 
-CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_and_lists_leave_out_the_rest, what_is_taken_away_ends_at_once,
-         no_route_lets_anybody_in, a_node_that_comes_does_not_let_in_before_it_knows, one_node_asks_another_in_its_callers_name,
+CASES = [no_token_is_required_until_the_single_bootstrap, a_token_may_what_its_policy_says_and_lists_leave_out_the_rest, what_is_taken_away_ends_at_once,
+         no_route_lets_anybody_in, a_node_that_comes_does_not_let_in_before_it_knows, one_node_queries_another_on_behalf_of_its_caller,
          zookeepers_clients_show_a_token_as_their_password, the_command_line_has_tokens_policies_and_roles,
-         who_has_the_clusters_secret_can_begin_again, a_token_is_as_its_maker_has_said, a_token_ends_when_it_was_told_to_and_so_does_its_clone,
-         tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_tells_nothing_that_its_token_may_not_read,
+         who_has_the_clusters_secret_can_begin_again, a_token_has_the_properties_that_its_creator_set, a_token_and_its_clone_expire_at_the_configured_time,
+         tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_reports_nothing_that_its_token_may_not_read,
          an_operator_sees_what_is_missing_what_ends_and_who_has_opened, who_waits_is_judged_again_before_the_answer,
          a_shared_answer_is_of_one_token_and_of_its_rules_of_today, sessions_outside_nodes_and_transactions_need_what_they_touch,
          an_alias_sees_what_its_token_may_read_today, who_waits_at_a_node_that_has_started_alone_sees_all_when_the_others_come,

@@ -33,9 +33,9 @@ NAMED = "1=m1.test:8300,2=m2.test:8300,3=m3.test:8300"
 NUMBERED = "1=10.0.0.1:8300,2=10.0.0.2:8300,3=10.0.0.3:8300"
 
 
-def run(*words: object) -> str:
-    done = subprocess.run([str(word) for word in words], capture_output=True, text=True, timeout=LIMIT_S)
-    check(done.returncode == 0, f"{words}: {done.stderr}")
+def run(*args: object) -> str:
+    done = subprocess.run([str(word) for word in args], capture_output=True, text=True, timeout=LIMIT_S)
+    check(done.returncode == 0, f"{args}: {done.stderr}")
     return done.stdout
 
 
@@ -70,9 +70,9 @@ class Machine(rig.Node):
     def arguments(self) -> list[str]:
         return [str(word) for word in (self.program, *self.args)]
 
-    def launch(self, *words: object) -> None:
-        """Without words: as the last time."""
-        self.args = words or self.args
+    def launch(self, *args: object) -> None:
+        """Without arguments, it uses those of the last launch."""
+        self.args = args or self.args
         self.start(self.enter)
 
     def server(self, *flags: str) -> None:
@@ -424,10 +424,10 @@ CASES: list[Callable[[], str | None]] = [
 
 
 def build_network(files: pathlib.Path) -> None:
-    for words in ("link set lo up", "link add br0 address 02:00:00:00:02:54 up type bridge",
-                  f"address add {HERE}/24 dev br0", f"address add {HERE_V6}/64 dev br0 nodad",
-                  f"neigh add {SILENT} lladdr 02:00:00:00:00:99 dev br0"):
-        run("ip", *words.split())
+    for command_line in ("link set lo up", "link add br0 address 02:00:00:00:02:54 up type bridge",
+                         f"address add {HERE}/24 dev br0", f"address add {HERE_V6}/64 dev br0 nodad",
+                         f"neigh add {SILENT} lladdr 02:00:00:00:00:99 dev br0"):
+        run("ip", *command_line.split())
     for name, text in (("hosts", "127.0.0.1 localhost\n"), ("resolv.conf", f"nameserver {HERE}\n")):
         (files / name).write_text(text)
         run("mount", "--bind", files / name, f"/etc/{name}")

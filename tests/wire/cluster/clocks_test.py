@@ -156,8 +156,8 @@ def check_dates(link: nats_rig.Link, name: str, step_s: int) -> None:
 
 def lines(them: Machines, node: rig.Node, query: str) -> int:
     """How many lines of the last true hour match."""
-    asked = urllib.parse.urlencode({"query": query, "start": time.time_ns() - HOUR * NS, "end": time.time_ns() + NEAR_S * NS})
-    answer = them.request(node, "GET", f"/loki/api/v1/query_range?{asked}")
+    query_string = urllib.parse.urlencode({"query": query, "start": time.time_ns() - HOUR * NS, "end": time.time_ns() + NEAR_S * NS})
+    answer = them.request(node, "GET", f"/loki/api/v1/query_range?{query_string}")
     return sum(len(stream["values"]) for stream in answer.json()["data"]["result"]) if answer.status == 200 else 0
 
 
@@ -326,8 +326,8 @@ def a_wrong_clock_during_recover_or_restore_expires_nothing() -> None:
         wrong = wall_clock.WallClock(LIBRARY, them.cluster.root / "clock_of_command")
         wrong.set(40 * DAY)
 
-        def run(*words: object) -> None:
-            done = subprocess.run([*wrong.prefix(), PROGRAM, *map(str, words)], capture_output=True, text=True, check=False)
+        def run(*args: object) -> None:
+            done = subprocess.run([*wrong.prefix(), PROGRAM, *map(str, args)], capture_output=True, text=True, check=False)
             check(done.returncode == 0, done.stdout + done.stderr)
 
         def check_kept(after: str) -> None:
@@ -426,8 +426,8 @@ def canary_analysis_and_command_timeouts_survive_a_step_back() -> None:
         fleet.deploy("solo", run=f"mkdir {fleet.root}/only_once && {fleet_rig.RUN}")
         fleet.wait_ready("solo", 1)
         clock = wall_clock.WallClock(LIBRARY, fleet.root / "clock_of_command")
-        words = ["scale", "solo", "2", "--timeout", "2", "--addr", f"127.0.0.1:{node.http}"]
-        with subprocess.Popen([*clock.prefix(), PROGRAM, *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as scale:
+        args = ["scale", "solo", "2", "--timeout", "2", "--addr", f"127.0.0.1:{node.http}"]
+        with subprocess.Popen([*clock.prefix(), PROGRAM, *args], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as scale:
             try:
                 wait_until("the command gives up", lambda: clock.set(clock.step_s - 1) or scale.poll() is not None, pause_s=0.1)
             finally:

@@ -34,10 +34,10 @@ def bootstrap(node: rig.Node) -> None:
     accepted(put(node, "/v1/acl/bootstrap", {"InitialManagement": ROOT_TOKEN}, ""))
 
 
-def command(node: rig.Node, *words: str) -> str:
-    done = subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{node.http}"], capture_output=True, text=True,
+def command(node: rig.Node, *args: str) -> str:
+    done = subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{node.http}"], capture_output=True, text=True,
                           timeout=90, stdin=subprocess.DEVNULL, env=os.environ | {"FLOTILLA_TOKEN": ROOT_TOKEN})
-    check(done.returncode == 0, f"{words}: {done.stderr}")
+    check(done.returncode == 0, f"{args}: {done.stderr}")
     return done.stdout
 
 
@@ -126,7 +126,7 @@ def a_node_joins_through_the_last_of_many_addresses() -> None:
         check(cluster.row(joiner)["id"] == 2, "the node is a member")
 
 
-def a_node_past_the_member_limit_is_told_the_limit() -> None:
+def a_node_past_the_member_limit_gets_an_error_with_the_limit() -> None:
     limit = limits.value("RAFT_MEMBERS_MAX")
     with rig.Growing(PROGRAM, limit + 1) as cluster:
         founder, *members, last = cluster.nodes
@@ -222,7 +222,7 @@ def the_url_of_a_command_has_a_size_limit() -> None:
 
 
 CASES = [a_token_file_has_a_size_limit, the_url_of_a_command_has_a_size_limit,
-         a_node_joins_through_the_last_of_many_addresses, a_node_past_the_member_limit_is_told_the_limit,
+         a_node_joins_through_the_last_of_many_addresses, a_node_past_the_member_limit_gets_an_error_with_the_limit,
          the_longest_node_name_is_accepted, each_request_is_accepted_at_its_limit_and_refused_with_the_value_past_it,
          a_relayed_response_past_its_limit_is_refused_and_not_cut_off,
          each_size_is_accepted_at_its_limit_and_refused_with_the_value_past_it,

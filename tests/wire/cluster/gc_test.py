@@ -67,9 +67,9 @@ def a_large_subtree_is_gone_for_everybody_and_its_space_comes_back():
         nodes = cluster.nodes
         fill(nodes)
         check(nodes[0].put("beside", "stays"), "a key beside it")
-        full, told = state_bytes(nodes[0]), []
+        full, responses = state_bytes(nodes[0]), []
         index = rig.ask(nodes[1].http, "GET", "/v1/kv/big/000007").headers["X-Consul-Index"]
-        waiting = threading.Thread(target=lambda: told.append(
+        waiting = threading.Thread(target=lambda: responses.append(
             rig.ask(nodes[1].http, "GET", f"/v1/kv/big/000007?index={index}&wait=60s", timeout_s=70)))
         waiting.start()
         check(rig.ask(nodes[2].http, "DELETE", "/v1/kv/big/?recurse").status == 200, "the delete")
@@ -77,7 +77,7 @@ def a_large_subtree_is_gone_for_everybody_and_its_space_comes_back():
             check(keys(node, "big/") == [] and keys(node, "") == ["beside"], f"node {node.number} has some yet")
         check(nodes[1].put("big/000007", "new"), "a write in its place")
         waiting.join()
-        check(int(told[0].headers["X-Consul-Index"]) > int(index), "who waits for one of the keys is told")
+        check(int(responses[0].headers["X-Consul-Index"]) > int(index), "who waits for one of the keys is told")
         rig.wait_until("the leader", cluster.leader).kill()
         alive = [node for node in nodes if node.runs()]
         for node in alive:

@@ -45,8 +45,8 @@ def a_node_joins_only_where_others_reach_it_and_may_move():
     with Machines(4) as machines:
         machines.found()
         first, _, _, fourth = machines.all
-        said = fourth.on(*fourth.command("--join", "10.0.0.1:8300"), expected=1)
-        check("cannot reach this node at 127.0.0.1:8300: set --peer-listen 10.0.0.4:8300" in said, said)
+        output = fourth.on(*fourth.command("--join", "10.0.0.1:8300"), expected=1)
+        check("cannot reach this node at 127.0.0.1:8300: set --peer-listen 10.0.0.4:8300" in output, output)
         fourth.start("--join", "10.0.0.1:8300", "--peer-listen", "10.0.0.4:8300")
         wait_until("it is there", lambda: machines.says(first, 4, 4), 30, 0.2)
         wait_until("it says what it waits for", lambda: "n4 is not a voter yet: " in first.status(), 30, 0.2)
@@ -61,15 +61,15 @@ def before_there_are_tokens_an_api_beyond_loopback_serves_its_own_machine():
         first, second = machines.all
         first.start("--id", 1, "--peers", machines.peers, "--http", "10.0.0.1:8500", "--nats", "10.0.0.1:4222")
 
-        def ask(one, path):
+        def request(one, path):
             return one.on("curl", "-s", "-m", "15", f"http://10.0.0.1:8500{path}", expected=None)
 
         wait_until("it is served, and so are the node's own questions",
-                   lambda: '"members"' in ask(first, "/v1/flotilla/nodes/1/v1/flotilla/members"), 30, 0.2)
-        check("remote clients are denied" in ask(second, "/v1/flotilla/members"), "the other one is not")
+                   lambda: '"members"' in request(first, "/v1/flotilla/nodes/1/v1/flotilla/members"), 30, 0.2)
+        check("remote clients are denied" in request(second, "/v1/flotilla/members"), "the other one is not")
         ping = r"exec 3<>/dev/tcp/10.0.0.1/4222; printf 'CONNECT {\"verbose\":false}\r\nSUB a 1\r\nPING\r\n' >&3; head -n 2 <&3"
-        said = [one.on("bash", "-c", ping).splitlines()[1] for one in (first, second)]
-        check(said == ["PONG", "-ERR 'Authorization Violation'"], f"nor are its clients of NATS: {said}")
+        output = [one.on("bash", "-c", ping).splitlines()[1] for one in (first, second)]
+        check(output == ["PONG", "-ERR 'Authorization Violation'"], f"nor are its clients of NATS: {output}")
 
 
 CASES = [the_first_start_says_whom_it_waits_for, every_node_says_the_same_of_all, a_node_joins_only_where_others_reach_it_and_may_move,
