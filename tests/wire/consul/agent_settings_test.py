@@ -145,11 +145,11 @@ def watches_run_their_handlers(start: Start = flotilla_agent) -> None:
     check(agent.stop() == 0 or start is not flotilla_agent, agent.log())
 
 
-def outside(asked: dns_rig.Message, _: bool) -> list[bytes]:
-    if asked.kind == "PTR":
-        return [dns_rig.response(asked, [dns_rig.record(dns_rig.QUESTION_NAME, "PTR", 5, dns_rig.wire("far.example"))])]
+def outside(query: dns_rig.Message, _: bool) -> list[bytes]:
+    if query.kind == "PTR":
+        return [dns_rig.response(query, [dns_rig.record(dns_rig.QUESTION_NAME, "PTR", 5, dns_rig.wire("far.example"))])]
     writer = dns_rig.wire("writer.example")
-    return [dns_rig.response(asked, [dns_rig.record(dns_rig.QUESTION_NAME, "CNAME", 5, writer), dns_rig.record(writer, "A", 5, bytes([10, 0, 0, 77]))])]
+    return [dns_rig.response(query, [dns_rig.record(dns_rig.QUESTION_NAME, "CNAME", 5, writer), dns_rig.record(writer, "A", 5, bytes([10, 0, 0, 77]))])]
 
 
 def dns_follows_the_agents_own_settings(start: Start = flotilla_agent) -> None:
@@ -201,7 +201,7 @@ def consul_behaves_the_same() -> None:
 
 
 def recursors_work_without_a_server() -> None:
-    recursor = dns_rig.Recursor(lambda asked, tcp: [] if asked.name == "silent.example" else outside(asked, tcp))
+    recursor = dns_rig.Recursor(lambda query, tcp: [] if query.name == "silent.example" else outside(query, tcp))
     agent = YARD.add("alone", "-recursor", recursor.address).start()
     agent.wait("it listens", lambda: "door=dns" in agent.log())
     equal(dns_rig.query(agent.dns, "www.example").data, ["10.0.0.77", "writer.example"])

@@ -104,22 +104,22 @@ def who_has_left_is_listed_so_until_it_is_back_or_pruned():
         equal((server.request("PUT", f"/v1/agent/force-leave/{target}").status, members().get(target.split("?")[0])), (200, after))
 
 
-def each_process_tells_its_own_settings():
+def each_process_reports_its_own_settings():
     one = YARD.add("told", "-encrypt", KEY, "-bind", "127.0.0.8", "-domain", "lan.", "-alt-domain", "other").start()
     alone = one.wait("it answers", lambda: one.get("/v1/agent/self"))["DebugConfig"]
     equal(one.request("PUT", f"/v1/agent/join/{SERVERS[0].serf_address()}").status, 200)
     equal(one.get("/v1/agent/self?pretty")["DebugConfig"], alone)
     for process, ip, more in ((one, "127.0.0.8", {"ServerMode": False, "BootstrapExpect": 0, "DNSDomain": "lan."}),
                               (SERVERS[0], "127.0.0.1", {"ServerMode": True, "BootstrapExpect": 3, "DNSDomain": "consul."})):
-        told = process.get("/v1/agent/self")["DebugConfig"]
+        debug_config = process.get("/v1/agent/self")["DebugConfig"]
         wanted = {"SerfAdvertiseAddrLAN": f"tcp://{ip}:{process.serf}", "BindAddr": ip, "HTTPAddrs": [f"tcp://127.0.0.1:{process.http}"],
                   "DNSPort": process.dns, "HTTPSPort": -1, "NodeName": process.name, "EnableDebug": False, "ConnectEnabled": False, **more}
-        equal({key: told.get(key) for key in wanted}, wanted)
-        check(KEY not in json.dumps(told), "the key is not told")
+        equal({key: debug_config.get(key) for key in wanted}, wanted)
+        check(KEY not in json.dumps(debug_config), "the key is not told")
     equal(one.stop(), 0)
 
 
-def the_version_is_told_as_scripts_read_it():
+def the_version_is_printed_as_scripts_read_it():
     plain, as_json, odd = (subprocess.run([PROGRAM, "consul", "version", *flags], capture_output=True, text=True)
                            for flags in ([], ["-format", "json"], ["-format=xml"]))
     version = SERVERS[0].get("/v1/agent/self")["Config"]["Version"].split("+")[0]
@@ -150,9 +150,9 @@ def it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files():
     one.wait("a closed port fails", lambda: passing("port") == [])
     equal(one.request("PUT", "/v1/agent/check/pass/service:port").status, 500)
     script = '{"Name": "x", "Args": ["touch", "%s/ran"], "Interval": "1s"}' % YARD.root
-    said = {"X-Flotilla-Agent": "c", "X-Flotilla-Scripts": "1"}
-    equal(rig.ask(one.http, "PUT", "/v1/agent/check/register", script, said).status, 500)
-    equal(rig.ask(SERVERS[0].http, "PUT", "/v1/agent/check/register", script, said).status, 200)
+    headers = {"X-Flotilla-Agent": "c", "X-Flotilla-Scripts": "1"}
+    equal(rig.ask(one.http, "PUT", "/v1/agent/check/register", script, headers).status, 500)
+    equal(rig.ask(SERVERS[0].http, "PUT", "/v1/agent/check/register", script, headers).status, 200)
     one.wait("it says why it does not run one that the servers have", lambda: one.get("/v1/agent/checks").get("x", {}).get("Output"))
     check(not (YARD.root / "ran").exists(), "it has not run")
     (one.files / "job.hcl").unlink()
@@ -199,7 +199,7 @@ def a_wait_goes_on_while_each_server_dies_or_hangs():
     equal(one.stop(), 0)
 
 
-def servers_that_started_without_names_tell_of_each_other():
+def servers_that_started_without_names_list_each_other():
     for server in SERVERS:
         server.kill()
     for server in SERVERS:
@@ -234,14 +234,14 @@ def the_consoles_feed_is_a_wait_too():
     one.wait("nobody waits", lambda: not any(map(waits, SERVERS)))
     check(b"<html" in one.request("GET", "/ui").body, "the console comes through")
 
-    def asks():
+    def start_long_poll():
         link = socket.create_connection(("127.0.0.1", one.http), 20)
         cursor = (one.get("/v1/flotilla/feed?topics=tree") or {"cursor": ""})["cursor"]
         link.sendall(f"GET /v1/flotilla/feed?topics=tree&after={cursor}&wait=5m HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n".encode())
         one.wait("it waits, or was answered", lambda: any(map(waits, SERVERS)) or select.select([link], [], [], 0)[0])
         return not select.select([link], [], [], 0)[0] and link
 
-    one.wait("it waits at a server", asks).close()
+    one.wait("it waits at a server", start_long_poll).close()
     rig.wait_until("it ends with its client", lambda: not any(map(waits, SERVERS)), 25, 0.05)
     equal(one.stop(), 0)
 
@@ -288,10 +288,10 @@ if __name__ == "__main__":
         SERVERS = YARD.servers("-encrypt", KEY)
         status = rig.run_cases([
             an_agent_is_a_node_with_its_own_services_and_ids, who_has_left_is_listed_so_until_it_is_back_or_pruned,
-            each_process_tells_its_own_settings, the_version_is_told_as_scripts_read_it, an_empty_file_is_taken_with_a_warning,
+            each_process_reports_its_own_settings, the_version_is_printed_as_scripts_read_it, an_empty_file_is_taken_with_a_warning,
             it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files,
             its_services_fail_when_it_dies_and_come_back_without_its_disk, a_wait_goes_on_while_each_server_dies_or_hangs,
-            servers_that_started_without_names_tell_of_each_other, agents_that_join_one_server_spread_over_all,
+            servers_that_started_without_names_list_each_other, agents_that_join_one_server_spread_over_all,
             the_consoles_feed_is_a_wait_too, tokens_decide_as_at_a_server,
             a_server_keeps_connections_for_greetings_only_while_it_has_descriptors_to_spare])
     sys.exit(status)

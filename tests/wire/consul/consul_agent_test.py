@@ -59,7 +59,7 @@ def servers_wait_for_as_many_as_they_expect_and_later_ones_join():
         c.wait("all have said who they are", lambda: sorted(member["Name"] for member in c.get("/v1/agent/members")) == ["a", "b", "c", "late"])
 
 
-def a_server_with_another_key_or_data_center_is_told_so():
+def a_server_with_another_key_or_data_center_gets_the_reason():
     with consul_agent.Yard(PROGRAM) as yard:
         first = yard.add("first", "-server", "-bootstrap", "-encrypt", KEY).start()
         first.wait("it leads", lambda: first.get("/v1/status/leader"))
@@ -141,7 +141,7 @@ def a_later_deny_needs_no_token_in_the_files():
                  and one.request("PUT", "/v1/kv/a").status == 200)
 
 
-def with_tokens_asked_for_nobody_is_served_before_there_are_any():
+def with_tokens_required_no_client_is_served_before_any_exist():
     acl = 'acl { enabled = true, default_policy = "%s", tokens { agent_recovery = "spare" } }'
     with consul_agent.Yard(PROGRAM) as yard:
         one, mild = (yard.add(policy, "-server", "-bootstrap", "-hcl", acl % policy).start() for policy in ("deny", "allow"))
@@ -184,8 +184,8 @@ def a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata
     with consul_agent.Yard(PROGRAM) as yard:
         one, agent = yard.add("one", "-server", "-node-meta=rack:7").start(), yard.add("a").start()
         for process, is_server in ((one, True), (agent, False)):
-            said = process.wait("it says who it is", lambda: process.get("/v1/agent/self"))
-            equal((said["Config"]["Server"], [row["Name"] for row in process.get("/v1/agent/members")]), (is_server, [process.name]))
+            output = process.wait("it says who it is", lambda: process.get("/v1/agent/self"))
+            equal((output["Config"]["Server"], [row["Name"] for row in process.get("/v1/agent/members")]), (is_server, [process.name]))
         for name in ("elsewhere.test", "127.0.0.1.elsewhere.test"):
             equal(rig.ask(one.http, "GET", "/v1/agent/self", None, {"Host": name}).status, 500)
         one.stop()
@@ -265,10 +265,10 @@ def dev_keeps_nothing():
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([
-        servers_wait_for_as_many_as_they_expect_and_later_ones_join, a_server_with_another_key_or_data_center_is_told_so,
+        servers_wait_for_as_many_as_they_expect_and_later_ones_join, a_server_with_another_key_or_data_center_gets_the_reason,
         files_are_read_again_and_a_mistake_changes_nothing, tokens_and_scripts_are_as_the_files_say, a_later_deny_is_put_in_force,
         a_later_deny_needs_no_token_in_the_files,
-        with_tokens_asked_for_nobody_is_served_before_there_are_any, nobody_gets_in_before_the_first_token_of_the_files,
+        with_tokens_required_no_client_is_served_before_any_exist, nobody_gets_in_before_the_first_token_of_the_files,
         a_server_that_names_its_leader_takes_the_first_token, a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata,
         a_server_has_a_default_token_and_a_file_resets_the_first, the_port_for_agents_has_no_default_token,
         long_names_and_capped_values_do_not_stop_the_start, an_accessor_id_keeps_its_case, dev_keeps_nothing]))

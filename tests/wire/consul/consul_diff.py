@@ -110,15 +110,15 @@ class Side:
         headers = {name.lower(): value for name, value in answer.headers.items()}
         if answer.status == 200 and method != "GET" and path in ("session/create", "query"):
             self.made[path.split("/")[0]].append(answer.json()["ID"])
-        told = {"status": answer.status}
+        result = {"status": answer.status}
         if headers.get("content-type") == "application/json":
-            told["json"] = self.translate(answer.json(), "", path)
+            result["json"] = self.translate(answer.json(), "", path)
         else:
-            told["text"] = self.name(answer.text()).strip()
+            result["text"] = self.name(answer.text()).strip()
         if method == "GET" and answer.status in (200, 404):
-            told["headers"] = dict.fromkeys((name for name in HEADERS if name in headers), "there")
-            told["index"] = self.watch_index(port, path, headers, answer.body) if len(self.ports) > 1 else "in order"
-        return told
+            result["headers"] = dict.fromkeys((name for name in HEADERS if name in headers), "there")
+            result["index"] = self.watch_index(port, path, headers, answer.body) if len(self.ports) > 1 else "in order"
+        return result
 
     def tidy(self):
         steps = [("PUT", f"session/destroy/{id}", None) for id in self.made["session"]]

@@ -22,12 +22,12 @@ from rig import check  # noqa: E402
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 
 
-def ask(method: str, path: str, body: object = None) -> rig.Answer:
+def request(method: str, path: str, body: object = None) -> rig.Answer:
     return rig.ask(CLUSTER.nodes[0].http, method, f"/v1/{path}", body if body is None or isinstance(body, bytes) else json.dumps(body))
 
 
 def filtered(expression: str) -> rig.Answer:
-    return ask("GET", "catalog/nodes?filter=" + urllib.parse.quote_plus(expression))
+    return request("GET", "catalog/nodes?filter=" + urllib.parse.quote_plus(expression))
 
 
 def validate(settings: dict[str, Any]) -> str:
@@ -45,22 +45,22 @@ def requests_are_accepted_up_to_each_limit() -> None:
     checks = [f"c{i}" for i in range(limits.value("LOCK_CHECKS_MAX") + 1)]
     body = {"Node": "db", "Address": "127.0.0.1"}
     for some in (checks[:1], checks[1:]):
-        equal(ask("PUT", "catalog/register", body | {"Checks": [{"Name": name, "Status": "passing"} for name in some]}).status, 200)
+        equal(request("PUT", "catalog/register", body | {"Checks": [{"Name": name, "Status": "passing"} for name in some]}).status, 200)
     check_boundaries({
-        "KV_KEY_MAX": lambda n: ask("PUT", "kv/" + "k" * n, b""),
-        "KV_VALUE_MAX": lambda n: ask("PUT", "kv/value", b"v" * n),
-        "TXN_OPS_MAX": lambda n: ask("PUT", "txn", [{"KV": {"Verb": "set", "Key": f"t/{i}"}} for i in range(n)]),
-        "LOCK_NAME_MAX": lambda n: ask("PUT", "session/create", {"Name": "s" * n}),
-        "LOCK_CHECKS_MAX": lambda n: ask("PUT", "session/create", {"Node": "db", "NodeChecks": checks[:n]}),
-        "EVENT_NAME_MAX": lambda n: ask("PUT", "event/fire/" + "e" * n, b""),
-        "EVENT_PAYLOAD_MAX": lambda n: ask("PUT", "event/fire/e", b"p" * n),
-        "EVENT_FILTER_MAX": lambda n: ask("PUT", "event/fire/e?node=" + "n" * n, b""),
-        "PREPARED_QUERY_NAME_MAX": lambda n: ask("POST", "query", {"Name": "q" * n, "Service": {"Service": "web"}}),
+        "KV_KEY_MAX": lambda n: request("PUT", "kv/" + "k" * n, b""),
+        "KV_VALUE_MAX": lambda n: request("PUT", "kv/value", b"v" * n),
+        "TXN_OPS_MAX": lambda n: request("PUT", "txn", [{"KV": {"Verb": "set", "Key": f"t/{i}"}} for i in range(n)]),
+        "LOCK_NAME_MAX": lambda n: request("PUT", "session/create", {"Name": "s" * n}),
+        "LOCK_CHECKS_MAX": lambda n: request("PUT", "session/create", {"Node": "db", "NodeChecks": checks[:n]}),
+        "EVENT_NAME_MAX": lambda n: request("PUT", "event/fire/" + "e" * n, b""),
+        "EVENT_PAYLOAD_MAX": lambda n: request("PUT", "event/fire/e", b"p" * n),
+        "EVENT_FILTER_MAX": lambda n: request("PUT", "event/fire/e?node=" + "n" * n, b""),
+        "PREPARED_QUERY_NAME_MAX": lambda n: request("POST", "query", {"Name": "q" * n, "Service": {"Service": "web"}}),
         "FILTER_PATTERNS_MAX": lambda n: filtered(" or ".join(["Node matches db"] * n)),
         "FILTER_DEPTH_MAX": lambda n: filtered("(" * n + "Node == db" + ")" * n),
     })
     ttl = limits.value("LOCK_TTL_MAX_MS")
-    at, past = (ask("PUT", "session/create", {"TTL": f"{n}ms"}) for n in (ttl, ttl + 1))
+    at, past = (request("PUT", "session/create", {"TTL": f"{n}ms"}) for n in (ttl, ttl + 1))
     check(at.status == 200 and f"={ttl // 3_600_000}h" in past.text(), at.text() + past.text())
     parts = limits.value("FILTER_PATH_MAX")
     equal([f"the limit is {parts}" in filtered(".".join(["Meta"] * n) + " == x").text() for n in (parts, parts + 1)], [False, True])
@@ -68,7 +68,7 @@ def requests_are_accepted_up_to_each_limit() -> None:
 
 def a_prepared_query_has_a_size_limit() -> None:
     def create(size: int) -> rig.Answer:
-        return ask("POST", "query", {"Name": f"sized-{size}", "Service": {"Service": "web", "Tags": ["t" * 8000, "t" * 8000, "t" * (size - 16000)]}})
+        return request("POST", "query", {"Name": f"sized-{size}", "Service": {"Service": "web", "Tags": ["t" * 8000, "t" * 8000, "t" * (size - 16000)]}})
 
     most = limits.value("PREPARED_QUERY_BODY_MAX")
     overhead = next(n for n in range(200) if create(most - n).status == 200)
@@ -77,27 +77,27 @@ def a_prepared_query_has_a_size_limit() -> None:
 
 def a_transaction_returns_keys_up_to_the_limit() -> None:
     def read(count: int) -> rig.Answer:
-        return ask("PUT", "txn", [{"KV": {"Verb": "get-tree", "Key": "tree/"}}] * (count // 200)
-                   + [{"KV": {"Verb": "get-tree", "Key": "tree/199"}}] * (count % 200))
+        return request("PUT", "txn", [{"KV": {"Verb": "get-tree", "Key": "tree/"}}] * (count // 200)
+                       + [{"KV": {"Verb": "get-tree", "Key": "tree/199"}}] * (count % 200))
 
     for first in (0, 100):
-        equal(ask("PUT", "txn", [{"KV": {"Verb": "set", "Key": f"tree/{first + i}"}} for i in range(100)]).status, 200)
+        equal(request("PUT", "txn", [{"KV": {"Verb": "set", "Key": f"tree/{first + i}"}} for i in range(100)]).status, 200)
     check_boundaries({"TXN_KEYS_MAX": read})
 
 
 def a_session_has_prepared_queries_up_to_the_limit() -> None:
-    query = {"Session": ask("PUT", "session/create", {}).json()["ID"], "Service": {"Service": "web"}}
-    equal({ask("POST", "query", query).status for _ in range(limits.value("PREPARED_QUERY_OF_SESSION_MAX") - 1)}, {200})
-    check_boundaries({"PREPARED_QUERY_OF_SESSION_MAX": lambda _: ask("POST", "query", query)})
+    query = {"Session": request("PUT", "session/create", {}).json()["ID"], "Service": {"Service": "web"}}
+    equal({request("POST", "query", query).status for _ in range(limits.value("PREPARED_QUERY_OF_SESSION_MAX") - 1)}, {200})
+    check_boundaries({"PREPARED_QUERY_OF_SESSION_MAX": lambda _: request("POST", "query", query)})
 
 
 def a_request_can_have_any_number_of_tags_node_metadata_and_comparisons() -> None:
     names = [f"n{i}" for i in range(200)]
-    equal(ask("PUT", "catalog/register", {"Node": "tagged", "Address": "127.0.0.1", "NodeMeta": dict.fromkeys(names, "v"),
+    equal(request("PUT", "catalog/register", {"Node": "tagged", "Address": "127.0.0.1", "NodeMeta": dict.fromkeys(names, "v"),
                                          "Service": {"Service": "tagged", "Tags": names}}).status, 200)
     for parameter in ("tag={}", "node-meta={}:v"):
         query = "health/service/tagged?" + "&".join(map(parameter.format, names))
-        equal([len(ask("GET", target).json()) for target in (query, query + "&" + parameter.format("other"))], [1, 0])
+        equal([len(request("GET", target).json()) for target in (query, query + "&" + parameter.format("other"))], [1, 0])
     equal([row["Node"] for row in filtered("Node==x or " * 400 + "Node==tagged").json()], ["tagged"])
 
 

@@ -235,8 +235,8 @@ def a_join_fails_where_no_server_answers():
         one = server(yard, "one")
         agent = yard.add("agent", "-join", one.serf_address()).start()
         agent.wait("it has joined", lambda: "agent_joined" in agent.log())
-        joins = [pool.submit(process.request, "PUT", f"/v1/agent/join/{door}", timeout_s=30)
-                 for door in (f"127.0.0.1:{dead.getsockname()[1]}", one.serf_address(), f"localhost:{one.serf}") for process in (agent, one)]
+        joins = [pool.submit(process.request, "PUT", f"/v1/agent/join/{address}", timeout_s=30)
+                 for address in (f"127.0.0.1:{dead.getsockname()[1]}", one.serf_address(), f"localhost:{one.serf}") for process in (agent, one)]
         equal([join.result().status for join in joins], [500, 500, 200, 200, 200, 200])
 
 
@@ -252,8 +252,8 @@ def an_import_adds_and_says_what_it_leaves_out():
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
         (yard.root / "a.snap").write_bytes(real_with((7, {"ID": QUERY, "Name": "data", "Service": {"Service": "db"}})))
-        said = run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1)
-        check("sessions (1 of them) was skipped" in said and "flotilla access init" in said, said)
+        output = run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1)
+        check("sessions (1 of them) was skipped" in output and "flotilla access init" in output, output)
         check_arrived(one, None)
         equal(len(one.get("/v1/query/data/execute")["Nodes"]), 1)
         check(one.get("/v1/kv/of/one"), "what was here stays")
@@ -264,8 +264,8 @@ def entries_of_a_snapshot_that_get_the_same_name_are_reported() -> None:
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
         (yard.root / "a.snap").write_bytes(real_with((0, {"Node": "db1", "Address": "192.0.2.9", "PeerName": "other"})))
-        said = run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1)
-        check("has 3 node entries under only 2 different names" in said, said)
+        output = run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1)
+        check("has 3 node entries under only 2 different names" in output, output)
 
 
 def a_check_comes_with_its_definition_for_whoever_watches_it():
@@ -281,7 +281,7 @@ def a_check_comes_with_its_definition_for_whoever_watches_it():
             equal([(row.get("HTTP"), row.get("Interval")) for row in shown], [(definition["HTTP"], "30s")])
 
 
-def a_source_that_asks_for_a_password_is_not_an_empty_one():
+def a_source_that_requires_a_password_is_not_taken_for_empty():
     class Proxy(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_error(401)
@@ -291,9 +291,9 @@ def a_source_that_asks_for_a_password_is_not_an_empty_one():
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as proxy:
         threading.Thread(target=proxy.serve_forever, daemon=True).start()
-        said = run("import", "consul", f"http://127.0.0.1:{proxy.server_port}", "--addr", f"127.0.0.1:{rig.free_ports(1)[0]}", code=1)
+        output = run("import", "consul", f"http://127.0.0.1:{proxy.server_port}", "--addr", f"127.0.0.1:{rig.free_ports(1)[0]}", code=1)
         proxy.shutdown()
-    check("status 401" in said, said)
+    check("status 401" in output, output)
 
 
 def an_import_follows_a_living_cluster():
@@ -370,9 +370,9 @@ def nobody_arrives_without_a_policy_that_holds_them_back():
         (yard.root / "a.snap").write_bytes(archive)
         for bring in (lambda: run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1, token=ours),
                       lambda: (equal(one.request("PUT", "/v1/snapshot", archive, ours, timeout_s=60).status, 200), one.log())[1]):
-            said = bring()
+            output = bring()
             equal([one.request("PUT", "/v1/kv/s", b"1", id_of(number + 10)).status for number in tokens], [403, 403, 403, 200, 200, 403, 403, 200])
-            equal((one.get("/v1/acl/roles", ours), said.count("it might do more")), ([], 5))
+            equal((one.get("/v1/acl/roles", ours), output.count("it might do more")), ([], 5))
 
 
 def an_instance_that_a_restore_brings_again_has_no_history_of_it():
@@ -424,7 +424,7 @@ if __name__ == "__main__":
     sys.exit(rig.run_cases([
         our_state_goes_out_and_comes_back_in_consuls_archive, a_damaged_archive_changes_nothing,
         consuls_snapshot_replaces_what_its_api_shows_and_no_more, an_import_adds_and_says_what_it_leaves_out, an_import_follows_a_living_cluster,
-        a_restore_does_not_freeze_a_members_check, a_source_that_asks_for_a_password_is_not_an_empty_one,
+        a_restore_does_not_freeze_a_members_check, a_source_that_requires_a_password_is_not_taken_for_empty,
         sessions_locks_and_queries_are_restored_with_their_ids, restores_of_consul_are_whole_also_two_at_once, shared_keys_stay_their_znodes,
         what_servers_and_agents_have_outlives_a_restore_of_either_kind, what_was_left_out_is_not_removed_later,
         an_agent_registers_its_files_at_servers_that_come_back_older, a_check_comes_with_its_definition_for_whoever_watches_it,

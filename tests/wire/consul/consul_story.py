@@ -84,7 +84,7 @@ def expression(rnd, selectors, depth=2):
 
 # ---- what is looked at -----------------------------------------------------------------------------------------------
 
-def look(rnd):
+def catalog_query(rnd):
     service, node = rnd.choice(SERVICES + ["WEB", "none"]), rnd.choice(["n1", "n1", "nobody", *OUTSIDE])
     by_node = some(rnd, {"node-meta": rnd.choice(["rack:1", "rack", ["rack:1", "k:x"]])}, 0.15)
     tags = some(rnd, {"tag": rnd.sample(TAGS + ["A"], rnd.randint(1, 2))}, 0.25)
@@ -229,13 +229,13 @@ def queries(rnd):
     body = rnd.choice([{"Service": service, **some(rnd, {"Name": rnd.choice(["q1", "q2"]), "DNS": {"TTL": "10s"}}, 0.8)}] * 4 + [
         {"Name": "find-", "Template": {"Type": "name_prefix_match", "Regexp": "^find-(.*)$"}, "Service": {**service, "Service": "${match(1)}"}},
         {"Service": {}}])
-    asked = rnd.choice([query, "q1", "find-web"])
+    target = rnd.choice([query, "q1", "find-web"])
     return rnd.choice([("POST", "query", body), ("POST", "query", body), ("PUT", f"query/{query}", {"Name": rnd.choice(["q1", "q2"]), "Service": service}), ("DELETE", f"query/{query}", None),
-                       ("GET", rnd.choice(["query", f"query/{query}"]), None), ("GET", f"query/{asked}/execute", None),
-                       ("GET", f"query/{asked}/{rnd.choice(['execute', 'explain'])}", None)])
+                       ("GET", rnd.choice(["query", f"query/{query}"]), None), ("GET", f"query/{target}/execute", None),
+                       ("GET", f"query/{target}/{rnd.choice(['execute', 'explain'])}", None)])
 
 
 def generate(rnd, length, themes):
     """Some of the themes, and looks at the catalog in between."""
     chosen = [THEMES[name] for name in rnd.sample(themes, min(len(themes), rnd.randint(1, 3)))]
-    return [look(rnd) if rnd.random() < 0.4 else rnd.choice(chosen)(rnd) for _ in range(length)]
+    return [catalog_query(rnd) if rnd.random() < 0.4 else rnd.choice(chosen)(rnd) for _ in range(length)]

@@ -96,10 +96,10 @@ def a_query_and_the_sessions_of_a_node_wake_for_themselves():
     wakes("session/node/holder", lambda: node.call("PUT", "session/create", {"Node": "holder", "Checks": []}), lambda: node.call("PUT", "session/create"))
 
 
-def a_node_that_is_registered_anew_is_still_waited_for():
+def a_node_that_is_registered_again_is_still_waited_for():
     node = shared()
 
-    def anew(name):
+    def reregister(name):
         node.call("PUT", "catalog/deregister", {"Node": name})
         machine(name)
 
@@ -109,7 +109,7 @@ def a_node_that_is_registered_anew_is_still_waited_for():
         before = index_of("session/list" if path == "session/node" else "coordinate/nodes")
         waits = POOL.submit(node.call, "GET", f"{path}/{name}?index={before}&wait=1m")
         check(not concurrent.futures.wait([waits], QUIET_S).done, f"{path} has not waited")
-        anew(name)
+        reregister(name)
         node.call("PUT", change, {"Node": name, **body})
         equal([row["Node"] for row in waits.result().json()], [name])
 
@@ -252,7 +252,7 @@ def one_service_with_too_many_tags_does_not_end_the_list_of_all():
 
 CASES = [the_servers_wake_for_their_own_checks, a_node_that_is_missing_is_waited_for, coordinates_have_positions_in_the_log,
          a_query_and_the_sessions_of_a_node_wake_for_themselves, tokens_policies_and_roles_block, the_index_of_events_stays_when_they_are_pushed_out,
-         a_node_that_is_registered_anew_is_still_waited_for, a_query_chooses_in_parts, others_are_served_while_a_filter_goes_through_one_service,
+         a_node_that_is_registered_again_is_still_waited_for, a_query_chooses_in_parts, others_are_served_while_a_filter_goes_through_one_service,
          sums_over_a_large_service_are_whole, the_names_of_a_template_share_a_tenth_of_the_time_of_dns,
          a_token_that_is_removed_while_it_reads_itself_is_refused, one_service_with_too_many_tags_does_not_end_the_list_of_all]
 

@@ -54,8 +54,8 @@ def claims(**more):
     return {"iat": int(time.time()), **more}
 
 
-def quick(said, **header):
-    return shared["keys"]["Ed25519"].sign("EdDSA", said, **header)
+def quick(claims, **header):
+    return shared["keys"]["Ed25519"].sign("EdDSA", claims, **header)
 
 
 def services(token):
@@ -89,7 +89,7 @@ def each_algorithm_counts_with_its_own_kind_of_key():
     wait_until("a new key of the set is found", lambda: login("set", fresh, None).status == 200)
 
 
-def an_issuer_is_asked_where_its_keys_are():
+def the_keys_of_an_issuer_are_found_by_discovery():
     issuer = shared["issuer"]
     put_jwt("found", OIDCDiscoveryURL=issuer.url, OIDCDiscoveryCACert=issuer.authority)
     login("found", quick(claims(iss=issuer.url, aud="any")))
@@ -121,14 +121,14 @@ def what_an_issuer_has_mended_counts_at_once():
 def times_issuer_and_audience_are_judged():
     now, keys = int(time.time()), [shared["keys"]["Ed25519"].pem]
     put_jwt("times", JWTValidationPubKeys=keys)
-    for said, fault in (({}, "no issue time"), ({"exp": now - 70, "iat": 1}, "(exp)"), ({"exp": now - 1, "iat": 1}, ""), ({"iat": now - 300}, "(exp)"),
-                        ({"nbf": now + 600}, "(nbf)"), ({"exp": now + 900}, "(nbf)"), ({"exp": now + 100}, ""), ({"iat": "now"}, "not a number"),
-                        ({"iat": now, "aud": "x"}, "no audiences are bound")):
-        login("times", quick(said), 500 if fault else 200, fault)
+    for overrides, fault in (({}, "no issue time"), ({"exp": now - 70, "iat": 1}, "(exp)"), ({"exp": now - 1, "iat": 1}, ""), ({"iat": now - 300}, "(exp)"),
+                             ({"nbf": now + 600}, "(nbf)"), ({"exp": now + 900}, "(nbf)"), ({"exp": now + 100}, ""), ({"iat": "now"}, "not a number"),
+                             ({"iat": now, "aud": "x"}, "no audiences are bound")):
+        login("times", quick(overrides), 500 if fault else 200, fault)
     put_jwt("times", JWTValidationPubKeys=keys, BoundIssuer="us", BoundAudiences=["a", "b"], ClockSkewLeeway=-1, ExpirationLeeway="1h")
-    for said, fault in (({"aud": ["x", "b"], "iat": now - 300}, ""), ({"aud": "a", "exp": now - 1}, "(exp)"), ({"aud": "x"}, "bound audience"),
-                        ({}, "bound audience"), ({"aud": "a", "iss": "they"}, "(iss)")):
-        login("times", quick(claims(**{"iss": "us", **said})), 500 if fault else 200, fault)
+    for overrides, fault in (({"aud": ["x", "b"], "iat": now - 300}, ""), ({"aud": "a", "exp": now - 1}, "(exp)"), ({"aud": "x"}, "bound audience"),
+                             ({}, "bound audience"), ({"aud": "a", "iss": "they"}, "(iss)")):
+        login("times", quick(claims(**{"iss": "us", **overrides})), 500 if fault else 200, fault)
 
 
 def what_cannot_work_is_refused():
@@ -188,10 +188,10 @@ def a_claim_that_is_missing_is_not_in_value():
         "JWTValidationPubKeys": [shared["keys"]["Ed25519"].pem], "ClaimMappings": {"nomad_service": "nomad_service"}}})
     bind("nomad", "service", "${value.nomad_service}", '"nomad_service" in value')
     bind("nomad", "service", "task${value.nomad_service}", '"nomad_service" not in value')
-    equal([services(login("nomad", quick(claims(**said)))) for said in ({"nomad_service": "web"}, {}, {"nomad_service": None})], [["web"], ["task"], ["task"]])
+    equal([services(login("nomad", quick(claims(**overrides)))) for overrides in ({"nomad_service": "web"}, {}, {"nomad_service": None})], [["web"], ["task"], ["task"]])
 
 
-def kubernetes_is_asked_and_its_secret_is_for_writers():
+def kubernetes_reviews_tokens_and_its_secret_is_for_writers():
     issuer = shared["issuer"]
     call("PUT acl/auth-method", {"Name": "pods", "Type": "kubernetes", "Config": issuer.config()})
     bind("pods", "service", "${serviceaccount.name}", "serviceaccount.namespace == shop")
@@ -294,9 +294,9 @@ def logins_go_on_when_the_leader_stops_in_the_middle_of_one():
         check(not any(secret in node.log() for secret in (issuer.account, *issuer.users)), "a secret is in the log")
 
 
-CASES = [each_algorithm_counts_with_its_own_kind_of_key, an_issuer_is_asked_where_its_keys_are, what_an_issuer_has_mended_counts_at_once,
+CASES = [each_algorithm_counts_with_its_own_kind_of_key, the_keys_of_an_issuer_are_found_by_discovery, what_an_issuer_has_mended_counts_at_once,
          times_issuer_and_audience_are_judged, what_cannot_work_is_refused, rules_give_what_the_claims_select,
-         a_claim_that_is_missing_is_not_in_value, kubernetes_is_asked_and_its_secret_is_for_writers,
+         a_claim_that_is_missing_is_not_in_value, kubernetes_reviews_tokens_and_its_secret_is_for_writers,
          a_login_does_not_outlast_a_change_of_its_method, tokens_end_by_logout_by_time_and_with_their_method,
          who_floods_is_refused_and_others_are_not, logins_that_come_together_are_counted_together,
          logins_go_on_when_the_leader_stops_in_the_middle_of_one]

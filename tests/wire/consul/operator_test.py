@@ -157,7 +157,7 @@ def monitors_get_the_log_and_are_bounded():
         check(f"{line['@timestamp']} INFO {line['@message']}\n".encode() in plain, "the same line")
 
 
-def tokens_are_asked():
+def tokens_are_required():
     one = shared["nodes"][0]
     token = call(one, "PUT acl/token", {"Policies": [{"Name": "some"}]}).json()["SecretID"]
     equal(names(one, token=token), ["last"])
@@ -298,7 +298,7 @@ def the_lead_is_handed_over_and_a_server_leaves():
 CASES = [an_event_wakes_who_waits_for_its_name, filters_choose_nodes_when_it_is_fired, the_last_256_are_kept_also_by_a_restore,
          a_services_health_is_a_status, the_pages_lists_sum_up, an_agent_is_made_to_leave_when_it_has_failed,
          metrics_and_the_machine_are_shown, monitors_get_the_log_and_are_bounded,
-         tokens_are_asked, tokens_of_older_clients_and_by_templates_work,
+         tokens_are_required, tokens_of_older_clients_and_by_templates_work,
          what_is_for_other_data_centers_is_kept_and_does_not_hold, old_rules_are_translated,
          what_cannot_be_changed_says_so, autopilot_is_set_by_who_has_read_it_last, the_lead_is_handed_over_and_a_server_leaves]
 
