@@ -21,7 +21,7 @@ znode_prefix "" { policy = "write" }  key_prefix "" { policy = "write" }  operat
 TOKENS = {}
 
 
-def ask(who: str, method: str, target: str, body: object = None, port: int = 0) -> rig.Answer:
+def send_request(who: str, method: str, target: str, body: object = None, port: int = 0) -> rig.Answer:
     data = body if isinstance(body, (bytes, type(None))) else json.dumps(body)
     headers = {"Authorization": f"Bearer {TOKENS[who]}", "Content-Type": "application/json", "Accept": "application/json",
                "X-Flotilla-Key": (NODE.directory / "fleet.key").read_text().split()[0]}
@@ -66,34 +66,34 @@ def znodes_need_access_to_their_service() -> None:
 
 
 def znodes_over_http_need_it_too() -> None:
-    expect(200, ask("shop", "POST", "/v1/flotilla/tree?path=/services/shop/two", DOCUMENT))
-    expect(403, ask("shop", "POST", "/v1/flotilla/tree?path=/services/billing/three", DOCUMENT))
-    expect(403, ask("shop", "PUT", "/v1/flotilla/tree?path=/services/billing/lock&version=-1", DOCUMENT))
-    expect(403, ask("shop", "PUT", "/v1/flotilla/znodes", b"rows"))
-    expect(403, ask("shop", "PUT", "/v1/flotilla/config/shares/services/"))
-    expect(200, ask("shop", "PUT", "/v1/flotilla/config/shares/config/"))
+    expect(200, send_request("shop", "POST", "/v1/flotilla/tree?path=/services/shop/two", DOCUMENT))
+    expect(403, send_request("shop", "POST", "/v1/flotilla/tree?path=/services/billing/three", DOCUMENT))
+    expect(403, send_request("shop", "PUT", "/v1/flotilla/tree?path=/services/billing/lock&version=-1", DOCUMENT))
+    expect(403, send_request("shop", "PUT", "/v1/flotilla/znodes", b"rows"))
+    expect(403, send_request("shop", "PUT", "/v1/flotilla/config/shares/services/"))
+    expect(200, send_request("shop", "PUT", "/v1/flotilla/config/shares/config/"))
 
 
 def shared_keys_need_it_too() -> None:
     for prefix in ("services/", "dubbo/"):
-        expect(200, ask("root", "PUT", f"/v1/flotilla/config/shares/{prefix}?keep=zookeeper"))
+        expect(200, send_request("root", "PUT", f"/v1/flotilla/config/shares/{prefix}?keep=zookeeper"))
     for service, status in (("shop", 200), ("billing", 403)):
         key, url = f"services/{service}/key", urllib.parse.quote(provider(f"application={service}&pid=1"))
-        expect(200, ask("root", "PUT", f"/v1/kv/{key}", DOCUMENT))
-        expect(200, ask("shop", "PUT", f"/v1/kv/services/{service}/timeout", b"5s"))
+        expect(200, send_request("root", "PUT", f"/v1/kv/{key}", DOCUMENT))
+        expect(200, send_request("shop", "PUT", f"/v1/kv/services/{service}/timeout", b"5s"))
         values = {"values": {"key": DOCUMENT.decode() + " "}}
         for method, target, body in (("PUT", f"/v1/kv/{key}2", DOCUMENT), ("PUT", f"/v1/kv{url}", b""),
                                      ("PUT", f"/v1/kv{url}2/below", b""),
                                      ("PUT", f"/v1/flotilla/config/values/services/{service}/", values),
                                      ("PUT", f"/v1/flotilla/config/releases/services/{service}/", {**values, "label": "canary"}),
                                      ("DELETE", f"/v1/kv/{key}", None), ("DELETE", f"/v1/kv/services/{service}?recurse", None)):
-            expect(status, ask("shop", method, target, body))
+            expect(status, send_request("shop", method, target, body))
         operation = {"Verb": "set", "Key": f"{key}3", "Value": base64.b64encode(DOCUMENT).decode()}
-        expect(200 if status == 200 else 409, ask("shop", "PUT", "/v1/txn", [{"KV": operation}]))
-        expect(200, ask("root", "DELETE", f"/v1/kv/{key}3" if status == 200 else f"/v1/kv/{key}"))
-        expect(status, ask("shop", "PUT", f"/v1/flotilla/config/rollback/services/{service}/"))
-    expect(200, ask("shop", "PUT", "/v1/kv/dubbo/config/dubbo/dubbo.properties", b"a=1"))
-    expect(200, ask("shop", "DELETE", "/v1/kv/dubbo/config?recurse"))
+        expect(200 if status == 200 else 409, send_request("shop", "PUT", "/v1/txn", [{"KV": operation}]))
+        expect(200, send_request("root", "DELETE", f"/v1/kv/{key}3" if status == 200 else f"/v1/kv/{key}"))
+        expect(status, send_request("shop", "PUT", f"/v1/flotilla/config/rollback/services/{service}/"))
+    expect(200, send_request("shop", "PUT", "/v1/kv/dubbo/config/dubbo/dubbo.properties", b"a=1"))
+    expect(200, send_request("shop", "DELETE", "/v1/kv/dubbo/config?recurse"))
 
 
 def eurekas_virtual_addresses_need_access() -> None:
@@ -101,25 +101,25 @@ def eurekas_virtual_addresses_need_access() -> None:
                           ({"vipAddress": "shop, billing"}, False), ({"secureVipAddress": "billing"}, False)):
         instance = {"instanceId": "one", "app": "SHOP", "hostName": "localhost", "ipAddr": "127.0.0.1", "status": "UP",
                     "port": {"$": 9000, "@enabled": "true"}, "dataCenterInfo": {"name": "MyOwn"}, **vips}
-        expect(204 if allowed else 403, ask("shop", "POST", "/eureka/apps/SHOP", {"instance": instance}, EUREKA))
+        expect(204 if allowed else 403, send_request("shop", "POST", "/eureka/apps/SHOP", {"instance": instance}, EUREKA))
         item = {"appName": "SHOP", "id": "one", "action": "Register", "instanceInfo": instance}
-        answer = ask("shop", "POST", "/eureka/peerreplication/batch", {"replicationList": [item]}, EUREKA)
+        answer = send_request("shop", "POST", "/eureka/peerreplication/batch", {"replicationList": [item]}, EUREKA)
         check(answer.json()["responseList"][0]["statusCode"] == (200 if allowed else 403), answer.text())
 
 
 def consuls_catalog_and_transactions_need_access() -> None:
     for name, status in (("shop", 200), ("billing", 403)):
         service = {"ID": name, "Service": name, "Port": 1}
-        expect(status, ask("shop", "PUT", "/v1/catalog/register", {"Node": "far", "Address": "127.0.0.2", "Service": service}))
-        answer = ask("shop", "PUT", "/v1/txn", [{"Service": {"Verb": "set", "Node": "far", "Service": service}}])
+        expect(status, send_request("shop", "PUT", "/v1/catalog/register", {"Node": "far", "Address": "127.0.0.2", "Service": service}))
+        answer = send_request("shop", "PUT", "/v1/txn", [{"Service": {"Verb": "set", "Node": "far", "Service": service}}])
         check((answer.status == 200) == (status == 200), answer.text())
 
 
 def a_deployment_cannot_take_a_denied_or_registered_name() -> None:
-    wait_until("billing is registered", lambda: ask("root", "GET", "/v1/catalog/service/billing").json())
+    wait_until("billing is registered", lambda: send_request("root", "GET", "/v1/catalog/service/billing").json())
     for name, more, status in (("fresh", {}, 200), ("shop", {}, 200), ("denied", {}, 403), ("billing", {}, 403),
                                ("billing", {"listen": "none"}, 200)):
-        expect(status, ask("shop", "POST", "/v1/fleet/deploy?dry-run", {"name": name, "run": "true", **more}))
+        expect(status, send_request("shop", "POST", "/v1/fleet/deploy?dry-run", {"name": name, "run": "true", **more}))
 
 
 if __name__ == "__main__":
@@ -127,8 +127,8 @@ if __name__ == "__main__":
         NODE = fleet.nodes[0]
         rig.ask(NODE.http, "GET", "/v1/fleet/key")
         TOKENS["root"] = rig.ask(NODE.http, "PUT", "/v1/acl/bootstrap").json()["SecretID"]
-        expect(200, ask("root", "PUT", "/v1/acl/policy", {"Name": "shop", "Rules": RULES}))
-        TOKENS["shop"] = ask("root", "PUT", "/v1/acl/token", {"Policies": [{"Name": "shop"}]}).json()["SecretID"]
+        expect(200, send_request("root", "PUT", "/v1/acl/policy", {"Name": "shop", "Rules": RULES}))
+        TOKENS["shop"] = send_request("root", "PUT", "/v1/acl/token", {"Policies": [{"Name": "shop"}]}).json()["SecretID"]
         sys.exit(run_cases([znodes_need_access_to_their_service, znodes_over_http_need_it_too, eurekas_virtual_addresses_need_access,
                             consuls_catalog_and_transactions_need_access, a_deployment_cannot_take_a_denied_or_registered_name,
                             shared_keys_need_it_too]))

@@ -90,7 +90,7 @@ class Pages(http.server.ThreadingHTTPServer):
         pass
 
 
-def http_says_who_asks_and_follows_on_its_host_only():
+def http_checks_identify_themselves_and_follow_redirects_on_their_host_only():
     plain, secure = shared["plain"], shared["secure"]
     judged(({"HTTP": f"http://{plain.at}/"}, "passing", "User-Agent: Consul Health Check\nAccept: text/plain, text/*, */*"),
            ({"HTTP": f"http://{plain.at}/", "Header": {"user-agent": ["mine"]}}, "passing", f"{plain.at}\nuser-agent: mine\nAccept"),
@@ -233,7 +233,7 @@ def checks_that_begin_together_spread_over_their_interval():
     check(seen[-1] - seen[0] > 1, seen)
 
 
-def what_is_said_for_a_mesh_is_read_back():
+def service_mesh_settings_are_read_back():
     node = shared["nodes"][0]
     proxy = {"destination_service_id": "a", "upstreams": [{"local_bind_port": 1}], "config": {"keeps_its": [True, 0.5, None]}}
     kept = {"DestinationServiceID": "a", "Upstreams": [{"LocalBindPort": 1}], "Config": proxy["config"]}
@@ -248,7 +248,7 @@ def what_is_said_for_a_mesh_is_read_back():
     put(node, "service/deregister/p")
 
 
-def a_node_that_stood_still_asks_again():
+def a_node_that_was_paused_repeats_its_request():
     node = shared["nodes"][2]
     with socket.create_server(("127.0.0.1", free_ports(1)[0])) as server:
         server.settimeout(30)
@@ -279,11 +279,11 @@ def nobody_runs_the_script_of_a_dead_node():
     check(one.stop() == 0, one.log()[-3000:])
 
 
-CASES = [http_says_who_asks_and_follows_on_its_host_only, grpc_and_h2ping_plain_and_over_tls, udp_fails_only_when_it_is_refused,
+CASES = [http_checks_identify_themselves_and_follow_redirects_on_their_host_only, grpc_and_h2ping_plain_and_over_tls, udp_fails_only_when_it_is_refused,
          scripts_are_judged_bounded_and_killed, more_scripts_than_may_run_wait_for_their_turn,
          no_script_runs_where_it_is_not_allowed, an_alias_follows_a_service_or_a_node,
-         checks_that_begin_together_spread_over_their_interval, what_is_said_for_a_mesh_is_read_back,
-         a_node_that_stood_still_asks_again, nobody_runs_the_script_of_a_dead_node]
+         checks_that_begin_together_spread_over_their_interval, service_mesh_settings_are_read_back,
+         a_node_that_was_paused_repeats_its_request, nobody_runs_the_script_of_a_dead_node]
 
 
 def main():

@@ -96,18 +96,18 @@ def curator_finds_them_follows_their_health_and_is_found():
 
 
 def eurekas_instances_are_there_while_they_are_up():
-    zk, door, path = link(C), eureka_rig.EurekaClient(EUREKA), "/apps/BILLING/host:billing:88"
-    door.register(eureka_rig.instance("billing", "host:billing:88", 88))
+    zk, client, path = link(C), eureka_rig.EurekaClient(EUREKA), "/apps/BILLING/host:billing:88"
+    client.register(eureka_rig.instance("billing", "host:billing:88", 88))
     become(zk, "/services/billing", ["host:billing:88"])
     found = json.loads(zk.call("get", "/services/billing/host:billing:88", True).body[0])
     check((found["name"], found["address"], found["port"]) == ("billing", "127.0.0.1", 88), f"{found}")
-    door.done("PUT", path + "/metadata?zone=b")
+    client.done("PUT", path + "/metadata?zone=b")
     check(zk.hear().type == 3, "its data follows")
-    door.done("PUT", path + "/status?value=OUT_OF_SERVICE")
+    client.done("PUT", path + "/status?value=OUT_OF_SERVICE")
     become(zk, "/services/billing", [])
-    door.done("DELETE", path + "/status?value=UP")
+    client.done("DELETE", path + "/status?value=UP")
     become(zk, "/services/billing", ["host:billing:88"])
-    door.done("DELETE", path)
+    client.done("DELETE", path)
     become(zk, "/services/billing", [])
 
 

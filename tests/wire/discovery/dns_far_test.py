@@ -38,7 +38,7 @@ def on(machine):
 
 
 def recursor():
-    return Recursor(lambda asked, tcp: [response(asked, [record(QUESTION_NAME, "A", 60, bytes([10, 9, 9, 9]))] if asked.kind == "A" else [])])
+    return Recursor(lambda query, tcp: [response(query, [record(QUESTION_NAME, "A", 60, bytes([10, 9, 9, 9]))] if query.kind == "A" else [])])
 
 
 def strangers_get_nothing_before_tokens_and_unknown_sources_little():
@@ -56,16 +56,16 @@ def strangers_get_nothing_before_tokens_and_unknown_sources_little():
             node.start(dns=f":{node.dns}", dns_clients=",".join([*OTHER_CLIENTS, KNOWN]), dns_recursors=recursor().address, edges=1, **flags)
             cluster.wait_leader()
 
-        def ask(source, name, host=HERE):
+        def query(source, name, host=HERE):
             with on(far), dns_rig.datagrams(node.dns, host, source) as client:
                 client.send(question(name, size=4096))
                 return Message(client.recv(65536))
 
         restart(secret_file=os.path.join(place.root, "secret"))
-        equal([ask(source, "web.service.consul").why for source in (PRIVATE, KNOWN)], ["no_tokens_yet"] * 2)
+        equal([query(source, "web.service.consul").why for source in (PRIVATE, KNOWN)], ["no_tokens_yet"] * 2)
         equal(len(node.query("web.service.consul", size=4096, host=HERE).data), 40, "its own machine is served")
         restart(insecure_clients="true")
-        equal(len(ask(KNOWN, "web.service.consul", SECOND).data), 40, "from the address that was asked")
+        equal(len(query(KNOWN, "web.service.consul", SECOND).data), 40, "from the address that was asked")
         for mtu in (1500, 600):  # answers of one size leave as one where the way takes that
             run("ip", "route", "replace", KNOWN, "dev", "br0", "mtu", mtu)
             with on(far), dns_rig.datagrams(node.dns, SECOND, KNOWN) as client:
@@ -75,9 +75,9 @@ def strangers_get_nothing_before_tokens_and_unknown_sources_little():
                 node.process.send_signal(signal.SIGCONT)
                 equal(sorted((one.number, len(one.data)) for one in (Message(client.recv(65536)) for _ in range(40))),
                      [(number, 40 if number % 3 else 1) for number in range(40)])
-        small = ask(PRIVATE, "web.service.consul")
+        small = query(PRIVATE, "web.service.consul")
         check(len(small.raw) <= 512 and "tc" in small.flags and small.data, repr(small.raw))
-        equal([ask(source, "a.test").why for source in (PRIVATE, KNOWN, PUBLIC)], ["", "", "no_recursion"])
+        equal([query(source, "a.test").why for source in (PRIVATE, KNOWN, PUBLIC)], ["", "", "no_recursion"])
         raw, sizes, began = question("web.service.consul", size=4096), [], time.monotonic()
         with on(far):
             client, stream = dns_rig.datagrams(node.dns, HERE, PUBLIC), socket.socket()
@@ -122,8 +122,8 @@ def glibc_resolves_services_aliases_and_addresses():
         node.register("web", "six", "fd00::1")
         node.register("db", "db", "rds.test")
 
-        def getent(*words):
-            return run("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec getent -A -s dns "$@"', settings, *words, expected=None).split()
+        def getent(*args):
+            return run("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec getent -A -s dns "$@"', settings, *args, expected=None).split()
 
         equal({word for word in getent("ahosts", "web") if word[0] in "1f"}, {"fd00::1", *(f"10.1.0.{number}" for number in range(5))})
         equal(getent("ahosts", "db.service.consul")[:3], ["10.9.9.9", "STREAM", "rds.test"])

@@ -81,7 +81,7 @@ def nodes_addresses_and_the_domain_have_theirs():
     wait_until("a new address has its name", lambda: node.query(reverse("10.7.7.7"), "PTR").data == ["late.service.dc1.consul"])
 
 
-def what_is_not_there_is_said_as_resolvers_expect():
+def missing_names_get_the_responses_that_resolvers_expect():
     node = shared()
     for name in ("no.service", "red.web.service", "no.node", "service", "", "zz.addr", "web.connect", "web.service.a.b", "_web._udp", "no.query"):
         absent(node.query(f"{name}.consul"))
@@ -173,7 +173,7 @@ def a_connection_takes_many_questions_and_idle_ones_give_way():
 
 
 def connections_that_take_no_answers_are_bounded_together():
-    recursor = Recursor(lambda asked, tcp: [response(asked, [record(QUESTION_NAME, "A", 60, bytes(4))] * (4000 if tcp else 0), cut=not tcp)])
+    recursor = Recursor(lambda query, tcp: [response(query, [record(QUESTION_NAME, "A", 60, bytes(4))] * (4000 if tcp else 0), cut=not tcp)])
     with Cluster(PROGRAM, edges=1, dns_recursors=recursor.address) as cluster, contextlib.ExitStack() as stack:
         node, began = cluster.nodes[0], time.monotonic()
         modest = stack.enter_context(socket.create_connection(("127.0.0.1", node.dns), rig.ANSWER_S))
@@ -189,18 +189,18 @@ def connections_that_take_no_answers_are_bounded_together():
         equal(Message(read_framed(modest.makefile("rb"))).data, ["127.0.0.1"], "who holds nothing stays")
 
 
-def internet(asked, tcp):
+def internet(query, tcp):
     address = functools.partial(record, QUESTION_NAME, "A")
     soa = record(wire("test"), "SOA", 900, wire("ns.test") + QUESTION_NAME + struct.pack(">5I", 1, 2, 3, 4, 30))
-    right, wrong = response(asked, [address(60, bytes([192, 0, 2, 1]))]), response(asked, [address(60, bytes([192, 0, 2, 66]))])
-    return {"brief.test": [response(asked, [address(1, bytes(4))])],
-            "mail.test": [response(asked, [record(QUESTION_NAME, "MX", 99999, b"\0\x0a\2mx" + QUESTION_NAME)])],
-            "none.test": [response(asked, authority=[soa], code=3)],
-            "long.test": [response(asked, [address(60, bytes([10, 0, 0, n])) for n in range(200 if tcp else 0)], cut=not tcp)],
+    right, wrong = response(query, [address(60, bytes([192, 0, 2, 1]))]), response(query, [address(60, bytes([192, 0, 2, 66]))])
+    return {"brief.test": [response(query, [address(1, bytes(4))])],
+            "mail.test": [response(query, [record(QUESTION_NAME, "MX", 99999, b"\0\x0a\2mx" + QUESTION_NAME)])],
+            "none.test": [response(query, authority=[soa], code=3)],
+            "long.test": [response(query, [address(60, bytes([10, 0, 0, n])) for n in range(200 if tcp else 0)], cut=not tcp)],
             "forged.test": [bytes([wrong[0] ^ 1]) + wrong[1:], wrong.replace(b"forged", b"others"), b"", right],
-            "broken.test": [right[:-1]], "fails.test": [response(asked, code=2)],
-            "old.test": [right if asked.options is None else response(asked, code=1)],
-            }.get(asked.name, [] if asked.name.endswith("silent.test") else [right])
+            "broken.test": [right[:-1]], "fails.test": [response(query, code=2)],
+            "old.test": [right if query.options is None else response(query, code=1)],
+            }.get(query.name, [] if query.name.endswith("silent.test") else [right])
 
 
 def other_names_go_to_recursors_and_are_kept_as_long_as_they_say():
@@ -244,12 +244,12 @@ def settings_change_domains_times_and_sizes():
         equal([node.query(f"{name}.consul").answers[0].ttl for name in ("web.service", "wiki.service", "db.service", "n1.node")], [5, 60, 2, 9])
         equal(node.query("db.service.east.in.example", "SRV").data, ["1 1 80 0a000005.addr.east.in.example"])
         equal([(len(one.data), "tc" in one.flags) for one in (node.query("web.service.consul"), node.query("web.service.consul", tcp=True))], [(2, False), (3, False)])
-        for flags, words in (({"dns": "0.0.0.0:1"}, "non-loopback address"), ({"dns": f"127.0.0.1:{node.http}"}, "--http and --dns need different"),
-                             ({"dns_domain": "a..b"}, "--dns-domain: "), ({"dns_recursors": "ns.test"}, "--dns-recursors: "),
-                             ({"dns_recursors": f"127.0.0.1:{node.dns}"}, "this node's own DNS address"), ({"dns_service_ttl": "w*b=1s"}, "--dns-service-ttl: "),
-                             ({"dns_udp_answers": 0}, "--dns-udp-answers: "), ({"dns_clients": "all"}, "--dns-clients: ")):
+        for flags, message in (({"dns": "0.0.0.0:1"}, "non-loopback address"), ({"dns": f"127.0.0.1:{node.http}"}, "--http and --dns need different"),
+                               ({"dns_domain": "a..b"}, "--dns-domain: "), ({"dns_recursors": "ns.test"}, "--dns-recursors: "),
+                               ({"dns_recursors": f"127.0.0.1:{node.dns}"}, "this node's own DNS address"), ({"dns_service_ttl": "w*b=1s"}, "--dns-service-ttl: "),
+                               ({"dns_udp_answers": 0}, "--dns-udp-answers: "), ({"dns_clients": "all"}, "--dns-clients: ")):
             done = subprocess.run(node.arguments(**flags), capture_output=True, text=True, timeout=30)
-            check(done.returncode == 2 and words in done.stderr, done.stderr)
+            check(done.returncode == 2 and message in done.stderr, done.stderr)
 
 
 def answers_show_what_the_token_may_read_and_an_upgrade_loses_no_question():
@@ -278,14 +278,14 @@ def answers_show_what_the_token_may_read_and_an_upgrade_loses_no_question():
         before, node.process = node.process, None
         node.start(take_over="true", dns_token_file=file.name)
 
-        def asks_until_the_old_one_has_gone():
+        def request_until_the_old_process_exits():
             try:
                 equal(node.query("web.service.consul").data, ["10.0.0.1"])
             except OSError as error:
                 raise rig.Failure(f"a question was lost: {error}") from None
             return before.poll() is not None
 
-        wait_until("it has taken over", asks_until_the_old_one_has_gone, pause_s=0.002)
+        wait_until("it has taken over", request_until_the_old_process_exits, pause_s=0.002)
         equal((before.returncode, shown(), node.query("db.service.consul", tcp=True).data), (0, [True] * 5, ["10.0.0.2"]))
         node.call("DELETE", f"acl/token/{token['AccessorID']}")
         wait_until("its token is gone", lambda: node.query("web.service.consul", size=512).why == "unknown_token")
@@ -331,7 +331,7 @@ def a_node_that_has_started_alone_goes_on_serving_when_the_others_come():
             equal((codes, [one.subject for one in link.flush()]), ({"NOERROR"}, ["a"]))
 
 
-CASES = [services_have_addresses_and_places_in_every_form, nodes_addresses_and_the_domain_have_theirs, what_is_not_there_is_said_as_resolvers_expect,
+CASES = [services_have_addresses_and_places_in_every_form, nodes_addresses_and_the_domain_have_theirs, missing_names_get_the_responses_that_resolvers_expect,
          host_names_are_aliases, the_next_answer_shows_what_was_acknowledged_and_others_render_nothing, a_datagram_has_what_fits_and_says_so,
          bad_messages_get_an_error_or_nothing, a_connection_takes_many_questions_and_idle_ones_give_way, connections_that_take_no_answers_are_bounded_together,
          other_names_go_to_recursors_and_are_kept_as_long_as_they_say, settings_change_domains_times_and_sizes,

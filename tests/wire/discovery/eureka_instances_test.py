@@ -57,26 +57,26 @@ def set_mode(service: str, mode: str) -> None:
 
 
 def the_override_up_brings_up_an_instance_that_started_out_of_service() -> None:
-    door = cluster.nodes[0].eureka_client
+    client = cluster.nodes[0].eureka_client
     for mode in ("AP", "CP"):
         app = f"switch{mode.lower()}"
         set_mode(app, mode)
-        door.register(instance(app, "blue", 1))
-        door.register(instance(app, "green", 2, status=OUT))
-        door.done("PUT", f"/apps/{app}/green/status?value=UP")
-        door.done("PUT", f"/apps/{app}/blue/status?value={OUT}")
+        client.register(instance(app, "blue", 1))
+        client.register(instance(app, "green", 2, status=OUT))
+        client.done("PUT", f"/apps/{app}/green/status?value=UP")
+        client.done("PUT", f"/apps/{app}/blue/status?value={OUT}")
         all_list(app, "green", "UP", "UP")
         all_serve(app, {"green": "127.0.0.1"})
-        equal(door.beat(app, "green").status, 200)
-        door.register(instance(app, "green", 2, status="DOWN", lastDirtyTimestamp=DIRTY + 1))
+        equal(client.beat(app, "green").status, 200)
+        client.register(instance(app, "green", 2, status="DOWN", lastDirtyTimestamp=DIRTY + 1))
         all_list(app, "green", "DOWN", "UP")
         all_serve(app, {})
-        door.register(instance(app, "green", 2, status=OUT, lastDirtyTimestamp=DIRTY + 2))
+        client.register(instance(app, "green", 2, status=OUT, lastDirtyTimestamp=DIRTY + 2))
         all_list(app, "green", "UP", "UP")
-        door.done("DELETE", f"/apps/{app}/green/status")
+        client.done("DELETE", f"/apps/{app}/green/status")
         all_list(app, "green", OUT, "UNKNOWN")
-        door.done("PUT", f"/apps/{app}/green/status?value=UP")
-        door.done("DELETE", f"/apps/{app}/green/status?value=UP")
+        client.done("PUT", f"/apps/{app}/green/status?value=UP")
+        client.done("DELETE", f"/apps/{app}/green/status?value=UP")
         all_list(app, "green", "UP", "UNKNOWN")
 
 
@@ -99,48 +99,48 @@ def the_override_up_ends_the_maintenance_of_the_same_process_in_consul() -> None
     all_list("twice", "by-eureka", "UP", "UP")
 
 
-def a_heartbeat_after_a_deleted_override_asks_for_a_registration() -> None:
-    door = cluster.nodes[0].eureka_client
-    door.register(instance("again", "a"))
-    door.done("DELETE", "/apps/again/a/status")
-    equal(door.beat("again", "a").status, 200)
+def a_heartbeat_after_a_deleted_override_requires_a_registration() -> None:
+    client = cluster.nodes[0].eureka_client
+    client.register(instance("again", "a"))
+    client.done("DELETE", "/apps/again/a/status")
+    equal(client.beat("again", "a").status, 200)
     for dirty in (DIRTY, DIRTY - 1):
-        door.done("PUT", f"/apps/again/a/status?value={OUT}")
-        door.done("DELETE", "/apps/again/a/status")
+        client.done("PUT", f"/apps/again/a/status?value={OUT}")
+        client.done("DELETE", "/apps/again/a/status")
         for node in cluster.nodes:
             wait_until("the heartbeat gets 404", lambda node=node: node.eureka_client.beat("again", "a").status == 404)
-        door.register(instance("again", "a", lastDirtyTimestamp=dirty))
-        equal(door.beat("again", "a").status, 200)
-    door.done("PUT", f"/apps/again/a/status?value={OUT}")
-    door.done("DELETE", "/apps/again/a/status?value=GONE", status=400)
-    door.done("DELETE", "/apps/again/a/status?value=UP")
-    equal(door.beat("again", "a").status, 200)
+        client.register(instance("again", "a", lastDirtyTimestamp=dirty))
+        equal(client.beat("again", "a").status, 200)
+    client.done("PUT", f"/apps/again/a/status?value={OUT}")
+    client.done("DELETE", "/apps/again/a/status?value=GONE", status=400)
+    client.done("DELETE", "/apps/again/a/status?value=UP")
+    equal(client.beat("again", "a").status, 200)
 
 
 def a_status_change_stores_a_newer_timestamp() -> None:
-    door = cluster.nodes[0].eureka_client
+    client = cluster.nodes[0].eureka_client
     sent = instance("dirty", "a")
-    door.register(sent)
+    client.register(sent)
     for method, value, dirty, stored in (("PUT", "UP", DIRTY + 9, DIRTY), ("PUT", OUT, DIRTY + 2, DIRTY + 2),
                                          ("PUT", "DOWN", DIRTY + 1, DIRTY + 2), ("PUT", OUT, 2**63, DIRTY + 2),
                                          ("DELETE", "UP", DIRTY + 3, DIRTY + 3)):
-        door.done(method, f"/apps/dirty/a/status?value={value}&lastDirtyTimestamp={dirty}")
-        found = door.one("dirty", "a")
+        client.done(method, f"/apps/dirty/a/status?value={value}&lastDirtyTimestamp={dirty}")
+        found = client.one("dirty", "a")
         equal((found["status"], found["lastDirtyTimestamp"]), (value, str(stored)))
-    door.batch([change("StatusUpdate", sent, status=OUT, lastDirtyTimestamp=DIRTY + 4)])
-    equal(door.beat("dirty", "a", DIRTY + 4).status, 200)
+    client.batch([change("StatusUpdate", sent, status=OUT, lastDirtyTimestamp=DIRTY + 4)])
+    equal(client.beat("dirty", "a", DIRTY + 4).status, 200)
 
 
 def a_registration_after_a_cancel_is_added_with_its_group_in_upper_case() -> None:
-    door = cluster.nodes[0].eureka_client
+    client = cluster.nodes[0].eureka_client
     seen = []
     for _ in range(2):
         for status in ("STARTING", "UP"):
-            door.register(instance("back", "a", status=status, appGroupName="shop-Group"))
-            found = instances_of(door.listed("/apps/delta"))["BACK", "a"]
+            client.register(instance("back", "a", status=status, appGroupName="shop-Group"))
+            found = instances_of(client.listed("/apps/delta"))["BACK", "a"]
             seen.append(found["actionType"])
-        door.done("DELETE", "/apps/back/a")
-        seen.append(instances_of(door.listed("/apps/delta"))["BACK", "a"]["actionType"])
+        client.done("DELETE", "/apps/back/a")
+        seen.append(instances_of(client.listed("/apps/delta"))["BACK", "a"]["actionType"])
     equal((seen, found["appGroupName"]), (["ADDED", "MODIFIED", "DELETED"] * 2, "SHOP-GROUP"))
 
 
@@ -165,10 +165,10 @@ def in_container(app: str, name: str, **more: object) -> dict[str, Any]:
 
 
 def an_old_registration_without_heartbeats_stays_hidden() -> None:
-    door = cluster.nodes[0].eureka_client
+    client = cluster.nodes[0].eureka_client
     for name in ("old", "new"):
-        door.register(in_container("restarted", name))
-    equal(door.beat("restarted", "new").status, 200)
+        client.register(in_container("restarted", name))
+    equal(client.beat("restarted", "new").status, 200)
     body = json.dumps({"replicationList": [change("Heartbeat", in_container("restarted", "old"))]})
     equal(rig.ask(cluster.nodes[0].http, "POST", "/v1/flotilla/eureka/batch", body).json()["responseList"], [{"statusCode": 200}])
     all_serve("restarted", {"new": BRIDGE})
@@ -207,19 +207,19 @@ def below_level_3_only_what_released_nodes_understand_is_stored() -> None:
         node.start()
         old.wait_leader()
         wait_until("the level is 2", lambda: node.wait_status()["level"]["level"] == 2)
-        door = node.eureka_client
+        client = node.eureka_client
         wait_until("a registration is accepted",
-                   lambda: door.request("POST", "/apps/early", {"instance": instance("early", "a", status=OUT)}).status == 204)
-        door.done("PUT", "/apps/early/a/status?value=UP")
+                   lambda: client.request("POST", "/apps/early", {"instance": instance("early", "a", status=OUT)}).status == 204)
+        client.done("PUT", "/apps/early/a/status?value=UP")
         equal(states(node, "early", "a"), ("UP", "UNKNOWN"))
-        door.done("PUT", f"/apps/early/a/status?value={OUT}")
-        door.done("DELETE", "/apps/early/a/status")
-        equal(door.beat("early", "a").status, 200)
+        client.done("PUT", f"/apps/early/a/status?value={OUT}")
+        client.done("DELETE", "/apps/early/a/status")
+        equal(client.beat("early", "a").status, 200)
 
 
 CASES = [the_override_up_brings_up_an_instance_that_started_out_of_service, a_failing_check_wins_over_the_override_up,
          the_override_up_ends_the_maintenance_of_the_same_process_in_consul,
-         a_heartbeat_after_a_deleted_override_asks_for_a_registration, a_status_change_stores_a_newer_timestamp,
+         a_heartbeat_after_a_deleted_override_requires_a_registration, a_status_change_stores_a_newer_timestamp,
          a_registration_after_a_cancel_is_added_with_its_group_in_upper_case,
          the_tag_secure_selects_the_secure_port_unless_metadata_says_otherwise, metadata_keys_outside_ascii_stay_distinct,
          an_old_registration_without_heartbeats_stays_hidden, instances_that_share_an_ip_address_are_served_at_their_host_names,

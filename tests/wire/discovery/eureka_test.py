@@ -115,8 +115,8 @@ def consul(node, service):
     return rig.ask(node.http, "GET", f"/v1/health/service/{service}").json()
 
 
-def cli(node, *words, **more):
-    return subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{node.http}"], capture_output=True, text=True, timeout=60, **more)
+def cli(node, *args, **more):
+    return subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{node.http}"], capture_output=True, text=True, timeout=60, **more)
 
 
 @across_nodes
@@ -153,23 +153,23 @@ def an_instance_comes_back_as_eureka_writes_it():
         check("side=whole" in rig.ask(first.eureka, method, path).headers.get("X-Flotilla-Consistency", ""), f"{method} {path}")
 
 
-def xml_is_spoken_unless_json_is_asked_for():
-    door = nodes()[0].eureka_client
+def responses_are_xml_unless_json_is_requested():
+    client = nodes()[0].eureka_client
     sent = """<?xml version="1.0" encoding="ISO-8859-1"?>
     <instance><hostName> far </hostName><app>fargo</app><ipAddr>10.0.0.1</ipAddr><port enabled="false">80</port>
       <securePort enabled="true">8443</securePort><vipAddress>a,b</vipAddress><overriddenstatus/>
       <dataCenterInfo><name>Amazon</name><metadata><instance-id>i-1/2</instance-id></metadata></dataCenterInfo>
       <leaseInfo><durationInSecs>0</durationInSecs></leaseInfo>
       <metadata class="java.util.HashMap"><a__b_->\xe9 &lt;&amp;</a__b_-><_.0031_.d83d_.de00/></metadata></instance>"""
-    equal(door.request("POST", "/apps/FARGO", sent.encode("latin-1"), {"Content-Type": "application/xml"}).status, 204)
-    one = door.one("FARGO", "i-1/2")
+    equal(client.request("POST", "/apps/FARGO", sent.encode("latin-1"), {"Content-Type": "application/xml"}).status, 204)
+    one = client.one("FARGO", "i-1/2")
     equal((one["hostName"], one["metadata"], one["leaseInfo"]["durationInSecs"], one["securePort"], one["dataCenterInfo"]),
          ("far", {"a_b$": "é <&", "1😀": ""}, 90, {"$": 8443, "@enabled": "true"},
           {"@class": "com.netflix.appinfo.AmazonInfo", "name": "Amazon", "metadata": {"instance-id": "i-1/2"}}))
-    door.register(instance("odd", "<odd>", metadata={"a:b c": "\x01\uffff]]>", "@class": "x", "größe": 1, "on": True, "no": None}))
-    door.register(instance("odd", "bare", 1, metadata={"@class": "java.util.Collections$EmptyMap"}))
+    client.register(instance("odd", "<odd>", metadata={"a:b c": "\x01\uffff]]>", "@class": "x", "größe": 1, "on": True, "no": None}))
+    client.register(instance("odd", "bare", 1, metadata={"@class": "java.util.Collections$EmptyMap"}))
     for headers in ({}, {"Accept": "*/*"}, {"Accept": "application/xml"}):
-        answer = door.request("GET", "/apps", headers=headers)
+        answer = client.request("GET", "/apps", headers=headers)
         equal(answer.headers["Content-Type"], "application/xml")
         found = {one.findtext("instanceId"): one for one in xml.fromstring(answer.body).iterfind("application/instance")}
     equal([(pair.tag, pair.text) for pair in found["<odd>"].find("metadata")],
@@ -177,22 +177,22 @@ def xml_is_spoken_unless_json_is_asked_for():
     equal([pair.tag for pair in found["i-1/2"].find("metadata")], ["a__b_-", "_.0031_.d83d_.de00"])
     equal((found["bare"].find("metadata").attrib, found["bare"].find("port").attrib, found["bare"].findtext("overriddenstatus")),
          ({"class": "java.util.Collections$EmptyMap"}, {"enabled": "true"}, "UNKNOWN"))
-    equal(door.one("ODD", "bare")["metadata"], {"@class": "java.util.Collections$EmptyMap"})
+    equal(client.one("ODD", "bare")["metadata"], {"@class": "java.util.Collections$EmptyMap"})
     for path, root in (("/apps/ODD", "application"), ("/apps/ODD/bare", "instance"), ("/vips/b", "applications")):
-        equal(xml.fromstring(door.request("GET", path, headers={}).body).tag, root)
-    equal(list(instances_of(door.listed("/vips/b"))), [("FARGO", "i-1/2")])
-    check_strictly(door.listed())
+        equal(xml.fromstring(client.request("GET", path, headers={}).body).tag, root)
+    equal(list(instances_of(client.listed("/vips/b"))), [("FARGO", "i-1/2")])
+    check_strictly(client.listed())
 
 
 def what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named():
-    door = nodes()[0].eureka_client
+    client = nodes()[0].eureka_client
     least = {"app": "least", "hostName": "h", "ipAddr": "10.0.0.2", "port": 81, "dataCenterInfo": {"name": "MyOwn"}}
-    door.register(least)
-    one = door.one("LEAST", "h")
+    client.register(least)
+    one = client.one("LEAST", "h")
     equal((one["status"], one["port"], one["securePort"]["$"], one["dataCenterInfo"]), ("UP", {"$": 81, "@enabled": "true"}, 7002, MY_OWN))
-    packed = door.request("POST", "/apps/least", gzip.compress(json.dumps({"instance": least}).encode()), {"Content-Encoding": "gzip"})
+    packed = client.request("POST", "/apps/least", gzip.compress(json.dumps({"instance": least}).encode()), {"Content-Encoding": "gzip"})
     equal(packed.status, 204)
-    for changes, status, words in [
+    for changes, status, message in [
             ({"hostName": None}, 400, "Missing instanceId"), ({"instanceId": "i", "hostName": " "}, 400, "Missing hostname"),
             ({"ipAddr": ""}, 400, "Missing ip address"), ({"app": None}, 400, "Missing appName"),
             ({"dataCenterInfo": None}, 400, "Missing dataCenterInfo"), ({"dataCenterInfo": {}}, 400, "Missing dataCenterInfo Name"),
@@ -200,12 +200,12 @@ def what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named():
             ({"dataCenterInfo": {"name": "Moon"}}, 400, "MyOwn, Amazon or Netflix"), ({"metadata": {"a": {}}}, 400, "a must be a string"),
             ({"instanceId": "a\nb"}, 400, "control characters"), ({"instanceId": "i" * 513}, 413, "at most 512"),
             ({"metadata": {"big": "x" * 270000}}, 413, "256 KiB"), ({"metadata": dict.fromkeys(range(1025), "")}, 413, "1024 metadata pairs")]:
-        answer = door.request("POST", "/apps/least", {"instance": {**least, **changes}})
-        check(answer.status == status and words in answer.text() and answer.headers["X-Flotilla-Reason"], f"{words}: {answer.text()}")
+        answer = client.request("POST", "/apps/least", {"instance": {**least, **changes}})
+        check(answer.status == status and message in answer.text() and answer.headers["X-Flotilla-Reason"], f"{message}: {answer.text()}")
     for body in (b"", b"{", b"[]", json.dumps(least), b"<instance>", b"<a>" * 99, b'<!DOCTYPE a [<!ENTITY b "c">]><instance>&b;</instance>'):
-        equal(door.request("POST", "/apps/least", body).status, 400, body)
-    equal(door.request("POST", "/apps/least", gzip.compress(b" " * 5000000), {"Content-Encoding": "gzip"}).status, 413)
-    equal(door.request("POST", "/apps/least", gzip.compress(b"{}")[:-9], {"Content-Encoding": "gzip"}).status, 400)
+        equal(client.request("POST", "/apps/least", body).status, 400, body)
+    equal(client.request("POST", "/apps/least", gzip.compress(b" " * 5000000), {"Content-Encoding": "gzip"}).status, 413)
+    equal(client.request("POST", "/apps/least", gzip.compress(b"{}")[:-9], {"Content-Encoding": "gzip"}).status, 400)
 
 
 @across_nodes
@@ -260,23 +260,23 @@ def an_override_outlasts_registrations_and_metadata_is_merged():
 @across_nodes
 def what_is_registered_is_in_the_next_poll_and_deltas_always_add_up():
     """Eureka's users wait for its caches, and its deltas and hash codes are of different moments."""
-    doors, chance, stopping = [node.eureka_client for node in nodes()], random.Random(15), threading.Event()
+    clients, chance, stopping = [node.eureka_client for node in nodes()], random.Random(15), threading.Event()
 
     def churn():
         while not stopping.is_set():
             number = chance.randrange(90)
             if chance.random() < 0.3:
-                doors[2].request("DELETE", f"/apps/CHURN{number % 2}/{number}")
+                clients[2].request("DELETE", f"/apps/CHURN{number % 2}/{number}")
             else:
-                doors[2].register(instance(f"churn{number % 2}", str(number), number + 1, status=chance.choice(["UP", "DOWN", "STARTING"])))
+                clients[2].register(instance(f"churn{number % 2}", str(number), number + 1, status=chance.choice(["UP", "DOWN", "STARTING"])))
 
-    held, versions = instances_of(doors[0].listed()), set()
+    held, versions = instances_of(clients[0].listed()), set()
     others = threading.Thread(target=churn)
     others.start()
     try:
         for turn in range(40):
-            doors[1].register(instance("next", str(turn), turn + 1))
-            delta = doors[0].listed("/apps/delta")
+            clients[1].register(instance("next", str(turn), turn + 1))
+            delta = clients[0].listed("/apps/delta")
             for name, one in instances_of(delta).items():
                 held.pop(name, None) if one["actionType"] == "DELETED" else held.update({name: one})
             check(("NEXT", str(turn)) in held, f"turn {turn}: it is there at once, at another node")
@@ -286,10 +286,10 @@ def what_is_registered_is_in_the_next_poll_and_deltas_always_add_up():
         stopping.set()
         others.join()
     equal(len(versions), 40, "py-eureka-client passes over a delta whose version it has seen")
-    doors[0].register(instance("next", "again", 40))
-    doors[0].done("DELETE", "/apps/NEXT/39")
-    news = [(one["instanceId"], one["actionType"]) for app in doors[0].listed("/apps/delta")["application"] for one in app["instance"]]
-    check(news.index(("39", "DELETED")) < news.index(("again", "ADDED")), "eureka-js-client knows both by one host and port")
+    clients[0].register(instance("next", "again", 40))
+    clients[0].done("DELETE", "/apps/NEXT/39")
+    changes = [(one["instanceId"], one["actionType"]) for app in clients[0].listed("/apps/delta")["application"] for one in app["instance"]]
+    check(changes.index(("39", "DELETED")) < changes.index(("again", "ADDED")), "eureka-js-client knows both by one host and port")
 
 
 def as_python_reads(body):
@@ -385,7 +385,7 @@ def consul_and_eureka_see_each_other_with_one_override():
 
 
 @across_nodes
-def who_wants_to_be_told_of_one_app_waits_for_it_by_consul():
+def a_consul_blocking_query_waits_for_changes_of_one_app():
     """Eureka has no push, and no way to hear of a part of the registry."""
     first, second, _ = nodes()
     first.eureka_client.register(instance("pushed", "a", 1))
@@ -425,11 +425,11 @@ def an_id_that_another_protocols_instance_would_have_is_listed_once():
 
 
 def programs_need_no_token_against_forgery_and_foreign_pages_are_refused():
-    door = nodes()[0].eureka_client
-    forged = door.request("POST", "/apps/FORGED", {"instance": instance("forged", "a")}, {"Origin": "https://elsewhere.example"})
-    equal((forged.status, door.one("FORGED", "a")), (403, None))
-    said = cli(nodes()[0], "status").stdout
-    check("Eureka clients connect to " + ",".join(node.eureka_client.url for node in nodes()) + "\n" in said, said)
+    client = nodes()[0].eureka_client
+    forged = client.request("POST", "/apps/FORGED", {"instance": instance("forged", "a")}, {"Origin": "https://elsewhere.example"})
+    equal((forged.status, client.one("FORGED", "a")), (403, None))
+    output = cli(nodes()[0], "status").stdout
+    check("Eureka clients connect to " + ",".join(node.eureka_client.url for node in nodes()) + "\n" in output, output)
 
 
 def a_node_that_is_alone_takes_ap_services_and_refuses_cp_ones():
@@ -471,19 +471,19 @@ def a_cluster_of_the_released_version_is_read_and_takes_writes_at_level_2():
 
 
 def a_batch_of_a_peer_is_taken_in_its_order():
-    door = nodes()[0].eureka_client
+    client = nodes()[0].eureka_client
     one, overridden = instance("peer", "a"), instance("peer", "b", 2, status="OUT_OF_SERVICE", overriddenStatus="OUT_OF_SERVICE")
-    results = door.batch([change("Heartbeat", one), change("Register", one), change("Register", overridden), change("Heartbeat", one),
-                          change("StatusUpdate", one, status="DOWN"), change("Heartbeat", one, lastDirtyTimestamp=1),
-                          change("Cancel", one), change("Cancel", one), change("Dance", one), change("Register", one, id="c"), 7])
+    results = client.batch([change("Heartbeat", one), change("Register", one), change("Register", overridden), change("Heartbeat", one),
+                            change("StatusUpdate", one, status="DOWN"), change("Heartbeat", one, lastDirtyTimestamp=1),
+                            change("Cancel", one), change("Cancel", one), change("Dance", one), change("Register", one, id="c"), 7])
     equal([result["statusCode"] for result in results], [404, 200, 200, 200, 200, 409, 200, 404, 400, 400, 400])
     check(all(set(result) <= {"statusCode", "responseEntity"} for result in results), "Eureka's reader takes no other field")
-    equal(door.batch([change("Heartbeat", overridden, lastDirtyTimestamp=1)])[0]["responseEntity"]["overriddenStatus"], "OUT_OF_SERVICE")
-    door.batch([change("DeleteStatusOverride", overridden, status="UNKNOWN")])
-    equal(door.one("PEER", "b")["status"], "UP")
-    equal(door.batch([change("Heartbeat", overridden)]), [{"statusCode": 404}])
-    equal(door.batch([]), [])
-    door.done("POST", "/peerreplication/batch", {"replicationList": [{}] * 1001}, 400)
+    equal(client.batch([change("Heartbeat", overridden, lastDirtyTimestamp=1)])[0]["responseEntity"]["overriddenStatus"], "OUT_OF_SERVICE")
+    client.batch([change("DeleteStatusOverride", overridden, status="UNKNOWN")])
+    equal(client.one("PEER", "b")["status"], "UP")
+    equal(client.batch([change("Heartbeat", overridden)]), [{"statusCode": 404}])
+    equal(client.batch([]), [])
+    client.done("POST", "/peerreplication/batch", {"replicationList": [{}] * 1001}, 400)
 
 
 class Foreign(http.server.ThreadingHTTPServer):
@@ -512,7 +512,7 @@ class Foreign(http.server.ThreadingHTTPServer):
                     results.append({"statusCode": 200 if known else 404})
             self.answer({"responseList": results}, down)
 
-        def log_message(self, *words):
+        def log_message(self, *args):
             pass
 
     def __init__(self):
@@ -533,23 +533,23 @@ class Foreign(http.server.ThreadingHTTPServer):
 def real_servers_hear_of_our_clients_and_of_nobody_else():
     peer = Foreign()
     with alone(eureka_peers=peer.url) as node:
-        door = node.eureka_client
-        door.batch([change("Register", instance("a", "theirs", 1))])
-        door.register(instance("a", "ours", 2))
+        client = node.eureka_client
+        client.batch([change("Register", instance("a", "theirs", 1))])
+        client.register(instance("a", "ours", 2))
         check_strictly({"versions__delta": "1", "apps__hashcode": "",
                         "application": [{"name": "A", "instance": [peer.wait_received(("Register", "ours"))["instanceInfo"]]}]})
-        door.beat("A", "theirs")
+        client.beat("A", "theirs")
         peer.wait_received(("Heartbeat", "theirs"), ("Register", "theirs"))
-        door.done("PUT", "/apps/A/ours/status?value=OUT_OF_SERVICE")
+        client.done("PUT", "/apps/A/ours/status?value=OUT_OF_SERVICE")
         equal(peer.wait_received(("StatusUpdate", "ours")),
              {"appName": "A", "id": "ours", "lastDirtyTimestamp": DIRTY, "status": "OUT_OF_SERVICE", "action": "StatusUpdate"})
         peer.down = True
-        door.done("DELETE", "/apps/A/ours/status")
+        client.done("DELETE", "/apps/A/ours/status")
         wait_until("it is said", lambda: "eureka_peer_failing" in node.log())
-        door.batch([change("Register", instance("a", "ours", 2))])  # without a registration, the heartbeats would get 404
+        client.batch([change("Register", instance("a", "ours", 2))])  # without a registration, the heartbeats would get 404
         for _ in range(50):
-            door.beat("A", "ours")
-        door.done("DELETE", "/apps/A/theirs")
+            client.beat("A", "ours")
+        client.done("DELETE", "/apps/A/theirs")
         peer.down = False
         peer.wait_received(("DeleteStatusOverride", "ours"), ("Heartbeat", "ours"), ("Cancel", "theirs"))
         wait_until("that is said, too", lambda: "eureka_peer_back" in node.log())
@@ -565,10 +565,10 @@ def import_copies_and_follows_and_leaves_alone_who_has_changed_over():
     equal((done.returncode, done.stdout), (1, "instances found: 3, copied: 3, removed: 0, skipped: 1\n"))
     check("MOVED/a was skipped: Missing ip address" in done.stderr, done.stderr)
     equal(node.eureka_client.one("MOVED", "b")["overriddenStatus"], "OUT_OF_SERVICE")
-    for url, code, words in ((source.url.replace("p%40ss", "no"), 1, "status 401"), ("eureka:8761", 2, "expected a URL such as"),
-                             (f"http://127.0.0.1:{rig.free_ports(1)[0]}", 3, "refused")):
+    for url, code, message in ((source.url.replace("p%40ss", "no"), 1, "status 401"), ("eureka:8761", 2, "expected a URL such as"),
+                               (f"http://127.0.0.1:{rig.free_ports(1)[0]}", 3, "refused")):
         done = cli(node, "import", "eureka", url)
-        check(done.returncode == code and words in done.stderr, done.stderr)
+        check(done.returncode == code and message in done.stderr, done.stderr)
     source.listed.pop()
     follower = subprocess.Popen([PROGRAM, "import", "eureka", source.url, "--follow", "--addr", f"127.0.0.1:{node.http}"],
                                 stdout=subprocess.PIPE, preexec_fn=rig.die_with_parent)
@@ -601,12 +601,12 @@ def the_password_is_a_token_and_lists_show_what_it_may_read():
         policy = rig.ask(node.http, "PUT", "/v1/acl/policy", json.dumps({"Name": "p", "Rules": 'service "mine" { policy = "write" }'}), root)
         token = rig.ask(node.http, "PUT", "/v1/acl/token", json.dumps({"Policies": [{"ID": policy.json()["ID"]}]}), root).json()
         mine = logged_in(token["SecretID"])
-        for door in (node.eureka_client, logged_in("wrong"), EurekaClient(node.eureka, headers={"Authorization": "Basic !"})):
+        for client in (node.eureka_client, logged_in("wrong"), EurekaClient(node.eureka, headers={"Authorization": "Basic !"})):
             for method, path in [*(("GET", path) for path in "/ /apps /apps/delta /apps/MINE /apps/MINE/a /instances/a /vips/mine /svips/mine".split()),
                                  *(("PUT", f"/apps/MINE/a{rest}") for rest in ("", "/status?value=DOWN", "/metadata?a=b")),
                                  ("DELETE", "/apps/MINE/a"), ("DELETE", "/apps/MINE/a/status"), ("POST", "/apps/MINE"),
                                  ("POST", "/peerreplication/batch")]:
-                answer = door.request(method, path)
+                answer = client.request(method, path)
                 check(answer.status == 401 and answer.headers["WWW-Authenticate"].startswith("Basic"), f"{path}: {answer.status}")
                 check("X-Flotilla-Consistency" in answer.headers, path)
         for path in ("/apps", "/apps/delta"):
@@ -625,16 +625,16 @@ def the_password_is_a_token_and_lists_show_what_it_may_read():
 
 def a_change_renders_one_page_and_slow_clients_hold_bounded_memory():
     with alone() as node:
-        door, filler = node.eureka_client, random.Random(1).randbytes(4000).hex()
-        door.register_all([instance(f"app{number % 3}", str(number), number + 1, metadata={"filler": filler}) for number in range(1500)])
-        plain = door.done("GET", "/apps").body
-        packed = door.request("GET", "/apps", headers={**JSON, "Accept-Encoding": "deflate, gzip"})
+        client, filler = node.eureka_client, random.Random(1).randbytes(4000).hex()
+        client.register_all([instance(f"app{number % 3}", str(number), number + 1, metadata={"filler": filler}) for number in range(1500)])
+        plain = client.done("GET", "/apps").body
+        packed = client.request("GET", "/apps", headers={**JSON, "Accept-Encoding": "deflate, gzip"})
         check(packed.headers["Content-Encoding"] == "gzip" and gzip.decompress(packed.body) == plain, "gzip is the same list")
-        equal((len(instances_of(json.loads(plain)["applications"])), door.request("HEAD", "/apps").headers["Content-Length"]), (1500, str(len(plain))))
+        equal((len(instances_of(json.loads(plain)["applications"])), client.request("HEAD", "/apps").headers["Content-Length"]), (1500, str(len(plain))))
         before = metric(node, "pages_rendered_total")
-        door.done("PUT", "/apps/APP0/0/metadata?a=b")
-        door.listed()
-        door.listed()
+        client.done("PUT", "/apps/APP0/0/metadata?a=b")
+        client.listed()
+        client.listed()
         equal(metric(node, "pages_rendered_total"), before + 1)
         twice = rig.talk(node.eureka, b"GET /eureka/apps HTTP/1.1\r\nHost: a\r\n\r\nGET /eureka/apps/APP1/1 HTTP/1.1\r\nHost: a\r\n\r\n")
         check(b"</applications>\nHTTP/1.1 200" in twice and twice.endswith(b"</instance>\n"), "answers keep their order")
@@ -645,23 +645,23 @@ def a_change_renders_one_page_and_slow_clients_hold_bounded_memory():
             slow.append(socket.create_connection(("127.0.0.1", node.eureka)))
             slow[-1].sendall(b"GET /eureka/apps HTTP/1.1\r\nHost: a\r\n\r\n")
             slow[-1].recv(1)
-            door.batch([change("StatusUpdate", instance(f"app{number % 3}", str(number)), status=("UP", "DOWN")[len(slow) % 2])
-                        for number in range(0, 1500, 5)])
+            client.batch([change("StatusUpdate", instance(f"app{number % 3}", str(number)), status=("UP", "DOWN")[len(slow) % 2])
+                          for number in range(0, 1500, 5)])
             return metric(node, "cut_off_total") > 0
 
         wait_until("the oldest is cut off", one_more_is_cut_off)
         with contextlib.suppress(ConnectionResetError):
             check(b"</applications>" not in slow[0].makefile("rb").read(), "its list has no end")
-        equal(len(instances_of(door.listed())), 1500, "others are served")
+        equal(len(instances_of(client.listed())), 1500, "others are served")
 
 
 def the_port_is_handed_over_speaks_tls_and_is_not_beyond_loopback():
     with eureka_rig.Cluster(PROGRAM, 1, start=False) as cluster:
         node, (port,) = cluster.nodes[0], rig.free_ports(1)
-        for flags, words in (({"eureka": "0.0.0.0:1"}, "--insecure-clients"), ({"eureka_peers": "e1:8761"}, "--eureka-peers: expected a URL such as"),
-                             ({"eureka": f"127.0.0.1:{node.http}"}, "--http and --eureka need different")):
+        for flags, message in (({"eureka": "0.0.0.0:1"}, "--insecure-clients"), ({"eureka_peers": "e1:8761"}, "--eureka-peers: expected a URL such as"),
+                               ({"eureka": f"127.0.0.1:{node.http}"}, "--http and --eureka need different")):
             done = subprocess.run(node.arguments(**flags), capture_output=True, text=True, timeout=60)
-            check(done.returncode != 0 and words in done.stderr, done.stderr)
+            check(done.returncode != 0 and message in done.stderr, done.stderr)
         authority = certificates.certificate(cluster.root, "authority")
         shown = certificates.certificate(cluster.root, "server", authority)
         node.more = {"eureka_tls": f"127.0.0.1:{port}", "tls_certificate": shown["pem"], "tls_key": shown["key"]}
@@ -707,14 +707,14 @@ def npm(folder):
                           timeout=240).returncode
 
 
-CASES = [an_instance_comes_back_as_eureka_writes_it, xml_is_spoken_unless_json_is_asked_for,
+CASES = [an_instance_comes_back_as_eureka_writes_it, responses_are_xml_unless_json_is_requested,
          what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named, heartbeats_go_by_timestamps_and_never_into_the_log,
          an_override_outlasts_registrations_and_metadata_is_merged, what_is_registered_is_in_the_next_poll_and_deltas_always_add_up,
          the_requests_of_the_java_and_python_clients_get_what_they_need,
          a_lease_ends_when_it_says_and_self_preservation_is_shown, consul_and_eureka_see_each_other_with_one_override,
          a_consul_check_that_stays_critical_deregisters_an_instance,
          apps_whose_names_have_one_hash_keep_their_ids, an_id_that_another_protocols_instance_would_have_is_listed_once,
-         who_wants_to_be_told_of_one_app_waits_for_it_by_consul, programs_need_no_token_against_forgery_and_foreign_pages_are_refused,
+         a_consul_blocking_query_waits_for_changes_of_one_app, programs_need_no_token_against_forgery_and_foreign_pages_are_refused,
          a_cluster_of_the_released_version_is_read_and_takes_writes_at_level_2, a_batch_of_a_peer_is_taken_in_its_order,
          real_servers_hear_of_our_clients_and_of_nobody_else,
          import_copies_and_follows_and_leaves_alone_who_has_changed_over, the_password_is_a_token_and_lists_show_what_it_may_read,

@@ -183,13 +183,13 @@ def who_registers_with_a_host_name_is_reached():
     reaches("127.0.0.2")
 
 
-def callers_are_told_that_who_has_a_host_name_is_ejected():
+def callers_learn_that_an_instance_with_a_host_name_is_ejected():
     DNS.names["ejected.test"] = ["127.0.0.2"]
     for id, address in (("named", "Ejected.test"), ("plain", "127.0.0.1")):
         instance = {"Name": "pair", "ID": id, "Address": address, "Port": PORT}
         check(rig.ask(NODE.http, "PUT", "/v1/agent/service/register", json.dumps(instance)).status == 200, "it is registered")
-    for words in (["settings", "set", "services.show_ejected", "1"], ["breaker", "open", "pair", "named"]):
-        subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{NODE.http}"], check=True, capture_output=True)
+    for args in (["settings", "set", "services.show_ejected", "1"], ["breaker", "open", "pair", "named"]):
+        subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{NODE.http}"], check=True, capture_output=True)
     wait_until("the other alone passes", lambda: [row["Service"]["ID"] for row in rig.ask(NODE.http, "GET", "/v1/health/service/pair?passing").json()] == ["plain"])
 
 
@@ -197,7 +197,7 @@ CASES = [each_address_of_a_name_is_an_instance, a_name_may_have_a_hundred_addres
          a_name_that_moves_is_followed, a_name_may_have_addresses_of_ipv6_alone,
          who_listens_in_one_family_alone_is_reached, a_check_finds_who_listens_in_one_family_alone, a_check_without_a_host_means_this_machine,
          a_long_answer_comes_whole, a_name_that_comes_later_is_found, who_is_not_found_any_more_keeps_its_addresses_for_a_while,
-         the_hosts_file_counts_and_is_followed, who_registers_with_a_host_name_is_reached, callers_are_told_that_who_has_a_host_name_is_ejected]
+         the_hosts_file_counts_and_is_followed, who_registers_with_a_host_name_is_reached, callers_learn_that_an_instance_with_a_host_name_is_ejected]
 
 
 def cover(path, text):

@@ -121,18 +121,18 @@ def a_query_goes_with_its_session():
     create(node, "bound")
 
 
-def what_is_wrong_is_said_in_consuls_words():
+def errors_have_the_same_text_as_in_consul():
     node, good = shared(), {"Name": "wrong", "Service": {"Service": "x"}}
     taken = create(node, "taken")
-    for body, status, words in (({**good, "Name": "TAKEN"}, 500, "name 'TAKEN' aliases an existing query name"), ({**good, "Name": taken}, 500, "aliases an existing query ID"),
-                                ({}, 500, "Must be bound to a session"), ({"Name": "x"}, 500, "Must provide a Service name to query"),
-                                ({**good, "ID": NOBODY}, 500, "ID must be empty"), ({**good, "Session": NOBODY}, 500, f'invalid session "{NOBODY}"'),
-                                ({**good, "DNS": {"TTL": "x"}}, 500, "Bad DNS TTL 'x'"), ({**good, "Token": "<hidden>"}, 500, "redacted token"),
-                                ({**good, "Template": {"Type": "z"}}, 500, "Bad Template.Type 'z'"),
-                                ({**good, "Template": {"Type": TEMPLATE, "Regexp": "("}}, 500, "failed compiling template: Bad Regexp"),
-                                *(({"Service": {"Service": text}, "Template": {"Type": TEMPLATE}}, 500, "failed compiling template") for text in ("${foo}", "${", "${match(}")),
-                                ({**good, "Service": {"Service": "x", "Tags": [1]}}, 400, "decode failed"), ([], 400, "")):
-        check(words in node.call("POST", "query", body, status).text(), words)
+    for body, status, message in (({**good, "Name": "TAKEN"}, 500, "name 'TAKEN' aliases an existing query name"), ({**good, "Name": taken}, 500, "aliases an existing query ID"),
+                                  ({}, 500, "Must be bound to a session"), ({"Name": "x"}, 500, "Must provide a Service name to query"),
+                                  ({**good, "ID": NOBODY}, 500, "ID must be empty"), ({**good, "Session": NOBODY}, 500, f'invalid session "{NOBODY}"'),
+                                  ({**good, "DNS": {"TTL": "x"}}, 500, "Bad DNS TTL 'x'"), ({**good, "Token": "<hidden>"}, 500, "redacted token"),
+                                  ({**good, "Template": {"Type": "z"}}, 500, "Bad Template.Type 'z'"),
+                                  ({**good, "Template": {"Type": TEMPLATE, "Regexp": "("}}, 500, "failed compiling template: Bad Regexp"),
+                                  *(({"Service": {"Service": text}, "Template": {"Type": TEMPLATE}}, 500, "failed compiling template") for text in ("${foo}", "${", "${match(}")),
+                                  ({**good, "Service": {"Service": "x", "Tags": [1]}}, 400, "decode failed"), ([], 400, "")):
+        check(message in node.call("POST", "query", body, status).text(), message)
     for method in ("PUT", "DELETE"):
         equal(node.call(method, f"query/{NOBODY}", good, 500).text(), f"Cannot modify non-existent prepared query: '{NOBODY}'")
     if not REAL:
@@ -241,7 +241,7 @@ def members_measure_their_coordinates_and_queries_need_no_leader():
 
 ANYWHERE = [a_query_is_kept_changed_and_deleted, there_is_nowhere_to_fail_over_to,
             a_query_chooses_by_health_tags_and_metadata, the_template_with_the_longest_name_is_filled,
-            a_query_goes_with_its_session, what_is_wrong_is_said_in_consuls_words, a_machine_without_a_node_has_its_metadata_in_dns,
+            a_query_goes_with_its_session, errors_have_the_same_text_as_in_consul, a_machine_without_a_node_has_its_metadata_in_dns,
             written_coordinates_order_what_is_near]
 CASES = ANYWHERE + ([] if REAL else [tokens_rule_queries_and_a_query_may_lend_its_own, members_measure_their_coordinates_and_queries_need_no_leader])
 

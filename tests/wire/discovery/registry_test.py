@@ -104,8 +104,8 @@ def by_eureka(node, service):
 
 
 def by_gateway(node, service):
-    told = rig.ask(node.http, "POST", "/v1/flotilla/explain", f"GET / HTTP/1.1\r\nHost: {service}\r\n\r\n").json()
-    found = told["services"][0]["instances"] if told.get("services") else []
+    response = rig.ask(node.http, "POST", "/v1/flotilla/explain", f"GET / HTTP/1.1\r\nHost: {service}\r\n\r\n").json()
+    found = response["services"][0]["instances"] if response.get("services") else []
     return sorted(int(one["address"].split(":")[1]) for one in found if one["passes_checks"])
 
 
@@ -375,29 +375,29 @@ def an_id_of_a_check_goes_to_who_registers_it_last():
 
 def what_is_removed_while_its_mode_changes_stays_away():
     leader = cluster.wait_leader()
-    asked = next(node for node in cluster.nodes if node is not leader)
+    contacted = next(node for node in cluster.nodes if node is not leader)
     ports = range(7000, 7300)
     for mode in ("CP", "AP"):
         leader.eureka_client.register_all([eureka_rig.instance("leaving", f"e{port}", port) for port in ports])
         set_mode(leader, "leaving", mode)
         wait_until("the move begins", lambda mode=mode: mode in kind(leader, "leaving"), pause_s=0.001)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
-            list(pool.map(lambda port: asked.eureka_client.done("DELETE", f"/apps/LEAVING/e{port}"), ports))
+            list(pool.map(lambda port: contacted.eureka_client.done("DELETE", f"/apps/LEAVING/e{port}"), ports))
         for node in cluster.nodes:
             wait_until("none has come back", lambda node=node: by_consul(node, "leaving", "") == [])
 
 
 def what_is_changed_while_its_mode_changes_stays_so():
     leader = cluster.wait_leader()
-    asked = next(node for node in cluster.nodes if node is not leader)
+    contacted = next(node for node in cluster.nodes if node is not leader)
     names = range(100)
     for name in names:
-        register(asked, "changing", f"m{name}", 7000 + name)
+        register(contacted, "changing", f"m{name}", 7000 + name)
     for mode, first_port, enable in (("AP", 8000, "true"), ("CP", 9000, "true"), ("AP", 7000, "false"), ("CP", 8000, "true")):
         def change(name, first_port=first_port, enable=enable):
             if first_port != 9000:  # else that of the turn before must outlast the registration
-                consul(asked, "PUT", f"agent/service/maintenance/m{name}?enable={enable}")
-            register(asked, "changing", f"m{name}", first_port + name)
+                consul(contacted, "PUT", f"agent/service/maintenance/m{name}?enable={enable}")
+            register(contacted, "changing", f"m{name}", first_port + name)
 
         set_mode(leader, "changing", mode)
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
@@ -556,10 +556,10 @@ def the_side_that_hears_an_instance_wins_after_a_cut():
         alone.eureka_client.register(eureka_rig.instance("lively", name, port, lease))
 
     def beating(condition):
-        def look():
+        def poll():
             rig.check_calm(alone.eureka_client.beat("LIVELY", "beats").status == 200, "its own side keeps it")
             return condition()
-        return look
+        return poll
 
     all_have_it = beating(lambda: all(len(by_consul(node, "lively")) == 3 for node in cluster.nodes))
     wait_until("all have it", all_have_it)

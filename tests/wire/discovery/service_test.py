@@ -30,7 +30,7 @@ class Cluster(rig.Cluster):
             self.start_node(node)
         self.wait_settled()
         for node in self.nodes:
-            wait_until("it follows", lambda n=node: told(n, event="node_started"))
+            wait_until("it follows", lambda n=node: changes_with(n, event="node_started"))
 
     def start_node(self, node):
         node.start(eureka=f"127.0.0.1:{node.eureka}", zookeeper=f"127.0.0.1:{node.zookeeper}", dev_cuts=self.root / "cuts")
@@ -41,9 +41,9 @@ class Cluster(rig.Cluster):
             sides.write(bytes(any(node.number == number for node in nodes) for number in range(8)))
 
 
-def run(node, *words, code=0):
-    done = subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{node.http}"], capture_output=True, text=True, timeout=60)
-    check(done.returncode == code, f"{words}: {done.returncode}: {done.stdout}{done.stderr}")
+def run(node, *args, code=0):
+    done = subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{node.http}"], capture_output=True, text=True, timeout=60)
+    check(done.returncode == code, f"{args}: {done.returncode}: {done.stdout}{done.stderr}")
     return done.stdout + done.stderr
 
 
@@ -53,12 +53,12 @@ def do(port, method, target, body=None):
     return answer.json() if method == "GET" else None
 
 
-def told(node, target="changes", **wanted):
+def changes_with(node, target="changes", **wanted):
     return [change for change in do(node.http, "GET", f"/v1/flotilla/{target}")["changes"] if wanted.items() <= change.items()]
 
 
-def wait_told(nodes, name, **wanted):
-    return [wait_until(f"n{node.number} tells {wanted}", lambda n=node: told(n, f"services/{name}/history", **wanted)) for node in nodes][0][0]
+def wait_for_change(nodes, name, **wanted):
+    return [wait_until(f"n{node.number} tells {wanted}", lambda n=node: changes_with(n, f"services/{name}/history", **wanted)) for node in nodes][0][0]
 
 
 def instances(node, name):
@@ -94,12 +94,12 @@ def wait_mirrored(node, name, ids, meanwhile=lambda: None):
     wait_until(f"znodes of {ids}", lambda: meanwhile() or subprocess.run(listing, capture_output=True, text=True).stdout.split() == ids, pause_s=0.1)
 
 
-def a_mode_is_set_taken_back_and_told():
+def a_mode_is_set_reverted_and_reported():
     with Cluster(PROGRAM, 1) as cluster:
         node = cluster.nodes[0]
         for mode, shown in (("ap", "AP"), ("CP", "CP"), ("default", "default")):
             run(node, "service", "mode", 'Sh"op/mode', mode)
-            wait_told([node], "sh%22op%2Fmode", event="mode_changed", service='sh"op/mode', mode=shown, who=ME)
+            wait_for_change([node], "sh%22op%2Fmode", event="mode_changed", service='sh"op/mode', mode=shown, who=ME)
             check(("mode " + shown in run(node, "service", 'sh"op/mode', code=int(shown == "default"))) == (shown != "default"), "it is shown without instances")
         check("invalid mode" in run(node, "service", "mode", "shop", "both", code=2), "a mode is one of three")
         for path, body, status in (("shop/mode", '{"mode": "both"}', 400), ("shop/mode", '{"mood": "AP"}', 400), ("shop/mode", "{}", 400),
@@ -134,14 +134,14 @@ def each_instance_says_who_registered_it_and_why_it_is_not_served():
         check(run(node, "service", "nothing", code=1), "a service that is not there")
         znode.terminate()
         znode.wait()
-        wait_told([node], "shop", event="instance_gone", protocol="zookeeper", how="deregistered")
+        wait_for_change([node], "shop", event="instance_gone", protocol="zookeeper", how="deregistered")
 
-        before = told(node, "services/shop/history")
+        before = changes_with(node, "services/shop/history")
         for mode in ("AP", "CP"):
             run(node, "service", "mode", "shop", mode)
             wait_until(f"all are {mode}", lambda: {row["mode"] for row in instances(node, "shop").values()} == {mode})
-            wait_told([node], "shop", event="mode_changed", mode=mode)
-        check([c["event"] for c in told(node, "services/shop/history")[len(before):]] == ["mode_changed"] * 2, "a move is no news")
+            wait_for_change([node], "shop", event="mode_changed", mode=mode)
+        check([c["event"] for c in changes_with(node, "services/shop/history")[len(before):]] == ["mode_changed"] * 2, "a move is no news")
         node.kill()
         cluster.start_node(node)
         cluster.wait_leader()
@@ -153,19 +153,19 @@ def every_node_has_the_history_also_in_a_minority():
     with Cluster(PROGRAM) as cluster:
         one, two, three = nodes = cluster.nodes
         by_consul(one, "shop", "c1", 1)
-        wait_told(nodes, "shop", event="instance_came", instance="c1", protocol="consul", mode="CP", who=ME)
+        wait_for_change(nodes, "shop", event="instance_came", instance="c1", protocol="consul", mode="CP", who=ME)
         by_consul(one, "shop", "c1", 1, Tags=["new"], Meta={"a": "b"})
-        wait_told(nodes, "shop", event="instance_changed", what="tags,meta", who=ME)
+        wait_for_change(nodes, "shop", event="instance_changed", what="tags,meta", who=ME)
         do(two.http, "PUT", "/v1/agent/service/maintenance/c1?enable=true&reason=why")
-        wait_told(nodes, "shop", event="override_set", reason="why", who=ME)
+        wait_for_change(nodes, "shop", event="override_set", reason="why", who=ME)
         do(two.http, "PUT", "/v1/agent/service/maintenance/c1?enable=false")
-        wait_told(nodes, "shop", event="override_ended", who=ME)
+        wait_for_change(nodes, "shop", event="override_ended", who=ME)
         by_eureka(two, "shop", "e2", 2)
-        wait_told(nodes, "shop", event="instance_came", instance="e2")  # of what comes and goes between two looks nothing is told
+        wait_for_change(nodes, "shop", event="instance_came", instance="e2")  # of what comes and goes between two looks nothing is told
         by_eureka(two, "shop", "e2", 2, lease_s=1)
         by_eureka(two, "lone", "e3", 3, lease_s=1)
-        wait_told(nodes, "shop", event="instance_gone", instance="e2", protocol="eureka", how="expired")
-        wait_told(nodes, "lone", event="instance_kept")
+        wait_for_change(nodes, "shop", event="instance_gone", instance="e2", protocol="eureka", how="expired")
+        wait_for_change(nodes, "lone", event="instance_kept")
         check("too few others" in run(three, "service", "lone"), "self-preservation is shown")
 
         cluster.cut(three)
@@ -173,18 +173,18 @@ def every_node_has_the_history_also_in_a_minority():
         cluster.start_node(three)
         three.wait_status()
         by_eureka(three, "shop", "e4", 4)
-        wait_told([three], "shop", event="instance_came", instance="e4", mode="AP", who=ME)
+        wait_for_change([three], "shop", event="instance_came", instance="e4", mode="AP", who=ME)
         by_eureka(three, "shop", "e4", 4, "DOWN")
-        wait_told([three], "shop", event="instance_changed", what="status:DOWN")
+        wait_for_change([three], "shop", event="instance_changed", what="status:DOWN")
         wait_until("it names its side", lambda: "only 1 of 3 nodes reachable (no quorum)" in run(three, "services", "--stale"), pause_s=0.5)
         cluster.cut()
-        wait_told(nodes, "shop", event="instance_came", instance="e4", who=ME)
+        wait_for_change(nodes, "shop", event="instance_came", instance="e4", who=ME)
         # A node that catches up on a removal does not learn its cause, so the partition must have healed between all nodes.
         wait_until("all nodes reach each other", lambda: all("nodes reachable" not in run(node, "services", "--stale") for node in nodes), pause_s=0.2)
         do(one.eureka, "DELETE", "/eureka/apps/shop/e4")
-        wait_told(nodes, "shop", event="instance_gone", instance="e4", how="deregistered", who=ME)
+        wait_for_change(nodes, "shop", event="instance_gone", instance="e4", how="deregistered", who=ME)
         text = run(three, "service", "history", "SHOP")
-        check(all(words in text for words in ("registered: 127.0.0.1:1, CP", "taken out of service: why", "expired", "deregistered")) and "e3" not in text, text)
+        check(all(message in text for message in ("registered: 127.0.0.1:1, CP", "taken out of service: why", "expired", "deregistered")) and "e3" not in text, text)
 
 
 def a_busy_service_leaves_the_others_their_history():
@@ -195,11 +195,11 @@ def a_busy_service_leaves_the_others_their_history():
             by_consul(node, "busy", f"b{number}", number + 1, Check=None)
         for turn in range(22):
             do(node.http, "PUT", f"/v1/agent/maintenance?enable={'false' if turn % 2 else 'true'}")
-            wait_until("it is told", lambda: told(node, "services/busy/history")[-1]["event"] == ("service_up" if turn % 2 else "service_down"), pause_s=0.05)
+            wait_until("it is told", lambda: changes_with(node, "services/busy/history")[-1]["event"] == ("service_up" if turn % 2 else "service_down"), pause_s=0.05)
         node.stop()
         cluster.start_node(node)
         cluster.wait_leader()
-        check(len(told(node, "services/quiet/history")) == 1 and not told(node, event="instance_came", service="busy"), "the oldest of the busy one have gone")
+        check(len(changes_with(node, "services/quiet/history")) == 1 and not changes_with(node, event="instance_came", service="busy"), "the oldest of the busy one have gone")
 
 
 def who_flaps_is_held_but_never_the_last():
@@ -214,11 +214,11 @@ def who_flaps_is_held_but_never_the_last():
             def once_more():
                 for word in ("fail", "pass"):
                     do(node.http, "PUT", f"/v1/agent/check/{word}/beat-{id}")
-                return told(node, event="instance_held", service=name, instance=id)
+                return changes_with(node, event="instance_held", service=name, instance=id)
             wait_until("it is held", once_more, pause_s=0.2)
 
         flap_until_held(one, "shop", "shaky")
-        check("Failed 2 times" in wait_told(nodes, "shop", event="instance_held")["reason"], "every node says how often")
+        check("Failed 2 times" in wait_for_change(nodes, "shop", event="instance_held")["reason"], "every node says how often")
         wait_served(nodes, "shop", {1})
         wait_mirrored(three, "shop", ["steady"])
         check("is flapping" in run(three, "service", "shop") and "held until 20" in run(three, "service", "shop"), "and until when")
@@ -232,7 +232,7 @@ def who_flaps_is_held_but_never_the_last():
         cluster.cut(three)
         for name in ("a", "b"):
             flap_until_held(three, name, f"{name}2")
-        wait_told([three], "b", event="instance_released")
+        wait_for_change([three], "b", event="instance_released")
         wait_served([three], "b", {1, 2})
 
 
@@ -245,7 +245,7 @@ def origin():
             self.send_header("Content-Length", "0")
             self.end_headers()
 
-        def log_message(self, *words):
+        def log_message(self, *args):
             pass
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
@@ -275,11 +275,11 @@ def what_gateways_eject_all_protocols_avoid_until_it_is_well():
         check(served(two, "shop") == both, "without the setting that is the gateways' matter")
         run(one, "settings", "set", "services.show_ejected", "1")
         wait_served(nodes, "shop", {good.server_port}, call)
-        wait_told(nodes, "shop", event="instance_ejected", instance="bad")
+        wait_for_change(nodes, "shop", event="instance_ejected", instance="bad")
         wait_mirrored(two, "shop", ["good"], call)
-        asked = bad.request_count
-        wait_until("it is still probed", lambda: call() or bad.request_count > asked)
-        rig.check_calm(not told(two, event="ejection_ended"), "and stays ejected meanwhile")  # if no two calls were 2 s apart
+        requests_before = bad.request_count
+        wait_until("it is still probed", lambda: call() or bad.request_count > requests_before)
+        rig.check_calm(not changes_with(two, event="ejection_ended"), "and stays ejected meanwhile")  # if no two calls were 2 s apart
         bad.status = 200
         wait_until("it is probed back to life", lambda: not is_ejected())
         wait_served(nodes, "shop", both, call)
@@ -290,7 +290,7 @@ def what_gateways_eject_all_protocols_avoid_until_it_is_well():
         wait_until("nobody probes any more: it is not kept from callers", lambda: instances(two, "shop")["bad"]["served"], 60, 0.2)
 
 
-CASES = [a_mode_is_set_taken_back_and_told, each_instance_says_who_registered_it_and_why_it_is_not_served, every_node_has_the_history_also_in_a_minority,
+CASES = [a_mode_is_set_reverted_and_reported, each_instance_says_who_registered_it_and_why_it_is_not_served, every_node_has_the_history_also_in_a_minority,
          a_busy_service_leaves_the_others_their_history, who_flaps_is_held_but_never_the_last, what_gateways_eject_all_protocols_avoid_until_it_is_well]
 
 if __name__ == "__main__":

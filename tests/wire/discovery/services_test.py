@@ -28,8 +28,8 @@ def rows(machine, service, query=""):
 def gateway_passes(machine, service):
     """Where the gateway's instances are that pass their checks."""
     head = f"GET /health HTTP/1.1\r\nHost: {service}\r\n\r\n"
-    told = json.loads(machine.on("curl", "-s", "http://127.0.0.1:8500/v1/flotilla/explain", "--data-binary", head))
-    return sorted(instance["address"] for instance in told["services"][0]["instances"] if instance["passes_checks"])
+    reported = json.loads(machine.on("curl", "-s", "http://127.0.0.1:8500/v1/flotilla/explain", "--data-binary", head))
+    return sorted(instance["address"] for instance in reported["services"][0]["instances"] if instance["passes_checks"])
 
 
 def register(machine, **service):
@@ -58,13 +58,13 @@ def the_gateway_reaches_them_on_every_machine(one):
     wait_until("it knows them", lambda: len(gateway_passes(one, "shop")) == 3)
     seen = set()
 
-    def ask():
+    def probe():
         answer = one.request("GET", "/health", port=8080, headers=["Host: shop"])
         equal(answer.status, 200)
         seen.add(answer.text())
         return len(seen) == 3
 
-    wait_until("each has answered", ask)
+    wait_until("each has answered", probe)
 
 
 def an_id_means_the_callers_own_instance(one, two, three):
