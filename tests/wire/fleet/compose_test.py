@@ -50,10 +50,10 @@ volumes: {media: }
 """
 
 
-def flotilla(directory, *words, code=0, given="", prefix=(), **env):
-    done = subprocess.run([*map(str, prefix), PROGRAM, *words], cwd=directory, input=given, capture_output=True, text=True, timeout=500,
+def flotilla(directory, *args, code=0, given="", prefix=(), **env):
+    done = subprocess.run([*map(str, prefix), PROGRAM, *args], cwd=directory, input=given, capture_output=True, text=True, timeout=500,
                           env={**os.environ, "HOME": str(directory), "PWD": str(directory), **env})
-    check(done.returncode == code, f"{words}: {done.returncode}\n{done.stdout}{done.stderr}")
+    check(done.returncode == code, f"{args}: {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout + done.stderr
 
 
@@ -155,7 +155,7 @@ def check_shop(cluster, run):
     for number, machine in enumerate(cluster.all * 4):
         takers.add(wait_until("the order is taken", lambda: shop(machine, "PUT", f"orders/tea/order-{number}"), 60, 0.2)["by"])
     check(len(takers) > 1, f"only {takers} took orders")
-    nodes = {words[1] for words in map(str.split, run("ps").splitlines()) if "ready" in words[3:4]}
+    nodes = {columns[1] for columns in map(str.split, run("ps").splitlines()) if "ready" in columns[3:4]}
     check(nodes == {"n1", "n2", "n3"}, f"the shop runs on {nodes}")
     books = [{"orders": 12, "bills": 12, "cents": 12 * 450}]
     wait_until("every order is billed", lambda: shop(first, "GET", "books") == books, 60, 0.2)
@@ -198,9 +198,9 @@ def the_shop_runs_on_three_machines_after_import_and_deploy():
         registry = serve_base_images(first, home)
         project = shutil.copytree(ROOT / "examples/shop/compose", home / "shop", ignore=shutil.ignore_patterns("flotilla.yaml"))
 
-        def run(*words, cwd=project):
+        def run(*args, cwd=project):
             """Runs the CLI on the first machine. The mount namespace takes the builder's mounts along when it ends."""
-            return flotilla(cwd, *words, prefix=("nsenter", "-t", first.holder.pid, "-n", "unshare", "-m"), HOME=str(home), BUILDAH_ISOLATION="chroot",
+            return flotilla(cwd, *args, prefix=("nsenter", "-t", first.holder.pid, "-n", "unshare", "-m"), HOME=str(home), BUILDAH_ISOLATION="chroot",
                             CONTAINERS_REGISTRIES_CONF=str(home / "registries.conf"), CONTAINERS_STORAGE_CONF=str(home / "storage.conf"))
 
         try:

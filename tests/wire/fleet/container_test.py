@@ -32,10 +32,10 @@ def image(*layers, **config):
     return images.upload(node, images.write(fleet.root / "images", [images.busybox(), *layers], **config))
 
 
-def flotilla(*words, stdin="", code=0):
-    done = subprocess.run([sys.argv[1], "--addr", f"{node.host}:{node.http}", *map(str, words)], input=stdin, text=True,
+def flotilla(*args, stdin="", code=0):
+    done = subprocess.run([sys.argv[1], "--addr", f"{node.host}:{node.http}", *map(str, args)], input=stdin, text=True,
                           timeout=120, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
-    check(done.returncode == code, f"{words}: {done.returncode} {done.stdout}")
+    check(done.returncode == code, f"{args}: {done.returncode} {done.stdout}")
     return done.stdout
 
 

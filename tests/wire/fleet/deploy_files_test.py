@@ -35,14 +35,14 @@ def write(directory: pathlib.Path, files: dict) -> None:
         (directory / name).write_bytes(content.encode() if isinstance(content, str) else content)
 
 
-def command(directory: pathlib.Path, *words: str) -> list:
-    return [PROGRAM, "deploy", directory, *words, "--addr", f"127.0.0.1:{fleet.any().http}", "--timeout", "60"]
+def command(directory: pathlib.Path, *args: str) -> list:
+    return [PROGRAM, "deploy", directory, *args, "--addr", f"127.0.0.1:{fleet.any().http}", "--timeout", "60"]
 
 
-def deploy(directory: pathlib.Path, *words: str, code: int = 0) -> subprocess.CompletedProcess:
-    done = until_accepted("deploy", lambda: subprocess.run(command(directory, *words), capture_output=True, text=True, timeout=180),
+def deploy(directory: pathlib.Path, *args: str, code: int = 0) -> subprocess.CompletedProcess:
+    done = until_accepted("deploy", lambda: subprocess.run(command(directory, *args), capture_output=True, text=True, timeout=180),
                           lambda done: done.stderr if "responded with 50" in done.stderr else "", 120)
-    check(done.returncode == code, f"deploy {words} exited with {done.returncode}:\n{done.stdout}{done.stderr}")
+    check(done.returncode == code, f"deploy {args} exited with {done.returncode}:\n{done.stdout}{done.stderr}")
     return done
 
 
@@ -122,14 +122,14 @@ def an_unchanged_service_is_awaited_until_it_is_ready() -> None:
 
 def a_mistake_in_any_service_deploys_none() -> None:
     start = "services:\n  first:\n    run: sleep 600\n  second:\n    run: x\n"
-    for rest, said in [("    scale: many", "service second: line 6, column 12"), ("    after: frist", 'did you mean "first"'),
-                       ("    after: third\n  third: {run: x, after: [first, second]}", "cycle"), ("    after: second", "second -> second"),
-                       ("    name: other", "line 6"), ("  first: {run: y}", "line 6, column 3"), ("  Third: {run: y}", "a name must"),
-                       ("  third:", "line 6"), ("version: '3'", "import compose"), ("  third: {dir: .}", "service third: line 6"),
-                       ("    after: {first: 1}", "list of strings"), ("    env_file: missing", "line 6 of"), ("    dir: missing", "cannot pack"),
-                       ("    env: {A: 'secret:not/set'}", "not/set")]:
+    for rest, message in [("    scale: many", "service second: line 6, column 12"), ("    after: frist", 'did you mean "first"'),
+                          ("    after: third\n  third: {run: x, after: [first, second]}", "cycle"), ("    after: second", "second -> second"),
+                          ("    name: other", "line 6"), ("  first: {run: y}", "line 6, column 3"), ("  Third: {run: y}", "a name must"),
+                          ("  third:", "line 6"), ("version: '3'", "import compose"), ("  third: {dir: .}", "service third: line 6"),
+                          ("    after: {first: 1}", "list of strings"), ("    env_file: missing", "line 6 of"), ("    dir: missing", "cannot pack"),
+                          ("    env: {A: 'secret:not/set'}", "not/set")]:
         error = deploy(project({"flotilla.yaml": start + rest}), code=1).stderr
-        check(said in error and "second --help" not in error, f"{rest}: {error}")
+        check(message in error and "second --help" not in error, f"{rest}: {error}")
     check('no service "third"' in deploy(project({"flotilla.yaml": start}), "--only", "third", code=2).stderr, "--only takes any name")
     check("name of the built image" in deploy(project({"flotilla.yaml": "name: first\nbuild: .\nimage: oci:out:1"}), code=1).stderr, "it builds")
     check('"services"' in deploy(project({"flotilla.yaml": "name: first\nrun: x\nafter: db"}), code=1).stderr, "after is ignored")
@@ -137,8 +137,8 @@ def a_mistake_in_any_service_deploys_none() -> None:
 
 
 def check_needs_no_node_and_prints_a_file_that_means_the_same() -> None:
-    def checked(directory: pathlib.Path, *words: str) -> str:
-        done = subprocess.run([PROGRAM, "deploy", "--check", *words, "--addr", f"127.0.0.1:{unused.first}"], cwd=directory, capture_output=True,
+    def checked(directory: pathlib.Path, *args: str) -> str:
+        done = subprocess.run([PROGRAM, "deploy", "--check", *args, "--addr", f"127.0.0.1:{unused.first}"], cwd=directory, capture_output=True,
                               text=True, timeout=60, env={**os.environ, "PATH": "/nonexistent"})
         check(done.returncode == 0 and done.stderr.count("only checked locally") == 1, done.stderr)
         return done.stdout
@@ -168,11 +168,11 @@ def env_files_are_read_as_people_write_them() -> None:
         done = deploy(project({"flotilla.yaml": "name: a\nrun: b\nenv: {WINS: env}\nenv_file: [vars, more]", "vars": content,
                                "more": "LATER=${LATER} second"}), "--check", "--json")
         check(json.loads(done.stdout)["env"] == expected and "PORT in env_file is ignored" in done.stderr, done.stdout[:900] + done.stderr)
-    for line, said in [("hush", "NAME=VALUE"), ("1A=hush", "NAME=VALUE"), ('A="hush\nB=1', "closing quote"), ("A='hush'x", "after the closing"),
-                       ("A=hush${UNSET}", "${UNSET} is not set"), ("A=hush${A:?x}", "${NAME:-default}"), ("A=" + "hush" * 33000, "130048 bytes"),
-                       (b"A=hush\xe9", "UTF-8")]:
+    for line, message in [("hush", "NAME=VALUE"), ("1A=hush", "NAME=VALUE"), ('A="hush\nB=1', "closing quote"), ("A='hush'x", "after the closing"),
+                          ("A=hush${UNSET}", "${UNSET} is not set"), ("A=hush${A:?x}", "${NAME:-default}"), ("A=" + "hush" * 33000, "130048 bytes"),
+                          (b"A=hush\xe9", "UTF-8")]:
         error = deploy(project({"flotilla.yaml": ONE, "vars": b"FINE=1\n" + (line if isinstance(line, bytes) else line.encode())}), code=1).stderr
-        check("vars: line 2" in error and said in error and "hush" not in error, error)
+        check("vars: line 2" in error and message in error and "hush" not in error, error)
     check("the limit is 8192" in deploy(project({"flotilla.yaml": ONE, "vars": "".join(f"A{n}=\n" for n in range(8193))}), code=1).stderr, "no limit")
 
 

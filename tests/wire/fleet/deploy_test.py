@@ -19,8 +19,8 @@ from rig import Ports, ask, check, run_cases, until_accepted, wait_until  # noqa
 fleet = None
 
 
-def begin(*words, node=None, token="", errors=subprocess.STDOUT):
-    return subprocess.Popen([sys.argv[1], *map(str, words), "--addr", f"127.0.0.1:{(node or fleet.any()).http}", "--timeout", "60"], text=True,
+def begin(*args, node=None, token="", errors=subprocess.STDOUT):
+    return subprocess.Popen([sys.argv[1], *map(str, args), "--addr", f"127.0.0.1:{(node or fleet.any()).http}", "--timeout", "60"], text=True,
                             stdout=subprocess.PIPE, stderr=errors, env={**os.environ, "FLOTILLA_TOKEN": token})
 
 
@@ -30,30 +30,30 @@ def ends(command, code, *parts):
     return text
 
 
-def flotilla(*words, code=0, says=(), token=""):
+def flotilla(*args, code=0, says=(), token=""):
     """Its standard output. A command that an election has refused is given again."""
     def attempt():
-        command = begin(*words, token=token, errors=subprocess.PIPE)
+        command = begin(*args, token=token, errors=subprocess.PIPE)
         out, errors = command.communicate(timeout=120)
         return command.returncode, out, errors
 
-    ended, out, errors = until_accepted(f"{words}", attempt, lambda done: done[2] if "responded with 50" in done[2] else "", 120)
-    check(ended == code and all(part in out + errors for part in says), f"{words} ended with {ended}:\n{out}{errors}")
+    ended, out, errors = until_accepted(f"{args}", attempt, lambda done: done[2] if "responded with 50" in done[2] else "", 120)
+    check(ended == code and all(part in out + errors for part in says), f"{args} ended with {ended}:\n{out}{errors}")
     return out
 
 
-def begin_until(part, *words, node=None):
+def begin_until(part, *args, node=None):
     """The command, when it has said this."""
     def attempt():
-        command, seen = begin(*words, node=node), ""
+        command, seen = begin(*args, node=node), ""
         for line in command.stdout:
             seen += line
             if part in line:
                 return command, ""
-        check(command.wait() == 1 and "responded with 50" in seen, f"{words} never said {part}:\n{seen}")
+        check(command.wait() == 1 and "responded with 50" in seen, f"{args} never said {part}:\n{seen}")
         return None, seen
 
-    return until_accepted(f"{words}", attempt, lambda result: result[1], 120)[0]
+    return until_accepted(f"{args}", attempt, lambda result: result[1], 120)[0]
 
 
 def service(name, **file):
@@ -138,19 +138,19 @@ def a_run_shows_each_task_and_fails_with_any():
 
 def a_mistyped_name_gets_a_suggestion() -> None:
     flotilla("deploy", service("nightly", run="true", job={}))
-    for words in (["why"], ["ps"], ["releases"], ["stop"], ["remove"], ["rollback"], ["job", "run"], ["job", "list"]):
-        flotilla(*words, "nigthly", code=1, says=['no such service or job: "nigthly"; did you mean "nightly"?'])
+    for args in (["why"], ["ps"], ["releases"], ["stop"], ["remove"], ["rollback"], ["job", "run"], ["job", "list"]):
+        flotilla(*args, "nigthly", code=1, says=['no such service or job: "nigthly"; did you mean "nightly"?'])
     flotilla("releases", "nightly", 9, code=1, says=["no such release or run"])
     flotilla("stop", "unlike", code=1, says=['no such service or job: "unlike" ('])
     flotilla("restart", "nightly", code=1, says=["a job cannot be scaled or restarted"])
     flotilla("remove", "nightly")
 
 
-def on_terminal(reply: str, *words: str) -> tuple[int, str]:
+def on_terminal(reply: str, *args: str) -> tuple[int, str]:
     """Runs a command on a terminal on which `reply` is typed. Returns its exit code and all that it printed."""
     ours, theirs = pty.openpty()
     os.write(ours, reply.encode() + b"\n")
-    done = subprocess.run([sys.argv[1], *words, "--addr", f"127.0.0.1:{fleet.any().http}", "--timeout", "60"],
+    done = subprocess.run([sys.argv[1], *args, "--addr", f"127.0.0.1:{fleet.any().http}", "--timeout", "60"],
                           stdin=theirs, stderr=theirs, stdout=theirs, timeout=120)
     shown = os.read(ours, 65536).decode()
     os.close(theirs)
@@ -161,7 +161,7 @@ def on_terminal(reply: str, *words: str) -> tuple[int, str]:
     return done.returncode, shown
 
 
-def removals_ask_on_a_terminal_and_report() -> None:
+def removals_prompt_on_a_terminal_and_report() -> None:
     for create, remove, listing, question, report in [
             (["deploy", service("doomed", run="true", job={})], ["remove"], ["ps"], "Remove job doomed", "doomed was removed"),
             (["rules", "set", "doomed", "up == 0"], ["rules", "rm"], ["rules", "ls"], "Remove alerting rule doomed", "Removed alerting rule doomed")]:
@@ -194,7 +194,7 @@ def the_file_from_init_deploys() -> None:
     flotilla("remove", "my-site")
 
 
-def a_rollout_outlives_who_watches_it_and_the_node_that_is_asked():
+def a_rollout_outlives_its_watcher_and_the_node_that_took_the_request():
     flotilla("deploy", service("slow"))
     source, node = service("slow", rollout={**AT_ONCE, "watch": "1h"}), fleet.nodes[2]
     flotilla("deploy", source, "--no-watch", says=["is serving and being monitored"])
@@ -262,8 +262,8 @@ def the_example_of_the_readme_goes_on_with_tokens_as_its_file_says():
 
 CASES = [a_service_is_deployed_routed_changed_taken_back_and_removed, orders_end_when_they_have_been_carried_out,
          a_failure_is_shown_as_text_and_explained, an_instance_that_does_not_get_ready_is_named_with_the_cause,
-         a_mistyped_name_gets_a_suggestion, removals_ask_on_a_terminal_and_report, the_file_from_init_deploys,
-         a_run_shows_each_task_and_fails_with_any, a_rollout_outlives_who_watches_it_and_the_node_that_is_asked,
+         a_mistyped_name_gets_a_suggestion, removals_prompt_on_a_terminal_and_report, the_file_from_init_deploys,
+         a_run_shows_each_task_and_fails_with_any, a_rollout_outlives_its_watcher_and_the_node_that_took_the_request,
          deploying_takes_a_right_of_its_own, the_example_of_the_readme_goes_on_with_tokens_as_its_file_says]
 
 

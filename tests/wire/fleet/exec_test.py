@@ -28,12 +28,12 @@ AS_OWNER = ["setpriv", f"--reuid={OWNER.pw_uid}", f"--regid={OWNER.pw_gid}", "--
 PIPES = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
 
 
-def command(node: FleetNode, verb: str, *words: str) -> list[str]:
-    return [sys.argv[1], *verb.split(), "--addr", f"{node.host}:{node.http}", *words]
+def command(node: FleetNode, verb: str, *args: str) -> list[str]:
+    return [sys.argv[1], *verb.split(), "--addr", f"{node.host}:{node.http}", *args]
 
 
-def run(node: FleetNode, verb: str, *words: str, stdin: bytes = b"") -> subprocess.CompletedProcess:
-    return subprocess.run(command(node, verb, *words), input=stdin, capture_output=True, timeout=120, check=False)
+def run(node: FleetNode, verb: str, *args: str, stdin: bytes = b"") -> subprocess.CompletedProcess:
+    return subprocess.run(command(node, verb, *args), input=stdin, capture_output=True, timeout=120, check=False)
 
 
 def shell(node: FleetNode, target: str, script: str) -> str:
@@ -101,9 +101,9 @@ def a_command_runs_in_an_instance_on_another_node() -> None:
         check(f"instance_exec instance={instance['id']} program=sh who=anonymous via=1" in target.log(), target.log()[-2000:])
         check(run(node, "exec", instance["id"], "printf", "%s", "--help").stdout == b"--help", "the command's flags are not passed on")
         check(run(node, "exec", "app-2", "sh", "-c", "kill -9 $$").returncode == 137, "a signal is not 128 + N")
-        for words, code, text in ((("app-2", "nonesuch"), 127, "cannot run nonesuch: No such file"), (("app-2",), 2, "specify a command"),
-                                  (("app-2-99", "id"), 1, "no such instance"), (("nothing", "id"), 1, "no such service")):
-            done = run(node, "exec", *words)
+        for args, code, text in ((("app-2", "nonesuch"), 127, "cannot run nonesuch: No such file"), (("app-2",), 2, "specify a command"),
+                                 (("app-2-99", "id"), 1, "no such instance"), (("nothing", "id"), 1, "no such service")):
+            done = run(node, "exec", *args)
             check(done.returncode == code and text in done.stderr.decode(), done)
         for method in ("POST", "GET", "PUT", "DELETE"):
             check(rig.ask(node.http, method, "/v1/fleet/tunnels/3/1").status == 403, f"{method} needs no authorization")
@@ -225,8 +225,8 @@ def writable_directories_are_private_copies_with_root() -> str | None:
     with owned_node([]) as fleet:
         check_writable(fleet)
         pid = start(fleet, "plain", "dir: app\nwritable: tmp\n")[0]["pid"]
-        look = "grep Uid /proc/{0}/status; cat /proc/{0}/cgroup; readlink /proc/{0}/cwd /proc/{0}/ns/mnt"
-        own, main = (shell(fleet.nodes[0], "plain", look.format(which)) for which in ("self", pid))
+        inspect_script = "grep Uid /proc/{0}/status; cat /proc/{0}/cgroup; readlink /proc/{0}/cwd /proc/{0}/ns/mnt"
+        own, main = (shell(fleet.nodes[0], "plain", inspect_script.format(which)) for which in ("self", pid))
         check(own == main and "Uid:\t0" not in own, f"the command has another user, cgroup or mounts: {own} {main}")
         shell(fleet.nodes[0], "plain", "! touch new && touch tmp/new")
     return None

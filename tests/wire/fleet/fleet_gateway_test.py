@@ -18,9 +18,9 @@ fleet = None
 
 def wait_explained(node, target, *texts):
     def says():
-        told = subprocess.run([sys.argv[1], "route", "explain", "GET", target, "--addr", f"127.0.0.1:{node.http}"],
-                              capture_output=True, text=True, timeout=30).stdout
-        return all(text in told for text in texts)
+        output = subprocess.run([sys.argv[1], "route", "explain", "GET", target, "--addr", f"127.0.0.1:{node.http}"],
+                                capture_output=True, text=True, timeout=30).stdout
+        return all(text in output for text in texts)
     wait_until(f"node {node.number} explains {texts}", says, 60, 0.2)
 
 

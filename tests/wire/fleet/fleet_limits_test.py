@@ -48,10 +48,10 @@ def padded(text: str, size: int) -> str:
     return text + " " * (size - len(text))
 
 
-def flotilla(*words: object, code: int = 0, stdin: str = "") -> str:
-    done = subprocess.run([PROGRAM, *map(str, words)], input=stdin, text=True, timeout=300, capture_output=True, cwd=fleet.root,
+def flotilla(*args: object, code: int = 0, stdin: str = "") -> str:
+    done = subprocess.run([PROGRAM, *map(str, args)], input=stdin, text=True, timeout=300, capture_output=True, cwd=fleet.root,
                           env={**os.environ, "FLOTILLA_ADDR": f"{node.host}:{node.http}"})
-    check(done.returncode == code, f"{str(words)[:200]}: {done.returncode} {done.stdout[-900:]} {done.stderr[-900:]}")
+    check(done.returncode == code, f"{str(args)[:200]}: {done.returncode} {done.stdout[-900:]} {done.stderr[-900:]}")
     return done.stdout if code == 0 else done.stdout + done.stderr
 
 
@@ -247,10 +247,10 @@ def commands_take_long_arguments() -> None:
     check(f"| 1001 {most - 2001}\n" in flotilla("job", "run", "counter", "--", "x" * (most - 2001), *["y"] * 1000), "arguments are lost")
     check(str(most) in flotilla("job", "run", "counter", "--", "x" * most, code=1), "the limit is not named")
     flotilla("deploy", project("idle", run="sleep 999", listen="none"))
-    words = ["sh", "-c", 'echo "${#0}"']
-    size = limits.value("EXEC_BODY_MAX") - 6 - len("idle-1") - sum(len(word) + 1 for word in words) - 1
-    check(flotilla("exec", "idle", *words, "x" * size) == f"{size}\n", "the argument is cut off")
-    check("limit of 64 KiB" in flotilla("exec", "idle", *words, "x" * (size + 1), code=2), "the limit is not named")
+    args = ["sh", "-c", 'echo "${#0}"']
+    size = limits.value("EXEC_BODY_MAX") - 6 - len("idle-1") - sum(len(word) + 1 for word in args) - 1
+    check(flotilla("exec", "idle", *args, "x" * size) == f"{size}\n", "the argument is cut off")
+    check("limit of 64 KiB" in flotilla("exec", "idle", *args, "x" * (size + 1), code=2), "the limit is not named")
 
     command = b"\x06idle-1\0\0\0\0\0sleep\0" + b"999\0"
     *opened, refused = [rig.ask(node.http, "POST", "/v1/fleet/tunnels/1/exec", command, key()) for _ in range(limits.value("TUNNELS_MAX") + 1)]

@@ -27,10 +27,10 @@ WRITABLE = {"dir": ".", "writable": [f"w{n}" for n in range(17)], "run": "touch 
 LARGE_SECRET = "x" * (64 * 1024 + 1)
 
 
-def flotilla(*words: object, code: int = 0, stdin: str = "") -> str:
-    done = subprocess.run([new, *map(str, words)], input=stdin, text=True, timeout=120, capture_output=True,
+def flotilla(*args: object, code: int = 0, stdin: str = "") -> str:
+    done = subprocess.run([new, *map(str, args)], input=stdin, text=True, timeout=120, capture_output=True,
                           env={**os.environ, "FLOTILLA_ADDR": f"{node.host}:{node.http}"})
-    check(done.returncode == code, f"{str(words)[:200]}: {done.stdout} {done.stderr}")
+    check(done.returncode == code, f"{str(args)[:200]}: {done.stdout} {done.stderr}")
     return done.stdout + done.stderr
 
 

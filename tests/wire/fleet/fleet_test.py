@@ -23,13 +23,13 @@ def on(node):
     return {"require": [f"node=n{node.number}"]}
 
 
-def tell(instance, path):
+def call_instance(instance, path):
     host, port = instance["address"].split(":")
     return ask(int(port), "GET", path, host=host).text()
 
 
 def environment(instance):
-    return dict(line.split("=", 1) for line in tell(instance, "/env").splitlines())
+    return dict(line.split("=", 1) for line in call_instance(instance, "/env").splitlines())
 
 
 def wait_registered(name, ids, nodes=None):
@@ -111,12 +111,12 @@ def one_that_has_spent_its_budget_is_given_up():
 def probes_take_it_out_of_the_registry_or_restart_it():
     fleet.deploy("probed", health={"ready": {"get": "/ready", **QUICK}, "live": {"get": "/live", **QUICK}})
     instance, = fleet.wait_ready("probed", 1)
-    tell(instance, "/sick/ready")
+    call_instance(instance, "/sick/ready")
     fleet.wait_instance("probed", "it is unready", lambda it: it["state"] == "unready" and "500" in it["text"])
     wait_registered("probed", [])
-    tell(instance, "/well/ready")
+    call_instance(instance, "/well/ready")
     fleet.wait_ready("probed", 1, lambda it: it["pid"] == instance["pid"])
-    tell(instance, "/sick/live")
+    call_instance(instance, "/sick/live")
     fleet.wait_ready("probed", 1, lambda it: it["cause"] == "not_alive")
     fleet.remove("probed")
 
@@ -166,7 +166,7 @@ def a_rollback_renumbers_the_warm_instance():
     again, = fleet.wait_ready("warm", 1, lambda it: it["release"] == 3)
     check(again["pid"] == first["pid"], again)
     wait_until("its meta follows", lambda: [it["Meta"] for it in fleet.any().registered("warm").values()] == [{"flotilla-release": "3"}])
-    tell(again, "/say/again")
+    call_instance(again, "/say/again")
     labels, _ = wait_until("its line", lambda: fleet.any().lines('{service_name="warm"} |= "again"'))[0]
     check(labels["release"] == "1", f"with another label the next server would store it once more: {labels}")
 
@@ -185,7 +185,7 @@ def a_servers_death_and_upgrade_restart_nothing_and_lose_no_line():
     before = fleet.wait_ready("steady", 1) + fleet.wait_ready("counter", 1)
     wait_until("it counts", lambda: node.lines('{service_name="counter"}'))
     node.kill()
-    check(tell(before[0], "/say/alone") == before[0]["id"], "it does not serve")
+    check(call_instance(before[0], "/say/alone") == before[0]["id"], "it does not serve")
     wait_registered("steady", [], fleet.nodes[:2])
     start_again(node)
     wait_registered("steady", [before[0]["id"]])
@@ -216,14 +216,14 @@ def lines_come_again_behind_a_damaged_spool():
     wait_until("all is stored", lambda: node.lines('{service_name="torn"}') and spool.stat().st_size == 0)
     node.kill()
     try:
-        tell(instance, "/say/spoilt")
+        call_instance(instance, "/say/spoilt")
         wait_until("it is spooled", lambda: b"spoilt" in spool.read_bytes())
         with spool.open("r+b") as file:
             file.seek(file.read().index(b"spoilt"))
             file.write(b"?")
     finally:
         start_again(node)
-    wait_until("the next is stored", lambda: tell(instance, "/say/sound") and node.lines('{service_name="torn"} |= "sound"'), pause_s=0.2)
+    wait_until("the next is stored", lambda: call_instance(instance, "/say/sound") and node.lines('{service_name="torn"} |= "sound"'), pause_s=0.2)
     wait_until("the loss is told", lambda: "log spool is corrupt" in node.log())
     fleet.remove("torn")
 
@@ -276,9 +276,9 @@ def a_lost_nodes_instances_start_elsewhere_and_it_stops_them_when_it_is_back():
 
 
 def an_exclusive_one_ends_with_its_lease_before_the_next_begins():
-    lock, said = fleet.root / "lock", fleet.root / "two-at-once"
+    lock, overlap_marker = fleet.root / "lock", fleet.root / "two-at-once"
     fleet.deploy("only", exclusive=True, listen="none", lease="2s", stop={"grace": "0s"}, place={"require": ["zone=a"]},
-                 run=f"flock -n {lock} sleep 999; test $? = 1 && touch {said}")
+                 run=f"flock -n {lock} sleep 999; test $? = 1 && touch {overlap_marker}")
     first, = fleet.wait_ready("only", 1)
     node = fleet.node_of(first)
     node.kill()
@@ -288,11 +288,11 @@ def an_exclusive_one_ends_with_its_lease_before_the_next_begins():
     finally:
         set_lost_after(600000)
         start_again(node)
-    check(has_ended(first["pid"]) and not said.exists(), "two have run at once")
+    check(has_ended(first["pid"]) and not overlap_marker.exists(), "two have run at once")
     fleet.remove("only")
 
 
-def no_room_has_a_reason_for_each_node():
+def a_lack_of_capacity_has_a_reason_for_each_node():
     fleet.deploy("large", limit={"memory": "2GiB"})
     waiting = fleet.wait("large", "it waits", lambda service: len(service["waiting"].splitlines()) == 3 and service["waiting"])
     check(all(f"n{number}: " in waiting for number in (1, 2, 3)) and "has 1024MiB" in waiting, waiting)
@@ -313,13 +313,13 @@ def servers_stop_cleanly_and_leave_no_shim_of_what_was_removed():
     instances = fleet.wait_ready("last", 3)
     for node in fleet.nodes:
         check(node.stop() == 0, node.log()[-2000:])
-    check(all(tell(instance, "/") == instance["id"] for instance in instances), "one has ended with its server")
+    check(all(call_instance(instance, "/") == instance["id"] for instance in instances), "one has ended with its server")
 
 
 CASES = [instances_are_spread_and_get_ports_an_environment_and_a_log, a_process_that_ends_leaves_the_registry_and_is_restarted_on_its_port,
          one_that_has_spent_its_budget_is_given_up, probes_take_it_out_of_the_registry_or_restart_it,
          readiness_is_an_accepted_connection_a_notice_or_a_command,
-         a_stop_waits_for_the_request_under_way, a_rollback_renumbers_the_warm_instance, no_room_has_a_reason_for_each_node,
+         a_stop_waits_for_the_request_under_way, a_rollback_renumbers_the_warm_instance, a_lack_of_capacity_has_a_reason_for_each_node,
          the_end_of_a_failed_gate_is_in_its_report, a_servers_death_and_upgrade_restart_nothing_and_lose_no_line,
          lines_come_again_behind_a_damaged_spool, a_machine_comes_back_without_a_majority_but_for_what_must_not_run_twice,
          a_lost_nodes_instances_start_elsewhere_and_it_stops_them_when_it_is_back, an_exclusive_one_ends_with_its_lease_before_the_next_begins,

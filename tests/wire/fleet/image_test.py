@@ -56,20 +56,20 @@ def cluster(size=1, disk=None, program=PROGRAM):
         yield fleet
 
 
-def flotilla(fleet, *words, code=0, **variables):
+def flotilla(fleet, *args, code=0, **variables):
     """Returns the output of a command, which must exit with `code` and leave no temporary file."""
     environment = {**os.environ, "TMPDIR": str(fleet.root / "tmp"), "REGISTRY_AUTH_FILE": str(fleet.root / "auth.json"), **variables}
-    done = subprocess.run([PROGRAM, *map(str, words), "--addr", f"127.0.0.1:{fleet.any().http}", "--timeout", "60"], text=True, env=environment,
+    done = subprocess.run([PROGRAM, *map(str, args), "--addr", f"127.0.0.1:{fleet.any().http}", "--timeout", "60"], text=True, env=environment,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=240, check=False, cwd="/")
-    check(done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout}")
-    check(not os.listdir(fleet.root / "tmp"), f"{words} left {os.listdir(fleet.root / 'tmp')}")
+    check(done.returncode == code, f"{args} exited with {done.returncode}: {done.stdout}")
+    check(not os.listdir(fleet.root / "tmp"), f"{args} left {os.listdir(fleet.root / 'tmp')}")
     return done.stdout
 
 
-def deploy(fleet, service, *words, **how):
+def deploy(fleet, service, *args, **how):
     file = fleet.root / "flotilla.yaml"
     file.write_text(json.dumps({"name": "app", "listen": "none", "rollout": AT_ONCE, **service}))
-    return flotilla(fleet, "deploy", file, *words, **how)
+    return flotilla(fleet, "deploy", file, *args, **how)
 
 
 def saying(fleet, text, *more, **options):
@@ -80,11 +80,11 @@ def saying(fleet, text, *more, **options):
 
 def wait_line(fleet, text):
     """Returns all lines of the service, once one of them is `text`."""
-    def look():
+    def poll():
         lines = [line for _, line in fleet.any().lines('{service_name="app"}')]
         return text in lines and lines
 
-    return wait_until(f"the container prints {text}", look, 30, 0.1)
+    return wait_until(f"the container prints {text}", poll, 30, 0.1)
 
 
 def running(fleet):
@@ -96,8 +96,8 @@ def layers_of(node):
     return set(os.listdir(node.directory / "shims/layers")) - {".lock"}
 
 
-def skopeo(*words):
-    subprocess.run(["skopeo", *map(str, words)], check=True, stdout=subprocess.DEVNULL)
+def skopeo(*args):
+    subprocess.run(["skopeo", *map(str, args)], check=True, stdout=subprocess.DEVNULL)
 
 
 def an_image_is_uploaded_once_and_kept_by_the_voters():

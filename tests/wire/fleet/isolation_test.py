@@ -17,11 +17,11 @@ PASSWORD = "correct-horse-battery"
 USES_SECRET = 'env: {DB: "secret:old/db"}\n'
 
 
-def flotilla(node: FleetNode, *words: str, stdin: str = "") -> str:
+def flotilla(node: FleetNode, *args: str, stdin: str = "") -> str:
     """Standard output and standard error of a command that must succeed."""
-    done = subprocess.run([sys.argv[1], *words, "--addr", f"{node.host}:{node.http}"], input=stdin, text=True, timeout=120,
+    done = subprocess.run([sys.argv[1], *args, "--addr", f"{node.host}:{node.http}"], input=stdin, text=True, timeout=120,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
-    check(done.returncode == 0, f"{words}: {done.stdout}")
+    check(done.returncode == 0, f"{args}: {done.stdout}")
     return done.stdout
 
 

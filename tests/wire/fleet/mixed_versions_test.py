@@ -23,9 +23,9 @@ PAGES = ("services/kept", "services/kept/releases/1", "services/task/runs/1")
 VOLATILE = ("index", "since", "reason")
 
 
-def cli(program: pathlib.Path, node: FleetNode, *words: object, code: int = 0) -> str:
-    command = [program, *words[:2], "--addr", f"127.0.0.1:{node.http}", "--timeout", "60", *words[2:]]
-    done = until_accepted(f"{words}", lambda: subprocess.run(command, capture_output=True, text=True, timeout=180),
+def cli(program: pathlib.Path, node: FleetNode, *args: object, code: int = 0) -> str:
+    command = [program, *args[:2], "--addr", f"127.0.0.1:{node.http}", "--timeout", "60", *args[2:]]
+    done = until_accepted(f"{args}", lambda: subprocess.run(command, capture_output=True, text=True, timeout=180),
                           lambda done: done.stderr if "with 503" in done.stderr or "with 504" in done.stderr else "", 120)
     check(done.returncode == code, done)
     return done.stdout + done.stderr
@@ -123,8 +123,8 @@ def new_keys_work_once_the_feature_version_is_raised() -> None:
     check("from-the-file word" in cli(NEW, node, "job", "run", "task", "--", "word"), "the argument is missing")
     check("nothing has changed" in cli(OLD, node, "deploy", kept()) and kept_pids() == pids, "the old service has changed")
     check("WORD=$PORT\n" in node.through("kept", "/env").text(), "the variable was expanded")
-    for words in (("ps", "newer"), ("why", "newer"), ("releases", "newer"), ("rollback", "site"), ("restart", "kept")):
-        cli(OLD, node, *words)
+    for args in (("ps", "newer"), ("why", "newer"), ("releases", "newer"), ("rollback", "site"), ("restart", "kept")):
+        cli(OLD, node, *args)
 
 
 if __name__ == "__main__":

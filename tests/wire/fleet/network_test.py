@@ -40,7 +40,7 @@ while True:
 """
 # BusyBox has no UDP tools.
 UDP_ECHO = r"""perl -e 'socket S, 2, 2, 0; bind S, pack "Snx12", 2, 5300; send S, "echoed\n", 0, $from while $from = recv S, $_, 9, 0'"""
-UDP_ASK = r"""perl -e 'alarm 1; socket S, 2, 2, 0; send S, "?", 0, pack "Sna4x8", 2, 5300, scalar gethostbyname "later"; recv S, $_, 9, 0; print'"""
+UDP_PROBE = r"""perl -e 'alarm 1; socket S, 2, 2, 0; send S, "?", 0, pack "Sna4x8", 2, 5300, scalar gethostbyname "later"; recv S, $_, 9, 0; print'"""
 # As `flotilla upgrade` starts the next server: with the rights that the old one has kept.
 WITHOUT_ROOT = ["setpriv", f"--reuid={OWNER}", f"--regid={OWNER}", "--clear-groups", "--pdeathsig=KILL"]
 cluster = image = None
@@ -55,19 +55,19 @@ class Machine(machines.Machine):
         return ["unshare", "-m", "sh", "-c", script, "sh", *(WITHOUT_ROOT if "--take-over" in flags else []),
                 *super().command(*flags, "--publish-address", self.address)]
 
-    def api(self, method, path, *words):
+    def api(self, method, path, *args):
         key = self.home / "data/fleet.key"
         if not key.exists():
             self.request("GET", "/v1/fleet/key")
         return self.on("curl", "-s", "-m", "50", "-X", method, "-w", "\n%{http_code}", "-H", f"X-Flotilla-Key: {key.read_text().split()[0]}",
-                       *words, f"http://127.0.0.1:8500/v1/fleet/{path}", expected=None).rpartition("\n")
+                       *args, f"http://127.0.0.1:8500/v1/fleet/{path}", expected=None).rpartition("\n")
 
-    def order(self, method, path, *words):
+    def order(self, method, path, *args):
         answer = None
 
         def is_taken():
             nonlocal answer
-            answer = self.api(method, path, *words)
+            answer = self.api(method, path, *args)
             check(answer[2] != "400", answer[0])
             return answer[2] == "200"
         wait_until(f"{method} {path} succeeds", is_taken, 60, 0.2)
@@ -107,10 +107,10 @@ def deploy(name, node=None, is_container=True, **file):
 
 
 def ready(name, count=1):
-    def look():
+    def poll():
         found = instances(name)
         return len(found) == count and all(one["state"] == "ready" for one in found) and found
-    return wait_until(f"{name} is ready", look, 90, 0.1)
+    return wait_until(f"{name} is ready", poll, 90, 0.1)
 
 
 def remove(*names):
@@ -191,7 +191,7 @@ def containers_reach_services_by_name_on_any_node():
            port=7000, expose=["7001", "5300/udp"], publish=["17001:7001", "15300:5300/udp"])
     far.expect("redis-cli -h later -p 7000 get self", "reached")
     far.expect("redis-cli -h later -p 7001 config get port", "7001")
-    far.expect(UDP_ASK, "echoed")
+    far.expect(UDP_PROBE, "echoed")
     for machine in cluster.all:
         wait_until("the port is published", lambda machine=machine: "7001" in machines.run(
             "redis-cli", "-h", machine.address, "-p", 17001, "config", "get", "port", expected=None).split(), 30)

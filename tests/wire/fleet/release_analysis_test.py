@@ -60,7 +60,7 @@ def worker_that_says(*lines, repeats=False):
 # ---- scaling ----
 
 def requests_wake_it_and_scale_it_up_and_without_any_it_sleeps():
-    def keep_asking(node):
+    def keep_requesting(node):
         while not enough.is_set():
             with contextlib.suppress(OSError):
                 node.through("shop")
@@ -71,7 +71,7 @@ def requests_wake_it_and_scale_it_up_and_without_any_it_sleeps():
     check(answer.status == 200, answer.text())
     enough = threading.Event()
     with concurrent.futures.ThreadPoolExecutor(6) as pool:
-        pool.map(keep_asking, fleet.nodes * 2)
+        pool.map(keep_requesting, fleet.nodes * 2)
         try:
             wait_count("shop", 3, "in-flight requests")
         finally:
@@ -145,14 +145,14 @@ def cpu_scales_it():
 # ---- canaries ----
 
 def rolled_back_under_requests(name, env, fail, why):
-    def ask_some():
+    def send_requests():
         with contextlib.suppress(OSError):
             for node in fleet.nodes:
                 node.through(name, "/work")
 
     deploy_first(name)
     fleet.deploy(name, env=env, rollout={**NEVER_PASSES, "fail": fail})
-    wait_end(name, 2, "rolled_back", why, ask_some)
+    wait_end(name, 2, "rolled_back", why, send_requests)
     fleet.wait(name, "the first release alone is left", lambda it: {one["release"] for one in it["instances"] if one["alive"]} == {1})
 
 

@@ -27,11 +27,11 @@ RELEASES = {}  # by instance ID
 fleet, node = None, None
 
 
-def flotilla(command, *words, code=0, text=""):
+def flotilla(command, *args, code=0, text=""):
     """Runs a command with `text` as its input, and returns its output and errors."""
-    done = subprocess.run([sys.argv[1], *command.split(), "--addr", f"127.0.0.1:{node.http}", "--timeout", "60", *words],
+    done = subprocess.run([sys.argv[1], *command.split(), "--addr", f"127.0.0.1:{node.http}", "--timeout", "60", *args],
                           input=text, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=180)
-    check(done.returncode == code, f"{command} {words} exited with {done.returncode}:\n{done.stdout}")
+    check(done.returncode == code, f"{command} {args} exited with {done.returncode}:\n{done.stdout}")
     return done.stdout
 
 
@@ -157,11 +157,11 @@ def the_release_command_runs_once_between_the_gate_and_the_first_instance():
         return {"name": "shop", "listen": "none", "env": {"V": version}, "rollout": AT_ONCE, "test": "echo gate $V",
                 "release": f"echo migrate $V; {end}", "run": "echo run $V; exec sleep 9999"}
 
-    said = deploy(**file("1"))
-    check("| migrate 1" in said, said)
+    output = deploy(**file("1"))
+    check("| migrate 1" in output, output)
     before, = fleet.wait_ready("shop", 1)
-    said = deploy(1, **file("2", "exit 3"))
-    check(said.count("| migrate 2") == 1 and "release 1 remains active" in said and "the release command failed" in said, said)
+    output = deploy(1, **file("2", "exit 3"))
+    check(output.count("| migrate 2") == 1 and "release 1 remains active" in output and "the release command failed" in output, output)
     fleet.wait_instance("shop", "the instance is untouched", lambda it: it["pid"] == before["pid"] and it["state"] == "ready")
     deploy(**file("3"))
     flotilla("rollback", "shop")
@@ -205,10 +205,10 @@ def a_time_zone_is_stored_with_the_release_and_an_unknown_one_is_rejected():
 
 
 def the_arguments_of_a_run_stay_text():
-    words = ["--help", "two words", "", "$(echo no); *", "'\"\\", "--", "größe", *map(str, range(20))]
+    args = ["--help", "two words", "", "$(echo no); *", "'\"\\", "--", "größe", *map(str, range(20))]
     deploy(name="echo", run="printf '[%s]' \"$@\"", job={})
-    said = flotilla("job run", "echo", "--", *words)
-    check("".join(f"[{word}]" for word in words) in said, said)
+    output = flotilla("job run", "echo", "--", *args)
+    check("".join(f"[{word}]" for word in args) in output, output)
     check("| []" in flotilla("job run", "--", "echo"), "the name may follow --")
     flotilla("job run", "echo", "word", code=2)
     deploy(name="deaf", run="true", job={})

@@ -35,10 +35,10 @@ class Node(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def run(directory: pathlib.Path, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
-    done = subprocess.run([PROGRAM, *words], cwd=directory, capture_output=True, text=True, timeout=60,
+def run(directory: pathlib.Path, *args: str, code: int = 0) -> subprocess.CompletedProcess[str]:
+    done = subprocess.run([PROGRAM, *args], cwd=directory, capture_output=True, text=True, timeout=60,
                           env={**os.environ, "FLOTILLA_ADDR": f"127.0.0.1:{SERVER.server_port}"})
-    check(done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout}{done.stderr}")
+    check(done.returncode == code, f"{args} exited with {done.returncode}: {done.stdout}{done.stderr}")
     return done
 
 
@@ -56,11 +56,11 @@ def effective(directory: pathlib.Path) -> dict:
 
 def check_commands(rows: list[tuple[dict[str, str | bytes], str, str]]) -> None:
     """Each row has a project's files, the command that init must choose, and a text that init must print."""
-    for files, command, said in rows:
+    for files, command, message in rows:
         directory = project(files)
         done = run(directory, "init")
         output = done.stdout + done.stderr
-        check(said in output and "flotilla deploy" in output, f"{list(files)}: {output}")
+        check(message in output and "flotilla deploy" in output, f"{list(files)}: {output}")
         check(effective(directory)["run"] == command, (directory / "flotilla.yaml").read_text())
 
 

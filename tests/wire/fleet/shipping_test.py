@@ -23,14 +23,14 @@ VALUES = ["hush-1f3a9c", "hush-77be02", "hush-c04d15"]
 fleet = home = None
 
 
-def flotilla(*words, given=None, code=0):
+def flotilla(*args, given=None, code=0):
     """Again while the cluster has no leader."""
     def attempt():
-        far = [] if words[:2] in (("secret", "new"), ("secret", "rotate")) else ["--addr", f"127.0.0.1:{fleet.any().http}"]
-        return subprocess.run([sys.argv[1], *map(str, words), *far], input=given or "", capture_output=True, text=True, timeout=120)
+        far = [] if args[:2] in (("secret", "new"), ("secret", "rotate")) else ["--addr", f"127.0.0.1:{fleet.any().http}"]
+        return subprocess.run([sys.argv[1], *map(str, args), *far], input=given or "", capture_output=True, text=True, timeout=120)
 
-    done = until_accepted(f"flotilla {words}", attempt, lambda done: done.stderr if " responded with 50" in done.stderr else "", 120)
-    check(done.returncode == code, f"{words}: {done.returncode}\n{done.stdout}{done.stderr}")
+    done = until_accepted(f"flotilla {args}", attempt, lambda done: done.stderr if " responded with 50" in done.stderr else "", 120)
+    check(done.returncode == code, f"{args}: {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout + done.stderr
 
 
@@ -182,7 +182,7 @@ def keys_shown_to_an_impostor(user):
             shown.append(self.headers["X-Flotilla-Key"])
             self.send_error(403)
 
-        def log_message(self, *words):
+        def log_message(self, *args):
             pass
 
     shown = []

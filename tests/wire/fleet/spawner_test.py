@@ -38,11 +38,11 @@ def warning(node):
     return answer.json()["nodes"][0]["warning"] if answer.status == 200 else "no answer"
 
 
-def wait_warning(node, words):
-    wait_until(f"it warns: {words}", lambda: words in warning(node) and words in node.log())
+def wait_warning(node, message):
+    wait_until(f"it warns: {message}", lambda: message in warning(node) and message in node.log())
 
 
-def the_spawner_is_handed_over_and_its_loss_is_told():
+def the_spawner_is_handed_over_and_its_loss_is_reported():
     if os.geteuid() != 0:
         return "needs root"
     fleet = Fleet(sys.argv[1], 1, lambda number: {"run_as": "daemon"})
@@ -82,4 +82,4 @@ def the_spawner_is_handed_over_and_its_loss_is_told():
 
 
 if __name__ == "__main__":
-    sys.exit(run_cases([the_spawner_is_handed_over_and_its_loss_is_told]))
+    sys.exit(run_cases([the_spawner_is_handed_over_and_its_loss_is_reported]))

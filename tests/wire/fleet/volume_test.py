@@ -33,15 +33,15 @@ WRITER = 'exec flock -n -F "$VOLUME_DATA/lock" sh -c \'echo "$RELEASE" >>"$VOLUM
 HAS_WRITTEN = {"ready": {"run": '! flock -n "$VOLUME_DATA/lock" true && tail -1 "$VOLUME_DATA/starts" | grep -x "$RELEASE"'}}
 
 
-def command(node, *words):
-    return [sys.argv[1], *map(str, words), "--addr", f"{node.host}:{node.http}", "--timeout", "60"]
+def command(node, *args):
+    return [sys.argv[1], *map(str, args), "--addr", f"{node.host}:{node.http}", "--timeout", "60"]
 
 
-def flotilla(node, *words, stdin="", code=0):
+def flotilla(node, *args, stdin="", code=0):
     """Returns the standard output and standard error of a command that must exit with `code`."""
-    done = subprocess.run(command(node, *words), input=stdin, text=True, timeout=240, stdout=subprocess.PIPE,
+    done = subprocess.run(command(node, *args), input=stdin, text=True, timeout=240, stdout=subprocess.PIPE,
                           stderr=subprocess.STDOUT, check=False)
-    check(done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout}")
+    check(done.returncode == code, f"{args} exited with {done.returncode}: {done.stdout}")
     return done.stdout
 
 
@@ -283,10 +283,10 @@ def an_interrupted_backup_leaves_no_file():
         with open(contents(fleet) / "large", "wb") as large:
             large.truncate(1 << 36)
         (fleet.root / "out").mkdir()
-        words = command(fleet.any(), "volume", "backup", "data", fleet.root / "out/data.tar", "--force")
+        args = command(fleet.any(), "volume", "backup", "data", fleet.root / "out/data.tar", "--force")
         try:
             for interrupt in subprocess.Popen.terminate, lambda _: fleet.any().kill():
-                with subprocess.Popen(words, stderr=subprocess.PIPE) as backup:
+                with subprocess.Popen(args, stderr=subprocess.PIPE) as backup:
                     try:
                         wait_until("bytes arrive", lambda: any(path.stat().st_size > 0 for path in (fleet.root / "out").iterdir()))
                         interrupt(backup)
@@ -365,8 +365,8 @@ def deploy_recipe(fleet, name):
     return lambda old_pid=0: fleet.wait_ready(name, 1, lambda instance: instance["pid"] != old_pid)[0]
 
 
-def client(*words):
-    done = subprocess.run(words, env={**os.environ, "PGPASSWORD": PASSWORD, "REDISCLI_AUTH": PASSWORD}, text=True, timeout=60,
+def client(*args):
+    done = subprocess.run(args, env={**os.environ, "PGPASSWORD": PASSWORD, "REDISCLI_AUTH": PASSWORD}, text=True, timeout=60,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
     check(done.returncode == 0, done.stdout)
     return done.stdout.strip()
@@ -379,9 +379,9 @@ def the_recipes_keep_committed_data():
     def sql(instance, text):
         return client("psql", "-XAt", f"postgresql://postgres@{instance['address']}", "-c", text)
 
-    def redis(instance, *words):
+    def redis(instance, *args):
         host, port = instance["address"].split(":")
-        return client("redis-cli", "-h", host, "-p", port, *words)
+        return client("redis-cli", "-h", host, "-p", port, *args)
 
     with cluster(1) as fleet:
         node = fleet.any()
