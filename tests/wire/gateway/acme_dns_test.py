@@ -65,10 +65,10 @@ class Site:
         leader = self.cluster.wait_leader()
         return [node for node in self.cluster.nodes if node is not leader]
 
-    def run(self, *words, text: str | None = None, expected: int = 0) -> str:
+    def run(self, *args, text: str | None = None, expected: int = 0) -> str:
         address = f"127.0.0.1:{next(node for node in self.cluster.nodes if node.runs()).http}"
-        done = subprocess.run([PROGRAM, *words, "--addr", address], input=text, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=120)
-        check(done.returncode == expected, f"{words}: {done.returncode}\n{done.stdout}")
+        done = subprocess.run([PROGRAM, *args, "--addr", address], input=text, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=120)
+        check(done.returncode == expected, f"{args}: {done.returncode}\n{done.stdout}")
         return done.stdout
 
     def apply(self, *routes: str | dict, expected: int = 0, **settings: str) -> str:

@@ -153,40 +153,40 @@ def a_renewal_survives_the_death_of_the_leader_without_a_failed_handshake():
 def a_failing_ca_gives_reasons_and_its_limit_outlasts_the_leader():
     with Machines(3) as cluster:
         leader, followers = found(cluster)
-        asked = followers[0]
-        hosts = {"shop.example": asked.address, "late.example": asked.address, "elsewhere.example": pebble.ADDRESS}
+        contacted = followers[0]
+        hosts = {"shop.example": contacted.address, "late.example": contacted.address, "elsewhere.example": pebble.ADDRESS}
         with pebble.Pebble(cluster.root, hosts) as ca, Front(ca) as front:
-            chain, key = asked.home / "own.pem", asked.home / "own.key"
+            chain, key = contacted.home / "own.pem", contacted.home / "own.key"
             machines.run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=own",
                          "-addext", "subjectAltName=DNS:*.own.example", "-keyout", key, "-out", chain)
             routed = ["shop.example", "elsewhere.example", *FAULTS, "www.own.example", "10.0.0.1", "*.any.example", "app.localhost"]
-            ca.configure(asked, [], front.directory)
-            asked.on(PROGRAM, "certificate", "set", "--cert", chain, "--key", key)
-            ca.configure(asked, routed, front.directory)
+            ca.configure(contacted, [], front.directory)
+            contacted.on(PROGRAM, "certificate", "set", "--cert", chain, "--key", key)
+            ca.configure(contacted, routed, front.directory)
             serial = served(ca, cluster.all, "shop.example")
             for host, reason, text in [("limited.example", "acme_rate_limited", "long story"), ("broken.example", "acme_server_error", "503: <html>down"),
                                        ("garbled.example", "acme_bad_response", "JSON"), ("huge.example", "acme_bad_response", "too large"),
                                        ("elsewhere.example", "acme_challenge_failed", "port 80")]:
-                row = wait_for_reason(asked, host, reason)
+                row = wait_for_reason(contacted, host, reason)
                 check(text in row["error"], f"{row}")
-            check("acme_rate_limited" in asked.on(PROGRAM, "certificate", "ls"), "the CLI shows the reason")
+            check("acme_rate_limited" in contacted.on(PROGRAM, "certificate", "ls"), "the CLI shows the reason")
 
             leader.stop(signal.SIGKILL)
             leader_of(cluster)
             tried = front.orders["broken.example"]
-            (asked.home / "app").mkdir()
-            (asked.home / "app/flotilla.yaml").write_text("name: late\nrun: sleep 600\nroute: late.example\nplace: {require: [node=none]}\n")
-            asked.on(PROGRAM, "deploy", asked.home / "app", "--detach")
-            wait_until("a deployed route gets a certificate", lambda: rows(asked).get("late.example", {}).get("state") == "valid", 180, 0.1)
+            (contacted.home / "app").mkdir()
+            (contacted.home / "app/flotilla.yaml").write_text("name: late\nrun: sleep 600\nroute: late.example\nplace: {require: [node=none]}\n")
+            contacted.on(PROGRAM, "deploy", contacted.home / "app", "--detach")
+            wait_until("a deployed route gets a certificate", lambda: rows(contacted).get("late.example", {}).get("state") == "valid", 180, 0.1)
             wait_until("the next leader retries", lambda: front.orders["broken.example"] > tried, 180, 0.1)
             check(front.orders["limited.example"] == 1, f"orders: {front.orders}")
             check(front.orders.keys() == {*hosts, *FAULTS}, f"orders: {front.orders}")
 
-            ca.configure(asked, ["shop.example"], f"https://{pebble.ADDRESS}:{FRONT_PORT + 1}/dir")
-            wait_for_reason(asked, "shop.example", "acme_unreachable")
+            ca.configure(contacted, ["shop.example"], f"https://{pebble.ADDRESS}:{FRONT_PORT + 1}/dir")
+            wait_for_reason(contacted, "shop.example", "acme_unreachable")
             check(served(ca, followers, "shop.example") == serial, "the certificate stays in use")
-            wait_until("the failures of removed routes are forgotten", lambda: not rows(asked).keys() & FAULTS.keys(), 120, 0.1)
-            ca.configure(asked, ["shop.example"])
+            wait_until("the failures of removed routes are forgotten", lambda: not rows(contacted).keys() & FAULTS.keys(), 120, 0.1)
+            ca.configure(contacted, ["shop.example"])
             served(ca, followers, "shop.example", other_than=serial)
             for one in followers:
                 server = one.server
@@ -210,9 +210,9 @@ def hosts_that_get_no_certificate_are_reported_and_keep_their_challenges():
     with Machines(1) as cluster, pebble.Pebble(cluster.root, {"shop.example": cluster.all[0].address}) as ca:
         only = cluster.all[0]
         only.start("--public")
-        said = ca.configure(only, ["shop.example", "*.any.example", "10.0.0.1", "app.localhost"])
+        output = ca.configure(only, ["shop.example", "*.any.example", "10.0.0.1", "app.localhost"])
         served(ca, [only], "shop.example")
-        for text in (said, only.on(PROGRAM, "certificate", "ls")):
+        for text in (output, only.on(PROGRAM, "certificate", "ls")):
             check(re.findall(r"no certificate is ordered for (\S+),", text) in (["*.any.example", "10.0.0.1"], ["10.0.0.1", "*.any.example"]), text)
         for host, status in (("shop.example", 200), ("10.0.0.1", 302)):
             answer = only.request("GET", "/.well-known/acme-challenge/abc", port=80, headers=[f"Host: {host}"])
@@ -220,8 +220,8 @@ def hosts_that_get_no_certificate_are_reported_and_keep_their_challenges():
         check("ordered for a_b.example" in only.on(PROGRAM, "route", "add", "--host", "a_b.example", "--service", "web"), "route add warns")
         file = only.home / "app.yaml"
         file.write_text("name: app\nrun: sleep 600\nroute: https://*.app.example\nplace: {require: [node=none]}\n")
-        said = only.on(PROGRAM, "deploy", file, "--detach")
-        check("ordered for *.app.example" in said and 'the scheme in "route" is ignored' in said and "any.example" not in said, said)
+        output = only.on(PROGRAM, "deploy", file, "--detach")
+        check("ordered for *.app.example" in output and 'the scheme in "route" is ignored' in output and "any.example" not in output, output)
         own = certificates.certificate(only.home, "own", others="DNS:*.any.example")
         only.on(PROGRAM, "certificate", "set", "--cert", own["pem"], "--key", own["key"])
         check("ordered for *.any.example" not in only.on(PROGRAM, "certificate", "ls"), "a stored certificate ends the warning")

@@ -60,13 +60,13 @@ def status_of(data):
     return int(gateway.talk(data)[9:12])
 
 
-def decide(asked):
+def decide(auth_request):
     """The forward auth service accepts everybody as anna, unless the request has a cookie that says otherwise."""
-    if b"session=held" in asked:
+    if b"session=held" in auth_request:
         held.release()
         released.wait(60)
     for status in (b"401", b"403"):
-        if b"session=" + status in asked:
+        if b"session=" + status in auth_request:
             return OK.replace(b"200 OK", status + b" No")
     return OK.replace(b"\r\n", b"\r\nRemote-User: anna\r\n" + COOKIES, 1)
 
@@ -139,7 +139,7 @@ def no_spelling_of_an_api_key_or_of_the_original_url_is_forwarded() -> None:
                             body=body)) == 200, "the key is accepted")
     check(not any(b"forged" in seen for seen in app.take()[0]), "the service got an unverified key")
     check("forged" not in (seen := call("Keys", x_api_key="forged", **{"x-api-key": "right"})), seen)
-    check(status_of(request("/account", "X.Forwarded.Uri: forged")) == 200 and b"forged" not in (asked := login.take()[0][-1]), asked)
+    check(status_of(request("/account", "X.Forwarded.Uri: forged")) == 200 and b"forged" not in (auth_request := login.take()[0][-1]), auth_request)
 
 
 def grpc_metadata_with_underscores_cannot_imitate_a_header():
@@ -147,7 +147,7 @@ def grpc_metadata_with_underscores_cannot_imitate_a_header():
     names = ("x_forwarded_for", "remote_user", "x_auth_subject", "x_tenant", "x_debug")
     seen = call("Login", own_key="kept", **dict.fromkeys(names, "forged"))
     check("forged" not in seen and all(pair in seen for pair in ("own_key=kept;", "x-tenant=tea;", "remote-user=anna;")), seen)
-    check(b"forged" not in (asked := login.take()[0][-1]), asked)
+    check(b"forged" not in (auth_request := login.take()[0][-1]), auth_request)
     fields = [(b"content-type", b"application/grpc"), (b"x_forwarded_uri", b"forged"), (b"x_original_url", b"forged")]
     app.take()
     with http2.Client(gateway.port) as client:
@@ -204,7 +204,7 @@ CASES = [other_spellings_of_a_protected_url_reach_no_service_mirror_or_fallback,
          a_websocket_opens_after_forward_auth, clients_may_leave_and_policies_may_change_during_a_check]
 
 if __name__ == "__main__":
-    app, login = Origin(lambda asked: SWITCHED if b"Upgrade: websocket" in asked else OK), Origin(decide)
+    app, login = Origin(lambda auth_request: SWITCHED if b"Upgrade: websocket" in auth_request else OK), Origin(decide)
     rpc = grpc.server(concurrent.futures.ThreadPoolExecutor(2), [Metadata()])
     file = FILE % (hashlib.sha256(b"right").hexdigest(), app.port, login.port, rpc.add_insecure_port("127.0.0.1:0"))
     rpc.start()

@@ -42,8 +42,8 @@ def get(token: str = "", path: str = "/", **headers: str) -> rig.Answer:
     return rig.ask(gateway.port, "GET", path, headers={"Host": "shop.example", **bearer, **headers})
 
 
-def expect(got: rig.Answer, status: int, words: object = "") -> None:
-    check(got.status == status and str(words) in got.text(), f"expected {status} with {words}: {got.status} {got.text()[:300]}")
+def expect(got: rig.Answer, status: int, expected: object = "") -> None:
+    check(got.status == status and str(expected) in got.text(), f"expected {status} with {expected}: {got.status} {got.text()[:300]}")
 
 
 def jwt_policy(**settings: object) -> dict:

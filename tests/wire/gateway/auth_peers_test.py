@@ -235,12 +235,12 @@ def a_host_that_inherits_a_certificate_policy_names_it() -> None:
     check("policy \\\"partners" in over_tls(REQUIRED, "acme", "vault.example", path="/vault/1"), "the policy is named")
 
 
-def only_hosts_with_a_policy_ask_for_a_certificate() -> None:
-    for option, asks in ((["-servername", "partners.example"], True), (["-servername", "open.example"], False),
-                         (["-servername", "devices.example"], False), (["-noservername"], False)):
+def only_hosts_with_a_policy_request_a_certificate() -> None:
+    for option, is_requested in ((["-servername", "partners.example"], True), (["-servername", "open.example"], False),
+                                 (["-servername", "devices.example"], False), (["-noservername"], False)):
         printed = subprocess.run(["openssl", "s_client", "-msg", "-connect", f"127.0.0.1:{tls_port}", *option], input="",
                                  capture_output=True, text=True, timeout=60).stdout
-        check("Finished" in printed and ("CertificateRequest" in printed) == asks == ("CN = partners" in printed), f"{option}: {printed}")
+        check("Finished" in printed and ("CertificateRequest" in printed) == is_requested == ("CN = partners" in printed), f"{option}: {printed}")
 
 
 def a_resumed_session_neither_gains_nor_loses_a_certificate() -> None:
@@ -271,16 +271,16 @@ def plain_http_does_not_bypass_a_listener_that_requires_certificates() -> None:
 
 
 def mistakes_in_the_settings_are_named() -> None:
-    for policy, words in (("{satisfy: any, allow: 10.0.0.0/8}", "requires both"), ("{client_certificate: {}}", "requires"),
-                          ("{client_certificate: {ca_pem: ca.pem}}", "not a file name"),
-                          ("{client_certificate: {ca_pem: -----BEGIN CERTIFICATE----- AAAA}}", "line breaks"),
-                          ('{client_certificate: {ca_pem: "-----BEGIN CERTIFICATE-----\\nAAAA"}}', "END CERTIFICATE"),
-                          ("{client_certificate: {ca_pem: %s}}" % json.dumps(files["partners"]["pem"].read_text().replace("MII", "M*I", 1)),
-                           "malformed or truncated"),
-                          ("{jwt: {audience: a, issuers: {'https://a.example': {ca_pem: -----BEGIN CERTIFICATE----- AAAA}}}}", "malformed"),
-                          ("{jwt: {issuer: [a, b], audience: c}}", "issuers"), ("{jwt: {issuers: ['https://a.example']}}", "audience")):
+    for policy, message in (("{satisfy: any, allow: 10.0.0.0/8}", "requires both"), ("{client_certificate: {}}", "requires"),
+                            ("{client_certificate: {ca_pem: ca.pem}}", "not a file name"),
+                            ("{client_certificate: {ca_pem: -----BEGIN CERTIFICATE----- AAAA}}", "line breaks"),
+                            ('{client_certificate: {ca_pem: "-----BEGIN CERTIFICATE-----\\nAAAA"}}', "END CERTIFICATE"),
+                            ("{client_certificate: {ca_pem: %s}}" % json.dumps(files["partners"]["pem"].read_text().replace("MII", "M*I", 1)),
+                             "malformed or truncated"),
+                            ("{jwt: {audience: a, issuers: {'https://a.example': {ca_pem: -----BEGIN CERTIFICATE----- AAAA}}}}", "malformed"),
+                            ("{jwt: {issuer: [a, b], audience: c}}", "issuers"), ("{jwt: {issuers: ['https://a.example']}}", "audience")):
         response = rig.ask(gateway.node.http, "PUT", "/v1/flotilla/gateway", f"auth: {{users: {policy}}}")
-        check(response.status == 400 and words in response.text(), f"{policy}: {response.text()}")
+        check(response.status == 400 and message in response.text(), f"{policy}: {response.text()}")
     done = subprocess.run(gateway.node.arguments(gateway_trusted_proxies=",".join([*NETWORKS, "10.0.0.1/8"])), capture_output=True, text=True)
     check(done.returncode != 0 and '--gateway-trusted-proxies: "10.0.0.1/8" is not' in done.stderr, done.stderr)
 
@@ -289,7 +289,7 @@ CASES = [the_address_of_a_proxy_is_never_the_clients, a_trusted_network_may_cont
          conditions_that_clients_cannot_meet_get_a_warning, a_host_that_inherits_a_certificate_policy_names_it,
          a_tcp_port_does_not_allow_a_proxy_for_its_clients, a_deny_list_overrides_everything,
          the_office_needs_no_credentials, a_policy_requires_a_certificate_from_its_own_ca, the_server_name_cannot_bypass_a_certificate_policy,
-         only_hosts_with_a_policy_ask_for_a_certificate, a_resumed_session_neither_gains_nor_loses_a_certificate,
+         only_hosts_with_a_policy_request_a_certificate, a_resumed_session_neither_gains_nor_loses_a_certificate,
          plain_http_does_not_bypass_a_listener_that_requires_certificates, mistakes_in_the_settings_are_named]
 
 if __name__ == "__main__":

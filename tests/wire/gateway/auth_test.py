@@ -71,9 +71,9 @@ def shared_token(secret=SHARED, **claims):
     return jwt.encode({"sub": "alice", "exp": time.time() + 3600, **claims}, secret, "HS256")
 
 
-def cli(*words, given=None, expected=0):
-    done = subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{node.http}"], input=given, capture_output=True, text=True, timeout=60)
-    check(done.returncode == expected, f"{words}: {done.returncode} {done.stdout}{done.stderr}")
+def cli(*args, given=None, expected=0):
+    done = subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{node.http}"], input=given, capture_output=True, text=True, timeout=60)
+    check(done.returncode == expected, f"{args}: {done.returncode} {done.stdout}{done.stderr}")
     return done.stdout + done.stderr
 
 
@@ -81,12 +81,12 @@ def apply(policies, *routes, services="", expected=0):
     """The service `app` responds with the request that it received. Returns what the command printed."""
     mark = f"/applied-{time.monotonic_ns()}"
     listed = ", ".join([*(routes or ["{match: /*, to: app, auth: users}"]), f"{{match: {mark}, redirect: {mark}/yes}}"])
-    said = cli("gateway", "apply", "-f", "-", expected=expected,
-               given=f"auth: {policies}\nservices: {{app: {{upstreams: '127.0.0.1:{origin.port}'}}, {services}}}\nroutes: [{listed}]\n")
+    output = cli("gateway", "apply", "-f", "-", expected=expected,
+                 given=f"auth: {policies}\nservices: {{app: {{upstreams: '127.0.0.1:{origin.port}'}}, {services}}}\nroutes: [{listed}]\n")
     if expected == 0:
         wait_until("the file is in effect", lambda: get(mark).headers.get("Location", "").endswith("/yes"))
         wait_until("the service is known", lambda: node.through("app").status == 200)
-    return said
+    return output
 
 
 def get(path="/", token=None, headers=None, **settings):
@@ -314,9 +314,9 @@ def forward_auth_decides_and_its_failure_is_a_rejection():
     seen = expect(rig.ask(node.gateway, "PUT", "/a?b=c", bytes(300_000), headers), 200).body
     check(b"X-User: carol\r\nX-Auth-Subject: carol\r\n" in seen and b"X-Other" not in seen and b"X-Groups" not in seen, seen[:999])
     check(seen.endswith(bytes(300_000)), "the body is complete")
-    asked = judge.take()[0][0].decode()
-    check(asked.startswith("GET /verify ") and "X-Forwarded-Uri: /a?b=c\r\n" in asked and "X-Forwarded-Method: PUT" in asked, asked)
-    check("forged" not in asked, asked)
+    auth_request = judge.take()[0][0].decode()
+    check(auth_request.startswith("GET /verify ") and "X-Forwarded-Uri: /a?b=c\r\n" in auth_request and "X-Forwarded-Method: PUT" in auth_request, auth_request)
+    check("forged" not in auth_request, auth_request)
     got = expect(get(), 302, "auth_denied")
     check((got.headers["Location"], got.headers["Set-Cookie"], got.body) == ("https://login.example/", "a=1", b"log in"), got.headers)
     preflight = {"Host": "a.example", "Origin": "https://b.example", "Access-Control-Request-Method": "GET"}
@@ -332,8 +332,8 @@ def allow_lists_admit_only_their_networks():
     apply("{office: {allow: [127.0.0.4/30, '2001:db8::/32']}}", "{match: /*, to: app, allow: 127.0.0.2}", "{match: /b, to: app, auth: office}")
     for path, source, status in (("/", "127.0.0.2", 200), ("/", "127.0.0.3", 403), ("/b", "127.0.0.7", 200), ("/b", "127.0.0.8", 403)):
         expect(get(path, headers={"X-Forwarded-For": "127.0.0.2"}, source=source), status, "address_denied" if status == 403 else None)
-    for allow, words in (("[]", "is empty"), ("10.0.0.1/8", "bits set"), ("office", "expected an IP address")):
-        check(words in (said := apply("{}", f"{{match: /*, to: app, allow: {allow}}}", expected=1)), said)
+    for allow, message in (("[]", "is empty"), ("10.0.0.1/8", "bits set"), ("office", "expected an IP address")):
+        check(message in (output := apply("{}", f"{{match: /*, to: app, allow: {allow}}}", expected=1)), output)
 
 
 def a_service_file_names_a_policy_and_an_unknown_one_fails_closed():
@@ -342,12 +342,12 @@ def a_service_file_names_a_policy_and_an_unknown_one_fails_closed():
     fleet.wait_ready("web", 1)
     wait_until("the route is closed", lambda: outcome(get("/web", shared_token())) == (503, "auth_misconfigured"))
     check("auth_misconfigured" in cli("route", "explain", "GET", "http://shop.example/web", expected=1), "explain says why")
-    check('does not define its authentication policy "users"' in (said := apply("{}", "{match: /unused, to: app}")), said)
-    said = apply(f"{{users: {SHARED_POLICY}}}", "{id: side, match: shop.example/web/side, to: web}")
-    check("warning: route side " in said and "fleet:web" in said, said)
+    check('does not define its authentication policy "users"' in (output := apply("{}", "{match: /unused, to: app}")), output)
+    output = apply(f"{{users: {SHARED_POLICY}}}", "{id: side, match: shop.example/web/side, to: web}")
+    check("warning: route side " in output and "fleet:web" in output, output)
     wait_until("a token opens the route", lambda: get("/web", shared_token()).status == 200)
     expect(get("/web"), 401, "credentials_missing")
-    check("Authentication: policy users (jwt)" in (said := cli("route", "explain", "GET", "http://shop.example/web")), said)
+    check("Authentication: policy users (jwt)" in (output := cli("route", "explain", "GET", "http://shop.example/web")), output)
 
 
 CASES = [bad_tokens_are_rejected_with_a_status_and_a_reason, keys_rotate_and_outlast_an_outage_of_the_issuer,

@@ -20,8 +20,8 @@ NEW = pathlib.Path(sys.argv[1]).resolve()
 POLICY = "auth: {users: {key: {keys: {ci: 'sha256:%s'}}}}\n" % ("0" * 64)
 
 
-def cli(program, node, *words, given=None):
-    return subprocess.run([program, *words, "--addr", f"127.0.0.1:{node.http}"], input=given, capture_output=True, text=True, timeout=120)
+def cli(program, node, *args, given=None):
+    return subprocess.run([program, *args, "--addr", f"127.0.0.1:{node.http}"], input=given, capture_output=True, text=True, timeout=120)
 
 
 def file(guard, policy=""):
@@ -45,10 +45,10 @@ def guards_are_rejected_while_a_member_is_old():
     new, old, _ = cluster.nodes
     restart(new, NEW)
     cluster.wait_leader()
-    for node, words in ((new, "requires feature version 3"), (old, "")):
+    for node, message in ((new, "requires feature version 3"), (old, "")):
         for key, text in (("auth", file("auth: users", POLICY)), ("auth", file("auth: users")), ("allow", file("allow: 192.0.2.1"))):
             wait_until(f"node {node.number} rejects {key}", lambda: (done := cli(NEW, node, "gateway", "apply", "-f", "-", given=text)).returncode == 1
-                       and f'"{key}"' in done.stderr and words in done.stderr)
+                       and f'"{key}"' in done.stderr and message in done.stderr)
     wait_until("there is no route", lambda: status_at(new) == status_at(old) == 404)
 
 

@@ -32,8 +32,8 @@ def route(**keys: object) -> dict:
     return {"routes": [{"match": "/*", "to": "app", **keys}]}
 
 
-def cli(*words: str, given: str | None = None) -> subprocess.CompletedProcess:
-    return subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{NODE.http}", "--timeout", str(TIMEOUT_S)], input=given,
+def cli(*args: str, given: str | None = None) -> subprocess.CompletedProcess:
+    return subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{NODE.http}", "--timeout", str(TIMEOUT_S)], input=given,
                           capture_output=True, text=True, timeout=TIMEOUT_S)
 
 

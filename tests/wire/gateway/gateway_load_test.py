@@ -35,11 +35,11 @@ def run_scenario(scenario: str, count: int, **settings: object) -> None:
         check(done.returncode == 0, done.stderr[-2000:])
 
 
-def long_lived_responses_over_http1_leave_room_for_requests() -> None:
+def long_lived_responses_over_http1_leave_capacity_for_requests() -> None:
     run_scenario("long_lived_http1", STREAMS)
 
 
-def long_lived_responses_on_one_http2_connection_leave_room_for_requests() -> None:
+def long_lived_responses_on_one_http2_connection_leave_capacity_for_requests() -> None:
     run_scenario("long_lived_http2", STREAMS)
 
 
@@ -51,8 +51,8 @@ def waiting_uploads_do_not_block_their_http2_connection() -> None:
     run_scenario("waiting_uploads", 100, limit={"in_flight": 2, "wait": "60s"}, try_timeout="60s")
 
 
-CASES = [long_lived_responses_over_http1_leave_room_for_requests,
-         long_lived_responses_on_one_http2_connection_leave_room_for_requests,
+CASES = [long_lived_responses_over_http1_leave_capacity_for_requests,
+         long_lived_responses_on_one_http2_connection_leave_capacity_for_requests,
          silent_event_streams_end_when_their_clients_close,
          waiting_uploads_do_not_block_their_http2_connection]
 

@@ -25,9 +25,9 @@ BALANCER, CLIENT, PROXY = "127.0.0.2", "192.0.2.9", "127.0.0.3"
 SITE = "{id: site, match: shop.example, to: app}"
 
 
-def cli(*words: object, given: str | None = None, expected: int = 0) -> str:
-    done = subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{node.http}"], input=given, capture_output=True, text=True, timeout=120)
-    check(done.returncode == expected, f"{words}: {done.returncode} {done.stdout}{done.stderr}")
+def cli(*args: object, given: str | None = None, expected: int = 0) -> str:
+    done = subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{node.http}"], input=given, capture_output=True, text=True, timeout=120)
+    check(done.returncode == expected, f"{args}: {done.returncode} {done.stdout}{done.stderr}")
     return done.stdout + done.stderr
 
 

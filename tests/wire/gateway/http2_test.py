@@ -138,7 +138,7 @@ def who_does_not_read_holds_nobody_up():
             check(grown < 20_000_000, f"{grown} bytes wait for it")
 
 
-def who_takes_back_all_it_asks_is_sent_away():
+def a_client_that_resets_all_its_requests_is_disconnected():
     with Gateway(PROGRAM) as gateway:
         gateway.serve("web", Origin().port)
         with http2.Client(gateway.port) as client:
@@ -169,11 +169,11 @@ def who_begins_with_http1_stays_there():
 
 
 def a_stop_lets_requests_end():
-    asked, go_on = threading.Event(), threading.Event()
+    requested, go_on = threading.Event(), threading.Event()
 
     def answer(request):
         if b"/wait" in request[:20]:
-            asked.set()
+            requested.set()
             go_on.wait(20)
         return OK
 
@@ -181,7 +181,7 @@ def a_stop_lets_requests_end():
         gateway.serve("web", Origin(answer).port)
         with http2.Client(gateway.port) as client:
             stream = client.send_request(http2.request(path=b"/wait", fields=[(b"x-service", b"web")]))
-            check(asked.wait(20), "the instance is asked")
+            check(requested.wait(20), "the instance is asked")
             gateway.node.process.send_signal(signal.SIGTERM)
             while client.frame()[0] != http2.GOAWAY:
                 pass
@@ -191,7 +191,7 @@ def a_stop_lets_requests_end():
 
 
 CASES = [requests_reach_instances_as_those_of_http1, bodies_pass_both_ways, many_requests_are_under_way_at_once,
-         what_fails_is_its_stream_alone, who_does_not_read_holds_nobody_up, who_takes_back_all_it_asks_is_sent_away, whose_head_does_not_end_is_sent_away,
+         what_fails_is_its_stream_alone, who_does_not_read_holds_nobody_up, a_client_that_resets_all_its_requests_is_disconnected, whose_head_does_not_end_is_sent_away,
          who_begins_with_http1_stays_there, a_stop_lets_requests_end]
 
 if __name__ == "__main__":

@@ -29,10 +29,10 @@ OUTSIDE, TERMINATOR = "127.0.0.2", "127.0.0.3"  # proxies are not local callers,
 ROUTES = "routes: [{match: /*, to: web}, {match: shop.example/plain/*, scheme: http, to: web}]\n"
 
 
-def run(*words, text=None, expected=0, local=False):
+def run(*args, text=None, expected=0, local=False):
     where = [] if local else ["--addr", f"127.0.0.1:{next(node for node in NODES if node.runs()).http}"]
-    done = subprocess.run([PROGRAM, *words, *where], input=text, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=120)
-    check(done.returncode == expected, f"{words}: {done.returncode}\n{done.stdout}")
+    done = subprocess.run([PROGRAM, *args, *where], input=text, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=120)
+    check(done.returncode == expected, f"{args}: {done.returncode}\n{done.stdout}")
     return done.stdout
 
 
@@ -113,10 +113,10 @@ def a_client_without_sni_gets_a_default_certificate():
     by_address = subprocess.run(["openssl", "s_client", "-connect", f"127.0.0.1:{TLS_PORTS[1]}", "-servername", "10.0.0.1"],
                                 stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60)
     check("CN = first" in by_address.stdout, f"an address in SNI names no host: {by_address}")
-    said = run("gateway", "apply", "-f", "-", text=ROUTES + "certificates: {default: missing.example}")
-    check("certificates.default is missing.example, but" in said, said)
-    said = run("gateway", "apply", "-f", "-", text=ROUTES + "certificates: {default: www.Bücher.example}")
-    check("certificates.default is" not in said, said)
+    output = run("gateway", "apply", "-f", "-", text=ROUTES + "certificates: {default: missing.example}")
+    check("certificates.default is missing.example, but" in output, output)
+    output = run("gateway", "apply", "-f", "-", text=ROUTES + "certificates: {default: www.Bücher.example}")
+    check("certificates.default is" not in output, output)
     for node in NODES:
         wait_until("the configured default is used", lambda n=node: {shown(n, host, nameless) for host in (None, "unknown.example")} == {"chosen"})
     check(shown(NODES[0], "file.example") == "file", "a file that covers the name takes precedence")
@@ -134,13 +134,13 @@ def international_host_names_are_converted_to_ascii():
     for text in ("xn--strae-oqa.example/*", "*.xn--r8jz45g.example/%C3%BC/*", '"https://xn--bcher-kva.example"', '"xn--bcher-kva.example"'):
         check(text in stored, f"{text}: {stored}")
     check(stored.count("xn--e1afmkfd.example/*") == 1, stored)
-    for words in (["http://пример.example:8080/"], ["/", "-H", "Host: пример.example"]):
-        wait_until("the route matches", lambda w=words: "Route xn-e1afmkfd.example handles" in run("route", "explain", "GET", *w))
-    said = run("gateway", "diff", "-f", "-", text="certificates: {email: ops@bücher.example}\nservices: {a: {upstreams: 'https://пример.example'}}")
-    check("ops@xn--bcher-kva.example" in said and "xn--e1afmkfd.example:443" in said, said)
+    for args in (["http://пример.example:8080/"], ["/", "-H", "Host: пример.example"]):
+        wait_until("the route matches", lambda w=args: "Route xn-e1afmkfd.example handles" in run("route", "explain", "GET", *w))
+    output = run("gateway", "diff", "-f", "-", text="certificates: {email: ops@bücher.example}\nservices: {a: {upstreams: 'https://пример.example'}}")
+    check("ops@xn--bcher-kva.example" in output and "xn--e1afmkfd.example:443" in output, output)
     for host in ("a／b.example", "ü\u00a0.example", "ü" * 70 + ".example", "-ü.example"):
-        said = run("gateway", "apply", "-f", "-", text=f"routes:\n  - {{match: '{host}', to: web}}", expected=1)
-        check("invalid international host name" in said and "2" in said, said)
+        output = run("gateway", "apply", "-f", "-", text=f"routes:\n  - {{match: '{host}', to: web}}", expected=1)
+        check("invalid international host name" in output and "2" in output, output)
         check("invalid international host name" in run("route", "add", f"--host={host}", "--service", "web", expected=2), host)
     check(rig.ask(NODES[0].http, "DELETE", "/v1/flotilla/certificates/stra%C3%9Fe.example").status == 200, "the API converts the name")
     run("gateway", "apply", "-f", "-", text=ROUTES)
@@ -171,14 +171,14 @@ def unusable_certificates_are_rejected_with_the_cause():
     cut, expired = CLUSTER.root / "cut.pem", CLUSTER.root / "expired.pem"
     cut.write_text(one["pem"].read_text() + other["pem"].read_text()[:200])
     subprocess.run(["openssl", "x509", "-in", one["pem"], "-key", one["key"], "-days", "-1", "-out", expired], check=True)
-    for name, chain, key, words in (("bad.example", one["pem"], other["key"], "does not match"),
-                                    ("bad.example", one["pem"], one["pem"], "no private key"),
-                                    ("bad.example", one["key"], one["key"], "no certificate"),
-                                    ("bad.example", cut, one["key"], "malformed"),
-                                    ("bad.example", expired, one["key"], "expired at"),
-                                    ("*.example", one["pem"], one["key"], "not valid for *.example")):
-        said = run("certificate", "set", name, "--cert", chain, "--key", key, expected=1)
-        check(words in said, said)
+    for name, chain, key, message in (("bad.example", one["pem"], other["key"], "does not match"),
+                                      ("bad.example", one["pem"], one["pem"], "no private key"),
+                                      ("bad.example", one["key"], one["key"], "no certificate"),
+                                      ("bad.example", cut, one["key"], "malformed"),
+                                      ("bad.example", expired, one["key"], "expired at"),
+                                      ("*.example", one["pem"], one["key"], "not valid for *.example")):
+        output = run("certificate", "set", name, "--cert", chain, "--key", key, expected=1)
+        check(message in output, output)
     check(rig.ask(NODES[0].http, "DELETE", "/v1/flotilla/certificates/%23account").status == 400, "the account is not a certificate")
     check("bad.example" not in listed(), "nothing was stored")
 
@@ -191,8 +191,8 @@ def names_and_chains_are_accepted_up_to_their_limits():
     for given, issuers, expected, text in ((name + "z", 0, 2, f"at most {len(name)} characters"), (name, fitting + 1, 1, f"at most {chain_max // 1024} KiB"),
                                            (name, 3 * fitting, 1, f"at most {chain_max // 1024} KiB"), (name, fitting, 0, "Set the certificate")):
         chain.write_text(leaf + issuer * issuers)
-        said = run("certificate", "set", given, "--cert", chain, "--key", files["key"], expected=expected)
-        check(text in said, said)
+        output = run("certificate", "set", given, "--cert", chain, "--key", files["key"], expected=expected)
+        check(text in output, output)
     run("certificate", "rm", name)
 
 
@@ -251,8 +251,8 @@ def outside_requests_are_redirected_without_loops():
 def route_explain_shows_the_redirect():
     store("shop", "shop.example")
     for url, is_redirected in (("http://shop.example/", True), ("https://shop.example/", False), ("shop.example/plain/x", False), ("other.example/", False)):
-        said = run("route", "explain", "GET", url)
-        check(("redirected to HTTPS" in said) == is_redirected, f"{url}: {said}")
+        output = run("route", "explain", "GET", url)
+        check(("redirected to HTTPS" in output) == is_redirected, f"{url}: {output}")
 
 
 def hsts_and_the_redirect_are_settings():
@@ -269,8 +269,8 @@ def hsts_and_the_redirect_are_settings():
     printed = run("gateway")
     check("\ncertificates: {" in printed and "defaults" not in printed, printed)
     check("No changes" in run("gateway", "diff", "-f", "-", text=printed), "the printed file is read back")
-    for text, words in (("services: {web: {certificates: {hsts: 1d}}}", "top level"), ("certificates: {email: ops}", "email address")):
-        check(words in run("gateway", "diff", "-f", "-", text=text, expected=1), text)
+    for text, message in (("services: {web: {certificates: {hsts: 1d}}}", "top level"), ("certificates: {email: ops}", "email address")):
+        check(message in run("gateway", "diff", "-f", "-", text=text, expected=1), text)
     run("gateway", "apply", "-f", "-", text=ROUTES)
 
 
@@ -280,10 +280,10 @@ def expiry_shows_in_the_status_the_metrics_and_the_log():
     (CLUSTER.root / "ca.conf").write_text("[ca]\ndefault_ca = c\n[c]\ndatabase = index\nnew_certs_dir = .\nrand_serial = yes\n"
                                           "default_md = sha256\npolicy = p\ncopy_extensions = copy\n[p]\ncommonName = supplied\n")
     begin, end = (time.strftime("%Y%m%d%H%M%SZ", time.gmtime(now + days * 86400)) for days in (-85, 5))
-    for words in (["req", "-new", "-key", files["key"], "-subj", "/CN=brief", "-addext", "subjectAltName=DNS:brief.example", "-out", "csr"],
-                  ["ca", "-batch", "-config", "ca.conf", "-cert", CA["pem"], "-keyfile", CA["key"], "-startdate", begin, "-enddate", end,
-                   "-in", "csr", "-out", files["pem"]]):
-        subprocess.run(["openssl", *words], cwd=CLUSTER.root, check=True, capture_output=True)
+    for args in (["req", "-new", "-key", files["key"], "-subj", "/CN=brief", "-addext", "subjectAltName=DNS:brief.example", "-out", "csr"],
+                 ["ca", "-batch", "-config", "ca.conf", "-cert", CA["pem"], "-keyfile", CA["key"], "-startdate", begin, "-enddate", end,
+                  "-in", "csr", "-out", files["pem"]]):
+        subprocess.run(["openssl", *args], cwd=CLUSTER.root, check=True, capture_output=True)
     run("certificate", "set", "--cert", files["pem"], "--key", files["key"])
     store("shop", "shop.example")
     expiry = int(ssl.cert_time_to_seconds(connect(NODES[0], "shop.example").getpeercert()["notAfter"]))

@@ -61,7 +61,7 @@ def check_clients(one: Machine, root: pathlib.Path) -> None:
     check((page := curl(one, root, "-H", f"Authorization: {forged}")).endswith(" 401 HTTPS"), page)
     check((reply := call(one, root, good)) == b"hello", reply)
     check((reply := call(one, root, forged)) == grpc.StatusCode.UNAUTHENTICATED, reply)
-    check((said := run("redis-cli", "-h", one.address, "ping")) == "PONG\n", said)
+    check((output := run("redis-cli", "-h", one.address, "ping")) == "PONG\n", output)
 
 
 def configure(one: Machine, ca: pebble.Pebble) -> None:
@@ -84,9 +84,9 @@ def every_node_serves_https_grpc_and_tcp_also_after_another_has_died() -> None:
         with pebble.Pebble(cluster.root, {HOST: cluster.all[1].address}) as ca, grpc_service.Service(address=f"{pebble.ADDRESS}:9001"):
             root = home / "root.pem"
             root.write_text(ca.root_pem())
-            servers = [subprocess.Popen(words, cwd=home, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
-                       for words in ([sys.executable, "-m", "http.server", "--bind", pebble.ADDRESS, "9000"],
-                                     ["redis-server", "--bind", pebble.ADDRESS, "--port", "9002", "--protected-mode", "no"])]
+            servers = [subprocess.Popen(args, cwd=home, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
+                       for args in ([sys.executable, "-m", "http.server", "--bind", pebble.ADDRESS, "9000"],
+                                    ["redis-server", "--bind", pebble.ADDRESS, "--port", "9002", "--protected-mode", "no"])]
             try:
                 for port in (9000, 9002):
                     wait_until(f"port {port} listens", lambda port=port: run("ss", "-Hltn", f"sport = {port}"), 60)

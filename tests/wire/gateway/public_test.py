@@ -97,8 +97,8 @@ def outside_clients_reach_only_routed_services():
                                     ("/v1/flotilla/status", {}), ("/v1/flotilla/top", {}), ("/metrics", {}), ("/ui/", {})):
                 check((got := get(one, port, target, headers)) == "no_route", f"{port} {target} {headers}: {got}")
             check(get(one, port, "private:80", {}, "CONNECT") == "connect_unsupported", "no tunnels")
-        for words in (["http://127.0.0.1/"], ["--http2-prior-knowledge", "http://[::1]/"], ["-k", "https://127.0.0.1/"]):
-            check("no_route" in one.on("curl", "-s", "-H", "X-Service: private", *words), f"a tunnel on the machine is outside: {words}")
+        for args in (["http://127.0.0.1/"], ["--http2-prior-knowledge", "http://[::1]/"], ["-k", "https://127.0.0.1/"]):
+            check("no_route" in one.on("curl", "-s", "-H", "X-Service: private", *args), f"a tunnel on the machine is outside: {args}")
         listening = {line.split()[3] for line in one.on("ss", "-Hltnu").replace("udp", "").replace("tcp", "").splitlines()}
         check({at for at in listening if not at.startswith("127.0.0.1:")} == {"*:80", "*:443"}, listening)
         for flag in ("--zookeeper", "--syslog"):
@@ -153,8 +153,8 @@ def containers_on_port_80_are_public_only_through_a_route():
                                             stop={"grace": "1s", "drain": "0s"}, **route))
         wait_until("the routed container is served", lambda: get(one, 443, headers={"Host": "front.example"}) == "front\n", 60)
         check(get(one, 80, headers={"Host": "back"}) == "no_route", "a container without a route is private")
-        said = one.on(PROGRAM, "job", "run", write("caller", needs="back", job={}, run="wget -qO- http://back/ $BACK_URL/ | tr -d '\\n'; echo"))
-        check("backback" in said, said)
+        output = one.on(PROGRAM, "job", "run", write("caller", needs="back", job={}, run="wget -qO- http://back/ $BACK_URL/ | tr -d '\\n'; echo"))
+        check("backback" in output, output)
         one.on(PROGRAM, "remove", "front")
         one.on(PROGRAM, "remove", "back")
     return None

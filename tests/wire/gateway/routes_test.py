@@ -22,9 +22,9 @@ PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").r
 BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
 
 
-def cli(*words, given=None, expected=0):
-    done = subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{node.http}"], input=given, capture_output=True, text=True, timeout=60)
-    check(done.returncode == expected, f"{words}: {done.returncode} {done.stdout}{done.stderr}")
+def cli(*args, given=None, expected=0):
+    done = subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{node.http}"], input=given, capture_output=True, text=True, timeout=60)
+    check(done.returncode == expected, f"{args}: {done.returncode} {done.stdout}{done.stderr}")
     return done.stdout + done.stderr
 
 
@@ -43,26 +43,26 @@ def get(path, host="shop.example", **headers):
     return rig.ask(node.gateway, "GET", path, headers={"Host": host, **headers})
 
 
-def get_by_tls(path, *words):
-    return subprocess.run(["curl", "-sk", "-H", "Host: shop.example", *words, f"https://127.0.0.1:{tls_port}{path}"],
+def get_by_tls(path, *args):
+    return subprocess.run(["curl", "-sk", "-H", "Host: shop.example", *args, f"https://127.0.0.1:{tls_port}{path}"],
                           capture_output=True, text=True, timeout=60).stdout
 
 
 def a_route_with_a_scheme_redirects_http_and_leaves_https_alone():
-    said = apply("routes:\n- {id: site, match: shop.example, to: app}\n"
-                 "- {id: away, match: shop.example, scheme: http, redirect: {scheme: https, code: 301}}\n")
-    check("both" not in said, said)
+    output = apply("routes:\n- {id: site, match: shop.example, to: app}\n"
+                   "- {id: away, match: shop.example, scheme: http, redirect: {scheme: https, code: 301}}\n")
+    check("both" not in output, output)
     wait_until("HTTP is redirected", lambda: get("/a").headers.get("Location") == "https://shop.example/a")
     wait_until("HTTPS is served", lambda: get_by_tls("/a") == "/a")
     check(get("/a", **{"X-Forwarded-Proto": "https"}).status == 301, "a client cannot claim HTTPS")
-    said = cli("route", "explain", "GET", "https://shop.example/a")
-    check("route away does not match: different scheme" in said and "Route site handles" in said, said)
+    output = cli("route", "explain", "GET", "https://shop.example/a")
+    check("route away does not match: different scheme" in output and "Route site handles" in output, output)
 
 
 def a_scheme_in_match_is_ignored_with_a_warning():
     for _ in range(2):
-        said = apply("routes: [{id: old, match: [a.example, 'http://shop.example/*'], to: app}]")
-        check("route old matches both HTTP and HTTPS" in said, said)
+        output = apply("routes: [{id: old, match: [a.example, 'http://shop.example/*'], to: app}]")
+        check("route old matches both HTTP and HTTPS" in output, output)
     wait_until("both schemes match", lambda: get("/b").text() == get_by_tls("/b") == "/b")
 
 
@@ -120,8 +120,8 @@ routes:
         check(got.json()["error"] == "no_route" and got.headers["Vary"] == "Accept", f"{accept}: {got.headers}")
     check(get("/missing", Accept=BROWSER).text() == "/missing", "a service's own errors pass unchanged")
     check("No changes" in cli("gateway", "apply", "-f", "-", given=cli("gateway")), "the printed file has the same pages")
-    for pages, words in (({"200": "<p>"}, "400 to 599"), ({"404": "404.html"}, "not a file name")):
-        check(words in (said := apply(f"defaults: {{error_pages: {json.dumps(pages)}}}", 1)), said)
+    for pages, message in (({"200": "<p>"}, "400 to 599"), ({"404": "404.html"}, "not a file name")):
+        check(message in (output := apply(f"defaults: {{error_pages: {json.dumps(pages)}}}", 1)), output)
 
 
 def apply_waits_until_a_new_cluster_has_its_feature_version() -> None:

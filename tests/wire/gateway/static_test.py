@@ -38,10 +38,10 @@ FILES = {"index.html": "home", "about.html": "about", "guide/index.html": "guide
          "flotilla.yaml": "private"}
 
 
-def flotilla(fleet, *words, code=0, text=""):
-    done = subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{fleet.any().http}"], input=text, text=True, timeout=180,
+def flotilla(fleet, *args, code=0, text=""):
+    done = subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{fleet.any().http}"], input=text, text=True, timeout=180,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
-    check(done.returncode == code, f"{words}: {done.stdout}")
+    check(done.returncode == code, f"{args}: {done.stdout}")
     return done.stdout
 
 
@@ -54,9 +54,9 @@ def write_site(fleet, name, files):
     return directory
 
 
-def deploy(fleet, name, directory, *words, **keys):
+def deploy(fleet, name, directory, *args, **keys):
     file = {"name": name, "static": True, "dir": str(directory), "route": f"{name}.test", "rollout": AT_ONCE, **keys}
-    flotilla(fleet, "deploy", "-", *words, text=json.dumps({key: value for key, value in file.items() if value is not None}))
+    flotilla(fleet, "deploy", "-", *args, text=json.dumps({key: value for key, value in file.items() if value is not None}))
 
 
 def curl(name, path, *headers, node=0, options=()):
@@ -196,8 +196,8 @@ def clients_that_do_not_read_a_large_file_cost_no_memory():
 def mistakes_in_the_service_file_are_explained():
     for keys, text in (("static: true", 'needs "dir"'), ("static: true\ndir: .\nrun: x", "only one"), ("static: false\ndir: .", "required"),
                        ("static: true\ndir: .\nlisten: none", "not allowed"), ("static: {base: '/a;b'}\ndir: .", "such as /assets")):
-        said = flotilla(FLEET, "deploy", "-", "--check", code=1, text=f"name: site\n{keys}\n")
-        check(text in said, said)
+        output = flotilla(FLEET, "deploy", "-", "--check", code=1, text=f"name: site\n{keys}\n")
+        check(text in output, output)
 
 
 def application(version):

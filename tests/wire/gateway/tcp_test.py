@@ -57,10 +57,10 @@ class Server:
             self.serve(conn)
 
 
-def cli(*words, file=None, code=0):
-    done = subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{NODE.http}"], input=file, text=True,
+def cli(*args, file=None, code=0):
+    done = subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{NODE.http}"], input=file, text=True,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=LIMIT_S)
-    check(done.returncode == code, f"{words}: {done.returncode}\n{done.stdout}")
+    check(done.returncode == code, f"{args}: {done.returncode}\n{done.stdout}")
     return done.stdout
 
 
@@ -133,11 +133,11 @@ def output(*command, text=None):
 
 
 def a_server_speaks_first_and_half_closes_pass_both_ways():
-    heard = []
+    received = []
 
     def close_first(conn):
         conn.shutdown(socket.SHUT_WR)
-        heard.append(read_all(conn))
+        received.append(read_all(conn))
 
     digest = Server("220 ready", lambda conn: conn.sendall(hashlib.sha256(read_all(conn)).digest()))
     apply(digest={"upstreams": digest.address, "tcp": PORT, "protocol": "h2"},
@@ -151,13 +151,13 @@ def a_server_speaks_first_and_half_closes_pass_both_ways():
     with connect(OTHER_PORT) as conn:
         check(read_all(conn) == b"bye\n", "the server's end arrives")
         conn.sendall(b"still open")
-    wait_until("the server receives after its own end", lambda: heard == [b"still open"])
+    wait_until("the server receives after its own end", lambda: received == [b"still open"])
     line = logged("mute")
     check([line[key] for key in ("method", "host", "status", "bytes_in", "bytes_out")] == ["TCP", f"127.0.0.1:{OTHER_PORT}", 200, 10, 4], line)
     check(metric(r'flotilla_gateway_service_requests_total\{.*service="mute".*2xx') == 1, "the connection is counted")
 
 
-def the_last_words_before_a_reset_arrive():
+def the_last_bytes_before_a_reset_arrive():
     def reset(conn):
         conn.recv(1)
         conn.sendall(b"too many clients\n")
@@ -173,7 +173,7 @@ def the_last_words_before_a_reset_arrive():
     logged("rude", "upstream_broken")
 
 
-def an_upload_that_is_cut_does_not_look_complete():
+def an_interrupted_upload_does_not_appear_complete():
     ends = []
 
     def receive(conn):
@@ -403,8 +403,8 @@ def an_upgrade_refuses_no_connection_and_a_stop_is_clean():
 
 CASES = [
     a_server_speaks_first_and_half_closes_pass_both_ways,
-    the_last_words_before_a_reset_arrive,
-    an_upload_that_is_cut_does_not_look_complete,
+    the_last_bytes_before_a_reset_arrive,
+    an_interrupted_upload_does_not_appear_complete,
     the_gateway_can_use_tls_toward_the_instance,
     a_peer_that_does_not_read_stops_the_sender,
     connections_are_balanced_and_avoid_an_instance_that_refuses,
