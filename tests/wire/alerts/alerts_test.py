@@ -86,13 +86,13 @@ def put(path: str, body: Any) -> Any:
     return response
 
 
-def command(*words: str, status: int = 0) -> str:
+def command(*args: str, status: int = 0) -> str:
     def run() -> subprocess.CompletedProcess[str]:
-        return subprocess.run([sys.argv[1], *words, f"--addr=127.0.0.1:{shared['nodes'][2].http}"], capture_output=True, text=True,
+        return subprocess.run([sys.argv[1], *args, f"--addr=127.0.0.1:{shared['nodes'][2].http}"], capture_output=True, text=True,
                               stdin=subprocess.DEVNULL, env={**os.environ, "FLOTILLA_TOKEN": shared["token"]})
 
-    done = until_accepted(" ".join(words), run, lambda done: done.stderr if done.returncode != status and "leader" in done.stderr else "")
-    check(done.returncode == status, f"{words}: {done.returncode} {done.stdout} {done.stderr}")
+    done = until_accepted(" ".join(args), run, lambda done: done.stderr if done.returncode != status and "leader" in done.stderr else "")
+    check(done.returncode == status, f"{args}: {done.returncode} {done.stdout} {done.stderr}")
     return done.stdout + done.stderr
 
 

@@ -33,12 +33,12 @@ class Webhook(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def run(node: Any, *words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([NEW, *words, f"--addr=127.0.0.1:{node.http}"], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=120)
+def run(node: Any, *args: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([NEW, *args, f"--addr=127.0.0.1:{node.http}"], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=120)
 
 
-def must(node: Any, *words: str) -> None:
-    wait_until(" ".join(words), lambda: run(node, *words).returncode == 0, LIMIT_S, 0.3)
+def must(node: Any, *args: str) -> None:
+    wait_until(" ".join(args), lambda: run(node, *args).returncode == 0, LIMIT_S, 0.3)
 
 
 def set_rule(node: Any, name: str, query: str) -> None:
@@ -72,9 +72,9 @@ def old_and_new_nodes_evaluate_each_others_rules() -> None:
 
 def what_an_old_node_cannot_read_is_rejected() -> None:
     new = shared["cluster"].nodes[2]
-    for words in (("receivers", "set", "team", shared["url"]), ("silences", "add", "from-old"), ("rules", "enable", "flotilla-disk-space"),
-                  ("rules", "set", "labelled", "vector(1)", "--label", "a=b")):
-        wait_until(f"{words} is rejected", lambda: "higher feature version" in run(new, *words).stderr, LIMIT_S, 0.3)
+    for args in (("receivers", "set", "team", shared["url"]), ("silences", "add", "from-old"), ("rules", "enable", "flotilla-disk-space"),
+                 ("rules", "set", "labelled", "vector(1)", "--label", "a=b")):
+        wait_until(f"{args} is rejected", lambda: "higher feature version" in run(new, *args).stderr, LIMIT_S, 0.3)
 
 
 def a_new_sender_takes_over_the_old_rules() -> None:

@@ -33,11 +33,11 @@ class Mock(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def run(*words: Any, node: Node | None = None) -> str:
+def run(*args: Any, node: Node | None = None) -> str:
     where = [f"--addr=127.0.0.1:{node.http}"] if node else []
-    done = until_accepted(f"{words}", lambda: subprocess.run([sys.argv[1], *words, *where], capture_output=True, text=True, check=False),
+    done = until_accepted(f"{args}", lambda: subprocess.run([sys.argv[1], *args, *where], capture_output=True, text=True, check=False),
                           lambda done: done.stderr if done.returncode != 0 and "leader" in done.stderr else "")
-    check(done.returncode == 0, f"{words}: {done.stdout} {done.stderr}")
+    check(done.returncode == 0, f"{args}: {done.stdout} {done.stderr}")
     return done.stdout
 
 

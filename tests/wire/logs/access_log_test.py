@@ -30,12 +30,12 @@ REQUESTS = [b"GET /app/1 HTTP/1.1\r\nHost: shop\r\n\r\n"] * 20 + [
     b"GET /nowhere HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\r\n"]
 
 
-def command(node: rig.Node, *words: str) -> list[Any]:
-    return [NEW, *words, "--addr", f"127.0.0.1:{node.http}"]
+def command(node: rig.Node, *args: str) -> list[Any]:
+    return [NEW, *args, "--addr", f"127.0.0.1:{node.http}"]
 
 
-def cli(*words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command(cluster.nodes[1], *words), capture_output=True, text=True, timeout=120)
+def cli(*args: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command(cluster.nodes[1], *args), capture_output=True, text=True, timeout=120)
 
 
 def file_lines() -> list[str]:

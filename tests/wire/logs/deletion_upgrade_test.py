@@ -20,8 +20,8 @@ NEW = pathlib.Path(sys.argv[1]).resolve()
 DELETE = ("log-deletions", "add", '{service_name="login"} |= "password"', "--since", "1h")
 
 
-def cli(*words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([NEW, *words, "--addr", f"127.0.0.1:{cluster.nodes[0].http}"], capture_output=True, text=True, timeout=120)
+def cli(*args: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([NEW, *args, "--addr", f"127.0.0.1:{cluster.nodes[0].http}"], capture_output=True, text=True, timeout=120)
 
 
 def texts(service: str = "login") -> list[str]:

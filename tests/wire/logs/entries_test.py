@@ -74,8 +74,8 @@ def only_equal_loki_entries_are_merged() -> None:
     equal(texts("near", '| drop user | line_format "x"'), ["x"] * 5)
     equal(number('sum(count_over_time({service_name="near"}[1h]))'), 5)
     resource = {"attributes": [{"key": "service.name", "value": {"stringValue": "otlp"}}]}
-    for node, words in ((0, "aab"), (1, "ac"), (2, "aab")):  # The last request is a retry of the first.
-        records = [{"timeUnixNano": str(AT), "body": {"stringValue": word}} for word in words]
+    for node, letters in ((0, "aab"), (1, "ac"), (2, "aab")):  # The last request is a retry of the first.
+        records = [{"timeUnixNano": str(AT), "body": {"stringValue": word}} for word in letters]
         body = json.dumps({"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": records}]}]})
         equal(rig.ask(NODES[node].http, "POST", "/otlp/v1/logs", body, JSON).status, 200)
     equal(sorted(texts("otlp")), list("aaabc"))
@@ -110,9 +110,9 @@ def deletions(method: str = "GET", node: int = 0, token: str = "", **params: Any
     return rig.until_accepted(f"{method} {target}", lambda: rig.ask(NODES[node].http, method, target, None, headers), rig.server_error)
 
 
-def command(*words: Any) -> str:
-    done = subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{NODES[0].http}"], capture_output=True, text=True, timeout=60)
-    check(done.returncode == 0, f"{words}: {done.stderr}")
+def command(*args: Any) -> str:
+    done = subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{NODES[0].http}"], capture_output=True, text=True, timeout=60)
+    check(done.returncode == 0, f"{args}: {done.stderr}")
     return done.stdout
 
 
@@ -236,14 +236,14 @@ def the_command_deletes_the_range_that_a_query_shows() -> None:
 
 
 def invalid_deletions_are_rejected() -> None:
-    for words, params in (("query and start", {"query": '{a="b"}'}), ("query and start", {"start": 1}),
-                          ("in the future", {"query": '{a="b"}', "start": 2 * AT}), ("log query", {"query": 'rate({a="b"}[1m])', "start": 1}),
-                          ("limit for a deletion", {"query": '{a="%s"}' % ("b" * 1000), "start": 1}), ("", {"query": '{a=~".*"}', "start": 1}),
-                          ("neither Unix seconds", {"query": '{a="b"}', "start": AT // 10 ** 6}),
-                          ("cannot use now", {"query": '{a="b"} | line_format "{{ now }}" |= "2"', "start": 1}),
-                          ("samples cannot", {"query": '{__name__="up"}', "start": 1}), ("", {"query": '{a="b"} |~ "("', "start": 1})):
+    for message, params in (("query and start", {"query": '{a="b"}'}), ("query and start", {"start": 1}),
+                            ("in the future", {"query": '{a="b"}', "start": 2 * AT}), ("log query", {"query": 'rate({a="b"}[1m])', "start": 1}),
+                            ("limit for a deletion", {"query": '{a="%s"}' % ("b" * 1000), "start": 1}), ("", {"query": '{a=~".*"}', "start": 1}),
+                            ("neither Unix seconds", {"query": '{a="b"}', "start": AT // 10 ** 6}),
+                            ("cannot use now", {"query": '{a="b"} | line_format "{{ now }}" |= "2"', "start": 1}),
+                            ("samples cannot", {"query": '{__name__="up"}', "start": 1}), ("", {"query": '{a="b"} |~ "("', "start": 1})):
         answer = deletions("POST", **params)
-        check(answer.status == 400 and words in answer.text(), f"{params}: {answer.status} {answer.text()}")
+        check(answer.status == 400 and message in answer.text(), f"{params}: {answer.status} {answer.text()}")
     equal(deletions().json(), [])
 
 

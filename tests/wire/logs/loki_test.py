@@ -57,9 +57,9 @@ class Cluster(rig.Cluster):
         self.nodes[0].more = {"edges": 2, "loki_tls": f"127.0.0.1:{self.tls_port}", "tls_certificate": shown["pem"], "tls_key": shown["key"]}
 
 
-def refused(answer, status, reason, words):
+def refused(answer, status, reason, message):
     equal((answer.status, answer.headers.get("X-Flotilla-Reason")), (status, reason))
-    check(words in answer.text(), answer.text())
+    check(message in answer.text(), answer.text())
 
 
 def body_of(service, values, **labels):
@@ -76,7 +76,7 @@ def push(service, values, node=0, **labels):
     equal((answer.status, answer.body), (204, b""))
 
 
-def ask(path, node=1, headers=None, **params):
+def query_api(path, node=1, headers=None, **params):
     path = path if path.startswith("/") else f"/loki/api/v1/{path}"
     return rig.ask(NODES[node].loki, "GET", f"{path}?{urllib.parse.urlencode(params, doseq=True)}", headers=headers)
 
@@ -84,7 +84,7 @@ def ask(path, node=1, headers=None, **params):
 def whole(path, **params):
     """The answer, once all nodes have had their say in it."""
     def attempt():
-        answer = ask(path, **params)
+        answer = query_api(path, **params)
         check(answer.status in (200, 429), answer.text())
         return answer.status == 200 and "X-Flotilla-Partial" not in answer.headers and answer.json()
 
@@ -96,13 +96,13 @@ def texts(service, **params):
     return [value[1] for stream in streams for value in stream["values"]]
 
 
-def command(*words, node=1):
-    return [PROGRAM, "logs", *words, "--addr", f"127.0.0.1:{NODES[node].http}"]
+def command(*args, node=1):
+    return [PROGRAM, "logs", *args, "--addr", f"127.0.0.1:{NODES[node].http}"]
 
 
-def run(*words, code=0):
+def run(*args, code=0):
     def attempt():
-        done = subprocess.run(command(*words), capture_output=True, text=True, timeout=60)
+        done = subprocess.run(command(*args), capture_output=True, text=True, timeout=60)
         return (done.returncode != 4 or code == 4) and "responded with 429" not in done.stderr and done
 
     done = wait_until("an answer that is not partial", attempt)
@@ -208,12 +208,12 @@ def who_floods_with_small_bodies_waits_while_another_sender_goes_on():
     wait_until("it has room again", lambda: post(body_of("modest", [(AT, "y")]), node=1).status == 204)
 
 
-def grafana_gets_what_it_asks_for():
+def grafana_gets_what_it_requests():
     push("shop", [(AT + SECOND, "level=info total=5", {"trace_id": "abc"}), (AT + 61 * SECOND, "level=error total=7")], env="prod")
     push("shop", [(AT + 2 * SECOND, "level=info total=1")], node=2, env="test")
     health = whole("query", query="vector(1)+vector(1)", time=4 * SECOND, direction="backward")["data"]
     equal((health["resultType"], [one["value"][1] for one in health["result"]]), ("vector", ["2"]))
-    equal((ask("/ready").status, ask("status/buildinfo").json()["version"], ask("format_query").status), (200, "3.0.0", 404))
+    equal((query_api("/ready").status, query_api("status/buildinfo").json()["version"], query_api("format_query").status), (200, "3.0.0", 404))
     shop = '{service_name="shop"}'
     explore = {"query": shop + ' | logfmt | total > 2', "step": "2000ms", "limit": 1000, "direction": "backward", **AROUND}
     data = whole("query_range", headers={"X-Loki-Response-Encoding-Flags": "categorize-labels"}, **explore)["data"]
@@ -270,11 +270,11 @@ def drilldown_lists_services_by_volume() -> None:
          [{"label": label, "cardinality": count} for label, count in (("rack", 1), ("service_name", 2), ("zone", 2))])
     check("rack" in str(drilldown("detected_labels", "")), "an empty query selects all streams")
     equal(drilldown("label/__stream_shard__/values", both)["data"], [])
-    for path, params, words in (("index/volume", {"query": ""}, "missing"), ("index/volume", {"query": both + ' |= "x"'}, "the end of the selector"),
-                                ("index/volume", {"aggregateBy": "x"}, "series or labels"), ("index/volume_range", {"step": 0}, "1ms"),
-                                ("index/volume_range", {"targetLabels": "a) or (b"}, "label names"), ("detected_fields", {"line_limit": 5001}, "5000"),
-                                ("index/volume_range", {"aggregateBy": "labels"}, "not supported"), ("detected_fields", {"query": "vector(1)"}, "log query")):
-        refused(ask(path, **{"query": both, **params}), 400, "bad_input", words)
+    for path, params, message in (("index/volume", {"query": ""}, "missing"), ("index/volume", {"query": both + ' |= "x"'}, "the end of the selector"),
+                                  ("index/volume", {"aggregateBy": "x"}, "series or labels"), ("index/volume_range", {"step": 0}, "1ms"),
+                                  ("index/volume_range", {"targetLabels": "a) or (b"}, "label names"), ("detected_fields", {"line_limit": 5001}, "5000"),
+                                  ("index/volume_range", {"aggregateBy": "labels"}, "not supported"), ("detected_fields", {"query": "vector(1)"}, "log query")):
+        refused(query_api(path, **{"query": both, **params}), 400, "bad_input", message)
 
 
 def drilldown_breaks_a_service_down_by_fields_and_patterns() -> None:
@@ -293,7 +293,7 @@ def drilldown_breaks_a_service_down_by_fields_and_patterns() -> None:
     equal(drilldown("detected_field/code/values", service, line_limit=1)["values"], ["500"])
     equal(drilldown("detected_field/detected_level/values", service)["values"], ["error", "info"])
     equal(drilldown("detected_field/absent/values", service)["values"], [])
-    equal(ask("detected_field/code", query=service).status, 404)
+    equal(query_api("detected_field/code", query=service).status, 404)
     for panel, wanted in ((f'sum(count_over_time({service} | detected_level != "" [1m])) by (detected_level)', ["1", "2"]),
                           (f'avg_over_time({service} | logfmt | took!="" | unwrap duration(took) | __error__="" [1m]) by ()', ["1"]),
                           (f'avg_over_time({service} | logfmt | size!="" | unwrap bytes(size) | __error__="" [1m]) by ()', ["1006"]),
@@ -311,7 +311,7 @@ def too_many_distinct_fields_give_a_partial_response() -> None:
     push("wide", [(AT + line, " ".join(f"k{key}={line}" for key in range(200))) for line in range(1000)])
 
     def attempt() -> object:
-        answer = ask("detected_fields", query='{service_name="wide"}', **AROUND)
+        answer = query_api("detected_fields", query='{service_name="wide"}', **AROUND)
         return answer.status == 200 and "lower line_limit" in answer.text() and answer
 
     answer = wait_until("the response names the limit", attempt)
@@ -334,9 +334,9 @@ def prometheus_is_answered_in_its_own_forms():
     equal(post("query=1%2B1&time=4", form, "/api/v1/query").json()["data"], {"resultType": "scalar", "result": [4, "2"]})
     ranged = whole("/prometheus/api/v1/query_range", query="vector(time())", start=MINUTE + 0.5, end=MINUTE + 20, step=15)["data"]
     equal([point[0] for point in ranged["result"][0]["values"]], [MINUTE + 0.5, MINUTE + 15.5])
-    equal([ask(f"/api/v1/{path}").json()["status"] for path in ("status/buildinfo", "metadata", "labels", "label/__name__/values")], ["success"] * 4)
+    equal([query_api(f"/api/v1/{path}").json()["status"] for path in ("status/buildinfo", "metadata", "labels", "label/__name__/values")], ["success"] * 4)
     equal(whole("/api/v1/series", **{"match[]": '{service_name="shop"}'})["data"], [])
-    wrong = ask("/api/v1/query", query="sum(")
+    wrong = query_api("/api/v1/query", query="sum(")
     equal((wrong.status, wrong.json()["status"], wrong.json()["errorType"]), (400, "error", "bad_data"))
 
 
@@ -350,14 +350,14 @@ def times_have_all_their_forms_and_bad_parameters_are_named():
     equal(texts("timed", interval="2s", limit=2), ["5", "3"])
     timed = '{service_name="timed"}'
     count = f"count_over_time({timed}[1m])"
-    for params, words in (({"query": ""}, '"query" is missing'), ({"query": "{"}, ""), ({"start": "noon"}, "start: "), ({"end": 1}, "before start"),
-                          ({"limit": 0}, "limit: "), ({"direction": "up"}, "direction"), ({"query": count, "step": 0}, "step"),
-                          ({"query": count, "step": "-1"}, "step: "), ({"query": timed + ' |~ "("'}, "")):
-        refused(ask("query_range", **{"query": timed, **AROUND, **params}), 400, "bad_input", words)
-    refused(ask("query_range", query=count, step="1ms", **AROUND), 400, "too_large", "step")
-    refused(ask("query", query=timed), 400, "bad_input", "query_range")
-    refused(ask("label/env"), 404, "no_such_path", "")
-    refused(ask("labels", headers={"Origin": "https://elsewhere.example"}), 403, "foreign_origin", "")
+    for params, message in (({"query": ""}, '"query" is missing'), ({"query": "{"}, ""), ({"start": "noon"}, "start: "), ({"end": 1}, "before start"),
+                            ({"limit": 0}, "limit: "), ({"direction": "up"}, "direction"), ({"query": count, "step": 0}, "step"),
+                            ({"query": count, "step": "-1"}, "step: "), ({"query": timed + ' |~ "("'}, "")):
+        refused(query_api("query_range", **{"query": timed, **AROUND, **params}), 400, "bad_input", message)
+    refused(query_api("query_range", query=count, step="1ms", **AROUND), 400, "too_large", "step")
+    refused(query_api("query", query=timed), 400, "bad_input", "query_range")
+    refused(query_api("label/env"), 404, "no_such_path", "")
+    refused(query_api("labels", headers={"Origin": "https://elsewhere.example"}), 403, "foreign_origin", "")
     refused(post("query=%zz", {}, "/loki/api/v1/query"), 400, "bad_input", "escape")
     for _ in range(20):  # nobody waits for these
         with socket.create_connection(("127.0.0.1", NODES[1].loki)) as conn:
@@ -367,7 +367,7 @@ def times_have_all_their_forms_and_bad_parameters_are_named():
 def a_query_that_reaches_its_time_says_so():
     """All of it would take seconds. That it gives what it has read: unit/control/search_nodes.c."""
     def cut():
-        answer = ask("query_range", query='{service_name="late"} | line_format `{{repeat 20000 __line__}}` |~ `^(1+|.*x)$`', timeout="20ms", **AROUND)
+        answer = query_api("query_range", query='{service_name="late"} | line_format `{{repeat 20000 __line__}}` |~ `^(1+|.*x)$`', timeout="20ms", **AROUND)
         check(answer.status in (200, 429), answer.text())
         return "reached its time limit" in answer.text() and answer
 
@@ -481,17 +481,17 @@ def a_tail_gives_the_last_lines_and_then_the_new_ones():
     plain.socket.sendall(frame(b"means nothing") + frame(b"", CLOSE))
     apart.socket.sendall(b"\x82\x01x")
     equal((plain.until("end"), read_frame(plain.file), apart.until("end")), (1000, None, 1002))
-    refused(ask("tail", query=query), 400, "bad_input", "WebSocket")
+    refused(query_api("tail", query=query), 400, "bad_input", "WebSocket")
     wrong = [Tail("{a=}"), Tail('rate({a="b"}[1m])'), Tail(query, limit=5001), Tail(query, {"Origin": "https://elsewhere.example"})]
     equal([(tail.status, tail.headers["X-Flotilla-Reason"]) for tail in wrong], [(400, "bad_input")] * 3 + [(403, "foreign_origin")])
 
 
-def a_tail_that_is_not_read_is_told_what_it_has_lost():
+def a_tail_that_is_not_read_reports_dropped_entries():
     tail = whole_tail('{service_name="unread"} | line_format `{{repeat 100000 __line__}}`')
 
     def one_more_is_dropped():  # many at once would cost more than the query's share
         push("unread", [(time.time_ns(), "ten bytes.")], node=1)
-        return "\nflotilla_logs_tail_lines_dropped_total 0" not in ask("/metrics").text()
+        return "\nflotilla_logs_tail_lines_dropped_total 0" not in query_api("/metrics").text()
 
     wait_until("lines are dropped", one_more_is_dropped)
     equal(tail.until("dropped_entries")[0]["labels"], {"service_name": "unread"})
@@ -502,9 +502,9 @@ def a_node_that_is_gone_is_named_and_nothing_is_lost():
     tail = whole_tail('{service_name="lasting"}')
     NODES[0].kill()
     wait_until("the tail names it", lambda: "n1 is not responding" in str(tail.until("warnings")))
-    answer = ask("query_range", query='{service_name="lasting"}', **AROUND)
+    answer = query_api("query_range", query='{service_name="lasting"}', **AROUND)
     check(answer.headers.get("X-Flotilla-Partial") == "true" and "n1" in answer.json()["warnings"][0], answer.text())
-    answer = ask("index/volume", query='{service_name="lasting"}', **AROUND)
+    answer = query_api("index/volume", query='{service_name="lasting"}', **AROUND)
     equal((answer.headers.get("X-Flotilla-Partial"), "n1" in answer.json()["warnings"][0]), ("true", True))
     check("warning: " in run("lasting", code=4).stderr, "the command says so, too")
     NODES[0].start()
@@ -513,12 +513,12 @@ def a_node_that_is_gone_is_named_and_nothing_is_lost():
     equal(texts("lasting", node=0), ["before"])
     status = NODES[0].status()
     check(status["node"]["loki"] == f"127.0.0.1:{NODES[0].loki}" and status["logs"]["damaged"] == 0, status)
-    said = subprocess.run([PROGRAM, "status", "--addr", f"127.0.0.1:{NODES[0].http}"], capture_output=True, text=True, timeout=60).stdout
-    check("\nlogs: " in said and "Loki clients connect to http://" in said, said)
+    output = subprocess.run([PROGRAM, "status", "--addr", f"127.0.0.1:{NODES[0].http}"], capture_output=True, text=True, timeout=60).stdout
+    check("\nlogs: " in output and "Loki clients connect to http://" in output, output)
 
 
 def the_command_follows_through_the_end_of_its_node():
-    shown, said = CLUSTER.root / "shown", CLUSTER.root / "said"
+    shown, error_log = CLUSTER.root / "shown", CLUSTER.root / "said"
 
     def waits_for(*wanted):
         wait_until(f"it shows {wanted}", lambda: shown.read_text().count("\n") >= len(wanted), 90)
@@ -526,7 +526,7 @@ def the_command_follows_through_the_end_of_its_node():
 
     duplicate = otlp_of(AT, AT).replace(b"by otlp", b"old 77ab").replace(b'"otlp"', b'"followed"')  # OTLP does not merge equal records.
     equal(post(duplicate, path="/v1/logs").status, 200)
-    with open(shown, "w") as out, open(said, "w") as errors, contextlib.ExitStack() as stack:
+    with open(shown, "w") as out, open(error_log, "w") as errors, contextlib.ExitStack() as stack:
         follower = subprocess.Popen(command("followed", "-f", "--trace", "77ab", node=0), stdout=out, stderr=errors, preexec_fn=rig.die_with_parent)
         stack.callback(follower.wait)
         stack.callback(follower.kill)
@@ -538,7 +538,7 @@ def the_command_follows_through_the_end_of_its_node():
         stack.callback(NODES[0].start)
         push("followed", [(AT + 1, "late 77ab")], node=1)
         waits_for("old 77ab", "old 77ab", "live", "late 77ab")
-        check("reconnected to" in said.read_text(), said.read_text())
+        check("reconnected to" in error_log.read_text(), error_log.read_text())
 
 
 def the_port_stays_open_while_another_process_takes_over():
@@ -578,27 +578,27 @@ def tokens_are_bearers_or_passwords():
     root = saved.read_text().strip()
     reader, writer, body = token("logs", "read"), token("logs_intake", "write"), body_of("guarded", [(AT, "x")])
     password = {"Authorization": "Basic " + base64.b64encode(f"any:{writer}".encode()).decode()}
-    wait_until("tokens are asked for", lambda: ask("labels").status == 401)
+    wait_until("tokens are asked for", lambda: query_api("labels").status == 401)
     refused(post(body, node=1), 401, "password_needed", "")
     refused(post(body, {**JSON, "Authorization": f"Bearer {reader}"}, node=1), 403, "denied", "logs_intake:write")
     equal(post(body, {**JSON, **password}, node=1).status, 204)
     equal(post(otlp_of(AT), {**JSON, **password}, "/v1/logs", 1).status, 200)
-    equal([ask(path, headers=password).status for path in ("query_range", "labels", "tail", "/api/v1/query")], [403] * 4)
+    equal([query_api(path, headers=password).status for path in ("query_range", "labels", "tail", "/api/v1/query")], [403] * 4)
     for path in ("index/volume", "index/volume_range", "detected_labels", "detected_fields", "detected_field/a/values", "drilldown-limits"):
-        equal([ask(path, headers=headers, query='{a="b"}').status for headers in (None, password)], [401, 403])
+        equal([query_api(path, headers=headers, query='{a="b"}').status for headers in (None, password)], [401, 403])
         whole(path, headers={"Authorization": f"Bearer {reader}"}, query='{a="b"}')
     equal(texts("guarded", headers={"Authorization": f"Bearer {reader}"}), ["x"])
-    equal([ask(path).status for path in ("/ready", "/api/v1/labels", "/metrics")] + [post(otlp_of(AT), JSON, "/v1/logs", 1).status], [200, 401, 401, 401])
+    equal([query_api(path).status for path in ("/ready", "/api/v1/labels", "/metrics")] + [post(otlp_of(AT), JSON, "/v1/logs", 1).status], [200, 401, 401, 401])
     tail = whole_tail('{service_name="guarded"}', headers={"Authorization": f"Bearer {reader}"})
     equal(Tail('{service_name="guarded"}').status, 401)
     offers = [Tail('{service_name="guarded"}', {"Sec-WebSocket-Protocol": f"flotilla, flotilla.token.{secret}"}) for secret in (reader.replace("-", "%2D"), writer, "%zz")]
     equal([(one.status, one.headers["Sec-WebSocket-Protocol"]) for one in (*offers, tail)], [(101, "flotilla"), (403, None), (401, None), (101, None)])
-    equal(ask("labels", headers={"Sec-WebSocket-Protocol": f"flotilla.token.{reader}"}).status, 401)
+    equal(query_api("labels", headers={"Sec-WebSocket-Protocol": f"flotilla.token.{reader}"}).status, 401)
     accessor = rig.ask(NODES[1].http, "GET", "/v1/acl/token/self?stale", headers={"X-Consul-Token": reader}).json()["AccessorID"]
 
     def is_revoked():
         rig.ask(NODES[1].http, "DELETE", f"/v1/acl/token/{accessor}", headers={"X-Consul-Token": root})
-        return ask("labels", headers={"Authorization": f"Bearer {reader}"}).status == 401
+        return query_api("labels", headers={"Authorization": f"Bearer {reader}"}).status == 401
 
     wait_until("the reader's token is gone", is_revoked)
     equal(post(body_of("guarded", [(AT - 3600 * SECOND, "y")]), {**JSON, **password}, node=1).status, 204)
@@ -609,11 +609,11 @@ def tokens_are_bearers_or_passwords():
 
 CASES = [pushes_come_in_every_coding_and_count_once, bad_pushes_are_refused_for_good, large_bodies_wait_while_small_ones_go_on,
          who_floods_with_small_bodies_waits_while_another_sender_goes_on,
-         grafana_gets_what_it_asks_for, prometheus_is_answered_in_its_own_forms, times_have_all_their_forms_and_bad_parameters_are_named,
+         grafana_gets_what_it_requests, prometheus_is_answered_in_its_own_forms, times_have_all_their_forms_and_bad_parameters_are_named,
          a_query_that_reaches_its_time_says_so, the_command_shows_lines_as_text_and_numbers_as_plots, a_tail_gives_the_last_lines_and_then_the_new_ones,
          the_command_filters_by_count_time_and_level, templates_read_the_clock_and_the_time_zones,
          drilldown_lists_services_by_volume, drilldown_breaks_a_service_down_by_fields_and_patterns, too_many_distinct_fields_give_a_partial_response,
-         a_tail_that_is_not_read_is_told_what_it_has_lost, a_node_that_is_gone_is_named_and_nothing_is_lost,
+         a_tail_that_is_not_read_reports_dropped_entries, a_node_that_is_gone_is_named_and_nothing_is_lost,
          the_command_follows_through_the_end_of_its_node, the_port_stays_open_while_another_process_takes_over, tokens_are_bearers_or_passwords]
 
 if __name__ == "__main__":

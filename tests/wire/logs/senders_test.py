@@ -38,7 +38,7 @@ def start():
     CLUSTER.wait_settled()
 
 
-def ask(path, **params):
+def query_api(path, **params):
     answer = rig.ask(NODE.http, "GET", f"/loki/api/v1/{path}?{urllib.parse.urlencode(params)}", headers=TOKEN)
     check(answer.status == 200, answer.text())
     return answer.json()["data"]["result"]
@@ -46,12 +46,12 @@ def ask(path, **params):
 
 def lines(service):
     """Oldest first, each its labels and metadata, with "text" and "time"."""
-    streams = ask("query_range", query=f'{{service_name="{service}"}}', since="1h", end=time.time_ns() + 60 * 10 ** 9, limit=1000)
+    streams = query_api("query_range", query=f'{{service_name="{service}"}}', since="1h", end=time.time_ns() + 60 * 10 ** 9, limit=1000)
     return sorted(({**each["stream"], "time": int(at), "text": text} for each in streams for at, text in each["values"]), key=lambda line: line["time"])
 
 
-def arrived(service, words, **fields):
-    line = wait_until(f"{service} has {words!r}", lambda: next((line for line in lines(service) if words in line["text"]), None))
+def arrived(service, message, **fields):
+    line = wait_until(f"{service} has {message!r}", lambda: next((line for line in lines(service) if message in line["text"]), None))
     equal({name: line.get(name) for name in fields}, fields)
     return line
 
@@ -126,7 +126,7 @@ def a_flood_waits_and_what_was_read_outlasts_a_stop():
         wait_until("all is read", lambda: metric('messages_total{by="tcp"}') == taken + count)
         equal(NODE.stop(), 0)
     start()
-    equal([each["value"][1] for each in ask("query", query='sum(count_over_time({app="flood"}[1h]))', time=time.time() + 60)], [str(count)])
+    equal([each["value"][1] for each in query_api("query", query='sum(count_over_time({app="flood"}[1h]))', time=time.time() + 60)], [str(count)])
     arrived("half", "a messa")
 
 
@@ -198,8 +198,8 @@ def with_tokens_a_certificate_or_the_anonymous_rule_lets_send():
         answer = rig.ask(NODE.http, "PUT", f"/v1/acl/{path}", json.dumps(body), TOKEN)
         check(answer.status == 200, answer.text())
 
-    def flotilla(*words):
-        subprocess.run([PROGRAM, *words, "--addr", f"{HOST}:{NODE.http}"], check=True, capture_output=True, timeout=60)
+    def flotilla(*args):
+        subprocess.run([PROGRAM, *args, "--addr", f"{HOST}:{NODE.http}"], check=True, capture_output=True, timeout=60)
 
     saved, denied = CLUSTER.root / "token", 'dropped_total{reason="denied"}'
     known, unknown = (certificates.certificate(CLUSTER.root, name, AUTHORITY) for name in ("known", "unknown"))

@@ -62,9 +62,9 @@ def values(at, text, by):
     return {row["metric"].get(by): row["value"][1] for row in query(at, "prometheus/api/v1/query", text)}
 
 
-def command(*words, status=0, at=0):
-    done = subprocess.run([sys.argv[1], *words, f"--addr=127.0.0.1:{shared['nodes'][at].http}"], capture_output=True, text=True)
-    check(status in (None, done.returncode), f"{words}: {done.returncode} {done.stdout} {done.stderr}")
+def command(*args, status=0, at=0):
+    done = subprocess.run([sys.argv[1], *args, f"--addr=127.0.0.1:{shared['nodes'][at].http}"], capture_output=True, text=True)
+    check(status in (None, done.returncode), f"{args}: {done.returncode} {done.stdout} {done.stderr}")
     return done.stdout + done.stderr
 
 
@@ -77,7 +77,7 @@ def register(at, name, headers=None, **more):
     put(at, "/v1/agent/service/register", {"Name": name, "Address": "127.0.0.1", "Port": shared["port"], **more}, headers)
 
 
-def told(rule):
+def notifications(rule):
     return [(notice["status"], notice["alerts"][0]) for notice in shared["notices"] if notice["groupKey"] == rule]
 
 
@@ -103,10 +103,10 @@ def nodes_and_instances_are_scraped_and_who_fails_says_why():
 
 
 def a_rule_that_cannot_work_is_refused():
-    for words, part in [(("Bad", "up == 0"), "a rule name"), (("r", '{a="b"}'), "a rule needs a metric query"), (("r", "sum(up"), "as PromQL"),
-                        (("r", "up", "--webhook", "ftp://x"), "must be an http or https URL"), (("r", "up", "--every", "1ms"), "100ms"),
-                        (("r", "up" + " + up" * 900), "4000 bytes")]:
-        check(part in command("rules", "set", *words, status=1), f"{words} is not refused with {part}")
+    for args, part in [(("Bad", "up == 0"), "a rule name"), (("r", '{a="b"}'), "a rule needs a metric query"), (("r", "sum(up"), "as PromQL"),
+                       (("r", "up", "--webhook", "ftp://x"), "must be an http or https URL"), (("r", "up", "--every", "1ms"), "100ms"),
+                       (("r", "up" + " + up" * 900), "4000 bytes")]:
+        check(part in command("rules", "set", *args, status=1), f"{args} is not refused with {part}")
 
 
 def a_rule_about_lines_fires_and_its_webhook_is_called_until_it_answers():
@@ -118,7 +118,7 @@ def a_rule_about_lines_fires_and_its_webhook_is_called_until_it_answers():
     check(ask(shared["nodes"][2].http, "POST", "/loki/api/v1/push", json.dumps(push), {"Content-Type": "application/json"}).status == 204, "push")
     wait_until("status tells", lambda: "rule big-orders: its query or its webhook is failing" in command("status", status=None), pause_s=0.3)
     shared["refuses"] = False
-    state, alert = wait_until("the webhook is called", lambda: told("big-orders"))[0]
+    state, alert = wait_until("the webhook is called", lambda: notifications("big-orders"))[0]
     check((state, alert["annotations"]["value"], alert["labels"]["alertname"]) == ("firing", "120", "big-orders"), f"{alert}")
     check("rule big-orders is FIRING for 1 series" in command("status", status=None), "status does not tell")
     listed = wait_until("it is listed", lambda: "big-orders is firing since" in (text := command("rules", "ls")) and text, pause_s=0.3)
@@ -131,9 +131,9 @@ def scrapes_and_rules_go_on_without_the_node_that_did_them():
     wait_until("all know it", lambda: all("deep" in ask(node.http, "GET", "/v1/flotilla/rules?stale").text() for node in shared["nodes"]))
     shared["nodes"][0].kill()
     shared["depth"] = 9
-    check(wait_until("it fires", lambda: told("deep"))[0][1]["labels"]["queue"] == "orders", "its labels")
+    check(wait_until("it fires", lambda: notifications("deep"))[0][1]["labels"]["queue"] == "orders", "its labels")
     shared["depth"] = 1
-    wait_until("it is resolved", lambda: "resolved" in dict(told("deep")))
+    wait_until("it is resolved", lambda: "resolved" in dict(notifications("deep")))
     wait_until("it is removed", lambda: ask(shared["nodes"][1].http, "DELETE", "/v1/flotilla/rules/deep").status in (200, 404))
     wait_until("it is gone", lambda: "deep" not in command("rules", "ls", at=1), pause_s=0.3)
     for node in shared["nodes"][1:]:

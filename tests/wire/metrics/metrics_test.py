@@ -259,8 +259,8 @@ def the_node_sdk_exports_by_every_protocol() -> str | None:
                               ("histogram_quantile(0.625, shop_request_duration_seconds_bucket{JOB})", [0.625]),
                               ('shop_request_duration_seconds_sum{JOB,http_route="/pay"}', [4.875])]:
             equal((query, values(query.replace("JOB", f'job="{job}"'))), (query, wanted))
-    said = run_sdk("protobuf", "http/protobuf", api, EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE="delta")
-    check("shop.orders is not cumulative" in said, said)
+    output = run_sdk("protobuf", "http/protobuf", api, EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE="delta")
+    check("shop.orders is not cumulative" in output, output)
     becomes('shop_carts{job="protobuf"}', [-2, -2])  # Each process has its own series.
     equal(values('shop_orders_total{job="protobuf"}'), [3])
     return None
@@ -308,9 +308,9 @@ def a_bad_series_costs_only_itself() -> None:
              (time_series(name, 1, -1), "before 1970"),
              (field(1, b"\xff"), "not a valid protobuf"),
              (field(1, field(1, field(1, b"__name__") + field(2, b"h")) + field(4, b"")), "native histograms")]
-    for number, (bad, words) in enumerate(cases):
+    for number, (bad, message) in enumerate(cases):
         answer = write(bad + time_series({**name, "case": str(number)}, number, now))
-        check(answer.status == 400 and words in answer.text() and "1 of 2 samples" in answer.text(), f"{words}: {answer.status} {answer.text()}")
+        check(answer.status == 400 and message in answer.text() and "1 of 2 samples" in answer.text(), f"{message}: {answer.status} {answer.text()}")
     becomes("mixed", list(range(len(cases))))
     equal(write(field(3, b"")).status, 204)  # only metadata
     equal(write(b"\xff").status, 400)

@@ -145,9 +145,9 @@ def the_receivers_serve_no_queries() -> None:
 
 def a_bad_span_costs_only_itself() -> None:
     large = [{"key": "k", "value": {"stringValue": "x" * 300_000}}]
-    for members, words in [({"attributes": large}, "256 KiB"), ({"spanId": "00"}, "invalid ID"), ({"startTimeUnixNano": 10 ** 9}, "too old")]:
+    for members, message in [({"attributes": large}, "256 KiB"), ({"spanId": "00"}, "invalid ID"), ({"startTimeUnixNano": 10 ** 9}, "too old")]:
         partial = post("otlp_http", "/v1/traces", otlp_json("partial", 2, **members)).json()["partialSuccess"]
-        check(partial["rejectedSpans"] == "1" and words in partial["errorMessage"], partial)
+        check(partial["rejectedSpans"] == "1" and message in partial["errorMessage"], partial)
     answer = post("zipkin", "/api/v2/spans", gzip.compress(zipkin_json("partial", "a1", "no")), {"Content-Encoding": "gzip"})
     check(answer.status == 400 and "1 of 2 spans were rejected" in answer.text(), answer.text())
     equal(rig.ask(FLEET.nodes[0].http, "POST", "/zipkin/api/v2/spans", zipkin_json("partial", "a2")).status, 202)
@@ -159,11 +159,11 @@ def oversized_and_malformed_requests_are_rejected_clearly() -> None:
     for listener, path in (("otlp_http", "/v1/traces"), ("zipkin", "/api/v2/spans")):
         answer = post(listener, path, bomb, {"Content-Encoding": "gzip"})
         check(answer.status == 413 and "16 MiB" in answer.text(), answer.text())
-    for data, headers, status, words in [(framed(bomb, True), ["grpc-encoding: gzip"], 8, "16 MiB"),
-                                         (framed(b"\xff"), [], 3, "ExportTraceServiceRequest"), (framed(b"") * 2, [], 3, "exactly one message"),
-                                         (framed(b"", True), [], 3, "grpc-encoding"), (framed(b""), [], 0, "")]:
+    for data, headers, status, message in [(framed(bomb, True), ["grpc-encoding: gzip"], 8, "16 MiB"),
+                                           (framed(b"\xff"), [], 3, "ExportTraceServiceRequest"), (framed(b"") * 2, [], 3, "exactly one message"),
+                                           (framed(b"", True), [], 3, "grpc-encoding"), (framed(b""), [], 0, "")]:
         got = grpc(EXPORT, data, *headers)
-        check(got[0] == status and words in got[1], got)
+        check(got[0] == status and message in got[1], got)
     equal(grpc("/loki/api/v1/labels", b"")[0], 12)
 
 
