@@ -42,10 +42,10 @@ class FaultyFleet(Fleet):
         for node in self.nodes:
             wait_until("it has seen its disk", lambda node=node: node.wait_status()["disk"]["free"] == mebibytes << 20)
 
-    def run(self, *words: object, stdin: str = "") -> str:
-        done = subprocess.run([PROGRAM, *map(str, words), "--addr", f"127.0.0.1:{self.nodes[0].http}"],
+    def run(self, *args: object, stdin: str = "") -> str:
+        done = subprocess.run([PROGRAM, *map(str, args), "--addr", f"127.0.0.1:{self.nodes[0].http}"],
                               input=stdin, capture_output=True, text=True, timeout=120)
-        check(done.returncode == 0, f"{words}: {done.stdout}{done.stderr}")
+        check(done.returncode == 0, f"{args}: {done.stdout}{done.stderr}")
         return done.stdout
 
     def deploy_worker(self, version: int) -> None:

@@ -77,17 +77,17 @@ def relay(edit: Callable[[str, dict], None], denied: tuple[str, ...] = ()) -> It
             while client := listener.accept()[0]:
                 with client, client.makefile("rb") as lines, nats_rig.Link(PORT) as link, contextlib.suppress(ConnectionError):
                     client.sendall(f"INFO {json.dumps(link.info)}\r\n".encode())
-                    for verb, *words in (line.decode().split() for line in lines):
+                    for verb, *fields in (line.decode().split() for line in lines):
                         if verb == "PING":
                             client.sendall(b"PONG\r\n")
-                        elif verb == "PUB" and words[0].startswith(denied):
-                            lines.read(int(words[2]) + 2)
-                            client.sendall(f"-ERR 'Permissions Violation for Publish to \"{words[0]}\"'\r\n".encode())
+                        elif verb == "PUB" and fields[0].startswith(denied):
+                            lines.read(int(fields[2]) + 2)
+                            client.sendall(f"-ERR 'Permissions Violation for Publish to \"{fields[0]}\"'\r\n".encode())
                         elif verb == "PUB":
-                            response = json.loads(link.request(words[0], lines.read(int(words[2]) + 2)[:-2]).data)
-                            edit(words[0], response)
+                            response = json.loads(link.request(fields[0], lines.read(int(fields[2]) + 2)[:-2]).data)
+                            edit(fields[0], response)
                             text = json.dumps(response)
-                            client.sendall(f"MSG {words[1]} 1 {len(text)}\r\n{text}\r\n".encode())
+                            client.sendall(f"MSG {fields[1]} 1 {len(text)}\r\n{text}\r\n".encode())
 
     threading.Thread(target=serve, daemon=True).start()
     with listener:

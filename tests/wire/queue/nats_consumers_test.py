@@ -227,7 +227,7 @@ def of_subscribers_that_start_at_once_one_gets_a_push_consumer(link):
     assert errors == [0] + [10013] * 7, errors
 
 
-def the_domain_is_told(link):
+def the_domain_is_reported(link):
     link.api("STREAM.CREATE.DOM", {"name": "DOM"})
     assert (link.api("INFO").get("domain"), json.loads(link.request("DOM").data).get("domain")) == ("hub", "hub")
 
@@ -257,7 +257,7 @@ CASES = [answers_are_those_of_nats_server, what_is_newer_is_judged_too, consumer
          a_pull_consumer_without_acks_gets_the_default_of_its_stream, compression_is_always_reported,
          a_single_server_accepts_replicas_only_in_an_update,
          a_bucket_may_allow_lifetimes_but_no_message_gets_one, an_update_changes_where_messages_are_republished,
-         of_subscribers_that_start_at_once_one_gets_a_push_consumer, the_domain_is_told, an_expectation_of_another_subject_is_not_taken_for_its_own]
+         of_subscribers_that_start_at_once_one_gets_a_push_consumer, the_domain_is_reported, an_expectation_of_another_subject_is_not_taken_for_its_own]
 
 
 def main():

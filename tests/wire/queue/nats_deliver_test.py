@@ -41,7 +41,7 @@ def fields(msg):
     return dict(line.split(": ", 1) for line in msg.headers.split("\r\n")[1:] if line)
 
 
-def said(msg):
+def summary(msg):
     """A status as "408 Request Timeout 2 0", with its fields' values; a message as its text."""
     status = msg.headers.split("\r\n")[0][9:]
     return " ".join([status, *fields(msg).values()]) if status else msg.data.decode()
@@ -111,11 +111,11 @@ class Stream:
 
     def expect(self, *texts):
         got = self.take(len(texts))
-        equal([said(msg) for msg in got], list(texts))
+        equal([summary(msg) for msg in got], list(texts))
         return got
 
     def answer(self, msg, body):
-        equal(said(self.link.request(msg.reply, body)), "")
+        equal(summary(self.link.request(msg.reply, body)), "")
 
     def has_nothing(self, name="c"):
         self.pull({"no_wait": True}, name)
@@ -142,7 +142,7 @@ class Stream:
 # ---- pulls ----
 
 @both
-def a_pull_gets_what_it_asks_for(s):
+def a_pull_gets_what_it_requests(s):
     s.consumer()
     s.has_nothing()
     s.put(*"123456")
@@ -170,7 +170,7 @@ def an_idle_pull_has_heartbeats_and_expires(s):
     s.link.send(f"UNSUB in\r\nSUB {s.inbox}.2 two\r\n")
     s.inbox += ".2"
     s.pull({"batch": 3, "max_bytes": 500, "expires": 50 * MS})
-    equal(said(s.next("two")), "408 Request Timeout 3 500")
+    equal(summary(s.next("two")), "408 Request Timeout 3 500")
 
 
 @both
@@ -184,7 +184,7 @@ def pulls_beyond_a_limit_are_refused_by_name(s):
         s.expect(status)
     for body in ("{x", {"batch": "a"}, {"no_wait": 1}, {"expires": 1.5}):
         s.pull(body)
-        rig.check(said(s.next()).startswith("400 Bad Request - "), body)
+        rig.check(summary(s.next()).startswith("400 Bad Request - "), body)
     s.pull(name="push")
     s.expect("409 Consumer is push based")
     s.pull()
@@ -208,7 +208,7 @@ def max_bytes_counts_what_the_client_gets(s):
 
 
 @ours
-def the_rest_of_max_bytes_is_told(s):
+def the_remainder_of_max_bytes_is_reported(s):
     s.consumer(headers_only=True)
     s.put("1" * 5000, "2")
     s.pull({"batch": 1, "max_bytes": 1000})
@@ -255,7 +255,7 @@ def the_rest_of_a_pull_survives_a_reconnect_to_any_node(s):
                 link.publish(f"$JS.API.CONSUMER.MSG.NEXT.{s.name}.c", {"batch": 3, "expires": 300 * S}, inbox)
             equal(link.flush(), [])
             s.put(str(number))
-            equal(said(link.hear()), str(number))
+            equal(summary(link.hear()), str(number))
             link.send("UNSUB 1\r\n")  # so that the server has seen the client leave before it returns
             link.flush()
     s.until(num_waiting=0)
@@ -270,7 +270,7 @@ def waiting_pulls_take_turns(s):
     s.until(num_waiting=2)
     for text, sid in zip("1234", ("in", "two") * 2):
         s.put(text)
-        equal(said(s.next(sid)), text)
+        equal(summary(s.next(sid)), text)
 
 
 @both
@@ -286,7 +286,7 @@ def max_ack_pending_holds_pulls_until_an_ack(s):
 
 
 @ours
-def a_purge_of_what_is_out_makes_room_at_once(s):
+def a_purge_of_unacknowledged_messages_frees_capacity_at_once(s):
     s.consumer(max_ack_pending=1, ack_wait=600 * S)
     s.put(*"12")
     s.pull("9")
@@ -348,8 +348,8 @@ def every_body_of_an_ack_is_understood(s):
     s.pull({"no_wait": True})
     equal(numbers(s.next()), (2, 5, 9, 0))
     s.answer(got[0], "+ACK")
-    equal(said(s.link.request(got[0].reply.replace(".c.", ".nobody."))), "503")
-    equal(said(s.link.request(f"$JS.ACK.{s.name}.c.1")), "503")
+    equal(summary(s.link.request(got[0].reply.replace(".c.", ".nobody."))), "503")
+    equal(summary(s.link.request(f"$JS.ACK.{s.name}.c.1")), "503")
 
 
 @ours
@@ -363,7 +363,7 @@ def an_ack_for_a_consumer_without_acks_has_no_responders(s: Stream) -> None:
         for node in s.nodes.nodes:
             with nats_rig.Link(node.nats) as link:
                 link.api(f"STREAM.INFO.{s.name}")
-                equal({said(link.request(reply, body)) for body in ("+ACK", "-NAK", "+WPI", "+TERM", "junk")}, {"503"})
+                equal({summary(link.request(reply, body)) for body in ("+ACK", "-NAK", "+WPI", "+TERM", "junk")}, {"503"})
 
 
 @ours
@@ -373,8 +373,8 @@ def acks_are_sampled_and_have_one_form_of_subject(s):
     s.put("1", "2")
     s.pull("2")
     for msg, tail in zip(s.take(2), ("", ".more")):
-        equal(said(s.link.request(msg.reply.replace("$JS.ACK.", "$JS.ACK._.account.") + tail)), "503")
-        equal(said(s.link.request(msg.reply)), "")
+        equal(summary(s.link.request(msg.reply.replace("$JS.ACK.", "$JS.ACK._.account.") + tail)), "503")
+        equal(summary(s.link.request(msg.reply)), "")
         equal(s.advisory("METRIC.CONSUMER.ACK")["stream_seq"], numbers(msg)[1])
     equal(s.info()["num_ack_pending"], 0)
 
@@ -415,10 +415,10 @@ def keeps_order_on_each_node(s: Stream, play: Callable[[str], None], wanted: lis
         began = time.monotonic()
         play(name)
         s.link.send("UNSUB push\r\n")
-        heard = [said(msg) for msg in s.link.flush()]
-        if heard != wanted and time.monotonic() - began >= PATIENCE_S:
+        received = [summary(msg) for msg in s.link.flush()]
+        if received != wanted and time.monotonic() - began >= PATIENCE_S:
             return False
-        equal(heard, wanted)
+        equal(received, wanted)
         return True
 
     for node in s.nodes.nodes:
@@ -451,7 +451,7 @@ def a_publish_to_the_delivery_subject_does_not_overtake_a_delivery(s: Stream) ->
     def play(name: str) -> None:
         s.consumer(name, deliver_subject=f"{s.inbox}.{name}")
         s.put("1")
-        equal(said(s.next("push")), "1")
+        equal(summary(s.next("push")), "1")
         s.put("2")
         s.link.publish(f"{s.inbox}.{name}", "direct")
     keeps_order_on_each_node(s, play, ["2", "direct"])
@@ -471,7 +471,7 @@ def a_push_waits_for_its_group(s):
     s.put("1")
     equal((s.info().get("push_bound"), s.info()["num_pending"]), (None, 1))
     s.link.send(f"SUB to.{s.name} g in2\r\n")
-    equal((said(s.next("in2")), s.info()["push_bound"]), ("1", True))
+    equal((summary(s.next("in2")), s.info()["push_bound"]), ("1", True))
     s.link.send("UNSUB in2\r\n")
     rig.wait_until("nobody is bound", lambda: not s.info().get("push_bound"))
     s.put("2")
@@ -501,7 +501,7 @@ def flow_control_stops_a_subscriber_that_does_not_answer(s):
     got, request = 0, None
     while "Nats-Consumer-Stalled" not in fields(msg := s.next()):
         got += bool(msg.data)
-        request = msg.reply if said(msg) == "100 FlowControl Request" else request
+        request = msg.reply if summary(msg) == "100 FlowControl Request" else request
     equal(fields(msg)["Nats-Consumer-Stalled"], request)
     s.link.publish(request[:-1] + "!")
     rig.check(got < 25 and s.info()["num_pending"] > 15, f"{got} have come")
@@ -642,15 +642,15 @@ def goes_on_after(s, fault):
     s.consumer("keys", deliver_subject=f"{s.inbox}.keys", ack_wait=600 * S, metadata={"key_shared": "2"})
     s.pull("3")
     s.put("1")
-    equal([said(s.next(sid)) for sid in ("in", "push", "cursor")], ["1"] * 3)
+    equal([summary(s.next(sid)) for sid in ("in", "push", "cursor")], ["1"] * 3)
     first_of_key = s.next("keys")
     fault()
     for text in "234":
         rig.wait_until("it is stored", lambda text=text: json.loads(s.link.request(f"{s.name}.a", text, {"Nats-Msg-Id": text}).data or "{}").get("seq"))
     equal([sorted(numbers(msg)[:2] for msg in s.take(count, sid)) for count, sid in ((2, "in"), (3, "push"))],
          [[(1, 2), (1, 3)], [(1, 2), (1, 3), (1, 4)]])
-    while said(msg := s.next("cursor")) != "4":
-        equal(numbers(msg)[2], int(said(msg)))
+    while summary(msg := s.next("cursor")) != "4":
+        equal(numbers(msg)[2], int(summary(msg)))
     s.until(num_waiting=0, num_pending=1)
     s.put("5", to="b")
     equal(numbers(s.next("keys"))[:3], (1, 5, 2))

@@ -95,22 +95,22 @@ class Side:
     def step(self, step):
         verb, *rest = json.loads(json.dumps(step).replace("@", self.name))
         try:
-            heard = getattr(self, verb)(*rest)
+            received = getattr(self, verb)(*rest)
         except TimeoutError:
             return "silence"
         rig.wait_until("nats-server rests", lambda: all(node.rests() for node in self.lagging), pause_s=0.001)
-        return json.loads(json.dumps(heard).replace(self.name, "@"))
+        return json.loads(json.dumps(received).replace(self.name, "@"))
 
     def received_by_client(self, who):
         """By client and subscription, or by queue group. The one who has acted is asked first, and again."""
-        heard = {}
+        received = {}
         for number in (who, *range(nats_story.CLIENTS)):
             for one in self.links[number].flush():
                 if isinstance(one, Msg):
-                    heard.setdefault(self.queues.get(one.sid) or f"client {number} sid {one.sid}", []).append(plain_message(one))
+                    received.setdefault(self.queues.get(one.sid) or f"client {number} sid {one.sid}", []).append(plain_message(one))
                 else:
-                    heard.setdefault(f"client {number}", []).append(one)
-        return heard
+                    received.setdefault(f"client {number}", []).append(one)
+        return received
 
     def connect(self, who, options):
         self.links[who].send("".join(f"UNSUB {sid}\r\n" for sid in self.sids[who]))  # nobody can wait for a close
@@ -158,7 +158,7 @@ class Side:
         return answer
 
     def pull(self, who, consumer, batch):
-        link, heard = self.links[who], []
+        link, received = self.links[who], []
         info = link.api(f"CONSUMER.INFO.{self.name}.{consumer}")
         if "config" not in info:
             return "no consumer"
@@ -167,10 +167,10 @@ class Side:
         if batch <= 0:
             return "no room"
         link.send_request(f"$JS.API.CONSUMER.MSG.NEXT.{self.name}.{consumer}", {"batch": batch, "no_wait": True})
-        while len(heard) < batch and (not heard or heard[-1].reply):
-            heard.append(link.next_answer())
-        self.unanswered.setdefault(consumer, []).extend(one.reply for one in heard if one.reply)
-        return [plain_message(one) for one in heard]
+        while len(received) < batch and (not received or received[-1].reply):
+            received.append(link.next_answer())
+        self.unanswered.setdefault(consumer, []).extend(one.reply for one in received if one.reply)
+        return [plain_message(one) for one in received]
 
     def answer(self, who, consumer, which, word):
         waiting = self.unanswered.get(consumer)
@@ -372,13 +372,13 @@ class Teller:
         try:
             for number, step in enumerate(story):
                 self.steps += 1
-                heard = [side.step(step) for side in sides]
-                if "silence" in heard:  # that of the real one teaches nothing
-                    return (number, [f"{step[0]} {step[2]}: {heard[0]} != silence"]) if heard[1] == "silence" else None
-                facts.note(step, heard[0])
-                lines = [f"{step[0]} {step[2]} {line}" for line in differences(*heard)]
+                received = [side.step(step) for side in sides]
+                if "silence" in received:  # that of the real one teaches nothing
+                    return (number, [f"{step[0]} {step[2]}: {received[0]} != silence"]) if received[1] == "silence" else None
+                facts.note(step, received[0])
+                lines = [f"{step[0]} {step[2]} {line}" for line in differences(*received)]
                 if self.unexplained(lines, facts.of(step)):
-                    facts.examine(step, *heard)
+                    facts.examine(step, *received)
                 if (lines := self.unexplained(lines, facts.of(step))) is None:
                     return None
                 if lines:

@@ -65,10 +65,10 @@ def until_end(raw):
         return b"".join(line for line in file if not line.startswith(b"INFO "))
 
 
-def dialogue(port, said, piece=None):
+def dialogue(port, sent, piece=None):
     raw, _ = greeted(port)
-    for at in range(0, len(said), piece or len(said)):
-        raw.sendall(said[at:at + (piece or len(said))])
+    for at in range(0, len(sent), piece or len(sent)):
+        raw.sendall(sent[at:at + (piece or len(sent))])
     raw.shutdown(socket.SHUT_WR)
     return until_end(raw)
 
@@ -97,11 +97,11 @@ def operations_and_faults_are_answered_as_clients_know_it():
               (b'CONNECT {"no_responders":true}\r\n', "no responders requires headers support"),
               (b"PUB a\r\n", None), (b"CONNECT {\r\n", None), (b'CONNECT {"verbose":1}\r\n', None)]
     with One(nats_subscriptions=2, nats_max_payload=100000, nats_domain="hub") as it:
-        for said, wanted in served:
-            equal(dialogue(it.port, said), wanted)
-            equal(dialogue(it.port, said, piece=1), wanted)
-        for said, text in closed:
-            equal(dialogue(it.port, said + b"PING\r\n"), error(text) if text else b"")
+        for sent, wanted in served:
+            equal(dialogue(it.port, sent), wanted)
+            equal(dialogue(it.port, sent, piece=1), wanted)
+        for sent, text in closed:
+            equal(dialogue(it.port, sent + b"PING\r\n"), error(text) if text else b"")
         wait_until("it is in the log", lambda: "nats_client_closed reason=unknown_operation" in it.node.log())
         with Link(it.port) as new, Link(it.port, headers=False, no_responders=False) as old:
             old.send("SUB a 1\r\n")
@@ -142,9 +142,9 @@ def who_does_not_read_is_cut_off_and_who_reads_gets_all():
         with Link(it.port) as writer:
             flood = threading.Thread(target=lambda: [writer.publish(subject, body) for subject in "ab" for _ in range(count)])
             flood.start()
-            heard = sum(getattr(reader.hear(), "data", None) == body for _ in range(count))
+            received = sum(getattr(reader.hear(), "data", None) == body for _ in range(count))
             flood.join()
-        rig.check_calm(heard == count, f"{heard} have come")  # a reader that gets no CPU is a slow one
+        rig.check_calm(received == count, f"{received} have come")  # a reader that gets no CPU is a slow one
         wait_until("both are cut off", lambda: it.node.log().count("reason=memory_full") == 2)
         reader.close()
         wait_until("nothing is held", lambda: b'flotilla_nats_memory_bytes{edge="0"} 0\n' in rig.ask(it.node.http, "GET", "/metrics").body)
@@ -173,8 +173,8 @@ def tokens_say_who_may_publish_and_see_what_also_on_open_connections():
         equal([before.hear(), before.hear()], ["-ERR 'Authorization Violation'", None])
         policy = acl(it.node, "PUT", "policy", {"Name": "worker", "Rules": rules}, root)
         token = acl(it.node, "PUT", "token", {"Policies": [{"ID": policy["ID"]}]}, root)
-        for said in (b"PING\r\n", b"PUB a 0\r\n\r\n", b"CONNECT {}\r\n", b'CONNECT {"auth_token":"guess"}\r\n'):
-            equal(dialogue(it.port, said), error("Authorization Violation"))
+        for sent in (b"PING\r\n", b"PUB a 0\r\n\r\n", b"CONNECT {}\r\n", b'CONNECT {"auth_token":"guess"}\r\n'):
+            equal(dialogue(it.port, sent), error("Authorization Violation"))
         with Link(it.port, auth_token=root) as boss, Link(it.port, user="any", **{"pass": token["SecretID"]}) as worker:
             equal(worker.info["auth_required"], True)
             worker.send("SUB > 1\r\nSUB jobs.secret q 2\r\nSUB jobs.* 3\r\nPUB jobs.a 0\r\n\r\nPUB done 0\r\n\r\n")
@@ -238,7 +238,7 @@ def tls_begins_after_info_or_before_it():
         check(echoes(greeted(it.port)[0], own), "now one does")
 
 
-def the_monitoring_port_tells_of_clients_on_all_threads():
+def the_monitoring_port_reports_clients_on_all_threads():
     with One() as it:
         links = [Link(it.port, name=f"c{number}", lang="py") for number in range(8)]
         for number, link in enumerate(links):
@@ -265,7 +265,7 @@ def next_info(link, fits):
         link.info = json.loads(line[5:])
 
 
-def clients_learn_of_the_others_and_are_told_to_go():
+def clients_learn_of_the_other_nodes_and_are_notified_of_a_shutdown():
     with nats_rig.Cluster(PROGRAM, nats_lame_duck="1s") as cluster:
         urls = [f"127.0.0.1:{node.nats}" for node in cluster.nodes]
         one, two, three = cluster.nodes
@@ -309,7 +309,7 @@ def a_node_without_a_majority_answers_before_clients_give_up():
 
 CASES = [operations_and_faults_are_answered_as_clients_know_it, too_many_and_silent_clients_are_sent_away,
          who_does_not_read_is_cut_off_and_who_reads_gets_all, tokens_say_who_may_publish_and_see_what_also_on_open_connections,
-         tls_begins_after_info_or_before_it, the_monitoring_port_tells_of_clients_on_all_threads, clients_learn_of_the_others_and_are_told_to_go,
+         tls_begins_after_info_or_before_it, the_monitoring_port_reports_clients_on_all_threads, clients_learn_of_the_other_nodes_and_are_notified_of_a_shutdown,
          a_node_without_a_majority_answers_before_clients_give_up]
 
 if __name__ == "__main__":

@@ -151,11 +151,11 @@ def every_odd_request_is_answered():
         link.send("SUB pushed pushed\r\n")
         for subject, body in [("$JS.ACK.odd.c.1.1.1.0.0", "-NAK"), *((f"$JS.API.{suffix}", body) for suffix, body in REQUESTS.items())]:
             tokens = subject.split(".")
-            asks = [(subject, odd) for odd in with_odd_values(body)] + [(subject, body)]
-            asks += [(".".join([*tokens[:at], odd, *tokens[at + 1:]]), body) for at in range(2, len(tokens)) for odd in ODD_TOKENS]
-            for ask in asks:
-                link.send_request(*ask)
-            check(len({link.next_answer().subject for _ in asks}) == len(asks), f"{subject} was answered twice")
+            requests = [(subject, odd) for odd in with_odd_values(body)] + [(subject, body)]
+            requests += [(".".join([*tokens[:at], odd, *tokens[at + 1:]]), body) for at in range(2, len(tokens)) for odd in ODD_TOKENS]
+            for request in requests:
+                link.send_request(*request)
+            check(len({link.next_answer().subject for _ in requests}) == len(requests), f"{subject} was answered twice")
         lines = {one for one in link.flush() if isinstance(one, str)}
         check(lines <= {"-ERR 'Invalid Publish Subject'"}, lines)
 

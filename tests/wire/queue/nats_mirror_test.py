@@ -206,7 +206,7 @@ def invalid_subject_transforms_are_rejected() -> None:
         check(tuple(map(error_of, answers)) == codes, answers)
 
 
-def a_full_stream_reports_its_lag_and_continues_when_it_has_room() -> None:
+def a_full_stream_reports_its_lag_and_continues_when_it_has_space() -> None:
     node = CLUSTER.nodes[2]
     create(node, "in")
     publish(node, "in", "too large" * 100)
@@ -441,7 +441,7 @@ def all_nodes_stop_cleanly() -> None:
 
 CASES = [copies_and_errors_equal_those_of_nats_server, alternates_equal_those_of_nats_server,
          subject_transforms_select_and_rename_messages, invalid_subject_transforms_are_rejected,
-         unusable_origins_are_rejected, a_full_stream_reports_its_lag_and_continues_when_it_has_room,
+         unusable_origins_are_rejected, a_full_stream_reports_its_lag_and_continues_when_it_has_space,
          sources_can_be_added_removed_and_created_again, each_message_is_copied_once_and_in_order_through_crashes, all_nodes_stop_cleanly,
          a_restored_stream_continues_at_its_position, a_copy_that_is_restored_ahead_of_its_origin_misses_nothing,
          a_restored_copy_misses_nothing_whatever_the_timestamps, origins_wait_for_feature_version_3,

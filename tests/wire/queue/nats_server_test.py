@@ -65,8 +65,8 @@ def workplace():
         yield pathlib.Path(name)
 
 
-def run(*words):
-    done = subprocess.run([PROGRAM, "nats-server", *map(str, words)], capture_output=True, text=True, timeout=60, check=False)
+def run(*args):
+    done = subprocess.run([PROGRAM, "nats-server", *map(str, args)], capture_output=True, text=True, timeout=60, check=False)
     return done.returncode, done.stdout + done.stderr
 
 
@@ -77,29 +77,29 @@ def login(server, user, password, **more):
 def files_are_judged_with_their_lines():
     with workplace() as folder:
         path = folder / "a.conf"
-        for text, words in [("port: 1\nmax_payloda: 1", "a.conf:2: max_payloda: unknown setting: did you mean max_payload?"),
-                            ("\ncluster {\n port: 1", "a.conf:2: the bracket that opens here is not closed"),
-                            ("# old\rport:\u00a01\rx: 1", "a.conf:3: x: unknown setting"),
-                            ("jetstream {\nstore_dir=\nmax_file=1G }", "a.conf:2: store_dir: expected a value on the same line"),
-                            ("server_name: two words\nport: 1", "a.conf:1: words: expected a value on the same line; quote a string that contains spaces"),
-                            (r'server_name: "\u0041"', "a backslash must be followed by"), (r"server_name: a\q", "a backslash must be followed by"),
-                            (r'"p\x6frt": 1', r"p\x6frt: unknown setting"), (r"max_payload: \x39XB", '"9XB" is not a number'),
-                            ("server_name: $a\\x41\nx: 1", "a.conf:2: x: unknown setting"),
-                            ("port: $NOWHERE", "undefined variable NOWHERE"),
-                            ("include a.conf", "nested too deeply"), ("max_payload: 9MB\nmax_pending: 8MB", "must be from 9437184 to"),
-                            ("operator: a.jwt", "a.conf:1: operator: not supported"),
-                            ("\nresolver: MEMORY", "a.conf:2: resolver: not supported"),
-                            ("accounts { A {}, B {} }", "one subject space"),
-                            ("authorization { users: [{user: a, permissions: {publsh: a}}] }", "publsh: unknown or unsupported key"),
-                            ("authorization { token: \"\" }", "set only one of: a token"), ("tls { verify: true }", "tls requires cert_file")]:
+        for text, message in [("port: 1\nmax_payloda: 1", "a.conf:2: max_payloda: unknown setting: did you mean max_payload?"),
+                              ("\ncluster {\n port: 1", "a.conf:2: the bracket that opens here is not closed"),
+                              ("# old\rport:\u00a01\rx: 1", "a.conf:3: x: unknown setting"),
+                              ("jetstream {\nstore_dir=\nmax_file=1G }", "a.conf:2: store_dir: expected a value on the same line"),
+                              ("server_name: two words\nport: 1", "a.conf:1: words: expected a value on the same line; quote a string that contains spaces"),
+                              (r'server_name: "\u0041"', "a backslash must be followed by"), (r"server_name: a\q", "a backslash must be followed by"),
+                              (r'"p\x6frt": 1', r"p\x6frt: unknown setting"), (r"max_payload: \x39XB", '"9XB" is not a number'),
+                              ("server_name: $a\\x41\nx: 1", "a.conf:2: x: unknown setting"),
+                              ("port: $NOWHERE", "undefined variable NOWHERE"),
+                              ("include a.conf", "nested too deeply"), ("max_payload: 9MB\nmax_pending: 8MB", "must be from 9437184 to"),
+                              ("operator: a.jwt", "a.conf:1: operator: not supported"),
+                              ("\nresolver: MEMORY", "a.conf:2: resolver: not supported"),
+                              ("accounts { A {}, B {} }", "one subject space"),
+                              ("authorization { users: [{user: a, permissions: {publsh: a}}] }", "publsh: unknown or unsupported key"),
+                              ("authorization { token: \"\" }", "set only one of: a token"), ("tls { verify: true }", "tls requires cert_file")]:
             path.write_bytes(text.encode())
-            code, said = run("-t", "-c", path)
-            check(code == 1 and words in said, f"{text}: {code} {said}")
-        code, said = run("-t", "--config", ROOT / "tests/fuzz/corpus/nats_conf/server.conf")
-        check(code == 0 and "ignored" not in said and "is valid" in said, said)
+            code, output = run("-t", "-c", path)
+            check(code == 1 and message in output, f"{text}: {code} {output}")
+        code, output = run("-t", "--config", ROOT / "tests/fuzz/corpus/nats_conf/server.conf")
+        check(code == 0 and "ignored" not in output and "is valid" in output, output)
         path.write_text('leafnodes {\nremotes: [{url: "nats://hub"}] }')
-        code, said = run("-t", "-c", path)
-        check(code == 0 and "a.conf:2: remotes: leaf nodes are not supported" in said, said)
+        code, output = run("-t", "-c", path)
+        check(code == 0 and "a.conf:2: remotes: leaf nodes are not supported" in output, output)
         equal(run("-v"), (0, "nats-server: v2.10.29\n"))
         check("unknown flag -x" in run("-x")[1], "a flag that there is not")
 
@@ -158,8 +158,8 @@ def a_disabled_jetstream_has_no_responders_and_keeps_its_streams() -> None:
         with Server(folder, "after", "-c", file, "-sd", folder / "store", "-js") as server:
             nats_rig.wait_serving([server.nats])
             equal(observe(server), (True, False, False))
-        status, said = run("-t", "-c", file, "--cluster=nats://127.0.0.1:6222")
-        check(status == 0 and "ignored: jetstream" in said, said)
+        status, output = run("-t", "-c", file, "--cluster=nats://127.0.0.1:6222")
+        check(status == 0 and "ignored: jetstream" in output, output)
 
 
 def a_disabled_jetstream_delivers_nothing() -> None:
@@ -178,9 +178,9 @@ def a_disabled_jetstream_delivers_nothing() -> None:
             server.wait_ready()
             with Link(server.nats) as link:
                 link.send("SUB pushed 1\r\n")
-                heard = link.flush()
+                received = link.flush()
                 rig.wait_until("the stream is open", lambda: rig.ask(port, "GET", "/jsz").json()["messages"] == 1)
-                equal(heard + link.flush(), [])
+                equal(received + link.flush(), [])
         with Server(folder, "after", "-sd", folder / "store") as server:
             nats_rig.wait_serving([server.nats])
             with Link(server.nats) as link:
@@ -188,7 +188,7 @@ def a_disabled_jetstream_delivers_nothing() -> None:
                 equal(link.hear().data, b"one")
 
 
-def a_wait_for_the_name_of_a_route_is_told():
+def a_wait_for_the_name_of_a_route_is_reported():
     """No query is made for a name with an empty label."""
     with workplace() as folder:
         server = Server(folder, "one", "-sd", folder / "one", "--routes", "nats://a..b:6222", alone=False)
@@ -202,8 +202,8 @@ def a_wait_for_the_name_of_a_route_is_told():
 
 def key_of(folder):
     """A user's nkey, and what signs with it."""
-    def openssl(*words):
-        return subprocess.run(["openssl", *words], check=True, capture_output=True, cwd=folder).stdout
+    def openssl(*args):
+        return subprocess.run(["openssl", *args], check=True, capture_output=True, cwd=folder).stdout
 
     def sign(nonce):
         (folder / "nonce").write_text(nonce)
@@ -268,12 +268,12 @@ def the_clusters_tokens_are_let_in_beside_a_hashed_one():
         server.wait_ready()
         root = wait_until("the first token", lambda: (got := rig.ask(server.http, "PUT", "/v1/acl/bootstrap")).status == 200 and got.json()["SecretID"])
 
-        def said_to(token):
+        def response_to(token):
             with Link(server.nats, auth_token=token) as link:
                 return link.flush()
 
-        wait_until("its holder is let in", lambda: said_to(root) == [])
-        equal([said_to("cheese"), said_to("chees")], [[], REFUSED])
+        wait_until("its holder is let in", lambda: response_to(root) == [])
+        equal([response_to("cheese"), response_to("chees")], [[], REFUSED])
 
 
 def wrong_passwords_keep_no_other_user_or_machine_waiting():
@@ -314,7 +314,7 @@ def certificates_name_users_and_the_monitoring_port_speaks_tls():
             authorization {{ timeout: 60, users: [{{user: "w@example.com", permissions: {{publish: done}}}}, {{user: boss, password: word}}] }}
             https: 127.0.0.1:{monitor}""")
 
-        def said_to(own):
+        def response_to(own):
             with socket.create_connection(("127.0.0.1", server.nats), timeout=30) as raw, raw.makefile("rb", buffering=0) as plain:
                 plain.readline()
                 with certificates.client(authority, own).wrap_socket(raw, server_hostname="127.0.0.1") as secure, secure.makefile("rb") as file:
@@ -323,7 +323,7 @@ def certificates_name_users_and_the_monitoring_port_speaks_tls():
 
         with Server(folder, "one", "-c", folder / "a.conf") as server:
             server.wait_ready()
-            equal([said_to(worker), said_to(stranger)], ["-ERR 'Permissions Violation for Publish to \"a\"'", REFUSED[0]])
+            equal([response_to(worker), response_to(stranger)], ["-ERR 'Permissions Violation for Publish to \"a\"'", REFUSED[0]])
             with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", monitor, timeout=30, context=certificates.client(authority, worker))) as secure:
                 secure.request("GET", "/varz")
                 varz = json.load(secure.getresponse())
@@ -348,7 +348,7 @@ def routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again():
 
 
 CASES = [files_are_judged_with_their_lines, flags_count_more_than_the_file_and_nothing_stays_without_a_store,
-         js_counts_more_than_the_file_and_a_store_of_nats_server_is_named, a_wait_for_the_name_of_a_route_is_told,
+         js_counts_more_than_the_file_and_a_store_of_nats_server_is_named, a_wait_for_the_name_of_a_route_is_reported,
          a_disabled_jetstream_has_no_responders_and_keeps_its_streams, a_disabled_jetstream_delivers_nothing,
          the_files_users_have_their_permissions_also_after_a_reload, the_clusters_tokens_are_let_in_beside_a_hashed_one,
          wrong_passwords_keep_no_other_user_or_machine_waiting,

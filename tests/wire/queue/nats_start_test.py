@@ -149,8 +149,8 @@ def messages_of_64_mib_cross_the_cluster_in_order() -> None:
             large = (bytes(range(251)) * (64 * MIB // 251 + 1))[:64 * MIB]
             for data in b"before", large, b"after":
                 writer.publish("big", data)
-            heard = (message.data for message in iter(reader.hear, None) if message.data)
-            check([next(heard) for _ in range(3)] == [b"before", large, b"after"], "the messages arrive intact")
+            received = (message.data for message in iter(reader.hear, None) if message.data)
+            check([next(received) for _ in range(3)] == [b"before", large, b"after"], "the messages arrive intact")
             if not IS_REAL:
                 check("config" in writer.api("STREAM.CREATE.kept", {"name": "kept"}), "the stream is created")
                 for subject in "kept", "$JS.API.STREAM.INFO.kept":
@@ -166,7 +166,7 @@ def values_out_of_range_are_capped_with_their_line() -> None:
         server.file.write_text("\n".join(text for text, _ in cases), encoding="utf-8")
         done = subprocess.run([PROGRAM, "nats-server", "-t", "-c", server.file], capture_output=True, text=True, check=True)
         for line, (_, used) in enumerate(cases, 1):
-            check(any(f"nats.conf:{line}: " in said and said.endswith(f"using {used}") for said in done.stderr.splitlines()),
+            check(any(f"nats.conf:{line}: " in output_line and output_line.endswith(f"using {used}") for output_line in done.stderr.splitlines()),
                   f"line {line}: {done.stderr}")
         server.start()
         with wait_until("the server listens", lambda: Link(server.nats), START_LIMIT_S) as link:
@@ -295,8 +295,8 @@ def a_second_cluster_is_reported_and_the_first_is_recovered() -> None:
 def the_ports_file_lists_four_different_ports() -> None:
     with mesh(1, "http: 127.0.0.1:-1\nwebsocket { listen: 127.0.0.1:-1, no_tls: true }") as (server,):
         folder = server.file.parent
-        words = [*server.arguments(), "-p=-1", "--cluster=nats://127.0.0.1:-1", f"--ports_file_dir={folder}"]
-        server.arguments = lambda: words
+        args = [*server.arguments(), "-p=-1", "--cluster=nats://127.0.0.1:-1", f"--ports_file_dir={folder}"]
+        server.arguments = lambda: args
         server.start()
         (path,) = wait_until("the ports file exists", lambda: list(folder.glob("*.ports")), START_LIMIT_S)
         urls = json.loads(path.read_text())

@@ -236,9 +236,9 @@ def stored_messages_are_republished_and_mapped():
         listener.flush()
         first = stored(link, "in.a", "one")
         stored(link, "in.a", "two")
-        heard = [listener.hear() for _ in range(2)][1]
-        check(heard.subject == "out.a" and heard.data == b"two" and "Nats-Subject: kept.a" in heard.headers and
-              f"Nats-Last-Sequence: {first}\r" in heard.headers, heard)
+        received = [listener.hear() for _ in range(2)][1]
+        check(received.subject == "out.a" and received.data == b"two" and "Nats-Subject: kept.a" in received.headers and
+              f"Nats-Last-Sequence: {first}\r" in received.headers, received)
     wait_until("another stream has them", lambda: api(home, "STREAM.INFO.copies")["state"]["messages"] == 2)
 
 
@@ -249,13 +249,13 @@ def a_circle_of_streams_republishes_a_message_once_each():
         link.send("SUB *.ball ball\r\n")
         for _ in range(2):  # the second is not taken for the first, and comes behind whatever that has set off
             link.publish("ping.ball")
-            heard = [link.hear().subject for _ in range(3)]
-            check(heard == ["ping.ball", "pong.ball", "ping.ball"], heard)
+            received = [link.hear().subject for _ in range(3)]
+            check(received == ["ping.ball", "pong.ball", "ping.ball"], received)
             link.api("STREAM.INFO.ping")
             check(link.flush() == [], "it goes round again")
 
 
-def a_stream_that_is_made_anew_joins_its_dead_letters():
+def a_recreated_stream_joins_its_dead_letters():
     """Their group has one replica, and grows before the stream is made."""
     setting("queue.min_replicas", 1)
     try:
@@ -341,7 +341,7 @@ def only_the_leader_reports_the_metrics_of_a_durable_consumer() -> None:
     api(home, "STREAM.DELETE.lag")
 
 
-def any_node_tells_of_all_streams():
+def any_node_reports_all_streams():
     home, others = create("told", num_replicas=3)
     with Link(others[0].nats) as link:
         stored(link, "told", "x")
@@ -373,8 +373,8 @@ def streams_wait_for_the_level():
         for suffix, body in (("INFO", b""), ("STREAM.CREATE.s", {"name": "s"})):
             refusal = api(node, suffix, body).get("error", {})
             check(refusal.get("err_code") == 10076 and "feature version 1" in refusal["description"], refusal)
-        words = [PROGRAM, "members", "level", "--raise", f"--addr=127.0.0.1:{node.http}"]
-        wait_until("its version is in the table, and the level raised", lambda: subprocess.run(words, capture_output=True).returncode == 0)
+        args = [PROGRAM, "members", "level", "--raise", f"--addr=127.0.0.1:{node.http}"]
+        wait_until("its version is in the table, and the level raised", lambda: subprocess.run(args, capture_output=True).returncode == 0)
         check("config" in api(node, "STREAM.CREATE.s", {"name": "s"}), "no stream at level 2")
 
 
@@ -393,8 +393,8 @@ def markers_and_pauses_wait_for_level_3() -> None:
         for request in requests:
             refusal = api(node, *request)
             check("requires feature version 3" in refusal.get("error", {}).get("description", ""), refusal)
-        words = [PROGRAM, "members", "level", "--raise", f"--addr=127.0.0.1:{node.http}"]
-        wait_until("the level is raised", lambda: subprocess.run(words, capture_output=True).returncode == 0 and "level" in api(node, "INFO")["api"])
+        args = [PROGRAM, "members", "level", "--raise", f"--addr=127.0.0.1:{node.http}"]
+        wait_until("the level is raised", lambda: subprocess.run(args, capture_output=True).returncode == 0 and "level" in api(node, "INFO")["api"])
         for request in requests:
             check("error" not in (response := api(node, *request)), response)
 
@@ -408,8 +408,8 @@ def searches_over_many_subjects_go_on_to_their_end():
                 link.send_request(f"wide.{i:04}.{'y' if i in (0, 8999) else 'x'}")
             return all("seq" in json.loads(link.next_answer().data or "{}") for _ in range(9000))
 
-    def got(**wish):
-        return api(home, "STREAM.MSG.GET.wide", wish)["message"]
+    def got(**pull_request):
+        return api(home, "STREAM.MSG.GET.wide", pull_request)["message"]
 
     wait_until("all are stored", store_all)
     last = got(last_by_subj="wide.*.y")
@@ -428,9 +428,9 @@ def all_nodes_stop_cleanly():
 
 
 CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_themselves, stored_messages_are_republished_and_mapped,
-         a_circle_of_streams_republishes_a_message_once_each, a_stream_that_is_made_anew_joins_its_dead_letters,
+         a_circle_of_streams_republishes_a_message_once_each, a_recreated_stream_joins_its_dead_letters,
          many_consumers_do_not_make_the_metrics_too_large_to_scrape, only_the_leader_reports_the_metrics_of_a_durable_consumer,
-         any_node_tells_of_all_streams, new_subjects_are_taken_at_every_node, searches_over_many_subjects_go_on_to_their_end,
+         any_node_reports_all_streams, new_subjects_are_taken_at_every_node, searches_over_many_subjects_go_on_to_their_end,
          what_is_acknowledged_outlives_the_leader_in_its_order,
          publishers_wait_for_slow_disks_and_full_ones_refuse, requests_that_wait_for_slow_disks_count_whole,
          all_nodes_stop_cleanly, a_new_stream_is_known_at_all_edges_of_a_node_that_has_more, streams_wait_for_the_level,

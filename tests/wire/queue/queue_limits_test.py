@@ -160,10 +160,10 @@ def a_consumer_learns_of_the_pending_limit_when_it_is_created() -> None:
     most = limits.value("CONSUMER_PENDING_MAX")
     with connect() as link:
         rig.check(not add_stream(link, "P"), "no stream")
-        for name, asked in (("at", most), ("past", most + 1), ("unlimited", -1)):
-            config = {"durable_name": name, "ack_policy": "explicit", "max_ack_pending": asked}
+        for name, requested in (("at", most), ("past", most + 1), ("unlimited", -1)):
+            config = {"durable_name": name, "ack_policy": "explicit", "max_ack_pending": requested}
             made = link.api(f"CONSUMER.CREATE.P.{name}", {"stream_name": "P", "config": config})
-            rig.check((f"limit of {most}" in made.get("warning", "")) == (asked != most), made)
+            rig.check((f"limit of {most}" in made.get("warning", "")) == (requested != most), made)
     rig.wait_until("the limit is logged", lambda: f"stream=P consumer=past limit={most}" in CLUSTER.nodes[0].log())
     shown = run("queue", "info", "P", "--addr", f"127.0.0.1:{CLUSTER.nodes[0].http}")
     rig.check("warning: past: max_ack_pending" in shown and "warning: at:" not in shown, shown)
@@ -228,9 +228,9 @@ def lists_say_what_they_omit() -> None:
     rig.check("more (--json lists all)" in shown, shown[:1000])
 
 
-def run(*words: str, **environment: str) -> str:
+def run(*args: str, **environment: str) -> str:
     """Returns the output of a command that fails, and otherwise an empty string."""
-    done = subprocess.run([PROGRAM, *words], capture_output=True, text=True, timeout=120, env=environment, check=False)
+    done = subprocess.run([PROGRAM, *args], capture_output=True, text=True, timeout=120, env=environment, check=False)
     return done.stdout + done.stderr if done.returncode != 0 or "warning" in done.stderr else ""
 
 

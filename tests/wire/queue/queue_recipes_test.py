@@ -20,7 +20,7 @@ PAGE = (pathlib.Path(__file__).resolve().parents[3] / "docs/guides/queue.md").re
 BEGINNING = re.search(r"```js\n(.*?)```", PAGE, re.S)[1]
 
 
-def words(text):
+def normalized(text):
     return re.sub(r"\S+T\S+Z|\d+s ago|(?<=\nreplicas).*", "", text).split()
 
 
@@ -31,7 +31,7 @@ def recipe(name, program, session):
         environment = {**os.environ, "PATH": f"{PROGRAM.parent}:{os.environ['PATH']}", "NATS_URL": f"127.0.0.1:{node.nats}", "FLOTILLA_ADDR": f"127.0.0.1:{node.http}"}
         for line, shown in re.findall(r"^\$ (.*)\n((?:[^$].*\n|\n)*?)(?=\$ |\Z)", session, re.M):
             done = subprocess.run(line, shell=True, cwd=FOLDER, env=environment, capture_output=True, text=True, timeout=60)
-            rig.check(done.returncode == 0 and words(done.stdout) == words(shown), f"{line}:\n{done.stdout}{done.stderr}")
+            rig.check(done.returncode == 0 and normalized(done.stdout) == normalized(shown), f"{line}:\n{done.stdout}{done.stderr}")
 
     case.__name__ = name
     return case

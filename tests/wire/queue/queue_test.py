@@ -29,15 +29,15 @@ CLEAN = {name: value for name, value in os.environ.items() if not name.startswit
 BUCKET = {"max_msgs_per_subject": 2, "discard": "new", "allow_rollup_hdrs": True, "deny_delete": True, "allow_direct": True}
 
 
-def command(*words):
-    named = "--nats" in words or "--addr" in words
-    return [PROGRAM, *map(str, words), *([] if named else ["--addr", f"127.0.0.1:{CLUSTER.nodes[0].http}"])]
+def command(*args):
+    named = "--nats" in args or "--addr" in args
+    return [PROGRAM, *map(str, args), *([] if named else ["--addr", f"127.0.0.1:{CLUSTER.nodes[0].http}"])]
 
 
-def run(*words, code=0, data=b"", **environment):
-    done = subprocess.run(command(*words), input=data, capture_output=True, env={**CLEAN, **environment}, preexec_fn=rig.die_with_parent, timeout=120)
+def run(*args, code=0, data=b"", **environment):
+    done = subprocess.run(command(*args), input=data, capture_output=True, env={**CLEAN, **environment}, preexec_fn=rig.die_with_parent, timeout=120)
     text = (done.stdout + done.stderr).decode(errors="surrogateescape")
-    check(done.returncode == code, f"{words}: exit status {done.returncode}: {text}")
+    check(done.returncode == code, f"{args}: exit status {done.returncode}: {text}")
     return text
 
 
@@ -102,8 +102,8 @@ def following(cluster, *streams):
             follower.kill()
 
 
-def peeked(*words):
-    return [json.loads(line) for line in run("queue", *words, "--json").splitlines()]
+def peeked(*args):
+    return [json.loads(line) for line in run("queue", *args, "--json").splitlines()]
 
 
 @contextlib.contextmanager
@@ -142,13 +142,13 @@ def relay_that_answers(port, instead):
             while client := listener.accept()[0]:
                 with client, client.makefile("rb") as lines, nats_rig.Link(port) as link, contextlib.suppress(ConnectionError):
                     client.sendall(f"INFO {json.dumps(link.info)}\r\n".encode())
-                    for verb, *words in (line.decode().split() for line in lines):
+                    for verb, *fields in (line.decode().split() for line in lines):
                         if verb == "PING":
                             client.sendall(b"PONG\r\n")
                         elif verb == "PUB":
-                            body = lines.read(int(words[2]) + 2)[:-2]
-                            text = json.dumps(instead(words[0]) or json.loads(link.request(words[0], body).data))
-                            client.sendall(f"MSG {words[1]} 1 {len(text)}\r\n{text}\r\n".encode())
+                            body = lines.read(int(fields[2]) + 2)[:-2]
+                            text = json.dumps(instead(fields[0]) or json.loads(link.request(fields[0], body).data))
+                            client.sendall(f"MSG {fields[1]} 1 {len(text)}\r\n{text}\r\n".encode())
 
     threading.Thread(target=serve, daemon=True).start()
     yield listener.getsockname()[1]
@@ -347,9 +347,9 @@ def a_late_consumer_may_have_several_filters():
     for number, token in enumerate("abcbcacb", 1):
         store(THEIRS, f"several.{token}", str(number))
     config = {"durable_name": "c", "ack_policy": "explicit", "deliver_policy": "by_start_sequence", "opt_start_seq": 4, "filter_subjects": ["several.a", "several.b"]}
-    told = {"name": "c", "created": "2200-01-01T00:00:00Z", "config": config, "delivered": {"consumer_seq": 2, "stream_seq": 6}, "num_ack_pending": 2}
+    reported = {"name": "c", "created": "2200-01-01T00:00:00Z", "config": config, "delivered": {"consumer_seq": 2, "stream_seq": 6}, "num_ack_pending": 2}
     make_consumer(THEIRS, "several", "c")
-    with relay_that_answers(REAL.nodes[0].nats, {"$JS.API.CONSUMER.LIST.several": {"total": 1, "consumers": [told]}}.get) as port:
+    with relay_that_answers(REAL.nodes[0].nats, {"$JS.API.CONSUMER.LIST.several": {"total": 1, "consumers": [reported]}}.get) as port:
         has(run(*importing("several", port=port)), "all messages after sequence 2 will be redelivered")
     equal([one.data for one in pull(OURS, "several", "c", 3)], [b"4", b"6", b"8"])
 
@@ -366,7 +366,7 @@ def a_stream_that_is_away_is_waited_for_unless_others_are_chosen():
 
 
 def a_consumer_that_is_away_keeps_no_message_back():
-    def told():
+    def reports_skipped_consumers():
         done = subprocess.run(command(*importing("watched", port=port), "--timeout", 1), capture_output=True, text=True, env=CLEAN, preexec_fn=rig.die_with_parent)
         return done.returncode == 1 and "each consumer of watched was skipped" in done.stderr
 
@@ -374,7 +374,7 @@ def a_consumer_that_is_away_keeps_no_message_back():
     make_consumer(THEIRS, "watched", "away")
     store(THEIRS, "watched.a", "1")
     with relay_that_answers(REAL.nodes[0].nats, {"$JS.API.CONSUMER.LIST.watched": {"total": 1, "missing": ["away"]}}.get) as port:
-        rig.wait_until("a run had answers in time, and has told it", told)
+        rig.wait_until("a run had answers in time, and has told it", reports_skipped_consumers)
     copied("watched")
 
 
@@ -390,7 +390,7 @@ def what_has_gone_there_pushes_out_nothing_here():
         copied(name)
 
 
-def messages_that_are_missing_here_are_told():
+def messages_that_are_missing_here_are_reported():
     for name in ("holed", "drained"):
         make(THEIRS, name)
         store(THEIRS, f"{name}.a", *"123")
@@ -492,14 +492,14 @@ def it_follows_buckets_and_queues_while_a_leader_dies():
             here = [link.api(f"STREAM.INFO.{name}").get("state", {}) for name in names]
             return all(state(THEIRS, name).items() <= one.items() for name, one in zip(names, here)) and link.api("CONSUMER.INFO.tasks.worker").get("name")
 
-    def told(ask):
+    def with_link(action):
         with nats_rig.Link(watched.nats, timeout_s=5) as link:
-            return ask(link)
+            return action(link)
 
     with nats_rig.Cluster(PROGRAM) as three, following(three, *names):
         watched = three.nodes[0]
         rig.wait_until("all is here", level, 60)
-        leader = rig.wait_until("it has a home", lambda: told(lambda link: link.api("STREAM.INFO.tasks").get("cluster", {}).get("leader")))
+        leader = rig.wait_until("it has a home", lambda: with_link(lambda link: link.api("STREAM.INFO.tasks").get("cluster", {}).get("leader")))
         victim = three.nodes[int(leader[1:]) - 1]
         watched = next(node for node in three.nodes if node is not victim)
         victim.kill()
@@ -515,7 +515,7 @@ def it_follows_buckets_and_queues_while_a_leader_dies():
         store(THEIRS, "tasks.a", *"678")
         rig.wait_until("all is here again", level, 60)
         for name in names:
-            rig.wait_until(f"{name} has the same messages", lambda name=name: told(lambda link: contents(link, name)) == contents(THEIRS, name))
+            rig.wait_until(f"{name} has the same messages", lambda name=name: with_link(lambda link: contents(link, name)) == contents(THEIRS, name))
 
 
 def logins_and_tls_are_those_of_nats():
@@ -554,7 +554,7 @@ CASES = [messages_are_published_shown_purged_and_removed, refusals_have_their_re
          the_token_goes_to_the_port_that_the_node_names, what_a_terminal_obeys_is_escaped_in_json_and_names_keep_their_letters,
          only_a_stream_says_that_a_message_is_stored, a_large_message_behind_a_gap_is_not_read_without_bound,
          streams_come_with_their_sequences_times_and_gaps, consumers_go_on_where_they_were, an_interrupted_import_goes_on, what_lives_here_is_not_touched,
-         consumers_that_began_late_get_no_history_and_miss_nothing, what_has_gone_there_pushes_out_nothing_here, messages_that_are_missing_here_are_told,
+         consumers_that_began_late_get_no_history_and_miss_nothing, what_has_gone_there_pushes_out_nothing_here, messages_that_are_missing_here_are_reported,
          gaps_may_be_too_many_for_a_list, what_consumers_want_stays_while_they_come_and_go,
          a_server_without_a_leader_is_left_for_the_next, a_late_consumer_may_have_several_filters, a_stream_that_is_away_is_waited_for_unless_others_are_chosen,
          a_consumer_that_is_away_keeps_no_message_back, no_subject_is_altered, it_follows_buckets_and_queues_while_a_leader_dies]
