@@ -212,7 +212,7 @@ def a_limit_that_is_too_low_is_named() -> None:
         limits |= {f"--as={600 * MIB}": "ulimit -v", f"--data={100 * MIB}": "ulimit -d",
                    f"--stack={32 * KIB}": "ulimit -s"}
     for limit, name in limits.items():
-        check(name in (said := refusal_under([limit])), f"{limit}: {said}")
+        check(name in (output := refusal_under([limit])), f"{limit}: {output}")
 
 
 def a_node_serves_under_limits_that_are_enough() -> None:

@@ -70,17 +70,17 @@ def the_api_is_served_to_curl_python_and_node():
         url = f"https://127.0.0.1:{it.port}/v1/kv/large?raw"
         for version in (["--tls-max", "1.2"], ["--tlsv1.3"]):
             command = ["curl", "-s", *version, "--cacert", it.authority["pem"], "-w", "%{http_version}", url, url]
-            told = subprocess.run(command, capture_output=True, timeout=60)
-            check(told.stdout == (value + b"1.1") * 2, f"curl {version} gets it twice on one connection: {told.stderr}")
+            output = subprocess.run(command, capture_output=True, timeout=60)
+            check(output.stdout == (value + b"1.1") * 2, f"curl {version} gets it twice on one connection: {output.stderr}")
         script = f"fetch({url!r}).then(async a => process.stdout.write(await a.text()))"
         if shutil.which("node"):
-            told = subprocess.run(["node", "-e", script], capture_output=True, timeout=60,
-                                  env={**os.environ, "NODE_EXTRA_CA_CERTS": str(it.authority["pem"])})
-            check(told.stdout == value, f"node gets it: {told.stderr}")
+            output = subprocess.run(["node", "-e", script], capture_output=True, timeout=60,
+                                    env={**os.environ, "NODE_EXTRA_CA_CERTS": str(it.authority["pem"])})
+            check(output.stdout == value, f"node gets it: {output.stderr}")
         check(rig.ask(it.node.http, "GET", "/v1/kv/large?raw").body == value, "the port beside it is in the clear")
 
 
-def who_has_no_certificate_is_not_served_where_one_is_asked_for():
+def a_client_without_a_certificate_is_rejected_where_one_is_required():
     with Secure() as it:
         it.start(**{"tls-clients": it.authority["pem"]})
         own = certificate(it.root, "ann", it.authority)
@@ -158,7 +158,7 @@ def names_choose_certificates_which_are_read_again():
         check(kept.getresponse().status == 200, "what was open goes on")
 
 
-def what_is_missing_is_said():
+def errors_name_what_is_missing():
     with Secure() as it:
         locked = it.root / "locked.key"
         subprocess.run(["openssl", "pkey", "-in", it.server["key"], "-aes256", "-passout", "pass:word", "-out", locked], check=True)
@@ -197,9 +197,9 @@ class Echo(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def found(asked):
+def found(request):
     """What Echo has answered; None: there is no route yet."""
-    return asked[0].json() if asked[0].status == 200 else None
+    return request[0].json() if request[0].status == 200 else None
 
 
 class Page(http.server.BaseHTTPRequestHandler):
@@ -263,15 +263,15 @@ def the_command_line_speaks_tls():
         own = certificate(it.root, "ann", it.authority)
         it.start(**{"tls-clients": it.authority["pem"]})
 
-        def told(*words, **files):
+        def run_with_tls_files(*args, **files):
             environment = {f"FLOTILLA_TLS_{name.upper()}": str(path) for name, path in files.items()}
-            return subprocess.run([PROGRAM, *words, "--addr", f"https://127.0.0.1:{it.port}"], capture_output=True, text=True, timeout=60,
+            return subprocess.run([PROGRAM, *args, "--addr", f"https://127.0.0.1:{it.port}"], capture_output=True, text=True, timeout=60,
                                   env={**os.environ, **environment})
 
         known = {"servers": it.authority["pem"], "certificate": own["pem"], "key": own["key"]}
-        check(told("kv", "put", "a", "b", **known).returncode == 0, "it writes")
-        check(told("kv", "get", "a", **known).stdout == "b", "it reads")
-        stranger = told("kv", "get", "a")
+        check(run_with_tls_files("kv", "put", "a", "b", **known).returncode == 0, "it writes")
+        check(run_with_tls_files("kv", "get", "a", **known).stdout == "b", "it reads")
+        stranger = run_with_tls_files("kv", "get", "a")
         check(stranger.returncode == 3 and "certificate" in stranger.stderr, stranger.stderr)
         plain = subprocess.run([PROGRAM, "status", "--addr", f"127.0.0.1:{it.port}"], capture_output=True, text=True, timeout=60)
         check(plain.returncode == 3 and "if the server uses TLS, use https://" in plain.stderr, plain.stderr)
@@ -287,8 +287,8 @@ def the_gateway_serves_clients_that_speak_tls():
         check(answer.status == 200, answer.text())
         file = it.root / "gateway.yaml"
         file.write_text("routes:\n- {match: /away/*, redirect: /there/}\n- {match: /*, to: web}\n")
-        told = subprocess.run([PROGRAM, "apply", "-f", file, "--addr", f"127.0.0.1:{it.node.http}"], capture_output=True, text=True, timeout=60)
-        check(told.returncode == 0, told.stderr)
+        output = subprocess.run([PROGRAM, "apply", "-f", file, "--addr", f"127.0.0.1:{it.node.http}"], capture_output=True, text=True, timeout=60)
+        check(output.returncode == 0, output.stderr)
         seen = rig.wait_until("the route is there", lambda: found(it.request("GET", "/x", name="one.example")))
         check(seen["x-forwarded-proto"] == "https", seen)
         check(found((rig.ask(it.node.gateway, "GET", "/x"), ""))["x-forwarded-proto"] == "http", "the port beside it is in the clear")
@@ -297,15 +297,15 @@ def the_gateway_serves_clients_that_speak_tls():
         check(answer.body == body and shown == "server", "bodies pass both ways")
         for version in (b"2", b"1.1"):
             url = f"https://127.0.0.1:{it.port}/echo"
-            told = subprocess.run(["curl", "-s", f"--http{version.decode()}", "--cacert", it.authority["pem"], "-w", "%{http_version}", "--data-binary", "@-", url],
-                                  input=body, capture_output=True, timeout=60)
-            check(told.stdout == body + version, f"curl speaks HTTP/{version.decode()}: {told.stderr}")
+            output = subprocess.run(["curl", "-s", f"--http{version.decode()}", "--cacert", it.authority["pem"], "-w", "%{http_version}", "--data-binary", "@-", url],
+                                    input=body, capture_output=True, timeout=60)
+            check(output.stdout == body + version, f"curl speaks HTTP/{version.decode()}: {output.stderr}")
         answer = it.request("GET", "/away/a", name="one.example")[0]
         check(answer.status in (301, 302, 307, 308) and answer.headers["Location"] in ("/there/", "/there/a"), answer.headers)
         it.node.stop()
 
 
-def the_gateway_asks_services_over_tls():
+def the_gateway_calls_services_over_tls():
     with Secure() as it:
         at = service_at(it, Echo)
         it.node.start(**{"tls-servers": it.authority["pem"]})
@@ -323,8 +323,8 @@ routes:
 - {{match: /wrong, to: wrong}}
 - {{match: /plain, to: plain}}
 """)
-        told = subprocess.run([PROGRAM, "apply", "-f", file, "--addr", f"127.0.0.1:{it.node.http}"], capture_output=True, text=True, timeout=60)
-        check(told.returncode == 0, told.stderr)
+        output = subprocess.run([PROGRAM, "apply", "-f", file, "--addr", f"127.0.0.1:{it.node.http}"], capture_output=True, text=True, timeout=60)
+        check(output.returncode == 0, output.stderr)
         rig.wait_until("the routes are there", lambda: rig.ask(it.node.gateway, "GET", "/named").status == 200)
         body = os.urandom(3000000)
         for path in ("/named", "/any"):
@@ -354,10 +354,10 @@ def a_service_has_an_authority_of_its_own():
             file.write_text(f"services:\n{services}routes:\n{routes}")
             return subprocess.run([PROGRAM, "apply", "-f", file, "--addr", f"127.0.0.1:{it.node.http}"], capture_output=True, text=True, timeout=60)
 
-        told = apply("path")
-        check(told.returncode != 0 and "must contain PEM certificates" in told.stderr, told.stderr)
-        told = apply("own", "other", "cut")
-        check(told.returncode == 0, told.stderr)
+        output = apply("path")
+        check(output.returncode != 0 and "must contain PEM certificates" in output.stderr, output.stderr)
+        output = apply("own", "other", "cut")
+        check(output.returncode == 0, output.stderr)
         rig.wait_until("its certificate is believed", lambda: rig.ask(it.node.gateway, "GET", "/own").status == 200)
         for name in ("other", "cut"):
             check(rig.ask(it.node.gateway, "GET", f"/{name}").status in (502, 503), f"{name} is not")
@@ -377,18 +377,18 @@ def an_intermediate_ca_is_trusted_without_its_root():
         it.start(**{"tls-clients": it.authority["pem"], "tls-servers": it.authority["pem"]})
         it.cluster.wait_settled()
 
-        def cli(*words, own=ann):
+        def cli(*args, own=ann):
             env = {**os.environ, "FLOTILLA_ADDR": f"https://127.0.0.1:{it.port}", "FLOTILLA_TLS_SERVERS": it.authority["pem"],
                    "FLOTILLA_TLS_CERTIFICATE": own["pem"], "FLOTILLA_TLS_KEY": own["key"]}
-            return subprocess.run([PROGRAM, *words], env=env, capture_output=True, text=True, timeout=60)
+            return subprocess.run([PROGRAM, *args], env=env, capture_output=True, text=True, timeout=60)
 
         tls = {"name": "service.example"}
         file = it.root / "gateway.yaml"
         file.write_text(json.dumps({
             "services": {"file": {"at": at, "tls": tls}, "inline": {"at": at, "tls": {**tls, "authorities": it.authority["pem"].read_text()}}},
             "routes": [{"match": f"/{name}", "to": name} for name in ("file", "inline")]}))
-        told = cli("apply", "-f", file)
-        check(told.returncode == 0, f"the listener and the command line trust each other: {told.stderr}")
+        output = cli("apply", "-f", file)
+        check(output.returncode == 0, f"the listener and the command line trust each other: {output.stderr}")
         check(cli("status", own=bob).returncode != 0, "a client of another CA below the same root is served")
         for path in ("/file", "/inline"):
             rig.wait_until(f"the gateway trusts {path}", lambda: rig.ask(it.node.gateway, "GET", path).status == 200)
@@ -404,7 +404,7 @@ def the_next_process_takes_clients_over():
         it.start(**flags)
         before, failures, over = it.node.process, [], threading.Event()
 
-        def ask_on():
+        def keep_requesting():
             while not over.is_set():
                 try:
                     if it.request("GET", "/nothing", name="one.example")[0].status not in (404, 503):
@@ -412,15 +412,15 @@ def the_next_process_takes_clients_over():
                 except (OSError, http.client.HTTPException) as failure:
                     failures.append(repr(failure))
 
-        asker = threading.Thread(target=ask_on)
-        asker.start()
+        requester = threading.Thread(target=keep_requesting)
+        requester.start()
         try:
             it.node.process = None
             it.start(**flags, take_over="true")
             check(before.wait(60) == 0, "the first one ends by itself")
         finally:
             over.set()
-            asker.join()
+            requester.join()
         check(not failures, failures[:3])
         check(it.request("GET", "/nothing", name="one.example")[1] == "server", "the next one serves")
 
@@ -456,15 +456,15 @@ def a_load_balancer_speaks_before_the_handshake():
 if __name__ == "__main__":
     sys.exit(rig.run_cases([
         the_api_is_served_to_curl_python_and_node,
-        who_has_no_certificate_is_not_served_where_one_is_asked_for,
+        a_client_without_a_certificate_is_rejected_where_one_is_required,
         a_token_may_belong_to_a_certificate,
         clients_that_come_again_take_up_their_session,
         names_choose_certificates_which_are_read_again,
-        what_is_missing_is_said,
+        errors_name_what_is_missing,
         services_that_speak_tls_are_checked,
         the_command_line_speaks_tls,
         the_gateway_serves_clients_that_speak_tls,
-        the_gateway_asks_services_over_tls,
+        the_gateway_calls_services_over_tls,
         a_service_has_an_authority_of_its_own,
         an_intermediate_ca_is_trusted_without_its_root,
         the_next_process_takes_clients_over,

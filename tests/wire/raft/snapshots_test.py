@@ -20,9 +20,9 @@ KEYS = {1: "/v1/kv", 2: "/v1/flotilla/groups/2/kv"}
 VALUE_BYTES = 100_000
 
 
-def flotilla(*words):
-    done = subprocess.run([PROGRAM, *words], capture_output=True, text=True, timeout=90, check=False)
-    check(done.returncode == 0, f"{words}: {done.stdout}{done.stderr}")
+def flotilla(*args):
+    done = subprocess.run([PROGRAM, *args], capture_output=True, text=True, timeout=90, check=False)
+    check(done.returncode == 0, f"{args}: {done.stdout}{done.stderr}")
     return done.stdout
 
 

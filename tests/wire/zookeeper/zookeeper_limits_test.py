@@ -37,18 +37,18 @@ def wait_logged(text: str) -> None:
     wait_until(f"the log has {text}", lambda: text in NODE.log())
 
 
-def ask(method: str, path: str, body: object = None) -> rig.Answer:
+def request(method: str, path: str, body: object = None) -> rig.Answer:
     return rig.ask(NODE.http, method, f"/v1/{path}", None if body is None else json.dumps(body))
 
 
 def release(prefix: str, keys: int = 1) -> rig.Answer:
     names = [f"k{i}" for i in range(keys)]
-    equal(ask("PUT", f"flotilla/config/values/{prefix}/", {"values": dict.fromkeys(names, "old")}).status, 200)
-    return ask("PUT", f"flotilla/config/releases/{prefix}/", {"label": "canary", "values": dict.fromkeys(names, "new")})
+    equal(request("PUT", f"flotilla/config/values/{prefix}/", {"values": dict.fromkeys(names, "old")}).status, 200)
+    return request("PUT", f"flotilla/config/releases/{prefix}/", {"label": "canary", "values": dict.fromkeys(names, "new")})
 
 
 def releases() -> list[dict[str, Any]]:
-    return ask("GET", "flotilla/config").json()["releases"]
+    return request("GET", "flotilla/config").json()["releases"]
 
 
 def an_acl_has_entries_up_to_the_limit() -> None:
@@ -146,25 +146,25 @@ def a_command_takes_servers_up_to_the_limit() -> None:
 
 
 def shared_configuration_is_accepted_up_to_each_limit() -> None:
-    check_boundaries({"SHARED_CONFIG_PREFIX_MAX": lambda n: ask("PUT", f"flotilla/config/shares/{'p' * (n - 1)}/")})
-    equal(ask("DELETE", "flotilla/config/shares/" + ask("GET", "flotilla/config").json()["shares"][0]["prefix"]).status, 200)
+    check_boundaries({"SHARED_CONFIG_PREFIX_MAX": lambda n: request("PUT", f"flotilla/config/shares/{'p' * (n - 1)}/")})
+    equal(request("DELETE", "flotilla/config/shares/" + request("GET", "flotilla/config").json()["shares"][0]["prefix"]).status, 200)
     for i in range(1, limits.value("SHARED_CONFIG_PREFIXES_MAX")):
-        equal(ask("PUT", f"flotilla/config/shares/c{i}/").status, 200)
+        equal(request("PUT", f"flotilla/config/shares/c{i}/").status, 200)
     for i in range(1, limits.value("SHARED_CONFIG_RELEASES_MAX")):
         equal(release(f"c1/r{i}").status, 200)
     check_boundaries({
-        "SHARED_CONFIG_PREFIXES_MAX": lambda n: ask("PUT", f"flotilla/config/shares/c{n}/"),
-        "SHARED_CONFIG_STEP_KEYS": lambda n: ask("PUT", "flotilla/config/values/c2/", {"values": {f"k{i}": "v" for i in range(n)}}),
+        "SHARED_CONFIG_PREFIXES_MAX": lambda n: request("PUT", f"flotilla/config/shares/c{n}/"),
+        "SHARED_CONFIG_STEP_KEYS": lambda n: request("PUT", "flotilla/config/values/c2/", {"values": {f"k{i}": "v" for i in range(n)}}),
         "SHARED_CONFIG_RELEASES_MAX": lambda n: release(f"c1/r{n}"),
         "SHARED_CONFIG_RELEASE_KEYS": lambda n: release("c1/r1", n),
     })
     for one in releases():
-        equal(ask("DELETE", f"flotilla/config/releases/{one['prefix']}").status, 200)
+        equal(request("DELETE", f"flotilla/config/releases/{one['prefix']}").status, 200)
 
 
 def the_log_names_the_limit_of_a_shared_znode() -> None:
     most = limits.value("KV_VALUE_MAX")
-    equal(ask("PUT", "flotilla/config/shares/c1/").status, 200)
+    equal(request("PUT", "flotilla/config/shares/c1/").status, 200)
     with session() as link:
         link.call("create", "/c1", b"", jute.OPEN, 0)
         equal([link.call("create", f"/c1/{n}", bytes(n), jute.OPEN, 0).error for n in (most, most + 1)], [0, BAD_ARGUMENTS])
@@ -172,12 +172,12 @@ def the_log_names_the_limit_of_a_shared_znode() -> None:
 
 
 def the_history_lists_as_many_versions_as_requested() -> None:
-    equal(ask("PUT", "flotilla/config/shares/c1/").status, 200)
+    equal(request("PUT", "flotilla/config/shares/c1/").status, 200)
     with session() as link:
         link.call("create", "/c1", b"", jute.OPEN, 0)
         link.ask([("create", f"/c1/h{i}", b"v", jute.OPEN, 0) for i in range(1100)])
         equal({link.hear().error for _ in range(1100)}, {0})
-    equal(len(ask("GET", "flotilla/config/history/c1/?limit=1100").json()["versions"]), 1100)
+    equal(len(request("GET", "flotilla/config/history/c1/?limit=1100").json()["versions"]), 1100)
 
 
 def readers_of_a_release_beyond_the_limit_are_logged() -> None:
@@ -185,12 +185,12 @@ def readers_of_a_release_beyond_the_limit_are_logged() -> None:
         operations = [{"Service": {"Verb": "set", "Node": "canaries", "Service": {
             "ID": f"i{i}", "Service": "web", "Address": f"198.18.{i // 250}.{i % 250 + 1}", "Tags": ["canary"]}}} for i in numbers]
         for at in range(0, len(operations), 128):
-            equal(ask("PUT", "txn", operations[at:at + 128]).status, 200)
+            equal(request("PUT", "txn", operations[at:at + 128]).status, 200)
 
     most = limits.value("SHARED_CONFIG_READERS_MAX")
-    equal(ask("PUT", "catalog/register", {"Node": "canaries", "Address": "127.0.0.1"}).status, 200)
+    equal(request("PUT", "catalog/register", {"Node": "canaries", "Address": "127.0.0.1"}).status, 200)
     register(range(most))
-    equal((ask("PUT", "flotilla/config/shares/c1/").status, release("c1/wide").status), (200, 200))
+    equal((request("PUT", "flotilla/config/shares/c1/").status, release("c1/wide").status), (200, 200))
     wait_until("every address is a reader", lambda: [len(one.get("readers") or []) for one in releases()] == [most])
     check("config_readers_omitted" not in NODE.log(), NODE.log())
     register(range(most, most + 1))
