@@ -34,7 +34,7 @@ from fleet_rig import AT_ONCE, Fleet, has_ended, signal_shims  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 APP = pathlib.Path(__file__).parent / "clients" / "fleet_app.py"
-LIMIT_S, LOOK_S = 120.0, 0.1
+LIMIT_S, POLL_S = 120.0, 0.1
 LOST_S = 8  # of silence, until a node's instances start elsewhere
 QUIET_S, FAULT_S, LONG_FAULT_S = (0.1, 0.6), (0.2, 1.5), (1.5, LOST_S + 4.0)
 RATE_EACH, PAGE = 10, 5000  # requests a second of one client; lines
@@ -43,7 +43,7 @@ GOOD = {"steps": ["25% for 1s"], "hold_max": "2s", "healthy": "100ms", "batch": 
 BROKEN = {"fails": "rolled_back", "crashes": "rolled_back", "complains": "rolled_back", "deaf": "failed", "untested": "failed"}  # and how each ends
 
 
-def ask(node, method, path, body=None):
+def request(node, method, path, body=None):
     """None: the node is away, or has no majority."""
     try:
         key = {"X-Flotilla-Key": (node.directory / "fleet.key").read_text().strip()}
@@ -113,14 +113,14 @@ class Operator:
         self.ends, self.counts = threading.Event(), collections.Counter()
 
     def wait(self, name, what, condition):
-        def look():
+        def poll():
             nonlocal seen
             check(not self.ends.is_set(), "it is over")
-            seen = ask(random.choice(self.fleet.nodes), "GET", f"services/{name}") or seen
+            seen = request(random.choice(self.fleet.nodes), "GET", f"services/{name}") or seen
             return seen and seen.status == 200 and condition(seen.json())
         seen = None
         try:
-            return wait_until(f"{name}: {what}", look, LIMIT_S, LOOK_S)
+            return wait_until(f"{name}: {what}", poll, LIMIT_S, POLL_S)
         except rig.Failure as failure:
             raise rig.Failure(f"{failure}\n{seen and seen.text()}") from None
 
@@ -136,7 +136,7 @@ class Operator:
 
     def order(self, name, verb, body=None):
         """409: an earlier try has been taken."""
-        answer = wait_until(f"{verb} is taken", lambda: ask(random.choice(self.fleet.nodes), "POST", f"services/{name}/{verb}", body), LIMIT_S, LOOK_S)
+        answer = wait_until(f"{verb} is taken", lambda: request(random.choice(self.fleet.nodes), "POST", f"services/{name}/{verb}", body), LIMIT_S, POLL_S)
         check(answer.status in (200, 409), f"{verb} {name}: {answer.text()}")
 
     def deploy(self, name, flaw="", **file):
@@ -148,16 +148,16 @@ class Operator:
         (directory / "version").write_text(f"{version} {flaw}")
         (directory / "flotilla.yaml").write_text(json.dumps({"name": name, "run": f"exec {sys.executable} -ES app.py", "dir": ".",
                                                              "env": {"LEDGER": str(self.ledger)}, **file}))
-        before = wait_until("a node answers", lambda: ask(random.choice(self.fleet.nodes), "GET", f"services/{name}"), LIMIT_S, LOOK_S)
+        before = wait_until("a node answers", lambda: request(random.choice(self.fleet.nodes), "GET", f"services/{name}"), LIMIT_S, POLL_S)
         number = before.json()["release"]["number"] + 1 if before.status == 200 else 1
 
         def is_taken():
             node = random.choice(self.fleet.nodes)
             subprocess.run([self.fleet.program, "deploy", directory, "--detach", "--addr", f"127.0.0.1:{node.http}", "--timeout", "10"],
                            capture_output=True, timeout=LIMIT_S)
-            answer = ask(node, "GET", f"services/{name}/releases/{number}")
+            answer = request(node, "GET", f"services/{name}/releases/{number}")
             return answer and answer.status == 200
-        wait_until(f"version {version} is taken", is_taken, LIMIT_S, LOOK_S)
+        wait_until(f"version {version} is taken", is_taken, LIMIT_S, POLL_S)
         return number
 
     def deploy_shop(self, flaw="", **rollout):
@@ -271,7 +271,7 @@ class Nemesis(queue_chaos.Nemesis):
         self.fleet.wait_caught_up(node)
         took_s = time.monotonic() - begun
         if self.load.back[node] > begun:
-            wait_until("its gateway is back", lambda: node.through("shop").status == 200, LIMIT_S, LOOK_S)
+            wait_until("its gateway is back", lambda: node.through("shop").status == 200, LIMIT_S, POLL_S)
             self.load.back[node] = time.monotonic()
         after = self.wait_steady()
         if fault in (self.kill, self.upgrade, self.stop, self.cut) and took_s < LOST_S - 1:
@@ -299,22 +299,22 @@ def stored_lines(node, start_ns):
     """How often the store has each number, by life; None while an answer misses a node."""
     found = collections.defaultdict(collections.Counter)
     while True:
-        asked = {"query": '{service_name=~"shop|steady|single", stream="stdout", test=""}', "start": start_ns, "end": time.time_ns(), "limit": PAGE,
-                 "direction": "forward"}
-        answer = rig.ask(node.http, "GET", f"/loki/api/v1/query_range?{urllib.parse.urlencode(asked)}")
+        params = {"query": '{service_name=~"shop|steady|single", stream="stdout", test=""}', "start": start_ns, "end": time.time_ns(), "limit": PAGE,
+                  "direction": "forward"}
+        answer = rig.ask(node.http, "GET", f"/loki/api/v1/query_range?{urllib.parse.urlencode(params)}")
         if answer.status != 200 or answer.json().get("warnings"):
             return None
         page = [(int(at), *text.split()) for stream in answer.json()["data"]["result"] for at, text, *_ in stream["values"]]
         start_ns = max(page)[0] if len(page) == PAGE else None  # the next page has all of that time
-        for at, life, number in page:
+        for at, run_id, number in page:
             if at != start_ns:
-                found[life][int(number)] += 1
+                found[run_id][int(number)] += 1
         if start_ns is None:
             return found
 
 
 def judge_lines(node, start_ns, ledger, cut_short):
-    found = wait_until("all nodes answer", lambda: stored_lines(node, start_ns), LIMIT_S, LOOK_S)
+    found = wait_until("all nodes answer", lambda: stored_lines(node, start_ns), LIMIT_S, POLL_S)
     for path in ledger.glob("*.lines"):
         numbers = found[path.stem]
         last = max(max(numbers, default=0), 0 if path.stem in cut_short else path.stat().st_size)
@@ -375,7 +375,7 @@ def run(args, cuts):
         check(not (clashes := list(ledger.glob("*.clash"))), f"two of an exclusive service have run at once: {clashes}")
         fleet.remove("shop", "steady", "single")
         try:
-            wait_until("nothing is left", lambda: not left_behind(fleet, ledger), LIMIT_S, LOOK_S)
+            wait_until("nothing is left", lambda: not left_behind(fleet, ledger), LIMIT_S, POLL_S)
         except rig.Failure as failure:
             raise rig.Failure(f"{failure}: {left_behind(fleet, ledger)}") from None
         print(f"fleet: {judge_lines(fleet.any(), start_ns, ledger, cut_short)}", flush=True)

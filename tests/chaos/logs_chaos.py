@@ -79,27 +79,27 @@ class Nemesis(queue_chaos.Nemesis):
         return self.rnd.sample(self.nodes, count)
 
 
-def ask_for(node, route, dead, **params):
+def complete_response(node, route, dead, **params):
     """An answer in which no node is missed but the dead ones: after a start the others take a moment to connect."""
-    def ask():
+    def attempt():
         answer = rig.ask(node.http, "GET", f"/loki/api/v1/{route}?{urllib.parse.urlencode(params)}")
         warnings = answer.json().get("warnings", []) if answer.status == 200 else [answer.text()]
         missed = {tuple(text.split()[:2]) for text in warnings if "cannot reach a quorum" not in text}
         return missed == {("node", f"n{other.number}") for other in dead} and answer.json()
-    return rig.wait_until(f"node {node.number} answers {params}", ask, LIMIT_S, 0.1)["data"]["result"]
+    return rig.wait_until(f"node {node.number} answers {params}", attempt, LIMIT_S, 0.1)["data"]["result"]
 
 
 def judge(node, acknowledged, dead=()):
     where = f"at node {node.number}, with {[other.number for other in dead]} dead"
     selector = '{app="chaos", sender=~"%s"}' % "|".join(map(str, acknowledged))
     found, start = collections.Counter(), BEGIN_NS
-    while page := [tuple(line) for stream in ask_for(node, "query_range", dead, query=selector, start=start, end=BEGIN_NS + 10 ** 9, limit=PAGE,
-                                                     direction="forward") for line in stream["values"]]:
+    while page := [tuple(line) for stream in complete_response(node, "query_range", dead, query=selector, start=start, end=BEGIN_NS + 10 ** 9, limit=PAGE,
+                                                               direction="forward") for line in stream["values"]]:
         found.update(page)
         start = max(int(at) for at, _ in page) + 1
     sent = collections.Counter(line for sender, count in acknowledged.items() for batch in range(count) for line in lines_of(sender, batch))
     rig.check(found == sent, f"{where}: missing {list(sent - found)[:3]}, too many {list(found - sent)[:3]}")
-    series = ask_for(node, "query", dead, query=f"sum by (sender) (count_over_time({selector}[1m]))", time=BEGIN_NS + 10 ** 9)
+    series = complete_response(node, "query", dead, query=f"sum by (sender) (count_over_time({selector}[1m]))", time=BEGIN_NS + 10 ** 9)
     counted = {int(one["metric"]["sender"]): int(one["value"][1]) for one in series}
     rig.check(counted == {sender: count * LINES for sender, count in acknowledged.items()}, f"{where}: counted {counted} of {acknowledged} batches")
 

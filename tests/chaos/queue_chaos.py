@@ -139,23 +139,23 @@ def read_replica(node, group):
     return rig.wait_until(f"node {node.number} is read", read, PROGRESS_LIMIT_S, 0.1)
 
 
-def judge(told, replicas):
+def judge(reports, replicas):
     stream, letters = replicas[0]
     rig.check(all(replica == replicas[0] for replica in replicas), "the replicas differ")
     for word in ("stored", "got", "read"):
-        wrong = [line for line in told[word] if stream.get(line[0]) != line[1]]
+        wrong = [line for line in reports[word] if stream.get(line[0]) != line[1]]
         rig.check(not wrong, f"{word}, but not so in the stream: {wrong[:5]}")
     newest = {}
     for seq, text in sorted(stream.items()):
         publisher, number = map(int, text.split("."))
         rig.check(number > newest.get(publisher, 0), f"{text} at {seq} is out of order, or there twice")
         newest[publisher] = number
-    consumed = list(range(1, told["end"][0][0] + 1))
-    rig.check([seq for seq, _ in told["read"]][:len(consumed)] == consumed, "the ordered consumer has not had each once, in order")
-    deliveries = [(seq, int(number)) for seq, _, number in told["got"]]
+    consumed = list(range(1, reports["end"][0][0] + 1))
+    rig.check([seq for seq, _ in reports["read"]][:len(consumed)] == consumed, "the ordered consumer has not had each once, in order")
+    deliveries = [(seq, int(number)) for seq, _, number in reports["got"]]
     rig.check({seq for seq, _ in deliveries} >= set(consumed), "the workers have not had all")
     rig.check(len({number for _, number in deliveries}) == len(deliveries), "a consumer's sequence was given twice")
-    settled = {seq: int(number) for seq, number in reversed(told["settled"])}
+    settled = {seq: int(number) for seq, number in reversed(reports["settled"])}
     late = [(seq, number) for seq, number in deliveries if number > settled.get(seq, number)]
     rig.check(not late, f"delivered after a confirmed ack: {late[:5]}")
     rig.check(sorted(seq for seq in letters if seq <= len(consumed)) == consumed[POISON_EVERY - 1::POISON_EVERY],
@@ -187,9 +187,9 @@ def run(args):
         clients.end(cluster.nodes[0])
         replicas = [read_replica(node, group) for node in cluster.nodes]
         judge(clients.reports, replicas)
-    told, faults = clients.reports, ", ".join(f"{count} {name}" for name, count in sorted(nemesis.counts.items()))
-    print(f"queue: {len(told['stored'])} publishes acknowledged, {len(replicas[0][0])} stored, {len(told['got'])} deliveries, "
-          f"{len(told['settled'])} confirmed acks, {len(replicas[0][1])} dead letters; {faults}; "
+    reports, faults = clients.reports, ", ".join(f"{count} {name}" for name, count in sorted(nemesis.counts.items()))
+    print(f"queue: {len(reports['stored'])} publishes acknowledged, {len(replicas[0][0])} stored, {len(reports['got'])} deliveries, "
+          f"{len(reports['settled'])} confirmed acks, {len(replicas[0][1])} dead letters; {faults}; "
           f"the longest time without a delivery was {clients.longest:.1f} s", flush=True)
 
 

@@ -237,7 +237,7 @@ class World:
         with self.lock:
             beating = [(one.id, one.renewed_at) for one in self.live.values() if one.renewed_at is not None and not one.leaves]
         lists = [node.instances() for node in self.nodes + self.nodes[:1]]
-        owed = {name for name, heard in beating if time.monotonic() - heard < LEASE_S}
+        owed = {name for name, renewed_at in beating if time.monotonic() - renewed_at < LEASE_S}
         if None in lists:
             self.differed = (began, f"node {lists.index(None) % len(self.nodes) + 1} gives no list")
             return None

@@ -88,7 +88,7 @@ def judge(gateway, what, readers, enough):
         reader.close()
 
 
-def ask(gateway, text):
+def request(gateway, text):
     connection = socket.create_connection(("127.0.0.1", gateway.port), timeout=30)
     connection.sendall(text.encode())
     return connection
@@ -98,7 +98,7 @@ def slow_clients_cost_little():
     with Gateway(PROGRAM) as gateway:
         gateway.serve("big", Instance().port)
         for pairs, enough in SHAPES:
-            clients = [ask(gateway, "GET http://big/ HTTP/1.1\r\nHost: big\r\n\r\n") for _ in range(pairs)]
+            clients = [request(gateway, "GET http://big/ HTTP/1.1\r\nHost: big\r\n\r\n") for _ in range(pairs)]
             judge(gateway, "slow clients", clients, enough)
 
 
@@ -116,7 +116,7 @@ def slow_instances_cost_little():
             gateway.serve(f"big{pairs}", instance.port)
             head = f"PUT http://big{pairs}/ HTTP/1.1\r\nHost: big{pairs}\r\nContent-Length: {BODY}\r\n\r\n"
             for _ in range(pairs):
-                threading.Thread(target=upload, args=(ask(gateway, head),), daemon=True).start()
+                threading.Thread(target=upload, args=(request(gateway, head),), daemon=True).start()
             rig.wait_until("all uploads arrive", lambda i=instance, n=pairs: len(i.uploads) == n)
             judge(gateway, "slow instances", instance.uploads, enough)
 

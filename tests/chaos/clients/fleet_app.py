@@ -13,7 +13,7 @@ LAST_REQUEST = 10  # of one that crashes
 
 with open("version") as file:
     version = file.read()
-ledger, life = os.environ["LEDGER"], "{NODE}.{INSTANCE}.".format(**os.environ) + os.urandom(4).hex()
+ledger, run_id = os.environ["LEDGER"], "{NODE}.{INSTANCE}.".format(**os.environ) + os.urandom(4).hex()
 requests = 0
 
 
@@ -44,13 +44,13 @@ if os.environ["SERVICE"] == "single":
     try:
         fcntl.flock(os.open(f"{ledger}/lock", os.O_CREAT | os.O_RDWR), fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        open(f"{ledger}/{life}.clash", "w").close()
-with open("/proc/self/cgroup") as own, open(f"{ledger}/{life}.cgroup", "w") as file:
+        open(f"{ledger}/{run_id}.clash", "w").close()
+with open("/proc/self/cgroup") as own, open(f"{ledger}/{run_id}.cgroup", "w") as file:
     file.write(own.read())
 if "deaf" not in version:
     _thread.start_new_thread(listen, ())
-printed = os.open(f"{ledger}/{life}.lines", os.O_CREAT | os.O_WRONLY | os.O_APPEND)  # a byte for each
+printed = os.open(f"{ledger}/{run_id}.lines", os.O_CREAT | os.O_WRONLY | os.O_APPEND)  # a byte for each
 for number in range(1, 10**9):
-    os.write(1, f"{life} {number}\n".encode())
+    os.write(1, f"{run_id} {number}\n".encode())
     os.write(printed, b".")
     time.sleep(LINE_EVERY_S)
