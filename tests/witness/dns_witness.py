@@ -60,11 +60,11 @@ def fill(server):
     rig.wait_until("all are shown", lambda: len(server.query("big.service.consul", size=4096).data) == 40 and server.query("mixed.service.consul").data)
 
 
-def dig(server, asked):
+def dig(server, question):
     """What it prints, without order, ids, times, explanations, and the TXT record that Consul gives each of its nodes."""
-    text = run("dig", "@127.0.0.1", "-p", server.dns, "+noall", "+comments", "+answer", "+authority", "+additional", "+timeout=15", *asked.split())
+    text = run("dig", "@127.0.0.1", "-p", server.dns, "+noall", "+comments", "+answer", "+authority", "+additional", "+timeout=15", *question.split())
     text = re.sub(r", id: \d+|, ADDITIONAL: \d+|(?<=hostmaster\.consul\. )\d+|.*(consul-network-segment|; EDE|ADDITIONAL SECTION|Truncated).*", "", text)
-    text = re.sub(r"10\.1\.0\.\d+", "one of them", text) if "+ignore" in asked else text
+    text = re.sub(r"10\.1\.0\.\d+", "one of them", text) if "+ignore" in question else text
     return sorted({" ".join(line.split()) for line in text.splitlines()} - {""})
 
 
@@ -73,12 +73,12 @@ def dig_gets_the_same_as_from_consul():
         servers, unlike, explained = (consul, cluster.nodes[0]), [], 0
         for server in servers:
             fill(server)
-        for asked in QUESTIONS:
-            theirs, ours = (dig(server, asked) for server in servers)
-            if theirs != ours and any(re.search(pattern, asked) for pattern in DIFFERENT):
+        for question in QUESTIONS:
+            theirs, ours = (dig(server, question) for server in servers)
+            if theirs != ours and any(re.search(pattern, question) for pattern in DIFFERENT):
                 explained += 1
             elif theirs != ours:
-                unlike.append(f"{asked}\n  Consul: {[line for line in theirs if line not in ours]}\n  here: {[line for line in ours if line not in theirs]}")
+                unlike.append(f"{question}\n  Consul: {[line for line in theirs if line not in ours]}\n  here: {[line for line in ours if line not in theirs]}")
         print(f"# {len(QUESTIONS)} questions, {explained} differ for a reason that is named")
         rig.check(not unlike, "\n".join(unlike))
 
@@ -93,8 +93,8 @@ def dig_and_glibc_find_services_while_the_leader_dies():
         settings.write_text("".join(f"nameserver 127.0.0.{node.number}\n" for node in cluster.nodes) + "search service.consul\noptions timeout:1\n")
 
         def glibc():
-            said = run("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec getent -A -s dns ahosts web', settings, expected=None)
-            return {line.split()[0] for line in said.splitlines()}
+            output = run("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec getent -A -s dns ahosts web', settings, expected=None)
+            return {line.split()[0] for line in output.splitlines()}
 
         def dig_at(node, *flags):
             return set(run("dig", f"@127.0.0.{node.number}", "+short", "web.service.consul", *flags).split())
@@ -127,8 +127,8 @@ def systemd_resolved_finds_services_while_the_leader_dies():
         leader = cluster.wait_leader()
         nodes = [leader] + [node for node in cluster.nodes if node is not leader]
         fill(nodes[1])
-        for words in ("link add v0 type veth peer name v1", "addr add 192.0.2.1/24 dev v0", "link set v0 up", "link set v1 up"):
-            run("ip", *words.split())  # it asks nobody while the machine has no network
+        for command_line in ("link add v0 type veth peer name v1", "addr add 192.0.2.1/24 dev v0", "link set v0 up", "link set v1 up"):
+            run("ip", *command_line.split())  # it asks nobody while the machine has no network
         resolved = subprocess.Popen(["unshare", "-m", "sh", "-c", RESOLVED, ROOT, " ".join(f"127.0.0.1:{node.dns}" for node in nodes)],
                                     stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
 

@@ -19,9 +19,9 @@ from rig import check, wait_until  # noqa: E402
 SERVICE = "com.shop.Greeter"
 
 
-def dubbo(nodes, *words):
+def dubbo(nodes, *args):
     hosts = ",".join(f"127.0.0.1:{node.zookeeper}" for node in nodes)
-    return Follower(["node", pathlib.Path(__file__).with_name("dubbo_program.js"), hosts, *words])
+    return Follower(["node", pathlib.Path(__file__).with_name("dubbo_program.js"), hosts, *args])
 
 
 def all_show(nodes, count):
@@ -43,15 +43,15 @@ def providers_are_called_and_seen_by_all_while_the_leader_dies():
         cluster.wait_ready()
         cluster.wait_settled()
         with dubbo(cluster.nodes, "provider", "first"), dubbo(cluster.nodes, "consumer") as consumer:
-            said = consumer.until("first")
+            output = consumer.until("first")
             all_show(cluster.nodes, 1)
             cluster.wait_leader().kill()
             living = [node for node in cluster.nodes if node.runs()]
             wait_until("the others have a leader", lambda: any(node.leads() for node in living))
             with dubbo(living, "provider", "second"):
-                said += consumer.until("second")
+                output += consumer.until("second")
                 all_show(living, 2)
-            check(set(said) <= {"first"}, f"no call fails: {set(said)}")
+            check(set(output) <= {"first"}, f"no call fails: {set(output)}")
             all_show(living, 1)
 
 

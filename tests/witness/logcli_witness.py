@@ -18,12 +18,12 @@ ORDERS = '{service_name="orders"}'
 COUNT = 2500
 
 
-def command(*words):
-    return [sys.argv[2], f"--addr=http://127.0.0.1:{NODE.http}", "--quiet", *words]
+def command(*args):
+    return [sys.argv[2], f"--addr=http://127.0.0.1:{NODE.http}", "--quiet", *args]
 
 
-def logcli(*words):
-    return subprocess.run(command(*words), stdout=subprocess.PIPE, text=True, check=True, timeout=60).stdout
+def logcli(*args):
+    return subprocess.run(command(*args), stdout=subprocess.PIPE, text=True, check=True, timeout=60).stdout
 
 
 def push(service, texts):

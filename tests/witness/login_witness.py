@@ -20,9 +20,9 @@ UUID = "[0-9a-f]{8}-[0-9a-f-]{27}"
 shared = {}
 
 
-def consul(side, *words, token=None):
+def consul(side, *args, token=None):
     settings = {"CONSUL_HTTP_ADDR": f"127.0.0.1:{side['port']}", "CONSUL_HTTP_TOKEN": side["root"] if token is None else token}
-    done = subprocess.run([CONSUL, *map(str, words)], env=settings, capture_output=True, text=True, timeout=60)
+    done = subprocess.run([CONSUL, *map(str, args)], env=settings, capture_output=True, text=True, timeout=60)
     return f"{done.returncode} {done.stdout}{done.stderr}"
 
 
@@ -44,25 +44,25 @@ def make_method(side):
 
 def story(side):
     issuer = shared["issuer"]
-    said = make_method(side)
-    rule = re.search(UUID, said[-1])[0]
-    for words in (["auth-method", "update", "-name=pods", "-description=ours"], ["auth-method", "list"], ["auth-method", "read", "-name=pods"],
-                  ["auth-method", "read", "-name=none"], ["binding-rule", "update", "-id", rule[:8], "-description=all"],
-                  ["binding-rule", "list", "-method=pods"], ["binding-rule", "read", "-id", rule],
-                  ["binding-rule", "create", "-method=pods", "-bind-type=service", "-bind-name=A"],
-                  ["binding-rule", "create", "-method=none", "-bind-type=role", "-bind-name=a"]):
-        said.append(consul(side, "acl", *words))
+    outputs = make_method(side)
+    rule = re.search(UUID, outputs[-1])[0]
+    for args in (["auth-method", "update", "-name=pods", "-description=ours"], ["auth-method", "list"], ["auth-method", "read", "-name=pods"],
+                 ["auth-method", "read", "-name=none"], ["binding-rule", "update", "-id", rule[:8], "-description=all"],
+                 ["binding-rule", "list", "-method=pods"], ["binding-rule", "read", "-id", rule],
+                 ["binding-rule", "create", "-method=pods", "-bind-type=service", "-bind-name=A"],
+                 ["binding-rule", "create", "-method=none", "-bind-type=role", "-bind-name=a"]):
+        outputs.append(consul(side, "acl", *args))
     for bearer in (issuer.pod("other:web"), unsigned({}), issuer.pod("shop:renamed"), issuer.pod("shop:web")):
         text, secret = log_in(side, bearer)
-        said += [text, consul(side, "acl", "token", "read", "-self", token=secret) if secret else ""]
-    said += [consul(side, "services", "register", "-name=" + name, token=secret)[:1] for name in ("web", "db")]
-    said += [consul(side, "logout", token=secret), consul(side, "logout", token=secret), consul(side, "logout")]
+        outputs += [text, consul(side, "acl", "token", "read", "-self", token=secret) if secret else ""]
+    outputs += [consul(side, "services", "register", "-name=" + name, token=secret)[:1] for name in ("web", "db")]
+    outputs += [consul(side, "logout", token=secret), consul(side, "logout", token=secret), consul(side, "logout")]
     secret = log_in(side, issuer.pod("shop:web"))[1]
-    said += [consul(side, "acl", "binding-rule", "delete", "-id", rule), consul(side, "acl", "auth-method", "delete", "-name=pods"),
-             consul(side, "acl", "token", "read", "-self", token=secret)]
-    said += [consul(side, "operator", "autopilot", "set-config", "-cleanup-dead-servers=false", "-max-trailing-logs=9", "-min-quorum=3",
-                    "-last-contact-threshold=1s", "-server-stabilization-time=2s"), consul(side, "operator", "autopilot", "get-config")]
-    return [re.sub(f"{UUID}|Create Time:.*", "*", text) for text in said]
+    outputs += [consul(side, "acl", "binding-rule", "delete", "-id", rule), consul(side, "acl", "auth-method", "delete", "-name=pods"),
+                consul(side, "acl", "token", "read", "-self", token=secret)]
+    outputs += [consul(side, "operator", "autopilot", "set-config", "-cleanup-dead-servers=false", "-max-trailing-logs=9", "-min-quorum=3",
+                       "-last-contact-threshold=1s", "-server-stabilization-time=2s"), consul(side, "operator", "autopilot", "get-config")]
+    return [re.sub(f"{UUID}|Create Time:.*", "*", text) for text in outputs]
 
 
 def the_command_line_says_the_same_at_both():
@@ -85,11 +85,11 @@ def methods_rules_and_their_tokens_move():
         return done.stdout + done.stderr
 
     for move in (lambda: bring(f"http://127.0.0.1:{theirs['port']}"), lambda: bring(snapshot), lambda: consul(ours, "snapshot", "restore", snapshot)):
-        said = move() + move()
-        for words in (["auth-method", "read", "-name=pods"], ["binding-rule", "list"]):
-            check(consul(theirs, "acl", *words) == consul(ours, "acl", *words), f"{words}: {said}")
-        check(log_in(ours, issuer.pod("shop:web"))[1], f"a login: {said}")
-        check(consul(ours, "logout", token=secret).startswith("0"), f"a logout with the token of there: {said}")
+        outputs = move() + move()
+        for args in (["auth-method", "read", "-name=pods"], ["binding-rule", "list"]):
+            check(consul(theirs, "acl", *args) == consul(ours, "acl", *args), f"{args}: {outputs}")
+        check(log_in(ours, issuer.pod("shop:web"))[1], f"a login: {outputs}")
+        check(consul(ours, "logout", token=secret).startswith("0"), f"a logout with the token of there: {outputs}")
         consul(ours, "acl", "auth-method", "delete", "-name=pods")
 
 

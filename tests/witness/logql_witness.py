@@ -154,10 +154,10 @@ class Evaluation:
 
     def touches(self, text):
         """Whether it is in what is expected, or in the samples of a metric that the query may mean."""
-        words = set(re.findall(r"[\w:]+", self.query))
-        has_no_name = "__name__" in words or "({" in self.query
+        names = set(re.findall(r"[\w:]+", self.query))
+        has_no_name = "__name__" in names or "({" in self.query
         return any(text in row for row in self.rows) or any(
-            text in row and (name in words or has_no_name) for name, row in self.engine.loaded)
+            text in row and (name in names or has_no_name) for name, row in self.engine.loaded)
 
     def means_converted_histograms(self):
         """load_with_nhcb makes a native histogram NAME of the series NAME_bucket."""

@@ -48,8 +48,8 @@ def send(method, url, body):
 
 
 def start_stand_in():
-    doors = f"--http {OLD}:8500 --eureka {OLD}:8761 --loki {OLD}:3100 --gateway {OLD}:8080 --peer-listen {OLD}:8300"
-    start(f"flotilla server --data old {doors} --zookeeper off --dns off --nats off --syslog off", f"flotilla kv put up 1 --addr {OLD}:8500")
+    listener_flags = f"--http {OLD}:8500 --eureka {OLD}:8761 --loki {OLD}:3100 --gateway {OLD}:8080 --peer-listen {OLD}:8300"
+    start(f"flotilla server --data old {listener_flags} --zookeeper off --dns off --nats off --syslog off", f"flotilla kv put up 1 --addr {OLD}:8500")
 
 
 def start_backends(*ports):
@@ -135,23 +135,23 @@ def old_traefik():
 def old_zookeeper():
     pathlib.Path("zoo.cfg").write_text(f"dataDir=old\nclientPort=2181\nclientPortAddress={OLD}\nadmin.enableServer=false\n")
     start(f"java -cp {zookeeper_real.JAR} org.apache.zookeeper.server.ZooKeeperServerMain zoo.cfg", "flotilla zk create /config --zookeeper old:2181")
-    for words in ("/config/db host=db1", "/jobs", "/jobs/job- --sequential"):
-        subprocess.run(["flotilla", "zk", "create", *words.split(), "--zookeeper", "old:2181"], check=True, stdout=subprocess.DEVNULL)
+    for command_line in ("/config/db host=db1", "/jobs", "/jobs/job- --sequential"):
+        subprocess.run(["flotilla", "zk", "create", *command_line.split(), "--zookeeper", "old:2181"], check=True, stdout=subprocess.DEVNULL)
 
 
 def run_step(command, expected):
     pattern = re.compile(".*".join(map(re.escape, expected.split("..."))), re.DOTALL)
-    said = []
+    outputs = []
 
     def prints_it():
         status, text = shell(command)
-        said.append(text)
+        outputs.append(text)
         return status == 0 and pattern.fullmatch(re.sub(r" +$", "", text, flags=re.MULTILINE))
 
     try:
         rig.wait_until(command, prints_it, 5, 0.3)  # syslog has no answers, and a reader takes longer than a script
     finally:
-        print("\n".join("# " + line for line in f"$ {command}\n{said[-1]}".splitlines()))
+        print("\n".join("# " + line for line in f"$ {command}\n{outputs[-1]}".splitlines()))
 
 
 def run_page(name):

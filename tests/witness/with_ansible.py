@@ -39,8 +39,8 @@ def witness(ground):
     def play():
         """At a node that runs, at once: also while there is no leader."""
         node, number = next(node for node in ground.nodes.nodes if node.runs()), next(rounds)
-        words = {"at": node.http, "round": number, "ansible_python_interpreter": "/usr/bin/python3"}
-        run = ground.start("ansible", ["ansible-playbook", "-c", "local", "-i", "localhost,", "-e", json.dumps(words), folder / "play.yml"],
+        variables = {"at": node.http, "round": number, "ansible_python_interpreter": "/usr/bin/python3"}
+        run = ground.start("ansible", ["ansible-playbook", "-c", "local", "-i", "localhost,", "-e", json.dumps(variables), folder / "play.yml"],
                            env={"HOME": str(folder), "ANSIBLE_REMOTE_TEMP": str(folder), "LC_ALL": "C.UTF-8"})
         rig.check(run.wait(bed.PROGRESS_S) == 0, "the playbook has failed")
         rig.check(rig.ask(node.http, "GET", "/v1/agent/service/shop").json()["Port"] == number, "the service is as the playbook says")

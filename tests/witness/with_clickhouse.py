@@ -57,7 +57,7 @@ class Writer:
 
 def witness(ground):
     try:
-        told = subprocess.run(["clickhouse-client", "--version"], capture_output=True, text=True).stdout
+        output = subprocess.run(["clickhouse-client", "--version"], capture_output=True, text=True).stdout
     except OSError:
         raise bed.Missing("Debian's clickhouse-server and clickhouse-client are not installed") from None
     first, second = Server(ground, "one"), Server(ground, "two")
@@ -67,5 +67,5 @@ def witness(ground):
     writer.thread.join()
     wanted = f"{writer.done}\t{writer.done}"
     rig.wait_until("the second replica has every row once", lambda: second.sql("SELECT count(), uniqExact(number) FROM kept") == wanted, bed.PROGRESS_S)
-    version = re.search(r"\d+(\.\d+)+", told).group()
+    version = re.search(r"\d+(\.\d+)+", output).group()
     return f"ClickHouse {version}", "ZooKeeper's protocol", f"{writer.done} inserts ({writer.again} said again), each once on both replicas"

@@ -28,10 +28,10 @@ class Operator:
     def __call__(self, line, *says, code=0, given="", token=None):
         done = subprocess.run([self.consul, *line.split()], input=given, capture_output=True, text=True, timeout=120, cwd=self.folder,
                               env={**os.environ, **self.env(self.node, token)}, preexec_fn=rig.die_with_parent)
-        said = done.stdout + done.stderr
-        rig.check(done.returncode == code and all(word in said for word in says), f"consul {line}: {says} and {code} expected: {done.returncode} {said}")
+        output = done.stdout + done.stderr
+        rig.check(done.returncode == code and all(word in output for word in says), f"consul {line}: {says} and {code} expected: {done.returncode} {output}")
         self.count += 1
-        return said
+        return output
 
     def field(self, line, name, **more):
         return next(row.split()[-1] for row in self(line, name, **more).splitlines() if row.startswith(name))

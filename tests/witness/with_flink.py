@@ -80,8 +80,8 @@ class Flink:
 
     def checkpoints(self):
         """The number of the newest one that is whole. They are counted in ZooKeeper's tree."""
-        said = self.request(f"/jobs/{self.job}/checkpoints") or {}
-        newest = (said.get("latest") or {}).get("completed") or {}
+        checkpoints = self.request(f"/jobs/{self.job}/checkpoints") or {}
+        newest = (checkpoints.get("latest") or {}).get("completed") or {}
         self.newest = max(self.newest, newest.get("id", 0))
         return self.newest
 

@@ -22,11 +22,11 @@ class Contender:
 
     def run(self):
         while not self.ends:
-            said = subprocess.run(self.command, env=self.env, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                                  preexec_fn=rig.die_with_parent).stdout
-            self.ran += "ran" in said
-            self.crowded += "crowded" in said
-            if "ran" not in said:
+            output = subprocess.run(self.command, env=self.env, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                                    preexec_fn=rig.die_with_parent).stdout
+            self.ran += "ran" in output
+            self.crowded += "crowded" in output
+            if "ran" not in output:
                 threading.Event().wait(0.5)  # its node is down
 
 

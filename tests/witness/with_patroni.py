@@ -103,8 +103,8 @@ def keep_primary(ground, store, speaks):
     ground.kill_leaders(lambda: writer.done)
     rig.check(writer.failed == 0, f"{writer.failed} of {writer.done} inserts failed while nodes died")
     rig.check(primary(servers) is servers[0], "the primary changed although only nodes died")
-    asked = rig.ask(servers[0].rest, "POST", "/switchover", json.dumps({"leader": "pg0", "candidate": "pg1"}), timeout_s=60)
-    rig.check(asked.status == 200, f"switchover: {asked.status} {asked.text()}")
+    response = rig.ask(servers[0].rest, "POST", "/switchover", json.dumps({"leader": "pg0", "candidate": "pg1"}), timeout_s=60)
+    rig.check(response.status == 200, f"switchover: {response.status} {response.text()}")
     rig.wait_until("the second server is primary", lambda: primary(servers) is servers[1], bed.PROGRESS_S)
     at = writer.done
     rig.wait_until("inserts go on there", lambda: writer.done > at + 2, bed.PROGRESS_S)

@@ -30,8 +30,8 @@ class Runner:
         rig.check(made.returncode == 0, made.stdout + made.stderr)
         self.thread = threading.Thread(target=self.run, daemon=True)
 
-    def call(self, *words):
-        return subprocess.run([self.terraform, *words, "-no-color"], cwd=self.folder, env={"CHECKPOINT_DISABLE": "1", "HOME": str(self.folder)},
+    def call(self, *args):
+        return subprocess.run([self.terraform, *args, "-no-color"], cwd=self.folder, env={"CHECKPOINT_DISABLE": "1", "HOME": str(self.folder)},
                               stdin=subprocess.DEVNULL, capture_output=True, text=True, preexec_fn=rig.die_with_parent)
 
     def run(self):

@@ -15,16 +15,16 @@ class Instance(http.server.ThreadingHTTPServer):
     daemon_threads = True
 
     def __init__(self, name, text=None):
-        said = (text or name).encode()
+        body = (text or name).encode()
 
         class Handler(http.server.BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
 
             def do_GET(self):
                 self.send_response(200)
-                self.send_header("Content-Length", str(len(said)))
+                self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
-                self.wfile.write(said)
+                self.wfile.write(body)
 
             def log_message(self, *_):
                 pass
@@ -66,11 +66,11 @@ class Visitors:
 def witness(ground):
     traefik = ground.tool("traefik", "Traefik")
     version = subprocess.run([traefik, "version"], capture_output=True, text=True, check=True).stdout.split("Version:")[1].split()[0]
-    port, asked = rig.free_ports(1)[0], ground.nodes.nodes[0]
+    port, first_node = rig.free_ports(1)[0], ground.nodes.nodes[0]
     first, second = Instance("first"), Instance("second")
-    first.register(asked)
+    first.register(first_node)
     ground.start("traefik", [traefik, f"--entryPoints.web.address=127.0.0.1:{port}", "--providers.consulCatalog=true",
-                             f"--providers.consulCatalog.endpoint.address=127.0.0.1:{asked.http}",
+                             f"--providers.consulCatalog.endpoint.address=127.0.0.1:{first_node.http}",
                              "--providers.consulCatalog.exposedByDefault=false", "--providers.consulCatalog.watch=true"])
 
     def answers():
