@@ -43,10 +43,10 @@ def project() -> Iterator[pathlib.Path]:
         yield root
 
 
-def report(root: pathlib.Path, *words: str) -> tuple[int, str]:
+def report(root: pathlib.Path, *args: str) -> tuple[int, str]:
     """Returns the exit status and the README."""
     with contextlib.redirect_stdout(io.StringIO()), contextlib.redirect_stderr(io.StringIO()), unittest.mock.patch("os.sync"):
-        return headline_run.main(list(words), root), (root / "README.md").read_text()
+        return headline_run.main(list(args), root), (root / "README.md").read_text()
 
 
 def outside_markers(path: pathlib.Path) -> tuple[str, str]:

@@ -17,8 +17,8 @@ import rig  # noqa: E402
 FOLDER = pathlib.Path(sys.argv[1]).resolve()
 
 
-def eslint(*words, text=None):
-    command = [FOLDER / "node_modules/.bin/eslint", "--config", FOLDER / "eslint.config.mjs", "--max-warnings=0", *words]
+def eslint(*args, text=None):
+    command = [FOLDER / "node_modules/.bin/eslint", "--config", FOLDER / "eslint.config.mjs", "--max-warnings=0", *args]
     return subprocess.run(command, cwd=ROOT, input=text, capture_output=True, text=True, timeout=240)
 
 

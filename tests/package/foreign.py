@@ -18,9 +18,9 @@ PACKAGE, ROOT, NATIVE = (pathlib.Path(word).resolve() for word in sys.argv[1:])
 WRITES = 1100  # states are compared every 1024 entries
 
 
-def run(*words):
-    done = subprocess.run(list(map(str, words)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
-    check(done.returncode == 0, f"{words}: exit status {done.returncode}: {done.stdout[-2000:]}")
+def run(*args):
+    done = subprocess.run(list(map(str, args)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
+    check(done.returncode == 0, f"{args}: exit status {done.returncode}: {done.stdout[-2000:]}")
     return done.stdout
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The life of the package on a clean machine with systemd, from its installation to its purge. Each case goes on where the last ended.
 
-life.py BEFORE.deb PACKAGE.deb [RELEASED PROGRAM]: prints TAP. It changes the machine: tests/package/check runs it in one of its own.
+lifecycle.py BEFORE.deb PACKAGE.deb [RELEASED PROGRAM]: prints TAP. It changes the machine: tests/package/check runs it in one of its own.
 """
 
 import hashlib
@@ -43,8 +43,8 @@ def sh(command, code=0):
     return done.stdout
 
 
-def says(text, *words):
-    for word in words:
+def says(text, *args):
+    for word in args:
         check(word in text, f"\"{word}\" is not in: {text[-3000:]}")
 
 
@@ -136,7 +136,7 @@ def an_upgrade_under_load_fails_no_request_and_loses_no_write():
         for thread in threads:
             thread.start()
         some_more()
-        said = sh(f"apt-get install -y {PACKAGE}")
+        output = sh(f"apt-get install -y {PACKAGE}")
         some_more()
     finally:
         done.set()
@@ -144,7 +144,7 @@ def an_upgrade_under_load_fails_no_request_and_loses_no_write():
             thread.join()
     print(f"# {len(served)} requests and {len(written)} writes; {len(failures)} failed")
     check(not failures, failures[:10])
-    check("FAILED" not in said and server() != before[0] and os.path.samefile(f"/proc/{server()}/exe", "/usr/bin/flotilla"), said)
+    check("FAILED" not in output and server() != before[0] and os.path.samefile(f"/proc/{server()}/exe", "/usr/bin/flotilla"), output)
     check(instances() == before[1], "the instances have run on")
     check(set(written) <= set(rig.ask(API, "GET", "/v1/kv/load/?keys&consistent").json()), "a write is lost")
     known["key"] = written[-1]
@@ -213,11 +213,11 @@ def the_sandbox_holds_services_and_lets_them_work():
 
 
 def a_default_service_reads_no_secret_of_the_node_or_of_another_service() -> None:
-    said = deploy("billing", "run: exec sleep 7779\nlisten: none\nenv: {A: 'secret:word'}\nfiles: {B: 'secret:word'}\n"
-                  "rollout: {healthy: 0s, watch: off}\n")
+    output = deploy("billing", "run: exec sleep 7779\nlisten: none\nenv: {A: 'secret:word'}\nfiles: {B: 'secret:word'}\n"
+                    "rollout: {healthy: 0s, watch: off}\n")
     pid = wait("its process", lambda: sh("pgrep -f '^sleep 7779'", code=None).strip())
     theirs = dict(item.split("=", 1) for item in pathlib.Path(f"/proc/{pid}/environ").read_text().split("\0") if item)
-    check(theirs["STATE_DIRECTORY"].startswith("/var/lib/flotilla-services/"), said)
+    check(theirs["STATE_DIRECTORY"].startswith("/var/lib/flotilla-services/"), output)
     private = ["/etc/flotilla/secret", "/var/lib/flotilla/fleet.key", theirs["B"], f"/proc/{pid}/environ"]
     check(all(pathlib.Path(path).read_bytes() for path in private), "root reads them")
     probe = f"for path in {' '.join(private)}; do cat $path >/dev/null 2>&1 && echo reads $path || echo denied $path; done"
@@ -336,9 +336,9 @@ def a_released_node_that_was_set_up_by_hand_goes_over():
     sh("systemctl enable --now flotilla")
     wait("a write", lambda: rig.ask(API, "PUT", "/v1/kv/old", "kept").status == 200)
     before = server()
-    said = sh(f"apt-get install -y {PACKAGE}")
+    output = sh(f"apt-get install -y {PACKAGE}")
     check(server() == before, "the node is left alone")
-    for line in said.split("switch to the package:")[1].splitlines()[1:]:
+    for line in output.split("switch to the package:")[1].splitlines()[1:]:
         if line.startswith("  "):
             sh(line)
     wait("its data", lambda: rig.ask(API, "GET", "/v1/kv/old?raw").text() == "kept")
