@@ -46,39 +46,39 @@ def memory_mb(node):
     return int(dict(line.split(":") for line in open(f"/proc/{node.process.pid}/status"))["RssAnon"].split()[0]) / 1000
 
 
-def load(asked, node, seconds, in_flight):
-    return json.loads(subprocess.run([asked.build / "bench/queue_load", "stream", str(seconds), str(asked.bytes), "1", str(in_flight), str(node.nats)],
+def load(options, node, seconds, in_flight):
+    return json.loads(subprocess.run([options.build / "bench/queue_load", "stream", str(seconds), str(options.bytes), "1", str(in_flight), str(node.nats)],
                                      check=True, capture_output=True).stdout)
 
 
-def latency(asked, node, goes_on):
-    runs = [load(asked, node, 2, 16)]
+def latency(options, node, goes_on):
+    runs = [load(options, node, 2, 16)]
     while goes_on(len(runs)):
-        runs.append(load(asked, node, 2, 16))
+        runs.append(load(options, node, 2, 16))
     p99s = [run["p99_us"] / 1000 for run in runs]
     return statistics.median(p99s), (f"p99 {statistics.median(p99s):.1f} ms (median of {len(runs)} x 2 s, at worst {max(p99s):.1f}), "
                                      f"{statistics.median(run['per_s'] for run in runs):.0f}/s, {sum(run['bad'] for run in runs)} refused")
 
 
-def fill(asked, node):
+def fill(options, node):
     count, before, began = 0, written(node), time.monotonic()
-    while count * asked.bytes < asked.gb * 1e9:
-        count += load(asked, node, 2, 4000)["count"]
-    published = 2 * count * (asked.bytes + len("load"))  # two replicas
-    print(f"filled       {count} messages of {asked.bytes} bytes in {time.monotonic() - began:.0f} s; {(written(node) - before) / published:.2f} bytes written "
+    while count * options.bytes < options.gb * 1e9:
+        count += load(options, node, 2, 4000)["count"]
+    published = 2 * count * (options.bytes + len("load"))  # two replicas
+    print(f"filled       {count} messages of {options.bytes} bytes in {time.monotonic() - began:.0f} s; {(written(node) - before) / published:.2f} bytes written "
           f"per byte and replica; {memory_mb(node):.0f} MB of private memory", flush=True)
 
 
-def catch_up(asked, first, third):
+def catch_up(options, first, third):
     began = time.monotonic()
     third.start()
 
     def is_whole():
-        return metric_sum(third.http, "flotilla_blocks_bytes") > asked.gb * 0.8e9 and metric_sum(third.http, "flotilla_blocks_incomplete_replicas") == 0
+        return metric_sum(third.http, "flotilla_blocks_bytes") > options.gb * 0.8e9 and metric_sum(third.http, "flotilla_blocks_incomplete_replicas") == 0
 
-    during, text = latency(asked, first, lambda _: not is_whole() and time.monotonic() - began < LIMIT_S)
+    during, text = latency(options, first, lambda _: not is_whole() and time.monotonic() - began < LIMIT_S)
     print(f"caught up    {metric_sum(third.http, 'flotilla_blocks_fetched') / 1e9:.1f} GB fetched in {time.monotonic() - began:.0f} s; meanwhile {text}")
-    usual, text = latency(asked, first, lambda runs: runs < 10)
+    usual, text = latency(options, first, lambda runs: runs < 10)
     print(f"usual        {text}; the catch-up's p99 is {during / usual:.1f} times that", flush=True)
 
 
@@ -142,20 +142,20 @@ def main():
     parser.add_argument("--gb", type=float, default=10)
     parser.add_argument("--bytes", type=int, default=1000)
     parser.add_argument("--backup", action="store_true", help="also save and restore it: 10 times its size on the disk")
-    asked = parser.parse_args()
-    need = (asked.gb + 2) * (10 if asked.backup else 3.5)
+    options = parser.parse_args()
+    need = (options.gb + 2) * (10 if options.backup else 3.5)
     if shutil.disk_usage(tempfile.gettempdir()).free < need * 1e9:
         sys.exit(f"{tempfile.gettempdir()} has not {need:.0f} GB left")
-    with nats_rig.Cluster(asked.build / "flotilla", 3, edges=1) as cluster:
+    with nats_rig.Cluster(options.build / "flotilla", 3, edges=1) as cluster:
         cluster.wait_ready()
         first, _, third = cluster.nodes
         api(first, "STREAM.CREATE.load", {"name": "load", "num_replicas": 3})
         third.stop()
         api(first, "STREAM.INFO.load")
-        fill(asked, first)
+        fill(options, first)
         restart(cluster)
-        catch_up(asked, first, third)
-        if asked.backup:
+        catch_up(options, first, third)
+        if options.backup:
             back_up(cluster)
         purge(cluster)
 

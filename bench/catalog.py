@@ -52,32 +52,32 @@ def until_shown_ms(cluster, mode, n, service):
     """Its instance is called as the service. Of a large one only this is asked for."""
     listed = (f"/v1/agent/service/{service}", f"/eureka/apps/{service}/{service}") if service == "large" else (
         f"/v1/health/service/{service}?stale&passing", f"/eureka/apps/{service}")
-    asked = [(http.client.HTTPConnection(cluster.hosts[n], cluster.ports[n][port]), path, headers) for port, path, headers in (
+    requests = [(http.client.HTTPConnection(cluster.hosts[n], cluster.ports[n][port]), path, headers) for port, path, headers in (
         (API, listed[0], {}), (EUREKA, listed[1], {}), (GATEWAY, "/v1/status/leader", {"Host": service}))]
-    for connection, _, _ in asked:
+    for connection, _, _ in requests:
         connection.connect()
     cluster.register(mode, service, service, "127.0.0.1", cluster.ports[0][API])
     began = time.monotonic()
-    for one in asked:
+    for one in requests:
         while not finds(*one):
             if time.monotonic() > began + 10:
                 clusters.fail(f"{one[1]} never shows {service}")
     took_ms = (time.monotonic() - began) * 1000
-    for connection, _, _ in asked:
+    for connection, _, _ in requests:
         connection.close()
     return took_ms
 
 
 def measure_large(cluster, args):
-    door, had = EurekaClient(cluster.ports[0][EUREKA]), 0
+    client, had = EurekaClient(cluster.ports[0][EUREKA]), 0
     print("\n| In a service of | median, ms | p99 | CPU, ms |\n|---|---|---|---|")
     for size in (args.large // 100, args.large // 10, args.large):
-        door.register_all([instance("large", str(i), 1 + i, lease=3600, status="DOWN") for i in range(had, size)])
-        door.one("large", "0")
+        client.register_all([instance("large", str(i), 1 + i, lease=3600, status="DOWN") for i in range(had, size)])
+        client.one("large", "0")
         had, times, cpu = size, [], cluster.cpu_seconds()
         for _ in range(args.samples):
             times.append(until_shown_ms(cluster, "AP", 0, "large"))
-            door.done("DELETE", "/apps/large/large")
+            client.done("DELETE", "/apps/large/large")
         print(f"| {size:,} | {statistics.median(times):.1f} | {statistics.quantiles(times, n=100)[98]:.1f} | "
               f"{(cluster.cpu_seconds() - cpu) * 1000 / args.samples:.1f} |")
 

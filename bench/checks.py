@@ -41,9 +41,9 @@ def answered(server):
     return int(server.stdout.readline())
 
 
-def report(what, asked, server, pid):
+def report(what, options, server, pid):
     counts, rates, busy, began = [answered(server)], [], cpu_s(pid), time.monotonic()
-    for _ in range(asked.seconds):
+    for _ in range(options.seconds):
         before = time.monotonic()
         time.sleep(1)
         counts.append(answered(server))
@@ -54,17 +54,17 @@ def report(what, asked, server, pid):
           f"{max(rates):.0f} | {private / 1024:.0f} |", flush=True)
 
 
-def fill(asked, http, port, targets):
+def fill(options, http, port, targets):
     def register(n):
         number = n % targets + 1
-        check = {"HTTP": f"http://127.1.{number >> 8}.{number & 255}:{port}/health", "Interval": f"{asked.interval}s"}
+        check = {"HTTP": f"http://127.1.{number >> 8}.{number & 255}:{port}/health", "Interval": f"{options.interval}s"}
         body = json.dumps({"Name": f"s{n // PER_SERVICE}", "ID": f"i{n}", "Check": check})
         rig.check(rig.ask(http, "PUT", "/v1/agent/service/register", body, timeout_s=120).status == 200, "it is registered")
 
     with concurrent.futures.ThreadPoolExecutor(16) as pool:
-        list(pool.map(register, range(asked.checks)))
+        list(pool.map(register, range(options.checks)))
     rig.wait_until("all pass", lambda: not rig.ask(http, "GET", "/v1/health/state/critical", timeout_s=120).json(), 600, 2)
-    time.sleep(1.5 * asked.interval)  # each has taken its place
+    time.sleep(1.5 * options.interval)  # each has taken its place
 
 
 def main():
@@ -72,19 +72,19 @@ def main():
     parser.add_argument("build", nargs="?", type=pathlib.Path, default=pathlib.Path("build"))
     for name, default in (("checks", 10000), ("interval", 10), ("seconds", 20)):
         parser.add_argument(f"--{name}", type=int, default=default)
-    asked = parser.parse_args()
+    options = parser.parse_args()
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    floor = asked.build / "bench/check_floor"
+    floor = options.build / "bench/check_floor"
     print("| Who asks | CPU, % of a core | requests/s | in the busiest second | private MiB |\n|---|---|---|---|---|")
-    for targets, where in ((1, "one address"), (asked.checks, "an address each")):
+    for targets, where in ((1, "one address"), (options.checks, "an address each")):
         port, = rig.free_ports(1)
         with running(floor, "serve", port, targets, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
             answered(server)
-            with running(floor, "ask", port, targets, asked.checks, asked.interval * 1000) as asker:
-                report(f"bare loop, {where}", asked, server, asker.pid)
-            with rig.Cluster(asked.build / "flotilla", 1) as cluster:
-                fill(asked, cluster.nodes[0].http, port, targets)
-                report(f"Flotilla, {where}", asked, server, cluster.nodes[0].process.pid)
+            with running(floor, "ask", port, targets, options.checks, options.interval * 1000) as client:
+                report(f"bare loop, {where}", options, server, client.pid)
+            with rig.Cluster(options.build / "flotilla", 1) as cluster:
+                fill(options, cluster.nodes[0].http, port, targets)
+                report(f"Flotilla, {where}", options, server, cluster.nodes[0].process.pid)
 
 
 if __name__ == "__main__":

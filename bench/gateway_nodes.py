@@ -15,7 +15,7 @@ sys.path.insert(0, str(clusters.ROOT / "tests/lib"))
 import rig  # noqa: E402
 
 BUFFERED_S = 0.4  # how long the gateway and the journal together may hold an entry of the access log
-LOOK_S = 0.05
+POLL_S = 0.05
 BUSY_SHARE = 0.1  # of a core
 
 
@@ -31,12 +31,12 @@ class Nodes:
 
     def settle(self) -> None:
         """Waits until the access log is stored and copied, so that this work is counted."""
-        time.sleep(BUFFERED_S - LOOK_S)
+        time.sleep(BUFFERED_S - POLL_S)
 
         def is_idle() -> bool:
             before = self.cpu()
-            time.sleep(LOOK_S)
-            return self.cpu() - before < LOOK_S * BUSY_SHARE
+            time.sleep(POLL_S)
+            return self.cpu() - before < POLL_S * BUSY_SHARE
 
         rig.wait_until("the nodes are idle", is_idle)
 
@@ -50,7 +50,7 @@ class Nodes:
         subprocess.run([first.program, "log-deletions", "add", f'{{service_name="flotilla-gateway"}} |= "{"0" * 32}"', "--since", "1h",
                         "--addr", f"127.0.0.1:{first.http}"], capture_output=True, check=True)
         rig.wait_until("the segments and their copies are replaced by parts", lambda: not any(
-            (node.directory / "logs" / name).exists() for node in self.cluster.nodes for name in segments), pause_s=LOOK_S)
+            (node.directory / "logs" / name).exists() for node in self.cluster.nodes for name in segments), pause_s=POLL_S)
         return self.cpu() - before
 
     def counter(self, name: str) -> float:

@@ -24,8 +24,8 @@ CLEAN_UP_S = 5
 
 
 def commit_of(root: pathlib.Path) -> str:
-    def git(*words: str) -> str:
-        return subprocess.run(["git", *words], cwd=root, capture_output=True, text=True, check=False).stdout.strip()
+    def git(*args: str) -> str:
+        return subprocess.run(["git", *args], cwd=root, capture_output=True, text=True, check=False).stdout.strip()
 
     changes = git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!docs", ":!*.md")
     return (git("rev-parse", "--short=8", "HEAD") or "unknown") + ("-dirty" if changes else "")
@@ -99,11 +99,11 @@ def load(results: pathlib.Path) -> headline_pages.Run:
         failed=[name for name in SCRIPTS if not (results / f"{name}.done").exists()])
 
 
-def main(words: list[str] | None = None, root: pathlib.Path = clusters.ROOT) -> int:
+def main(arguments: list[str] | None = None, root: pathlib.Path = clusters.ROOT) -> int:
     parser = argparse.ArgumentParser(description="Measure the headline figures and write them into the documentation.")
     parser.add_argument("--resume", action="store_true",
                         help="keep the last run's results, and run only the scripts that did not complete")
-    args = parser.parse_args(words)
+    args = parser.parse_args(arguments)
     results = root / "build" / "headline"
     if not args.resume:
         shutil.rmtree(results, ignore_errors=True)

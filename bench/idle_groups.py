@@ -27,11 +27,11 @@ def wait_settled(cluster, count):
     rig.wait_until(f"{count} groups are settled", settled, 1200)
 
 
-def measure(cluster, asked):
+def measure(cluster, options):
     """By node: KiB, and processor in percent of a core."""
-    time.sleep(asked.settle)
+    time.sleep(options.settle)
     before, began = [cpu_s(node.process.pid) for node in cluster.nodes], time.monotonic()
-    time.sleep(asked.seconds)
+    time.sleep(options.seconds)
     took = time.monotonic() - began
     return [(anonymous_kib(node.process.pid), 100 * (cpu_s(node.process.pid) - cpu) / took)
             for node, cpu in zip(cluster.nodes, before)]
@@ -44,20 +44,20 @@ def main():
     parser.add_argument("--groups", type=int, default=4000)
     parser.add_argument("--settle", type=int, default=60)
     parser.add_argument("--seconds", type=int, default=30)
-    asked = parser.parse_args()
-    with rig.Cluster(asked.program, asked.nodes) as cluster:
+    options = parser.parse_args()
+    with rig.Cluster(options.program, options.nodes) as cluster:
         wait_settled(cluster, FIRST)
-        few = measure(cluster, asked)
+        few = measure(cluster, options)
         began = time.monotonic()
-        for have in range(FIRST, asked.groups, ADD):
-            more = min(ADD, asked.groups - have)
+        for have in range(FIRST, options.groups, ADD):
+            more = min(ADD, options.groups - have)
             rig.ask(cluster.nodes[0].http, "PUT", "/v1/flotilla/groups", f'{{"add": {more}}}')
-        wait_settled(cluster, asked.groups)
-        print(f"{asked.groups} groups were made in {time.monotonic() - began:.0f} s")
-        many = measure(cluster, asked)
-    print(f"| node | MB with {FIRST} groups | with {asked.groups} | KiB each | % of a core | of it for the groups |\n|---|---|---|---|---|---|")
+        wait_settled(cluster, options.groups)
+        print(f"{options.groups} groups were made in {time.monotonic() - began:.0f} s")
+        many = measure(cluster, options)
+    print(f"| node | MB with {FIRST} groups | with {options.groups} | KiB each | % of a core | of it for the groups |\n|---|---|---|---|---|---|")
     for number, ((small, calm), (large, busy)) in enumerate(zip(few, many), 1):
-        each = (large - small) / (asked.groups - FIRST)
+        each = (large - small) / (options.groups - FIRST)
         print(f"| n{number} | {small / 1000:.1f} | {large / 1000:.1f} | {each:.1f} | {busy:.2f} | {busy - calm:.2f} |")
 
 

@@ -89,9 +89,9 @@ def main():
             pathlib.Path(f"/proc/{node.process.pid}/clear_refs").write_text("5")  # the peak begins anew
             before = sizes(node)
             load(node, link, held)
-            own, mapped, peak, told = (after - was for was, after in zip(before, sizes(node)))
+            own, mapped, peak, reported = (after - was for was, after in zip(before, sizes(node)))
             each = f"{own / count:,.0f}" if count > 1 else ""
-            print(f"| {count:,} {text} | {own / MIB:.1f} | {each} | {mapped / MIB:.1f} | {peak / MIB:.1f} | {told / MIB:.1f} |", flush=True)
+            print(f"| {count:,} {text} | {own / MIB:.1f} | {each} | {mapped / MIB:.1f} | {peak / MIB:.1f} | {reported / MIB:.1f} |", flush=True)
             too_large += [text] * (peak > limit_mib * MIB)
         print(f"\nAt the end: {sizes(node)[0] / MIB:.1f} MiB of its own.")
     rig.check(not too_large, f"out of proportion: {too_large}")

@@ -70,26 +70,26 @@ def delete(node, target):
     rig.check(answer.status == 200, f"{target}: {answer.status} {answer.text()}")
 
 
-def keys(cluster, asked):
+def keys(cluster, options):
     node = cluster.wait_leader()
-    fill = [asked.build / "bench/load", "--op", "fill", "--keys", str(asked.keys), "--connections", "4", "--ahead", "64", f"127.0.0.1:{node.http}"]
-    measure_removal(cluster, f"a recursive delete of {asked.keys} keys", lambda: subprocess.run(fill, capture_output=True, check=True),
+    fill = [options.build / "bench/load", "--op", "fill", "--keys", str(options.keys), "--connections", "4", "--ahead", "64", f"127.0.0.1:{node.http}"]
+    measure_removal(cluster, f"a recursive delete of {options.keys} keys", lambda: subprocess.run(fill, capture_output=True, check=True),
                     lambda: delete(node, "/v1/kv/bench/?recurse"))
 
 
-def session(cluster, asked, port):
+def session(cluster, options, port):
     link = jute.Link(port)
     link.connect()
 
     def fill():
-        for first in range(0, asked.znodes, BATCH):
+        for first in range(0, options.znodes, BATCH):
             reply = link.call("multi", tuple(("create", f"/{number:06}", b"x" * 100, jute.OPEN, 1) for number in range(first, first + BATCH)))
             rig.check(reply.error == 0, f"{reply}")
 
-    measure_removal(cluster, f"the end of a session with {asked.znodes} nodes", fill, lambda: link.call("close"))
+    measure_removal(cluster, f"the end of a session with {options.znodes} nodes", fill, lambda: link.call("close"))
 
 
-def group(cluster, asked):
+def group(cluster, options):
     node = cluster.wait_leader()
     number = rig.wait_until("a group serves", lambda: next(
         (row["id"] for row in rig.ask(node.http, "GET", "/v1/flotilla/groups").json()["groups"] if row["state"] == "serving"), None))
@@ -102,13 +102,13 @@ def group(cluster, asked):
                 answers.read(int(http.client.parse_headers(answers)["Content-Length"]))
 
     def fill():
-        writers = [threading.Thread(target=write, args=(range(first, asked.rows, 32),)) for first in range(32)]
+        writers = [threading.Thread(target=write, args=(range(first, options.rows, 32),)) for first in range(32)]
         for writer in writers:
             writer.start()
         for writer in writers:
             writer.join()
 
-    measure_removal(cluster, f"the removal of a data group with {asked.rows} rows", fill, lambda: delete(node, f"/v1/flotilla/groups/{number}"))
+    measure_removal(cluster, f"the removal of a data group with {options.rows} rows", fill, lambda: delete(node, f"/v1/flotilla/groups/{number}"))
 
 
 def main():
@@ -117,8 +117,8 @@ def main():
     parser.add_argument("--keys", type=int, default=1000000)
     parser.add_argument("--znodes", type=int, default=100000)
     parser.add_argument("--rows", type=int, default=100000)
-    asked = parser.parse_args()
-    with rig.Cluster(asked.build / "flotilla", 3, start=False) as cluster:
+    options = parser.parse_args()
+    with rig.Cluster(options.build / "flotilla", 3, start=False) as cluster:
         ports = rig.free_ports(3)
         for node, port in zip(cluster.nodes, ports):
             node.start(zookeeper=f"127.0.0.1:{port}")
@@ -127,9 +127,9 @@ def main():
         print("| beside | answered after ms | rows gone after s | writes | p50 ms | p99 ms | slowest ms | refused |\n" + "|---" * 8 + "|")
         until = time.monotonic() + 3
         measure(cluster, "nothing", lambda: None, lambda: time.monotonic() > until)
-        session(cluster, asked, ports[0])
-        group(cluster, asked)
-        keys(cluster, asked)
+        session(cluster, options, ports[0])
+        group(cluster, options)
+        keys(cluster, options)
 
 
 main()

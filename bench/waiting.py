@@ -24,8 +24,8 @@ import rig  # noqa: E402
 from measurements import cpu_s, metric_sum  # noqa: E402
 
 
-def load(build, port, *words):
-    run = subprocess.run([build / "bench/load", *words, f"127.0.0.1:{port}"], capture_output=True, text=True, check=True)
+def load(build, port, *args):
+    run = subprocess.run([build / "bench/load", *args, f"127.0.0.1:{port}"], capture_output=True, text=True, check=True)
     return json.loads(run.stdout)
 
 
@@ -36,16 +36,16 @@ def block(port, number):
     return link
 
 
-def writes(asked, node):
-    port, rates, cpu = node.http, {count: [] for count in asked.clients}, {count: [] for count in asked.clients}
-    for _ in range(asked.rounds):
-        for count in asked.clients:
+def writes(options, node):
+    port, rates, cpu = node.http, {count: [] for count in options.clients}, {count: [] for count in options.clients}
+    for _ in range(options.rounds):
+        for count in options.clients:
             links = [block(port, number) for number in range(count)]
             while metric_sum(port, "flotilla_http_waiting{") < count:
                 time.sleep(0.05)
             before, busy = metric_sum(port, "flotilla_http_woken_total{"), cpu_s(node.process.pid)
-            seen = load(asked.build, port, "--connections", "64", "--ahead", "16", "--warm", "0", "--seconds", str(asked.seconds))
-            cpu[count].append(1e6 * (cpu_s(node.process.pid) - busy) / (seen["per_s"] * asked.seconds))
+            seen = load(options.build, port, "--connections", "64", "--ahead", "16", "--warm", "0", "--seconds", str(options.seconds))
+            cpu[count].append(1e6 * (cpu_s(node.process.pid) - busy) / (seen["per_s"] * options.seconds))
             rig.check(metric_sum(port, "flotilla_http_woken_total{") == before, "nobody is woken by others' keys")
             rates[count].append(seen["per_s"])
             for link in links:
@@ -53,7 +53,7 @@ def writes(asked, node):
             while metric_sum(port, "flotilla_http_waiting{") > 0:
                 time.sleep(0.05)
     print("\n| clients that block | writes/s: median (lowest to highest) | of none | CPU us a write |\n|---|---|---|---|")
-    alone = statistics.median(rates[asked.clients[0]])
+    alone = statistics.median(rates[options.clients[0]])
     for count, seen in rates.items():
         middle = statistics.median(seen)
         print(f"| {count} | {middle:.0f} ({min(seen):.0f} to {max(seen):.0f}) | {100 * middle / alone:.0f} % | {statistics.median(cpu[count]):.1f} |", flush=True)
@@ -83,14 +83,14 @@ def change(port, until):
         time.sleep(0.02)
 
 
-def reads(asked, port):
+def reads(options, port):
     print("\n| beside one client that | lists read | reads/s | p50 us | p99 us |\n|---|---|---|---|---|")
     stop = threading.Event()
     changer = threading.Thread(target=change, args=(port, stop), daemon=True)
     changer.start()
-    for name, blocks in (("does nothing", None), (f"reads {asked.keys} keys", False), ("blocks on their prefix", True)):
+    for name, blocks in (("does nothing", None), (f"reads {options.keys} keys", False), ("blocks on their prefix", True)):
         reader = None if blocks is None else Reader(port, blocks)
-        seen = load(asked.build, port, "--op", "stale", "--connections", "4", "--keys", "1000", "--seconds", str(2 * asked.seconds))
+        seen = load(options.build, port, "--op", "stale", "--connections", "4", "--keys", "1000", "--seconds", str(2 * options.seconds))
         lists = 0 if reader is None else reader.lists
         if reader is not None:
             reader.stops = True
@@ -107,16 +107,16 @@ def main():
     parser.add_argument("--keys", type=int, default=200000)
     parser.add_argument("--seconds", type=int, default=3)
     parser.add_argument("--rounds", type=int, default=3)
-    asked = parser.parse_args()
-    asked.build = asked.build.resolve()
+    options = parser.parse_args()
+    options.build = options.build.resolve()
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    with rig.Cluster(asked.build / "flotilla", 1) as cluster:
+    with rig.Cluster(options.build / "flotilla", 1) as cluster:
         port = cluster.nodes[0].http
-        load(asked.build, port, "--op", "fill", "--keys", str(asked.keys), "--ahead", "256")
-        print(f"one node, {asked.keys} keys of 100 bytes, {os.cpu_count()} cores, with the load generator")
-        writes(asked, cluster.nodes[0])
-        reads(asked, port)
+        load(options.build, port, "--op", "fill", "--keys", str(options.keys), "--ahead", "256")
+        print(f"one node, {options.keys} keys of 100 bytes, {os.cpu_count()} cores, with the load generator")
+        writes(options, cluster.nodes[0])
+        reads(options, port)
 
 
 main()

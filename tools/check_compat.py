@@ -104,12 +104,12 @@ class Subject:
             released.ask(node, "PUT", "/v1/flotilla/level", {"raise": True})
         return node
 
-    def run(self, *words: str) -> tuple[int, str]:
+    def run(self, *tokens: str) -> tuple[int, str]:
         """The exit code and all output of a command, whose default address is the gate's own node."""
         env = {name: value for name, value in os.environ.items() if not name.startswith("FLOTILLA_")}
         env.update(FLOTILLA_ADDR=f"127.0.0.1:{self.node.http}", FLOTILLA_ZOOKEEPER=f"127.0.0.1:{self.node.zookeeper}",
                    FLOTILLA_TOKEN=self.node.token)
-        done = subprocess.run([self.program, *words], cwd=self.home, env=env, stdin=subprocess.DEVNULL, capture_output=True, timeout=120)
+        done = subprocess.run([self.program, *tokens], cwd=self.home, env=env, stdin=subprocess.DEVNULL, capture_output=True, timeout=120)
         return done.returncode, (done.stdout + done.stderr).decode(errors="replace")
 
     def request(self, listener: str, method: str, target: str, body: str | None = None) -> rig.Answer:
@@ -174,9 +174,9 @@ def fields_of(value: Any, path: str = "") -> set[str]:
 def check_commands(subject: Subject, items: list[Item]) -> Broken:
     """A shorter command may take the last word for an argument. Then an unknown word gives the same help."""
     for item in items:
-        words = item.text.split()
-        code, text = subject.run(*words, "--help")
-        if code != 0 or text == subject.run(*words[:-1], UNKNOWN, "--help")[1]:
+        tokens = item.text.split()
+        code, text = subject.run(*tokens, "--help")
+        if code != 0 or text == subject.run(*tokens[:-1], UNKNOWN, "--help")[1]:
             yield item, "the command is unknown"
 
 
@@ -194,9 +194,9 @@ def check_flags(subject: Subject, items: list[Item]) -> Broken:
         by_command[item.text.partition(" -")[0]].append(item)
     for command, flags in by_command.items():
         def parse(some: list[Item], command: str = command) -> str:
-            words = [word for item in some for word in item.text.removeprefix(command).split()]
+            tokens = [word for item in some for word in item.text.removeprefix(command).split()]
             # The last one keeps the command from running even if a flag takes the unknown one for its value.
-            return subject.run(*command.split(), *words, f"--{UNKNOWN}", "--zzlastzz")[1]
+            return subject.run(*command.split(), *tokens, f"--{UNKNOWN}", "--zzlastzz")[1]
         yield from rejected(flags, parse)
 
 
@@ -234,7 +234,7 @@ def check_routes(subject: Subject, items: list[Item]) -> Broken:
 
 def check_requests(subject: Subject, items: list[Item]) -> Broken:
     """Performs them in order. Only an HTTP GET is repeated, while the node may be catching up; one deadline holds for all."""
-    def look() -> bool:
+    def poll() -> bool:
         nonlocal broken
         outcome, found = subject.perform(request)
         fields = set().union(*map(fields_of, found))
@@ -247,7 +247,7 @@ def check_requests(subject: Subject, items: list[Item]) -> Broken:
         broken: list[tuple[Item, str]] = []
         request, _, expected = item.text.rpartition(" -> ")
         try:
-            rig.wait_until(request, look, limit_s if request.split()[1] == "GET" else 0, 0.1)
+            rig.wait_until(request, poll, limit_s if request.split()[1] == "GET" else 0, 0.1)
         except rig.Failure:
             limit_s = 0 if request.split()[1] == "GET" else limit_s
             yield from broken or [(item, "there is no response")]

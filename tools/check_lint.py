@@ -61,8 +61,8 @@ def fingerprint(root, path):
 
 def changed_since(root: pathlib.Path, commit: str, sources: list[pathlib.Path]) -> list[pathlib.Path]:
     """Returns all sources if the rules have changed or Git does not know the commit."""
-    listings = [subprocess.run(["git", *words], cwd=root, capture_output=True, text=True)
-                for words in (["diff", "--name-only", "--relative", commit, "--"], ["ls-files", "--others", "--exclude-standard"])]
+    listings = [subprocess.run(["git", *args], cwd=root, capture_output=True, text=True)
+                for args in (["diff", "--name-only", "--relative", commit, "--"], ["ls-files", "--others", "--exclude-standard"])]
     changed = {root / name for listing in listings for name in listing.stdout.splitlines()}
     if any(listing.returncode for listing in listings) or root / ".clang-tidy" in changed:
         return sources

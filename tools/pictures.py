@@ -38,19 +38,19 @@ PICTURES = [
 
 
 @contextlib.contextmanager
-def shop(program, *words, until):
+def shop(program, *args, until):
     """A command of the shop that goes on, from when it has printed a text."""
     with tempfile.TemporaryFile("w+") as output:
-        process = subprocess.Popen([sys.executable, ROOT / "examples/shop/shop", *words], env={**os.environ, "FLOTILLA": str(program)},
+        process = subprocess.Popen([sys.executable, ROOT / "examples/shop/shop", *args], env={**os.environ, "FLOTILLA": str(program)},
                                    stdin=subprocess.DEVNULL, stdout=output, stderr=output,
                                    preexec_fn=lambda: rig.LIBC.prctl(1, signal.SIGTERM, 0, 0, 0))  # PR_SET_PDEATHSIG
 
-        def said():
+        def read_output():
             return os.pread(output.fileno(), 1 << 20, 0).decode(errors="replace")
 
         try:
-            rig.wait_until(f"shop {words}", lambda: process.poll() is not None or until in said(), 300, 0.2)
-            rig.check(until in said(), said())
+            rig.wait_until(f"shop {args}", lambda: process.poll() is not None or until in read_output(), 300, 0.2)
+            rig.check(until in read_output(), read_output())
             yield
         finally:
             process.terminate()

@@ -130,7 +130,7 @@ def subsystem_table() -> dict[str, list[str]]:
     return {row[0].rstrip(":"): row[1:] for row in rows if row}
 
 
-def parse_arguments(words: Sequence[str] | None = None) -> argparse.Namespace:
+def parse_arguments(arguments: Sequence[str] | None = None) -> argparse.Namespace:
     names = f"suites: {', '.join(SUITES)}; subsystems: {', '.join(subsystem_table())}"
     parser = argparse.ArgumentParser(prog="./test", description="Build and run the tests; see docs/internals/testing.md.")
     tier = parser.add_mutually_exclusive_group()
@@ -144,7 +144,7 @@ def parse_arguments(words: Sequence[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1, 2**31),
                         help="set the seed of the random runs (default: a new one, which is printed)")
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"run only these {names}")
-    args = parser.parse_intermixed_args(words)
+    args = parser.parse_intermixed_args(arguments)
     for name in args.names:
         if name not in SUITES and name not in subsystem_table():
             parser.error(f'"{name}" is neither a suite nor a subsystem ({names})')

@@ -16,8 +16,8 @@ import plans
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 
-def git(*words):
-    return subprocess.run(["git", *words], cwd=ROOT, capture_output=True, text=True, check=True).stdout.split("\n")[:-1]
+def git(*args):
+    return subprocess.run(["git", *args], cwd=ROOT, capture_output=True, text=True, check=True).stdout.split("\n")[:-1]
 
 
 def changed_files(since):
