@@ -10,7 +10,7 @@ import re
 import time
 
 from jetstream import AGAIN_S, IDS_KEPT, SECOND, Nats
-from service import INSTANCE, TOKEN, TROUBLE, ask, done, log, trace_id
+from service import INSTANCE, TOKEN, TROUBLE, request, done, log, trace_id
 
 PULL_S = 2
 HOLD_S = 60
@@ -35,7 +35,7 @@ def is_accepted(pay):
     """Cards are; other ways to pay once there is a key for them."""
     if pay == "card":
         return True
-    status = ask(os.environ["CONSUL_ADDR"], "GET", f"/v1/kv/shop/payments/{pay}", token=TOKEN)[0]
+    status = request(os.environ["CONSUL_ADDR"], "GET", f"/v1/kv/shop/payments/{pay}", token=TOKEN)[0]
     if status not in (200, 404):
         raise OSError(f"shop/payments/{pay}: {status}")
     return status == 200

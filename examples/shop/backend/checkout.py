@@ -10,7 +10,7 @@ import threading
 import time
 
 from jetstream import Nats
-from service import AGAIN_S, HOST, INSTANCE, TOKEN, TROUBLE, Handler, Server, ask, log, trace_id
+from service import AGAIN_S, HOST, INSTANCE, TOKEN, TROUBLE, Handler, Server, request, log, trace_id
 
 PLAIN_ORDER = {"item": "tea", "cents": 450, "pay": "card"}
 SLOW_S = 3
@@ -28,7 +28,7 @@ def follow_mood(server):
     while True:
         try:
             path = f"/v1/kv/shop/mood/{INSTANCE}?raw&index={index}&wait=30s"
-            status, headers, body = ask(os.environ["CONSUL_ADDR"], "GET", path, timeout_s=60, token=TOKEN)
+            status, headers, body = request(os.environ["CONSUL_ADDR"], "GET", path, timeout_s=60, token=TOKEN)
             server.mood, index = body.decode(errors="replace") if status == 200 else None, headers.get("X-Consul-Index", 0)
         except TROUBLE:
             index = 0

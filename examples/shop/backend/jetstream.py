@@ -42,20 +42,20 @@ class Nats:
 
     def next_message(self):
         while True:
-            verb, *words = self.lines.readline().decode().split() or ["the connection was closed"]
+            verb, *fields = self.lines.readline().decode().split() or ["the connection was closed"]
             if verb in ("MSG", "HMSG"):
-                total = int(words.pop())
-                head = int(words.pop()) if verb == "HMSG" else 0
+                total = int(fields.pop())
+                head = int(fields.pop()) if verb == "HMSG" else 0
                 body = self.lines.read(total + 2)
                 if len(body) < total + 2:
                     raise OSError("the connection was closed")
-                return Message(words[2] if len(words) > 2 else None, body[:head], body[head:total])
+                return Message(fields[2] if len(fields) > 2 else None, body[:head], body[head:total])
             if verb == "PING":
                 self.socket.sendall(b"PONG\r\n")
             elif verb == "INFO":
-                self.servers += [server for server in json.loads(" ".join(words)).get("connect_urls", []) if server not in self.servers]
+                self.servers += [server for server in json.loads(" ".join(fields)).get("connect_urls", []) if server not in self.servers]
             else:
-                raise OSError(" ".join([verb, *words]))
+                raise OSError(" ".join([verb, *fields]))
 
     def request(self, subject, data=b"", message_id=None, wait_s=0, traceparent=None):
         headers = {"Nats-Msg-Id": message_id, "traceparent": traceparent}

@@ -26,7 +26,7 @@ def place(data):
     return "{address}:{port}".format(**json.loads(data))
 
 
-def look(prices, zookeeper):
+def refresh(prices, zookeeper):
     """After each change, of a node or of the connection. The node of an earlier session goes by itself, which is a change."""
     changed.clear()
     own = f"{ROOT}/{prices.service}/{prices.id}"
@@ -47,7 +47,7 @@ def main():
     zookeeper.add_listener(watch)
     zookeeper.start_async()
     changed.wait(SESSION_S)
-    prices.keep_doing(look, prices, zookeeper, trouble=[KazooException])
+    prices.keep_doing(refresh, prices, zookeeper, trouble=[KazooException])
     prices.run_until_stopped(zookeeper.stop, trouble=[KazooException])
 
 

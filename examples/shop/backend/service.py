@@ -29,7 +29,7 @@ def trace_id(traceparent: str | None) -> str | None:
     return found[1] if found else None
 
 
-def ask(address, method, path, document=None, timeout_s=2, token=None):
+def request(address, method, path, document=None, timeout_s=2, token=None):
     """The status, headers and body of the answer. address: HOST:PORT, or a URL to which the path is appended. token: for nodes alone."""
     place = urllib.parse.urlsplit(address if "//" in address else f"//{address}")
     connection = http.client.HTTPConnection(place.netloc, timeout=timeout_s)
@@ -45,7 +45,7 @@ def ask(address, method, path, document=None, timeout_s=2, token=None):
 
 def done(address, method, path, document=None, timeout_s=2, token=None):
     """The headers and the JSON of an answer that is no refusal."""
-    status, headers, body = ask(address, method, path, document, timeout_s, token)
+    status, headers, body = request(address, method, path, document, timeout_s, token)
     if status >= 300:
         raise OSError(f"{method} {path}: {status} {body.decode(errors='replace').strip()}")
     return headers, json.loads(body) if body else None
@@ -106,7 +106,7 @@ class Member:
         places = self.known[service]
         for address in random.sample(places, len(places)):
             try:
-                return ask(address, "GET", "/name")[2].decode().strip()
+                return request(address, "GET", "/name")[2].decode().strip()
             except TROUBLE:
                 continue
         return None

@@ -1,6 +1,6 @@
 """What is on the shelves. A client of Eureka: it sends heartbeats, registers when one is answered with 404, and fetches the whole registry."""
 
-from service import HOST, TOKEN, Member, ask, done
+from service import HOST, TOKEN, Member, request, done
 
 ON_THE_SHELF = {"tea": 240, "cup": 36, "pot": 12, "kettle": 0}
 EVERY_S = 1
@@ -13,7 +13,7 @@ def stay_registered(stock, app):
         "port": {"$": stock.port, "@enabled": "true"}, "status": "UP",
         "leaseInfo": {"renewalIntervalInSecs": EVERY_S, "durationInSecs": LEASE_S},
         "dataCenterInfo": {"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"}}}, token=TOKEN)
-    while not stock.leaving.wait(EVERY_S) and ask(stock.registry, "PUT", f"{app}/{stock.id}", token=TOKEN)[0] != 404:
+    while not stock.leaving.wait(EVERY_S) and request(stock.registry, "PUT", f"{app}/{stock.id}", token=TOKEN)[0] != 404:
         pass
 
 

@@ -39,7 +39,7 @@ def dead_letters(cluster):
     return list(orders_in(cluster.read("queue", "dead", "ORDERS", "--limit", ORDERS_MAX)))
 
 
-def ask_logs(cluster, path, **wanted):
+def query_logs(cluster, path, **wanted):
     answer = cluster.get(f"/loki/api/v1/{path}?{urllib.parse.urlencode(wanted)}")
     if answer.get("warnings"):
         raise OSError(answer["warnings"][0])
@@ -55,13 +55,13 @@ def compare(cluster):
     dead, written = {letter["order"] for letter in dead_letters(cluster)}, bills(cluster, 2 * ORDERS_MAX)
     opened_ms = round(datetime.datetime.fromisoformat(orders["created"]).timestamp() * 1000)  # the logs may have an earlier shop's lines
     now_ms, these = time.time_ns() // 10**6, f"number >= {first} and number <= {last}"
-    lines = ask_logs(cluster, "query_range", query=f'{{service_name="customers"}} |= "order acknowledged" | logfmt | {these}',
-                     start=opened_ms * 10**6, limit=2 * ORDERS_MAX)
+    lines = query_logs(cluster, "query_range", query=f'{{service_name="customers"}} |= "order acknowledged" | logfmt | {these}',
+                       start=opened_ms * 10**6, limit=2 * ORDERS_MAX)
     acknowledged = {re.search(r'order="(\w+)"', value[1])[1] for found in lines for value in found["values"]}
     times = collections.Counter(bill["order"] for bill in written)
     if wrong := [name for name in acknowledged | times.keys() if times[name] + (name in dead) != 1]:
         raise OSError(f"order {wrong[0]} has {times[wrong[0]]} bills")
-    till = ask_logs(cluster, "query", query=f"sum(sum_over_time({PAID} | {these} | unwrap euros [{now_ms - opened_ms}ms]))", time=now_ms * 10**6)
+    till = query_logs(cluster, "query", query=f"sum(sum_over_time({PAID} | {these} | unwrap euros [{now_ms - opened_ms}ms]))", time=now_ms * 10**6)
     counted = [bill["cents"] for bill in written if first <= bill["number"] <= last]
     by_bills, by_logs = f"{sum(counted) / 100:.2f}", f"{float(till[0]['value'][1]) if till else 0:.2f}"
     if by_bills != by_logs:

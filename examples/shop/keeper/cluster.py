@@ -9,13 +9,13 @@ import subprocess
 import sys
 import time
 
-from backend.service import TROUBLE, ask
+from backend.service import TROUBLE, request
 
 SHOP = pathlib.Path(__file__).resolve().parents[1]
 ADDR_DEFAULT = "127.0.0.1:8500"
 PATIENCE_S = 120
 SILENCE_S = 20
-LOOK_S = 0.4
+POLL_S = 0.4
 
 
 class Refusal(Exception):
@@ -40,12 +40,12 @@ def as_typed(path):
     return shlex.quote(str(path) if below.startswith("..") or os.getcwd() == "/" else below if "/" in below else f"./{below}")
 
 
-def wait_until(what, look):
+def wait_until(what, condition):
     """Returns the first true value, tolerating unreachable nodes. `what` completes the phrase "waiting for"."""
     until, silent_until = time.monotonic() + PATIENCE_S, time.monotonic() + SILENCE_S
     while True:
         try:
-            value, why = look(), ""
+            value, why = condition(), ""
         except TROUBLE as trouble:
             value, why = None, f" ({trouble})"
         if value:
@@ -55,7 +55,7 @@ def wait_until(what, look):
         if time.monotonic() > silent_until:
             silent_until = until
             print(f"  still waiting for {what}{why}")
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
 
 
 class Cluster:
@@ -70,14 +70,14 @@ class Cluster:
     def status_of(self, path):
         """Asked once. None: no answer."""
         try:
-            return ask(self.addr, "GET", path, timeout_s=15, token=self.token)[0]
+            return request(self.addr, "GET", path, timeout_s=15, token=self.token)[0]
         except TROUBLE:
             return None
 
     def call(self, method, path, document=None):
         """The JSON of the answer, or None for what is not there. It is asked again while the node is away or has no leader."""
         def answer():
-            status, _, body = ask(self.addr, method, path, document, timeout_s=15, token=self.token)
+            status, _, body = request(self.addr, method, path, document, timeout_s=15, token=self.token)
             if status >= 500:
                 raise OSError(body.decode(errors="replace").strip())
             return status, body
@@ -106,45 +106,45 @@ class Cluster:
         return pathlib.Path(self.get("/v1/fleet/key")["directory"])
 
     def check_may_deploy(self):
-        said = self.run("deploy", "--check", SHOP / "backend/checkout.yaml")[1]
-        if "(may_not_deploy)" in said or "(denied)" in said:
+        output = self.run("deploy", "--check", SHOP / "backend/checkout.yaml")[1]
+        if "(may_not_deploy)" in output or "(denied)" in output:
             there = [] if any(word.startswith("--addr") for word in sys.argv) else ["--addr", self.addr]
-            raise Refusal(f"this command requires permission to deploy. {said.splitlines()[-2]}\n\n  {self.sudo()} {shlex.join([*sys.argv, *there])}\n")
+            raise Refusal(f"this command requires permission to deploy. {output.splitlines()[-2]}\n\n  {self.sudo()} {shlex.join([*sys.argv, *there])}\n")
 
     def sudo(self):
         return "sudo --preserve-env=FLOTILLA_TOKEN" if self.token else "sudo"
 
-    def run(self, *words, text=""):
+    def run(self, *args, text=""):
         """The exit code of a command, and what it has said. text: its standard input."""
-        command = self.begin(*words, stdin=subprocess.PIPE)
-        said = command.communicate(text)[0]
-        return command.returncode, said
+        command = self.begin(*args, stdin=subprocess.PIPE)
+        output = command.communicate(text)[0]
+        return command.returncode, output
 
-    def succeeds(self, *words):
-        return self.run(*words)[0] == 0
+    def succeeds(self, *args):
+        return self.run(*args)[0] == 0
 
-    def begin(self, *words, **more):
+    def begin(self, *args, **more):
         """A command of flotilla's, which does not hear the terminal's Ctrl-C."""
-        return subprocess.Popen([self.program, *map(str, words)], **{
+        return subprocess.Popen([self.program, *map(str, args)], **{
             "env": self.env, "stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True,
             "errors": "replace", "start_new_session": True, **more})
 
-    def read(self, *words):
+    def read(self, *args):
         """The lines of JSON that a command prints, when it has succeeded."""
         def once():
-            command = self.begin(*words, "--json", stderr=subprocess.PIPE)
+            command = self.begin(*args, "--json", stderr=subprocess.PIPE)
             out, complaint = command.communicate()
             if command.returncode != 0:
                 raise OSError(complaint.strip())
             return [out]
 
-        out = wait_until(f"flotilla {' '.join(map(str, words))}", once)[0]
-        return [json.loads(line) for line in out.splitlines()] if words[1] in ("peek", "dead") else json.loads(out)
+        out = wait_until(f"flotilla {' '.join(map(str, args))}", once)[0]
+        return [json.loads(line) for line in out.splitlines()] if args[1] in ("peek", "dead") else json.loads(out)
 
-    def show(self, *words, file=None):
+    def show(self, *args, file=None):
         """Runs a command before the user's eyes, and returns its exit code. file: its standard input, a service of the backend."""
-        print(f"  $ flotilla {shlex.join(map(str, words))}")
-        with self.begin(*words, stdin=subprocess.PIPE, cwd=SHOP / "backend") as command:
+        print(f"  $ flotilla {shlex.join(map(str, args))}")
+        with self.begin(*args, stdin=subprocess.PIPE, cwd=SHOP / "backend") as command:
             try:
                 command.stdin.write(file or "")
                 command.stdin.close()
@@ -155,6 +155,6 @@ class Cluster:
                 raise
         return command.returncode
 
-    def do(self, *words):
+    def do(self, *args):
         """Likewise, one that does no harm when it is repeated: until it succeeds."""
-        wait_until(f"flotilla {words[0]} to succeed", lambda: self.show(*words) == 0)
+        wait_until(f"flotilla {args[0]} to succeed", lambda: self.show(*args) == 0)

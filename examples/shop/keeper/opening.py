@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 import time
 
-from backend.service import ask, done
+from backend.service import request, done
 from keeper.cluster import ADDR_DEFAULT, SHOP, Cluster, Refusal, as_typed, find_program, wait_until
 from web.build import build
 
@@ -99,15 +99,15 @@ def own_nodes(port_base):
         dev = cluster.begin("dev", "--nodes", 3, "--https", "--port-base", port_base, stdout=out,
                             preexec_fn=lambda: ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM))
 
-        def said():
+        def read_output():
             text = os.pread(out.fileno(), 1 << 20, 0).decode(errors="replace")
             if dev.poll() is not None:
                 raise Refusal(f"the development cluster exited:\n{text[-1000:].rstrip()}")
             return text
 
         with undone_by(lambda: (dev.terminate(), dev.wait())):
-            print(wait_until("the nodes to start", lambda: [line for line in said().splitlines() if line.startswith("Flotilla is up")])[0])
-            yield cluster, said
+            print(wait_until("the nodes to start", lambda: [line for line in read_output().splitlines() if line.startswith("Flotilla is up")])[0])
+            yield cluster, read_output
 
 
 def add_certificate(cluster):
@@ -141,9 +141,9 @@ def make_token(cluster):
     """Its programs never see the keeper's: they get one of their own, as a secret of the fleet."""
     wait_until("the policy to be created", lambda: cluster.succeeds("access", "policy", "put", POLICY, f"@{SHOP / 'policy.hcl'}"))
     token = cluster.call("PUT", "/v1/acl/token", {"Description": "the shop's services", "Policies": [{"Name": POLICY}]})
-    code, said = cluster.run("secret", "set", SECRET, text=token["SecretID"])
+    code, output = cluster.run("secret", "set", SECRET, text=token["SecretID"])
     if code != 0:
-        raise Refusal(f"cannot store the shop's token as a secret:\n{said.rstrip()}")
+        raise Refusal(f"cannot store the shop's token as a secret:\n{output.rstrip()}")
     print(f"Created a token with the policy {POLICY} for the shop's services, and stored it as the secret {SECRET}.")
 
 
@@ -162,9 +162,9 @@ def remove_secret(cluster, path):
 def make_jwt_key(cluster):
     """A node without a cluster secret cannot store the key. The shop then runs without accounts."""
     def attempt():
-        code, said = cluster.run("secret", "set", JWT_SECRET, text=secrets.token_hex(32))
-        if code != 0 and "cluster secret" not in said:
-            raise OSError(said.strip())
+        code, output = cluster.run("secret", "set", JWT_SECRET, text=secrets.token_hex(32))
+        if code != 0 and "cluster secret" not in output:
+            raise OSError(output.strip())
         return [code]
 
     if wait_until("the key for JWTs to be stored", attempt) != [0]:
@@ -255,9 +255,9 @@ def deploy(cluster, names, edition=1):
             with commands[name].stdin as file:
                 file.write(service_file(cluster, name).replace('EDITION: "1"', f'EDITION: "{edition}"'))
         for name, command in commands.items():
-            said = command.stdout.read()
+            output = command.stdout.read()
             if command.wait() != 0:
-                raise Refusal(f"failed to deploy {name}:\n{said.rstrip()}")
+                raise Refusal(f"failed to deploy {name}:\n{output.rstrip()}")
             print(f"  {name:<10}  tested, {cluster.service(name)['ready']} ready   {SERVICES[name][1]}")
 
 
@@ -277,7 +277,7 @@ def open_shop(cluster, port_base=None):
     print("\nDeploying the services. Each must pass its test gate first:\n")
     deploy(cluster, [name for name in SERVICES if name != "customers" and (name != "account" or has_secret(cluster, JWT_SECRET))])
     gateway = cluster.gateway()
-    wait_until("the services to discover each other", lambda: ask(gateway, "GET", "/shop/calls")[0] == 200)
+    wait_until("the services to discover each other", lambda: request(gateway, "GET", "/shop/calls")[0] == 200)
     deploy(cluster, ["customers"])
     wait_until("the first bill", lambda: streams(cluster).get("BILLS", {}).get("messages"))
     shop = (f"{cluster.sudo()} " if "SUDO_USER" in os.environ else "") + as_typed(SHOP / "shop")
@@ -358,6 +358,6 @@ def stop(cluster):
         return
     directory = cluster.directory()
     with contextlib.suppress(OSError):  # `shop start` sees that, and stops its nodes
-        ask(cluster.addr, "DELETE", OPEN, timeout_s=15, token=cluster.token)
+        request(cluster.addr, "DELETE", OPEN, timeout_s=15, token=cluster.token)
     wait_until("the nodes to stop", lambda: cluster.status_of(OPEN) is None and not os.path.exists(directory.parent))
     print("The shop and its cluster have been removed.")

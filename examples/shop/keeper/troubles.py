@@ -8,7 +8,7 @@ import time
 import urllib.parse
 import uuid
 
-from backend.service import ask
+from backend.service import request
 from keeper import books
 from keeper.cluster import SHOP, Cluster, Refusal, wait_until
 from keeper.opening import OPEN, PUBLIC, RULE, SERVICES, deploy, service_file, undone_by
@@ -143,7 +143,7 @@ def poison(cluster, hold):
     watch(cluster, "queues/ORDERS?show=dead", "queue dead ORDERS")
     name, gateway, basket = f"poison-{uuid.uuid4().hex[:8]}", cluster.gateway(), {"item": "pot", "pay": "shells"}
     print(f"  $ curl -X PUT http://{gateway}/shop/orders/{name} -d '{json.dumps(basket)}'")
-    wait_until("the order to be accepted", lambda: ask(gateway, "PUT", f"/shop/orders/{name}", basket, timeout_s=10)[0] == 200)
+    wait_until("the order to be accepted", lambda: request(gateway, "PUT", f"/shop/orders/{name}", basket, timeout_s=10)[0] == 200)
     wait_until("the order to become a dead letter", lambda: any(letter["order"] == name for letter in books.dead_letters(cluster)))
     cluster.do("queue", "dead", "ORDERS")
     wait_until("the alert to fire", lambda: any(rule["name"] == RULE and rule["state"] == "firing" for rule in cluster.get("/v1/flotilla/rules")["rules"]))

@@ -37,7 +37,7 @@ class KazooClient:
     def add_listener(self, listener):
         self.watchers.add(listener)
 
-    def tell(self):
+    def notify_watchers(self):
         for watcher in list(self.watchers):
             watcher(None)
 
@@ -49,7 +49,7 @@ class KazooClient:
             try:
                 with socket.create_connection(self.address, self.timeout_s * 2 / 3) as connection:
                     self.greet(connection)
-                    self.tell()
+                    self.notify_watchers()
                     while True:
                         select.select([connection], [], [], self.timeout_s / 3)
                         self.request(PING)  # an event comes before its answer
@@ -84,7 +84,7 @@ class KazooClient:
         try:
             self.socket.sendall(blob(struct.pack(">ii", PING_XID if kind == PING else self.xid, kind) + body))
             while struct.unpack_from(">i", answer := self.receive())[0] == EVENT:
-                self.tell()
+                self.notify_watchers()
             return answer
         except OSError:
             self.socket.shutdown(socket.SHUT_RDWR)  # a late answer is none to the next request
