@@ -15,97 +15,118 @@ MUTANT_MINUTES ?= 2
 ARCH =
 BEFORE = HEAD~1
 VM =
+SUBSYSTEM =
 DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test coverage test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
 	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
 
+define HELP
+Everyday:
+  all                   Build everything into build/ (the default target)
+  run                   Start three nodes and a demo (./run)
+  test                  Run the default tests (./test; ./test --all runs every test)
+  gates                 Check layers, style, format, lint, documentation and compatibility
+  format                Format the C files with clang-format 14
+  pages                 Regenerate the pages of events, metrics and limits, and the layer diagram
+  coverage              Report the coverage of the unit and wire tests; SUBSYSTEM=queue selects one subsystem
+  install               Install the release build into PREFIX=/usr/local
+  clean                 Remove the build directories
+
+Packaging and maintenance:
+  deb                   Build the Debian package of the last commit into build/deb; ARCH=arm64 cross-builds
+  static                Build build-static/flotilla, a static binary for other distributions
+  check-fresh           Run ./run and ./test in a minimal Debian 12
+  check-package         Install, upgrade (from BEFORE=HEAD~1) and purge the package; VM=1 uses qemu
+  check-arm64           Run the arm64 package under qemu-user, in a cluster with two native nodes
+  instruction-baseline  Accept the current instruction counts as the baseline of ./test instructions
+  pictures              Retake the console screenshots in docs/pictures
+
+Simulation and long tests:
+  sim                   Run the simulators with SEEDS=1000 seeds
+  sim-sanitized         Run the simulators with AddressSanitizer and UBSan
+  sim-mutants           Check that the simulators find deliberately inserted bugs
+  explore               Explore every order of Raft events, within bounds
+  explore-mutants       Check that the exploration finds deliberately inserted bugs
+  guard-property        Check that protected routes require credentials, in TABLES=1000000 random route tables
+  test-shop             Run every failure scenario of examples/shop, including the slow ones
+
+Chaos tests (real processes; most run for MINUTES=10):
+  chaos                 Inject faults, clock steps and address changes, and kill the leader KILLS=20 times
+  chaos-gateway         Load the gateways while instances flap, nodes die and routes change
+  chaos-registry        Renew 2,000 Eureka instances while nodes are partitioned and killed
+  chaos-zookeeper       Lock and count with kazoo clients while nodes are killed and paused
+  chaos-queue           Publish and consume with NATS clients while nodes are killed and partitioned
+  chaos-logs            Push logs while nodes are killed and partitioned
+  chaos-fleet           Deploy under load while servers, shims, processes and machines die
+  chaos-containers      Kill servers, shims, runc and machines under real containers, ROUNDS=5 times
+  chaos-mutants         Check that the chaos tests find deliberately inserted bugs, in MUTANT_MINUTES=2 each
+
+Compatibility with third-party software:
+  witness               Run Consul and ZooKeeper applications during failovers; PROGRAMS="npm vault" selects some
+  consul-stories        Compare responses with Consul's in STORIES=200 random scenarios
+  nats-stories          Compare responses with nats-server's in STORIES=200 random scenarios of each kind
+  witness-agent         Test flotilla consul agent with the Consul CLI, an import and 200 agents
+  witness-dns           Compare DNS with Consul's; run dig, glibc and systemd-resolved during failovers
+  witness-dubbo         Call Dubbo providers for Node.js, and find them through Consul and Eureka
+  witness-grpc          Call through the gateway with grpcurl and @grpc/grpc-js
+  witness-jaeger        Compare the Jaeger query API with a Jaeger that has the same Zipkin spans
+  witness-logcli        Query a node with Loki's logcli
+  witness-login         Compare consul login with Consul's, and import Consul's auth methods
+  witness-logql         Run the query test scripts of CHECKOUTS="../loki ../prometheus"
+  witness-moving        Follow docs/migration with Consul, ZooKeeper, nats-server, nginx, Caddy and Traefik
+  witness-nats          Run programs that use the NATS Go client, also during failovers
+  witness-oauth2-proxy  Log in with a browser, using the oauth2-proxy recipe of the authentication guide
+  witness-oidc          Verify tokens of oidc-provider during an outage and a key rotation
+  witness-spellings     Check path spellings of protected routes against Express, Django and Spring MVC
+
+Benchmarks:
+  bench                 Measure the headline figures and update the READMEs and docs/performance.md (8 minutes)
+  bench-general         Measure writes on both I/O backends, TLS, the gateway and single modules
+  bench-auth            Measure the CPU time of a request with a known token, on protected and open routes
+  bench-blocks          Measure catch-up, kill -9 and purge of a stream of GB=10 (needs 3.5 times that on disk)
+  bench-checks          Measure the cost of 10,000 HTTP checks every 10 s
+  bench-console         Measure the load time of each console page with 10,000 services
+  bench-consul          Compare queries, 10,000 watchers and memory with Consul
+  bench-containers      Compare the CPU time and memory of running a container with podman
+  bench-delay           Measure writes and failover with 2 ms and 30 ms of network delay
+  bench-dns             Compare DNS responses per CPU second with Consul
+  bench-failover        Compare failover time with etcd and ZooKeeper
+  bench-fleet           Measure deployment, rollback, wake-up and 1,000 supervised processes (3 minutes)
+  bench-groups          Measure the cost of 4,000 idle data groups
+  bench-grpc            Compare unary gRPC calls per CPU second with nginx and HAProxy
+  bench-https           Compare the time to the first HTTPS response with Caddy
+  bench-logs            Push and search GB=10 of logs (10 minutes; needs a fifth of that size on disk)
+  bench-metrics         Compare storing and querying 100,000 series with Prometheus and VictoriaMetrics
+  bench-queue           Compare messages, requests and streams with nats-server
+  bench-queue-memory    Measure the memory of many subjects, consumers and connections, and a slow consumer
+  bench-raft            Compare writes and reads with ZooKeeper, etcd and libraft (15 minutes)
+  bench-registry        Measure Eureka heartbeats, lists, deltas and propagation with 10,000 instances
+  bench-removals        Measure how large deletions, such as a million keys, delay writes
+  bench-restart         Measure the start of a node with 256 MB, after a clean stop and after kill -9
+  bench-restore         Measure a restore of 256 MB into three running nodes
+  bench-scale           Measure idle cost, propagation and recovery with 3, 9 and 32 nodes (needs root)
+  bench-traces          Measure storing 10 million spans and reading a trace (a few minutes)
+  bench-waiting         Measure how blocking queries and large lists delay other clients
+  bench-zookeeper       Compare writes, reads, watches, sessions and memory with ZooKeeper
+endef
+
 help:
-	@echo 'make            build everything into build/'
-	@echo 'make run        ./run: three nodes and a demo'
-	@echo 'make test       ./test: the default tier of tests (./test --all runs everything)'
-	@echo 'make test-shop  examples/shop is broken in all its ways, also those that take too long for ./test --all'
-	@echo 'make gates      layers, subsystems, style, format, lint, pages, limits, purity'
-	@echo 'make pages      regenerate the pages of log events, metrics and limits, and the diagram of the layers'
-	@echo 'make pictures   take the pictures of the console in docs/pictures anew, over the shop'
-	@echo 'make format     rewrite the C files as clang-format 14 does'
-	@echo 'make sim        the simulator, SEEDS=1000 of them'
-	@echo 'make sim-sanitized   the same with AddressSanitizer and UBSan'
-	@echo 'make sim-mutants   bugs put in on purpose must be found by the simulator'
-	@echo 'make explore    every order of everything that can happen, within bounds'
-	@echo 'make explore-mutants   bugs put in on purpose must be found by the exploration'
-	@echo 'make chaos      real nodes are harmed for MINUTES=10, with clock steps and address changes, and the leader is killed KILLS=20 times'
-	@echo 'make chaos-gateway   gateways under load while instances flap, nodes die and routes change, for MINUTES=10'
-	@echo 'make chaos-registry    2,000 instances of Eureka beat for MINUTES=10 while nodes are parted and killed'
-	@echo 'make chaos-zookeeper   kazoo clients lock and count for MINUTES=10 while nodes are killed and paused'
-	@echo 'make chaos-queue   clients of NATS publish and consume for MINUTES=10 while nodes are killed and cut off'
-	@echo 'make chaos-logs   senders push log lines for MINUTES=10 while nodes are killed and cut off'
-	@echo 'make chaos-fleet   releases come and go under load for MINUTES=10 while servers, shims, processes and machines die'
-	@echo 'make chaos-containers   PostgreSQL, Redis, Python and Node.js in containers while servers, shims, runc and machines are killed, ROUNDS=5 times'
-	@echo 'make chaos-mutants   bugs put in on purpose must be found by chaos in MUTANT_MINUTES=2 each'
-	@echo 'make instruction-baseline   accept the current instruction counts, which ./test instructions compares'
-	@echo 'make bench      measure the headline figures, and write them into the READMEs and docs/performance.md (8 minutes)'
-	@echo 'make bench-general   writes on both I/O backends, the cost of TLS, the gateway, and single modules'
-	@echo 'make bench-raft   writes and reads on three nodes, beside ZooKeeper, etcd and libraft (about 15 minutes)'
-	@echo 'make bench-zookeeper   the ZooKeeper port beside ZooKeeper: writes, reads, watches, sessions, memory'
-	@echo 'make bench-queue   the NATS port beside nats-server: messages, requests, streams on one node and on three'
-	@echo 'make bench-queue-memory   what 100,000 subjects, 10,000 consumers, 10,000 connections and a subscriber that never reads cost a node'
-	@echo 'make bench-logs   GB=10 of log lines are pushed and searched: CPU, times, disk, memory (about 10 minutes, a fifth of that on the disk)'
-	@echo 'make bench-traces   store 10 million spans: CPU time, size on disk, and the time to read a trace (a few minutes)'
-	@echo 'make bench-metrics   CPU, disk and query time for 100,000 series, beside Prometheus and VictoriaMetrics'
-	@echo 'make bench-fleet   how long deploying, going back and waking take; what 1,000 supervised processes cost (about 3 minutes)'
-	@echo 'make bench-containers   CPU time to run a container, and memory to supervise it, beside podman'
-	@echo 'make nats-stories   STORIES=200 random stories of each kind are told to nats-server and to three nodes, and their answers compared'
-	@echo 'make witness-nats   programs of the Go client of NATS, also while leaders are killed'
-	@echo 'make witness-logcli   the command line of Loki asks a node'
-	@echo 'make witness-jaeger   compare the Jaeger query API with a real Jaeger that has the same Zipkin spans'
-	@echo 'make witness-moving   the steps of docs/migration, beside Consul, ZooKeeper, nats-server, nginx, Caddy and Traefik'
-	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
-	@echo 'make bench-grpc  unary gRPC calls per CPU second, beside nginx and HAProxy'
-	@echo 'make witness-grpc   grpcurl and @grpc/grpc-js call through the gateway'
-	@echo 'make bench-https   time to the first HTTPS response on three nodes, beside Caddy on one'
-	@echo 'make bench-dns   DNS answers per CPU second, beside Consul'
-	@echo 'make witness-dns   dig beside Consul; dig, glibc and systemd-resolved while the leader is killed'
-	@echo 'make witness-agent   the command line of Consul at flotilla consul agent, an import, 200 agents'
-	@echo 'make witness-dubbo   providers of Dubbo for Node.js are called, and seen from Consul and Eureka'
-	@echo 'make guard-property   no request without credentials reaches a protected resource, in TABLES=1000000 random route tables'
-	@echo 'make witness-spellings   Express, Django and Spring MVC judge which spellings of a path reach a protected resource'
-	@echo 'make witness-oidc   the gateway verifies tokens of oidc-provider, through an outage and a key rotation'
-	@echo 'make witness-oauth2-proxy   a browser logs in with the oauth2-proxy recipe of the authentication guide'
-	@echo 'make bench-auth   CPU time of a request with a known token, on a protected and on an open route'
-	@echo 'make witness-login witness-logql   the command line of Consul logs in here and at Consul; its auth methods are imported'
-	@echo 'make witness-logql CHECKOUTS="../loki ../prometheus"   their scripted evaluations are run against our query engine'
-	@echo 'make bench-consul   the API of Consul beside Consul: queries, 10,000 watchers, memory'
-	@echo 'make consul-stories   STORIES=200 random stories are told to Consul and to three nodes, and their answers compared'
-	@echo 'make bench-failover   time to the next write after a fault of the leader, beside etcd and ZooKeeper'
-	@echo 'make bench-delay   writes and failover with 2 ms and 30 ms of network delay between the nodes'
-	@echo 'make bench-restart   a node with 256 MB starts after a clean stop and after kill -9'
-	@echo 'make bench-restore   256 MB are restored into three running nodes'
-	@echo 'make bench-blocks   a stream of GB=10 on three nodes: a replica catches up, kill -9, a purge (needs 3.5 times that on the disk)'
-	@echo 'make bench-waiting   what clients that wait for changes, and readers of large lists, cost the others'
-	@echo 'make bench-checks   what 10,000 HTTP checks every 10 s cost a node, beside a bare loop'
-	@echo 'make bench-removals   what a delete of a million keys, and other large removals, cost a client that writes'
-	@echo 'make bench-console   how soon each page of the console is on the screen, beside 10,000 services'
-	@echo 'make bench-groups    what 4000 data groups that nobody uses cost each node'
-	@echo 'make bench-scale   3, 9 and 32 nodes with 200 agents: idle cost, propagation of changes, recovery (needs root)'
-	@echo 'make witness    programs made for Consul and ZooKeeper work here while the leader is killed (docs/reference/compatibility.md); PROGRAMS="npm vault": these only'
-	@echo 'make deb        the Debian package of the last commit, into build/deb; ARCH=arm64: for that'
-	@echo 'make static     build-static/flotilla: one file that needs no libraries, for other distributions'
-	@echo 'make check-package   it is installed on a clean Debian 12, upgraded from that of BEFORE=HEAD~1, and purged; VM=1: in qemu'
-	@echo 'make check-arm64   the package for arm64 runs under qemu-user, in a cluster with two nodes of this machine'
-	@echo 'make install    the release build into PREFIX=/usr/local'
-	@echo 'make check-fresh   ./run and ./test inside a minimal Debian 12'
+	@:$(info $(HELP))
 
 run:
 	./run
 
 test:
 	./test
+
+coverage:
+	tools/coverage $(SUBSYSTEM)
 
 $(MESON_BUILD):
 	tools/bootstrap --test
@@ -465,5 +486,5 @@ check-fresh:
 	tools/check-fresh
 
 clean:
-	rm -rf build-dev build-tsan build-clang build-fuzz build-static
+	rm -rf build-dev build-tsan build-clang build-fuzz build-static build-coverage
 	if [ -d build ]; then tools/check-fresh --remove; rm -rf build; fi
