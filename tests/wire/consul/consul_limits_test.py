@@ -166,8 +166,8 @@ def a_server_warns_of_node_metadata_past_its_limit() -> None:
             server.start().wait_settled(1)
             stored = server.wait("it lists its metadata", lambda server=server: next(
                 (node["Meta"] for node in server.get("/v1/catalog/nodes") or [] if "a" in node["Meta"]), None))
-            same([key for key in meta if stored.get(key) != meta[key]], ["h"] * extra)
-            same(f"a server can have {most} bytes" in server.log(), extra == 1)
+            equal([key for key in meta if stored.get(key) != meta[key]], ["h"] * extra)
+            equal(f"a server can have {most} bytes" in server.log(), extra == 1)
 
 
 CASES = [a_server_warns_of_node_metadata_past_its_limit,

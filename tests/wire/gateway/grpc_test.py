@@ -177,7 +177,7 @@ def the_gateway_enforces_a_deadline_that_the_instance_ignores():
     with socket.create_server(("127.0.0.1", 0)) as silent, Proxied([silent.getsockname()[1]]) as gateway:
         with http2.Client(gateway.port) as client:
             fields = [(b"content-type", b"application/grpc"), (b"grpc-timeout", b"30m")]
-            number = client.ask(http2.request(b"POST", b"/test.Echo/Hang", fields=fields), False)
+            number = client.send_request(http2.request(b"POST", b"/test.Echo/Hang", fields=fields), False)
             client.send(http2.DATA, http2.END_STREAM, number, bytes(5))
             equal(client.answer(number), (200, b""))
         gateway.wait_logged(grpc_status=4, reason="deadline_exceeded")
