@@ -30,9 +30,10 @@ enum err fleet_get(struct table_txn *txn, enum fleet_kind kind, struct bytes nam
     ret_row->kind = kind;
     ret_row->name = name;
     ret_row->number = number;
-    TRY(name.len > MANIFEST_NAME_MAX
-            ? ERR_NOT_FOUND
-            : table_get(txn, TABLE_FLEET, fleet_key(kind, name, number, key), &value));
+    if (name.len > MANIFEST_NAME_MAX) {
+        return ERR_NOT_FOUND;
+    }
+    TRY(table_get(txn, TABLE_FLEET, fleet_key(kind, name, number, key), &value));
     return decode_fleet_value(value, ret_row);
 }
 
@@ -45,7 +46,10 @@ static enum err visit_fleet_row(void *context, struct bytes key, struct bytes va
 {
     const struct fleet_walk *walk = context;
     struct fleet_row row;
-    TRY(fleet_key_decode(key, &row) ? decode_fleet_value(value, &row) : ERR_CORRUPT);
+    if (!fleet_key_decode(key, &row)) {
+        return ERR_CORRUPT;
+    }
+    TRY(decode_fleet_value(value, &row));
     return walk->visit(walk->context, &row);
 }
 
@@ -99,12 +103,10 @@ enum err fleet_totals_add(struct apply *a, uint64_t plans, int services)
 {
     struct fleet_totals totals;
     uint8_t value[sizeof(totals.plans) + sizeof(totals.services)];
-    enum err err = fleet_totals_get(a->txn, &totals);
+    TRY(fleet_totals_get(a->txn, &totals));
     put_u64(value, totals.plans + plans);
     put_u32(value + sizeof(totals.plans), (uint32_t)((int64_t)totals.services + services));
-    return err == ERR_OK
-               ? table_put(a->txn, TABLE_FLEET, FLEET_TOTALS_KEY, bytes_of(value, sizeof(value)))
-               : err;
+    return table_put(a->txn, TABLE_FLEET, FLEET_TOTALS_KEY, bytes_of(value, sizeof(value)));
 }
 
 enum err fleet_store(struct apply *a, const struct fleet_row *row)
@@ -113,11 +115,10 @@ enum err fleet_store(struct apply *a, const struct fleet_row *row)
     struct writer w = writer_from_start(a->record);
     write_u8(&w, FLEET_ROW_VERSION);
     fleet_fields_write(&w, row);
-    enum err err = w.err == ERR_OK ? apply_put(a, TABLE_FLEET,
-                                               fleet_key(row->kind, row->name, row->number, key),
-                                               buf_bytes(a->record))
-                                   : w.err;
-    return err == ERR_OK ? apply_area_bump(a, APPLY_AREA_FLEET) : err;
+    TRY(w.err);
+    TRY(apply_put(a, TABLE_FLEET, fleet_key(row->kind, row->name, row->number, key),
+                  buf_bytes(a->record)));
+    return apply_area_bump(a, APPLY_AREA_FLEET);
 }
 
 enum err fleet_delete(struct apply *a, enum fleet_kind kind, struct bytes name, uint32_t number)
@@ -129,8 +130,8 @@ enum err fleet_delete(struct apply *a, enum fleet_kind kind, struct bytes name, 
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    err = apply_delete(a, TABLE_FLEET, key);
-    return err == ERR_OK ? apply_area_bump(a, APPLY_AREA_FLEET) : err;
+    TRY(apply_delete(a, TABLE_FLEET, key));
+    return apply_area_bump(a, APPLY_AREA_FLEET);
 }
 
 enum err fleet_put(const struct fleet_row *row, struct buf *to)
@@ -162,8 +163,9 @@ static enum err apply_drain(struct apply *a, struct reader *r)
     if (err == ERR_NOT_FOUND) {
         return apply_refuse(a, err, "no service has been deployed since this node is there");
     }
+    TRY(err);
     row.node.draining = draining == 1;
-    return err == ERR_OK ? fleet_store(a, &row) : err;
+    return fleet_store(a, &row);
 }
 
 enum err fleet_offer_encode(uint32_t node, const struct fleet_node *offer, struct buf *to)
@@ -183,7 +185,8 @@ static enum err apply_offer(struct apply *a, struct reader *r)
     }
     enum err err = fleet_get(a->txn, FLEET_NODE, row.name, row.number, &old);
     row.node.draining = err == ERR_OK && old.node.draining;
-    return err == ERR_OK || err == ERR_NOT_FOUND ? fleet_store(a, &row) : err;
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    return fleet_store(a, &row);
 }
 
 enum err fleet_report_begin(struct buf *to)
@@ -298,7 +301,8 @@ static enum err apply_fleet_again(struct apply *a, struct reader *r)
             return err == ERR_NOT_FOUND ? ERR_OK : err;
         }
     }
-    return err == ERR_OK ? fleet_store(a, &row) : err;
+    TRY(err);
+    return fleet_store(a, &row);
 }
 
 enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)

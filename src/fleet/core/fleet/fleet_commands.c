@@ -39,7 +39,9 @@ static enum err find_wished(struct table_txn *txn, struct bytes name, struct wis
     enum err err = fleet_each(txn, FLEET_RELEASE, name, count_fleet_row, &w->releases);
     /* The deployment row does not exist before the first plan; the fields derived from it then stay
      * zero. */
-    err = err == ERR_OK ? fleet_get(txn, FLEET_DEPLOYMENT, name, 0, &deployment) : err;
+    if (err == ERR_OK) {
+        err = fleet_get(txn, FLEET_DEPLOYMENT, name, 0, &deployment);
+    }
     if (err == ERR_OK) {
         err = fleet_get(txn, FLEET_RELEASE, name, deployment.deployment.stable, &w->stable);
         w->stable.number = err == ERR_OK ? w->stable.number : 0;
@@ -140,12 +142,12 @@ static bool is_given_up(const struct fleet_release *release)
 static enum err deploy_first(struct apply *a, struct wished *w, struct fleet_release release)
 {
     struct fleet_totals totals;
-    enum err err = fleet_totals_get(a->txn, &totals);
-    if (err == ERR_OK && totals.services >= FLEET_SERVICES_MAX) {
+    TRY(fleet_totals_get(a->txn, &totals));
+    if (totals.services >= FLEET_SERVICES_MAX) {
         return apply_refuse(a, ERR_FULL, "a cluster runs at most 4096 services and jobs");
     }
-    err = err == ERR_OK ? fleet_totals_add(a, 0, 1) : err;
-    return err == ERR_OK ? add_release(a, w, release) : err;
+    TRY(fleet_totals_add(a, 0, 1));
+    return add_release(a, w, release);
 }
 
 static enum err deploy_next(struct apply *a, struct wished *w, struct fleet_release release,
@@ -158,14 +160,14 @@ static enum err deploy_next(struct apply *a, struct wished *w, struct fleet_rele
         return is_off ? store_wished(a, w) : ERR_OK;
     }
     bool bad = false;
-    enum err err = was_rolled_back(a->txn, w->row.name, release.hash, &bad);
+    TRY(was_rolled_back(a->txn, w->row.name, release.hash, &bad));
     if (w->stable.number > 0 && bytes_eq(w->stable.release.hash, release.hash)) {
         release.again = w->stable.number;
-    } else if (err == ERR_OK && bad && !force) {
+    } else if (bad && !force) {
         return apply_refuse(a, ERR_CONFLICT,
                             "this very release has been rolled back: change it, or say --force");
     }
-    return err == ERR_OK ? add_release(a, w, release) : err;
+    return add_release(a, w, release);
 }
 
 static enum err deploy_release(struct apply *a, struct wished *w, struct fleet_release release,
@@ -274,7 +276,9 @@ enum err fleet_way_back(struct table_txn *txn, struct bytes name, uint32_t numbe
     struct wished w = {.releases = 0};
     manifest_arena_init(&w.arena);
     enum err err = find_wished(txn, name, &w);
-    err = err == ERR_OK ? find_way_back(txn, &w, number, ret_release) : err;
+    if (err == ERR_OK) {
+        err = find_way_back(txn, &w, number, ret_release);
+    }
     arena_done(&w.arena);
     return err;
 }
@@ -315,12 +319,13 @@ static enum err order_run(struct apply *a, struct wished *w)
         .number = ++w->row.service.last_run,
         .run = {.who = a->principal, .made_ms = a->time_ms, .state_ms = a->time_ms}};
     a->result->value = run.number;
-    err = err == ERR_OK ? fleet_store(a, &run) : err;
-    if (err == ERR_OK && w->arguments.len > 0) {
-        err = fleet_store(a, &(struct fleet_row){FLEET_ARGUMENTS, run.name, run.number,
-                                                 .arguments = w->arguments});
+    TRY(err);
+    TRY(fleet_store(a, &run));
+    if (w->arguments.len > 0) {
+        TRY(fleet_store(a, &(struct fleet_row){FLEET_ARGUMENTS, run.name, run.number,
+                                               .arguments = w->arguments}));
     }
-    return err == ERR_OK ? store_wished(a, w) : err;
+    return store_wished(a, w);
 }
 
 /* True if a shell command refers to its positional parameters, as in $1, ${2} or "$@". */

@@ -137,8 +137,10 @@ static enum err put_planned(struct apply *a, struct fleet_row row)
         old.release.phase = row.release.phase;
         old.release.phase_ms = row.release.phase_ms;
         old.release.reason = row.release.reason;
-        err = is_new ? ERR_OK : fleet_store(a, &old);
-        return err == ERR_OK ? fleet_route_follow(a, row.name) : err;
+        if (!is_new) {
+            TRY(fleet_store(a, &old));
+        }
+        return fleet_route_follow(a, row.name);
     }
     if (row.kind == FLEET_INSTANCE) {
         row.instance.born = is_new ? a->index : old.instance.born;
@@ -179,11 +181,11 @@ enum err fleet_apply_plan(struct apply *a, struct reader *r)
     if (!sound) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
-    enum err err = fleet_plans(a->txn, &plans);
-    if (err == ERR_OK && plans != seen) {
+    TRY(fleet_plans(a->txn, &plans));
+    if (plans != seen) {
         return apply_refuse(a, ERR_CONFLICT, "another plan has come first");
     }
-    err = err == ERR_OK ? fleet_totals_add(a, 1, 0) : err;
+    enum err err = fleet_totals_add(a, 1, 0);
     bool holds = true;
     step = (struct plan_step){0};
     while (err == ERR_OK && reader_left(r) > 0 && read_plan_step(r, &step)) {

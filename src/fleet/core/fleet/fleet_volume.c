@@ -165,7 +165,8 @@ static enum err begin_copy(struct apply *a, struct fleet_row *row, struct fleet_
     if (err == ERR_NOT_FOUND) {
         return apply_refuse(a, err, "the node does not run services yet: deploy a service first");
     }
-    err = err == ERR_OK ? require_idle(a, row->name, &is_idle) : err;
+    TRY(err);
+    err = require_idle(a, row->name, &is_idle);
     if (!is_idle) {
         return err;
     }
@@ -200,7 +201,8 @@ static enum err commit_copy(struct apply *a, struct fleet_row *row)
                             "the target node was removed during the copy, so the volume keeps its "
                             "contents: choose another node");
     }
-    return err == ERR_OK ? replace_home(a, row, row->volume.next) : err;
+    TRY(err);
+    return replace_home(a, row, row->volume.next);
 }
 
 static enum err remove_volume(struct apply *a, struct fleet_row *row)

@@ -17,7 +17,8 @@ enum err manifest_show(const struct manifest *manifest, struct json_out *out)
     shape_show(&MANIFEST_SHAPE, err == ERR_OK ? buf_bytes(&whole) : bytes_of(NULL, 0), out);
     json_out_object_end(out);
     buf_done(&whole);
-    return err == ERR_OK ? out->err : err;
+    TRY(err);
+    return out->err;
 }
 
 static void write_yaml_lines(const struct shape *shape, struct bytes whole, struct bytes given,
@@ -43,7 +44,9 @@ static void write_yaml_lines(const struct shape *shape, struct bytes whole, stru
         json_out_init(&out, w->to, false);
         out.yaml = true;
         shape_show_value(field, value, &out);
-        w->err = w->err == ERR_OK ? out.err : w->err;
+        if (w->err == ERR_OK) {
+            w->err = out.err;
+        }
         write_raw(w, bytes_of_str(is_said ? "\n" : "  # default\n"));
     }
 }

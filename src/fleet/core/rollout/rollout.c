@@ -113,14 +113,18 @@ static enum err put_changes(const struct rollout_work *work, struct buf *to)
     for (const struct rollout_item *at = work->items; at != NULL; at = at->next) {
         struct fleet_row row = {FLEET_INSTANCE, work->name, at->number, .instance = at->row};
         TRY(rollout_put_volumes(at, to));
-        if (at->is_dropped || at->is_changed) {
-            TRY(at->is_dropped ? fleet_drop(row.kind, row.number, to) : fleet_put(&row, to));
+        if (at->is_dropped) {
+            TRY(fleet_drop(row.kind, row.number, to));
+        } else if (at->is_changed) {
+            TRY(fleet_put(&row, to));
         }
     }
     for (const struct rollout_run *at = work->runs; at != NULL; at = at->next) {
         struct fleet_row row = {FLEET_RUN, work->name, at->number, .run = at->row};
-        if (at->is_dropped || at->is_changed) {
-            TRY(at->is_dropped ? fleet_drop(row.kind, row.number, to) : fleet_put(&row, to));
+        if (at->is_dropped) {
+            TRY(fleet_drop(row.kind, row.number, to));
+        } else if (at->is_changed) {
+            TRY(fleet_put(&row, to));
         }
     }
     for (const struct rollout_release *at = work->releases; at != NULL; at = at->next) {
@@ -132,8 +136,10 @@ static enum err put_changes(const struct rollout_work *work, struct buf *to)
                         .phase_ms = at->row.phase_ms,
                         .reason = at->row.reason},
         };
-        if (at->is_dropped || at->is_changed) {
-            TRY(at->is_dropped ? fleet_drop(row.kind, row.number, to) : fleet_put(&row, to));
+        if (at->is_dropped) {
+            TRY(fleet_drop(row.kind, row.number, to));
+        } else if (at->is_changed) {
+            TRY(fleet_put(&row, to));
         }
     }
     return ERR_OK;
@@ -172,7 +178,9 @@ static void write_work(struct planning *p, struct rollout_work *work,
         err = fleet_drop(FLEET_SERVICE, 0, p->to);
     } else if (err == ERR_OK) {
         err = put_deployment(work, was, p->to);
-        err = err == ERR_OK ? put_changes(work, p->to) : err;
+        if (err == ERR_OK) {
+            err = put_changes(work, p->to);
+        }
     }
     if (err == ERR_OK && p->to->len == rows) {
         p->to->len = begin;
@@ -224,8 +232,10 @@ static void look_at_names(struct planning *p)
         enum err err = fleet_get(input->txn, FLEET_SERVICE, input->names[i], 0, &row);
         if (err == ERR_NOT_FOUND) {
             input->due(input->self, input->names[i], 0);
+        } else if (err == ERR_OK) {
+            rollout_note(&p->round, look_at_service(p, &row));
         } else {
-            rollout_note(&p->round, err == ERR_OK ? look_at_service(p, &row) : err);
+            rollout_note(&p->round, err);
         }
     }
 }
@@ -245,8 +255,13 @@ static void write_giving_way(struct planning *p, struct rollout_warm *warm)
     enum err err = fleet_get(p->round.input->txn, FLEET_SERVICE, warm->row.name, 0, &row);
     warm->row.instance.wish = FLEET_GONE;
     warm->row.instance.wish_ms = p->round.input->now_ms;
-    err = err == ERR_OK ? fleet_plan_section(row.name, row.service.revision, p->to) : err;
-    end_section(p, begin, err == ERR_OK ? fleet_put(&warm->row, p->to) : err);
+    if (err == ERR_OK) {
+        err = fleet_plan_section(row.name, row.service.revision, p->to);
+    }
+    if (err == ERR_OK) {
+        err = fleet_put(&warm->row, p->to);
+    }
+    end_section(p, begin, err);
 }
 
 static enum err drop_if_left(void *context, const struct fleet_row *row)
@@ -255,7 +270,10 @@ static enum err drop_if_left(void *context, const struct fleet_row *row)
     if (!p->is_full && rollout_machine_of(&p->round, row->number) == NULL) {
         size_t begin = p->to->len;
         enum err err = fleet_plan_section(BYTES_LITERAL(""), 0, p->to);
-        end_section(p, begin, err == ERR_OK ? fleet_drop(FLEET_NODE, row->number, p->to) : err);
+        if (err == ERR_OK) {
+            err = fleet_drop(FLEET_NODE, row->number, p->to);
+        }
+        end_section(p, begin, err);
     }
     return p->round.err;
 }

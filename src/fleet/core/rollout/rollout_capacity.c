@@ -106,8 +106,9 @@ static enum err use_of_release(struct counting *c, uint32_t number, struct place
         struct manifest manifest;
         const char *reason = NULL;
         enum err err = fleet_get(c->round->input->txn, FLEET_RELEASE, c->name, number, &row);
-        err = err == ERR_OK ? manifest_load(row.release.manifest, &c->arena, &manifest, &reason)
-                            : err;
+        if (err == ERR_OK) {
+            err = manifest_load(row.release.manifest, &c->arena, &manifest, &reason);
+        }
         if (err != ERR_OK) {
             return err == ERR_IO ? err : ERR_CORRUPT;
         }
@@ -128,8 +129,9 @@ static enum err count_instance(void *context, const struct fleet_row *row)
     enum err err = fleet_get(round->input->txn, FLEET_REPORT, c->name, row->number, &report);
     uint32_t rooms = rollout_rooms_of(&row->instance, report.report.state, c->stable);
     struct place_use use = {0};
-    err = err == ERR_OK || err == ERR_NOT_FOUND ? use_of_release(c, row->instance.release, &use)
-                                                : err;
+    if (err == ERR_OK || err == ERR_NOT_FOUND) {
+        err = use_of_release(c, row->instance.release, &use);
+    }
     if (err != ERR_OK || machine == NULL) {
         return err;
     }
@@ -269,8 +271,9 @@ void rollout_explain(struct rollout_work *work, const struct rollout_release *re
     for (size_t i = 0; i < round->machine_count && err == ERR_OK; i++) {
         if (!place_fits(&round->nodes[i], release->manifest, PLACE_NOW)) {
             err = round->text.len > 0 ? buf_append(&round->text, BYTES_LITERAL("\n")) : ERR_OK;
-            err = err == ERR_OK ? place_explain(&round->nodes[i], release->manifest, &round->text)
-                                : err;
+            if (err == ERR_OK) {
+                err = place_explain(&round->nodes[i], release->manifest, &round->text);
+            }
         }
     }
     work->waiting = rollout_said(work, err);

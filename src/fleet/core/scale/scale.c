@@ -321,8 +321,12 @@ uint32_t scaler_step(struct scaler *scaler, const struct scale_sample *sample, s
     } else if (err == ERR_OK) {
         err = explain_voices(scaler, sample, by_panic ? sharp : calm, why);
     }
-    err = err == ERR_OK ? explain_bound(scaler, count, wants, why) : err;
-    err = err == ERR_OK ? buf_printf(why, "%s)", by_panic ? "; load spike" : "") : err;
+    if (err == ERR_OK) {
+        err = explain_bound(scaler, count, wants, why);
+    }
+    if (err == ERR_OK) {
+        err = buf_printf(why, "%s)", by_panic ? "; load spike" : "");
+    }
     CHECK(err == ERR_OK || err == ERR_FULL);
     return count;
 }

@@ -127,9 +127,8 @@ static enum err secret_store_store(struct apply *a, const struct secret_store *s
     write_varint(&w, sealed->made_ms);
     write_blob(&w, sealed->who);
     write_blob(&w, sealed->boxes);
-    return w.err == ERR_OK ? apply_put(a, TABLE_SEALED, secret_store_key(sealed->name, key),
-                                       buf_bytes(a->record))
-                           : w.err;
+    TRY(w.err);
+    return apply_put(a, TABLE_SEALED, secret_store_key(sealed->name, key), buf_bytes(a->record));
 }
 
 enum err secret_store_each(struct table_txn *txn, struct secret_store_name from,
@@ -143,7 +142,9 @@ enum err secret_store_each(struct table_txn *txn, struct secret_store_name from,
     enum err visited = ERR_OK;
     while (err == ERR_OK && visited == ERR_OK) {
         visited = secret_store_decode(scan.key, scan.value, &sealed);
-        visited = visited == ERR_OK ? visit(context, &sealed) : visited;
+        if (visited == ERR_OK) {
+            visited = visit(context, &sealed);
+        }
         err = table_scan_next(&scan);
     }
     table_scan_end(&scan);
@@ -195,9 +196,12 @@ enum err secret_store_get(struct table_txn *txn, struct secret_store_name name,
         err = secret_store_versions_get(txn, name.path, &versions);
         name.version = secret_store_newest(&versions);
     }
-    err = err == ERR_OK ? table_get(txn, TABLE_SEALED, secret_store_key(name, room), &value) : err;
-    err =
-        err == ERR_OK ? secret_store_decode(secret_store_key(name, room), value, ret_sealed) : err;
+    if (err == ERR_OK) {
+        err = table_get(txn, TABLE_SEALED, secret_store_key(name, room), &value);
+    }
+    if (err == ERR_OK) {
+        err = secret_store_decode(secret_store_key(name, room), value, ret_sealed);
+    }
     ret_sealed->name = name;
     return err;
 }
@@ -401,11 +405,11 @@ static enum err apply_sealed_again(struct apply *a, struct reader *r, size_t box
     if (!is_named || !apply_body_whole(r)) {
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
     }
-    enum err err = secret_store_versions_get(a->txn, sealed.name.path, &versions);
-    if (err == ERR_OK && versions.count == SECRET_STORE_VERSIONS_MAX) {
+    TRY(secret_store_versions_get(a->txn, sealed.name.path, &versions));
+    if (versions.count == SECRET_STORE_VERSIONS_MAX) {
         return apply_refuse(a, ERR_FULL, "a secret has too many versions");
     }
-    return err == ERR_OK ? secret_store_store(a, &sealed) : err;
+    return secret_store_store(a, &sealed);
 }
 
 enum err secret_store_apply(struct apply *a, uint16_t kind, struct bytes body)

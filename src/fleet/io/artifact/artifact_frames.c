@@ -101,7 +101,9 @@ enum err artifact_patch_write(struct bytes packed, struct bytes base, int to_fd,
                            : write_record(to_fd, 0, 0, bytes_of(packed.data, len), &total);
         packed = bytes_from(packed, len);
     }
-    err = err == ERR_OK ? write_record(to_fd, 0, 0, packed, &total) : err;
+    if (err == ERR_OK) {
+        err = write_record(to_fd, 0, 0, packed, &total);
+    }
     mem_free(frames);
     if (err == ERR_OK) {
         *ret_bytes = total;

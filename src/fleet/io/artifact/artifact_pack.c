@@ -119,7 +119,9 @@ static enum err pack_index(struct packer *p)
     struct buf frame;
     buf_init(&frame, ARTIFACT_INDEX_MAX);
     enum err err = artifact_index_write(buf_bytes(&p->index), &frame);
-    err = err == ERR_OK ? pack_output(p, buf_bytes(&frame)) : err;
+    if (err == ERR_OK) {
+        err = pack_output(p, buf_bytes(&frame));
+    }
     buf_done(&frame);
     return err;
 }
@@ -263,7 +265,9 @@ static enum err pack_content(struct packer *p, int fd, const struct stat *seen)
         done += (uint64_t)got;
         err = pack_compress(p, bytes_of(p->in, (size_t)got), ZSTD_e_continue);
         got = read(fd, p->in, sizeof(p->in));
-        err = err == ERR_OK && got < 0 ? artifact_fail(p->path, p->note) : err;
+        if (err == ERR_OK && got < 0) {
+            err = artifact_fail(p->path, p->note);
+        }
     }
     if (err == ERR_OK && done != size) {
         return err_note_set(
@@ -272,7 +276,8 @@ static enum err pack_content(struct packer *p, int fd, const struct stat *seen)
     }
     p->packed.files++;
     p->packed.content_bytes += size;
-    return err == ERR_OK ? pack_zeros(p, tar_padding(size)) : err;
+    TRY(err);
+    return pack_zeros(p, tar_padding(size));
 }
 
 static enum err pack_file(struct packer *p, int at, const char *name, const struct stat *seen)
@@ -328,7 +333,9 @@ static enum err pack_directory(struct packer *p, int at, const char *name)
     } else {
         err = pack_head(p, (struct tar_head){.type = TAR_DIRECTORY, .mode = 0755});
         p->depth++;
-        err = err == ERR_OK ? pack_children(p, dir) : err;
+        if (err == ERR_OK) {
+            err = pack_children(p, dir);
+        }
         p->depth--;
     }
     (void)closedir(dir);
@@ -431,9 +438,15 @@ enum err artifact_pack(const struct artifact_source *source, int to_fd,
     CHECK(fstat(to_fd, &p->to) == 0);
     (void)ZSTD_CCtx_setParameter(p->zstd, ZSTD_c_compressionLevel, PACK_LEVEL);
     enum err err = pack_directory(p, AT_FDCWD, source->dir);
-    err = err == ERR_OK ? pack_zeros(p, (size_t)2 * TAR_BLOCK) : err;
-    err = err == ERR_OK ? pack_end_frame(p) : err;
-    err = err == ERR_OK && p->index.len > ARTIFACT_ENTRY_BYTES ? pack_index(p) : err;
+    if (err == ERR_OK) {
+        err = pack_zeros(p, (size_t)2 * TAR_BLOCK);
+    }
+    if (err == ERR_OK) {
+        err = pack_end_frame(p);
+    }
+    if (err == ERR_OK && p->index.len > ARTIFACT_ENTRY_BYTES) {
+        err = pack_index(p);
+    }
     (void)artifact_sum_end(p->frame_sum);
     buf_done(&p->index);
     p->packed.hash = artifact_sum_end(p->sum);

@@ -146,7 +146,9 @@ enum err shelf_may_write(void *self, uint64_t bytes, struct err_note *note)
 enum err shelf_write(struct shelf_task *task, uint64_t offset, struct bytes piece)
 {
     char path[SHELF_PATH_MAX];
-    TRY(offset == 0 ? shelf_make_home(task, SHELF_PART) : ERR_OK);
+    if (offset == 0) {
+        TRY(shelf_make_home(task, SHELF_PART));
+    }
     TRY(shelf_may_write(task, piece.len, &task->note));
     int fd =
         open(shelf_path(task, SHELF_PART, path), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);

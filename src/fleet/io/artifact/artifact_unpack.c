@@ -89,7 +89,9 @@ static enum err unpack_more(struct unpacker *u)
  * `*ret_piece`. */
 static enum err unpack_take(struct unpacker *u, uint64_t most, struct bytes *ret_piece)
 {
-    TRY(u->plain.len == 0 ? unpack_more(u) : ERR_OK);
+    if (u->plain.len == 0) {
+        TRY(unpack_more(u));
+    }
     *ret_piece = bytes_of(u->plain.data, most < u->plain.len ? most : u->plain.len);
     u->plain = bytes_from(u->plain, ret_piece->len);
     return ERR_OK;
@@ -129,8 +131,11 @@ static enum err unpack_long(struct unpacker *u, uint64_t size, char dest[ARTIFAC
     enum err err = unpack_read(u, dest, size);
     const bool is_ended = dest[0] != '\0' && dest[size - 1] == '\0';
     dest[size - 1] = '\0';
-    err = err == ERR_OK && !is_ended ? unpack_unsound(u, "a long name is malformed") : err;
-    return err == ERR_OK ? unpack_read(u, NULL, tar_padding(size)) : err;
+    TRY(err);
+    if (!is_ended) {
+        return unpack_unsound(u, "a long name is malformed");
+    }
+    return unpack_read(u, NULL, tar_padding(size));
 }
 
 /* Validates `u->path` and removes "." components and redundant slashes. The path of the top
@@ -208,7 +213,9 @@ static enum err unpack_file(struct unpacker *u, const char *name, const struct t
     struct bytes piece = {NULL, 0};
     for (uint64_t left = head->size; err == ERR_OK && left > 0; left -= piece.len) {
         err = unpack_take(u, left, &piece);
-        err = err == ERR_OK ? unpack_spend(u, piece.len) : err;
+        if (err == ERR_OK) {
+            err = unpack_spend(u, piece.len);
+        }
         if (err == ERR_OK && file_write_fd(fd, piece) != ERR_OK) {
             err = unpack_failed(u);
         }
@@ -220,7 +227,8 @@ static enum err unpack_file(struct unpacker *u, const char *name, const struct t
         err = unpack_failed(u);
     }
     (void)close(fd);
-    return err == ERR_OK ? unpack_read(u, NULL, tar_padding(head->size)) : err;
+    TRY(err);
+    return unpack_read(u, NULL, tar_padding(head->size));
 }
 
 static enum err unpack_make(struct unpacker *u, const struct tar_head *head)

@@ -207,7 +207,8 @@ enum err container_config_write(const struct container_bundle *bundle, struct bu
     write_isolation(&out);
     json_out_object_end(&out);
     json_out_object_end(&out);
-    return out.err == ERR_OK
-               ? ERR_OK
-               : err_note_set(note, out.err, "the container's environment is too large");
+    if (out.err != ERR_OK) {
+        return err_note_set(note, out.err, "the container's environment is too large");
+    }
+    return ERR_OK;
 }

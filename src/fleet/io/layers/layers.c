@@ -213,5 +213,8 @@ enum err layers_mount(const struct layers *layers, const char *upper, const char
     for (size_t i = 0; i + 1 < layers->count && err == ERR_OK; i++) {
         err = restore_implied(layers, i, target, note);
     }
-    return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "cannot mount the image");
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "cannot mount the image");
+    }
+    return ERR_OK;
 }

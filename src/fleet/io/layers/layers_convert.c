@@ -84,7 +84,10 @@ static enum err convert_tree(struct writer *implied, struct err_note *note)
                              ? ERR_OK
                              : layers_fail(entry != NULL ? entry->fts_name : "a path", note);
     (void)fts_close(walk);
-    return err == ERR_OK ? err : err_note_wrap(note, err, "cannot prepare the layer for overlayfs");
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "cannot prepare the layer for overlayfs");
+    }
+    return ERR_OK;
 }
 
 enum err layers_convert(int dir, struct err_note *note)

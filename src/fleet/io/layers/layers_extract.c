@@ -249,7 +249,9 @@ enum err layers_extract(int dir, int archive, int server, struct shelf_task *tas
         files >= 0 && fchown(files, MANIFEST_CONTAINER_ID_BASE, MANIFEST_CONTAINER_ID_BASE) == 0
             ? start_bsdtar(&self, files, archive)
             : layers_fail("cannot create a directory for the containers' root user", &task->note);
-    err = err == ERR_OK ? watch_bsdtar(&self, server) : err;
+    if (err == ERR_OK) {
+        err = watch_bsdtar(&self, server);
+    }
     if (self.child > 0) {
         if (err != ERR_OK) {
             (void)kill(self.child, SIGKILL);
@@ -258,5 +260,6 @@ enum err layers_extract(int dir, int archive, int server, struct shelf_task *tas
     }
     layers_close_fd(self.output);
     layers_close_fd(files);
-    return err == ERR_OK ? judge_exit(&self, status) : err;
+    TRY(err);
+    return judge_exit(&self, status);
 }

@@ -92,7 +92,9 @@ static enum err add_layer(int store, const char *name, char *scratch, const int 
     enum err err = dir < 0
                        ? layers_fail(scratch, &task->note)
                        : layers_extract(dir, fds[LAYERS_FD_ARCHIVE], fds[LAYERS_FD_SOCKET], task);
-    err = err == ERR_OK ? layers_convert(dir, &task->note) : err;
+    if (err == ERR_OK) {
+        err = layers_convert(dir, &task->note);
+    }
     if (fchdir(store) != 0) {
         layers_close_fd(dir);
         return layers_fail(LAYERS_DIR, &task->note);

@@ -259,7 +259,9 @@ enum err view_prepare(struct life_setting *setting, struct err_note *note)
     }
     setting->private_dir = -1;
     if (geteuid() == 0 && (spec->dir.len > 0 || spec->private_tmp || setting->user.is_allocated)) {
-        TRY(spec->writable.len > 0 ? make_private_dir(setting, false, note) : ERR_OK);
+        if (spec->writable.len > 0) {
+            TRY(make_private_dir(setting, false, note));
+        }
         const bool is_made = view_make(setting);
         wire_close(&setting->private_dir);
         if (is_made) {

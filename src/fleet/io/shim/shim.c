@@ -372,7 +372,9 @@ enum err shim_start(struct shims *shims, const struct shim_spec *spec, struct sh
                                 strerrordesc_np(cause));
         }
         real.dir = bytes_of_str(dir);
-        TRY(container_is_given(&spec->container) ? ERR_OK : make_mount_points(spec, dir, note));
+        if (!container_is_given(&spec->container)) {
+            TRY(make_mount_points(spec, dir, note));
+        }
     }
     struct buf encoded;
     buf_init(&encoded, WIRE_SPEC_MAX);

@@ -130,7 +130,9 @@ static enum err make_volume(const char *path, int from, struct err_note *note)
     if (err == ERR_OK && (from >= 0 ? syncfs(dir) : fsync(contents)) != 0) {
         err = volume_fail(note, "sync", path);
     }
-    err = err == ERR_OK ? mark_complete(dir, path, note) : err;
+    if (err == ERR_OK) {
+        err = mark_complete(dir, path, note);
+    }
     if (err != ERR_OK) {
         (void)remove_locked(dir, path, NULL);
     }

@@ -77,9 +77,13 @@ static enum err take_hold(const char *path, const struct volume_user *user,
     (void)flock(hold->use_lock, LOCK_SH);
     TRY(volume_check(path, note));
     hold->dir = openat(hold->use_lock, VOLUME_CONTENTS, VOLUME_DIR_FLAGS);
-    TRY(hold->dir >= 0 ? lock_writer(hold, user->writer, note)
-                       : volume_fail(note, "open", hold->path));
-    TRY(geteuid() == 0 ? grant(hold, user, is_alone, note) : ERR_OK);
+    if (hold->dir < 0) {
+        return volume_fail(note, "open", hold->path);
+    }
+    TRY(lock_writer(hold, user->writer, note));
+    if (geteuid() == 0) {
+        TRY(grant(hold, user, is_alone, note));
+    }
     /* Once a process has written to the volume, no container may start the copy over. */
     if (!user->is_container && unlinkat(hold->use_lock, SEEDING, 0) == 0) {
         (void)fsync(hold->use_lock);
@@ -159,7 +163,9 @@ static enum err seed_locked(int parent, int dir, int image_dir, struct err_note 
         /* An interrupted copy is overwritten, not deleted: a container that shares the volume may
          * have added files since. */
         TRY(copy_tree(image_dir, dir, note));
-        TRY(syncfs(dir) == 0 ? ERR_OK : volume_fail(note, "sync", "the volume"));
+        if (syncfs(dir) != 0) {
+            return volume_fail(note, "sync", "the volume");
+        }
     } else if (!volume_is_container_id(status.st_uid)) {
         TRY(volume_chown(dir, image.st_uid, image.st_gid, note));
         (void)fchmod(dir, is_empty ? 0755 : status.st_mode & ALLPERMS);

@@ -38,7 +38,9 @@ static enum err flush_chunk(struct packer *p)
 /* Returns the next block of the output, filled with zeros. */
 static enum err next_block(struct packer *p, uint8_t **ret_block)
 {
-    TRY(p->len == sizeof(p->chunk) ? flush_chunk(p) : ERR_OK);
+    if (p->len == sizeof(p->chunk)) {
+        TRY(flush_chunk(p));
+    }
     *ret_block = memset(p->chunk + p->len, 0, TAR_BLOCK);
     p->len += TAR_BLOCK;
     return ERR_OK;
@@ -94,12 +96,16 @@ static enum err put_head(struct packer *p, const struct volume_entry *entry, enu
 static enum err put_contents(struct packer *p, int fd, const struct volume_entry *entry)
 {
     for (uint64_t left = (uint64_t)entry->status.st_size; left > 0;) {
-        TRY(p->len == sizeof(p->chunk) ? flush_chunk(p) : ERR_OK);
+        if (p->len == sizeof(p->chunk)) {
+            TRY(flush_chunk(p));
+        }
         const size_t wanted = min_u64(left, sizeof(p->chunk) - p->len);
         size_t filled = 0;
         for (ssize_t got = 1; got > 0 && filled < wanted; filled += (size_t)got) {
             got = read(fd, p->chunk + p->len + filled, wanted - filled);
-            TRY(got >= 0 ? ERR_OK : volume_fail(p->walk.note, "read", entry->path));
+            if (got < 0) {
+                return volume_fail(p->walk.note, "read", entry->path);
+            }
         }
         memset(p->chunk + p->len + filled, 0, wanted + tar_padding(wanted) - filled);
         p->len += wanted + tar_padding(wanted);
@@ -139,7 +145,9 @@ static enum err put_file(struct packer *p, struct volume_entry entry)
         const char *first = entry.status.st_nlink > 1 ? earlier_name(p, &entry) : NULL;
         err = put_head(p, &entry, first != NULL ? TAR_HARD_LINK : TAR_FILE,
                        first != NULL ? first : "");
-        err = err == ERR_OK && first == NULL ? put_contents(p, fd, &entry) : err;
+        if (err == ERR_OK && first == NULL) {
+            err = put_contents(p, fd, &entry);
+        }
     }
     volume_close(fd);
     return err;
@@ -170,7 +178,9 @@ static enum err pack_all(struct packer *p, int dir)
 {
     struct volume_entry top = {.path = "./"};
     uint8_t *block = NULL;
-    TRY(fstat(dir, &top.status) == 0 ? ERR_OK : volume_fail(p->walk.note, "read", "the volume"));
+    if (fstat(dir, &top.status) != 0) {
+        return volume_fail(p->walk.note, "read", "the volume");
+    }
     TRY(put_head(p, &top, TAR_DIRECTORY, ""));
     TRY(volume_walk(dir, &p->walk));
     TRY(next_block(p, &block));

@@ -74,7 +74,9 @@ static enum err walk_step(struct walk_stack *stack, struct volume_walk *walk)
     const struct dirent *found = readdir(level->list);
     if (found == NULL) {
         *end = '\0';
-        TRY(errno == 0 ? ERR_OK : volume_fail(walk->note, "list", stack->path));
+        if (errno != 0) {
+            return volume_fail(walk->note, "list", stack->path);
+        }
         (void)closedir(stack->levels[--stack->depth].list);
         return leave_entry(stack, walk);
     }
@@ -86,7 +88,9 @@ static enum err walk_step(struct walk_stack *stack, struct volume_walk *walk)
     if (fstatat(entry->parent, entry->name, &entry->status, AT_SYMLINK_NOFOLLOW) != 0) {
         return errno == ENOENT ? ERR_OK : volume_fail(walk->note, "read", entry->path);
     }
-    TRY(walk->enter != NULL ? walk->enter(walk, entry) : ERR_OK);
+    if (walk->enter != NULL) {
+        TRY(walk->enter(walk, entry));
+    }
     return S_ISDIR(entry->status.st_mode) ? descend(stack, entry->parent, entry->name, walk->note)
                                           : leave_entry(stack, walk);
 }

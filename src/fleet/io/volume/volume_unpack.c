@@ -116,8 +116,10 @@ static enum err take_pax(struct unpacker *u, struct bytes records)
 
 static enum err take_extension(struct unpacker *u, uint8_t type, uint64_t size)
 {
-    TRY(size <= sizeof(u->chunk) ? read_chunk(u, size + tar_padding(size))
-                                 : reject(u, "has a header that is too large"));
+    if (size > sizeof(u->chunk)) {
+        return reject(u, "has a header that is too large");
+    }
+    TRY(read_chunk(u, size + tar_padding(size)));
     const struct bytes text = bytes_of(u->chunk, size);
     return type == TAR_PAX_GLOBAL ? ERR_OK
            : type == TAR_PAX
@@ -216,9 +218,10 @@ static enum err make_hard_link(struct unpacker *u, int parent, const char *name)
     char own[NAME_MAX + 1];
     const char *old = ".";
     int old_parent = -1;
-    TRY(bytes_to_cstr(bytes_of_str(name), own, sizeof(own)) == ERR_OK
-            ? open_parent(u, u->member.target, &old_parent, &old)
-            : reject(u, "has a name that is too long"));
+    if (bytes_to_cstr(bytes_of_str(name), own, sizeof(own)) != ERR_OK) {
+        return reject(u, "has a name that is too long");
+    }
+    TRY(open_parent(u, u->member.target, &old_parent, &old));
     const bool ok = linkat(old_parent, old, parent, own, 0) == 0;
     volume_close(old_parent);
     return ok ? ERR_OK : volume_fail(u->note, "create the link", u->member.path);
@@ -230,7 +233,10 @@ static enum err note_directory(struct unpacker *u, const char *path, const struc
     write_raw(&w, bytes_of(a, sizeof(*a)));
     write_raw(&w, bytes_of(path, strlen(path) + 1));
     write_u32(&w, (uint32_t)strlen(path));
-    return w.err == ERR_OK ? ERR_OK : reject(u, "has too many directories");
+    if (w.err != ERR_OK) {
+        return reject(u, "has too many directories");
+    }
+    return ERR_OK;
 }
 
 static enum err make_member(struct unpacker *u, uint8_t type, int parent, const char *name,
@@ -277,7 +283,9 @@ static enum err take_member(struct unpacker *u, const struct tar_head *head)
         (void)snprintf(m->path, sizeof(m->path), "%.*s%s%.*s", BYTES_PRINT(head->prefix),
                        head->prefix.len > 0 ? "/" : "", BYTES_PRINT(head->name));
     }
-    TRY(m->target[0] == '\0' ? take_text(u, head->target, m->target) : ERR_OK);
+    if (m->target[0] == '\0') {
+        TRY(take_text(u, head->target, m->target));
+    }
     m->size = m->size != 0 ? m->size : head->size;
     /* Unless the archive starts with "./", its first member's owner gets the top directory. */
     if (u->directories.len == 0 && strspn(m->path, "./") < strlen(m->path)) {
@@ -305,7 +313,9 @@ static enum err finish_directories(struct unpacker *u)
         TRY(open_parent(u, path, &parent, &name));
         const bool ok = set_attributes(parent, name, &a, false);
         volume_close(parent);
-        TRY(ok ? ERR_OK : volume_fail(u->note, "set the owner and mode of", path));
+        if (!ok) {
+            return volume_fail(u->note, "set the owner and mode of", path);
+        }
     }
     return ERR_OK;
 }
@@ -346,7 +356,11 @@ static enum err unpack_all(struct unpacker *u)
     while ((err = tar_head_read(u->chunk, &head)) == ERR_OK) {
         const bool extends = head.type == TAR_LONG_NAME || head.type == TAR_LONG_TARGET ||
                              head.type == TAR_PAX || head.type == TAR_PAX_GLOBAL;
-        TRY(extends ? take_extension(u, head.type, head.size) : take_member(u, &head));
+        if (extends) {
+            TRY(take_extension(u, head.type, head.size));
+        } else {
+            TRY(take_member(u, &head));
+        }
         TRY(read_chunk(u, TAR_BLOCK));
     }
     if (err != ERR_NOT_FOUND) {

@@ -26,7 +26,9 @@ static enum err read_zone_rules(struct bytes name, struct buf *to, struct err_no
     /* "localtime" is the zone of whichever node receives the request. */
     enum err err =
         bytes_eq_str(name, "localtime") ? ERR_NOT_FOUND : file_read(path, &file, &ignored);
-    err = err == ERR_OK ? timezone_rules_of_file(buf_bytes(&file), to) : err;
+    if (err == ERR_OK) {
+        err = timezone_rules_of_file(buf_bytes(&file), to);
+    }
     buf_done(&file);
     if (err == ERR_OK) {
         return ERR_OK;
@@ -65,5 +67,6 @@ enum err zoneinfo_resolve(struct manifest *manifest, struct bytes *fields, struc
         *fields = bytes_of(row, len);
     }
     buf_done(&rules);
-    return err == ERR_OK && row == NULL ? ERR_FULL : err;
+    TRY(err);
+    return row == NULL ? ERR_FULL : ERR_OK;
 }

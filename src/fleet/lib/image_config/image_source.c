@@ -82,7 +82,9 @@ enum err image_blobs_parse(struct bytes manifest, struct image_blobs *blobs, str
         err = image_blobs_add(blobs, config, note);
     }
     JSON_IN_FOREACH (layer, layers) {
-        err = err == ERR_OK ? image_blobs_add(blobs, json_object_get(layer, "digest"), note) : err;
+        if (err == ERR_OK) {
+            err = image_blobs_add(blobs, json_object_get(layer, "digest"), note);
+        }
     }
     json_decref(root);
     return err;

@@ -51,9 +51,11 @@ static enum err write_translation(const struct netplan_entry *entry, struct buf 
         TRY(buf_printf(to, "ip saddr " NETPLAN_IP " ",
                        NETPLAN_IP_PRINT(NETPLAN_CONTAINERS | entry->slot)));
     }
-    TRY(entry->address != 0
-            ? buf_printf(to, "ip daddr " NETPLAN_IP, NETPLAN_IP_PRINT(entry->address))
-            : buf_printf(to, "meta nfproto ipv4"));
+    if (entry->address != 0) {
+        TRY(buf_printf(to, "ip daddr " NETPLAN_IP, NETPLAN_IP_PRINT(entry->address)));
+    } else {
+        TRY(buf_printf(to, "meta nfproto ipv4"));
+    }
     TRY(buf_printf(to, " %s dport %u dnat ip ", entry->is_udp ? "udp" : "tcp", entry->port));
     if (count == 1) {
         const struct netplan_endpoint only = netplan_target_at(entry->targets, 0);

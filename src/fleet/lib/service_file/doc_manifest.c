@@ -47,7 +47,8 @@ static enum err read_manifest_row(const struct doc *root, struct arena *arena,
     enum err err = doc_row(&MANIFEST_SHAPE, root, NULL, &row, note);
     *ret_fields = bytes_of(err == ERR_OK ? arena_dup(arena, buf_bytes(&row)) : NULL, row.len);
     buf_done(&row);
-    return err == ERR_OK && ret_fields->data == NULL ? ERR_FULL : err;
+    TRY(err);
+    return ret_fields->data == NULL ? ERR_FULL : ERR_OK;
 }
 
 /* Rejects a PORT variable in `env`. Each instance is assigned its own port, so the variable would
@@ -103,10 +104,12 @@ static enum err read_manifest(struct doc *root, struct arena *arena, struct byte
         return err == ERR_FULL ? err : err_note_set(note, err, "%s", message_of_reason(reason));
     }
     if (ret_manifest->route.count > 0) {
-        err = doc_check_places(&ret_manifest->route, doc_find(root, "route"), note);
+        TRY(doc_check_places(&ret_manifest->route, doc_find(root, "route"), note));
     }
-    const bool listens = doc_manifest_assigns_port(ret_manifest);
-    return err == ERR_OK && listens ? check_no_port(doc_find(root, "env"), note) : err;
+    if (doc_manifest_assigns_port(ret_manifest)) {
+        return check_no_port(doc_find(root, "env"), note);
+    }
+    return ERR_OK;
 }
 
 static enum err explain_size(enum err err, struct err_note *note)
@@ -127,6 +130,8 @@ enum err doc_manifest(struct bytes text, struct arena *arena, struct bytes *ret_
 {
     struct doc *root = NULL;
     enum err err = doc_written_parse(text, arena, &root, note);
-    err = err == ERR_OK ? read_manifest(root, arena, ret_fields, ret_manifest, note) : err;
+    if (err == ERR_OK) {
+        err = read_manifest(root, arena, ret_fields, ret_manifest, note);
+    }
     return explain_size(err, note);
 }

@@ -246,8 +246,11 @@ enum err doc_services(struct bytes text, struct arena *arena, struct doc_service
     if (file.at == NULL) {
         return err_note_set(note, ERR_TOO_LARGE, "the file is too large");
     }
-    TRY(services != NULL ? read_several(services, arena, &file, note)
-                         : read_one_service(NULL, root, arena, file.at, note));
+    if (services != NULL) {
+        TRY(read_several(services, arena, &file, note));
+    } else {
+        TRY(read_one_service(NULL, root, arena, file.at, note));
+    }
     *ret_services = file;
     return ERR_OK;
 }
