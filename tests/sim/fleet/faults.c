@@ -70,8 +70,11 @@ static void describe_job(struct world *w, struct spec *spec, struct buf *to)
     spec->retries = pick(w, 0, 2);
     MUST(buf_printf(to, "job.parallel=%u;job.retries=%u;job.timeout=20s;", spec->parallel,
                     spec->retries));
-    MUST(percent(w, 30) && spec->volumes == 0 ? buf_printf(to, "job.each_node=true;")
-                                              : buf_printf(to, "job.count=%u;", pick(w, 1, TASKS)));
+    if (percent(w, 30) && spec->volumes == 0) {
+        MUST(buf_printf(to, "job.each_node=true;"));
+    } else {
+        MUST(buf_printf(to, "job.count=%u;", pick(w, 1, TASKS)));
+    }
     MUST(buf_printf(to, "%s", percent(w, 60) ? "job.schedule=* * * * *;" : ""));
 }
 
@@ -125,7 +128,9 @@ static uint32_t new_spec(struct world *w, struct app *app)
     MUST(buf_printf(&text, "%s", spec->has_command ? "release=x;" : ""));
     spec->is_spread_by_zone = percent(w, 30);
     MUST(buf_printf(&text, "%s", spec->is_spread_by_zone ? "place.spread=zone;" : ""));
-    MUST(spec->per_node > 0 ? buf_printf(&text, "place.per_node=%u;", spec->per_node) : ERR_OK);
+    if (spec->per_node > 0) {
+        MUST(buf_printf(&text, "place.per_node=%u;", spec->per_node));
+    }
     if (w->profile->has_volumes && percent(w, 85)) {
         static const char *const lists[] = {NULL, "a", "b", "a,b"};
         spec->volumes = percent(w, 70) ? 1 : pick(w, 2, 3);

@@ -320,7 +320,8 @@ static enum err write_result(struct compose *project)
         write_raw(&w, bytes_of(rest.data, len));
         rest = bytes_from(rest, len);
     }
-    return w.err != ERR_OK ? w.err : report.err;
+    TRY(w.err);
+    return report.err;
 }
 
 static enum err translate_project(struct compose *project, struct err_note *note)
@@ -353,9 +354,10 @@ static enum err translate_project(struct compose *project, struct err_note *note
         compose_report_rest(&project->services[i], "", project->services[i].in);
     }
     report_project(project);
-    return write_result(project) == ERR_OK
-               ? ERR_OK
-               : err_note_set(note, ERR_TOO_LARGE, "the service file would exceed 8 MiB");
+    if (write_result(project) != ERR_OK) {
+        return err_note_set(note, ERR_TOO_LARGE, "the service file would exceed 8 MiB");
+    }
+    return ERR_OK;
 }
 
 /* Parses the input. Compose doubles every $ in its output, so that it can read the output again. */
@@ -372,9 +374,11 @@ static enum err parse_config(struct bytes config, json_t **ret_root, struct err_
         write_u8(&w, text.data[i]);
         i += bytes_has_prefix(bytes_from(text, i), BYTES_LITERAL("$$"));
     }
+    if (err == ERR_OK && w.err != ERR_OK) {
+        err = err_note_set(note, ERR_TOO_LARGE, "the input exceeds 8 MiB");
+    }
     if (err == ERR_OK) {
-        err = w.err == ERR_OK ? json_in_parse(buf_bytes(&plain), DEPTH_MAX, ret_root, note)
-                              : err_note_set(note, ERR_TOO_LARGE, "the input exceeds 8 MiB");
+        err = json_in_parse(buf_bytes(&plain), DEPTH_MAX, ret_root, note);
     }
     buf_done(&plain);
     buf_done(&scratch);

@@ -174,9 +174,11 @@ static int read_config(const struct cli_call *call, const struct client *client,
     }
     const enum err err =
         is_input ? file_read_fd(STDIN_FILENO, config, &note) : file_read(first, config, &note);
-    return err == ERR_OK ? CLIENT_OK
-                         : client_fail(client, CLIENT_FAILED, "cannot read %s: %s",
-                                       is_input ? "the input" : first, note.text);
+    if (err != ERR_OK) {
+        return client_fail(client, CLIENT_FAILED, "cannot read %s: %s",
+                           is_input ? "the input" : first, note.text);
+    }
+    return CLIENT_OK;
 }
 
 /* Writes a temporary file and renames it, so that a failure leaves an existing file intact. */
@@ -284,7 +286,9 @@ static int import_compose(const struct cli_call *call)
     }
     buf_init(&config, COMPOSE_BYTES_MAX);
     code = read_config(call, &client, &files, &options, &config);
-    code = code == CLIENT_OK ? import_config(&client, &options, buf_bytes(&config)) : code;
+    if (code == CLIENT_OK) {
+        code = import_config(&client, &options, buf_bytes(&config));
+    }
     buf_done(&config);
     return code;
 }

@@ -54,10 +54,11 @@ int cli_deploy_body(const struct deploying *d, const struct deploy_service *s, s
         buf_clear(to);
         err = buf_append(to, buf_bytes(&d->text));
     }
-    return err == ERR_OK
-               ? CLIENT_OK
-               : client_fail(&s->work.client, CLIENT_FAILED,
-                             "the service exceeds the limit of %d bytes", SHAPE_BYTES_MAX);
+    if (err != ERR_OK) {
+        return client_fail(&s->work.client, CLIENT_FAILED,
+                           "the service exceeds the limit of %d bytes", SHAPE_BYTES_MAX);
+    }
+    return CLIENT_OK;
 }
 
 /* Returns the keys that a row of MANIFEST_SHAPE sets, or NULL if they are too large. */
@@ -89,7 +90,9 @@ static int read_env_file(const struct deploying *d, const struct deploy_service 
                        ? file_read(path, &text, &note)
                        : err_note_set(&note, ERR_TOO_LARGE, "the path is too long");
     const bool is_read = err == ERR_OK;
-    err = is_read ? dotenv_read(buf_bytes(&text), variables, &note) : err;
+    if (is_read) {
+        err = dotenv_read(buf_bytes(&text), variables, &note);
+    }
     buf_done(&text);
     text_hide_controls((uint8_t *)path, strlen(path));
     if (err == ERR_OK) {
@@ -193,9 +196,11 @@ static int check_time_zone(struct deploying *d, const struct deploy_service *s)
     struct bytes fields = s->fields;
     struct err_note note = {{0}};
     const enum err err = zoneinfo_resolve(&manifest, &fields, &d->arena, &note);
-    return err == ERR_OK ? CLIENT_OK
-                         : client_fail(&s->work.client, CLIENT_FAILED, "%s: %s", d->path,
-                                       note.text[0] != '\0' ? note.text : err_text(err));
+    if (err != ERR_OK) {
+        return client_fail(&s->work.client, CLIENT_FAILED, "%s: %s", d->path,
+                           note.text[0] != '\0' ? note.text : err_text(err));
+    }
+    return CLIENT_OK;
 }
 
 static int read_service_file(struct deploying *d, const char *given, struct doc_services *ret_file)
@@ -235,7 +240,9 @@ int cli_deploy_load(struct deploying *d, const struct cli_work *work, const char
     d->is_several = file.is_several;
     for (size_t i = 0; i < file.count; i++) {
         set_up_service(d, &file.at[i], &d->services[i]);
-        CLIENT_TRY(fleet_options(work)->check ? check_time_zone(d, &d->services[i]) : CLIENT_OK);
+        if (fleet_options(work)->check) {
+            CLIENT_TRY(check_time_zone(d, &d->services[i]));
+        }
     }
     if (fleet_options(work)->only != NULL) {
         CLIENT_TRY(choose_services(d, fleet_options(work)->only));
@@ -297,9 +304,13 @@ static enum err show_listed_service(const struct deploying *d, const struct depl
         json_out_init(&list, &own, false);
         list.yaml = true;
         err = manifest_show_yaml(&s->manifest, s->fields, &own);
-        err = err == ERR_OK ? buf_printf(&own, "after: ") : err;
+        if (err == ERR_OK) {
+            err = buf_printf(&own, "after: ");
+        }
         show_after(d, s, &list);
-        err = err == ERR_OK ? buf_printf(out->to, "  %s:\n", s->name) : err;
+        if (err == ERR_OK) {
+            err = buf_printf(out->to, "  %s:\n", s->name);
+        }
         for (struct bytes rest = buf_bytes(&own); err == ERR_OK && rest.len > 0;) {
             const size_t len = bytes_find(rest, '\n');
             err = buf_printf(out->to, "    %.*s\n", (int)len, (const char *)rest.data);
@@ -319,7 +330,9 @@ static enum err show_several(const struct deploying *d, struct json_out *out)
         TRY(buf_printf(out->to, "services:\n"));
     }
     for (size_t i = 0; i < d->count; i++) {
-        TRY(d->services[i].is_chosen ? show_listed_service(d, &d->services[i], out) : ERR_OK);
+        if (d->services[i].is_chosen) {
+            TRY(show_listed_service(d, &d->services[i], out));
+        }
     }
     if (d->work->options.json) {
         json_out_object_end(out);

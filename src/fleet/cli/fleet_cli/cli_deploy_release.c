@@ -188,7 +188,9 @@ static int start_follower(struct releasing *r, size_t index)
 static void end_turn(struct releasing *r, size_t index, int code)
 {
     r->turns[index].state = code == CLIENT_OK ? TURN_SUCCEEDED : TURN_FAILED;
-    r->code = r->code == CLIENT_OK ? code : r->code;
+    if (r->code == CLIENT_OK) {
+        r->code = code;
+    }
 }
 
 /* Starts or skips a waiting service if the services before it allow that. Returns true if so. */
@@ -213,7 +215,9 @@ static bool try_turn(struct releasing *r, size_t index)
     turn->state = TURN_ROLLING;
     int code = create_release(r->d, s, &turn->result);
     const bool follows = code == CLIENT_OK && (!s->options.detach || is_awaited(r->d, index));
-    code = follows ? start_follower(r, index) : code;
+    if (follows) {
+        code = start_follower(r, index);
+    }
     if (code != CLIENT_OK || !follows) {
         end_turn(r, index, code);
     }

@@ -19,14 +19,13 @@ int cli_fleet_order(const struct cli_work *work, const char *name, const char *w
     char path[CLI_FLEET_PATH_MAX];
     const bool removes = word[0] == '\0';
     (void)snprintf(suffix, sizeof(suffix), "%s%s", removes ? "" : "/", word);
-    int code = cli_fleet_path(work, name, suffix, path);
-    if (code == CLIENT_OK) {
-        code = cli_fleet_ask(&work->client, removes ? HTTP1_METHOD_DELETE : HTTP1_METHOD_POST, path,
-                             body, ret_answer);
+    CLIENT_TRY(cli_fleet_path(work, name, suffix, path));
+    CLIENT_TRY(cli_fleet_ask(&work->client, removes ? HTTP1_METHOD_DELETE : HTTP1_METHOD_POST, path,
+                             body, ret_answer));
+    if (fleet_options(work)->detach && work->options.json) {
+        return client_print_json(&work->client, *ret_answer);
     }
-    return code == CLIENT_OK && fleet_options(work)->detach && work->options.json
-               ? client_print_json(&work->client, *ret_answer)
-               : code;
+    return CLIENT_OK;
 }
 
 /* ---- releases -------------------------------------------------------------------------------- */
@@ -73,8 +72,12 @@ int cli_fleet_promote(const struct cli_work *work)
     const char *name = work->words.at[0];
     cli_watch_open(&watch, work);
     int code = cli_fleet_path(work, name, "", path);
-    code = code == CLIENT_OK ? cli_fleet_get(&work->client, path, &service) : code;
-    code = code == CLIENT_OK ? cli_fleet_order(work, name, "promote", "", &answer) : code;
+    if (code == CLIENT_OK) {
+        code = cli_fleet_get(&work->client, path, &service);
+    }
+    if (code == CLIENT_OK) {
+        code = cli_fleet_order(work, name, "promote", "", &answer);
+    }
     if (code == CLIENT_OK && !fleet_options(work)->detach) {
         code = cli_fleet_follow(&watch, name,
                                 cli_fleet_count(json_object_get(service, "release"), "number"));
@@ -235,7 +238,9 @@ static int confirm_removal(const struct cli_work *work, const char *name)
 int cli_fleet_remove(const struct cli_work *work)
 {
     const char *name = work->words.at[0];
-    CLIENT_TRY(cli_needs_confirmation(work) ? confirm_removal(work, name) : CLIENT_OK);
+    if (cli_needs_confirmation(work)) {
+        CLIENT_TRY(confirm_removal(work, name));
+    }
     CLIENT_TRY(order_and_await(work, "", ""));
     if (fleet_options(work)->detach) {
         cli_report_removal(work, "%s is being removed", name);

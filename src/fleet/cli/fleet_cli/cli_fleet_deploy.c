@@ -36,7 +36,9 @@ static int check_on_node(const struct deploying *d, const struct deploy_service 
             "warning: the file was only checked locally, because no node responded: %s", note.text);
     } else if (code == CLIENT_OK && reply.status != 200) {
         code = check_node_version(s);
-        code = code == CLIENT_OK ? client_refused(&s->work.client, &reply) : code;
+        if (code == CLIENT_OK) {
+            code = client_refused(&s->work.client, &reply);
+        }
     }
     http_reply_done(&reply);
     buf_done(&body);
@@ -131,17 +133,23 @@ static int upload_service(const struct deploying *d, struct deploy_service *s)
 /* Uploads everything that the release refers to, and completes `s->json`. */
 static int prepare_service(const struct deploying *d, struct deploy_service *s)
 {
-    CLIENT_TRY(manifest_is_container(&s->manifest) ? cli_deploy_image(d, s) : CLIENT_OK);
+    if (manifest_is_container(&s->manifest)) {
+        CLIENT_TRY(cli_deploy_image(d, s));
+    }
     return s->manifest.dir.len > 0 ? upload_service(d, s) : CLIENT_OK;
 }
 
 static int deploy_services(struct deploying *d)
 {
     for (size_t i = 0; i < d->count; i++) {
-        CLIENT_TRY(d->services[i].is_chosen ? try_dry_run(d, &d->services[i]) : CLIENT_OK);
+        if (d->services[i].is_chosen) {
+            CLIENT_TRY(try_dry_run(d, &d->services[i]));
+        }
     }
     for (size_t i = 0; i < d->count; i++) {
-        CLIENT_TRY(d->services[i].is_chosen ? prepare_service(d, &d->services[i]) : CLIENT_OK);
+        if (d->services[i].is_chosen) {
+            CLIENT_TRY(prepare_service(d, &d->services[i]));
+        }
     }
     return cli_deploy_release(d);
 }
@@ -157,7 +165,11 @@ static int deploy_loaded_file(struct deploying *d)
                 expects_isolation || (m->user.len == 0 && !manifest_is_container(m));
         }
     }
-    CLIENT_TRY(fleet_options(d->work)->check ? check_services(d) : deploy_services(d));
+    if (fleet_options(d->work)->check) {
+        CLIENT_TRY(check_services(d));
+    } else {
+        CLIENT_TRY(deploy_services(d));
+    }
     if (expects_isolation) {
         cli_deploy_warn_of_isolation(&d->work->client);
     }

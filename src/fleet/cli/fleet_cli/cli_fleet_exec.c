@@ -246,7 +246,8 @@ static int exec_command(const struct cli_work *work, char *const *argv, int argc
                                   &tunnel);
     }
     buf_done(&argument);
-    return code == CLIENT_OK ? relay_command(work, tunnel, has_terminal) : code;
+    CLIENT_TRY(code);
+    return relay_command(work, tunnel, has_terminal);
 }
 
 /* Returns the number of arguments that are meant for Flotilla: all before "--" or before the second

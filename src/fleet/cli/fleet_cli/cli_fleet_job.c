@@ -61,7 +61,8 @@ static int follow_run(struct cli_watch *watch, const char *name, unsigned number
         }
     }
     json_decref(told);
-    return code == CLIENT_OK ? say_end_of_run(work, name, watch->now) : code;
+    CLIENT_TRY(code);
+    return say_end_of_run(work, name, watch->now);
 }
 
 /* Deploys a job file before the job is run. --detach and --json apply only to the run, so this
@@ -87,7 +88,9 @@ static int run_job(const struct cli_work *work, const char *body)
         code = deploy_job_file(work, name);
     }
     cli_watch_open(&watch, work);
-    code = code == CLIENT_OK ? cli_fleet_order(work, name, "run", body, &answer) : code;
+    if (code == CLIENT_OK) {
+        code = cli_fleet_order(work, name, "run", body, &answer);
+    }
     if (code == CLIENT_OK) {
         cli_fleet_say(work, "%s: run %u", name, cli_fleet_count(answer, "run"));
     }
@@ -230,7 +233,9 @@ int cli_fleet_job_list(const struct cli_work *work)
         (void)snprintf(suffix, sizeof(suffix), "/runs/%llu", (unsigned long long)number);
     }
     int code = words > 0 ? cli_fleet_path(work, work->words.at[0], suffix, path) : CLIENT_OK;
-    code = code == CLIENT_OK ? cli_fleet_get(&work->client, path, &answer) : code;
+    if (code == CLIENT_OK) {
+        code = cli_fleet_get(&work->client, path, &answer);
+    }
     if (code == CLIENT_OK) {
         code = words == 0   ? print_jobs(work, json_object_get(answer, "services"))
                : words == 1 ? print_runs(work, answer, json_object_get(answer, "runs"))

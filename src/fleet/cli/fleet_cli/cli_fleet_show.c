@@ -183,8 +183,12 @@ static int print_ps(const struct cli_work *work, const json_t *services, const j
         add_service_row(&grid, json_array_get(services, i));
     }
     int code = cli_print_grid(work, &grid);
-    code = code == CLIENT_OK ? print_instances(work, services) : code;
-    code = code == CLIENT_OK && work->words.count == 0 ? print_fleet_nodes(work, nodes) : code;
+    if (code == CLIENT_OK) {
+        code = print_instances(work, services);
+    }
+    if (code == CLIENT_OK && work->words.count == 0) {
+        code = print_fleet_nodes(work, nodes);
+    }
     cli_fleet_say_nodes(work, nodes);
     JSON_IN_FOREACH (service, services) {
         const char *name = client_text(service, "name");
@@ -204,9 +208,12 @@ int cli_fleet_ps(const struct cli_work *work)
     const bool of_one = work->words.count > 0;
     (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "%s", query);
     int code = of_one ? cli_fleet_path(work, work->words.at[0], query, path) : CLIENT_OK;
-    code = code == CLIENT_OK ? cli_fleet_get(&work->client, path, &answer) : code;
-    code =
-        code == CLIENT_OK ? cli_fleet_get(&work->client, CLI_FLEET_NODES "?stale", &nodes) : code;
+    if (code == CLIENT_OK) {
+        code = cli_fleet_get(&work->client, path, &answer);
+    }
+    if (code == CLIENT_OK) {
+        code = cli_fleet_get(&work->client, CLI_FLEET_NODES "?stale", &nodes);
+    }
     if (code == CLIENT_OK) {
         json_t *services =
             of_one ? json_pack("[O]", answer) : json_incref(json_object_get(answer, "services"));
@@ -255,7 +262,9 @@ int cli_fleet_releases(const struct cli_work *work)
     }
     (void)snprintf(suffix, sizeof(suffix), "/releases/%llu", (unsigned long long)number);
     int code = cli_fleet_path(work, work->words.at[0], of_one ? suffix : "", path);
-    code = code == CLIENT_OK ? cli_fleet_get(&work->client, path, &answer) : code;
+    if (code == CLIENT_OK) {
+        code = cli_fleet_get(&work->client, path, &answer);
+    }
     const json_t *releases = json_object_get(answer, "releases");
     if (code == CLIENT_OK) {
         code = of_one               ? client_print_json(&work->client, answer)

@@ -196,9 +196,8 @@ int cli_fleet_why(const struct cli_work *work)
 {
     char path[CLI_FLEET_PATH_MAX];
     json_t *service = NULL;
-    int code = cli_fleet_path(work, work->words.at[0], work->options.stale ? "?stale" : "", path);
-    code = code == CLIENT_OK ? cli_fleet_get(&work->client, path, &service) : code;
-    CLIENT_TRY(code);
+    CLIENT_TRY(cli_fleet_path(work, work->words.at[0], work->options.stale ? "?stale" : "", path));
+    CLIENT_TRY(cli_fleet_get(&work->client, path, &service));
     json_t *all = gather_why(work, service);
     const json_t *run = json_object_get(all, "run");
     const bool tells_run = run != NULL && failed_release(service) == 0;
@@ -207,7 +206,7 @@ int cli_fleet_why(const struct cli_work *work)
     cli_fleet_say_nodes(work, json_object_get(all, "nodes"));
     say_breakers(work, json_object_get(all, "breakers"));
     say_last_lines(work, json_object_get(all, "lines"), failed_release(service));
-    code = work->options.json ? client_print_json(&work->client, all) : CLIENT_OK;
+    const int code = work->options.json ? client_print_json(&work->client, all) : CLIENT_OK;
     json_decref(all);
     json_decref(service);
     return code;

@@ -166,10 +166,9 @@ static json_t *defaults_of_file(bool is_job)
     json_t *defaults = NULL;
     arena_init(&arena, DEFAULTS_MAX / 16, DEFAULTS_MAX);
     json_out_init(&out, &text, false);
-    enum err err = manifest_load(buf_bytes(&row), &arena, &manifest, &why);
-    err = err == ERR_OK ? manifest_show(&manifest, &out) : err;
-    err = err == ERR_OK ? client_parse(buf_bytes(&text), &defaults) : err;
-    CHECK(err == ERR_OK);
+    CHECK_OK(manifest_load(buf_bytes(&row), &arena, &manifest, &why));
+    CHECK_OK(manifest_show(&manifest, &out));
+    CHECK_OK(client_parse(buf_bytes(&text), &defaults));
     (void)json_object_del(defaults, "name");
     (void)json_object_del(defaults, "run");
     arena_done(&arena);

@@ -32,10 +32,12 @@ static int read_secret_value(const struct cli_work *work, struct buf *value)
         (void)err_note_set(&note, err, "the value exceeds the limit of %d bytes for a secret",
                            SECRET_STORE_VALUE_MAX);
     }
-    return err == ERR_OK ? CLIENT_OK
-                         : client_fail(&work->client, CLIENT_FAILED, "%s: %s",
-                                       file != NULL ? file : "standard input",
-                                       note.text[0] != '\0' ? note.text : err_text(err));
+    if (err != ERR_OK) {
+        return client_fail(&work->client, CLIENT_FAILED, "%s: %s",
+                           file != NULL ? file : "standard input",
+                           note.text[0] != '\0' ? note.text : err_text(err));
+    }
+    return CLIENT_OK;
 }
 
 static int tell_secret_set(const struct cli_work *work, const json_t *answer)
@@ -80,7 +82,9 @@ int cli_secret_set(const struct cli_work *work)
         code = client_ask_json(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target),
                                buf_bytes(&value), &answer);
     }
-    code = code == CLIENT_OK ? tell_secret_set(work, answer) : code;
+    if (code == CLIENT_OK) {
+        code = tell_secret_set(work, answer);
+    }
     json_decref(answer);
     buf_done(&value);
     return code;

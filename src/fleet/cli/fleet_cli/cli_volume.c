@@ -104,7 +104,9 @@ static int remove_volume(const struct cli_work *work)
     const json_t *volume = NULL;
     CLIENT_TRY(cli_fleet_get(&work->client, CLI_VOLUMES, &answer));
     int code = cli_volume_need(work, answer, work->words.at[0], &volume);
-    code = code == CLIENT_OK ? remove_found(work, volume) : code;
+    if (code == CLIENT_OK) {
+        code = remove_found(work, volume);
+    }
     json_decref(answer);
     return code;
 }

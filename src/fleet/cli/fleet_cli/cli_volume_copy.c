@@ -238,12 +238,16 @@ static int run_copy(const struct cli_work *work, size_t count, int (*body)(struc
 {
     struct copying c = {.work = work, .count = count, .stopped = json_object()};
     int code = refresh(&c);
-    code = code == CLIENT_OK ? body(&c) : code;
+    if (code == CLIENT_OK) {
+        code = body(&c);
+    }
     for (size_t i = 0; i < count; i++) {
         if (c.targets[i][0] == '\0') {
             continue;
         }
-        code = code == CLIENT_OK ? tell_cluster(&c, i, "commit") : code;
+        if (code == CLIENT_OK) {
+            code = tell_cluster(&c, i, "commit");
+        }
         if (code == CLIENT_OK) {
             cli_report_removal(work, "Volume %s is now in %s", work->words.at[i], c.targets[i]);
         } else {
@@ -293,7 +297,9 @@ static int check_consistent(const struct copying *c)
 static int download(struct copying *c, int to)
 {
     struct tunnel_client *tunnel = NULL;
-    CLIENT_TRY(fleet_options(c->work)->stop ? stop_services(c) : CLIENT_OK);
+    if (fleet_options(c->work)->stop) {
+        CLIENT_TRY(stop_services(c));
+    }
     c->is_consistent = is_idle(c);
     CLIENT_TRY(check_consistent(c));
     CLIENT_TRY(open_source(c, 0, &tunnel));
@@ -303,7 +309,9 @@ static int download(struct copying *c, int to)
         return code;
     }
     CLIENT_TRY(tunnel_client_finish(tunnel));
-    CLIENT_TRY(c->is_consistent ? refresh(c) : CLIENT_OK);
+    if (c->is_consistent) {
+        CLIENT_TRY(refresh(c));
+    }
     c->is_consistent = c->is_consistent && is_idle(c);
     CLIENT_TRY(check_consistent(c));
     if (!c->is_consistent) {
@@ -490,7 +498,9 @@ static int move(struct copying *c)
     CLIENT_TRY(stop_services(c));
     for (size_t i = 0; i < c->count; i++) {
         const bool is_there = client_number(volume_at(c, i), "node_id") == c->node;
-        CLIENT_TRY(is_there ? CLIENT_OK : move_one(c, i));
+        if (!is_there) {
+            CLIENT_TRY(move_one(c, i));
+        }
     }
     return CLIENT_OK;
 }

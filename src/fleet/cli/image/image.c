@@ -133,7 +133,10 @@ static int copy_image(struct image *image, const struct image_source *source)
     image_read(image, BLOBS "/manifest.json", &manifest);
     const enum err err = image_blobs_parse(buf_bytes(&manifest), &image->blobs, &note);
     buf_done(&manifest);
-    return err == ERR_OK ? CLIENT_OK : reject_image(image, &note);
+    if (err != ERR_OK) {
+        return reject_image(image, &note);
+    }
+    return CLIENT_OK;
 }
 
 /* ---- skipping the download ------------------------------------------------------------------- */
@@ -188,12 +191,17 @@ static __attribute__((noinline)) int pull_image(struct image *image,
     image->blobs.count = 1;
     int code = CLIENT_OK;
     JSON_IN_FOREACH (layer, json_object_get(found, "Layers")) {
-        code = code == CLIENT_OK ? find_layer(image, layer, &has_all) : code;
+        if (code == CLIENT_OK) {
+            code = find_layer(image, layer, &has_all);
+        }
     }
     image->has_layers = code == CLIENT_OK && has_all && image->blobs.count > 1 &&
                         fetch_config(image, source, found);
     json_decref(found);
-    return code != CLIENT_OK || image->has_layers ? code : copy_image(image, source);
+    if (code != CLIENT_OK || image->has_layers) {
+        return code;
+    }
+    return copy_image(image, source);
 }
 
 /* ---- fetching and uploading ------------------------------------------------------------------ */
@@ -245,15 +253,23 @@ int image_fetch(struct image *image)
         return client_next(CLIENT_FAILED, "apt install skopeo");
     }
     CLIENT_TRY(image_make_dir(image));
-    CLIENT_TRY(m->build.given ? image_build(image, &source) : CLIENT_OK);
-    CLIENT_TRY(source.registry.len > 0 ? pull_image(image, &source) : copy_image(image, &source));
+    if (m->build.given) {
+        CLIENT_TRY(image_build(image, &source));
+    }
+    if (source.registry.len > 0) {
+        CLIENT_TRY(pull_image(image, &source));
+    } else {
+        CLIENT_TRY(copy_image(image, &source));
+    }
     (void)snprintf(name, sizeof(name), BLOBS "/%s", image->blobs.digests[0]);
     char path[IMAGE_PATH_MAX];
     buf_init(&config, IMAGE_CONFIG_BYTES_MAX);
     enum err err = file_read(image_path(image, "", name, path), &config, &note);
-    err = err == ERR_OK
-              ? image_config_parse(buf_bytes(&config), &image->arena, &image->config, &note)
-              : err_note_wrap(&note, err, "cannot read the image's configuration");
+    if (err == ERR_OK) {
+        err = image_config_parse(buf_bytes(&config), &image->arena, &image->config, &note);
+    } else {
+        err = err_note_wrap(&note, err, "cannot read the image's configuration");
+    }
     buf_done(&config);
     if (err != ERR_OK) {
         return reject_image(image, &note);

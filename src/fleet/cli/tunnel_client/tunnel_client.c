@@ -254,7 +254,9 @@ static enum err start_thread(struct tunnel_client *tunnel, struct err_note *note
     sigset_t all;
     sigset_t before;
     int pair[2];
-    TRY(client->secure ? tls_context_trust(&client->trust, &tunnel->tls, note) : ERR_OK);
+    if (client->secure) {
+        TRY(tls_context_trust(&client->trust, &tunnel->tls, note));
+    }
     TRY(loop_new(&config, &tunnel->loop, note));
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
         return err_note_set(note, ERR_FULL, "cannot create a socket: %s", strerrordesc_np(errno));

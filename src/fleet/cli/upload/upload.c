@@ -231,7 +231,9 @@ int upload_directory(const struct client *client, const struct upload_source *so
     upload_review_end(&packing.review, client);
     if (err == ERR_OK) {
         code = check_entries(client, upload.packed.entries);
-        code = code == CLIENT_OK ? offer_packed(client, fd, source->service, &upload) : code;
+        if (code == CLIENT_OK) {
+            code = offer_packed(client, fd, source->service, &upload);
+        }
     } else {
         text_hide_controls((uint8_t *)note.text, strlen(note.text));
         code = client_fail(client, CLIENT_FAILED, "cannot pack the directory: %s", note.text);

@@ -78,7 +78,9 @@ enum err artifact_sync_layer_change(struct artifact_sync_work *work)
     wire_fds_close(&fds);
     wire_close(&work->spawner);
     /* If the spawner is gone, the socket is closed now, which layers_request reports. */
-    err = err == ERR_OK ? layers_request(pair[0], action, task) : err;
+    if (err == ERR_OK) {
+        err = layers_request(pair[0], action, task);
+    }
     wire_close(&pair[0]);
     return err;
 }

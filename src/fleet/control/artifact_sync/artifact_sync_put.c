@@ -303,7 +303,9 @@ bool artifact_sync_put_write(struct artifact_sync_put *put, struct bytes piece)
     struct artifact_sync_upload *upload = put->upload;
     enum err err = check_artifact_size(
         upload->node, upload->offset + upload->gathered.len + piece.len, &upload->task.note);
-    err = err == ERR_OK ? buf_append(&upload->gathered, piece) : err;
+    if (err == ERR_OK) {
+        err = buf_append(&upload->gathered, piece);
+    }
     if (err != ERR_OK) {
         fail_upload_soon(upload, err);
         return false;

@@ -301,10 +301,16 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
 {
     enum err err = find_stale_services(deployer, txn);
     deployer->member_count = 0;
-    err = err == ERR_OK ? member_each_row(txn, note_fleet_member, deployer) : err;
-    err = err == ERR_OK ? setting_u64(txn, SETTING_FLEET_LOST_MS, &deployer->lost_ms) : err;
+    if (err == ERR_OK) {
+        err = member_each_row(txn, note_fleet_member, deployer);
+    }
+    if (err == ERR_OK) {
+        err = setting_u64(txn, SETTING_FLEET_LOST_MS, &deployer->lost_ms);
+    }
     uint64_t rebalances = 0;
-    err = err == ERR_OK ? setting_u64(txn, SETTING_FLEET_REBALANCE, &rebalances) : err;
+    if (err == ERR_OK) {
+        err = setting_u64(txn, SETTING_FLEET_REBALANCE, &rebalances);
+    }
     struct bytes *names = mem_alloc_array(deployer->services.count + 1, sizeof(*names));
     struct rollout_input input = {.txn = txn,
                                   .now_ms = fleet_now_ms(deployer),
@@ -326,7 +332,9 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
         }
     }
     deployer->all_are_stale = deployer->room_has_changed = false;
-    err = err == ERR_OK && input.name_count > 0 ? rollout_plan(&input, &deployer->plan) : err;
+    if (err == ERR_OK && input.name_count > 0) {
+        err = rollout_plan(&input, &deployer->plan);
+    }
     mem_free(names);
     return err;
 }

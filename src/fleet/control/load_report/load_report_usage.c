@@ -180,11 +180,13 @@ static enum err print_metric(const struct buf *instances, enum metric_id id, str
         const struct bytes name = fleet_instance_id(bytes_of_str(it->service), it->number, text);
         TRY(buf_printf(to, "%s{service=\"%s\",id=\"%.*s\",release=\"%u\"} ", entry.name,
                        it->service, BYTES_PRINT(name), it->release));
-        TRY(id == METRIC_INSTANCE_CPU
-                ? buf_printf(to, "%" PRIu64 ".%03" PRIu64 "\n", it->cpu_ms / 1000,
-                             it->cpu_ms % 1000)
-                : buf_printf(to, "%" PRIu64 "\n",
-                             id == METRIC_INSTANCE_MEMORY ? it->memory : it->restarts));
+        if (id == METRIC_INSTANCE_CPU) {
+            TRY(buf_printf(to, "%" PRIu64 ".%03" PRIu64 "\n", it->cpu_ms / 1000,
+                           it->cpu_ms % 1000));
+        } else {
+            const uint64_t value = id == METRIC_INSTANCE_MEMORY ? it->memory : it->restarts;
+            TRY(buf_printf(to, "%" PRIu64 "\n", value));
+        }
     }
     return ERR_OK;
 }

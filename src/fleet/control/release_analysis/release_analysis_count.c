@@ -30,9 +30,8 @@ static void begin_count(struct advised *advised, const struct manifest *manifest
     buf_init(&count->queue, MANIFEST_QUERY_MAX);
     buf_init(&count->reason, RELEASE_ANALYSIS_REASON_MAX);
     release_analysis_query_init(&count->query, advised, on_scaling_value);
-    enum err err = buf_append(&count->queue, manifest->scale.on.queue);
-    err = err == ERR_OK ? buf_append(&count->query.text, manifest->scale.on.query) : err;
-    CHECK(err == ERR_OK);
+    CHECK_OK(buf_append(&count->queue, manifest->scale.on.queue));
+    CHECK_OK(buf_append(&count->query.text, manifest->scale.on.query));
     advised->count = count;
 }
 

@@ -117,7 +117,9 @@ enum err secret_manager_open(struct secret_manager *secrets, struct table_txn *t
     enum err err = !is_name || (name.version == 0 && release != NULL)
                        ? ERR_NOT_FOUND
                        : secret_store_get(txn, name, &sealed);
-    err = err == ERR_OK ? open_sealed(secrets, &sealed, to) : err;
+    if (err == ERR_OK) {
+        err = open_sealed(secrets, &sealed, to);
+    }
     if (err == ERR_OK) {
         return ERR_OK;
     }
@@ -149,7 +151,9 @@ enum err secret_manager_put_encode(struct secret_manager *secrets, struct table_
         sealed.name.version++;
         err = close_value(secrets, sealed.name, value, &scratch);
         sealed.boxes = buf_bytes(&scratch);
-        err = err == ERR_OK ? secret_store_put_encode(&sealed, to) : err;
+        if (err == ERR_OK) {
+            err = secret_store_put_encode(&sealed, to);
+        }
         buf_done(&scratch);
     }
     TRY(err);
@@ -191,9 +195,10 @@ static enum err seal_anew(void *context, const struct secret_store *sealed)
     struct buf boxes;
     if (secrets->command.len >= ANEW_BYTES) {
         secrets->from_version = sealed->name.version;
-        return bytes_to_cstr(sealed->name.path, secrets->from, sizeof(secrets->from)) == ERR_OK
-                   ? ERR_INCOMPLETE
-                   : ERR_CORRUPT;
+        if (bytes_to_cstr(sealed->name.path, secrets->from, sizeof(secrets->from)) != ERR_OK) {
+            return ERR_CORRUPT;
+        }
+        return ERR_INCOMPLETE;
     }
     if (fit_of(secrets, sealed) == SECRET_BOX_CURRENT) {
         return ERR_OK;
@@ -203,8 +208,9 @@ static enum err seal_anew(void *context, const struct secret_store *sealed)
     enum err err = ERR_OK;
     if (open_sealed(secrets, sealed, &value) == ERR_OK) {
         err = close_value(secrets, sealed->name, buf_bytes(&value), &boxes);
-        err = err == ERR_OK ? secret_store_anew_encode(sealed, buf_bytes(&boxes), &secrets->command)
-                            : err;
+        if (err == ERR_OK) {
+            err = secret_store_anew_encode(sealed, buf_bytes(&boxes), &secrets->command);
+        }
         secrets->sealed++;
     } else {
         secrets->unopened++;
@@ -235,7 +241,11 @@ static void on_sealed_anew(struct controller *controller, enum err err,
 {
     struct secret_manager *secrets = CONTAINER_OF(controller, struct secret_manager, controller);
     (void)result;
-    (err == ERR_OK ? go_on_passing : give_pass_up)(secrets);
+    if (err == ERR_OK) {
+        go_on_passing(secrets);
+    } else {
+        give_pass_up(secrets);
+    }
 }
 
 static void on_sealed_rows(struct node_reading *reading, enum err err,
@@ -249,8 +259,10 @@ static void on_sealed_rows(struct node_reading *reading, enum err err,
         secrets->sealed = secrets->unopened = 0;
     }
     secrets->from_version = 0;
-    err = err == ERR_OK ? secret_store_each(snapshot->txn, from, seal_anew, secrets) : err;
-    err = err == ERR_INCOMPLETE ? ERR_OK : err;
+    if (err == ERR_OK) {
+        err = secret_store_each(snapshot->txn, from, seal_anew, secrets);
+    }
+    err = err_ignore(err, ERR_INCOMPLETE);
     if (err == ERR_OK && secrets->command.len > 0) {
         const uint16_t kind = node_level(secrets->controller.node) < LEVEL_FOURTH
                                   ? SECRET_STORE_CMD_ANEW
@@ -260,7 +272,11 @@ static void on_sealed_rows(struct node_reading *reading, enum err err,
     }
     buf_done(&secrets->command);
     if (!secrets->controller.is_proposing) {
-        (err == ERR_OK ? go_on_passing : give_pass_up)(secrets);
+        if (err == ERR_OK) {
+            go_on_passing(secrets);
+        } else {
+            give_pass_up(secrets);
+        }
     }
 }
 

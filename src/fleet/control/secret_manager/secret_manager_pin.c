@@ -113,7 +113,9 @@ enum err secret_manager_pin(struct table_txn *txn, struct arena *arena,
     struct writer w = writer_of(&pins);
     err = pin_manifest(txn, &manifest, &w, note);
     const uint8_t *kept = arena_dup(arena, buf_bytes(&pins));
-    err = err == ERR_OK && kept == NULL ? err_note_set(note, ERR_FULL, "%s", reason) : err;
+    if (err == ERR_OK && kept == NULL) {
+        err = err_note_set(note, ERR_FULL, "%s", reason);
+    }
     if (err == ERR_OK) {
         release->secrets = bytes_of(kept, pins.len);
         release->hash = bytes_of(hash, FLEET_HASH_BYTES);
@@ -162,19 +164,22 @@ enum err secret_manager_follow_encode(struct table_txn *txn, struct bytes servic
     struct secret_store newest;
     struct arena arena;
     enum err err = fleet_get(txn, FLEET_SERVICE, service, 0, &row);
-    err =
-        err == ERR_OK ? fleet_each(txn, FLEET_RELEASE, service, note_good_release, &release) : err;
+    if (err == ERR_OK) {
+        err = fleet_each(txn, FLEET_RELEASE, service, note_good_release, &release);
+    }
     const uint32_t pinned = secret_store_pinned(release.secrets, path);
-    err = err == ERR_OK && pinned > 0
-              ? secret_store_get(txn, (struct secret_store_name){path, 0}, &newest)
-              : err;
+    if (err == ERR_OK && pinned > 0) {
+        err = secret_store_get(txn, (struct secret_store_name){path, 0}, &newest);
+    }
     if (err != ERR_OK || pinned == 0 || pinned == newest.name.version || row.service.removed) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     manifest_arena_init(&arena);
     if (follows_path(&release, path, &arena)) {
         err = secret_manager_pin(txn, &arena, &release, note);
-        err = err == ERR_OK ? fleet_follow_encode(&release, row.service.revision, to) : err;
+        if (err == ERR_OK) {
+            err = fleet_follow_encode(&release, row.service.revision, to);
+        }
         *ret_kind = fleet_deploy_kind(release.manifest);
     }
     arena_done(&arena);

@@ -60,8 +60,11 @@ static enum err load_image_config(struct supervised *it, struct err_note *note)
     arena_reset(&image->arena);
     enum err err =
         file_read(artifact_sync_path(it->supervisor->beside.artifacts, &hash, path), &json, note);
-    err = err == ERR_OK ? image_config_parse(buf_bytes(&json), &image->arena, &image->config, note)
-                        : err_note_wrap(note, err, "cannot read the image's configuration");
+    if (err == ERR_OK) {
+        err = image_config_parse(buf_bytes(&json), &image->arena, &image->config, note);
+    } else {
+        err = err_note_wrap(note, err, "cannot read the image's configuration");
+    }
     buf_done(&json);
     image->has_config = err == ERR_OK;
     return err;
@@ -90,7 +93,9 @@ static void on_blob_told(struct artifact_sync_want *want, enum err err, const ch
     struct err_note note = {{0}};
     if (err == ERR_OK && index == 0) {
         err = load_image_config(it, &note);
-        err = err == ERR_OK ? check_image_platform(&it->image->config, &note) : err;
+        if (err == ERR_OK) {
+            err = check_image_platform(&it->image->config, &note);
+        }
     } else if (index == 0) {
         (void)err_note_set(&note, err, "image configuration: %s", text);
     } else {

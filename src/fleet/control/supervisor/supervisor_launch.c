@@ -498,6 +498,21 @@ static void end_launch(struct launch *launch)
     mem_free(launch);
 }
 
+static enum err start_shim(struct launch *launch)
+{
+    struct supervised *it = launch->it;
+    TRY(node_peek(it->supervisor->controller.edge, 0, make_environment, launch));
+    TRY(open_inherited_sockets(launch));
+    struct shim_spec spec = spec_of_launch(launch);
+    const enum err err =
+        supervised_static_describe(it, &launch->texts, launch->sockets, &spec, launch->note);
+    launch->socket_count = spec.socket_count; /* end_launch closes them, also after a failure */
+    TRY(err);
+    TRY(supervised_volumes_find(it, &launch->volumes, &spec, launch->note));
+    TRY(supervised_container_describe(it, &launch->texts, &spec, launch->note));
+    return supervised_spawn(it, &spec, launch->note);
+}
+
 void supervised_launch(struct supervised *it)
 {
     struct err_note note = {{0}};
@@ -507,16 +522,7 @@ void supervised_launch(struct supervised *it)
     launch->names = json_object();
     buf_init(&launch->variables, SIZE_MAX);
     arena_init(&launch->texts, 4096, SIZE_MAX);
-    enum err err = node_peek(it->supervisor->controller.edge, 0, make_environment, launch);
-    err = err == ERR_OK ? open_inherited_sockets(launch) : err;
-    if (err == ERR_OK) {
-        struct shim_spec spec = spec_of_launch(launch);
-        err = supervised_static_describe(it, &launch->texts, launch->sockets, &spec, &note);
-        launch->socket_count = spec.socket_count;
-        err = err == ERR_OK ? supervised_volumes_find(it, &launch->volumes, &spec, &note) : err;
-        err = err == ERR_OK ? supervised_container_describe(it, &launch->texts, &spec, &note) : err;
-        err = err == ERR_OK ? supervised_spawn(it, &spec, &note) : err;
-    }
+    const enum err err = start_shim(launch);
     end_launch(launch);
     if (err != ERR_OK) {
         postpone_launch(it, err, &note);

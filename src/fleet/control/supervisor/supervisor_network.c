@@ -72,7 +72,9 @@ static enum err add_link(struct supervisor *s, struct bytes name, struct port po
 {
     struct network_link link = {.port = port};
     enum err err = bytes_to_cstr(name, link.name, sizeof(link.name));
-    err = err == ERR_OK ? buf_append(&s->network->links, bytes_of(&link, sizeof(link))) : err;
+    if (err == ERR_OK) {
+        err = buf_append(&s->network->links, bytes_of(&link, sizeof(link)));
+    }
     if (err != ERR_OK) {
         ports_give_back(&s->ports, &link.port);
     }
@@ -140,7 +142,9 @@ static enum err take_links(struct supervised *it, bool *ret_has_any, struct err_
                                FLEET_SERVICES_MAX);
         }
     }
-    err = err == ERR_OK && links->len > before ? save_links(s, note) : err;
+    if (err == ERR_OK && links->len > before) {
+        err = save_links(s, note);
+    }
     while (err != ERR_OK && links->len > before) {
         links->len -= sizeof(struct network_link);
         ports_give_back(&s->ports, &link_at(s, links->len)->port);

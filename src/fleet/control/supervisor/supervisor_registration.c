@@ -141,7 +141,9 @@ static enum err read_changed_listing(struct listing_look *look, const struct sup
     const struct bytes id = fleet_instance_id(bytes_of_str(key->name), key->number, text);
     enum err err = registry_instance_on(
         look->txn, node_config(look->supervisor->controller.node)->id, id, &instance);
-    err = err == ERR_OK ? find_stray_listing(look, &instance, REGISTRY_PASSING) : err;
+    if (err == ERR_OK) {
+        err = find_stray_listing(look, &instance, REGISTRY_PASSING);
+    }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
@@ -242,7 +244,9 @@ static enum err encode_listing(const struct supervised *it, struct buf *to)
     for (uint32_t i = 0; i < it->manifest.tags.count && err == ERR_OK; i++) {
         err = registry_tag_add(&instance.tags, it->manifest.tags.at[i].name, &tags);
     }
-    err = err == ERR_OK ? registry_register_encode(&reg, to) : err;
+    if (err == ERR_OK) {
+        err = registry_register_encode(&reg, to);
+    }
     buf_done(&tags);
     buf_done(&meta);
     return err;

@@ -112,8 +112,8 @@ static enum err check_own_row(void *context, struct table_txn *txn)
 {
     const struct supervisor *s = context;
     struct member member;
-    enum err err = member_get(txn, node_config(s->controller.node)->id, &member);
-    return err == ERR_OK && member.state == MEMBER_LEFT ? ERR_DENIED : err;
+    TRY(member_get(txn, node_config(s->controller.node)->id, &member));
+    return member.state == MEMBER_LEFT ? ERR_DENIED : ERR_OK;
 }
 
 static bool knows_a_leader(const struct supervisor *s)

@@ -312,7 +312,9 @@ static void on_rows_confirmed(struct node_reading *reading, enum err err,
     const enum lifecycle_trust before = s->trust;
     uint64_t index = 0;
     s->is_reading = false;
-    err = err == ERR_OK ? table_applied(snapshot->txn, &index) : err;
+    if (err == ERR_OK) {
+        err = table_applied(snapshot->txn, &index);
+    }
     if (err == ERR_OK) {
         const uint64_t restored = table_index_told(snapshot->txn, 0);
         s->restored_at = restored != s->restored ? now : s->restored_at;

@@ -183,5 +183,6 @@ enum err supervised_static_describe(const struct supervised *it, struct arena *t
         static_server_command(&it->manifest.site, artifacts, spec->socket_count, &command);
     spec->command = bytes_of(arena_dup(texts, buf_bytes(&command)), command.len);
     buf_done(&command);
-    return err == ERR_OK && spec->command.data == NULL ? ERR_TOO_LARGE : err;
+    TRY(err);
+    return spec->command.data != NULL ? ERR_OK : ERR_TOO_LARGE;
 }

@@ -103,7 +103,10 @@ static void on_job_ready(struct loop_watch *watch, enum err ended)
     struct supervisor *s = job->supervisor;
     struct err_note note = {"cannot wait for the process that handles the volume"};
     if (!job->is_stopping) {
-        const enum err err = ended != ERR_OK ? ended : shim_volume_result(job->fd, &note);
+        enum err err = ended;
+        if (err == ERR_OK) {
+            err = shim_volume_result(job->fd, &note);
+        }
         if (err == ERR_INCOMPLETE) {
             return;
         }
@@ -297,11 +300,16 @@ static enum err open_volume_tunnel(struct tunnel_handler *handler,
         return err_note_set(note, ERR_BAD_INPUT, "expected backup, restore or check");
     }
     enum err err = check_directory(s, wanted.directory, note);
-    TRY(restores ? err_ignore(err, ERR_NOT_FOUND) : err);
+    if (restores) {
+        err = err_ignore(err, ERR_NOT_FOUND);
+    }
+    TRY(err);
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
         return err_note_set(note, ERR_FULL, "the node has too many open files");
     }
-    err = checks ? ERR_OK : start_job(s, wanted, pair[1], &job, note);
+    if (!checks) {
+        err = start_job(s, wanted, pair[1], &job, note);
+    }
     (void)close(pair[1]);
     if (err != ERR_OK) {
         (void)close(pair[0]);

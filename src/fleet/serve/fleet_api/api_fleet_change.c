@@ -87,7 +87,10 @@ static enum err check_service_query(const char *key, struct bytes query, struct 
         memset(at, '1', strlen(VARIABLE));
     }
     enum err err = rule_dialect(bytes_of(copy, query.len), &dialect, note);
-    return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "%s", key);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "%s", key);
+    }
+    return ERR_OK;
 }
 
 static bool is_listed(const struct manifest *manifest)
@@ -120,7 +123,9 @@ static enum err parse_service_file(struct fleet_deploy *self, struct err_note *n
     const char *reason = NULL;
     arena_init(&tree, MANIFEST_CHUNK_BYTES, SERVICE_TREE_MAX);
     enum err err = doc_manifest(http->body, &tree, &row, &self->manifest, note);
-    err = err == ERR_OK ? zoneinfo_resolve(&self->manifest, &row, &tree, note) : err;
+    if (err == ERR_OK) {
+        err = zoneinfo_resolve(&self->manifest, &row, &tree, note);
+    }
     self->release.manifest = bytes_of(err == ERR_OK ? arena_dup(http->arena, row) : NULL, row.len);
     arena_done(&tree);
     TRY(err);
@@ -177,9 +182,8 @@ static enum err read_service_file(struct api_look *look, struct table_txn *txn)
     enum err err = fleet_get(txn, FLEET_SERVICE, self->manifest.name, 0, &row);
     self->newest = row.service.last_release;
     self->was_listed = err == ERR_OK && is_newest_listed(self, txn);
-    return err == ERR_OK || err == ERR_NOT_FOUND
-               ? secret_manager_pin(txn, http->arena, &self->release, &look->note)
-               : err;
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    return secret_manager_pin(txn, http->arena, &self->release, &look->note);
 }
 
 static void answer_dry_run(const struct fleet_deploy *self)
@@ -466,12 +470,13 @@ static enum err parse_run_arguments(const json_t *args, struct buf *to, struct e
     if (!is_text) {
         return err_note_set(note, ERR_BAD_INPUT, "\"args\" must be a list of strings without NUL");
     }
-    return w.err == ERR_OK
-               ? ERR_OK
-               : err_note_set(note, ERR_BAD_INPUT,
-                              "the arguments exceed the limit of %d bytes in total: pass "
-                              "larger input through the key/value store or a queue",
-                              FLEET_ARGUMENTS_MAX);
+    if (w.err != ERR_OK) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "the arguments exceed the limit of %d bytes in total: pass "
+                            "larger input through the key/value store or a queue",
+                            FLEET_ARGUMENTS_MAX);
+    }
+    return ERR_OK;
 }
 
 /* The order's arguments are stored in `arguments`. */

@@ -392,18 +392,22 @@ enum err api_fleet_show_services(const struct api_fleet_page *page)
     return err;
 }
 
+static enum err render_service_details(struct fleet_showing *s)
+{
+    struct fleet_row row;
+    TRY(fleet_get(s->page.txn, FLEET_SERVICE, s->page.name, 0, &row));
+    TRY(show_summary(s, &row));
+    TRY(show_fleet_rows(s, "releases", FLEET_RELEASE, show_release_or_run));
+    TRY(show_fleet_rows(s, "instances", FLEET_INSTANCE, show_fleet_instance));
+    return show_fleet_rows(s, "runs", FLEET_RUN, show_release_or_run);
+}
+
 enum err api_fleet_show_service(const struct api_fleet_page *page)
 {
     struct fleet_showing s;
-    struct fleet_row row;
     begin_showing(&s, page);
     json_out_field_bool(page->out, "may_deploy", page->may_deploy);
-    enum err err = fleet_get(page->txn, FLEET_SERVICE, page->name, 0, &row);
-    err = err != ERR_OK ? err : show_summary(&s, &row);
-    err = err != ERR_OK ? err : show_fleet_rows(&s, "releases", FLEET_RELEASE, show_release_or_run);
-    err =
-        err != ERR_OK ? err : show_fleet_rows(&s, "instances", FLEET_INSTANCE, show_fleet_instance);
-    err = err != ERR_OK ? err : show_fleet_rows(&s, "runs", FLEET_RUN, show_release_or_run);
+    const enum err err = render_service_details(&s);
     arena_done(&s.arena);
     return err;
 }
@@ -435,6 +439,16 @@ static enum err hide_values(struct fleet_showing *s, struct shape_list *env,
     return items != NULL ? ERR_OK : ERR_FULL;
 }
 
+/* Writes the loaded manifest. Hidden values are compared with those in `other`. */
+static enum err render_service_file(struct fleet_showing *s, const struct manifest *other)
+{
+    if (!s->page.may_deploy) {
+        TRY(hide_values(s, &s->manifest.env, &other->env));
+        TRY(hide_values(s, &s->manifest.build.args, &other->build.args));
+    }
+    return manifest_show(&s->manifest, s->page.out);
+}
+
 enum err api_fleet_show_release(const struct api_fleet_page *page)
 {
     struct fleet_showing s;
@@ -450,12 +464,7 @@ enum err api_fleet_show_release(const struct api_fleet_page *page)
     load_shown_manifest(&s, &row.release);
     show_release_fields(page->out, &row);
     json_out_key(page->out, "file");
-    enum err err =
-        page->may_deploy ? ERR_OK : hide_values(&s, &s.manifest.env, &other.manifest.env);
-    err = page->may_deploy || err != ERR_OK
-              ? err
-              : hide_values(&s, &s.manifest.build.args, &other.manifest.build.args);
-    err = err == ERR_OK ? manifest_show(&s.manifest, page->out) : err;
+    const enum err err = render_service_file(&s, &other.manifest);
     arena_done(&other.arena);
     arena_done(&s.arena);
     return err;
@@ -487,8 +496,8 @@ enum err api_fleet_show_run(const struct api_fleet_page *page)
     TRY(show_run_arguments(page));
     enum err err = get_or_zero(page->txn, FLEET_DEPLOYMENT, page->name, 0, &row);
     json_out_field_bytes(page->out, "waiting", row.deployment.waiting);
-    return err != ERR_OK ? err
-                         : show_fleet_rows(&s, "instances", FLEET_INSTANCE, show_fleet_instance);
+    TRY(err);
+    return show_fleet_rows(&s, "instances", FLEET_INSTANCE, show_fleet_instance);
 }
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
@@ -588,7 +597,9 @@ enum err api_fleet_show_nodes(const struct api_fleet_page *page)
     json_out_field_str(page->out, "arch", system.machine);
     json_out_field_array(page->out, "nodes");
     enum err err = fleet_each(page->txn, FLEET_INSTANCE, bytes_of(NULL, 0), add_taken, all);
-    err = err == ERR_OK ? member_each(page->txn, show_fleet_node, all) : err;
+    if (err == ERR_OK) {
+        err = member_each(page->txn, show_fleet_node, all);
+    }
     json_out_array_end(page->out);
     arena_done(&all->s.arena);
     mem_free(all);

@@ -231,9 +231,10 @@ static enum err deploy_follower(void *context, const struct fleet_row *row)
     set->is_past = false;
     buf_init(&command, API_FLEET_DEPLOY_BYTES_MAX);
     enum err err = bytes_to_cstr(row->name, set->service, sizeof(set->service));
-    err = err == ERR_OK ? secret_manager_follow_encode(set->txn, row->name, set->ask.rest, &command,
-                                                       &kind, &note)
-                        : err;
+    if (err == ERR_OK) {
+        err = secret_manager_follow_encode(set->txn, row->name, set->ask.rest, &command, &kind,
+                                           &note);
+    }
     if (err != ERR_OK) {
         tell_follower(set, 0, note.text[0] != '\0' ? note.text : err_text(err));
         buf_clear(&command);
@@ -247,10 +248,12 @@ static void on_secret_read(struct node_reading *reading, enum err err,
     struct secret_setting *set = CONTAINER_OF(reading, struct secret_setting, reading);
     set->reads = false;
     set->txn = err == ERR_OK ? snapshot->txn : NULL;
-    err = err == ERR_OK && !set->is_set ? seal_secret(set) : err;
-    err = err == ERR_OK
-              ? fleet_each(set->txn, FLEET_SERVICE, bytes_of(NULL, 0), deploy_follower, set)
-              : err;
+    if (err == ERR_OK && !set->is_set) {
+        err = seal_secret(set);
+    }
+    if (err == ERR_OK) {
+        err = fleet_each(set->txn, FLEET_SERVICE, bytes_of(NULL, 0), deploy_follower, set);
+    }
     if (err == ERR_OK) {
         web_op_end(&set->op);
         json_out_array_end(&set->out);

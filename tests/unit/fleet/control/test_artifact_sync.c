@@ -348,13 +348,13 @@ static enum err encode_retirement(void *body, struct table_txn *txn)
 {
     const struct bytes shop = BYTES_LITERAL("shop");
     struct fleet_row row;
-    enum err err = fleet_get(txn, FLEET_SERVICE, shop, 0, &row);
-    err = err == ERR_OK ? fleet_plan_begin(0, body) : err;
-    err = err == ERR_OK ? fleet_plan_section(shop, row.service.revision, body) : err;
+    TRY(fleet_get(txn, FLEET_SERVICE, shop, 0, &row));
+    TRY(fleet_plan_begin(0, body));
+    TRY(fleet_plan_section(shop, row.service.revision, body));
     row = (struct fleet_row){FLEET_RELEASE, shop, 1, .release.phase = FLEET_RETIRED};
-    err = err == ERR_OK ? fleet_put(&row, body) : err;
+    TRY(fleet_put(&row, body));
     row = (struct fleet_row){FLEET_RELEASE, shop, 2, .release.phase = FLEET_FAILED};
-    return err == ERR_OK ? fleet_put(&row, body) : err;
+    return fleet_put(&row, body);
 }
 
 static void peek_retirement(void *body)
