@@ -1,6 +1,6 @@
 /* Implements `flotilla init`, which writes a first service file for the project in a directory. */
 #include "file/file.h"
-#include "fleet_cli/cli_project.h"
+#include "fleet_cli/cli_project_detect.h"
 #include "fleet_cli/fleet_cli.h"
 #include "service_file/doc_manifest.h"
 

@@ -130,7 +130,7 @@ bool cli_watch_changed(const struct cli_watch *watch, const char *key);
 /* Prints what the placement of instances is waiting for, if that changed in the latest response. */
 void cli_watch_say_waiting(const struct cli_watch *watch);
 
-/* ---- cli_fleet_lines.c ----------------------------------------------------------------------- */
+/* ---- cli_fleet_logs.c ------------------------------------------------------------------------ */
 
 /* Returns a service's newest log lines from the log store, as an array of objects with the fields
  * "time", "instance" and "line". `release` 0 means all releases. Returns NULL if the query
@@ -157,7 +157,7 @@ void cli_output_print(struct cli_output *output, const struct cli_watch *watch,
 int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool only_jobs,
                           char ret_name[CLI_FLEET_WORDS_MAX]);
 
-/* ---- cli_fleet_follow.c ---------------------------------------------------------------------- */
+/* ---- cli_fleet_rollout.c --------------------------------------------------------------------- */
 
 /* Prints the progress of a release until it succeeds or fails. Returns the exit code for that
  * outcome. */
@@ -172,7 +172,7 @@ bool cli_fleet_is_available(const json_t *service);
 int cli_fleet_order(const struct cli_work *work, const char *name, const char *word,
                     const char *body, json_t **ret_answer);
 
-/* ---- cli_fleet_show.c ------------------------------------------------------------------------ */
+/* ---- cli_fleet_ps.c -------------------------------------------------------------------------- */
 
 /* Prints each node's warning and, for a node that refuses to run instances, the reason. */
 void cli_fleet_say_nodes(const struct cli_work *work, const json_t *nodes);

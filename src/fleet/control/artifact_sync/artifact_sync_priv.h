@@ -166,7 +166,7 @@ bool artifact_sync_is_awaited(const struct artifact_sync_item *item);
 /* True if `node` must keep every artifact that a release refers to. */
 bool artifact_sync_keeps(const struct raft_config *config, raft_node_id node);
 
-/* ---- artifact_sync_work.c -------------------------------------------------------------------- */
+/* ---- artifact_sync_operation.c --------------------------------------------------------------- */
 
 /* Sets the limits on the task's use of disk space. If `may_push` is true, the task may take space
  * from logs and unused releases, which are then evicted. May be called on any edge thread. */

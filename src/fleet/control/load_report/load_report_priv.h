@@ -1,7 +1,7 @@
 /* Declares the internals of load reporting.
  *
  *   load_report.c          starts and stops the module, and runs tours of the edge threads
- *   load_report_report.c   collects counts and sends them to the leader
+ *   load_report_collect.c  collects counts and sends them to the leader
  *   load_report_drain.c    finds out whether any gateway still uses an instance
  *   load_report_usage.c    exchanges the CPU and memory use of nodes and instances
  *

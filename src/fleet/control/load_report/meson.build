@@ -1,2 +1,2 @@
-control_sources += files('load_report.c', 'load_report_drain.c', 'load_report_report.c',
+control_sources += files('load_report.c', 'load_report_drain.c', 'load_report_collect.c',
   'load_report_usage.c')

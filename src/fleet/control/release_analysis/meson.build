@@ -1,1 +1,1 @@
-control_sources += files('release_analysis.c', 'release_analysis_count.c', 'release_analysis_lines.c', 'release_analysis_query.c', 'release_analysis_verdict.c')
+control_sources += files('release_analysis.c', 'release_analysis_autoscale.c', 'release_analysis_log_errors.c', 'release_analysis_query.c', 'release_analysis_canary.c')

@@ -203,7 +203,7 @@ void release_analysis_trial_tick(struct advised *advised);
  * already failed. */
 void release_analysis_trial_fail(struct advised *advised, const char *why, struct bytes what);
 
-/* ---- release_analysis_lines.c: only for a service with a candidate --------------------------- */
+/* ---- release_analysis_log_errors.c: only for a service with a candidate ---------------------- */
 
 void release_analysis_lines_init(struct advised *advised);
 void release_analysis_lines_tick(struct advised *advised);

@@ -1,1 +1,1 @@
-control_sources += files('secret_manager.c', 'secret_manager_pin.c')
+control_sources += files('secret_manager.c', 'secret_manager_pinning.c')

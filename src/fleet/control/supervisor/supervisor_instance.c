@@ -2,7 +2,7 @@
  * lifecycle.h decides. */
 #include "mem/mem.h"
 #include "supervisor/supervisor_priv.h"
-#include "supervisor/supervisor_static.h"
+#include "supervisor/supervisor_static_site.h"
 #include "text/text.h"
 
 /* time budget per loop iteration, after which the other controllers run */

@@ -81,7 +81,7 @@ void supervisor_links_load(struct supervisor *s);
 /* Gives back the stable ports whose `is_used` is false. */
 void supervisor_links_prune(struct supervisor *s);
 
-/* supervisor_plan.c */
+/* supervisor_network_plan.c */
 /* Appends the node's plan to `to`. Errors: ERR_TOO_LARGE; any other error means that the tables are
  * not ready yet. */
 ERR_CHECKED enum err supervisor_plan_make(struct supervisor *s, struct buf *to);

@@ -1,26 +1,26 @@
 /* Private declarations that the supervisor's source files share.
  *
- *   supervisor.c           startup and shutdown
- *   supervisor_instance.c  the set of instances; executes the steps that lifecycle.h decides
- *   supervisor_rows.c      desired state from the fleet table, when to trust it, leases
- *   supervisor_removal.c   whether this node is still a member
- *   supervisor_launch.c    what a start needs: files, ports, the environment
- *   supervisor_telemetry.c the OTEL_* variables
- *   supervisor_container.c what a container takes from the service file and from its image
- *   supervisor_image.c     the configuration and the layers of a container's image
- *   supervisor_isolation.c which instances get their service's own user
- *   supervisor_volume.c    volumes
- *   supervisor_static.c    the command that serves a static site
- *   supervisor_network.c   the ports of containers, and the stable ports for `needs`
- *   supervisor_plan.c      computes the network plan (netplan/netplan.h) from the tables
- *   supervisor_router.c    keeps the router (network/router.h) supplied with the plan
- *   supervisor_ports.c     port allocation
- *   supervisor_shims.c     the shims' status reports, and the data saved with each shim
- *   supervisor_probe.c     readiness and liveness probes
+ *   supervisor.c                startup and shutdown
+ *   supervisor_instance.c       the set of instances; executes the steps that lifecycle.h decides
+ *   supervisor_desired_state.c  desired state from the fleet table, when to trust it, leases
+ *   supervisor_removal.c        whether this node is still a member
+ *   supervisor_launch.c         what a start needs: files, ports, the environment
+ *   supervisor_telemetry.c      the OTEL_* variables
+ *   supervisor_container.c      what a container takes from the service file and from its image
+ *   supervisor_image.c          the configuration and the layers of a container's image
+ *   supervisor_isolation.c      which instances get their service's own user
+ *   supervisor_volume.c         volumes
+ *   supervisor_static_site.c    the command that serves a static site
+ *   supervisor_network.c        the ports of containers, and the stable ports for `needs`
+ *   supervisor_network_plan.c   computes the network plan (netplan/netplan.h) from the tables
+ *   supervisor_router.c         keeps the router (network/router.h) supplied with the plan
+ *   supervisor_ports.c          port allocation
+ *   supervisor_shims.c          the shims' status reports, and the data saved with each shim
+ *   supervisor_probe.c          readiness and liveness probes
  *   supervisor_registration.c   registration in the service registry
- *   supervisor_exec.c      `flotilla exec`
- *   supervisor_report.c    the REPORT and OFFER commands
- *   supervisor_output.c    forwarding output to the log store
+ *   supervisor_exec.c           `flotilla exec`
+ *   supervisor_report.c         the REPORT and OFFER commands
+ *   supervisor_output.c         forwarding output to the log store
  *
  * Event handlers only update state and call supervised_touch. The resulting steps run later from
  * the event loop. */
@@ -297,7 +297,7 @@ static inline clk_ns supervised_now(const struct supervised *it)
     return loop_now(it->supervisor->controller.loop);
 }
 
-/* supervisor_rows.c */
+/* supervisor_desired_state.c */
 void supervisor_keys_init(struct supervisor_keys *keys);
 /* Marks `key` as changed, or all keys if `key` is NULL, and schedules a call of `look`. */
 void supervisor_keys_add(struct supervisor *s, struct supervisor_keys *keys,

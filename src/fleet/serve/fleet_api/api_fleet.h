@@ -6,7 +6,7 @@
 #include "fleet/fleet.h"
 #include "fleet_api/fleet_api.h"
 
-/* ---- api_fleet_show.c (any thread; errors ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO) ---------------- */
+/* ---- api_fleet_render.c (any thread; errors ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO) -------------- */
 
 struct api_fleet_page {
     struct table_txn *txn;

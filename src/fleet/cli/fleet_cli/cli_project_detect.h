@@ -1,6 +1,6 @@
 /* Detects the kind of project in a directory, and proposes how to run it, for `flotilla init`. */
-#ifndef FLEET_CLI_CLI_PROJECT_H
-#define FLEET_CLI_CLI_PROJECT_H
+#ifndef FLEET_CLI_CLI_PROJECT_DETECT_H
+#define FLEET_CLI_CLI_PROJECT_DETECT_H
 
 #include "client/client.h"
 #include "manifest/manifest.h"

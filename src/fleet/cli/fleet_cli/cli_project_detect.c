@@ -1,6 +1,6 @@
 /* Recognizes a project by its files. Nodes do not build anything, so the proposed command runs the
  * result of the project's usual build. */
-#include "fleet_cli/cli_project.h"
+#include "fleet_cli/cli_project_detect.h"
 
 #include "file/file.h"
 #include "text/text.h"

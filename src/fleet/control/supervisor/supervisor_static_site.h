@@ -1,6 +1,6 @@
 /* Prepares the start of a static site's file server. Other instances are left unchanged. */
-#ifndef SUPERVISOR_SUPERVISOR_STATIC_H
-#define SUPERVISOR_SUPERVISOR_STATIC_H
+#ifndef SUPERVISOR_SUPERVISOR_STATIC_SITE_H
+#define SUPERVISOR_SUPERVISOR_STATIC_SITE_H
 
 #include "supervisor/supervisor_priv.h"
 
