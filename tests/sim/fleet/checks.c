@@ -53,7 +53,8 @@ static void check_promise(struct world *w, const struct app *app)
     PROCS_FOREACH (w, p) {
         if (p->app == app && p->was_up) {
             bool stays = p->has_row && p->row.wish == FLEET_SERVING;
-            /* With nothing to go back to, or no room to, what was turned down goes first. */
+            /* With nothing to go back to, or no capacity for that, what was turned down goes
+             * first. */
             bool is_unwanted = app->phases[p->row.release] > FLEET_STABLE &&
                                (w->profile->is_tight || d->stable == 0);
             is_free = is_free || is_single(p->spec) || (!stays && is_unwanted);

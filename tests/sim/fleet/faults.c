@@ -198,7 +198,7 @@ static void handle_volume(struct world *w)
 
 /* ---- faults ---------------------------------------------------------------------------------- */
 
-/* The first stays a member. One that has left runs on, and hears nothing. */
+/* The first stays a member. One that has left runs on, and receives nothing. */
 static void change_members(struct world *w, struct host *host)
 {
     if (host->is_member && host != w->hosts) {

@@ -7,7 +7,7 @@
 
 enum {
     RESTART_BUDGET = 2,
-    SILENT_MS = 1000 /* the leader looks at all services when a node is back from such a silence */
+    SILENT_MS = 1000 /* the leader evaluates all services when a node is back from such a silence */
 };
 
 void host_wake(struct world *w, struct host *host)

@@ -282,8 +282,8 @@ static size_t list_members(struct world *w, struct rollout_member *members)
     return count;
 }
 
-/* Only at what it has a reason to, as the header asks: a reason that is missing leaves work undone.
- * Whether it has made a plan. */
+/* Evaluates only the services that are dirty or due, as rollout.h allows, so that a missing trigger
+ * leaves work undone. Returns whether it has made a plan. */
 static bool look(struct world *w)
 {
     struct rollout_member members[HOSTS];
@@ -334,7 +334,8 @@ static clk_ms next_look(const struct world *w)
     for (uint32_t i = 0; i < w->app_count; i++) {
         when_ms = sooner(when_ms, w->apps[i].due_ms == 0 ? NEVER : w->apps[i].due_ms - w->ahead_ms);
     }
-    /* Looks that keep finding nothing cost the simulator most of its time; a timer may be late. */
+    /* Evaluations that keep finding nothing cost the simulator most of its time; a timer may be
+     * late. */
     if (when_ms != NEVER && w->idle_looks > 2 && when_ms < w->looked_ms + 2000) {
         when_ms += sooner((clk_ms)250 << sooner(w->idle_looks, 10), LATE_TIMER_MS);
     }

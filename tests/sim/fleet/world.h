@@ -135,7 +135,7 @@ struct host {
     struct rollout_presence presence; /* the leader's */
     uint32_t mib;
     clk_ms cut_ms;  /* since when; 0: it is not */
-    clk_ms sync_ms; /* when it next looks at the rows */
+    clk_ms sync_ms; /* when it next reads the rows */
 };
 
 struct command {
@@ -180,7 +180,7 @@ struct world {
     clk_ms ahead_ms;        /* its clock, of the true time */
     int64_t date_offset_ms; /* the step of all wall clocks, which only schedules may notice */
     clk_ms led_ms;          /* the true time */
-    clk_ms look_ms;         /* when it looks at what is dirty */
+    clk_ms look_ms;         /* when it evaluates the dirty services */
     clk_ms looked_ms;
     uint32_t idle_looks;
     bool is_planning;

@@ -45,8 +45,8 @@ static void add_words(struct command_line *line, const char *flag, const char *c
     }
 }
 
-/* Runs `line` with the further words `tail`, and appends its standard output to `output`. Returns
- * true if the program exited with code 0. */
+/* Runs `line` with the further arguments `tail`, and appends its standard output to `output`.
+ * Returns true if the program exited with code 0. */
 static bool capture(struct command_line line, const char *const *tail, bool is_quiet,
                     struct buf *output)
 {

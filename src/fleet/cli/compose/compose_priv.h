@@ -28,6 +28,7 @@ struct compose_service {
     bool is_disabled; /* has 0 replicas */
 };
 
+/* The state of the translation of one Compose project. */
 struct compose {
     const char *dir;
     const char *home;

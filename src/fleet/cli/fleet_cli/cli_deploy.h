@@ -31,6 +31,7 @@ struct deploy_service {
     char command[2 * CLI_FLEET_WORDS_MAX];
 };
 
+/* The state of one `flotilla deploy` command: the service file and its services. */
 struct deploying {
     const struct cli_work *work;
     char path[PATH_MAX];

@@ -239,7 +239,8 @@ static void hear_follower(struct releasing *r, size_t index)
     end_turn(r, index, has_exited ? WEXITSTATUS(status) : CLIENT_FAILED);
 }
 
-/* Starts the services whose turn has come, or else waits for a child. Returns false at the end. */
+/* Starts the services whose dependencies are ready, or else waits for a child. Returns false at the
+ * end. */
 static bool advance_turns(struct releasing *r)
 {
     for (size_t i = 0; i < r->d->count && r->followers < FOLLOWERS_MAX; i++) {
@@ -349,7 +350,7 @@ int cli_deploy_release(struct deploying *d)
     (void)sigaction(SIGTERM, &action, NULL);
     cli_watch_open(&r->watch, d->work);
     while (advance_turns(r)) {
-        /* each call starts a service or handles news from the children */
+        /* each call starts a service or handles updates from the children */
     }
     interruptible = NULL;
     const int code = report_turns(r);

@@ -108,7 +108,7 @@ static bool is_out_of_patience(struct patience *p, const struct cli_work *work, 
     return hindered && now_ms >= p->hindered_ms + work->options.timeout_s * 1000;
 }
 
-/* Returns how many instances must still start or stop to complete the operation `word` ("" means
+/* Returns how many instances must still start or stop to complete the operation `action` ("" means
  * remove). */
 static unsigned left_to_do(const json_t *service, const char *word)
 {

@@ -12,8 +12,8 @@ enum {
     RUN_BODY_MAX = 8 * FLEET_ARGUMENTS_MAX /* a byte takes up to six bytes in JSON */
 };
 
-/* Prints the result of each task attempt that has ended and is not yet in the set `told`, and adds
- * it to that set. */
+/* Prints the result of each task attempt that has ended and is not yet in the set `printed`, and
+ * adds it to that set. */
 static void say_ended_tasks(const struct cli_work *work, const json_t *run, json_t *told)
 {
     const json_t *tasks = json_object_get(run, "instances");

@@ -167,8 +167,9 @@ bool cli_fleet_is_available(const json_t *service);
 
 /* ---- cli_fleet_control.c --------------------------------------------------------------------- */
 
-/* Sends a POST request for the operation `word` (such as "scale") on the service `name`. If `word`
- * is empty, sends a DELETE request for the service instead. The caller owns `*ret_answer`. */
+/* Sends a POST request for the operation `action` (such as "scale") on the service `name`. If
+ * `action` is empty, sends a DELETE request for the service instead. The caller owns
+ * `*ret_answer`. */
 int cli_fleet_order(const struct cli_work *work, const char *name, const char *word,
                     const char *body, json_t **ret_answer);
 

@@ -36,7 +36,7 @@ static bool is_insecure(const struct image *image, const struct image_source *so
     return false;
 }
 
-/* Runs the skopeo command in `words`, which ends with NULL. Its errors are kept for
+/* Runs the skopeo command in `args`, which ends with NULL. Its errors are kept for
  * explain_skopeo. */
 static bool run_skopeo(const struct image *image, const struct image_source *source,
                        const char *const *words, const char *output)

@@ -35,7 +35,7 @@ struct image {
     struct arena arena;
     bool has_layers; /* the cluster has all layers, so they were not downloaded */
     char dir[PATH_MAX];
-    pid_t janitor; /* process that removes `dir` when `janitor_fd` is closed */
+    pid_t janitor; /* process that removes `dir` when `cleaner_fd` is closed */
     int janitor_fd;
 };
 

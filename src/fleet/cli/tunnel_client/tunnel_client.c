@@ -35,6 +35,7 @@ struct tunnel_fetch {
     struct http_field fields[FIELDS_MAX];
 };
 
+/* The CLI's end of one tunnel. The caller uses `fd`, and a background thread uses `conn`. */
 struct tunnel_client {
     const struct client *client;
     char path[PATH_BYTES];

@@ -115,7 +115,7 @@ static enum shelf_form find_missing_form(struct artifact_sync_item *item)
     return SHELF_FORMS;
 }
 
-/* Tells each waiting request the path of its form if that is available, and otherwise `news`. */
+/* Notifies each waiting request of the path of its form if available, and otherwise of `status`. */
 static void tell_wants(struct artifact_sync_item *item, enum err news)
 {
     const struct shelf_task task = {.shelf = &item->artifacts->shelf, .hash = item->hash};

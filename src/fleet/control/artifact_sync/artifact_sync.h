@@ -70,9 +70,9 @@ struct artifact_sync_want {
 };
 
 /* Requests the unpacked directory of an artifact. `hash` has ARTIFACT_HASH_BYTES bytes and is
- * copied. `want->told` is never called inside this call; if the directory already exists, it is
- * called in the same loop iteration. The directory is kept until artifact_sync_unwant. No quorum is
- * required. */
+ * copied. `request->on_status` is never called inside this call; if the directory already exists,
+ * it is called in the same loop iteration. The directory is kept until artifact_sync_unwant. No
+ * quorum is required. */
 void artifact_sync_want(struct artifact_sync *artifacts, struct bytes hash,
                         struct artifact_sync_want *want);
 /* Like artifact_sync_want, for the file itself (SHELF_PACKED) or either unpacked form. */
@@ -120,10 +120,11 @@ ERR_CHECKED enum err artifact_sync_put_start(struct artifact_sync *artifacts,
                                              struct node_edge *edge,
                                              const struct artifact_sync_offer *offer,
                                              struct artifact_sync_put *put, struct err_note *note);
-/* Copies the next piece of the upload. If it returns false, the caller must wait for the `room` or
- * `done` callback. */
+/* Copies the next piece of the upload. If it returns false, the caller must wait for the
+ * `on_writable` or `done` callback. */
 bool artifact_sync_put_write(struct artifact_sync_put *put, struct bytes piece);
-/* Marks the end of the uploaded data. Must not be called while waiting for the `room` callback. */
+/* Marks the end of the uploaded data. Must not be called while waiting for the `on_writable`
+ * callback. */
 void artifact_sync_put_end(struct artifact_sync_put *put);
 /* Cancels an upload whose `done` callback has not been called yet. No callback follows. */
 void artifact_sync_put_cancel(struct artifact_sync_put *put);

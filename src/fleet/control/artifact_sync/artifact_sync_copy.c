@@ -210,7 +210,7 @@ static void on_piece_asked(struct artifact_sync *artifacts, struct lanes_at from
     }
 }
 
-/* ---- KEEP requests --------------------------------------------------------------------------- */
+/* ---- STORE requests -------------------------------------------------------------------------- */
 
 void artifact_sync_answer(struct artifact_sync_item *item, enum artifact_sync_word word,
                           const char *text)

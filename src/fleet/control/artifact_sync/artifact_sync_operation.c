@@ -1,5 +1,5 @@
-/* Runs the steps of the work on an artifact, one job at a time, and limits the disk space that the
- * work may use.
+/* Runs the steps of an operation on an artifact, one job at a time, and limits the disk space that
+ * the operation may use.
  *
  *   VERIFY --missing or corrupt--> FETCH <--> WRITE --> COMMIT        UNPACK        REMOVE */
 #include "artifact_sync/artifact_sync_priv.h"
@@ -64,7 +64,7 @@ enum err artifact_sync_foresee(struct artifact_sync *artifacts, struct node_edge
         (unsigned long long)(room / MIB), (unsigned long long)((bytes + MIB - 1) / MIB));
 }
 
-/* ---- starting and ending work ---------------------------------------------------------------- */
+/* ---- starting and ending operations ---------------------------------------------------------- */
 
 struct artifact_sync_work *artifact_sync_work_new(struct artifact_sync_item *item)
 {
@@ -109,8 +109,8 @@ static void note_failure(struct artifact_sync_item *item, enum err err, const st
     const char *text = note->text[0] != '\0' ? note->text : err_text(err);
     const bool passes = err == ERR_NOT_FOUND || err == ERR_CORRUPT || err == ERR_FULL;
     char name[ARTIFACT_NAME_MAX];
-    /* Not finding an artifact for a KEEP request is not worth logging: every upload starts with a
-     * KEEP for an artifact that no node has. */
+    /* Not finding an artifact for a STORE request is not worth logging: every upload starts with a
+     * STORE for an artifact that no node has. */
     const bool matters = item->need == ARTIFACT_SYNC_LIVE || !list_empty(&item->waiting) ||
                          (item->asker_count > 0 && err != ERR_NOT_FOUND);
     if (item->pause == 0 && matters) {

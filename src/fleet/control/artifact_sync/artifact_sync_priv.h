@@ -1,9 +1,9 @@
-/* Private declarations of the artifact controller: this node's state for each artifact, the work in
- * progress on an artifact, and the messages between nodes.
+/* Private declarations of the artifact controller: this node's state for each artifact, the
+ * operation in progress on an artifact, and the messages between nodes.
  *
  * A LANES_ARTIFACT message is: kind u8 | hash | payload, as described below. Any message may be
- * lost, because the receiver of an ASK keeps no state for it, and a KEEP is repeated until it gets
- * a final response. */
+ * lost, because the receiver of a FETCH keeps no state for it, and a STORE is repeated until it
+ * gets a final response. */
 #ifndef ARTIFACT_SYNC_ARTIFACT_SYNC_PRIV_H
 #define ARTIFACT_SYNC_ARTIFACT_SYNC_PRIV_H
 
@@ -28,8 +28,8 @@ enum {
  * meaning. */
 enum artifact_sync_word {
     ARTIFACT_SYNC_ASK,  /* requests the piece at an offset; payload: offset u64 */
-    ARTIFACT_SYNC_GIVE, /* response to ASK; payload: offset u64 | total size u64 | the piece */
-    ARTIFACT_SYNC_LACK, /* response to ASK: this node does not have the artifact */
+    ARTIFACT_SYNC_GIVE, /* response to FETCH; payload: offset u64 | total size u64 | the piece */
+    ARTIFACT_SYNC_LACK, /* response to FETCH: this node does not have the artifact */
     /* the fetched data had the wrong hash, so the receiver should verify its copy */
     ARTIFACT_SYNC_DOUBT,
     /* requests that the receiver store the artifact; the following kinds are the responses */
@@ -57,10 +57,11 @@ enum artifact_sync_need {
     ARTIFACT_SYNC_LIVE
 };
 
+/* This node's state for one artifact. An item has at most one operation in progress. */
 struct artifact_sync_item {
     struct map_node by_hash;
     struct list link;   /* entry in the controller's `items` list */
-    struct list queued; /* entry in the controller's `queue` while the item waits for a work slot */
+    struct list queued; /* entry in the controller's `queue` while the item waits for a free slot */
     struct artifact_sync *artifacts;
     struct artifact_hash hash;
     bool has[SHELF_FORMS];
@@ -78,11 +79,11 @@ struct artifact_sync_item {
     /* list of struct artifact_sync_want that have not received their result yet */
     struct list waiting;
     struct list holding; /* list of struct artifact_sync_want that have received their result */
-    /* senders of KEEP requests that are waiting for a final response */
+    /* senders of STORE requests that are waiting for a final response */
     struct lanes_at askers[ARTIFACT_SYNC_ASKERS_MAX];
     uint32_t asker_count;
 
-    struct artifact_sync_work *work; /* the work in progress; NULL if the item is idle */
+    struct artifact_sync_work *work; /* the operation in progress; NULL if the item is idle */
     struct loop_call look;
     clk_ns retry_at;
     clk_ns pause; /* retry delay after the last failure; 0 if there was no failure */
@@ -101,9 +102,10 @@ enum artifact_sync_step {
     ARTIFACT_SYNC_REMOVE
 };
 
+/* An operation on one artifact: verifying and fetching, unpacking, or removing it. */
 struct artifact_sync_work {
     struct job job;
-    struct list link; /* entry in the controller's `works` list */
+    struct list link; /* entry in the controller's `operations` list */
     struct artifact_sync_item *item;
     enum artifact_sync_step step;
     struct shelf_task task;
@@ -113,7 +115,7 @@ struct artifact_sync_work {
     int spawner;          /* copy of the spawner's socket while a layer is changed; otherwise -1 */
     /* State for fetching the artifact from other nodes: */
     struct controller_heard heard;
-    size_t tried; /* number of nodes in `heard` that were tried without success */
+    size_t tried; /* number of nodes in `sources` that were tried without success */
     uint64_t offset;
     uint64_t size; /* total size as reported by the source node; 0 if no source has responded */
     struct buf piece;
@@ -127,6 +129,7 @@ struct artifact_sync_desk {
     uint32_t count;
 };
 
+/* A node's artifact controller. Its items and operations belong to the controller thread. */
 struct artifact_sync {
     struct controller controller;
     struct artifact_sync_cfg cfg;
@@ -134,7 +137,7 @@ struct artifact_sync {
     struct lanes_handler handler;
     struct map by_hash;
     struct list items;
-    struct list queue; /* items that wait for a work slot; items with waiting requests go first */
+    struct list queue; /* items that wait for a free slot; items with waiting requests go first */
     struct list works;
     uint32_t work_count;
     struct list readings; /* disk reads in progress for pieces that other nodes requested */
@@ -175,21 +178,22 @@ void artifact_sync_allow(struct node_edge *edge, bool may_push, struct shelf_tas
  * task's note. May be called on any edge thread. */
 ERR_CHECKED enum err artifact_sync_foresee(struct artifact_sync *artifacts, struct node_edge *edge,
                                            uint64_t bytes, struct shelf_task *task);
-/* Allocates the work for `item`, to be started with artifact_sync_work_run. Returns NULL if too
- * much work is in progress; the item is then queued and evaluated again later. */
+/* Allocates the operation for `item`, to be started with artifact_sync_work_run. Returns NULL if
+ * too many operations are in progress; the item is then queued and evaluated again later. */
 struct artifact_sync_work *artifact_sync_work_new(struct artifact_sync_item *item);
 void artifact_sync_work_run(struct artifact_sync_work *work, enum artifact_sync_step step);
-/* Ends and frees the work. If `err` is a failure, the task's note must describe it. */
+/* Ends and frees the operation. If `err` is a failure, the task's note must describe it. */
 void artifact_sync_work_end(struct artifact_sync_work *work, enum err err);
-/* Waits for the work's job to finish and frees the work, without notifying any requester. */
+/* Waits for the operation's job to finish and frees the operation, without notifying any
+ * requester. */
 void artifact_sync_work_free(struct artifact_sync_work *work);
 
 /* ---- artifact_sync_image.c ------------------------------------------------------------------- */
 
-/* Connects the work to the spawner. Call this before a job that calls
+/* Connects the operation to the spawner. Call this before a job that calls
  * artifact_sync_layer_change. */
 void artifact_sync_layer_prepare(struct artifact_sync_work *work);
-/* Unpacks or removes the layer, according to the work's step. Blocks. */
+/* Unpacks or removes the layer, according to the operation's step. Blocks. */
 ERR_CHECKED enum err artifact_sync_layer_change(struct artifact_sync_work *work);
 
 /* ---- artifact_sync_copy.c -------------------------------------------------------------------- */
@@ -200,16 +204,16 @@ enum err artifact_sync_send(struct node_edge *edge, struct lanes_at to,
                             const struct artifact_sync_message *message);
 /* Requests the piece at `work->offset` from the current source node. */
 void artifact_sync_fetch(struct artifact_sync_work *work);
-/* Sends DOUBT to all nodes that the fetch could have read from, so that they verify their
+/* Sends VERIFY to all nodes that the fetch could have read from, so that they verify their
  * copies. */
 void artifact_sync_doubt(struct artifact_sync_work *work);
-/* Sends the final response `word` to every sender of a pending KEEP request for this item. */
+/* Sends the final response `kind` to every sender of a pending STORE request for this item. */
 void artifact_sync_answer(struct artifact_sync_item *item, enum artifact_sync_word word,
                           const char *text);
 void artifact_sync_copy_open(struct artifact_sync *artifacts);
 void artifact_sync_copy_close(struct artifact_sync *artifacts);
 
-/* Returns the node that the work currently fetches from. Each node starts with the node that
+/* Returns the node that the operation currently fetches from. Each node starts with the node that
  * follows it in the list of reachable nodes. */
 raft_node_id artifact_sync_source(const struct artifact_sync_work *work);
 

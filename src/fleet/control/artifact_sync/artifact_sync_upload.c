@@ -1,8 +1,8 @@
 /* Handles the upload of an artifact, on the edge thread of the client's connection.
  *
- * The data is written to this node's disk and verified. Then the keepers (the nodes that must store
- * the artifact) are sent KEEP, and they fetch it like any other artifact. An upload without data
- * starts directly with KEEP, which lets a client find out that it need not send the data. */
+ * The data is written to this node's disk and verified. Then the replicas (the nodes that must
+ * store the artifact) are sent STORE, and they fetch it like any other artifact. An upload without
+ * data starts directly with STORE, which lets a client find out that it need not send the data. */
 #include "artifact/artifact_frames.h"
 #include "artifact_sync/artifact_sync_priv.h"
 #include "level/level.h"
@@ -15,7 +15,7 @@ enum {
     UPLOADS_MAX = 16,
     UPLOAD_WRITE = 1024 * 1024, /* number of bytes that are buffered for one write job */
     UPLOAD_PIECE_MAX = 16 * 1024 * 1024,
-    /* ARTIFACT_SYNC_NOBODY responses at which a node is given up; early ones may belong to a KEEP
+    /* ARTIFACT_SYNC_NOBODY responses at which a node is given up; early ones may belong to a STORE
      * from before the upload */
     MISSES_MAX = 8
 };
@@ -212,7 +212,7 @@ static void on_keeper_message(struct lanes_handler *handler, struct lanes_at fro
     }
 }
 
-/* Selects the nodes that must store the artifact and starts sending them KEEP. If data was
+/* Selects the nodes that must store the artifact and starts sending them STORE. If data was
  * uploaded, this node is always included, so that its controller thread learns of the file. */
 static void begin_keeping(struct artifact_sync_upload *upload)
 {

@@ -1,5 +1,10 @@
 /* Implements the deployer: tracks which services need to be evaluated, proposes the resulting
- * plans, and logs deployment events. */
+ * plans, and logs deployment events.
+ *
+ *   a change or a timer --> stale --snapshot includes the change--> plan --> proposed --> applied
+ *
+ * A failure at any step makes all services stale. All state belongs to the controller thread, and
+ * is discarded when the leader changes. */
 #include "deployer/deployer.h"
 
 #include "clk/clk_now.h"
@@ -39,6 +44,7 @@ struct tended {
     uint8_t name_data[MANIFEST_NAME_MAX];
 };
 
+/* A node's deployer. It is idle unless the node is the leader. */
 struct deployer {
     struct controller controller;
     struct release_analysis_cfg release_analysis_cfg;
@@ -50,7 +56,7 @@ struct deployer {
     bool all_are_stale;
     bool room_has_changed;
 
-    /* The following fields are valid only while this node is the leader; otherwise `advice` is
+    /* The following fields are valid only while this node is the leader; otherwise `analysis` is
      * NULL. */
     struct release_analysis *advice;
     clk_ns led;
@@ -221,7 +227,7 @@ static void tell_fleet_news(struct deployer *deployer, struct table_txn *txn)
 }
 
 /* Updates the in-memory state of a service from its rows, and logs scaling events. If the service
- * has been deleted, frees `tended` and returns false. */
+ * has been deleted, frees `service` and returns false. */
 static bool follow_service(struct tended *tended, struct table_txn *txn)
 {
     struct fleet_row row;

@@ -14,7 +14,7 @@ struct deployer;
 struct load_report;
 struct searches;
 
-/* Starts the deployer; may be called from any thread. `gauges` and `searches` are borrowed until
+/* Starts the deployer; may be called from any thread. `reporter` and `searches` are borrowed until
  * the on_stopped callback of deployer_stop. May return ERR_FULL. */
 ERR_CHECKED enum err deployer_start(struct node *node, struct load_report *gauges,
                                     struct searches *searches, struct deployer **ret_deployer);

@@ -1,5 +1,5 @@
-/* Starts and stops load reporting, dispatches its messages, and runs tours: tasks that visit every
- * edge thread in turn. */
+/* Starts and stops load reporting, dispatches its messages, and runs thread scans: tasks that visit
+ * every edge thread in turn. */
 #include "load_report/load_report.h"
 
 #include "fleet/fleet.h"
@@ -7,7 +7,7 @@
 #include "mem/mem.h"
 #include "node/node_ext.h"
 
-/* ---- tours of the edge threads --------------------------------------------------------------- */
+/* ---- scans of the edge threads --------------------------------------------------------------- */
 
 static void end_when_idle(struct load_report *gauges)
 {
@@ -21,7 +21,7 @@ static void tour_step(void *self);
 static void tour_go(struct load_report_tour *tour, uint32_t to)
 {
     tour->at = to;
-    /* the queue of posted calls has no limit; the number of tours is limited instead */
+    /* the queue of posted calls has no limit; the number of scans is limited instead */
     NODE_EDGE_MUST_POST(node_edge_at(tour->gauges->controller.node, to), tour_step, tour);
 }
 

@@ -10,13 +10,13 @@
 #define ASK_PAUSE_MAX   CLK_MS(50)
 
 enum {
-    /* more tours than this mean that an edge thread is stuck; further requests are dropped */
+    /* more scans than this mean that an edge thread is stuck; further requests are dropped */
     TOURS_MAX = 64
 };
 
 struct load_report_wait {
     struct pending_request request;
-    struct list link; /* link in gauges->over; unlinked while the wait is incomplete */
+    struct list link; /* link in reporter->completed; unlinked while the wait is incomplete */
     struct load_report_drain *drain;
     /* by node ID: true if that node has reported the instance as unused */
     bool unused[NODE_ID_MAX + 1];

@@ -1,6 +1,6 @@
 /* Declares the internals of load reporting.
  *
- *   load_report.c          starts and stops the module, and runs tours of the edge threads
+ *   load_report.c          starts and stops the module, and runs scans of the edge threads
  *   load_report_collect.c  collects counts and sends them to the leader
  *   load_report_drain.c    finds out whether any gateway still uses an instance
  *   load_report_usage.c    exchanges the CPU and memory use of nodes and instances
@@ -9,7 +9,7 @@
  * blobs:
  *   REPORT  span_us | {service | release | struct counts_load | attempts | errors |
  *                      number of non-empty buckets | {bucket | count} ...} ...
- *   ASK     {tag | id} ...
+ *   POLL    {tag | id} ...
  *   UNUSED  tag ...
  *   USAGE   struct machine_usage | struct instance_usage ... */
 #ifndef LOAD_REPORT_LOAD_REPORT_PRIV_H
@@ -38,8 +38,8 @@ struct node_usage {
     struct buf instances; /* array of struct instance_usage, sorted by service and number */
 };
 
-/* A task that visits each edge thread in turn and then returns to the controller thread. The thread
- * that it is currently on owns the task. */
+/* A thread scan: a task that visits each edge thread in turn and then returns to the controller
+ * thread. The thread that it is currently on owns the task. */
 struct load_report_tour {
     void (*visit)(struct load_report_tour *tour, struct load_report_source *source);
     /* called on the controller thread after the last visit, even during shutdown */
@@ -48,6 +48,7 @@ struct load_report_tour {
     uint32_t at;
 };
 
+/* A node's load reporter. Its fields belong to the controller thread unless stated otherwise. */
 struct load_report {
     struct controller controller;
     struct lanes_handler handler;

@@ -37,7 +37,7 @@ struct machine_usage {
 void load_report_usage_publish(struct load_report *gauges, const struct instance_usage *instances,
                                size_t count);
 
-/* These two return false if the usage is unknown, or if `gauges` is NULL. Any thread may call
+/* These two return false if the usage is unknown, or if `reporter` is NULL. Any thread may call
  * them. */
 bool load_report_usage_of_node(struct load_report *gauges, raft_node_id node,
                                struct machine_usage *ret_usage);

@@ -41,8 +41,8 @@ void release_analysis_free(struct release_analysis *advice);
 void release_analysis_give(struct release_analysis *advice, const struct rollout_subject *subject,
                            struct rollout_advice *ret_advice);
 void release_analysis_forget(struct release_analysis *advice, struct bytes name);
-/* Updates the analysis of all services; call once per second. `is_whole` is true if every node that
- * is not lost was reachable in the last second and is sending load reports. */
+/* Updates the analysis of all services; call once per second. `all_nodes_up` is true if every node
+ * that is not lost was reachable in the last second and is sending load reports. */
 void release_analysis_tick(struct release_analysis *advice, bool is_whole);
 /* Records the backlog of the queue by which the service `name` is scaled. The arguments are those
  * of backlog_told_fn. */

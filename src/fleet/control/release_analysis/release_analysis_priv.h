@@ -17,6 +17,7 @@ enum {
 
 struct advised;
 
+/* The leader's analysis of all services. It belongs to the controller thread. */
 struct release_analysis {
     struct release_analysis_cfg cfg;
     struct load_report_listener listener;
@@ -139,6 +140,7 @@ struct release_analysis_trial {
     struct buf reason;
 };
 
+/* The analysis state of one service. */
 struct advised {
     struct map_node node;
     struct release_analysis *advice;
@@ -150,7 +152,7 @@ struct advised {
      * NULL if it has had no responses. */
     struct counts_answers *lately;
     uint32_t stable;
-    uint32_t lately_s; /* seconds elapsed in the current period of `lately` */
+    uint32_t lately_s; /* seconds elapsed in the current period of `recent` */
 };
 
 static inline struct loop *advised_loop(const struct advised *advised)

@@ -34,6 +34,7 @@ static_assert((int)SECRET_STORE_VALUE_MAX == (int)SECRET_BOX_VALUE_MAX &&
                   SECRET_STORE_BOXES_MAX >= 2 * SECRET_BOX_VALUE_MAX + SECRET_BOX_OVERHEAD,
               "a row holds the boxes of the largest value");
 
+/* A node's keys, which any thread may use, and the controller thread's re-encryption state. */
 struct secret_manager {
     struct controller controller;
     pthread_mutex_t lock; /* guards the keys */

@@ -13,7 +13,7 @@ enum {
     HOSTNAME_BYTES_MAX = 63
 };
 
-/* Builds the word lists of container_spec.h in an arena. */
+/* Builds the string lists of container_spec.h in an arena. */
 struct word_lists {
     struct arena *arena;
     struct buf list;
@@ -33,7 +33,7 @@ static void add_word(struct word_lists *lists, struct bytes word)
     write_u8(&lists->writer, 0);
 }
 
-/* Returns the words that were added since the last call. A failure is left in the writer. */
+/* Returns the strings that were added since the last call. A failure is left in the writer. */
 static struct bytes end_list(struct word_lists *lists)
 {
     const uint8_t *copy = arena_dup(lists->arena, buf_bytes(&lists->list));

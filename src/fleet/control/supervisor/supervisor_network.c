@@ -115,7 +115,7 @@ void supervisor_links_prune(struct supervisor *s)
     }
 }
 
-/* Makes sure that each service in `needs` has a stable port, and tells whether there is any. */
+/* Makes sure that each service in `needs` has a stable port, and reports whether there is any. */
 static enum err take_links(struct supervised *it, bool *ret_has_any, struct err_note *note)
 {
     struct supervisor *s = it->supervisor;
@@ -154,7 +154,7 @@ static enum err take_links(struct supervised *it, bool *ret_has_any, struct err_
 
 /* ---- the ports of a container ---------------------------------------------------------------- */
 
-/* Adds a port of the container unless it is there already. Returns false if there is no room. */
+/* Adds a port of the container unless it is there already. Returns false if the list is full. */
 static bool map_port(struct supervised_memo *memo, struct bytes text)
 {
     struct manifest_port port;

@@ -34,6 +34,7 @@ struct network_host {
     clk_ns ask_at; /* CLK_NEVER during a lookup */
 };
 
+/* A node's stable ports, its network plan, and its connection to the router. */
 struct supervisor_network {
     struct supervisor *supervisor;
     struct buf links; /* array of struct network_link */

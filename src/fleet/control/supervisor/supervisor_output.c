@@ -35,6 +35,7 @@ struct output_piece {
     bool is_stored;
 };
 
+/* Forwards one shim's output. It outlives the instance until the output is stored or discarded. */
 struct supervised_output {
     struct list link;
     struct supervisor *supervisor;

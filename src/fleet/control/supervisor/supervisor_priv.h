@@ -22,8 +22,8 @@
  *   supervisor_report.c         the REPORT and OFFER commands
  *   supervisor_output.c         forwarding output to the log store
  *
- * Event handlers only update state and call supervised_touch. The resulting steps run later from
- * the event loop. */
+ * All state belongs to the controller thread. Event handlers only update state and call
+ * supervised_touch. The resulting steps run later from the event loop. */
 #ifndef SUPERVISOR_SUPERVISOR_PRIV_H
 #define SUPERVISOR_SUPERVISOR_PRIV_H
 
@@ -113,6 +113,8 @@ static inline void supervised_pace_spend(struct supervised_pace *pace, clk_ns ev
     pace->until = (pace->until > now ? pace->until : now) + every;
 }
 
+/* One instance on this node. The supervisor creates it for a table row, a shim or a registry entry,
+ * and frees it when lifecycle.h returns LIFECYCLE_FORGET. */
 struct supervised {
     struct map_node by_key;
     struct list due;
@@ -167,7 +169,8 @@ struct supervised {
     bool is_starting;
 
     /* State of the instance's entry in the service registry: */
-    /* linked while the instance is in the catalog; only then are `entry` and `epoch` valid */
+    /* linked while the instance is in the catalog; only then are `registration` and `epoch`
+     * valid */
     struct list listed;
     struct supervised_entry entry;
     uint64_t epoch; /* epoch of the instance's TTL check */
@@ -206,6 +209,7 @@ struct supervisor_removal {
     int start_error; /* errno of the last attempt to start the monitor process */
 };
 
+/* A node's supervisor. It owns the instances, their ports and the connections to their shims. */
 struct supervisor {
     struct controller controller;
     struct supervisor_cfg cfg;
@@ -299,7 +303,7 @@ static inline clk_ns supervised_now(const struct supervised *it)
 
 /* supervisor_desired_state.c */
 void supervisor_keys_init(struct supervisor_keys *keys);
-/* Marks `key` as changed, or all keys if `key` is NULL, and schedules a call of `look`. */
+/* Marks `key` as changed, or all keys if `key` is NULL, and schedules a call of `on_due`. */
 void supervisor_keys_add(struct supervisor *s, struct supervisor_keys *keys,
                          const struct supervised_key *key, void (*look)(struct loop_timer *timer));
 void supervisor_keys_done(struct supervisor *s, struct supervisor_keys *keys);
@@ -330,8 +334,8 @@ void supervised_unequip(struct supervised *it);
 /* Completes `spec` if the instance is a container. The additions are allocated in `arena`. */
 ERR_CHECKED enum err supervised_container_describe(struct supervised *it, struct arena *arena,
                                                    struct shim_spec *spec, struct err_note *note);
-/* Sets `run` of a container's probes to the words of `exec`, or of the image's HEALTHCHECK if no
- * other readiness probe is given. May be repeated. Fails if the command is too long. */
+/* Sets `run` of a container's probes to the arguments of `exec`, or of the image's HEALTHCHECK if
+ * no other readiness probe is given. May be repeated. Fails if the command is too long. */
 enum err supervised_container_set_probes(struct supervised *it);
 /* Finds out whether this node can run containers, and updates `containers` and `container_gap`. */
 void supervisor_container_look(struct supervisor *s);

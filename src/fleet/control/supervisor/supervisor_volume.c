@@ -22,7 +22,7 @@ struct volume_job {
     struct loop_watch watch;
     int fd;
     bool is_stopping;
-    struct volume_chore *chore; /* at most one of `chore` and `tunnel` gets the result */
+    struct volume_chore *chore; /* at most one of `task` and `tunnel` gets the result */
     struct tunnel *tunnel;
 };
 

@@ -1,5 +1,5 @@
 /* The supervisor's part in volumes (fleet_volume.h): it creates and deletes this node's directories
- * as the rows ask, serves backups and restores, and gives instances their volumes. */
+ * as the rows require, serves backups and restores, and gives instances their volumes. */
 #ifndef SUPERVISOR_SUPERVISOR_VOLUME_H
 #define SUPERVISOR_SUPERVISOR_VOLUME_H
 

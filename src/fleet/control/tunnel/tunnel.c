@@ -19,6 +19,7 @@ struct tunnel_caller {
     uint64_t tag;
 };
 
+/* One open tunnel: its socket, its buffers and the requests that wait for them. */
 struct tunnel {
     struct list link;
     struct tunnels *tunnels;
@@ -47,6 +48,7 @@ struct tunnel {
     struct err_note note;
 };
 
+/* A node's tunnel controller, with its handlers and open tunnels. */
 struct tunnels {
     struct controller controller;
     struct lanes_handler lane;

@@ -43,8 +43,8 @@ void api_volumes(const struct web_ask *ask);
 void api_volume(const struct web_ask *ask);
 void api_secrets(const struct web_ask *ask);
 void api_secret(const struct web_ask *ask);
-/* Handles POST and DELETE for the service `name`. `word` is the action that follows the name in the
- * path, such as "scale". */
+/* Handles POST and DELETE for the service `name`. `action` is the action that follows the name in
+ * the path, such as "scale". */
 void api_fleet_order(const struct web_ask *ask, struct bytes name, struct bytes word);
 /* Removes the first segment from `*path` and returns it. */
 struct bytes api_fleet_element(struct bytes *path);

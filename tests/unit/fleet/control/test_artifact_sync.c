@@ -93,7 +93,7 @@ static void wait_at(uint32_t node, const char *home, bool is_there)
     }
 }
 
-/* The first so many bytes of the sample, as a file that no node has been told of. */
+/* Writes the first `size` bytes of the sample to a file that no node knows about. */
 static void plant(uint32_t node, const char *end, size_t size)
 {
     char home[PATH];
@@ -167,7 +167,7 @@ static void begin_sending(void *self)
     send_more(&sending.put);
 }
 
-/* Again while the nodes do not hear each other. */
+/* Retries while the nodes cannot reach each other. */
 static enum err send_sample(size_t size)
 {
     for (int tries = 0; tries == 0 || (sending.err == ERR_NO_LEADER && tries < 5); tries++) {

@@ -25,7 +25,7 @@ enum {
 
 struct played_edge {
     struct load_report_source source;
-    _Atomic uint32_t failures; /* that it has to tell */
+    _Atomic uint32_t failures; /* still to be reported */
     _Atomic uint32_t held;
     _Atomic bool uses; /* shop-1 */
     _Atomic uint32_t asked;
@@ -35,7 +35,7 @@ static struct played_node {
     uint32_t number;
     struct load_report *gauges;
     struct played_edge edges[EDGES];
-    /* What its listener has heard. */
+    /* What its listener has received. */
     struct load_report_listener listener;
     _Atomic uint32_t reports[NODES + 1];
     _Atomic uint32_t wanted;
@@ -217,7 +217,7 @@ static void do_cancel(void *self)
     has_run(NULL);
 }
 
-/* Those of its own node, which is heard however slow the machine is. */
+/* Uses the waiting node, which is reachable however slow the machine is. */
 static void a_drain_lasts_while_any_edge_uses_the_instance(void **state)
 {
     (void)state;
@@ -302,7 +302,7 @@ static void nothing_is_reported_until_a_service_is_deployed_and_then_also_silenc
     UNTIL(hears_all(leader()) && leader()->instances == 2);
 }
 
-/* A report that meets an election is lost, so they are told until one has come. */
+/* A report that meets an election is lost, so the counts are sent until one arrives. */
 static void the_counts_of_all_edges_reach_the_leader(void **state)
 {
     (void)state;
@@ -329,7 +329,7 @@ static void a_new_leader_hears_of_held_requests_and_not_of_who_is_gone(void **st
     run_on(node, 1, do_hurry, node->gauges);
     UNTIL(leader()->wanted >= 3);
     nodes[gone].edges[0].uses = true;
-    /* Once more when the machine has stalled so that the node was not heard. */
+    /* Once more when the machine has stalled so that the node was unreachable. */
     for (int round = 0; round == 0 || waiter.done; round++) {
         assert_true(round < 3);
         (void)usleep(round > 0 ? 1000000 : 0);
