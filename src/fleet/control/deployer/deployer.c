@@ -456,10 +456,10 @@ static void tick_fleet(struct loop_timer *timer)
             !(was_lost && is_lost)) {
             look_at_all_services(deployer, 0);
         }
-        is_whole =
-            is_whole &&
-            (is_lost || (silence < SILENT_MS &&
-                         load_report_hears(deployer->release_analysis_cfg.gauges, member->id)));
+        is_whole = is_whole &&
+                   (is_lost ||
+                    (silence < SILENT_MS &&
+                     load_report_is_current(deployer->release_analysis_cfg.gauges, member->id)));
     }
     if (llabs(date_offset_ms(deployer) - deployer->date_offset_ms) > DATE_STEP_MS) {
         deployer->date_offset_ms = date_offset_ms(deployer);

@@ -47,7 +47,7 @@ struct load_report_listener {
 void load_report_listen(struct load_report *gauges, struct load_report_listener *listener);
 /* True if a report from `node` has arrived in the last 2.5 s while this node was the leader.
  * Otherwise that node's traffic is unknown. */
-bool load_report_hears(const struct load_report *gauges, raft_node_id node);
+bool load_report_is_current(const struct load_report *gauges, raft_node_id node);
 
 /* ---- the supervisor -------------------------------------------------------------------------- */
 

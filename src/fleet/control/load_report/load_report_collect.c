@@ -294,7 +294,7 @@ void load_report_listen(struct load_report *gauges, struct load_report_listener 
     gauges->listener = listener;
 }
 
-bool load_report_hears(const struct load_report *gauges, raft_node_id node)
+bool load_report_is_current(const struct load_report *gauges, raft_node_id node)
 {
     return node <= NODE_ID_MAX && loop_now(gauges->controller.loop) < gauges->heard_until[node];
 }

@@ -171,7 +171,7 @@ static void sum_loads(struct advised *advised)
         if (release_analysis_span_tells(advice->spans[of->node])) {
             rate_load(of, advice->spans[of->node]);
         }
-        if (load_report_hears(advice->cfg.gauges, of->node)) {
+        if (load_report_is_current(advice->cfg.gauges, of->node)) {
             sample->values[SCALE_IN_FLIGHT] += of->in_flight;
             sample->values[SCALE_RPS] += of->rps;
             sample->values[SCALE_CPU] += of->cores;

@@ -111,7 +111,7 @@ static void on_reported(struct load_report_listener *listener, raft_node_id from
     (void)span;
     node->reports[from]++;
     for (raft_node_id id = 1; id <= NODES; id++) {
-        node->hears[id] = load_report_hears(node->gauges, id);
+        node->hears[id] = load_report_is_current(node->gauges, id);
     }
 }
 
