@@ -8,6 +8,12 @@
 
 #include <stdio.h>
 
+enum {
+    /* A YAML key without "? " has at most 1,024 characters, including quotes and escapes (YAML 1.2,
+     * section 7.4.2). */
+    IMPLICIT_KEY_MAX = 1022 / 6
+};
+
 static inline __attribute__((always_inline)) void put(struct json_out *out, struct bytes slice)
 {
     if (out->err == ERR_OK) {
@@ -218,6 +224,9 @@ void json_out_key_bytes(struct json_out *out, struct bytes key)
     CHECK(out->depth > 0 && out->in_object[out->depth - 1]);
     CHECK(!out->after_key);
     begin_item(out);
+    if (out->yaml && key.len > IMPLICIT_KEY_MAX) {
+        put_str(out, "? ");
+    }
     put_quoted(out, key);
     put_str(out, out->pretty || out->yaml ? ": " : ":");
     out->after_key = true;

@@ -138,7 +138,7 @@ def an_agent_file_can_have_any_number_of_watches_and_warnings() -> None:
     output = validate({"watches": [{"type": "key", "key": f"k{i}", "args": ["true"]} for i in range(1000)]})
     check("warning" not in output and "HTTP at" in output, output[-300:])
     output = validate({"services": [{"name": f"s{i}", "weights": {"passing": 70000}} for i in range(300)]
-                       + [{"name": "s" * 200}]})
+                       + [{"name": "s" * (limits.value("REGISTRY_NAME_MAX") + 1)}]})
     check("omitted" not in output and "a service's name has at most" in output, output[-300:])
 
 

@@ -198,7 +198,7 @@ def what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named():
             ({"dataCenterInfo": None}, 400, "Missing dataCenterInfo"), ({"dataCenterInfo": {}}, 400, "Missing dataCenterInfo Name"),
             ({"app": "other"}, 400, "Mismatched appName, expecting least but was other"), ({"port": 70000}, 400, "port must be"),
             ({"dataCenterInfo": {"name": "Moon"}}, 400, "MyOwn, Amazon or Netflix"), ({"metadata": {"a": {}}}, 400, "a must be a string"),
-            ({"instanceId": "a\nb"}, 400, "control characters"), ({"instanceId": "i" * 513}, 413, "at most 512"),
+            ({"instanceId": "a\nb"}, 400, "control characters"), ({"instanceId": "i" * 1281}, 413, "at most 1280"),
             ({"metadata": {"big": "x" * 270000}}, 413, "256 KiB"), ({"metadata": dict.fromkeys(range(1025), "")}, 413, "1024 metadata pairs")]:
         answer = client.request("POST", "/apps/least", {"instance": {**least, **changes}})
         check(answer.status == status and message in answer.text() and answer.headers["X-Flotilla-Reason"], f"{message}: {answer.text()}")

@@ -13,6 +13,7 @@ rows = {
     'priority': 1},
   'wire_import_eureka': {'timeout': 400},
   'wire_curator_mirror': {'args': [flotilla_exe, wire_build / 'mirror']},
+  'wire_long_names': {'timeout': 400},
   'wire_names': {},
   'wire_prepared_query': {},
   'wire_registry': {'timeout': 400},

@@ -103,7 +103,7 @@ def a_mode_is_set_reverted_and_reported():
             check(("mode " + shown in run(node, "service", 'sh"op/mode', code=int(shown == "default"))) == (shown != "default"), "it is shown without instances")
         check("invalid mode" in run(node, "service", "mode", "shop", "both", code=2), "a mode is one of three")
         for path, body, status in (("shop/mode", '{"mode": "both"}', 400), ("shop/mode", '{"mood": "AP"}', 400), ("shop/mode", "{}", 400),
-                                   ("shop/mode", "AP", 400), ("x" * 129 + "/mode", '{"mode": "AP"}', 400), ("shop", '{"mode": "AP"}', 405)):
+                                   ("shop/mode", "AP", 400), ("x" * 1025 + "/mode", '{"mode": "AP"}', 400), ("shop", '{"mode": "AP"}', 405)):
             answer = rig.ask(node.http, "PUT", f"/v1/flotilla/services/{path}", body)
             check(answer.status == status and answer.json()["reason"], f"{path} {body}: {answer.text()}")
 

@@ -8,6 +8,7 @@
 #include "json/json_out.h"
 
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -15,6 +16,8 @@ enum {
     TIME_AT = 9, /* offset of the timestamp, after {"time":" */
     TIME_LEN = CHANGES_TIME_LEN,
     NUMBER_AT = TIME_AT + TIME_LEN + 6, /* offset of the sequence number, after ","n": */
+    NAME_WHOLE_MAX = 128,               /* a longer service name is abbreviated */
+    NAME_KEPT = 96,
     TEXT_LAST = 20,  /* below this length limit, the service name is truncated too */
     TEXT_FIRST = 160 /* initial length limit for a value; halved until the entry fits */
 };
@@ -230,6 +233,23 @@ static struct bytes cut(struct bytes text, size_t most)
     return text;
 }
 
+/* Returns a service name as entries have it. A long name does not fit in a slot, and becomes its
+ * beginning, "..." and a hash that ignores case, so that each service keeps its own history. */
+static struct bytes abbreviate(struct bytes name, char dest[NAME_WHOLE_MAX])
+{
+    if (name.len <= NAME_WHOLE_MAX) {
+        return name;
+    }
+    uint64_t hash = 0;
+    for (size_t i = 0; i < name.len; i++) {
+        const uint8_t c = name.data[i];
+        hash = hash_u64(hash ^ (c >= 'A' && c <= 'Z' ? c | 0x20U : c));
+    }
+    (void)snprintf(dest, NAME_WHOLE_MAX, "%.*s...%016llx",
+                   BYTES_PRINT(text_truncate(name, NAME_KEPT)), (unsigned long long)hash);
+    return bytes_of_str(dest);
+}
+
 /* Formats an event as JSON with each value truncated to `most` bytes. Returns false if the result
  * does not fit into `to`. */
 static bool write_line(struct buf *to, uint64_t number, const struct changes_event *event,
@@ -247,8 +267,10 @@ static bool write_line(struct buf *to, uint64_t number, const struct changes_eve
     for (size_t i = 0; i < event->count; i++) {
         const struct log_field *field = &event->fields[i];
         /* Keep the service name whole if possible, because queries filter by it. */
-        bool whole = most >= TEXT_LAST && strcmp(field->key, "service") == 0;
-        json_out_field_bytes(&out, field->key, whole ? field->value : cut(field->value, most));
+        char name[NAME_WHOLE_MAX];
+        const bool whole = most >= TEXT_LAST && strcmp(field->key, "service") == 0;
+        json_out_field_bytes(&out, field->key,
+                             whole ? abbreviate(field->value, name) : cut(field->value, most));
     }
     json_out_object_end(&out);
     return out.err == ERR_OK;
@@ -335,7 +357,8 @@ enum err changes_lines_read(struct changes_lines *lines, const struct changes_wa
     struct json_out out;
     buf_init(&quoted, (size_t)2 * CHANGES_LINE_BYTES);
     json_out_init(&out, &quoted, false);
-    json_out_bytes(&out, wanted->service);
+    char name[NAME_WHOLE_MAX];
+    json_out_bytes(&out, abbreviate(wanted->service, name));
     mutex_lock(&lines->lock);
     enum err err = out.err == ERR_OK
                        ? append_lines(lines, wanted, bytes_of(quoted.data + 1, quoted.len - 2), to)

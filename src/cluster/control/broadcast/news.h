@@ -53,7 +53,9 @@ enum news_topic {
 };
 
 enum {
-    NEWS_KEY_MAX = 255,
+    /* Fits a service name with an address. Nodes that do not support feature level 4 discard a
+     * frame that has a key above 255 bytes. */
+    NEWS_KEY_MAX = 1088,
     NEWS_VALUE_MAX = 64,
     NEWS_BYTES_MAX = 32 * 1024 /* approximate size limit for all facts of one edge thread */
 };

@@ -55,7 +55,7 @@
 
 enum {
     SOFT_NODE_MAX = 255,
-    SOFT_KEY_MAX = 2048,
+    SOFT_KEY_MAX = 4096, /* nodes that do not support feature level 4 decode at most 2048 */
     SOFT_VALUE_MAX = 2 * 1024 * 1024,
     SOFT_MESSAGE_MAX = 3 * 1024 * 1024,
     SOFT_RECORDS_MAX = 500000, /* this and SOFT_BYTES_MAX are the defaults for struct soft_cfg */

@@ -2,6 +2,7 @@
 #include "txn/txn.h"
 
 #include "apply/undo.h"
+#include "level/level.h"
 #include "lock/lock.h"
 #include "txn/txn_priv.h"
 
@@ -19,9 +20,22 @@ enum err txn_begin(struct buf *to)
     return w.err;
 }
 
+/* True if the operation's id is too long for a body of version 1. */
+static bool has_long_id(const struct txn_op *op)
+{
+    return (op->what == TXN_SERVICE && op->key.len > REGISTRY_RELEASED_ID_MAX) ||
+           (op->what == TXN_CHECK && op->key.len > REGISTRY_RELEASED_CHECK_ID_MAX);
+}
+
 enum err txn_op_add(const struct txn_op *op, struct buf *to)
 {
     struct writer w = writer_of(to);
+    const bool has_command =
+        (op->what == TXN_SERVICE || op->what == TXN_CHECK) && op->value.len > 0;
+    if (has_long_id(op) || (has_command && op->value.data[0] == LEVEL_FOURTH)) {
+        CHECK(to->len > 0); /* begun */
+        to->data[0] = LEVEL_FOURTH;
+    }
     write_u8(&w, (uint8_t)op->what);
     write_u8(&w, (uint8_t)op->verb);
     write_blob(&w, op->node);
@@ -52,6 +66,15 @@ static bool is_known_op(const struct txn_op *op)
     }
 }
 
+enum err txn_open(struct bytes body, struct reader *ret_reader)
+{
+    if (body.len == 0 || body.data[0] != LEVEL_FOURTH) {
+        return apply_body_open(body, ret_reader);
+    }
+    *ret_reader = reader_of(bytes_from(body, 1));
+    return ERR_OK;
+}
+
 bool txn_op_next(struct reader *r, struct txn_op *ret_op)
 {
     if (reader_left(r) == 0) {
@@ -60,7 +83,7 @@ bool txn_op_next(struct reader *r, struct txn_op *ret_op)
     struct txn_op op = {.what = (enum txn_what)read_u8(r)};
     op.verb = (enum txn_verb)read_u8(r);
     op.node = read_blob(r, EXTERNAL_NODE_NAME_MAX);
-    op.key = read_blob(r, KV_KEY_MAX);
+    op.key = read_blob(r, op.what == TXN_KEY || op.what == TXN_NODE ? KV_KEY_MAX : reader_left(r));
     op.index = read_u64(r);
     op.flags = read_u64(r);
     op.session = read_blob(r, KV_SESSION_MAX);
@@ -74,11 +97,12 @@ bool txn_op_next(struct reader *r, struct txn_op *ret_op)
 
 /* ---- running a transaction ------------------------------------------------------------------- */
 
-static bool are_ops_whole(struct reader r, bool only_reads)
+static bool are_ops_whole(struct reader r, bool only_reads, bool allows_long_ids)
 {
     struct txn_op op;
     for (uint32_t count = 1; txn_op_next(&r, &op); count++) {
-        if (count > TXN_OPS_MAX || (only_reads && !txn_op_reads(&op))) {
+        if (count > TXN_OPS_MAX || (only_reads && !txn_op_reads(&op)) ||
+            (!allows_long_ids && has_long_id(&op))) {
             return false;
         }
     }
@@ -134,8 +158,8 @@ static enum err run_txn(struct apply *a, struct bytes body, bool only_reads)
 {
     struct txn_run run = {.a = *a, .rows_left = TXN_ROWS_MAX};
     run.a.result = &run.verdict;
-    TRY(apply_body_open(body, &run.ops));
-    if (!are_ops_whole(run.ops, only_reads)) {
+    TRY(txn_open(body, &run.ops));
+    if (!are_ops_whole(run.ops, only_reads, body.len > 0 && body.data[0] == LEVEL_FOURTH)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the transaction is malformed");
     }
     buf_init(&run.scratch, TABLE_VALUE_MAX);

@@ -17,8 +17,9 @@
  *      ends the remaining sessions.
  *
  * Command body (txn_reply.c describes the reply):
- *   version u8 = 1, then for each operation:
- *   what u8 | verb u8 | node blob | key blob | index u64 | flags u64 | session blob | value blob */
+ *   version u8 = 1, or 4 if an operation needs the registry's limits of that level; then for each
+ *   operation: what u8 | verb u8 | node blob | key blob | index u64 | flags u64 | session blob |
+ *   value blob */
 #ifndef TXN_TXN_H
 #define TXN_TXN_H
 
@@ -91,11 +92,13 @@ static inline bool txn_op_sets(const struct txn_op *op)
     return op->verb == TXN_SET || op->verb == TXN_CAS || op->verb == TXN_ENSURE;
 }
 
-/* Build a command body: call txn_begin once, then txn_op_add for each operation. Both return
- * ERR_FULL if the buffer is full. */
+/* Build a command body in an empty buffer: call txn_begin once, then txn_op_add for each operation.
+ * Both return ERR_FULL if the buffer is full. */
 ERR_CHECKED enum err txn_begin(struct buf *to);
 ERR_CHECKED enum err txn_op_add(const struct txn_op *op, struct buf *to);
-/* Reads the next operation from a body that was opened with apply_body_open. Returns false at the
+/* Starts reading the operations of a body. Returns ERR_UNSUPPORTED for an unknown version. */
+ERR_CHECKED enum err txn_open(struct bytes body, struct reader *ret_reader);
+/* Reads the next operation from a body that was opened with txn_open. Returns false at the
  * end of the body, or if the body is malformed. */
 bool txn_op_next(struct reader *r, struct txn_op *ret_op);
 /* Encodes the registry command that performs `op` on a service or check of `node`. `op` must not be

@@ -257,7 +257,7 @@ static enum err admit_on_node(struct txn_run *run, const struct txn_op *op, uint
     if (registry_subject_of(of_service ? REGISTRY_CMD_SERVICE_REGISTER
                                        : REGISTRY_CMD_CHECK_REGISTER,
                             op->value, &subject) != ERR_OK ||
-        subject.service.len > REGISTRY_NAME_MAX) {
+        registry_name_length_fault(subject.service.len, op->value.data[0]) != NULL) {
         return TXN_FAIL(run, "the registration is malformed");
     }
     if (of_service && !registry_is_outside(node)) {

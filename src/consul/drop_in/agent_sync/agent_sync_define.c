@@ -19,7 +19,7 @@
 enum {
     REGISTERED_FILE_MAX = 8 * 1024 * 1024,
     AGENT_LIST_DEPTH_MAX = 16,
-    ASK_TARGET_MAX = 4096
+    ASK_TARGET_MAX = 8192
 };
 
 /* Writes the path of the file that lists the registered definitions. Returns false if the process

@@ -141,9 +141,37 @@ static enum err add_to_sum(void *context, const struct registry_instance *instan
     return sums->is_shown ? sums->add(sums, instance) : ERR_OK;
 }
 
+/* Stops a scan at its first instance: with ERR_EXISTS if that is the instance in `context`. */
+static enum err compare_first(void *context, const struct registry_instance *first,
+                              enum registry_status status)
+{
+    (void)status;
+    const struct registry_instance *const *instance = context;
+    return first->node == (*instance)->node && bytes_eq(first->id, (*instance)->id) ? ERR_EXISTS
+                                                                                    : ERR_CANCELED;
+}
+
+/* The instances of a service with a long name may be interleaved with those of other services, so
+ * they are all added when the scan reaches the first of them. */
+static enum err add_grouped(void *context, const struct registry_instance *instance,
+                            enum registry_status status)
+{
+    struct consul_sums *sums = context;
+    if (instance->service.len < TABLE_KEY_ORDERED) {
+        return add_to_sum(sums, instance, status);
+    }
+    const struct catalog_ask first = {
+        .service = instance->service, .visit = compare_first, .context = &instance};
+    const struct catalog_ask all = {
+        .service = instance->service, .visit = add_to_sum, .context = sums};
+    const enum err err = catalog_instances(sums->view->txn, &first);
+    return err == ERR_EXISTS ? catalog_instances(sums->view->txn, &all)
+                             : err_ignore(err, ERR_CANCELED);
+}
+
 enum err consul_sum_services(struct consul_sums *sums)
 {
-    const struct catalog_ask ask = {.visit = add_to_sum, .context = sums};
+    const struct catalog_ask ask = {.visit = add_grouped, .context = sums};
     TRY(catalog_all_instances(sums->view->txn, &ask));
     end_sum(sums);
     return ERR_OK;

@@ -85,7 +85,7 @@ static bool refuse_catalog_caller(const struct consul_ops *ops, struct table_txn
     struct reader r;
     struct txn_op op;
     struct consul_need need;
-    enum err err = apply_body_open(buf_bytes(&ops->body), &r);
+    enum err err = txn_open(buf_bytes(&ops->body), &r);
     CHECK(err == ERR_OK);
     while (txn_op_next(&r, &op)) {
         if (consul_ops_may(ops, catalog, &op, &need)) {
@@ -104,7 +104,7 @@ static void start_ops(struct catalog_op *op, const struct consul_ops *ops)
     op->body = bytes_of(arena_dup(op->ask.http->arena, buf_bytes(&ops->body)), ops->body.len);
     op->registration.write.op =
         (struct web_op){.frontend = op->ask.frontend, .request = op->ask.http};
-    if (op->body.data == NULL || apply_body_open(op->body, &op->left) != ERR_OK) {
+    if (op->body.data == NULL || txn_open(op->body, &op->left) != ERR_OK) {
         web_refuse(op->ask.frontend, op->ask.http, ERR_TOO_LARGE, NULL);
     } else if (op->member != 0 || reader_left(&op->left) == 0) {
         op->registration.write.done = go_on_at_member;

@@ -236,7 +236,7 @@ static bool is_set_beside(const struct op_trial *trial, struct bytes instance_id
     struct reader r;
     struct txn_op op;
     bool found = false;
-    enum err err = apply_body_open(buf_bytes(&trial->ops->body), &r);
+    enum err err = txn_open(buf_bytes(&trial->ops->body), &r);
     while (err == ERR_OK && !found && txn_op_next(&r, &op)) {
         found = op.what == TXN_SERVICE && txn_op_sets(&op) && bytes_eq(op.key, instance_id) &&
                 bytes_eq_nocase(op.node, trial->op->node);

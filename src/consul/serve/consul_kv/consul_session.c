@@ -6,6 +6,7 @@
 
 #include "consul_common/consul_state.h"
 #include "json_in/json_in.h"
+#include "level/level.h"
 #include "lock/lock.h"
 #include "process/process.h"
 #include "setting/setting.h"
@@ -299,6 +300,10 @@ static enum err decode_check_ids(const json_t *array, struct registry_list *ids,
         struct bytes id = json_is_string(item) ? web_json_text(item) : bytes_of(NULL, 0);
         if (json_is_object(item)) {
             TRY(web_json_fields(item, &(struct web_field){"id", WEB_STRING, &id}, 1, note));
+        }
+        const char *too_long = registry_check_id_length_fault(id.len, LEVEL_NEWEST);
+        if (too_long != NULL) {
+            return err_note_set(note, ERR_BAD_INPUT, "Request decode failed: %s", too_long);
         }
         if (!registry_id_ok(id, REGISTRY_CHECK_ID_MAX)) {
             return err_note_set(note, ERR_BAD_INPUT,

@@ -112,17 +112,19 @@ static enum err add_node_op(struct consul_txn *txn, const json_t *object, struct
                            : txn_op_add(op, &txn->ops.body);
 }
 
-static enum err judge_names(struct consul_ops *ops, const struct txn_op *op, size_t id_max)
+static enum err judge_names(struct consul_ops *ops, const struct txn_op *op)
 {
     if (op->node.len == 0) {
         return err_note_set(&ops->note, ERR_REFUSED, "Must provide node");
     }
-    return op->node.len > EXTERNAL_NODE_NAME_MAX || op->key.len > id_max
-               ? err_note_set(&ops->note, ERR_TOO_LARGE,
-                              "a name or an ID is too long: the limit is %d bytes for a node name "
-                              "and %zu for this ID",
-                              EXTERNAL_NODE_NAME_MAX, id_max)
-               : ERR_OK;
+    if (op->node.len > EXTERNAL_NODE_NAME_MAX) {
+        return err_note_set(&ops->note, ERR_TOO_LARGE, "a node's name has at most %d bytes",
+                            EXTERNAL_NODE_NAME_MAX);
+    }
+    const char *fault = op->what == TXN_SERVICE
+                            ? registry_id_length_fault(op->key.len, ops->level)
+                            : registry_check_id_length_fault(op->key.len, ops->level);
+    return fault != NULL ? err_note_set(&ops->note, ERR_TOO_LARGE, "%s", fault) : ERR_OK;
 }
 
 static enum err add_service_op(struct consul_txn *txn, json_t *object, struct txn_op *op)
@@ -134,7 +136,7 @@ static enum err add_service_op(struct consul_txn *txn, json_t *object, struct tx
                                        {"service", WEB_STRING, &name}};
     enum err err = web_json_fields(object, fields, COUNT_OF(fields), &ops->note);
     op->key = op->key.len > 0 ? op->key : name;
-    err = err == ERR_OK ? judge_names(ops, op, REGISTRY_ID_MAX) : err;
+    err = err == ERR_OK ? judge_names(ops, op) : err;
     if (err != ERR_OK || !txn_op_sets(op)) {
         return err == ERR_OK ? txn_op_add(op, &ops->body) : err;
     }
@@ -153,7 +155,7 @@ static enum err add_check_op(struct consul_txn *txn, const json_t *object, struc
     enum err err = consul_ops_decode_check(&txn->ops, object, &check, &op->node);
     op->key = err == ERR_OK ? check.id : op->key;
     TRY(err);
-    TRY(judge_names(&txn->ops, op, REGISTRY_CHECK_ID_MAX));
+    TRY(judge_names(&txn->ops, op));
     return txn_op_sets(op) ? consul_ops_set_check(&txn->ops, *op, &check)
                            : txn_op_add(op, &txn->ops.body);
 }

@@ -12,7 +12,7 @@
 enum {
     CHECK_SAYS_MAX = 160, /* maximum bytes of a health check's output that are shown */
     VALUES_MAX = 32,
-    TEXT_MAX = 1024,
+    TEXT_MAX = 2048, /* fits a service name or an instance ID with some text */
     BODY_MAX = 32
 };
 

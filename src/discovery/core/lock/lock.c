@@ -1,6 +1,6 @@
 /* Encodes and applies the session and lock commands, and stores sessions.
  *
- * Command bodies, after version u8 = 1:
+ * Command bodies, after version u8 = 1 (4 for a session with a check id that needs that level):
  *   create:            the session (lock_read.c)
  *   end:               number u64 | epoch u64
  *   keep:              node u32
@@ -8,10 +8,34 @@
  *   again (restore):   key blob | row */
 #include "lock/lock.h"
 
+#include "level/level.h"
 #include "lock/lock_priv.h"
 #include "prepared_query/prepared_query.h"
 
 /* ---- command bodies -------------------------------------------------------------------------- */
+
+/* Returns the lowest body version that can hold the session. */
+static uint8_t body_version_of(const struct lock_session *session)
+{
+    for (size_t i = 0; i < LOCK_LISTS; i++) {
+        struct registry_list ids = session->checks[i];
+        struct bytes id;
+        while (registry_tag_next(&ids, &id)) {
+            if (id.len > REGISTRY_RELEASED_CHECK_ID_MAX) {
+                return LEVEL_FOURTH;
+            }
+        }
+    }
+    return APPLY_BODY_VERSION;
+}
+
+/* Opens the body of a command that can hold a session. */
+static enum err open_session_body(struct bytes body, struct reader *ret_reader,
+                                  uint8_t *ret_version)
+{
+    TRY(apply_body_open_up_to(LEVEL_FOURTH, body, ret_reader, ret_version));
+    return *ret_version == LEVEL_SECOND || *ret_version == LEVEL_THIRD ? ERR_UNSUPPORTED : ERR_OK;
+}
 
 enum err lock_create_encode(const struct lock_session *session, struct buf *to)
 {
@@ -23,7 +47,8 @@ enum err lock_create_encode(const struct lock_session *session, struct buf *to)
     if (!fits) {
         return ERR_TOO_LARGE;
     }
-    struct writer w = apply_body_begin(to);
+    struct writer w = writer_of(to);
+    write_u8(&w, body_version_of(session));
     size_t begin = to->len;
     lock_session_write(&w, session);
     TRY(w.err);
@@ -36,7 +61,8 @@ enum err lock_create_on(uint32_t node, struct bytes body, struct buf *to)
 {
     struct reader r;
     struct lock_session session;
-    if (apply_body_open(body, &r) != ERR_OK) {
+    uint8_t version = 0;
+    if (open_session_body(body, &r, &version) != ERR_OK) {
         return ERR_BAD_INPUT;
     }
     lock_session_read(&r, &session);
@@ -80,7 +106,13 @@ enum err lock_again_encode(struct bytes key, struct bytes row, struct buf *to)
     if (key.len == 0 || (key.data[0] != LOCK_ROW_SESSION && key.data[0] != LOCK_ROW_DELAY)) {
         return ERR_OK;
     }
-    struct writer w = apply_body_begin(to);
+    struct reader r = reader_of(row);
+    struct lock_session session = {.node = 0};
+    if (key.data[0] == LOCK_ROW_SESSION) {
+        lock_session_read(&r, &session);
+    }
+    struct writer w = writer_of(to);
+    write_u8(&w, body_version_of(&session));
     write_blob(&w, key);
     write_raw(&w, row);
     return w.err;
@@ -150,13 +182,14 @@ static enum err refuse_lock_body(struct apply *a)
 
 /* Decodes and stores a session. `anew` is true for a newly created session, and false for a session
  * from a backup, which may already be ending. */
-static enum err add_session(struct apply *a, struct reader *r, bool anew)
+static enum err add_session(struct apply *a, struct reader *r, uint8_t version, bool anew)
 {
     struct lock_session session;
     struct lock_session other;
     uint64_t count = 0;
     lock_session_read(r, &session);
-    if (!apply_body_whole(r) || (anew && session.ended_ms != 0)) {
+    if (!apply_body_whole(r) || (anew && session.ended_ms != 0) ||
+        body_version_of(&session) > version) {
         return refuse_lock_body(a);
     }
     enum err err = lock_row_get(a->txn, lock_number(&session.id), &other, NULL);
@@ -221,11 +254,11 @@ static enum err apply_claim_body(struct apply *a, uint16_t kind, struct reader *
 
 /* Restores a session or a lock delay from a backup. Times are capped, because the clock of the
  * cluster that made the backup may have been ahead. */
-static enum err apply_row_again(struct apply *a, struct reader *r)
+static enum err apply_row_again(struct apply *a, struct reader *r, uint8_t version)
 {
     struct bytes key = read_blob(r, 1 + KV_KEY_MAX);
     if (key.len > 1 && key.data[0] == LOCK_ROW_SESSION) {
-        return add_session(a, r, false);
+        return add_session(a, r, version, false);
     }
     clk_ms until_ms = read_u64(r);
     clk_ms latest_ms = a->time_ms + LOCK_DELAY_MAX_MS;
@@ -238,10 +271,15 @@ static enum err apply_row_again(struct apply *a, struct reader *r)
 enum err lock_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
     struct reader r;
-    TRY(apply_body_open(body, &r));
+    uint8_t version = APPLY_BODY_VERSION;
+    if (kind == LOCK_CMD_CREATE || kind == LOCK_CMD_AGAIN) {
+        TRY(open_session_body(body, &r, &version));
+    } else {
+        TRY(apply_body_open(body, &r));
+    }
     switch (kind) {
     case LOCK_CMD_CREATE:
-        return add_session(a, &r, true);
+        return add_session(a, &r, version, true);
     case LOCK_CMD_END:
         return apply_session_end(a, &r);
     case LOCK_CMD_KEEP:
@@ -250,7 +288,7 @@ enum err lock_apply(struct apply *a, uint16_t kind, struct bytes body)
     case LOCK_CMD_RELEASE:
         return apply_claim_body(a, kind, &r);
     case LOCK_CMD_AGAIN:
-        return apply_row_again(a, &r);
+        return apply_row_again(a, &r, version);
     default:
         return ERR_UNSUPPORTED;
     }

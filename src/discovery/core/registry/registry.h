@@ -37,12 +37,16 @@ enum {
      * docs/reference/consul.md). The limits of lower feature levels are in registry_limits.c. */
     /* Limit (bytes): The name of a service in the registry. DNS can resolve only names of up to 63
      * bytes. */
-    REGISTRY_NAME_MAX = 128,
-    /* Limit (bytes): The ID of an instance. */
-    REGISTRY_ID_MAX = 512,
+    REGISTRY_NAME_MAX = 1024,
+    /* Limit (bytes): The ID of an instance. It fits the longest service name with a suffix. */
+    REGISTRY_ID_MAX = 1280,
     /* Limit (bytes): The ID of a health check. It fits every ID that is generated from an instance
      * ID. */
-    REGISTRY_CHECK_ID_MAX = 640,
+    REGISTRY_CHECK_ID_MAX = 1408,
+    /* The same three limits at feature levels 2 and 3. */
+    REGISTRY_RELEASED_NAME_MAX = 128,
+    REGISTRY_RELEASED_ID_MAX = 512,
+    REGISTRY_RELEASED_CHECK_ID_MAX = 640,
     /* Limit (bytes): The address of an instance or of an external node. */
     REGISTRY_ADDRESS_MAX = 255,
     /* Limit (count): The tags of an instance. */
@@ -67,7 +71,7 @@ enum {
     REGISTRY_CHECKS_MAX = 64,
     REGISTRY_CHECKS_FIRST = 16, /* checks in one registration at feature level 1 */
     /* Limit (bytes): The name of a health check. */
-    REGISTRY_NAMES_MAX = 512,
+    REGISTRY_NAMES_MAX = 1280,
     /* Limit (bytes): The notes of a health check, or the reason for maintenance. */
     REGISTRY_NOTES_MAX = 4096,
     REGISTRY_OUTPUT_KEPT = 4096,
@@ -94,8 +98,8 @@ enum {
 };
 
 /* Command kinds. The version of a command body is the feature level that it requires (level.h).
- * Version 2 uses the registration model described at the top of this file. Version 4 is a service
- * registration with more metadata than version 2 allows. */
+ * Version 2 uses the registration model described at the top of this file. Version 4 has the same
+ * layout, and allows longer names and ids and more metadata. */
 enum {
     REGISTRY_CMD_SERVICE_REGISTER = 0x0201,
     REGISTRY_CMD_SERVICE_DEREGISTER = 0x0202,
@@ -336,6 +340,13 @@ ERR_CHECKED enum err registry_instance_check(const struct registry_instance *ins
 ERR_CHECKED enum err registry_check_check(const struct registry_check *check, uint32_t level,
                                           const char **ret_reason);
 
+/* These functions return NULL if a service name, an instance id or a check id of this length is
+ * allowed at the feature level, and otherwise a static string that names the limit. Level 1 is
+ * treated like level 2. */
+const char *registry_name_length_fault(size_t len, uint32_t level);
+const char *registry_id_length_fault(size_t len, uint32_t level);
+const char *registry_check_id_length_fault(size_t len, uint32_t level);
+
 /* The number of metadata pairs that an instance can have, and the bytes of each key and value. */
 struct registry_meta_limits {
     size_t pairs;
@@ -434,7 +445,7 @@ ERR_CHECKED enum err registry_maintenance_encode(const struct registry_maintenan
 #define REGISTRY_SERVICE_MAINTENANCE BYTES_LITERAL("_service_maintenance")
 #define REGISTRY_NODE_MAINTENANCE    BYTES_LITERAL("_node_maintenance")
 
-/* Formats "<name>:<instance id>" into `dest`. `name` has at most REGISTRY_NAME_MAX - 1 bytes. */
+/* Formats "<name>:<instance id>" into `dest`. `name` has at most 127 bytes. */
 struct bytes registry_named_id(struct bytes name, struct bytes instance_id,
                                uint8_t dest[REGISTRY_CHECK_ID_MAX]);
 /* Fills `check` as the maintenance check of an instance, or of the node if instance_id is empty.
@@ -555,13 +566,15 @@ ERR_CHECKED enum err registry_instance_find(struct table_txn *txn, uint32_t node
 ERR_CHECKED enum err registry_instance_status(struct table_txn *txn,
                                               const struct registry_instance *instance,
                                               enum registry_status *ret_status);
-/* Visits the instances of a service in id order. Returns ERR_OK even if there are none. */
+/* Visits the instances of a service in the order of their table keys (table.h). Returns ERR_OK even
+ * if there are none. */
 ERR_CHECKED enum err registry_service_instances(struct table_txn *txn, struct bytes service,
                                                 bool passing_only, registry_instance_fn *visit,
                                                 void *context);
 ERR_CHECKED enum err registry_node_instances(struct table_txn *txn, uint32_t node,
                                              registry_instance_fn *visit, void *context);
-/* Visits all instances, grouped by service. */
+/* Visits all instances, grouped by service. Instances of services whose names share their first
+ * TABLE_KEY_ORDERED bytes are interleaved. */
 ERR_CHECKED enum err registry_instances(struct table_txn *txn, registry_instance_fn *visit,
                                         void *context);
 typedef enum err registry_definition_fn(void *context, const struct registry_instance *instance);

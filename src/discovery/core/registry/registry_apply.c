@@ -16,7 +16,7 @@ enum err registry_malformed(struct apply *a)
 struct registration {
     uint8_t version; /* of the command */
     struct registry_instance instance;
-    struct registry_key service_key;
+    struct registry_part service_key;
     bool replace;
     bool one_machine;
     bool only_known;
@@ -127,14 +127,14 @@ static enum err evict_namesake(struct apply *a, const struct registration *reg)
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    if (bytes_eq(value, registry_key_bytes(&reg->service_key))) {
+    if (bytes_eq(value, registry_part_bytes(&reg->service_key))) {
         return ERR_OK;
     }
     if (value.len > REGISTRY_NAME_MAX) {
         return ERR_CORRUPT;
     }
-    struct registry_key other;
-    registry_key_set(&other, value);
+    struct registry_part other;
+    registry_part_set(&other, value);
     return registry_instance_remove(a, &other, reg->instance.id, reg->instance.node);
 }
 
@@ -156,7 +156,7 @@ static enum err find_twin(struct apply *a, const struct registration *reg,
         uint32_t node = 0;
         err = registry_key_node(scan.key, &node);
         if (err == ERR_OK && node != instance->node && !registry_is_outside(node) &&
-            bytes_eq(scan.value, registry_key_bytes(&reg->service_key))) {
+            bytes_eq(scan.value, registry_part_bytes(&reg->service_key))) {
             err = registry_instance_get(a->txn, scan.value, node, instance->id, ret_twin);
             err = err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
             if (err == ERR_OK && ret_twin->port == instance->port &&
@@ -176,7 +176,7 @@ static enum err find_twin(struct apply *a, const struct registration *reg,
 static enum err find_old(struct apply *a, const struct registration *reg,
                          struct registry_instance *ret_old)
 {
-    struct bytes service = registry_key_bytes(&reg->service_key);
+    struct bytes service = registry_part_bytes(&reg->service_key);
     enum err err =
         registry_instance_get(a->txn, service, reg->instance.node, reg->instance.id, ret_old);
     if (err != ERR_NOT_FOUND) {
@@ -189,13 +189,13 @@ static enum err find_old(struct apply *a, const struct registration *reg,
 enum err registry_instance_is_stored(struct apply *a, const struct registry_instance *instance,
                                      bool *ret_same)
 {
-    struct registry_key service_key;
-    struct registry_key seat;
+    struct registry_part service_key;
+    struct registry_part seat;
     struct registry_key key;
     registry_key_seat(&seat, instance->id, instance->node, instance->apart);
     bool fits = registry_service_key(instance->service, &service_key);
     CHECK(fits);
-    registry_key_instance(&key, registry_key_bytes(&service_key), registry_key_bytes(&seat));
+    registry_key_instance(&key, registry_part_bytes(&service_key), registry_part_bytes(&seat));
     buf_clear(a->record);
     enum err err = registry_instance_row(instance, a->record);
     return err == ERR_OK ? apply_unchanged(a, TABLE_INSTANCES, registry_key_bytes(&key),
@@ -210,7 +210,7 @@ static enum err find_seat(struct apply *a, struct registration *reg, const struc
     if (was->node != 0 && !was->apart) {
         return ERR_OK; /* it takes its seat along */
     }
-    enum err err = registry_instance_first(a->txn, registry_key_bytes(&reg->service_key),
+    enum err err = registry_instance_first(a->txn, registry_part_bytes(&reg->service_key),
                                            reg->instance.id, &other);
     reg->instance.apart = err == ERR_OK;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -274,7 +274,7 @@ static enum err remove_twin(struct apply *a, const struct registration *reg)
 static enum err move_check(struct apply *a, const struct registry_place *place, void *context)
 {
     const struct registry_instance *instance = context;
-    struct bytes id = registry_key_bytes(&place->check_id);
+    struct bytes id = registry_part_bytes(&place->check_id);
     struct registry_place there;
     struct registry_check check;
     /* A check of this id that is there already belongs to something else: it gives way. */
@@ -320,7 +320,7 @@ static enum err upsert_checks(struct apply *a, const struct registration *reg)
 static enum err drop_unnamed(struct apply *a, const struct registry_place *place, void *context)
 {
     const struct registration *reg = context;
-    struct bytes id = registry_key_bytes(&place->check_id);
+    struct bytes id = registry_part_bytes(&place->check_id);
     if (registry_is_maintenance(id)) {
         return ERR_OK;
     }
@@ -340,9 +340,9 @@ static enum err drop_unnamed(struct apply *a, const struct registry_place *place
 static enum err each_check(struct apply *a, const struct registration *reg,
                            const struct registry_was *was, registry_place_fn *visit, void *context)
 {
-    struct registry_key seat;
+    struct registry_part seat;
     registry_key_seat(&seat, reg->instance.id, was->node, was->apart);
-    return registry_instance_places(a, &reg->service_key, registry_key_bytes(&seat), visit,
+    return registry_instance_places(a, &reg->service_key, registry_part_bytes(&seat), visit,
                                     context);
 }
 
@@ -396,7 +396,7 @@ enum err registry_apply_service_deregister(struct apply *a, struct reader *r, ui
     if (!apply_body_whole(r)) {
         return registry_malformed(a);
     }
-    struct registry_key service_key;
+    struct registry_part service_key;
     enum err err = registry_instance_locate(a->txn, node, id, &service_key, &node);
     if (err == ERR_NOT_FOUND || (only != 0 && node != only)) {
         err = ERR_NOT_FOUND;
@@ -413,7 +413,7 @@ enum err registry_apply(struct apply *a, uint16_t kind, struct bytes body)
     struct reader r = reader_of(body);
     uint8_t version = read_u8(&r);
     const bool is_known = version == 1 || version == 2 ||
-                          (version == LEVEL_FOURTH && kind == REGISTRY_CMD_SERVICE_REGISTER);
+                          (version == LEVEL_FOURTH && kind != REGISTRY_CMD_CHECKS_REASSIGN);
     if (reader_ok(&r) && !is_known) {
         return ERR_UNSUPPORTED;
     }
@@ -433,7 +433,7 @@ enum err registry_apply(struct apply *a, uint16_t kind, struct bytes body)
     case REGISTRY_CMD_CHECKS_REASSIGN:
         return registry_apply_reassign(a, &r);
     case REGISTRY_CMD_MODE:
-        return registry_apply_mode(a, &r);
+        return registry_apply_mode(a, &r, version);
     case REGISTRY_CMD_REAP:
         return registry_apply_reap(a, &r);
     default:

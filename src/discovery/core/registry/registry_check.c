@@ -107,7 +107,7 @@ enum err registry_check_upsert(struct apply *a, struct registry_check *check, bo
 /* Binds the check to its instance, found by id; ret_key holds the service name that the check
  * borrows. False: refused. */
 static enum err bind_to_instance(struct apply *a, struct registry_check *check, bool is_aimed,
-                                 struct registry_key *name, bool *ret_bound)
+                                 struct registry_part *name, bool *ret_bound)
 {
     struct registry_instance instance;
     enum err err = is_aimed
@@ -124,8 +124,8 @@ static enum err bind_to_instance(struct apply *a, struct registry_check *check, 
     if (err != ERR_OK) {
         return err;
     }
-    registry_key_set(name, instance.service);
-    check->service = registry_key_bytes(name);
+    registry_part_set(name, instance.service);
+    check->service = registry_part_bytes(name);
     check->node = instance.node;
     check->apart = instance.apart;
     return ERR_OK;
@@ -149,7 +149,7 @@ enum err registry_apply_check_register(struct apply *a, struct reader *r, uint8_
     if (err != ERR_OK) {
         return apply_refuse(a, err, reason);
     }
-    struct registry_key name;
+    struct registry_part name;
     bool bound = true;
     if (check.instance_id.len > 0) {
         err = bind_to_instance(a, &check, is_aimed, &name, &bound);
@@ -286,7 +286,7 @@ enum err registry_apply_reap(struct apply *a, struct reader *r)
     }
     struct registry_place place;
     registry_place_of(&place, &check);
-    return registry_instance_remove(a, &place.service_key, registry_key_bytes(&place.instance_id),
+    return registry_instance_remove(a, &place.service_key, registry_part_bytes(&place.instance_id),
                                     place.node);
 }
 
@@ -380,12 +380,13 @@ enum err registry_apply_maintenance(struct apply *a, struct reader *r, uint8_t v
     if (!apply_body_whole(r) || enable > 1 || check.node == 0) {
         return registry_malformed(a);
     }
-    if (instance_id.len > (version == 1 ? REGISTRY_ID_FIRST : REGISTRY_ID_MAX) ||
+    if ((version == 1 && instance_id.len > REGISTRY_ID_FIRST) ||
+        registry_id_length_fault(instance_id.len, version) != NULL ||
         reason.len > (version == 1 ? REGISTRY_NOTES_FIRST : REGISTRY_NOTES_MAX)) {
         return apply_refuse(a, ERR_TOO_LARGE, "the id or the reason is too long");
     }
     uint8_t id[REGISTRY_CHECK_ID_MAX];
-    struct registry_key name;
+    struct registry_part name;
     bool bound = true;
     enum err err = ERR_OK;
     check.owner = check.node;

@@ -1,7 +1,7 @@
 /* Registry: the bodies of its commands.
  *
  * Place: core; see registry.h. After version u8, which is 1, or 2 where the first level's limits do
- * not do, or 4 for a service registration that exceeds the metadata limits of version 2:
+ * not do, or 4 where the limits of version 2 do not do:
  *   service register:   node u32 | flags u8 | instance | check count u8 | checks
  *                       flags: 1 replace checks; of version 2 also 2 one machine, 4 only known
  *   service deregister: node u32 | instance id blob
@@ -29,34 +29,56 @@ static enum err id_limits(struct bytes id, size_t max)
     return registry_id_ok(id, max) ? ERR_OK : ERR_BAD_INPUT;
 }
 
-/* 1 where the limits of the first level do. */
+/* Returns the lowest body version that can hold a valid check. */
 static uint8_t version_of(const struct registry_check *check)
 {
     const char *reason = NULL;
-    bool first = !registry_check_says_more(check) &&
-                 registry_check_check(check, LEVEL_FIRST, &reason) == ERR_OK;
-    return first ? 1 : 2;
+    if (!registry_check_says_more(check) &&
+        registry_check_check(check, LEVEL_FIRST, &reason) == ERR_OK) {
+        return 1;
+    }
+    return registry_check_check(check, LEVEL_SECOND, &reason) == ERR_OK ? 2 : LEVEL_FOURTH;
 }
 
-static uint8_t version_by(bool first)
+/* Returns the lowest body version that can hold an instance id. `fits_first` is false if another
+ * field of the command rules out version 1. */
+static uint8_t version_for_id(struct bytes id, bool fits_first)
 {
-    return first ? 1 : 2;
+    if (id.len > REGISTRY_RELEASED_ID_MAX) {
+        return LEVEL_FOURTH;
+    }
+    return fits_first && id.len <= REGISTRY_ID_FIRST ? 1 : 2;
+}
+
+/* Like version_for_id, for a check id. */
+static uint8_t version_for_check_id(struct bytes id, bool fits_first)
+{
+    if (id.len > REGISTRY_RELEASED_CHECK_ID_MAX) {
+        return LEVEL_FOURTH;
+    }
+    return fits_first && id.len <= REGISTRY_CHECK_ID_FIRST ? 1 : 2;
+}
+
+static enum err validate_registration(const struct registry_register *reg, uint8_t version)
+{
+    const char *reason = NULL;
+    TRY(registry_instance_check(reg->instance, version, &reason));
+    for (uint32_t i = 0; i < reg->check_count; i++) {
+        TRY(registry_check_check(&reg->checks[i], version, &reason));
+    }
+    return ERR_OK;
 }
 
 enum err registry_register_encode(const struct registry_register *reg, struct buf *to)
 {
-    const char *reason = NULL;
-    uint8_t version = version_by(reg->level <= LEVEL_FIRST);
+    uint8_t version = reg->level <= LEVEL_FIRST ? 1 : 2;
     if (reg->check_count > (version == 1 ? REGISTRY_CHECKS_FIRST : REGISTRY_CHECKS_MAX)) {
         return ERR_TOO_LARGE;
     }
-    enum err err = registry_instance_check(reg->instance, version, &reason);
+    enum err err = validate_registration(reg, version);
     if (err == ERR_TOO_LARGE && reg->level >= LEVEL_FOURTH) {
         version = LEVEL_FOURTH;
-        err = registry_instance_check(reg->instance, version, &reason);
-    }
-    for (uint32_t i = 0; err == ERR_OK && i < reg->check_count; i++) {
-        err = registry_check_check(&reg->checks[i], version, &reason);
+        err = validate_registration(reg, version);
     }
     if (err != ERR_OK) {
         return err;
@@ -86,7 +108,7 @@ enum err registry_deregister_encode(uint32_t node, struct bytes instance_id, str
     if (err != ERR_OK) {
         return err;
     }
-    struct writer w = open_body(to, version_by(instance_id.len <= REGISTRY_ID_FIRST));
+    struct writer w = open_body(to, version_for_id(instance_id, true));
     write_u32(&w, node);
     write_blob(&w, instance_id);
     return w.err;
@@ -97,7 +119,7 @@ enum err registry_deregister_here_encode(uint32_t node, struct bytes instance_id
     size_t version_at = to->len;
     enum err err = registry_deregister_encode(node, instance_id, to);
     if (err == ERR_OK) {
-        to->data[version_at] = 2;
+        to->data[version_at] = version_for_id(instance_id, false);
         err = buf_append(to, BYTES_LITERAL("\1"));
     }
     return err;
@@ -130,7 +152,7 @@ enum err registry_check_deregister_encode(uint32_t node, struct bytes check_id, 
     if (err != ERR_OK) {
         return err;
     }
-    struct writer w = open_body(to, version_by(check_id.len <= REGISTRY_CHECK_ID_FIRST));
+    struct writer w = open_body(to, version_for_check_id(check_id, true));
     write_u32(&w, node);
     write_blob(&w, check_id);
     return w.err;
@@ -149,9 +171,8 @@ enum err registry_update_encode(const struct registry_update *update, struct buf
     if (err != ERR_OK) {
         return err;
     }
-    bool first = update->check_id.len <= REGISTRY_CHECK_ID_FIRST &&
-                 update->output.len <= REGISTRY_OUTPUT_FIRST;
-    struct writer w = open_body(to, version_by(first));
+    const bool fits_first = update->output.len <= REGISTRY_OUTPUT_FIRST;
+    struct writer w = open_body(to, version_for_check_id(update->check_id, fits_first));
     write_u32(&w, update->node);
     write_blob(&w, update->check_id);
     write_u32(&w, update->owner);
@@ -172,9 +193,8 @@ enum err registry_maintenance_encode(const struct registry_maintenance *maintena
     if (maintenance->node == 0 || !id_ok) {
         return ERR_BAD_INPUT;
     }
-    bool first = maintenance->instance_id.len <= REGISTRY_ID_FIRST &&
-                 maintenance->reason.len <= REGISTRY_NOTES_FIRST;
-    struct writer w = open_body(to, version_by(first));
+    const bool fits_first = maintenance->reason.len <= REGISTRY_NOTES_FIRST;
+    struct writer w = open_body(to, version_for_id(maintenance->instance_id, fits_first));
     write_u32(&w, maintenance->node);
     write_blob(&w, maintenance->instance_id);
     write_u8(&w, maintenance->enable ? 1 : 0);
@@ -199,7 +219,7 @@ enum err registry_reap_encode(const struct registry_reap *reap, struct buf *to)
     if (err != ERR_OK) {
         return err;
     }
-    struct writer w = open_body(to, version_by(reap->check_id.len <= REGISTRY_CHECK_ID_FIRST));
+    struct writer w = open_body(to, version_for_check_id(reap->check_id, true));
     write_u32(&w, reap->node);
     write_blob(&w, reap->check_id);
     write_u32(&w, reap->owner);

@@ -140,7 +140,7 @@ enum err registry_check_unset(struct apply *a, uint32_t node, struct bytes check
 enum err registry_entry_remove(struct apply *a, uint32_t node, struct bytes id)
 {
     struct registry_instance old;
-    struct registry_key service_key;
+    struct registry_part service_key;
     enum err err = registry_instance_on(a->txn, node, id, &old);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -153,7 +153,7 @@ enum err registry_entry_remove(struct apply *a, uint32_t node, struct bytes id)
 /* Determines the instance's key (its `apart` flag), and writes the instance unless the same row is
  * already stored. */
 static enum err set_instance(struct apply *a, struct registry_instance *instance,
-                             const struct registry_key *service_key)
+                             const struct registry_part *service_key)
 {
     struct registry_instance old;
     struct registry_was was = {.node = 0};
@@ -166,7 +166,7 @@ static enum err set_instance(struct apply *a, struct registry_instance *instance
     } else if (err == ERR_OK || err == ERR_NOT_FOUND) {
         err = registry_entry_remove(a, instance->node, instance->id);
         if (err == ERR_OK) {
-            err = registry_instance_first(a->txn, registry_key_bytes(service_key), instance->id,
+            err = registry_instance_first(a->txn, registry_part_bytes(service_key), instance->id,
                                           &old);
             instance->apart = err == ERR_OK;
             err = err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -192,7 +192,7 @@ static enum err unset_unless_listed(struct apply *a, const struct registry_place
                                     void *context)
 {
     struct reader listed = ((const struct registry_entry *)context)->checks;
-    struct bytes id = registry_key_bytes(&place->check_id);
+    struct bytes id = registry_part_bytes(&place->check_id);
     while (reader_left(&listed) > 0) {
         if (bytes_eq(read_blob(&listed, REGISTRY_CHECK_ID_MAX), id)) {
             return ERR_OK;
@@ -205,8 +205,8 @@ static enum err unset_unless_listed(struct apply *a, const struct registry_place
 enum err registry_entry_store(struct apply *a, struct bytes from)
 {
     struct registry_entry entry;
-    struct registry_key service_key;
-    struct registry_key instance_key;
+    struct registry_part service_key;
+    struct registry_part instance_key;
     struct registry_check check;
     size_t listed = 0;
     size_t stored = 0;
@@ -220,7 +220,7 @@ enum err registry_entry_store(struct apply *a, struct bytes from)
         listed++;
     }
     registry_key_seat(&instance_key, entry.instance.id, entry.instance.node, entry.instance.apart);
-    const struct bytes where = registry_key_bytes(&instance_key);
+    const struct bytes where = registry_part_bytes(&instance_key);
     TRY(err);
     TRY(registry_instance_places(a, &service_key, where, count_place, &stored));
     return stored > listed

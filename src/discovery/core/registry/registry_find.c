@@ -41,7 +41,7 @@ static enum err find_only(struct table_txn *txn, uint8_t prefix, struct bytes id
 }
 
 enum err registry_instance_locate(struct table_txn *txn, uint32_t node, struct bytes id,
-                                  struct registry_key *ret_service_key, uint32_t *ret_node)
+                                  struct registry_part *ret_service_key, uint32_t *ret_node)
 {
     if (!registry_id_ok(id, REGISTRY_ID_MAX)) {
         return ERR_NOT_FOUND;
@@ -57,7 +57,7 @@ enum err registry_instance_locate(struct table_txn *txn, uint32_t node, struct b
         err = ERR_CORRUPT;
     }
     if (err == ERR_OK) {
-        registry_key_set(ret_service_key, found.value);
+        registry_part_set(ret_service_key, found.value);
         *ret_node = found.node;
     }
     return err;

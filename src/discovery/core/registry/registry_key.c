@@ -18,6 +18,12 @@
 #include "check/check.h"
 #include "registry/registry_priv.h"
 #include "text/text.h"
+#include "tombstone/tomb.h"
+
+_Static_assert((int)REGISTRY_INSTANCE_KEY_MAX <= (int)REGISTRY_CHECK_ID_MAX,
+               "every component fits in a part");
+_Static_assert((int)REGISTRY_KEY_MAX <= (int)TABLE_MARK_KEY_MAX, "a scan can pause at every key");
+_Static_assert((int)REGISTRY_NAME_MAX <= (int)TOMB_KEY_MAX, "every service can have a tombstone");
 
 static void key_clear(struct registry_key *key)
 {
@@ -45,18 +51,25 @@ static void add_node(struct registry_key *key, uint32_t node)
     add(key, bytes_of(be, sizeof(be)));
 }
 
-void registry_key_set(struct registry_key *key, struct bytes slice)
+static void part_append(struct registry_part *part, struct bytes slice)
 {
-    key_clear(key);
-    add(key, slice);
+    CHECK(slice.len <= sizeof(part->data) - part->len);
+    bytes_copy(part->data + part->len, slice);
+    part->len += slice.len;
 }
 
-bool registry_service_key(struct bytes name, struct registry_key *ret_key)
+void registry_part_set(struct registry_part *part, struct bytes slice)
+{
+    part->len = 0;
+    part_append(part, slice);
+}
+
+bool registry_service_key(struct bytes name, struct registry_part *ret_key)
 {
     if (name.len > REGISTRY_NAME_MAX) {
         return false;
     }
-    registry_key_set(ret_key, name);
+    registry_part_set(ret_key, name);
     for (size_t i = 0; i < ret_key->len; i++) {
         uint8_t c = ret_key->data[i];
         if (c >= 'A' && c <= 'Z') {
@@ -66,19 +79,20 @@ bool registry_service_key(struct bytes name, struct registry_key *ret_key)
     return true;
 }
 
-void registry_key_seat(struct registry_key *key, struct bytes id, uint32_t node, bool apart)
+void registry_key_seat(struct registry_part *key, struct bytes id, uint32_t node, bool apart)
 {
     char number[TEXT_U64_MAX];
-    registry_key_set(key, id);
+    registry_part_set(key, id);
     if (apart) {
-        add_u8(key, 1);
-        add(key, text_u64(node, number));
+        part_append(key, BYTES_LITERAL("\1"));
+        part_append(key, text_u64(node, number));
     }
 }
 
 void registry_key_instance(struct registry_key *key, struct bytes service_key, struct bytes seat)
 {
-    registry_key_set(key, service_key);
+    key_clear(key);
+    add(key, service_key);
     add_u8(key, 0);
     add(key, seat);
 }

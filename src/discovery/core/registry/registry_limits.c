@@ -155,8 +155,8 @@ static const struct {
     const char *fault;
     size_t second; /* at levels 2 and 3, if that is less than `most`; otherwise 0 */
 } limits[] = {
-    [LIMIT_NAME] = {128, REGISTRY_NAME_MAX, "a service's name has at most 128 bytes", 0},
-    [LIMIT_ID] = {REGISTRY_ID_FIRST, REGISTRY_ID_MAX, "an instance's id has at most 512 bytes (255 at feature version 1)", 0},
+    [LIMIT_NAME] = {128, REGISTRY_NAME_MAX, "a service's name has at most 1024 bytes (128 below feature version 4)", REGISTRY_RELEASED_NAME_MAX},
+    [LIMIT_ID] = {REGISTRY_ID_FIRST, REGISTRY_ID_MAX, "an instance's id has at most 1280 bytes (512 below feature version 4, 255 at version 1)", REGISTRY_RELEASED_ID_MAX},
     [LIMIT_ADDRESS] = {255, REGISTRY_ADDRESS_MAX, "an address and its tag have at most 255 bytes", 0},
     [LIMIT_TAGS] = {64, REGISTRY_TAGS_MAX, "an instance has at most 1024 tags (64 at feature version 1)", 0},
     [LIMIT_TAG] = {255, REGISTRY_TAG_MAX, "a tag has at most 8192 bytes (255 at feature version 1)", 0},
@@ -167,8 +167,8 @@ static const struct {
     [LIMIT_WEIGHT] = {65535, REGISTRY_WEIGHT_MAX, "a weight is at most 65535", 0},
     [LIMIT_KIND] = {32, REGISTRY_KIND_MAX, "a service's kind has at most 32 bytes", 0},
     [LIMIT_DOCUMENT] = {65536, REGISTRY_DOCUMENT_MAX, "a registration has at most 262144 bytes (65536 at feature version 1)", 0},
-    [LIMIT_CHECK_ID] = {REGISTRY_CHECK_ID_FIRST, REGISTRY_CHECK_ID_MAX, "a check's id has at most 640 bytes (320 at feature version 1)", 0},
-    [LIMIT_CHECK_NAME] = {512, REGISTRY_NAMES_MAX, "a check's name has at most 512 bytes", 0},
+    [LIMIT_CHECK_ID] = {REGISTRY_CHECK_ID_FIRST, REGISTRY_CHECK_ID_MAX, "a check's id has at most 1408 bytes (640 below feature version 4, 320 at version 1)", REGISTRY_RELEASED_CHECK_ID_MAX},
+    [LIMIT_CHECK_NAME] = {512, REGISTRY_NAMES_MAX, "a check's name has at most 1280 bytes (512 below feature version 4)", 512},
     [LIMIT_NOTES] = {REGISTRY_NOTES_FIRST, REGISTRY_NOTES_MAX, "a check's notes have at most 4096 bytes (512 at feature version 1)", 0},
     [LIMIT_OUTPUT] = {REGISTRY_OUTPUT_FIRST, REGISTRY_OUTPUT_MAX, "a check's output has at most 4160 bytes (4096 at feature version 1)", 0},
     [LIMIT_URL] = {2048, REGISTRY_URL_MAX, "a check's URL has at most 2048 bytes", 0},
@@ -195,6 +195,27 @@ static size_t limit_at(enum limit limit, uint32_t level)
     }
     return level < LEVEL_FOURTH && limits[limit].second > 0 ? limits[limit].second
                                                             : limits[limit].most;
+}
+
+static const char *length_fault(enum limit limit, size_t len, uint32_t level)
+{
+    return len > limit_at(limit, level > LEVEL_FIRST ? level : LEVEL_SECOND) ? limits[limit].fault
+                                                                             : NULL;
+}
+
+const char *registry_name_length_fault(size_t len, uint32_t level)
+{
+    return length_fault(LIMIT_NAME, len, level);
+}
+
+const char *registry_id_length_fault(size_t len, uint32_t level)
+{
+    return length_fault(LIMIT_ID, len, level);
+}
+
+const char *registry_check_id_length_fault(size_t len, uint32_t level)
+{
+    return length_fault(LIMIT_CHECK_ID, len, level);
 }
 
 struct registry_meta_limits registry_meta_limits_at(uint32_t level)

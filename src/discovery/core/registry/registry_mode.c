@@ -1,6 +1,6 @@
 /* Stores the consistency mode (CP or AP) that has been set for each service.
  *
- *   command:       version u8 = 2 | mode u8 | service blob
+ *   command:       version u8 = 2, or 4 for a long name | mode u8 | service blob
  *   TABLE_MODES    service key -> version u8 = 1 | mode u8
  *   TABLE_INDEXES  'a' -> number of modes, u32 */
 #include "registry/registry_priv.h"
@@ -23,7 +23,7 @@ enum err registry_mode_encode(struct bytes service, enum registry_mode mode, str
         return service.len > REGISTRY_NAME_MAX ? ERR_TOO_LARGE : ERR_BAD_INPUT;
     }
     struct writer w = writer_of(to);
-    write_u8(&w, MODE_BODY_VERSION);
+    write_u8(&w, service.len > REGISTRY_RELEASED_NAME_MAX ? LEVEL_FOURTH : MODE_BODY_VERSION);
     write_u8(&w, (uint8_t)mode);
     write_blob(&w, service);
     return w.err;
@@ -50,10 +50,10 @@ enum err registry_mode_again_encode(struct bytes key, struct bytes row, struct b
 enum err registry_mode_get(struct table_txn *txn, struct bytes service,
                            enum registry_mode *ret_mode)
 {
-    struct registry_key key;
+    struct registry_part key;
     struct bytes row = {NULL, 0};
     enum err err = registry_service_key(service, &key)
-                       ? table_get(txn, TABLE_MODES, registry_key_bytes(&key), &row)
+                       ? table_get(txn, TABLE_MODES, registry_part_bytes(&key), &row)
                        : ERR_NOT_FOUND;
     if (err == ERR_NOT_FOUND) {
         *ret_mode = REGISTRY_MODE_NONE;
@@ -71,14 +71,15 @@ static enum err count_modes(struct table_txn *txn, uint32_t *ret_count)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-enum err registry_apply_mode(struct apply *a, struct reader *r)
+enum err registry_apply_mode(struct apply *a, struct reader *r, uint8_t version)
 {
     uint8_t mode = read_u8(r);
     struct bytes service = read_blob(r, REGISTRY_NAME_MAX);
-    struct registry_key key;
+    struct registry_part key;
     enum registry_mode old = REGISTRY_MODE_NONE;
     uint32_t count = 0;
     if (!apply_body_whole(r) || mode > REGISTRY_AP || !registry_id_ok(service, REGISTRY_NAME_MAX) ||
+        registry_name_length_fault(service.len, version) != NULL ||
         !registry_service_key(service, &key)) {
         return registry_malformed(a);
     }
@@ -97,8 +98,8 @@ enum err registry_apply_mode(struct apply *a, struct reader *r)
                                                   : count);
     a->result->value = 1;
     TRY(mode == REGISTRY_MODE_NONE
-            ? apply_delete(a, TABLE_MODES, registry_key_bytes(&key))
-            : apply_put(a, TABLE_MODES, registry_key_bytes(&key), bytes_of(row, sizeof(row))));
+            ? apply_delete(a, TABLE_MODES, registry_part_bytes(&key))
+            : apply_put(a, TABLE_MODES, registry_part_bytes(&key), bytes_of(row, sizeof(row))));
     return apply_put(a, TABLE_INDEXES, bytes_of(modes_count_key, 1),
                      bytes_of(counted, sizeof(counted)));
 }

@@ -1,6 +1,6 @@
 /* Encodes and recognizes "aimed" commands: registry commands that apply only to one given node.
  *
- * The body of such a command has version 2, the node of its target, and a trailing byte 1. A
+ * The body of such a command has version 2 or 4, the node of its target, and a trailing byte 1. A
  * service registration has a flag instead of the trailing byte. */
 #include "registry/registry_node_command.h"
 
@@ -28,7 +28,7 @@ enum err registry_aim_encode(uint16_t kind, struct bytes body, uint32_t node, st
         }
         return w.err;
     }
-    write_u8(&w, 2);
+    write_u8(&w, version > 1 ? version : 2);
     write_u32(&w, node);
     write_blob(&w, read_blob(&r, REGISTRY_CHECK_ID_MAX));
     if (kind == REGISTRY_CMD_CHECK_REGISTER) {

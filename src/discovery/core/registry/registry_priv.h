@@ -2,8 +2,9 @@
  * secondary indexes consistent.
  *
  * A decoded record points into the transaction, and any write invalidates it. Code that writes more
- * than once therefore copies what it needs before the first write: keys into struct registry_key,
- * the fields of index rows into struct registry_place, and the new row into apply.record. */
+ * than once therefore copies what it needs before the first write: names and ids into struct
+ * registry_part, the fields of index rows into struct registry_place, and the new row into
+ * apply.record. */
 #ifndef REGISTRY_REGISTRY_PRIV_H
 #define REGISTRY_REGISTRY_PRIV_H
 
@@ -31,17 +32,29 @@ static inline struct bytes registry_key_bytes(const struct registry_key *key)
     return bytes_of(key->data, key->len);
 }
 
-/* Copies `slice` into the key. The caller has checked it against the size limits. */
-void registry_key_set(struct registry_key *key, struct bytes slice);
+/* A copy of one component of a key: a service key, an instance id, an instance key or a check
+ * id. */
+struct registry_part {
+    uint8_t data[REGISTRY_CHECK_ID_MAX];
+    size_t len;
+};
+
+static inline struct bytes registry_part_bytes(const struct registry_part *part)
+{
+    return bytes_of(part->data, part->len);
+}
+
+/* Copies `slice` into the part. The caller has checked it against the size limits. */
+void registry_part_set(struct registry_part *part, struct bytes slice);
 /* Builds a service key: the name in ASCII lower case. Returns false if the name is too long for a
  * service. */
-bool registry_service_key(struct bytes name, struct registry_key *ret_key);
+bool registry_service_key(struct bytes name, struct registry_part *ret_key);
 
 /* The functions below build the keys of rows and index rows. The caller has checked the arguments
  * against the size limits. To get the prefix for an index scan, pass an empty last component. */
 /* Builds the instance key: the key component that distinguishes an instance from the other
  * instances of its service. See registry_key.c. */
-void registry_key_seat(struct registry_key *key, struct bytes id, uint32_t node, bool apart);
+void registry_key_seat(struct registry_part *key, struct bytes id, uint32_t node, bool apart);
 void registry_key_instance(struct registry_key *key, struct bytes service_key,
                            struct bytes instance_key);
 void registry_key_check(struct registry_key *key, uint32_t node, struct bytes check_id);
@@ -94,7 +107,7 @@ ERR_CHECKED enum err registry_service_row_decode(struct bytes key, struct bytes 
  * otherwise the only one in the cluster. Returns ERR_NOT_FOUND, or ERR_CONFLICT if there are
  * several. */
 ERR_CHECKED enum err registry_instance_locate(struct table_txn *txn, uint32_t node, struct bytes id,
-                                              struct registry_key *ret_service_key,
+                                              struct registry_part *ret_service_key,
                                               uint32_t *ret_node);
 /* Finds the node of the check with this id, in the same way as registry_instance_locate. */
 ERR_CHECKED enum err registry_check_locate(struct table_txn *txn, uint32_t node,
@@ -107,9 +120,9 @@ ERR_CHECKED enum err registry_check_locate(struct table_txn *txn, uint32_t node,
 struct registry_place {
     uint32_t node;
     uint32_t owner;
-    struct registry_key check_id;
-    struct registry_key service_key; /* empty for a node check */
-    struct registry_key instance_id;
+    struct registry_part check_id;
+    struct registry_part service_key; /* empty for a node check */
+    struct registry_part instance_id;
     bool apart; /* the `apart` flag of the check's instance */
 };
 
@@ -118,8 +131,8 @@ void registry_place_of(struct registry_place *place, const struct registry_check
 /* Sets the service's index to that of the current log entry, once per command, and creates the
  * service if necessary. `name` is the name as registered; it may be empty if the service is known
  * to exist. */
-ERR_CHECKED enum err registry_touch_service(struct apply *a, const struct registry_key *service_key,
-                                            struct bytes name);
+ERR_CHECKED enum err
+registry_touch_service(struct apply *a, const struct registry_part *service_key, struct bytes name);
 /* Bumps the index of the services that a change to the check affects: the check's own service or,
  * for a node check, all services on the node. */
 ERR_CHECKED enum err registry_touch_check(struct apply *a, const struct registry_place *place);
@@ -154,7 +167,7 @@ ERR_CHECKED enum err registry_instance_store(struct apply *a,
 /* Removes the instance with its checks. Removes the service too if this was its last instance, and
  * otherwise bumps the service's index. */
 ERR_CHECKED enum err registry_instance_remove(struct apply *a,
-                                              const struct registry_key *service_key,
+                                              const struct registry_part *service_key,
                                               struct bytes id, uint32_t node);
 
 /* registry_instance_places calls `visit` for every check of the instance with the given instance
@@ -162,7 +175,7 @@ ERR_CHECKED enum err registry_instance_remove(struct apply *a,
 typedef enum err registry_place_fn(struct apply *a, const struct registry_place *place,
                                    void *context);
 ERR_CHECKED enum err registry_instance_places(struct apply *a,
-                                              const struct registry_key *service_key,
+                                              const struct registry_part *service_key,
                                               struct bytes instance_key, registry_place_fn *visit,
                                               void *context);
 
@@ -204,7 +217,7 @@ ERR_CHECKED enum err registry_apply_check_update(struct apply *a, struct reader 
                                                  uint8_t version);
 ERR_CHECKED enum err registry_apply_maintenance(struct apply *a, struct reader *r, uint8_t version);
 ERR_CHECKED enum err registry_apply_reassign(struct apply *a, struct reader *r);
-ERR_CHECKED enum err registry_apply_mode(struct apply *a, struct reader *r);
+ERR_CHECKED enum err registry_apply_mode(struct apply *a, struct reader *r, uint8_t version);
 ERR_CHECKED enum err registry_apply_reap(struct apply *a, struct reader *r);
 
 /* Consumes the trailing byte that marks a command as restricted to its node, and returns true if

@@ -43,13 +43,17 @@ static enum err read_check(const struct table_txn *txn, struct bytes key, struct
 enum err registry_service_get(struct table_txn *txn, struct bytes name,
                               struct registry_service *ret_service)
 {
-    struct registry_key key;
+    struct registry_part key;
     if (!registry_service_key(name, &key)) {
         return ERR_NOT_FOUND;
     }
     /* Seeks the row, so that the key comes from the transaction and outlives this call. */
     struct table_scan scan;
-    enum err err = table_scan(&scan, txn, TABLE_SERVICES, registry_key_bytes(&key));
+    enum err err = table_scan(&scan, txn, TABLE_SERVICES, registry_part_bytes(&key));
+    /* A long key is not always the first of those that begin with it. */
+    while (err == ERR_OK && scan.key.len != key.len && key.len >= TABLE_KEY_ORDERED) {
+        err = table_scan_next(&scan);
+    }
     if (err == ERR_OK && scan.key.len != key.len) {
         err = ERR_NOT_FOUND;
     }
@@ -167,13 +171,13 @@ static enum err visit_instance_index(void *context, struct bytes key, struct byt
 enum err registry_service_checks(struct table_txn *txn, struct bytes service,
                                  registry_check_fn *visit, void *context)
 {
-    struct registry_key key;
+    struct registry_part key;
     struct registry_key prefix;
     if (!registry_service_key(service, &key)) {
         return ERR_OK;
     }
     struct each_check each = {.txn = txn, .visit = visit, .context = context};
-    registry_key_by_service_prefix(&prefix, registry_key_bytes(&key));
+    registry_key_by_service_prefix(&prefix, registry_part_bytes(&key));
     return table_each(txn, TABLE_INDEXES, registry_key_bytes(&prefix), visit_instance_index, &each);
 }
 
@@ -190,9 +194,9 @@ static enum err own_node_checks(struct table_txn *txn, uint32_t node, registry_c
 enum err registry_instance_checks(struct table_txn *txn, const struct registry_instance *instance,
                                   registry_check_fn *visit, void *context)
 {
-    struct registry_key key;
+    struct registry_part key;
     struct registry_key prefix;
-    struct registry_key seat;
+    struct registry_part seat;
     if (!registry_service_key(instance->service, &key) || instance->id.len > REGISTRY_ID_MAX) {
         return ERR_OK;
     }
@@ -202,7 +206,7 @@ enum err registry_instance_checks(struct table_txn *txn, const struct registry_i
         return err;
     }
     struct each_check each = {.txn = txn, .visit = visit, .context = context};
-    registry_key_by_instance(&prefix, registry_key_bytes(&key), registry_key_bytes(&seat),
+    registry_key_by_instance(&prefix, registry_part_bytes(&key), registry_part_bytes(&seat),
                              no_bytes);
     return table_each(txn, TABLE_INDEXES, registry_key_bytes(&prefix), visit_instance_index, &each);
 }
@@ -268,11 +272,12 @@ enum err registry_checks(struct table_txn *txn, registry_check_fn *visit, void *
 
 /* The row in this seat. */
 static enum err instance_at(struct table_txn *txn, struct bytes service_key,
-                            const struct registry_key *seat, struct registry_instance *ret_instance)
+                            const struct registry_part *seat,
+                            struct registry_instance *ret_instance)
 {
     struct registry_key key;
     struct bytes row;
-    registry_key_instance(&key, service_key, registry_key_bytes(seat));
+    registry_key_instance(&key, service_key, registry_part_bytes(seat));
     enum err err = table_get(txn, TABLE_INSTANCES, registry_key_bytes(&key), &row);
     return err == ERR_OK ? read_instance(txn, row, ret_instance) : err;
 }
@@ -280,7 +285,7 @@ static enum err instance_at(struct table_txn *txn, struct bytes service_key,
 enum err registry_instance_first(struct table_txn *txn, struct bytes service_key, struct bytes id,
                                  struct registry_instance *ret_instance)
 {
-    struct registry_key seat;
+    struct registry_part seat;
     registry_key_seat(&seat, id, 0, false);
     return instance_at(txn, service_key, &seat, ret_instance);
 }
@@ -288,17 +293,17 @@ enum err registry_instance_first(struct table_txn *txn, struct bytes service_key
 enum err registry_instance_get(struct table_txn *txn, struct bytes service, uint32_t node,
                                struct bytes id, struct registry_instance *ret_instance)
 {
-    struct registry_key key;
-    struct registry_key seat;
+    struct registry_part key;
+    struct registry_part seat;
     if (!registry_service_key(service, &key) || id.len > REGISTRY_ID_MAX) {
         return ERR_NOT_FOUND;
     }
-    enum err err = registry_instance_first(txn, registry_key_bytes(&key), id, ret_instance);
+    enum err err = registry_instance_first(txn, registry_part_bytes(&key), id, ret_instance);
     if (err != ERR_NOT_FOUND && (err != ERR_OK || ret_instance->node == node)) {
         return err;
     }
     registry_key_seat(&seat, id, node, true);
-    return instance_at(txn, registry_key_bytes(&key), &seat, ret_instance);
+    return instance_at(txn, registry_part_bytes(&key), &seat, ret_instance);
 }
 
 enum err registry_instance_on(struct table_txn *txn, uint32_t node, struct bytes id,
@@ -360,13 +365,13 @@ enum err registry_id_node_after(struct table_txn *txn, struct bytes id, uint32_t
 enum err registry_instance_find(struct table_txn *txn, uint32_t node, struct bytes id,
                                 struct registry_instance *ret_instance)
 {
-    struct registry_key service_key;
+    struct registry_part service_key;
     uint32_t where = 0;
     enum err err = registry_instance_locate(txn, node, id, &service_key, &where);
     if (err != ERR_OK) {
         return err;
     }
-    err = registry_instance_get(txn, registry_key_bytes(&service_key), where, id, ret_instance);
+    err = registry_instance_get(txn, registry_part_bytes(&service_key), where, id, ret_instance);
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
@@ -432,7 +437,7 @@ static enum err visit_node_index(void *context, struct bytes key, struct bytes v
 enum err registry_service_instances(struct table_txn *txn, struct bytes service, bool passing_only,
                                     registry_instance_fn *visit, void *context)
 {
-    struct registry_key key;
+    struct registry_part key;
     struct registry_key prefix;
     if (!registry_service_key(service, &key)) {
         return ERR_OK;
@@ -443,7 +448,7 @@ enum err registry_service_instances(struct table_txn *txn, struct bytes service,
         .visit = visit,
         .context = context,
     };
-    registry_key_instance(&prefix, registry_key_bytes(&key), no_bytes);
+    registry_key_instance(&prefix, registry_part_bytes(&key), no_bytes);
     return table_each(txn, TABLE_INSTANCES, registry_key_bytes(&prefix), visit_instance_row, &each);
 }
 
@@ -493,14 +498,14 @@ enum err registry_definitions(struct table_txn *txn, registry_definition_fn *vis
 
 enum err registry_index_of_service(struct table_txn *txn, struct bytes service, uint64_t *ret_index)
 {
-    struct registry_key key;
+    struct registry_part key;
     struct registry_service found;
     if (!registry_service_key(service, &key)) {
         return tomb_index(txn, TABLE_SERVICES, no_bytes, ret_index);
     }
-    enum err err = registry_service_get(txn, registry_key_bytes(&key), &found);
+    enum err err = registry_service_get(txn, registry_part_bytes(&key), &found);
     if (err == ERR_NOT_FOUND) {
-        return tomb_index(txn, TABLE_SERVICES, registry_key_bytes(&key), ret_index);
+        return tomb_index(txn, TABLE_SERVICES, registry_part_bytes(&key), ret_index);
     }
     if (err == ERR_OK) {
         *ret_index = found.modify_index;

@@ -31,10 +31,10 @@ static enum err store_service(struct apply *a, const struct registry_service *se
     return err == ERR_OK ? apply_put(a, TABLE_SERVICES, service->key, buf_bytes(a->record)) : err;
 }
 
-enum err registry_touch_service(struct apply *a, const struct registry_key *service_key,
+enum err registry_touch_service(struct apply *a, const struct registry_part *service_key,
                                 struct bytes name)
 {
-    struct bytes key = registry_key_bytes(service_key);
+    struct bytes key = registry_part_bytes(service_key);
     struct registry_service service;
     enum err err = registry_service_get(a->txn, key, &service);
     if (err == ERR_OK) {
@@ -66,12 +66,12 @@ enum err registry_touch_node(struct apply *a, uint32_t node)
     struct table_scan scan;
     enum err err = table_scan(&scan, a->txn, TABLE_INDEXES, registry_key_bytes(&prefix));
     while (err == ERR_OK) {
-        struct registry_key service_key;
+        struct registry_part service_key;
         if (scan.value.len > REGISTRY_NAME_MAX) {
             err = ERR_CORRUPT;
             break;
         }
-        registry_key_set(&service_key, scan.value);
+        registry_part_set(&service_key, scan.value);
         err = registry_touch_service(a, &service_key, none);
         /* Only the end of the scan may look like "not found". */
         CHECK(err != ERR_NOT_FOUND);
@@ -99,31 +99,31 @@ void registry_place_of(struct registry_place *place, const struct registry_check
 {
     place->node = check->node;
     place->owner = check->owner;
-    registry_key_set(&place->check_id, check->id);
+    registry_part_set(&place->check_id, check->id);
     bool fits = registry_service_key(check->service, &place->service_key);
     CHECK(fits);
-    registry_key_set(&place->instance_id, check->instance_id);
+    registry_part_set(&place->instance_id, check->instance_id);
     place->apart = check->apart;
 }
 
 static void instance_index_key(const struct registry_place *place, struct registry_key *key)
 {
-    struct bytes check_id = registry_key_bytes(&place->check_id);
+    struct bytes check_id = registry_part_bytes(&place->check_id);
     if (place->service_key.len == 0) {
         registry_key_by_node(key, APPLY_INDEX_CHECK_OF_NODE, place->node, check_id);
     } else {
-        struct registry_key seat;
-        registry_key_seat(&seat, registry_key_bytes(&place->instance_id), place->node,
+        struct registry_part seat;
+        registry_key_seat(&seat, registry_part_bytes(&place->instance_id), place->node,
                           place->apart);
-        registry_key_by_instance(key, registry_key_bytes(&place->service_key),
-                                 registry_key_bytes(&seat), check_id);
+        registry_key_by_instance(key, registry_part_bytes(&place->service_key),
+                                 registry_part_bytes(&seat), check_id);
     }
 }
 
 static enum err put_place(struct apply *a, const struct registry_place *place)
 {
     static const struct bytes none = {NULL, 0};
-    struct bytes check_id = registry_key_bytes(&place->check_id);
+    struct bytes check_id = registry_part_bytes(&place->check_id);
     struct registry_key key;
     uint8_t node[sizeof(place->node)];
     put_u32_be(node, place->node);
@@ -143,7 +143,7 @@ static enum err put_place(struct apply *a, const struct registry_place *place)
 
 static enum err delete_place(struct apply *a, const struct registry_place *place)
 {
-    struct bytes check_id = registry_key_bytes(&place->check_id);
+    struct bytes check_id = registry_part_bytes(&place->check_id);
     struct registry_key key;
     instance_index_key(place, &key);
     enum err err = delete_index(a, &key);
@@ -158,9 +158,9 @@ static enum err delete_place(struct apply *a, const struct registry_place *place
     return err;
 }
 
-static bool key_eq(const struct registry_key *a, const struct registry_key *b)
+static bool key_eq(const struct registry_part *a, const struct registry_part *b)
 {
-    return bytes_eq(registry_key_bytes(a), registry_key_bytes(b));
+    return bytes_eq(registry_part_bytes(a), registry_part_bytes(b));
 }
 
 static bool place_eq(const struct registry_place *a, const struct registry_place *b)
@@ -173,7 +173,7 @@ static bool place_eq(const struct registry_place *a, const struct registry_place
 static enum err delete_row(struct apply *a, const struct registry_place *place)
 {
     struct registry_key key;
-    registry_key_check(&key, place->node, registry_key_bytes(&place->check_id));
+    registry_key_check(&key, place->node, registry_part_bytes(&place->check_id));
     return apply_delete(a, TABLE_CHECKS, registry_key_bytes(&key));
 }
 
@@ -215,15 +215,15 @@ enum err registry_check_remove(struct apply *a, const struct registry_place *pla
 
 /* ---- instances ------------------------------------------------------------------------------- */
 
-static enum err put_instance_places(struct apply *a, const struct registry_key *service_key,
-                                    const struct registry_key *id, uint32_t node)
+static enum err put_instance_places(struct apply *a, const struct registry_part *service_key,
+                                    const struct registry_part *id, uint32_t node)
 {
     struct registry_key key;
-    registry_key_by_id(&key, APPLY_INDEX_INSTANCE_BY_ID, registry_key_bytes(id), node);
-    enum err err = put_index(a, &key, registry_key_bytes(service_key));
+    registry_key_by_id(&key, APPLY_INDEX_INSTANCE_BY_ID, registry_part_bytes(id), node);
+    enum err err = put_index(a, &key, registry_part_bytes(service_key));
     if (err == ERR_OK) {
-        registry_key_by_node(&key, APPLY_INDEX_INSTANCE_BY_NODE, node, registry_key_bytes(id));
-        err = put_index(a, &key, registry_key_bytes(service_key));
+        registry_key_by_node(&key, APPLY_INDEX_INSTANCE_BY_NODE, node, registry_part_bytes(id));
+        err = put_index(a, &key, registry_part_bytes(service_key));
     }
     return err;
 }
@@ -293,10 +293,10 @@ bool registry_change_is_on(const struct apply_change *change, uint32_t node)
 static enum err delete_instance_row(struct apply *a, struct bytes service_key, struct bytes id,
                                     const struct registry_was *was, uint64_t address_hash)
 {
-    struct registry_key seat;
+    struct registry_part seat;
     struct registry_key key;
     registry_key_seat(&seat, id, was->node, was->apart);
-    registry_key_instance(&key, service_key, registry_key_bytes(&seat));
+    registry_key_instance(&key, service_key, registry_part_bytes(&seat));
     enum err err = table_delete(a->txn, TABLE_INSTANCES, registry_key_bytes(&key));
     if (err == ERR_OK) {
         report_instance(a, &key, 0, was->node, address_hash);
@@ -307,17 +307,17 @@ static enum err delete_instance_row(struct apply *a, struct bytes service_key, s
 enum err registry_instance_store(struct apply *a, const struct registry_instance *instance,
                                  const struct registry_was *was)
 {
-    struct registry_key service_key;
-    struct registry_key id;
-    struct registry_key seat;
+    struct registry_part service_key;
+    struct registry_part id;
+    struct registry_part seat;
     struct registry_key key;
     bool fits = registry_service_key(instance->service, &service_key);
     CHECK(fits);
-    registry_key_set(&id, instance->id);
+    registry_part_set(&id, instance->id);
     uint32_t node = instance->node;
     const uint64_t address_hash = registry_address_hash(instance);
     registry_key_seat(&seat, instance->id, node, instance->apart);
-    registry_key_instance(&key, registry_key_bytes(&service_key), registry_key_bytes(&seat));
+    registry_key_instance(&key, registry_part_bytes(&service_key), registry_part_bytes(&seat));
     buf_clear(a->record);
     enum err err = registry_instance_row(instance, a->record);
     if (err == ERR_OK) {
@@ -328,11 +328,11 @@ enum err registry_instance_store(struct apply *a, const struct registry_instance
     }
     bool moved = was->node != 0 && was->node != node;
     if (err == ERR_OK && moved && was->apart) {
-        err = delete_instance_row(a, registry_key_bytes(&service_key), registry_key_bytes(&id), was,
-                                  address_hash);
+        err = delete_instance_row(a, registry_part_bytes(&service_key), registry_part_bytes(&id),
+                                  was, address_hash);
     }
     if (err == ERR_OK && moved) {
-        err = delete_instance_places(a, registry_key_bytes(&id), was->node);
+        err = delete_instance_places(a, registry_part_bytes(&id), was->node);
     }
     if (err == ERR_OK && was->node != node) {
         err = put_instance_places(a, &service_key, &id, node);
@@ -357,11 +357,11 @@ static enum err load_place(struct apply *a, struct bytes index_key, struct bytes
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
-enum err registry_instance_places(struct apply *a, const struct registry_key *service_key,
+enum err registry_instance_places(struct apply *a, const struct registry_part *service_key,
                                   struct bytes seat, registry_place_fn *visit, void *context)
 {
     struct registry_key prefix;
-    registry_key_by_instance(&prefix, registry_key_bytes(service_key), seat,
+    registry_key_by_instance(&prefix, registry_part_bytes(service_key), seat,
                              (struct bytes){NULL, 0});
     struct table_scan scan;
     enum err err = table_scan(&scan, a->txn, TABLE_INDEXES, registry_key_bytes(&prefix));
@@ -387,9 +387,9 @@ static enum err remove_place(struct apply *a, const struct registry_place *place
 }
 
 /* The service lost an instance: touches it, or takes it away when that was the last one. */
-static enum err service_shrank(struct apply *a, const struct registry_key *service_key)
+static enum err service_shrank(struct apply *a, const struct registry_part *service_key)
 {
-    struct bytes key = registry_key_bytes(service_key);
+    struct bytes key = registry_part_bytes(service_key);
     struct registry_key prefix;
     registry_key_instance(&prefix, key, (struct bytes){NULL, 0});
     struct table_scan scan;
@@ -408,22 +408,22 @@ static enum err service_shrank(struct apply *a, const struct registry_key *servi
     return err == ERR_OK ? tomb_reap(a) : err;
 }
 
-enum err registry_instance_remove(struct apply *a, const struct registry_key *service_key,
+enum err registry_instance_remove(struct apply *a, const struct registry_part *service_key,
                                   struct bytes id, uint32_t node)
 {
     struct registry_instance instance;
-    struct registry_key seat;
+    struct registry_part seat;
     enum err err =
-        registry_instance_get(a->txn, registry_key_bytes(service_key), node, id, &instance);
+        registry_instance_get(a->txn, registry_part_bytes(service_key), node, id, &instance);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
     const struct registry_was was = {.node = node, .apart = instance.apart};
     const uint64_t address_hash = registry_address_hash(&instance);
     registry_key_seat(&seat, id, node, was.apart);
-    err = registry_instance_places(a, service_key, registry_key_bytes(&seat), remove_place, NULL);
+    err = registry_instance_places(a, service_key, registry_part_bytes(&seat), remove_place, NULL);
     if (err == ERR_OK) {
-        err = delete_instance_row(a, registry_key_bytes(service_key), id, &was, address_hash);
+        err = delete_instance_row(a, registry_part_bytes(service_key), id, &was, address_hash);
     }
     if (err == ERR_OK) {
         err = delete_instance_places(a, id, node);

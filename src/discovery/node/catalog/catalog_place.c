@@ -169,12 +169,30 @@ static enum err replace_row(struct catalog *c, uint32_t node, struct bytes id, s
     return err == ERR_OK ? table_put(txn, TABLE_PLACES, key, value) : err;
 }
 
+/* Writes the service's part of a 'p' or 's' key. A long name is replaced by the byte 1 and a
+ * 128-bit hash, because the instances at one address must sort within the first TABLE_KEY_ORDERED
+ * bytes. */
+static void write_service(struct writer *w, struct bytes service)
+{
+    if (service.len <= CATALOG_PLACE_NAME_MAX) {
+        catalog_write_lower(w, service);
+        return;
+    }
+    uint8_t storage[REGISTRY_NAME_MAX];
+    struct buf key = CATALOG_FIXED_BUF(storage);
+    struct writer lower = writer_of(&key);
+    catalog_write_lower(&lower, service);
+    write_u8(w, 1);
+    write_u64(w, hash_bytes((struct hash_seed){0, 1}, buf_bytes(&key)));
+    write_u64(w, hash_bytes((struct hash_seed){0, 2}, buf_bytes(&key)));
+}
+
 /* Writes a 'p' or 's' key up to and including the port. */
 static void write_place(struct writer *w, uint8_t kind, const struct registry_instance *instance,
                         struct bytes address)
 {
     write_u8(w, kind);
-    catalog_write_lower(w, instance->service);
+    write_service(w, instance->service);
     write_u8(w, 0);
     catalog_write_lower(w, address);
     write_u8(w, 0);

@@ -52,7 +52,8 @@ enum {
     CATALOG_SHARED = 's',
     CATALOG_COUNT = 'c',
     CATALOG_RECENT = 256,
-    CATALOG_PLACE_MAX = 32 + REGISTRY_NAME_MAX + REGISTRY_ADDRESS_MAX + REGISTRY_ID_MAX
+    CATALOG_PLACE_NAME_MAX = 128, /* a longer service name is hashed in 'p' and 's' keys */
+    CATALOG_PLACE_MAX = 32 + CATALOG_PLACE_NAME_MAX + REGISTRY_ADDRESS_MAX + REGISTRY_ID_MAX
 };
 
 /* The name of the critical check that is added to an instance without checks when no live node is

@@ -1,12 +1,14 @@
 /* Encodes and decodes the keys and values of the registry's records in the AP store (soft map). */
 #include "catalog/catalog_record.h"
 
+#include "ap_store/ap_store.h"
 #include "catalog/catalog_priv.h"
 #include "machine/machine.h"
 
 #include <assert.h>
 
 static_assert(CATALOG_KEY_MAX >= 1 + 4 + 8 + REGISTRY_CHECK_ID_MAX, "the key of health fits, too");
+static_assert((int)CATALOG_KEY_MAX <= (int)SOFT_KEY_MAX, "the AP store accepts every key");
 
 static bool has_life(enum catalog_record_kind kind)
 {

@@ -15,7 +15,8 @@ enum {
     /* Below feature level 4, a node may accept a larger Curator document without checking the
      * client's permission to register the instance. */
     DOCUMENT_THIRD_MAX = 64 * 1024,
-    PROVIDER_NAMES_MAX = 1004, /* bytes of an instance ID and an interface name together */
+    /* bytes of an instance ID and an interface name together */
+    PROVIDER_NAMES_MAX = REGISTRY_ID_MAX + REGISTRY_NAME_MAX,
     PROVIDER_KEY_MAX = PROVIDER_NAMES_MAX + 20,
     PROVIDED_MAX = REGISTRY_META_MAX * PROVIDER_KEY_MAX,
     /* Providers scanned per instance. Limited because each change triggers a scan. */
@@ -80,14 +81,15 @@ static enum err put_entry(struct catalog *c, struct registry_instance *instance,
                           bool out_of_service)
 {
     uint8_t room[1 + REGISTRY_ID_MAX];
-    const char *reason = NULL;
+    const char *reason = registry_name_length_fault(instance->service.len, c->level);
     struct bytes row = no_value;
     struct registry_entry old = {.instance = {.create_index = c->a.index}};
     instance->node = CATALOG_ZOOKEEPER_NODE;
     instance->weight_passing = 1;
     instance->weight_warning = 1;
     instance->origin = REGISTRY_ORIGIN_ZOOKEEPER;
-    if (registry_instance_check(instance, LEVEL_NEWEST, &reason) != ERR_OK) {
+    reason = reason != NULL ? reason : registry_id_length_fault(instance->id.len, c->level);
+    if (reason != NULL || registry_instance_check(instance, LEVEL_NEWEST, &reason) != ERR_OK) {
         metric_add(&c->unreadable, 1);
         log_omitted(instance->id, "the instance is not listed: %s", reason);
         return drop_entry(c, instance->id);

@@ -79,8 +79,12 @@ void api_service(const struct web_ask *ask)
     bool writes = ask->http->method == HTTP1_METHOD_PUT || ask->http->method == HTTP1_METHOD_DELETE;
     bool mode = take_end(ask, "/mode", &name);
     bool history = !mode && take_end(ask, "/history", &name);
+    const char *too_long =
+        registry_name_length_fault(name.len, node_level(ask->frontend->web->node));
     if (mode != writes) {
         web_refuse_method(ask->frontend, ask->http, mode ? "PUT, DELETE" : "GET");
+    } else if (too_long != NULL) {
+        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "%s", too_long);
     } else if (!registry_id_ok(name, REGISTRY_NAME_MAX)) {
         web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
                    "a service name must be 1 to %d bytes long, without control characters",

@@ -327,10 +327,13 @@ static void serve_row(const struct web_ask *ask, const struct path_row *row,
     if (err == ERR_OK) {
         err = http_percent_decode(names->name, HTTP_PLUS_IS_PLUS, arena, &names->name);
     }
+    const char *too_long =
+        registry_name_length_fault(names->app.len, node_level(ask->frontend->web->node));
     if (err != ERR_OK || key == NULL) {
         eureka_refuse(ask, err != ERR_OK ? err : ERR_FULL, NULL);
-    } else if (names->app.len > 0 && !eureka_key(names->app, key, &names->key)) {
-        eureka_refuse(ask, ERR_BAD_INPUT, "the app name exceeds %d bytes", REGISTRY_NAME_MAX);
+    } else if (too_long != NULL ||
+               (names->app.len > 0 && !eureka_key(names->app, key, &names->key))) {
+        eureka_refuse(ask, ERR_BAD_INPUT, "%s", too_long);
     } else if (row->handle == NULL) {
         eureka_list(ask, row->wish, names->key, names->name);
     } else if (names->key.len == 0 ||

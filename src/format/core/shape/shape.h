@@ -37,7 +37,8 @@ enum {
     /* Limit (bytes): All settings of one service, one route, or the gateway's defaults, encoded. */
     SHAPE_BYTES_MAX = 1024 * 1024,
     SHAPE_WAS_BYTES_MAX = 60 * 1024, /* the same below SHAPE_LARGE_LEVEL */
-    /* the feature level from which `was_items`, `was_most` and SHAPE_WAS_BYTES_MAX do not apply */
+    /* the feature level from which `was_items`, `was_most`, `was_key_bytes` and SHAPE_WAS_BYTES_MAX
+     * do not apply */
     SHAPE_LARGE_LEVEL = 4
 };
 
@@ -103,6 +104,8 @@ struct shape_field {
     uint64_t was_most;  /* if not 0, replaces `most` below SHAPE_LARGE_LEVEL */
     uint32_t items;     /* maximum number of items in a TEXTS or MAP field */
     uint32_t was_items; /* if not 0, replaces `items` below SHAPE_LARGE_LEVEL */
+    /* if not 0, the maximum length of a MAP's keys below SHAPE_LARGE_LEVEL, in bytes */
+    uint32_t was_key_bytes;
     /* for a MAP of numbers, the default for a key written without a value; 0 if a value is
      * required. In a MAP of PARTs, 1 gives such a key an empty row. */
     uint32_t alone;

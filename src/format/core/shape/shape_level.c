@@ -9,6 +9,7 @@ enum cause {
     CAUSE_FIELD, /* the field itself is newer */
     CAUSE_VALUE, /* `was_fault` rejects a value */
     CAUSE_ITEMS,
+    CAUSE_KEY_LENGTH,
     CAUSE_LENGTH,
     CAUSE_NUMBER,
     CAUSE_ROW_SIZE
@@ -33,6 +34,9 @@ static struct finding find_in_item(const struct shape_field *field, struct reade
     struct bytes text = read_blob(r, reader_left(r));
     if (field->level > level && field->was_fault(text) != NULL) {
         return (struct finding){field, CAUSE_VALUE};
+    }
+    if (exceeds(text.len, field->was_key_bytes, level)) {
+        return (struct finding){field, CAUSE_KEY_LENGTH};
     }
     if (field->kind == SHAPE_MAP && field->of != SHAPE_TEXT && field->of != SHAPE_PART) {
         return (struct finding){exceeds(read_varint(r), field->was_most, level) ? field : NULL,
@@ -116,6 +120,9 @@ enum err shape_check_level(const struct shape *shape, struct bytes row, uint32_t
     case CAUSE_ITEMS:
         return err_note_set(note, ERR_UNSUPPORTED, "\"%s\" with more than %u items " REQUIRES, name,
                             found.field->was_items, large, level);
+    case CAUSE_KEY_LENGTH:
+        return err_note_set(note, ERR_UNSUPPORTED, "a name in \"%s\" above %u bytes " REQUIRES,
+                            name, found.field->was_key_bytes, large, level);
     case CAUSE_LENGTH:
     case CAUSE_NUMBER:
         return err_note_set(

@@ -9,7 +9,8 @@
 
 enum {
     WHY_MAX = 200,
-    SHOWN_MAX = 60 /* bytes of an anchor's name in an error message */
+    IMPLICIT_KEY_MAX = 1024, /* characters of a key without "? " (YAML 1.2, section 7.4.2) */
+    SHOWN_MAX = 60           /* bytes of an anchor's name in an error message */
 };
 
 #define NO_BREAK      "\xc2\xa0"
@@ -383,6 +384,11 @@ static enum err refuse_problem(struct build *build, struct bytes text)
         if (find_no_break(line) < line.len) {
             return refuse_at(build, &cause, SAYS_NO_BREAK);
         }
+    }
+    if (sign == ':' && begin->column > IMPLICIT_KEY_MAX) {
+        return refuse_at(build, begin,
+                         "unexpected \":\": if the key has more than 1024 characters with its "
+                         "quotes, write \"? \" before it");
     }
     if (strstr(problem, "mapping values are not allowed") != NULL) {
         return refuse_at(build, &mark,

@@ -9,7 +9,7 @@
 
 enum {
     BODY_MAX = 4096,
-    KEY_MAX = 512,
+    KEY_MAX = 4096, /* fits a node, a service name and an instance ID */
     NODE_MAX = 24,
     COLUMNS = 8
 };

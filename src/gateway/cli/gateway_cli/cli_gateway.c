@@ -4,6 +4,7 @@
 #include "grid/grid.h"
 #include "level/level.h"
 #include "mem/mem.h"
+#include "route/route.h"
 #include "text/text.h"
 #include "json/json_out.h"
 
@@ -14,7 +15,7 @@ static const struct bytes NO_BODY = {NULL, 0};
 
 enum {
     FILE_BYTES_MAX = 8 * 1024 * 1024,
-    CELL_MAX = 512,
+    CELL_MAX = 16 + ROUTE_SERVICE_MAX,
     WORD_MAX = 4096 + 2, /* a path, with its @ */
     SUFFIX_MAX = 48,
     TOLD_MAX = 20

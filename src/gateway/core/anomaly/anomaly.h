@@ -25,7 +25,7 @@ enum {
     ANOMALY_WINDOW_S = 15,
     /* Bucket 0 counts latencies below 16 us, and bucket i those from 8 << i to 16 << i us. */
     ANOMALY_BUCKETS = 26,
-    ANOMALY_NAME_MAX = 254, /* longest service name in a report's key */
+    ANOMALY_NAME_MAX = 1024, /* longest service name in a report's key */
     ANOMALY_REPORT_BYTES = 16
 };
 

@@ -215,7 +215,7 @@ static const struct shape BASIC = SHAPE_OF(BASIC_FIELDS);
 
 static const struct shape_field FORWARD_FIELDS[] = {
     {FIELD(forward, service, "service", 1, TEXT), .form = SHAPE_LOWER,
-     .fault = route_service_fault},
+     .fault = route_service_fault, .was_most = ROUTE_WAS_SERVICE_MAX},
     {FIELD(forward, path, "path", 2, TEXT), .most = AUTH_TEXT_MAX, .fault = path_fault},
     {FIELD(forward, headers, "headers", 3, TEXTS), .items = AUTH_HEADERS_MAX, .was_items = 16,
      .fault = header_fault},

@@ -36,7 +36,8 @@ enum {
     /* Limit (bytes): A path in a route. */
     ROUTE_PATH_MAX = 1024,
     /* Limit (bytes): The name of a service in the gateway file. */
-    ROUTE_SERVICE_MAX = 128,
+    ROUTE_SERVICE_MAX = 1024,
+    ROUTE_WAS_SERVICE_MAX = 128, /* the same below SHAPE_LARGE_LEVEL */
     /* Limit (count): Items in each list of headers, query parameters or services of a route. */
     ROUTE_ITEMS_MAX = 256,
     /* Limit (count): CORS origins of a route. */

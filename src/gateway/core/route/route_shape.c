@@ -57,7 +57,7 @@ const char *route_service_fault(struct bytes service)
         }
     }
     return service.len == 0 || service.len > ROUTE_SERVICE_MAX
-               ? "a service name must be 1 to 128 characters long"
+               ? "a service name must be 1 to 1024 bytes long"
                : NULL;
 }
 
@@ -218,7 +218,8 @@ static const struct shape RATE = SHAPE_OF(RATE_FIELDS);
 
 static const struct shape_field FALLBACK_FIELDS[] = {
     {.name = "service", .number = 1, .kind = SHAPE_TEXT, .form = SHAPE_LOWER,
-     .fault = route_service_fault, .at = offsetof(struct route_fallback, service)},
+     .fault = route_service_fault, .was_most = ROUTE_WAS_SERVICE_MAX,
+     .at = offsetof(struct route_fallback, service)},
     {.name = "status", .number = 2, .kind = SHAPE_COUNT, .least = 200, .most = 599,
      .at = offsetof(struct route_fallback, status)},
     {.name = "type", .number = 3, .kind = SHAPE_TEXT, .most = ROUTE_VALUE_MAX,
@@ -261,7 +262,7 @@ static const struct shape_field FIELDS[] = {
     {.name = "to", .number = 5, .kind = SHAPE_MAP, .of = SHAPE_COUNT, .items = ROUTE_ITEMS_MAX,
      .was_items = ROUTE_WAS_ITEMS_MAX,
      .form = SHAPE_LOWER, .most = 1000000, .alone = 1, .fault = route_service_fault,
-     .at = offsetof(struct route, to)},
+     .was_key_bytes = ROUTE_WAS_SERVICE_MAX, .at = offsetof(struct route, to)},
     {.name = "redirect", .number = 6, .kind = SHAPE_PART, .part = &REDIRECT,
      .given = offsetof(struct route, redirect.given), .at = offsetof(struct route, redirect)},
     {.name = "rewrite", .number = 7, .kind = SHAPE_PART, .part = &REWRITE,
@@ -273,7 +274,7 @@ static const struct shape_field FIELDS[] = {
     {.name = "mirror", .number = 10, .kind = SHAPE_MAP, .of = SHAPE_SHARE,
      .items = ROUTE_MIRRORS_MAX, .was_items = 4,
      .form = SHAPE_LOWER, .most = 1000, .alone = 1000, .fault = route_service_fault,
-     .at = offsetof(struct route, mirror)},
+     .was_key_bytes = ROUTE_WAS_SERVICE_MAX, .at = offsetof(struct route, mirror)},
     {.name = "cors", .number = 11, .kind = SHAPE_PART, .part = &CORS,
      .given = offsetof(struct route, cors.given), .at = offsetof(struct route, cors)},
     {.name = "gzip", .number = 12, .kind = SHAPE_FLAG, .at = offsetof(struct route, gzip)},
@@ -290,7 +291,8 @@ static const struct shape_field FIELDS[] = {
     {.name = "fallback", .number = 18, .kind = SHAPE_PART, .part = &FALLBACK,
      .given = offsetof(struct route, fallback.given), .at = offsetof(struct route, fallback)},
     {.name = "breaker", .number = 19, .kind = SHAPE_TEXT, .form = SHAPE_LOWER,
-     .fault = route_service_fault, .at = offsetof(struct route, breaker)},
+     .fault = route_service_fault, .was_most = ROUTE_WAS_SERVICE_MAX,
+     .at = offsetof(struct route, breaker)},
     {.name = "idle_timeout", .number = 20, .kind = SHAPE_TIME, .least = 1,
      .at = offsetof(struct route, idle_timeout)},
     {.name = "tunnel_timeout", .number = 21, .level = 2, .kind = SHAPE_TIME, .least = 1,

@@ -39,16 +39,34 @@ const struct shape_field *traffic_newer(enum table_id table, struct bytes fields
     return shape_newer(table == TABLE_ROUTES ? &ROUTE_SHAPE : &POLICY_SHAPE, fields, level);
 }
 
-enum err traffic_change_put(enum table_id table, struct bytes key, struct bytes fields,
-                            struct buf *to)
+size_t traffic_key_max(enum table_id table, uint8_t version)
+{
+    if (table != TABLE_POLICIES) {
+        return ROUTE_ID_MAX;
+    }
+    return version < SHAPE_LARGE_LEVEL ? ROUTE_WAS_SERVICE_MAX : TRAFFIC_KEY_MAX;
+}
+
+/* Appends the table and key of an operation, and raises the body's version if the key needs it. */
+static struct writer begin_operation(enum table_id table, struct bytes key, struct buf *to)
 {
     struct writer w = writer_of(to);
     CHECK(to->len > 0); /* begun */
-    while (to->data[0] < TRAFFIC_BODY_NEWEST && traffic_newer(table, fields, to->data[0]) != NULL) {
-        to->data[0]++;
+    if (table == TABLE_POLICIES && key.len > traffic_key_max(table, to->data[0])) {
+        to->data[0] = TRAFFIC_BODY_NEWEST;
     }
     write_u8(&w, (uint8_t)table);
     write_blob(&w, key);
+    return w;
+}
+
+enum err traffic_change_put(enum table_id table, struct bytes key, struct bytes fields,
+                            struct buf *to)
+{
+    struct writer w = begin_operation(table, key, to);
+    while (to->data[0] < TRAFFIC_BODY_NEWEST && traffic_newer(table, fields, to->data[0]) != NULL) {
+        to->data[0]++;
+    }
     write_u8(&w, 1);
     write_blob(&w, fields);
     return w.err;
@@ -56,9 +74,7 @@ enum err traffic_change_put(enum table_id table, struct bytes key, struct bytes 
 
 enum err traffic_change_remove(enum table_id table, struct bytes key, struct buf *to)
 {
-    struct writer w = writer_of(to);
-    write_u8(&w, (uint8_t)table);
-    write_blob(&w, key);
+    struct writer w = begin_operation(table, key, to);
     write_u8(&w, 0);
     return w.err;
 }
@@ -107,10 +123,10 @@ struct word {
     struct bytes fields;
 };
 
-static bool read_word(struct reader *r, struct word *ret_word)
+static bool read_word(struct reader *r, uint8_t version, struct word *ret_word)
 {
     struct word word = {.table = (enum table_id)read_u8(r)};
-    word.key = read_blob(r, TRAFFIC_KEY_MAX);
+    word.key = read_blob(r, traffic_key_max(word.table, version));
     uint8_t there = read_u8(r);
     word.there = there == 1;
     if (word.there) {
@@ -189,8 +205,9 @@ static enum err check_words(struct apply *a, struct reader r, uint8_t version)
     struct word word;
     enum err err = ERR_OK;
     while (reader_left(&r) > 0 && err == ERR_OK && a->result->err == ERR_OK) {
-        err = read_word(&r, &word) ? check_word(a, &word, &growth)
-                                   : apply_refuse(a, ERR_BAD_INPUT, "the change is malformed");
+        err = read_word(&r, version, &word)
+                  ? check_word(a, &word, &growth)
+                  : apply_refuse(a, ERR_BAD_INPUT, "the change is malformed");
     }
     if (err == ERR_OK && a->result->err == ERR_OK && !reader_ok(&r)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the change is malformed");
@@ -203,7 +220,7 @@ static enum err do_words(struct apply *a, struct bytes note, struct reader *r)
     struct traffic_work work;
     struct word word;
     enum err err = traffic_work_begin(a, note, &work);
-    while (err == ERR_OK && reader_left(r) > 0 && read_word(r, &word)) {
+    while (err == ERR_OK && reader_left(r) > 0 && read_word(r, TRAFFIC_BODY_NEWEST, &word)) {
         err = traffic_work_set(&work, word.table, word.key, word.there ? &word.fields : NULL, 0);
     }
     if (err == ERR_OK) {
@@ -274,7 +291,8 @@ enum err traffic_apply(struct apply *a, uint16_t kind, struct bytes body)
     uint8_t version = read_u8(&r);
     bool grows = kind == TRAFFIC_CMD_CHANGE || kind == TRAFFIC_CMD_AGAIN;
     uint8_t newest = grows ? TRAFFIC_BODY_NEWEST : TRAFFIC_BODY_FIRST;
-    if (reader_ok(&r) && (version < TRAFFIC_BODY_FIRST || version > newest)) {
+    const bool is_long_order = kind == TRAFFIC_CMD_ORDER && version == SHAPE_LARGE_LEVEL;
+    if (reader_ok(&r) && !is_long_order && (version < TRAFFIC_BODY_FIRST || version > newest)) {
         return ERR_UNSUPPORTED;
     }
     switch (kind) {
@@ -283,7 +301,7 @@ enum err traffic_apply(struct apply *a, uint16_t kind, struct bytes body)
     case TRAFFIC_CMD_ROLLBACK:
         return traffic_apply_rollback(a, &r);
     case TRAFFIC_CMD_ORDER:
-        return traffic_apply_order(a, &r);
+        return traffic_apply_order(a, &r, version);
     case TRAFFIC_CMD_AGAIN:
         return apply_again(a, &r, version);
     default:

@@ -47,7 +47,8 @@ enum {
     TRAFFIC_BYTES_MAX = 4 * 1024 * 1024,
     TRAFFIC_VERSIONS_MAX = 100, /* maximum versions kept in the history */
     TRAFFIC_HISTORY_BYTES_MAX = 16 * 1024 * 1024,
-    TRAFFIC_KEY_MAX = 128, /* maximum bytes of a route ID or service name */
+    TRAFFIC_KEY_MAX = 1024,      /* maximum bytes of a row's key, which a service name can reach */
+    TRAFFIC_INSTANCE_MAX = 1280, /* maximum bytes of the instance in an order */
     TRAFFIC_WHO_MAX = 128,
     TRAFFIC_NOTE_MAX = 128
 };

@@ -51,7 +51,7 @@ enum err traffic_set_fleets(struct apply *a, struct bytes service, const struct 
 {
     struct buf key;
     struct buf fields;
-    buf_init(&key, TRAFFIC_KEY_MAX);
+    buf_init(&key, ROUTE_ID_MAX);
     buf_init(&fields, SHAPE_BYTES_MAX);
     struct writer w = writer_of(&key);
     write_raw(&w, TRAFFIC_FLEET);

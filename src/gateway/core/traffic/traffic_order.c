@@ -5,16 +5,24 @@
 #include "traffic/traffic_priv.h"
 
 enum {
-    INSTANCE_MAX = 512,
-    KEY_MAX = TRAFFIC_KEY_MAX + 1 + INSTANCE_MAX,
+    WAS_INSTANCE_MAX = 512, /* replaces TRAFFIC_INSTANCE_MAX below SHAPE_LARGE_LEVEL */
+    KEY_MAX = TRAFFIC_KEY_MAX + 1 + TRAFFIC_INSTANCE_MAX,
     ROW_BYTES = 2
 };
 
 static bool order_ok(const struct traffic_order *order)
 {
-    return route_service_fault(order->service) == NULL && order->instance.len <= INSTANCE_MAX &&
+    return route_service_fault(order->service) == NULL &&
+           order->instance.len <= TRAFFIC_INSTANCE_MAX &&
            memchr(order->service.data, 0, order->service.len) == NULL &&
            order->order <= BREAKER_FORCED_CLOSED;
+}
+
+uint8_t traffic_order_version(const struct traffic_order *order)
+{
+    return order->service.len > ROUTE_WAS_SERVICE_MAX || order->instance.len > WAS_INSTANCE_MAX
+               ? SHAPE_LARGE_LEVEL
+               : TRAFFIC_BODY_FIRST;
 }
 
 enum err traffic_order_encode(const struct traffic_order *order, struct buf *to)
@@ -23,7 +31,7 @@ enum err traffic_order_encode(const struct traffic_order *order, struct buf *to)
         return ERR_BAD_INPUT;
     }
     struct writer w = writer_of(to);
-    write_u8(&w, APPLY_BODY_VERSION);
+    write_u8(&w, traffic_order_version(order));
     write_blob(&w, order->service);
     write_blob(&w, order->instance);
     write_u8(&w, order->order);
@@ -72,14 +80,14 @@ static enum err put(struct apply *a, struct bytes key, uint8_t order)
     return err == ERR_OK ? apply_put(a, TABLE_ORDERS, key, bytes_of(row, sizeof(row))) : err;
 }
 
-enum err traffic_apply_order(struct apply *a, struct reader *r)
+enum err traffic_apply_order(struct apply *a, struct reader *r, uint8_t version)
 {
     uint8_t key[KEY_MAX];
     struct bytes old;
     struct traffic_order order = {.service = read_blob(r, TRAFFIC_KEY_MAX)};
-    order.instance = read_blob(r, INSTANCE_MAX);
+    order.instance = read_blob(r, TRAFFIC_INSTANCE_MAX);
     order.order = read_u8(r);
-    if (!apply_body_whole(r) || !order_ok(&order)) {
+    if (!apply_body_whole(r) || !order_ok(&order) || traffic_order_version(&order) > version) {
         return apply_refuse(a, ERR_BAD_INPUT, "the circuit breaker command is malformed");
     }
     struct bytes whole = bytes_of(key, order.service.len);

@@ -48,7 +48,7 @@ ERR_CHECKED enum err traffic_put_fleets(struct apply *a, struct bytes key, struc
 /* Adds the number of deployed services' routes to `*routes`. */
 ERR_CHECKED enum err traffic_add_fleets(struct table_txn *txn, uint32_t *routes);
 ERR_CHECKED enum err traffic_apply_rollback(struct apply *a, struct reader *r);
-ERR_CHECKED enum err traffic_apply_order(struct apply *a, struct reader *r);
+ERR_CHECKED enum err traffic_apply_order(struct apply *a, struct reader *r, uint8_t version);
 
 /* Validates a route or policy row for a command body of the given version. Returns an error
  * message, or NULL if the row is valid. */
@@ -57,6 +57,12 @@ const char *traffic_row_fault(enum table_id table, struct bytes key, struct byte
 /* True if a stored row of any of the gateway's tables is valid in a command body of the given
  * version. */
 bool traffic_stored_ok(enum table_id table, struct bytes key, struct bytes value, uint8_t version);
+
+/* Returns the maximum length of a key of TABLE_ROUTES or TABLE_POLICIES in a body of this
+ * version. */
+size_t traffic_key_max(enum table_id table, uint8_t version);
+/* Returns the lowest body version that can hold the order. */
+uint8_t traffic_order_version(const struct traffic_order *order);
 
 /* An encoded key of TABLE_TRAFFIC. */
 struct traffic_key {

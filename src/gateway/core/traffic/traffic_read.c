@@ -156,7 +156,8 @@ enum err traffic_version_rows(struct table_txn *txn, uint64_t version,
 static bool row_ok(enum table_id table, struct bytes key, struct bytes value, uint8_t version)
 {
     struct traffic_row row;
-    return (table == TABLE_ROUTES || table == TABLE_POLICIES) && key.len <= TRAFFIC_KEY_MAX &&
+    return (table == TABLE_ROUTES || table == TABLE_POLICIES) &&
+           key.len <= traffic_key_max(table, version) &&
            traffic_row_decode(key, value, &row) == ERR_OK &&
            traffic_row_fault(table, key, row.fields, version) == NULL;
 }
@@ -173,8 +174,9 @@ static bool history_ok(struct bytes key, struct bytes value, uint8_t body_versio
         enum table_id table = (enum table_id)key.data[TRAFFIC_NUMBER_BYTES];
         bool known = table == TABLE_ROUTES || table == TABLE_POLICIES;
         return !traffic_is_fleets(table, row) &&
-               (value.len == 0 ? known && row.len > 0 && row.len <= TRAFFIC_KEY_MAX
-                               : row_ok(table, row, value, body_version));
+               (value.len == 0
+                    ? known && row.len > 0 && row.len <= traffic_key_max(table, body_version)
+                    : row_ok(table, row, value, body_version));
     }
     struct traffic_key zero = traffic_key_of(0);
     return bytes_eq(key, traffic_key_bytes(&zero))
@@ -188,6 +190,7 @@ bool traffic_stored_ok(enum table_id table, struct bytes key, struct bytes value
     if (table == TABLE_TRAFFIC) {
         return history_ok(key, value, version);
     }
-    return table == TABLE_ORDERS ? traffic_order_decode(key, value, &order) == ERR_OK
+    return table == TABLE_ORDERS ? traffic_order_decode(key, value, &order) == ERR_OK &&
+                                       traffic_order_version(&order) <= version
                                  : row_ok(table, key, value, version);
 }

@@ -155,8 +155,11 @@ static enum err put_service(void *context, const struct traffic_row *row)
     }
     begin_part(lines, BYTES_LITERAL("services:\n"));
     put_fault(lines, TABLE_POLICIES, row, BYTES_LITERAL("  "));
-    put(lines, BYTES_LITERAL("  "));
+    /* A long name may exceed the 1,024 characters that YAML allows for a key without "? ". */
+    const bool is_explicit = row->key.len > ROUTE_WAS_SERVICE_MAX;
+    put(lines, bytes_of_str(is_explicit ? "  ? " : "  "));
     put_name(lines, row->key);
+    put(lines, bytes_of_str(is_explicit ? "\n  " : ""));
     put(lines, row->fields.len > 0 ? BYTES_LITERAL(":\n") : BYTES_LITERAL(": {}\n"));
     put_fields(lines, TABLE_POLICIES, row->fields, BYTES_LITERAL("    "));
     return lines->err;

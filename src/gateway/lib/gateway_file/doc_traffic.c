@@ -201,6 +201,11 @@ static enum err read_policy(struct reading *reading, struct doc *node, struct by
     if (fault != NULL) {
         return refuse(at, reading->note, fault);
     }
+    if (key.len > ROUTE_WAS_SERVICE_MAX && reading->level < SHAPE_LARGE_LEVEL) {
+        return refuse(
+            at, reading->note,
+            "a service name above 128 bytes requires feature version 4: see \"flotilla status\"");
+    }
     const bool is_service = !bytes_eq(key, POLICY_OF_ALL) && node->kind == DOC_MAP;
     for (const struct doc *in = is_service ? node->first : NULL; in != NULL; in = in->next) {
         if (policy_is_gateway_wide(in->name->text)) {

@@ -20,14 +20,16 @@ enum {
     METHOD_MAX = 32,
     HOST_MAX = 255,
     LOGGED_PATH_MAX = 256,
-    LOGGED_SUBJECT_MAX = 256
+    LOGGED_SUBJECT_MAX = 256,
+    ESCAPED_BYTES = 6, /* the longest escape sequence for one byte: "\\u0001" */
+    OTHER_TEXTS_MAX = GW_REQUEST_ID_MAX + METHOD_MAX + HOST_MAX + LOGGED_PATH_MAX + ROUTE_ID_MAX +
+                      LOGGED_SUBJECT_MAX,
+    CODES_MAX = 512, /* addresses, reason codes and quotes */
+    /* What remains for escaped texts, if all other texts need no escapes. */
+    QUOTED_MAX = REQUEST_TEXTS_BYTES_MAX - OTHER_TEXTS_MAX - CODES_MAX
 };
 
-/* All texts, six times escaped ("\\u0001"), and the addresses and codes. */
-_Static_assert(6 * (GW_REQUEST_ID_MAX + METHOD_MAX + HOST_MAX + LOGGED_PATH_MAX + ROUTE_ID_MAX +
-                    GW_SERVICE_NAME_MAX + LOGGED_SUBJECT_MAX) +
-                       1024 <=
-                   REQUEST_TEXTS_BYTES_MAX,
+_Static_assert(ESCAPED_BYTES *OTHER_TEXTS_MAX + GW_SERVICE_NAME_MAX <= QUOTED_MAX,
                "a line always fits");
 
 static void give_page(struct gateway_edge *edge)
@@ -122,6 +124,14 @@ static void set_ids(struct request_entry *entry, const struct gw_exchange *ex)
     entry->flags |= bytes_eq(ex->request_id, ex->trace_id) ? REQUEST_ID_IS_TRACE_ID : 0u;
 }
 
+/* Returns how much of the service name fits in the entry: all of it, unless both the name and the
+ * texts in `quoted` need many escapes. */
+static size_t service_bytes_max(struct bytes name, const struct buf *quoted)
+{
+    const size_t max = (QUOTED_MAX - quoted->len) / ESCAPED_BYTES;
+    return name.len <= max || is_plain(name) ? GW_SERVICE_NAME_MAX : max;
+}
+
 static void set_texts(struct request_entry *entry, const struct gw_exchange *ex)
 {
     const struct bytes none = {NULL, 0};
@@ -139,7 +149,8 @@ static void set_texts(struct request_entry *entry, const struct gw_exchange *ex)
     texts[REQUEST_SUBJECT] = escaped(quoted, gw_identity_subject(ex), LOGGED_SUBJECT_MAX);
     texts[REQUEST_ROUTE] =
         ex->match.rule != NULL ? escaped(quoted, ex->match.rule->route.id, ROUTE_ID_MAX) : none;
-    texts[REQUEST_SERVICE] = escaped(quoted, ex->service_name, GW_SERVICE_NAME_MAX);
+    texts[REQUEST_SERVICE] =
+        escaped(quoted, ex->service_name, service_bytes_max(ex->service_name, quoted));
     texts[REQUEST_ENDPOINT] = ex->endpoint != NULL ? bytes_of_str(ex->endpoint->addr_text) : none;
     texts[REQUEST_BREAKER] = ex->reason != NULL && ex->service != NULL
                                  ? bytes_of_str(breaker_state_name(ex->judge->breaker.own.state))

@@ -10,8 +10,8 @@
 #include <stdio.h>
 
 enum {
-    LINE = 64, /* bytes of a cache line */
-    LABELS_MAX = 4096
+    LINE = 64,            /* bytes of a cache line */
+    LABELS_MAX = 5 * 1024 /* a service name and an instance ID, with every byte escaped */
 };
 
 _Static_assert((int)BREAKER_RESULTS <= (int)GW_RESULTS, "each result has its place");
@@ -103,7 +103,7 @@ static char *make_labels(enum gw_series_kind kind, struct bytes group, struct by
     if (err == ERR_OK && kind == GW_SERIES_INSTANCE) {
         err = put_label(&text, "instance", name);
     }
-    CHECK(err == ERR_OK); /* names have at most 255 bytes */
+    CHECK(err == ERR_OK); /* see LABELS_MAX */
     char *labels = mem_dup_bytes(buf_bytes(&text));
     buf_done(&text);
     return labels;

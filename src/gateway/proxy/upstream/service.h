@@ -18,7 +18,7 @@ struct traffic_order;
 struct traffic_service;
 
 enum {
-    GW_SERVICE_NAME_MAX = 128,
+    GW_SERVICE_NAME_MAX = 1024,
     GW_ENDPOINTS_MAX = 65536 /* per service; further endpoints are ignored */
 };
 

@@ -11,6 +11,7 @@
 #include "breaker/breaker_news.h"
 #include "gateway/gateway_mount.h"
 #include "proxy_state/edge.h"
+#include "registry/registry.h"
 #include "traffic/traffic.h"
 #include "traffic/traffic_table.h"
 #include "upstream/endpoint.h"
@@ -21,8 +22,15 @@
 #include "json/json_out.h"
 
 enum {
-    ORDER_BYTES_MAX = 1024 /* encoded */
+    ORDER_BYTES_MAX = 16 + TRAFFIC_KEY_MAX + TRAFFIC_INSTANCE_MAX /* encoded */
 };
+
+_Static_assert((int)REGISTRY_NAME_MAX == (int)GW_SERVICE_NAME_MAX &&
+                   (int)REGISTRY_NAME_MAX == (int)TRAFFIC_KEY_MAX &&
+                   (int)REGISTRY_ID_MAX == (int)TRAFFIC_INSTANCE_MAX,
+               "the gateway can name every service and instance of the registry");
+_Static_assert(GW_SERVICE_NAME_MAX + 1 + NET_ADDR_TEXT_MAX <= NEWS_KEY_MAX,
+               "the state of every circuit breaker can be broadcast");
 
 /* --- GET --- */
 
@@ -143,6 +151,14 @@ static enum err read_order(struct bytes name, uint8_t *ret_order)
     return ERR_BAD_INPUT;
 }
 
+static enum err check_lengths(const struct traffic_order *order, uint32_t level,
+                              struct err_note *note)
+{
+    const char *fault = registry_name_length_fault(order->service.len, level);
+    fault = fault != NULL ? fault : registry_id_length_fault(order->instance.len, level);
+    return fault != NULL ? err_note_set(note, ERR_BAD_INPUT, "%s", fault) : ERR_OK;
+}
+
 static void put(const struct web_ask *ask)
 {
     struct traffic_order order = {.order = BREAKER_AUTO};
@@ -161,6 +177,9 @@ static void put(const struct web_ask *ask)
             &note, ERR_BAD_INPUT,
             "\"service\" and \"order\" (open, closed or auto) are required: \"service\" is the "
             "service name, and \"order\" is the state to set its circuit breaker to");
+    }
+    if (err == ERR_OK) {
+        err = check_lengths(&order, node_level(ask->frontend->web->node), &note);
     }
     if (err == ERR_OK) {
         struct buf body;

@@ -250,7 +250,7 @@ ERR_CHECKED enum err table_each(struct table_txn *txn, enum table_id table, stru
 enum {
     /* Rows per chunk. This takes well under a millisecond, even with many lookups per row. */
     TABLE_PART_ROWS = 64,
-    TABLE_MARK_KEY_MAX = 2048 /* a chunk never ends at a key longer than this */
+    TABLE_MARK_KEY_MAX = 4096 /* a chunk never ends at a key longer than this */
 };
 
 struct table_mark {

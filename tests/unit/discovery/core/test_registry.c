@@ -872,6 +872,49 @@ static void checks_out_of_limits_are_refused(void **state)
     assert_int_equal(registry_check_check(&c, LEVEL_NEWEST, &reason), ERR_BAD_INPUT);
 }
 
+/* Runs the encoded command as version 2, which must fail with `err`, and then as version 4. */
+static void assert_needs_version_4(struct world *w, uint16_t kind, enum err err)
+{
+    struct buf body;
+    buf_init(&body, w->body.len);
+    assert_int_equal(buf_append(&body, buf_bytes(&w->body)), ERR_OK);
+    assert_int_equal(w->body.data[0], LEVEL_FOURTH);
+    w->body.data[0] = LEVEL_SECOND;
+    assert_int_equal(world_run(w, kind), err);
+    assert_int_equal(buf_append(&w->body, buf_bytes(&body)), ERR_OK);
+    assert_int_equal(world_run(w, kind), ERR_OK);
+    buf_done(&body);
+}
+
+static void released_commands_keep_their_limits_on_names_and_ids(void **state)
+{
+    struct world *w = *state;
+    uint8_t text[REGISTRY_RELEASED_CHECK_ID_MAX + 1];
+    memset(text, 'x', sizeof(text));
+    struct registry_instance instance = web(1);
+    const struct registry_register reg = {.level = LEVEL_NEWEST, .instance = &instance};
+    instance.service = bytes_of(text, REGISTRY_RELEASED_NAME_MAX + 1);
+    assert_int_equal(registry_register_encode(&reg, &w->body), ERR_OK);
+    assert_needs_version_4(w, REGISTRY_CMD_SERVICE_REGISTER, ERR_TOO_LARGE);
+    assert_int_equal(registry_mode_encode(instance.service, REGISTRY_CP, &w->body), ERR_OK);
+    assert_needs_version_4(w, REGISTRY_CMD_MODE, ERR_BAD_INPUT);
+
+    instance = web(1);
+    instance.id = bytes_of(text, REGISTRY_RELEASED_ID_MAX + 1);
+    assert_int_equal(registry_register_encode(&reg, &w->body), ERR_OK);
+    assert_needs_version_4(w, REGISTRY_CMD_SERVICE_REGISTER, ERR_TOO_LARGE);
+    const struct registry_maintenance maintenance = {
+        .node = 1, .instance_id = instance.id, .enable = true};
+    assert_int_equal(registry_maintenance_encode(&maintenance, &w->body), ERR_OK);
+    assert_needs_version_4(w, REGISTRY_CMD_MAINTENANCE, ERR_TOO_LARGE);
+
+    struct registry_check check = ttl_check("");
+    check.node = 1;
+    check.id = bytes_of(text, sizeof(text));
+    assert_int_equal(registry_check_register_encode(&check, &w->body), ERR_OK);
+    assert_needs_version_4(w, REGISTRY_CMD_CHECK_REGISTER, ERR_TOO_LARGE);
+}
+
 static void largest_registration_fits_and_is_found(void **state)
 {
     struct world *w = *state;
@@ -1084,6 +1127,7 @@ int main(void)
         WORLD_TEST(instances_out_of_limits_are_refused),
         WORLD_TEST(checks_out_of_limits_are_refused),
         WORLD_TEST(largest_registration_fits_and_is_found),
+        WORLD_TEST(released_commands_keep_their_limits_on_names_and_ids),
         WORLD_TEST(only_metadata_beyond_the_released_limits_needs_version_4),
         WORLD_TEST(shortened_output_says_how_long_it_was),
         WORLD_TEST(bodies_have_golden_bytes),
