@@ -42,8 +42,8 @@ bool canary_has_failed(const struct canary_tally *canary, const struct canary_ta
 bool canary_is_frequent(uint64_t count, uint64_t chances, uint64_t stable_chances,
                         const struct manifest_fail *limit);
 
-/* Encodes a tally into `dest`, for a deployment's `baseline` field. canary_tally_decode returns an
- * empty tally for input that is not such an encoding. */
+/* Encodes the counts into `dest`, for a deployment's `baseline` field. canary_tally_decode returns
+ * zero counts for input that is not such an encoding. */
 struct bytes canary_tally_encode(const struct canary_tally *tally,
                                  uint8_t dest[CANARY_TALLY_BYTES]);
 struct canary_tally canary_tally_decode(struct bytes baseline);

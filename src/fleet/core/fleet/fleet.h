@@ -264,7 +264,7 @@ enum fleet_cause {
 /* The status of an instance as reported by its node. The row has the same number as the
  * instance. */
 struct fleet_report {
-    uint64_t born;   /* copy of the instance's `born` */
+    uint64_t born;   /* copy of the instance's `created_index` */
     uint32_t state;  /* enum fleet_state */
     clk_ms state_ms; /* when `state` or `restarts` last changed; set when the report is applied */
     /* true if the registry shows the instance as passing on all nodes that its node can reach */
@@ -405,9 +405,9 @@ enum fleet_verb {
     FLEET_REMOVE
 };
 
-/* Encodes an ORDER command, which performs `verb` on the service `name`. The result value is the
- * new release's number for FLEET_ROLLBACK, and the new run's number for FLEET_RUN_JOB. The command
- * may be rejected with ERR_NOT_FOUND, ERR_BAD_INPUT, ERR_CONFLICT or ERR_FULL. */
+/* Encodes an ORDER command, which performs `operation` on the service `name`. The result value is
+ * the new release's number for FLEET_ROLLBACK, and the new run's number for FLEET_RUN_JOB. The
+ * command may be rejected with ERR_NOT_FOUND, ERR_BAD_INPUT, ERR_CONFLICT or ERR_FULL. */
 ERR_CHECKED enum err fleet_order_encode(enum fleet_verb verb, struct bytes name, uint32_t number,
                                         struct buf *to);
 /* Encodes a RUN command, which is FLEET_RUN_JOB with `arguments` as in struct fleet_row. */
@@ -421,8 +421,8 @@ ERR_CHECKED enum err fleet_offer_encode(uint32_t node, const struct fleet_node *
                                         struct buf *to);
 
 /* Starts a REPORT command; append FLEET_REPORT rows to it with fleet_put. When the command is
- * applied, a row is skipped if its instance does not exist, has a different `born`, or has already
- * ended. */
+ * applied, a row is skipped if its instance does not exist, has a different `created_index`, or has
+ * already ended. */
 ERR_CHECKED enum err fleet_report_begin(struct buf *to);
 /* Starts a PLAN command. Follow it with one section per service (fleet_plan_section), each with
  * rows to write (fleet_put) and to delete (fleet_drop).

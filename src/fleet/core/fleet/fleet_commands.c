@@ -64,7 +64,7 @@ static enum err store_wished(struct apply *a, struct wished *w)
 }
 
 /* Stores `release` as the service's newest release. Only its `hash`, `manifest`, `artifact`,
- * `secrets` and `again` are used; the other fields are set here. */
+ * `secrets` and `repeats` are used; the other fields are set here. */
 static enum err add_release(struct apply *a, struct wished *w, struct fleet_release release)
 {
     struct fleet_service *service = &w->row.service;
@@ -342,7 +342,7 @@ static bool uses_parameters(struct bytes command)
     return false;
 }
 
-/* Returns a message that says why the command `verb` cannot be applied to this service, or NULL if
+/* Returns a message that says why `operation` cannot be applied to this service, or NULL if
  * it can. */
 static const char *order_fault(const struct wished *w, enum fleet_verb verb, uint32_t number)
 {

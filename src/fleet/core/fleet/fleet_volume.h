@@ -1,10 +1,10 @@
 /* Records on which node, and in which directory, each volume is (ADR 0069).
  *
  *   1. A plan that starts an instance pins its new volumes to the instance's node.
- *   2. That node creates the directory and records its ID (MADE). Only then the instance starts.
+ *   2. That node creates the directory and records its ID (CREATED). Only then the instance starts.
  *   3. A restore or a move fills a second directory (BEGIN) and switches to it (COMMIT).
  *   4. A directory that is no longer needed gets a FLEET_DISCARD row, until its node has deleted it
- *      (SWEPT).
+ *      (DELETED).
  *
  * Invariants:
  *   1. Only COMMIT and REMOVE discard a volume's directory, and only while no instance can use it.

@@ -45,6 +45,7 @@ enum lifecycle_process {
     LIFECYCLE_SPENT
 };
 
+/* The inputs of the state machine for one instance. The supervisor owns it. */
 struct lifecycle {
     /* Inputs from the replicated fleet rows: */
     /* NULL if the instance has no rows, or the local rows are older than its shim */
@@ -134,7 +135,7 @@ void lifecycle_see(struct lifecycle *life, enum lifecycle_process process, bool 
  * ready before. */
 void lifecycle_resume(struct lifecycle *life, bool is_ready);
 /* Returns the method to use for a probe. LIFECYCLE_ASK_NOTHING means that the probe passes as soon
- * as the process runs. life->manifest must not be NULL. */
+ * as the process runs. lifecycle->manifest must not be NULL. */
 enum lifecycle_asking lifecycle_asking(const struct lifecycle *life, enum lifecycle_probe probe);
 /* Returns the delay between one probe result and the next probe, or CLK_NEVER if the probe should
  * not run now. */

@@ -356,7 +356,7 @@ struct manifest_step {
 
 /* Parses a canary step such as "25% for 2m". Returns false if the text is not a valid step. */
 bool manifest_step_read(struct bytes text, struct manifest_step *ret_step);
-/* Reads the canary step at index `place`. Returns false if there are no more steps. */
+/* Reads the canary step at `index`. Returns false if there are no more steps. */
 bool manifest_step_at(const struct manifest *manifest, uint32_t place,
                       struct manifest_step *ret_step);
 

@@ -18,7 +18,7 @@ struct manifest_volume {
     struct bytes path;
 };
 
-/* `place` must be below manifest->volumes.count. */
+/* `index` must be below manifest->volumes.count. */
 struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint32_t place);
 
 /* True if the service has one instance at most, which stops before its successor starts. */

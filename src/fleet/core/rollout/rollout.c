@@ -16,6 +16,7 @@ struct section {
     struct bytes name;
 };
 
+/* The plan that is being written, with one section for each service that changes. */
 struct planning {
     struct rollout_round round;
     struct buf *to;

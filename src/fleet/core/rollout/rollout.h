@@ -17,7 +17,7 @@ enum rollout_verdict {
 };
 
 /* The autoscaling recommendation and the canary verdict for a service. Slices are borrowed until
- * the next call of the `advise` callback. */
+ * the next call of the `analyze` callback. */
 struct rollout_advice {
     bool has_count;
     uint32_t count;
@@ -91,7 +91,7 @@ struct rollout_input {
     void (*advise)(void *self, const struct rollout_subject *subject,
                    struct rollout_advice *ret_advice);
     /* Called once for each evaluated service, with the time at which to evaluate it again; 0 if no
-     * timer is needed. The caller must evaluate the service earlier if its rows, its advice, the
+     * timer is needed. The caller must evaluate the service earlier if its rows, its analysis, the
      * set of nodes or their reachability change. */
     void (*due)(void *self, struct bytes name, clk_ms when_ms);
     bool rebalances; /* true if instances may be moved to even out their spread over the nodes */

@@ -23,6 +23,7 @@ struct job_task {
     uint32_t tries;
 };
 
+/* The tasks of the job's current run, as one evaluation finds them. */
 struct job_running {
     struct rollout_work *work;
     struct rollout_run *run;

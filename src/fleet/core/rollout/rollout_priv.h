@@ -94,7 +94,7 @@ struct rollout_item {
     struct fleet_report report; /* all zero if the instance has no report yet */
     struct rollout_release *release;
     struct rollout_machine *machine; /* NULL if the instance's node is no longer a cluster member */
-    uint32_t was;   /* row.wish before this evaluation; FLEET_WISHES for a new instance */
+    uint32_t was;   /* row.desired before this evaluation; FLEET_WISHES for a new instance */
     uint32_t rooms; /* how many leading elements of machine->used include this instance */
     uint8_t kind;   /* enum server_kind; used only by rollout_servers.c */
     bool is_changed;
@@ -207,8 +207,8 @@ bool rollout_is_excluded(struct rollout_work *work, const struct rollout_release
  * tail of its report's text. */
 struct bytes rollout_describe(struct rollout_work *work, const struct rollout_item *item);
 void rollout_wish(struct rollout_work *work, struct rollout_item *item, enum fleet_wish wish);
-/* Adds a new instance of `release` on `machine` to the plan. Its `role`, `run`, `task` and `wish`
- * are copied from `like`. */
+/* Adds a new instance of `release` on `machine` to the plan. Its `role`, `run`, `task` and
+ * `desired` are copied from `prototype`. */
 void rollout_start(struct rollout_work *work, struct rollout_release *release,
                    struct rollout_machine *machine, const struct fleet_instance *like);
 /* Stops tests whose results are no longer needed, records when leases were revoked, and deletes
@@ -233,7 +233,7 @@ bool rollout_awaits_offers(struct rollout_work *work, const struct rollout_relea
  * release and role. */
 void rollout_survey(struct rollout_work *work, const struct rollout_release *release,
                     enum fleet_role role);
-/* Updates round->nodes as if `item` were stopping, so that its resources count as soon to be
+/* Updates round->nodes as if `instance` were stopping, so that its resources count as soon to be
  * free. */
 void rollout_survey_without(struct rollout_work *work, const struct rollout_release *release,
                             const struct rollout_item *item);
@@ -286,7 +286,7 @@ void rollout_start_move(struct rollout_work *work, const struct rollout_side *si
 
 /* ---- rollout_servers.c, rollout_release.c, rollout_job.c ------------------------------------- */
 
-/* Starts and stops instances to bring `side` toward its desired count, as far as is safe now. */
+/* Starts and stops instances to bring `group` toward its desired count, as far as is safe now. */
 void rollout_keep(struct rollout_work *work, struct rollout_side *side);
 /* Advances the service's releases by one step, and adjusts its server instances to match. */
 void rollout_follow_releases(struct rollout_work *work);

@@ -551,7 +551,7 @@ static void begin_promotion(struct rollout_work *work, struct bytes reason)
     work->deployment.step_ms = work->stable == NULL ? 0 : work->now_ms;
 }
 
-/* Starts the canary step at index `place`, or the promotion if no steps are left. The step's timer
+/* Starts the canary step at `index`, or the promotion if no steps are left. The step's timer
  * starts later, when its instances are ready. */
 static void begin_step(struct rollout_work *work, uint32_t place, const char *before)
 {

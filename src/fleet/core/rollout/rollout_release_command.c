@@ -47,7 +47,7 @@ bool rollout_follow_command(struct rollout_work *work)
         }
     }
     if (!rollout_awaits_offers(work, work->candidate)) {
-        /* As for a task, the survey admits only the node that has the service's volumes. */
+        /* As for a task, placement admits only the node that has the service's volumes. */
         rollout_survey(work, work->candidate, FLEET_TASK);
         rollout_place(work, work->candidate, &like, NULL);
     }

@@ -31,6 +31,7 @@ enum server_kind {
     SERVER_KINDS
 };
 
+/* The state of one call of rollout_reconcile_group. */
 struct keeping {
     struct rollout_work *work;
     struct rollout_side *side;

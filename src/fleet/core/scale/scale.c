@@ -19,6 +19,7 @@ struct scale_moment {
     uint64_t done;    /* messages completed by the `working` instances */
 };
 
+/* The load history of one service, and the state of its panic mode. */
 struct scaler {
     struct scale_cfg cfg;
     uint64_t now; /* number of samples so far, used as a clock in seconds */
@@ -189,7 +190,7 @@ static struct scale_voice hear_signal(const struct scaler *scaler,
 }
 
 /* Returns the highest instance count that any signal recommends, based on the means over the last
- * `span` seconds. Stores each signal's result in `voices`. */
+ * `span` seconds. Stores each signal's result in `results`. */
 static uint32_t hear_signals(const struct scaler *scaler, const struct scale_sample *sample,
                              uint32_t span, struct scale_voice voices[SCALE_SIGNALS])
 {
@@ -283,7 +284,7 @@ static enum err explain_voices(const struct scaler *scaler, const struct scale_s
     return ERR_OK;
 }
 
-/* Names the limit that made `count` differ from the recommendation `wants`, if there is one. */
+/* Names the limit that made `count` differ from the recommendation `desired`, if there is one. */
 static enum err explain_bound(const struct scaler *scaler, uint32_t count, uint32_t wants,
                               struct buf *why)
 {

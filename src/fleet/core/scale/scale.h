@@ -10,8 +10,8 @@
  *      The higher of the two recommendations then applies, and there is no scale-down until W
  *      has passed without that condition.
  *   3. Per W/4, scale-up adds at most four instances or doubles the count, whichever is more.
- *      Scale-down goes no lower than the highest recommendation during `patience`, and at most
- *      halves the count per W.
+ *      Scale-down goes no lower than the highest recommendation during the stabilization window,
+ *      and at most halves the count per W.
  *   4. There is no scale-down while a signal is missing, or in the first W, because a new leader
  *      has no history. The count does not change while most instances are failing, because too
  *      few instances is seldom the cause.

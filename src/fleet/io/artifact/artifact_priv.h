@@ -1,5 +1,4 @@
-/* Private helpers of the artifact module, shared by packing, unpacking and on-disk storage (the
- * shelf). */
+/* Private helpers of the artifact module, shared by packing, unpacking and on-disk storage. */
 #ifndef ARTIFACT_ARTIFACT_PRIV_H
 #define ARTIFACT_ARTIFACT_PRIV_H
 

@@ -1,4 +1,4 @@
-/* Implements the shelf, the on-disk store of artifacts. Files and directories get their final names
+/* Implements the on-disk store of artifacts. Files and directories get their final names
  * only when they are complete and synced. */
 #include "artifact/artifact_store.h"
 

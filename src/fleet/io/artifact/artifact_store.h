@@ -1,4 +1,4 @@
-/* The shelf stores artifacts in the data directory, both packed and unpacked.
+/* The artifact store keeps artifacts in the data directory, both packed and unpacked.
  *
  *   artifacts/HASH           complete, verified and synced
  *   artifacts/HASH.N.part    being received: from another node if N = 0, otherwise by upload
@@ -24,8 +24,8 @@ struct shelf {
     char root[SHELF_ROOT_MAX]; /* absolute path of the data directory */
 };
 
-/* Parameters of a shelf operation: the artifact that it acts on, and how much disk space it may
- * use. */
+/* Parameters of an operation on the store: the artifact that it acts on, and how much disk space it
+ * may use. */
 struct shelf_task {
     const struct shelf *shelf;
     struct artifact_hash hash;
@@ -52,7 +52,7 @@ enum shelf_form {
 typedef void shelf_found_fn(void *self, const struct artifact_hash *hash, enum shelf_form form,
                             uint64_t bytes);
 
-/* Opens the shelf and calls `found` for each stored file or directory. Removes the leftovers of an
+/* Opens the store and calls `found` for each stored file or directory. Removes the leftovers of an
  * earlier process's uploads and unpacking. */
 ERR_CHECKED enum err shelf_open(struct shelf *shelf, const char *data_dir, shelf_found_fn *found,
                                 void *self, struct err_note *note);

@@ -61,6 +61,8 @@ struct router_watch {
     void (*on_ready)(struct router *router, struct router_watch *watch);
 };
 
+/* The state of the node's nftables table. A new plan sets `is_due`. At most one child runs at a
+ * time, and a change that arrives meanwhile waits for that child to exit. */
 struct router_firewall {
     struct router_watch output; /* the standard error of the child that runs nft */
     pid_t child;                /* 0 if no child is running */
@@ -75,6 +77,8 @@ struct router_firewall {
     struct err_note failure; /* why the last script was not loaded; empty if it was */
 };
 
+/* The state of the router process, which has one thread. The router serves only the server that
+ * connected last, and replies to a plan when no firewall child is running any more. */
 struct router {
     int epoll;
     clk_ns now;

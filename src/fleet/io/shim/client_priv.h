@@ -21,6 +21,7 @@ enum {
 
 struct shim_link;
 
+/* All shims of one directory, as the server sees them. Used on one event loop. */
 struct shims {
     struct shims_cfg cfg;
     char *path;
@@ -41,6 +42,12 @@ struct shim_asked {
     bool is_sent;  /* true if the probe was sent over the current connection */
 };
 
+/* The server's handle to one shim, owned by its struct shim_manager.
+ *
+ *   connected <-> reconnecting -> cleaning up (`cleanups` > 0) -> cleaned up
+ *
+ * A shim whose socket refuses a connection is dead. The spawner is then asked to clean up after it,
+ * and the state becomes SHIM_LOST unless it was final already. */
 struct shim {
     struct list in_all;
     struct shims *shims;
@@ -58,10 +65,10 @@ struct shim {
     bool is_swept;
     /* locked descriptor of the instance's $STATE_DIRECTORY if that is in /var/tmp; otherwise -1 */
     int state_lock;
-    /* descriptors of a START or SWEEP request that has not been sent to the spawner yet */
+    /* descriptors of a START or CLEANUP request that has not been sent to the spawner yet */
     struct wire_fds request;
     struct wire_wishes wishes;
-    bool has_wishes; /* true if `wishes` has changes that have not been sent to the shim */
+    bool has_wishes; /* true if `control` has changes that have not been sent to the shim */
     bool has_news;   /* true if the status has a change that on_change has not reported yet */
     struct shim_asked asked[SHIM_PROBES];
     struct loop_timer timer;

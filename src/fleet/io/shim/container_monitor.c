@@ -1,9 +1,10 @@
 /* Runs an instance that is a container. See runner_priv.h and ADR 0067.
  *
- * The main process of each run is the keeper. It starts the container, forwards signals to it, and
- * exits with its status. The keeper is process 1 of a PID namespace that contains the runtime and
- * the container, so the kernel kills both when the keeper ends. The keeper ends with its shim, and
- * when the lease expires; it is therefore also the warden of an exclusive instance. */
+ * The main process of each run is the container monitor, which ps shows as flotilla-keeper. It
+ * starts the container, forwards signals to it, and exits with its status. The monitor is process 1
+ * of a PID namespace that contains the runtime and the container, so the kernel kills both when the
+ * monitor ends. The monitor ends with its shim, and when the lease expires; it is therefore also
+ * the warden of an exclusive instance. */
 #include "shim/runner_priv.h"
 
 #include "manifest/manifest.h"
@@ -118,7 +119,7 @@ static char **join_words(const struct bytes *lists, size_t count)
     return argv;
 }
 
-/* Returns the arguments of a command: `before`, the shell with `script` or else `words`, and
+/* Returns the arguments of a command: `before`, the shell with `script` or else `args`, and
  * `after`. */
 static char **command_words(struct bytes before, const char *script, struct bytes words,
                             struct bytes after)
@@ -157,7 +158,7 @@ void keeper_enter(const struct life_setting *setting, struct bytes command, char
                        : command_words(none, is_list ? "" : mem_dup_bytes(command), command, none));
 }
 
-/* ---- the keeper ------------------------------------------------------------------------------ */
+/* ---- the monitor ----------------------------------------------------------------------------- */
 
 static _Noreturn void keep_container(pid_t init, int lease_timer)
 {
@@ -185,7 +186,7 @@ static _Noreturn void keep_container(pid_t init, int lease_timer)
 }
 
 /* Starts the container, and sends the outcome to the shim as a PROBED message. If the shim died
- * before PR_SET_PDEATHSIG took effect, sending fails and the keeper exits. */
+ * before PR_SET_PDEATHSIG took effect, sending fails and the monitor exits. */
 static _Noreturn void run_keeper(const struct life_setting *setting, const struct launch *launch,
                                  int report)
 {
@@ -217,7 +218,7 @@ static _Noreturn void run_keeper(const struct life_setting *setting, const struc
     keep_container(init, launch->lease_timer);
 }
 
-/* Waits for the keeper's report, and stores the pidfd of the container's process 1. */
+/* Waits for the monitor's report, and stores the pidfd of the container's process 1. */
 static enum err hear_keeper(struct life_setting *setting, int report, struct err_note *note)
 {
     uint8_t packet[WIRE_PACKET_MAX];

@@ -98,6 +98,7 @@ enum {
     SESSION_FDS
 };
 
+/* The state of one exec session, which has a process of its own. */
 struct session {
     int fds[SESSION_FDS]; /* -1 if closed */
     struct launched command;
@@ -138,8 +139,8 @@ static void set_window(const struct session *s, uint16_t rows, uint16_t columns)
     (void)ioctl(s->fds[SESSION_STDOUT], TIOCSWINSZ, &size);
 }
 
-/* Creates a terminal or three pipes. `theirs` gets the command's ends, which belong to its user so
- * that it can open /dev/stdout. A container's root can pass them on only if it also has their
+/* Creates a terminal or three pipes. `child_fds` gets the command's ends, which belong to its user
+ * so that it can open /dev/stdout. A container's root can pass them on only if it also has their
  * group. */
 static bool open_streams(struct session *s, const struct life_setting *setting,
                          int theirs[SESSION_STDERR + 1])

@@ -115,7 +115,7 @@ void setting_file_path(const struct life_setting *setting, size_t place, char *d
     (void)snprintf(dest, size, FILES_HOME "%s/%zu", setting->tag, place);
 }
 
-/* Writes the value of the variable at index `place` to its secret file. The file's directory
+/* Writes the value of the variable at `index` to its secret file. The file's directory
  * belongs to the shim and is inside a sticky directory, so no other user can plant a file or link
  * on this path. */
 static bool write_secret_file(const struct life_setting *setting, size_t place)

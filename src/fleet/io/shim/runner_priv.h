@@ -60,6 +60,7 @@ enum {
     VIEW_FDS
 };
 
+/* What all runs of one instance share: its spec, user, cgroup, directories and volumes. */
 struct life_setting {
     struct shim_spec spec;
     /* name of the instance's cgroup and of its directory of secret files; unique on the machine */
@@ -95,12 +96,14 @@ struct launched {
     bool has_own_pids;
 };
 
+/* The instance's standard output or standard error. The pipe lasts over all runs. */
 struct life_stream {
     struct lines lines;
     struct life *life;
     int pipe[2];
 };
 
+/* One command probe of the instance, and its result until the server has been sent it. */
 struct life_probe {
     struct launched process;
     struct lines lines;
@@ -112,6 +115,13 @@ struct life_probe {
     bool is_untold;
 };
 
+/* The state machine of one instance, owned by the shim's main loop. shim.h has the states.
+ *
+ * Invariants:
+ * 1. A run is over, and the state leaves SHIM_STOPPING, only when the shim has no children left.
+ * 2. Probes and exec sessions start only in SHIM_RUNNING, and are ended when that state is left.
+ * 3. A final state is entered only after the instance's cgroup and secret files have been removed
+ *    and its volumes have been detached. */
 struct life {
     struct life_setting setting;
     /* current status, except for `text` and the fields that come from the spool */
@@ -174,13 +184,12 @@ void life_set_timer(int timer, clk_ns at);
 /* ---- instance_context.c, mount_namespace.c --------------------------------------------------- */
 
 /* Prepares what all runs of the instance share, such as its user, cgroup and secret files. The
- * caller must set `setting->tag` first. */
+ * caller must set `context->tag` first. */
 ERR_CHECKED enum err setting_make(struct life_setting *setting, const struct life_rights *rights,
                                   const struct wire_fds *fds, struct err_note *note);
 /* Creates the instance's cgroup if it does not exist, and applies the resource limits to it. */
 ERR_CHECKED enum err setting_limit(struct life_setting *setting, struct err_note *note);
-/* Writes to `dest` the path of the file that holds the value of the spec's variable at index
- * `place`. */
+/* Writes to `dest` the path of the file that holds the value of the spec's variable at `index`. */
 void setting_file_path(const struct life_setting *setting, size_t place, char *dest, size_t size);
 /* Kills all processes in the instance's cgroup, then removes the cgroup, the secret files and
  * $STATE_DIRECTORY. */
@@ -189,8 +198,8 @@ void setting_sweep(const char *tag);
 /* Prepares the instance's working directory, with its writable directories and volumes: in a mount
  * namespace if possible, and otherwise as a private copy if there are any. */
 ERR_CHECKED enum err view_prepare(struct life_setting *setting, struct err_note *note);
-/* Creates the instance's mount namespace and stores it in `setting->view`. Returns false if this
- * process lacks the privileges for that. */
+/* Creates the instance's mount namespace and stores it in `context->mount_fds`. Returns false if
+ * this process lacks the privileges for that. */
 bool view_make(struct life_setting *setting);
 /* Moves the calling child process into the instance's mount namespace and working directory.
  * Returns false and sets errno on failure. */
@@ -287,7 +296,7 @@ void launch_measure(pid_t group, clk_ns *cpu, uint64_t *memory);
 
 /* ---- container_monitor.c --------------------------------------------------------------------- */
 
-/* Sets `setting->user` and `setting->container` for a spec that has a container. */
+/* Sets `context->user` and `context->container` for a spec that has a container. */
 ERR_CHECKED enum err keeper_prepare(struct life_setting *setting, const struct life_rights *rights,
                                     struct err_note *note);
 /* Like launch_start, for the main process of a container. Returns once the container runs. */

@@ -228,8 +228,8 @@ ERR_CHECKED enum err shim_start(struct shims *shims, const struct shim_spec *spe
  * including unread output, and frees `shim`. */
 void shim_forget(struct shim *shim);
 
-/* Accessors whose results are valid until shim_forget. After a crash of the machine, the memo (the
- * caller's data from the spec) may be empty. */
+/* Accessors whose results are valid until shim_forget. After a crash of the machine, the metadata
+ * (the caller's data from the spec) may be empty. */
 struct bytes shim_name(const struct shim *shim);
 struct bytes shim_memo(const struct shim *shim);
 const struct shim_status *shim_status(const struct shim *shim);

@@ -102,8 +102,9 @@ enum err link_spawner(struct shims *shims, struct err_note *note)
     return err;
 }
 
-/* Sends the pending START or SWEEP request to the spawner. If no spawner can be started, closes the
- * request's descriptors, which looks as if the process that should have received them had died. */
+/* Sends the pending START or CLEANUP request to the spawner. If no spawner can be started, closes
+ * the request's descriptors, which looks as if the process that should have received them had
+ * died. */
 static enum err send_request(struct shim *shim)
 {
     struct shims *shims = shim->shims;

@@ -40,6 +40,7 @@ enum {
     POLLS = POLL_PROBES + SHIM_PROBES
 };
 
+/* The state of the shim process: its instance, and its connection to the server. */
 struct shim_self {
     struct life life;
     uid_t owner;

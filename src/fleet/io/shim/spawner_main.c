@@ -42,7 +42,7 @@ static void set_title(const char *name, struct bytes detail)
     (void)snprintf(spawning.title, spawning.title_size, "%s %.*s", name, BYTES_PRINT(detail));
 }
 
-/* Serves a START, SWEEP, VOLUME or LAYER request in a forked child. The tag that names the shim's
+/* Serves a START, CLEANUP, VOLUME or LAYER request in a forked child. The tag that names the shim's
  * resources includes the inode of the spool file. No other shim can have that inode while this shim
  * lives or its file exists, and the server can only pass files that it owns. */
 static _Noreturn void serve_request(const struct wire_message *message, struct wire_fds *fds)

@@ -17,6 +17,7 @@
 
 #include "shim/shim.h"
 
+/* A handle to a spool file, for the shim that writes it or the server that reads it. */
 struct spool {
     int fd; /* the spool file; owned by the caller */
     uint64_t size;

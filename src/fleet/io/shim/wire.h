@@ -8,12 +8,12 @@
  * may safely do this. It increases only in a spec that requires a feature which must not be
  * ignored.
  *
- *   server -> spawner   START name and SWEEP name, with descriptors; ISOLATION, with a socket
+ *   server -> spawner   START name and CLEANUP name, with descriptors; ISOLATION, with a socket
  *   spawner -> server   ISOLATION, over that socket. An older spawner only closes the socket
  *   server -> spawner   VOLUME, with descriptors (volumes.c)
  *   server -> spawner   LAYER, with descriptors (layers_request.h)
  *   server -> spawner   ROUTER, with a listening socket and the shims' directory
- *   server -> shim      WISHES, PROBE; EXEC, with a socket (exec.h)
+ *   server -> shim      CONTROL, PROBE; EXEC, with a socket (exec.h)
  *   shim -> server      STATUS, PROBED
  *
  * The server opens all files in the data directory and passes their descriptors, so root never
@@ -62,9 +62,9 @@ enum wire_kind {
     WIRE_ROUTER
 };
 
-/* Indexes of the descriptors that accompany a START request. A SWEEP request (cleanup after a dead
- * shim) has three descriptors: a socket on which SWEEP is sent back when the cleanup is complete,
- * the spool, and the shims' directory. Older servers omit the third. */
+/* Indexes of the descriptors that accompany a START request. A CLEANUP request (cleanup after a
+ * dead shim) has three descriptors: a socket on which CLEANUP is sent back when the cleanup is
+ * complete, the spool, and the shims' directory. Older servers omit the third. */
 enum wire_fd {
     WIRE_FD_LISTENER,
     WIRE_FD_SPOOL,
@@ -166,7 +166,7 @@ bool wire_name_is_sound(struct bytes name);
 /* Writes to `dest` the name of a shim's cgroup and directories, which is unique on the machine. */
 void wire_tag(struct bytes name, const struct stat *spool, char dest[WIRE_TAG_MAX]);
 
-/* Appends the encoded spec to `to`, omitting its name, its memo and the sockets' descriptors.
+/* Appends the encoded spec to `to`, omitting its name, its metadata and the sockets' descriptors.
  * Returns ERR_FULL if it does not fit. */
 ERR_CHECKED enum err wire_spec_encode(const struct shim_spec *spec, struct buf *to);
 /* Decodes a spec. Its arrays are allocated and never freed. Errors: ERR_UNSUPPORTED

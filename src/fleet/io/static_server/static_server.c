@@ -49,6 +49,7 @@ struct site_release {
     struct bytes tag;
 };
 
+/* The file server, with the releases that it serves. */
 struct site {
     struct http_server server;
     bool is_spa;

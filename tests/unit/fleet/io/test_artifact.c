@@ -362,7 +362,7 @@ static void the_paths_of_a_release_are_limited(void **state)
     assert_not_packed("3071 bytes");
 }
 
-/* ---- the shelf ------------------------------------------------------------------------------- */
+/* ---- the store ------------------------------------------------------------------------------- */
 
 static void count_found(void *self, const struct artifact_hash *hash, enum shelf_form form,
                         uint64_t bytes)

@@ -712,7 +712,8 @@ static void want_of_memory_is_told_as_such(void **state)
     await_cause(start("kill -9 $$", spec), SHIM_SIGNALED, SIGKILL);
 }
 
-/* Version 2 counts anew when its controllers were away; here a group of version 1 is made anew. */
+/* Version 2 resets its counters when its controllers are disabled; this test recreates a group of
+ * version 1. */
 static void want_of_memory_is_told_also_when_the_count_began_anew(void **state)
 {
     (void)state;
