@@ -276,7 +276,9 @@ static int append_pem_file(const struct cli_work *work, const char *path, struct
 {
     struct err_note note = {{0}};
     enum err err = file_read_text(path, pem, &note);
-    err = err == ERR_OK ? buf_append(pem, BYTES_LITERAL("\n")) : err;
+    if (err == ERR_OK) {
+        err = buf_append(pem, BYTES_LITERAL("\n"));
+    }
     if (err == ERR_BAD_INPUT) {
         return client_fail(&work->client, CLIENT_FAILED,
                            "%s is not in PEM format: convert a DER or PKCS #12 file with "

@@ -114,8 +114,9 @@ static enum err rekey_row(void *context, const struct certificate *row)
     enum err err = ERR_OK;
     if (certificate_keys_open(keys, row, &pem) == ERR_OK) {
         err = certificate_keys_seal(keys, row->name, buf_bytes(&pem), &boxes);
-        err =
-            err == ERR_OK ? certificate_rekey_encode(row, buf_bytes(&boxes), &keys->command) : err;
+        if (err == ERR_OK) {
+            err = certificate_rekey_encode(row, buf_bytes(&boxes), &keys->command);
+        }
     }
     secret_box_wipe(&pem);
     buf_done(&boxes);
@@ -142,7 +143,9 @@ static void on_certificate_rows(struct node_reading *reading, enum err err,
 {
     struct certificate_keys *keys = CONTAINER_OF(reading, struct certificate_keys, reading);
     keys->reads = false;
-    err = err == ERR_OK ? rekey_rows(keys, snapshot->txn) : err;
+    if (err == ERR_OK) {
+        err = rekey_rows(keys, snapshot->txn);
+    }
     if (err == ERR_OK && keys->command.len > 0) {
         err = controller_propose(&keys->controller, &REKEY_CALL, CERTIFICATE_CMD_REKEY,
                                  buf_bytes(&keys->command), on_rekeyed);

@@ -69,9 +69,9 @@ static enum err encode_account(const struct orders_scan *scan, struct buf *comma
     enum err err = orders_seal(scan->keys, CERTIFICATE_ACCOUNT, key, &sealed);
     const struct certificate row = {
         .name = CERTIFICATE_ACCOUNT, .chain = acme_key_thumbprint(key), .key = buf_bytes(&sealed)};
-    err = err == ERR_OK
-              ? certificate_put_encode(&row, scan->settings.thumbprint, scan->rules.level, command)
-              : err;
+    if (err == ERR_OK) {
+        err = certificate_put_encode(&row, scan->settings.thumbprint, scan->rules.level, command);
+    }
     buf_done(&sealed);
     acme_key_free(key);
     return err;

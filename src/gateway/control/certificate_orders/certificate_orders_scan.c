@@ -336,7 +336,10 @@ void orders_scan_run(struct node_look *look, struct table_txn *txn)
     if (err == ERR_OK && table != NULL) {
         collect_hosts(&pass, table);
     }
-    scan->err = err == ERR_OK ? find_work(&pass) : err;
+    if (err == ERR_OK) {
+        err = find_work(&pass);
+    }
+    scan->err = err;
     mem_free(pass.hosts);
     traffic_table_free(table);
 }

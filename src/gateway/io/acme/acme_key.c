@@ -37,7 +37,9 @@ static void write_base64url(struct writer *w, const char *before, struct bytes r
     write_raw(w, bytes_of_str(before));
     struct buf *to = w->to;
     size_t start = to->len;
-    w->err = w->err == ERR_OK ? text_base64_encode(raw, to) : w->err;
+    if (w->err == ERR_OK) {
+        w->err = text_base64_encode(raw, to);
+    }
     while (to->len > start && to->data[to->len - 1] == '=') {
         to->len--;
     }
@@ -52,7 +54,9 @@ static enum err append_bio(BIO *bio, bool written, struct buf *to)
     char *data = NULL;
     long len = BIO_get_mem_data(bio, &data);
     enum err err = openssl_result(written && len > 0);
-    err = err == ERR_OK ? buf_append(to, bytes_of(data, (size_t)len)) : err;
+    if (err == ERR_OK) {
+        err = buf_append(to, bytes_of(data, (size_t)len));
+    }
     (void)BIO_free(bio);
     return err;
 }
@@ -243,9 +247,10 @@ enum err acme_key_bind(const struct acme_key *key, const struct acme_binding *bi
     json_out_field_bytes(&out, "kid", binding->key_id);
     json_out_field_str(&out, "url", url);
     json_out_object_end(&out);
-    const enum err err = out.err == ERR_OK ? write_jws(NULL, binding->mac_key, buf_bytes(&header),
-                                                       buf_bytes(&key->jwk), to)
-                                           : out.err;
+    enum err err = out.err;
+    if (err == ERR_OK) {
+        err = write_jws(NULL, binding->mac_key, buf_bytes(&header), buf_bytes(&key->jwk), to);
+    }
     buf_done(&header);
     return err;
 }
@@ -265,7 +270,10 @@ enum err acme_key_dns_value(const struct acme_key *key, struct bytes token,
     buf_clear(&text);
     struct writer w = {&text, err};
     write_base64url(&w, "", bytes_of(digest, sizeof(digest)));
-    err = w.err == ERR_OK ? bytes_to_cstr(buf_bytes(&text), dest, ACME_THUMBPRINT_LEN + 1) : w.err;
+    err = w.err;
+    if (err == ERR_OK) {
+        err = bytes_to_cstr(buf_bytes(&text), dest, ACME_THUMBPRINT_LEN + 1);
+    }
     buf_done(&text);
     return err;
 }

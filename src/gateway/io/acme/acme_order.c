@@ -477,7 +477,9 @@ const char *acme_order_request(struct acme_order *order, struct buf *body)
     enum err err = write_payload(order, &payload);
     const struct acme_message message = {order->url, order->nonce, order->session.account,
                                          buf_bytes(&payload)};
-    err = err == ERR_OK ? acme_key_sign(order->cfg.account_key, &message, body) : err;
+    if (err == ERR_OK) {
+        err = acme_key_sign(order->cfg.account_key, &message, body);
+    }
     buf_done(&payload);
     if (err != ERR_OK) {
         fail(order, "acme_internal", "cannot sign the %s request: %s", STEP_NAMES[order->step],

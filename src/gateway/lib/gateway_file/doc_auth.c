@@ -43,7 +43,9 @@ static enum err check_policy(const struct doc *node, struct err_note *note)
     buf_init(&row, SHAPE_BYTES_MAX);
     arena_init(&scratch, SCRATCH_CHUNK, SCRATCH_MAX);
     enum err err = doc_row(&AUTH_POLICY_SHAPE, node, NULL, &row, note);
-    err = err == ERR_OK ? doc_check_allow(node, note) : err;
+    if (err == ERR_OK) {
+        err = doc_check_allow(node, note);
+    }
     if (err == ERR_FULL) {
         (void)err_note_set(note, ERR_BAD_INPUT,
                            "the policy is too large: the limit is %d bytes when encoded",

@@ -386,7 +386,11 @@ static enum err escape(struct bytes path, struct buf *to)
 {
     for (size_t i = 0; i < path.len; i++) {
         uint8_t c = path.data[i];
-        TRY(c == ' ' || c >= 0x80 ? buf_printf(to, "%%%02X", c) : buf_append(to, bytes_of(&c, 1)));
+        if (c == ' ' || c >= 0x80) {
+            TRY(buf_printf(to, "%%%02X", c));
+        } else {
+            TRY(buf_append(to, bytes_of(&c, 1)));
+        }
     }
     return ERR_OK;
 }
@@ -790,7 +794,8 @@ enum err doc_written_parse(struct bytes text, struct arena *tree, struct doc **r
 
     enum err err = doc_parse_settings(text, tree, &root.read, note);
     *ret_root = root.ours;
-    return err == ERR_OK && root.ours == NULL
-               ? err_note_set(note, ERR_BAD_INPUT, "the file is empty")
-               : err;
+    if (err == ERR_OK && root.ours == NULL) {
+        return err_note_set(note, ERR_BAD_INPUT, "the file is empty");
+    }
+    return err;
 }

@@ -511,8 +511,13 @@ static enum err write_head(struct gw_stream *stream, struct buf *to)
     if (stream->chunked) {
         http1_write_header(&w, HTTP1_HEADER_TRANSFER_ENCODING, BYTES_LITERAL("chunked"));
     }
-    enum err err = w.err == ERR_OK ? buf_append(to, buf_bytes(&head->fields)) : w.err;
-    err = err == ERR_OK ? buf_append(to, HTTP1_CRLF) : err;
+    enum err err = w.err;
+    if (err == ERR_OK) {
+        err = buf_append(to, buf_bytes(&head->fields));
+    }
+    if (err == ERR_OK) {
+        err = buf_append(to, HTTP1_CRLF);
+    }
     return head->bad ? ERR_FULL : err;
 }
 

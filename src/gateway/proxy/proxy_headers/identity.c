@@ -51,7 +51,9 @@ struct gw_identity *gw_identity_of_session(const struct tls *tls)
     tls_names(tls, note_subject, &w);
     const size_t len = lines.len - begin;
     write_raw(&w, BYTES_LITERAL("\r\n" AUTH_CERTIFICATE_HEADER ": :"));
-    w.err = w.err == ERR_OK ? tls_peer_base64(tls, &lines) : w.err;
+    if (w.err == ERR_OK) {
+        w.err = tls_peer_base64(tls, &lines);
+    }
     write_raw(&w, BYTES_LITERAL(":\r\n"));
     struct gw_identity *identity =
         w.err == ERR_OK ? gw_identity_new(0, bytes_of(lines.data + begin, len), buf_bytes(&lines))

@@ -188,7 +188,9 @@ static enum err print_certificates(struct metrics_source *source, struct buf *to
     const struct gateway_hosts *hosts = all->newest != NULL ? all->newest->hosts : NULL;
     if (hosts != NULL) {
         err = print_gauges(hosts, METRIC_GW_CERTIFICATE_EXPIRY, to);
-        err = err == ERR_OK ? print_gauges(hosts, METRIC_GW_CERTIFICATE_FAILURES, to) : err;
+        if (err == ERR_OK) {
+            err = print_gauges(hosts, METRIC_GW_CERTIFICATE_FAILURES, to);
+        }
     }
     mutex_unlock(&all->lock);
     return err;

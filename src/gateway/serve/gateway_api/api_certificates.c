@@ -194,7 +194,9 @@ static enum err encode_set(const struct web_ask *ask, struct bytes name, struct 
     }
     TRY(tls_identity_parse(ask->http->body, ask->http->body, &identity, note));
     enum err err = check_identity(identity, name, note);
-    err = err == ERR_OK ? encode_identity(ask, name, identity, command, note) : err;
+    if (err == ERR_OK) {
+        err = encode_identity(ask, name, identity, command, note);
+    }
     tls_identity_free(identity);
     return err;
 }
