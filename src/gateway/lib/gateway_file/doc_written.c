@@ -28,6 +28,7 @@
 #include "gateway_file/doc_written.h"
 
 #include "breaker/breaker.h"
+#include "gateway_file/doc_edit.h"
 #include "idna/idna.h"
 #include "text/text.h"
 
@@ -37,145 +38,10 @@ enum {
     ADDRESS_MAX = 320
 };
 
-/* The state of a tree rewrite. `full` is set when an allocation in the arena `tree` fails. */
-struct writing {
-    struct arena *tree;
-    bool full;
-    /* The first and the last item of the list that add_text last extended. */
-    const struct doc *first;
-    struct doc *last;
-    struct err_note *note;
-    enum err err; /* of the first value that was rejected */
-};
-
-typedef void write_fn(struct writing *w, struct doc *value);
-
 struct way {
     const char *field;
-    write_fn *write;
+    doc_edit_fn *write;
 };
-
-/* ---- editing the document tree --------------------------------------------------------------- */
-
-/* Allocates a text node with a copy of `text` and the line and column of `like`. Returns NULL if
- * the arena is full. */
-static struct doc *new_text(struct writing *w, const struct doc *like, struct bytes text)
-{
-    struct doc *node = arena_alloc(w->tree, sizeof(*node));
-    uint8_t *copy = node != NULL ? arena_dup(w->tree, text) : NULL;
-    if (copy == NULL) {
-        w->full = true;
-        return NULL;
-    }
-    *node = (struct doc){.kind = DOC_TEXT,
-                         .line = like->line,
-                         .column = like->column,
-                         .text = bytes_of(copy, text.len)};
-    return node;
-}
-
-static void set_text(struct writing *w, struct doc *node, struct bytes text)
-{
-    const struct doc *copy = new_text(w, node, text);
-    if (copy != NULL) {
-        node->text = copy->text;
-    }
-}
-
-static void begin_list(struct doc *node, enum doc_kind kind)
-{
-    node->kind = (uint8_t)kind;
-    node->first = NULL;
-    node->count = 0;
-}
-
-/* Appends a text node to a list or mapping. `name` is its key in a mapping, and NULL in a list. */
-static void add_text(struct writing *w, struct doc *list, const struct bytes *name,
-                     struct bytes text)
-{
-    struct doc **end = w->last != NULL && w->first == list->first ? &w->last->next : &list->first;
-    while (*end != NULL) {
-        end = &(*end)->next;
-    }
-    struct doc *node = new_text(w, list, text);
-    struct doc *called = name != NULL && node != NULL ? new_text(w, list, *name) : NULL;
-    if (node != NULL) {
-        node->name = called;
-        *end = node;
-        list->count++;
-        w->first = list->first;
-        w->last = node;
-    }
-}
-
-static void add_named(struct writing *w, struct doc *map, const char *name, struct bytes text)
-{
-    const struct bytes called = bytes_of_str(name);
-    add_text(w, map, &called, text);
-}
-
-static bool is_text(const struct doc *node)
-{
-    return node->kind == DOC_TEXT && node->text.len > 0;
-}
-
-/* Replaces `value` with the mapping {name: value}. */
-static void wrap(struct writing *w, struct doc *value, const char *name)
-{
-    struct doc *inner = new_text(w, value, (struct bytes){NULL, 0});
-    struct doc *called = inner != NULL ? new_text(w, value, bytes_of_str(name)) : NULL;
-    if (called != NULL) {
-        *inner = *value;
-        inner->name = called;
-        inner->next = NULL;
-        begin_list(value, DOC_MAP);
-        value->first = inner;
-        value->count = 1;
-    }
-}
-
-/* Turns a comma-separated string such as "a, b" into a list. */
-static void split_all(struct writing *w, struct doc *value)
-{
-    struct bytes item;
-    struct bytes rest = value->text;
-    if (is_text(value) && bytes_find(rest, ',') < rest.len) {
-        begin_list(value, DOC_LIST);
-        while (text_next_item(&rest, &item)) {
-            add_text(w, value, NULL, item);
-        }
-    }
-}
-
-/* Turns a comma-separated string into a list, but only if every item contains one of the characters
- * in `letters`. Otherwise the comma may be part of a single value. */
-static void split(struct writing *w, struct doc *value, const char *letters)
-{
-    struct bytes item;
-    struct bytes rest = value->text;
-    bool all = is_text(value);
-    while (all && text_next_item(&rest, &item)) {
-        all = bytes_find(item, (uint8_t)letters[0]) < item.len ||
-              bytes_find(item, (uint8_t)letters[1]) < item.len;
-    }
-    if (all) {
-        split_all(w, value);
-    }
-}
-
-/* Calls `write` for each string in a list, or for `value` itself if it is a single string. */
-static void each_text(struct writing *w, struct doc *value, write_fn *write)
-{
-    if (is_text(value)) {
-        write(w, value);
-    }
-    for (struct doc *at = value->kind == DOC_LIST ? value->first : NULL; at != NULL;
-         at = at->next) {
-        if (is_text(at)) {
-            write(w, at);
-        }
-    }
-}
 
 static bool has_scheme(struct bytes *text, const char *scheme)
 {
@@ -186,9 +52,9 @@ static bool has_scheme(struct bytes *text, const char *scheme)
 }
 
 /* Converts an international host name in `value`, which may be NULL, to ASCII. */
-static void write_host(struct writing *w, struct doc *value)
+static void write_host(struct doc_editor *w, struct doc *value)
 {
-    if (value == NULL || !is_text(value) || w->err != ERR_OK) {
+    if (value == NULL || !doc_edit_is_text(value) || w->err != ERR_OK) {
         return;
     }
     struct buf ascii;
@@ -196,14 +62,14 @@ static void write_host(struct writing *w, struct doc *value)
     if (idna_to_ascii(value->text, &ascii, w->note) != ERR_OK) {
         w->err = doc_refuse(value, w->note);
     } else if (!bytes_eq(buf_bytes(&ascii), value->text)) {
-        set_text(w, value, buf_bytes(&ascii));
+        doc_edit_set_text(w, value, buf_bytes(&ascii));
     }
     buf_done(&ascii);
 }
 
 /* ---- services -------------------------------------------------------------------------------- */
 
-static void write_address_by(struct writing *w, struct doc *value, const char *scheme,
+static void write_address_by(struct doc_editor *w, struct doc *value, const char *scheme,
                              uint16_t default_port)
 {
     char host[ADDRESS_MAX];
@@ -222,17 +88,17 @@ static void write_address_by(struct writing *w, struct doc *value, const char *s
     if (buf_append(&whole, text) == ERR_OK &&
         (!bare || (buf_append(&whole, BYTES_LITERAL(":")) == ERR_OK &&
                    buf_append(&whole, text_u64(default_port, digits)) == ERR_OK))) {
-        set_text(w, value, buf_bytes(&whole));
+        doc_edit_set_text(w, value, buf_bytes(&whole));
     }
     buf_done(&whole);
 }
 
-static void write_address(struct writing *w, struct doc *value)
+static void write_address(struct doc_editor *w, struct doc *value)
 {
     write_address_by(w, value, "http://", 80);
 }
 
-static void write_tls_address(struct writing *w, struct doc *value)
+static void write_tls_address(struct doc_editor *w, struct doc *value)
 {
     write_address_by(w, value, "https://", 443);
 }
@@ -242,139 +108,131 @@ static void write_tls_address(struct writing *w, struct doc *value)
 static bool is_all_tls(const struct doc *at)
 {
     struct bytes text = at->text;
-    bool all = is_text(at) && has_scheme(&text, "https://");
+    bool all = doc_edit_is_text(at) && has_scheme(&text, "https://");
     if (at->kind == DOC_LIST && at->first != NULL) {
         all = true;
         for (const struct doc *one = at->first; one != NULL && all; one = one->next) {
             text = one->text;
-            all = is_text(one) && has_scheme(&text, "https://");
+            all = doc_edit_is_text(one) && has_scheme(&text, "https://");
         }
     }
     return all;
 }
 
-static void write_upstreams(struct writing *w, struct doc *value)
+static void write_upstreams(struct doc_editor *w, struct doc *value)
 {
-    split(w, value, ":");
-    each_text(w, value, is_all_tls(value) ? write_tls_address : write_address);
-}
-
-/* Returns the mutable value of the key `name` in a mapping, or NULL if the key is missing. */
-static struct doc *value_of(const struct doc *map, const char *name)
-{
-    struct doc *at = map->kind == DOC_MAP ? map->first : NULL;
-    while (at != NULL && !text_same_name(at->name->text, bytes_of_str(name))) {
-        at = at->next;
-    }
-    return at;
+    doc_edit_split_if(w, value, ":");
+    doc_edit_each_text(w, value, is_all_tls(value) ? write_tls_address : write_address);
 }
 
 /* Turns `codes` into a list of HTTP status codes, and expands "5xx" to all known 5xx codes, also
  * when other codes are listed. */
-static void write_codes(struct writing *w, struct doc *codes)
+static void write_codes(struct doc_editor *w, struct doc *codes)
 {
     if (codes == NULL || codes->kind == DOC_MAP) {
         return;
     }
-    if (is_text(codes)) {
+    if (doc_edit_is_text(codes)) {
         struct bytes item;
         struct bytes rest = codes->text;
-        begin_list(codes, DOC_LIST);
+        doc_edit_make_empty(codes, DOC_LIST);
         while (text_next_item(&rest, &item)) {
-            add_text(w, codes, NULL, item);
+            doc_edit_add_text(w, codes, NULL, item);
         }
     }
     for (struct doc *at = codes->first; at != NULL; at = at->next) {
-        if (!is_text(at) || !bytes_eq_nocase(at->text, BYTES_LITERAL("5xx"))) {
+        if (!doc_edit_is_text(at) || !bytes_eq_nocase(at->text, BYTES_LITERAL("5xx"))) {
             continue;
         }
-        set_text(w, at, BYTES_LITERAL("500"));
+        doc_edit_set_text(w, at, BYTES_LITERAL("500"));
         for (size_t i = 0; BREAKER_CODE_NAMES[i] != NULL; i++) {
             if (BREAKER_CODE_NAMES[i][0] == '5') {
-                add_text(w, codes, NULL, bytes_of_str(BREAKER_CODE_NAMES[i]));
+                doc_edit_add_text(w, codes, NULL, bytes_of_str(BREAKER_CODE_NAMES[i]));
             }
         }
     }
 }
 
-static void write_breaker(struct writing *w, struct doc *value)
+static void write_breaker(struct doc_editor *w, struct doc *value)
 {
     bool on = true;
-    if (is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
-        begin_list(value, DOC_MAP);
-        add_named(w, value, "off", on ? BYTES_LITERAL("false") : BYTES_LITERAL("true"));
+    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+        doc_edit_make_empty(value, DOC_MAP);
+        doc_edit_add_field(w, value, "off", on ? BYTES_LITERAL("false") : BYTES_LITERAL("true"));
     }
-    write_codes(w, value_of(value, "codes"));
+    write_codes(w, doc_edit_find(value, "codes"));
 }
 
-static void write_tls(struct writing *w, struct doc *value)
+static void write_tls(struct doc_editor *w, struct doc *value)
 {
     bool on = true;
-    if (is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
-        begin_list(value, DOC_MAP);
-        add_named(w, value, "off", on ? BYTES_LITERAL("false") : BYTES_LITERAL("true"));
-    } else if (is_text(value)) {
-        wrap(w, value, "name");
+    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+        doc_edit_make_empty(value, DOC_MAP);
+        doc_edit_add_field(w, value, "off", on ? BYTES_LITERAL("false") : BYTES_LITERAL("true"));
+    } else if (doc_edit_is_text(value)) {
+        doc_edit_wrap(w, value, "name");
     }
 }
 
-static void write_off_as_zero(struct writing *w, struct doc *value)
+static void write_off_as_zero(struct doc_editor *w, struct doc *value)
 {
-    if (is_text(value) && (text_is_off(value->text) || bytes_eq_str(value->text, "none"))) {
-        set_text(w, value, BYTES_LITERAL("0"));
+    if (doc_edit_is_text(value) &&
+        (text_is_off(value->text) || bytes_eq_str(value->text, "none"))) {
+        doc_edit_set_text(w, value, BYTES_LITERAL("0"));
     }
 }
 
-static void write_share(struct writing *w, struct doc *value)
-{
-    bool on = false;
-    if (is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
-        set_text(w, value, on ? BYTES_LITERAL("100%") : BYTES_LITERAL("0%"));
-    }
-}
-
-static void write_buffer(struct writing *w, struct doc *value)
+static void write_share(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
-    if (is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
-        set_text(w, value, on ? BYTES_LITERAL("always") : BYTES_LITERAL("never"));
+    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+        doc_edit_set_text(w, value, on ? BYTES_LITERAL("100%") : BYTES_LITERAL("0%"));
     }
 }
 
-static void write_slow_start(struct writing *w, struct doc *value)
+static void write_buffer(struct doc_editor *w, struct doc *value)
 {
-    if (is_text(value) && (text_is_off(value->text) || bytes_eq_str(value->text, "none"))) {
-        set_text(w, value, BYTES_LITERAL("0s"));
+    bool on = false;
+    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+        doc_edit_set_text(w, value, on ? BYTES_LITERAL("always") : BYTES_LITERAL("never"));
     }
 }
 
-static void write_retries(struct writing *w, struct doc *value)
+static void write_slow_start(struct doc_editor *w, struct doc *value)
 {
-    if (is_text(value)) {
+    if (doc_edit_is_text(value) &&
+        (text_is_off(value->text) || bytes_eq_str(value->text, "none"))) {
+        doc_edit_set_text(w, value, BYTES_LITERAL("0s"));
+    }
+}
+
+static void write_retries(struct doc_editor *w, struct doc *value)
+{
+    if (doc_edit_is_text(value)) {
         write_off_as_zero(w, value);
-        wrap(w, value, "max");
+        doc_edit_wrap(w, value, "max");
     }
 }
 
-static void write_limit(struct writing *w, struct doc *value)
+static void write_limit(struct doc_editor *w, struct doc *value)
 {
-    if (is_text(value)) {
-        wrap(w, value, "in_flight");
+    if (doc_edit_is_text(value)) {
+        doc_edit_wrap(w, value, "in_flight");
     }
 }
 
-static void write_hash(struct writing *w, struct doc *value)
+static void write_hash(struct doc_editor *w, struct doc *value)
 {
-    if (is_text(value)) {
-        wrap(w, value, "by");
+    if (doc_edit_is_text(value)) {
+        doc_edit_wrap(w, value, "by");
     }
 }
 
-static void write_sticky(struct writing *w, struct doc *value)
+static void write_sticky(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
-    if (is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
-        set_text(w, value, on ? BYTES_LITERAL("flotilla") : (struct bytes){NULL, 0});
+    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+        doc_edit_set_text(w, value, on ? BYTES_LITERAL("flotilla") : (struct bytes){NULL, 0});
     }
 }
 
@@ -395,7 +253,7 @@ static enum err escape(struct bytes path, struct buf *to)
     return ERR_OK;
 }
 
-static void write_place(struct writing *w, struct doc *value)
+static void write_place(struct doc_editor *w, struct doc *value)
 {
     write_host(w, value);
     struct bytes text = value->text;
@@ -417,7 +275,7 @@ static void write_place(struct writing *w, struct doc *value)
         err = buf_append(&whole, BYTES_LITERAL("/*"));
     }
     if (err == ERR_OK && !bytes_eq(buf_bytes(&whole), value->text)) {
-        set_text(w, value, buf_bytes(&whole));
+        doc_edit_set_text(w, value, buf_bytes(&whole));
     }
     buf_done(&whole);
 }
@@ -437,23 +295,23 @@ static bool is_match_list(struct bytes text)
     return true;
 }
 
-static void write_match(struct writing *w, struct doc *value)
+static void write_match(struct doc_editor *w, struct doc *value)
 {
     if (is_match_list(value->text)) {
-        split(w, value, "/.");
+        doc_edit_split_if(w, value, "/.");
     }
-    each_text(w, value, write_place);
+    doc_edit_each_text(w, value, write_place);
 }
 
 static bool has_url(const struct doc *value)
 {
-    return is_text(value) && memmem(value->text.data, value->text.len, "://", 3) != NULL;
+    return doc_edit_is_text(value) && memmem(value->text.data, value->text.len, "://", 3) != NULL;
 }
 
 bool doc_written_drops_scheme(const struct doc *route, const char *key)
 {
-    const struct doc *match = value_of(route, key);
-    if (match == NULL || value_of(route, "scheme") != NULL) {
+    const struct doc *match = doc_edit_find(route, key);
+    if (match == NULL || doc_edit_find(route, "scheme") != NULL) {
         return false;
     }
     bool found = has_url(match);
@@ -464,47 +322,47 @@ bool doc_written_drops_scheme(const struct doc *route, const char *key)
 }
 
 /* Rewrites a weight such as "90%" to "90", since only the ratio between weights matters. */
-static void write_weight(struct writing *w, struct doc *value)
+static void write_weight(struct doc_editor *w, struct doc *value)
 {
     struct bytes text = value->text;
     uint64_t count = 0;
     bool share = text.len > 1 && text.data[text.len - 1] == '%';
     text = text_trim(bytes_of(text.data, text.len - (share ? 1 : 0)));
     if (share && text_read_count(text, &count) == ERR_OK) {
-        set_text(w, value, text);
+        doc_edit_set_text(w, value, text);
     }
 }
 
-static void write_to(struct writing *w, struct doc *value)
+static void write_to(struct doc_editor *w, struct doc *value)
 {
     struct bytes item;
     struct bytes rest = value->text;
-    if (is_text(value) && bytes_find(rest, '=') < rest.len) {
-        begin_list(value, DOC_MAP);
+    if (doc_edit_is_text(value) && bytes_find(rest, '=') < rest.len) {
+        doc_edit_make_empty(value, DOC_MAP);
         while (text_next_item(&rest, &item)) {
             size_t equals = bytes_find(item, '=');
             struct bytes name = text_trim(bytes_of(item.data, equals));
-            add_text(w, value, &name,
-                     equals < item.len ? text_trim(bytes_from(item, equals + 1))
-                                       : BYTES_LITERAL("1"));
+            doc_edit_add_text(w, value, &name,
+                              equals < item.len ? text_trim(bytes_from(item, equals + 1))
+                                                : BYTES_LITERAL("1"));
         }
     } else {
-        split_all(w, value);
+        doc_edit_split(w, value);
     }
     for (struct doc *at = value->kind == DOC_MAP ? value->first : NULL; at != NULL; at = at->next) {
-        if (is_text(at)) {
+        if (doc_edit_is_text(at)) {
             write_weight(w, at);
         }
     }
 }
 
-static void write_rate(struct writing *w, struct doc *value)
+static void write_rate(struct doc_editor *w, struct doc *value)
 {
     static const char *const units[][2] = {
         {"s", "1s"},      {"sec", "1s"}, {"second", "1s"}, {"m", "1m"},  {"min", "1m"},
         {"minute", "1m"}, {"h", "1h"},   {"hour", "1h"},   {"d", "24h"}, {"day", "24h"}};
     struct bytes text = value->text;
-    if (!is_text(value)) {
+    if (!doc_edit_is_text(value)) {
         return;
     }
     size_t slash = bytes_find(text, '/');
@@ -516,24 +374,24 @@ static void write_rate(struct writing *w, struct doc *value)
     struct bytes limit = text_trim(bytes_of(text.data, slash));
     limit.len -= limit.len > 1 && slash < text.len && limit.data[limit.len - 1] == 'r' ? 1 : 0;
     if (per != NULL) { /* The nginx form "100r/s" is accepted too. */
-        begin_list(value, DOC_MAP);
-        add_named(w, value, "limit", limit);
-        add_named(w, value, "per", bytes_of_str(per));
+        doc_edit_make_empty(value, DOC_MAP);
+        doc_edit_add_field(w, value, "limit", limit);
+        doc_edit_add_field(w, value, "per", bytes_of_str(per));
     }
 }
 
 /* Turns a comma-separated string of names, which cannot contain commas themselves, into a list.
  * Accepts NULL. */
-static void write_names(struct writing *w, struct doc *value)
+static void write_names(struct doc_editor *w, struct doc *value)
 {
     if (value != NULL) {
-        split_all(w, value);
+        doc_edit_split(w, value);
     }
 }
 
 /* Rewrites a CORS origin to the form that browsers send (RFC 6454, section 6.2): without a trailing
  * slash and without the scheme's default port. */
-static void write_origin(struct writing *w, struct doc *value)
+static void write_origin(struct doc_editor *w, struct doc *value)
 {
     write_host(w, value);
     struct bytes text = value->text;
@@ -544,71 +402,74 @@ static void write_origin(struct writing *w, struct doc *value)
     if (text.len > port.len && bytes_eq(bytes_from(text, text.len - port.len), port)) {
         text.len -= port.len;
     }
-    set_text(w, value, text);
+    doc_edit_set_text(w, value, text);
 }
 
-static void write_cors(struct writing *w, struct doc *value)
+static void write_cors(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
-    if (is_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
-        set_text(w, value, BYTES_LITERAL("*"));
+    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
+        doc_edit_set_text(w, value, BYTES_LITERAL("*"));
     }
-    if (is_text(value) || value->kind == DOC_LIST) {
-        wrap(w, value, "origins");
+    if (doc_edit_is_text(value) || value->kind == DOC_LIST) {
+        doc_edit_wrap(w, value, "origins");
     }
     static const char *const lists[] = {"origins", "methods", "headers", "expose"};
     for (size_t i = 0; i < COUNT_OF(lists); i++) {
-        write_names(w, value_of(value, lists[i]));
+        write_names(w, doc_edit_find(value, lists[i]));
     }
-    struct doc *origins = value_of(value, "origins");
+    struct doc *origins = doc_edit_find(value, "origins");
     if (origins != NULL) {
-        each_text(w, origins, write_origin);
+        doc_edit_each_text(w, origins, write_origin);
     }
 }
 
-static void write_changes(struct writing *w, struct doc *value)
+static void write_changes(struct doc_editor *w, struct doc *value)
 {
-    write_names(w, value_of(value, "remove"));
+    write_names(w, doc_edit_find(value, "remove"));
 }
 
-static void write_fallback(struct writing *w, struct doc *value)
+static void write_fallback(struct doc_editor *w, struct doc *value)
 {
     uint64_t status = 0;
-    if (is_text(value)) {
-        wrap(w, value, text_read_count(value->text, &status) == ERR_OK ? "status" : "service");
+    if (doc_edit_is_text(value)) {
+        doc_edit_wrap(w, value,
+                      text_read_count(value->text, &status) == ERR_OK ? "status" : "service");
     }
 }
 
-static void write_respond(struct writing *w, struct doc *value)
+static void write_respond(struct doc_editor *w, struct doc *value)
 {
     uint64_t status = 0;
-    if (is_text(value)) {
-        wrap(w, value, text_read_count(value->text, &status) == ERR_OK ? "status" : "body");
+    if (doc_edit_is_text(value)) {
+        doc_edit_wrap(w, value,
+                      text_read_count(value->text, &status) == ERR_OK ? "status" : "body");
     }
 }
 
-static void write_redirect(struct writing *w, struct doc *value)
+static void write_redirect(struct doc_editor *w, struct doc *value)
 {
-    write_host(w, is_text(value) ? value : value_of(value, "host"));
+    write_host(w, doc_edit_is_text(value) ? value : doc_edit_find(value, "host"));
     struct bytes text = value->text;
     bool tls = has_scheme(&text, "https://");
     bool url = tls || has_scheme(&text, "http://");
     size_t slash = bytes_find(text, '/');
-    if (!is_text(value) || (!url && slash > 0)) {
+    if (!doc_edit_is_text(value) || (!url && slash > 0)) {
         return;
     }
     struct bytes host = bytes_of(text.data, slash);
     size_t colon = bytes_find(host, ':');
-    begin_list(value, DOC_MAP);
+    doc_edit_make_empty(value, DOC_MAP);
     if (url) {
-        add_named(w, value, "scheme", tls ? BYTES_LITERAL("https") : BYTES_LITERAL("http"));
-        add_named(w, value, "host", bytes_of(host.data, colon));
+        doc_edit_add_field(w, value, "scheme",
+                           tls ? BYTES_LITERAL("https") : BYTES_LITERAL("http"));
+        doc_edit_add_field(w, value, "host", bytes_of(host.data, colon));
     }
     if (colon < host.len) {
-        add_named(w, value, "port", bytes_from(host, colon + 1));
+        doc_edit_add_field(w, value, "port", bytes_from(host, colon + 1));
     }
     if (!url || text.len > slash + 1) {
-        add_named(w, value, "path", bytes_from(text, slash));
+        doc_edit_add_field(w, value, "path", bytes_from(text, slash));
     }
 }
 
@@ -620,7 +481,7 @@ static bool is_left_out(const struct doc *value)
                                         "redirect", "sticky",   "static"};
     for (size_t i = 0; i < COUNT_OF(names); i++) {
         if (value->name != NULL && text_same_name(value->name->text, bytes_of_str(names[i]))) {
-            return is_text(value) &&
+            return doc_edit_is_text(value) &&
                    (text_is_off(value->text) || bytes_eq_str(value->text, "none"));
         }
     }
@@ -630,7 +491,7 @@ static bool is_left_out(const struct doc *value)
 static enum err write_all(struct doc *map, struct arena *tree, const struct way *ways, size_t count,
                           struct err_note *note)
 {
-    struct writing w = {.tree = tree, .note = note};
+    struct doc_editor w = {.tree = tree, .note = note};
     struct doc **end = &map->first;
     while (map->kind == DOC_MAP && *end != NULL) {
         struct doc *at = *end;
@@ -660,18 +521,18 @@ enum err doc_written_route(struct doc *route, struct arena *tree, struct err_not
     return write_all(route, tree, ways, COUNT_OF(ways), note);
 }
 
-static void write_tcp(struct writing *w, struct doc *value)
+static void write_tcp(struct doc_editor *w, struct doc *value)
 {
-    if (is_text(value)) {
-        wrap(w, value, "port");
+    if (doc_edit_is_text(value)) {
+        doc_edit_wrap(w, value, "port");
     }
-    write_names(w, value_of(value, "allow"));
+    write_names(w, doc_edit_find(value, "allow"));
 }
 
-static void write_certificates(struct writing *w, struct doc *value)
+static void write_certificates(struct doc_editor *w, struct doc *value)
 {
-    write_host(w, value_of(value, "default"));
-    write_host(w, value_of(value, "email"));
+    write_host(w, doc_edit_find(value, "default"));
+    write_host(w, doc_edit_find(value, "email"));
 }
 
 enum err doc_written_service(struct doc *service, struct arena *tree, struct err_note *note)
@@ -692,13 +553,13 @@ enum err doc_written_service(struct doc *service, struct arena *tree, struct err
         {"buffer", write_buffer},
         {"certificates", write_certificates},
     };
-    struct writing w = {.tree = tree};
-    struct doc *upstreams = value_of(service, "upstreams");
-    upstreams = upstreams != NULL ? upstreams : value_of(service, "at");
-    if (upstreams != NULL && value_of(service, "tls") == NULL) {
-        split(&w, upstreams, ":");
+    struct doc_editor w = {.tree = tree};
+    struct doc *upstreams = doc_edit_find(service, "upstreams");
+    upstreams = upstreams != NULL ? upstreams : doc_edit_find(service, "at");
+    if (upstreams != NULL && doc_edit_find(service, "tls") == NULL) {
+        doc_edit_split_if(&w, upstreams, ":");
         if (is_all_tls(upstreams)) {
-            add_named(&w, service, "tls", BYTES_LITERAL("true"));
+            doc_edit_add_field(&w, service, "tls", BYTES_LITERAL("true"));
         }
     }
     return write_all(service, tree, ways, COUNT_OF(ways), note);
@@ -707,65 +568,65 @@ enum err doc_written_service(struct doc *service, struct arena *tree, struct err
 /* ---- service files --------------------------------------------------------------------------- */
 
 /* Turns a list of "A=1" items, as Docker Compose allows, into a mapping. */
-static void write_variables(struct writing *w, struct doc *value)
+static void write_variables(struct doc_editor *w, struct doc *value)
 {
     bool all = value->kind == DOC_LIST;
     for (const struct doc *at = value->first; at != NULL && all; at = at->next) {
-        all = is_text(at) && bytes_find(at->text, '=') < at->text.len;
+        all = doc_edit_is_text(at) && bytes_find(at->text, '=') < at->text.len;
     }
     for (struct doc *at = value->first; at != NULL && all; at = at->next) {
         const size_t sign = bytes_find(at->text, '=');
-        at->name = new_text(w, at, bytes_of(at->text.data, sign));
+        at->name = doc_edit_new_text(w, at, bytes_of(at->text.data, sign));
         at->text = bytes_from(at->text, sign + 1);
         value->kind = DOC_MAP;
     }
 }
 
-static void write_probe(struct writing *w, struct doc *value)
+static void write_probe(struct doc_editor *w, struct doc *value)
 {
-    if (value != NULL && is_text(value) && value->text.data[0] == '/') {
-        wrap(w, value, "get");
+    if (value != NULL && doc_edit_is_text(value) && value->text.data[0] == '/') {
+        doc_edit_wrap(w, value, "get");
     }
 }
 
-static void write_health(struct writing *w, struct doc *value)
+static void write_health(struct doc_editor *w, struct doc *value)
 {
-    if (is_text(value)) {
-        wrap(w, value, "ready");
+    if (doc_edit_is_text(value)) {
+        doc_edit_wrap(w, value, "ready");
     }
-    write_probe(w, value_of(value, "ready"));
-    write_probe(w, value_of(value, "live"));
+    write_probe(w, doc_edit_find(value, "ready"));
+    write_probe(w, doc_edit_find(value, "live"));
 }
 
 /* A text stands for the main key of these mappings. */
-static void write_main_key(struct writing *w, struct doc *value)
+static void write_main_key(struct doc_editor *w, struct doc *value)
 {
     static const char *const keys[][2] = {
         {"restart", "when"}, {"test", "gate"}, {"build", "context"}, {"scale", "min"}};
-    for (size_t i = 0; i < COUNT_OF(keys) && is_text(value); i++) {
+    for (size_t i = 0; i < COUNT_OF(keys) && doc_edit_is_text(value); i++) {
         if (text_same_name(value->name->text, bytes_of_str(keys[i][0]))) {
-            wrap(w, value, keys[i][1]);
+            doc_edit_wrap(w, value, keys[i][1]);
         }
     }
 }
 
-static void write_static(struct writing *w, struct doc *value)
+static void write_static(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
-    if (is_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
-        begin_list(value, DOC_MAP);
-        add_named(w, value, "spa", BYTES_LITERAL("false"));
+    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
+        doc_edit_make_empty(value, DOC_MAP);
+        doc_edit_add_field(w, value, "spa", BYTES_LITERAL("false"));
     }
 }
 
-static void write_rollout(struct writing *w, struct doc *value)
+static void write_rollout(struct doc_editor *w, struct doc *value)
 {
-    struct doc *steps = value_of(value, "steps");
-    struct doc *watch = value_of(value, "watch");
+    struct doc *steps = doc_edit_find(value, "steps");
+    struct doc *watch = doc_edit_find(value, "watch");
     if (steps != NULL && (text_is_off(steps->text) || bytes_eq_str(steps->text, "none"))) {
-        begin_list(steps, DOC_LIST);
+        doc_edit_make_empty(steps, DOC_LIST);
     } else if (steps != NULL) {
-        split_all(w, steps);
+        doc_edit_split(w, steps);
     }
     if (watch != NULL) {
         write_off_as_zero(w, watch);
@@ -775,8 +636,8 @@ static void write_rollout(struct writing *w, struct doc *value)
 enum err doc_written_manifest(struct doc *file, struct arena *tree, struct err_note *note)
 {
     static const struct way ways[] = {
-        {"route", write_match},    {"env", write_variables},    {"needs", split_all},
-        {"ports", split_all},      {"tags", split_all},         {"ignore", split_all},
+        {"route", write_match},    {"env", write_variables},    {"needs", doc_edit_split},
+        {"ports", doc_edit_split}, {"tags", doc_edit_split},    {"ignore", doc_edit_split},
         {"health", write_health},  {"restart", write_main_key}, {"test", write_main_key},
         {"scale", write_main_key}, {"rollout", write_rollout},  {"build", write_main_key},
         {"static", write_static},
