@@ -22,6 +22,12 @@ enum {
     REKEY_BYTES = 128 * 1024
 };
 
+/* The controller. Any thread may use `keys` under the lock; the other members belong to the
+ * controller thread. Only one re-encryption pass runs at a time, and only on the leader:
+ *
+ *   idle --change--> timer set --> reading the rows --> proposing REKEY --> idle
+ *
+ * A change during a pass sets `is_wanted`, which starts another pass afterwards. */
 struct certificate_keys {
     struct controller controller;
     pthread_mutex_t lock; /* guards `keys` */

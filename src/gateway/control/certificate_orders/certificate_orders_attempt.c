@@ -30,6 +30,7 @@ struct unfinished_order {
     char url[ACME_URL_MAX];
 };
 
+/* One attempt for one host. It owns slot `slot` of its controller, and frees itself at its end. */
 struct orders_attempt {
     struct certificate_orders *orders;
     size_t slot;

@@ -73,6 +73,7 @@ struct orders_dns {
 
 struct orders_attempt;
 
+/* The controller. It belongs to the controller thread, except for `scan` while a scan runs. */
 struct certificate_orders {
     struct controller controller;
     struct url_fetcher *fetcher; /* NULL until the first attempt */

@@ -75,6 +75,7 @@ enum breaker_change {
     BREAKER_CAPPED /* would have opened, but too many instances are already ejected */
 };
 
+/* The circuit breaker of one service or instance on one edge thread. */
 struct breaker {
     uint8_t scope; /* enum breaker_scope */
     /* An enum breaker_state. OPEN may have expired; breaker_look updates it to HALF_OPEN. */

@@ -57,6 +57,7 @@ struct acme_order_cfg {
     const char *resume_url; /* NULL, or the `order_url` of a resumable order for the same key */
 };
 
+/* An order in progress. `step` names the request that is sent next. */
 struct acme_order {
     enum acme_step step;
     struct acme_session session; /* complete once `account` is set */

@@ -23,6 +23,8 @@ enum {
     DOCUMENT_DEPTH_MAX = 16
 };
 
+/* The public keys of one issuer. Either a fetch is running or `timer` is set for the next fetch.
+ * The end of a fetch resumes all waiting requests, whether or not it has succeeded. */
 struct gw_issuer {
     struct list link;
     struct map_node by_source;

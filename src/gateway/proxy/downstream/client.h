@@ -37,6 +37,7 @@ enum gw_client_state {
     GW_CLOSING
 };
 
+/* A client connection. It belongs to one edge thread, and frees itself when it has closed. */
 struct gw_client {
     struct conn net;
     struct gateway_edge *edge;

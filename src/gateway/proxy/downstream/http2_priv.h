@@ -11,6 +11,7 @@
 #include "proxy_io/downstream.h"
 #include "proxy_io/h2.h"
 
+/* The HTTP/2 session of a client connection. The client owns it, and it owns its streams. */
 struct gw_http2 {
     struct gw_client *client;
     struct gateway_edge *edge;
@@ -38,6 +39,8 @@ struct gw_stream_head {
     uint8_t reason; /* enum http1_reason: why the pseudo-headers are rejected */
 };
 
+/* One request of a client and its response. A stream first collects `head`, then has an exchange,
+ * and stays after the exchange until the client has read the response or the stream is reset. */
 struct gw_stream {
     struct gw_downstream request;
     struct gw_http2 *http2;

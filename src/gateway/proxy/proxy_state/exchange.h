@@ -85,6 +85,7 @@ enum gw_phase {
     GW_ANSWERING
 };
 
+/* One request and its response. It belongs to the edge thread of its client connection. */
 struct gw_exchange {
     struct gateway_edge *edge;
     struct gw_downstream *downstream;

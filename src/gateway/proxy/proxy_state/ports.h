@@ -44,6 +44,8 @@ enum gw_port_socket {
     GW_PORT_CLOSING
 };
 
+/* One TCP port. Its socket goes from CLOSED to OPEN while the port is wanted, and back through
+ * CLOSING. The port is freed only when it is closed and has no connections. */
 struct gw_port {
     struct gateway_edge *edge;
     struct list link; /* in edge->ports */

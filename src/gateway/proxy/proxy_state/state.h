@@ -72,6 +72,7 @@ struct gw_metrics {
     char (*labels)[80];
 };
 
+/* The proxy of one edge thread. */
 struct gateway_edge {
     struct loop *loop;
     struct gateway_limits limits;

@@ -10,6 +10,12 @@
 #include "upstream/multiplex.h"
 #include "upstream/upstream.h"
 
+/* An HTTP/2 connection to an endpoint. It belongs to one edge thread.
+ *
+ *   connecting --> awaiting SETTINGS --> ready --> retired --> closing --> freed
+ *
+ * Any state can go to closing. A retired connection is not in `in_endpoint`, so it gets no new
+ * streams. A connection has no streams when it is freed. */
 struct gw_multiplex {
     struct conn net;
     struct gateway_edge *edge;
@@ -36,6 +42,7 @@ struct gw_multiplex {
     bool is_closing;
 };
 
+/* One attempt of an exchange on such a connection. */
 struct gw_multiplex_stream {
     struct gw_upstream upstream; /* its `link` is in `streams` or `spare`; its `net` is unused */
     struct gw_multiplex *of;

@@ -35,6 +35,7 @@ struct gw_place {
     struct net_addr other;
 };
 
+/* A host name that the edge thread keeps resolved. It is freed with its last user. */
 struct gw_name {
     struct map_node by_host;
     struct gateway_edge *edge;
@@ -51,6 +52,7 @@ struct gw_name {
     char text[];
 };
 
+/* An instance of a service. It has one endpoint, or one for each address of its host name. */
 struct gw_given {
     struct map_node by_id;
     struct gw_service *service;
