@@ -2,8 +2,8 @@
 #include "service_file/doc_manifest.h"
 
 #include "doc/doc_row.h"
+#include "gateway_file/doc_shorthand.h"
 #include "gateway_file/doc_traffic.h"
-#include "gateway_file/doc_written.h"
 #include "service_file/doc_manifest_priv.h"
 
 /* clang-format off */

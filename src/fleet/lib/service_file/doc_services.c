@@ -1,7 +1,7 @@
 /* Splits a service file into its services, and checks the order that their `after` keys give. */
 #include "service_file/doc_services.h"
 
-#include "gateway_file/doc_written.h"
+#include "gateway_file/doc_shorthand.h"
 #include "service_file/doc_manifest_priv.h"
 #include "text/text.h"
 

@@ -4,7 +4,7 @@
 #include "doc/doc_row.h"
 #include "gateway_file/doc_auth.h"
 #include "gateway_file/doc_ports.h"
-#include "gateway_file/doc_written.h"
+#include "gateway_file/doc_shorthand.h"
 #include "http1/http1_path.h"
 #include "policy/policy.h"
 #include "route/route.h"

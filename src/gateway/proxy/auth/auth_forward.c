@@ -8,7 +8,7 @@
 #include "proxy_headers/reply.h"
 #include "proxy_io/pen.h"
 #include "text/text.h"
-#include "upstream/side_call.h"
+#include "upstream/internal_request.h"
 
 enum {
     OWN_FIELDS = 5,

@@ -83,7 +83,7 @@ struct gw_auth_wait *gw_auth_wait_begin(const struct gw_auth_ask *ask);
 /* Ends the wait, and routes the request again. */
 void gw_auth_wait_resume(struct gw_auth_wait *wait);
 
-/* ---- auth_verdicts.c ------------------------------------------------------------------------- */
+/* ---- auth_cache.c ---------------------------------------------------------------------------- */
 
 /* Returns a new reference to the identity that the request's credential proves, or NULL. */
 struct gw_identity *gw_verdicts_find(const struct gw_auth_ask *ask);

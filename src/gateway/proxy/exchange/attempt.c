@@ -9,7 +9,7 @@
 
 #include "check/check.h"
 #include "exchange/body.h"
-#include "exchange/buffer.h"
+#include "exchange/body_buffer.h"
 #include "exchange/grpc.h"
 #include "exchange/interim.h"
 #include "exchange/keep.h"
@@ -27,9 +27,9 @@
 #include "proxy_state/state.h"
 #include "text/text.h"
 #include "upstream/endpoint.h"
-#include "upstream/held.h"
-#include "upstream/meter.h"
+#include "upstream/held_requests.h"
 #include "upstream/policy.h"
+#include "upstream/release_meter.h"
 #include "upstream/service.h"
 #include "upstream/upstream.h"
 

@@ -4,7 +4,7 @@
 #include "exchange/body.h"
 
 #include "exchange/attempt.h"
-#include "exchange/buffer.h"
+#include "exchange/body_buffer.h"
 #include "exchange/interim.h"
 #include "exchange/keep.h"
 #include "exchange/tunnel.h"

@@ -9,7 +9,7 @@
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
 #include "upstream/endpoint.h"
-#include "upstream/meter.h"
+#include "upstream/release_meter.h"
 #include "upstream/service.h"
 
 /* Servers round deadlines to milliseconds, and their timers may fire before ours. */

@@ -1,2 +1,2 @@
-proxy_sources += files('answer.c', 'attempt.c', 'body.c', 'buffer.c', 'exchange.c', 'fallback.c', 'grpc.c', 'interim.c',
-  'keep.c', 'long_lived.c', 'tcp.c', 'tunnel.c')
+proxy_sources += files('answer.c', 'attempt.c', 'body.c', 'body_buffer.c', 'exchange.c', 'fallback.c', 'grpc.c',
+  'interim.c', 'keep.c', 'long_lived.c', 'tcp.c', 'tunnel.c')

@@ -12,7 +12,7 @@
 #include "proxy_state/state.h"
 #include "routing/route.h"
 #include "upstream/endpoint.h"
-#include "upstream/meter.h"
+#include "upstream/release_meter.h"
 #include "upstream/service.h"
 
 #include <stdio.h>

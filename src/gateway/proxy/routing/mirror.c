@@ -14,7 +14,7 @@
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
 #include "traffic/traffic_table.h"
-#include "upstream/side_call.h"
+#include "upstream/internal_request.h"
 
 enum {
     /* Limit (bytes): The body of a request that is mirrored. A larger request is served, and

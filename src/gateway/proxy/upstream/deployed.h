@@ -1,6 +1,6 @@
 /* Defines the extra gateway state of a service that the fleet deploys: the traffic split and the
  * per-release counters. Traffic is split between two sides: the weighted release and all other
- * releases. Held requests are in upstream/held.h. */
+ * releases. Held requests are in upstream/held_requests.h. */
 #ifndef UPSTREAM_DEPLOYED_H
 #define UPSTREAM_DEPLOYED_H
 
@@ -25,7 +25,7 @@ struct gw_deployed {
     struct list held; /* held requests (struct gw_exchange), oldest first */
     uint32_t held_count;
     clk_ns quiet_until;   /* no wake callback is made for this service before this time */
-    struct list meters;   /* per-release counters; see meter.c */
+    struct list meters;   /* per-release counters; see release_meter.c */
     struct list counting; /* in edge->counting while `meters` is not empty */
 };
 

@@ -19,9 +19,9 @@
 #include "proxy_state/state.h"
 #include "upstream/breaker.h"
 #include "upstream/endpoint.h"
-#include "upstream/held.h"
-#include "upstream/meter.h"
+#include "upstream/held_requests.h"
 #include "upstream/names.h"
+#include "upstream/release_meter.h"
 #include "upstream/service.h"
 
 static struct gw_endpoint *endpoint_of(struct balance_node *node)

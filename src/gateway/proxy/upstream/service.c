@@ -15,8 +15,8 @@
 #include "proxy_state/state.h"
 #include "upstream/breaker.h"
 #include "upstream/endpoint.h"
-#include "upstream/meter.h"
 #include "upstream/names.h"
+#include "upstream/release_meter.h"
 #include "upstream/upstream.h"
 
 #include <string.h>

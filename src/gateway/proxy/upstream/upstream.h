@@ -1,13 +1,13 @@
 /* Manages connections to endpoints. Each connection serves one exchange or is idle in its
  * endpoint's pool. An exchange that uses HTTP/2 has a stream in place of a connection; see
- * multiplex.h. */
+ * http2_multiplex.h. */
 #ifndef UPSTREAM_UPSTREAM_H
 #define UPSTREAM_UPSTREAM_H
 
 #include "conn/conn.h"
 #include "loop/loop.h"
 #include "proxy_io/out.h"
-#include "upstream/multiplex.h"
+#include "upstream/http2_multiplex.h"
 
 struct gateway_edge;
 struct gw_endpoint;

@@ -4,7 +4,7 @@
  * Max-Forwards is not defined for other methods, so for them the header is forwarded unchanged.
  *
  * Source: RFC 9110 sections 7.6.2, 9.3.7 (OPTIONS) and 9.3.8 (TRACE). */
-#include "proxy_headers/hops.h"
+#include "proxy_headers/max_forwards.h"
 
 #include "check/check.h"
 #include "http1/http1_write.h"

@@ -1,6 +1,6 @@
 /* Holds requests: makes them wait until a deployed service has its first healthy instance. */
-#ifndef UPSTREAM_HELD_H
-#define UPSTREAM_HELD_H
+#ifndef UPSTREAM_HELD_REQUESTS_H
+#define UPSTREAM_HELD_REQUESTS_H
 
 #include <stdbool.h>
 

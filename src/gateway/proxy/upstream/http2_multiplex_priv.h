@@ -1,13 +1,13 @@
 /* Declares the HTTP/2 connection and stream structures that these files share:
  *
- *   multiplex.c          connections to instances, and their pool
- *   multiplex_stream.c   presents each stream to its exchange as an HTTP/1 connection */
-#ifndef UPSTREAM_MULTIPLEX_PRIV_H
-#define UPSTREAM_MULTIPLEX_PRIV_H
+ *   http2_multiplex.c          connections to instances, and their pool
+ *   http2_multiplex_stream.c   presents each stream to its exchange as an HTTP/1 connection */
+#ifndef UPSTREAM_HTTP2_MULTIPLEX_PRIV_H
+#define UPSTREAM_HTTP2_MULTIPLEX_PRIV_H
 
 #include "proxy_io/h2.h"
 #include "proxy_state/reason.h"
-#include "upstream/multiplex.h"
+#include "upstream/http2_multiplex.h"
 #include "upstream/upstream.h"
 
 /* An HTTP/2 connection to an endpoint. It belongs to one edge thread.
@@ -79,13 +79,13 @@ static inline struct gw_multiplex_stream *gw_multiplex_stream_of(struct gw_upstr
     return CONTAINER_OF(upstream, struct gw_multiplex_stream, upstream);
 }
 
-/* --- multiplex.c --- */
+/* --- http2_multiplex.c --- */
 
 /* Schedules sending and the delivery of due streams for later in this loop iteration, so that all
  * frames of an iteration leave in one write. */
 void gw_multiplex_wake(struct gw_multiplex *mux);
 
-/* --- multiplex_stream.c --- */
+/* --- http2_multiplex_stream.c --- */
 
 /* Sets the callbacks that concern streams. */
 void gw_multiplex_stream_callbacks(nghttp2_session_callbacks *callbacks);

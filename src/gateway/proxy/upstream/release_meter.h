@@ -1,7 +1,7 @@
 /* Counts requests, errors and latency for each release of a deployed service, in the format of the
  * counts module. */
-#ifndef UPSTREAM_METER_H
-#define UPSTREAM_METER_H
+#ifndef UPSTREAM_RELEASE_METER_H
+#define UPSTREAM_RELEASE_METER_H
 
 #include "breaker/breaker.h"
 

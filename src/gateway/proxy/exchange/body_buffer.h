@@ -1,6 +1,6 @@
 /* Buffers a request body of unknown length, so that the instance receives a Content-Length. */
-#ifndef EXCHANGE_BUFFER_H
-#define EXCHANGE_BUFFER_H
+#ifndef EXCHANGE_BODY_BUFFER_H
+#define EXCHANGE_BODY_BUFFER_H
 
 #include "http1/http1_head.h"
 

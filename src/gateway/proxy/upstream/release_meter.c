@@ -2,7 +2,7 @@
  *
  * A meter is created when a release has something to count. It is freed once its counts are
  * collected and no request is in flight, so collecting costs nothing for idle services. */
-#include "upstream/meter.h"
+#include "upstream/release_meter.h"
 
 #include "mem/mem.h"
 #include "proxy_state/exchange.h"

@@ -3,12 +3,12 @@
  *
  * No part of the request body is consumed while a request is held. The wait does not count toward
  * the request's timeout, which is meant for running instances. */
-#include "upstream/held.h"
+#include "upstream/held_requests.h"
 
 #include "proxy_io/downstream.h"
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
-#include "upstream/meter.h"
+#include "upstream/release_meter.h"
 #include "upstream/service.h"
 
 /* Minimum interval between wake callbacks for one service. In between, the collected counts show

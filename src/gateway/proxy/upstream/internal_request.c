@@ -1,5 +1,5 @@
 /* Chooses the instance for a request of the gateway's own: a mirrored copy, or forward auth. */
-#include "upstream/side_call.h"
+#include "upstream/internal_request.h"
 
 #include "proxy_state/state.h"
 #include "traffic/traffic_table.h"

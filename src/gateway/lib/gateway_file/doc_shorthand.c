@@ -25,7 +25,7 @@
  *
  * A feature that is switched off entirely is removed from the tree. Otherwise "mirror: off" would
  * refer to a service named "off". */
-#include "gateway_file/doc_written.h"
+#include "gateway_file/doc_shorthand.h"
 
 #include "breaker/breaker.h"
 #include "gateway_file/doc_edit.h"

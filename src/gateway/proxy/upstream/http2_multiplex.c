@@ -8,7 +8,7 @@
  * may release streams and start others freely.
  *
  * Source: RFC 9113. */
-#include "upstream/multiplex.h"
+#include "upstream/http2_multiplex.h"
 
 #include "check/check.h"
 #include "net/fd_share.h"
@@ -17,7 +17,7 @@
 #include "proxy_state/exchange.h"
 #include "proxy_state/state.h"
 #include "upstream/endpoint.h"
-#include "upstream/multiplex_priv.h"
+#include "upstream/http2_multiplex_priv.h"
 
 #define SETTINGS_TIMEOUT CLK_S(10)
 /* A connection is retired if a request is given up after this long without a byte from the

@@ -2,8 +2,8 @@
  * stream as a struct gw_upstream with `is_stream` set.
  *
  * The functions of upstream.h call these for streams. */
-#ifndef UPSTREAM_MULTIPLEX_H
-#define UPSTREAM_MULTIPLEX_H
+#ifndef UPSTREAM_HTTP2_MULTIPLEX_H
+#define UPSTREAM_HTTP2_MULTIPLEX_H
 
 #include "proxy_io/out.h"
 

@@ -1,6 +1,6 @@
 /* Chooses the instance for a request of the gateway's own: a mirrored copy, or forward auth. */
-#ifndef UPSTREAM_SIDE_CALL_H
-#define UPSTREAM_SIDE_CALL_H
+#ifndef UPSTREAM_INTERNAL_REQUEST_H
+#define UPSTREAM_INTERNAL_REQUEST_H
 
 #include "bytes/bytes.h"
 

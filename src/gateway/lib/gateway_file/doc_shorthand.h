@@ -3,8 +3,8 @@
  *
  * Used by the parsers of these two file types. Only unambiguous shorthand is rewritten. Anything
  * else is left unchanged, and is rejected later with its line and column. */
-#ifndef GATEWAY_FILE_DOC_WRITTEN_H
-#define GATEWAY_FILE_DOC_WRITTEN_H
+#ifndef GATEWAY_FILE_DOC_SHORTHAND_H
+#define GATEWAY_FILE_DOC_SHORTHAND_H
 
 #include "doc/doc.h"
 

@@ -9,7 +9,7 @@
  * takes no slot of its service while it is buffered.
  *
  * Source: RFC 9112 section 6.3 (a server may require a length); PEP 3333 (CONTENT_LENGTH). */
-#include "exchange/buffer.h"
+#include "exchange/body_buffer.h"
 
 #include "check/check.h"
 #include "exchange/attempt.h"

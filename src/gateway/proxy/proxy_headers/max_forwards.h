@@ -1,6 +1,6 @@
 /* Implements the Max-Forwards header, which limits how many proxies a request may pass. */
-#ifndef PROXY_HEADERS_HOPS_H
-#define PROXY_HEADERS_HOPS_H
+#ifndef PROXY_HEADERS_MAX_FORWARDS_H
+#define PROXY_HEADERS_MAX_FORWARDS_H
 
 #include "http1/http1_head.h"
 

@@ -16,7 +16,7 @@
 #include "proxy_state/state.h"
 #include "text/text.h"
 #include "upstream/endpoint.h"
-#include "upstream/multiplex_priv.h"
+#include "upstream/http2_multiplex_priv.h"
 
 enum {
     IDLE_BUFFER_MAX = 2048 /* a stream frees a larger buffer whenever the buffer is empty */
