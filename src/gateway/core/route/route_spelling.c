@@ -1,4 +1,4 @@
-/* Computes the readings of a path, and compares areas; see route_spelling.h. */
+/* Computes the variants of a path, and compares path sets; see route_spelling.h. */
 #include "route/route_spelling.h"
 
 #include "text/text.h"
@@ -77,7 +77,7 @@ unsigned route_readings_of(struct bytes path)
     return readings;
 }
 
-/* ---- reading --------------------------------------------------------------------------------- */
+/* ---- variants -------------------------------------------------------------------------------- */
 
 /* Folds the Latin, Greek and Cyrillic letters as Java and .NET do when they ignore case. */
 static uint32_t fold_letter(uint32_t letter)
@@ -233,7 +233,7 @@ bool route_path_climbs(struct bytes path)
     return climbs;
 }
 
-/* ---- areas ----------------------------------------------------------------------------------- */
+/* ---- path sets ------------------------------------------------------------------------------- */
 
 struct route_area route_area_of(struct route_target start, struct bytes pattern, unsigned reading,
                                 uint8_t *dest)

@@ -1,11 +1,11 @@
 /* Compares paths as services do, which is less exact than the gateway's route matching.
  *
  * Express ignores case and a final slash, WSGI servers decode every escape, and servlet containers
- * strip path parameters. A *reading* is a set of such changes. Every reading folds case, decodes
+ * strip path parameters. A *variant* is a set of such changes. Every variant folds case, decodes
  * escapes and drops final slashes, because those changes never make a path leave a pattern. The
  * other changes can, so a caller has to try each combination of them.
  *
- * An *area* is the set of paths that one route pattern stands for, in the form that readings
+ * A *path set* is the set of paths that one route pattern stands for, in the form that variants
  * have. */
 #ifndef ROUTE_ROUTE_SPELLING_H
 #define ROUTE_ROUTE_SPELLING_H
@@ -23,34 +23,34 @@ enum route_reading {
     ROUTE_READ_BACKSLASH = 1 << 7,  /* %5C separates segments (IIS) */
     ROUTE_READ_PARAMETERS = 1 << 8, /* /a;b is /a (servlet containers) */
     ROUTE_READ_TWICE = 1 << 9,      /* %2561 is a (an application behind a decoding proxy) */
-    ROUTE_READ_KEEP_CASE = 1 << 10  /* not a change: the reading does not fold case */
+    ROUTE_READ_KEEP_CASE = 1 << 10  /* not a change: the variant does not fold case */
 };
 
 /* Returns the changes that can affect a normalized path. */
 unsigned route_readings_of(struct bytes path);
-/* Writes one reading of a normalized path to `dest`, which holds `path.len` bytes and may be the
+/* Writes one variant of a normalized path to `dest`, which holds `path.len` bytes and may be the
  * path's own memory. The root is the empty text. */
 struct bytes route_path_read(struct bytes path, unsigned reading, uint8_t *dest);
-/* True if a reading has the segment "..", which normalization did not see, and with which a service
+/* True if a variant has the segment "..", which normalization did not see, and with which a service
  * might leave any prefix. */
 bool route_path_climbs(struct bytes path);
 
-/* What may follow the segments of an area. */
+/* What may follow the segments of a path set. */
 enum route_tail {
     ROUTE_TAIL_NOTHING,
     ROUTE_TAIL_ANYTHING,
     ROUTE_TAIL_SUFFIX
 };
 
-/* A single path is the area with these `segments` and no tail. */
+/* A single path is the path set with these `segments` and no tail. */
 struct route_area {
     struct bytes segments; /* each begins with a slash; a NUL byte stands for any one segment */
     struct bytes suffix;
     enum route_tail tail;
 };
 
-/* Returns the area of the paths that begin with `start` and continue as a place's `pattern` says.
- * The area borrows `dest`, which must hold as many bytes as both arguments have. */
+/* Returns the set of the paths that begin with `start` and continue as a place's `pattern`
+ * says. The path set borrows `dest`, which must hold as many bytes as both arguments have. */
 struct route_area route_area_of(struct route_target start, struct bytes pattern, unsigned reading,
                                 uint8_t *dest);
 /* True if every path of `inner` is in `outer`. */

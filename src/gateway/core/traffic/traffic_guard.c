@@ -21,7 +21,7 @@ struct search {
     const struct traffic_match *winner;
     struct traffic_guards *found;
     bool is_inner;
-    struct bytes written; /* the path of which `path` is a reading */
+    struct bytes written; /* the path of which `path` is a variant */
     unsigned reading;
     struct route_area path;
 };
@@ -216,7 +216,7 @@ static void inherit_for_same_paths(const struct search *search, const struct tra
     }
 }
 
-/* True if the current reading matches the winner's pattern at a service that compares case, for
+/* True if the current variant matches the winner's pattern at a service that compares case, for
  * which /a.CSS;.css is no style sheet. */
 static bool matches_with_case(const struct search *search)
 {
@@ -230,8 +230,9 @@ static bool matches_with_case(const struct search *search)
     return matches;
 }
 
-/* True if the winner's paths are within the protected area, and the current reading of the path is
- * one of them. A client can make /admin;.css match a star, but cannot change a literal prefix. */
+/* True if the winner's paths are within the protected path set, and the current variant of the path
+ * is one of them. A client can make /admin;.css match a star, but cannot change a literal
+ * prefix. */
 static bool is_winner_within(const struct search *search, const struct route_area *own,
                              const struct route_area *protected_area)
 {
@@ -322,7 +323,7 @@ static void search_reading(const struct search *search, const struct guard_node 
     }
 }
 
-/* Searches the tree below `root` for each reading of `path`. */
+/* Searches the tree below `root` for each variant of `path`. */
 static void search_tree(struct search *search, const struct guard_node *root, struct bytes path)
 {
     /* With an exact pattern, the operator has chosen the spelling. */

@@ -2,7 +2,7 @@
  *
  * A *guard* is a route with `auth`, `allow` or `deny`. It protects its paths twice: on its hosts,
  * as clients write them (*outer* paths), and at its services, as they are after `rewrite` (*inner*
- * paths). A request inherits a guard if any reading of its path (route_spelling.h) is protected,
+ * paths). A request inherits a guard if any variant of its path (route_spelling.h) is protected,
  * unless the operator has made the winning route an exception:
  *
  *   Paths of the winning route   The guard covers the host        The guard has the same service
@@ -18,7 +18,7 @@
  * A route with a fixed 4xx response, and a route that this version rejects, also take the other
  * spellings of their paths.
  *
- * A search costs one hash lookup per path segment that a guard has, for each reading. */
+ * A search costs one hash lookup per path segment that a guard has, for each variant. */
 #ifndef TRAFFIC_TRAFFIC_GUARD_H
 #define TRAFFIC_TRAFFIC_GUARD_H
 
@@ -39,9 +39,10 @@ void traffic_guard_index_free(struct traffic_guard_index *index);
 /* A request, as guards see it. */
 struct traffic_guard_request {
     struct traffic_ask ask;
-    uint32_t method; /* the request's own method; in `ask`, a CORS preflight has another */
+    /* the request's own method; in `match_request`, a CORS preflight has another */
+    uint32_t method;
     /* True if any header with this name has this value, ignoring case. "*" is any value. It gets
-     * `ask.context`. */
+     * `match_request.context`. */
     bool (*has_header)(const void *context, struct bytes name, struct bytes value);
 };
 

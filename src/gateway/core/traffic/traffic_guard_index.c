@@ -101,7 +101,7 @@ static void group_backends(struct traffic_guard_index *index, const struct traff
     }
 }
 
-/* ---- areas ----------------------------------------------------------------------------------- */
+/* ---- path sets ------------------------------------------------------------------------------- */
 
 static struct route_area area_of(struct traffic_guard_index *index,
                                  const struct traffic_match *match, bool is_inner, unsigned reading)
@@ -115,7 +115,7 @@ static struct route_area area_of(struct traffic_guard_index *index,
                          allocate(index, start.head.len + start.rest.len + pattern.len));
 }
 
-/* Returns the node below `node` to which the area's segments before the first star lead. */
+/* Returns the node below `node` to which the path set's segments before the first star lead. */
 static struct guard_node *node_of_area(struct traffic_guard_index *index, struct guard_node *node,
                                        const struct route_area *area)
 {

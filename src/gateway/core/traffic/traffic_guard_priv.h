@@ -20,7 +20,7 @@ enum guard_kind {
     GUARD_KINDS
 };
 
-/* An area, and the patterns that protect it. */
+/* A path set, and the patterns that protect it. */
 struct guard_area {
     struct route_area area;
     const struct guard_pattern *patterns;
@@ -30,7 +30,7 @@ struct guard_area {
     struct guard_area *next;
 };
 
-/* A node has the areas whose segments before the first star lead to it. */
+/* A node has the path sets whose segments before the first star lead to it. */
 struct guard_node {
     struct map_node by_name;
     const struct guard_node *parent; /* NULL for the root of a host */
@@ -102,8 +102,8 @@ static inline bool guard_has_verifier(const struct traffic_rule *rule)
     return rule->route.auth.len > 0 && (rule->auth == NULL || rule->auth->kind != AUTH_NONE);
 }
 
-/* True if the route has an allow list or needs credentials. A deny list still admits strangers, so
- * it never replaces another route's guard. */
+/* True if the route has an allow list or needs credentials. A deny list still admits unknown
+ * clients, so it never replaces another route's guard. */
 static inline bool guard_excludes_strangers(const struct traffic_rule *rule)
 {
     return rule->route.allow.count > 0 || guard_has_verifier(rule) ||

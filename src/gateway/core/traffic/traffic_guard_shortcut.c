@@ -1,7 +1,7 @@
 /* Spares most requests the search for guards.
  *
  * If no guard at or above a route's prefix can be inherited, only the guards further down remain.
- * No reading changes a segment of letters and digits into another, so a request can reach such a
+ * No variant changes a segment of letters and digits into another, so a request can reach such a
  * guard only if the segment after the prefix names a child of the prefix's node. Each node has a
  * Bloom filter of these names. */
 #include "traffic/traffic_guard_priv.h"

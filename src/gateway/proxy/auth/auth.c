@@ -164,8 +164,8 @@ static struct bytes after_scheme(struct bytes value, struct bytes scheme)
     return has ? text_trim(bytes_from(value, scheme.len)) : (struct bytes){NULL, 0};
 }
 
-/* Sets `ask->credential`. Returns false if its header is repeated: the service might read another
- * value than the one that was verified. */
+/* Sets `request->credential`. Returns false if its header is repeated: the service might read
+ * another value than the one that was verified. */
 static bool read_credential(struct gw_auth_ask *ask)
 {
     const struct auth_policy *policy = ask->policy;

@@ -1,8 +1,8 @@
 /* Verifies client certificates for the policies that need one (ADR 0107).
  *
  * The server name of a handshake decides only whether the client is asked for a certificate. Each
- * request is then verified with the certificate of its connection and the CAs of its own policy, so no
- * combination of server name and Host can bypass a policy.
+ * request is then verified with the certificate of its connection and the CAs of its own policy, so
+ * no combination of server name and Host can bypass a policy.
  *
  * Source: RFC 9110 sections 7.4 and 15.5.20 (421). */
 #include "auth/auth_priv.h"

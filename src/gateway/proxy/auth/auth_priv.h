@@ -62,7 +62,7 @@ struct gw_auth_wait {
 
 /* Rejects the request, with a challenge if the status needs one. `detail` may be NULL. If the
  * credential is optional, the request continues without it instead. The exchange, and a wait that
- * contains `ask`, may be gone afterwards. */
+ * contains `request`, may be gone afterwards. */
 void gw_auth_refuse(const struct gw_auth_ask *ask, enum gateway_reason reason, const char *detail);
 /* Compares in a time that depends only on the lengths. */
 bool gw_auth_is_same(struct bytes a, struct bytes b);
@@ -112,8 +112,8 @@ void gw_certificates_follow(struct gw_auth *auth);
 
 /* Returns the value of the first cookie that has the name in `jwt.cookie`, or an empty slice. */
 struct bytes gw_cookie_token(const struct gw_auth_ask *ask);
-/* Returns an identity that also removes every token other than `ask->credential` from the request.
- * Takes over the reference to `identity`. */
+/* Returns an identity that also removes every token other than `request->credential` from the
+ * request. Takes over the reference to `identity`. */
 struct gw_identity *gw_cookie_remove_unverified(const struct gw_auth_ask *ask,
                                                 struct gw_identity *identity, bool has_bearer);
 

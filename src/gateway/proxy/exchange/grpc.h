@@ -29,8 +29,9 @@ enum gateway_reason gw_grpc_note_cancel(struct gw_exchange *ex);
 /* True if the response is a trailers-only UNAVAILABLE, and the call's route sets `retries`. */
 bool gw_grpc_may_retry(const struct gw_exchange *ex, const struct http1_head *head,
                        const uint8_t *data);
-/* Returns the HTTP status by which the breakers evaluate the attempt, given the status of its response
- * head. Returns 0 if there is no result yet, or if the client's own deadline has ended the call. */
+/* Returns the HTTP status by which the breakers evaluate the attempt, given the status of its
+ * response head. Returns 0 if there is no result yet, or if the client's own deadline has ended the
+ * call. */
 uint16_t gw_grpc_verdict(const struct gw_exchange *ex, uint16_t status);
 /* Ends a response that has begun with trailers that report `reason`. Returns false if there is no
  * buffer for them. */

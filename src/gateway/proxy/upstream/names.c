@@ -42,7 +42,7 @@ struct gw_name {
     struct list users; /* instances with this host name (struct gw_given) */
     struct resolver_ask ask;
     struct loop_timer again;
-    clk_ns due;    /* when the `again` timer fires */
+    clk_ns due;    /* when the refresh timer fires */
     clk_ns looked; /* when the name was last looked up */
     clk_ns found;  /* when a lookup last returned addresses */
     bool lost;     /* the lack of addresses has been reported */
