@@ -18,8 +18,7 @@
 #define PAUSE_MAX    CLK_S(120)
 
 enum {
-    /* maximum artifacts worked on at once; work that is not urgent starts only if no other work is
-     * running */
+    /* maximum concurrent operations; one that is not urgent starts only if no other is running */
     WORKS_MAX = 4,
     MIB = 1024 * 1024
 };

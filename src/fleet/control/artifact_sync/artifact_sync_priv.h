@@ -202,7 +202,7 @@ bool artifact_sync_decode(struct bytes body, struct artifact_sync_message *ret_m
 /* Sends a message to another node. The payload is truncated to ERR_NOTE_MAX bytes. */
 enum err artifact_sync_send(struct node_edge *edge, struct lanes_at to,
                             const struct artifact_sync_message *message);
-/* Requests the piece at `work->offset` from the current source node. */
+/* Requests the piece at `op->offset` from the current source node. */
 void artifact_sync_fetch(struct artifact_sync_work *work);
 /* Sends VERIFY to all nodes that the fetch could have read from, so that they verify their
  * copies. */

@@ -112,7 +112,8 @@ static void fail_upload_soon(struct artifact_sync_upload *upload, enum err err)
 /* ---- replication to other nodes -------------------------------------------------------------- */
 
 /* True if enough nodes have stored the artifact: a quorum of the voters, and two nodes if more than
- * one is reachable. If `hoping` is set, nodes that have not sent a final response also count. */
+ * one is reachable. If `count_pending` is set, nodes that have not sent a final response also
+ * count. */
 static bool are_enough(const struct artifact_sync_upload *upload, bool hoping)
 {
     uint32_t voters = 0;

@@ -50,7 +50,7 @@ struct supervised_output {
     struct loop_timer timer;
     struct list pieces; /* batches that are being stored, in spool order */
     uint32_t piece_count;
-    uint64_t sent;        /* spool offset just past the last batch in `pieces` */
+    uint64_t sent;        /* spool offset just past the last batch in `batches` */
     uint64_t stored;      /* spool offset up to which all output has been stored */
     uint64_t slot;        /* the time slot whose end the next batch is waiting for */
     clk_ns asked;         /* time of the shim_ask call after `slot` ended; 0 if not called yet */
@@ -210,7 +210,7 @@ static int64_t skew_of_slot(struct supervised_output *output, uint64_t slot)
     return best != INT64_MAX ? best : ahead;
 }
 
-/* Sends the batch described by `cut` to the log store. Returns false if the caller must retry
+/* Sends the batch described by `extent` to the log store. Returns false if the caller must retry
  * later. */
 static bool push_output_piece(struct supervised_output *output, const struct output_cut *cut,
                               uint64_t end)
