@@ -180,9 +180,9 @@ static enum err run_for_store(void *self, struct job *job)
 static enum err make_logs_directory(void *self, struct disk **ret_disk, struct err_note *note)
 {
     struct logstore_controller *logs = self;
-    TRY(logs->disk != NULL
-            ? ERR_OK
-            : disk_loop_open(logs->controller.loop, logs->path, true, &logs->disk, note));
+    if (logs->disk == NULL) {
+        TRY(disk_loop_open(logs->controller.loop, logs->path, true, &logs->disk, note));
+    }
     TRY(disk_sync_dir(node_disk(logs->controller.node), note));
     *ret_disk = disk_loop_base(logs->disk);
     return ERR_OK;

@@ -121,7 +121,8 @@ enum err tallies_scan(struct walk *walk)
     }
     CHECK(to.err == ERR_OK);
     tallies_done(&self.tallies);
-    return err != ERR_OK ? err : self.err;
+    TRY(err);
+    return self.err;
 }
 
 /* ---- merging the responses ------------------------------------------------------------------- */

@@ -99,7 +99,9 @@ static enum err gather_merge(struct gather *gather, struct bytes body, bool is_c
     enum err err = query->shape == QUERY_SERIES
                        ? cells_merge(&gather->seen, query, body)
                        : tallies_merge(&gather->tallies, query, body, is_again);
-    err = err == ERR_OK && is_cut ? ERR_FULL : err;
+    if (err == ERR_OK && is_cut) {
+        err = ERR_FULL;
+    }
     gather->result.is_partial |= err == ERR_FULL;
     return err;
 }

@@ -24,7 +24,9 @@ enum err local_time_zone(struct bytes name, struct buf *to)
     (void)snprintf(path, sizeof(path), "/usr/share/zoneinfo/%.*s", BYTES_PRINT(name));
     buf_init(&file, ZONE_FILE_MAX);
     enum err err = file_read(path, &file, NULL);
-    err = err == ERR_OK ? timezone_rules_of_file(buf_bytes(&file), to) : err;
+    if (err == ERR_OK) {
+        err = timezone_rules_of_file(buf_bytes(&file), to);
+    }
     buf_done(&file);
     return err;
 }

@@ -212,8 +212,9 @@ static enum err input_read(struct part_input *input, uint64_t from, uint64_t to,
         return part_input_damaged(input, "the directory");
     }
     size_t got = 0;
-    TRY(from == to ? ERR_OK
-                   : disk_read(input->file, from, into->data, to - from, &got, input->note));
+    if (from < to) {
+        TRY(disk_read(input->file, from, into->data, to - from, &got, input->note));
+    }
     if (got != to - from || crc32c(0, into->data, got) != crc) {
         return err_note_set(input->note, ERR_CORRUPT, "%s: bytes %zu to %zu are corrupt",
                             input->file->name, (size_t)from, (size_t)to);

@@ -143,7 +143,9 @@ static enum err rebuilding_write(struct part_scan *scan, const struct part_line 
     struct rebuilding *self = CONTAINER_OF(scan, struct rebuilding, scan);
     const bool is_packed = labels_are_packed(line->labels);
     struct bytes text = line->line.text;
-    TRY(is_packed ? rebuild_pack(self, line, &text) : ERR_OK);
+    if (is_packed) {
+        TRY(rebuild_pack(self, line, &text));
+    }
     if (is_packed ? text.len == 0
                   : deletion_filter_covers(self->filter, line->stream, line->labels, &line->line)) {
         return ERR_OK;
@@ -254,7 +256,9 @@ enum err part_purge(struct disk_file *part, struct deletion_filter *filter, stru
         (void)err_note_set(note, err, "%s is corrupt, so its deleted entries cannot be removed",
                            part->name);
     }
-    err = err == ERR_OK ? seal_rebuilt(&self, summary, to, note) : err;
+    if (err == ERR_OK) {
+        err = seal_rebuilt(&self, summary, to, note);
+    }
     mem_free(self.segment);
     return err;
 }

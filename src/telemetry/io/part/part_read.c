@@ -367,7 +367,8 @@ static enum err give_block(struct reading *self, const struct wanted_block *bloc
             err = block->is_packed ? give_pack(self, &line) : self->scan->line(self->scan, &line);
         }
     }
-    return err != ERR_OK ? err : part_advance(self->scan->progress, unread_bytes);
+    TRY(err);
+    return part_advance(self->scan->progress, unread_bytes);
 }
 
 static enum err give_blocks(struct reading *self)
@@ -421,7 +422,9 @@ static enum err read_block_table(struct reading *self)
 static enum err read_section(struct reading *self)
 {
     enum err err = read_block_table(self);
-    err = err != ERR_OK ? err : choose_streams(self);
+    if (err == ERR_OK) {
+        err = choose_streams(self);
+    }
     if (err == ERR_OK && self->scan->line != NULL) {
         err = give_blocks(self);
     }
@@ -431,7 +434,8 @@ static enum err read_section(struct reading *self)
     self->streams = NULL;
     self->blocks = NULL;
     self->stream_count = self->candidate_count = 0;
-    return err != ERR_OK ? err : part_advance(self->scan->progress, 0);
+    TRY(err);
+    return part_advance(self->scan->progress, 0);
 }
 
 /* Scans the sample sections, and moves `first_chunk` to the end of the sections of lines. */
@@ -473,5 +477,6 @@ enum err part_read(struct part_reader *reader, struct disk_file *file, struct pa
         err = read_section(&self);
     }
     buf_recycle(&reader->ids, IDS_KEPT_BYTES);
-    return err == ERR_OK && self.is_damaged ? ERR_CORRUPT : err;
+    TRY(err);
+    return self.is_damaged ? ERR_CORRUPT : ERR_OK;
 }

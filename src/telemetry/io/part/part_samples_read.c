@@ -192,14 +192,18 @@ static enum err read_section(struct sample_reading *self)
         struct reader from = {0};
         of_filter = open_chunk(self, PART_SAMPLE_FILTER, &from);
         const struct bytes filter = read_blob(&from, PART_FILTER_BYTES_MAX);
-        of_filter = of_filter == ERR_OK && !reader_ok(&from) ? malformed(self) : of_filter;
+        if (of_filter == ERR_OK && !reader_ok(&from)) {
+            of_filter = malformed(self);
+        }
         for (size_t i = 0; of_filter == ERR_OK && is_wanted && i < hints->stream_value_count; i++) {
             is_wanted = part_filter_may_have_value(filter, hints->stream_values[i]);
         }
     }
     *(is_wanted ? &scan->blocks_read : &scan->blocks_spared) += 1;
     self->has_values = false;
-    TRY(is_wanted ? give_series(self) : ERR_OK);
+    if (is_wanted) {
+        TRY(give_series(self));
+    }
     return of_filter;
 }
 
@@ -233,7 +237,9 @@ enum err part_samples_read(struct part_reader *reader, struct part_scan *scan, b
     while (reader_left(&table) > 0 && (result == ERR_OK || result == ERR_CORRUPT)) {
         const enum err err =
             part_block_read(&table, &self->block) ? read_section(self) : malformed(self);
-        result = err != ERR_OK ? err : result;
+        if (err != ERR_OK) {
+            result = err;
+        }
         self->first_chunk += PART_SAMPLE_CHUNKS;
     }
     *ret_streams_wanted = self->streams_wanted;

@@ -113,8 +113,8 @@ static enum err seal_lines(struct sealing *self, size_t count, struct part_strea
         part_stream_count(stream, &line);
         part_stream_count(&self->all, &line);
     }
-    return self->output.err != ERR_OK ? self->output.err
-                                      : part_advance(self->progress, stream->text_bytes - before);
+    TRY(self->output.err);
+    return part_advance(self->progress, stream->text_bytes - before);
 }
 
 static void seal_row(struct writer *to, struct bytes name, const struct part_stream *lines)
@@ -242,8 +242,8 @@ static enum err seal_sample_run(struct part_walk *walk, const struct part_run *r
         part_stream_count(&self->all, &line);
     }
     part_samples_add(self->samples, run);
-    return self->output.err != ERR_OK ? self->output.err
-                                      : part_advance(self->progress, run->stream.text_bytes);
+    TRY(self->output.err);
+    return part_advance(self->progress, run->stream.text_bytes);
 }
 
 /* Walks the segment again. It is still in memory, so the batches get the same numbers. */
@@ -271,7 +271,9 @@ static enum err seal_all(struct sealing *self, uint64_t size, struct part_summar
     TRY(part_walk(&self->walk));
     TRY(seal_gathered(self));
     seal_section(self);
-    TRY(self->sample_count > 0 ? seal_samples(self) : ERR_OK);
+    if (self->sample_count > 0) {
+        TRY(seal_samples(self));
+    }
     part_output_put(&self->output, buf_bytes(&self->ids.keys));
     const struct part_summary summary = {.segment_bytes = size,
                                          .oldest = self->all.lines > 0 ? self->all.oldest : 0,

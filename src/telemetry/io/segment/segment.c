@@ -106,9 +106,9 @@ enum err segment_head_read(struct bytes from, struct segment_record *ret_record)
 enum err segment_record_read(struct bytes from, struct segment_record *ret_record)
 {
     struct segment_record record;
-    enum err err = segment_head_read(from, &record);
-    if (err != ERR_OK || from.len < record.size) {
-        return err != ERR_OK ? err : ERR_INCOMPLETE;
+    TRY(segment_head_read(from, &record));
+    if (from.len < record.size) {
+        return ERR_INCOMPLETE;
     }
     record.batch = bytes_of(from.data + SEGMENT_HEAD_BYTES, record.size - SEGMENT_HEAD_BYTES);
     if (record.batch_crc != crc32c(0, record.batch.data, record.batch.len)) {

@@ -170,7 +170,9 @@ static enum err plan_expr(struct evaluation *evaluation, const struct logql_expr
     const struct logql_expr *children[] = {is_subquery ? NULL : expr->input, expr->right,
                                            expr->parameters[0], expr->parameters[1]};
     for (size_t i = 0; i < 4; i++) {
-        TRY(children[i] != NULL ? plan_expr(evaluation, children[i], expr, note) : ERR_OK);
+        if (children[i] != NULL) {
+            TRY(plan_expr(evaluation, children[i], expr, note));
+        }
     }
     return ERR_OK;
 }

@@ -25,9 +25,10 @@ enum err logql_eval_plan_relabel(struct evaluation *evaluation, const struct log
     evaluation->replaces[number].expr = expr;
     enum err err = regex_go_new(expr->texts->next->next->next->text, REGEX_GO_WHOLE,
                                 &evaluation->replaces[number].regex, note);
-    return err == ERR_OK
-               ? ERR_OK
-               : err_note_wrap(note, err, "cannot compile the regular expression of label_replace");
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "cannot compile the regular expression of label_replace");
+    }
+    return ERR_OK;
 }
 
 /* Writes the new label value for a label_replace call. Returns false if the regular expression does

@@ -85,7 +85,9 @@ static struct unit_facts examine_part(struct disk *disk, struct segment_placemen
     struct disk_file *file = NULL;
     struct unit_facts facts = {0};
     enum err err = files_open(disk, key, FILE_OF_PART, &file, &note);
-    err = err == ERR_OK ? read_part_facts(file, &facts, &note) : err;
+    if (err == ERR_OK) {
+        err = read_part_facts(file, &facts, &note);
+    }
     disk_close(file);
     if (err != ERR_OK) {
         /* The error may be temporary, so unless the part is known to be corrupt, `covers` is set so
@@ -172,12 +174,16 @@ static enum err examine_segment(struct disk *disk, struct segment_placement_key 
     struct disk_file *file = NULL;
     *facts = (struct unit_facts){0};
     enum err err = files_open(disk, key, FILE_OF_SEGMENT, &file, note);
-    err = err == ERR_OK ? disk_size(file, &facts->bytes, note) : err;
+    if (err == ERR_OK) {
+        err = disk_size(file, &facts->bytes, note);
+    }
     const bool fits = err == ERR_OK && facts->bytes < SEGMENT_BYTES_MAX;
     size_t size = fits ? facts->bytes : SEGMENT_BYTES_MAX;
     size_t last = 0;
     uint8_t *all = mem_resize(NULL, size + 1);
-    err = err == ERR_OK ? disk_read(file, 0, all, size, &size, note) : err;
+    if (err == ERR_OK) {
+        err = disk_read(file, 0, all, size, &size, note);
+    }
     if (err != ERR_OK || !walk_segment(bytes_of(all, size), facts, &last)) {
         facts->oldest = 0;
         facts->copy = (struct copy){
@@ -283,10 +289,9 @@ static enum err make_draft_the_part(struct chore *chore)
 {
     char name[DISK_NAME_MAX];
     name_unit_file(chore->key, FILE_OF_PART, name);
-    enum err err = disk_sync(chore->file, &chore->note);
-    err = err == ERR_OK ? disk_rename(chore->file, name, &chore->note) : err;
-    chore->is_renamed = err == ERR_OK;
-    TRY(err);
+    TRY(disk_sync(chore->file, &chore->note));
+    TRY(disk_rename(chore->file, name, &chore->note));
+    chore->is_renamed = true;
     TRY(disk_sync_dir(chore->disk, &chore->note));
     discard_unit_file(chore->disk, chore->key, FILE_OF_SEGMENT);
     return ERR_OK;
@@ -315,27 +320,30 @@ static enum err seal_unit(struct chore *chore)
                               &summary, note);
     }
     disk_close(segment);
-    err = err == ERR_OK ? read_part_facts(chore->file, &chore->facts, note) : err;
-    return err == ERR_OK ? make_draft_the_part(chore) : err;
+    TRY(err);
+    TRY(read_part_facts(chore->file, &chore->facts, note));
+    return make_draft_the_part(chore);
 }
 
 static enum err install_part(struct chore *chore)
 {
     const struct copy old = chore->facts.copy;
-    enum err err = part_verify(chore->file, &chore->job.progress, &chore->note);
-    err = err == ERR_OK ? read_part_facts(chore->file, &chore->facts, &chore->note) : err;
-    if (err == ERR_OK && !copy_replaces(chore->facts.copy, old)) {
-        err = err_note_set(&chore->note, ERR_CORRUPT,
-                           "%s does not match the file that the peer offered", chore->file->name);
+    TRY(part_verify(chore->file, &chore->job.progress, &chore->note));
+    TRY(read_part_facts(chore->file, &chore->facts, &chore->note));
+    if (!copy_replaces(chore->facts.copy, old)) {
+        return err_note_set(&chore->note, ERR_CORRUPT,
+                            "%s does not match the file that the peer offered", chore->file->name);
     }
-    return err == ERR_OK ? make_draft_the_part(chore) : err;
+    return make_draft_the_part(chore);
 }
 
 static enum err check_part(struct chore *chore)
 {
     TRY(files_open(chore->disk, chore->key, FILE_OF_PART, &chore->file, &chore->note));
     disk_uncache(chore->file);
-    TRY(chore->facts.copy.is_damaged ? disk_sync_dir(chore->disk, &chore->note) : ERR_OK);
+    if (chore->facts.copy.is_damaged) {
+        TRY(disk_sync_dir(chore->disk, &chore->note));
+    }
     TRY(read_part_facts(chore->file, &chore->facts, &chore->note));
     return part_verify(chore->file, &chore->job.progress, &chore->note);
 }
@@ -363,7 +371,9 @@ static enum err purge_part(struct chore *chore)
     TRY(deletion_filter_new(buf_bytes(&chore->deletions), chore->facts.oldest,
                             chore->facts.copy.newest, &chore->job.progress, &filter, &chore->note));
     enum err err = files_open(chore->disk, chore->key, FILE_OF_PART, &part, &chore->note);
-    err = err == ERR_OK ? purge_open_part(chore, part, filter) : err;
+    if (err == ERR_OK) {
+        err = purge_open_part(chore, part, filter);
+    }
     disk_close(part);
     deletion_filter_free(filter);
     return err;

@@ -57,11 +57,14 @@ static enum err append_label_blob(struct buf *to, struct label *list, size_t cou
     for (size_t i = 0; i < count; i++) {
         least += list[i].value.len;
     }
+    if (least > max) {
+        return ERR_TOO_LARGE;
+    }
     const size_t at = to->len;
-    enum err err = least > max ? ERR_TOO_LARGE : labels_encode(list, count, to);
+    TRY(labels_encode(list, count, to));
     const size_t size = to->len - at;
-    if (err != ERR_OK || size > max) {
-        return err != ERR_OK ? err : ERR_TOO_LARGE;
+    if (size > max) {
+        return ERR_TOO_LARGE;
     }
     struct writer writer = writer_of(to);
     write_varint(&writer, size);
@@ -87,7 +90,9 @@ static void open_batch_stream(struct batch_writer *writer, struct label *list, s
     const bool has_one = writer->is_open && writer->stream_at < at;
     enum err err = append_label_blob(to, list, count, BATCH_LABELS_BYTES_MAX);
     const size_t size = to->len - at;
-    err = err != ERR_OK ? err : buf_reserve(to, sizeof(uint32_t));
+    if (err == ERR_OK) {
+        err = buf_reserve(to, sizeof(uint32_t));
+    }
     to->len = at;
     writer->is_open = err == ERR_OK;
     if (err == ERR_TOO_LARGE) {
@@ -300,7 +305,10 @@ void batch_line(struct batch_writer *writer, int64_t time, struct bytes text,
     if (count == 0) {
         write_u8(&out, 0);
     }
-    enum err err = out.err != ERR_OK || count == 0 ? out.err : append_metadata(to, metadata, count);
+    enum err err = out.err;
+    if (err == ERR_OK && count > 0) {
+        err = append_metadata(to, metadata, count);
+    }
     if (err == ERR_OK) {
         put_u32(to->data + writer->lines_at - sizeof(uint32_t),
                 (uint32_t)(to->len - writer->lines_at));

@@ -99,7 +99,9 @@ static void write_quoted_value(struct writer *to, struct bytes value)
             write_u8(to, '\\');
             write_u8(to, byte == '\n' ? 'n' : byte);
         } else if (byte < ' ' || byte == 0x7f) {
-            to->err = to->err != ERR_OK ? to->err : buf_printf(to->to, "\\x%02x", (unsigned)byte);
+            if (to->err == ERR_OK) {
+                to->err = buf_printf(to->to, "\\x%02x", (unsigned)byte);
+            }
         } else {
             write_u8(to, byte);
         }

@@ -100,7 +100,9 @@ static struct label label_of_attribute(struct metrics_request *request, struct b
         const size_t start = texts->made.len;
         const char *prefix = text_is_digit(label.name.data[0]) ? "key" : "";
         enum err err = buf_append(&texts->made, bytes_of_str(prefix));
-        err = err != ERR_OK ? err : label_name_clean(label.name, &texts->made);
+        if (err == ERR_OK) {
+            err = label_name_clean(label.name, &texts->made);
+        }
         label.name = otlp_made(texts, start, err);
     }
     return label;

@@ -167,7 +167,10 @@ static enum err unpack_push(struct push *push, enum packing packing, const char 
     enum err err = decompress(packing, buf_bytes(&push->body), PUSH_BYTES_MAX, &plain);
     buf_done(&push->body);
     push->body = plain;
-    return err == ERR_OK ? err : err_note_set(&push->note, err, "%s", if_not);
+    if (err != ERR_OK) {
+        return err_note_set(&push->note, err, "%s", if_not);
+    }
+    return ERR_OK;
 }
 
 static enum err decode_push(struct push *push)
@@ -209,7 +212,10 @@ static void read_push(struct job *job)
     if (err == ERR_OK && push->is_packed) {
         err = unpack_push(push, push->packing, "the body does not match its Content-Encoding");
     }
-    push->err = err == ERR_OK ? decode_push(push) : err;
+    if (err == ERR_OK) {
+        err = decode_push(push);
+    }
+    push->err = err;
     buf_done(&push->body);
     if (push->err == ERR_OK) {
         ingest_check(&push->ingest);

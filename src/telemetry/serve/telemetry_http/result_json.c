@@ -217,7 +217,9 @@ void loki_write_labels(struct json_out *out, const struct search_result *result,
         }
     }
     settled = settle_label_words(&words);
-    out->err = out->err == ERR_OK ? to.err : out->err;
+    if (out->err == ERR_OK) {
+        out->err = to.err;
+    }
     json_out_array(out);
     for (size_t i = 0; i < settled; i++) {
         json_out_bytes(out, ((const struct bytes *)(void *)words.data)[i]);

@@ -232,7 +232,8 @@ static enum err search_with(struct world *w, struct question question, size_t at
     agenda_of(w, gather_times(w->gather), &agenda);
     err = read_agenda(w, &agenda, &question, at_once);
     agenda_done(&agenda);
-    return err != ERR_OK ? err : gather_finish(w->gather, &progress, &w->result, &w->note);
+    TRY(err);
+    return gather_finish(w->gather, &progress, &w->result, &w->note);
 }
 
 static struct question question_of(const char *text, uint32_t limit)
