@@ -94,7 +94,7 @@ int64_t date_step_ns(void)
     return world.now >= CLK_S(5 + world.seed % 60) ? step_ns : 0;
 }
 
-/* ---- what a store asks for ------------------------------------------------------------------- */
+/* ---- the store's callbacks ------------------------------------------------------------------- */
 
 static clk_ns env_now(void *self)
 {

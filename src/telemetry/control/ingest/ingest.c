@@ -37,6 +37,7 @@ struct ingest_share {
     size_t bytes;
 };
 
+/* A push from ingest_begin until its completion. It outlives a cancelled struct ingest_push. */
 struct ingest_run {
     struct logs_put put;
     struct ingest *ingest;
@@ -53,6 +54,7 @@ struct ingest_run {
     enum err result;
 };
 
+/* A node's ingestion state, shared by all edge threads. */
 struct ingest {
     struct node *node;
     struct node_edge *controller_thread;

@@ -28,6 +28,7 @@ enum {
     LOGSTORE_CONTROLLER_METRICS = 13
 };
 
+/* The node's log store and its event sources. It belongs to the controller thread. */
 struct logstore_controller {
     struct controller controller;
     struct logstore_controller_cfg cfg;

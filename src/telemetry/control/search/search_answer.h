@@ -4,7 +4,7 @@
  * These are plain functions over bytes, meant for worker threads. They treat local and remote units
  * alike.
  *
- *   response = verdict u8 | is truncated u8 | bytes read, blocks read, blocks skipped u64 | body
+ *   response = status u8 | is truncated u8 | bytes read, blocks read, blocks skipped u64 | body
  *
  * The body's format depends on the kind of result (search_lines.c, search_cells.c,
  * search_counts.c). If the query is rejected, the body is the reason.
@@ -26,7 +26,7 @@ enum answer_verdict {
     ANSWER_SOUND,
     ANSWER_DAMAGED,   /* the file is corrupt; the body has the data that could be read */
     ANSWER_GONE,      /* the file no longer exists */
-    ANSWER_BAD_QUERY, /* this verdict and ANSWER_TOO_COSTLY end the whole search */
+    ANSWER_BAD_QUERY, /* this status and ANSWER_TOO_COSTLY end the whole search */
     ANSWER_TOO_COSTLY,
     ANSWER_VERDICTS
 };
@@ -61,13 +61,13 @@ struct gather_input {
     int64_t horizon;
 };
 
-/* Parses the query and creates a gather, the state in which the responses are merged. Returns
+/* Parses the query and creates a merger, the state in which the responses are merged. Returns
  * ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`. */
 ERR_CHECKED enum err gather_new(const struct question *question, struct hash_seed seed,
                                 struct gather **ret_gather, struct err_note *note);
-/* Frees `gather`, which may be NULL. */
+/* Frees `merger`, which may be NULL. */
 void gather_free(struct gather *gather);
-/* Returns the parsed query, borrowed from `gather`. Its `shape` and `backward` fields may be read
+/* Returns the parsed query, borrowed from `merger`. Its `kind` and `backward` fields may be read
  * on any thread. */
 const struct query *gather_query(const struct gather *gather);
 /* Returns the time range of the log lines that can still affect the result. */
@@ -81,13 +81,13 @@ size_t gather_memory(const struct gather *gather);
  *   ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`, if the query has failed. */
 ERR_CHECKED enum err gather_add(struct gather *gather, const struct gather_input *input,
                                 struct err_note *note);
-/* Computes the final result; call only once. The result borrows from `gather` and has no warnings
+/* Computes the final result; call only once. The result borrows from `merger` and has no warnings
  * yet. It is marked partial if the memory limit truncated it. Returns ERR_BAD_INPUT or
  * ERR_TOO_LARGE, with the reason in `note`, or ERR_CANCELED. */
 ERR_CHECKED enum err gather_finish(struct gather *gather, struct progress *progress,
                                    struct search_result *ret_result, struct err_note *note);
 /* After gather_finish, returns the time ranges in which a metric query may have counted an entry
- * twice, in the format of struct merging and borrowed from `gather`. Returns false if the query has
+ * twice, in the format of struct entry_dedup and borrowed from `merger`. Returns false if the query has
  * too many extents or overlaps to tell. */
 bool gather_overlaps(const struct gather *gather, struct bytes *ret_ranges);
 /* Returns those of such `ranges` that intersect `times`. */

@@ -7,7 +7,7 @@
 #include "search/search_plan.h"
 
 /* A member that a search queries. Its index in `run_members.holders` is its holder number in the
- * agenda. */
+ * read plan. */
 struct run_holder {
     raft_node_id node;
     bool votes;

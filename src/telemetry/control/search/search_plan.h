@@ -1,4 +1,4 @@
-/* The agenda of a search: plans which units (log segments and parts) to read, on which node, and in
+/* The read plan of a search: decides which units (log segments and parts) to read, on which node, and in
  * which order. This code uses neither threads nor lanes.
  *
  * Each member (a "holder") lists the units that it has for the time range. A unit is read on the
@@ -37,7 +37,7 @@ struct agenda_step {
     bool is_read; /* true if the unit was read without errors */
 };
 
-/* The ordered list of file reads (steps) of a search. A zeroed struct is an empty agenda. */
+/* The ordered list of file reads (steps) of a search. A zeroed struct is an empty plan. */
 struct agenda {
     struct agenda_step *steps;
     size_t count;
@@ -54,7 +54,7 @@ void agenda_write_list(uint64_t storage_id, bool is_whole, const struct logs_uni
                        size_t count, struct writer *to);
 
 /* Adds a step for each unit in the encoded `list` of node `holder`. Returns ERR_MISMATCH if the
- * list is malformed, and ERR_TOO_LARGE if the agenda would exceed AGENDA_STEPS_MAX. */
+ * list is malformed, and ERR_TOO_LARGE if the plan would exceed AGENDA_STEPS_MAX. */
 ERR_CHECKED enum err agenda_add(struct agenda *agenda, uint8_t holder, struct bytes list);
 /* Sorts the steps into reading order. Call after the last agenda_add, and again to start over. */
 void agenda_sort(struct agenda *agenda, const struct query *query);

@@ -26,6 +26,7 @@ enum search_outcome {
     SEARCH_OUTCOMES
 };
 
+/* A node's search service: the searches that it coordinates, and its replies to other nodes. */
 struct searches {
     struct controller controller;
     _Atomic uint32_t admitted; /* number of searches not yet freed; accessed from any thread */
@@ -70,6 +71,7 @@ struct run_pass {
 
 struct run_ask;
 
+/* One search, on the node that coordinates it. */
 struct search_run {
     /* The following fields are set at the start and may be read by any thread. */
     struct searches *searches;
@@ -77,7 +79,7 @@ struct search_run {
     bool is_urgent;
     clk_ns began;
     clk_ns time;
-    uint8_t *texts; /* storage for the texts of `question` */
+    uint8_t *texts; /* storage for the texts of `request` */
     /* The following fields belong to the edge thread that requested the search. */
     struct search *search; /* NULL if the caller has cancelled the search */
     bool is_delivered;
@@ -85,7 +87,7 @@ struct search_run {
      * them once the search is over. */
     struct question question;
     struct node_reading catching_up; /* counts as the job while it is in progress */
-    uint8_t *deletions;              /* storage for the deletions of `question` */
+    uint8_t *deletions;              /* storage for the deletions of `request` */
     struct list link;
     enum run_stage stage;
     clk_ns runs_since; /* when the search left the queue */
@@ -102,7 +104,7 @@ struct search_run {
     struct err_note why;
     char *warnings;
     /* While a job is running, the worker thread owns the following fields (except `has_job`). In
-     * RUN_SORTING it also owns `agenda`. */
+     * RUN_SORTING it also owns `plan`. */
     struct job job;
     bool has_job;
     struct hash_seed seed;

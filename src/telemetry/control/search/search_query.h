@@ -1,7 +1,7 @@
-/* Defines the two forms of a search request: struct question is sent between nodes, and struct
- * prepared_query is the parsed form. This code uses neither threads nor lanes.
+/* Defines the two forms of a search request: struct search_request is sent between nodes, and
+ * struct prepared_query is the parsed form. This code uses neither threads nor lanes.
  *
- *   question = kind u8 | dialect u8 | backward u8 | limit u32 | start, end, step, from, to i64 |
+ *   request  = kind u8 | dialect u8 | backward u8 | limit u32 | start, end, step, from, to i64 |
  *              [ seed 16 | is second pass u8 | overlaps blob | deletions blob ] | { text blob }
  *
  * The fields in brackets are present from feature level 3, and then `kind` has its top bit set. */
@@ -89,7 +89,7 @@ struct query {
 };
 
 /* Parses a search request. The caller owns the resulting query, which borrows only the overlaps
- * from `question`. Returns ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`. */
+ * from `request`. Returns ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`. */
 ERR_CHECKED enum err query_new(const struct question *question, struct hash_seed seed,
                                struct query **ret_query, struct err_note *note);
 /* Frees `query`, which may be NULL. */

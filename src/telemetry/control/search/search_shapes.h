@@ -1,9 +1,9 @@
-/* Declares the three kinds ("shapes") of search response: log lines, tallies and time series. For
+/* Declares the three kinds of search response: log lines, tallies and time series. For
  * each kind, a *_scan function reads one log file into a response body (search_answer.h), and a
  * *_merge function merges such bodies.
  *
  * A *_scan function appends the body. It fails with ERR_CANCELED, or with ERR_BAD_INPUT or
- * ERR_TOO_LARGE and the reason in `walk->note`. A *_merge function returns ERR_MISMATCH for a
+ * ERR_TOO_LARGE and the reason in `search->note`. A *_merge function returns ERR_MISMATCH for a
  * malformed body, and then merges none of it. It returns ERR_FULL if only a portion of the body fit
  * in memory. Each struct here is valid and empty when zeroed. */
 #ifndef SEARCH_SEARCH_SHAPES_H
@@ -25,7 +25,7 @@ struct walk {
 };
 
 /* Runs `scan`, whose callbacks must be set, over the file. ERR_FULL from a callback and corruption
- * of the file are recorded in `walk` instead of being returned as errors. */
+ * of the file are recorded in `search` instead of being returned as errors. */
 ERR_CHECKED enum err walk_scan(struct walk *walk, struct part_scan *scan, struct times times);
 /* Reads a blob that must be a valid label set. If the blob is invalid, puts the reader into its
  * error state. */

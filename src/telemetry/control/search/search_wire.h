@@ -3,7 +3,7 @@
  * reply knows only its own unit (log file), not the search.
  *
  *   message = kind u8 | tag u64 | LIST    from i64 | to i64
- *                               | READ    unit (search_plan.h) | question (search_query.h)
+ *                               | READ    unit (search_plan.h) | request (search_query.h)
  *                               | PIECE   size of the whole response u32 | its next bytes
  *                               | MORE    the caller has memory for everything after piece one
  *                               | BEAT    heartbeat at each tick: the reply is still in progress

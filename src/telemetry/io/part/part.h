@@ -61,7 +61,7 @@ enum {
 };
 
 /* Returns the template under which a log line is counted: the line with its variable pieces
- * replaced by <_>. The result is stored in `room`. */
+ * replaced by <_>. The result is stored in `scratch`. */
 struct bytes part_template_of(struct bytes line, uint8_t room[PART_TEMPLATE_BYTES_MAX]);
 
 /* ---- reading --------------------------------------------------------------------------------- */

@@ -281,7 +281,7 @@ static int blocks_by_time(const void *left, const void *right, void *scan)
     return (a->number > b->number) - (a->number < b->number);
 }
 
-/* Reads the needed columns of a block, and initializes `cursor` and `sieve`. Returns false if the
+/* Reads the needed columns of a block, and initializes `cursor` and `matcher`. Returns false if the
  * block has no line to deliver or cannot be read. */
 static bool open_block(struct reading *self, const struct wanted_block *block,
                        struct part_cursor *cursor, struct part_sieve *sieve, enum err *ret_err)

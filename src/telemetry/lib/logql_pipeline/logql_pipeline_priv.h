@@ -1,5 +1,5 @@
 /* Private declarations of the logql_pipeline module. Each stage is prepared once as a `struct
- * step`, and then run for every line.
+ * pipeline_step`, and then run for every line.
  *
  * Source: the Loki 3 manual, "Log queries". */
 #ifndef LOGQL_PIPELINE_LOGQL_PIPELINE_PRIV_H

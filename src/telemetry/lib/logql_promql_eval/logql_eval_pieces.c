@@ -1,6 +1,6 @@
-/* Stores incoming cells as the pieces of a series.
+/* Stores incoming cells as the elements of a series.
  *
- * Pieces are appended as they arrive. A full array is sorted and merged, and grows only if that
+ * Elements are appended as they arrive. A full array is sorted and merged, and grows only if that
  * frees too little space. Memory use therefore depends on the number of slices, not of cells.
  * Points cannot be merged, so they are compressed as they arrive. */
 #include "logql_promql_eval/logql_eval_priv.h"
@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 enum {
-    /* extra bytes for a new label set and track: allocation rounding and hash maps */
+    /* extra bytes for a new label set and series: allocation rounding and hash maps */
     TRACK_OVERHEAD = 128
 };
 
@@ -66,8 +66,8 @@ static int by_key_of_piece(const void *a, const void *b)
     return logql_eval_order_points(one->key, one->value, other->key, other->value);
 }
 
-/* Merges `other` into `to` and returns true, or returns false if the pieces must stay separate.
- * Only pieces with the same key are merged. Points with the same timestamp are merged for a metric,
+/* Merges `other` into `to` and returns true, or returns false if the elements must stay separate.
+ * Only elements with the same key are merged. Points with the same timestamp are merged for a metric,
  * which has one sample per timestamp, but not for log lines. */
 static bool absorb_piece(const struct leaf_tracks *leaf, struct track_piece *to,
                          const struct track_piece *other)
@@ -105,7 +105,7 @@ void logql_eval_tidy(const struct leaf_tracks *leaf, struct track *track)
     track->count = kept;
 }
 
-/* Converts a cell to a piece. Returns false if the slice or the cell is not valid for this leaf. */
+/* Converts a cell to an element. Returns false if the slice or the cell is not valid for this leaf. */
 static bool piece_of_cell(const struct logql_eval_leaf *leaf, int64_t slice,
                           const struct cell *cell, struct track_piece *ret_piece)
 {
@@ -186,8 +186,8 @@ void logql_eval_set_room(struct evaluation *evaluation, struct track *track, siz
     track->room = (uint32_t)room;
 }
 
-/* Finds or creates the leaf's track for the series `labels`. A new track has capacity for one
- * piece. */
+/* Finds or creates the leaf's data for the series `labels`. A new series has capacity for one
+ * element. */
 static enum err find_track(struct evaluation *evaluation, struct leaf_tracks *leaf,
                            struct bytes labels, struct track **ret_track)
 {
@@ -216,7 +216,7 @@ static enum err find_track(struct evaluation *evaluation, struct leaf_tracks *le
     return ERR_OK;
 }
 
-/* Makes space for another piece by merging pieces or growing the array. Returns false if the memory
+/* Makes space for another element by merging elements or growing the array. Returns false if the memory
  * limit does not allow it. */
 static bool make_room_for_piece(struct evaluation *evaluation, const struct leaf_tracks *leaf,
                                 struct track *track)

@@ -86,9 +86,9 @@ struct track_piece {
 
         struct {
             uint32_t weight; /* number of occurrences of the value */
-            uint32_t rank;   /* position among all pieces when sorted by value */
-            /* These two fields are indexed by rank: in pieces[r], `ranked` is the index of the
-             * piece with rank r, and `tree` is node r of a Fenwick tree over the weights in the
+            uint32_t rank;   /* position among all elements when sorted by value */
+            /* These two fields are indexed by rank: in elements[r], `ranked` is the index of the
+             * element with rank r, and `tree` is node r of a Fenwick tree over the weights in the
              * window. */
             uint32_t ranked;
             uint32_t tree;
@@ -113,10 +113,10 @@ struct point_pack {
     struct trend value;
 };
 
-/* The data of one series of one leaf. The pieces in [low, high) are in the current window. Each
- * piece before `middle` has been merged with all later pieces up to `middle`, and `back` is the
- * merge of the pieces from `middle` on. The window therefore slides in constant time per piece,
- * without ever subtracting. Points stay compressed in `pack`, and exist as pieces only from just
+/* The data of one series of one leaf. The elements in [low, high) are in the current window. Each
+ * element before `middle` has been merged with all later elements up to `middle`, and `back` is the
+ * merge of the elements from `middle` on. The window therefore slides in constant time per element,
+ * without ever subtracting. Points stay compressed in `pack`, and exist as elements only from just
  * before they enter the window until soon after they leave it. */
 struct track {
     struct map_node node;
@@ -132,12 +132,13 @@ struct track {
 };
 
 /* An entry in a leaf's list of series. Most series have data in only a few windows, and `next_key`
- * lets a step skip a series without reading its track. */
+ * lets a step skip a series without reading its data. */
 struct listed_track {
     struct track *track;
     int64_t next_key; /* a window that ends before this key has no data for the series */
 };
 
+/* The series of one leaf or subquery. */
 struct leaf_tracks {
     struct logql_eval_leaf leaf;
     const struct logql_expr *expr;
@@ -147,7 +148,7 @@ struct leaf_tracks {
 };
 
 /* A subquery is evaluated on its own grid before the expression around it. Its results then serve
- * as the samples of `tracks`, like those of a leaf. */
+ * as the samples of `table`, like those of a leaf. */
 struct subquery {
     struct leaf_tracks tracks;
     struct logql_eval_grid grid;
@@ -155,6 +156,8 @@ struct subquery {
     size_t end_leaf;
 };
 
+/* One metric query in its three phases: planned by logql_eval_new, filled with cells by
+ * logql_eval_put, and computed by logql_eval_finish. */
 struct evaluation {
     const struct logql_expr *root;
     struct logql_eval_grid whole_grid;
@@ -356,17 +359,17 @@ int64_t logql_eval_slice_of(const struct logql_eval_leaf *leaf, int64_t time);
 
 /* ---- logql_eval_pieces.c --------------------------------------------------------------------- */
 
-/* Merges the piece `other` into `to`. The key of `to` is unchanged. */
+/* Merges the element `other` into `to`. The key of `to` is unchanged. */
 void logql_eval_merge(enum logql_eval_needs needs, struct track_piece *to,
                       const struct track_piece *other);
-/* Sorts the track's pieces, and merges pieces with the same key where the leaf allows it. */
+/* Sorts the series' elements, and merges elements with the same key where the leaf allows it. */
 void logql_eval_tidy(const struct leaf_tracks *leaf, struct track *track);
 
 /* Like logql_eval_put, for a leaf or a subquery. */
 ERR_CHECKED enum err logql_eval_put_into(struct evaluation *evaluation, struct leaf_tracks *tracks,
                                          struct bytes series, int64_t slice,
                                          const struct cell *cell);
-/* Resizes the track's array to hold `room` pieces. The caller must check the memory limit first. */
+/* Resizes the series' array to `capacity` elements. The caller must check the memory limit first. */
 void logql_eval_set_room(struct evaluation *evaluation, struct track *track, size_t room);
 
 /* ---- logql_eval_points.c --------------------------------------------------------------------- */

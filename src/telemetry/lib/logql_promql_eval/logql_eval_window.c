@@ -1,7 +1,7 @@
-/* Evaluates range functions, such as rate and sum_over_time, by sliding a window over the pieces of
+/* Evaluates range functions, such as rate and sum_over_time, by sliding a window over the elements of
  * each series.
  *
- * The cost of a step is proportional to the pieces that enter and leave the window. Only linear
+ * The cost of a step is proportional to the elements that enter and leave the window. Only linear
  * regression reads the whole window.
  *
  * Sources: the manuals of Loki and Prometheus, and their test scripts for the extrapolation. */
@@ -16,7 +16,7 @@ struct window_step {
     enum logql_eval_needs needs;
     int64_t end;       /* last timestamp in the window */
     double lead;       /* seconds from `end` to the time of the step */
-    int64_t first_key; /* `first_key` and `last_key` bound the keys of the pieces in the window */
+    int64_t first_key; /* `first_key` and `last_key` bound the keys of the elements in the window */
     int64_t last_key;
     int64_t next_start; /* first timestamp in the next step's window */
     double parameter;
@@ -102,7 +102,7 @@ void logql_eval_prepare(struct evaluation *evaluation, struct leaf_tracks *leaf)
 
 /* ---- sliding the window ---------------------------------------------------------------------- */
 
-/* Adds `weight` at `rank` in the track's Fenwick tree. The addition is modulo 2^32, so a negated
+/* Adds `weight` at `rank` in the series' Fenwick tree. The addition is modulo 2^32, so a negated
  * weight subtracts. */
 static void weigh_rank(struct track *track, uint32_t rank, uint32_t weight)
 {
@@ -133,7 +133,7 @@ static void slide_window(struct track *track, const struct window_step *step)
     }
 }
 
-/* Returns the merge of the window's pieces from index `from` on. `from` must never decrease between
+/* Returns the merge of the window's elements from index `from` on. `from` must never decrease between
  * calls. */
 static struct track_piece merge_window(struct track *track, enum logql_eval_needs needs,
                                        uint32_t from)
@@ -196,7 +196,7 @@ static double measure_neighbours(enum logql_window window, double before, double
     return window == LOGQL_WINDOW_RESETS ? 1 : before;
 }
 
-/* Discards the pieces before index `from`, and resizes the array so that a few more fit. Returns
+/* Discards the elements before index `from`, and resizes the array so that a few more fit. Returns
  * false if the evaluation has failed. */
 static bool keep_points_from(struct evaluation *evaluation, struct track *track, uint32_t from)
 {

@@ -1,5 +1,5 @@
 /* Implements all blocking I/O of the log store: reading the directory at startup, and the work of
- * chores (background jobs).
+ * background tasks.
  *
  * A unit's files are named NUMBER-ORIGIN.seg, .part and .new, with both numbers in hexadecimal. A
  * part is synced before it gets its final name, and that name is synced before the segment is
@@ -283,7 +283,7 @@ enum err files_load(struct logstore *store, struct err_note *note)
     return err;
 }
 
-/* ---- chores (background jobs) ---------------------------------------------------------------- */
+/* ---- background tasks ------------------------------------------------------------------------ */
 
 static enum err make_draft_the_part(struct chore *chore)
 {

@@ -1,10 +1,10 @@
-/* Receives log files from other nodes. Each incoming transfer is an "inlet".
+/* Receives log files from other nodes. 
  *
  * A segment grows in place, by whole verified records. A part is written to a temporary file (a
  * draft), which a background job verifies and installs. A new offer ends the previous transfer from
- * the same outlet (transfer slot) of the sender.
+ * the same transfer slot of the sender.
  *
- *   offered --> flowing --> installing (parts only) --> ending: send the verdict, free the inlet */
+ *   offered --> receiving --> installing (parts only) --> ending: send the status, then free */
 #include "logstore/logstore_priv.h"
 #include "mem/mem.h"
 #include "segment/segment.h"

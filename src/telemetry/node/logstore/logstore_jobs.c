@@ -1,7 +1,7 @@
-/* Schedules the log store's blocking operations ("chores") as background jobs. Chores run one at a
+/* Schedules the log store's blocking operations ("tasks") as background jobs. Tasks run one at a
  * time in the order in which they were queued, except that removals go first.
  *
- * While a unit has a chore, no other operation may use the unit. */
+ * While a unit has a task, no other operation may use the unit. */
 #include "logstore/logstore_priv.h"
 
 /* how long the memory for sealing is kept for the next segment */
@@ -35,7 +35,7 @@ static void after_chore(struct logstore *store, const struct chore *chore, struc
     unit_look(store, unit);
 }
 
-/* Applies the result of CHORE_PURGE. A renamed file has replaced the part even if the chore then
+/* Applies the result of CHORE_PURGE. A renamed file has replaced the part even if the task then
  * failed. */
 static void after_purge(struct logstore *store, const struct chore *chore, struct unit *unit)
 {

@@ -1,5 +1,5 @@
 /* Sends log files to other nodes: the open segment to its follower, and up to two parts at a time.
- * Each outgoing transfer uses an "outlet".
+ * Each outgoing transfer uses one of a fixed number of slots.
  *
  * The receiver responds to an offer with the offset from which to continue. The sender then reads
  * pieces from the file and sends them, at most one window ahead of what the receiver has

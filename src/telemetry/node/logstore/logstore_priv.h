@@ -3,26 +3,26 @@
  *   logstore.c         lifecycle, the processing step (logstore_turn), functions for readers
  *   logstore_units.c   the table of units, the plans that segment_placement.h makes for them, disk
  *                      space
- *   logstore_files.c   all blocking I/O: loading at startup, and the work of chores
- *   logstore_jobs.c  chores (background jobs), one at a time: seal, install, check, remove
+ *   logstore_files.c   all blocking I/O: loading at startup, and the work of background tasks
+ *   logstore_jobs.c    background tasks, one at a time: seal, install, check, remove
  *   logstore_purge.c   which parts to check for deleted lines
  *   logstore_put.c     the open segment, and the puts that wait for it
  *   logstore_peers.c   inventories and heartbeats; the status of each member
- *   logstore_out.c     outlets: outgoing file transfers
- *   logstore_in.c      inlets: incoming file transfers
+ *   logstore_out.c     outgoing file transfers
+ *   logstore_in.c      incoming file transfers
  *
  * Message handlers and completion callbacks only record what has happened; logstore_turn acts on
  * it.
  *
  * Messages between nodes:
- *   tell   = 1 | listing u64 | sequence u64 | broken u64 | storage u64 | floor u64 | horizon i64 |
- *            `hears` 32 | is complete u8 | { key | `asks` u8 | copy }
- *   offer  = 2 | stream u64 | outlet u8 | key | copy | bytes of a part u64
- *   piece  = 3 | stream u64 | offset u64 | bytes
- *   answer = 4 | stream u64 | verdict u8 | taken u64 | copy
- *   end    = 5 | stream u64
- *   key    = number u64 | origin u64
- *   copy   = flags u8 (present 1, sealed 2, open 4, corrupt 8) | covers u32 | newest i64 */
+ *   inventory = 1 | listing u64 | sequence u64 | broken u64 | storage u64 | floor u64 |
+ *               horizon i64 | live peers 32 | is complete u8 | { key | wants reply u8 | copy }
+ *   offer     = 2 | stream u64 | slot u8 | key | copy | bytes of a part u64
+ *   piece     = 3 | stream u64 | offset u64 | bytes
+ *   ack       = 4 | stream u64 | status u8 | acknowledged bytes u64 | copy
+ *   end       = 5 | stream u64
+ *   key       = number u64 | origin u64
+ *   copy      = flags u8 (present 1, sealed 2, open 4, corrupt 8) | covers u32 | newest i64 */
 #ifndef LOGSTORE_LOGSTORE_PRIV_H
 #define LOGSTORE_LOGSTORE_PRIV_H
 
@@ -99,10 +99,10 @@ struct unit {
     uint64_t bytes;         /* size of the segment or part file */
     uint64_t draft_bytes;   /* bytes written so far of a part that is being received */
     struct disk_file *file; /* the file that is being written, if any */
-    struct list link;       /* link in the store's `looks`, `sends` or `chores` list, or in none */
+    struct list link;       /* in the store's `to_evaluate`, `to_send` or `tasks`, or in none */
     enum chore_kind chore;  /* background job that is queued or running for this unit */
     enum err installed;     /* result of the last CHORE_INSTALL */
-    uint32_t offers;        /* number of incoming transfers (inlets) for this unit */
+    uint32_t offers;        /* number of incoming transfers for this unit */
     /* generation of the deletions against which the part was checked, or the segment was begun */
     uint32_t purged;
     bool is_streamed; /* true if this is the open segment, or an incoming transfer writes to it */
@@ -110,6 +110,7 @@ struct unit {
     bool has_draft;      /* true if `file` is the temporary file of an incoming part */
 };
 
+/* The blocking operation on a unit that a worker thread runs. The store runs one at a time. */
 struct chore {
     struct job job;
     struct logstore *store;
@@ -126,6 +127,7 @@ struct chore {
     struct err_note note;
 };
 
+/* Another member's log store, and the exchange of inventories with it. */
 struct logstore_peer {
     struct segment_placement_node is;
     clk_ns heard_at; /* time of the peer's last message, or else when it became a member */
@@ -146,6 +148,7 @@ struct logstore_peer {
     bool is_blocked;
 };
 
+/* A slot for sending one unit's file to a peer: free --> offered --> accepted --> free. */
 struct outlet {
     struct logstore *store;
     raft_node_id to; /* destination node; 0 if no transfer is in progress */
@@ -180,6 +183,7 @@ struct append {
     int64_t newest;
 };
 
+/* The segment to which this node appends, and the puts that wait for it (see logstore_put.c). */
 struct open_segment {
     struct unit *unit; /* NULL if no segment is open */
     clk_ns since;
@@ -204,11 +208,12 @@ struct purging {
     clk_ms done_until;   /* `newest` at the last pass that left nothing to do */
     /* The fields below describe the current pass. */
     clk_ns pass_at;
-    struct segment_placement_key cursor; /* the last unit that got a chore */
+    struct segment_placement_key cursor; /* the last unit that got a task */
     bool is_incomplete;
     bool has_failed;
 };
 
+/* One node's log store. It belongs to the thread that calls logstore_turn. */
 struct logstore {
     struct logstore_cfg cfg;
     struct logstore_env env;
@@ -256,7 +261,7 @@ struct logstore {
     struct list chores;
     struct chore chore;
     /* The buffer into which CHORE_SEAL reads a segment. The worker thread owns it during a
-     * chore. */
+     * task. */
     struct buf seal_memory;
     clk_ns sealed_at;
     bool wants_disk;

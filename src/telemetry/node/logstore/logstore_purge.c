@@ -1,7 +1,7 @@
 /* Schedules the removal of deleted log lines from this node's files (ADR 0082).
  *
- * Each node purges its own copies. A pass visits all units, and starts a chore for each part that
- * has not been checked against the current deletions. It does so only while no other chore waits.
+ * Each node purges its own copies. A pass visits all units, and starts a task for each part that
+ * has not been checked against the current deletions. It does so only while no other task waits.
  * Nothing about this is stored, so a node checks its parts again after a restart. A segment is
  * purged once it has become a part. */
 #include "logstore/logstore_priv.h"

@@ -1,7 +1,8 @@
 /* Parses LogQL, and the subset of PromQL that dashboards use, into a syntax tree.
  *
+ * Names that begin with ql_ serve both query languages, and those with logql_ only LogQL.
  * The two languages differ only in the leaves of the tree. The logql_pipeline module runs a `struct
- * logql_log`, and logql_eval.h covers the rest. Regular expressions, patterns and templates are
+ * ql_selection`, and logql_eval.h covers the rest. Regular expressions, patterns and templates are
  * kept as text here.
  *
  * Sources: the manuals of Loki 3 and Prometheus 3. docs/reference/logql.md lists what is not

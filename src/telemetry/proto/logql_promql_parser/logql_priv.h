@@ -55,7 +55,7 @@ void logql_return(struct logql_parser *p, size_t at);
 void logql_fail(struct logql_parser *p, enum err err, size_t at);
 /* Records a parse error saying that `expected` was expected instead of the current token. */
 void logql_miss(struct logql_parser *p, const char *expected);
-/* Allocates a zeroed `struct logql_<type>`. Never returns NULL. */
+/* Allocates a zeroed node like the member `type` of `spare`. Never returns NULL. */
 #define LOGQL_MAKE(p, type) logql_make(p, &(p)->spare.type, sizeof((p)->spare.type))
 void *logql_make(struct logql_parser *p, void *spare, size_t size) __attribute__((returns_nonnull));
 /* True if the current token is the keyword (case-insensitive) or operator `word`. */

@@ -1,6 +1,6 @@
 /* Handles a Loki, OTLP, Zipkin or remote write push, from its first byte to the response.
  *
- *   RECEIVES --body complete--> WAITS --dequeued--> IS_READ --decoded on a worker--> IS_STORED
+ *   RECEIVING --body complete--> QUEUED --dequeued--> DECODING --decoded on a worker--> STORING
  *
  * Once its body is complete, a push continues even if the client disconnects. */
 #include "crc/crc32c.h"
@@ -44,7 +44,7 @@ struct push {
     struct loop_timer pace; /* checks the upload rate while the body is being received */
     size_t paced_bytes;     /* body length when the `pace` timer was set */
     struct ingest_sender sender;
-    size_t room;         /* bytes that this push has reserved from the `door->bodies` budget */
+    size_t room;         /* bytes that this push has reserved from `frontend->bodies` */
     atomic_size_t *held; /* bytes reserved from that budget by all pushes of the same sender */
 
     /* The worker thread owns the following fields while it decodes the push. */

@@ -27,7 +27,7 @@ enum loki_receiver {
     LOKI_RECEIVERS
 };
 
-/* Configuration of the Loki frontend. The pointers are borrowed, and must stay valid until both the
+/* Configuration of the frontends. The pointers are borrowed, and must stay valid until both the
  * frontend's listeners and the node's HTTP port are closed. */
 struct loki_cfg {
     struct net_addr addr;   /* address of the plain HTTP listener; `len` 0 disables it */

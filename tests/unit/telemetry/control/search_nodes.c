@@ -161,7 +161,7 @@ static struct asking asking_of(uint32_t node, const char *text, uint32_t limit)
                                         .text_count = 1}};
 }
 
-/* Asks until there are so many warnings and this is in them: on a machine that is busy enough any
+/* Queries until there are so many warnings and this is in them: on a machine that is busy enough any
  * node may be silent. */
 static void ask_until(struct asking *asking, size_t count, const char *warning)
 {
@@ -425,7 +425,7 @@ static bool dashboard_was_whole(void)
     return is_whole;
 }
 
-/* The large ones together are more than the lane's window, the room for answers, and what the
+/* The large ones together are more than the lane's window, the budget for responses, and what the
  * searches of a node may gather: they take turns. */
 static void a_dashboard_with_large_answers_gets_them_all(void **state)
 {
