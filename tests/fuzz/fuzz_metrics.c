@@ -1,6 +1,6 @@
 /* Fuzz target of the decoders of pushed metrics; the first byte selects the decoder and the form of
  * the samples. An accepted request is a batch of valid series whose values can all be read. */
-#include "logql_promql_parser/logql.h"
+#include "logql_promql_parser/ql_parser.h"
 #include "otlp/otlp.h"
 #include "remote_write/remote_write.h"
 

@@ -1,7 +1,7 @@
 /* Fuzz target of reading traces. The first byte selects the goal and the format. Each further line
  * is a stored row, in which "|" separates the text from the values of a span's metadata. Every
  * query must parse, and the reading must end with a response or a known error. */
-#include "logql_promql_parser/logql.h"
+#include "logql_promql_parser/ql_parser.h"
 #include "mem/mem.h"
 #include "trace/trace.h"
 

@@ -9,7 +9,7 @@
 #define ALERT_RULES_RULE_H
 
 #include "alert_rules/alert_store.h"
-#include "logql_promql_parser/logql.h"
+#include "logql_promql_parser/ql_parser.h"
 
 enum {
     ALERT_RULES_MAX = 200,

@@ -2,7 +2,7 @@
  * runs them. */
 #include "logs_cli/logs_cli.h"
 
-#include "logql_promql_parser/logql.h"
+#include "logql_promql_parser/ql_parser.h"
 #include "search/search.h"
 #include "text/text.h"
 

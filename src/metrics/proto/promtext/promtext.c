@@ -2,7 +2,7 @@
 #include "promtext/promtext.h"
 
 #include "lines/sample.h"
-#include "logql_promql_parser/logql.h"
+#include "logql_promql_parser/ql_parser.h"
 #include "text/text.h"
 
 enum {

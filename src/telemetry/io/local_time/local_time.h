@@ -2,7 +2,7 @@
 #ifndef LOCAL_TIME_LOCAL_TIME_H
 #define LOCAL_TIME_LOCAL_TIME_H
 
-#include "logql_promql_parser/logql.h"
+#include "logql_promql_parser/ql_parser.h"
 
 extern const struct logql_host LOCAL_TIME_HOST;
 

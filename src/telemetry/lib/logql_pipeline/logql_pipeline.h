@@ -7,7 +7,7 @@
 
 #include "lines/batch.h"
 #include "lines/hints.h"
-#include "logql_promql_parser/logql.h"
+#include "logql_promql_parser/ql_parser.h"
 #include "progress/progress.h"
 
 struct logql_pipeline;

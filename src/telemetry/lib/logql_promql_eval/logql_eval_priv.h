@@ -11,7 +11,7 @@
 #include "lines/labels.h"
 #include "list/list.h"
 #include "logql_promql_eval/logql_eval.h"
-#include "logql_promql_parser/logql_expr.h"
+#include "logql_promql_parser/ql_expr.h"
 
 #include <math.h>
 
@@ -369,7 +369,8 @@ void logql_eval_tidy(const struct leaf_tracks *leaf, struct track *track);
 ERR_CHECKED enum err logql_eval_put_into(struct evaluation *evaluation, struct leaf_tracks *tracks,
                                          struct bytes series, int64_t slice,
                                          const struct cell *cell);
-/* Resizes the series' array to `capacity` elements. The caller must check the memory limit first. */
+/* Resizes the series' array to `capacity` elements. The caller must check the memory limit
+ * first. */
 void logql_eval_set_room(struct evaluation *evaluation, struct track *track, size_t room);
 
 /* ---- logql_eval_points.c --------------------------------------------------------------------- */

@@ -1,1 +1,1 @@
-proto_sources += files('logql_log.c', 'logql_number.c', 'logql_parse.c', 'logql_scan.c')
+proto_sources += files('ql_selector_stages.c', 'ql_number.c', 'ql_parser.c', 'ql_lexer.c')

@@ -2,7 +2,7 @@
 #include "logql_pipeline/logql_pipeline.h"
 
 #include "heap_bytes.h"
-#include "logql_promql_parser/logql_expr.h"
+#include "logql_promql_parser/ql_expr.h"
 #include "regex/regex_go.h"
 #include "test.h"
 

@@ -1,5 +1,5 @@
 /* The parser of LogQL and PromQL: trees, refusals, limits, numbers. */
-#include "logql_promql_parser/logql_expr.h"
+#include "logql_promql_parser/ql_expr.h"
 #include "test.h"
 
 #include <math.h>

@@ -2,7 +2,7 @@
 #include "trace/trace.h"
 
 #include "json_in/json_in.h"
-#include "logql_promql_parser/logql.h"
+#include "logql_promql_parser/ql_parser.h"
 #include "mem/mem.h"
 #include "test.h"
 

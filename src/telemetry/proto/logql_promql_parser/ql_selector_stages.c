@@ -1,5 +1,5 @@
 /* Parses stream selectors and the pipeline stages that follow them. */
-#include "logql_promql_parser/logql_priv.h"
+#include "logql_promql_parser/ql_parser_priv.h"
 #include "text/text.h"
 
 /* A partly parsed label filter and the depth of its tree. */

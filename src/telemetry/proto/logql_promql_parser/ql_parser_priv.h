@@ -3,10 +3,10 @@
  * The parser uses recursive descent with one token of lookahead. It keeps the first error, and from
  * then on behaves as if the input had ended. Every loop therefore terminates, and only the entry
  * points need to check for errors. */
-#ifndef LOGQL_PROMQL_PARSER_LOGQL_PRIV_H
-#define LOGQL_PROMQL_PARSER_LOGQL_PRIV_H
+#ifndef LOGQL_PROMQL_PARSER_QL_PARSER_PRIV_H
+#define LOGQL_PROMQL_PARSER_QL_PARSER_PRIV_H
 
-#include "logql_promql_parser/logql_expr.h"
+#include "logql_promql_parser/ql_expr.h"
 
 enum logql_word {
     LOGQL_WORD_END,
@@ -42,7 +42,7 @@ struct logql_parser {
     } spare;
 };
 
-/* ---- logql_scan.c ---------------------------------------------------------------------------- */
+/* ---- ql_lexer.c ---------------------------------------------------------------------------- */
 
 void logql_begin(struct logql_parser *p, struct bytes text, enum logql_dialect dialect,
                  struct arena *arena, struct err_note *note);
@@ -72,13 +72,13 @@ void logql_limit_depth(struct logql_parser *p, unsigned depth);
 struct bytes logql_name(struct logql_parser *p, const char *expected);
 struct bytes logql_string(struct logql_parser *p);
 
-/* ---- logql_number.c -------------------------------------------------------------------------- */
+/* ---- ql_number.c -------------------------------------------------------------------------- */
 
 /* Parses a duration in the LOGQL_DURATION syntax into nanoseconds. `has_days` also allows days,
  * weeks and years, which are valid in query text. */
 bool logql_read_duration(struct bytes text, bool has_days, int64_t *ret_ns);
 
-/* ---- logql_log.c ----------------------------------------------------------------------------- */
+/* ---- ql_selector_stages.c -------------------------------------------------------------------- */
 
 /* Parses a parenthesized list of label names, such as (a, b). */
 const struct logql_matcher *logql_names(struct logql_parser *p);

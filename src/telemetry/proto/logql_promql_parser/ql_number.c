@@ -3,7 +3,7 @@
  * The formats are those that Go programs write and Loki accepts. The parsers in text.h are not used
  * because they differ: they have whole milliseconds, no signs, and a kilobyte of 1024 bytes. */
 #include "lines/sample.h"
-#include "logql_promql_parser/logql_priv.h"
+#include "logql_promql_parser/ql_parser_priv.h"
 #include "text/real.h"
 #include "text/text.h"
 

@@ -1,5 +1,5 @@
 /* Parses and type-checks metric queries, and contains the parser's entry points. */
-#include "logql_promql_parser/logql_priv.h"
+#include "logql_promql_parser/ql_parser_priv.h"
 #include "text/text.h"
 
 #define LOOK_BACK_NS (300 * INT64_C(1000000000))

@@ -7,8 +7,8 @@
  *
  * Sources: the manuals of Loki 3 and Prometheus 3. docs/reference/logql.md lists what is not
  * supported. */
-#ifndef LOGQL_PROMQL_PARSER_LOGQL_H
-#define LOGQL_PROMQL_PARSER_LOGQL_H
+#ifndef LOGQL_PROMQL_PARSER_QL_PARSER_H
+#define LOGQL_PROMQL_PARSER_QL_PARSER_H
 
 #include "mem/mem.h"
 
@@ -139,7 +139,7 @@ struct logql_grouping {
     const struct logql_matcher *names;
 };
 
-/* Syntax tree of a metric query, which produces numbers. Defined in logql_expr.h. */
+/* Syntax tree of a metric query, which produces numbers. Defined in ql_expr.h. */
 struct logql_expr;
 
 /* A parsed query: either a log query (`log`) or a metric query (`expr`). The other field is

@@ -1,6 +1,6 @@
 /* Splits a query into tokens and records parse errors. String literals use Go's escape
  * sequences. */
-#include "logql_promql_parser/logql_priv.h"
+#include "logql_promql_parser/ql_parser_priv.h"
 #include "text/text.h"
 
 enum {

@@ -3,10 +3,10 @@
  * Only the evaluator (logql_eval.h) reads this tree. The parser has already checked the types, so
  * operands described below as scalars or vectors have that type. LOGQL_WINDOW_RAW can occur only at
  * the root. */
-#ifndef LOGQL_PROMQL_PARSER_LOGQL_EXPR_H
-#define LOGQL_PROMQL_PARSER_LOGQL_EXPR_H
+#ifndef LOGQL_PROMQL_PARSER_QL_EXPR_H
+#define LOGQL_PROMQL_PARSER_QL_EXPR_H
 
-#include "logql_promql_parser/logql.h"
+#include "logql_promql_parser/ql_parser.h"
 
 enum logql_kind {
     LOGQL_LITERAL, /* a constant; uses `number` */
