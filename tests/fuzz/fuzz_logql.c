@@ -1,7 +1,7 @@
 /* Fuzz target of queries: any text, in either language, is refused with a sentence or is evaluated,
  * whatever cells other nodes send. The input: a query; behind a zero byte cells, each a byte for
  * its leaf and series, one for its time, and what cell_read takes. */
-#include "logql_promql_eval/logql_eval.h"
+#include "logql_promql_eval/metric_eval.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,7 +3,7 @@
 #ifndef LOGQL_RIG_H
 #define LOGQL_RIG_H
 
-#include "logql_promql_eval/logql_eval.h"
+#include "logql_promql_eval/metric_eval.h"
 
 struct logql_rig_line {
     struct bytes labels;

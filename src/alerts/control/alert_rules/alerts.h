@@ -15,7 +15,7 @@
 
 #include "alert_rules/rule.h"
 #include "clk/clk.h"
-#include "logql_promql_eval/logql_eval.h"
+#include "logql_promql_eval/metric_eval.h"
 #include "json/json_out.h"
 
 #define ALERT_NAME_LABEL BYTES_LITERAL("alertname")

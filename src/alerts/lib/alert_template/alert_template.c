@@ -3,7 +3,7 @@
 #include "alert_template/alert_template.h"
 
 #include "logql_pipeline/logql_pipeline.h"
-#include "logql_promql_eval/logql_eval.h"
+#include "logql_promql_eval/metric_eval.h"
 #include "text/text.h"
 
 #include <ctype.h>

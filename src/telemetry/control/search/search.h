@@ -16,7 +16,7 @@
 #ifndef SEARCH_SEARCH_H
 #define SEARCH_SEARCH_H
 
-#include "logql_promql_eval/logql_eval.h"
+#include "logql_promql_eval/metric_eval.h"
 #include "logstore_controller/logstore_controller.h"
 
 struct searches;

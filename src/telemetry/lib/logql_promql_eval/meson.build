@@ -1,3 +1,3 @@
-lib_sources += files('logql_eval.c', 'logql_eval_binary.c', 'logql_eval_call.c', 'logql_eval_cell.c', 'logql_eval_fold.c',
-  'logql_eval_labels.c', 'logql_eval_pieces.c', 'logql_eval_points.c', 'logql_eval_relabel.c', 'logql_eval_subquery.c',
-  'logql_eval_window.c')
+lib_sources += files('metric_eval.c', 'metric_eval_binary.c', 'metric_eval_functions.c', 'metric_eval_cell.c', 'metric_eval_aggregate.c',
+  'metric_eval_labels.c', 'metric_eval_series.c', 'metric_eval_points.c', 'metric_eval_relabel.c', 'metric_eval_subquery.c',
+  'metric_eval_range.c')

@@ -1,7 +1,7 @@
 /* Plans a metric query, tracks its memory use, runs its steps and collects the result. */
-#include "logql_promql_eval/logql_eval.h"
+#include "logql_promql_eval/metric_eval.h"
 
-#include "logql_promql_eval/logql_eval_priv.h"
+#include "logql_promql_eval/metric_eval_priv.h"
 #include "regex/regex_go.h"
 #include "text/text.h"
 

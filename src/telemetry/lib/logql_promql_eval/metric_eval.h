@@ -9,8 +9,8 @@
  *
  * This module makes no system calls. Only one thread may use an evaluation at a time, but any
  * thread may read its leaves. */
-#ifndef LOGQL_PROMQL_EVAL_LOGQL_EVAL_H
-#define LOGQL_PROMQL_EVAL_LOGQL_EVAL_H
+#ifndef LOGQL_PROMQL_EVAL_METRIC_EVAL_H
+#define LOGQL_PROMQL_EVAL_METRIC_EVAL_H
 
 #include "logql_pipeline/logql_pipeline.h"
 #include "map/map.h"

@@ -1,12 +1,12 @@
-/* Evaluates range functions, such as rate and sum_over_time, by sliding a window over the elements of
- * each series.
+/* Evaluates range functions, such as rate and sum_over_time, by sliding a window over the elements
+ * of each series.
  *
  * The cost of a step is proportional to the elements that enter and leave the window. Only linear
  * regression reads the whole window.
  *
  * Sources: the manuals of Loki and Prometheus, and their test scripts for the extrapolation. */
 #include "lines/sample.h"
-#include "logql_promql_eval/logql_eval_priv.h"
+#include "logql_promql_eval/metric_eval_priv.h"
 
 #include <stdlib.h>
 
@@ -133,8 +133,8 @@ static void slide_window(struct track *track, const struct window_step *step)
     }
 }
 
-/* Returns the merge of the window's elements from index `from` on. `from` must never decrease between
- * calls. */
+/* Returns the merge of the window's elements from index `from` on. `from` must never decrease
+ * between calls. */
 static struct track_piece merge_window(struct track *track, enum logql_eval_needs needs,
                                        uint32_t from)
 {

@@ -1,6 +1,6 @@
 /* Evaluates the query functions that are not aggregations, such as abs, clamp and the date
  * functions. */
-#include "logql_promql_eval/logql_eval_priv.h"
+#include "logql_promql_eval/metric_eval_priv.h"
 #include "text/text.h"
 
 #include <stdlib.h>

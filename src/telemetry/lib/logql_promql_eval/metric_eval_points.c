@@ -9,7 +9,7 @@
  *   point  = time number | value number
  *   number = varint of 2 * zigzag(deviation), for an integer
  *            or the byte 1 followed by the raw bits as u64, otherwise */
-#include "logql_promql_eval/logql_eval_priv.h"
+#include "logql_promql_eval/metric_eval_priv.h"
 
 #include "bytes/word.h"
 

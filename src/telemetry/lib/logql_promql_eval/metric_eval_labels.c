@@ -1,5 +1,5 @@
 /* Interns label sets, and computes and caches the sets that query operations derive from them. */
-#include "logql_promql_eval/logql_eval_priv.h"
+#include "logql_promql_eval/metric_eval_priv.h"
 
 struct derivation {
     logql_eval_labels_fn *make;

@@ -1,5 +1,5 @@
 /* Evaluates aggregations and histogram quantiles over groups of series at one step. */
-#include "logql_promql_eval/logql_eval_priv.h"
+#include "logql_promql_eval/metric_eval_priv.h"
 
 #include <stdlib.h>
 

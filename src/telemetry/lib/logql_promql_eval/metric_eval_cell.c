@@ -4,7 +4,7 @@
  * A slice is a time interval within which no step's window begins or ends. Its number is the count
  * of windows that have begun plus the count that have ended. There are therefore at most twice as
  * many slices as steps, however long the range is. */
-#include "logql_promql_eval/logql_eval_priv.h"
+#include "logql_promql_eval/metric_eval_priv.h"
 
 int64_t logql_eval_slice_of(const struct logql_eval_leaf *leaf, int64_t time)
 {

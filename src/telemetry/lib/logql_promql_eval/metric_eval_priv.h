@@ -5,12 +5,12 @@
  * therefore need memory proportional to the number of steps. Label sets are interned, and the set
  * that an operation derives from another set is cached. The first error is kept, and all vectors
  * are empty from then on. */
-#ifndef LOGQL_PROMQL_EVAL_LOGQL_EVAL_PRIV_H
-#define LOGQL_PROMQL_EVAL_LOGQL_EVAL_PRIV_H
+#ifndef LOGQL_PROMQL_EVAL_METRIC_EVAL_PRIV_H
+#define LOGQL_PROMQL_EVAL_METRIC_EVAL_PRIV_H
 
 #include "lines/labels.h"
 #include "list/list.h"
-#include "logql_promql_eval/logql_eval.h"
+#include "logql_promql_eval/metric_eval.h"
 #include "logql_promql_parser/ql_expr.h"
 
 #include <math.h>
@@ -274,7 +274,7 @@ static inline double exact_value(struct exact_sum total)
     return total.sum + total.rest;
 }
 
-/* ---- logql_eval.c ---------------------------------------------------------------------------- */
+/* ---- metric_eval.c --------------------------------------------------------------------------- */
 
 /* Returns false if the evaluation has failed or been canceled. */
 bool logql_eval_goes_on(struct evaluation *evaluation);
@@ -312,7 +312,7 @@ const struct leaf_tracks *logql_eval_tracks_of(const struct evaluation *evaluati
 void logql_eval_check_unique(struct evaluation *evaluation, struct vector vector,
                              const char *sentence);
 
-/* ---- logql_eval_labels.c --------------------------------------------------------------------- */
+/* ---- metric_eval_labels.c -------------------------------------------------------------------- */
 
 /* Returns the interned label set equal to `labels`, or NULL if there is none yet. */
 struct label_set *logql_eval_find_set(struct evaluation *evaluation, struct bytes labels);
@@ -343,7 +343,7 @@ void logql_eval_drop_names(struct evaluation *evaluation, const struct logql_exp
  * empty. */
 void logql_eval_absent(struct evaluation *evaluation, const struct logql_expr *expr, size_t base);
 
-/* ---- logql_eval_relabel.c -------------------------------------------------------------------- */
+/* ---- metric_eval_relabel.c ------------------------------------------------------------------- */
 
 /* Validates the destination label of label_replace, label_join or count_values, and compiles the
  * regular expression of label_replace. */
@@ -352,12 +352,12 @@ ERR_CHECKED enum err logql_eval_plan_relabel(struct evaluation *evaluation,
 void logql_eval_relabel(struct evaluation *evaluation, const struct logql_expr *expr,
                         struct vector vector);
 
-/* ---- logql_eval_cell.c ----------------------------------------------------------------------- */
+/* ---- metric_eval_cell.c ---------------------------------------------------------------------- */
 
 /* Returns the time slice like logql_eval_slice, but never returns LOGQL_EVAL_ALONE. */
 int64_t logql_eval_slice_of(const struct logql_eval_leaf *leaf, int64_t time);
 
-/* ---- logql_eval_pieces.c --------------------------------------------------------------------- */
+/* ---- metric_eval_series.c -------------------------------------------------------------------- */
 
 /* Merges the element `other` into `to`. The key of `to` is unchanged. */
 void logql_eval_merge(enum logql_eval_needs needs, struct track_piece *to,
@@ -373,7 +373,7 @@ ERR_CHECKED enum err logql_eval_put_into(struct evaluation *evaluation, struct l
  * first. */
 void logql_eval_set_room(struct evaluation *evaluation, struct track *track, size_t room);
 
-/* ---- logql_eval_points.c --------------------------------------------------------------------- */
+/* ---- metric_eval_points.c -------------------------------------------------------------------- */
 
 /* Returns how many bytes the pack will grow by when the next point is added. The caller must check
  * that amount against the memory limit. */
@@ -383,14 +383,14 @@ void logql_eval_pack(struct evaluation *evaluation, struct point_pack *pack,
 void logql_eval_pack_rewind(struct point_pack *pack);
 struct logql_eval_point logql_eval_unpack(struct point_pack *pack);
 
-/* ---- logql_eval_window.c --------------------------------------------------------------------- */
+/* ---- metric_eval_range.c --------------------------------------------------------------------- */
 
 /* Sorts and indexes a leaf's series for evaluation. Call this once, after the last
  * logql_eval_put. */
 void logql_eval_prepare(struct evaluation *evaluation, struct leaf_tracks *leaf);
 void logql_eval_window(struct evaluation *evaluation, const struct logql_expr *expr);
 
-/* ---- logql_eval_subquery.c ------------------------------------------------------------------- */
+/* ---- metric_eval_subquery.c ------------------------------------------------------------------ */
 
 /* Computes the grid of a subquery whose results are needed for the windows of `leaf`. Returns
  * ERR_TOO_LARGE and sets `note` if it has too many steps. */
@@ -400,7 +400,7 @@ ERR_CHECKED enum err logql_eval_subquery_grid(const struct logql_eval_leaf *leaf
 /* Evaluates all subqueries. Call this once, after the leaves are prepared. */
 void logql_eval_subqueries(struct evaluation *evaluation);
 
-/* ---- logql_eval_fold.c ----------------------------------------------------------------------- */
+/* ---- metric_eval_aggregate.c ----------------------------------------------------------------- */
 
 /* Locates the quantile `q` among `count` sorted values: it is the fraction `*ret_value` of the way
  * from the value at `*ret_index` to the next value. If `q` is not in [0, 1], returns false and sets
@@ -413,7 +413,7 @@ void logql_eval_fold(struct evaluation *evaluation, const struct logql_expr *exp
  * histogram. */
 void logql_eval_histogram(struct evaluation *evaluation, size_t base, double q);
 
-/* ---- logql_eval_binary.c, logql_eval_call.c -------------------------------------------------- */
+/* ---- metric_eval_binary.c, metric_eval_functions.c ------------------------------------------- */
 
 void logql_eval_binary(struct evaluation *evaluation, const struct logql_expr *expr);
 void logql_eval_call(struct evaluation *evaluation, const struct logql_expr *expr);

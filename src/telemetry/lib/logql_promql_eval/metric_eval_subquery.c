@@ -4,7 +4,7 @@
  * function around it share them, and each step is computed once.
  *
  * Source: the Prometheus manual, "Querying basics", and its test scripts. */
-#include "logql_promql_eval/logql_eval_priv.h"
+#include "logql_promql_eval/metric_eval_priv.h"
 
 /* The limit on steps times selected series, summed over all subqueries of a query. */
 #define SUBQUERY_WORK_MAX UINT64_C(50000000)

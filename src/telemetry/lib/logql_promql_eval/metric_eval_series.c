@@ -3,7 +3,7 @@
  * Elements are appended as they arrive. A full array is sorted and merged, and grows only if that
  * frees too little space. Memory use therefore depends on the number of slices, not of cells.
  * Points cannot be merged, so they are compressed as they arrive. */
-#include "logql_promql_eval/logql_eval_priv.h"
+#include "logql_promql_eval/metric_eval_priv.h"
 
 #include <stdlib.h>
 
@@ -67,8 +67,8 @@ static int by_key_of_piece(const void *a, const void *b)
 }
 
 /* Merges `other` into `to` and returns true, or returns false if the elements must stay separate.
- * Only elements with the same key are merged. Points with the same timestamp are merged for a metric,
- * which has one sample per timestamp, but not for log lines. */
+ * Only elements with the same key are merged. Points with the same timestamp are merged for a
+ * metric, which has one sample per timestamp, but not for log lines. */
 static bool absorb_piece(const struct leaf_tracks *leaf, struct track_piece *to,
                          const struct track_piece *other)
 {
@@ -105,7 +105,8 @@ void logql_eval_tidy(const struct leaf_tracks *leaf, struct track *track)
     track->count = kept;
 }
 
-/* Converts a cell to an element. Returns false if the slice or the cell is not valid for this leaf. */
+/* Converts a cell to an element. Returns false if the slice or the cell is not valid for this
+ * leaf. */
 static bool piece_of_cell(const struct logql_eval_leaf *leaf, int64_t slice,
                           const struct cell *cell, struct track_piece *ret_piece)
 {
@@ -216,8 +217,8 @@ static enum err find_track(struct evaluation *evaluation, struct leaf_tracks *le
     return ERR_OK;
 }
 
-/* Makes space for another element by merging elements or growing the array. Returns false if the memory
- * limit does not allow it. */
+/* Makes space for another element by merging elements or growing the array. Returns false if the
+ * memory limit does not allow it. */
 static bool make_room_for_piece(struct evaluation *evaluation, const struct leaf_tracks *leaf,
                                 struct track *track)
 {

@@ -1,6 +1,6 @@
 /* Evaluates binary operators, including the matching of series between the two operands. The result
  * replaces both operands on the stack. */
-#include "logql_promql_eval/logql_eval_priv.h"
+#include "logql_promql_eval/metric_eval_priv.h"
 
 /* Applies a binary operator to two numbers. A comparison returns 1 or 0. In LogQL, division by 0
  * gives NaN. */

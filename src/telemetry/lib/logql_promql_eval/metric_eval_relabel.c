@@ -1,5 +1,5 @@
 /* Implements the query functions label_replace and label_join. */
-#include "logql_promql_eval/logql_eval_priv.h"
+#include "logql_promql_eval/metric_eval_priv.h"
 #include "regex/regex_go.h"
 #include "text/text.h"
 
