@@ -1,5 +1,5 @@
 /* Computes the cells (partial aggregates per batch, series and time slice) of one log file for a
- * metric query, and merges them into an evaluation. See search_shapes.h.
+ * metric query, and merges them into an evaluation. See search_results.h.
  *
  *   body = { 0 | leaf u8                    restarts the numbering of batches and series
  *          | 1 | id | time of a line i64    the next batch
@@ -10,7 +10,7 @@
  * Cells are aggregated in a small hash table without chaining. On a collision the old cell is
  * written to the body, and a cell with the same key may appear again later. The cost per line is
  * therefore independent of the data, and only the body grows. */
-#include "search/search_shapes.h"
+#include "search/search_results.h"
 
 #include "crc/crc32c.h"
 #include "lines/batch_id.h"

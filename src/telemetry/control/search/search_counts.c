@@ -1,8 +1,8 @@
 /* Counts lines and bytes per log stream or line template ("tallies"): within one file, and then
- * across all responses. See search_shapes.h.
+ * across all responses. See search_results.h.
  *
  *   body = { key blob | newest i64 | lines varint | bytes of text varint } */
-#include "search/search_shapes.h"
+#include "search/search_results.h"
 
 #include <stdlib.h>
 

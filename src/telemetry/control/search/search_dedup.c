@@ -1,11 +1,11 @@
 /* Keeps the set of batches that a search has already counted, so that duplicates are skipped. See
- * search_shapes.h.
+ * search_results.h.
  *
  * The set is an open-addressing hash table that stores the hash in each batch id. Files are read
  * newest first, and a batch cannot be in a file whose lines are all older than one of the batch's
  * lines. Batches that cannot appear again are removed whenever the table fills. The table's size
  * therefore depends on how many files overlap in time, not on the time range of the query. */
-#include "search/search_shapes.h"
+#include "search/search_results.h"
 
 #include "lines/batch_id.h"
 

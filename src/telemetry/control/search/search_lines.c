@@ -1,5 +1,5 @@
 /* Selects the best log lines, meaning the first lines in the requested order up to the query's
- * limit: within one file, and then across all responses. See search_shapes.h.
+ * limit: within one file, and then across all responses. See search_results.h.
  *
  *   body = { time i64 | batch id | fingerprint u64, if the line merges | labels blob |
  *            0, or 1 and the stream blob if the pipeline has changed it |
@@ -15,7 +15,7 @@
  *      response is thus the n-th in any other.
  *   3. A batch that was sent again has another arrival stamp. Its lines with one time and labels
  *      are taken from the copy that sorts first. */
-#include "search/search_shapes.h"
+#include "search/search_results.h"
 
 #include "lines/batch_id.h"
 #include "map/map_hashed.h"

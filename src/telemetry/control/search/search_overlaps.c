@@ -1,10 +1,10 @@
 /* Finds the time ranges in which a metric query may have counted an entry twice (ADR 0082). See
- * search_shapes.h.
+ * search_results.h.
  *
  * Equal entries have the same stream and timestamp, so they can only lie where the extents of two
  * batches of one stream overlap. The extents are sorted and compared whenever their number has
  * doubled. As in search_dedup.c, those that no later file can overlap are then dropped. */
-#include "search/search_shapes.h"
+#include "search/search_results.h"
 
 #include <stdlib.h>
 

@@ -1,5 +1,5 @@
-/* The read plan of a search: decides which units (log segments and parts) to read, on which node, and in
- * which order. This code uses neither threads nor lanes.
+/* The read plan of a search: decides which units (log segments and parts) to read, on which node,
+ * and in which order. This code uses neither threads nor lanes.
  *
  * Each member (a "holder") lists the units that it has for the time range. A unit is read on the
  * node where it originated, provided that this node still has all its own log lines. Otherwise, or
@@ -10,7 +10,7 @@
 #ifndef SEARCH_SEARCH_PLAN_H
 #define SEARCH_SEARCH_PLAN_H
 
-#include "search/search_answer.h"
+#include "search/search_response.h"
 
 enum {
     AGENDA_HOLDERS_MAX = RAFT_MEMBERS_MAX + 1,

@@ -1,6 +1,7 @@
-/* Runs a query on one log file (a segment or part) and writes the response. See search_answer.h. */
+/* Runs a query on one log file (a segment or part) and writes the response. See
+ * search_response.h. */
 #include "part/part_purge.h"
-#include "search/search_shapes.h"
+#include "search/search_results.h"
 
 /* A scan that passes everything but the deleted lines on to `inner`. */
 struct hiding_scan {

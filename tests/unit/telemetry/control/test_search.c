@@ -1,6 +1,6 @@
 /* control/search without threads: agendas, units' answers and their gathering, against a model. */
 #include "search/search_members.h"
-#include "search/search_shapes.h"
+#include "search/search_results.h"
 
 #include "lines/batch_id.h"
 #include "mem_disk.h"

@@ -1,15 +1,15 @@
 /* Declares the three kinds of search response: log lines, tallies and time series. For
- * each kind, a *_scan function reads one log file into a response body (search_answer.h), and a
+ * each kind, a *_scan function reads one log file into a response body (search_response.h), and a
  * *_merge function merges such bodies.
  *
  * A *_scan function appends the body. It fails with ERR_CANCELED, or with ERR_BAD_INPUT or
  * ERR_TOO_LARGE and the reason in `search->note`. A *_merge function returns ERR_MISMATCH for a
  * malformed body, and then merges none of it. It returns ERR_FULL if only a portion of the body fit
  * in memory. Each struct here is valid and empty when zeroed. */
-#ifndef SEARCH_SEARCH_SHAPES_H
-#define SEARCH_SEARCH_SHAPES_H
+#ifndef SEARCH_SEARCH_RESULTS_H
+#define SEARCH_SEARCH_RESULTS_H
 
-#include "search/search_answer.h"
+#include "search/search_response.h"
 
 /* State for reading one log file (a segment or part) for a query. */
 struct walk {

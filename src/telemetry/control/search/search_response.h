@@ -11,8 +11,8 @@
  *
  * Invariant: a batch counts once, however many responses contain it. Equal entries of batches that
  * merge (see batch_id.h) count once in a log query, and in the second pass of a metric query. */
-#ifndef SEARCH_SEARCH_ANSWER_H
-#define SEARCH_SEARCH_ANSWER_H
+#ifndef SEARCH_SEARCH_RESPONSE_H
+#define SEARCH_SEARCH_RESPONSE_H
 
 #include "search/search_query.h"
 
@@ -87,8 +87,8 @@ ERR_CHECKED enum err gather_add(struct gather *gather, const struct gather_input
 ERR_CHECKED enum err gather_finish(struct gather *gather, struct progress *progress,
                                    struct search_result *ret_result, struct err_note *note);
 /* After gather_finish, returns the time ranges in which a metric query may have counted an entry
- * twice, in the format of struct entry_dedup and borrowed from `merger`. Returns false if the query has
- * too many extents or overlaps to tell. */
+ * twice, in the format of struct entry_dedup and borrowed from `merger`. Returns false if the query
+ * has too many extents or overlaps to tell. */
 bool gather_overlaps(const struct gather *gather, struct bytes *ret_ranges);
 /* Returns those of such `ranges` that intersect `times`. */
 struct bytes overlaps_within(struct bytes ranges, struct times times);

@@ -1,7 +1,7 @@
-/* Merges the responses for individual log files into one search result; see search_answer.h.
+/* Merges the responses for individual log files into one search result; see search_response.h.
  * Responses from corrupt files are merged last, so that they add only the data that no intact copy
  * has. */
-#include "search/search_shapes.h"
+#include "search/search_results.h"
 
 enum {
     DAMAGED_BYTES_MAX = 16 * 1024 * 1024,
