@@ -4,12 +4,12 @@
  *   logstore_units.c   the table of units, the plans that segment_placement.h makes for them, disk
  *                      space
  *   logstore_files.c   all blocking I/O: loading at startup, and the work of background tasks
- *   logstore_jobs.c    background tasks, one at a time: seal, install, check, remove
+ *   logstore_tasks.c    background tasks, one at a time: seal, install, check, remove
  *   logstore_purge.c   which parts to check for deleted lines
  *   logstore_put.c     the open segment, and the puts that wait for it
  *   logstore_peers.c   inventories and heartbeats; the status of each member
- *   logstore_out.c     outgoing file transfers
- *   logstore_in.c      incoming file transfers
+ *   logstore_send.c     outgoing file transfers
+ *   logstore_receive.c      incoming file transfers
  *
  * Message handlers and completion callbacks only record what has happened; logstore_turn acts on
  * it.
@@ -332,7 +332,7 @@ ERR_CHECKED enum err files_create(struct disk *disk, struct segment_placement_ke
 ERR_CHECKED enum err files_load(struct logstore *store, struct err_note *note);
 void files_work(struct job *job);
 
-/* ---- logstore_jobs.c ----------------------------------------------------------------------- */
+/* ---- logstore_tasks.c ----------------------------------------------------------------------- */
 void chores_add(struct logstore *store, struct unit *unit, enum chore_kind kind);
 void chores_turn(struct logstore *store);
 
@@ -364,7 +364,7 @@ void tell_of(struct logstore *store, struct segment_placement_key key);
 void tell_receive(struct logstore *store, struct logstore_peer *peer, struct reader *from);
 void tell_turn(struct logstore *store);
 
-/* ---- logstore_out.c -------------------------------------------------------------------------- */
+/* ---- logstore_send.c ------------------------------------------------------------------------- */
 void outlets_init(struct logstore *store);
 bool outlet_is_free(const struct outlet *outlet);
 void outlet_begin(struct outlet *outlet, struct unit *unit, raft_node_id to);
@@ -372,7 +372,7 @@ void outlet_end(struct outlet *outlet);
 void outlets_receive(struct logstore *store, raft_node_id node, struct reader *from);
 void outlets_turn(struct logstore *store);
 
-/* ---- logstore_in.c --------------------------------------------------------------------------- */
+/* ---- logstore_receive.c ---------------------------------------------------------------------- */
 void inlets_offer(struct logstore *store, raft_node_id node, struct reader *from);
 void inlets_piece(struct logstore *store, raft_node_id node, struct reader *from);
 void inlets_end(struct logstore *store, raft_node_id node, struct reader *from);

@@ -1,9 +1,9 @@
 node_sources += files(
   'logstore.c',
-  'logstore_jobs.c',
+  'logstore_tasks.c',
   'logstore_files.c',
-  'logstore_in.c',
-  'logstore_out.c',
+  'logstore_receive.c',
+  'logstore_send.c',
   'logstore_peers.c',
   'logstore_purge.c',
   'logstore_put.c',
