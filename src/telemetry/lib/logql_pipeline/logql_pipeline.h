@@ -1,4 +1,4 @@
-/* Applies a LogQL stream selector and its pipeline stages (see logql.h) to log lines.
+/* Applies a LogQL stream selector and its pipeline stages (see ql_parser.h) to log lines.
  *
  * This module makes no system calls. Only one thread may use a pipeline at a time. Only the labels
  * that the query needs are extracted from a line. */

@@ -1,5 +1,5 @@
-/* Evaluates a metric query (see logql.h): computes the result series from the values of log lines
- * or samples.
+/* Evaluates a metric query (see ql_parser.h): computes the result series from the values of log
+ * lines or samples.
  *
  * A *leaf* is a selector with a range. Each node that stores lines aggregates their values into
  * *cells*, one per series and time slice. This module merges the cells from all nodes, in any

@@ -4,12 +4,12 @@
  *   logstore_units.c   the table of units, the plans that segment_placement.h makes for them, disk
  *                      space
  *   logstore_files.c   all blocking I/O: loading at startup, and the work of background tasks
- *   logstore_tasks.c    background tasks, one at a time: seal, install, check, remove
+ *   logstore_tasks.c   background tasks, one at a time: seal, install, check, remove
  *   logstore_purge.c   which parts to check for deleted lines
  *   logstore_put.c     the open segment, and the puts that wait for it
  *   logstore_peers.c   inventories and heartbeats; the status of each member
- *   logstore_send.c     outgoing file transfers
- *   logstore_receive.c      incoming file transfers
+ *   logstore_send.c    outgoing file transfers
+ *   logstore_receive.c incoming file transfers
  *
  * Message handlers and completion callbacks only record what has happened; logstore_turn acts on
  * it.
@@ -332,7 +332,7 @@ ERR_CHECKED enum err files_create(struct disk *disk, struct segment_placement_ke
 ERR_CHECKED enum err files_load(struct logstore *store, struct err_note *note);
 void files_work(struct job *job);
 
-/* ---- logstore_tasks.c ----------------------------------------------------------------------- */
+/* ---- logstore_tasks.c ------------------------------------------------------------------------ */
 void chores_add(struct logstore *store, struct unit *unit, enum chore_kind kind);
 void chores_turn(struct logstore *store);
 

@@ -1,6 +1,6 @@
 /* Defines the syntax tree of a metric query (a query that produces numbers).
  *
- * Only the evaluator (logql_eval.h) reads this tree. The parser has already checked the types, so
+ * Only the evaluator (metric_eval.h) reads this tree. The parser has already checked the types, so
  * operands described below as scalars or vectors have that type. LOGQL_WINDOW_RAW can occur only at
  * the root. */
 #ifndef LOGQL_PROMQL_PARSER_QL_EXPR_H

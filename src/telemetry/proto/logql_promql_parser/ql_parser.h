@@ -2,7 +2,7 @@
  *
  * Names that begin with ql_ serve both query languages, and those with logql_ only LogQL.
  * The two languages differ only in the leaves of the tree. The logql_pipeline module runs a `struct
- * ql_selection`, and logql_eval.h covers the rest. Regular expressions, patterns and templates are
+ * ql_selection`, and metric_eval.h covers the rest. Regular expressions, patterns and templates are
  * kept as text here.
  *
  * Sources: the manuals of Loki 3 and Prometheus 3. docs/reference/logql.md lists what is not

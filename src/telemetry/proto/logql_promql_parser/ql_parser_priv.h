@@ -42,7 +42,7 @@ struct logql_parser {
     } spare;
 };
 
-/* ---- ql_lexer.c ---------------------------------------------------------------------------- */
+/* ---- ql_lexer.c ------------------------------------------------------------------------------ */
 
 void logql_begin(struct logql_parser *p, struct bytes text, enum logql_dialect dialect,
                  struct arena *arena, struct err_note *note);
@@ -72,7 +72,7 @@ void logql_limit_depth(struct logql_parser *p, unsigned depth);
 struct bytes logql_name(struct logql_parser *p, const char *expected);
 struct bytes logql_string(struct logql_parser *p);
 
-/* ---- ql_number.c -------------------------------------------------------------------------- */
+/* ---- ql_number.c ----------------------------------------------------------------------------- */
 
 /* Parses a duration in the LOGQL_DURATION syntax into nanoseconds. `has_days` also allows days,
  * weeks and years, which are valid in query text. */

@@ -161,8 +161,8 @@ static struct asking asking_of(uint32_t node, const char *text, uint32_t limit)
                                         .text_count = 1}};
 }
 
-/* Queries until there are so many warnings and this is in them: on a machine that is busy enough any
- * node may be silent. */
+/* Queries until there are so many warnings and this is in them: on a machine that is busy enough
+ * any node may be silent. */
 static void ask_until(struct asking *asking, size_t count, const char *warning)
 {
     for (int i = 0; i < TRIES; i++) {
