@@ -20,9 +20,10 @@ import jute  # noqa: E402
 import limits  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
+from assertions import equal  # noqa: E402
 from eureka_rig import Node, instance  # noqa: E402
 from gateway_rig import Origin  # noqa: E402
-from limit_checks import check_boundaries, same  # noqa: E402
+from limit_checks import check_boundaries  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -96,7 +97,7 @@ def create_curator_instance(port: int, name: str) -> None:
     document = json.dumps({"address": "127.0.0.1", "port": 80}).encode()
     link.ask([("create", path, data, jute.OPEN, 0)
               for path, data in (("/services", b""), (f"/services/{name}", b""), (f"/services/{name}/a", document))])
-    same([link.hear().error for _ in range(3)][-1], 0)
+    equal([link.hear().error for _ in range(3)][-1], 0)
     link.close()
 
 
@@ -109,8 +110,8 @@ def a_consul_service_is_checked_routed_and_deregistered_in_both_modes() -> None:
         write(FIRST, "agent/service/register", {"Name": name, "ID": instance_id, "Address": "127.0.0.1", "Port": ORIGIN.port,
                                                 "Check": {"HTTP": f"http://127.0.0.1:{ORIGIN.port}/", "Interval": "1s"}})
         wait_listed(name, [instance_id])
-        same([one["mode"] for one in get(FIRST, f"flotilla/services/{name}")["instances"]], [mode])
-        same([one["Name"] for one in get(FIRST, f"health/checks/{name}")], [f"Service '{name}' check"])
+        equal([one["mode"] for one in get(FIRST, f"flotilla/services/{name}")["instances"]], [mode])
+        equal([one["Name"] for one in get(FIRST, f"health/checks/{name}")], [f"Service '{name}' check"])
         route({"/": name})
         wait_routed("/", 200)
         check(name in cli("services") and instance_id in cli("service", name), "the CLI shows the whole name and ID")
@@ -131,18 +132,18 @@ def a_consul_service_is_checked_routed_and_deregistered_in_both_modes() -> None:
 def a_eureka_service_is_renewed_routed_and_canceled_in_both_modes() -> None:
     name = long_name("eureka")
     instance_id = name.ljust(ID_MAX, "i")
-    FIRST.door.register(instance(name, instance_id, ORIGIN.port, hostName="127.0.0.1"))
+    FIRST.eureka_client.register(instance(name, instance_id, ORIGIN.port, hostName="127.0.0.1"))
     route({"/": name})
     for mode in ("AP", "CP"):
         write(FIRST, f"flotilla/services/{name}/mode", {"mode": mode})
         wait_until(f"the instance is {mode}", lambda mode=mode: [mode] == [
             one["mode"] for one in get(SECOND, f"flotilla/services/{name}")["instances"]])
         wait_listed(name, [instance_id])
-        same(SECOND.door.beat(name, instance_id).status, 200)
+        equal(SECOND.eureka_client.beat(name, instance_id).status, 200)
         wait_until("Eureka lists the instance", lambda: [instance_id] == [
-            one["instanceId"] for one in eureka_rig.instances_of(SECOND.door.listed()).values() if one["app"] == name.upper()])
+            one["instanceId"] for one in eureka_rig.instances_of(SECOND.eureka_client.listed()).values() if one["app"] == name.upper()])
         wait_routed("/", 200)
-    SECOND.door.done("DELETE", f"/apps/{name}/{instance_id}")
+    SECOND.eureka_client.done("DELETE", f"/apps/{name}/{instance_id}")
     wait_listed(name, [], "")
 
 
@@ -156,7 +157,7 @@ def similar_names_have_separate_breakers() -> None:
     wait_until("another node knows the breaker", lambda: {bad} == {
         one["service"] for one in get(SECOND, "flotilla/breakers")["breakers"] if one["state"] != "closed"})
     wait_routed("/good", 200)
-    same(rig.ask(FIRST.http, "PUT", "/v1/flotilla/gateway?dry-run", cli("gateway")).json().get("changes"), [])
+    equal(rig.ask(FIRST.http, "PUT", "/v1/flotilla/gateway?dry-run", cli("gateway")).json().get("changes"), [])
     check("1024 characters" in put(FIRST, "flotilla/gateway", {"services": {good: {}}}).text(), "the error names YAML's limit")
     check(good.replace('"', '\\"') in rig.ask(FIRST.http, "GET", "/metrics").text(), "the metrics have the whole name")
     for order, status in (("open", 503), ("auto", 200)):
@@ -173,9 +174,9 @@ def similar_names_are_listed_separately() -> None:
     for name in names:
         wait_listed(name, [f"{name}-{i}" for i in range(3)])
     listed = json.loads(rig.ask(FIRST.http, "GET", "/v1/catalog/services").text(), object_pairs_hook=list)
-    same(sorted((len(name), sorted(tags)) for name, tags in listed if name in names),
+    equal(sorted((len(name), sorted(tags)) for name, tags in listed if name in names),
          [(len(name), ["tag0", "tag1", "tag2"]) for name in names])
-    same(sorted(len(one["Name"]) for one in get(FIRST, "internal/ui/services") if one["Name"] in names), [len(name) for name in names])
+    equal(sorted(len(one["Name"]) for one in get(FIRST, "internal/ui/services") if one["Name"] in names), [len(name) for name in names])
     for name in names:
         wait_until("the service has its own history", lambda name=name: 3 == sum(
             one["event"] == "instance_came" for one in get(FIRST, f"flotilla/services/{name.upper()}/history")["changes"]))
@@ -184,7 +185,7 @@ def similar_names_are_listed_separately() -> None:
 def the_newest_of_duplicate_registrations_is_shown() -> None:
     name = long_name("duplicate")
     for i in range(6):
-        FIRST.door.register(instance(name, f"copy{i}", hostName="127.0.0.1"))
+        FIRST.eureka_client.register(instance(name, f"copy{i}", hostName="127.0.0.1"))
         wait_listed(name, [f"copy{i}"])
 
 
@@ -211,7 +212,7 @@ def transactions_sessions_and_backups_keep_long_ids() -> None:
     restored = rig.ask(FIRST.http, "PUT", "/v1/snapshot", backup)
     check(restored.status == 200, restored.text())
     wait_listed(name, [instance_id])
-    same(get(FIRST, f"session/info/{session}")[0]["ServiceChecks"][0]["ID"], check_id)
+    equal(get(FIRST, f"session/info/{session}")[0]["ServiceChecks"][0]["ID"], check_id)
     wait_routed("/", 503)
     wait_until("the override is back", lambda: name in [one["service"] for one in get(FIRST, "flotilla/breakers")["orders"]])
 
@@ -228,7 +229,7 @@ def blocking_queries_dns_and_the_curator_mirror_handle_long_names() -> None:
     wait_until("the instance is mirrored", lambda: (link.call("children", f"/mirror/{name}", False).body or [0])[0] == [instance_id])
     link.close()
     # DNS cannot express the name, so the address has no PTR record.
-    same(dns_rig.ask(CLUSTER.dns, dns_rig.reverse("127.0.0.9"), "PTR").answers, [])
+    equal(dns_rig.query(CLUSTER.dns, dns_rig.reverse("127.0.0.9"), "PTR").answers, [])
 
 
 def an_agent_registers_and_deregisters_a_long_name() -> None:
@@ -236,11 +237,11 @@ def an_agent_registers_and_deregisters_a_long_name() -> None:
     instance_id = name.ljust(ID_MAX, "i")
     with consul_agent.Yard(PROGRAM) as yard:
         server = yard.add("server", "-server", "-bootstrap", "-bind=127.0.0.1").start()
-        agent = yard.add("agent", "-bind=127.0.0.1", "-retry-join", server.door())
+        agent = yard.add("agent", "-bind=127.0.0.1", "-retry-join", server.serf_address())
         agent.write("service.json", {"service": {"name": name, "id": instance_id, "check": {"ttl": "1h"}}})
         agent.start().wait("the check passes", lambda: put(agent, f"agent/check/pass/service:{instance_id}").status == 200)
         server.wait("the instance is listed", lambda: server.get(f"/v1/health/service/{name}?passing"))
-        same([one["Name"] for one in server.get(f"/v1/health/checks/{name}")], [f"Service '{name}' check"])
+        equal([one["Name"] for one in server.get(f"/v1/health/checks/{name}")], [f"Service '{name}' check"])
         write(agent, f"agent/service/deregister/{instance_id}")
         server.wait("the instance is gone", lambda: server.get(f"/v1/health/service/{name}") == [])
 
@@ -249,7 +250,7 @@ def name_requests(node: Node) -> list[Any]:
     """Returns functions that each send a request with a service name of the given size."""
     return [lambda n: put(node, "agent/service/register", {"Name": "s" * n, "ID": "sized"}),
             lambda n: put(node, "catalog/register", {"Node": "db", "Address": "127.0.0.1", "Service": {"Service": "s" * n, "ID": "a"}}),
-            lambda n: node.door.ask("POST", f"/apps/{'e' * n}", {"instance": instance("e" * n, "a")}),
+            lambda n: node.eureka_client.request("POST", f"/apps/{'e' * n}", {"instance": instance("e" * n, "a")}),
             lambda n: put(node, f"flotilla/services/{'m' * n}/mode", {"mode": "AP"}),
             lambda n: put(node, "flotilla/breakers", {"service": "b" * n, "order": "open"}),
             lambda n: apply_file(node, services={"s" * n: {"timeout": "1s"}}),
@@ -261,7 +262,7 @@ def name_requests(node: Node) -> list[Any]:
 
 def id_requests(node: Node) -> list[Any]:
     return [lambda n: put(node, "agent/service/register", {"Name": "sized", "ID": "i" * n}),
-            lambda n: node.door.ask("POST", "/apps/sized", {"instance": instance("sized", "e" * n)}),
+            lambda n: node.eureka_client.request("POST", "/apps/sized", {"instance": instance("sized", "e" * n)}),
             lambda n: put(node, "txn", [{"Service": {"Verb": "delete", "Node": "db", "Service": {"ID": "i" * n}}}]),
             lambda n: put(node, "flotilla/breakers", {"service": "sized", "instance": "i" * n, "order": "open"})]
 
@@ -295,7 +296,7 @@ def the_released_limits_apply_below_feature_version_4() -> None:
                   f"request {number}: {past.status} {past.text()[:300]}")
         create_curator_instance(port, name)
         wait_until("the omission is logged", lambda: "128 below feature version 4" in node.log())
-        same(get(node, f"health/service/{name}"), [])
+        equal(get(node, f"health/service/{name}"), [])
 
         wait_until("the level can rise", lambda: put(node, "flotilla/level", {"raise": True}).status == 200)
         wait_until("the Curator instance is listed", lambda: get(node, f"health/service/{name}"))
