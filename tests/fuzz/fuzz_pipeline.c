@@ -51,7 +51,9 @@ static void run(const struct logql_log *log, const struct line *line)
     struct logql_pipeline *pipeline = NULL;
     struct logql_pipeline_out out = {.passes = false};
     enum err err = logql_pipeline_new(log, LOGQL_PIPELINE_LINES, NULL, &pipeline, &note);
-    err = err == ERR_OK ? logql_pipeline_run(pipeline, STREAM, line, &out, &note) : err;
+    if (err == ERR_OK) {
+        err = logql_pipeline_run(pipeline, STREAM, line, &out, &note);
+    }
     CHECK(err == ERR_OK || note.text[0] != '\0');
     if (err == ERR_OK && out.passes) {
         check_set(out.stream);

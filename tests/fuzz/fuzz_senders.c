@@ -59,8 +59,11 @@ static enum err read_behind_snappy(struct bytes body, struct batch_writer *to,
     struct buf plain;
     buf_init(&plain, BYTES_MAX);
     enum err err = decompress(PACKING_SNAPPY, body, BYTES_MAX, &plain);
-    err = err == ERR_OK ? lokimsg_read_protobuf(buf_bytes(&plain), to, note)
-                        : err_note_set(note, err, "snappy");
+    if (err == ERR_OK) {
+        err = lokimsg_read_protobuf(buf_bytes(&plain), to, note);
+    } else {
+        err = err_note_set(note, err, "snappy");
+    }
     buf_done(&plain);
     return err;
 }

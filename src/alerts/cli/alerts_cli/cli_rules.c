@@ -9,42 +9,54 @@ enum {
     RULE_BODY_MAX = 1024 * 1024 /* generous, because the server enforces the real limits */
 };
 
+static enum err add_alert_details(const char *name, const json_t *alert, struct buf *to)
+{
+    const char *key = NULL;
+    const json_t *value = NULL;
+    TRY(buf_printf(to, "%s is %s since %s with the value %s%s", name, client_text(alert, "state"),
+                   client_text(alert, "since"), client_text(alert, "value"),
+                   json_object_size(json_object_get(alert, "labels")) > 0 ? ":" : ""));
+    json_object_foreach(json_object_get(alert, "labels"), key, value)
+    {
+        TRY(buf_printf(to, " %s=%s", key, json_string_value(value)));
+    }
+    return ERR_OK;
+}
+
+static enum err add_rule_problem(const char *name, const json_t *rule, struct buf *to)
+{
+    const json_t *delivery = json_object_get(rule, "delivery");
+    TRY(buf_printf(to, "%s: %s", name, client_text(rule, "problem")));
+    if (client_number(delivery, "failures") == 0) {
+        return ERR_OK;
+    }
+    return buf_printf(to, " (attempt %llu; next attempt at %s)",
+                      (unsigned long long)client_number(delivery, "failures"),
+                      client_text(delivery, "next_attempt"));
+}
+
+/* Hides the control characters from offset `at` on, also if writing the line failed with `err`. */
+static enum err end_details_line(struct buf *to, size_t at, enum err err)
+{
+    text_hide_controls(to->data + at, to->len - at);
+    TRY(err);
+    return buf_printf(to, "\n");
+}
+
 /* Appends the rule's firing and pending alerts and its error, if any. They are printed below the
  * table. */
 static enum err add_rule_details(const json_t *rule, struct buf *to)
 {
     const char *name = client_text(rule, "name");
-    const json_t *alerts = json_object_get(rule, "alerts");
-    enum err err = ERR_OK;
-    for (size_t i = 0; i < json_array_size(alerts) && err == ERR_OK; i++) {
-        const json_t *alert = json_array_get(alerts, i);
-        const char *key = NULL;
-        const json_t *value = NULL;
+    JSON_IN_FOREACH (alert, json_object_get(rule, "alerts")) {
         const size_t at = to->len;
-        err = buf_printf(to, "%s is %s since %s with the value %s%s", name,
-                         client_text(alert, "state"), client_text(alert, "since"),
-                         client_text(alert, "value"),
-                         json_object_size(json_object_get(alert, "labels")) > 0 ? ":" : "");
-        json_object_foreach(json_object_get(alert, "labels"), key, value)
-        {
-            err = err != ERR_OK ? err : buf_printf(to, " %s=%s", key, json_string_value(value));
-        }
-        text_hide_controls(to->data + at, to->len - at);
-        err = err != ERR_OK ? err : buf_printf(to, "\n");
+        TRY(end_details_line(to, at, add_alert_details(name, alert, to)));
     }
-    if (err == ERR_OK && client_text(rule, "problem")[0] != '\0') {
-        const size_t at = to->len;
-        err = buf_printf(to, "%s: %s", name, client_text(rule, "problem"));
-        const json_t *delivery = json_object_get(rule, "delivery");
-        if (err == ERR_OK && client_number(delivery, "failures") > 0) {
-            err = buf_printf(to, " (attempt %llu; next attempt at %s)",
-                             (unsigned long long)client_number(delivery, "failures"),
-                             client_text(delivery, "next_attempt"));
-        }
-        text_hide_controls(to->data + at, to->len - at);
-        err = err != ERR_OK ? err : buf_printf(to, "\n");
+    if (client_text(rule, "problem")[0] == '\0') {
+        return ERR_OK;
     }
-    return err;
+    const size_t at = to->len;
+    return end_details_line(to, at, add_rule_problem(name, rule, to));
 }
 
 static int print_rules(const struct cli_work *work, const json_t *rules)

@@ -69,7 +69,9 @@ static void on_import_rule(struct rule_file_reader *reader, struct rule_file_pla
                client_parse(buf_bytes(&reply.body), &refusal) == ERR_OK) {
         on_import_problem(reader, place, true, client_text(refusal, "error"));
     } else {
-        import->code = import->code != CLIENT_OK ? import->code : client_refused(client, &reply);
+        if (import->code == CLIENT_OK) {
+            import->code = client_refused(client, &reply);
+        }
         on_import_problem(reader, place, true, "the import was aborted");
     }
     json_decref(refusal);
@@ -82,7 +84,9 @@ static void import_rule_file(struct rule_import *import)
     struct buf file;
     buf_init(&file, RULE_FILE_BYTES_MAX);
     enum err err = file_read(import->path, &file, &note);
-    err = err != ERR_OK ? err : rule_file_read(&import->reader, buf_bytes(&file), &note);
+    if (err == ERR_OK) {
+        err = rule_file_read(&import->reader, buf_bytes(&file), &note);
+    }
     if (err != ERR_OK) {
         on_import_problem(&import->reader, (struct rule_file_place){0, BYTES_LITERAL("")}, true,
                           note.text[0] != '\0' ? note.text : err_text(err));

@@ -107,7 +107,9 @@ static void on_notified(struct url_fetch *call, enum err err, struct bytes answe
 {
     struct guard *guard = CONTAINER_OF(call, struct guard, delivery.call);
     guard->delivery.is_calling = false;
-    err = err != ERR_OK ? err : notification_check_response(guard->delivery.format, answer, note);
+    if (err == ERR_OK) {
+        err = notification_check_response(guard->delivery.format, answer, note);
+    }
     if (err != ERR_OK) {
         note_delivery_failure(guard, note->text[0] != '\0' ? note->text : err_text(err));
         return;

@@ -36,7 +36,9 @@ static enum err plan_record(struct alert_write *write, struct table_txn *txn,
     buf_init(&record, SETTING_LARGE_MAX);
     alerts_write_record(&guard->alerts, write->rules->self, &record);
     if (record.len == ALERTS_RECORD_HEAD || guard->delivery.destination == 0) {
-        err = stored.len > 0 ? plan_alert_removal(write, ALERT_ITEM_RECORD, guard->rule.name) : err;
+        if (stored.len > 0) {
+            err = plan_alert_removal(write, ALERT_ITEM_RECORD, guard->rule.name);
+        }
     } else if (alerts_records_differ(buf_bytes(&record), stored)) {
         write->kind = SETTING_CMD_PUT;
         err =
@@ -100,7 +102,9 @@ static enum err plan_rekey(void *context, struct table_txn *txn)
     node_status_get(write->rules->controller.edge, status);
     const bool leads = status->meta.leader == status->self;
     mem_free(status);
-    TRY(leads ? alert_store_each(txn, ALERT_ITEM_RECEIVER, rekey_receiver, write) : ERR_OK);
+    if (leads) {
+        TRY(alert_store_each(txn, ALERT_ITEM_RECEIVER, rekey_receiver, write));
+    }
     write->rules->must_rekey = write->kind != 0;
     return ERR_OK;
 }

@@ -142,8 +142,11 @@ enum err builtin_rules_each(struct table_txn *txn, rule_visit_fn *visit, void *c
         struct bytes value;
         const enum err err =
             alert_store_get(txn, ALERT_ITEM_RULE, bytes_of_str(BUILTIN_RULES[i].name), &value);
-        TRY(err == ERR_NOT_FOUND ? visit_builtin_rule(txn, &BUILTIN_RULES[i], visit, context)
-                                 : err);
+        if (err == ERR_NOT_FOUND) {
+            TRY(visit_builtin_rule(txn, &BUILTIN_RULES[i], visit, context));
+        } else {
+            TRY(err);
+        }
     }
     return ERR_OK;
 }

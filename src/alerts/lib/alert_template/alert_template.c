@@ -114,9 +114,13 @@ static enum err add_all_labels(struct bytes labels, struct buf *to)
                          BYTES_PRINT(list[count].value));
         count++;
     }
-    err = err != ERR_OK ? err : buf_printf(&text, "]");
+    if (err == ERR_OK) {
+        err = buf_printf(&text, "]");
+    }
     list[count++] = (struct label){BYTES_LITERAL(ALL_LABELS), buf_bytes(&text)};
-    err = err != ERR_OK ? err : labels_encode(list, count, to);
+    if (err == ERR_OK) {
+        err = labels_encode(list, count, to);
+    }
     buf_done(&text);
     return err;
 }

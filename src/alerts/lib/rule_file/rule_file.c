@@ -278,7 +278,9 @@ enum err rule_file_read(struct rule_file_reader *reader, struct bytes file, stru
     struct arena arena;
     arena_init(&arena, 64 * 1024, RULE_FILE_TREE_MAX);
     enum err err = doc_parse_settings(file, &arena, &root, note);
-    err = err != ERR_OK ? err : read_file_groups(reader, root, note);
+    if (err == ERR_OK) {
+        err = read_file_groups(reader, root, note);
+    }
     arena_done(&arena);
     return err;
 }

@@ -177,7 +177,9 @@ static void on_test_notified(struct web_visit *visit, enum err err, struct bytes
 {
     const struct test_notification *test = CONTAINER_OF(visit, struct test_notification, visit);
     struct json_out out;
-    err = err != ERR_OK ? err : notification_check_response(test->format, answer, note);
+    if (err == ERR_OK) {
+        err = notification_check_response(test->format, answer, note);
+    }
     if (err != ERR_OK) {
         web_refuse_status(test->ask.frontend, test->ask.http, 502, "notification_failed",
                           "the test notification was not delivered: %s",
@@ -201,11 +203,15 @@ void api_test_notification(const struct web_ask *ask)
     const struct web_field fields[] = {{"receiver", WEB_STRING, &target.receiver},
                                        {"rule", WEB_STRING, &target.rule}};
     enum err err = web_json_parse(ask->http->body, &body, &target.note);
-    err = err != ERR_OK ? err : web_json_fields_only(body, fields, COUNT_OF(fields), &target.note);
+    if (err == ERR_OK) {
+        err = web_json_fields_only(body, fields, COUNT_OF(fields), &target.note);
+    }
     if (err == ERR_OK && target.receiver.len > 0 && target.rule.len > 0) {
         err = err_note_set(&target.note, ERR_BAD_INPUT, "name a receiver or a rule, not both");
     }
-    err = err != ERR_OK ? err : node_peek(ask->frontend->web->edge, 0, write_test_request, &target);
+    if (err == ERR_OK) {
+        err = node_peek(ask->frontend->web->edge, 0, write_test_request, &target);
+    }
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, "%s",
                    target.note.text[0] != '\0' ? target.note.text : err_text(err));

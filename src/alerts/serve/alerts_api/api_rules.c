@@ -257,10 +257,13 @@ static enum err encode_rule(void *context, struct table_txn *txn)
     }
     rule.labels = buf_bytes(&labels);
     rule.annotations = buf_bytes(&annotations);
-    err = err != ERR_OK ? err : rule_put_encode(put->ask->rest, &rule, put->command, put->note);
+    if (err == ERR_OK) {
+        err = rule_put_encode(put->ask->rest, &rule, put->command, put->note);
+    }
     buf_done(&labels);
     buf_done(&annotations);
-    return err != ERR_OK ? err : api_check_alert_count(put, txn, ALERT_ITEM_RULE, ALERT_RULES_MAX);
+    TRY(err);
+    return api_check_alert_count(put, txn, ALERT_ITEM_RULE, ALERT_RULES_MAX);
 }
 
 void api_rule(const struct web_ask *ask)

@@ -116,7 +116,10 @@ static int ask_logs(struct cli_logs *logs, const char *path, struct bytes query,
     call.fields = fields;
     call.field_count = client_token()[0] != '\0' ? 3 : 2;
     call.body = buf_bytes(&form);
-    const enum err err = code == CLIENT_OK ? http_call(&call, &reply, &note) : ERR_OK;
+    enum err err = ERR_OK;
+    if (code == CLIENT_OK) {
+        err = http_call(&call, &reply, &note);
+    }
     if (err != ERR_OK) {
         code = client_unanswered(client, err, &note);
     } else if (code == CLIENT_OK && reply.status != 200) {
@@ -351,7 +354,9 @@ int cli_logs_lines(const struct cli_call *call)
     enum err err = ERR_OK;
     for (enum trace_place place = TRACE_IN_TEXT; place < TRACE_PLACES; place++) {
         buf_init(&texts[place], LOGQL_TEXT_MAX);
-        err = err == ERR_OK ? write_logs_query(&logs.work, place, &texts[place]) : err;
+        if (err == ERR_OK) {
+            err = write_logs_query(&logs.work, place, &texts[place]);
+        }
         if (err == ERR_OK && levels != NULL) {
             err = buf_printf(&texts[place], " | detected_level=~\"%s\"", levels);
         }
@@ -395,7 +400,9 @@ static int show_numbers(struct cli_logs *logs, struct bytes query)
     if (options->once && options->until != NULL) {
         (void)snprintf(more, sizeof(more), "time=%019lld", (long long)logs->end);
     }
-    code = code == CLIENT_OK ? ask_logs(logs, path, query, more, &answer) : code;
+    if (code == CLIENT_OK) {
+        code = ask_logs(logs, path, query, more, &answer);
+    }
     const json_t *data = json_object_get(answer, "data");
     if (code == CLIENT_OK && options->common.json) {
         code = client_print_json(&logs->work.client, data);

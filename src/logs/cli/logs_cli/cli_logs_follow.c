@@ -231,7 +231,9 @@ static enum err read_tail_reply(struct dialer *dialer, clk_ns until, struct http
     while (err == ERR_INCOMPLETE) {
         err = dialer_wait(dialer, until);
         struct bytes unread = dialer_unread(dialer);
-        err = err == ERR_OK ? http1_head_parse(head, unread.data, unread.len) : err;
+        if (err == ERR_OK) {
+            err = http1_head_parse(head, unread.data, unread.len);
+        }
     }
     dialer_take(dialer, err == ERR_OK ? head->head_len : 0);
     while (err == ERR_OK && dialer_unread(dialer).len < head->content_length) {
@@ -239,9 +241,8 @@ static enum err read_tail_reply(struct dialer *dialer, clk_ns until, struct http
     }
     reply->status = head->status;
     buf_init(&reply->body, MESSAGE_BYTES_MAX);
-    return err == ERR_OK ? buf_append(&reply->body,
-                                      bytes_of(dialer_unread(dialer).data, head->content_length))
-                         : err;
+    TRY(err);
+    return buf_append(&reply->body, bytes_of(dialer_unread(dialer).data, head->content_length));
 }
 
 /* Connects to a node and opens the WebSocket. Returns CLIENT_UNREACHABLE if a retry, on this node
@@ -259,9 +260,12 @@ static int open_tail(struct cli_follow *follow, const struct client *client, str
         dialer_secure(follow->dialer, tls);
     }
     follow->connected = follow_now();
-    err =
-        err == ERR_OK ? write_tail_request(follow, client, query, dialer_out(follow->dialer)) : err;
-    err = err == ERR_OK ? read_tail_reply(follow->dialer, until + FOLLOW_SEARCH, &reply) : err;
+    if (err == ERR_OK) {
+        err = write_tail_request(follow, client, query, dialer_out(follow->dialer));
+    }
+    if (err == ERR_OK) {
+        err = read_tail_reply(follow->dialer, until + FOLLOW_SEARCH, &reply);
+    }
     /* After a lost connection, 404 is also retried: the failover node may run a version without
      * this endpoint. */
     bool passes =

@@ -155,7 +155,8 @@ static enum err write_plot_row(const struct plot *plot, size_t row, struct buf *
         }
         blanks = number > 0 ? 0 : blanks + 1;
     }
-    return err == ERR_OK ? buf_printf(to, "\n") : err;
+    TRY(err);
+    return buf_printf(to, "\n");
 }
 
 static enum err write_plot(const struct plot *plot, struct buf *to)
@@ -212,7 +213,9 @@ int cli_logs_plot(const struct cli_work *work, const json_t *result, int64_t sta
     buf_init(&text, GRID_BYTES_MAX);
     CHECK_OK(write_plot(&plot, &text));
     int code = client_print(&work->client, buf_bytes(&text));
-    code = code == CLIENT_OK ? print_plot_legend(work, all, count) : code;
+    if (code == CLIENT_OK) {
+        code = print_plot_legend(work, all, count);
+    }
     buf_done(&text);
     mem_free(all);
     return code;

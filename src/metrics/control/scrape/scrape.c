@@ -142,7 +142,9 @@ static void store_samples(struct scraper *scraper, enum err err, struct bytes an
     struct buf up;
     buf_init(&samples, SAMPLES_BYTES_MAX);
     buf_init(&up, SAMPLES_BYTES_MAX);
-    err = err != ERR_OK ? err : parse_samples(scraper, answer, &samples, note);
+    if (err == ERR_OK) {
+        err = parse_samples(scraper, answer, &samples, note);
+    }
     CHECK_OK(parse_samples(scraper, bytes_of_str(err == ERR_OK ? "up 1" : "up 0"), &up, NULL));
     /* `up` goes first, so that it takes precedence over a sample of the same name. */
     scrape_series_copy(series, &scraper->target, buf_bytes(&up), time, &scraper->push.writer);
@@ -386,7 +388,9 @@ static void look_for_targets(struct node_look *look, struct table_txn *txn)
 static void on_targets_found(struct node_look *look, enum err err)
 {
     struct scrape *scrape = CONTAINER_OF(look, struct scrape, look);
-    err = err != ERR_OK ? err : scrape->found;
+    if (err == ERR_OK) {
+        err = scrape->found;
+    }
     if (err != ERR_OK) {
         log_event(LOG_SCRAPE_INCOMPLETE, "reason=%s", err_text(err));
     }

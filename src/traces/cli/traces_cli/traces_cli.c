@@ -124,7 +124,9 @@ static int show_traces(const struct cli_work *work, const char *path, const char
             : cli_usage(work->call,
                         "the arguments are too long: the limit is %d bytes for the request's URL",
                         CLIENT_TARGET_TEXT_MAX);
-    code = code == CLIENT_OK ? print_traces_reply(work, &reply, print) : code;
+    if (code == CLIENT_OK) {
+        code = print_traces_reply(work, &reply, print);
+    }
     http_reply_done(&reply);
     buf_done(&target);
     return code;
