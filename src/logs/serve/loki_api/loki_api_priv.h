@@ -5,7 +5,7 @@
 
 #include "telemetry_http/summary.h"
 
-/* ---- loki_census.c --------------------------------------------------------------------------- */
+/* ---- loki_label_counts.c --------------------------------------------------------------------- */
 
 struct census_row {
     struct label key;
@@ -43,7 +43,7 @@ void loki_write_json_path(struct json_out *out, struct bytes path);
 void loki_volume(const struct web_ask *ask);
 void loki_volume_range(const struct web_ask *ask);
 
-/* ---- loki_detected.c ------------------------------------------------------------------------- */
+/* ---- loki_detected_fields.c ------------------------------------------------------------------ */
 
 void loki_detected_labels(const struct web_ask *ask);
 void loki_detected_fields(const struct web_ask *ask);
