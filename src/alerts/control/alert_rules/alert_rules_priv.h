@@ -96,14 +96,14 @@ void guard_notify(struct guard *guard);
 void guard_notify_soon(struct guard *guard);
 void guard_notify_cancel(struct guard *guard);
 
-/* ---- alert_save.c ---------------------------------------------------------------------------- */
+/* ---- alert_replication.c --------------------------------------------------------------------- */
 
 /* Has the sender store the records that `must_save` marks, and act on `must_sweep`. */
 void alert_rules_save_soon(struct alert_rules *rules);
 /* Has the leader re-encrypt the receivers that need it. */
 void alert_rules_rekey_soon(struct alert_rules *rules);
 
-/* ---- alert_keys.c ---------------------------------------------------------------------------- */
+/* ---- receiver_encryption.c ------------------------------------------------------------------- */
 
 /* Writes the body of the SETTING_CMD_PUT that re-encrypts a receiver with the value `stored`.
  * Writes nothing if that is unnecessary or impossible. */
