@@ -1,1 +1,1 @@
-cli_sources += files('cli_trace.c', 'traces_cli.c')
+cli_sources += files('cli_trace_waterfall.c', 'traces_cli.c')

@@ -103,7 +103,7 @@ struct trace_reading {
 #define TRACE_ITEMS(array, type) ((type *)(void *)(array).data)
 #define TRACE_COUNT(array, type) ((array).len / sizeof(type))
 
-/* ---- trace_reading.c ------------------------------------------------------------------------- */
+/* ---- trace_lookup.c ------------------------------------------------------------------------- */
 
 /* Copies `*text` into the arena, or appends an item to an array. If memory is exhausted, these
  * functions mark the reading as truncated and return false. */
@@ -159,7 +159,7 @@ void trace_arrange(struct trace_reading *reading);
 /* Assigns each log line to a span of `trace`, and sorts the lines in waterfall order. */
 void trace_place_logs(struct trace_reading *reading, const struct trace *trace);
 
-/* ---- trace_map.c ----------------------------------------------------------------------------- */
+/* ---- trace_service_map.c --------------------------------------------------------------------- */
 
 void trace_take_calls(struct trace_reading *reading, const struct trace_row *row);
 void trace_take_failed_calls(struct trace_reading *reading, const struct trace_row *row);

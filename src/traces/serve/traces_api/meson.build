@@ -1,1 +1,1 @@
-serve_sources += files('jaeger_query_api.c', 'trace_run.c', 'traces_api.c')
+serve_sources += files('jaeger_query_api.c', 'traces_api_lookup.c', 'traces_api.c')
