@@ -221,7 +221,7 @@ int cli_receivers_ls(const struct cli_work *work)
     return cli_show(work, ALERTS_PATH "?stale", "receivers", print_receivers);
 }
 
-/* Reads an argument with cli_read_value. `*ret_text` is trimmed and borrowed from `room`. */
+/* Reads an argument with cli_read_value. `*ret_text` is trimmed and borrowed from `scratch`. */
 static int read_credential(const struct cli_work *work, const char *word, struct buf *room,
                            const char **ret_text)
 {

@@ -88,8 +88,8 @@ int cli_rules_ls(const struct cli_work *work)
         "rules", print_rules);
 }
 
-/* Converts NAME=VALUE arguments to a JSON object in `room`. `*ret_json` is borrowed from `room`,
- * and stays unchanged if there are no arguments. */
+/* Converts NAME=VALUE arguments to a JSON object in `scratch`. `*ret_json` is borrowed from
+ * `scratch`, and stays unchanged if there are no arguments. */
 static int read_rule_pairs(const struct cli_work *work, const struct flag_texts *pairs,
                            struct buf *room, const char **ret_json)
 {

@@ -125,7 +125,7 @@ static void on_notified(struct url_fetch *call, enum err err, struct bytes answe
     guard_notify_soon(guard);
 }
 
-/* `fault` is NULL, or the reason why the receiver could not be decrypted. */
+/* `problem` is NULL, or the reason why the receiver could not be decrypted. */
 static void send_notification(struct guard *guard, const struct receiver *receiver,
                               const char *fault, clk_ms now_ms)
 {

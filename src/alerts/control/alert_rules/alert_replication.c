@@ -75,7 +75,7 @@ static enum err plan_alert_write(void *context, struct table_txn *txn)
             TRY(plan_record(write, txn, guard));
         }
     }
-    /* While a change of the rules is unread, a record may belong to a rule that has no guard. */
+    /* While a change of the rules is unread, a record may belong to a rule that is not loaded. */
     if (write->kind == 0 && rules->must_sweep && !loop_timer_is_set(&rules->read_timer)) {
         TRY(alert_store_each(txn, ALERT_ITEM_RECORD, sweep_record, write));
         TRY(alert_store_each(txn, ALERT_ITEM_SILENCE, sweep_silence, write));

@@ -180,7 +180,7 @@ static void look_at_next_rule(struct loop_timer *timer)
 
 /* ---- loading rules from the table ------------------------------------------------------------ */
 
-/* Gives the guard a new definition and schedules its evaluation. The guard keeps its alerts, so
+/* Gives the rule a new definition and schedules its evaluation. The rule keeps its alerts, so
  * that those which the new query does not return are resolved. Takes ownership of `stored`. */
 static void define_guard(struct guard *guard, const struct rule *rule, const struct buf *stored)
 {

@@ -47,6 +47,8 @@ struct guard {
     bool must_save;       /* the replicated record may differ from `alerts` */
 };
 
+/* The alerting controller of one node. It evaluates one rule at a time, and has at most one
+ * proposal in progress. */
 struct alert_rules {
     struct controller controller;
     struct searches *searches;
@@ -65,8 +67,8 @@ struct alert_rules {
     bool must_rekey; /* a receiver may not be encrypted with the current cluster secrets */
     size_t count;
 
-    /* The controller thread holds this lock to modify `sender` and `guards`; other threads hold it
-     * to read them. All threads hold it to use `keys`. */
+    /* The controller thread holds this lock to modify `sender` and `runtimes`; other threads hold
+     * it to read them. All threads hold it to use `keys`. */
     pthread_mutex_t lock;
     raft_node_id sender;
     struct list guards;
@@ -80,7 +82,8 @@ static inline bool alert_rules_is_sender(const struct alert_rules *rules)
 
 /* ---- alert_status.c -------------------------------------------------------------------------- */
 
-/* Returns the guard of a rule, or NULL. Threads other than the controller's must hold the lock. */
+/* Returns a rule's runtime state, or NULL. Threads other than the controller's must hold the
+ * lock. */
 struct guard *guard_named(struct alert_rules *rules, const char *name);
 /* Releases the lock and notifies the subscribers of TOPIC_RULES. Call after changing state that the
  * API shows. */

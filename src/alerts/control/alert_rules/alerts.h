@@ -43,7 +43,7 @@ struct alert {
     enum alert_state state;
     /* last state that the receiver has accepted; ALERT_PENDING if none */
     enum alert_state told;
-    enum alert_state sent;     /* the value that `told` gets if the request in progress succeeds */
+    enum alert_state sent;     /* becomes `notified` if the request in progress succeeds */
     enum alert_state reported; /* last state that the alert history has */
     bool is_silenced;
     bool is_recorded; /* the replicated record has this alert */
@@ -78,7 +78,7 @@ bool alert_is_listed(const struct alert *alert);
 /* Call alerts_sending when a notification is sent, and alerts_told if the receiver accepts it. */
 void alerts_sending(struct alerts *alerts);
 void alerts_told(struct alerts *alerts);
-/* Forgets what the receiver was told. Call when the rule's receiver changes. */
+/* Marks all alerts as not notified. Call when the rule's receiver changes. */
 void alerts_untell(struct alerts *alerts);
 /* Abandons the resolutions that are undelivered after ALERTS_RETRY_MS. Returns their number. */
 size_t alerts_give_up(struct alerts *alerts, clk_ms now_ms);
@@ -94,7 +94,7 @@ void alerts_read_record(struct alerts *alerts, struct bytes record, const struct
 
 /* Writes a cluster time as a JSON field. */
 void alerts_write_time(struct json_out *out, const char *key, clk_ms time_ms);
-/* Writes a label set, except the label `but`, into an open JSON object. */
+/* Writes a label set, except the label `except`, into an open JSON object. */
 void alerts_write_pairs(struct json_out *out, struct bytes pairs, struct bytes but);
 /* Writes the pending and firing alerts as a JSON array, for the API. */
 void alerts_write(const struct alerts *alerts, struct json_out *out);

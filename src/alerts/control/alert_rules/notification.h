@@ -1,4 +1,4 @@
-/* Writes the request that notifies a receiver of a rule's alerts, and judges the response. This
+/* Writes the request that notifies a receiver of a rule's alerts, and checks the response. This
  * code makes no requests, and may be called on any thread. */
 #ifndef ALERT_RULES_NOTIFICATION_H
 #define ALERT_RULES_NOTIFICATION_H

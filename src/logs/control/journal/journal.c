@@ -31,6 +31,7 @@ enum journal_source {
     JOURNAL_SOURCES
 };
 
+/* Buffers lines from any thread. At most one push to the log store is in progress. */
 struct journal {
     /* The following fields belong to the controller thread. */
     struct node *node;

@@ -10,10 +10,10 @@
 #define TAILS_TICK CLK_MS(500)
 
 enum {
-    SIFT_BYTES = 1024 * 1024 /* input bytes per job; may be exceeded by one piece */
+    SIFT_BYTES = 1024 * 1024 /* input bytes per job; may be exceeded by one batch message */
 };
 
-/* ---- pieces ---------------------------------------------------------------------------------- */
+/* ---- batch messages -------------------------------------------------------------------------- */
 
 struct tails_piece *tails_piece_new(raft_node_id from, struct bytes head, struct bytes rest)
 {

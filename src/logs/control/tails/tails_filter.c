@@ -14,12 +14,12 @@
 #define CHARGE_EVERY      CLK_MS(1)
 
 enum {
-    /* size at which an outgoing piece is full; may be exceeded by one line and its labels */
+    /* size at which an outgoing message is full; may be exceeded by one line and its labels */
     PIECE_FULL_BYTES = 512 * 1024,
     FEED_CHUNK = 4096
 };
 
-/* Records the source (node and serial number) from which a batch first arrived. Pieces of that
+/* Records the source (node and serial number) from which a batch first arrived. Messages of that
  * batch from any other source are duplicates. */
 struct tails_recent {
     struct map_node by_batch;
@@ -152,7 +152,7 @@ static void feed_peer(struct tails *tails, struct tails_peer *peer, const struct
 
 /* ---- filtering lines for local readers ------------------------------------------------------- */
 
-/* Returns whether the piece belongs to a batch that has already arrived from another source, and
+/* Returns whether the message belongs to a batch that has already arrived from another source, and
  * remembers new batches. 64 bits of the batch id are enough to distinguish so few batches. */
 static bool piece_is_repeated(struct tails_sift *sift, const struct tails_piece *piece)
 {
@@ -240,8 +240,8 @@ static void sift_pack(struct tail_maker *maker, struct bytes labels, struct line
     }
 }
 
-/* Runs the query's pipeline on the lines of one stream, and passes the matches to `maker`. If lines
- * are skipped, `note` gives the reason. */
+/* Runs the query's pipeline on the lines of one stream, and passes the matches to `encoder`. If
+ * lines are skipped, `note` gives the reason. */
 static void sift_lines(struct tail_maker *maker, struct bytes labels, struct bytes lines,
                        struct err_note *note)
 {

@@ -1,12 +1,12 @@
 /* Declarations shared by the files of the live tail module. All state belongs to the controller
  * thread, unless a comment says otherwise.
  *
- * A node's subscription (`wishes`) is the list of its tails' selectors. It is resent until it is
- * acknowledged (`heard`), and expires unless it is renewed. Messages between nodes (LANES_TAIL):
+ * A node's subscription is the list of its tails' selectors. It is resent until it is
+ * acknowledged, and expires unless it is renewed. Messages between nodes (LANES_TAIL):
  *
  *   subscription = 1 | version u64 | [ count u32 | { selector blob } ]   list only until acked
  *   ack          = 2 | version u64 | lines were dropped since the last ack u8
- *   piece        = 3 | batch id 16 | serial u64 | batch                  some of its streams
+ *   batch        = 3 | batch id 16 | serial u64 | batch                  some of its streams
  *
  *   selector = { name blob | op u8 | value blob } */
 #ifndef TAILS_TAILS_PRIV_H
@@ -135,6 +135,8 @@ struct tails_sift {
     struct map recent_by_batch;
 };
 
+/* One node's live tail service. At most one filter job runs at a time, and queries are freed only
+ * between jobs. */
 struct tails {
     struct controller controller; /* must be the first member */
     struct ingest *ingest;
@@ -174,11 +176,11 @@ struct tails {
 /* Schedules the work that follows from a state change, to run at the end of the event loop
  * iteration. */
 void tails_stir(struct tails *tails);
-/* Allocates a piece (a message with log lines) that holds a copy of `head` followed by `rest`. */
+/* Allocates a batch message that holds a copy of `head` followed by `rest`. */
 struct tails_piece *tails_piece_new(raft_node_id from, struct bytes head, struct bytes rest);
 void tails_pieces_free(struct list *pieces);
-/* Queues a copy of `head` and `rest` as a piece for the worker thread. If the queue is full, drops
- * the lines and records the loss. */
+/* Queues a copy of `head` and `rest` as a message for the worker thread. If the queue is full,
+ * drops the lines and records the loss. */
 void tails_take(struct tails *tails, raft_node_id from, struct bytes head, struct bytes rest);
 
 /* ---- tails_readers.c ------------------------------------------------------------------------- */
@@ -193,7 +195,7 @@ void tail_query_warn(struct tails *tails, struct tail_query *query, const char *
 void tail_maker_init(struct tail_maker *maker, struct tails *tails);
 void tail_maker_add(struct tail_maker *maker, const struct search_line *line);
 /* Encodes the collected lines as a message and queues it for the readers. Call before changing
- * `maker->query` or `maker->batch`, and before tail_maker_done. */
+ * `encoder->query` or `encoder->batch`, and before tail_maker_done. */
 void tail_maker_flush(struct tail_maker *maker);
 void tail_maker_done(struct tail_maker *maker);
 
@@ -216,7 +218,7 @@ void tails_peers_free(struct tails *tails);
 /* ---- tails_filter.c -------------------------------------------------------------------------- */
 
 void tails_selector_write(const struct logql_matcher *matchers, struct buf *to);
-/* Filters the job's pieces (batches of new log lines) for subscribed peers and for local queries.
+/* Filters the job's batches of new log lines for subscribed peers and for local queries.
  * Runs on the worker thread. */
 void tails_sift_pieces(struct tails *tails);
 /* Frees the worker thread's copy of a peer's subscription, and the selectors compiled from it. */

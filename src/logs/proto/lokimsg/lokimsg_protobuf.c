@@ -86,7 +86,7 @@ static size_t unquote_escape(struct bytes text, struct writer *to)
 }
 
 /* Decodes a quoted string whose opening quote was already consumed. The closing quote must be
- * followed by the delimiter `sign`, which is consumed too, or by the end of the text. `to` must be
+ * followed by the byte `delimiter`, which is consumed too, or by the end of the text. `to` must be
  * large enough for all of `*text`. */
 static bool unquote_label(struct bytes *text, uint8_t sign, struct buf *to, struct bytes *ret_plain)
 {

@@ -1,7 +1,7 @@
 /* Parses a syslog message (RFC 5424 or RFC 3164) and converts it to a log line.
  *
- * Each `take_` function either consumes what it recognizes from the text, or leaves the text
- * unchanged.
+ * Each parser that advances `text` either consumes what it recognizes from the text, or leaves the
+ * text unchanged.
  *
  *   5424   <PRI>1 TIME HOST APP PROCID MSGID [ID NAME="VALUE" ...]... TEXT   ("-" means absent)
  *   3164   <PRI>Mmm dd hh:mm:ss HOST APP[PROCID]: TEXT                       (all are optional) */

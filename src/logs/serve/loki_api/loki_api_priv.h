@@ -23,9 +23,9 @@ struct census {
 
 void census_init(struct census *census);
 void census_done(struct census *census);
-/* Returns a copy that lives as long as the census. If there is no room, sets `is_full`. */
+/* Returns a copy that lives as long as the table. At the memory limit, sets `is_full`. */
 struct bytes census_keep(struct census *census, struct bytes text);
-/* Adds a row, whose key must outlive the census. Does nothing if the census is full. */
+/* Adds a row, whose key must outlive the table. Does nothing if the table is full. */
 void census_add(struct census *census, struct census_row row);
 /* Sorts the rows by name and value, and merges equal keys: sums are added and flags are united.
  * Returns `count` rows, which are valid until the next census_add. */

@@ -14,7 +14,7 @@ enum {
     DETECTED_LIMIT_MAX = 50000
 };
 
-/* The parsers in the order in which they are tried. A census row has one flag bit for each. */
+/* The parsers in the order in which they are tried. A label count has one flag bit for each. */
 enum detected_parser {
     DETECTED_JSON,
     DETECTED_LOGFMT,
@@ -78,7 +78,7 @@ struct field_finder {
 };
 
 /* Counts the names and values in `fields`. If `is_borrowed`, their memory is temporary, so the
- * census keeps a copy. */
+ * table keeps a copy. */
 static void add_found_fields(struct field_finder *finder, struct bytes fields, unsigned flags,
                              bool is_borrowed)
 {
@@ -112,7 +112,7 @@ static void find_fields_of_line(struct field_finder *finder, const struct search
     add_found_fields(finder, found->metadata, 0, false);
 }
 
-/* Initializes `census` with the fields of the result's lines, and returns its sorted rows. */
+/* Initializes `counts` with the fields of the result's lines, and returns its sorted rows. */
 static const struct census_row *find_fields(const struct search_result *result, struct bytes only,
                                             struct census *census)
 {
@@ -180,7 +180,7 @@ static const char *type_of_field(const struct census_row *rows, size_t count)
 /* ---- fields and their values ----------------------------------------------------------------- */
 
 /* Returns the JSON path of a field, or an empty path unless there is exactly one. `*at` is the
- * position in the sorted `paths`; ask for names in ascending order. */
+ * position in the sorted `paths`; request names in ascending order. */
 static struct bytes path_of_field(const struct census_row *paths, size_t count, size_t *at,
                                   struct bytes name)
 {

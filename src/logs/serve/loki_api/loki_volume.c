@@ -18,7 +18,7 @@ enum {
 /* ---- the response, on a worker thread -------------------------------------------------------- */
 
 /* Returns whether the label set `*names` has `name`, and removes the names up to `name` from its
- * front. Ask for names in ascending order. */
+ * front. Request names in ascending order. */
 static bool take_group_name(struct bytes *names, struct bytes name)
 {
     struct bytes rest = *names;

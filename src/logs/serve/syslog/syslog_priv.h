@@ -45,6 +45,7 @@ struct syslog_listener {
     bool is_open;
 };
 
+/* The syslog frontend of a node: its sockets, its connections and the queue of messages. */
 struct syslog {
     struct syslog_cfg cfg;
     uint8_t zone[TIMEZONE_RULES_MAX]; /* the rules of `cfg.timezone` */

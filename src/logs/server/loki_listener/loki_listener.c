@@ -19,6 +19,7 @@ enum {
     ANSWERS_BYTES_MAX = 96 * 1024 * 1024
 };
 
+/* The web server of the listeners on one edge thread. */
 struct loki_port {
     struct web web;
     struct loki *loki;
@@ -26,6 +27,7 @@ struct loki_port {
     struct loki_frontend doors[LOKI_APIS];
 };
 
+/* The ports of the frontend, and the memory budgets that all edge threads share. */
 struct loki {
     struct loki_cfg cfg;
     struct loki_room bodies;

@@ -33,7 +33,7 @@ enum scraper_state {
     SCRAPER_STORES
 };
 
-/* Scrapes one target at a time. A round runs several scrapers concurrently. */
+/* Scrapes one target at a time. A round runs several slots concurrently. */
 struct scraper {
     struct scrape *scrape;
     enum scraper_state state;
@@ -46,6 +46,7 @@ struct scraper {
     struct ingest_push push;
 };
 
+/* The scrape controller of one node. It belongs to the controller thread. */
 struct scrape {
     struct controller controller;
     struct ingest *ingest;

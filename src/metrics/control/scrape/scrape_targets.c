@@ -60,7 +60,7 @@ static bool read_offer(const struct registry_instance *instance, struct bytes pa
     return offers;
 }
 
-/* Returns the node that scrapes the address `place`: `home` if it is reachable, or else the
+/* Returns the node that scrapes `address`: `home` if it is reachable, or else the
  * reachable node with the highest hash of node id and address (rendezvous hashing). When a node is
  * down, only its own targets move. */
 static raft_node_id asker_of(const struct controller_heard *heard, uint32_t home,

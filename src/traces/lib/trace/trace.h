@@ -1,15 +1,15 @@
 /* Reads distributed traces and the service map from the log store (ADR 0086).
  *
- * A reading is a short sequence of LogQL and PromQL queries, each of which may depend on the
+ * A lookup is a short sequence of LogQL and PromQL queries, each of which may depend on the
  * results before it. This module writes the queries and the response, and the caller runs them:
  *
- *   while (trace_reading_next(reading, &query)) { trace_reading_take() for each row of its result }
+ *   while (trace_reading_next(lookup, &query)) { trace_reading_take() for each row of its result }
  *   trace_reading_write()
  *
  * Spans come from two sources: stored spans (span/span.h), and the gateway's access log, in which
  * each line is a span. Stored data is untrusted.
  *
- * Invariant: a reading has bounded memory, and its warnings name every limit that it reached. */
+ * Invariant: a lookup has bounded memory, and its warnings name every limit that it reached. */
 #ifndef TRACE_TRACE_H
 #define TRACE_TRACE_H
 
@@ -27,12 +27,12 @@ enum trace_goal {
     TRACE_BY_ID,
     TRACE_SEARCH,
     TRACE_MAP,
-    TRACE_SERVICES, /* this goal and the next have only Jaeger's format */
+    TRACE_SERVICES, /* this kind and the next have only Jaeger's format */
     TRACE_OPERATIONS,
     TRACE_GOALS
 };
 
-/* What to read. All bytes are borrowed until the reading is freed. A search finds the traces in
+/* What to read. All bytes are borrowed until the lookup is freed. A search finds the traces in
  * which one span meets all conditions; an empty or zero condition is not applied. */
 struct trace_request {
     enum trace_goal goal;
@@ -80,10 +80,10 @@ struct trace_reading;
  * Returns false for any other text. */
 bool trace_id_parse(struct bytes text, char ret_id[TRACE_ID_DIGITS]);
 
-/* The caller owns the result. Only one thread may use a reading at a time. */
+/* The caller owns the result. Only one thread may use a lookup at a time. */
 struct trace_reading *trace_reading_new(const struct trace_request *request);
 void trace_reading_free(struct trace_reading *reading);
-/* Returns about how many bytes the reading holds. */
+/* Returns about how many bytes the lookup holds. */
 size_t trace_reading_memory(const struct trace_reading *reading);
 /* Ends the current query, if any. Returns false if no further query is needed. */
 bool trace_reading_next(struct trace_reading *reading, struct trace_query *ret_query);

@@ -1,4 +1,4 @@
-/* Converts stored lines to the spans and log lines of a reading. A line of the gateway's access log
+/* Converts stored lines to the spans and log lines of a lookup. A line of the gateway's access log
  * becomes a server span with OpenTelemetry's attribute names. */
 #include "text/text.h"
 #include "trace/trace_priv.h"
@@ -204,7 +204,7 @@ static bool is_failed_request(const struct request_line *line)
            (code >= 12 && code <= 15);
 }
 
-/* Keeps the non-empty words, joined by spaces. */
+/* Keeps the non-empty parts, joined by spaces. */
 static bool keep_words(struct trace_reading *reading, const struct bytes *words, size_t count,
                        struct bytes *ret_text)
 {

@@ -1,4 +1,4 @@
-/* Runs the steps of a reading, and holds its memory and its warnings. See trace.h. */
+/* Runs the steps of a lookup, and holds its memory and its warnings. See trace.h. */
 #include "text/text.h"
 #include "trace/trace_priv.h"
 

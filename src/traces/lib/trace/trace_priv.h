@@ -15,7 +15,7 @@ enum {
     TRACE_WARNINGS_MAX = 16
 };
 
-/* A span that has been read. Its bytes are in the reading's arena. */
+/* A span that has been read. Its bytes are in the lookup's arena. */
 struct trace_span {
     struct bytes trace_id;
     struct bytes id;
@@ -69,6 +69,7 @@ struct trace_edge {
     double p95_us;
 };
 
+/* The state of one request for traces: the current query, and the rows of the queries so far. */
 struct trace_reading {
     struct trace_request request;
     size_t step; /* number of steps begun */
@@ -103,16 +104,16 @@ struct trace_reading {
 #define TRACE_ITEMS(array, type) ((type *)(void *)(array).data)
 #define TRACE_COUNT(array, type) ((array).len / sizeof(type))
 
-/* ---- trace_lookup.c ------------------------------------------------------------------------- */
+/* ---- trace_lookup.c -------------------------------------------------------------------------- */
 
 /* Copies `*text` into the arena, or appends an item to an array. If memory is exhausted, these
- * functions mark the reading as truncated and return false. */
+ * functions mark the lookup as truncated and return false. */
 bool trace_keep(struct trace_reading *reading, struct bytes *text);
 bool trace_append(struct trace_reading *reading, struct buf *array, const void *item, size_t size);
 /* Sorts an array, which may be empty. */
 void trace_sort(struct buf *array, size_t size, int (*compare)(const void *, const void *));
 
-/* ---- trace_queries.c: each function prepares `reading->query`, or returns false to skip it
+/* ---- trace_queries.c: each function prepares `lookup->query`, or returns false to skip it
  * ---- */
 
 bool trace_query_spans_by_id(struct trace_reading *reading);
@@ -134,7 +135,7 @@ bool trace_query_p95(struct trace_reading *reading);
 
 /* ---- trace_lines.c --------------------------------------------------------------------------- */
 
-/* These functions add a stored span, an access log line or a log line to the reading. A line that
+/* These functions add a stored span, an access log line or a log line to the lookup. A line that
  * is not a valid span is ignored. */
 void trace_take_span(struct trace_reading *reading, const struct trace_row *row);
 void trace_take_request(struct trace_reading *reading, const struct trace_row *row);
@@ -153,7 +154,7 @@ struct bytes trace_span_message(const struct trace_reading *reading, const struc
 
 /* ---- trace_tree.c ---------------------------------------------------------------------------- */
 
-/* Drops duplicate spans, links the others to their parents, and fills `reading->traces`. No span
+/* Drops duplicate spans, links the others to their parents, and fills `lookup->traces`. No span
  * may be added afterwards. */
 void trace_arrange(struct trace_reading *reading);
 /* Assigns each log line to a span of `trace`, and sorts the lines in waterfall order. */
@@ -174,7 +175,7 @@ void trace_write_map(struct trace_reading *reading, struct json_out *out);
 void trace_write_one(struct trace_reading *reading, struct json_out *out);
 void trace_write_summaries(struct trace_reading *reading, struct json_out *out);
 void trace_write_warnings(const struct trace_reading *reading, struct json_out *out);
-/* Sorts `reading->names`, writes each name once as a JSON array, and returns their number. */
+/* Sorts `lookup->names`, writes each name once as a JSON array, and returns their number. */
 size_t trace_write_names(struct trace_reading *reading, struct json_out *out);
 void trace_write_jaeger(struct trace_reading *reading, struct json_out *out);
 

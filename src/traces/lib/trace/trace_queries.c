@@ -1,4 +1,4 @@
-/* Writes the LogQL and PromQL queries of a reading. Every text from a request is quoted. */
+/* Writes the LogQL and PromQL queries of a lookup. Every text from a request is quoted. */
 #include "trace/trace_priv.h"
 
 #include <inttypes.h>

@@ -1,8 +1,8 @@
-/* Runs the queries of a trace reading one after the other, and sends its response.
+/* Runs the queries of a trace lookup one after the other, and sends its response.
  *
- *   search --> a worker passes the result to the reading --> the next search, or the response
+ *   search --> a worker passes the result to the lookup --> the next search, or the response
  *
- * Between searches, the reading's memory counts toward the budget for responses. */
+ * Between searches, the lookup's memory counts toward the budget for responses. */
 #include "jobs/jobs.h"
 #include "node/node_ext.h"
 #include "telemetry_http/response.h"

@@ -75,7 +75,7 @@ static void push(uint32_t node, const char *app, int first, int count)
 
 /* ---- readers --------------------------------------------------------------------------------- */
 
-/* The test's thread looks at it by look(). */
+/* A tail and what it has received. It belongs to its edge thread. */
 struct reading {
     struct tail tail; /* first */
     uint32_t node;

@@ -63,7 +63,7 @@ static void describe(const struct buf *batch)
     }
 }
 
-/* Runs a round with one target, or none if `asker` is NOBODY. `page` is NULL if no scrape is
+/* Runs a round with one target, or none if `scraper_node` is NOBODY. `page` is NULL if no scrape is
  * stored. Returns the names of the stored samples, with "-" before each marker. */
 static const char *run_round(raft_node_id asker, const char *page)
 {
