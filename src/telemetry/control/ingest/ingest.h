@@ -46,7 +46,7 @@ struct ingest_sender {
     /* true if the sender may resend a batch; batches with identical bytes then count as one */
     bool repeats;
     /* true if entries with equal stream, timestamp, text and metadata count once, even in different
-     * batches; requires `repeats` */
+     * batches; requires `may_resend` */
     bool merges;
     bool is_own; /* true if the sender is this node itself, whose lines are accepted unchecked */
 };

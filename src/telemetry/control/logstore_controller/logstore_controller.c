@@ -42,7 +42,8 @@ struct logstore_controller {
     struct loop_timer round;
     struct node_watch watch;        /* watches the member table */
     struct node_status node_status; /* kept here because it is too large for the stack */
-    pthread_mutex_t lock; /* guards `shown`, which threads other than the controller thread read */
+    /* guards `published`, which threads other than the controller thread read */
+    pthread_mutex_t lock;
     struct logs_status shown;
     uint64_t shown_alone_puts;
     struct metric_entry entries[LOGSTORE_CONTROLLER_METRICS];

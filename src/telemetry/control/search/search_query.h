@@ -39,7 +39,7 @@ struct merging {
     bool is_on;            /* false below feature level 3 */
     struct hash_seed seed; /* for entry_fingerprint; the same on all nodes */
     /* The first pass of a metric query reports extents. The second pass reports each entry in
-     * `overlaps`, a sorted array of disjoint struct times, on its own. */
+     * `overlaps`, a sorted array of disjoint time ranges, on its own. */
     bool is_second_pass;
     struct bytes overlaps;
 };
@@ -56,7 +56,7 @@ struct question {
     struct bytes texts[SEARCH_SELECTORS_MAX];
     size_t text_count;
     struct merging merging;
-    struct bytes deletions; /* the list of deletion.h; sent only if `merging.is_on` is set */
+    struct bytes deletions; /* the list of deletion.h; sent only if `dedup.is_on` is set */
 };
 
 void question_write(const struct question *question, struct writer *to);

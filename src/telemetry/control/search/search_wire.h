@@ -72,7 +72,7 @@ enum call_state {
 
 struct call {
     /* Completion callback; never called from inside another function of the call API. With ERR_OK,
-     * `answer` holds the complete response until call_end. The errors are ERR_CLOSED, ERR_TIMEOUT
+     * `response` holds the complete response until call_end. The errors are ERR_CLOSED, ERR_TIMEOUT
      * (the node stopped responding) and ERR_MISMATCH (malformed response). The callback may end any
      * call. */
     void (*done)(struct call *call, enum err err);

@@ -104,7 +104,7 @@ bool logfmt_next(struct logfmt_scan *scan)
     return true;
 }
 
-/* Decodes the escape sequences in the current value. If one is invalid, sets `scan->wrong` and
+/* Decodes the escape sequences in the current value. If one is invalid, sets `scan->error` and
  * returns false. */
 static bool undo_value_escapes(struct logfmt_scan *scan, struct fields *fields)
 {

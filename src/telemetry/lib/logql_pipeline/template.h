@@ -68,7 +68,7 @@ struct template_call {
 struct template_function {
     const char *name;
     struct datum (*call)(struct template_call *call);
-    uint8_t least; /* minimum number of operands; `most` is the maximum */
+    uint8_t least; /* minimum number of operands; the next field is the maximum */
     uint8_t most;
     int variant; /* distinguishes functions that share the same `call` */
     bool takes_regex;

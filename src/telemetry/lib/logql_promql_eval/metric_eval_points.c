@@ -39,8 +39,8 @@ static void pack_raw(struct writer *to, const void *bits)
     write_u64(to, get_u64(bits));
 }
 
-/* Decodes one number. For an integer, stores it in `trend->last` and returns true. Otherwise writes
- * the 8 raw bytes to `raw` and returns false. */
+/* Decodes one number. For an integer, stores it in `predictor->last` and returns true. Otherwise
+ * writes the 8 raw bytes to `raw` and returns false. */
 static bool unpack_number(struct reader *from, struct trend *trend, void *raw)
 {
     uint64_t head = read_varint(from);

@@ -286,7 +286,7 @@ bool logql_eval_has_room(struct evaluation *evaluation, size_t bytes);
 void *logql_eval_resize(struct evaluation *evaluation, void *array, size_t old_bytes, size_t bytes);
 /* Allocates zeroed memory owned by the evaluation. Returns NULL if the evaluation has failed. */
 void *logql_eval_alloc(struct evaluation *evaluation, size_t bytes);
-/* Fails the evaluation with ERR_BAD_INPUT. The error message is `sentence` followed by the labels
+/* Fails the evaluation with ERR_BAD_INPUT. The error message is `message` followed by the labels
  * of `set`. */
 void logql_eval_refuse(struct evaluation *evaluation, const char *sentence,
                        const struct label_set *set);
@@ -307,7 +307,7 @@ struct vector logql_eval_result_of(struct evaluation *evaluation, const struct l
 /* Returns the series of a range function: those of its leaf or of its subquery. */
 const struct leaf_tracks *logql_eval_tracks_of(const struct evaluation *evaluation,
                                                const struct logql_expr *expr);
-/* Fails the evaluation with the message `sentence` if two items of the vector have the same label
+/* Fails the evaluation with `message` if two items of the vector have the same label
  * set. */
 void logql_eval_check_unique(struct evaluation *evaluation, struct vector vector,
                              const char *sentence);

@@ -104,7 +104,7 @@ struct logs_status {
     uint64_t alone_bytes;  /* bytes of files that no other node is known to have */
     uint64_t damaged;      /* number of corrupt segments and parts */
     /* True while this node is leaving the cluster and still tries to transfer its `alone_bytes` to
-     * other nodes. Becomes false after `cfg.patience` without progress. */
+     * other nodes. Becomes false after `cfg.repair_delay` without progress. */
     bool hands_over;
     enum err refuses; /* error with which puts currently fail; ERR_OK if puts are accepted */
 };

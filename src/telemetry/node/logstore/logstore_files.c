@@ -134,7 +134,7 @@ static bool is_torn_record(struct bytes all, size_t at)
     return true;
 }
 
-/* Reads a segment's records to fill in `facts`, and sets `*last` to the offset of the last valid
+/* Reads a segment's records to fill in `info`, and sets `*last` to the offset of the last valid
  * record. Returns false if the segment is corrupt. */
 static bool walk_segment(struct bytes all, struct unit_facts *facts, size_t *last)
 {
@@ -166,7 +166,7 @@ static enum err repeat_last_write(struct disk_file *file, struct bytes sound, si
     return disk_sync(file, &note);
 }
 
-/* Reads a segment and fills in `facts`. If the segment cannot be read, `facts` is still set: it
+/* Reads a segment and fills in `info`. If the segment cannot be read, `info` is still set: it
  * then describes a corrupt segment that may contain log lines of any time. */
 static enum err examine_segment(struct disk *disk, struct segment_placement_key key,
                                 struct unit_facts *facts, struct err_note *note)

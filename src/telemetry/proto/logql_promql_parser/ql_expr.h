@@ -10,8 +10,8 @@
 
 enum logql_kind {
     LOGQL_LITERAL, /* a constant; uses `number` */
-    /* range function; uses `range`, `offset`, `pin`, `grouping`, `parameters[0]`, and either `log`
-     * or, for a subquery, `input` and `interval` */
+    /* range function; uses `range`, `offset`, `at_modifier`, `grouping`, `parameters[0]`, and
+     * either `log` or, for a subquery, `input` and `interval` */
     LOGQL_WINDOW,
     LOGQL_FOLD, /* aggregation; uses `input`, `grouping`, `parameters[0]`, `texts` */
     /* binary operator; uses `input` (left side), `right`, `is_bool`, `grouping`, `many`,

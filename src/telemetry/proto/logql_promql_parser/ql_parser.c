@@ -594,7 +594,7 @@ static void check_operands(struct logql_parser *p, struct logql_expr *expr, size
     }
 }
 
-/* Parses an expression whose binary operators all have a precedence of at least `binds`. */
+/* Parses an expression whose binary operators all have a precedence of at least `precedence`. */
 static struct logql_expr *parse_operations(struct logql_parser *p, unsigned binds)
 {
     size_t left_at = p->at;

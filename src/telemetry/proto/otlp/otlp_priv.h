@@ -79,7 +79,7 @@ struct otlp_texts {
     bool is_malformed;
 };
 
-/* Wrappers for protobuf_next and protobuf_find that set `texts->is_malformed` on malformed
+/* Wrappers for protobuf_next and protobuf_find that set `state->is_malformed` on malformed
  * input. */
 bool otlp_next(struct otlp_texts *texts, struct reader *message, struct protobuf_field *ret_field);
 struct bytes otlp_find(struct otlp_texts *texts, struct bytes message, enum otlp_tag tag);
@@ -90,8 +90,8 @@ void otlp_write_value(struct otlp_texts *texts, struct json_out *out, struct pro
 /* Converts a value to text: a string is unchanged, bytes become base64, and other types become
  * JSON. */
 struct bytes otlp_text(struct otlp_texts *texts, struct protobuf_field value);
-/* Returns the text appended to `texts->made` since offset `start`. If `err` is an error, sets
- * `texts->is_over` and returns an empty text. */
+/* Returns the text appended to `state->generated` since offset `start`. If `err` is an error, sets
+ * `state->is_over_limit` and returns an empty text. */
 struct bytes otlp_made(struct otlp_texts *texts, size_t start, enum err err);
 
 /* State for walking through the nested lists of a request. The decoder sets the first two

@@ -144,8 +144,8 @@ static void read_span_field(struct protobuf_field field, struct span_fields *fie
     }
 }
 
-/* Replaces the contents of `request->walk.texts.made` with the span's text. Returns ERR_FULL if the
- * text is too long. */
+/* Replaces the contents of `request->walk.state.generated` with the span's text. Returns ERR_FULL
+ * if the text is too long. */
 static enum err make_span_text(struct traces_request *request, struct bytes message,
                                const struct span_fields *fields)
 {

@@ -180,8 +180,8 @@ static int compare_label_words(const void *left, const void *right)
     return bytes_cmp(*(const struct bytes *)left, *(const struct bytes *)right);
 }
 
-/* Sorts `words`, an array of struct bytes, and removes duplicates. Returns the number of remaining
- * elements. */
+/* Sorts `strings`, an array of struct bytes, and removes duplicates. Returns the number of
+ * remaining elements. */
 static size_t settle_label_words(struct buf *words)
 {
     struct bytes *all = (struct bytes *)(void *)words->data;

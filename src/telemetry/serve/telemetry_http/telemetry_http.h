@@ -142,7 +142,7 @@ struct bytes loki_param(struct loki_params *params, const char *name);
  * returns the new count. */
 size_t loki_param_all(struct loki_params *params, const char *name, struct bytes *values,
                       size_t count, size_t max);
-/* Returns an integer parameter in the range 1 to `max`, or `usual` if the parameter is absent or
+/* Returns an integer parameter in the range 1 to `max`, or `fallback` if the parameter is absent or
  * invalid. */
 uint32_t loki_param_count(struct loki_params *params, const char *name, uint32_t usual,
                           uint32_t max);
