@@ -360,9 +360,10 @@ enum err changes_lines_read(struct changes_lines *lines, const struct changes_wa
     char name[NAME_WHOLE_MAX];
     json_out_bytes(&out, abbreviate(wanted->service, name));
     mutex_lock(&lines->lock);
-    enum err err = out.err == ERR_OK
-                       ? append_lines(lines, wanted, bytes_of(quoted.data + 1, quoted.len - 2), to)
-                       : out.err;
+    enum err err = out.err;
+    if (err == ERR_OK) {
+        err = append_lines(lines, wanted, bytes_of(quoted.data + 1, quoted.len - 2), to);
+    }
     *ret_has_evicted =
         memcmp(lines->evicted[0], since, TIME_LEN) >= 0 ||
         (wanted->service.len == 0 && memcmp(lines->evicted[1], since, TIME_LEN) >= 0);

@@ -180,12 +180,17 @@ static enum err look_at_noted(struct changes *c, struct table_txn *txn)
     }
     struct reader notes = reader_of(buf_bytes(&c->noted));
     while (changes_next_noted(&notes, &one)) {
-        TRY(one.table == TABLE_MODES      ? look_at_mode(c, txn, one.key, one.who)
-            : one.table == TABLE_SETTINGS ? look_at_setting(c, txn, one.key, one.who)
-            : one.table == TABLE_FLEET    ? changes_look_at_deployment(c, txn, &one)
-            : one.table == TABLE_MEMBERS  ? member_each_row(txn, look_at_member, c)
-            : one.table == TABLE_TRAFFIC  ? traffic_versions(txn, look_at_version, c)
-                                          : ERR_OK);
+        if (one.table == TABLE_MODES) {
+            TRY(look_at_mode(c, txn, one.key, one.who));
+        } else if (one.table == TABLE_SETTINGS) {
+            TRY(look_at_setting(c, txn, one.key, one.who));
+        } else if (one.table == TABLE_FLEET) {
+            TRY(changes_look_at_deployment(c, txn, &one));
+        } else if (one.table == TABLE_MEMBERS) {
+            TRY(member_each_row(txn, look_at_member, c));
+        } else if (one.table == TABLE_TRAFFIC) {
+            TRY(traffic_versions(txn, look_at_version, c));
+        }
     }
     return ERR_OK;
 }

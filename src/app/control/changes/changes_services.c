@@ -193,11 +193,15 @@ static enum err sight_check(void *context, const struct registry_check *check)
 static enum err sight_instance(struct table_txn *txn, struct sighting *s)
 {
     enum err err = catalog_where_get(txn, s->instance->node, s->instance->id, &s->where);
-    err = err == ERR_OK ? catalog_is_shown(txn, s->instance, &s->is_shown) : err;
+    if (err == ERR_OK) {
+        err = catalog_is_shown(txn, s->instance, &s->is_shown);
+    }
     s->marks = s->where.lease == CATALOG_LEASE_KEPT ? MARK_KEPT : 0;
-    return err == ERR_OK && s->status != REGISTRY_PASSING
-               ? registry_instance_checks(txn, s->instance, sight_check, s)
-               : err;
+    TRY(err);
+    if (s->status != REGISTRY_PASSING) {
+        return registry_instance_checks(txn, s->instance, sight_check, s);
+    }
+    return ERR_OK;
 }
 
 static const char *const PART_NAMES[CHANGES_PARTS] = {"address", "tags", "meta", "weights"};
@@ -351,7 +355,9 @@ static enum err note_outside_node(struct table_txn *txn, struct changes_instance
     char name[EXTERNAL_NODE_NAME_MAX + 1];
     enum err err =
         registry_is_outside(number) ? external_node_get(txn, number, &node, NULL) : ERR_NOT_FOUND;
-    err = err == ERR_OK ? bytes_to_cstr(node.name, name, sizeof(name)) : err;
+    if (err == ERR_OK) {
+        err = bytes_to_cstr(node.name, name, sizeof(name));
+    }
     mem_free(known->outside);
     known->outside = err == ERR_OK ? mem_strdup(name) : NULL;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -406,7 +412,9 @@ static enum err look_at_instance(void *context, const struct registry_instance *
         tell_parts(c, known, instance);
     }
     tell_marks(c, known, &s);
-    err = err == ERR_OK ? note_outside_node(look->txn, known, instance->node) : err;
+    if (err == ERR_OK) {
+        err = note_outside_node(look->txn, known, instance->node);
+    }
     enum log_id event = status == REGISTRY_CRITICAL ? LOG_INSTANCE_CRITICAL : LOG_INSTANCE_WELL;
     return !is_new && turned ? tell_status(look, known, event, &s) : err;
 }
@@ -473,7 +481,9 @@ static enum err follow_outside_nodes(struct changes *c, struct table_txn *txn,
     LIST_FOREACH_SAFE (link, after, &service->instances) {
         struct changes_instance *known = CONTAINER_OF(link, struct changes_instance, link);
         uint32_t apart = known->node;
-        err = err == ERR_OK && known->outside != NULL ? apart_by_name(txn, known, &apart) : err;
+        if (err == ERR_OK && known->outside != NULL) {
+            err = apart_by_name(txn, known, &apart);
+        }
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
         if (apart != known->node) {
             map_remove(&c->known_instances, &known->by_id);
@@ -561,10 +571,14 @@ enum err changes_look_at_catalog(void *context, struct table_txn *txn)
     }
     list_init(&c->met_services);
     enum err err = table_applied_time(txn, &c->time_ms);
-    err = err == ERR_OK && c->all_changed ? look_at_services(c, txn) : err;
+    if (err == ERR_OK && c->all_changed) {
+        err = look_at_services(c, txn);
+    }
     notes = reader_of(buf_bytes(&c->noted));
     while (err == ERR_OK && !c->all_changed && changes_next_noted(&notes, &one)) {
-        err = one.table == TABLE_PLACES ? look_at_instance_key(c, txn, one.key) : ERR_OK;
+        if (one.table == TABLE_PLACES) {
+            err = look_at_instance_key(c, txn, one.key);
+        }
     }
     put_into_census(c);
     tell_of_services(c);

@@ -55,7 +55,9 @@ void api_answer_changes(const struct web_ask *ask, struct bytes service, uint64_
                          "at most %d changes and %d key writes\"",
                          CHANGES_LINES, CHANGES_KEY_LINES);
     }
-    err = err == ERR_OK ? buf_printf(out, "}\n") : err;
+    if (err == ERR_OK) {
+        err = buf_printf(out, "}\n");
+    }
     buf_done(&changes);
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, NULL);

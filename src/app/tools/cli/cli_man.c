@@ -121,7 +121,9 @@ static void roff_topic(struct writer *w, const struct cli_topic *topic)
     buf_init(&text, CLI_HELP_MAX);
     cli_write_topic(&plain, topic);
     roff_paragraphs(w, buf_bytes(&text), false);
-    w->err = w->err == ERR_OK ? plain.err : w->err;
+    if (w->err == ERR_OK) {
+        w->err = plain.err;
+    }
     buf_done(&text);
 }
 
@@ -326,5 +328,8 @@ int cli_write_man(const struct cli_call *call, const char *folder)
         err = save_page(&w, folder, name, 1, &note);
     }
     buf_done(&page);
-    return err == ERR_OK ? CLIENT_OK : client_fail(&client, CLIENT_FAILED, "%s", note.text);
+    if (err != ERR_OK) {
+        return client_fail(&client, CLIENT_FAILED, "%s", note.text);
+    }
+    return CLIENT_OK;
 }

@@ -68,7 +68,9 @@ enum err cli_pid_read(const char *path, uint64_t *ret_pid, struct err_note *note
     struct buf text;
     buf_init(&text, TEXT_U64_MAX);
     enum err err = file_read(path, &text, note);
-    err = err == ERR_OK ? text_parse_u64(text_trim(buf_bytes(&text)), ret_pid) : err;
+    if (err == ERR_OK) {
+        err = text_parse_u64(text_trim(buf_bytes(&text)), ret_pid);
+    }
     buf_done(&text);
     return err;
 }
@@ -126,7 +128,9 @@ int cli_consul_agent(const struct cli_call *call)
     }
     if (err == ERR_OK && !conf.help) {
         err = agent_conf_plan(&conf, &plan, &note);
-        err = err == ERR_OK ? agent_conf_server_plan(&conf, server, &note) : err;
+        if (err == ERR_OK) {
+            err = agent_conf_server_plan(&conf, server, &note);
+        }
     }
     int code = conf.help ? cli_help(call)
                : err != ERR_OK
@@ -172,8 +176,12 @@ int cli_consul_validate(const struct cli_call *call)
     conf.takes_paths = true;
     enum err err = agent_conf_read(&conf, call->argc, call->argv, &note);
     bool helps = conf.help || call->argc == 0;
-    err = err == ERR_OK && !helps ? agent_conf_plan(&conf, &plan, &note) : err;
-    err = err == ERR_OK && !helps ? agent_conf_server_plan(&conf, server, &note) : err;
+    if (err == ERR_OK && !helps) {
+        err = agent_conf_plan(&conf, &plan, &note);
+    }
+    if (err == ERR_OK && !helps) {
+        err = agent_conf_server_plan(&conf, server, &note);
+    }
     if (err != ERR_OK) {
         (void)fprintf(stderr, "%s: %s\n", call->title,
                       note.text[0] == '\0' ? err_text(err) : note.text);

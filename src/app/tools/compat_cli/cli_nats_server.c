@@ -53,7 +53,9 @@ static int send_named_signal(const struct cli_call *call, const char *order)
                                "by =PID or =PID-FILE");
     }
     enum err err = text_parse_u64(bytes_of_str(whom), &pid);
-    err = err == ERR_OK ? err : cli_pid_read(whom, &pid, &note);
+    if (err != ERR_OK) {
+        err = cli_pid_read(whom, &pid, &note);
+    }
     if (err != ERR_OK || pid == 0 || pid > INT_MAX) {
         return cli_usage(call, "--signal: %s is neither a PID nor a PID file", whom);
     }
@@ -278,12 +280,16 @@ static int obey_stand_in(struct stand_in *it)
         err = cli_scratch_make(it->scratch, &note);
         conf->config.cluster.data = it->scratch;
     }
-    err = err == ERR_OK ? nats_conf_plan(conf, &it->plan, &note) : err;
+    if (err == ERR_OK) {
+        err = nats_conf_plan(conf, &it->plan, &note);
+    }
     if (conf->test) {
         return test_stand_in(it, err, &note);
     }
-    return err == ERR_OK ? run_stand_in(it)
-                         : cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text);
+    if (err != ERR_OK) {
+        return cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text);
+    }
+    return run_stand_in(it);
 }
 
 int cli_nats_server(const struct cli_call *call)

@@ -42,8 +42,9 @@ static bool run_command(struct dev *dev, const char *const *argv, const char *ou
     struct loop *loop = NULL;
     (void)fflush(stdout);
     enum err err = loop_new(&cfg, &loop, &note);
-    err =
-        err == ERR_OK ? process_spawn(&command.process, loop, &spec, on_command_ended, &note) : err;
+    if (err == ERR_OK) {
+        err = process_spawn(&command.process, loop, &spec, on_command_ended, &note);
+    }
     while (err == ERR_OK && !command.ended) {
         if (atomic_load(&dev->stopping) || dev_now() > until) {
             process_signal(&command.process, SIGKILL);

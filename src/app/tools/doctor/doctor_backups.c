@@ -95,6 +95,8 @@ void doctor_measure_backups(const char *path, uint64_t storage_id, struct doctor
         search.outdated = false;
         err = snapshot_each_name(search.dir, on_shelf_name, &search);
     }
-    backups->err = err == ERR_OK ? backups->err : err;
+    if (err != ERR_OK) {
+        backups->err = err;
+    }
     snapshot_dir_close(search.dir);
 }

@@ -40,7 +40,10 @@ static enum err read_given_secret(const char *path, struct secret_ring *ring, st
                            "the input is not a valid cluster secret, or is incomplete");
     }
     buf_done(&text);
-    return err == ERR_OK ? err : err_note_wrap(note, err, "--secret-file %s", path);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "--secret-file %s", path);
+    }
+    return ERR_OK;
 }
 
 static int take_secret(struct join_work *work)
@@ -57,11 +60,13 @@ static int take_secret(struct join_work *work)
     if (given != NULL) {
         err = read_given_secret(given, &work->ring, &note);
     }
-    return err == ERR_OK ? CLIENT_OK
-                         : join_fail(work, CLIENT_USAGE,
-                                     "%s: pass --secret-file with a copy of the file that "
-                                     "\"flotilla invite\" names on a member",
-                                     note.text);
+    if (err != ERR_OK) {
+        return join_fail(work, CLIENT_USAGE,
+                         "%s: pass --secret-file with a copy of the file that "
+                         "\"flotilla invite\" names on a member",
+                         note.text);
+    }
+    return CLIENT_OK;
 }
 
 /* Fills in work->look from this node's own peer file, for a member that runs an old version and
@@ -103,10 +108,10 @@ static int look_at_cluster(struct join_work *work, const struct net_addr *member
                          "path of its cluster secret",
                          note.text);
     }
-    return err == ERR_OK || err == ERR_UNSUPPORTED
-               ? CLIENT_OK
-               : join_fail(
-                     work, CLIENT_UNREACHABLE,
+    if (err == ERR_OK || err == ERR_UNSUPPORTED) {
+        return CLIENT_OK;
+    }
+    return join_fail(work, CLIENT_UNREACHABLE,
                      "%s: run \"flotilla invite\" on that machine to open the port and get the "
                      "address; if you already have, allow TCP port %u through the firewalls",
                      note.text, net_addr_port(member));
@@ -212,17 +217,18 @@ static int replace_node(struct join_work *work, const char *member, uint64_t sto
         {"worker", "true"},
     };
     size_t count = COUNT_OF(settings) - (work->options->worker ? 0 : 2);
-    int code = join_prepare(work, settings, count);
-    code = code == CLIENT_OK ? check_use(work) : code;
-    code = code == CLIENT_OK ? check_stoppable(work) : code;
-    CLIENT_TRY(code);
+    CLIENT_TRY(join_prepare(work, settings, count));
+    CLIENT_TRY(check_use(work));
+    CLIENT_TRY(check_stoppable(work));
     (void)printf("%s is reachable and has the same cluster secret. This machine joins as %s.\n",
                  member, work->own_text);
     if (work->site->has_unit && systemd_unit_do("stop", &note) != ERR_OK) {
         return join_fail(work, CLIENT_FAILED, "%s", note.text);
     }
-    code = clear_stopped(work, storage_id);
-    code = code == CLIENT_OK ? join_write(work) : code;
+    int code = clear_stopped(work, storage_id);
+    if (code == CLIENT_OK) {
+        code = join_write(work);
+    }
     if (code != CLIENT_OK && work->site->unit_pid != 0 &&
         systemd_unit_do("start", &note) != ERR_OK) {
         return join_fail(work, code, "%s", note.text);
@@ -315,11 +321,10 @@ static int join_cluster(struct join_work *work, const char *address)
     char text[NODE_HOST_PORT_MAX];
     struct identity identity = {0};
     struct err_note note = {{0}};
-    int code = join_read_address(work, address, LOCAL_NODE_PEER_PORT, &member);
-    code = code == CLIENT_OK ? take_secret(work) : code;
-    code = code == CLIENT_OK ? choose_way(work, &member) : code;
-    code = code == CLIENT_OK ? look_at_cluster(work, &member, &identity) : code;
-    CLIENT_TRY(code);
+    CLIENT_TRY(join_read_address(work, address, LOCAL_NODE_PEER_PORT, &member));
+    CLIENT_TRY(take_secret(work));
+    CLIENT_TRY(choose_way(work, &member));
+    CLIENT_TRY(look_at_cluster(work, &member, &identity));
     const char *name = work->site->config.cluster.name;
     const struct join_self self = {.cluster_id = identity.cluster_id,
                                    .storage_id = identity.storage_id,
@@ -331,14 +336,17 @@ static int join_cluster(struct join_work *work, const char *address)
         (void)snprintf(work->own_text, sizeof(work->own_text), "%.*s", NET_ADDR_TEXT_MAX - 1,
                        work->site->plan.cluster.node.peer_addr);
         (void)printf("This machine has already joined; nothing was changed.\n");
+    } else if (err == ERR_OK) {
+        CLIENT_TRY(replace_node(work, member_setting(address, &member, text), identity.storage_id));
     } else {
-        code = err == ERR_OK
-                   ? replace_node(work, member_setting(address, &member, text), identity.storage_id)
-                   : join_fail(work, CLIENT_FAILED, "%s", note.text);
+        return join_fail(work, CLIENT_FAILED, "%s", note.text);
     }
     bool runs = false;
-    code = code == CLIENT_OK ? join_start(work, &runs) : code;
-    return code == CLIENT_OK && runs ? await_membership(work) : code;
+    CLIENT_TRY(join_start(work, &runs));
+    if (runs) {
+        return await_membership(work);
+    }
+    return CLIENT_OK;
 }
 
 int join_run(const struct join_options *options, const char *address)

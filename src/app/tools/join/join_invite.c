@@ -102,7 +102,10 @@ static int find_secret(struct join_work *work)
         secret_make(&work->ring.at[0]);
         return CLIENT_OK;
     }
-    return err == ERR_OK ? CLIENT_OK : join_fail(work, CLIENT_FAILED, "%s", note.text);
+    if (err != ERR_OK) {
+        return join_fail(work, CLIENT_FAILED, "%s", note.text);
+    }
+    return CLIENT_OK;
 }
 
 /* Returns whether the server responds at its new address and lists that address in its member
@@ -125,10 +128,11 @@ static int renew_server(const struct join_work *work)
     enum err err = work->site->unit_pid != 0
                        ? systemd_unit_do("reload", &note)
                        : upgrade_to_self(work->site->config.cluster.data, &note);
-    return err == ERR_OK
-               ? CLIENT_OK
-               : join_fail(work, CLIENT_FAILED,
-                           "the server did not apply the new configuration: %s", note.text);
+    if (err != ERR_OK) {
+        return join_fail(work, CLIENT_FAILED, "the server did not apply the new configuration: %s",
+                         note.text);
+    }
+    return CLIENT_OK;
 }
 
 static int open_node(struct join_work *work)
@@ -171,19 +175,19 @@ static int invite_others(struct join_work *work, const char *word)
     const struct net_addr present = join_present_address(work);
     struct net_addr found = present;
     (void)word;
-    int code = work->options->peer_listen == NULL && net_addr_is_loopback(&present)
-                   ? find_only_address(work, &found)
-                   : CLIENT_OK;
-    code = code == CLIENT_OK ? join_choose_own(work, &found) : code;
-    code = code == CLIENT_OK ? find_secret(work) : code;
+    if (work->options->peer_listen == NULL && net_addr_is_loopback(&present)) {
+        CLIENT_TRY(find_only_address(work, &found));
+    }
+    CLIENT_TRY(join_choose_own(work, &found));
+    CLIENT_TRY(find_secret(work));
     bool changes = !net_addr_eq(&present, &work->own) || site->config.cluster.secret_file == NULL;
     const struct local_node_setting settings[] = {
         {"peers", NULL}, {"peer-listen", work->own_text}, {"secret-file", site->secret_path}};
-    if (code == CLIENT_OK && changes) {
-        code = check_alone(work);
-        code = code == CLIENT_OK ? join_prepare(work, settings, 3) : code;
-        code = code == CLIENT_OK ? join_write(work) : code;
-        if (code == CLIENT_OK && !net_addr_eq(&present, &work->own)) {
+    if (changes) {
+        CLIENT_TRY(check_alone(work));
+        CLIENT_TRY(join_prepare(work, settings, 3));
+        CLIENT_TRY(join_write(work));
+        if (!net_addr_eq(&present, &work->own)) {
             (void)printf(
                 "Deployed services that listen on a port are restarted on the new address.\n"
                 "Applications that registered without an address must now listen on this machine's "
@@ -191,13 +195,11 @@ static int invite_others(struct join_work *work, const char *word)
                 "not only on loopback.\n");
         }
     }
-    if (code == CLIENT_OK && !is_inviting(work)) {
-        code = open_node(work);
+    if (!is_inviting(work)) {
+        CLIENT_TRY(open_node(work));
     }
-    if (code == CLIENT_OK) {
-        print_invitation(work);
-    }
-    return code;
+    print_invitation(work);
+    return CLIENT_OK;
 }
 
 int join_invite(const struct join_options *options)

@@ -116,10 +116,11 @@ int join_choose_own(struct join_work *work, const struct net_addr *found)
         holder.pid != local_node_holder(work->site)) {
         (void)err_note_wrap(&note, err, "process %d (%s)", holder.pid, holder.name);
     }
-    return err == ERR_OK
-               ? CLIENT_OK
-               : join_fail(work, CLIENT_FAILED,
-                           "%s: choose another address with --peer-listen HOST:PORT", note.text);
+    if (err != ERR_OK) {
+        return join_fail(work, CLIENT_FAILED,
+                         "%s: choose another address with --peer-listen HOST:PORT", note.text);
+    }
+    return CLIENT_OK;
 }
 
 int join_prepare(struct join_work *work, const struct local_node_setting *settings, size_t count)
@@ -127,9 +128,11 @@ int join_prepare(struct join_work *work, const struct local_node_setting *settin
     struct err_note note = {{0}};
     enum err err = local_node_settings_edit(buf_bytes(&work->site->text), settings, count,
                                             &work->settings, &note);
-    return err == ERR_OK ? CLIENT_OK
-                         : join_fail(work, CLIENT_FAILED, "%s: %s", work->site->path,
-                                     note.text[0] != '\0' ? note.text : err_text(err));
+    if (err != ERR_OK) {
+        return join_fail(work, CLIENT_FAILED, "%s: %s", work->site->path,
+                         note.text[0] != '\0' ? note.text : err_text(err));
+    }
+    return CLIENT_OK;
 }
 
 int join_write(const struct join_work *work)

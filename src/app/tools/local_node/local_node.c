@@ -43,7 +43,10 @@ static enum err read_site(struct local_node *site, const char *path, struct err_
     if (err == ERR_OK) {
         err = config_plan(&site->config, &site->plan, note);
     }
-    return err == ERR_OK ? err : err_note_wrap(note, err, "%s", path);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "%s", path);
+    }
+    return ERR_OK;
 }
 
 enum err local_node_open(const char *path, struct local_node **ret_site, struct err_note *note)
@@ -228,7 +231,10 @@ enum err local_node_secret_read(const struct local_node *site, struct secret_rin
         err = secret_ring_parse(buf_bytes(&text), ring, note);
     }
     buf_done(&text);
-    return err == ERR_OK ? err : err_note_wrap(note, err, "secret file %s", site->secret_path);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "secret file %s", site->secret_path);
+    }
+    return ERR_OK;
 }
 
 enum err local_node_secret_write(const struct local_node *site, const struct secret_ring *ring,
@@ -251,7 +257,10 @@ enum err local_node_secret_write(const struct local_node *site, const struct sec
         local_node_act_as_owner(site, false);
         secret_forget(&again);
     }
-    return err == ERR_OK ? err : err_note_wrap(note, err, "for user %u", site->owner);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "for user %u", site->owner);
+    }
+    return ERR_OK;
 }
 
 enum err local_node_settings_write(const struct local_node *site, struct bytes text,

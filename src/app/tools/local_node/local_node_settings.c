@@ -183,7 +183,10 @@ static enum err check_edited(struct bytes text, struct err_note *note)
     }
     config_done(&config);
     mem_free(plan);
-    return err == ERR_OK ? err : err_note_wrap(note, err, "the new configuration is invalid");
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "the new configuration is invalid");
+    }
+    return ERR_OK;
 }
 
 enum err local_node_settings_edit(struct bytes text, const struct local_node_setting *settings,
@@ -200,5 +203,6 @@ enum err local_node_settings_edit(struct bytes text, const struct local_node_set
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         err = edit_text(to, &settings[i], note);
     }
-    return err == ERR_OK ? check_edited(buf_bytes(to), note) : err;
+    TRY(err);
+    return check_edited(buf_bytes(to), note);
 }

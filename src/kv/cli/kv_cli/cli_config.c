@@ -76,9 +76,9 @@ static int config_ask(struct config_work *work, struct config_request request)
                                     : cli_target(&work->cli, CONFIG_TARGET, "", query, target);
     json_decref(work->answer);
     work->answer = NULL;
-    return code == CLIENT_OK ? client_ask_json(&work->cli.client, request.method,
-                                               bytes_of_str(target), request.body, &work->answer)
-                             : code;
+    CLIENT_TRY(code);
+    return client_ask_json(&work->cli.client, request.method, bytes_of_str(target), request.body,
+                           &work->answer);
 }
 
 static int ask_all(struct config_work *work)
@@ -97,9 +97,11 @@ static bool is_for_people(const struct config_work *work, int code)
 /* With --json, prints the latest response unless `code` is a failure. Returns the exit code. */
 static int config_end(const struct config_work *work, int code)
 {
-    return code == CLIENT_OK && work->cli.options.json
-               ? client_print_json(&work->cli.client, work->answer)
-               : code;
+    CLIENT_TRY(code);
+    if (work->cli.options.json) {
+        return client_print_json(&work->cli.client, work->answer);
+    }
+    return CLIENT_OK;
 }
 
 /* Returns the row for `work->prefix` in the array `list` of the latest response, which must
@@ -263,8 +265,8 @@ int cli_config_history(const struct cli_work *cli)
         (void)snprintf(query, sizeof(query), "?limit=%llu",
                        (unsigned long long)kv_options(cli)->limit);
     }
-    int code = config_target(work, "history", query, target);
-    return code == CLIENT_OK ? cli_show(cli, target, "versions", cli_config_print_versions) : code;
+    CLIENT_TRY(config_target(work, "history", query, target));
+    return cli_show(cli, target, "versions", cli_config_print_versions);
 }
 
 /* Builds a query string from the version arguments that follow the prefix. `names` are the
@@ -337,8 +339,8 @@ int cli_config_rollback(const struct cli_work *cli)
 {
     struct config_work *work = cli->context;
     char query[QUERY_MAX];
-    int code = versions_query(work, (const char *const[]){"version", NULL}, query);
-    return config_end(work, code == CLIENT_OK ? go_back(work, query) : code);
+    CLIENT_TRY(versions_query(work, (const char *const[]){"version", NULL}, query));
+    return config_end(work, go_back(work, query));
 }
 
 /* ---- releases -------------------------------------------------------------------------------- */
@@ -380,8 +382,8 @@ int cli_config_release(const struct cli_work *cli)
         return cli_usage(cli->call,
                          "--label is required: it selects the instances that read the values");
     }
-    int code = put_values(work, "releases");
-    return code == CLIENT_OK ? show_readers(work) : code;
+    CLIENT_TRY(put_values(work, "releases"));
+    return show_readers(work);
 }
 
 static int end_release(const struct cli_work *cli, struct config_request request)
@@ -391,7 +393,9 @@ static int end_release(const struct cli_work *cli, struct config_request request
     if (row_of_prefix(work, "releases") == NULL) {
         make_folder(work);
     }
-    code = code == CLIENT_OK ? config_ask(work, request) : code;
+    if (code == CLIENT_OK) {
+        code = config_ask(work, request);
+    }
     return config_end(work, request.method == HTTP1_METHOD_PUT ? say_version(work, code) : code);
 }
 

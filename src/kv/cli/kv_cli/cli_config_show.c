@@ -98,8 +98,8 @@ int cli_config_print_all(const struct cli_work *work, const json_t *config)
     if (code != CLIENT_OK || json_array_size(releases) == 0) {
         return code;
     }
-    code = client_print(&work->client, BYTES_LITERAL("\n"));
-    return code == CLIENT_OK ? cli_config_print_releases(work, releases) : code;
+    CLIENT_TRY(client_print(&work->client, BYTES_LITERAL("\n")));
+    return cli_config_print_releases(work, releases);
 }
 
 int cli_config_print_differences(const struct cli_work *work, const json_t *answer)

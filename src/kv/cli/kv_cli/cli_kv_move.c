@@ -46,7 +46,9 @@ static enum err write_entry(void *context, const struct cli_kv_row *row, struct 
             &self->out, ",\n\t\t\"flags\": %llu,\n\t\t\"value\": ", (unsigned long long)row->flags);
     }
     json_out_base64(&out, row->value);
-    err = err == ERR_OK ? buf_append(&self->out, BYTES_LITERAL("\n\t}")) : err;
+    if (err == ERR_OK) {
+        err = buf_append(&self->out, BYTES_LITERAL("\n\t}"));
+    }
     if (err != ERR_OK || out.err != ERR_OK ||
         fwrite(self->out.data, 1, self->out.len, stdout) != self->out.len) {
         return err_note_set(note, ERR_IO, "cannot write the output");
@@ -69,12 +71,14 @@ static int export_rows(const struct cli_work *work, struct bytes text)
         code = client_print(&work->client,
                             self.count == 0 ? BYTES_LITERAL("]\n") : BYTES_LITERAL("\n]\n"));
     }
-    return code == CLIENT_OK && self.odd > 0
-               ? client_fail(&work->client, CLIENT_FAILED,
-                             "keys that are not valid UTF-8 were exported with replacement "
-                             "characters (%llu); use \"flotilla snapshot save\" for an exact copy",
-                             (unsigned long long)self.odd)
-               : code;
+    CLIENT_TRY(code);
+    if (self.odd > 0) {
+        return client_fail(&work->client, CLIENT_FAILED,
+                           "keys that are not valid UTF-8 were exported with replacement "
+                           "characters (%llu); use \"flotilla snapshot save\" for an exact copy",
+                           (unsigned long long)self.odd);
+    }
+    return CLIENT_OK;
 }
 
 int cli_kv_export(const struct cli_work *work)
@@ -253,8 +257,12 @@ static int import_rows(const struct cli_work *work, const char *name, struct byt
     buf_init(&self->values, BATCH_BYTES);
     /* allocate once, because the requests point into this buffer */
     err = buf_reserve(&self->values, BATCH_BYTES);
-    err = err == ERR_OK ? cli_kv_rows(text, write_entry_of, self, &note) : err;
-    err = err == ERR_OK ? flush(self, &note) : err;
+    if (err == ERR_OK) {
+        err = cli_kv_rows(text, write_entry_of, self, &note);
+    }
+    if (err == ERR_OK) {
+        err = flush(self, &note);
+    }
     uint64_t written = self->written;
     buf_done(&self->values);
     mem_free(self);

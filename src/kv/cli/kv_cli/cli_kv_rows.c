@@ -146,11 +146,10 @@ void cli_kv_target(struct bytes key, const char *suffix, char dest[CLIENT_TARGET
 {
     struct buf target;
     buf_init(&target, CLIENT_TARGET_MAX - 1);
-    enum err err = buf_append(&target, BYTES_LITERAL("/v1/kv/"));
-    err = err == ERR_OK ? text_percent_encode(key, "/", &target) : err;
-    err = err == ERR_OK ? buf_append(&target, bytes_of_str(suffix)) : err;
-    err = err == ERR_OK ? bytes_to_cstr(buf_bytes(&target), dest, CLIENT_TARGET_MAX) : err;
-    CHECK(err == ERR_OK);
+    CHECK_OK(buf_append(&target, BYTES_LITERAL("/v1/kv/")));
+    CHECK_OK(text_percent_encode(key, "/", &target));
+    CHECK_OK(buf_append(&target, bytes_of_str(suffix)));
+    CHECK_OK(bytes_to_cstr(buf_bytes(&target), dest, CLIENT_TARGET_MAX));
     buf_done(&target);
 }
 
@@ -235,9 +234,10 @@ static enum err cut_entry(struct walk *walk)
         walk->rest = bytes_from(walk->rest, token.len);
         err = put_token(&walk->entry, token);
     } while (err == ERR_OK && depth > 0);
-    return err == ERR_OK
-               ? ERR_OK
-               : refuse(walk, first, "the entry exceeds the maximum size of a key and value");
+    if (err != ERR_OK) {
+        return refuse(walk, first, "the entry exceeds the maximum size of a key and value");
+    }
+    return ERR_OK;
 }
 
 static bool read_number(const json_t *value, uint64_t *ret_number)
@@ -340,11 +340,15 @@ static enum err walk_list(struct walk *walk, cli_kv_row_fn *visit, void *context
                           "\"flotilla kv export\" or \"consul kv export\"");
         }
         err = cut_entry(walk);
-        err = err == ERR_OK ? give_entry(walk, line, visit, context) : err;
+        if (err == ERR_OK) {
+            err = give_entry(walk, line, visit, context);
+        }
     }
-    return err == ERR_OK && is_list
-               ? refuse(walk, walk->line, "unterminated list; the file may be truncated")
-               : err;
+    TRY(err);
+    if (is_list) {
+        return refuse(walk, walk->line, "unterminated list; the file may be truncated");
+    }
+    return ERR_OK;
 }
 
 enum err cli_kv_rows(struct bytes text, cli_kv_row_fn *visit, void *context, struct err_note *note)
@@ -370,7 +374,9 @@ enum err cli_kv_parse(struct bytes text, json_t **ret_rows)
         err = put_token(&copy, bytes_of(text.data, len));
         text = bytes_from(text, len);
     }
-    err = err == ERR_OK ? client_parse(buf_bytes(&copy), ret_rows) : err;
+    if (err == ERR_OK) {
+        err = client_parse(buf_bytes(&copy), ret_rows);
+    }
     buf_done(&copy);
     return err;
 }
@@ -399,10 +405,14 @@ int cli_kv_print_json(const struct client *client, const json_t *json)
         code = client_print(client, bytes_of(rest.data, before));
         rest = bytes_from(rest, before + 1);
         size_t digits = digits_at(rest);
-        code = code == CLIENT_OK ? client_print(client, bytes_of(rest.data, digits)) : code;
+        if (code == CLIENT_OK) {
+            code = client_print(client, bytes_of(rest.data, digits));
+        }
         rest = bytes_from(rest, digits + 1);
     }
-    code = code == CLIENT_OK ? client_print(client, rest) : code;
+    if (code == CLIENT_OK) {
+        code = client_print(client, rest);
+    }
     buf_done(&text);
     return code;
 }

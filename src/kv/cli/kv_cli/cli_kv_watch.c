@@ -169,7 +169,9 @@ static int take_answer(struct watching *self, const struct http_reply *reply, st
     }
     self->look++;
     enum err err = text.len > 0 ? cli_kv_rows(text, see_row, self, &note) : ERR_OK;
-    err = err == ERR_OK ? see_deleted(self) : err;
+    if (err == ERR_OK) {
+        err = see_deleted(self);
+    }
     if (err != ERR_OK && err != ERR_CLOSED) {
         return client_fail(client, CLIENT_FAILED, "%s",
                            note.text[0] == '\0' ? err_text(err) : note.text);

@@ -73,7 +73,8 @@ enum err kv_removed_get(struct table_txn *txn, struct kv_removed *ret_removed)
         *ret_removed = (struct kv_removed){{NULL, 0}};
         return ERR_OK;
     }
-    return err == ERR_OK ? removed_decode(row, ret_removed) : err;
+    TRY(err);
+    return removed_decode(row, ret_removed);
 }
 
 bool kv_removed_row(struct bytes key, struct bytes value, struct kv_removed *ret_removed)
@@ -277,8 +278,8 @@ static enum err tidy_row(struct apply *a, struct place *place, const struct tabl
     }
     struct kv_held held;
     kv_held_of(record.session, scan->key, &held);
-    err = table_delete(a->txn, TABLE_KV, bytes_of(place->key, place->key_len));
-    return err == ERR_OK ? kv_held_remove(a, &held) : err;
+    TRY(table_delete(a->txn, TABLE_KV, bytes_of(place->key, place->key_len)));
+    return kv_held_remove(a, &held);
 }
 
 /* Deletes dead rows of a removed subtree until the allowance `left` is spent. Returns ERR_NOT_FOUND
@@ -314,7 +315,8 @@ static enum err drop_first_line(struct apply *a)
     struct writer w = writer_from_start(a->record);
     write_u8(&w, LINES_VERSION);
     write_raw(&w, read_raw(&r, reader_left(&r)));
-    TRY(w.err == ERR_OK ? forget_place(a) : w.err);
+    TRY(w.err);
+    TRY(forget_place(a));
     TRY(tomb_raise_floor(a, first.index));
     return last ? table_delete(a->txn, TABLE_META, META_REMOVED)
                 : table_put(a->txn, TABLE_META, META_REMOVED, buf_bytes(a->record));
@@ -344,7 +346,10 @@ enum err kv_tidy(struct apply *a, struct table_allowance *left)
         if (err == ERR_OK) {
             return table_put(a->txn, TABLE_META, META_TIDIED, bytes_of(place.key, place.key_len));
         }
-        TRY(err == ERR_NOT_FOUND ? drop_first_line(a) : err);
+        if (err != ERR_NOT_FOUND) {
+            return err;
+        }
+        TRY(drop_first_line(a));
         TRY(kv_removed_get(a->txn, &removed));
     }
     return ERR_OK;

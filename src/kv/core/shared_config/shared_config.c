@@ -32,9 +32,9 @@ static enum err add_prefix(struct apply *a, struct bytes prefix)
     struct bytes list;
     struct bytes other;
     uint32_t others = 0;
-    enum err err = shared_config_prefixes(a->txn, &list);
-    if (err != ERR_OK || !shared_config_prefix_may_be(prefix)) {
-        return err == ERR_OK ? shared_config_refuse_malformed(a) : err;
+    TRY(shared_config_prefixes(a->txn, &list));
+    if (!shared_config_prefix_may_be(prefix)) {
+        return shared_config_refuse_malformed(a);
     }
     for (struct reader r = reader_of(list); shared_config_next_name(&r, &other);) {
         if (!bytes_eq(other, prefix) && shared_config_overlap(other, prefix)) {
@@ -65,9 +65,10 @@ static enum err apply_share_begin(struct apply *a, struct reader *r)
             joining);
     }
     TRY(add_prefix(a, prefix));
-    return a->result->err == ERR_OK
-               ? shared_config_join_begin(a, prefix, (enum shared_config_keep)keep)
-               : ERR_OK;
+    if (a->result->err != ERR_OK) {
+        return ERR_OK;
+    }
+    return shared_config_join_begin(a, prefix, (enum shared_config_keep)keep);
 }
 
 static enum err apply_share_end(struct apply *a, struct reader *r)

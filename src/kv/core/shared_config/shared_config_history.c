@@ -100,7 +100,9 @@ static enum err forget_oldest(struct table_txn *txn, struct head *head)
         head->rows--;
         head->bytes -= len + scan.value.len;
         err = table_delete(txn, TABLE_SHARED, bytes_of(key, len));
-        err = err == ERR_OK ? table_scan_next(&scan) : err;
+        if (err == ERR_OK) {
+            err = table_scan_next(&scan);
+        }
     }
     table_scan_end(&scan);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -119,7 +121,8 @@ static enum err put_event(struct apply *a, struct head *head, struct bytes key, 
     if (err == ERR_OK && is_too_much(head)) {
         err = forget_oldest(a->txn, head);
     }
-    return err == ERR_OK ? head_put(a->txn, head) : err;
+    TRY(err);
+    return head_put(a->txn, head);
 }
 
 enum err shared_config_history_add(struct apply *a, const struct shared_config_event *event)
@@ -137,7 +140,9 @@ enum err shared_config_history_add(struct apply *a, const struct shared_config_e
     memcpy(room + EVENT_HEAD, event->key.data, event->key.len);
     if (err == ERR_OK && goes_on) { /* the same log entry may already have changed this key */
         err = table_get(a->txn, TABLE_SHARED, key, &row);
-        err = err == ERR_OK && !event_decode(key, row, &first) ? ERR_CORRUPT : err;
+        if (err == ERR_OK && !event_decode(key, row, &first)) {
+            err = ERR_CORRUPT;
+        }
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     struct writer w = writer_from_start(a->record);
@@ -147,7 +152,8 @@ enum err shared_config_history_add(struct apply *a, const struct shared_config_e
     write_blob(&w, a->principal);
     shared_config_value_write(&w, &first.before);
     shared_config_value_write(&w, &event->after);
-    return w.err == ERR_OK ? put_event(a, &head, key, buf_bytes(a->record)) : w.err;
+    TRY(w.err);
+    return put_event(a, &head, key, buf_bytes(a->record));
 }
 
 /* Restores a history row from a backup. The row and byte counts are recomputed, and the stored log

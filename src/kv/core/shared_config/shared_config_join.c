@@ -159,9 +159,8 @@ static enum err join_put(struct apply *a, const struct join *join)
     write_u8(&w, (uint8_t)join->table);
     write_blob(&w, join->prefix);
     write_blob(&w, join->next);
-    return w.err == ERR_OK
-               ? table_put(a->txn, TABLE_SHARED, SHARED_CONFIG_JOIN_KEY, buf_bytes(a->record))
-               : w.err;
+    TRY(w.err);
+    return table_put(a->txn, TABLE_SHARED, SHARED_CONFIG_JOIN_KEY, buf_bytes(a->record));
 }
 
 enum err shared_config_join_drop(struct apply *a)
@@ -222,7 +221,9 @@ static enum err join_rows(struct shared_config_work *w, const struct walk *walk,
         if (walk_name(walk, scan.key, &name)) {
             err = join_name(w, join->keep, &name, left);
         }
-        err = err == ERR_OK ? table_scan_next(&scan) : err;
+        if (err == ERR_OK) {
+            err = table_scan_next(&scan);
+        }
     }
     if (err == ERR_OK) {
         join->next = scan.key;

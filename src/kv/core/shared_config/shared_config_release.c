@@ -29,7 +29,8 @@ enum err shared_config_release_encode(const struct shared_config_release *releas
     write_blob(&w, release->label);
     write_blob(&w, release->service);
     write_raw(&w, release->items);
-    return err == ERR_OK ? w.err : err;
+    TRY(err);
+    return w.err;
 }
 
 enum err shared_config_readers_encode(struct bytes prefix, uint32_t revision,
@@ -39,7 +40,8 @@ enum err shared_config_readers_encode(struct bytes prefix, uint32_t revision,
     struct writer w = writer_of(to);
     write_u32(&w, revision);
     write_raw(&w, addresses);
-    return err == ERR_OK ? w.err : err;
+    TRY(err);
+    return w.err;
 }
 
 /* ---- editing one release row ----------------------------------------------------------------- */
@@ -134,7 +136,8 @@ static enum err edit_keys(struct edit *edit, struct bytes items, struct bytes un
             write_blob(&w, item.key);
         }
     }
-    return err == ERR_OK ? w.err : err;
+    TRY(err);
+    return w.err;
 }
 
 static void add_mark(struct edit *edit, const struct shared_config_mark *mark)
@@ -315,7 +318,10 @@ static enum err check_release(struct edit *edit, const struct shared_config_rele
         return apply_refuse(a, ERR_CONFLICT, "the prefix overlaps the prefix of an open release");
     }
     TRY(check_released_keys(a, release));
-    return a->result->err == ERR_OK && edit->old.len == 0 ? make_room(a) : ERR_OK;
+    if (a->result->err == ERR_OK && edit->old.len == 0) {
+        return make_room(a);
+    }
+    return ERR_OK;
 }
 
 static enum err open_release(struct edit *edit, struct shared_config_release *release)
@@ -351,8 +357,11 @@ static enum err apply_release(struct edit *edit, struct reader *r)
                             "a release needs a label of 1 to 256 bytes and 1 to 256 values, at "
                             "most 1 MiB in total");
     }
-    enum err err = check_release(edit, &release);
-    return err == ERR_OK && edit->a->result->err == ERR_OK ? open_release(edit, &release) : err;
+    TRY(check_release(edit, &release));
+    if (edit->a->result->err == ERR_OK) {
+        return open_release(edit, &release);
+    }
+    return ERR_OK;
 }
 
 static bool addresses_may_be(struct bytes addresses)
@@ -401,7 +410,8 @@ static enum err end_release(struct edit *edit, bool tells)
     enum err err = tells ? edit_keys(edit, edit->release.items, none, true) : ERR_OK;
     edit->release.items = none;
     edit->release.time_ms = edit->a->time_ms;
-    return err == ERR_OK ? edit_store(edit) : err;
+    TRY(err);
+    return edit_store(edit);
 }
 
 /* Writes a release's values to the real keys and ends the release. Its readers need no separate
@@ -447,7 +457,10 @@ enum err shared_config_release_apply(struct apply *a, uint16_t kind, struct read
         return shared_config_refuse_malformed(a);
     }
     enum err err = edit_begin(&edit, a, prefix);
-    return edit_end(&edit, err == ERR_OK ? apply_to_release(&edit, kind, r) : err);
+    if (err == ERR_OK) {
+        err = apply_to_release(&edit, kind, r);
+    }
+    return edit_end(&edit, err);
 }
 
 /* ---- restoring from a backup ----------------------------------------------------------------- */
@@ -472,8 +485,11 @@ static enum err put_release_again(struct edit *edit)
             edit_reader(edit, &reader, true);
         }
     }
-    enum err err = make_room(edit->a);
-    return err == ERR_OK && edit->a->result->err == ERR_OK ? edit_store(edit) : err;
+    TRY(make_room(edit->a));
+    if (edit->a->result->err == ERR_OK) {
+        return edit_store(edit);
+    }
+    return ERR_OK;
 }
 
 enum err shared_config_release_again(struct apply *a, struct bytes prefix, struct bytes row)
@@ -486,5 +502,8 @@ enum err shared_config_release_again(struct apply *a, struct bytes prefix, struc
     }
     enum err err = edit_begin(&edit, a, prefix);
     edit.release = release;
-    return edit_end(&edit, err == ERR_OK ? put_release_again(&edit) : err);
+    if (err == ERR_OK) {
+        err = put_release_again(&edit);
+    }
+    return edit_end(&edit, err);
 }

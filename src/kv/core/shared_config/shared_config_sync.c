@@ -35,7 +35,9 @@ enum err shared_config_work_end(struct shared_config_work *w, enum err err)
             err = apply_refuse(w->a, ERR_TOO_LARGE, "the combined changes are too large");
         }
         enum err ended = undo_end(&w->undo, w->a, err == ERR_OK && w->a->result->err == ERR_OK);
-        err = err == ERR_OK ? ended : err;
+        if (err == ERR_OK) {
+            err = ended;
+        }
     }
     buf_done(&w->before);
     buf_done(&w->after);
@@ -52,7 +54,9 @@ static enum err copy_value(struct shared_config_work *w, struct bytes key, struc
     uint64_t index = 0;
     enum err err = shared_config_value_get(w->a->txn, key, ret_value, &index);
     buf_clear(copy);
-    err = err == ERR_OK ? buf_append(copy, ret_value->data) : err;
+    if (err == ERR_OK) {
+        err = buf_append(copy, ret_value->data);
+    }
     ret_value->data = copy->len > 0 ? buf_bytes(copy) : NO_DATA;
     return err;
 }
@@ -196,8 +200,11 @@ enum err shared_config_to_znode(struct shared_config_work *w, const struct share
         return bytes_eq(node.data, value.data) ? ERR_OK
                                                : do_in_tree(w, TREE_OP_SET, path, value.data);
     }
-    err = do_in_tree(w, TREE_OP_DELETE, path, NO_DATA);
-    return err == ERR_OK && w->refused == TREE_OK ? prune_above(w, path) : err;
+    TRY(do_in_tree(w, TREE_OP_DELETE, path, NO_DATA));
+    if (w->refused == TREE_OK) {
+        return prune_above(w, path);
+    }
+    return ERR_OK;
 }
 
 /* Updates the znode to match its key, like shared_config_to_znode, and rejects the command if the
@@ -224,8 +231,11 @@ static enum err write_both(struct shared_config_work *w, const struct shared_con
                            const struct shared_config_value *value)
 {
     bool changed = false;
-    enum err err = write_key(w, shared_config_key(name), value, &changed);
-    return err == ERR_OK && (changed || value->there) ? tell_tree(w, name) : err;
+    TRY(write_key(w, shared_config_key(name), value, &changed));
+    if (changed || value->there) {
+        return tell_tree(w, name);
+    }
+    return ERR_OK;
 }
 
 static enum err write_item(struct shared_config_work *w, struct shared_config_item *item)
@@ -341,7 +351,8 @@ static enum err remove_subtree(struct apply *a, struct bytes subtree, uint16_t k
     enum err err = doom_keys(a->txn, subtree, &doomed);
     if (err != ERR_OK || doomed.keys.len == 0) {
         buf_done(&doomed.keys);
-        return err == ERR_OK ? kv_apply(a, kind, body) : err;
+        TRY(err);
+        return kv_apply(a, kind, body);
     }
     shared_config_work_begin(&w, a, SHARED_CONFIG_BY_CONSUL);
     shared_config_work_all_or_none(&w);
@@ -369,17 +380,19 @@ enum err shared_config_kv_apply(struct apply *a, uint16_t kind, struct bytes bod
     if (kind == KV_CMD_DELETE_TREE || kind == KV_CMD_REMOVE_TREE) {
         return remove_subtree(a, key, kind, body);
     }
-    enum err err = shared_config_prefix_of(a->txn, key, &prefix_len);
-    if (err != ERR_OK || prefix_len == 0 || !shared_config_name_of(key, &name)) {
-        return err == ERR_OK ? kv_apply(a, kind, body) : err;
+    TRY(shared_config_prefix_of(a->txn, key, &prefix_len));
+    if (prefix_len == 0 || !shared_config_name_of(key, &name)) {
+        return kv_apply(a, kind, body);
     }
     shared_config_work_begin(&w, a, SHARED_CONFIG_BY_CONSUL);
     shared_config_work_all_or_none(&w);
-    err = run_on_key(&w, key, kind, body, &changed);
+    enum err err = run_on_key(&w, key, kind, body, &changed);
     /* sync even an unchanged key: a join may not have reached it yet */
     bool is_put = kind == KV_CMD_PUT && a->result->value != 0;
-    return shared_config_work_end(&w, err == ERR_OK && (changed || is_put) ? tell_tree(&w, &name)
-                                                                           : err);
+    if (err == ERR_OK && (changed || is_put)) {
+        err = tell_tree(&w, &name);
+    }
+    return shared_config_work_end(&w, err);
 }
 
 /* ---- znode commands -------------------------------------------------------------------------- */
@@ -418,9 +431,11 @@ enum err shared_config_tree_apply(struct apply *a, uint16_t kind, struct bytes b
     struct bytes list = {NULL, 0};
     bool follows = kind == TREE_CMD_CHANGE || kind == TREE_CMD_REAP || kind == TREE_CMD_AGAIN;
     follows = follows && table_may_have_rows(a->txn, TABLE_SHARED);
-    enum err err = follows ? shared_config_prefixes(a->txn, &list) : ERR_OK;
-    if (err != ERR_OK || list.len == 0) {
-        return err == ERR_OK ? tree_apply(a, kind, body) : err;
+    if (follows) {
+        TRY(shared_config_prefixes(a->txn, &list));
+    }
+    if (list.len == 0) {
+        return tree_apply(a, kind, body);
     }
     if (list.len > sizeof(copy)) {
         return ERR_CORRUPT;
@@ -431,7 +446,7 @@ enum err shared_config_tree_apply(struct apply *a, uint16_t kind, struct bytes b
                              .by_client = kind == TREE_CMD_CHANGE,
                              .prefixes = bytes_of(copy, list.len)};
     a->twin = &keys.twin;
-    err = tree_apply(a, kind, body);
+    enum err err = tree_apply(a, kind, body);
     a->twin = NULL;
     return err;
 }

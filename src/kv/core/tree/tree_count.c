@@ -49,9 +49,8 @@ static enum err put(struct tree_work *w, const struct counting *counting)
     write_u64(&value, (uint64_t)counting->sum.nodes);
     write_u64(&value, (uint64_t)counting->sum.bytes);
     write_raw(&value, counting->last);
-    return value.err == ERR_OK
-               ? table_put(w->a->txn, TABLE_INDEXES, tree_text_bytes(&key), buf_bytes(w->a->record))
-               : value.err;
+    TRY(value.err);
+    return table_put(w->a->txn, TABLE_INDEXES, tree_text_bytes(&key), buf_bytes(w->a->record));
 }
 
 enum err count_drop(struct tree_work *w, struct bytes path)
@@ -104,7 +103,9 @@ static enum err count_stretch(struct tree_work *w, struct counting *counting, bo
         if (*room == 0) {
             memcpy(tree_text_room(last, scan.key.len), scan.key.data, scan.key.len);
         }
-        err = err == ERR_OK ? table_scan_next(&scan) : err;
+        if (err == ERR_OK) {
+            err = table_scan_next(&scan);
+        }
     }
     table_scan_end(&scan);
     return err;
@@ -131,7 +132,8 @@ static enum err count_more(struct tree_work *w, struct counting *counting, uint3
     } else if (err == ERR_NOT_FOUND) {
         err = count_drop(w, counting->path);
     }
-    return err == ERR_OK ? quota_store(w, counting->path, &counting->sum) : err;
+    TRY(err);
+    return quota_store(w, counting->path, &counting->sum);
 }
 
 enum err count_begin(struct tree_work *w, struct bytes path)

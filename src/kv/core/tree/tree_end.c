@@ -208,9 +208,8 @@ static enum err mark(struct tree_work *w, uint64_t session, struct bytes path)
     write_u8(&value, MARKED);
     write_raw(&value, buf_bytes(&w->audience));
     buf_clear(&w->audience);
-    return value.err == ERR_OK ? table_put(w->a->txn, TABLE_INDEXES, tree_text_bytes(&index),
-                                           buf_bytes(w->a->record))
-                               : value.err;
+    TRY(value.err);
+    return table_put(w->a->txn, TABLE_INDEXES, tree_text_bytes(&index), buf_bytes(w->a->record));
 }
 
 /* Ends a session whose znodes are all marked: reports their deletion and deletes the session's row.
@@ -236,14 +235,15 @@ static enum err leave(struct tree_work *w, uint64_t session)
     }
     table_scan_end(&scan);
     key_of_session(APPLY_INDEX_ENDING, session, row);
-    err = err == ERR_NOT_FOUND ? table_delete(w->a->txn, TABLE_INDEXES, bytes_of(row, sizeof(row)))
-                               : err;
+    if (err == ERR_NOT_FOUND) {
+        err = table_delete(w->a->txn, TABLE_INDEXES, bytes_of(row, sizeof(row)));
+    }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     put_u64(zxid, w->zxid);
     key_of_session(APPLY_INDEX_ENDED, session, row);
-    err = table_put(w->a->txn, TABLE_INDEXES, bytes_of(row, sizeof(row)),
-                    bytes_of(zxid, sizeof(zxid)));
-    return err == ERR_OK ? session_delete(w->a, session) : err;
+    TRY(table_put(w->a->txn, TABLE_INDEXES, bytes_of(row, sizeof(row)),
+                  bytes_of(zxid, sizeof(zxid))));
+    return session_delete(w->a, session);
 }
 
 /* Gets the TABLE_INDEXES key at which marking the session's znodes resumes. */
@@ -278,7 +278,9 @@ static enum err mark_some(struct tree_work *w, uint64_t session, uint32_t count)
                                    tree_text_bytes(&from));
     for (uint32_t i = 0; err == ERR_OK && i < count; i++) {
         err = mark(w, session, bytes_from(scan.key, EPHEMERAL_HEAD));
-        err = err == ERR_OK ? table_scan_next(&scan) : err;
+        if (err == ERR_OK) {
+            err = table_scan_next(&scan);
+        }
     }
     if (err == ERR_OK) {
         err = stop_marking_at(w, session, bytes_from(scan.key, EPHEMERAL_HEAD));
@@ -411,7 +413,9 @@ enum err tree_tidy(struct apply *a, struct table_allowance *left)
     enum err err = work_begin(&w, a, &nobody);
     while (err == ERR_OK && !table_is_spent(left)) {
         err = first_ended(a->txn, &session);
-        err = err == ERR_OK ? tidy_session(&w, session, left) : err;
+        if (err == ERR_OK) {
+            err = tidy_session(&w, session, left);
+        }
     }
     if (err == ERR_NOT_FOUND) {
         err = counts_go_on(&w, left);

@@ -228,7 +228,9 @@ static enum err add_value(struct bytes prefix, const char *name, const json_t *v
     }
     buf_clear(scratch);
     enum err err = buf_append(scratch, prefix);
-    err = err == ERR_OK ? buf_append(scratch, bytes_of_str(name)) : err;
+    if (err == ERR_OK) {
+        err = buf_append(scratch, bytes_of_str(name));
+    }
     size_t key_len = scratch->len;
     if (err == ERR_OK) {
         err = coded != NULL ? text_base64_decode(json_in_text(coded), scratch)
@@ -289,10 +291,14 @@ static void propose_values(const struct web_ask *ask, uint16_t kind)
     if (err == ERR_OK) {
         err = web_json_fields_only(root, fields, kind == SHARED_CONFIG_CMD_RELEASE ? 3 : 1, &note);
     }
-    err = err == ERR_OK ? read_values(ask->rest, values, &items, &note) : err;
+    if (err == ERR_OK) {
+        err = read_values(ask->rest, values, &items, &note);
+    }
     release.items = buf_bytes(&items);
     const struct web_change change = {.kind = WEB_CHANGE_ITEMS, .value = release.items};
-    err = err == ERR_OK ? web_check_instances(ask, &change, &note) : err;
+    if (err == ERR_OK) {
+        err = web_check_instances(ask, &change, &note);
+    }
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, "%s", note.text);
     } else if (kind == SHARED_CONFIG_CMD_RELEASE) {

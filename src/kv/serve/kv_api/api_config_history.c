@@ -206,7 +206,9 @@ static enum err show_diff(struct api_look *api_look, struct table_txn *txn)
     struct span span = {0, 0};
     struct past past;
     enum err err = past_read(txn, api_look->ask.rest, &past);
-    err = err == ERR_OK ? span_of(look, &past, &span) : err;
+    if (err == ERR_OK) {
+        err = span_of(look, &past, &span);
+    }
     if (err == ERR_OK) {
         past_fold(&past, span);
         json_out_field_u64(&look->out, "from", span.from);
@@ -321,8 +323,9 @@ static enum err plan_back(struct api_config_look *look, struct table_txn *txn,
                            "finishes: roll back a longer prefix, or restore a backup");
     }
     const struct web_change change = {.kind = WEB_CHANGE_ITEMS, .value = buf_bytes(&back.items)};
-    err = err == ERR_OK ? web_check_instances_in(txn, &look->look.ask, &change, &look->look.note)
-                        : err;
+    if (err == ERR_OK) {
+        err = web_check_instances_in(txn, &look->look.ask, &change, &look->look.note);
+    }
     json_out_field_u64(&look->out, "to", version);
     write_folded(&look->out, past);
     json_out_field_u64(&look->out, "left", back.left);
@@ -342,12 +345,16 @@ static enum err plan_rollback(struct api_look *api_look, struct table_txn *txn)
     struct span span = {0, 0};
     struct past past;
     enum err err = past_read(txn, api_look->ask.rest, &past);
-    err = err == ERR_OK ? span_of(look, &past, &span) : err;
+    if (err == ERR_OK) {
+        err = span_of(look, &past, &span);
+    }
     if (err == ERR_OK) {
         past_fold(&past, span);
         err = turn_around(txn, &past);
     }
-    err = err == ERR_OK ? plan_back(look, txn, &past, span.from) : err;
+    if (err == ERR_OK) {
+        err = plan_back(look, txn, &past, span.from);
+    }
     mem_free(past.events);
     return err;
 }

@@ -188,7 +188,8 @@ enum err nats_conf_read(struct nats_conf *conf, int argc, char **argv, struct er
             err = conf_parse(conf, conf->file, bytes_of(NULL, 0), note);
         }
     }
-    return err == ERR_OK ? conf_take_keys(conf, note) : err;
+    TRY(err);
+    return conf_take_keys(conf, note);
 }
 
 enum err nats_conf_read_text(struct nats_conf *conf, struct bytes text, struct err_note *note)

@@ -345,8 +345,11 @@ static enum err take_section(struct nats_conf *conf, const char *name, struct er
     conf->jetstream = conf->jetstream || is_jetstream;
     TRY(conf_expect(section, CONF_MAP, note));
     for (const struct conf_value *each = section->first; each != NULL; each = each->next) {
-        TRY(strcmp(name, "flotilla") == 0 ? take_own_setting(conf, each, note)
-                                          : take_key(conf, name, each, note));
+        if (strcmp(name, "flotilla") == 0) {
+            TRY(take_own_setting(conf, each, note));
+        } else {
+            TRY(take_key(conf, name, each, note));
+        }
     }
     return ERR_OK;
 }
@@ -458,13 +461,22 @@ enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
         err = take_key(conf, "", each, note);
     }
     warn_of_leaf_remotes(conf);
-    err = err == ERR_OK ? take_section(conf, "tls", note) : err;
-    err = err == ERR_OK ? take_section(conf, "cluster", note) : err;
-    err = err == ERR_OK ? conf_take_users(conf, note) : err;
-    err = err == ERR_OK ? take_websocket(conf, note) : err;
+    if (err == ERR_OK) {
+        err = take_section(conf, "tls", note);
+    }
+    if (err == ERR_OK) {
+        err = take_section(conf, "cluster", note);
+    }
+    if (err == ERR_OK) {
+        err = conf_take_users(conf, note);
+    }
+    if (err == ERR_OK) {
+        err = take_websocket(conf, note);
+    }
     cap_server_name(conf);
     take_disabled_jetstream(conf);
     conf->has_tls = conf->has_tls || conf_find(conf->root, "tls") != NULL;
     conf->config.cluster.log_level = conf->debug ? "debug" : conf->config.cluster.log_level;
-    return err == ERR_OK ? take_section(conf, "flotilla", note) : err;
+    TRY(err);
+    return take_section(conf, "flotilla", note);
 }

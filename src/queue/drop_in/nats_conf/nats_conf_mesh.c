@@ -86,8 +86,9 @@ enum err conf_mesh_wait(const struct nats_conf *conf, const struct conf_mesh *me
                                           .duration = CLK_MS(LOBBY_MS),
                                           .looked = hear_server,
                                           .self = &wait};
-    TRY(cluster->secret_file != NULL ? secret_file_read(cluster->secret_file, &wait.ring, note)
-                                     : ERR_OK);
+    if (cluster->secret_file != NULL) {
+        TRY(secret_file_read(cluster->secret_file, &wait.ring, note));
+    }
     enum err err = ERR_OK;
     bool bootstraps = false;
     for (bool is_first = true; err == ERR_OK && !is_time_to_join(&wait); is_first = false) {

@@ -260,11 +260,12 @@ static enum err find_own_address(const struct nats_conf *conf, struct meeting *m
         (void)gethostname(name, sizeof(name) - 1);
     }
     enum err err = look_up_self(conf, name, port, 1, &m->own, note);
-    return err == ERR_OK
-               ? err
-               : err_note_wrap(
-                     note, err,
-                     "set cluster.advertise to the address at which other servers reach this one");
+    if (err != ERR_OK) {
+        return err_note_wrap(
+            note, err,
+            "set cluster.advertise to the address at which other servers reach this one");
+    }
+    return ERR_OK;
 }
 
 static enum err meet_routes(struct nats_conf *conf, struct meeting *m, struct err_note *note)
@@ -275,7 +276,9 @@ static enum err meet_routes(struct nats_conf *conf, struct meeting *m, struct er
         char host[NODE_HOST_PORT_MAX];
         uint16_t port = net_addr_port(&m->listen);
         err = split_route(bytes_of_str(conf->cluster_advertise), host, &port, note);
-        err = err == ERR_OK ? look_up_self(conf, host, port, LOOK_UPS_MAX, &m->own, note) : err;
+        if (err == ERR_OK) {
+            err = look_up_self(conf, host, port, LOOK_UPS_MAX, &m->own, note);
+        }
     } else if (err == ERR_OK && !net_addr_is_any(&m->listen)) {
         m->own = m->listen;
     }
@@ -287,7 +290,11 @@ static enum err meet_routes(struct nats_conf *conf, struct meeting *m, struct er
         err = add_routes_of(m, each, note);
     }
     conf->config.cluster.seeds = m->seeds.len > 0 ? conf_keep(conf, buf_bytes(&m->seeds)) : NULL;
-    return err == ERR_OK && m->own.len == 0 ? find_own_address(conf, m, note) : err;
+    TRY(err);
+    if (m->own.len == 0) {
+        return find_own_address(conf, m, note);
+    }
+    return ERR_OK;
 }
 
 static int by_address_text(const void *left, const void *right)
@@ -378,7 +385,9 @@ static enum err plan_cluster(struct nats_conf *conf, struct err_note *note)
     struct meeting m = {.is_member = access(path, F_OK) == 0};
     buf_init(&m.seeds, (size_t)ROUTES_MAX * (NODE_HOST_PORT_MAX + 8));
     enum err err = meet_routes(conf, &m, note);
-    err = err == ERR_OK ? plan_members(conf, &m, note) : err;
+    if (err == ERR_OK) {
+        err = plan_members(conf, &m, note);
+    }
     buf_done(&m.seeds);
     return err;
 }
@@ -410,7 +419,9 @@ static enum err plan_store(struct nats_conf *conf, uint16_t port, struct err_not
                                 path);
         }
         conf->has_default_store = true;
-        TRY(conf->test ? ERR_OK : conf_vacate_store(conf, path, note));
+        if (!conf->test) {
+            TRY(conf_vacate_store(conf, path, note));
+        }
     }
     if (conf->config.cluster.data == NULL) {
         conf->config.cluster.data = conf_keep(conf, bytes_of_str(path));
@@ -513,8 +524,12 @@ enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan, st
         return err_note_set(note, ERR_BAD_INPUT, "routes require cluster.listen or --cluster");
     }
     enum err err = plan_nats_ports(conf, &port, note);
-    err = err == ERR_OK ? plan_store(conf, port, note) : err;
-    err = err == ERR_OK ? plan_certificates(conf, note) : err;
+    if (err == ERR_OK) {
+        err = plan_store(conf, port, note);
+    }
+    if (err == ERR_OK) {
+        err = plan_certificates(conf, note);
+    }
     if (err == ERR_OK && conf->cluster_port != NULL && !conf->test) {
         err = plan_cluster(conf, note);
     }

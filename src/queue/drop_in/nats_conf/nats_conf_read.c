@@ -233,7 +233,8 @@ static enum err take_text(struct parser *p, const char *enders, bool has_escapes
                                   : "expected a key or a value");
     }
     *ret_text = conf_keep(p->conf, buf_bytes(&p->word));
-    return err != ERR_OK ? err : *ret_text == NULL || w.err != ERR_OK ? ERR_FULL : ERR_OK;
+    TRY(err);
+    return *ret_text == NULL || w.err != ERR_OK ? ERR_FULL : ERR_OK;
 }
 
 /* ---- the stack of open frames ---------------------------------------------------------------- */
@@ -255,8 +256,9 @@ static enum err open_text(struct parser *p, struct conf_value *map, const char *
 {
     enum err err = open_frame(p, map, 0);
     const char *kept = conf_keep(p->conf, text);
-    if (err != ERR_OK || kept == NULL) {
-        return err != ERR_OK ? err : ERR_FULL;
+    TRY(err);
+    if (kept == NULL) {
+        return ERR_FULL;
     }
     p->in = (struct source){file, bytes_of_str(kept), 1};
     pass_bytes(p, " \t\r\n");
@@ -269,8 +271,11 @@ static enum err open_file(struct parser *p, struct conf_value *map, const char *
     struct buf text;
     buf_init(&text, NATS_CONF_FILE_MAX);
     enum err err = file_read_text(path, &text, &why);
-    err = err == ERR_OK ? open_text(p, map, path, buf_bytes(&text))
-                        : err_note_set(p->note, err, "%s: %s", path, why.text);
+    if (err == ERR_OK) {
+        err = open_text(p, map, path, buf_bytes(&text));
+    } else {
+        err = err_note_set(p->note, err, "%s: %s", path, why.text);
+    }
     buf_done(&text);
     return err;
 }
@@ -282,12 +287,10 @@ static enum err include_file(struct parser *p, struct conf_value *map)
     char path[PATH_BYTES_MAX];
     const char *name = "";
     const char *slash = strrchr(p->in.file, '/');
-    enum err err = take_text(p, " \t\r\n;,}", false, &name);
-    if (err != ERR_OK || !p->may_include || p->files++ == NATS_CONF_INCLUDES_MAX) {
-        return err != ERR_OK
-                   ? err
-                   : refuse_over_limit(p, "too many files are included", NATS_CONF_INCLUDES_MAX,
-                                       "files and environment variables");
+    TRY(take_text(p, " \t\r\n;,}", false, &name));
+    if (!p->may_include || p->files++ == NATS_CONF_INCLUDES_MAX) {
+        return refuse_over_limit(p, "too many files are included", NATS_CONF_INCLUDES_MAX,
+                                 "files and environment variables");
     }
     int folder = slash == NULL || name[0] == '/' ? 0 : (int)(slash + 1 - p->in.file);
     if (snprintf(path, sizeof(path), "%.*s%s", folder, p->in.file, name) >= PATH_BYTES_MAX) {
@@ -344,7 +347,10 @@ static enum err take_variable(struct parser *p, struct conf_value *value, bool *
     }
     value->text = "";
     struct conf_value *rest = conf_alloc(p->conf, sizeof(*rest));
-    TRY(rest == NULL ? ERR_FULL : open_frame(p, rest, 0));
+    if (rest == NULL) {
+        return ERR_FULL;
+    }
+    TRY(open_frame(p, rest, 0));
     p->in.rest = bytes_of_str(text);
     pass_bytes(p, " \t\r\n");
     *ret_again = peek_byte(p) != 0;

@@ -74,7 +74,9 @@ static enum err take_rights(struct gathering *g, const struct conf_value *value,
                             struct nats_rights *rights)
 {
     bool is_map = value != NULL && value->kind == CONF_MAP;
-    TRY(is_map ? check_names(value, "allow|deny", g->note) : ERR_OK);
+    if (is_map) {
+        TRY(check_names(value, "allow|deny", g->note));
+    }
     TRY(add_subject_rules(g, is_map ? conf_find(value, "allow") : value, &rights->allow));
     /* nats-server treats an empty allow list as no list */
     rights->is_listed = rights->allow != NULL;
@@ -174,16 +176,19 @@ static enum err take_user(struct gathering *g, const struct conf_value *map,
     if (err == ERR_OK && (own != NULL || defaults != NULL)) {
         err = take_permissions(g, own != NULL ? own : defaults, &user);
     }
-    return err == ERR_OK ? add_user(g, map, &user) : err;
+    TRY(err);
+    return add_user(g, map, &user);
 }
 
 /* Reads the `users` list of `section`, which is the `authorization` block or an account. */
 static enum err take_user_list(struct gathering *g, const struct conf_value *section)
 {
     const struct conf_value *list = conf_find(section, "users");
-    TRY(list == NULL ? ERR_OK : conf_expect(list, CONF_LIST, g->note));
-    for (const struct conf_value *each = list == NULL ? NULL : list->first; each != NULL;
-         each = each->next) {
+    if (list == NULL) {
+        return ERR_OK;
+    }
+    TRY(conf_expect(list, CONF_LIST, g->note));
+    for (const struct conf_value *each = list->first; each != NULL; each = each->next) {
         TRY(take_user(g, each, conf_find(section, DEFAULTS)));
     }
     return ERR_OK;

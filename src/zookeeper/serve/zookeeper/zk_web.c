@@ -45,7 +45,9 @@ static enum err add_caller_digest(struct tree_caller *caller, struct bytes coded
     buf_init(&proof, coded.len);
     buf_init(&id, sizeof(caller->digest));
     enum err err = text_base64_decode(coded, &proof);
-    err = err == ERR_OK ? zk_digest_id(buf_bytes(&proof), &id) : err;
+    if (err == ERR_OK) {
+        err = zk_digest_id(buf_bytes(&proof), &id);
+    }
     if (err == ERR_OK) {
         memcpy(caller->digest, id.data, id.len);
         add_caller_id(caller, "digest", bytes_of(caller->digest, id.len));
