@@ -14,5 +14,5 @@ modules = [
   'tools/doctor',
   'tools/join',
   'tools/local_node',
-  'tools/sweep',
+  'tools/cleanup',
 ]

@@ -21,7 +21,7 @@
 /* Like FIELDS, but omits the last field if its value is empty. */
 #define FIELDS_KNOWN(fields) FIELDS(fields) - ((fields)[FIELD_COUNT(fields) - 1].value.len == 0)
 
-/* ---- history entries (changes_lines.c) ------------------------------------------------------- */
+/* ---- history entries (changes_store.c) ------------------------------------------------------- */
 
 struct changes_event {
     clk_ms time_ms;

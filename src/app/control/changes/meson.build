@@ -4,7 +4,7 @@ control_sources += files(
   'changes_deployments.c',
   'changes_filter.c',
   'changes_keys.c',
-  'changes_lines.c',
+  'changes_store.c',
   'changes_scan.c',
   'changes_record.c',
   'changes_services.c',

@@ -1,10 +1,10 @@
 /* Starts the spawner, the monitor, a static site's file server, or a command (cli/cli.h). */
+#include "cleanup/orphans.h"
 #include "cli/cli.h"
 #include "cluster_server/build_version.h"
 #include "main/commit.h"
 #include "shim/spawner.h"
 #include "static_server/static_server.h"
-#include "sweep/orphans.h"
 #include "wiring/rlimits.h"
 
 int main(int argc, char **argv)

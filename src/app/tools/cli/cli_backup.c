@@ -6,6 +6,7 @@
  * bounded in all: one piece, or the system's pages of the file. */
 #include "cli/cli_backup.h"
 
+#include "cleanup/orphans.h"
 #include "cli/cli_priv.h"
 #include "cli_common/cli_dump.h"
 #include "disk/disk.h"
@@ -17,7 +18,6 @@
 #include "process/process.h"
 #include "recover/recover.h"
 #include "store/snapshot_file.h"
-#include "sweep/orphans.h"
 
 #include <errno.h>
 #include <fcntl.h>

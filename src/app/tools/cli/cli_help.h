@@ -44,7 +44,7 @@ void cli_move_global_flags(char **argv, int flags, int words);
 /* Writes the man pages to the man1/ and man5/ subdirectories of `folder`. */
 int cli_write_man(const struct cli_call *call, const char *folder);
 
-/* ---- cli_complete.c, cli_shells.c ------------------------------------------------------------ */
+/* ---- cli_complete.c, cli_completion_scripts.c ------------------------------------------------ */
 
 enum {
     CLI_LINE_WORDS_MAX = 64,

@@ -150,7 +150,7 @@ void dev_cuts_close(struct dev *dev);
 ERR_CHECKED enum err dev_cut_nodes(const char *dir, uint32_t nodes, uint8_t ret_sides[PEERS_SIDES],
                                    struct err_note *note);
 
-/* ---- dev_sweep.c, only while the process is single-threaded ---------------------------------- */
+/* ---- dev_cleanup.c, only while the process is single-threaded -------------------------------- */
 
 /* Locks the directory, and starts a process that cleans up even if this process is killed. Fails
  * with ERR_IN_USE if another `flotilla dev` has the directory, with ERR_FULL, or with an error from

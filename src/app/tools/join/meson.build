@@ -1,1 +1,1 @@
-app_sources += files('join.c', 'join_invite.c', 'join_precheck.c', 'join_work.c')
+app_sources += files('join.c', 'join_invite.c', 'join_precheck.c', 'join_common.c')

@@ -99,7 +99,7 @@ ERR_CHECKED enum err local_node_settings_edit(struct bytes text,
 /* Queries systemd and sets has_unit, unit_pid and unit_flag in `site`. */
 void local_node_unit_find(struct local_node *site);
 
-/* ---- local_node_used.c, local_node_aside.c --------------------------------------------------- */
+/* ---- local_node_user_data.c, local_node_clear.c ---------------------------------------------- */
 
 /* Returns a short static description of the user data in the node, such as "keys", or NULL if there
  * is no user data or no node. The result is reliable only while no server is running, because a

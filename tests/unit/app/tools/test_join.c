@@ -1,10 +1,10 @@
 /* What invite, join and doctor decide: the new text of the settings, who fits, and the findings. */
 #include "test.h"
 
+#include "cleanup/cleanup.h"
 #include "doctor/doctor.h"
 #include "join/join.h"
 #include "local_node/local_node.h"
-#include "sweep/sweep.h"
 #include "test_dir.h"
 
 #include <stdio.h>

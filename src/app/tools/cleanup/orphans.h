@@ -5,8 +5,8 @@
  *
  *   orphans_start.c    a starting server stops what its predecessor on this machine left running
  *   orphans_monitor.c  a process beside the server asks the cluster whether the node was removed */
-#ifndef SWEEP_ORPHANS_H
-#define SWEEP_ORPHANS_H
+#ifndef CLEANUP_ORPHANS_H
+#define CLEANUP_ORPHANS_H
 
 #include "disk/disk.h"
 #include "node/node.h"

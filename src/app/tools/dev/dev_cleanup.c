@@ -5,8 +5,8 @@
  * nodes die with it and the "janitor" cleans up instead. The janitor is a process that only waits
  * for a pipe to close. It shares the lock DIR/dev.pid, so the next run on the same data starts only
  * after the cleanup. */
+#include "cleanup/cleanup.h"
 #include "dev/dev_priv.h"
-#include "sweep/sweep.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -4,8 +4,8 @@
  * The functions block. Shims outlive their node and get no signal when it exits. The caller
  * therefore takes each node's place, stops its shims as the node would, and removes their
  * records. */
-#ifndef SWEEP_SWEEP_H
-#define SWEEP_SWEEP_H
+#ifndef CLEANUP_CLEANUP_H
+#define CLEANUP_CLEANUP_H
 
 #include "process/process.h"
 

@@ -1,5 +1,5 @@
 /* Stops the services of nodes that will not run again, and removes directories. */
-#include "sweep/sweep.h"
+#include "cleanup/cleanup.h"
 
 #include "mem/mem.h"
 #include "shim/shim.h"

@@ -5,8 +5,9 @@
  * exited, the monitor queries the cluster every few seconds, and stops the node's services once the
  * node is no longer a member. It exits when no shim is left, or when the next server has started
  * its own monitor. */
-#include "sweep/orphans.h"
+#include "cleanup/orphans.h"
 
+#include "cleanup/cleanup.h"
 #include "disk/disk.h"
 #include "disk/identity.h"
 #include "mem/mem.h"
@@ -14,7 +15,6 @@
 #include "peers/peers_join.h"
 #include "secret/secret.h"
 #include "supervisor/monitor.h"
-#include "sweep/sweep.h"
 
 #include <dirent.h>
 #include <errno.h>

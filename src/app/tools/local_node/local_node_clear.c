@@ -5,8 +5,8 @@
  * without an identity, so no server can start midway. */
 #include "local_node/local_node.h"
 
+#include "cleanup/cleanup.h"
 #include "process/process.h"
-#include "sweep/sweep.h"
 #include "text/text.h"
 
 #include <dirent.h>

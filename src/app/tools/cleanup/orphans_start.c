@@ -3,7 +3,7 @@
  * A shim's working directory is DATA/shims, which identifies its node even after DATA was moved or
  * deleted. This works for shims of every version. Directories that a running server has locked, and
  * directories of other users, are never touched. */
-#include "sweep/orphans.h"
+#include "cleanup/orphans.h"
 
 #include "disk/disk.h"
 #include "disk/identity.h"

@@ -1,0 +1,1 @@
+app_sources += files('orphans_monitor.c', 'orphans_start.c', 'cleanup.c')

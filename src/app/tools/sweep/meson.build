@@ -1,1 +1,0 @@
-app_sources += files('orphans_monitor.c', 'orphans_start.c', 'sweep.c')
