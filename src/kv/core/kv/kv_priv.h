@@ -1,5 +1,5 @@
 /* Internal declarations of the KV store: removed subtrees (kv_remove.c) and the index of locked
- * keys (kv_held.c). */
+ * keys (kv_lock_index.c). */
 #ifndef KV_KV_PRIV_H
 #define KV_KV_PRIV_H
 
@@ -23,8 +23,8 @@ bool kv_removed_whole(const struct kv_removed *removed, struct bytes key, struct
 /* Records that a new key was written, in each pending subtree removal that covers the key. */
 ERR_CHECKED enum err kv_note_written(struct apply *a, struct bytes key);
 
-/* The key of the index row that records which session holds a KV key (kv_held.c). `len` is 0 if no
- * session holds it. */
+/* The key of the index row that records which session holds a KV key (kv_lock_index.c). `len` is 0
+ * if no session holds it. */
 struct kv_held {
     size_t len;
     uint8_t data[2 + KV_SESSION_MAX + KV_KEY_MAX];

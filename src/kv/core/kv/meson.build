@@ -1,1 +1,1 @@
-core_sources += files('kv.c', 'kv_held.c', 'kv_read.c', 'kv_remove.c')
+core_sources += files('kv.c', 'kv_lock_index.c', 'kv_read.c', 'kv_remove.c')

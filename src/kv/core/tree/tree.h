@@ -13,7 +13,7 @@
  *                    parent's data, and it exists only if the znode ever had children.
  *   TABLE_INDEXES    'e' session path -> ephemeral znodes by session
  *                    'w' path         -> containers and znodes with a TTL
- *                    'p' session      -> the session is ending (tree_end.c)
+ *                    'p' session      -> the session is ending (tree_session_end.c)
  *                    'q' session      -> the session has ended, and its rows await deletion
  *                    'z'              -> the totals and the zxid base
  * "/", "/zookeeper", "/zookeeper/quota" and "/zookeeper/config" always exist, but have rows only
@@ -272,8 +272,8 @@ bool tree_done_next(struct reader *reply, struct tree_done *ret_done);
 ERR_CHECKED enum err tree_end_session_encode(uint64_t session, uint64_t epoch, struct buf *to);
 /* tree_close_session_encode is like tree_end_session_encode, but handles any number of znodes in
  * short steps. While the result value is TREE_UNFINISHED, the command must be proposed again, by
- * any node. All znodes disappear with the last step. Each step marks `at_once` znodes (tree_end.c),
- * which takes a few milliseconds. */
+ * any node. All znodes disappear with the last step. Each step marks `at_once` znodes
+ * (tree_session_end.c), which takes a few milliseconds. */
 #define TREE_UNFINISHED UINT64_MAX
 ERR_CHECKED enum err tree_close_session_encode(uint64_t session, uint64_t epoch, uint32_t at_once,
                                                struct buf *to);

@@ -63,8 +63,8 @@ struct node_row {
 };
 
 /* The format of a TABLE_CHILDREN row: version u8 = 1 | count u32 | made u32 | pzxid u64. While
- * ending sessions have marked some of the children (tree_end.c), the version is 2, and each such
- * session appends: session u64 | number of marked children u32. */
+ * ending sessions have marked some of the children (tree_session_end.c), the version is 2, and each
+ * such session appends: session u64 | number of marked children u32. */
 enum {
     CHILDREN_BYTES = 17,
     CHILDREN_MARKED = 2
@@ -97,7 +97,7 @@ struct totals_row {
     uint64_t ephemerals;
     uint64_t bytes;
     uint64_t quotas; /* number of znodes that have quota limits */
-    uint64_t counts; /* incremental quota counts in progress (tree_count.c) */
+    uint64_t counts; /* incremental quota counts in progress (tree_quota_count.c) */
 };
 
 ERR_CHECKED enum err node_row_encode(const struct node_row *row, struct buf *to);
@@ -113,8 +113,8 @@ ERR_CHECKED enum err node_row_get(struct table_txn *txn, struct bytes path,
 ERR_CHECKED enum err node_row_find(struct table_txn *txn, struct bytes path,
                                    struct node_row *ret_row, bool *ret_left);
 
-/* A helper for scans that must skip the rows left behind by ended sessions (tree_end.c). Usually
- * there are no such rows, and then no lookup per row is needed. */
+/* A helper for scans that must skip the rows left behind by ended sessions (tree_session_end.c).
+ * Usually there are no such rows, and then no lookup per row is needed. */
 struct leavings {
     struct table_txn *txn;
     bool any;
@@ -268,7 +268,7 @@ struct quota_sum {
 ERR_CHECKED enum err quota_store(struct tree_work *w, struct bytes path,
                                  const struct quota_sum *sum);
 
-/* ---- counting a subtree for a quota's stats (tree_count.c) ----------------------------------- */
+/* ---- counting a subtree for a quota's stats (tree_quota_count.c) ----------------------------- */
 
 ERR_CHECKED enum err count_begin(struct tree_work *w, struct bytes path);
 /* Cancels the incremental count for `path`. Does nothing if none is in progress. */
