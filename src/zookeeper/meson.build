@@ -3,7 +3,7 @@ modules = [
   'proto/jute',
   'core/watch',
   'serve/zookeeper',
-  'cli/keeper',
+  'cli/zookeeper_client',
   'cli/zookeeper_cli',
   'server/zookeeper_server',
   'drop_in/zoo_cfg',

@@ -5,11 +5,11 @@
  * the paths of the tree. It may be run again: a node that is there already is replaced. What has
  * gone there meanwhile is told, or deleted if that is asked for. Nothing is deleted unless the copy
  * agrees with the source's counts (docs/adr/0064-imports-check-their-source.md). */
-#include "keeper/keeper_kinds.h"
 #include "mem/mem.h"
 #include "text/text.h"
 #include "tree/tree.h"
 #include "zookeeper_cli/zookeeper_cli.h"
+#include "zookeeper_client/keeper_kinds.h"
 
 #include <stdio.h>
 

@@ -4,7 +4,7 @@
 #define ZOOKEEPER_CLI_ZOOKEEPER_CLI_H
 
 #include "cli_common/cli_common.h"
-#include "keeper/keeper.h"
+#include "zookeeper_client/keeper.h"
 
 /* The commands, help topics and reason codes of this subsystem. */
 extern const struct cli_table ZOOKEEPER_CLI;

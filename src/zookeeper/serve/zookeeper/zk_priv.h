@@ -10,7 +10,7 @@
  *   zk_watch.c               watches and their events
  *   zk_auth.c, zk_sasl.c     authentication
  *   zk_access.c              access control with tokens
- *   zk_release.c             releases of shared configuration
+ *   zk_config_release.c      releases of shared configuration
  *   zk_words.c               four-letter words
  *   zk_commands.c            admin commands over HTTP
  *   zk_facts.c, zk_tour.c    the data that four-letter words and admin commands report

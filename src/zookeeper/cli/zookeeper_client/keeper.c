@@ -1,5 +1,5 @@
 /* The connection and its session. */
-#include "keeper/keeper.h"
+#include "zookeeper_client/keeper.h"
 
 #include "dialer/dialer.h"
 #include "mem/mem.h"

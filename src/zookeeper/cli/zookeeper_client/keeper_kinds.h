@@ -4,8 +4,8 @@
  * Source: FileSnap, DataTree and EphemeralType of ZooKeeper 3.8. In the file, the owner field of a
  * container is 0x8000000000000000. The owner field of a TTL znode has 0xff in its top byte and the
  * TTL in milliseconds in its lower 5 bytes. */
-#ifndef KEEPER_KEEPER_KINDS_H
-#define KEEPER_KEEPER_KINDS_H
+#ifndef ZOOKEEPER_CLIENT_KEEPER_KINDS_H
+#define ZOOKEEPER_CLIENT_KEEPER_KINDS_H
 
 #include "bytes/bytes.h"
 

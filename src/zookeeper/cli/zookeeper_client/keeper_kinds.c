@@ -1,5 +1,5 @@
 /* Reading a server's snapshot file for the owners of its nodes. */
-#include "keeper/keeper_kinds.h"
+#include "zookeeper_client/keeper_kinds.h"
 
 #include "jute/jute_request.h"
 #include "mem/mem.h"

@@ -5,7 +5,7 @@
  * the questions, and put what follows from them on top. So a node is visited before anything below
  * it, and the stack holds the lists on the way to where the walk is, not the whole tree. While the
  * visitor is busy, the server goes on with what it was asked. */
-#include "keeper/keeper.h"
+#include "zookeeper_client/keeper.h"
 
 enum {
     STACK_MAX = 512 * 1024 * 1024,

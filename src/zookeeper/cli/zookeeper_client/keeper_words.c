@@ -1,5 +1,5 @@
 /* Errors, events and access lists as people read and write them. */
-#include "keeper/keeper.h"
+#include "zookeeper_client/keeper.h"
 
 static const struct {
     int32_t error;

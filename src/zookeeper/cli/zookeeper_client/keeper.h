@@ -3,8 +3,8 @@
  * It works with both Flotilla nodes and real ZooKeeper servers, over one connection and one
  * session. Requests may be pipelined, and responses arrive in request order. Every wait has a
  * deadline. Memory is bounded: a response has at most KEEPER_ANSWER_MAX bytes. */
-#ifndef KEEPER_KEEPER_H
-#define KEEPER_KEEPER_H
+#ifndef ZOOKEEPER_CLIENT_KEEPER_H
+#define ZOOKEEPER_CLIENT_KEEPER_H
 
 #include "clk/clk.h"
 #include "jute/jute_client.h"

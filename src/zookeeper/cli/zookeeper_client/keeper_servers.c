@@ -1,7 +1,7 @@
 /* The list of an ensemble's servers. */
-#include "keeper/keeper.h"
 #include "resolver/reach.h"
 #include "text/text.h"
+#include "zookeeper_client/keeper.h"
 
 enum {
     HOST_MAX = 256,
