@@ -5,7 +5,7 @@
  * session's znodes (tree.h). The rows themselves are deleted in steps of a few milliseconds each,
  * so that other commands can run in between. The leader's members controller proposes steps as long
  * as there is work, and the state machine dispatches them here. The same steps count the znodes
- * under a new quota (tree_count.c).
+ * under a new quota (tree_quota_count.c).
  *
  * Each subsystem lists its sources of garbage in its hooks (machine_hooks.h).
  *
