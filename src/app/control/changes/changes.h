@@ -61,7 +61,7 @@ struct changes_wanted {
     const void *reader;
 };
 
-/* Appends the changes that match `wanted` to `to`, oldest first, as comma-separated JSON objects.
+/* Appends the changes that match `filter` to `to`, oldest first, as comma-separated JSON objects.
  * May be called from any thread while the history is open. Returns ERR_FULL if the buffer is
  * full. Sets `*ret_has_evicted` to whether entries of the period may have been evicted. */
 ERR_CHECKED enum err changes_read(struct node *node, const struct changes_wanted *wanted,

@@ -123,8 +123,8 @@ void changes_unwatch_keys(struct changes *changes, struct node_edge *edge)
 
 /* ---- controller thread ----------------------------------------------------------------------- */
 
-/* Returns the slot of the entry that `run` continues, or else a slot for a new entry. Updates the
- * slot's run. */
+/* Returns the slot of the entry that `series` continues, or else a slot for a new entry. Updates
+ * the slot's series. */
 static size_t extend_run(struct changes *c, const struct changes_run *run)
 {
     for (size_t slot = 0; slot < CHANGES_KEY_LINES; slot++) {

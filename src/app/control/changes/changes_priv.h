@@ -70,7 +70,7 @@ struct changes_lines {
 };
 
 /* Loads the history entries from the file at `path`. If the file cannot be used, entries are kept
- * in memory only. `*lines` must be zeroed. */
+ * in memory only. `*store` must be zeroed. */
 void changes_lines_open(struct changes_lines *lines, struct loop *loop, const char *path);
 void changes_lines_close(struct changes_lines *lines, void (*closed)(void *self), void *self);
 /* Adds an event to the history. Values that are too long are truncated. */
@@ -88,7 +88,7 @@ ERR_CHECKED enum err changes_lines_read(struct changes_lines *lines,
 /* Returns a string field of an entry, JSON-escaped and without quotes, or an empty slice if there
  * is no such field (changes_filter.c). */
 struct bytes changes_field(const char *line, const char *name);
-/* Applies the filters of `wanted` other than time and service to an entry. */
+/* Applies the conditions of `filter` other than time and service to an entry. */
 bool changes_is_wanted(const struct changes_wanted *wanted, const char *line);
 
 /* ---- key writes (changes_keys.c) ------------------------------------------------------------- */
@@ -116,6 +116,7 @@ struct changes_write {
     char who[64];
 };
 
+/* Key writes on their way from the edge thread to the history. */
 struct changes_keys {
     struct hash_seed seed;
     /* writes up to this log index happened before the node had caught up, and are not recorded */
@@ -142,10 +143,12 @@ void changes_collect_keys(struct changes *changes);
 /* The principal that made a change since the last scan. */
 struct changes_who {
     uint32_t look; /* number of the scan for which `name` is valid */
-    /* the principal, pointing into `changes.noted`; empty if unknown or if there were several */
+    /* the principal, pointing into `changes.dirty_rows`; empty if unknown or if there were
+     * several */
     struct bytes name;
 };
 
+/* A service as the last scan found it. */
 struct changes_service {
     struct map_node by_name;
     struct list instances; /* list of struct changes_instance */
@@ -164,6 +167,7 @@ enum {
     CHANGES_PARTS = 4
 };
 
+/* An instance as the last scan found it. */
 struct changes_instance {
     struct map_node by_id;
     struct list link;
@@ -191,12 +195,19 @@ struct changes_member {
     char version[MEMBER_VERSION_MAX + 1];
 };
 
+/* The change history of one node. The controller thread owns it; other threads use only `store`,
+ * `keys` and `service_summary`.
+ *
+ * A table change adds a row to `dirty_rows` and schedules a scan, which compares the row with
+ * the tracked state and records the difference. If changes were missed or a scan failed,
+ * `all_changed` makes the next scan cover everything. Most differences are recorded only after
+ * the first consistent read has set `has_caught_up`. */
 struct changes {
     struct controller controller;
     struct changes_lines lines;
     struct changes_keys keys;
     struct loop_timer tick;  /* collects key writes and conditions once a second */
-    uint64_t told_line;      /* value of `lines.next` when TOPIC_CHANGES was last notified */
+    uint64_t told_line;      /* value of `store.next` when TOPIC_CHANGES was last notified */
     struct loop_timer timer; /* starts the next scan */
     bool waiting;            /* a scan is scheduled */
     clk_ns rest_until; /* no scan before this time, which limits CPU use however much changes */
@@ -208,7 +219,7 @@ struct changes {
     /* an up-to-date state was scanned; before that, most differences are not reported */
     bool looked;
     bool has_services; /* a baseline of the services is known, possibly outdated */
-    /* service changes are reported: `looked` is set, or there is no quorum to catch up with */
+    /* service changes are reported: `has_caught_up` is set, or there is no quorum */
     bool tells_services;
     bool told_start;
     bool asking; /* the read for the first scan is in progress */

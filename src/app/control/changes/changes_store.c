@@ -322,7 +322,7 @@ static int compare_found(const void *a, const void *b)
     return (one > other) - (one < other);
 }
 
-/* Appends the entries that match `wanted` to `to`, oldest first. `service` is the wanted name as
+/* Appends the entries that match `filter` to `to`, oldest first. `service` is the wanted name as
  * changes_field returns it. */
 static enum err append_lines(const struct changes_lines *lines, const struct changes_wanted *wanted,
                              struct bytes service, struct buf *to)

@@ -5,6 +5,7 @@
 #include "check/check.h"
 #include "journal/journal.h"
 
+/* The components of a running server. The main thread owns them. */
 struct components {
     struct server_plan plan;
     struct server_state state;

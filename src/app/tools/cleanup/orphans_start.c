@@ -101,7 +101,7 @@ static bool is_same_file(const char *a, const char *b)
            first.st_ino == second.st_ino;
 }
 
-/* Returns whether `cfg` lists some other node at the same address as the peer list `book` does. */
+/* Returns whether `cfg` lists some other node at the same address as the list `peers` does. */
 static bool shares_a_peer(const struct node_cfg *cfg, const struct node_peers *book)
 {
     bool shares = false;

@@ -36,7 +36,7 @@ int cli_help_command(const struct cli_call *call);
 /* Returns the number of elements at the start of `argv` that are global flags or their values.
  * Global flags, such as --addr, may precede the command's name. */
 int cli_count_global_flags(int argc, char **argv);
-/* Moves the first `flags` elements of `argv` behind the `words` elements that follow them. */
+/* Moves the first `flags` elements of `argv` behind the `name_argc` elements that follow them. */
 void cli_move_global_flags(char **argv, int flags, int words);
 
 /* ---- cli_man.c ------------------------------------------------------------------------------- */

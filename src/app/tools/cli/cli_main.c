@@ -98,7 +98,7 @@ static int too_many_words(const struct cli_call *call, const char *word)
     return cli_usage(call, "unexpected argument \"%s\"", word);
 }
 
-/* Runs `command`, whose name is the first `words` elements of `argv`. */
+/* Runs `command`, whose name is the first `name_argc` elements of `argv`. */
 static int run_command(const struct cli_command *command, int words, int argc, char **argv)
 {
     static const struct cli_program PROGRAM = {cli_print_command_help, too_many_words,

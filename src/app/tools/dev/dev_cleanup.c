@@ -1,7 +1,7 @@
 /* Cleans up after the nodes of `flotilla dev` have exited: stops their services and removes a
  * temporary directory.
  *
- * Normally the main process does this with the sweep module. If the main process is killed, its
+ * Normally the main process does this with the cleanup module. If the main process is killed, its
  * nodes die with it and the "janitor" cleans up instead. The janitor is a process that only waits
  * for a pipe to close. It shares the lock DIR/dev.pid, so the next run on the same data starts only
  * after the cleanup. */

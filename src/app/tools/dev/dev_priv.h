@@ -81,6 +81,8 @@ enum dev_phase {
     DEV_STOPPED
 };
 
+/* A running dev cluster. The loop's thread owns the node processes, and the guide thread
+ * controls them through `orders`. */
 struct dev {
     struct dev_options options;
     char exe[DEV_PATH_MAX];      /* path of the running binary */
@@ -207,10 +209,10 @@ int dev_leader(struct dev *dev);
 
 /* ---- dev_command.c, on the guide's thread ---------------------------------------------------- */
 
-/* Runs `program` and prints the command and its output. `words` holds the arguments, separated by
+/* Runs `program` and prints the command and its output. `args` holds the arguments, separated by
  * spaces. */
 void dev_command_show(struct dev *dev, const char *program, const char *words);
-/* Runs the flotilla binary against node n1 with the NULL-terminated arguments `words`. Returns true
+/* Runs the flotilla binary against node n1 with the NULL-terminated arguments `args`. Returns true
  * if the exit code is 0. The output is shown only on failure. */
 bool dev_command_holds(struct dev *dev, const char *const *words);
 /* Runs a flotilla command like dev_command_holds, but shows its output as it runs. Kills the

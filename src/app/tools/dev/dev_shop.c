@@ -108,7 +108,7 @@ static bool call_around(struct shop *shop)
     return all;
 }
 
-/* Polls until `is_so` returns true. Returns false on timeout or shutdown. */
+/* Polls until `condition` returns true. Returns false on timeout or shutdown. */
 static bool shop_waits(struct shop *shop, bool (*is_so)(struct shop *shop))
 {
     clk_ns until = dev_now() + CLK_S(SHOP_WAIT_S);

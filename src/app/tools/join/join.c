@@ -69,8 +69,8 @@ static int take_secret(struct join_work *work)
     return CLIENT_OK;
 }
 
-/* Fills in work->look from this node's own peer file, for a member that runs an old version and
- * cannot describe its cluster. */
+/* Fills in ctx->cluster_info from this node's own peer file, for a member that runs an old version
+ * and cannot describe its cluster. */
 static void guess_look(struct join_work *work, const char *member, const struct identity *identity,
                        const struct node_peers *book)
 {

@@ -39,7 +39,7 @@ struct join_self {
     bool move_aside;
 };
 
-/* Checks whether this machine can join the cluster described by `look`. Returns ERR_OK if it can,
+/* Checks whether this machine can join `cluster`. Returns ERR_OK if it can,
  * ERR_EXISTS if it is already a member, and otherwise an error with a note that says what to do. */
 ERR_CHECKED enum err join_judge(const struct join_self *self, const struct peers_look *look,
                                 struct err_note *note);

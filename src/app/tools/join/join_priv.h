@@ -7,6 +7,7 @@
 #include "join/join.h"
 #include "local_node/local_node.h"
 
+/* The state of one run of `flotilla invite` or `flotilla join`. */
 struct join_work {
     const char *title;
     const struct join_options *options;
@@ -31,10 +32,10 @@ int join_read_address(const struct join_work *work, const char *text, uint16_t p
                       struct net_addr *ret_addr);
 /* Returns the peer address from the node's current settings. */
 struct net_addr join_present_address(const struct join_work *work);
-/* Sets work->own to the --peer-listen address, or else to the detected address `found`. The address
+/* Sets ctx->own to the --peer-listen address, or else to the detected address `found`. The address
  * must be free or already in use by this node. */
 int join_choose_own(struct join_work *work, const struct net_addr *found);
-/* Builds the new contents of the settings file in work->settings, with `settings` applied. */
+/* Builds the new contents of the settings file in ctx->settings, with `settings` applied. */
 int join_prepare(struct join_work *work, const struct local_node_setting *settings, size_t count);
 /* Writes the cluster secret file and the settings file that join_prepare built. */
 int join_write(const struct join_work *work);

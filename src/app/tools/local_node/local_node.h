@@ -45,7 +45,7 @@ struct local_node {
  * config_plan, with a note. */
 ERR_CHECKED enum err local_node_open(const char *path, struct local_node **ret_site,
                                      struct err_note *note);
-/* Frees `site`. Accepts NULL. */
+/* Frees `node`. Accepts NULL. */
 void local_node_free(struct local_node *site);
 /* Switches the effective user from root to the data directory's owner, or back if `as_owner` is
  * false. Does nothing for users other than root. */
@@ -53,7 +53,7 @@ void local_node_act_as_owner(const struct local_node *site, bool as_owner);
 /* Returns the pid of the process that has locked the data directory, or 0 if no such process is
  * visible. */
 long local_node_holder(const struct local_node *site);
-/* Reads the node's identity from the data directory, and its known peers into `book`. Fails like
+/* Reads the node's identity from the data directory, and its known peers into `peers`. Fails like
  * identity_read. */
 ERR_CHECKED enum err local_node_identity(const struct local_node *site,
                                          struct identity *ret_identity, struct node_peers *book,
@@ -67,7 +67,7 @@ uint16_t local_node_ask(const struct local_node *site, const char *target, json_
  * directory is missing and cannot be created) or ERR_CONFLICT (the systemd unit might run a
  * different node than the settings describe). */
 ERR_CHECKED enum err local_node_claim(const struct local_node *site, struct err_note *note);
-/* Reads the cluster secret from site->secret_path, regardless of the file's owner. Fails with
+/* Reads the cluster secret from node->secret_path, regardless of the file's owner. Fails with
  * ERR_NOT_FOUND or an error of secret_ring_parse. */
 ERR_CHECKED enum err local_node_secret_read(const struct local_node *site, struct secret_ring *ring,
                                             struct err_note *note);
@@ -96,7 +96,7 @@ ERR_CHECKED enum err local_node_settings_edit(struct bytes text,
 
 /* ---- local_node_unit.c ----------------------------------------------------------------------- */
 
-/* Queries systemd and sets has_unit, unit_pid and unit_flag in `site`. */
+/* Queries systemd and sets has_unit, unit_pid and unit_flag in `node`. */
 void local_node_unit_find(struct local_node *site);
 
 /* ---- local_node_user_data.c, local_node_clear.c ---------------------------------------------- */

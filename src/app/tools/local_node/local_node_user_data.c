@@ -2,7 +2,7 @@
  * matter whether the node is running or requires tokens.
  *
  * A node is unused if its write-ahead log is complete and has only entries that the node writes on
- * its own, its AP store (soft map) has no registrations, and its log store has only the node's own
+ * its own, its AP store has no registrations, and its log store has only the node's own
  * logs. Anything that cannot be read counts as user data. */
 #include "local_node/local_node.h"
 

@@ -2,7 +2,7 @@
  * runs services. It queries the other nodes to learn whether this node is still a cluster member,
  * and keeps doing so after the server has exited (ADR 0065).
  *
- * supervisor_removal.c starts the monitor; its code is in the sweep module.
+ * supervisor_removal.c starts the monitor; its code is in the cleanup module.
  *
  * Arguments: MONITOR_NAME, the data directory, and the secret file or "". MONITOR_FD is a socket to
  * the server. The server sends any byte as a request, and receives an enum monitor_verdict as one

@@ -67,7 +67,7 @@ struct config_request {
     struct bytes body;
 };
 
-/* Sends the request and stores the parsed response in `work->answer`. */
+/* Sends the request and stores the parsed response in `command->response`. */
 static int config_ask(struct config_work *work, struct config_request request)
 {
     char target[CLIENT_TARGET_MAX];
@@ -104,7 +104,7 @@ static int config_end(const struct config_work *work, int code)
     return CLIENT_OK;
 }
 
-/* Returns the row for `work->prefix` in the array `list` of the latest response, which must
+/* Returns the row for `command->prefix` in the array `list` of the latest response, which must
  * describe the whole configuration. Returns NULL if there is no such row. */
 static json_t *row_of_prefix(const struct config_work *work, const char *list)
 {
@@ -309,7 +309,7 @@ int cli_config_diff(const struct cli_work *cli)
 }
 
 /* Performs a rollback, repeating the request until no keys are left. The first response lists all
- * changes and is printed. The last response remains in `work->answer`. */
+ * changes and is printed. The last response remains in `command->response`. */
 static int go_back(struct config_work *work, char query[QUERY_MAX])
 {
     const struct config_request request = {HTTP1_METHOD_PUT, "rollback", .query = query};

@@ -216,7 +216,7 @@ static enum err put_token(struct buf *to, struct bytes token)
     return buf_append(to, quote);
 }
 
-/* Copies the JSON object at the start of `walk->rest` to `walk->entry` and advances past it. */
+/* Copies the JSON object at the start of `parser->rest` to `parser->entry` and advances past it. */
 static enum err cut_entry(struct walk *walk)
 {
     size_t first = walk->line;

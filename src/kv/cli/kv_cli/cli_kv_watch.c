@@ -22,7 +22,7 @@ enum {
 /* A key that existed in the latest response. */
 struct seen {
     struct map_node by_key;
-    struct list link; /* entry in the list `watching.all` */
+    struct list link; /* entry in the list `kv_watch.all` */
     uint64_t index;
     uint64_t look; /* number of the last poll that returned this key */
     size_t len;

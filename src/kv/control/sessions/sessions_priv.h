@@ -53,6 +53,7 @@ struct sessions_view {
     uint8_t away[(NODE_ID_MAX + 1) / 8];
 };
 
+/* The session controller of one node. It runs on the controller thread. */
 struct sessions {
     struct node *node;
     struct node_edge *edge;

@@ -115,7 +115,7 @@ ERR_CHECKED enum err kv_held_take(struct apply *a, struct bytes session, uint8_t
 ERR_CHECKED enum err kv_is_untidy(struct table_txn *txn, bool *ret_untidy);
 ERR_CHECKED enum err kv_tidy(struct apply *a, struct table_allowance *left);
 
-/* The list of removed subtrees whose rows are not all deleted yet; `lines` is empty if there are
+/* The list of removed subtrees whose rows are not all deleted yet; `markers` is empty if there are
  * none. The data is borrowed until the transaction's next write or its end. kv_removed_get can fail
  * with ERR_CORRUPT or ERR_IO. */
 struct kv_removed {

@@ -1,6 +1,6 @@
 /* Removes large KV subtrees in one step, and deletes their rows incrementally afterwards.
  *
- * Removing many keys writes a single removal marker {index, prefix}, which the code calls a `line`.
+ * Removing many keys writes a single removal marker {index, prefix}.
  * From then on, commands and readers treat every row under the prefix that was last changed before
  * that index as gone. Keys written there later are newer and remain. kv_tidy deletes the dead rows,
  * starting with the oldest marker. When none is left, it drops the marker and raises the tombstone

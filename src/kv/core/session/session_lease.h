@@ -14,6 +14,7 @@
 #include "map/map.h"
 #include "session/session.h"
 
+/* A set of session leases. One thread owns it. */
 struct session_leases {
     struct map by_id;
     struct heap queue;

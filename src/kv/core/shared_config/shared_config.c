@@ -1,5 +1,5 @@
-/* Dispatches the SHARE_CMD_* commands, and applies the commands that change the list of shared
- * prefixes. shared_config_codec.c describes the command bodies. */
+/* Dispatches the SHARED_CONFIG_CMD_* commands, and applies the commands that change the list of
+ * shared prefixes. shared_config_codec.c describes the command bodies. */
 #include "shared_config/shared_config.h"
 
 #include "shared_config/shared_config_priv.h"

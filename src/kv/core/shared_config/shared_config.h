@@ -64,7 +64,7 @@ enum {
     SHARED_CONFIG_ADDRESS_MAX = 64 /* bytes */
 };
 
-/* The value of a key; `there` is false if the key does not exist. */
+/* The value of a key; `exists` is false if the key does not exist. */
 struct shared_config_value {
     bool there;
     uint64_t flags;
@@ -146,7 +146,7 @@ struct shared_config_difference {
     enum shared_config_gap gap;
     struct bytes key;
     struct shared_config_value of_key;
-    struct shared_config_value of_znode; /* absent if `gap` is SHARED_CONFIG_IN_THE_WAY */
+    struct shared_config_value of_znode; /* absent if `kind` is SHARED_CONFIG_IN_THE_WAY */
     bool znode_is_newer;
 };
 
@@ -183,7 +183,7 @@ ERR_CHECKED enum err shared_config_item_add(const struct shared_config_item *ite
 bool shared_config_item_next(struct reader *list, struct shared_config_item *ret_item);
 
 /* Encodes a command that writes all `items` atomically, as one history version. The items must fit
- * within SHARED_CONFIG_STEP_KEYS and SHARED_CONFIG_STEP_BYTES. `way` is SHARED_CONFIG_BY_SET or
+ * within SHARED_CONFIG_STEP_KEYS and SHARED_CONFIG_STEP_BYTES. `origin` is SHARED_CONFIG_BY_SET or
  * SHARED_CONFIG_BY_ROLLBACK.
  *
  * The result value is the latest version. The command can be rejected with ERR_BAD_INPUT,
@@ -284,7 +284,7 @@ struct shared_config_ask {
     void *context;
 };
 
-/* True if a release under `prefix` can affect the key or prefix that `ask` reads. */
+/* True if a release under `prefix` can affect the key or prefix that `query` reads. */
 bool shared_config_concerns(const struct shared_config_ask *ask, struct bytes prefix);
 
 /* The releases that apply to one read, borrowed from the transaction. The indexes and revisions
@@ -309,7 +309,7 @@ ERR_CHECKED enum err shared_config_view_get(struct table_txn *txn,
 void shared_config_view_key(const struct shared_config_view *view, struct bytes key,
                             struct kv_record *record);
 /* Updates `node` to what the reader sees under its releases, as shared_config_view_key does for
- * keys. `ask->name` is the znode's path. */
+ * keys. `query->name` is the znode's path. */
 ERR_CHECKED enum err shared_config_view_node(struct table_txn *txn,
                                              const struct shared_config_ask *ask,
                                              struct tree_node *node);
@@ -320,8 +320,8 @@ ERR_CHECKED enum err shared_config_view_node(struct table_txn *txn,
  * Returns ERR_FULL if the buffer is full. */
 ERR_CHECKED enum err shared_config_again_encode(enum table_id table, struct bytes key,
                                                 struct bytes row, struct buf *to);
-/* Applies a SHARE_CMD_* command. Reports changes on TABLE_KV and TABLE_ZNODES as the KV and znode
- * commands do, and on TABLE_RELEASES by prefix. */
+/* Applies a SHARED_CONFIG_CMD_* command. Reports changes on TABLE_KV and TABLE_ZNODES as the KV and
+ * znode commands do, and on TABLE_RELEASES by prefix. */
 ERR_CHECKED enum err shared_config_apply(struct apply *a, uint16_t kind, struct bytes body);
 
 #endif

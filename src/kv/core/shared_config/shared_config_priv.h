@@ -56,6 +56,7 @@ enum err shared_config_refuse_malformed(struct apply *a);
 
 /* ---- the command being applied (shared_config_sync.c) -------------------------------------- */
 
+/* The state of one command that updates both views, keys and znodes. */
 struct shared_config_work {
     struct apply *a;
     enum shared_config_way way;
@@ -85,7 +86,7 @@ ERR_CHECKED enum err shared_config_write_items(struct shared_config_work *w, str
 
 /* ---- history, joins and releases ------------------------------------------------------------- */
 
-/* Records a change of a key in the history. Only `way`, `key`, `before` and `after` of the event
+/* Records a change of a key in the history. Only `origin`, `key`, `before` and `after` of the event
  * are used, and they must not be borrowed from the transaction. */
 ERR_CHECKED enum err shared_config_history_add(struct apply *a,
                                                const struct shared_config_event *event);

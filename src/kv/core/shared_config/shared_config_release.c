@@ -102,8 +102,8 @@ static void edit_reader(struct edit *edit, const struct shared_config_reader *re
     CHECK(readers.err == ERR_OK && addresses.err == ERR_OK);
 }
 
-/* Appends the existing readers that are not in `addresses` as former readers. If `tells` is true,
- * readers that leave now are notified of the change. */
+/* Appends the existing readers that are not in `addresses` as former readers. If `notifies` is
+ * true, readers that leave now are notified of the change. */
 static void edit_former(struct edit *edit, struct bytes addresses, bool tells)
 {
     struct shared_config_reader reader;

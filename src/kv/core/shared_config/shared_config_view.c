@@ -119,7 +119,7 @@ struct viewing {
     struct shared_config_view *view;
 };
 
-/* Finds the newest mark that applies to the key or prefix in `ask`. Returns false if there is
+/* Finds the newest mark that applies to the key or prefix in `query`. Returns false if there is
  * none. */
 static bool find_mark(const struct shared_config_ask *ask, struct bytes marks,
                       struct shared_config_mark *ret_mark)

@@ -169,6 +169,7 @@ ERR_CHECKED enum err done_write(const struct tree_done *done, struct buf *to);
 
 /* ---- the command being applied --------------------------------------------------------------- */
 
+/* The state of one znode command, from work_begin to work_end. */
 struct tree_work {
     struct apply *a;
     const struct tree_client *client;

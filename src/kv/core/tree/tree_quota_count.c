@@ -80,7 +80,7 @@ static bool is_deep(struct bytes path, struct bytes key)
 }
 
 /* Continues counting one key range, the children or (if `deep`) the deeper descendants, for up to
- * `*room` znodes. Returns ERR_NOT_FOUND at the end of the range. Otherwise `last` is the last key
+ * `*budget` znodes. Returns ERR_NOT_FOUND at the end of the range. Otherwise `last` is the last key
  * counted. */
 static enum err count_stretch(struct tree_work *w, struct counting *counting, bool deep,
                               uint32_t *room, struct tree_text *last)
@@ -111,7 +111,7 @@ static enum err count_stretch(struct tree_work *w, struct counting *counting, bo
     return err;
 }
 
-/* Counts up to `*room` more znodes, and updates the quota's stats and the row that stores the
+/* Counts up to `*budget` more znodes, and updates the quota's stats and the row that stores the
  * count's progress. */
 static enum err count_more(struct tree_work *w, struct counting *counting, uint32_t *room,
                            bool has_row)

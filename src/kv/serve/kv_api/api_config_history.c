@@ -118,8 +118,8 @@ struct span {
     uint64_t to;
 };
 
-/* Determines and validates the range of versions. `look->numbers[0]` is the `from` parameter, and
- * `look->numbers[1]` is `to`. */
+/* Determines and validates the range of versions. `task->numbers[0]` is the `from` parameter, and
+ * `task->numbers[1]` is `to`. */
 static enum err span_of(struct api_config_look *look, const struct past *past,
                         struct span *ret_span)
 {
@@ -158,8 +158,8 @@ static int by_key_and_version(const void *a, const void *b)
                       : (first->version > second->version) - (first->version < second->version);
 }
 
-/* Reduces the history to one event per key that changed within `span`, sorted by key. Each event
- * has the key's values at the start and at the end of the span. */
+/* Reduces the history to one event per key that changed within `range`, sorted by key. Each event
+ * has the key's values at the start and at the end of the range. */
 static void past_fold(struct past *past, struct span span)
 {
     size_t kept = 0;

@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 /* Queries the servers in `others` and stores the first description of a cluster with three or more
- * members in `look`. Returns false if no server knows such a cluster. */
+ * members in `cluster`. Returns false if no server knows such a cluster. */
 static bool look_for_cluster(const struct config *config, const struct net_addr *others,
                              size_t count, struct peers_look *look)
 {

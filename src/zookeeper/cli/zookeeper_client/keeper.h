@@ -31,6 +31,7 @@ struct keeper_servers {
 ERR_CHECKED enum err keeper_servers_parse(const char *text, struct keeper_servers *ret_servers,
                                           struct err_note *note);
 
+/* The settings of a blocking ZooKeeper client. */
 struct keeper_cfg {
     struct keeper_servers servers;
     /* "USER:PASSWORD" for the digest scheme, or NULL for no authentication. Must outlive the

@@ -49,6 +49,7 @@ struct watcher {
     uint64_t told;
 };
 
+/* A watch table: the watches of all clients of one edge thread. */
 struct watches {
     struct map places; /* struct watch, by path and client */
     struct map paths;  /* struct watch_path */
@@ -83,6 +84,7 @@ void watcher_drop(struct watches *all, struct watcher *who);
 const struct list *watcher_next(const struct watcher *who, const struct list *after,
                                 struct bytes *ret_path);
 
+/* A watch event for one path. */
 struct watch_news {
     enum watch_event event;
     struct bytes path;

@@ -43,6 +43,7 @@ struct zoo_server {
     bool is_founder; /* an initial member of the cluster; set by zoo_plan */
 };
 
+/* The settings that were read from a zoo.cfg. */
 struct zoo {
     /* the resulting configuration; initially only the "flotilla.*" settings */
     struct config config;

@@ -124,6 +124,7 @@ struct zk_ids {
     uint8_t token[ACCESS_HASH_BYTES];
 };
 
+/* A client connection, owned by the edge thread `edge`. The top of this file shows its states. */
 struct zk_conn {
     struct conn net;
     struct list link;  /* in edge->conns */
@@ -219,6 +220,8 @@ enum zk_limit {
     ZK_LIMITS
 };
 
+/* The frontend's state on one edge thread: its listeners, connections, session leases and
+ * watches. */
 struct zk_edge {
     clk_ns limit_quiet_until[ZK_LIMITS]; /* no violation of the limit is logged before this time */
     struct zookeeper *zookeeper;
@@ -527,6 +530,7 @@ bool zk_sasl_step(struct zk_conn *conn, struct bytes from, struct buf *token);
 
 #define ZK_VERSION "3.8.0-flotilla, built on 2022-02-25 08:49 UTC"
 
+/* The node's status, as four-letter words and admin commands report it. */
 struct zk_facts {
     struct node_reading reading;
     struct zk_edge *edge;
@@ -599,6 +603,7 @@ enum zk_rows {
     ZK_ROWS_SHED   /* no rows; close a percentage of the connections */
 };
 
+/* A scan that visits every edge thread in turn, to collect data about connections or watches. */
 struct zk_tour {
     struct zk_edge *home;
     enum zk_rows rows;
