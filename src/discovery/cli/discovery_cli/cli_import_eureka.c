@@ -51,7 +51,9 @@ static enum err read_login(struct eureka_server *server)
     struct buf value;
     buf_init(&value, sizeof(server->authorization));
     enum err err = buf_append(&value, BYTES_LITERAL("Basic "));
-    err = err == ERR_OK ? text_base64_encode(bytes_of_str(login), &value) : err;
+    if (err == ERR_OK) {
+        err = text_base64_encode(bytes_of_str(login), &value);
+    }
     if (err == ERR_OK) {
         err =
             bytes_to_cstr(buf_bytes(&value), server->authorization, sizeof(server->authorization));
@@ -99,12 +101,17 @@ static enum err fetch_list(const struct eureka_import *self, json_t **ret_list,
     struct reach reach = {.count = 0};
     enum err err = reach_find(server->host, server->port, call.timeout, &reach, note);
     call.addr = reach.addrs[0];
-    err = err == ERR_OK ? http_call(&call, &reply, note) : err;
+    if (err == ERR_OK) {
+        err = http_call(&call, &reply, note);
+    }
     if (err == ERR_OK) {
         err = judge_list(&reply, ret_list, note);
         http_reply_done(&reply);
     }
-    return err == ERR_OK ? err : err_note_wrap(note, err, "%s", server->shown);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "%s", server->shown);
+    }
+    return ERR_OK;
 }
 
 /* Returns element `number` of `list`, or NULL past the end. Old Eureka servers encode a one-element
@@ -320,11 +327,13 @@ static enum err send_changes(struct eureka_import *self, size_t *next, json_t *s
     struct buf body;
     buf_init(&body, BATCH_MAX);
     enum err err = write_changes(self->changes, next, &body);
-    err = err != ERR_OK
-              ? err_note_set(note, err, "an instance is too large to import: the limit is %d MiB",
-                             BATCH_MAX / (1024 * 1024))
-              : client_try(&self->import.work.client, HTTP1_METHOD_POST,
-                           BYTES_LITERAL(EUREKA_IMPORT_PATH), buf_bytes(&body), &reply, note);
+    if (err == ERR_OK) {
+        err = client_try(&self->import.work.client, HTTP1_METHOD_POST,
+                         BYTES_LITERAL(EUREKA_IMPORT_PATH), buf_bytes(&body), &reply, note);
+    } else {
+        err = err_note_set(note, err, "an instance is too large to import: the limit is %d MiB",
+                           BATCH_MAX / (1024 * 1024));
+    }
     if (err == ERR_OK &&
         (reply.status != 200 || client_parse(buf_bytes(&reply.body), &answer) != ERR_OK)) {
         char shown[CLI_SHOWN_MAX];

@@ -245,7 +245,9 @@ int cli_services(const struct cli_work *work)
                : work->options.json ? client_print_json(&work->client, services)
                                     : print_services(work, services);
     }
-    code = code == CLIENT_OK ? print_side(work, answer, false) : code;
+    if (code == CLIENT_OK) {
+        code = print_side(work, answer, false);
+    }
     json_decref(answer);
     return code;
 }
@@ -364,8 +366,8 @@ static int print_service(const struct cli_work *work, const json_t *service)
         grid_cell(&grid, "%s", "");
         add_instance_rows(&grid, json_array_get(instances, i));
     }
-    int code = cli_print_grid(work, &grid);
-    return code == CLIENT_OK ? print_side(work, service, true) : code;
+    CLIENT_TRY(cli_print_grid(work, &grid));
+    return print_side(work, service, true);
 }
 
 static int ask_service(const struct cli_work *work, const char *target, json_t **ret_service)
@@ -393,7 +395,9 @@ int cli_service(const struct cli_work *work)
     char target[CLIENT_TARGET_MAX];
     json_t *service = NULL;
     int code = service_target(work, work->options.stale ? "?stale" : "", target);
-    code = code == CLIENT_OK ? ask_service(work, target, &service) : code;
+    if (code == CLIENT_OK) {
+        code = ask_service(work, target, &service);
+    }
     if (code == CLIENT_OK) {
         code = work->options.json ? client_print_json(&work->client, service)
                                   : print_service(work, service);
@@ -506,7 +510,9 @@ int cli_service_deregister(const struct cli_work *work)
     CLIENT_TRY(service_target(work, "", target));
     CLIENT_TRY(ask_service(work, target, &service));
     int code = select_instance(work, service, &instance);
-    code = code == CLIENT_OK ? deregister_instance(work, service, instance) : code;
+    if (code == CLIENT_OK) {
+        code = deregister_instance(work, service, instance);
+    }
     json_decref(service);
     return code;
 }
@@ -575,6 +581,6 @@ static int print_service_history(const struct cli_work *work, const json_t *chan
 int cli_service_history(const struct cli_work *work)
 {
     char target[CLIENT_TARGET_MAX];
-    int code = service_target(work, "/history", target);
-    return code == CLIENT_OK ? cli_show(work, target, "changes", print_service_history) : code;
+    CLIENT_TRY(service_target(work, "/history", target));
+    return cli_show(work, target, "changes", print_service_history);
 }

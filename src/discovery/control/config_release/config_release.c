@@ -318,9 +318,12 @@ static enum err see_release(void *context, const struct shared_config_release *r
         look_within(releases, RETRY);
     }
     buf_clear(&search->addresses);
-    TRY(release->service.len > 0 ? registry_service_instances(search->catalog, release->service,
-                                                              false, see_instance, search)
-                                 : registry_instances(search->catalog, see_instance, search));
+    if (release->service.len > 0) {
+        TRY(registry_service_instances(search->catalog, release->service, false, see_instance,
+                                       search));
+    } else {
+        TRY(registry_instances(search->catalog, see_instance, search));
+    }
     return are_others(search) ? propose_readers(search) : ERR_OK;
 }
 

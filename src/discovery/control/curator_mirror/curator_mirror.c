@@ -199,7 +199,9 @@ static enum err note_node(void *context, struct bytes path)
 static enum err make_all_due(struct curator_mirror *mirror, const struct curator_mirror_plan *plan)
 {
     struct sweep sweep = {.mirror = mirror, .strong = plan->strong};
-    TRY(plan->roots->any ? registry_services(plan->catalog, note_service, mirror) : ERR_OK);
+    if (plan->roots->any) {
+        TRY(registry_services(plan->catalog, note_service, mirror));
+    }
     return tree_mirrored(plan->strong, note_node, &sweep);
 }
 

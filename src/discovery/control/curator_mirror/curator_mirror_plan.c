@@ -113,7 +113,9 @@ static enum err add_folders(struct planning *p, struct bytes path)
                                                           .node_kind = TREE_CONTAINER});
             err = ERR_OK;
         }
-        err = err == ERR_OK ? settle(p, folder) : err;
+        if (err == ERR_OK) {
+            err = settle(p, folder);
+        }
     }
     return err;
 }
@@ -125,7 +127,9 @@ static enum err want_node(struct planning *p, struct bytes path, struct bytes da
     struct tree_op op = {.kind = TREE_OP_SET, .path = path, .data = data, .version = -1};
     struct tree_node node;
     enum err err = settle(p, path);
-    err = err == ERR_OK ? tree_get(p->plan->strong, path, &node) : err;
+    if (err == ERR_OK) {
+        err = tree_get(p->plan->strong, path, &node);
+    }
     if (err == ERR_NOT_FOUND) {
         op.kind = TREE_OP_CREATE;
         op.node_kind = TREE_EPHEMERAL;
@@ -134,7 +138,8 @@ static enum err want_node(struct planning *p, struct bytes path, struct bytes da
     } else if (err == ERR_OK && (node.stat.owner != p->plan->owner || bytes_eq(node.data, data))) {
         return ERR_OK;
     }
-    return err == ERR_OK ? add_op(p, &op) : err;
+    TRY(err);
+    return add_op(p, &op);
 }
 
 /* Builds the instance's znode path in p->path, and sets the document's service and id to match.
@@ -151,7 +156,9 @@ static enum err make_path(struct planning *p, const struct registry_instance *in
         buf_printf(&p->path, "%.*s/%.*s/", BYTES_PRINT(p->plan->roots->of[document->dialect]),
                    BYTES_PRINT(document->service));
     size_t folder_len = p->path.len;
-    err = err == ERR_OK ? buf_append(&p->path, id) : err;
+    if (err == ERR_OK) {
+        err = buf_append(&p->path, id);
+    }
     if (err == ERR_OK &&
         (bytes_find(id, '/') < id.len || !tree_path_is_valid(buf_bytes(&p->path), false))) {
         p->path.len = folder_len;
@@ -177,18 +184,18 @@ static enum err want_instance(void *context, const struct registry_instance *ins
         return ERR_OK;
     }
     p->document.instance = instance;
-    enum err err = catalog_state_of(p->plan->catalog, instance, &state);
-    err = err == ERR_OK ? catalog_address(p->plan->catalog, instance, &p->document.address) : err;
-    if (err != ERR_OK || state.state != REGISTRY_UP || p->document.address.len == 0) {
-        return err;
+    TRY(catalog_state_of(p->plan->catalog, instance, &state));
+    TRY(catalog_address(p->plan->catalog, instance, &p->document.address));
+    if (state.state != REGISTRY_UP || p->document.address.len == 0) {
+        return ERR_OK;
     }
-    err = make_path(p, instance);
+    enum err err = make_path(p, instance);
     if (err != ERR_OK || is_settled(p, buf_bytes(&p->path))) {
         return err == ERR_BAD_INPUT ? ERR_OK : err;
     }
     buf_clear(&p->data);
-    err = curator_mirror_document_write(&p->document, &p->data);
-    return err == ERR_OK ? want_node(p, buf_bytes(&p->path), buf_bytes(&p->data)) : err;
+    TRY(curator_mirror_document_write(&p->document, &p->data));
+    return want_node(p, buf_bytes(&p->path), buf_bytes(&p->data));
 }
 
 static enum err drop_unwanted(void *context, struct bytes path)
@@ -216,7 +223,9 @@ static enum err want_all(struct planning *p)
                                         .visit = want_instance,
                                         .context = p};
         p->document.dialect = (enum curator_mirror_dialect)i;
-        TRY(plan->roots->of[i].len > 0 ? catalog_instances(plan->catalog, &ask) : ERR_OK);
+        if (plan->roots->of[i].len > 0) {
+            TRY(catalog_instances(plan->catalog, &ask));
+        }
     }
     return ERR_OK;
 }
@@ -235,10 +244,13 @@ enum err curator_mirror_plan_step(struct curator_mirror_plan *plan)
     tree_change_begin(&p.change, &client, plan->command);
     tree_change_newest(&p.change);
     enum err err = want_all(&p);
-    err = err == ERR_OK ? tree_ephemerals(plan->strong, plan->owner, drop_unwanted, &p) : err;
+    if (err == ERR_OK) {
+        err = tree_ephemerals(plan->strong, plan->owner, drop_unwanted, &p);
+    }
     map_done(&p.settled);
     arena_done(&p.arena);
     buf_done(&p.path);
     buf_done(&p.data);
-    return err == ERR_OK || err == ERR_CANCELED ? tree_change_end(&p.change) : err;
+    TRY(err_ignore(err, ERR_CANCELED));
+    return tree_change_end(&p.change);
 }

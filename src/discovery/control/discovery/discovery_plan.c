@@ -25,7 +25,9 @@ enum err discovery_locate(struct table_txn *txn, const struct registry_instance 
     enum err err = registry_is_outside(instance->node)
                        ? ERR_OK
                        : catalog_mode_for(txn, instance->service, instance->origin, &it.mode);
-    err = err == ERR_OK ? catalog_where_get(txn, instance->node, instance->id, &it.where) : err;
+    if (err == ERR_OK) {
+        err = catalog_where_get(txn, instance->node, instance->id, &it.where);
+    }
     it.moves = it.where.in_both || (it.where.source == CATALOG_SOFT) != (it.mode == REGISTRY_AP);
     *ret_it = it;
     return err;
@@ -100,7 +102,8 @@ static enum err add_moving_parts(struct planning *p, const struct discovery_comm
                                  enum registry_mode to)
 {
     if (!p->is_cut_off || command->kind == REGISTRY_CMD_SERVICE_DEREGISTER) {
-        TRY(add_part(p, command, DISCOVERY_FROM, to == REGISTRY_AP ? REGISTRY_CP : REGISTRY_AP));
+        const enum registry_mode from = to == REGISTRY_AP ? REGISTRY_CP : REGISTRY_AP;
+        TRY(add_part(p, command, DISCOVERY_FROM, from));
     }
     TRY(add_part(p, command, DISCOVERY_TO, to));
     return command->kind == REGISTRY_CMD_SERVICE_REGISTER ? add_part(p, command, DISCOVERY_ANEW, to)
@@ -142,7 +145,9 @@ static enum err add_removal(struct planning *p, const struct discovery_whereabou
     command.body = buf_bytes(&body);
     command.id = instance->id;
     command.service = instance->service;
-    err = err == ERR_OK ? add_parts_for(p, &command, it) : err;
+    if (err == ERR_OK) {
+        err = add_parts_for(p, &command, it);
+    }
     buf_done(&body);
     return err;
 }
@@ -160,12 +165,13 @@ static enum err free_check_id(void *context, struct bytes check_id)
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     if (check.instance_id.len > 0) {
-        err = registry_instance_on(p->txn, check.node, check.instance_id, &holder);
-        err = err == ERR_OK ? discovery_locate(p->txn, &holder, &it) : err;
+        TRY(registry_instance_on(p->txn, check.node, check.instance_id, &holder));
+        TRY(discovery_locate(p->txn, &holder, &it));
     }
-    return err != ERR_OK || (p->is_strong_alone && stays_strong(&it))
-               ? err
-               : add_removal(p, &it, &holder, check_id);
+    if (p->is_strong_alone && stays_strong(&it)) {
+        return ERR_OK;
+    }
+    return add_removal(p, &it, &holder, check_id);
 }
 
 /* ---- the command itself ---------------------------------------------------------------------- */
@@ -197,16 +203,20 @@ static enum err plan_registration(struct planning *p)
     struct registry_instance old;
     enum err err = catalog_mode_for(p->txn, subject->service, subject->origin, &anew.mode);
     note_service(p, subject->service, subject->origin, anew.mode);
-    err = err == ERR_OK ? registry_instance_on(p->txn, subject->node, subject->instance_id, &old)
-                        : err;
-    err = err == ERR_OK ? discovery_locate(p->txn, &old, &it) : err;
+    if (err == ERR_OK) {
+        err = registry_instance_on(p->txn, subject->node, subject->instance_id, &old);
+    }
+    if (err == ERR_OK) {
+        err = discovery_locate(p->txn, &old, &it);
+    }
     if (err == ERR_OK && bytes_eq_nocase(old.service, subject->service) && it.mode == anew.mode) {
         return add_command(p, &it);
     }
     if (err == ERR_OK && (it.moves || it.mode != anew.mode)) {
         err = add_removal(p, &it, &old, bytes_of(NULL, 0));
     }
-    return err == ERR_OK || err == ERR_NOT_FOUND ? add_command(p, &anew) : err;
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    return add_command(p, &anew);
 }
 
 static enum err add_override(void *context, const struct registry_instance *instance,
@@ -232,8 +242,12 @@ static enum err add_override(void *context, const struct registry_instance *inst
     buf_init(&body, SMALL_BODY_MAX);
     enum err err = registry_maintenance_encode(&maintenance, &body);
     command.body = buf_bytes(&body);
-    err = err == ERR_OK ? discovery_locate(p->txn, instance, &it) : err;
-    err = err == ERR_OK ? add_parts_for(p, &command, &it) : err;
+    if (err == ERR_OK) {
+        err = discovery_locate(p->txn, instance, &it);
+    }
+    if (err == ERR_OK) {
+        err = add_parts_for(p, &command, &it);
+    }
     buf_done(&body);
     return err;
 }
@@ -297,7 +311,9 @@ enum err discovery_plan(struct node_edge *edge, const struct discovery_command *
     p.command.service = p.subject.service;
     enum err err = node_peek(edge, CATALOG_GROUP, make_plan, &p);
     for (const struct discovery_part *part = plan->parts; part != NULL; part = part->next) {
-        err = err == ERR_OK && p.is_cut_off && part->map == REGISTRY_CP ? ERR_NO_LEADER : err;
+        if (err == ERR_OK && p.is_cut_off && part->map == REGISTRY_CP) {
+            err = ERR_NO_LEADER;
+        }
     }
     return err;
 }

@@ -121,7 +121,9 @@ static enum err encode_registration(struct tending *t, struct bytes held)
         }
     }
     buf_clear(&t->value);
-    err = err == ERR_OK ? registry_register_encode(&reg, &t->value) : err;
+    if (err == ERR_OK) {
+        err = registry_register_encode(&reg, &t->value);
+    }
     mem_free(checks);
     return err;
 }
@@ -168,11 +170,11 @@ static enum err copy_to_soft(void *context, struct table_txn *strong)
     if (soft_get(gossip_map(gossip), t->key) != NULL) {
         return ERR_OK; /* The catalog is behind, and the existing record may be a client's write. */
     }
-    enum err err = registry_entry_get(strong, t->instance->node, t->instance->id, &t->entry);
+    TRY(registry_entry_get(strong, t->instance->node, t->instance->id, &t->entry));
     const struct catalog_held held = {MOVER, buf_bytes(&t->entry)};
-    err = err == ERR_OK ? catalog_held_value(&held, &t->value) : err;
+    TRY(catalog_held_value(&held, &t->value));
     const struct soft_write write = {t->key, buf_bytes(&t->value), t->instance->lease_ms};
-    return err == ERR_OK ? soft_amend(gossip_map(gossip), gossip_now(gossip), &write) : err;
+    return soft_amend(gossip_map(gossip), gossip_now(gossip), &write);
 }
 
 static enum err drop_from_strong(struct tending *t)
@@ -324,7 +326,9 @@ static enum err tend_a_step(struct discovery *d)
         /* Wait until the catalog shows the results of the pending proposals. */
         return ERR_INCOMPLETE;
     }
-    TRY(d->cursor == 0 ? node_peek(d->edge, CATALOG_GROUP, tend_instances, d) : ERR_OK);
+    if (d->cursor == 0) {
+        TRY(node_peek(d->edge, CATALOG_GROUP, tend_instances, d));
+    }
     return loop_now(d->loop) >= d->settled_at ? node_peek(d->edge, CATALOG_GROUP, tend_records, d)
                                               : ERR_OK;
 }
@@ -395,7 +399,9 @@ void discovery_tend_open(struct discovery *d)
     d->members = (struct node_watch){.changed = on_catalog_member, .group = CATALOG_GROUP};
     d->listener.event = on_node_event;
     enum err err = node_watch_add(d->edge, &d->modes, TABLE_MODES, all, true);
-    err = err == ERR_OK ? node_watch_add(d->edge, &d->members, TABLE_MEMBERS, all, true) : err;
+    if (err == ERR_OK) {
+        err = node_watch_add(d->edge, &d->members, TABLE_MEMBERS, all, true);
+    }
     CHECK(err == ERR_OK); /* The controller thread stays far below the limit on watches. */
     node_listen(d->edge, &d->listener);
     list_init(&d->catching_up.link);

@@ -53,7 +53,8 @@ static enum err load_health(struct scratch *s, struct registry_entry *entry)
         }
         err = registry_entry_add(&check, &s->entry);
     }
-    return err == ERR_OK ? registry_entry_store(&s->apply, buf_bytes(&s->entry)) : err;
+    TRY(err);
+    return registry_entry_store(&s->apply, buf_bytes(&s->entry));
 }
 
 /* Loads the instance's AP record on `node` into the temporary registry. Loads nothing if the record
@@ -89,7 +90,9 @@ static enum err load_from_strong(void *context, struct table_txn *strong)
         return ERR_OK;
     }
     enum err err = registry_entry_get(strong, command->node, command->id, &s->entry);
-    err = err == ERR_OK ? registry_entry_store(&s->apply, buf_bytes(&s->entry)) : err;
+    if (err == ERR_OK) {
+        err = registry_entry_store(&s->apply, buf_bytes(&s->entry));
+    }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
@@ -102,7 +105,9 @@ static enum err load_namesakes(void *context, struct table_txn *catalog)
     enum err err = registry_id_node_after(catalog, s->command->id, node, &node);
     while (err == ERR_OK && node <= NODE_ID_MAX) {
         err = node != s->command->node ? load_instance(s, node) : ERR_OK;
-        err = err == ERR_OK ? registry_id_node_after(catalog, s->command->id, node, &node) : err;
+        if (err == ERR_OK) {
+            err = registry_id_node_after(catalog, s->command->id, node, &node);
+        }
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
@@ -124,7 +129,9 @@ static enum err save_instance(struct scratch *s, uint32_t node)
         err = registry_entry_open(held.entry, &entry);
         write.lease_ms = err == ERR_OK ? entry.instance.lease_ms : 0;
     }
-    err = err == ERR_OK || goes ? catalog_held_value(&held, &s->record) : err;
+    if (err == ERR_OK || goes) {
+        err = catalog_held_value(&held, &s->record);
+    }
     if (err != ERR_OK) {
         return err == ERR_FULL ? ERR_TOO_LARGE : err;
     }
@@ -146,7 +153,9 @@ static enum err apply_to_scratch(struct scratch *s)
     }
     s->apply.index++;
     *s->apply.result = (struct apply_result){.err = ERR_OK};
-    err = err == ERR_OK ? registry_apply(&s->apply, command->kind, command->body) : err;
+    if (err == ERR_OK) {
+        err = registry_apply(&s->apply, command->kind, command->body);
+    }
     /* Save a deregistration even if it was rejected: the instance's record may still be in transit
      * to this node. */
     bool is_saved =

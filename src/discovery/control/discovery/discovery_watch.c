@@ -385,7 +385,9 @@ static enum err survey_due(void *context, struct table_txn *txn)
         if (err == ERR_OK && watches_over(w, key)) {
             err = registry_service_instances(txn, key, false, survey_instance, &s);
         }
-        err = err == ERR_OK && s.accused > 0 ? survey_serving(&s) : err;
+        if (err == ERR_OK && s.accused > 0) {
+            err = survey_serving(&s);
+        }
         if (err != ERR_OK) {
             break;
         }
@@ -441,16 +443,16 @@ static enum err read_damping(void *context, struct table_txn *strong)
     uint64_t window_ms = 0;
     uint64_t hold_ms = 0;
     uint64_t tells = 0;
-    enum err err = setting_u64(strong, SETTING_FLAP_FAILURES, &falls);
-    err = err == ERR_OK ? setting_u64(strong, SETTING_FLAP_WINDOW_MS, &window_ms) : err;
-    err = err == ERR_OK ? setting_u64(strong, SETTING_FLAP_HOLD_MS, &hold_ms) : err;
-    err = err == ERR_OK ? setting_u64(strong, SETTING_SHOW_EJECTED, &tells) : err;
+    TRY(setting_u64(strong, SETTING_FLAP_FAILURES, &falls));
+    TRY(setting_u64(strong, SETTING_FLAP_WINDOW_MS, &window_ms));
+    TRY(setting_u64(strong, SETTING_FLAP_HOLD_MS, &hold_ms));
+    TRY(setting_u64(strong, SETTING_SHOW_EJECTED, &tells));
     /* Binaries of feature level 1 would not show the remarks. */
-    if (err == ERR_OK && node_level(w->discovery->node) > LEVEL_FIRST) {
+    if (node_level(w->discovery->node) > LEVEL_FIRST) {
         w->cfg = (struct flap_cfg){(uint32_t)falls, CLK_MS(window_ms), CLK_MS(hold_ms)};
         w->tells_ejected = tells != 0;
     }
-    return err;
+    return ERR_OK;
 }
 
 static enum err count_alive(void *context, const struct member *member)
@@ -502,7 +504,9 @@ void discovery_watch_tick(struct discovery *d)
 {
     struct discovery_watch *w = d->watch;
     enum err err = node_peek(d->edge, 0, read_damping, w);
-    err = err == ERR_OK ? node_peek(d->edge, CATALOG_GROUP, read_alive, w) : err;
+    if (err == ERR_OK) {
+        err = node_peek(d->edge, CATALOG_GROUP, read_alive, w);
+    }
     discovery_ejections_forget(&w->ejections);
     if (err == ERR_OK && w->tells_ejected) {
         discovery_ejections_hear(&w->ejections, d->edge);

@@ -109,7 +109,9 @@ static void end_part(void *self)
     if (err == ERR_OK && part->answers && part->role == DISCOVERY_ALONE &&
         run->plan.service_len > 0) {
         err = node_peek(run->edge, CATALOG_GROUP, follow_new_mode, run);
-        err = err == ERR_OK ? err : ERR_UNKNOWN;
+        if (err != ERR_OK) {
+            err = ERR_UNKNOWN;
+        }
     }
     if (err == ERR_OK && part->next != NULL &&
         (part->next->role != DISCOVERY_ANEW || !has_succeeded(run))) {

@@ -73,12 +73,14 @@ static enum err follow_alias(struct table_txn *txn, struct aliased *aliased)
     enum err err = def->alias_node.len > 0 ? external_node_any_find(txn, def->alias_node, &member)
                                            : catalog_member(txn, aliased->alias->node, &member);
     aliased->sees_node = alias_may_read(aliased, ACCESS_NODE, member.name);
-    err = err == ERR_OK && def->alias_node.len > 0 && !aliased->sees_node ? ERR_NOT_FOUND : err;
+    if (err == ERR_OK && def->alias_node.len > 0 && !aliased->sees_node) {
+        err = ERR_NOT_FOUND;
+    }
     if (err == ERR_OK && def->alias_service.len > 0) {
         err = registry_instance_on(txn, member.node, def->alias_service, &instance);
-        err = err == ERR_OK && !alias_may_read(aliased, ACCESS_SERVICE, instance.service)
-                  ? ERR_NOT_FOUND
-                  : err;
+        if (err == ERR_OK && !alias_may_read(aliased, ACCESS_SERVICE, instance.service)) {
+            err = ERR_NOT_FOUND;
+        }
     }
     if (err == ERR_NOT_FOUND) {
         aliased->status = REGISTRY_CRITICAL;
@@ -163,7 +165,9 @@ static void on_alias_time(struct loop_timer *timer)
      * evaluate the aliases once more afterwards. */
     bool again = health->told_of_tokens > 0;
     enum err err = again ? node_peek(health->edge, 0, peek_tokens_shown, health) : ERR_OK;
-    err = err == ERR_OK ? node_peek(health->edge, CATALOG_GROUP, judge_aliases, health) : err;
+    if (err == ERR_OK) {
+        err = node_peek(health->edge, CATALOG_GROUP, judge_aliases, health);
+    }
     if (health->aliases_ask && node_callers(health->edge) == NULL) {
         token_cache_open(health->edge);
     }

@@ -20,7 +20,9 @@ enum err query_controller_fill(struct prepared_query *query, struct bytes asked,
     enum err err = ERR_OK;
     if (query->expression.len > 0) {
         err = regex_compile(query->expression, arena, &regex, note);
-        err = err == ERR_OK ? regex_search(regex, asked, &steps, &found) : err;
+        if (err == ERR_OK) {
+            err = regex_search(regex, asked, &steps, &found);
+        }
     }
     if (err == ERR_BAD_INPUT) {
         return err_note_wrap(note, err, "Bad Regexp");
@@ -31,7 +33,8 @@ enum err query_controller_fill(struct prepared_query *query, struct bytes asked,
     for (size_t i = 0; found && i < PREPARED_QUERY_GROUPS_MAX; i++) {
         variables.groups[i] = regex_group(regex, asked, i);
     }
-    return err == ERR_OK ? prepared_query_fill(query, &variables, arena, note) : err;
+    TRY(err);
+    return prepared_query_fill(query, &variables, arena, note);
 }
 
 struct query_finding {
@@ -66,9 +69,11 @@ enum err query_controller_resolve(struct node_edge *edge, struct bytes asked, st
         return err_note_set(note, err,
                             "prepared query templates can only be resolved up by name, not by ID");
     }
-    return err == ERR_OK && ret_query->is_template
-               ? query_controller_fill(ret_query, asked, arena, note)
-               : err;
+    TRY(err);
+    if (ret_query->is_template) {
+        return query_controller_fill(ret_query, asked, arena, note);
+    }
+    return ERR_OK;
 }
 
 /* ---- selecting instances --------------------------------------------------------------------- */

@@ -197,11 +197,10 @@ static enum err count_node(struct apply *a, uint32_t node, bool comes)
 {
     uint8_t row[2 * sizeof(uint32_t)];
     struct node_counts counts;
-    enum err err = counts_get(a->txn, &counts);
+    TRY(counts_get(a->txn, &counts));
     put_u32(row, node > counts.highest ? node : counts.highest);
     put_u32(row + sizeof(uint32_t), comes ? counts.count + 1 : counts.count - 1);
-    return err == ERR_OK ? table_put(a->txn, TABLE_NODES, COUNTS_KEY, bytes_of(row, sizeof(row)))
-                         : err;
+    return table_put(a->txn, TABLE_NODES, COUNTS_KEY, bytes_of(row, sizeof(row)));
 }
 
 enum err external_node_next_number(struct table_txn *txn, uint32_t *ret_node)
@@ -274,8 +273,12 @@ enum err external_node_store(struct apply *a, const struct external_node_node *n
     bool is_renamed = external_node_get(a->txn, node->node, &old, NULL) == ERR_OK &&
                       !bytes_eq(old.name, node->name);
     enum err err = is_renamed ? forget_coordinate(a, node->node) : ERR_OK;
-    err = err == ERR_OK ? unlist_node(a, node->node) : err;
-    err = err == ERR_NOT_FOUND ? count_node(a, node->node, true) : err;
+    if (err == ERR_OK) {
+        err = unlist_node(a, node->node);
+    }
+    if (err == ERR_NOT_FOUND) {
+        err = count_node(a, node->node, true);
+    }
     TRY(err);
     TRY(list_node(a, EXTERNAL_NODE_BY_NAME, node->name, node->node));
     TRY(list_node(a, EXTERNAL_NODE_BY_ID, node->id, node->node));
@@ -291,9 +294,9 @@ enum err external_node_remove(struct apply *a, uint32_t node)
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    err = count_node(a, node, false);
-    err = err == ERR_OK ? forget_coordinate(a, node) : err;
-    return err == ERR_OK ? apply_delete(a, TABLE_NODES, key_of_number(node, key)) : err;
+    TRY(count_node(a, node, false));
+    TRY(forget_coordinate(a, node));
+    return apply_delete(a, TABLE_NODES, key_of_number(node, key));
 }
 
 enum err external_node_apply(struct apply *a, uint16_t kind, struct bytes body)
@@ -302,7 +305,10 @@ enum err external_node_apply(struct apply *a, uint16_t kind, struct bytes body)
     struct external_node_node node;
     uint32_t other = 0;
     const char *reason = "the row of a node is malformed";
-    TRY(kind == EXTERNAL_NODE_CMD_AGAIN ? apply_body_open(body, &r) : ERR_UNSUPPORTED);
+    if (kind != EXTERNAL_NODE_CMD_AGAIN) {
+        return ERR_UNSUPPORTED;
+    }
+    TRY(apply_body_open(body, &r));
     if (external_node_decode(body, &node) != ERR_OK || !registry_is_outside(node.node) ||
         external_node_check(&node, &reason) != ERR_OK) {
         return apply_refuse(a, ERR_BAD_INPUT, reason);
@@ -310,8 +316,8 @@ enum err external_node_apply(struct apply *a, uint16_t kind, struct bytes body)
     enum err err = external_node_number_by_name(a->txn, node.name, &other);
     err = err == ERR_NOT_FOUND ? external_node_number_by_id(a->txn, node.id, &other) : err;
     if (err != ERR_NOT_FOUND) {
-        return err == ERR_OK ? apply_refuse_about(a, ERR_EXISTS, "a node is there twice", node.name)
-                             : err;
+        TRY(err);
+        return apply_refuse_about(a, ERR_EXISTS, "a node is there twice", node.name);
     }
     node.create_index = a->index;
     node.modify_index = a->index;
@@ -332,5 +338,6 @@ enum err external_node_registry_apply(struct apply *a, uint16_t kind, struct byt
     if (err == ERR_NOT_FOUND) {
         return apply_refuse(a, err, "its node has just been removed");
     }
-    return err == ERR_OK ? registry_apply(a, kind, body) : err;
+    TRY(err);
+    return registry_apply(a, kind, body);
 }

@@ -43,8 +43,8 @@ enum err external_node_any_find(struct table_txn *txn, struct bytes name, struct
     if (err != ERR_NOT_FOUND) {
         return err;
     }
-    err = external_node_number_by_name(txn, name, &node);
-    return err == ERR_OK ? external_node_any_get(txn, node, ret_member) : err;
+    TRY(external_node_number_by_name(txn, name, &node));
+    return external_node_any_get(txn, node, ret_member);
 }
 
 /* ---- iterating over all nodes by name -------------------------------------------------------- */
@@ -94,9 +94,10 @@ static enum err visit_number(const struct name_merge *merge, uint32_t node)
 {
     struct member member;
     enum err err = external_node_any_get(merge->txn, node, &member);
-    return err == ERR_OK          ? merge->visit(merge->context, &member)
-           : err == ERR_NOT_FOUND ? ERR_CORRUPT
-                                  : err;
+    if (err == ERR_OK) {
+        return merge->visit(merge->context, &member);
+    }
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
 /* Visits the remaining members that sort before `key`, or all remaining members if `key` is

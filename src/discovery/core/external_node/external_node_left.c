@@ -39,7 +39,9 @@ static enum err left_keep_bound(struct apply *a)
             (void)external_node_key_of(&oldest, EXTERNAL_NODE_LEFT_LETTER, node.name);
         }
         count++;
-        err = err == ERR_OK ? table_scan_next(&scan) : err;
+        if (err == ERR_OK) {
+            err = table_scan_next(&scan);
+        }
     }
     table_scan_end(&scan);
     if (err != ERR_NOT_FOUND) {
@@ -62,7 +64,8 @@ enum err external_node_left_note(struct apply *a, uint32_t node)
                                             .modify_index = a->index};
     struct writer w = writer_from_start(a->record);
     write_u64(&w, a->time_ms);
-    TRY(w.err == ERR_OK ? external_node_encode(&bare, a->record) : w.err);
+    TRY(w.err);
+    TRY(external_node_encode(&bare, a->record));
     struct bytes name = external_node_key_of(&key, EXTERNAL_NODE_LEFT_LETTER, old.name);
     TRY(apply_put(a, TABLE_NODES, name, buf_bytes(a->record)));
     return left_keep_bound(a);
@@ -127,7 +130,11 @@ enum err external_node_left_each(struct table_txn *txn, clk_ms now_ms, member_vi
     while (err == ERR_OK && scanned == ERR_OK) {
         struct member member;
         err = left_as_member(txn, scan.value, now_ms, &member);
-        err = err == ERR_OK ? visit(context, &member) : err == ERR_NOT_FOUND ? ERR_OK : err;
+        if (err == ERR_OK) {
+            err = visit(context, &member);
+        } else if (err == ERR_NOT_FOUND) {
+            err = ERR_OK;
+        }
         scanned = table_scan_next(&scan);
     }
     table_scan_end(&scan);

@@ -194,7 +194,8 @@ static enum err add_session(struct apply *a, struct reader *r, uint8_t version, 
     }
     enum err err = lock_row_get(a->txn, lock_number(&session.id), &other, NULL);
     if (err != ERR_NOT_FOUND) {
-        return err == ERR_OK ? apply_refuse(a, ERR_EXISTS, "another session has this id") : err;
+        TRY(err);
+        return apply_refuse(a, ERR_EXISTS, "another session has this id");
     }
     err = lock_count(a->txn, &count);
     if (err == ERR_OK && count >= LOCK_SESSIONS_MAX) {
@@ -204,8 +205,9 @@ static enum err add_session(struct apply *a, struct reader *r, uint8_t version, 
     }
     session.create_index = a->index;
     session.ended_ms = session.ended_ms > a->time_ms ? a->time_ms : session.ended_ms;
-    err = err == ERR_OK ? lock_u64_put(a, LOCK_ROW_COUNT, count + 1) : err;
-    return err == ERR_OK ? lock_session_store(a, &session) : err;
+    TRY(err);
+    TRY(lock_u64_put(a, LOCK_ROW_COUNT, count + 1));
+    return lock_session_store(a, &session);
 }
 
 static enum err apply_session_end(struct apply *a, struct reader *r)
@@ -221,7 +223,9 @@ static enum err apply_session_end(struct apply *a, struct reader *r)
     if (err == ERR_OK && epoch != 0 && epoch != keeper.epoch) {
         return apply_refuse(a, ERR_CONFLICT, "another node now manages the sessions");
     }
-    err = err == ERR_OK ? lock_end(a, number, &left) : err;
+    if (err == ERR_OK) {
+        err = lock_end(a, number, &left);
+    }
     a->result->value = table_is_spent(&left) ? LOCK_UNFINISHED : 0;
     return err;
 }

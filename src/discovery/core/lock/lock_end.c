@@ -27,27 +27,29 @@ static enum err part_with_key(struct apply *a, const struct parting *parting, st
     table_spend(left, 0, record.value.len);
     if (parting->deletes) {
         err = lock_key_write(&apart, key, NULL);
-        err = err == ERR_OK ? kv_get(a->txn, key, &record) : err;
+        if (err == ERR_OK) {
+            err = kv_get(a->txn, key, &record);
+        }
     }
     if (err == ERR_OK) {
         verdict.err = ERR_OK;
         record.session = bytes_of(NULL, 0);
         err = lock_key_write(&apart, key, &record);
     }
-    return err == ERR_OK || err == ERR_NOT_FOUND ? lock_delay_set(a, key, parting->delay_until_ms)
-                                                 : err;
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    return lock_delay_set(a, key, parting->delay_until_ms);
 }
 
 static enum err forget_session(struct apply *a, uint64_t number)
 {
     struct lock_key key;
     uint64_t count = 0;
-    enum err err = lock_count(a->txn, &count);
-    err = err == ERR_OK ? lock_u64_put(a, LOCK_ROW_COUNT, count - 1) : err;
+    TRY(lock_count(a->txn, &count));
+    TRY(lock_u64_put(a, LOCK_ROW_COUNT, count - 1));
     lock_key_numbered(&key, LOCK_ROW_ENDING, number);
-    err = err == ERR_OK ? table_delete(a->txn, TABLE_LOCKS, lock_key_bytes(&key)) : err;
+    TRY(table_delete(a->txn, TABLE_LOCKS, lock_key_bytes(&key)));
     lock_key_session(&key, number);
-    return err == ERR_OK ? table_delete(a->txn, TABLE_LOCKS, lock_key_bytes(&key)) : err;
+    return table_delete(a->txn, TABLE_LOCKS, lock_key_bytes(&key));
 }
 
 static enum err begin_ending(struct apply *a, struct bytes row, struct lock_session *session)
@@ -62,7 +64,9 @@ static enum err begin_ending(struct apply *a, struct bytes row, struct lock_sess
         ending.ended_ms = a->time_ms > 0 ? a->time_ms : 1;
         session->ended_ms = ending.ended_ms;
         err = lock_session_store(a, &ending);
-        err = err == ERR_OK ? prepared_query_session_ends(a, &ending.id) : err;
+        if (err == ERR_OK) {
+            err = prepared_query_session_ends(a, &ending.id);
+        }
     }
     buf_done(&copy);
     return err;
@@ -92,7 +96,9 @@ enum err lock_end(struct apply *a, uint64_t number, struct table_allowance *left
         if (err == ERR_NOT_FOUND) {
             return forget_session(a, number);
         }
-        err = err == ERR_OK ? part_with_key(a, &parting, key, left) : err;
+        if (err == ERR_OK) {
+            err = part_with_key(a, &parting, key, left);
+        }
     }
     return err;
 }
@@ -154,7 +160,9 @@ enum err lock_is_untidy(struct table_txn *txn, bool *ret_untidy)
     enum err err = first_ending(txn, &number);
     if (err == ERR_NOT_FOUND) {
         err = table_applied_time(txn, &now_ms);
-        err = err == ERR_OK ? lock_delay_over(txn, now_ms, room, &key) : err;
+        if (err == ERR_OK) {
+            err = lock_delay_over(txn, now_ms, room, &key);
+        }
     }
     *ret_untidy = err == ERR_OK;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -172,7 +180,9 @@ static enum err tidy_one_lock(struct apply *a, struct table_allowance *left)
         err = lock_end(a, number, left);
     } else if (err == ERR_NOT_FOUND) {
         err = lock_delay_over(a->txn, a->time_ms, room, &key);
-        err = err == ERR_OK ? lock_delay_forget(a, key) : err;
+        if (err == ERR_OK) {
+            err = lock_delay_forget(a, key);
+        }
     }
     table_spend(left, err == ERR_OK ? 1 : 0, 0);
     return err;

@@ -99,7 +99,9 @@ static enum err judge_claim(struct apply *a, uint16_t kind, const struct lock_cl
     bool acquires = kind == LOCK_CMD_ACQUIRE;
     enum err err =
         acquires ? lock_u64_get(a->txn, delay_key_of(&room, claim->key), &until_ms) : ERR_OK;
-    err = err == ERR_OK ? lock_session_get(a->txn, &claim->session, &session) : err;
+    if (err == ERR_OK) {
+        err = lock_session_get(a->txn, &claim->session, &session);
+    }
     bool holds = access_id_parse(holder, &held_by) && access_id_eq(&held_by, &claim->session);
     if (until_ms > a->time_ms) {
         *ret_outcome = LOCK_DELAYED;

@@ -108,11 +108,11 @@ enum err lock_row_get(struct table_txn *txn, uint64_t number, struct lock_sessio
     struct lock_key key;
     struct bytes row;
     lock_key_session(&key, number);
-    enum err err = table_get(txn, TABLE_LOCKS, lock_key_bytes(&key), &row);
-    if (err == ERR_OK && ret_row != NULL) {
+    TRY(table_get(txn, TABLE_LOCKS, lock_key_bytes(&key), &row));
+    if (ret_row != NULL) {
         *ret_row = row;
     }
-    return err == ERR_OK ? session_of_row(txn, row, ret_session) : err;
+    return session_of_row(txn, row, ret_session);
 }
 
 enum err lock_u64_get(struct table_txn *txn, struct bytes key, uint64_t *ret_value)

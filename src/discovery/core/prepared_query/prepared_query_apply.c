@@ -59,9 +59,9 @@ static enum err set_query_rows(struct apply *a, const struct prepared_query *que
         }
     }
     put_u32(row, there ? count + 1 : count - 1);
-    err = err == ERR_OK ? table_put(a->txn, TABLE_QUERIES, COUNT_KEY, bytes_of(row, sizeof(row)))
-                        : err;
-    return err == ERR_OK ? apply_area_bump(a, APPLY_AREA_QUERIES) : err;
+    TRY(err);
+    TRY(table_put(a->txn, TABLE_QUERIES, COUNT_KEY, bytes_of(row, sizeof(row))));
+    return apply_area_bump(a, APPLY_AREA_QUERIES);
 }
 
 /* Removes a query and its index rows. Returns ERR_NOT_FOUND if the query does not exist. */
@@ -72,7 +72,9 @@ static enum err remove_query(struct apply *a, const struct access_id *id)
     TRY(prepared_query_get(a->txn, id, &query));
     prepared_query_key_of_ids(&key, PREPARED_QUERY_ROW_QUERY, id, NULL);
     enum err err = set_query_rows(a, &query, false);
-    err = err == ERR_OK ? apply_delete(a, TABLE_QUERIES, prepared_query_key_bytes(&key)) : err;
+    if (err == ERR_OK) {
+        err = apply_delete(a, TABLE_QUERIES, prepared_query_key_bytes(&key));
+    }
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
@@ -121,10 +123,12 @@ static enum err judge_query_session(struct apply *a, const struct prepared_query
     if (err == ERR_NOT_FOUND) {
         return refuse_query_id(a, "invalid session \"", &query->session, "\"");
     }
-    err = err == ERR_OK ? queries_of_session(a->txn, &query->session, &bound) : err;
-    return err == ERR_OK && is_new && bound.count == PREPARED_QUERY_OF_SESSION_MAX
-               ? apply_refuse(a, ERR_FULL, "a session has at most 256 prepared queries")
-               : err;
+    TRY(err);
+    TRY(queries_of_session(a->txn, &query->session, &bound));
+    if (is_new && bound.count == PREPARED_QUERY_OF_SESSION_MAX) {
+        return apply_refuse(a, ERR_FULL, "a session has at most 256 prepared queries");
+    }
+    return ERR_OK;
 }
 
 static enum err judge_query_name(struct apply *a, const struct prepared_query *query)
@@ -193,16 +197,17 @@ static enum err put_query(struct apply *a, bool is_update, struct bytes body,
         return err;
     }
     err = is_update ? set_query_rows(a, &old, false) : ERR_OK;
-    err = err == ERR_OK ? set_query_rows(a, &query, true) : err;
+    if (err == ERR_OK) {
+        err = set_query_rows(a, &query, true);
+    }
     struct writer w = writer_from_start(a->record);
     write_u64(&w, old.create_index);
     write_u64(&w, a->index);
     write_raw(&w, body);
     prepared_query_key_of_ids(&key, PREPARED_QUERY_ROW_QUERY, &query.id, NULL);
-    err = err == ERR_OK ? w.err : err;
-    return err == ERR_OK
-               ? apply_put(a, TABLE_QUERIES, prepared_query_key_bytes(&key), buf_bytes(a->record))
-               : err;
+    TRY(err);
+    TRY(w.err);
+    return apply_put(a, TABLE_QUERIES, prepared_query_key_bytes(&key), buf_bytes(a->record));
 }
 
 enum err prepared_query_apply(struct apply *a, uint16_t kind, struct bytes body,

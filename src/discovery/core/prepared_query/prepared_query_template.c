@@ -100,7 +100,9 @@ static enum err fill_list(struct filling *f, struct prepared_query *query,
                             : registry_tag_add(&to, pair.value, &items);
         }
     }
-    err = err == ERR_OK ? keep_filled(f, buf_bytes(&items), &to.items) : err;
+    if (err == ERR_OK) {
+        err = keep_filled(f, buf_bytes(&items), &to.items);
+    }
     query->lists[which] = to;
     buf_done(&items);
     return err;
@@ -115,7 +117,9 @@ enum err prepared_query_fill(struct prepared_query *query,
         .variables = variables, .prefix = query->name, .arena = arena, .note = note};
     buf_init(&f.text, PREPARED_QUERY_BODY_MAX);
     enum err err = fill_field(&f, &query->service);
-    err = err == ERR_OK ? fill_field(&f, &query->near) : err;
+    if (err == ERR_OK) {
+        err = fill_field(&f, &query->near);
+    }
     for (size_t i = 0; i < PREPARED_QUERY_LISTS && err == ERR_OK; i++) {
         err = fill_list(&f, query, (enum prepared_query_list)i);
     }

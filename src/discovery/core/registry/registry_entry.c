@@ -32,16 +32,19 @@ enum err registry_entry_begin(const struct registry_instance *instance, struct b
     enum err err = ERR_OK;
     buf_clear(to);
     size_t begin = open_row(to, &err);
-    return close_row(to, begin, err == ERR_OK ? registry_instance_row(instance, to) : err);
+    TRY(err);
+    return close_row(to, begin, registry_instance_row(instance, to));
 }
 
 enum err registry_entry_add(const struct registry_check *check, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_blob(&w, check->id);
-    enum err err = w.err;
-    size_t begin = err == ERR_OK ? open_row(to, &err) : 0;
-    return close_row(to, begin, err == ERR_OK ? registry_check_row(check, to) : err);
+    TRY(w.err);
+    enum err err = ERR_OK;
+    size_t begin = open_row(to, &err);
+    TRY(err);
+    return close_row(to, begin, registry_check_row(check, to));
 }
 
 static enum err add_own_check(void *context, const struct registry_check *check)
@@ -116,12 +119,13 @@ enum err registry_check_set(struct apply *a, const struct registry_check *given)
         return err == ERR_NOT_FOUND ? registry_check_changed(a, &check, NULL) : err;
     }
     registry_place_of(&place, &old);
-    err = registry_check_is_stored(a, &check, &same);
-    if (err == ERR_OK && !same) {
-        /* The check may have belonged to another instance. */
-        err = registry_touch_check(a, &place);
+    TRY(registry_check_is_stored(a, &check, &same));
+    if (same) {
+        return ERR_OK;
     }
-    return err == ERR_OK && !same ? registry_check_changed(a, &check, &place) : err;
+    /* The check may have belonged to another instance. */
+    TRY(registry_touch_check(a, &place));
+    return registry_check_changed(a, &check, &place);
 }
 
 enum err registry_check_unset(struct apply *a, uint32_t node, struct bytes check_id)
@@ -133,8 +137,8 @@ enum err registry_check_unset(struct apply *a, uint32_t node, struct bytes check
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     registry_place_of(&place, &old);
-    err = registry_check_remove(a, &place);
-    return err == ERR_OK ? registry_touch_check(a, &place) : err;
+    TRY(registry_check_remove(a, &place));
+    return registry_touch_check(a, &place);
 }
 
 enum err registry_entry_remove(struct apply *a, uint32_t node, struct bytes id)
@@ -175,8 +179,8 @@ static enum err set_instance(struct apply *a, struct registry_instance *instance
     if (err != ERR_OK || same) {
         return err;
     }
-    err = registry_instance_store(a, instance, &was);
-    return err == ERR_OK ? registry_touch_service(a, service_key, instance->service) : err;
+    TRY(registry_instance_store(a, instance, &was));
+    return registry_touch_service(a, service_key, instance->service);
 }
 
 static enum err count_place(struct apply *a, const struct registry_place *place, void *context)

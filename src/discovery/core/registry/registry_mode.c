@@ -43,7 +43,9 @@ enum err registry_mode_again_encode(struct bytes key, struct bytes row, struct b
 {
     enum registry_mode mode = REGISTRY_MODE_NONE;
     enum err err = mode_of_row(row, &mode);
-    err = err == ERR_OK ? registry_mode_encode(key, mode, to) : err;
+    if (err == ERR_OK) {
+        err = registry_mode_encode(key, mode, to);
+    }
     return err == ERR_BAD_INPUT || err == ERR_TOO_LARGE ? ERR_CORRUPT : err;
 }
 
@@ -59,7 +61,8 @@ enum err registry_mode_get(struct table_txn *txn, struct bytes service,
         *ret_mode = REGISTRY_MODE_NONE;
         return ERR_OK;
     }
-    return err == ERR_OK ? mode_of_row(row, ret_mode) : err;
+    TRY(err);
+    return mode_of_row(row, ret_mode);
 }
 
 static enum err count_modes(struct table_txn *txn, uint32_t *ret_count)
@@ -83,10 +86,10 @@ enum err registry_apply_mode(struct apply *a, struct reader *r, uint8_t version)
         !registry_service_key(service, &key)) {
         return registry_malformed(a);
     }
-    enum err err = registry_mode_get(a->txn, service, &old);
-    err = err == ERR_OK ? count_modes(a->txn, &count) : err;
-    if (err != ERR_OK || old == (enum registry_mode)mode) {
-        return err;
+    TRY(registry_mode_get(a->txn, service, &old));
+    TRY(count_modes(a->txn, &count));
+    if (old == (enum registry_mode)mode) {
+        return ERR_OK;
     }
     if (old == REGISTRY_MODE_NONE && count == REGISTRY_MODES_MAX) {
         return apply_refuse(a, ERR_FULL, "at most 65536 services have a mode of their own");
@@ -97,9 +100,11 @@ enum err registry_apply_mode(struct apply *a, struct reader *r, uint8_t version)
                      : mode == REGISTRY_MODE_NONE ? count - 1
                                                   : count);
     a->result->value = 1;
-    TRY(mode == REGISTRY_MODE_NONE
-            ? apply_delete(a, TABLE_MODES, registry_part_bytes(&key))
-            : apply_put(a, TABLE_MODES, registry_part_bytes(&key), bytes_of(row, sizeof(row))));
+    if (mode == REGISTRY_MODE_NONE) {
+        TRY(apply_delete(a, TABLE_MODES, registry_part_bytes(&key)));
+    } else {
+        TRY(apply_put(a, TABLE_MODES, registry_part_bytes(&key), bytes_of(row, sizeof(row))));
+    }
     return apply_put(a, TABLE_INDEXES, bytes_of(modes_count_key, 1),
                      bytes_of(counted, sizeof(counted)));
 }

@@ -94,7 +94,10 @@ enum err registry_check_ids(uint16_t kind, struct bytes body, registry_id_fn *vi
         if (check.id.len == 0) {
             check.id = registry_generated_id(instance.id, number, count, id);
         }
-        TRY(reader_ok(&r) ? visit(context, check.id) : ERR_BAD_INPUT);
+        if (!reader_ok(&r)) {
+            return ERR_BAD_INPUT;
+        }
+        TRY(visit(context, check.id));
     }
     return ERR_OK;
 }

@@ -44,7 +44,9 @@ static enum err set_path(struct page_asking *page, size_t kept, struct bytes mor
 {
     page->path.len = kept;
     bool lacks_slash = kept == 0 && !bytes_has_prefix(more, BYTES_LITERAL("/"));
-    TRY(lacks_slash ? buf_append(&page->path, BYTES_LITERAL("/")) : ERR_OK);
+    if (lacks_slash) {
+        TRY(buf_append(&page->path, BYTES_LITERAL("/")));
+    }
     return buf_append(&page->path, more);
 }
 

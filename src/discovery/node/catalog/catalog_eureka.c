@@ -138,9 +138,11 @@ enum err catalog_number_block(struct catalog *c, uint32_t first, struct bytes id
     }
     err = table_each(c->a.txn, TABLE_SOURCES, prefix, number_record, &n);
     n.takes_any = true;
-    return err == ERR_OK && n.has_rest
-               ? table_each(c->a.txn, TABLE_SOURCES, prefix, number_record, &n)
-               : err;
+    TRY(err);
+    if (n.has_rest) {
+        return table_each(c->a.txn, TABLE_SOURCES, prefix, number_record, &n);
+    }
+    return ERR_OK;
 }
 
 enum err catalog_find_stale(struct catalog *c, uint32_t first, struct bytes id,

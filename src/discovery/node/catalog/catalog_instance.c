@@ -107,7 +107,9 @@ static struct bytes expired_output(struct catalog *c, uint64_t ttl_ms, struct by
         const size_t kept = text_truncate(note, REGISTRY_OUTPUT_KEPT - c->text.len).len;
         note = registry_output_shorten(note, kept, shortened);
     }
-    err = err == ERR_OK ? buf_append(&c->text, note) : err;
+    if (err == ERR_OK) {
+        err = buf_append(&c->text, note);
+    }
     CHECK(err == ERR_OK);
     return buf_bytes(&c->text);
 }
@@ -398,12 +400,16 @@ static enum err make_of_sources(struct catalog *c, uint32_t node, struct bytes i
     if (err == ERR_NOT_FOUND) {
         return unmake_instance(c, node, id);
     }
-    err = err == ERR_OK ? make_entry(c, source, where.lease) : err;
+    TRY(err);
+    TRY(make_entry(c, source, where.lease));
     const uint64_t made = c->made;
-    err = err == ERR_OK ? tell_losers(c, source) : err;
-    err = err == ERR_OK ? registry_entry_store(&c->a, buf_bytes(&c->entry)) : err;
-    err = err == ERR_OK ? catalog_place_set(c, &source.instance, where) : err;
-    return err == ERR_OK && c->made != made ? catalog_tell(c, node, id) : err;
+    TRY(tell_losers(c, source));
+    TRY(registry_entry_store(&c->a, buf_bytes(&c->entry)));
+    TRY(catalog_place_set(c, &source.instance, where));
+    if (c->made == made) {
+        return ERR_OK;
+    }
+    return catalog_tell(c, node, id);
 }
 
 /* Rebuilds all Eureka instances with this id in a block, since adding or removing an instance may
@@ -416,13 +422,17 @@ static enum err make_eureka_block(struct catalog *c, uint32_t first, struct byte
     enum err err = catalog_number_block(c, first, id, &block);
     while (err == ERR_OK && (err = catalog_find_stale(c, first, id, &block, &stale)) == ERR_OK) {
         err = unmake_instance(c, stale, id);
-        err = err == ERR_OK ? catalog_number_block(c, first, id, &block) : err;
+        if (err == ERR_OK) {
+            err = catalog_number_block(c, first, id, &block);
+        }
     }
     err = err == ERR_NOT_FOUND ? ERR_OK : err;
     for (uint32_t at = block.low; at < block.high && err == ERR_OK; at++) {
         if (block.at[at].service.len > 0) {
             err = at > block.low ? catalog_number_block(c, first, id, &block) : ERR_OK;
-            err = err == ERR_OK ? make_of_sources(c, first + at, id, block.at[at].row) : err;
+            if (err == ERR_OK) {
+                err = make_of_sources(c, first + at, id, block.at[at].row);
+            }
         }
     }
     return err;
@@ -442,7 +452,8 @@ enum err catalog_make_instance(struct catalog *c, uint32_t node, struct bytes id
         return make_eureka_block(c, catalog_eureka_block(node), id);
     }
     enum err err = table_get(c->a.txn, TABLE_SOURCES, catalog_key(&about, key), &row);
-    return err == ERR_OK || err == ERR_NOT_FOUND ? make_of_sources(c, node, id, row) : err;
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    return make_of_sources(c, node, id, row);
 }
 
 static enum err make_instance_of(struct catalog *c, const struct registry_check *check)
@@ -457,14 +468,17 @@ static enum err make_node_check(struct catalog *c, uint32_t node, struct bytes c
                                 struct registry_check *check)
 {
     const uint64_t made = c->made;
-    enum err err = check != NULL ? judge_check(c, check) : ERR_OK;
     if (check != NULL) {
-        err = err == ERR_OK ? registry_check_keep(check, &c->entry) : err;
-        err = err == ERR_OK ? registry_check_set(&c->a, check) : err;
+        TRY(judge_check(c, check));
+        TRY(registry_check_keep(check, &c->entry));
+        TRY(registry_check_set(&c->a, check));
     } else {
-        err = registry_check_unset(&c->a, node, check_id);
+        TRY(registry_check_unset(&c->a, node, check_id));
     }
-    return err == ERR_OK && c->made != made ? catalog_tell(c, node, bytes_of(NULL, 0)) : err;
+    if (c->made == made) {
+        return ERR_OK;
+    }
+    return catalog_tell(c, node, bytes_of(NULL, 0));
 }
 
 enum err catalog_make_check(struct catalog *c, uint32_t node, struct bytes check_id)

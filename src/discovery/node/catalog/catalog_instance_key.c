@@ -35,9 +35,12 @@ enum err catalog_instance_key_visit(struct table_txn *txn,
             ? registry_instance_get(txn, instance_key->service, instance_key->apart,
                                     instance_key->id, &instance)
             : registry_instance_first(txn, instance_key->service, instance_key->id, &instance);
-    err = err == ERR_OK && catalog_apart(&instance) != instance_key->apart ? ERR_NOT_FOUND : err;
-    err = err == ERR_OK ? registry_instance_status(txn, &instance, &status) : err;
-    return err == ERR_OK ? visit(context, &instance, status) : err;
+    TRY(err);
+    if (catalog_apart(&instance) != instance_key->apart) {
+        return ERR_NOT_FOUND;
+    }
+    TRY(registry_instance_status(txn, &instance, &status));
+    return visit(context, &instance, status);
 }
 
 /* ---- reporting changes ----------------------------------------------------------------------- */
@@ -90,7 +93,9 @@ enum err catalog_tell(struct catalog *c, uint32_t node, struct bytes id)
                                   : registry_node_instances(c->a.txn, node, tell_seated, c);
     }
     enum err err = registry_instance_on(c->a.txn, node, id, &instance);
-    err = err == ERR_OK ? tell_seated(c, &instance, REGISTRY_PASSING) : err;
+    if (err == ERR_OK) {
+        err = tell_seated(c, &instance, REGISTRY_PASSING);
+    }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 

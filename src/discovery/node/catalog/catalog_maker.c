@@ -97,8 +97,9 @@ static enum err copy_node(struct catalog *c, uint32_t number, struct external_no
 {
     enum err err = external_node_get(c->strong, number, ret_node, NULL);
     buf_clear(&c->source);
-    err = err == ERR_OK ? external_node_encode(ret_node, &c->source) : err;
-    return err == ERR_OK ? external_node_decode(buf_bytes(&c->source), ret_node) : err;
+    TRY(err);
+    TRY(external_node_encode(ret_node, &c->source));
+    return external_node_decode(buf_bytes(&c->source), ret_node);
 }
 
 static enum err follow_node(struct catalog *c, struct bytes key)
@@ -108,8 +109,9 @@ static enum err follow_node(struct catalog *c, struct bytes key)
     struct external_node_node node = {.node = 0};
     struct external_node_node old = {.node = 0};
     enum err err = copy_node(c, number, &node);
-    err = err == ERR_OK || err == ERR_NOT_FOUND ? external_node_get(c->a.txn, number, &old, NULL)
-                                                : err;
+    if (err == ERR_OK || err == ERR_NOT_FOUND) {
+        err = external_node_get(c->a.txn, number, &old, NULL);
+    }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     if (node.modify_index == old.modify_index && external_node_same(&node, &old)) {
         return ERR_OK;
@@ -118,13 +120,18 @@ static enum err follow_node(struct catalog *c, struct bytes key)
         begin_pass(c, PHASE_MEMBERS); /* The addresses of the node's instances have changed. */
     }
     err = node.node != 0 ? external_node_store(&c->a, &node) : external_node_remove(&c->a, number);
-    err = err == ERR_OK ? registry_touch_node(&c->a, number) : err;
-    err = err == ERR_OK ? catalog_tell(c, number, bytes_of(NULL, 0)) : err;
+    if (err == ERR_OK) {
+        err = registry_touch_node(&c->a, number);
+    }
+    if (err == ERR_OK) {
+        err = catalog_tell(c, number, bytes_of(NULL, 0));
+    }
     put_u32_be(told, number);
     apply_report(&c->a, &(struct apply_change){.table = TABLE_MEMBERS,
                                                .deleted = node.node == 0,
                                                .key = bytes_of(told, sizeof(told))});
-    return err == ERR_OK ? apply_area_bump(&c->a, APPLY_AREA_MEMBERS) : err;
+    TRY(err);
+    return apply_area_bump(&c->a, APPLY_AREA_MEMBERS);
 }
 
 /* Copies the record of a departed agent to the catalog. No reader waits for changes to these
@@ -137,8 +144,9 @@ static enum err follow_left(struct catalog *c, struct bytes key)
         return external_node_left_forget(&c->a, bytes_from(key, 1));
     }
     buf_clear(&c->source);
-    err = err == ERR_OK ? buf_append(&c->source, row) : err;
-    return err == ERR_OK ? table_put(c->a.txn, TABLE_NODES, key, buf_bytes(&c->source)) : err;
+    TRY(err);
+    TRY(buf_append(&c->source, row));
+    return table_put(c->a.txn, TABLE_NODES, key, buf_bytes(&c->source));
 }
 
 static enum err follow_curator(struct catalog *c, struct bytes key)
@@ -406,9 +414,10 @@ enum err catalog_take(struct catalog *c, const struct catalog_work *work,
         struct writer w = writer_from_start(&c->record);
         write_u8(&w, record->lapsed ? 1 : 0);
         write_raw(&w, record->value);
-        err = w.err == ERR_OK
-                  ? table_put(work->own, TABLE_SOURCES, record->key, buf_bytes(&c->record))
-                  : w.err;
+        err = w.err;
+        if (err == ERR_OK) {
+            err = table_put(work->own, TABLE_SOURCES, record->key, buf_bytes(&c->record));
+        }
     }
     bool is_past = record->time_ms != 0 && record->time_ms < work->now_ms;
     add_note(c, NOTE_RECORD, &change, is_past ? record->time_ms : work->now_ms);
@@ -478,6 +487,33 @@ static enum err choose_index(struct catalog *c, clk_ms now_ms)
     return err;
 }
 
+/* Does the fallible steps of catalog_settle. */
+static enum err apply_pending_changes(struct catalog *c, const struct catalog_work *work)
+{
+    if (c->settings_due) {
+        TRY(read_settings(c));
+    }
+    TRY(choose_index(c, work->now_ms));
+    if (c->all_at_once || c->is_new_level) {
+        /* Anything that is missing may have existed until now, so raise the indices for missing
+         * items too. */
+        c->changed = true;
+        TRY(tomb_raise_floor(&c->a, c->a.index));
+        TRY(apply_area_bump(&c->a, APPLY_AREA_SERVICES));
+        TRY(apply_area_bump(&c->a, APPLY_AREA_CHECKS));
+    }
+    if (c->members_due) {
+        TRY(copy_members(c));
+    }
+    TRY(follow_notes(c));
+    TRY(pass_on(c));
+    TRY(catalog_gather_providers(c));
+    if (!c->changed) {
+        return ERR_OK;
+    }
+    return table_set_applied(work->own, c->a.index, work->now_ms);
+}
+
 enum err catalog_settle(struct catalog *c, const struct catalog_work *work)
 {
     c->strong = work->strong;
@@ -489,23 +525,7 @@ enum err catalog_settle(struct catalog *c, const struct catalog_work *work)
                           .record = &c->record,
                           .result = &c->result,
                           .is_derived = true};
-    enum err err = c->settings_due ? read_settings(c) : ERR_OK;
-    err = err == ERR_OK ? choose_index(c, work->now_ms) : err;
-    if (err == ERR_OK && (c->all_at_once || c->is_new_level)) {
-        /* Anything that is missing may have existed until now, so raise the indices for missing
-         * items too. */
-        err = tomb_raise_floor(&c->a, c->a.index);
-        err = err == ERR_OK ? apply_area_bump(&c->a, APPLY_AREA_SERVICES) : err;
-        err = err == ERR_OK ? apply_area_bump(&c->a, APPLY_AREA_CHECKS) : err;
-        c->changed = true;
-    }
-    err = err == ERR_OK && c->members_due ? copy_members(c) : err;
-    err = err == ERR_OK ? follow_notes(c) : err;
-    err = err == ERR_OK ? pass_on(c) : err;
-    err = err == ERR_OK ? catalog_gather_providers(c) : err;
-    if (err == ERR_OK && c->changed) {
-        err = table_set_applied(work->own, c->a.index, work->now_ms);
-    }
+    enum err err = apply_pending_changes(c, work);
     c->time_ms = 0;
     c->is_new_level = false;
     buf_recycle(&c->notes, SCRATCH_KEPT);

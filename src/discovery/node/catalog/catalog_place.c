@@ -118,6 +118,14 @@ static struct bytes place_alone(const struct where_row *row, struct bytes id)
     return bytes_of(row->place.data, row->place.len > tail ? row->place.len - tail : 0);
 }
 
+static enum err set_index_row(struct table_txn *txn, struct bytes key, bool is_present)
+{
+    if (is_present) {
+        return table_put(txn, TABLE_PLACES, key, bytes_of(NULL, 0));
+    }
+    return table_delete(txn, TABLE_PLACES, key);
+}
+
 /* Adds (if `more`) or removes the counts and the address index rows that derive from a 'w' row.
  * `value` is that row, and must not point into the transaction. */
 static enum err enter_row(struct catalog *c, struct bytes id, struct bytes value, bool more)
@@ -125,19 +133,17 @@ static enum err enter_row(struct catalog *c, struct bytes id, struct bytes value
     static const struct bytes nothing = {NULL, 0};
     struct table_txn *txn = c->a.txn;
     struct where_row row;
-    enum err err = where_row_parse(value, &row);
-    err = err == ERR_OK ? recount(txn, row.service, row.where.source, more) : err;
-    err = err == ERR_OK ? recount(txn, nothing, row.where.source, more) : err;
-    if (err == ERR_OK && row.shared.len > 0) {
-        err = more ? table_put(txn, TABLE_PLACES, row.shared, nothing)
-                   : table_delete(txn, TABLE_PLACES, row.shared);
+    TRY(where_row_parse(value, &row));
+    TRY(recount(txn, row.service, row.where.source, more));
+    TRY(recount(txn, nothing, row.where.source, more));
+    if (row.shared.len > 0) {
+        TRY(set_index_row(txn, row.shared, more));
     }
-    if (err != ERR_OK || row.place.len == 0) {
-        return err;
+    if (row.place.len == 0) {
+        return ERR_OK;
     }
-    err = more ? table_put(txn, TABLE_PLACES, row.place, nothing)
-               : table_delete(txn, TABLE_PLACES, row.place);
-    return err == ERR_OK ? catalog_tell_doubles(c, place_alone(&row, id)) : err;
+    TRY(set_index_row(txn, row.place, more));
+    return catalog_tell_doubles(c, place_alone(&row, id));
 }
 
 /* Replaces an instance's 'w' row with `value`, and updates the derived rows. An empty `value`
@@ -162,11 +168,12 @@ static enum err replace_row(struct catalog *c, uint32_t node, struct bytes id, s
         memcpy(copy, old.data, old.len);
         err = enter_row(c, id, bytes_of(copy, old.len), false);
     }
-    if (err != ERR_OK || value.len == 0) {
-        return err == ERR_OK ? table_delete(txn, TABLE_PLACES, key) : err;
+    TRY(err);
+    if (value.len == 0) {
+        return table_delete(txn, TABLE_PLACES, key);
     }
-    err = enter_row(c, id, value, true);
-    return err == ERR_OK ? table_put(txn, TABLE_PLACES, key, value) : err;
+    TRY(enter_row(c, id, value, true));
+    return table_put(txn, TABLE_PLACES, key, value);
 }
 
 /* Writes the service's part of a 'p' or 's' key. A long name is replaced by the byte 1 and a
@@ -227,9 +234,10 @@ enum err catalog_ip_is_shared(struct table_txn *txn, const struct registry_insta
     struct writer w = writer_of(&prefix);
     write_place(&w, CATALOG_SHARED, instance, instance->address);
     /* An address that is too long for a key is not in the index. */
-    const enum err err =
-        w.err == ERR_OK ? table_each(txn, TABLE_PLACES, buf_bytes(&prefix), stop_at_first, NULL)
-                        : ERR_OK;
+    enum err err = ERR_OK;
+    if (w.err == ERR_OK) {
+        err = table_each(txn, TABLE_PLACES, buf_bytes(&prefix), stop_at_first, NULL);
+    }
     TRY(err_ignore(err, ERR_EXISTS));
     *ret_shared = err == ERR_EXISTS;
     return ERR_OK;

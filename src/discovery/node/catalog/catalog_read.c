@@ -189,7 +189,9 @@ enum err catalog_is_watched(struct table_txn *txn, const struct registry_instanc
     struct registry_instance registered;
     enum err err =
         registry_instance_get(txn, instance->service, instance->node, instance->id, &registered);
-    err = err == ERR_OK ? registry_instance_checks(txn, instance, find_neglect, NULL) : err;
+    if (err == ERR_OK) {
+        err = registry_instance_checks(txn, instance, find_neglect, NULL);
+    }
     *ret_watched = err == ERR_OK;
     return err == ERR_EXISTS || err == ERR_NOT_FOUND ? ERR_OK : err;
 }

@@ -15,14 +15,19 @@ static void read_now(struct both *both, raft_group_id group, struct node_reading
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:duties"), .group = group};
     enum err err = node_read(both->edge, &call, NODE_STALE, reading);
-    both->err = err != ERR_OK ? err : both->err;
+    if (err != ERR_OK) {
+        both->err = err;
+    }
 }
 
 static void on_catalog(struct node_reading *reading, enum err err,
                        const struct node_snapshot *snapshot)
 {
     struct both *both = CONTAINER_OF(reading, struct both, of_catalog);
-    both->err = err == ERR_OK ? both->look(both->context, both->strong, snapshot) : err;
+    if (err == ERR_OK) {
+        err = both->look(both->context, both->strong, snapshot);
+    }
+    both->err = err;
 }
 
 static void on_strong(struct node_reading *reading, enum err err,

@@ -71,8 +71,11 @@ static enum err encode_entry(struct catalog *c, const struct registry_instance *
     registry_maintenance_check(&check, instance->id,
                                BYTES_LITERAL("The instance's znode marks it as out of service."),
                                id);
-    enum err err = registry_entry_begin(instance, &c->entry);
-    return err == ERR_OK && out_of_service ? registry_entry_add(&check, &c->entry) : err;
+    TRY(registry_entry_begin(instance, &c->entry));
+    if (out_of_service) {
+        return registry_entry_add(&check, &c->entry);
+    }
+    return ERR_OK;
 }
 
 /* Stores the source entry of a znode instance, and rebuilds the instance. An instance that fails
@@ -96,18 +99,24 @@ static enum err put_entry(struct catalog *c, struct registry_instance *instance,
     }
     const struct bytes key = catalog_znode_entry_key(instance->id, room);
     enum err err = table_get(c->a.txn, TABLE_SOURCES, key, &row);
-    err = err == ERR_OK ? registry_entry_open(row, &old) : err == ERR_NOT_FOUND ? ERR_OK : err;
+    if (err == ERR_OK) {
+        err = registry_entry_open(row, &old);
+    } else if (err == ERR_NOT_FOUND) {
+        err = ERR_OK;
+    }
     instance->create_index = old.instance.create_index;
     instance->modify_index = old.instance.modify_index;
     instance->who = instance->who.len > 0 ? instance->who : old.instance.who;
-    err = err == ERR_OK ? encode_entry(c, instance, out_of_service) : err;
+    if (err == ERR_OK) {
+        err = encode_entry(c, instance, out_of_service);
+    }
     if (err != ERR_OK || bytes_eq(row, buf_bytes(&c->entry))) {
         return err;
     }
     instance->modify_index = c->a.index;
-    err = encode_entry(c, instance, out_of_service);
-    err = err == ERR_OK ? table_put(c->a.txn, TABLE_SOURCES, key, buf_bytes(&c->entry)) : err;
-    return err == ERR_OK ? catalog_make_instance(c, CATALOG_ZOOKEEPER_NODE, instance->id) : err;
+    TRY(encode_entry(c, instance, out_of_service));
+    TRY(table_put(c->a.txn, TABLE_SOURCES, key, buf_bytes(&c->entry)));
+    return catalog_make_instance(c, CATALOG_ZOOKEEPER_NODE, instance->id);
 }
 
 /* ---- from a znode to an entry ---------------------------------------------------------------- */
@@ -234,10 +243,15 @@ static enum err take_due(struct catalog *c, struct buf *key, struct buf *value)
     buf_clear(key);
     buf_clear(value);
     enum err err = table_scan_from(&scan, c->a.txn, TABLE_SOURCES, prefix, prefix);
-    err = err == ERR_OK ? buf_append(key, scan.key) : err;
-    err = err == ERR_OK ? buf_append(value, scan.value) : err;
+    if (err == ERR_OK) {
+        err = buf_append(key, scan.key);
+    }
+    if (err == ERR_OK) {
+        err = buf_append(value, scan.value);
+    }
     table_scan_end(&scan);
-    return err == ERR_OK ? table_delete(c->a.txn, TABLE_SOURCES, buf_bytes(key)) : err;
+    TRY(err);
+    return table_delete(c->a.txn, TABLE_SOURCES, buf_bytes(key));
 }
 
 enum err catalog_gather_providers(struct catalog *c)
@@ -252,7 +266,9 @@ enum err catalog_gather_providers(struct catalog *c)
         c->a.principal = read_blob(&r, value.len);
         c->key.data[0] = CATALOG_ZNODE_PROVIDER;
         err = instance_provider_read(read_blob(&r, value.len), &c->text, &provider);
-        err = err == ERR_OK ? gather(c, buf_bytes(&c->key), &provider, who) : err;
+        if (err == ERR_OK) {
+            err = gather(c, buf_bytes(&c->key), &provider, who);
+        }
     }
     c->providers_due = false;
     c->a.principal = no_value;
@@ -273,7 +289,8 @@ static enum err schedule_gather(struct catalog *c, struct bytes key, const struc
     write_blob(&w, c->a.principal);
     write_blob(&w, znode->place.name);
     c->providers_due = true;
-    return w.err == ERR_OK ? table_put(c->a.txn, TABLE_SOURCES, key, buf_bytes(&c->record)) : w.err;
+    TRY(w.err);
+    return table_put(c->a.txn, TABLE_SOURCES, key, buf_bytes(&c->record));
 }
 
 static enum err look_at_provider(struct catalog *c, const struct znode *znode)
@@ -342,7 +359,10 @@ static enum err remember_znode(struct catalog *c, struct znode *znode)
     write_u8(&w, (uint8_t)znode->layout);
     write_raw(&w, znode->key);
     const struct bytes row = buf_bytes(&c->key);
-    enum err err = w.err == ERR_OK ? table_get(c->a.txn, TABLE_SOURCES, row, &value) : w.err;
+    enum err err = w.err;
+    if (err == ERR_OK) {
+        err = table_get(c->a.txn, TABLE_SOURCES, row, &value);
+    }
     bool known = err == ERR_OK;
     if ((!known && err != ERR_NOT_FOUND) || known == znode->is_there) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;

@@ -126,7 +126,9 @@ enum err instance_document_read(struct bytes data, struct instance_document *ret
         const struct registry_pair pair = {BYTES_LITERAL("secure"), BYTES_LITERAL("true")};
         err = registry_pair_add(&ret_doc->instance.meta, &pair, &ret_doc->meta);
     }
-    err = err == ERR_OK ? read_metadata(metadata, ret_doc) : err;
+    if (err == ERR_OK) {
+        err = read_metadata(metadata, ret_doc);
+    }
     struct bytes class = json_in_text(json_object_get(payload, "@class"));
     if (bytes_has_prefix(class, BYTES_LITERAL("org.apache.dubbo."))) {
         ret_doc->instance.tags = INSTANCE_OF_DUBBO;

@@ -181,8 +181,12 @@ static void start_dns_edge(void *self)
     buf_init(&edge->chosen, CHOSEN_BYTES);
     dns_shelf_init(&edge->cache, DNS_CACHE_BYTES);
     enum err err = dns_zone_open(&edge->zone, edge->node, edge->cfg);
-    dns->err = dns->err == ERR_OK ? err : dns->err;
-    dns->err = dns->err == ERR_OK ? listen_on_edge(edge, &dns->note) : dns->err;
+    if (dns->err == ERR_OK) {
+        dns->err = err;
+    }
+    if (dns->err == ERR_OK) {
+        dns->err = listen_on_edge(edge, &dns->note);
+    }
     post_dns_done(dns);
 }
 
@@ -223,7 +227,10 @@ static enum err read_dns_token(const char *path, uint8_t ret_hash[ACCESS_HASH_BY
         token_cache_hash(secret, ret_hash);
     }
     buf_done(&text);
-    return err == ERR_OK ? err : err_note_wrap(note, err, "--dns-token-file %s", path);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "--dns-token-file %s", path);
+    }
+    return ERR_OK;
 }
 
 enum err dns_start(struct node *node, const struct dns_cfg *cfg, struct dns **ret_dns,
@@ -234,7 +241,9 @@ enum err dns_start(struct node *node, const struct dns_cfg *cfg, struct dns **re
     CHECK(sem_init(&dns->done, 0, 0) == 0);
     enum err err =
         cfg->token_file == NULL ? ERR_OK : read_dns_token(cfg->token_file, dns->token, note);
-    err = err == ERR_OK ? net_set_parse(cfg->clients, &dns->clients, note) : err;
+    if (err == ERR_OK) {
+        err = net_set_parse(cfg->clients, &dns->clients, note);
+    }
     if (err != ERR_OK) {
         dns_free(dns);
         return err;

@@ -155,8 +155,12 @@ static void on_lookup_datagram(struct udp_socket *udp, enum err err,
 static void on_lookup_bytes(struct tcp_conn *tcp, enum err err, struct bytes data)
 {
     struct lookup *lookup = CONTAINER_OF(tcp, struct lookup, tcp);
-    err = err == ERR_OK && data.len == 0 ? ERR_CLOSED : err;
-    err = err == ERR_OK ? buf_append(&lookup->in, data) : err;
+    if (err == ERR_OK && data.len == 0) {
+        err = ERR_CLOSED;
+    }
+    if (err == ERR_OK) {
+        err = buf_append(&lookup->in, data);
+    }
     struct bytes all = buf_bytes(&lookup->in);
     if (err != ERR_OK) {
         attempt_failed(lookup, err_name(err));

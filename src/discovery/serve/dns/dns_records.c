@@ -339,7 +339,9 @@ static enum err offer_open(struct offer *offer, enum dns_about about, struct byt
     enum err err =
         dns_zone_find(&ask->edge->zone, only_passing ? DNS_PASSING : about, name, &offer->set);
     offer->ttl_s = err == ERR_OK ? offer_ttl_s(offer, about, name) : 0;
-    err = err == ERR_OK && about == DNS_QUERY ? offer_as_prepared(offer) : err;
+    if (err == ERR_OK && about == DNS_QUERY) {
+        err = offer_as_prepared(offer);
+    }
     offer->hides_nodes = offer->who != NULL &&
                          !access_may_all(offer->who, ACCESS_NODE, ACCESS_READ, bytes_of(NULL, 0));
     offer->left =

@@ -399,7 +399,9 @@ static enum err make_set(struct dns_zone *zone, struct bytes key, uint64_t of_qu
                           .is_known = is_known};
     clk_ns began = loop_clock();
     enum err err = draft_all(&draft, about, bytes_from(key, 1));
-    err = err == ERR_OK && targets.len == 0 && !draft.has_service ? ERR_NOT_FOUND : err;
+    if (err == ERR_OK && targets.len == 0 && !draft.has_service) {
+        err = ERR_NOT_FOUND;
+    }
     if (err == ERR_OK) {
         struct dns_set *set = set_of_draft(&draft, key);
         clk_ns now = loop_clock();

@@ -29,10 +29,10 @@ enum err eureka_own(struct table_txn *txn, struct bytes app, struct bytes id,
 {
     struct registry_instance found;
     struct catalog_state state;
-    enum err err = catalog_eureka_get(txn, app, id, &found);
-    err = err == ERR_OK ? catalog_state_of(txn, &found, &state) : err;
-    if (err != ERR_OK || !eureka_document_decode(found.document, ret_instance)) {
-        return err != ERR_OK ? err : ERR_NOT_FOUND;
+    TRY(catalog_eureka_get(txn, app, id, &found));
+    TRY(catalog_state_of(txn, &found, &state));
+    if (!eureka_document_decode(found.document, ret_instance)) {
+        return ERR_NOT_FOUND;
     }
     ret_instance->now = (struct eureka_now){.status = state.state,
                                             .override = state.override,
@@ -176,7 +176,9 @@ static enum err encode_instance(struct verdict *verdict, struct eureka_instance 
     } else {
         const struct registry_register command = {.level = node_level(node), .instance = &made};
         err = registry_instance_check(&made, command.level, &change->text);
-        err = err == ERR_OK ? registry_register_encode(&command, &verdict->body) : err;
+        if (err == ERR_OK) {
+            err = registry_register_encode(&command, &verdict->body);
+        }
         verdict->kind = err == ERR_OK ? REGISTRY_CMD_SERVICE_REGISTER : 0;
         metric_add(&change->frontend->stats.left_out, omitted.count);
         if (err == ERR_OK && omitted.count > 0) {
@@ -234,7 +236,9 @@ static enum err judge_heartbeat(struct verdict *verdict, struct table_txn *txn)
     struct registry_instance found;
     struct eureka_instance instance;
     enum err err = catalog_eureka_get(txn, change->app, change->id, &found);
-    err = err == ERR_OK ? discovery_renew(verdict->edge, &found) : err;
+    if (err == ERR_OK) {
+        err = discovery_renew(verdict->edge, &found);
+    }
     /* Respond with 404 if our copy is outdated, has status UNKNOWN or has lost its override, so
      * that the client registers again with its full data. */
     if (err == ERR_OK && (change->dirty_ms > found.dirty_ms || found.said == REGISTRY_UNKNOWN ||
@@ -256,7 +260,9 @@ static enum err judge_override_brought(struct verdict *verdict,
 {
     struct eureka_change *change = verdict->change;
     struct catalog_state state = {.override = EUREKA_NO_OVERRIDE};
-    TRY(before == NULL ? ERR_OK : catalog_state_of(verdict->txn, before, &state));
+    if (before != NULL) {
+        TRY(catalog_state_of(verdict->txn, before, &state));
+    }
     change->state = change->instance->now.override;
     change->then_overrides =
         state.override == 0 && change->state != 0 &&
@@ -350,7 +356,9 @@ static enum err judge_metadata(struct verdict *verdict, const struct registry_in
             }
         }
     }
-    err = err == ERR_OK ? encode_instance(verdict, &instance, found) : err;
+    if (err == ERR_OK) {
+        err = encode_instance(verdict, &instance, found);
+    }
     buf_done(&merged);
     return err;
 }
@@ -441,9 +449,9 @@ static enum err judge_change(void *self, struct table_txn *txn)
     struct verdict *verdict = self;
     struct eureka_change *change = verdict->change;
     verdict->txn = txn;
-    enum err err = catalog_mode_for(txn, change->app, REGISTRY_ORIGIN_EUREKA, &change->mode);
-    if (err != ERR_OK || change->action == EUREKA_HEARTBEAT) {
-        return err == ERR_OK ? judge_heartbeat(verdict, txn) : err;
+    TRY(catalog_mode_for(txn, change->app, REGISTRY_ORIGIN_EUREKA, &change->mode));
+    if (change->action == EUREKA_HEARTBEAT) {
+        return judge_heartbeat(verdict, txn);
     }
     if (node_level(node_edge_node(verdict->edge)) < EUREKA_LEVEL) {
         return refuse_change(change, ERR_UNSUPPORTED,
@@ -505,11 +513,15 @@ static void on_change_written(struct discovery_write *write, enum err err,
     struct eureka_change *change = CONTAINER_OF(write, struct eureka_change, write);
     change->writes = false;
     change->mode = write->mode != REGISTRY_MODE_NONE ? write->mode : change->mode;
-    err = err != ERR_OK ? err : result->duplicate ? ERR_UNKNOWN : result->verdict.err;
+    if (err == ERR_OK) {
+        err = result->duplicate ? ERR_UNKNOWN : result->verdict.err;
+    }
     if (err == ERR_OK && change->then_overrides) {
         struct verdict verdict = verdict_of(change);
         err = encode_override(change, change->id, &verdict);
-        err = err == ERR_OK ? write_verdict(&verdict) : err;
+        if (err == ERR_OK) {
+            err = write_verdict(&verdict);
+        }
         buf_done(&verdict.body);
     }
     if (!change->writes) {

@@ -329,9 +329,12 @@ static enum err derive_meta(const struct registry_instance *instance, struct eur
         write_raw(&w, tag);
     }
     pair = (struct registry_pair){tags_key, buf_bytes(&room->tags)};
-    err = err == ERR_OK ? w.err : err;
-    return err == ERR_OK && pair.value.len > 0 ? registry_pair_add(ret_meta, &pair, &room->meta)
-                                               : err;
+    TRY(err);
+    TRY(w.err);
+    if (pair.value.len > 0) {
+        return registry_pair_add(ret_meta, &pair, &room->meta);
+    }
+    return ERR_OK;
 }
 
 /* A registry ID is unique only within its node, so the derived ID includes the node's name:

@@ -424,8 +424,8 @@ static enum err finish_body(struct eureka_lists *lists, struct list_reader *read
         eureka_render_list(&front, form, &head);
         eureka_render_list_end(&reader->body->text, form);
     }
-    return front.err == ERR_OK ? eureka_body_finish(reader->body, buf_bytes(&lists->front))
-                               : front.err;
+    TRY(front.err);
+    return eureka_body_finish(reader->body, buf_bytes(&lists->front));
 }
 
 static void send_body(struct eureka_lists *lists, struct list_reader *reader,
@@ -472,7 +472,9 @@ static void answer_some(struct eureka_lists *lists, struct list_reader *reader,
     struct eureka_answer none = NOT_THERE;
     none.consistency = discovery_consistency(lists->web->edge, snapshot, reader->app, text);
     bool missing = reader->wish == EUREKA_ONE_APP && !reader->has_apps;
-    err = err == ERR_OK && !missing ? finish_body(lists, reader, none.consistency) : err;
+    if (err == ERR_OK && !missing) {
+        err = finish_body(lists, reader, none.consistency);
+    }
     if (err == ERR_OK && !missing) {
         send_body(lists, reader, none.consistency);
         return;

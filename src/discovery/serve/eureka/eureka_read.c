@@ -351,7 +351,8 @@ static enum err read_object(json_t *object, bool xml, struct bytes app, struct e
         read_center(&r, center, room, &instance);
     }
     choose_id(&instance);
-    TRY(r.err == ERR_OK ? check_needed(&instance, center, app, note) : r.err);
+    TRY(r.err);
+    TRY(check_needed(&instance, center, app, note));
     *ret_instance = instance;
     return ERR_OK;
 }
@@ -368,7 +369,10 @@ enum err eureka_read(struct bytes body, struct bytes app, struct eureka_room *ro
     bool xml = looks_like_xml(body);
     json_decref(room->tree);
     room->tree = NULL;
-    TRY(xml ? xml_in_parse(body, &room->tree, note)
-            : json_in_parse(body, EUREKA_DEPTH_MAX, &room->tree, note));
+    if (xml) {
+        TRY(xml_in_parse(body, &room->tree, note));
+    } else {
+        TRY(json_in_parse(body, EUREKA_DEPTH_MAX, &room->tree, note));
+    }
     return read_object(json_object_get(room->tree, "instance"), xml, app, room, ret_instance, note);
 }

@@ -479,7 +479,9 @@ void eureka_render(struct writer *w, enum eureka_form form, const struct eureka_
         struct json_out out;
         json_out_init(&out, w->to, false);
         eureka_json(&out, instance);
-        w->err = w->err == ERR_OK ? out.err : w->err;
+        if (w->err == ERR_OK) {
+            w->err = out.err;
+        }
     } else if (form == EUREKA_XML) {
         xml_instance(w, instance);
     } else {
@@ -496,7 +498,9 @@ void eureka_render_app(struct writer *w, enum eureka_form form, struct bytes nam
         emit(w, "{\"name\":");
         json_out_init(&out, w->to, false);
         eureka_json_app(&out, name);
-        w->err = w->err == ERR_OK ? out.err : w->err;
+        if (w->err == ERR_OK) {
+            w->err = out.err;
+        }
         emit(w, ",\"instance\":[");
     } else if (form == EUREKA_XML) {
         emit(w, "<application>");

@@ -203,8 +203,10 @@ static enum err read_pairs_asked(const struct http_request *request, struct regi
         TRY(http_percent_decode(param.name, HTTP_PLUS_IS_SPACE, request->arena, &pair.key));
         TRY(http_percent_decode(param.value, HTTP_PLUS_IS_SPACE, request->arena, &pair.value));
         if (eureka_takes_key(pair.key)) {
-            TRY(pairs->count < EUREKA_PAIRS_MAX ? registry_pair_add(pairs, &pair, to)
-                                                : ERR_TOO_LARGE);
+            if (pairs->count >= EUREKA_PAIRS_MAX) {
+                return ERR_TOO_LARGE;
+            }
+            TRY(registry_pair_add(pairs, &pair, to));
         }
     }
     return ERR_OK;

@@ -120,7 +120,10 @@ static enum err make_piece(struct eureka_view *view, const struct eureka_page *p
         }
         eureka_render(&w, choice->form, &instance);
     }
-    enum err err = w.err == ERR_OK && choice->deflated ? deflate_plain(view) : w.err;
+    enum err err = w.err;
+    if (err == ERR_OK && choice->deflated) {
+        err = deflate_plain(view);
+    }
     if (err == ERR_OK) {
         struct bytes made = buf_bytes(choice->deflated ? &view->packed : &view->plain);
         struct eureka_piece *piece = mem_resize(NULL, sizeof(*piece) + made.len);
@@ -152,7 +155,9 @@ enum err eureka_page_piece(struct eureka_view *view, struct eureka_page *page,
         return err;
     }
     struct eureka_piece **slot = &page->pieces[part][choice->form][choice->deflated];
-    TRY(*slot != NULL ? ERR_OK : make_piece(view, page, choice, slot));
+    if (*slot == NULL) {
+        TRY(make_piece(view, page, choice, slot));
+    }
     (*slot)->users++;
     *ret_piece = *slot;
     return ERR_OK;

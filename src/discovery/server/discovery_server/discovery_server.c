@@ -45,7 +45,10 @@ static enum err check_eureka(const void *settings, void *dest, struct planner *p
             ? PLANNER_REJECT(p, "requires --eureka or --eureka-tls")
             : eureka_servers_parse(bytes_of_str(given->eureka_peers), &servers, &count, p->note);
     mem_free(servers);
-    return err == ERR_OK ? err : err_note_wrap(p->note, err, "--eureka-peers");
+    if (err != ERR_OK) {
+        return err_note_wrap(p->note, err, "--eureka-peers");
+    }
+    return ERR_OK;
 }
 
 static enum err plan_dns_numbers(const struct dns_settings *given, struct dns_cfg *cfg,
@@ -134,7 +137,9 @@ static enum err start_dns(void *state, struct err_note *note)
 {
     struct discovery_server *self = state;
     const struct dns_cfg *cfg = &self->plan->dns;
-    TRY(cfg->addr.len > 0 ? dns_start(self->cluster->node, cfg, &self->dns, note) : ERR_OK);
+    if (cfg->addr.len > 0) {
+        TRY(dns_start(self->cluster->node, cfg, &self->dns, note));
+    }
     listeners_log("dns", &cfg->addr);
     return ERR_OK;
 }

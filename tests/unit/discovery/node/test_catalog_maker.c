@@ -558,9 +558,8 @@ static enum err tell_with_checks(void *context, const struct registry_instance *
                                  enum registry_status status)
 {
     const struct telling *telling = context;
-    enum err err = tell_instance(context, instance, status);
-    return err == ERR_OK ? registry_instance_checks(telling->txn, instance, tell_check, context)
-                         : err;
+    TRY(tell_instance(context, instance, status));
+    return registry_instance_checks(telling->txn, instance, tell_check, context);
 }
 
 /* A digest of what the clients of each protocol find there. */
