@@ -37,7 +37,7 @@ CHANGED_S, TESTING_S = 110, 60
 CHANGED_STEPS = {plans.UNIT: (8, 0.5), plans.SIM: (1, 0.6), plans.SANITIZED_WIRE: (3, 1.0)}
 # They link what can make threads, make none, and would take ThreadSanitizer seconds each.
 ONE_THREAD = ("replay_*", "io_http_life_*", "io_http_pieces_*", "io_http_pipeline_*", "io_http_server_*", "io_tcp_epoll", "io_tcp_uring",
-              "io_tcp_slow_uring", "io_tls", "node_catalog_maker", "node_lanes_far_epoll", "node_peers_epoll")
+              "io_tcp_slow_uring", "io_tls", "node_catalog_builder", "node_lanes_far_epoll", "node_peers_epoll")
 NEVER_EMPTY = {"gate", "unit", "instructions"}
 # Suites whose nodes keep their files in memory, where there is room: on one disk a test that writes much holds up the syncs of all others, and
 # their leaders step down. What a disk does to a node is for faultfs and for chaos.

@@ -1,7 +1,7 @@
 /* Fuzz target of the DNS settings in a relayed query: settings that can be read are the same after
  * they were written and read again. */
 #include "check/check.h"
-#include "dns/dns_override.h"
+#include "dns/dns_agent_override.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

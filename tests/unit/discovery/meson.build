@@ -4,7 +4,7 @@ rows = [
     'with': core_rigs, 'timeout': 180},
   {'layer': 'node', 'names': ['catalog'], 'with': node_rigs, 'backends': node_backends, 'timeout': 600},
   {'layer': 'node', 'names': ['instance'], 'timeout': 30},
-  {'layer': 'node', 'names': ['catalog_maker'], 'with': core_rigs, 'timeout': 120},
+  {'layer': 'node', 'names': ['catalog_builder'], 'with': core_rigs, 'timeout': 120},
   {'layer': 'control', 'names': ['health'], 'with': node_rigs, 'backends': node_backends, 'timeout': 600},
   {'layer': 'serve', 'names': ['eureka_view']},
 ]

@@ -2,7 +2,7 @@
 #ifndef NODE_HOOKS_TEST_H
 #define NODE_HOOKS_TEST_H
 
-#include "catalog/catalog_maker.h"
+#include "catalog/catalog_builder.h"
 #include "payloads/payloads_node.h"
 
 /* Initializers for a struct node_cfg. */

@@ -35,7 +35,7 @@ enum catalog_sight {
     CATALOG_DEAD
 };
 
-/* No member may be NULL. catalog_maker.h documents the functions behind the members. */
+/* No member may be NULL. catalog_builder.h documents the functions behind the members. */
 struct catalog_hooks {
     /* Called before the node's threads start, and after they have ended. */
     struct catalog *(*create)(uint32_t self, struct metrics_set *metrics);

@@ -7,7 +7,7 @@
  * restored too. */
 #include "restore_merge/restore_priv.h"
 
-#include "external_node/external_node_left.h"
+#include "external_node/external_node_departed.h"
 #include "level/level.h"
 #include "registry/registry_node_command.h"
 #include "txn/txn.h"

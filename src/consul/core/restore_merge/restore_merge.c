@@ -3,7 +3,7 @@
 #include "restore_merge/restore_merge.h"
 
 #include "access/access_table.h"
-#include "external_node/external_node_left.h"
+#include "external_node/external_node_departed.h"
 #include "lock/lock.h"
 #include "machine/machine_table.h"
 #include "prepared_query/prepared_query.h"

@@ -2,7 +2,7 @@
  * remove (restore_precheck.h). */
 #include "restore_merge/restore_precheck.h"
 
-#include "external_node/external_node_left.h"
+#include "external_node/external_node_departed.h"
 #include "restore_merge/restore_priv.h"
 
 enum err restore_need(struct restore_lacked *lacked, struct table_txn *txn, enum access_kind kind,

@@ -3,7 +3,7 @@
  * An operation identifies its node by name, and affects only the services and checks on that
  * node. */
 #include "check/check.h"
-#include "external_node/external_node_left.h"
+#include "external_node/external_node_departed.h"
 #include "registry/registry_entry.h"
 #include "registry/registry_node_command.h"
 #include "txn/txn_priv.h"

@@ -8,8 +8,8 @@
 #include "agent/agent_priv.h"
 
 #include "agent_sync/relay.h"
+#include "dns/dns_agent_override.h"
 #include "dns/dns_forwarder.h"
-#include "dns/dns_override.h"
 #include "dnsmsg/dnsmsg.h"
 #include "log/log.h"
 #include "net/net_set.h"

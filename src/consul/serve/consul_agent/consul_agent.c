@@ -7,7 +7,7 @@
 #include "consul_common/consul_rows.h"
 #include "consul_common/consul_state.h"
 #include "consul_query/consul_query.h"
-#include "external_node/external_node_left.h"
+#include "external_node/external_node_departed.h"
 #include "map/map.h"
 #include "member/member_version.h"
 #include "text/text.h"

@@ -5,7 +5,7 @@
 #include "clk/clk_now.h"
 #include "consul_acl/consul_acl.h"
 #include "consul_operator/consul_operate.h"
-#include "external_node/external_node_left.h"
+#include "external_node/external_node_departed.h"
 #include "filter/filter.h"
 #include "member/member_autopilot.h"
 #include "process/process.h"

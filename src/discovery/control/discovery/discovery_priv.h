@@ -1,16 +1,16 @@
 /* Internal declarations of the discovery module, shared only by the files in this directory.
  *
- *   discovery.c          start and stop; callbacks of the AP store (soft map)
- *   discovery_plan.c     on any edge thread: decides where a command goes
- *   discovery_write.c    on any edge thread: sends the command there
- *   discovery_soft.c     applies a command to the AP store; remarks
- *   discovery_lease.c    Eureka leases and self-preservation
- *   discovery_health.c   results of checks
- *   discovery_note_limit.c     rate-limits heartbeat notes that change constantly
- *   discovery_reconcile.c     on the leader: moves instances to their mode, deletes orphaned
- *   records discovery_watch.c    remarks on flapping and ejected instances
- *   discovery_ejected.c  determines which instances the gateways have ejected
- *   discovery_consistency.c     the X-Flotilla-Consistency header */
+ *   discovery.c               start and stop; callbacks of the AP store
+ *   discovery_plan.c          on any edge thread: decides where a command goes
+ *   discovery_write.c         on any edge thread: sends the command there
+ *   discovery_ap_store.c      applies a command to the AP store; system checks
+ *   discovery_lease.c         Eureka leases and self-preservation
+ *   discovery_health.c        results of checks
+ *   discovery_note_limit.c    rate-limits heartbeat notes that change constantly
+ *   discovery_reconcile.c     on the leader: migrates instances, deletes orphaned records
+ *   discovery_flap_monitor.c  system checks on flapping and ejected instances
+ *   discovery_ejected.c       determines which instances the gateways have ejected
+ *   discovery_consistency.c   the X-Flotilla-Consistency header */
 #ifndef DISCOVERY_DISCOVERY_PRIV_H
 #define DISCOVERY_DISCOVERY_PRIV_H
 
@@ -72,7 +72,7 @@ struct discovery {
 void discovery_propose(struct discovery *d, struct bytes principal, uint16_t kind,
                        struct bytes body);
 
-/* Defined in discovery_soft.c. */
+/* Defined in discovery_ap_store.c. */
 /* A client's command for an instance that is not stored in the replicated state. */
 struct discovery_command {
     uint16_t kind;
@@ -162,7 +162,7 @@ bool discovery_calm_passes(struct discovery *d, const struct soft_record *is,
  * all rate-limiting state. */
 void discovery_calm_tick(struct discovery *d, clk_ns now);
 
-/* Defined in discovery_watch.c. */
+/* Defined in discovery_flap_monitor.c. */
 void discovery_watch_open(struct discovery *d);
 void discovery_watch_tick(struct discovery *d);
 void discovery_watch_close(struct discovery *d);

@@ -1,10 +1,10 @@
 /* Internal declarations of the health controller, shared only by the files in this directory.
  *
- *   health.c        the owned checks: syncing with the table, timers, results, proposals
- *   health_alias.c  alias checks, which follow other checks
- *   health_lease.c  TTL renewals from clients of this node and of other nodes
- *   health_soft.c   writes results to the AP store (soft map), and copies them to the Raft log
- *   health_again.c  handles checks that were registered again */
+ *   health.c           the owned checks: syncing with the table, timers, results, proposals
+ *   health_alias.c     alias checks, which follow other checks
+ *   health_lease.c     TTL renewals from clients of this node and of other nodes
+ *   health_ap_store.c  writes results to the AP store, and copies them to the Raft log
+ *   health_again.c     handles checks that were registered again */
 #ifndef HEALTH_HEALTH_PRIV_H
 #define HEALTH_HEALTH_PRIV_H
 
@@ -103,7 +103,7 @@ void health_release(struct owned *owned);
 ERR_CHECKED enum err health_propose(struct owned *owned, uint16_t kind, const struct buf *body,
                                     void (*done)(void *self, enum err err), void *self);
 
-/* Defined in health_soft.c. */
+/* Defined in health_ap_store.c. */
 /* True if check results and TTL leases are kept in the AP store, which is the case from feature
  * level 2 on. */
 bool health_is_soft(const struct health *health);

@@ -1,1 +1,1 @@
-core_sources += files('external_node.c', 'external_node_any.c', 'external_node_left.c')
+core_sources += files('external_node.c', 'external_node_with_members.c', 'external_node_departed.c')

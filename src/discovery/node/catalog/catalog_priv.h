@@ -1,19 +1,19 @@
 /* Internal declarations of the catalog, shared only by the files in this directory.
  *
- *   catalog_maker.c     queued changes (notes) and passes: what is rebuilt when
- *   catalog_instance.c  builds an instance or a node check from its source and the AP store
- *   catalog_eureka.c    assigns pseudo node numbers to Eureka instances
- *   catalog_znode.c     converts znodes to source entries
- *   instance_access.c   checks whether a token may change a znode that is an instance
- *   catalog_place.c     indexes instances by address and by source, and counts them
- *   catalog_read.c      reads
- *   catalog_healthy.c   lists healthy instances
- *   catalog_with_state.c            reads the catalog and the replicated state together
- *   catalog_instance_key.c  reports which instances a change affects
- *   catalog_record.c    keys and values in the AP store
- *   catalog_hooks.c     the table through which the node calls the catalog
- *   catalog_metrics.c   counts instances for the node's metrics
- *   catalog_coordinates.c  stores the members' network coordinates
+ *   catalog_builder.c        queued changes and passes: what is rebuilt when
+ *   catalog_instance.c       builds an instance or a node check from its source and the AP store
+ *   catalog_eureka.c         assigns pseudo node numbers to Eureka instances
+ *   catalog_znode.c          converts znodes to source entries
+ *   instance_access.c        checks whether a token may change a znode that is an instance
+ *   catalog_address_index.c  indexes instances by address and by source, and counts them
+ *   catalog_read.c           reads
+ *   catalog_healthy.c        lists healthy instances
+ *   catalog_with_state.c     reads the catalog and the replicated state together
+ *   catalog_instance_key.c   reports which instances a change affects
+ *   catalog_record.c         keys and values in the AP store
+ *   catalog_hooks.c          the table through which the node calls the catalog
+ *   catalog_metrics.c        counts instances for the node's metrics
+ *   catalog_coordinates.c    stores the members' network coordinates
  *
  * TABLE_SOURCES  a key of catalog_record.h -> lapsed u8 | value
  *                'z' | id                                       -> entry of a znode instance
@@ -33,7 +33,7 @@
 #ifndef CATALOG_CATALOG_PRIV_H
 #define CATALOG_CATALOG_PRIV_H
 
-#include "catalog/catalog_maker.h"
+#include "catalog/catalog_builder.h"
 #include "catalog/catalog_record.h"
 #include "coordinate/coordinate.h"
 #include "map/map.h"
@@ -160,7 +160,7 @@ ERR_CHECKED enum err catalog_gather_providers(struct catalog *c);
 /* Builds in `dest` the TABLE_SOURCES key for the entry of an instance stored in znodes. */
 struct bytes catalog_znode_entry_key(struct bytes id, uint8_t dest[1 + REGISTRY_ID_MAX]);
 
-/* Defined in catalog_place.c. */
+/* Defined in catalog_address_index.c. */
 /* Makes a struct buf that uses the caller's array as storage. The array must be large enough. */
 #define CATALOG_FIXED_BUF(array)                                                                   \
     ((struct buf){.data = (array), .cap = sizeof(array), .max = sizeof(array)})

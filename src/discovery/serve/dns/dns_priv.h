@@ -194,7 +194,7 @@ void dns_records_soa(struct dns_reply *reply, enum dnsmsg_section section, struc
  * records of these nodes. */
 void dns_records_servers(struct dns_reply *reply, enum dnsmsg_section section, struct bytes domain);
 
-/* ---- names outside our domains: dns_cache.c, dns_lookup.c ------------------------------------ */
+/* ---- names outside our domains: dns_cache.c, dns_recursor_lookup.c --------------------------- */
 
 enum {
     DNS_KEY_MAX = DNSMSG_NAME_MAX + 5

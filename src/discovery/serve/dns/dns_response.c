@@ -3,7 +3,7 @@
 #include "dns/dns_priv.h"
 
 #include "clk/clk_now.h"
-#include "dns/dns_override.h"
+#include "dns/dns_agent_override.h"
 
 /* Extended DNS Error codes (RFC 8914 section 4). */
 enum {

@@ -21,7 +21,7 @@
 
 #include "access/access.h"
 #include "dns/dns_lru.h"
-#include "dns/dns_subject.h"
+#include "dns/dns_name_parser.h"
 #include "mem/mem.h"
 #include "node/node.h"
 

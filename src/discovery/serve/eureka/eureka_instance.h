@@ -185,7 +185,7 @@ bool eureka_takes_key(struct bytes key);
  * the name is empty or too long. */
 bool eureka_key(struct bytes app, uint8_t dest[REGISTRY_NAME_MAX], struct bytes *ret_key);
 
-/* ---- eureka_read.c --------------------------------------------------------------------------- */
+/* ---- eureka_parse.c -------------------------------------------------------------------------- */
 
 /* Parses a JSON or XML registration for the app named `app`. The result borrows from `room`. In its
  * `now`, only `status`, `override` and `dirty_ms` are set. Returns ERR_BAD_INPUT with a note, which

@@ -82,7 +82,7 @@ bool eureka_request_body(const struct web_ask *ask, struct bytes *ret_body);
 struct bytes eureka_denied_vip(const struct web_ask *ask, const struct eureka_instance *instance);
 extern const char *const EUREKA_TYPES[EUREKA_FORMS];
 
-/* ---- eureka_lists.c -------------------------------------------------------------------------- */
+/* ---- eureka_read_server.c -------------------------------------------------------------------- */
 
 enum eureka_wish {
     EUREKA_LIST,
@@ -174,7 +174,7 @@ ERR_CHECKED enum err eureka_own(struct table_txn *txn, struct bytes app, struct 
 
 void eureka_batch(const struct web_ask *ask);
 
-/* ---- eureka_peers.c -------------------------------------------------------------------------- */
+/* ---- eureka_peer_replication.c --------------------------------------------------------------- */
 
 /* Allocates the state for replicating to peers; the caller owns it. `servers` is copied, and
  * `count` must be > 0. */

@@ -1,7 +1,7 @@
 /* Defines the flags, listeners and components of service discovery. */
 #include "discovery_server/discovery_server.h"
 
-#include "catalog/catalog_maker.h"
+#include "catalog/catalog_builder.h"
 #include "config_release/config_release.h"
 #include "coordinate_controller/coordinate_controller.h"
 #include "curator_mirror/curator_mirror.h"

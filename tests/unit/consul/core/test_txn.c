@@ -3,7 +3,7 @@
 #include "level/level.h"
 #include "txn/txn.h"
 
-#include "external_node/external_node_left.h"
+#include "external_node/external_node_departed.h"
 #include "lock/lock.h"
 #include "registry/registry_node_command.h"
 #include "rnd/rnd.h"

@@ -1,5 +1,5 @@
 /* Stores and reads the records of Consul agents that have left. */
-#include "external_node/external_node_left.h"
+#include "external_node/external_node_departed.h"
 
 #include "external_node/external_node_priv.h"
 

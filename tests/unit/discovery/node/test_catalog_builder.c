@@ -1,7 +1,7 @@
 /* Tests of node/catalog on tables in memory: who runs which check, and that following changes gives
  * what making it anew gives. */
+#include "catalog/catalog_builder.h"
 #include "catalog/catalog_healthy.h"
-#include "catalog/catalog_maker.h"
 
 #include "catalog/catalog_instance_key.h"
 #include "catalog/catalog_record.h"

@@ -1,9 +1,9 @@
 /* Keeps the catalog up to date: queues the changes of its sources ("notes"), processes them, and
  * runs passes over all sources. */
-#include "catalog/catalog_maker.h"
+#include "catalog/catalog_builder.h"
 
 #include "catalog/catalog_priv.h"
-#include "external_node/external_node_left.h"
+#include "external_node/external_node_departed.h"
 #include "level/level.h"
 #include "list/list.h"
 #include "mem/mem.h"

@@ -8,8 +8,8 @@
  * A change that can affect everything (a member, the ZooKeeper root paths, or an overflow of the
  * noted changes) starts a *pass* over all sources. The pass continues in steps in later
  * transactions. */
-#ifndef CATALOG_CATALOG_MAKER_H
-#define CATALOG_CATALOG_MAKER_H
+#ifndef CATALOG_CATALOG_BUILDER_H
+#define CATALOG_CATALOG_BUILDER_H
 
 #include "catalog/catalog.h"
 #include "node_hooks/catalog_hooks.h"

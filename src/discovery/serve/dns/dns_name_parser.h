@@ -2,8 +2,8 @@
  * query, address), or the reverse name of an IP address.
  *
  * The parser is pure (no I/O). Source: Consul's "DNS interface", RFC 2782, RFC 3596 section 2.5. */
-#ifndef DNS_DNS_SUBJECT_H
-#define DNS_DNS_SUBJECT_H
+#ifndef DNS_DNS_NAME_PARSER_H
+#define DNS_DNS_NAME_PARSER_H
 
 #include "dns/dns_settings.h"
 

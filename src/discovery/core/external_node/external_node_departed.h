@@ -5,8 +5,8 @@
  *
  * Rows of TABLE_NODES:
  *   'l' | name, lower case   -> time u64 | the node's row without lists, as modified on leaving */
-#ifndef EXTERNAL_NODE_EXTERNAL_NODE_LEFT_H
-#define EXTERNAL_NODE_EXTERNAL_NODE_LEFT_H
+#ifndef EXTERNAL_NODE_EXTERNAL_NODE_DEPARTED_H
+#define EXTERNAL_NODE_EXTERNAL_NODE_DEPARTED_H
 
 #include "external_node/external_node.h"
 

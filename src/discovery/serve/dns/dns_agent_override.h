@@ -3,8 +3,8 @@
  * The settings are the data of one additional record with a type from the private range (RFC 6895
  * section 3.1). A server of an older version ignores that record. The settings affect only the
  * response to their own query, and grant no access. */
-#ifndef DNS_DNS_OVERRIDE_H
-#define DNS_DNS_OVERRIDE_H
+#ifndef DNS_DNS_AGENT_OVERRIDE_H
+#define DNS_DNS_AGENT_OVERRIDE_H
 
 #include "dns/dns_settings.h"
 

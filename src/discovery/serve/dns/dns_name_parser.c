@@ -1,6 +1,6 @@
 /* Parses a queried DNS name to find the service, node, prepared query or address that it refers
  * to. */
-#include "dns/dns_subject.h"
+#include "dns/dns_name_parser.h"
 
 #include "text/text.h"
 

@@ -3,9 +3,9 @@
  *   flags (1 byte), node TTL (4), UDP answer limit (2), address limit (2), domains, TTL rules
  *
  * The last two are blobs in the text form of the flags --dns-domain and --dns-service-ttl. */
-#include "dns/dns_override.h"
+#include "dns/dns_agent_override.h"
 
-#include "dns/dns_subject.h"
+#include "dns/dns_name_parser.h"
 
 #include <stdio.h>
 
