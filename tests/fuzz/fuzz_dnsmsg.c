@@ -1,6 +1,6 @@
 /* Fuzz target of proto/dnsmsg: an answer without records is never longer than its query, and the
  * records of any message that can be read are the same after they were written and read again, in
- * whatever room. */
+ * any buffer size. */
 #include "check/check.h"
 #include "dnsmsg/dnsmsg.h"
 #include "mem/mem.h"

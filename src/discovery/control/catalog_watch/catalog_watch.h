@@ -43,8 +43,8 @@ struct catalog_watch {
     struct list waiting;
 };
 
-/* Starts tracking changes. `seats` must be zeroed, except for `due`. All instances are due at the
- * start, but `due` is not called for that. Returns ERR_FULL if the edge thread has too many
+/* Starts tracking changes. `catalog_watch` must be zeroed, except for `due`. All instances are due
+ * at the start, but `due` is not called for that. Returns ERR_FULL if the edge thread has too many
  * watches; call catalog_watch_close even then. */
 ERR_CHECKED enum err catalog_watch_open(struct catalog_watch *catalog_watch,
                                         struct node_edge *edge);

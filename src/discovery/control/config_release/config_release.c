@@ -35,6 +35,8 @@ struct host {
     char name[RESOLVER_HOST_MAX + 1];
 };
 
+/* The state of the controller, owned by the controller thread. It is idle, waiting for `timer`, or
+ * waiting for its one proposal, whose result schedules the next scan. */
 struct config_release {
     struct controller controller;
     struct loop_timer timer;

@@ -25,6 +25,7 @@ enum {
     WRITTEN_HOLDS_MS = 30000
 };
 
+/* This node's coordinate and its measurements, owned by the controller thread. */
 struct coordinate_controller {
     struct controller controller;
     struct loop_timer timer;

@@ -41,6 +41,8 @@ struct task {
     uint8_t key[REGISTRY_NAME_MAX];
 };
 
+/* The state of the mirror, owned by the controller thread. Each task is in one of the three queues,
+ * or has a step in flight. A node that is not the leader drops its tasks. */
 struct curator_mirror {
     struct controller controller;
     struct loop_timer work;

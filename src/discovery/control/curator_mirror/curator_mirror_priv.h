@@ -62,7 +62,7 @@ struct curator_mirror_plan {
     bool keeps;       /* if true, the step deletes no znodes */
     /* The fields below are outputs of curator_mirror_plan_step. */
     uint32_t count;      /* number of operations; 0 if there is nothing to do */
-    bool has_kept;       /* an obsolete znode was kept only because of `keeps` */
+    bool has_kept;       /* an obsolete znode was kept only because of `skips_deletes` */
     struct buf *command; /* the body of a TREE_CMD_CHANGE */
 };
 

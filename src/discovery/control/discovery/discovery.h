@@ -5,7 +5,7 @@
  * service is CP or AP.
  *
  *   registry command --CP--> node_propose -------> replicated state ----+--> catalog
- *                    --AP--> controller thread --> AP store (soft map) -+
+ *                    --AP--> controller thread --> AP store ------------+
  *
  * On the controller thread, this module also does the work that depends on time and on modes: it
  * expires leases, applies self-preservation, moves instances between the two stores, and deletes
@@ -99,7 +99,7 @@ static inline clk_ns discovery_output_pause(enum registry_status status)
     return status == REGISTRY_PASSING ? CLK_S(60) : CLK_S(5);
 }
 
-/* A remark: an extra check "<name>:<id>" that the cluster itself adds to an instance, in the
+/* A system check: an extra check "<name>:<id>" that the cluster itself adds to an instance, in the
  * catalog of every node. */
 struct discovery_remark {
     uint32_t node; /* `node`, `id` and `service` identify the instance */
@@ -108,12 +108,12 @@ struct discovery_remark {
     struct bytes name; /* for example "gateway" */
     enum registry_status status;
     struct bytes output;
-    uint64_t lease_ms; /* the remark expires unless it is repeated within this time */
+    uint64_t lease_ms; /* the system check expires unless it is repeated within this time */
 };
 
-/* Adds or renews a remark on an instance. Returns ERR_FULL or ERR_STOPPING on failure. */
+/* Adds or renews a system check on an instance. Returns ERR_FULL or ERR_STOPPING on failure. */
 ERR_CHECKED enum err discovery_remark(struct node *node, const struct discovery_remark *remark);
-/* Removes a remark immediately. Its status, output and lease_ms are ignored. */
+/* Removes a system check immediately. Its status, output and lease_ms are ignored. */
 void discovery_unremark(struct node *node, const struct discovery_remark *remark);
 
 #endif

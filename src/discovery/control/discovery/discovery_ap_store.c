@@ -1,4 +1,4 @@
-/* Applies registry commands to AP instances, and writes remarks.
+/* Applies registry commands to AP instances, and writes system checks.
  *
  * A command has the same meaning in both modes, because the same code applies it:
  *
@@ -167,7 +167,7 @@ static enum err apply_to_scratch(struct scratch *s)
 }
 
 /* Sets or clears the status override of an instance stored in znodes. The znodes belong to their
- * client, so the override is stored separately, as a remark. */
+ * client, so the override is stored separately, as a system check. */
 static enum err override_znode(struct discovery *d, const struct discovery_command *command)
 {
     struct registry_subject subject;
@@ -215,7 +215,7 @@ enum err discovery_apply_softly(struct discovery *d, const struct discovery_comm
     return err;
 }
 
-/* ---- remarks --------------------------------------------------------------------------------- */
+/* ---- system checks --------------------------------------------------------------------------- */
 
 static struct bytes remark_key(const struct discovery_remark *remark, uint8_t dest[CATALOG_KEY_MAX])
 {

@@ -1,12 +1,13 @@
-/* Adds remarks (extra checks) to instances that flap (flap.h) or that the gateways have ejected.
+/* Adds system checks to instances that flap (flap.h) or that the gateways have ejected.
  *
  *   an instance changes --> is this node responsible for its service? --> check its health
- *   it flaps or is ejected, or the service has remarks --> check health and ejection of all
- *   instances --> count the other instances that serve --> add or remove remarks
+ *   it flaps or is ejected, or the service has system checks --> check health and ejection of all
+ *   instances --> count the other instances that serve --> add or remove system checks
  *
  * Among the nodes that can reach each other, one node is responsible for each service. So each side
  * of a partition has such a node, and that node knows all held instances of the service. It renews
- * its remarks every second, and they expire if it dies. Its successor starts counting from zero. */
+ * its system checks every second, and they expire if it dies. Its successor starts counting from
+ * zero. */
 #include "catalog_watch/catalog_watch.h"
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
@@ -18,7 +19,7 @@
 
 #include <stdio.h>
 
-/* The pause after a survey, per instance examined. About twenty times the time needed to examine an
+/* The pause after a scan, per instance examined. About twenty times the time needed to examine an
  * instance. */
 #define PAUSE_PER_INSTANCE CLK_US(100)
 
@@ -39,24 +40,25 @@ struct suspect {
     enum discovery_ejected ejected;
     bool said_held;
     bool said_ejected;
-    bool met; /* the current survey has seen the instance */
+    bool met; /* the current scan has seen the instance */
     uint64_t life;
     uint32_t node;
     size_t len;
     uint8_t id[];
 };
 
-/* A service that is due for a survey of its instances, or has suspects (failing or ejected
- * instances). */
+/* A service that is due for a scan of its instances, or has unstable (failing or ejected)
+ * instances. */
 struct watched {
     struct map_node by_key;
     struct list due;
     struct list suspects;
-    bool accuses; /* the last survey found a flapping or ejected instance */
+    bool accuses; /* the last scan found a flapping or ejected instance */
     size_t len;
     uint8_t key[];
 };
 
+/* The services and unstable instances that this node monitors. Owned by the controller thread. */
 struct discovery_watch {
     struct discovery *discovery;
     struct catalog_watch catalog_watch;
@@ -73,7 +75,7 @@ struct discovery_watch {
     size_t alive_count;
 };
 
-/* ---- services and suspects ------------------------------------------------------------------- */
+/* ---- services and unstable instances --------------------------------------------------------- */
 
 static bool watched_has_key(const struct map_node *node, const void *key)
 {
@@ -130,8 +132,8 @@ static void drop_if_idle(struct discovery_watch *w, struct watched *service)
     }
 }
 
-/* True if this node is responsible for the service's remarks. Uses rendezvous hashing, so that when
- * a node joins or leaves, only that node's services are reassigned. */
+/* True if this node is responsible for the service's system checks. Uses rendezvous hashing, so
+ * that when a node joins or leaves, only that node's services are reassigned. */
 static bool watches_over(const struct discovery_watch *w, struct bytes key)
 {
     /* fixed seed: the hash must be the same on all nodes */
@@ -145,10 +147,10 @@ static bool watches_over(const struct discovery_watch *w, struct bytes key)
     return w->cfg.falls > 0 || w->tells_ejected;
 }
 
-/* ---- remarks --------------------------------------------------------------------------------- */
+/* ---- system checks --------------------------------------------------------------------------- */
 
-/* Sets the instance's flapping remark (if `held`) or its ejection remark to `text`. Removes the
- * remark if `text` is NULL. */
+/* Sets the instance's system check for flapping (if `held`) or for ejection to `text`. Removes the
+ * check if `text` is NULL. */
 static void remark_on(const struct discovery_watch *w, const struct watched *service,
                       struct suspect *suspect, bool held, const char *text)
 {
@@ -186,16 +188,16 @@ static const char *why_ejected(const struct suspect *suspect)
                : "Ejected from the gateways because requests to it fail";
 }
 
-/* ---- surveying a service --------------------------------------------------------------------- */
+/* ---- scanning a service ---------------------------------------------------------------------- */
 
 struct survey {
     struct discovery_watch *watch;
     struct watched *service;
     struct table_txn *txn;
     clk_ns now;
-    bool is_whole; /* the survey visits all instances of the service */
+    bool is_whole; /* the scan visits all instances of the service */
     size_t met;
-    size_t accused; /* number of suspects that qualify for a remark */
+    size_t accused; /* number of unstable instances that qualify for a system check */
     size_t serving; /* number of other instances that serve requests */
 };
 
@@ -205,7 +207,7 @@ static bool is_accused(const struct discovery_watch *w, const struct suspect *su
 }
 
 /* Sets the bool at `context` if the check is critical. Maintenance checks and this module's own
- * flapping remark do not count as failures. */
+ * flapping system check do not count as failures. */
 static enum err find_failure(void *context, const struct registry_check *check)
 {
     bool *failing = context;
@@ -286,8 +288,9 @@ static enum err survey_serving(struct survey *s)
     return ERR_OK;
 }
 
-/* Adds or removes the remarks of the service's suspects after a survey. Suspects that the survey
- * did not see are dropped: they no longer exist, or another node is now responsible for them. */
+/* Adds or removes the system checks of the service's unstable instances after a scan. Instances
+ * that the scan did not see are dropped: they no longer exist, or another node is now responsible
+ * for them. */
 static void pass_sentence(const struct survey *s)
 {
     struct discovery_watch *w = s->watch;
@@ -344,7 +347,7 @@ static enum err queue_service(void *context, const struct registry_service *serv
 }
 
 /* Examines the instances that have changed. As long as no instance of a service is flapping or
- * ejected, the rest of the service need not be surveyed. */
+ * ejected, the rest of the service need not be scanned. */
 static enum err survey_instance_keys(struct survey *s)
 {
     struct discovery_watch *w = s->watch;
@@ -404,7 +407,7 @@ static void on_survey(struct loop_timer *timer)
 {
     struct discovery_watch *w = CONTAINER_OF(timer, struct discovery_watch, timer);
     enum err err = node_peek(w->discovery->edge, CATALOG_GROUP, survey_due, w);
-    (void)err; /* Unprocessed services stay due, and remarks expire automatically. */
+    (void)err; /* Unprocessed services stay due, and system checks expire automatically. */
 }
 
 static void survey_soon(struct discovery_watch *w)
@@ -447,7 +450,7 @@ static enum err read_damping(void *context, struct table_txn *strong)
     TRY(setting_u64(strong, SETTING_FLAP_WINDOW_MS, &window_ms));
     TRY(setting_u64(strong, SETTING_FLAP_HOLD_MS, &hold_ms));
     TRY(setting_u64(strong, SETTING_SHOW_EJECTED, &tells));
-    /* Binaries of feature level 1 would not show the remarks. */
+    /* Binaries of feature level 1 would not show the system checks. */
     if (node_level(w->discovery->node) > LEVEL_FIRST) {
         w->cfg = (struct flap_cfg){(uint32_t)falls, CLK_MS(window_ms), CLK_MS(hold_ms)};
         w->tells_ejected = tells != 0;

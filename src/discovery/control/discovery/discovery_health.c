@@ -1,4 +1,4 @@
-/* Writes the results of health checks to the AP store (soft map), regardless of the mode of their
+/* Writes the results of health checks to the AP store, regardless of the mode of their
  * service. */
 #include "ap_store_queue/ap_store_queue.h"
 #include "check/check.h"

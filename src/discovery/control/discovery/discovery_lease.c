@@ -1,5 +1,5 @@
 /* Manages the leases of Eureka instances. An AP instance uses the lease of its own record in the AP
- * store (soft map); a CP instance has a separate lease record.
+ * store; a CP instance has a separate lease record.
  *
  *   heartbeat --> soft_renew      lease expires --> too few others? -yes-> kept for KEPT_MS more
  *                                                        | no <----------------------+
@@ -11,7 +11,7 @@
  * An instance that is known to be dead is never kept. Once half of the instances are back, for
  * example after a partition heals, the kept instances are removed.
  *
- * Heartbeat message: node u32 | life u64 | lease u64 | service blob | id */
+ * Heartbeat message: node u32 | generation u64 | lease u64 | service blob | id */
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
 #include "mem/mem.h"

@@ -1,5 +1,5 @@
 /* Rate-limits changes to heartbeat notes, which often contain the time or the free memory and so
- * change constantly. The AP store (soft map) gets every note. The catalog, where a change wakes all
+ * change constantly. The AP store gets every note. The catalog, where a change wakes all
  * clients that watch the service, gets the first note immediately and then the newest note at
  * intervals. A change of status is never delayed. */
 #include "discovery/discovery_priv.h"

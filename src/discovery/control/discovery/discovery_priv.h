@@ -20,6 +20,8 @@
 #include "lanes/lanes.h"
 #include "node/node_ext.h"
 
+/* The state of the discovery module. The controller thread owns it; edge threads pass their
+ * commands and heartbeats to that thread. */
 struct discovery {
     struct node *node;
     struct node_edge *edge; /* the controller thread's edge */
@@ -193,7 +195,7 @@ enum discovery_ejected discovery_ejected_at(const struct discovery_ejections *al
 void discovery_tend_open(struct discovery *d);
 void discovery_tend_tick(struct discovery *d);
 void discovery_tend_close(struct discovery *d);
-/* Reads the instance that an instance, lease or remark record refers to. Must not be used for
+/* Reads the instance that an instance, lease or system check record refers to. Must not be used for
  * health records. Returns ERR_NOT_FOUND if the instance does not exist. */
 ERR_CHECKED enum err discovery_instance_of(struct table_txn *txn, const struct catalog_about *about,
                                            struct registry_instance *ret_instance);

@@ -1,5 +1,5 @@
 /* Runs the leader's reconciliation rounds. A round proceeds in small steps, first over all
- * instances and then over all records of the AP store (soft map).
+ * instances and then over all records of the AP store.
  *
  *   mode   the instance is in      next step
  *   CP     the AP store            propose its registration

@@ -13,6 +13,8 @@
 #include "mem/mem.h"
 #include "registry/registry_node_command.h"
 
+/* A write in progress. Its edge thread owns it, except while the controller thread runs a step for
+ * the AP store. */
 struct discovery_run {
     struct node_edge *edge;
     struct discovery_write *write; /* NULL if the write was cancelled */

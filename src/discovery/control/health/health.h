@@ -6,8 +6,7 @@
  *   node_lease_renew, at any node -----------------------------------> result --> AP store
  *
  * Invariants:
- *   1. A heartbeat that changes nothing causes no log entry and no write to the AP store (soft
- *      map).
+ *   1. A heartbeat that changes nothing causes no log entry and no write to the AP store.
  *   2. A check that is taken over from a dead owner keeps its status until this node has a result
  *      for it. A lease that is taken over restarts with its full duration.
  *   3. At feature level 1, results are proposed to the Raft log instead, and leases are kept in

@@ -1,4 +1,4 @@
-/* Writes check results to the AP store (soft map), and copies them from there to the Raft log.
+/* Writes check results to the AP store, and copies them from there to the Raft log.
  *
  * From feature level 2 on, every result goes to the AP store, and the catalog shows it. The owner
  * of a CP check then copies what the catalog shows to the log. The copy is needed for backups, for

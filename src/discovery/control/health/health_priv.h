@@ -15,6 +15,7 @@
 #include "registry/registry.h"
 #include "request_table/request_table.h"
 
+/* A check that this node runs, with its probe or TTL timer and its last result. */
 struct owned {
     struct map_node by_key;
     struct health *health;
@@ -48,6 +49,7 @@ struct owned {
     uint32_t proposals;
 };
 
+/* The state of the health controller. The controller thread owns it. */
 struct health {
     struct node *node;
     struct tls_context *trust; /* trusted CAs for probes over TLS */

@@ -8,7 +8,7 @@
 #include "node/node.h"
 #include "prepared_query/prepared_query.h"
 
-/* Expands a template for the name `asked`, which begins with the template's name. Returns
+/* Expands a template for the name `requested_name`, which begins with the template's name. Returns
  * ERR_BAD_INPUT with a message in `note` if the regular expression or a variable is invalid,
  * ERR_FULL if the arena is full, or ERR_TOO_LARGE if matching takes too many steps. */
 ERR_CHECKED enum err query_controller_fill(struct prepared_query *query, struct bytes asked,

@@ -25,7 +25,7 @@ struct service_summary_instance {
     uint8_t mode;   /* enum registry_mode */
 };
 
-/* Instance counts, broken down by each field of struct census_instance. */
+/* Instance counts, broken down by each field of struct service_summary_instance. */
 struct service_summary_counts {
     uint32_t status[REGISTRY_CRITICAL + 1];
     uint32_t origin[REGISTRY_ORIGIN_FLEET + 1];
@@ -75,7 +75,7 @@ struct service_summary_page {
     size_t count;      /* number of rows returned */
 };
 
-/* Reads one page of service summaries into `rows`, which must have space for ask->limit rows. */
+/* Reads one page of service summaries into `rows`, which must have space for query->limit rows. */
 struct service_summary_page service_summary_read(struct service_summary *service_summary,
                                                  const struct service_summary_ask *ask,
                                                  struct service_summary_row *rows);

@@ -88,7 +88,7 @@ ERR_CHECKED enum err external_node_number_by_name(struct table_txn *txn, struct 
 ERR_CHECKED enum err external_node_number_by_id(struct table_txn *txn, struct bytes id,
                                                 uint32_t *ret_node);
 
-/* The outside_any functions work like member_get, member_find and member_each, but cover both
+/* The next three functions work like member_get, member_find and member_each, but cover both
  * cluster members and external nodes. An external node is reported as alive, with its row in
  * member.outside. A member hides an external node of the same name. */
 ERR_CHECKED enum err external_node_any_get(struct table_txn *txn, uint32_t node,

@@ -180,8 +180,8 @@ static enum err refuse_lock_body(struct apply *a)
     return apply_refuse(a, ERR_BAD_INPUT, "the command about a session is malformed");
 }
 
-/* Decodes and stores a session. `anew` is true for a newly created session, and false for a session
- * from a backup, which may already be ending. */
+/* Decodes and stores a session. `is_new` is true for a newly created session, and false for a
+ * session from a backup, which may already be ending. */
 static enum err add_session(struct apply *a, struct reader *r, uint8_t version, bool anew)
 {
     struct lock_session session;

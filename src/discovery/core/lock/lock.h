@@ -14,9 +14,9 @@
  *   3. A key that was released by the end of a session cannot be acquired until the session's lock
  *      delay has passed since that end. The delay is measured by the times of log entries, so it is
  *      the same on all replicas.
- *   4. Renewals never reach this module. One node, the *keeper* (lock_expiry.h), holds the leases
- *      of all sessions in memory and ends sessions under its epoch. Proposals from a former keeper
- *      are rejected.
+ *   4. Renewals never reach this module. One node, the *lease holder* (lock_expiry.h), holds the
+ *      leases of all sessions in memory and ends sessions under its epoch. Proposals from a former
+ *      lease holder are rejected.
  *
  * Rows of TABLE_LOCKS; a session's number is the first half of its id:
  *   's' | number u64 be                        -> the session (lock.c)
@@ -24,7 +24,7 @@
  *   'x' | number                               -> empty: the session is ending
  *   'd' | key                                  -> u64: cannot be acquired before this time
  *   'e' | that time u64 be | key               -> empty
- *   'k'                                        -> node u32 | epoch u64: the keeper
+ *   'k'                                        -> node u32 | epoch u64: the lease holder
  *   'n'                                        -> u64: number of sessions
  *
  * The change record of a session carries the session's node in `more`, as a u32. */
@@ -110,13 +110,13 @@ static inline uint64_t lock_number(const struct access_id *id)
  * checks with lock_judge, because health is not in the Raft log. Apply can reject the command with
  * ERR_EXISTS (the session number is in use) or ERR_FULL (LOCK_SESSIONS_MAX). */
 ERR_CHECKED enum err lock_create_encode(const struct lock_session *session, struct buf *to);
-/* Encodes a command that ends a session. `epoch` is the epoch of the keeper (the node that tracks
- * session leases), or 0 if a client ends the session. Ending a nonexistent session succeeds. The
- * result value is LOCK_UNFINISHED or 0. Apply rejects the command with ERR_CONFLICT if the keeper
- * has changed. */
+/* Encodes a command that ends a session. `epoch` is the epoch of the lease holder (the node that
+ * tracks session leases), or 0 if a client ends the session. Ending a nonexistent session succeeds.
+ * The result value is LOCK_UNFINISHED or 0. Apply rejects the command with ERR_CONFLICT if the
+ * lease holder has changed. */
 ERR_CHECKED enum err lock_end_encode(uint64_t number, uint64_t epoch, struct buf *to);
-/* Encodes a command that makes `node` the keeper, which tracks the leases of all sessions. The
- * result value is the new epoch: the index of the log entry. */
+/* Encodes a command that makes `node` the lease holder, which tracks the leases of all sessions.
+ * The result value is the new epoch: the index of the log entry. */
 ERR_CHECKED enum err lock_keep_encode(uint32_t node, struct buf *to);
 
 /* A request to acquire or release the lock on a key. Both operations also write the key's value and
@@ -141,7 +141,7 @@ enum lock_outcome {
 ERR_CHECKED enum err lock_claim_encode(const struct lock_claim *claim, struct buf *to);
 
 /* Encodes the command that recreates a row during a restore. Writes nothing for rows that are
- * derived from other rows, or for the keeper's row. */
+ * derived from other rows, or for the lease holder's row. */
 ERR_CHECKED enum err lock_again_encode(struct bytes key, struct bytes row, struct buf *to);
 
 /* Applies a session or lock command. Reports changes of TABLE_KV and TABLE_LOCKS; a session is
@@ -201,7 +201,7 @@ ERR_CHECKED enum err lock_count(struct table_txn *txn, uint64_t *ret_count);
 ERR_CHECKED enum err lock_index(struct table_txn *txn, uint64_t *ret_index);
 
 struct lock_keeper {
-    uint32_t node; /* 0 if there has been no keeper yet */
+    uint32_t node; /* 0 if there has been no lease holder yet */
     uint64_t epoch;
 };
 

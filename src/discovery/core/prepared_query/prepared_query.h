@@ -115,8 +115,9 @@ ERR_CHECKED enum err prepared_query_session_ends(struct apply *a, const struct a
 
 ERR_CHECKED enum err prepared_query_get(struct table_txn *txn, const struct access_id *id,
                                         struct prepared_query *ret_query);
-/* Finds the query whose id or name is `asked`, or else the template whose name is the longest
- * prefix of `asked`. Returns ERR_BAD_INPUT if `asked` is the id of a template. */
+/* Finds the query whose id or name is `requested_name`, or else the template whose name is the
+ * longest prefix of `requested_name`. Returns ERR_BAD_INPUT if `requested_name` is the id of a
+ * template. */
 ERR_CHECKED enum err prepared_query_find(struct table_txn *txn, struct bytes asked,
                                          struct prepared_query *ret_query);
 typedef enum err prepared_query_fn(void *context, const struct prepared_query *query);

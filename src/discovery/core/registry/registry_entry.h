@@ -1,5 +1,5 @@
 /* Encodes an instance together with its own checks as a single value, called an *entry*. Entries
- * are used to keep registrations outside the tables, in the AP store (soft map), and by the catalog
+ * are used to keep registrations outside the tables, in the AP store, and by the catalog
  * to merge several registries into one.
  *
  *   entry: length u32 | instance row | {check id blob | length u32 | check row} for each check */

@@ -1,4 +1,4 @@
-/* Encodes and recognizes "aimed" commands: registry commands that apply only to one given node.
+/* Encodes and recognizes pinned commands: registry commands that apply only to one given node.
  *
  * The body of such a command has version 2 or 4, the node of its target, and a trailing byte 1. A
  * service registration has a flag instead of the trailing byte. */

@@ -7,7 +7,7 @@
 
 #include "registry/registry.h"
 
-/* Re-encodes a command as an "aimed" command, which applies only to an existing instance or check
+/* Re-encodes a command as a pinned command, which applies only to an existing instance or check
  * on `node`. If `node` has none with that id, apply rejects the command with ERR_NOT_FOUND: it
  * neither creates an instance nor falls back to the same id on another node. Requires feature level
  * 2. A service registration must already be for `node`. Returns ERR_BAD_INPUT, or ERR_FULL if the

@@ -27,6 +27,7 @@ struct probe_turns {
     uint32_t free;
 };
 
+/* The state that all probes of one event loop share. Only the thread of that loop uses it. */
 struct prober {
     struct loop *loop;
     struct tls_context *trust;
@@ -69,6 +70,8 @@ enum probe_state {
     PROBE_ASKING
 };
 
+/* One periodic check. It cycles through the values of enum probe_state in order, and skips
+ * PROBE_RESOLVING unless a host name needs a lookup. */
 struct probe {
     struct prober *prober;
     const struct probe_kind *kind;
@@ -88,7 +91,7 @@ struct probe {
     uint8_t untried;    /* number of `others` not yet tried in this attempt */
     clk_ns known_until; /* when the addresses resolved from the host name expire */
     clk_ns asked_at;
-    clk_ns stalled_before; /* value of prober->stalled at `asked_at` */
+    clk_ns stalled_before; /* value of prober->stalled at `started_at` */
     uint8_t excuses;       /* consecutive timeouts that were ignored because the loop had stalled */
     uint16_t port;
     uint32_t successes;
@@ -104,7 +107,7 @@ struct probe {
 /* Returns how long to wait for a connection. This is less than the check's timeout while other
  * addresses remain to be tried. */
 clk_ns probe_connect_timeout(const struct probe *probe);
-/* Ends the current attempt with this result. `output` may point into probe->asking. */
+/* Ends the current attempt with this result. `output` may point into probe->attempt. */
 void probe_end(struct probe *probe, enum registry_status status, struct bytes output);
 /* Ends the current attempt as critical. The output is the check type's verb, the address, and
  * `why`. */

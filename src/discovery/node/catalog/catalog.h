@@ -7,7 +7,7 @@
  *
  *   replicated state: CP instances, node checks, members, modes -----+
  *   replicated state: znodes in Curator's and Dubbo's layouts -------+--> instances, checks,
- *   AP store: AP instances, health, leases, remarks, reachability ---+    members
+ *   AP store: instances, health, leases, system checks, liveness ----+    members
  *
  * To read the catalog, pass that group to node_read or node_watch_add, and use the reads of
  * registry.h, member.h and this file. Writes go through discovery.h.
@@ -83,10 +83,10 @@ struct catalog_ask {
     void *context;
 };
 
-/* Visits the instances that `ask` selects. The scan runs in resumable batches if the transaction
+/* Visits the instances that `query` selects. The scan runs in resumable batches if the transaction
  * has a table_mark for TABLE_INSTANCES. */
 ERR_CHECKED enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *ask);
-/* Like catalog_instances, but for all services in turn. ask->service is ignored. */
+/* Like catalog_instances, but for all services in turn. query->service is ignored. */
 ERR_CHECKED enum err catalog_all_instances(struct table_txn *txn, const struct catalog_ask *ask);
 /* Visits all instances of the service that have the same address and port as `instance`, including
  * `instance` itself. */
@@ -138,8 +138,8 @@ struct catalog_count {
 ERR_CHECKED enum err catalog_count(struct table_txn *txn, struct bytes service,
                                    struct catalog_count *ret_count);
 
-/* Names of remarks. A remark is a check "<name>:<id>" that the cluster itself adds to an
- * instance. */
+/* Names of system checks. A system check is a check "<name>:<id>" that the cluster itself adds to
+ * an instance. */
 /* critical: flap damping holds the instance out of rotation (flap.h) */
 #define CATALOG_FLAPPING BYTES_LITERAL("flapping")
 /* warning: the gateways have ejected the instance */

@@ -1,4 +1,4 @@
-/* Keeps the catalog up to date: queues the changes of its sources ("notes"), processes them, and
+/* Keeps the catalog up to date: queues the changes of its sources, processes them, and
  * runs passes over all sources. */
 #include "catalog/catalog_builder.h"
 

@@ -1,8 +1,7 @@
-/* Builds a catalog instance from its source and from the related records in the AP store (soft
- * map).
+/* Builds a catalog instance from its source and from the related records in the AP store.
  *
  *   source (replicated state, AP store or znodes) --> health and owner of each check
- *   --> Eureka check --> remarks */
+ *   --> Eureka check --> system checks */
 #include "catalog/catalog_eureka_marks.h"
 #include "catalog/catalog_priv.h"
 #include "level/level.h"
@@ -232,7 +231,7 @@ static enum err add_remark(void *context, struct bytes key, struct bytes row)
 }
 
 /* Builds the catalog's entry in c->entry from the source entry, adding health, synthetic checks and
- * remarks. */
+ * system checks. */
 static enum err make_entry(struct catalog *c, struct registry_entry source,
                            enum catalog_lease lease)
 {

@@ -73,6 +73,8 @@ struct catalog_root {
     uint8_t path[SETTING_VALUE_MAX + 1];
 };
 
+/* The state of the catalog builder. The thread that writes the store owns it, except for the
+ * coordinates at the end. */
 struct catalog {
     uint32_t self;
     uint32_t level;

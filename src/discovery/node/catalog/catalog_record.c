@@ -1,4 +1,4 @@
-/* Encodes and decodes the keys and values of the registry's records in the AP store (soft map). */
+/* Encodes and decodes the keys and values of the registry's records in the AP store. */
 #include "catalog/catalog_record.h"
 
 #include "ap_store/ap_store.h"

@@ -1,20 +1,20 @@
-/* Defines the keys and values that the registry keeps in the AP store (soft map, ap_store.h).
+/* Defines the keys and values that the registry keeps in the AP store (ap_store.h).
  *
  * The discovery and health modules write these records, and the catalog reads them.
  *
- *   'i' | node u32 be | id                  an AP instance: principal blob | entry (see
- *                                           registry_entry.h); also holds a Eureka lease
- *   'l' | node u32 be | life u64 | id       the lease of a CP Eureka instance: empty, or "ended"
- *   'h' | node u32 be | life u64 | check id health: status u8 | output; a TTL is its lease
- *   'r' | node u32 be | id | 0 | name       a remark on an instance: status u8 | output
+ *   'i' | node u32 be | id                         an AP instance: principal blob | entry (see
+ *                                                  registry_entry.h); also holds a Eureka lease
+ *   'l' | node u32 be | generation u64 | id        lease of a CP Eureka instance: empty, or "ended"
+ *   'h' | node u32 be | generation u64 | check id  health: status u8 | output; a TTL is its lease
+ *   'r' | node u32 be | id | 0 | name              a system check: status u8 | output
  *
  * For a Eureka instance, the node in 'i' and 'r' keys is the first number of its block, and the id
  * is followed by 0 | service key. So two services never share a key, whichever numbers they were
  * assigned.
  *
- * `life` is the create index of the instance, or the epoch of the check. It ensures that records do
- * not apply if they were written for an earlier instance or check with the same id, or before a
- * move to another node and back. */
+ * `generation` is the create index of the instance, or the epoch of the check. It ensures that
+ * records do not apply if they were written for an earlier instance or check with the same id, or
+ * before a move to another node and back. */
 #ifndef CATALOG_CATALOG_RECORD_H
 #define CATALOG_CATALOG_RECORD_H
 
@@ -41,11 +41,11 @@ struct catalog_about {
     /* the instance's create index (lease records) or the check's epoch (health records) */
     uint64_t life;
     struct bytes id; /* the instance id; in health records, the check id */
-    /* name of a remark; if empty, the key is a prefix of all remarks on the instance */
+    /* name of a system check; if empty, the key is a prefix of all system checks on the instance */
     struct bytes name;
-    /* The service of an instance record or remark. Used only for Eureka instances; when such a key
-     * is parsed, `node` is set to the service's own pseudo node number. If empty, the key is a
-     * prefix of all instances in the block that have this id. */
+    /* The service of an instance record or system check. Used only for Eureka instances; when such
+     * a key is parsed, `node` is set to the service's own pseudo node number. If empty, the key is
+     * a prefix of all instances in the block that have this id. */
     struct bytes service;
 };
 
@@ -62,8 +62,8 @@ static inline struct catalog_about catalog_about_health(const struct registry_ch
         .kind = CATALOG_RECORD_HEALTH, .node = check->node, .life = check->epoch, .id = check->id};
 }
 
-/* Returns the key fields for an instance's own record, its lease, or its remarks, depending on
- * `kind`. */
+/* Returns the key fields for an instance's own record, its lease, or its system checks, depending
+ * on `kind`. */
 static inline struct catalog_about catalog_about_instance(enum catalog_record_kind kind,
                                                           const struct registry_instance *instance)
 {
@@ -74,7 +74,7 @@ static inline struct catalog_about catalog_about_instance(enum catalog_record_ki
                                   .service = instance->service};
 }
 
-/* The value of a health record or a remark record. */
+/* The value of a health record or a system check record. */
 struct catalog_verdict {
     enum registry_status status;
     struct bytes output; /* at most REGISTRY_OUTPUT_MAX bytes */

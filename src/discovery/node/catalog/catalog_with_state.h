@@ -11,8 +11,8 @@
 
 typedef enum err beside_fn(void *context, const struct node_snapshot *strong,
                            const struct node_snapshot *catalog);
-/* Calls `look` synchronously with this node's current snapshots of the replicated state and the
- * catalog. Returns the result of `look`, or the node_read error that prevented the call. */
+/* Calls `fn` synchronously with this node's current snapshots of the replicated state and the
+ * catalog. Returns the result of `fn`, or the node_read error that prevented the call. */
 ERR_CHECKED enum err beside_look(struct node_edge *edge, beside_fn *look, void *context);
 
 #endif

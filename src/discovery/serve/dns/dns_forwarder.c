@@ -68,8 +68,8 @@ bool dns_forwarder_start(struct dns_forwarder *forwarder, struct dns_forward *fo
     return forwarder_look_up(&ask, forwarder_about(&ask) == DNS_FOREIGN);
 }
 
-/* Copies the response's answer section to ask->aliases. Returns false if the section has anything
- * but a short chain of aliases. */
+/* Copies the response's answer section to request->aliases. Returns false if the section has
+ * anything but a short chain of aliases. */
 static bool forwarder_take_aliases(struct dnsmsg_reader *reader, struct dns_ask *ask)
 {
     struct dnsmsg_record record;

@@ -1,4 +1,4 @@
-/* Implements the LRU cache ("shelf") in which the DNS frontend keeps rendered sets and recursor
+/* Implements the LRU cache in which the DNS frontend keeps rendered sets and recursor
  * responses. */
 #include "dns/dns_lru.h"
 

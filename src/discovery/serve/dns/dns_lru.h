@@ -1,4 +1,4 @@
-/* An LRU cache ("shelf"): stores objects by key, and evicts the least recently used objects when it
+/* An LRU cache: stores objects by key, and evicts the least recently used objects when it
  * exceeds its size limit.
  *
  * Each object is a single allocation from the mem module that starts with a struct dns_item.

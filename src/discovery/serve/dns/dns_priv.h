@@ -57,6 +57,7 @@ struct dns_stats {
     struct metric_gauge connections;
 };
 
+/* The sockets, zone, cache and recursor lookups of one edge thread. */
 struct dns_edge {
     _Alignas(64) struct dns *dns;
     const struct dns_cfg *cfg;
@@ -105,6 +106,7 @@ void dns_edge_release(struct dns_edge *edge);
 
 struct dns_conn;
 
+/* A query in progress, and the destination of its response. */
 struct dns_ask {
     struct dns_edge *edge;
     struct dns_conn *conn; /* NULL if the query arrived by UDP; the response then goes to `path` */
@@ -135,11 +137,11 @@ static inline const struct dnsmsg_name *dns_ask_name(const struct dns_ask *ask)
 
 /* ---- clients and transports: dns_frontend.c, dns_tcp.c --------------------------------------- */
 
-/* Sets `is_stranger` and `may_recurse` from the source address in `ask->path`. Returns true if the
- * source is trusted (this machine, or listed in --dns-clients). */
+/* Sets `is_remote` and `may_recurse` from the source address in `request->path`. Returns true if
+ * the source is trusted (this machine, or listed in --dns-clients). */
 bool dns_ask_weigh(struct dns_ask *ask);
-/* Returns a buffer of `ask->max` bytes for the response. Write the response there, then pass its
- * length to dns_ask_send. */
+/* Returns a buffer of `request->max` bytes for the response. Write the response there, then pass
+ * its length to dns_ask_send. */
 uint8_t *dns_ask_room(struct dns_ask *ask);
 void dns_ask_send(struct dns_ask *ask, size_t len);
 
@@ -211,7 +213,7 @@ bool dns_cache_put(struct dns_edge *edge, struct bytes key, struct bytes message
 /* Returns how many seconds a record from a recursor may be cached, here or by clients. */
 uint32_t dns_cache_ttl_s(const struct dnsmsg_record *record);
 
-/* Resolves a query from the cache or through a recursor, and responds now or later. `ask` is
+/* Resolves a query from the cache or through a recursor, and responds now or later. `request` is
  * copied. */
 void dns_lookup_start(struct dns_ask *ask);
 /* Aborts all recursor lookups of this edge thread, and responds to every query that is waiting for

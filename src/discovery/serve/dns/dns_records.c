@@ -103,7 +103,7 @@ static uint32_t draw_target(const struct offer *offer, struct dns_list *list)
     return target;
 }
 
-/* Handles records that did not fit: sets the TC flag of a UDP response, unless `is_silent` is
+/* Handles records that did not fit: sets the TC flag of a UDP response, unless `never_truncates` is
  * configured and the response has at least one answer record. */
 static void note_cut(const struct offer *offer)
 {

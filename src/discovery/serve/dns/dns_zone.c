@@ -17,7 +17,7 @@
 
 enum {
     SETS_BYTES = 16 * 1024 * 1024,
-    /* Limit for each of a draft's two buffers (targets and texts); enough for half a million
+    /* Limit for each of a builder's two buffers (targets and texts); enough for half a million
      * instances. */
     DRAFT_BYTES = 64 * 1024 * 1024,
     LARGE_SET = 256, /* a set with this many targets or instances counts as large */
@@ -352,8 +352,8 @@ void dns_set_choose(struct dns_set *set, enum dns_choice choice, dns_fits_fn *fi
     }
 }
 
-/* Creates a cached set from the draft, as a single allocation that holds the set, its targets, its
- * index lists and its texts. */
+/* Creates a cached set from the builder, as a single allocation that holds the set, its targets,
+ * its index lists and its texts. */
 static struct dns_set *set_of_draft(struct draft *draft, struct bytes key)
 {
     struct bytes targets = buf_bytes(draft->targets.to);

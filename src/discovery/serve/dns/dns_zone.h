@@ -9,7 +9,7 @@
  *   1. A set is current if the snapshot that it was built from includes the last change reported
  *      for the set. (The feed reports a change shortly before a snapshot shows it.)
  *   2. An out-of-date set is rebuilt before it is used. A large set, however, stays in use for a
- *      cooldown ("rest") of ten times its build time, so a constantly changing service with
+ *      cooldown of ten times its build time, so a constantly changing service with
  *      thousands of instances uses a tenth of an edge thread. Prepared queries of such services
  *      have two shared budgets of that size: one for all names that already have a set ("known"),
  *      oldest set first, and one for all new names. The reason is that a query template matches any

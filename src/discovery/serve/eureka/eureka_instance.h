@@ -141,10 +141,10 @@ void eureka_room_done(struct eureka_room *room);
 /* The values that Eureka uses for fields that a client omits. */
 extern const struct eureka_instance EUREKA_DEFAULTS;
 
-/* Appends the instance's binary document, which holds every field except `now` and `at_host_name`.
- * Returns ERR_FULL if the buffer is full. */
+/* Appends the instance's binary document, which holds every field except `state` and
+ * `at_host_name`. Returns ERR_FULL if the buffer is full. */
 ERR_CHECKED enum err eureka_document_encode(const struct eureka_instance *instance, struct buf *to);
-/* Decodes a binary document. The result's slices point into `document`, and its `now` is zero.
+/* Decodes a binary document. The result's slices point into `document`, and its `state` is zero.
  * Returns false if the document is invalid or has a newer format version. */
 bool eureka_document_decode(struct bytes document, struct eureka_instance *ret_instance);
 
@@ -156,8 +156,8 @@ struct eureka_omitted {
 
 /* Converts a Eureka instance to a registry instance, with its document and the tags and metadata
  * that clients of other protocols see. The caller must set the node. The result borrows from
- * `instance` and `room`. The limits are those of the feature level `level`. Returns ERR_TOO_LARGE
- * if the instance is too large. */
+ * `instance` and `scratch`. The limits are those of the feature level `level`. Returns
+ * ERR_TOO_LARGE if the instance is too large. */
 ERR_CHECKED enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t level,
                                         struct eureka_room *room,
                                         struct registry_instance *ret_instance,
@@ -169,7 +169,7 @@ struct eureka_place {
     struct bytes address;
 };
 
-/* Builds a Eureka document, in `room`, for an instance that was registered through another
+/* Builds a Eureka document, in `scratch`, for an instance that was registered through another
  * protocol. Returns ERR_FULL if the document is too large. */
 ERR_CHECKED enum err eureka_from_registry(const struct registry_instance *instance,
                                           const struct eureka_place *place,
@@ -187,9 +187,9 @@ bool eureka_key(struct bytes app, uint8_t dest[REGISTRY_NAME_MAX], struct bytes 
 
 /* ---- eureka_parse.c -------------------------------------------------------------------------- */
 
-/* Parses a JSON or XML registration for the app named `app`. The result borrows from `room`. In its
- * `now`, only `status`, `override` and `dirty_ms` are set. Returns ERR_BAD_INPUT with a note, which
- * uses Eureka's own error message if there is such a message. */
+/* Parses a JSON or XML registration for the app named `app`. The result borrows from `scratch`. In
+ * its `state`, only `status`, `override` and `dirty_ms` are set. Returns ERR_BAD_INPUT with a note,
+ * which uses Eureka's own error message if there is such a message. */
 ERR_CHECKED enum err eureka_read(struct bytes body, struct bytes app, struct eureka_room *room,
                                  struct eureka_instance *ret_instance, struct err_note *note);
 /* Like eureka_read, but reads an already parsed JSON object. The result also borrows from that

@@ -42,6 +42,7 @@ struct peer_task {
     uint8_t names[];
 };
 
+/* A Eureka server to which this node replicates, with its queue and its batch in flight. */
 struct real_peer {
     struct eureka_peers *all;
     struct eureka_server server;

@@ -50,6 +50,8 @@ struct list_reader {
     bool app_is_open;
 };
 
+/* The state that serves read requests, owned by the frontend's edge thread. At most one round runs
+ * at a time: it expires old changes, updates the view, and then responds to `readers`. */
 struct eureka_lists {
     struct eureka_frontend *frontend;
     struct web *web;

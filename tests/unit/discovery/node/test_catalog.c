@@ -348,7 +348,7 @@ static void what_was_lost_is_found_again(void **state)
     (void)sem_post(&gate);
     (void)expect("late", false, "/services/late/1=passing");
     (void)expect("now", false, "");
-    /* Nothing is said to have changed that has not. */
+    /* Only real changes are reported. */
     assert_int_equal(expect("web", false, "/services/Web/1=passing registered=passing"), before);
     (void)sem_destroy(&gate);
 }
@@ -365,7 +365,7 @@ static void many_providers_of_one_interface_hide_no_other_interface(void **state
     (void)expect("shop", false, "dubbo://10.0.0.7:20880/shop=passing,com.a,com.b");
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- set-up ---------------------------------------------------------------------------------- */
 
 static void on_told(struct node_watch *watch, const struct apply_change *change)
 {

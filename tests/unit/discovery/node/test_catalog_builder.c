@@ -1,5 +1,5 @@
 /* Tests of node/catalog on tables in memory: who runs which check, and that following changes gives
- * what making it anew gives. */
+ * what a full rebuild gives. */
 #include "catalog/catalog_builder.h"
 #include "catalog/catalog_healthy.h"
 
@@ -48,7 +48,7 @@ struct bed {
 
     size_t record_count;
     struct apply_sink sink;
-    struct buf told; /* keys of seats, as blobs */
+    struct buf told; /* instance keys, as blobs */
     bool all_told;
 };
 
@@ -530,7 +530,7 @@ static void following_changes_gives_what_making_it_anew_gives(void **state)
     }
 }
 
-/* ---- seats ----------------------------------------------------------------------------------- */
+/* ---- instance keys --------------------------------------------------------------------------- */
 
 static void note_instance_key(struct apply_sink *sink, const struct apply_change *change)
 {

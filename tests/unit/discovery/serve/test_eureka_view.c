@@ -1,4 +1,5 @@
-/* The view of the Eureka door, and bodies made of its pieces: what takes minutes on a real node. */
+/* The view of the Eureka frontend, and bodies made of its pieces: what takes minutes on a real
+ * node. */
 #include "eureka/eureka_body.h"
 #include "test.h"
 
