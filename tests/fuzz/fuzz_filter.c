@@ -18,7 +18,9 @@ static enum err judge(struct bytes text, struct bytes row, bool *ret_fits)
     arena_init(&arena, 4096, ARENA_MAX);
     enum err err = compile_filter(text, &arena, &filter, &note);
     CHECK(err == ERR_OK || err == ERR_FULL || (err == ERR_BAD_INPUT && note.text[0] != '\0'));
-    err = err == ERR_OK ? filter_judge(filter, row, &steps, ret_fits) : err;
+    if (err == ERR_OK) {
+        err = filter_judge(filter, row, &steps, ret_fits);
+    }
     CHECK(steps <= STEPS);
     arena_done(&arena);
     return err;

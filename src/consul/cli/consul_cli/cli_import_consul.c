@@ -101,7 +101,10 @@ static enum err import_area(struct consul_import *self, enum migration_area area
     self->there[area] = migration_count(wanted, area);
     self->import.round.copied = self->report.copied;
     self->import.round.removed = self->report.removed;
-    return err == ERR_OK ? err : err_note_wrap(note, err, "%s", client->addr_text);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "%s", client->addr_text);
+    }
+    return ERR_OK;
 }
 
 /* Runs one import round against a running Consul. An area of data (keys, catalog and so on) is read
@@ -121,7 +124,9 @@ static enum err import_living(struct cli_import *import, struct err_note *note)
     }
     if (err == ERR_OK && !self->has_looked) {
         err = migration_count_sessions(&self->live.side, &sessions, note);
-        err = err == ERR_OK ? migration_report_scopes(&self->live.side, &self->report, note) : err;
+        if (err == ERR_OK) {
+            err = migration_report_scopes(&self->live.side, &self->report, note);
+        }
         self->has_looked = err == ERR_OK;
         import_tell_sessions(self, sessions);
     }
@@ -144,9 +149,11 @@ static enum err import_living(struct cli_import *import, struct err_note *note)
             err = migration_confirm_deletions(&self->live, (enum migration_area)area, &wanted,
                                               &self->copied, note);
         }
-        err = err == ERR_OK
-                  ? import_area(self, (enum migration_area)area, &wanted, &self->live.gap, note)
-                  : err_note_wrap(note, err, "%s", self->source);
+        if (err == ERR_OK) {
+            err = import_area(self, (enum migration_area)area, &wanted, &self->live.gap, note);
+        } else {
+            err = err_note_wrap(note, err, "%s", self->source);
+        }
         if (err == ERR_OK && self->live.gap.text[0] == '\0') {
             memcpy(self->marks[area], marks[area], MIGRATION_MARK_MAX);
         }
@@ -202,7 +209,9 @@ static enum err import_saved(struct cli_import *import, struct err_note *note)
     migration_init(&saved.wanted);
     self->report.left_out = import_on_left_out;
     enum err err = cli_unpack(self->source, import_read_state, &saved, note);
-    err = err == ERR_OK ? migration_reader_end(saved.reader, &self->report, note) : err;
+    if (err == ERR_OK) {
+        err = migration_reader_end(saved.reader, &self->report, note);
+    }
     migration_reader_free(saved.reader);
     if (err != ERR_OK) {
         err = err_note_wrap(note, err == ERR_TOO_LARGE ? err : ERR_CORRUPT, "%s", self->source);
@@ -229,9 +238,9 @@ int cli_import_consul(const struct cli_work *work)
             work->call,
             "--follow requires the URL of a running Consul server, such as http://consul1:8500");
     }
-    CLIENT_TRY(
-        saved ? CLIENT_OK
-              : cli_open(work->call, &self.theirs, self.source, NULL, work->options.timeout_s));
+    if (!saved) {
+        CLIENT_TRY(cli_open(work->call, &self.theirs, self.source, NULL, work->options.timeout_s));
+    }
     if (!saved && net_addr_eq(&self.theirs.addr, &work->client.addr)) {
         return cli_usage(work->call,
                          "%s is also the destination; select a destination node with --addr",

@@ -218,7 +218,10 @@ static enum err is_shown(struct table_txn *txn, uint64_t told)
 {
     uint64_t applied = 0;
     enum err err = table_applied(txn, &applied);
-    return err == ERR_OK && applied < told ? ERR_INCOMPLETE : err;
+    if (err == ERR_OK && applied < told) {
+        return ERR_INCOMPLETE;
+    }
+    return err;
 }
 
 static bool has_looks_left(const struct lock_expiry *locks)
@@ -262,7 +265,9 @@ static enum err look_at_noted(void *context, struct table_txn *catalog)
     const clk_ns until = loop_clock() + TURN;
     locks->catalog = catalog;
     enum err err = is_shown(catalog, locks->told_of_catalog);
-    err = err == ERR_OK ? member_each(catalog, look_at_sight, locks) : err;
+    if (err == ERR_OK) {
+        err = member_each(catalog, look_at_sight, locks);
+    }
     for (bool has_time = true; err == ERR_OK && has_time && has_looks_left(locks);) {
         if (locks->due_at == locks->due.len) {
             make_notes_due(locks);

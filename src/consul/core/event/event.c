@@ -124,9 +124,8 @@ enum err event_apply(struct apply *a, uint16_t kind, struct bytes body)
     write_u64(&w, a->index);
     put_event(&w, &event);
     a->result->value = event.number;
-    return w.err != ERR_OK
-               ? w.err
-               : apply_put(a, TABLE_EVENTS, key_of_event(event.number, key), buf_bytes(a->record));
+    TRY(w.err);
+    return apply_put(a, TABLE_EVENTS, key_of_event(event.number, key), buf_bytes(a->record));
 }
 
 struct event_walk {

@@ -335,7 +335,9 @@ static enum err parse_match(struct parser *p, struct filter_term *term)
     term->match = match;
     TRY(parse_operand(p, &left));
     TRY(parse_operator(p, match, &turned));
-    TRY(match->op != FILTER_OP_EMPTY ? parse_operand(p, &right) : ERR_OK);
+    if (match->op != FILTER_OP_EMPTY) {
+        TRY(parse_operand(p, &right));
+    }
     const struct operand *selector = turned ? &right : &left;
     match->value = turned ? left.text : right.text;
     return selector->count > 0 ? check_match(p, selector, match)

@@ -38,7 +38,10 @@ enum err restore_node_after(struct table_txn *txn, uint32_t node, uint32_t *ret_
         *ret_node = external_node_number_of_key(scan.key);
     }
     table_scan_end(&scan);
-    return err == ERR_OK && *ret_node <= node ? ERR_CORRUPT : err;
+    if (err == ERR_OK && *ret_node <= node) {
+        return ERR_CORRUPT;
+    }
+    return err;
 }
 
 /* Appends the command in `body` to the collected commands, unless `err` says that encoding it
@@ -61,11 +64,17 @@ static enum err spare_gather(struct sparing *self, enum err err, enum txn_what w
                              struct bytes key)
 {
     struct txn_op op = {.what = what, .verb = TXN_DELETE, .node = self->node.name, .key = key};
-    err = err == ERR_OK ? txn_begin(&self->body) : err;
-    err = err == ERR_OK && what == TXN_CHECK ? txn_op_add(&op, &self->body) : err;
+    if (err == ERR_OK) {
+        err = txn_begin(&self->body);
+    }
+    if (err == ERR_OK && what == TXN_CHECK) {
+        err = txn_op_add(&op, &self->body);
+    }
     op.verb = TXN_SET;
     op.value = buf_bytes(&self->value);
-    err = err == ERR_OK ? txn_op_add(&op, &self->body) : err;
+    if (err == ERR_OK) {
+        err = txn_op_add(&op, &self->body);
+    }
     buf_clear(&self->value);
     return spare_command(self, err, TXN_CMD_RUN, &self->body);
 }
@@ -111,8 +120,12 @@ static enum err spare_node(struct apply *a, struct sparing *self, uint32_t node)
         err =
             spare_gather(self, external_node_encode(&outside, &self->value), TXN_NODE, outside.id);
     }
-    err = err == ERR_OK ? registry_node_instances(a->txn, node, spare_instance, self) : err;
-    err = err == ERR_OK ? registry_node_checks(a->txn, node, spare_check, self) : err;
+    if (err == ERR_OK) {
+        err = registry_node_instances(a->txn, node, spare_instance, self);
+    }
+    if (err == ERR_OK) {
+        err = registry_node_checks(a->txn, node, spare_check, self);
+    }
     apart.changes = NULL;
     apart.result = &verdict;
     apart.reply = &self->plain;
@@ -159,8 +172,12 @@ enum err restore_spare(struct apply *a, bool members_too)
     for (uint32_t node = 0; err == ERR_OK;) {
         bool is_agent = false;
         err = restore_node_after(a->txn, node, &node);
-        err = err == ERR_OK ? external_node_is_agent(a->txn, node, &is_agent) : err;
-        err = err == ERR_OK && is_agent ? spare_node(a, &self, node) : err;
+        if (err == ERR_OK) {
+            err = external_node_is_agent(a->txn, node, &is_agent);
+        }
+        if (err == ERR_OK && is_agent) {
+            err = spare_node(a, &self, node);
+        }
     }
     buf_done(&self.gathered);
     buf_done(&self.body);

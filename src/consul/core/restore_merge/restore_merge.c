@@ -55,7 +55,8 @@ enum err restore_piece_encode(uint64_t number, struct bytes piece, struct buf *t
     write_u16(&w, KV_CMD_PUT);
     write_blob(&w, buf_bytes(&body));
     buf_done(&body);
-    return err == ERR_OK ? w.err : err;
+    TRY(err);
+    return w.err;
 }
 
 uint64_t restore_reply_open(struct bytes reply, struct reader *ret_told)
@@ -97,8 +98,11 @@ static enum err merge_run(struct merging *self, enum err err, machine_apply_fn *
 {
     self->verdict = (struct apply_result){.err = ERR_OK};
     buf_clear(&self->reply);
-    err = err == ERR_OK ? apply(&self->a, kind, buf_bytes(&self->body))
-                        : apply_refuse(&self->a, err, err_text(err));
+    if (err == ERR_OK) {
+        err = apply(&self->a, kind, buf_bytes(&self->body));
+    } else {
+        err = apply_refuse(&self->a, err, err_text(err));
+    }
     buf_clear(&self->body);
     return err;
 }
@@ -152,7 +156,9 @@ static enum err merge_delete_each_key(struct merging *self)
                              shared_config_kv_apply, KV_CMD_DELETE);
         TRY(err);
         err = table_scan_from(&scan, self->a.txn, TABLE_KV, bytes_of(NULL, 0), item.name);
-        err = err == ERR_OK && bytes_eq(scan.key, item.name) ? table_scan_next(&scan) : err;
+        if (err == ERR_OK && bytes_eq(scan.key, item.name)) {
+            err = table_scan_next(&scan);
+        }
     }
     table_scan_end(&scan);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -220,7 +226,9 @@ static enum err merge_remove_queries(struct merging *self)
         }
         err = merge_run(self, prepared_query_remove_encode(&id, &self->body), lock_apply_query,
                         PREPARED_QUERY_CMD_REMOVE);
-        err = err == ERR_OK && self->verdict.err != ERR_OK ? ERR_CORRUPT : err;
+        if (err == ERR_OK && self->verdict.err != ERR_OK) {
+            err = ERR_CORRUPT;
+        }
     }
     return err;
 }
@@ -237,8 +245,10 @@ static enum err merge_remove_node(struct merging *self, uint32_t number)
         const struct txn_op op = {
             .what = TXN_NODE, .verb = TXN_DRAIN, .node = node.name, .key = node.id};
         err = txn_begin(&self->body);
-        err = merge_run(self, err == ERR_OK ? txn_op_add(&op, &self->body) : err, txn_apply,
-                        TXN_CMD_RUN);
+        if (err == ERR_OK) {
+            err = txn_op_add(&op, &self->body);
+        }
+        err = merge_run(self, err, txn_apply, TXN_CMD_RUN);
     } while (err == ERR_OK && self->verdict.err == ERR_OK && self->verdict.value == TXN_UNFINISHED);
     return err;
 }
@@ -249,8 +259,12 @@ static enum err merge_remove_nodes(struct merging *self)
     for (uint32_t node = 0; err == ERR_OK;) {
         bool is_agent = false;
         err = restore_node_after(self->a.txn, node, &node);
-        err = err == ERR_OK ? external_node_is_agent(self->a.txn, node, &is_agent) : err;
-        err = err == ERR_OK && !is_agent ? merge_remove_node(self, node) : err;
+        if (err == ERR_OK) {
+            err = external_node_is_agent(self->a.txn, node, &is_agent);
+        }
+        if (err == ERR_OK && !is_agent) {
+            err = merge_remove_node(self, node);
+        }
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
@@ -266,7 +280,9 @@ static enum err merge_remove_access(struct merging *self, enum access_kind kind)
         }
         err = merge_run(self, access_remove_encode(kind, &id, &self->body), access_apply,
                         ACCESS_CMD_REMOVE);
-        err = err == ERR_OK && self->verdict.err != ERR_OK ? ERR_CORRUPT : err;
+        if (err == ERR_OK && self->verdict.err != ERR_OK) {
+            err = ERR_CORRUPT;
+        }
     }
     return err;
 }
@@ -285,22 +301,23 @@ static enum err merge_begin_access(struct merging *self)
     self->has_access = true;
     self->takes_access = err == ERR_OK && state.on;
     if (!self->takes_access) {
-        return err != ERR_OK
-                   ? err
-                   : merge_leave_out(self, &all,
-                                     BYTES_LITERAL("ACLs are not enabled in this cluster: run "
-                                                   "\"flotilla access init\" first"));
+        TRY(err);
+        return merge_leave_out(self, &all,
+                               BYTES_LITERAL("ACLs are not enabled in this cluster: run "
+                                             "\"flotilla access init\" first"));
     }
     err = access_get(self->a.txn, ACCESS_TOKEN, &self->caller, &token);
-    /* A token from a login is kept even if the snapshot does not restore its auth method. */
-    enum access_mode mode = err == ERR_OK && token.name.len > 0 ? ACCESS_AGAIN : ACCESS_CREATE;
-    err = err == ERR_OK ? access_put_encode(mode, &token, &self->callers_token) : err;
-    err = err == ERR_NOT_FOUND ? ERR_OK : err;
-    err = err == ERR_OK ? merge_remove_access(self, ACCESS_TOKEN) : err;
-    err = err == ERR_OK ? merge_remove_access(self, ACCESS_BINDING) : err;
-    err = err == ERR_OK ? merge_remove_access(self, ACCESS_METHOD) : err;
-    err = err == ERR_OK ? merge_remove_access(self, ACCESS_ROLE) : err;
-    return err == ERR_OK ? merge_remove_access(self, ACCESS_POLICY) : err;
+    if (err == ERR_OK) {
+        /* A token from a login is kept even if the snapshot does not restore its auth method. */
+        enum access_mode mode = token.name.len > 0 ? ACCESS_AGAIN : ACCESS_CREATE;
+        err = access_put_encode(mode, &token, &self->callers_token);
+    }
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    TRY(merge_remove_access(self, ACCESS_TOKEN));
+    TRY(merge_remove_access(self, ACCESS_BINDING));
+    TRY(merge_remove_access(self, ACCESS_METHOD));
+    TRY(merge_remove_access(self, ACCESS_ROLE));
+    return merge_remove_access(self, ACCESS_POLICY);
 }
 
 /* Reserves the last token slot for the caller's token. If `item` has just filled that slot, removes
@@ -327,7 +344,10 @@ static enum err merge_access(struct merging *self, const struct restore_item *it
     }
     err = merge_run_item(self, item, buf_append(&self->body, item->body), access_apply,
                          ACCESS_CMD_PUT);
-    return err == ERR_OK && self->callers_token.len > 0 ? merge_keep_last_place(self, item) : err;
+    if (err == ERR_OK && self->callers_token.len > 0) {
+        return merge_keep_last_place(self, item);
+    }
+    return err;
 }
 
 static enum err merge_needed(struct merging *self, const struct restore_item *item)
@@ -393,7 +413,9 @@ static enum err merge_registered(struct merging *self, const struct restore_item
     bool is_agent = false;
     enum err err = external_node_any_find(self->a.txn, item->node, &node);
     bool is_member = err == ERR_OK && !registry_is_outside(node.node);
-    err = err == ERR_OK ? external_node_is_agent(self->a.txn, node.node, &is_agent) : err;
+    if (err == ERR_OK) {
+        err = external_node_is_agent(self->a.txn, node.node, &is_agent);
+    }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     if (!is_member && !is_agent) {
         return merge_run_item(self, item, buf_append(&self->body, item->body), txn_apply,
@@ -484,7 +506,9 @@ static enum err merge_piece(struct merging *self, uint64_t number, struct buf *l
     table_turn(self->a.txn, true);
     enum err err = kv_get(self->a.txn, bytes_of(key, sizeof(key)), &piece);
     table_turn(self->a.txn, false);
-    err = err == ERR_OK ? buf_append(list, piece.value) : err;
+    if (err == ERR_OK) {
+        err = buf_append(list, piece.value);
+    }
     struct bytes rest = buf_bytes(list);
     while (err == ERR_OK && rest.len >= sizeof(uint32_t) &&
            rest.len - sizeof(uint32_t) >= get_u32(rest.data)) {
@@ -500,21 +524,30 @@ static enum err merge_all(struct merging *self, uint64_t pieces)
 {
     struct buf list;
     enum err err = merge_remove_keys(self);
-    err = err == ERR_OK ? merge_end_sessions(self) : err;
-    err = err == ERR_OK ? merge_remove_queries(self) : err;
-    err = err == ERR_OK ? merge_remove_nodes(self) : err;
+    if (err == ERR_OK) {
+        err = merge_end_sessions(self);
+    }
+    if (err == ERR_OK) {
+        err = merge_remove_queries(self);
+    }
+    if (err == ERR_OK) {
+        err = merge_remove_nodes(self);
+    }
     buf_init(&list, RESTORE_ITEM_MAX + RESTORE_PIECE_MAX);
     for (uint64_t number = 0; number < pieces && err == ERR_OK; number++) {
         err = merge_piece(self, number, &list);
     }
     buf_done(&list);
-    err = err == ERR_NOT_FOUND || err == ERR_FULL ? ERR_OK : err;
-    err = err == ERR_OK ? merge_take_back_lacking(self, ACCESS_ROLE) : err;
-    err = err == ERR_OK ? merge_take_back_lacking(self, ACCESS_TOKEN) : err;
-    return err == ERR_OK && self->callers_token.len > 0
-               ? merge_run(self, buf_append(&self->body, buf_bytes(&self->callers_token)),
-                           access_apply, ACCESS_CMD_PUT)
-               : err;
+    if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_FULL) {
+        return err;
+    }
+    TRY(merge_take_back_lacking(self, ACCESS_ROLE));
+    TRY(merge_take_back_lacking(self, ACCESS_TOKEN));
+    if (self->callers_token.len == 0) {
+        return ERR_OK;
+    }
+    return merge_run(self, buf_append(&self->body, buf_bytes(&self->callers_token)), access_apply,
+                     ACCESS_CMD_PUT);
 }
 
 enum err restore_merge(struct apply *a, uint64_t pieces, uint64_t *ret_left_out)

@@ -84,12 +84,17 @@ enum err restore_weigh_replaced(struct table_txn *txn)
     for (uint32_t node = 0; err == ERR_OK;) {
         bool is_agent = false;
         err = restore_node_after(txn, node, &node);
-        err = err == ERR_OK ? external_node_is_agent(txn, node, &is_agent) : err;
+        if (err == ERR_OK) {
+            err = external_node_is_agent(txn, node, &is_agent);
+        }
         if (err == ERR_OK && !is_agent) {
             err = needs_count(&count);
-            err = err == ERR_OK ? registry_node_instances(txn, node, needs_count_instance, &count)
-                                : err;
-            err = err == ERR_OK ? registry_node_checks(txn, node, needs_count_check, &count) : err;
+            if (err == ERR_OK) {
+                err = registry_node_instances(txn, node, needs_count_instance, &count);
+            }
+            if (err == ERR_OK) {
+                err = registry_node_checks(txn, node, needs_count_check, &count);
+            }
         }
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;

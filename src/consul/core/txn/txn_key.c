@@ -10,9 +10,13 @@
  * body. */
 static enum err run_key_command(struct txn_run *run, enum err err, uint16_t kind)
 {
-    err = err == ERR_OK ? shared_config_kv_apply(&run->a, kind, buf_bytes(&run->scratch)) : err;
-    return err == ERR_OK && run->verdict.err != ERR_OK ? TXN_FAIL(run, "%s", run->verdict.reason)
-                                                       : err;
+    TRY(err);
+    TRY(shared_config_kv_apply(&run->a, kind, buf_bytes(&run->scratch)));
+    if (run->verdict.err != ERR_OK) {
+
+        return TXN_FAIL(run, "%s", run->verdict.reason);
+    }
+    return ERR_OK;
 }
 
 /* Adds the key's record to the reply without its value. Only get operations return values. */
@@ -21,7 +25,8 @@ static enum err give_without_value(struct txn_run *run, struct bytes key)
     struct kv_record record;
     enum err err = kv_get(run->a.txn, key, &record);
     record.value = bytes_of(NULL, 0);
-    return err == ERR_OK ? txn_give_key(run, key, &record) : err;
+    TRY(err);
+    return txn_give_key(run, key, &record);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */

@@ -64,7 +64,7 @@ static enum err set_node(struct txn_run *run, const struct txn_op *op, const str
         return TXN_FAIL(run, "Error while renaming Node ID: \"%.*s\": Node name %.*s is reserved",
                         BYTES_PRINT(node.id), BYTES_PRINT(node.name));
     }
-    err = err == ERR_NOT_FOUND ? ERR_OK : err;
+    err = err_ignore(err, ERR_NOT_FOUND);
     node.node = old->node;
     node.create_index = old->node != 0 ? old->create_index : run->a.index;
     node.modify_index = run->a.index;
@@ -74,8 +74,9 @@ static enum err set_node(struct txn_run *run, const struct txn_op *op, const str
             return TXN_FAIL(run, "the catalog has reached its limit of nodes");
         }
     }
-    err = err == ERR_OK ? external_node_store(&run->a, &node) : err;
-    return err == ERR_OK ? txn_give_node(run, &node) : err;
+    TRY(err);
+    TRY(external_node_store(&run->a, &node));
+    return txn_give_node(run, &node);
 }
 
 /* The ID of the first instance or check found on a node. The callbacks return ERR_CANCELED to stop
@@ -114,11 +115,14 @@ static enum err remove_one_on(struct apply *a, uint32_t node)
     if (err == ERR_CANCELED) {
         return registry_entry_remove(a, node, bytes_of(id.data, id.len));
     }
-    err = err == ERR_OK ? registry_node_checks(a->txn, node, on_first_check, &id) : err;
+    if (err == ERR_OK) {
+        err = registry_node_checks(a->txn, node, on_first_check, &id);
+    }
     if (err == ERR_CANCELED) {
         return registry_check_unset(a, node, bytes_of(id.data, id.len));
     }
-    return err == ERR_OK ? ERR_NOT_FOUND : err;
+    TRY(err);
+    return ERR_NOT_FOUND;
 }
 
 /* Records that an agent has left, if the node that is being drained is an agent. Call this first,
@@ -127,7 +131,10 @@ static enum err note_if_agent(struct apply *a, uint32_t node)
 {
     bool is_agent = false;
     enum err err = external_node_is_agent(a->txn, node, &is_agent);
-    return err == ERR_OK && is_agent ? external_node_left_note(a, node) : err;
+    if (err == ERR_OK && is_agent) {
+        return external_node_left_note(a, node);
+    }
+    return err;
 }
 
 static enum err delete_node(struct txn_run *run, const struct txn_op *op, uint32_t node)
@@ -183,7 +190,10 @@ enum err txn_do_node(struct txn_run *run, const struct txn_op *op)
     err = op->verb != TXN_DRAIN ? external_node_left_forget(&run->a, op->node)
           : old.node != 0       ? note_if_agent(&run->a, old.node)
                                 : ERR_OK;
-    return err == ERR_OK && old.node != 0 ? delete_node(run, op, old.node) : err;
+    if (err == ERR_OK && old.node != 0) {
+        return delete_node(run, op, old.node);
+    }
+    return err;
 }
 
 /* ---- services and checks --------------------------------------------------------------------- */
@@ -225,14 +235,20 @@ static enum err give_on_node(struct txn_run *run, const struct txn_op *op, uint3
     enum err err = ERR_OK;
     if (op->what == TXN_SERVICE) {
         err = registry_instance_on(txn, node, op->key, &instance);
-        err = err == ERR_OK ? txn_give_service(run, &instance) : err;
+        if (err == ERR_OK) {
+            err = txn_give_service(run, &instance);
+        }
     } else {
         err = registry_check_get(txn, node, op->key, &check);
         if (err == ERR_OK && check.instance_id.len > 0) {
             err = registry_instance_on(txn, node, check.instance_id, &instance);
         }
-        err = err == ERR_OK ? external_node_any_get(txn, node, &member) : err;
-        err = err == ERR_OK ? txn_give_check(run, &check, member.name, instance.tags) : err;
+        if (err == ERR_OK) {
+            err = external_node_any_get(txn, node, &member);
+        }
+        if (err == ERR_OK) {
+            err = txn_give_check(run, &check, member.name, instance.tags);
+        }
     }
     return err != ERR_NOT_FOUND ? err
                                 : TXN_FAIL(run, "%s \"%.*s\" on node \"%.*s\" doesn't exist",
@@ -295,11 +311,12 @@ enum err txn_do_on_node(struct txn_run *run, const struct txn_op *op)
     struct member member;
     uint64_t index = 0;
     bool sets = txn_op_sets(op);
-    enum err err = find_node(run, op, &member);
-    if (err != ERR_OK || op->verb == TXN_GET) {
-        return err == ERR_OK ? give_on_node(run, op, member.node) : err;
+    TRY(find_node(run, op, &member));
+    if (op->verb == TXN_GET) {
+
+        return give_on_node(run, op, member.node);
     }
-    err = modify_index_of(run, op, member.node, &index);
+    enum err err = modify_index_of(run, op, member.node, &index);
     if (err == ERR_OK && is_stale(op, index)) {
         return TXN_FAIL(run, "failed to %s %s \"%.*s\" on node \"%.*s\", index is stale",
                         sets ? "set" : "delete", op->what == TXN_SERVICE ? "service" : "check",
@@ -309,5 +326,8 @@ enum err txn_do_on_node(struct txn_run *run, const struct txn_op *op)
     if (err == ERR_OK && sets) {
         err = admit_on_node(run, op, member.node, &changes);
     }
-    return err == ERR_OK && changes ? change_on_node(run, op, member.node) : err;
+    if (err == ERR_OK && changes) {
+        return change_on_node(run, op, member.node);
+    }
+    return err;
 }

@@ -31,16 +31,18 @@ enum err txn_fail(struct txn_run *run, enum err err)
         buf_clear(run->a.reply);
         run->failed = true;
     }
-    return err == ERR_OK ? txn_error_add(run->at, buf_bytes(&run->scratch), run->a.reply) : err;
+    TRY(err);
+    return txn_error_add(run->at, buf_bytes(&run->scratch), run->a.reply);
 }
 
 /* Adds an item to the reply, with the row that is in `run->scratch`. `err` is the result of
  * encoding that row. */
 static enum err give_item(struct txn_run *run, enum err err, enum txn_what what, struct bytes text)
 {
-    return err != ERR_OK || run->failed
-               ? err
-               : add_item(run->a.reply, (uint8_t)what, run->at, text, buf_bytes(&run->scratch));
+    if (err != ERR_OK || run->failed) {
+        return err;
+    }
+    return add_item(run->a.reply, (uint8_t)what, run->at, text, buf_bytes(&run->scratch));
 }
 
 enum err txn_give_key(struct txn_run *run, struct bytes key, const struct kv_record *record)
@@ -68,8 +70,8 @@ enum err txn_give_check(struct txn_run *run, const struct registry_check *check,
     write_u32(&w, tags.count);
     write_blob(&w, tags.items);
     write_u32(&w, check->node);
-    enum err err = w.err == ERR_OK ? registry_entry_add(check, &run->scratch) : w.err;
-    return give_item(run, err, TXN_CHECK, node_name);
+    TRY(w.err);
+    return give_item(run, registry_entry_add(check, &run->scratch), TXN_CHECK, node_name);
 }
 
 static bool read_check_item(struct bytes row, struct txn_item *item)

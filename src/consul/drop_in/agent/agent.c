@@ -34,7 +34,9 @@ static void agent_say(struct agent *agent, const char *target, json_t *json,
     struct buf *text = &agent->beat.text;
     buf_clear(text);
     enum err err = buf_append(text, bytes_of_str(target));
-    err = err == ERR_OK && json != NULL ? json_in_write(json, text) : err;
+    if (err == ERR_OK && json != NULL) {
+        err = json_in_write(json, text);
+    }
     /* On error send an empty body, which the server rejects. */
     text->len = err == ERR_OK ? text->len : strlen(target);
     agent_call_start(agent, &agent->beat, json != NULL ? HTTP1_METHOD_PUT : HTTP1_METHOD_GET,
@@ -371,13 +373,22 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
     agent_init(agent);
     process_random(&loop.seed, sizeof(loop.seed));
     enum err err = tls_context_trust(&trust, &agent->trust, &note);
-    err = err == ERR_OK ? keyring_open(conf, plan, &agent->keyring, &note) : err;
+    if (err == ERR_OK) {
+        err = keyring_open(conf, plan, &agent->keyring, &note);
+    }
     cfg.keyring = agent->keyring;
-    err = err == ERR_OK ? loop_new(&syncer_loop, &cfg.loop, &note) : err;
-    err = err == ERR_OK ? loop_new(&loop, &agent->loop, &note) : err;
-    err =
-        err == ERR_OK ? process_signals_start(&agent->signals, agent->loop, agent_on_signal) : err;
-    err = err == ERR_OK ? agent_live(agent, &cfg, &note) : err;
+    if (err == ERR_OK) {
+        err = loop_new(&syncer_loop, &cfg.loop, &note);
+    }
+    if (err == ERR_OK) {
+        err = loop_new(&loop, &agent->loop, &note);
+    }
+    if (err == ERR_OK) {
+        err = process_signals_start(&agent->signals, agent->loop, agent_on_signal);
+    }
+    if (err == ERR_OK) {
+        err = agent_live(agent, &cfg, &note);
+    }
     if (err != ERR_OK) {
         (void)fprintf(stderr, "flotilla consul agent: cannot start: %s\n",
                       note.text[0] == '\0' ? err_text(err) : note.text);

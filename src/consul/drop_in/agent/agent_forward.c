@@ -90,11 +90,15 @@ static enum err pass_set_token(struct agent *agent, const struct http_request *r
         return ERR_UNSUPPORTED;
     }
     enum err err = web_json_parse(request->body, &root, &note);
-    err = err == ERR_OK ? web_json_fields(root, &field, 1, &note) : err;
-    err = err == ERR_OK && secret.len > 0 && !registry_id_ok(secret, AGENT_TOKEN_MAX - 1)
-              ? ERR_BAD_INPUT
-              : err;
-    err = err == ERR_OK ? bytes_to_cstr(secret, kept, AGENT_TOKEN_MAX) : err;
+    if (err == ERR_OK) {
+        err = web_json_fields(root, &field, 1, &note);
+    }
+    if (err == ERR_OK && secret.len > 0 && !registry_id_ok(secret, AGENT_TOKEN_MAX - 1)) {
+        err = ERR_BAD_INPUT;
+    }
+    if (err == ERR_OK) {
+        err = bytes_to_cstr(secret, kept, AGENT_TOKEN_MAX);
+    }
     json_decref(root);
     if (err == ERR_OK && is_default) {
         agent->default_token = bytes_of_str(kept);

@@ -204,10 +204,16 @@ void agent_call_report(struct agent *agent, struct agent_call *call, struct byte
     struct buf *text = &call->text;
     buf_clear(text);
     enum err err = buf_append(text, BYTES_LITERAL(CONSUL_AGENT_REPORT));
-    err = err == ERR_OK ? text_percent_encode(id, "", text) : err;
-    err = err == ERR_OK ? buf_printf(text, "?status=%s", registry_status_name(status)) : err;
+    if (err == ERR_OK) {
+        err = text_percent_encode(id, "", text);
+    }
+    if (err == ERR_OK) {
+        err = buf_printf(text, "?status=%s", registry_status_name(status));
+    }
     size_t target_len = text->len;
-    err = err == ERR_OK ? buf_append(text, output) : err;
+    if (err == ERR_OK) {
+        err = buf_append(text, output);
+    }
     CHECK(err == ERR_OK);
     agent_call_start(agent, call, HTTP1_METHOD_PUT, target_len, on_done);
 }

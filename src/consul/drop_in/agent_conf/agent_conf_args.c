@@ -54,7 +54,10 @@ static enum err read_config_file(struct arguments *args, const char *path)
         args->conf->source = outer;
     }
     buf_done(&text);
-    return err == ERR_OK ? err : err_note_wrap(args->note, err, "%s", path);
+    if (err != ERR_OK) {
+        return err_note_wrap(args->note, err, "%s", path);
+    }
+    return ERR_OK;
 }
 
 static int by_bytes_of_name(const struct dirent **a, const struct dirent **b)
@@ -110,7 +113,10 @@ static enum err take_argument(struct arguments *args, const char *name, const ch
     }
     if (pass == PASS_HCL) {
         enum err err = agent_conf_read_text(args->conf, bytes_of_str(value), args->note);
-        return err == ERR_OK ? err : err_note_wrap(args->note, err, "-hcl");
+        if (err != ERR_OK) {
+            return err_note_wrap(args->note, err, "-hcl");
+        }
+        return ERR_OK;
     }
     return pass == PASS_FILES ? read_config_path(args, value)
                               : agent_conf_flag_set(args->conf, name, value, args->note);

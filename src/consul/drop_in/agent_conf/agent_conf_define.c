@@ -210,8 +210,11 @@ static enum err define_nested(struct defining *self, const struct part *part,
     }
     for (const struct doc *one = block->first; one != NULL; one = one->next) {
         json_t *named = define_inside(inside, one->name->text, part->kind == PART_HEADERS);
-        TRY(part->kind == PART_HEADERS ? define_texts(one, named, self->note)
-                                       : define_block(self, one, ADDRESS_PARTS, named));
+        if (part->kind == PART_HEADERS) {
+            TRY(define_texts(one, named, self->note));
+        } else {
+            TRY(define_block(self, one, ADDRESS_PARTS, named));
+        }
     }
     return ERR_OK;
 }
@@ -263,9 +266,12 @@ static enum err define_block(struct defining *self, const struct doc *block,
         while (part->name != NULL && !agent_conf_same_name(value->name->text, part->name)) {
             part++;
         }
-        TRY(part->name == NULL    ? define_unknown(value->name, parts, self->note)
-            : value->null.len > 0 ? ERR_OK
-                                  : define_part(self, part, value, to));
+        if (part->name == NULL) {
+            TRY(define_unknown(value->name, parts, self->note));
+        } else if (value->null.len == 0) {
+
+            TRY(define_part(self, part, value, to));
+        }
     }
     return ERR_OK;
 }
@@ -293,9 +299,9 @@ static enum err define_keep(struct defining *self, json_t *body, bool is_check)
         int rc = json_object_set_new(body, "name", json_string(id));
         CHECK(rc == 0);
     }
-    enum err err = consul_judge_definition(body, is_check, self->note);
-    if (err != ERR_OK || id == NULL) {
-        return err != ERR_OK ? err : err_note_set(self->note, ERR_BAD_INPUT, "Missing check name");
+    TRY(consul_judge_definition(body, is_check, self->note));
+    if (id == NULL) {
+        return err_note_set(self->note, ERR_BAD_INPUT, "Missing check name");
     }
     if (!is_check && strcmp(define_first(body, "name", "id", ""), "consul") == 0) {
         agent_conf_pass(self->conf, BYTES_LITERAL("service consul"),

@@ -321,7 +321,10 @@ enum err agent_conf_flag_set(struct agent_conf *conf, const char *name, const ch
         err = row != NULL ? setting_apply(conf, row, bytes_of_str(value), 0, note)
                           : setting_of_ours(conf, name, bytes_of_str(value), note);
     }
-    return err == ERR_OK ? err : err_note_wrap(note, ERR_BAD_INPUT, "-%s", name);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, ERR_BAD_INPUT, "-%s", name);
+    }
+    return ERR_OK;
 }
 
 /* ---- files ----------------------------------------------------------------------------------- */

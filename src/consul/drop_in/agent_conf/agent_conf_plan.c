@@ -39,7 +39,10 @@ static enum err agent_conf_one_address(const char *flag, const char *text,
         err =
             err_note_set(note, ERR_BAD_INPUT, "expected one address, but %s yields several", text);
     }
-    return err == ERR_OK ? err : err_note_wrap(note, err, "-%s", flag);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "-%s", flag);
+    }
+    return ERR_OK;
 }
 
 enum err agent_conf_resolve(const char *join, uint16_t port, struct net_addr *ret_addrs, size_t max,
@@ -359,7 +362,10 @@ static enum err agent_conf_client_addresses(struct agent_conf *conf, const char 
         agent_conf_warn(conf, key, "only the first %d addresses are used", AGENT_CONF_HTTP_MAX);
         *ret_count = AGENT_CONF_HTTP_MAX;
     }
-    return err == ERR_OK ? err : err_note_wrap(note, err, host != NULL ? "addresses" : "-client");
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, host != NULL ? "addresses" : "-client");
+    }
+    return ERR_OK;
 }
 
 static enum err agent_conf_plan_http(struct agent_conf *conf, struct agent_conf_plan *plan,
@@ -488,11 +494,12 @@ static enum err agent_conf_plan_dns(struct agent_conf *conf, struct err_note *no
     dns->silent_cut = dns->silent_cut || !conf->truncates;
     dns->addr = dns->addr != NULL ? dns->addr : "off";
     conf->dns_token = conf->dns_token != NULL ? conf->dns_token : conf->default_token;
-    return err == ERR_OK
-               ? agent_conf_plan_frontend(conf, conf->dns_host, conf->dns_port, &dns->addr, note)
-               : err_note_set(note, ERR_BAD_INPUT,
-                              "the DNS settings are too long: the limit is %d bytes for each list",
-                              DNS_LIST_MAX);
+    if (err != ERR_OK) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "the DNS settings are too long: the limit is %d bytes for each list",
+                            DNS_LIST_MAX);
+    }
+    return agent_conf_plan_frontend(conf, conf->dns_host, conf->dns_port, &dns->addr, note);
 }
 
 /* Warns about settings that apply only to the other role (server or client agent). */

@@ -191,8 +191,9 @@ enum err agent_conf_watch_add(struct agent_conf *conf, json_t *watch, struct err
         (void)json_array_append(conf->watches, watch);
     }
     buf_done(&target);
-    return err == ERR_OK
-               ? err
-               : err_note_set(note, ERR_BAD_INPUT, "the query of a watch must not exceed %d bytes",
-                              WATCH_TARGET_MAX);
+    if (err != ERR_OK) {
+        return err_note_set(note, ERR_BAD_INPUT, "the query of a watch must not exceed %d bytes",
+                            WATCH_TARGET_MAX);
+    }
+    return ERR_OK;
 }

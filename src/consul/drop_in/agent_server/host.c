@@ -183,8 +183,9 @@ static enum err lobby_run(struct host *host, struct err_note *note)
     host_keys_open(&keys, host->keyring, &host->lobby, host->conf->encrypt != NULL);
     enum err err = process_signals_start(&host->signals, host->loop, lobby_on_signal);
     host->open = err == ERR_OK ? 2 : 1;
-    err = err == ERR_OK ? http_server_listen(&host->lobby, &plan->frontend, keys.tls, false, note)
-                        : err;
+    if (err == ERR_OK) {
+        err = http_server_listen(&host->lobby, &plan->frontend, keys.tls, false, note);
+    }
     for (size_t i = 0; i < plan->http_count && err == ERR_OK; i++) {
         err = http_server_listen(&host->lobby, &plan->http[i], NULL, false, note);
     }
@@ -372,7 +373,9 @@ static void host_on_default_token(const struct web_ask *ask)
         return;
     }
     enum err err = web_json_parse(ask->http->body, &root, &note);
-    err = err == ERR_OK ? web_json_fields(root, &field, 1, &note) : err;
+    if (err == ERR_OK) {
+        err = web_json_fields(root, &field, 1, &note);
+    }
     if (err == ERR_OK) {
         const struct node_call call = web_call(ask->http);
         log_event(LOG_ACCESS_CHANGED, "change=default_token who=%.*s", BYTES_PRINT(call.principal));
@@ -487,7 +490,9 @@ static enum err host_serve(struct host *host, bool moved, int argc, char **argv,
         config->discovery.dns.token_file = founding_path(host, "dns-token", token_file);
         err = agent_sync_write_file(token_file, bytes_of_str(host->conf->dns_token), note);
     }
-    err = err == ERR_OK ? agent_conf_server_plan(host->conf, plan, note) : err;
+    if (err == ERR_OK) {
+        err = agent_conf_server_plan(host->conf, plan, note);
+    }
     config->discovery.dns.token_file = NULL;
     config->cluster.join = NULL;
     config->cluster.peers = NULL;
@@ -521,7 +526,10 @@ static enum err host_probe(const struct host *host, struct err_note *note)
     for (size_t i = 0; i < host->plan->http_count && err == ERR_OK; i++) {
         err = ports_probe(&host->plan->http[i], note);
     }
-    return err == ERR_OK ? err : err_note_wrap(note, err, "ports.http");
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "ports.http");
+    }
+    return ERR_OK;
 }
 
 static enum err host_live(struct host *host, int argc, char **argv, int *ret_code,
@@ -588,8 +596,12 @@ int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int ar
     buf_init(&host->doors, ROSTER_FILE_MAX);
     roster_init(&host->roster, &self, conf->config.cluster.datacenter);
     enum err err = loop_new(&loop, &host->loop, &note);
-    err = err == ERR_OK ? loop_new(&loop, &host->syncer_loop, &note) : err;
-    err = err == ERR_OK ? host_live(host, argc, argv, &code, &note) : err;
+    if (err == ERR_OK) {
+        err = loop_new(&loop, &host->syncer_loop, &note);
+    }
+    if (err == ERR_OK) {
+        err = host_live(host, argc, argv, &code, &note);
+    }
     if (err != ERR_OK) {
         (void)fprintf(stderr, "flotilla consul agent: cannot start: %s\n",
                       note.text[0] == '\0' ? err_text(err) : note.text);

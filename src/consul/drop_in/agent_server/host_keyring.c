@@ -125,10 +125,16 @@ static void key_change_start(const struct web_ask *ask, struct keyring *keyring,
                                   .from = known_from,
                                   .until = request->since + CHANGE_PATIENCE};
     enum err err = web_json_parse(request->body, &root, &note);
-    err = err == ERR_OK ? web_json_fields(root, &field, 1, &note) : err;
+    if (err == ERR_OK) {
+        err = web_json_fields(root, &field, 1, &note);
+    }
     uint16_t status = err == ERR_OK ? 500 : 400;
-    err = err == ERR_OK ? agent_conf_gossip_key(text, &key, &note) : err;
-    err = err == ERR_OK ? bytes_to_cstr(text_trim(text), change->key, sizeof(change->key)) : err;
+    if (err == ERR_OK) {
+        err = agent_conf_gossip_key(text, &key, &note);
+    }
+    if (err == ERR_OK) {
+        err = bytes_to_cstr(text_trim(text), change->key, sizeof(change->key));
+    }
     json_decref(root);
     if (err != ERR_OK) {
         agent_sync_refuse(request, status, err_name(err), note.text);

@@ -388,7 +388,10 @@ enum err agent_sync_join_for(struct agent_sync *syncer, struct http_request *req
 {
     struct join_wait *wait = arena_alloc(request->arena, sizeof(*wait));
     clk_ns began = loop_clock();
-    TRY(wait == NULL ? ERR_FULL : agent_sync_join(syncer, address));
+    if (wait == NULL) {
+        return ERR_FULL;
+    }
+    TRY(agent_sync_join(syncer, address));
     *wait = (struct join_wait){.syncer = syncer,
                                .request = request,
                                .address = address,

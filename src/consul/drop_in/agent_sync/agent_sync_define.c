@@ -275,8 +275,9 @@ static enum err definitions_remove(struct agent_sync *syncer, const char *key, c
                                   .token = token};
     json_t *own = NULL;
     enum err err = definitions_call(syncer, &ask, &reply, note);
-    err = err == ERR_OK ? json_in_parse(buf_bytes(&reply.body), AGENT_LIST_DEPTH_MAX, &own, NULL)
-                        : err;
+    if (err == ERR_OK) {
+        err = json_in_parse(buf_bytes(&reply.body), AGENT_LIST_DEPTH_MAX, &own, NULL);
+    }
     http_reply_done(&reply);
     if (err == ERR_OK && json_object_get(own, id) != NULL) {
         ask.method = HTTP1_METHOD_PUT;
@@ -347,7 +348,9 @@ static enum err definitions_remove_all(struct agent_sync *syncer, struct err_not
                 log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", key, note->text);
                 err = ERR_OK;
             }
-            (void)(err == ERR_OK ? json_object_del(syncer->registered, key) : 0);
+            if (err == ERR_OK) {
+                (void)json_object_del(syncer->registered, key);
+            }
         }
         at = next;
     }
@@ -367,8 +370,14 @@ bool agent_sync_definitions_settle(struct agent_sync *syncer, struct err_note *n
         definitions_all_pending(syncer);
     }
     enum err err = syncer->first_token_due ? definitions_first_token(syncer) : ERR_OK;
-    err = err == ERR_OK ? definitions_register_all(syncer, 's', note) : err;
-    err = err == ERR_OK ? definitions_register_all(syncer, 'c', note) : err;
-    err = err == ERR_OK ? definitions_remove_all(syncer, note) : err;
+    if (err == ERR_OK) {
+        err = definitions_register_all(syncer, 's', note);
+    }
+    if (err == ERR_OK) {
+        err = definitions_register_all(syncer, 'c', note);
+    }
+    if (err == ERR_OK) {
+        err = definitions_remove_all(syncer, note);
+    }
     return err == ERR_OK && json_object_size(syncer->pending) == 0;
 }

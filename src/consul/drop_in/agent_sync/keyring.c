@@ -319,7 +319,10 @@ static enum err keyring_step(struct gossip_ring *ring, enum keyring_step step, c
     for (uint32_t i = 0; i < old.keys.count && err == ERR_OK; i++) {
         err = i != place ? keyring_add(ring, bytes_of_str(old.texts[i]), note) : ERR_OK;
     }
-    return err == ERR_OK && !is_there ? keyring_add(ring, bytes_of_str(text), note) : err;
+    if (err == ERR_OK && !is_there) {
+        return keyring_add(ring, bytes_of_str(text), note);
+    }
+    return err;
 }
 
 enum err keyring_change(struct keyring *keyring, enum keyring_step step, const char *key,

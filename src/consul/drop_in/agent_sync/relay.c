@@ -108,7 +108,9 @@ static void relay_on_datagram(struct udp_socket *socket, enum err err,
 static void relay_on_recv(struct conn *conn, enum err err, struct bytes data)
 {
     struct relay *relay = CONTAINER_OF(conn, struct relay, tcp);
-    err = err != ERR_OK ? err : data.len == 0 ? ERR_CLOSED : buf_append(&relay->in, data);
+    if (err == ERR_OK) {
+        err = data.len == 0 ? ERR_CLOSED : buf_append(&relay->in, data);
+    }
     if (err != ERR_OK) {
         relay_end(relay, err, BYTES_LITERAL(""));
     } else if (relay->in.len >= 2 && relay->in.len - 2 >= dnsmsg_get_u16(relay->in.data)) {

@@ -180,10 +180,11 @@ static struct net_addr roster_address(const json_t *value)
 static enum err roster_parse(const struct roster *roster, struct bytes text, json_t **ret_message,
                              struct err_note *note)
 {
-    TRY(text.len > ROSTER_MESSAGE_MAX
-            ? err_note_set(note, ERR_BAD_INPUT, "the value is too long: the limit is %d bytes",
-                           (int)ROSTER_MESSAGE_MAX)
-            : json_in_parse(text, 2, ret_message, note));
+    if (text.len > ROSTER_MESSAGE_MAX) {
+        return err_note_set(note, ERR_BAD_INPUT, "the value is too long: the limit is %d bytes",
+                            (int)ROSTER_MESSAGE_MAX);
+    }
+    TRY(json_in_parse(text, 2, ret_message, note));
     struct bytes theirs = json_in_text(json_object_get(*ret_message, "datacenter"));
     enum err err = ERR_OK;
     if (!bytes_eq_nocase(theirs, bytes_of_str(roster->datacenter))) {

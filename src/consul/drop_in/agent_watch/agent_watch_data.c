@@ -76,10 +76,13 @@ enum err agent_watch_take_data(struct agent_watch *watch, struct bytes body)
     buf_init(&data, AGENT_WATCH_DATA_MAX);
     body.len -= body.len > 0 && body.data[body.len - 1] == '\n' ? 1 : 0;
     enum err err = data_write(watch, body, &data);
-    err = err == ERR_OK ? buf_append(&data, BYTES_LITERAL("\n")) : err;
+    if (err == ERR_OK) {
+        err = buf_append(&data, BYTES_LITERAL("\n"));
+    }
     if (err != ERR_OK || bytes_eq(buf_bytes(&data), buf_bytes(&watch->data))) {
         buf_done(&data);
-        return err == ERR_OK ? ERR_NOT_FOUND : err;
+        TRY(err);
+        return ERR_NOT_FOUND;
     }
     buf_done(&watch->data);
     watch->data = data;

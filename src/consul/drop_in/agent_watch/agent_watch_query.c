@@ -77,7 +77,9 @@ static void watch_on_response(struct url_fetch *fetch, enum err err, struct byte
     struct bytes index = http_fetch_header(response, BYTES_LITERAL("X-Consul-Index"));
     bool has_moved = !bytes_eq_str(index, watch->index) && !bytes_eq_str(index, "0");
     err = index.len > 0 ? bytes_to_cstr(index, watch->index, sizeof(watch->index)) : ERR_BAD_INPUT;
-    err = err == ERR_OK ? agent_watch_take_data(watch, body) : err;
+    if (err == ERR_OK) {
+        err = agent_watch_take_data(watch, body);
+    }
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         (void)err_note_set(note, err, "cannot use the response: %s", err_text(err));
         watch_retry(watch, note);

@@ -238,7 +238,11 @@ static enum err read_pipeline(struct run *run, struct addr_value *value)
     if (++run->depth > DEPTH_MAX) {
         return ERR_FULL;
     }
-    TRY(is_function(peek_word(run)) ? read_call(run, false, value) : read_operand(run, value));
+    if (is_function(peek_word(run))) {
+        TRY(read_call(run, false, value));
+    } else {
+        TRY(read_operand(run, value));
+    }
     while (take(run, "|")) {
         TRY(read_call(run, true, value));
     }
@@ -283,7 +287,10 @@ static enum err read_range(struct run *run, struct bytes index, struct bytes ite
         struct addr_value number = {.kind = ADDR_NUMBER, .text = text_u64(i, digits)};
         one.list = i < count ? (struct addr_list){.at = &over.list.at[i], .count = 1} : one.list;
         number.text.data = arena_dup(&run->env.arena, number.text);
-        TRY(number.text.data == NULL ? ERR_FULL : declare(run, index, number));
+        if (number.text.data == NULL) {
+            return ERR_FULL;
+        }
+        TRY(declare(run, index, number));
         TRY(declare(run, item, one));
         run->rest = body;
         TRY(read_branch(run, i < count, one, ret_stop));
@@ -376,7 +383,9 @@ static enum err read_block(struct run *run, enum stop *ret_stop)
         while (trims && text.len > 0 && isspace(text.data[text.len - 1])) {
             text.len--;
         }
-        TRY(run->active ? buf_append(run->out, text) : ERR_OK);
+        if (run->active) {
+            TRY(buf_append(run->out, text));
+        }
         if (open == NULL || take_keyword(run, "else")) {
             *ret_stop = open == NULL ? STOP_TEXT : STOP_ELSE;
             return ERR_OK;

@@ -283,7 +283,10 @@ enum err addr_select(struct addr_env *env, struct bytes selector, struct bytes w
     unsigned flags = strcmp(known, "flag") == 0 ? named_flags(wanted) : 0;
     struct addr_list kept = *list;
     bool *matched = arena_alloc(&env->arena, list->count + 1);
-    TRY(matched == NULL ? ERR_FULL : addr_copy(env, &kept));
+    if (matched == NULL) {
+        return ERR_FULL;
+    }
+    TRY(addr_copy(env, &kept));
     memset(matched, 0, list->count);
     kept.count = 0;
     do {

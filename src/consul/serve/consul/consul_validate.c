@@ -16,7 +16,10 @@ static enum err judge_lone_check(const json_t *body, struct arena *arena, struct
     TRY(consul_decode_check(body, true, arena, &check, note));
     check.node = 1; /* any node number works here */
     enum err err = registry_check_check(&check, LEVEL_NEWEST, &reason);
-    return err == ERR_OK ? err : err_note_set(note, err, "%s", reason);
+    if (err != ERR_OK) {
+        return err_note_set(note, err, "%s", reason);
+    }
+    return ERR_OK;
 }
 
 enum err consul_judge_definition(const json_t *body, bool is_check, struct err_note *note)

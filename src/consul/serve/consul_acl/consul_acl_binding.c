@@ -110,7 +110,9 @@ static enum err selects(struct binding_run *run, struct bytes selector, bool *re
     }
     arena_init(&arena, BINDING_SELECTOR_MAX, SELECTOR_MEMORY_MAX);
     enum err err = filter_compile(selector, &cfg, &filter, &run->binder->note);
-    err = err == ERR_OK ? filter_judge(filter, run->binder->identity, &run->steps, ret_fits) : err;
+    if (err == ERR_OK) {
+        err = filter_judge(filter, run->binder->identity, &run->steps, ret_fits);
+    }
     arena_done(&arena);
     return err;
 }
@@ -184,7 +186,10 @@ static enum err grant_called(struct binding_run *run, bool is_role, struct bytes
         access_find(run->binder->txn, is_role ? ACCESS_ROLE : ACCESS_POLICY, name, &found);
     const struct access_grant grant = {is_role ? ACCESS_GRANT_ROLE : ACCESS_GRANT_POLICY,
                                        bytes_of(found.id.bytes, ACCESS_ID_BYTES)};
-    return err == ERR_OK ? access_grant_add(to, &grant) : err == ERR_NOT_FOUND ? ERR_OK : err;
+    if (err != ERR_OK) {
+        return err_ignore(err, ERR_NOT_FOUND);
+    }
+    return access_grant_add(to, &grant);
 }
 
 static enum err grant_named(struct binding_run *run, const struct binding *rule, struct bytes name,
@@ -237,7 +242,9 @@ static enum err grant_by(struct binding_run *run, const struct binding *rule)
     buf_init(&name, ACCESS_NAME_MAX);
     enum err err = fill_in_name(
         run, bytes_eq_str(rule->type, "templated-policy") ? rule->variable : rule->name, &name);
-    err = err == ERR_OK ? grant_named(run, rule, buf_bytes(&name), grants) : err;
+    if (err == ERR_OK) {
+        err = grant_named(run, rule, buf_bytes(&name), grants);
+    }
     if (err == ERR_OK && grants->len > before &&
         is_granted(bytes_of(grants->data, before), bytes_from(buf_bytes(grants), before))) {
         grants->len = before;
@@ -257,9 +264,15 @@ static enum err bind_by(void *context, const struct access_object *object)
         return ERR_OK;
     }
     enum err err = read_binding(object->rules, &rule, &run->binder->note);
-    err = err == ERR_OK && !spend_steps(run, RULE_STEPS) ? ERR_TOO_LARGE : err;
-    err = err == ERR_OK ? selects(run, rule.selector, &fits) : err;
-    err = err == ERR_OK && fits ? grant_by(run, &rule) : err;
+    if (err == ERR_OK && !spend_steps(run, RULE_STEPS)) {
+        err = ERR_TOO_LARGE;
+    }
+    if (err == ERR_OK) {
+        err = selects(run, rule.selector, &fits);
+    }
+    if (err == ERR_OK && fits) {
+        err = grant_by(run, &rule);
+    }
     json_decref(rule.root);
     return err;
 }
@@ -270,10 +283,13 @@ enum err consul_bind(struct consul_binder *binder)
         .binder = binder, .variables = variables_of(binder->method, ""), .steps = BINDING_STEPS};
     json_t *identity = NULL;
     enum err err = web_json_parse(binder->identity, &identity, &binder->note);
-    err = err == ERR_OK && json_object_update_recursive(run.variables, identity) != 0 ? ERR_FULL
-                                                                                      : err;
+    if (err == ERR_OK && json_object_update_recursive(run.variables, identity) != 0) {
+        err = ERR_FULL;
+    }
     json_decref(identity);
-    err = err == ERR_OK ? access_each(binder->txn, ACCESS_BINDING, bind_by, &run) : err;
+    if (err == ERR_OK) {
+        err = access_each(binder->txn, ACCESS_BINDING, bind_by, &run);
+    }
     binder->cost_ns = BINDING_STEPS - run.steps;
     json_decref(run.variables);
     return err == ERR_TOO_LARGE || err == ERR_FULL
@@ -359,8 +375,12 @@ enum err consul_binding_restored(const json_t *root, struct buf *to, struct err_
     enum err err = take_binding(&rule, note);
     struct access_object object = {
         .kind = ACCESS_BINDING, .name = rule.method, .description = rule.description};
-    err = err == ERR_OK && !access_id_parse(rule.id, &object.id) ? ERR_BAD_INPUT : err;
-    err = err == ERR_OK ? consul_auth_again(&object, document_of_binding(&rule), to) : err;
+    if (err == ERR_OK && !access_id_parse(rule.id, &object.id)) {
+        err = ERR_BAD_INPUT;
+    }
+    if (err == ERR_OK) {
+        err = consul_auth_again(&object, document_of_binding(&rule), to);
+    }
     json_decref(rule.root);
     return err;
 }

@@ -62,8 +62,9 @@ static void on_names_read(struct node_reading *reading, enum err err,
     struct rendering *r = CONTAINER_OF(reading, struct rendering, reading);
     if (err == ERR_OK) {
         consul_acl_write(&r->out, snapshot->txn, r->object, r->secret, CONSUL_ACL_SECRETS);
+    } else {
+        r->out.err = err;
     }
-    r->out.err = err != ERR_OK ? err : r->out.err;
 }
 
 static void answer_object(struct web_write *web_write, const struct node_result *result)
@@ -170,12 +171,13 @@ static enum err add_grant(struct acl_body *body, enum access_grant_kind kind, st
 {
     const struct access_grant grant = {kind, text};
     enum err err = access_grant_add(&body->grants, &grant);
-    return err == ERR_OK
-               ? ERR_OK
-               : err_note_set(&body->note, err,
-                              "the policies, roles and identities are too many or too long: a "
-                              "token or role can have at most %d, with names of 1 to %d bytes",
-                              ACCESS_GRANTS_MAX, ACCESS_NAME_MAX);
+    if (err != ERR_OK) {
+        return err_note_set(&body->note, err,
+                            "the policies, roles and identities are too many or too long: a "
+                            "token or role can have at most %d, with names of 1 to %d bytes",
+                            ACCESS_GRANTS_MAX, ACCESS_NAME_MAX);
+    }
+    return ERR_OK;
 }
 
 /* Decodes a link to a policy or role, given as {"ID": ...} or {"Name": ...}. */
@@ -212,7 +214,9 @@ static enum err take_places(struct acl_body *body, const json_t *object, bool is
             err_note_set(&body->note, ERR_BAD_INPUT,
                          "use Datacenter for a node identity and Datacenters for everything else");
     }
-    err = err == ERR_OK && one.len > 0 ? add_grant(body, ACCESS_GRANT_ONLY_IN, one) : err;
+    if (err == ERR_OK && one.len > 0) {
+        err = add_grant(body, ACCESS_GRANT_ONLY_IN, one);
+    }
     for (size_t i = 0; err == ERR_OK && i < json_array_size(list); i++) {
         struct bytes place = json_in_text(json_array_get(list, i));
         err = place.len > 0 ? add_grant(body, ACCESS_GRANT_ONLY_IN, place)
@@ -255,11 +259,13 @@ static enum err take_template(struct acl_body *body, const json_t *object)
     if (err == ERR_BAD_INPUT) {
         return err_note_set(&body->note, err, CONSUL_TEMPLATE_NEEDS_NAME, BYTES_PRINT(called));
     }
-    return err == ERR_OK ? take_places(body, object, false)
-                         : err_note_set(&body->note, ERR_BAD_INPUT,
-                                        "too many templated policies: a token or role can have at "
-                                        "most %d policies, roles and identities in total",
-                                        ACCESS_GRANTS_MAX);
+    if (err != ERR_OK) {
+        return err_note_set(&body->note, ERR_BAD_INPUT,
+                            "too many templated policies: a token or role can have at "
+                            "most %d policies, roles and identities in total",
+                            ACCESS_GRANTS_MAX);
+    }
+    return take_places(body, object, false);
 }
 
 static enum err take_grants(struct acl_body *body)
@@ -330,7 +336,9 @@ static enum err decode_body(struct acl_body *body, struct arena *arena)
     enum err err = web_json_fields(body->root, fields, COUNT_OF(fields), &body->note);
     if (err == ERR_OK && kind == ACCESS_POLICY) {
         err = take_places(body, body->root, false);
-        err = err == ERR_OK ? check_rules(body, arena) : err;
+        if (err == ERR_OK) {
+            err = check_rules(body, arena);
+        }
     } else if (err == ERR_OK) {
         err = take_grants(body);
     }
@@ -345,7 +353,9 @@ static bool read_body(const struct web_ask *ask, enum access_kind kind, struct a
     *body = (struct acl_body){.object = {.kind = kind}};
     buf_init(&body->grants, ACCESS_GRANTS_BYTES_MAX);
     enum err err = web_json_parse(ask->http->body, &body->root, &body->note);
-    err = err == ERR_OK ? decode_body(body, ask->http->arena) : err;
+    if (err == ERR_OK) {
+        err = decode_body(body, ask->http->arena);
+    }
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, "Request decode failed: %s", body->note.text);
         body_done(body);
@@ -370,9 +380,15 @@ enum err consul_acl_restored(const json_t *root, enum access_kind kind, struct a
     struct bytes created = json_in_text(json_object_get(root, "CreateTime"));
     buf_init(&body.grants, ACCESS_GRANTS_BYTES_MAX);
     enum err err = decode_body(&body, arena);
-    err = err == ERR_OK && !access_id_parse(body.id, &object->id) ? ERR_BAD_INPUT : err;
-    err = err == ERR_OK && body.end.len > 0 ? read_expiry(body.end, &object->expires_ms) : err;
-    err = err == ERR_OK && created.len > 0 ? text_parse_utc(created, &object->created_ms) : err;
+    if (err == ERR_OK && !access_id_parse(body.id, &object->id)) {
+        err = ERR_BAD_INPUT;
+    }
+    if (err == ERR_OK && body.end.len > 0) {
+        err = read_expiry(body.end, &object->expires_ms);
+    }
+    if (err == ERR_OK && created.len > 0) {
+        err = text_parse_utc(created, &object->created_ms);
+    }
     object->created_ms = clk_shift(object->created_ms, -clk_meta_offset_ms());
     keep_spelling(object, body.id);
     if (body.secret.len > 0 && !access_id_eq(&object->id, &ACCESS_ANONYMOUS)) {
@@ -381,7 +397,9 @@ enum err consul_acl_restored(const json_t *root, enum access_kind kind, struct a
     if (err == ERR_OK && access_fault(object) != NULL) {
         err = err_note_set(&body.note, ERR_BAD_INPUT, "%s", access_fault(object));
     }
-    err = err == ERR_OK ? access_put_encode(ACCESS_AGAIN, object, to) : err;
+    if (err == ERR_OK) {
+        err = access_put_encode(ACCESS_AGAIN, object, to);
+    }
     *note = body.note;
     body_done(&body);
     return err;
@@ -564,9 +582,11 @@ static void on_original(struct node_reading *reading, enum err err,
 {
     struct cloning *cloning = CONTAINER_OF(reading, struct cloning, reading);
     struct access_object token;
-    cloning->err =
-        err == ERR_OK ? access_get(snapshot->txn, ACCESS_TOKEN, &cloning->id, &token) : err;
-    if (cloning->err != ERR_OK) {
+    if (err == ERR_OK) {
+        err = access_get(snapshot->txn, ACCESS_TOKEN, &cloning->id, &token);
+    }
+    cloning->err = err;
+    if (err != ERR_OK) {
         return;
     }
     if (token.name.len > 0) {
@@ -594,7 +614,9 @@ static void clone_token(const struct web_ask *ask, const struct access_id *id)
     }
     cloning.description = body.object.description;
     enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &cloning.reading);
-    err = err == ERR_OK ? cloning.err : err;
+    if (err == ERR_OK) {
+        err = cloning.err;
+    }
     body_done(&body);
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err,
@@ -759,7 +781,9 @@ void consul_acl_bootstrap(const struct web_ask *ask)
     }
     if (ask->http->body.len > 0) {
         err = web_json_parse(ask->http->body, &root, &note);
-        err = err == ERR_OK ? web_json_fields(root, fields, COUNT_OF(fields), &note) : err;
+        if (err == ERR_OK) {
+            err = web_json_fields(root, fields, COUNT_OF(fields), &note);
+        }
     }
     if (err == ERR_OK && initial.len > 0) {
         given = initial;
@@ -791,7 +815,9 @@ void consul_acl_bootstrap(const struct web_ask *ask)
         proved = proved > 0 || initial.len > 0 ? proved : proof_of_reset_file(ask);
         const bool allows = bytes_eq_str(word, "allow");
         err = admit_encode(maker_of_first(ask), &command);
-        err = err == ERR_OK ? access_begin_encode(&token, allows, proved, &command) : err;
+        if (err == ERR_OK) {
+            err = access_begin_encode(&token, allows, proved, &command);
+        }
         web_write_start(&write->write, err, ACCESS_CMD_BEGIN, buf_bytes(&command));
         buf_done(&command);
     }

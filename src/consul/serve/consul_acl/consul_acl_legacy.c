@@ -80,7 +80,10 @@ static enum err view_as_legacy(struct table_txn *txn, const struct access_object
     if (view->has_policy) {
         err = read_owners_rules(policy.rules, arena, &view->rules);
     }
-    return err == ERR_OK || err == ERR_NOT_FOUND ? keep_text(arena, &view->name) : err;
+    if (err == ERR_OK || err == ERR_NOT_FOUND) {
+        return keep_text(arena, &view->name);
+    }
+    return err;
 }
 
 static enum err find_legacy(const struct web_ask *ask, struct table_txn *txn, struct bytes secret,
@@ -95,7 +98,10 @@ static enum err find_legacy(const struct web_ask *ask, struct table_txn *txn, st
     const struct access_id *id = bytes_eq_str(secret, "anonymous") ? &ACCESS_ANONYMOUS
                                  : who != NULL                     ? &who->id
                                                                    : NULL;
-    TRY(id == NULL ? ERR_NOT_FOUND : access_get(txn, ACCESS_TOKEN, id, &token));
+    if (id == NULL) {
+        return ERR_NOT_FOUND;
+    }
+    TRY(access_get(txn, ACCESS_TOKEN, id, &token));
     return view_as_legacy(txn, &token, ask->http->arena, ret_view);
 }
 
@@ -236,9 +242,9 @@ static void put_legacy_token(struct web_write *write, const struct node_result *
     token_cache_hash(wanted->secret, token.secret);
     enum err err = access_grant_add(&grants, wanted->manages ? &all : &own);
     token.grants = buf_bytes(&grants);
-    err = err == ERR_OK
-              ? access_put_encode(call->exists ? ACCESS_UPDATE : ACCESS_CREATE, &token, &body)
-              : err;
+    if (err == ERR_OK) {
+        err = access_put_encode(call->exists ? ACCESS_UPDATE : ACCESS_CREATE, &token, &body);
+    }
     buf_done(&grants);
     take_step(call, ACCESS_CMD_PUT, err, &body, answer_secret);
 }
@@ -265,8 +271,12 @@ static void put_legacy_policy(struct legacy_call *call)
     buf_init(&body, LEGACY_COMMAND_MAX);
     access_id_text(&wanted->token.id, name + strlen(POLICY_PREFIX));
     enum err err = buf_append(&rules, BYTES_LITERAL(SAID_BY_OWNER));
-    err = err == ERR_OK ? text_base64_encode(wanted->rules, &rules) : err;
-    err = err == ERR_OK ? buf_append(&rules, BYTES_LITERAL("\n")) : err;
+    if (err == ERR_OK) {
+        err = text_base64_encode(wanted->rules, &rules);
+    }
+    if (err == ERR_OK) {
+        err = buf_append(&rules, BYTES_LITERAL("\n"));
+    }
     if (err == ERR_OK) {
         err =
             access_rules_read(wanted->rules, call->ask.http->arena, translate_rule, &rules, &note);
@@ -424,13 +434,17 @@ static enum err print_translated(void *context, const struct access_rule *rule)
     enum err err =
         buf_printf(to, "%s%s", to->len > 0 ? "\n\n" : "", access_resource_name(rule->resource));
     if (!access_has_names(rule->resource)) {
-        return err == ERR_OK ? buf_printf(to, " = \"%s\"", level) : err;
+        TRY(err);
+        return buf_printf(to, " = \"%s\"", level);
     }
-    err = err == ERR_OK ? buf_append(to, BYTES_LITERAL("_prefix ")) : err;
+    if (err == ERR_OK) {
+        err = buf_append(to, BYTES_LITERAL("_prefix "));
+    }
     json_out_init(&name, to, false);
     json_out_bytes(&name, rule->name);
-    err = err == ERR_OK ? name.err : err;
-    return err == ERR_OK ? buf_printf(to, " {\n  policy = \"%s\"\n}", level) : err;
+    TRY(err);
+    TRY(name.err);
+    return buf_printf(to, " {\n  policy = \"%s\"\n}", level);
 }
 
 static void answer_translated(const struct web_ask *ask, struct bytes rules)
@@ -472,7 +486,9 @@ static void on_rules_wanted(struct web_read *read, const struct node_snapshot *s
     enum err err = access_id_parse(ask->rest, &id)
                        ? access_get(snapshot->txn, ACCESS_TOKEN, &id, &token)
                        : ERR_NOT_FOUND;
-    err = err == ERR_OK ? view_as_legacy(snapshot->txn, &token, ask->http->arena, &view) : err;
+    if (err == ERR_OK) {
+        err = view_as_legacy(snapshot->txn, &token, ask->http->arena, &view);
+    }
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err == ERR_NOT_FOUND ? ERR_DENIED : err,
                    err == ERR_NOT_FOUND ? "ACL not found" : NULL);

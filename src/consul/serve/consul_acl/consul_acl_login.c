@@ -145,7 +145,9 @@ static void make_login_token(const struct login *login, const struct consul_meth
                                    .grants = &grants};
     buf_init(&grants, (size_t)ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
     enum err err = consul_bind(&binder);
-    err = err == ERR_OK ? access_state_get(txn, &state) : err;
+    if (err == ERR_OK) {
+        err = access_state_get(txn, &state);
+    }
     charge_login(ask, binder.cost_ns + (grants.len > 0 ? (clk_ns)state.tokens * COST_OF_TOKEN : 0));
     struct access_object token = {
         .kind = ACCESS_TOKEN,
@@ -600,7 +602,9 @@ static bool read_login(struct login *login)
     enum err err = ask->http->body.len > 2 * (size_t)JWT_TEXT_MAX
                        ? ERR_TOO_LARGE
                        : web_json_parse(ask->http->body, &root, &note);
-    err = err == ERR_OK ? web_json_fields(root, fields, COUNT_OF(fields), &note) : err;
+    if (err == ERR_OK) {
+        err = web_json_fields(root, fields, COUNT_OF(fields), &note);
+    }
     size_t len = err == ERR_OK ? describe_login(meta, description) : 0;
     if (len == 0) {
         web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT, "Failed to decode request body: %s",

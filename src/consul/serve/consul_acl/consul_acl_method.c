@@ -76,7 +76,9 @@ enum err consul_auth_again(struct access_object *object, json_t *document, struc
     buf_init(&text, ACCESS_RULES_MAX);
     enum err err = document != NULL ? json_in_write(document, &text) : ERR_BAD_INPUT;
     object->rules = buf_bytes(&text);
-    err = err == ERR_OK ? access_put_encode(ACCESS_AGAIN, object, to) : err;
+    if (err == ERR_OK) {
+        err = access_put_encode(ACCESS_AGAIN, object, to);
+    }
     buf_done(&text);
     json_decref(document);
     return err == ERR_FULL ? ERR_TOO_LARGE : err;
@@ -350,9 +352,12 @@ enum err consul_method_restored(const json_t *root, struct buf *to, struct err_n
     struct consul_method method = {.root = json_deep_copy(root)};
     struct access_object object;
     enum err err = take_frame(&method, note);
-    err = err == ERR_OK ? judge_method(&method, note) : err;
-    err = err == ERR_OK ? consul_auth_again(&object, object_of_method(&method, NULL, &object), to)
-                        : err;
+    if (err == ERR_OK) {
+        err = judge_method(&method, note);
+    }
+    if (err == ERR_OK) {
+        err = consul_auth_again(&object, object_of_method(&method, NULL, &object), to);
+    }
     json_decref(method.root);
     return err;
 }
@@ -367,8 +372,13 @@ static void put_method(const struct web_ask *ask, struct table_txn *txn)
     struct err_note note = {{0}};
     enum err err = read_frame(ask->http->body, &method, &note);
     method.name = method.name.len > 0 ? method.name : ask->rest;
-    enum err found = err == ERR_OK ? access_find(txn, ACCESS_METHOD, method.name, &old) : err;
-    found = found == ERR_OK ? read_frame(old.rules, &stored, &note) : found;
+    enum err found = err;
+    if (found == ERR_OK) {
+        found = access_find(txn, ACCESS_METHOD, method.name, &old);
+    }
+    if (found == ERR_OK) {
+        found = read_frame(old.rules, &stored, &note);
+    }
     method.type = method.type.len > 0 ? method.type : stored.type;
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, "AuthMethod decoding failed: %s", note.text);
@@ -435,7 +445,9 @@ static void write_config(struct json_out *out, const struct consul_method *metho
     }
     struct buf text;
     buf_init(&text, ACCESS_RULES_MAX);
-    out->err = out->err == ERR_OK ? json_in_write(method->config, &text) : out->err;
+    if (out->err == ERR_OK) {
+        out->err = json_in_write(method->config, &text);
+    }
     json_out_raw(out, buf_bytes(&text));
     buf_done(&text);
 }

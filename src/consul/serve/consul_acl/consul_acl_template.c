@@ -20,8 +20,9 @@ enum err consul_acl_rule_text(const struct access_rule *rule, struct buf *to)
     enum err err = buf_printf(to, "%s%s ", resource, rule->is_prefix ? "_prefix" : "");
     json_out_init(&name, to, false);
     json_out_bytes(&name, rule->name);
-    err = err == ERR_OK ? name.err : err;
-    return err == ERR_OK ? buf_printf(to, " { policy = \"%s\" }\n", level) : err;
+    TRY(err);
+    TRY(name.err);
+    return buf_printf(to, " { policy = \"%s\" }\n", level);
 }
 
 static void write_template_rules(struct json_out *out, const char *key,

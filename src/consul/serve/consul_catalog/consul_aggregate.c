@@ -74,7 +74,9 @@ enum err consul_sums_keep(struct consul_sums *sums, uint32_t list, struct bytes 
     if (sums->in_use > 0 && *slot_of_text(sums, &one) != 0) {
         return ERR_OK;
     }
-    TRY(2 * sums->count == sums->in_use ? widen_texts(sums) : ERR_OK);
+    if (2 * sums->count == sums->in_use) {
+        TRY(widen_texts(sums));
+    }
     *slot_of_text(sums, &one) = sums->count + 1;
     sums->texts[sums->count++] = one;
     return ERR_OK;

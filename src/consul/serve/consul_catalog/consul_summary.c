@@ -95,8 +95,9 @@ static enum err write_health_by_id(const struct web_ask *ask, struct local_healt
                                                     "\"Service\":null,\"Checks\":null}"));
         return ERR_OK;
     }
-    err = err == ERR_OK ? registry_instance_status(local->view.txn, &instance, &status) : err;
-    return err == ERR_OK ? write_local_health(local, &instance, status) : err;
+    TRY(err);
+    TRY(registry_instance_status(local->view.txn, &instance, &status));
+    return write_local_health(local, &instance, status);
 }
 
 struct health_question {
@@ -213,7 +214,9 @@ static enum err sum_instance(struct consul_sums *sums, const struct registry_ins
         err = catalog_is_watched(sums->view->txn, instance, &watched);
         sum->checks[consul_serf_status(&member, watched)]++;
     }
-    err = err == ERR_OK ? consul_sums_keep(sums, GATHERED_NODES, member.name) : err;
+    if (err == ERR_OK) {
+        err = consul_sums_keep(sums, GATHERED_NODES, member.name);
+    }
     while (err == ERR_OK && registry_tag_next(&tags, &pair.key)) {
         err = consul_sums_keep(sums, GATHERED_TAGS, pair.key);
     }
@@ -413,7 +416,8 @@ static enum err render_page_nodes(struct consul_read *read, struct consul_view *
         json_out_array_end(view->out);
         return ERR_OK;
     }
-    return err == ERR_OK ? ERR_INCOMPLETE : err;
+    TRY(err);
+    return ERR_INCOMPLETE;
 }
 
 void consul_ui_nodes(const struct web_ask *ask)
@@ -425,7 +429,10 @@ static enum err render_page_node(struct consul_read *read, struct consul_view *v
 {
     struct page_rows *rows = page_rows_of(read, view);
     struct member member;
-    TRY(rows == NULL ? ERR_FULL : external_node_any_find(view->txn, read->ask.rest, &member));
+    if (rows == NULL) {
+        return ERR_FULL;
+    }
+    TRY(external_node_any_find(view->txn, read->ask.rest, &member));
     if (!consul_shows_node(read, &member)) {
         return ERR_NOT_FOUND;
     }

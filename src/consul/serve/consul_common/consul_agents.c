@@ -178,10 +178,13 @@ static enum err agent_list(void *context, struct table_txn *txn)
 {
     struct agent_listing *listing = context;
     enum err err = registry_node_instances(txn, listing->node, agent_list_service, listing);
-    err = err == ERR_OK ? registry_node_checks(txn, listing->node, agent_list_check, listing) : err;
+    if (err == ERR_OK) {
+        err = registry_node_checks(txn, listing->node, agent_list_check, listing);
+    }
     write_varint(&listing->names, 0);
     write_raw(&listing->names, buf_bytes(&listing->entry));
-    return err == ERR_OK ? listing->names.err : err;
+    TRY(err);
+    return listing->names.err;
 }
 
 void consul_agent_definitions(const struct web_ask *ask)

@@ -69,7 +69,9 @@ void consul_former_ids_open(struct consul_former_ids *ids, struct node_edge *edg
     ids->of_instances = (struct node_watch){.changed = on_instance_change, .group = CATALOG_GROUP};
     ids->of_checks = (struct node_watch){.changed = on_check_change, .group = CATALOG_GROUP};
     enum err err = node_watch_add(edge, &ids->of_instances, TABLE_INSTANCES, all, true);
-    err = err == ERR_OK ? node_watch_add(edge, &ids->of_checks, TABLE_CHECKS, all, true) : err;
+    if (err == ERR_OK) {
+        err = node_watch_add(edge, &ids->of_checks, TABLE_CHECKS, all, true);
+    }
     CHECK(err == ERR_OK);
 }
 

@@ -69,7 +69,10 @@ enum err consul_ops_decode_node(struct consul_ops *ops, const json_t *object,
     TRY(consul_decode_pairs(tagged, "TaggedAddresses", arena, &ret_node->tagged, &ops->note));
     TRY(consul_decode_pairs(meta, "Meta", arena, &ret_node->meta, &ops->note));
     enum err err = external_node_check(ret_node, &reason);
-    return err == ERR_OK ? ERR_OK : err_note_set(&ops->note, err, "%s", reason);
+    if (err != ERR_OK) {
+        return err_note_set(&ops->note, err, "%s", reason);
+    }
+    return ERR_OK;
 }
 
 /* Serializes the service definition alone, so that a status change of one of its checks does not
@@ -102,7 +105,8 @@ enum err consul_ops_decode_service(struct consul_ops *ops, json_t *object,
     if (err == ERR_BAD_INPUT && instance->service.len == 0 && instance->id.len > 0) {
         return err_note_set(&ops->note, ERR_REFUSED, "Must provide service name with ID");
     }
-    return err == ERR_OK ? keep_document(ops, object, &instance->document) : err;
+    TRY(err);
+    return keep_document(ops, object, &instance->document);
 }
 
 enum err consul_ops_decode_check(struct consul_ops *ops, const json_t *object,
@@ -126,7 +130,10 @@ enum err consul_ops_decode_check(struct consul_ops *ops, const json_t *object,
         return err_note_set(&ops->note, ERR_REFUSED, "a check needs a CheckID or a Name");
     }
     enum err err = registry_check_check(ret_check, level, &reason);
-    return err == ERR_OK ? ERR_OK : err_note_set(&ops->note, err, "%s", reason);
+    if (err != ERR_OK) {
+        return err_note_set(&ops->note, err, "%s", reason);
+    }
+    return ERR_OK;
 }
 
 /* ---- adding ---------------------------------------------------------------------------------- */
@@ -136,7 +143,9 @@ enum err consul_ops_decode_check(struct consul_ops *ops, const json_t *object,
 static enum err add_setting_op(struct consul_ops *ops, enum err err, struct txn_op *op)
 {
     op->value = buf_bytes(&ops->value);
-    err = err == ERR_OK ? txn_op_add(op, &ops->body) : err;
+    if (err == ERR_OK) {
+        err = txn_op_add(op, &ops->body);
+    }
     buf_clear(&ops->value);
     return err;
 }
@@ -254,13 +263,16 @@ static enum err need_to_set(struct op_trial *trial)
     if (err == ERR_OK && of_service) {
         err = need_to_write(trial, ACCESS_SERVICE, subject.service);
     }
-    err = err == ERR_OK ? need_instance(trial, subject.instance_id) : err;
+    if (err == ERR_OK) {
+        err = need_instance(trial, subject.instance_id);
+    }
     if (err == ERR_NOT_FOUND) {
         err = of_service || is_set_beside(trial, subject.instance_id)
                   ? ERR_OK
                   : need_to_write(trial, ACCESS_NODE, op->node);
     }
-    return err == ERR_OK ? registry_check_ids(kind, op->value, need_replaced_check, trial) : err;
+    TRY(err);
+    return registry_check_ids(kind, op->value, need_replaced_check, trial);
 }
 
 /* Requires write permission on the operation's node. A node found by ID may be renamed, so
@@ -270,9 +282,15 @@ static enum err need_node(struct op_trial *trial)
     struct member member;
     uint32_t node = 0;
     enum err err = need_to_write(trial, ACCESS_NODE, trial->op->node);
-    err = err == ERR_OK ? external_node_number_by_id(trial->catalog, trial->op->key, &node) : err;
-    err = err == ERR_OK ? external_node_any_get(trial->catalog, node, &member) : err;
-    err = err == ERR_OK ? need_to_write(trial, ACCESS_NODE, member.name) : err;
+    if (err == ERR_OK) {
+        err = external_node_number_by_id(trial->catalog, trial->op->key, &node);
+    }
+    if (err == ERR_OK) {
+        err = external_node_any_get(trial->catalog, node, &member);
+    }
+    if (err == ERR_OK) {
+        err = need_to_write(trial, ACCESS_NODE, member.name);
+    }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 

@@ -159,8 +159,10 @@ static void on_read(struct node_reading *reading, enum err err,
         l->count = 1;
         return;
     }
-    err = take_caller(l, caller);
-    read->err = err == ERR_OK ? member_each_row(l->txn, look_at, l) : err;
+    read->err = take_caller(l, caller);
+    if (read->err == ERR_OK) {
+        read->err = member_each_row(l->txn, look_at, l);
+    }
     if (l->is_former && l->count != 1) {
         l->node = self;
         l->count = 1;
@@ -255,7 +257,9 @@ uint32_t consul_node_of(const struct web_ask *ask, struct bytes id, bool of_chec
     };
     struct node_call call = catalog_call(ask);
     enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &read.reading);
-    err = err == ERR_OK ? read.err : err;
+    if (err == ERR_OK) {
+        err = read.err;
+    }
     if (err == ERR_OK && read.looking.count == 1) {
         return read.looking.node;
     }
@@ -319,7 +323,8 @@ static enum err owner_of_check(struct owner_read *read, struct table_txn *txn)
     if (err == ERR_OK && !is_meant(read, check.node)) {
         return ERR_NOT_FOUND;
     }
-    return err == ERR_OK ? keep_owner(read, txn, &check) : err;
+    TRY(err);
+    return keep_owner(read, txn, &check);
 }
 
 static void on_owner_read(struct node_reading *reading, enum err err,
@@ -331,12 +336,16 @@ static void on_owner_read(struct node_reading *reading, enum err err,
         err = owner_of_check(read, snapshot->txn);
     } else if (err == ERR_OK) {
         err = registry_instance_find(snapshot->txn, read->node, read->id, &instance);
-        err = err == ERR_OK && !is_meant(read, instance.node) ? ERR_NOT_FOUND : err;
+        if (err == ERR_OK && !is_meant(read, instance.node)) {
+            err = ERR_NOT_FOUND;
+        }
         if (err == ERR_OK) {
             keep_name(read, instance.service);
         }
     }
-    read->err = err != ERR_OK ? err : read->err;
+    if (err != ERR_OK) {
+        read->err = err;
+    }
 }
 
 static void on_replaced_read(struct node_reading *reading, enum err err,
@@ -367,7 +376,9 @@ bool consul_refuse_id(const struct web_ask *ask, uint32_t node, struct bytes id,
         return false;
     }
     enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &read.reading);
-    err = err == ERR_OK ? read.err : err;
+    if (err == ERR_OK) {
+        err = read.err;
+    }
     if (err == ERR_NOT_FOUND && !ask->caught_up && ask->route != NULL) {
         web_catch_up(ask);
         return true;
@@ -395,7 +406,9 @@ bool consul_refuse_registration(const struct web_ask *ask, const struct registry
         return false;
     }
     enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &read.reading);
-    err = err == ERR_OK ? read.err : err;
+    if (err == ERR_OK) {
+        err = read.err;
+    }
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, NULL);
         return true;
@@ -415,7 +428,9 @@ static void on_replaced_check(struct node_reading *reading, enum err err,
     if (err == ERR_OK) {
         err = keep_owner(read, snapshot->txn, &check);
     }
-    read->err = err != ERR_OK && err != ERR_NOT_FOUND ? err : read->err;
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        read->err = err;
+    }
 }
 
 bool consul_refuse_checks(const struct web_ask *ask, uint32_t node, struct bytes instance_id,
@@ -433,7 +448,9 @@ bool consul_refuse_checks(const struct web_ask *ask, uint32_t node, struct bytes
             read.id = registry_generated_id(instance_id, i + 1, count, text);
         }
         enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &read.reading);
-        err = err == ERR_OK ? read.err : err;
+        if (err == ERR_OK) {
+            err = read.err;
+        }
         if (err != ERR_OK) {
             web_refuse(ask->frontend, ask->http, err, NULL);
             return true;

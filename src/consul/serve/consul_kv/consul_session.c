@@ -118,7 +118,8 @@ static enum err write_listed_session(void *context, const struct lock_session *s
     if (err == ERR_OK && web_may(&list->read->ask, ACCESS_SESSION, ACCESS_READ, name)) {
         write_session(list->view->out, session, name);
     }
-    return err == ERR_OK ? list->view->out->err : err;
+    TRY(err);
+    return list->view->out->err;
 }
 
 /* Writes the sessions that a request selects. Returns ERR_NOT_FOUND if the requested session or
@@ -141,9 +142,10 @@ static enum err select_by_id(struct session_list *list)
 {
     struct access_id id;
     struct lock_session session;
-    TRY(access_id_parse(list->read->ask.rest, &id)
-            ? lock_session_get(list->view->txn, &id, &session)
-            : ERR_NOT_FOUND);
+    if (!access_id_parse(list->read->ask.rest, &id)) {
+        return ERR_NOT_FOUND;
+    }
+    TRY(lock_session_get(list->view->txn, &id, &session));
     return write_listed_session(list, &session);
 }
 
@@ -368,8 +370,9 @@ static enum err decode_session(const json_t *root, struct session_wish *wish, st
         {"servicechecks", WEB_ARRAY, &lists[LOCK_SERVICE_CHECKS]},
     };
     /* Consul's Go client sends the body `null` when no options are set. */
-    TRY(root == NULL || json_is_null(root) ? ERR_OK
-                                           : web_json_fields(root, fields, COUNT_OF(fields), note));
+    if (root != NULL && !json_is_null(root)) {
+        TRY(web_json_fields(root, fields, COUNT_OF(fields), note));
+    }
     if (wish->session.name.len > LOCK_NAME_MAX) {
         return err_note_set(note, ERR_TOO_LARGE, "the session name exceeds %d bytes",
                             LOCK_NAME_MAX);
@@ -394,13 +397,19 @@ enum err consul_session_restored(const json_t *root, struct buf *to, struct err_
         buf_init(&wish.lists[i], LIST_BYTES_MAX);
     }
     enum err err = web_json_fields(exact, &(struct web_field){"id", WEB_STRING, &id}, 1, note);
-    err = err == ERR_OK ? decode_session(exact, &wish, note) : err;
+    if (err == ERR_OK) {
+        err = decode_session(exact, &wish, note);
+    }
     session->deletes = bytes_eq_str(wish.behavior, "delete");
     if (err == ERR_OK && session->ttl_text.len > 0) {
         err = text_parse_duration_ms(session->ttl_text, &session->ttl_ms);
     }
-    err = err == ERR_OK && !access_id_parse(id, &session->id) ? ERR_BAD_INPUT : err;
-    err = err == ERR_OK ? lock_create_encode(session, to) : err;
+    if (err == ERR_OK && !access_id_parse(id, &session->id)) {
+        err = ERR_BAD_INPUT;
+    }
+    if (err == ERR_OK) {
+        err = lock_create_encode(session, to);
+    }
     for (size_t i = 0; i < LOCK_LISTS; i++) {
         buf_done(&wish.lists[i]);
     }
@@ -512,10 +521,16 @@ static void create_session(struct web_read *read, const struct node_snapshot *sn
         buf_init(&wish.lists[i], LIST_BYTES_MAX);
     }
     enum err err = ask->http->body.len > 0 ? web_json_parse(ask->http->body, &root, &note) : ERR_OK;
-    err = err == ERR_OK ? decode_session(root, &wish, &note) : err;
+    if (err == ERR_OK) {
+        err = decode_session(root, &wish, &note);
+    }
     if (err != ERR_OK || !web_refuse_access(ask, ACCESS_SESSION, ACCESS_WRITE, wish.node_name)) {
-        err = err == ERR_OK ? take_terms(ask, &wish, &note) : err;
-        err = err == ERR_OK ? bind_to_node(snapshot->txn, &wish, &note) : err;
+        if (err == ERR_OK) {
+            err = take_terms(ask, &wish, &note);
+        }
+        if (err == ERR_OK) {
+            err = bind_to_node(snapshot->txn, &wish, &note);
+        }
         if (err == ERR_OK) {
             propose_session(op, &wish.session);
         } else {
@@ -547,7 +562,9 @@ static enum err find_own_session(struct session_op *op, struct table_txn *txn,
                                  struct lock_session *ret_session, struct bytes *ret_node_name)
 {
     enum err err = lock_session_get(txn, &op->id, ret_session);
-    err = err == ERR_OK ? node_name_of(txn, ret_session, ret_node_name) : err;
+    if (err == ERR_OK) {
+        err = node_name_of(txn, ret_session, ret_node_name);
+    }
     if (err == ERR_OK &&
         web_refuse_access(&op->ask, ACCESS_SESSION, ACCESS_WRITE, *ret_node_name)) {
         return ERR_DENIED;

@@ -136,9 +136,12 @@ static enum err add_service_op(struct consul_txn *txn, json_t *object, struct tx
                                        {"service", WEB_STRING, &name}};
     enum err err = web_json_fields(object, fields, COUNT_OF(fields), &ops->note);
     op->key = op->key.len > 0 ? op->key : name;
-    err = err == ERR_OK ? judge_names(ops, op) : err;
-    if (err != ERR_OK || !txn_op_sets(op)) {
-        return err == ERR_OK ? txn_op_add(op, &ops->body) : err;
+    if (err == ERR_OK) {
+        err = judge_names(ops, op);
+    }
+    TRY(err);
+    if (!txn_op_sets(op)) {
+        return txn_op_add(op, &ops->body);
     }
     err = consul_ops_decode_service(ops, object, &registration);
     if (err == ERR_OK && registration.check_count > 0) {
@@ -146,7 +149,8 @@ static enum err add_service_op(struct consul_txn *txn, json_t *object, struct tx
             &ops->note, ERR_REFUSED,
             "a service operation cannot include checks: use a separate Check operation");
     }
-    return err == ERR_OK ? consul_ops_set_service(ops, *op, &registration) : err;
+    TRY(err);
+    return consul_ops_set_service(ops, *op, &registration);
 }
 
 static enum err add_check_op(struct consul_txn *txn, const json_t *object, struct txn_op *op)
@@ -279,7 +283,9 @@ static enum err add_listed_op(struct consul_txn *txn, struct table_txn *catalog,
         return err;
     }
     err = add_op(txn, objects[what], &(struct txn_op){.what = (enum txn_what)what});
-    err = err == ERR_OK ? admit_op(&txn->ops, catalog, offset) : err;
+    if (err == ERR_OK) {
+        err = admit_op(&txn->ops, catalog, offset);
+    }
     if (err == ERR_REFUSED) {
         err = txn_error_add(txn->count, bytes_of_str(txn->ops.note.text), &txn->errors);
         txn->ops.note.text[0] = '\0';
@@ -293,7 +299,9 @@ enum err consul_txn_decode(struct consul_txn *txn, struct table_txn *catalog)
     struct consul_ops *ops = &txn->ops;
     json_t *root = NULL;
     enum err err = quote_long_numbers(ops->ask->http->body, &ops->value);
-    err = err == ERR_OK ? web_json_parse(buf_bytes(&ops->value), &root, &ops->note) : err;
+    if (err == ERR_OK) {
+        err = web_json_parse(buf_bytes(&ops->value), &root, &ops->note);
+    }
     buf_clear(&ops->value);
     if (err == ERR_OK && !json_is_array(root) && !json_is_null(root)) {
         err = err_note_set(&ops->note, ERR_BAD_INPUT, "expected a list of operations");

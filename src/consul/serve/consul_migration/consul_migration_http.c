@@ -66,8 +66,12 @@ void migration_batch_add(struct migration_batch *batch, const struct migration_a
     }
     buf_init(text, ASK_TEXT_MAX);
     enum err err = buf_append(text, bytes_of_str(ask->path));
-    err = err == ERR_OK ? text_percent_encode(ask->rest, "", text) : err;
-    err = err == ERR_OK && ask->query != NULL ? buf_append(text, bytes_of_str(ask->query)) : err;
+    if (err == ERR_OK) {
+        err = text_percent_encode(ask->rest, "", text);
+    }
+    if (err == ERR_OK && ask->query != NULL) {
+        err = buf_append(text, bytes_of_str(ask->query));
+    }
     size_t target_len = text->len;
     if (err == ERR_OK) {
         err = ask->json != NULL ? json_in_write(ask->json, text)
@@ -198,7 +202,9 @@ static enum err migration_on_got(struct migration_batch *batch, struct bytes abo
                             batch->note);
     }
     buf_done(&text);
-    (void)(err == ERR_OK ? json_array_append_new(getting->answers, json) : 0);
+    if (err == ERR_OK) {
+        (void)json_array_append_new(getting->answers, json);
+    }
     return err;
 }
 
@@ -241,7 +247,10 @@ enum err migration_get(const struct http_call *side, const char *target, json_t 
     json_t *first = json_array_get(answers, 0);
     *ret_json = json_is_null(first) ? NULL : json_incref(first);
     json_decref(answers);
-    return err == ERR_OK ? err : err_note_wrap(note, err, "%s", target);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "%s", target);
+    }
+    return ERR_OK;
 }
 
 /* Consul lists the nearest data center first, so the first name is the source's own data center. */

@@ -53,20 +53,30 @@ static enum err items_registered(struct migration_items *self,
     *item = (struct restore_item){.thing = RESTORE_NODE, .name = op.node, .node = op.node};
     if (record->kind == MIGRATION_NODE) {
         err = consul_ops_decode_node(&ops, body, "nodemeta", &node);
-        err = err == ERR_OK ? consul_ops_set_node(&ops, op, &node) : err;
+        if (err == ERR_OK) {
+            err = consul_ops_set_node(&ops, op, &node);
+        }
     } else if (record->kind == MIGRATION_SERVICE) {
         item->thing = RESTORE_SERVICE;
         item->name = json_in_text(json_object_get(record->thing, "ID"));
         err = consul_ops_decode_service(&ops, body, &registration);
-        err = err == ERR_OK ? consul_ops_set_service(&ops, op, &registration) : err;
+        if (err == ERR_OK) {
+            err = consul_ops_set_service(&ops, op, &registration);
+        }
     } else {
         item->thing = RESTORE_CHECK;
         item->name = json_in_text(json_object_get(record->thing, "CheckID"));
         err = consul_ops_decode_check(&ops, body, &check, &unused);
-        err = err == ERR_OK ? consul_ops_set_check(&ops, op, &check) : err;
+        if (err == ERR_OK) {
+            err = consul_ops_set_check(&ops, op, &check);
+        }
     }
-    err = err == ERR_OK && op.node.len > EXTERNAL_NODE_NAME_MAX ? ERR_TOO_LARGE : err;
-    err = err == ERR_OK ? buf_append(&self->body, buf_bytes(&ops.body)) : err;
+    if (err == ERR_OK && op.node.len > EXTERNAL_NODE_NAME_MAX) {
+        err = ERR_TOO_LARGE;
+    }
+    if (err == ERR_OK) {
+        err = buf_append(&self->body, buf_bytes(&ops.body));
+    }
     *why = ops.note;
     consul_ops_done(&ops);
     json_decref(body);
@@ -181,7 +191,9 @@ static enum err items_take(struct migration_sink *sink, const struct migration_r
     }
     item.body = buf_bytes(&self->body);
     enum err err = refusal == ERR_OK ? restore_item_add(&item, self->list) : ERR_OK;
-    err = err == ERR_OK ? items_tell_needed(self, record) : err;
+    if (err == ERR_OK) {
+        err = items_tell_needed(self, record);
+    }
     if (refusal != ERR_OK) {
         self->report->left_out(self->report, restore_thing_name(item.thing), item.name,
                                bytes_of_str(why.text[0] != '\0' ? why.text : err_text(refusal)));

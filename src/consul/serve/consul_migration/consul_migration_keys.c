@@ -136,7 +136,9 @@ static enum err keys_add_group(struct migration_source *source, const json_t *gr
         source->probes < PROBES_MAX) {
         (void)json_array_clear(keys);
         err = keys_search(source, shown, keys, note);
-        err = err == ERR_OK ? keys_fetch(source, keys, entries, note) : err;
+        if (err == ERR_OK) {
+            err = keys_fetch(source, keys, entries, note);
+        }
     }
     if (err == ERR_DENIED || json_array_size(entries) != json_array_size(group)) {
         migration_note_gap(&source->gap,

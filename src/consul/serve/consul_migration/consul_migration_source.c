@@ -55,7 +55,10 @@ static enum err source_list(struct migration_source *source, const char *target,
             note, ERR_BAD_INPUT,
             "the response is not a list, although a Consul server returns one for %s", target);
     }
-    return err == ERR_OK ? err : err_note_wrap(note, err, "%s", target);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "%s", target);
+    }
+    return ERR_OK;
 }
 
 enum err migration_mark(struct migration_source *source, enum migration_area area,
@@ -407,7 +410,9 @@ static enum err source_read_compared(struct migration_source *source, enum migra
         struct migration shown;
         migration_init(&shown);
         err = source_read_counted(source, area, migration, note);
-        err = err == ERR_OK ? source_read_by_service(source, migration, &shown, note) : err;
+        if (err == ERR_OK) {
+            err = source_read_by_service(source, migration, &shown, note);
+        }
         source_keep_unlisted(source, &shown, migration, &unlisted);
         migration_done(&unlisted);
         unlisted = shown;

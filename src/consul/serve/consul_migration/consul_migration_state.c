@@ -297,7 +297,9 @@ enum err migration_reader_feed(struct migration_reader *reader, struct bytes pie
     }
     enum err err = buf_append(&reader->pending, piece);
     struct bytes rest = buf_bytes(&reader->pending);
-    err = err == ERR_OK ? migration_read_records(reader, &rest, note) : err;
+    if (err == ERR_OK) {
+        err = migration_read_records(reader, &rest, note);
+    }
     if (rest.len < reader->pending.len) {
         buf_consume(&reader->pending, reader->pending.len - rest.len);
     }

@@ -101,7 +101,9 @@ static enum err token_read_permissions(const struct http_call *side, const json_
         err = token_follow(side, "/v1/acl/policy/",
                            json_object_get(json_array_get(roles, i), "Policies"), policies, note);
     }
-    err = err == ERR_OK ? migration_note_all_idle(side, policies, note) : err;
+    if (err == ERR_OK) {
+        err = migration_note_all_idle(side, policies, note);
+    }
     permissions_add(permissions, token);
     for (size_t i = 0; i < json_array_size(policies); i++) {
         permissions_add(permissions, json_array_get(policies, i));

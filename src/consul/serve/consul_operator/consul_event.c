@@ -102,7 +102,10 @@ static enum err choose_instance(void *context, const struct registry_instance *i
         return ERR_OK;
     }
     enum err err = catalog_member(firing->txn, instance->node, &member);
-    return err == ERR_OK ? choose_member(firing, &member) : err == ERR_NOT_FOUND ? ERR_OK : err;
+    if (err != ERR_OK) {
+        return err_ignore(err, ERR_NOT_FOUND);
+    }
+    return choose_member(firing, &member);
 }
 
 static enum err choose_audience(struct web_slice *slice, const struct node_snapshot *snapshot)

@@ -252,7 +252,8 @@ static enum err put_line_as_json(struct bytes line, struct buf *to)
     json_out_field_bytes(&out, "@message", text_trim(bytes_from(rest, len)));
     json_out_field_bytes(&out, "@timestamp", bytes_of(line.data, STAMP_LEN));
     json_out_object_end(&out);
-    return out.err == ERR_OK ? buf_append(to, BYTES_LITERAL("\n")) : out.err;
+    TRY(out.err);
+    return buf_append(to, BYTES_LITERAL("\n"));
 }
 
 /* Puts the next log line into `monitor->line`. Returns false if no line is available. */

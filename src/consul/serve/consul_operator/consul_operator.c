@@ -287,8 +287,12 @@ static void set_autopilot(const struct web_ask *ask)
     struct buf body;
     buf_init(&body, LEAVE_COMMAND_MAX);
     enum err err = web_json_parse(ask->http->body, &root, &note);
-    err = err == ERR_OK ? web_json_fields(root, fields, COUNT_OF(fields), &note) : err;
-    err = err == ERR_OK ? member_pilot_encode(&pilot, compares, &body) : err;
+    if (err == ERR_OK) {
+        err = web_json_fields(root, fields, COUNT_OF(fields), &note);
+    }
+    if (err == ERR_OK) {
+        err = member_pilot_encode(&pilot, compares, &body);
+    }
     json_decref(root);
     struct web_write *write = NULL;
     if (err != ERR_OK) {
@@ -560,7 +564,9 @@ static void remove_agent(struct agent_removal *removal, enum txn_verb verb)
     struct buf body;
     buf_init(&body, LEAVE_COMMAND_MAX);
     enum err err = txn_begin(&body);
-    err = err == ERR_OK ? txn_op_add(&op, &body) : err;
+    if (err == ERR_OK) {
+        err = txn_op_add(&op, &body);
+    }
     web_write_start(&removal->write, err, TXN_CMD_RUN, buf_bytes(&body));
     buf_done(&body);
 }

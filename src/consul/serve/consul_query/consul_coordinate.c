@@ -91,7 +91,9 @@ static enum err render_one_coordinate(struct consul_read *read, struct consul_vi
     struct member member;
     enum err err = external_node_any_find(view->txn, read->ask.rest, &member);
     json_out_array(view->out);
-    err = err == ERR_OK ? write_node_coordinate(&listing, &member) : err;
+    if (err == ERR_OK) {
+        err = write_node_coordinate(&listing, &member);
+    }
     json_out_array_end(view->out);
     return err;
 }
@@ -105,7 +107,9 @@ static enum err index_of_coordinates(struct web_read *read, struct table_txn *tx
     (void)read;
     uint64_t of_members = 0;
     enum err err = apply_area_index(txn, APPLY_AREA_COORDINATES, ret_index);
-    err = err == ERR_OK ? member_index(txn, &of_members) : err;
+    if (err == ERR_OK) {
+        err = member_index(txn, &of_members);
+    }
     *ret_index = of_members > *ret_index ? of_members : *ret_index;
     return err;
 }
@@ -199,8 +203,9 @@ static enum err decode_coordinate(const json_t *object, struct coordinate *c, st
                                        {"height", WEB_ANY, &given[2]}};
     double *const numbers[3] = {&c->error, &c->adjustment, &c->height};
     enum err err = object == NULL ? ERR_OK : web_json_fields(object, fields, 4, note);
-    if (err != ERR_OK || json_array_size(vector) != COORDINATE_DIMENSIONS) {
-        return err == ERR_OK ? err_note_set(note, ERR_REFUSED, "incompatible coordinate") : err;
+    TRY(err);
+    if (json_array_size(vector) != COORDINATE_DIMENSIONS) {
+        return err_note_set(note, ERR_REFUSED, "incompatible coordinate");
     }
     bool are_numbers = true;
     for (size_t i = 0; i < COORDINATE_DIMENSIONS; i++) {
@@ -227,17 +232,22 @@ static enum err decode_coordinate_update(struct coordinate_update *update, struc
                                        {"segment", WEB_STRING, &segment},
                                        {"coord", WEB_OBJECT, &coord}};
     enum err err = web_json_parse(update->ask.http->body, &root, note);
-    err = err == ERR_OK ? web_json_fields(root, fields, 3, note) : err;
-    err = err == ERR_OK ? decode_coordinate(coord, &update->at, note) : err;
+    if (err == ERR_OK) {
+        err = web_json_fields(root, fields, 3, note);
+    }
+    if (err == ERR_OK) {
+        err = decode_coordinate(coord, &update->at, note);
+    }
     if (err == ERR_OK && (segment.len > 0 || update->node.len > EXTERNAL_NODE_NAME_MAX)) {
         err = err_note_set(note, ERR_BAD_INPUT,
                            "Node must be a node name, and segments are not supported");
     }
     update->node.data = err == ERR_OK ? arena_dup(update->ask.http->arena, update->node) : NULL;
     json_decref(root);
-    return err == ERR_OK && update->node.data == NULL
-               ? err_note_set(note, ERR_FULL, "the request needs too much memory")
-               : err;
+    if (err == ERR_OK && update->node.data == NULL) {
+        return err_note_set(note, ERR_FULL, "the request needs too much memory");
+    }
+    return err;
 }
 
 static void on_coordinate_put(struct web_write *write, const struct node_result *result)
@@ -261,7 +271,9 @@ static void propose_coordinate(struct web_read *read, const struct node_snapshot
         return;
     }
     buf_init(&body, 2 * COORDINATE_BYTES);
-    err = err == ERR_OK ? coordinate_put_encode(member.node, &update->at, &body) : err;
+    if (err == ERR_OK) {
+        err = coordinate_put_encode(member.node, &update->at, &body);
+    }
     web_write_start(&update->write, err, COORDINATE_CMD_PUT, buf_bytes(&body));
     buf_done(&body);
 }

@@ -316,9 +316,10 @@ static bool take_query_rights(struct execution *run)
 static enum err choose_query_rows(struct execution *run, struct table_txn *catalog)
 {
     if (!run->is_chosen) {
-        TRY(take_query_rights(run)
-                ? query_controller_run(catalog, &run->query, choose_query_row, run)
-                : ERR_DENIED);
+        if (!take_query_rights(run)) {
+            return ERR_DENIED;
+        }
+        TRY(query_controller_run(catalog, &run->query, choose_query_row, run));
         run->is_chosen = true;
     }
     for (size_t i = 0; i < ORDERED_PER_PART && run->heaped > 1; i++) {
@@ -365,9 +366,9 @@ static enum err write_chosen_row(struct consul_view *view, const struct executio
     struct member member;
     struct registry_instance instance;
     enum err err = consul_member(view, row->node, &member);
-    err = err == ERR_OK
-              ? registry_instance_get(view->txn, run->query.service, row->node, row->id, &instance)
-              : err;
+    if (err == ERR_OK) {
+        err = registry_instance_get(view->txn, run->query.service, row->node, row->id, &instance);
+    }
     if (err == ERR_NOT_FOUND) {
         instance = catalog_member_as_instance(&member);
     } else if (err != ERR_OK) {
@@ -433,7 +434,9 @@ static void answer_executed(struct web_read *web_read, const struct node_snapsho
     consul_headers_make(&read->headers, read, snapshot, snapshot->index);
     web_tell_consistency(ask, snapshot, bytes_of(NULL, 0));
     enum err err = begin_execution(run, snapshot->txn);
-    err = err == ERR_OK ? consul_answer_rendered(read, snapshot, &read->headers) : err;
+    if (err == ERR_OK) {
+        err = consul_answer_rendered(read, snapshot, &read->headers);
+    }
     (void)refuse_query_read(ask, err, NULL);
 }
 

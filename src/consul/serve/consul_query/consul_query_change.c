@@ -55,20 +55,21 @@ static enum err decode_query_service(const json_t *object, struct query_wish *wi
         {"datacenters", WEB_ARRAY, &wish->lists[PREPARED_QUERY_DATACENTERS]},
         {"targets", WEB_ARRAY, &wish->targets},
     };
-    enum err err = FIELDS(object, of_service, note);
-    err = err == ERR_OK ? FIELDS(failover, as_given, note) : err;
-    if (err == ERR_OK && json_integer_value(nearest) < 0) {
+    TRY(FIELDS(object, of_service, note));
+    TRY(FIELDS(failover, as_given, note));
+    if (json_integer_value(nearest) < 0) {
         return err_note_set(note, ERR_REFUSED,
                             "Invalid prepared query: Bad NearestN '%lld', must be >= 0",
                             (long long)json_integer_value(nearest));
     }
-    err = err == ERR_OK ? FIELDS(failover, of_failover, note) : err;
-    if (err == ERR_OK && (wish->sameness.len > 0 || json_array_size(wish->targets) > 0)) {
+    TRY(FIELDS(failover, of_failover, note));
+    if (wish->sameness.len > 0 || json_array_size(wish->targets) > 0) {
+
         return err_note_set(
             note, ERR_BAD_INPUT,
             "cluster peering is not supported: remove Peer, SamenessGroup and Targets");
     }
-    return err;
+    return ERR_OK;
 }
 
 static enum err decode_query_list(struct query_wish *wish, size_t which, struct err_note *note)
@@ -121,9 +122,15 @@ static enum err decode_query(const json_t *root, struct query_wish *wish, struct
     };
     const struct web_field of_dns[] = {{"ttl", WEB_STRING, &query->ttl}};
     enum err err = FIELDS(root, of_query, note);
-    err = err == ERR_OK ? FIELDS(template, of_template, note) : err;
-    err = err == ERR_OK ? FIELDS(dns, of_dns, note) : err;
-    err = err == ERR_OK ? decode_query_service(service, wish, note) : err;
+    if (err == ERR_OK) {
+        err = FIELDS(template, of_template, note);
+    }
+    if (err == ERR_OK) {
+        err = FIELDS(dns, of_dns, note);
+    }
+    if (err == ERR_OK) {
+        err = decode_query_service(service, wish, note);
+    }
     for (size_t i = 0; i < PREPARED_QUERY_LISTS && err == ERR_OK; i++) {
         err = decode_query_list(wish, i, note);
     }
@@ -146,7 +153,9 @@ enum err consul_query_restored(const json_t *root, struct buf *to, struct err_no
     }
     bool has_ids = access_id_parse(wish.id, &query->id) &&
                    (!query->has_session || access_id_parse(wish.session, &query->session));
-    err = err != ERR_OK ? err : has_ids ? prepared_query_put_encode(query, to) : ERR_BAD_INPUT;
+    if (err == ERR_OK) {
+        err = has_ids ? prepared_query_put_encode(query, to) : ERR_BAD_INPUT;
+    }
     for (size_t i = 0; i < PREPARED_QUERY_LISTS; i++) {
         buf_done(&wish.room[i]);
     }
@@ -253,12 +262,20 @@ static bool encode_query_wish(struct query_change *change, const struct prepared
         buf_init(&wish.room[i], PREPARED_QUERY_BODY_MAX);
     }
     enum err err = web_json_parse(ask->http->body, &root, &note);
-    err = err == ERR_OK ? decode_query(root, &wish, &note) : err;
+    if (err == ERR_OK) {
+        err = decode_query(root, &wish, &note);
+    }
     bool is_denied = err == ERR_OK && refuse_query_write(ask, &wish.query);
     if (!is_denied) {
-        err = err == ERR_OK ? check_query_wish(change, &wish, &note) : err;
-        err = err == ERR_OK ? take_query_token(ask, &wish, old, &note) : err;
-        err = err == ERR_OK ? prepared_query_put_encode(&wish.query, body) : err;
+        if (err == ERR_OK) {
+            err = check_query_wish(change, &wish, &note);
+        }
+        if (err == ERR_OK) {
+            err = take_query_token(ask, &wish, old, &note);
+        }
+        if (err == ERR_OK) {
+            err = prepared_query_put_encode(&wish.query, body);
+        }
     }
     if (err == ERR_FULL || err == ERR_TOO_LARGE) {
         web_refuse(ask->frontend, ask->http, ERR_TOO_LARGE,
@@ -287,7 +304,7 @@ static void propose_query_change(struct web_read *read, const struct node_snapsh
     if (err == ERR_OK && refuse_query_write(&change->ask, &old)) {
         return;
     }
-    err = err == ERR_NOT_FOUND ? ERR_OK : err;
+    err = err_ignore(err, ERR_NOT_FOUND);
     buf_init(&body, PREPARED_QUERY_BODY_MAX);
     if (err == ERR_OK && change->kind == PREPARED_QUERY_CMD_REMOVE) {
         err = prepared_query_remove_encode(&change->id, &body);

@@ -37,8 +37,8 @@ static enum err plan_line(const char *line)
     while (rest != NULL) {
         argv[argc++] = strsep(&rest, "^");
     }
-    enum err err = agent_conf_read(&conf, argc, argv, &note);
-    return err == ERR_OK ? agent_conf_plan(&conf, &plan, &note) : err;
+    TRY(agent_conf_read(&conf, argc, argv, &note));
+    return agent_conf_plan(&conf, &plan, &note);
 }
 
 static void assert_says(const char *wanted)

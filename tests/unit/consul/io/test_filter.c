@@ -15,7 +15,9 @@ static enum err judge(const char *text, struct bytes row, bool *ret_fits)
     struct filter *filter = NULL;
     uint64_t steps = STEPS;
     enum err err = compile_filter(bytes_of_str(text), &arena, &filter, &note);
-    err = err == ERR_OK ? filter_judge(filter, row, &steps, ret_fits) : err;
+    if (err == ERR_OK) {
+        err = filter_judge(filter, row, &steps, ret_fits);
+    }
     arena_done(&arena);
     return err;
 }
