@@ -3,35 +3,17 @@
  * A token's secret is generated here or supplied by the caller. It appears only in the response;
  * the command contains only its hash. Names of policies and roles are resolved when the command is
  * applied. */
+#include "consul_acl/consul_acl_change.h"
+
 #include "access/access_template.h"
 #include "clk/clk_now.h"
-#include "consul_acl/consul_acl.h"
-#include "file/file.h"
 #include "json_in/json_in.h"
 #include "log/log.h"
-#include "machine/machine.h"
 #include "process/process.h"
 #include "text/text.h"
 #include "token_cache/token_cache.h"
-#include "token_cache/token_cache_local.h"
-#include "web/web_owner.h"
 
-#include <limits.h>
 #include <stdio.h>
-#include <unistd.h>
-
-enum {
-    COMMAND_MAX = ACCESS_RULES_MAX + ACCESS_GRANTS_BYTES_MAX + 4096
-};
-
-/* An ACL change in progress. Allocated by web_op_new. */
-struct acl_write {
-    struct web_write write; /* must be the first member */
-    char what[32];          /* name of the change for the log, such as "token_created" */
-    enum access_kind kind;  /* of the object that a PUT stores */
-    char id[ACCESS_ID_TEXT];
-    char secret[CONSUL_FIRST_TOKEN_MAX + 1]; /* the secret of a newly created token, otherwise "" */
-};
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
@@ -97,10 +79,8 @@ static void answer_removed(struct web_write *web_write, const struct node_result
     web_answer_text(&ask, 200, "application/json", "true");
 }
 
-/* Allocates the state of an ACL change. `of` is the object kind for the log, such as "token", or
- * "". Returns NULL if the request was rejected. */
-static struct acl_write *write_new(const struct web_ask *ask, const char *of, const char *what,
-                                   const struct access_id *id)
+struct acl_write *consul_acl_write_new(const struct web_ask *ask, const char *of, const char *what,
+                                       const struct access_id *id)
 {
     struct acl_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
     if (write != NULL) {
@@ -124,10 +104,8 @@ struct access_id consul_acl_random_id(void)
     return id;
 }
 
-/* Parses the UUID in `given`, or generates a random UUID if `given` is empty. Returns false if the
- * request was rejected. */
-static bool choose_id(const struct web_ask *ask, const char *field, struct bytes given,
-                      struct access_id *ret_id)
+bool consul_acl_choose_id(const struct web_ask *ask, const char *field, struct bytes given,
+                          struct access_id *ret_id)
 {
     if (given.len == 0) {
         *ret_id = consul_acl_random_id();
@@ -420,7 +398,7 @@ static void propose(struct acl_write *write, enum access_mode mode,
                     const struct access_object *object)
 {
     struct buf command;
-    buf_init(&command, COMMAND_MAX);
+    buf_init(&command, CONSUL_ACL_COMMAND_MAX);
     enum err err = access_put_encode(mode, object, &command);
     if (err == ERR_BAD_INPUT) {
         web_refuse(write->write.op.frontend, write->write.op.request, err, "%s",
@@ -433,9 +411,7 @@ static void propose(struct acl_write *write, enum access_mode mode,
     buf_done(&command);
 }
 
-/* Sets the token's secret and its hash. `given` must already be validated, and be exactly the text
- * that clients will present. If it is empty, a random secret is generated. */
-static void set_secret(struct acl_write *write, struct bytes given, struct access_object *token)
+void consul_acl_set_secret(struct acl_write *write, struct bytes given, struct access_object *token)
 {
     if (given.len == 0) {
         const struct access_id made = consul_acl_random_id();
@@ -483,18 +459,19 @@ static void create(const struct web_ask *ask, enum access_kind kind)
         return;
     }
     struct bytes id = kind == ACCESS_TOKEN ? body.id : bytes_of(NULL, 0);
-    bool is_sound = choose_id(ask, "AccessorID", id, &body.object.id) &&
-                    choose_id(ask, "SecretID", body.secret, &secret) &&
+    bool is_sound = consul_acl_choose_id(ask, "AccessorID", id, &body.object.id) &&
+                    consul_acl_choose_id(ask, "SecretID", body.secret, &secret) &&
                     !consul_acl_refuse_certificate(ask, body.certificate) &&
                     (kind != ACCESS_TOKEN || choose_end(ask, &body));
     struct acl_write *write =
-        is_sound ? write_new(ask, consul_acl_word(kind), "created", &body.object.id) : NULL;
+        is_sound ? consul_acl_write_new(ask, consul_acl_word(kind), "created", &body.object.id)
+                 : NULL;
     if (write != NULL) {
         if (kind == ACCESS_TOKEN) {
             if (body.certificate.len > 0) {
                 token_cache_hash_name(body.certificate, body.object.secret);
             } else {
-                set_secret(write, body.secret, &body.object);
+                consul_acl_set_secret(write, body.secret, &body.object);
             }
         }
         keep_spelling(&body.object, id);
@@ -506,8 +483,9 @@ static void create(const struct web_ask *ask, enum access_kind kind)
 void consul_acl_put(const struct web_ask *ask, enum access_mode mode,
                     const struct access_object *object)
 {
-    struct acl_write *write = write_new(ask, consul_acl_word(object->kind),
-                                        mode == ACCESS_CREATE ? "created" : "updated", &object->id);
+    struct acl_write *write =
+        consul_acl_write_new(ask, consul_acl_word(object->kind),
+                             mode == ACCESS_CREATE ? "created" : "updated", &object->id);
     if (write != NULL) {
         propose(write, mode, object);
     }
@@ -538,9 +516,9 @@ static void answer_not_removed(struct web_write *write, const struct node_result
 
 void consul_acl_remove(const struct web_ask *ask, enum access_kind kind, const struct access_id *id)
 {
-    struct acl_write *write = write_new(ask, consul_acl_word(kind), "removed", id);
+    struct acl_write *write = consul_acl_write_new(ask, consul_acl_word(kind), "removed", id);
     struct buf command;
-    buf_init(&command, COMMAND_MAX);
+    buf_init(&command, CONSUL_ACL_COMMAND_MAX);
     if (write != NULL) {
         write->write.done = answer_removed;
         write->write.refused = kind == ACCESS_METHOD || kind == ACCESS_BINDING
@@ -556,11 +534,11 @@ void consul_acl_log_in(const struct web_ask *ask, struct access_object *token,
                        uint64_t method_index)
 {
     token->id = consul_acl_random_id();
-    struct acl_write *write = write_new(ask, "", "login", &token->id);
+    struct acl_write *write = consul_acl_write_new(ask, "", "login", &token->id);
     struct buf command;
-    buf_init(&command, COMMAND_MAX);
+    buf_init(&command, CONSUL_ACL_COMMAND_MAX);
     if (write != NULL) {
-        set_secret(write, bytes_of(NULL, 0), token);
+        consul_acl_set_secret(write, bytes_of(NULL, 0), token);
         enum err err = access_login_encode(token, method_index, &command);
         consul_acl_write_start(&write->write, err, ACCESS_CMD_LOGIN, &command);
     }
@@ -597,9 +575,9 @@ static void on_original(struct node_reading *reading, enum err err,
     token.description = cloning->description.len > 0 ? cloning->description : token.description;
     token.id = consul_acl_random_id();
     keep_spelling(&token, BYTES_LITERAL(""));
-    struct acl_write *write = write_new(cloning->ask, "token", "created", &token.id);
+    struct acl_write *write = consul_acl_write_new(cloning->ask, "token", "created", &token.id);
     if (write != NULL) {
-        set_secret(write, bytes_of(NULL, 0), &token);
+        consul_acl_set_secret(write, bytes_of(NULL, 0), &token);
         propose(write, ACCESS_CREATE, &token);
     }
 }
@@ -651,175 +629,4 @@ void consul_acl_change(const struct web_ask *ask, enum access_kind kind)
     } else {
         update(ask, kind, &id);
     }
-}
-
-/* ---- bootstrap ------------------------------------------------------------------------------- */
-
-struct state_reading {
-    struct node_reading reading;
-    struct access_state state;
-};
-
-static void on_access_state(struct node_reading *reading, enum err err,
-                            const struct node_snapshot *snapshot)
-{
-    struct access_state *state = &CONTAINER_OF(reading, struct state_reading, reading)->state;
-    state->on = err == ERR_OK && access_state_get(snapshot->txn, state) == ERR_OK && state->on;
-}
-
-/* Returns this node's local ACL state. Reports ACLs as disabled if the state cannot be read. */
-static struct access_state access_state_here(const struct web_ask *ask)
-{
-    struct state_reading r = {.reading = {.done = on_access_state}};
-    struct node_call call = web_call(ask->http);
-    enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &r.reading);
-    r.state.on = r.state.on && err == ERR_OK;
-    return r.state;
-}
-
-/* Rejects a repeated bootstrap. Consul clients parse the start of the message and the reset
- * index. */
-static void refuse_second(struct web_write *write, const struct node_result *result)
-{
-    const struct web_ask ask = {.frontend = write->op.frontend, .http = write->op.request};
-    const struct access_state state = access_state_here(&ask);
-    if (result->verdict.err == ERR_DENIED && state.on) {
-        web_refuse(ask.frontend, ask.http, ERR_DENIED, "Permission denied: %s (reset index: %llu)",
-                   result->verdict.reason, (unsigned long long)state.since);
-    } else {
-        web_refuse(ask.frontend, ask.http, result->verdict.err, "Permission denied: %s",
-                   result->verdict.reason);
-    }
-}
-
-/* Checks the file acl-bootstrap-reset in the node's directory. If it contains the current reset
- * index, returns a single-use proof that allows a new bootstrap; otherwise returns 0. This is safe
- * because a user with write access to that directory can already read the state and the cluster
- * secret. */
-static uint64_t proof_of_reset_file(const struct web_ask *ask)
-{
-    char path[PATH_MAX];
-    struct buf text;
-    uint64_t index = 0;
-    struct err_note note = {{0}};
-    const struct token_cache_local *local = token_cache_local(ask->frontend->web->edge);
-    if (local == NULL) {
-        return 0;
-    }
-    const struct access_state state = access_state_here(ask);
-    (void)snprintf(path, sizeof(path), "%s/acl-bootstrap-reset", local->directory);
-    buf_init(&text, ACCESS_TEXT_MAX);
-    bool resets = state.on && file_read(path, &text, &note) == ERR_OK &&
-                  text_parse_u64(text_trim(buf_bytes(&text)), &index) == ERR_OK &&
-                  index == state.since;
-    buf_done(&text);
-    if (resets) {
-        (void)unlink(path); /* if this fails, the index in the file is outdated from now on */
-    }
-    return resets ? state.proof + 1 : 0;
-}
-
-/* Rejects a bootstrap while the feature level is too low, as during an upgrade, because older
- * versions would not enforce ACLs. Returns true if the request was rejected. */
-static bool refuse_level(const struct web_ask *ask)
-{
-    const uint32_t wanted = machine_kind_level(consul_cfg(ask)->machine, ACCESS_CMD_BEGIN);
-    uint32_t level = consul_level(ask);
-    if (level >= wanted) {
-        return false;
-    }
-    web_refuse(ask->frontend, ask->http, ERR_CONFLICT,
-               "ACL tokens require feature version %u, but the cluster is at %u: upgrade every "
-               "node, then check \"flotilla members level\"",
-               wanted, level);
-    return true;
-}
-
-/* If the node's configuration specifies the initial token, rejects a bootstrap with any other
- * secret. Returns true if the request was rejected. */
-static bool refuse_other_first(const struct web_ask *ask, struct bytes given)
-{
-    const struct token_cache_demand *demand = token_cache_unmet(ask->frontend->web->edge);
-    uint8_t hash[ACCESS_HASH_BYTES];
-    token_cache_hash(given.len > 0 ? given : BYTES_LITERAL(""), hash);
-    if (demand == NULL || !demand->has_first || memcmp(hash, demand->first, sizeof(hash)) == 0) {
-        return false;
-    }
-    web_refuse(ask->frontend, ask->http, ERR_DENIED,
-               "Permission denied: ACL bootstrap no longer allowed");
-    return true;
-}
-
-/* Classifies the caller of a bootstrap. The route is open even while the node does not yet know
- * whether ACLs are enabled. A caller that supplies the configured initial token counts as having
- * presented a token. */
-static enum admit_who maker_of_first(const struct web_ask *ask)
-{
-    const struct token_cache_demand *demand = token_cache_unmet(ask->frontend->web->edge);
-    if (demand != NULL && demand->has_first) {
-        return ADMIT_TOKEN;
-    }
-    return web_is_owner(ask) ? ADMIT_OWNER : ADMIT_STRANGER;
-}
-
-void consul_acl_bootstrap(const struct web_ask *ask)
-{
-    struct bytes given = {NULL, 0};
-    /* Flotilla extension: the token from Consul's configuration files; need not be a UUID */
-    struct bytes initial = {NULL, 0};
-    struct bytes word = {NULL, 0};
-    struct access_id secret;
-    struct err_note note = {{0}};
-    json_t *root = NULL;
-    struct access_object token = {
-        .kind = ACCESS_TOKEN, .description = BYTES_LITERAL("Bootstrap Token (Global Management)")};
-    const struct web_field fields[] = {{"bootstrapsecret", WEB_STRING, &given},
-                                       {"initialmanagement", WEB_STRING, &initial}};
-    enum err err = ERR_OK;
-    if (refuse_level(ask) || web_refuse_takeover(ask)) {
-        return;
-    }
-    if (ask->http->body.len > 0) {
-        err = web_json_parse(ask->http->body, &root, &note);
-        if (err == ERR_OK) {
-            err = web_json_fields(root, fields, COUNT_OF(fields), &note);
-        }
-    }
-    if (err == ERR_OK && initial.len > 0) {
-        given = initial;
-        token.description = BYTES_LITERAL("Initial Management Token");
-        err = consul_first_token_fits(initial)
-                  ? ERR_OK
-                  : err_note_set(&note, ERR_BAD_INPUT, CONSUL_FIRST_TOKEN_RULE);
-    }
-    token.id = consul_acl_random_id();
-    const struct token_cache_demand *demand = token_cache_unmet(ask->frontend->web->edge);
-    if (!web_param(ask, "default", &word) && demand != NULL && demand->allows) {
-        word = BYTES_LITERAL("allow");
-    }
-    struct acl_write *write = NULL;
-    if (err != ERR_OK) {
-        web_refuse(ask->frontend, ask->http, err, "Request decode failed: %s", note.text);
-    } else if (!refuse_other_first(ask, given) &&
-               (initial.len > 0 || choose_id(ask, "BootstrapSecret", given, &secret))) {
-        write = write_new(ask, "", "begun", &token.id);
-    }
-    if (write != NULL) {
-        struct buf command;
-        buf_init(&command, COMMAND_MAX);
-        set_secret(write, given, &token);
-        write->write.refused = refuse_second;
-        struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(TOKEN_CACHE_PROOF));
-        uint64_t proved = token_cache_proved(ask->frontend->web->node, proof,
-                                             loop_wall_ms(ask->frontend->web->loop));
-        proved = proved > 0 || initial.len > 0 ? proved : proof_of_reset_file(ask);
-        const bool allows = bytes_eq_str(word, "allow");
-        err = admit_encode(maker_of_first(ask), &command);
-        if (err == ERR_OK) {
-            err = access_begin_encode(&token, allows, proved, &command);
-        }
-        web_write_start(&write->write, err, ACCESS_CMD_BEGIN, buf_bytes(&command));
-        buf_done(&command);
-    }
-    json_decref(root);
 }

@@ -1,6 +1,7 @@
 serve_sources += files(
   'consul_acl.c',
   'consul_acl_binding.c',
+  'consul_acl_bootstrap.c',
   'consul_acl_change.c',
   'consul_acl_legacy.c',
   'consul_acl_limits.c',

@@ -1,0 +1,181 @@
+/* Handles Consul's /v1/acl/bootstrap, which enables ACLs and creates the first management token. */
+#include "consul_acl/consul_acl_change.h"
+#include "file/file.h"
+#include "machine/machine.h"
+#include "text/text.h"
+#include "token_cache/token_cache.h"
+#include "token_cache/token_cache_local.h"
+#include "web/web_owner.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+struct state_reading {
+    struct node_reading reading;
+    struct access_state state;
+};
+
+static void on_access_state(struct node_reading *reading, enum err err,
+                            const struct node_snapshot *snapshot)
+{
+    struct access_state *state = &CONTAINER_OF(reading, struct state_reading, reading)->state;
+    state->on = err == ERR_OK && access_state_get(snapshot->txn, state) == ERR_OK && state->on;
+}
+
+/* Returns this node's local ACL state. Reports ACLs as disabled if the state cannot be read. */
+static struct access_state access_state_here(const struct web_ask *ask)
+{
+    struct state_reading r = {.reading = {.done = on_access_state}};
+    struct node_call call = web_call(ask->http);
+    enum err err = node_read(ask->frontend->web->edge, &call, NODE_STALE, &r.reading);
+    r.state.on = r.state.on && err == ERR_OK;
+    return r.state;
+}
+
+/* Rejects a repeated bootstrap. Consul clients parse the start of the message and the reset
+ * index. */
+static void refuse_second(struct web_write *write, const struct node_result *result)
+{
+    const struct web_ask ask = {.frontend = write->op.frontend, .http = write->op.request};
+    const struct access_state state = access_state_here(&ask);
+    if (result->verdict.err == ERR_DENIED && state.on) {
+        web_refuse(ask.frontend, ask.http, ERR_DENIED, "Permission denied: %s (reset index: %llu)",
+                   result->verdict.reason, (unsigned long long)state.since);
+    } else {
+        web_refuse(ask.frontend, ask.http, result->verdict.err, "Permission denied: %s",
+                   result->verdict.reason);
+    }
+}
+
+/* Checks the file acl-bootstrap-reset in the node's directory. If it contains the current reset
+ * index, returns a single-use proof that allows a new bootstrap; otherwise returns 0. This is safe
+ * because a user with write access to that directory can already read the state and the cluster
+ * secret. */
+static uint64_t proof_of_reset_file(const struct web_ask *ask)
+{
+    char path[PATH_MAX];
+    struct buf text;
+    uint64_t index = 0;
+    struct err_note note = {{0}};
+    const struct token_cache_local *local = token_cache_local(ask->frontend->web->edge);
+    if (local == NULL) {
+        return 0;
+    }
+    const struct access_state state = access_state_here(ask);
+    (void)snprintf(path, sizeof(path), "%s/acl-bootstrap-reset", local->directory);
+    buf_init(&text, ACCESS_TEXT_MAX);
+    bool resets = state.on && file_read(path, &text, &note) == ERR_OK &&
+                  text_parse_u64(text_trim(buf_bytes(&text)), &index) == ERR_OK &&
+                  index == state.since;
+    buf_done(&text);
+    if (resets) {
+        (void)unlink(path); /* if this fails, the index in the file is outdated from now on */
+    }
+    return resets ? state.proof + 1 : 0;
+}
+
+/* Rejects a bootstrap while the feature level is too low, as during an upgrade, because older
+ * versions would not enforce ACLs. Returns true if the request was rejected. */
+static bool refuse_level(const struct web_ask *ask)
+{
+    const uint32_t wanted = machine_kind_level(consul_cfg(ask)->machine, ACCESS_CMD_BEGIN);
+    uint32_t level = consul_level(ask);
+    if (level >= wanted) {
+        return false;
+    }
+    web_refuse(ask->frontend, ask->http, ERR_CONFLICT,
+               "ACL tokens require feature version %u, but the cluster is at %u: upgrade every "
+               "node, then check \"flotilla members level\"",
+               wanted, level);
+    return true;
+}
+
+/* If the node's configuration specifies the initial token, rejects a bootstrap with any other
+ * secret. Returns true if the request was rejected. */
+static bool refuse_other_first(const struct web_ask *ask, struct bytes given)
+{
+    const struct token_cache_demand *demand = token_cache_unmet(ask->frontend->web->edge);
+    uint8_t hash[ACCESS_HASH_BYTES];
+    token_cache_hash(given.len > 0 ? given : BYTES_LITERAL(""), hash);
+    if (demand == NULL || !demand->has_first || memcmp(hash, demand->first, sizeof(hash)) == 0) {
+        return false;
+    }
+    web_refuse(ask->frontend, ask->http, ERR_DENIED,
+               "Permission denied: ACL bootstrap no longer allowed");
+    return true;
+}
+
+/* Classifies the caller of a bootstrap. The route is open even while the node does not yet know
+ * whether ACLs are enabled. A caller that supplies the configured initial token counts as having
+ * presented a token. */
+static enum admit_who maker_of_first(const struct web_ask *ask)
+{
+    const struct token_cache_demand *demand = token_cache_unmet(ask->frontend->web->edge);
+    if (demand != NULL && demand->has_first) {
+        return ADMIT_TOKEN;
+    }
+    return web_is_owner(ask) ? ADMIT_OWNER : ADMIT_STRANGER;
+}
+
+void consul_acl_bootstrap(const struct web_ask *ask)
+{
+    struct bytes given = {NULL, 0};
+    /* Flotilla extension: the token from Consul's configuration files; need not be a UUID */
+    struct bytes initial = {NULL, 0};
+    struct bytes word = {NULL, 0};
+    struct access_id secret;
+    struct err_note note = {{0}};
+    json_t *root = NULL;
+    struct access_object token = {
+        .kind = ACCESS_TOKEN, .description = BYTES_LITERAL("Bootstrap Token (Global Management)")};
+    const struct web_field fields[] = {{"bootstrapsecret", WEB_STRING, &given},
+                                       {"initialmanagement", WEB_STRING, &initial}};
+    enum err err = ERR_OK;
+    if (refuse_level(ask) || web_refuse_takeover(ask)) {
+        return;
+    }
+    if (ask->http->body.len > 0) {
+        err = web_json_parse(ask->http->body, &root, &note);
+        if (err == ERR_OK) {
+            err = web_json_fields(root, fields, COUNT_OF(fields), &note);
+        }
+    }
+    if (err == ERR_OK && initial.len > 0) {
+        given = initial;
+        token.description = BYTES_LITERAL("Initial Management Token");
+        err = consul_first_token_fits(initial)
+                  ? ERR_OK
+                  : err_note_set(&note, ERR_BAD_INPUT, CONSUL_FIRST_TOKEN_RULE);
+    }
+    token.id = consul_acl_random_id();
+    const struct token_cache_demand *demand = token_cache_unmet(ask->frontend->web->edge);
+    if (!web_param(ask, "default", &word) && demand != NULL && demand->allows) {
+        word = BYTES_LITERAL("allow");
+    }
+    struct acl_write *write = NULL;
+    if (err != ERR_OK) {
+        web_refuse(ask->frontend, ask->http, err, "Request decode failed: %s", note.text);
+    } else if (!refuse_other_first(ask, given) &&
+               (initial.len > 0 || consul_acl_choose_id(ask, "BootstrapSecret", given, &secret))) {
+        write = consul_acl_write_new(ask, "", "begun", &token.id);
+    }
+    if (write != NULL) {
+        struct buf command;
+        buf_init(&command, CONSUL_ACL_COMMAND_MAX);
+        consul_acl_set_secret(write, given, &token);
+        write->write.refused = refuse_second;
+        struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(TOKEN_CACHE_PROOF));
+        uint64_t proved = token_cache_proved(ask->frontend->web->node, proof,
+                                             loop_wall_ms(ask->frontend->web->loop));
+        proved = proved > 0 || initial.len > 0 ? proved : proof_of_reset_file(ask);
+        const bool allows = bytes_eq_str(word, "allow");
+        err = admit_encode(maker_of_first(ask), &command);
+        if (err == ERR_OK) {
+            err = access_begin_encode(&token, allows, proved, &command);
+        }
+        web_write_start(&write->write, err, ACCESS_CMD_BEGIN, buf_bytes(&command));
+        buf_done(&command);
+    }
+    json_decref(root);
+}
