@@ -407,7 +407,7 @@ def names(subject: Subject) -> list[Item]:
                       + re.findall(r'[{,]\\"(\w+)\\":', code),
         "parameter-name": re.findall(rf"\bweb_(?:param|flag)\w*\(\s*[^,()]+,\s*{NAME}", code),
         "header-name": re.findall(r'"(X-(?:Flotilla|Consul)-[\w-]+)"', code),
-        "path-name": re.findall(r'\{"(/v1/[^"]+)", WEB_', read(subject, "agent_server/host.c"))  # of flotilla consul agent
+        "path-name": re.findall(r'\{"(/v1/[^"]+)", WEB_', read(subject, "agent_server/agent_server.c"))  # of flotilla consul agent
                      + re.findall(r'#define (?:ROSTER_PATH|RELAY_PATH|CONSUL_AGENT_\w+) +"(/[^"]+)"', code),
         "variable-name": re.findall(r'"(FLOTILLA_[A-Z_]+)"', code),
         "finding-name": re.findall(rf"\bDOCTOR_\w+,\s*{NAME}", code),

@@ -4,5 +4,5 @@ rows = [
   {'layer': 'io', 'names': ['addr_template', 'filter'], 'timeout': 180},
   {'layer': 'serve', 'names': ['consul', 'consul_locks', 'consul_rows', 'consul_snapshot'],
     'with': doors_rig, 'backends': node_backends, 'timeout': 180},
-  {'layer': 'drop_in', 'names': ['agent_conf', 'roster']},
+  {'layer': 'drop_in', 'names': ['agent_conf', 'server_list']},
 ]

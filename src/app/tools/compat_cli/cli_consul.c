@@ -3,7 +3,7 @@
 #include "compat_cli/compat_cli.h"
 
 #include "agent/agent.h"
-#include "agent_server/host.h"
+#include "agent_server/agent_server.h"
 #include "consul_common/consul_agents.h"
 #include "file/file.h"
 #include "process/process.h"

@@ -1,13 +1,13 @@
 /* Serves the client agent's DNS port. Each query is forwarded to a server, which passes it to its
- * own DNS frontend over the same transport, UDP or TCP (see relay.h). An agent with DNS settings
- * of its own adds them to the query, and resolves outside names through its own recursors.
+ * own DNS frontend over the same transport, UDP or TCP (see dns_relay.h). An agent with DNS
+ * settings of its own adds them to the query, and resolves outside names through its own recursors.
  *
  * The source address of a datagram can be forged. Other machines are therefore served only if they
  * are in a private network, with at most 512 bytes per datagram, or are listed in -dns-clients, in
  * which case that limit does not apply. */
 #include "agent/agent_priv.h"
 
-#include "agent_sync/relay.h"
+#include "agent_sync/dns_relay.h"
 #include "dns/dns_agent_override.h"
 #include "dns/dns_forwarder.h"
 #include "dnsmsg/dnsmsg.h"

@@ -25,7 +25,7 @@ enum {
     AGENT_KEY_MAX = sizeof("service/") + REGISTRY_CHECK_ID_MAX
 };
 
-/* ---- requests to the servers: agent_link.c --------------------------------------------------- */
+/* ---- requests to the servers: agent_rpc.c --------------------------------------------------- */
 
 /* A request that is tried on one server after another, until a server responds or the deadline
  * passes. */
@@ -222,7 +222,7 @@ bool agent_store_can_restore(const struct agent *agent);
 /* Takes the server's response in an adoption step; does nothing in other steps. Defined in
  * agent_adopt.c. */
 void agent_adopt(struct agent *agent, struct bytes answer);
-/* Schedules the registration of the whole store. Defined in agent_catalog.c. */
+/* Schedules the registration of the whole store. Defined in agent_anti_entropy.c. */
 void agent_catalog_rejoined(struct agent *agent);
 /* Schedules the updates that a valid response to CONSUL_AGENT_CHECKS shows to be necessary. */
 void agent_catalog_compare(struct agent *agent, struct bytes listing);

@@ -1,7 +1,7 @@
 /* Declares the client agent's store of services and checks (ADR 0090).
  *
  *   client --> agent_local.c --> server (if reachable) --> store --> file --> response
- *   store --> agent_catalog.c --> server        (anti-entropy)
+ *   store --> agent_anti_entropy.c --> server        (anti-entropy)
  *
  * The store maps "service/ID" and "check/ID" to entries, which are JSON objects:
  *
@@ -163,7 +163,7 @@ bool agent_local_path(struct http_request *request, const char *prefix, struct b
 /* Responds to a GET from the store. Returns false if the servers must respond. */
 bool agent_local_read(struct agent *agent, struct http_request *request);
 
-/* ---- anti-entropy: agent_catalog.c ----------------------------------------------------------- */
+/* ---- anti-entropy: agent_anti_entropy.c ------------------------------------------------------ */
 
 /* Sends the next change that the catalog lacks, if there is any. */
 void agent_catalog_update(struct agent *agent);

@@ -1,1 +1,1 @@
-app_sources += files('host.c', 'host_keyring.c')
+app_sources += files('agent_server.c', 'agent_server_keyring.c')

@@ -1,7 +1,7 @@
 /* Runs the syncer, a thread that does the blocking work of `flotilla consul agent` for both servers
- * and client agents. It exchanges discovery messages ("greetings", see roster.h) with the servers
- * and reloads the configuration files on request. It also registers the services and checks from
- * those files through the normal client API, retrying until the cluster has them.
+ * and client agents. It exchanges discovery messages ("greetings", see server_list.h) with the
+ * servers and reloads the configuration files on request. It also registers the services and checks
+ * from those files through the normal client API, retrying until the cluster has them.
  *
  * The functions may be called from any thread. */
 #ifndef AGENT_SYNC_AGENT_SYNC_H
@@ -9,7 +9,7 @@
 
 #include "agent_conf/agent_conf.h"
 #include "agent_sync/keyring.h"
-#include "agent_sync/roster.h"
+#include "agent_sync/server_list.h"
 
 struct agent_sync;
 struct http_request;

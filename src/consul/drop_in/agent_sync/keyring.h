@@ -3,9 +3,9 @@
  *
  * The functions may be called from any thread. Each server and agent has a versioned keyring, which
  * it also saves in the file "keyring" in its directory. A change is made on one server. In each
- * greeting (the discovery message of roster.h) the sender reports which keys it has, the server
- * responds with its keyring, and the sender keeps the newer keyring. Without `encrypt`, the keys
- * from the plan never change and nothing is exchanged.
+ * greeting (the discovery message of server_list.h) the sender reports which keys it has, the
+ * server responds with its keyring, and the sender keeps the newer keyring. Without `encrypt`, the
+ * keys from the plan never change and nothing is exchanged.
  *
  * Invariants:
  *   1. A keyring is saved to the file before it is used or sent.

@@ -5,7 +5,7 @@ app_sources += files(
   'agent_sync_file.c',
   'agent_sync_settings.c',
   'keyring.c',
-  'relay.c',
-  'roster.c',
-  'roster_file.c',
+  'dns_relay.c',
+  'server_list.c',
+  'server_list_file.c',
 )

@@ -7,7 +7,7 @@
 #include "consul_kv/consul_kv.h"
 #include "consul_kv/consul_session.h"
 #include "consul_kv/consul_txn.h"
-#include "consul_operator/consul_operate.h"
+#include "consul_operator/consul_operator.h"
 #include "consul_query/consul_query.h"
 #include "consul_snapshot/consul_snapshot.h"
 

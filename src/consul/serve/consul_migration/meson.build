@@ -5,7 +5,7 @@ serve_sources += files(
   'consul_migration_items.c',
   'consul_migration_keys.c',
   'consul_migration_source.c',
-  'consul_migration_state.c',
+  'consul_migration_snapshot.c',
   'consul_migration_token.c',
 )
 serve_deps += dependency('msgpack')

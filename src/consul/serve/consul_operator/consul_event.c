@@ -4,7 +4,7 @@
  * event arrives by gossip. In Flotilla, the node that receives the fire request evaluates them
  * once, on a catalog that includes all earlier registrations. The event then stores the nodes on
  * which it is listed. */
-#include "consul_operator/consul_operate.h"
+#include "consul_operator/consul_operator.h"
 #include "event/event.h"
 #include "machine/machine.h"
 #include "process/process.h"

@@ -2,9 +2,9 @@
  *
  * Source: Consul's HTTP API, "Operator" and "Agent". Responses are built from this node's copy of
  * the Raft configuration and the member table, so they do not need a leader. */
+#include "consul_operator/consul_operator.h"
 #include "clk/clk_now.h"
 #include "consul_acl/consul_acl.h"
-#include "consul_operator/consul_operate.h"
 #include "external_node/external_node_departed.h"
 #include "filter/filter.h"
 #include "member/member_autopilot.h"

@@ -1,1 +1,1 @@
-serve_sources += files('consul_event.c', 'consul_observe.c', 'consul_operator.c')
+serve_sources += files('consul_event.c', 'consul_metrics_monitor.c', 'consul_operator.c')

@@ -8,11 +8,11 @@
 /* Shown in place of a query's token, because only the token's hash is stored. */
 #define CONSUL_HIDDEN_TOKEN "<hidden>"
 
-/* Handlers for /v1/query and all paths below it, in consul_query.c. */
+/* Handlers for /v1/query and all paths below it, in consul_prepared_query.c. */
 void consul_queries(const struct web_ask *ask);
 void consul_query(const struct web_ask *ask);
 /* Updates or deletes the prepared query `id`, or creates a query if `id` is NULL. Defined in
- * consul_query_change.c. */
+ * consul_prepared_query_change.c. */
 void consul_query_change(const struct web_ask *ask, const struct access_id *id);
 
 /* Defined in consul_coordinate.c. */

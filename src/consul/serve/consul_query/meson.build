@@ -1,1 +1,1 @@
-serve_sources += files('consul_coordinate.c', 'consul_query.c', 'consul_query_change.c')
+serve_sources += files('consul_coordinate.c', 'consul_prepared_query.c', 'consul_prepared_query_change.c')

@@ -2,8 +2,8 @@
  *
  * Source: Consul's HTTP API, "Prepared Query". Status codes and error messages match Consul
  * 1.7.3. */
-#include "consul_query/consul_query.h"
 #include "consul_catalog/consul_catalog.h"
+#include "consul_query/consul_query.h"
 
 #include "clk/clk_now.h"
 #include "coordinate_controller/coordinate_controller.h"

@@ -2,7 +2,7 @@
  *
  * Source: Consul's HTTP API, "Agent". The metrics response starts with the Consul metrics that
  * alerts most often use, followed by this node's own metrics. */
-#include "consul_operator/consul_operate.h"
+#include "consul_operator/consul_operator.h"
 #include "log/log_tap.h"
 #include "metrics_export/metrics_export.h"
 #include "process/machine.h"

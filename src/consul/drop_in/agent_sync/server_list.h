@@ -12,8 +12,8 @@
  *
  * Founders are a cluster's initial members. Each server chooses the reachable server with the
  * lowest address among the servers whose `expects` is not 0. */
-#ifndef AGENT_SYNC_ROSTER_H
-#define AGENT_SYNC_ROSTER_H
+#ifndef AGENT_SYNC_SERVER_LIST_H
+#define AGENT_SYNC_SERVER_LIST_H
 
 #include "clk/clk.h"
 #include "net/net.h"

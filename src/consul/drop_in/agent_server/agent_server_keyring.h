@@ -2,8 +2,8 @@
  * keys when the keyring changes.
  *
  * All functions run on the thread of the HTTP server's loop. */
-#ifndef AGENT_SERVER_HOST_KEYRING_H
-#define AGENT_SERVER_HOST_KEYRING_H
+#ifndef AGENT_SERVER_AGENT_SERVER_KEYRING_H
+#define AGENT_SERVER_AGENT_SERVER_KEYRING_H
 
 #include "agent_sync/keyring.h"
 #include "web/web_route.h"

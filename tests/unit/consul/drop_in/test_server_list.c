@@ -1,5 +1,5 @@
 /* Tests of how servers find their cluster: greetings in random orders, of which some are lost. */
-#include "agent_sync/roster.h"
+#include "agent_sync/server_list.h"
 #include "rnd/rnd.h"
 #include "test.h"
 

@@ -6,11 +6,11 @@
  * address at that time. The file `doors` lists the agent ports of the other servers, one per line.
  * Without that file, a restarted server that has no -retry-join could not give its agents the list
  * of servers. */
-#include "agent_server/host.h"
+#include "agent_server/agent_server.h"
 
-#include "agent_server/host_keyring.h"
+#include "agent_server/agent_server_keyring.h"
 #include "agent_sync/agent_sync.h"
-#include "agent_sync/relay.h"
+#include "agent_sync/dns_relay.h"
 #include "consul_common/consul_agents.h"
 #include "file/file.h"
 #include "log/log.h"

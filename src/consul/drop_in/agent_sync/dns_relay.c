@@ -1,6 +1,6 @@
 /* Relays DNS queries from client agents to this node's DNS port. Each query has its own socket,
  * which outlives the HTTP request. */
-#include "agent_sync/relay.h"
+#include "agent_sync/dns_relay.h"
 
 #include "loop/udp.h"
 

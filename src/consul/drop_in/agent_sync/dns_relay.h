@@ -3,8 +3,8 @@
  * transport.
  *
  * The query and the response are the bodies of a GET, which an agent may retry. */
-#ifndef AGENT_SYNC_RELAY_H
-#define AGENT_SYNC_RELAY_H
+#ifndef AGENT_SYNC_DNS_RELAY_H
+#define AGENT_SYNC_DNS_RELAY_H
 
 #include "dnsmsg/dnsmsg.h"
 #include "web/web_route.h"

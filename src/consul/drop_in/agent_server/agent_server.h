@@ -1,8 +1,8 @@
 /* Runs `flotilla consul agent` in server mode. The server first contacts the other servers until it
  * knows its cluster. It then runs like `flotilla server`, and additionally serves the agent port
  * and Consul's reload, join and leave requests. */
-#ifndef AGENT_SERVER_HOST_H
-#define AGENT_SERVER_HOST_H
+#ifndef AGENT_SERVER_AGENT_SERVER_H
+#define AGENT_SERVER_AGENT_SERVER_H
 
 #include "agent_conf/agent_conf.h"
 

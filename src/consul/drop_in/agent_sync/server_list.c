@@ -1,6 +1,6 @@
 /* Tracks the known servers, encodes and parses discovery messages, and decides when servers form or
  * join a cluster. */
-#include "agent_sync/roster.h"
+#include "agent_sync/server_list.h"
 
 #include "json_in/json_in.h"
 #include "text/text.h"

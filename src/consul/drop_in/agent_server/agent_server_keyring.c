@@ -1,8 +1,8 @@
 /* Handles `consul keyring` requests, and applies keyring changes to a server's listeners. */
-#include "agent_server/host_keyring.h"
+#include "agent_server/agent_server_keyring.h"
 
 #include "agent_sync/agent_sync.h"
-#include "consul_operator/consul_operate.h"
+#include "consul_operator/consul_operator.h"
 #include "http/http_server.h"
 #include "text/text.h"
 #include "web/web_json.h"

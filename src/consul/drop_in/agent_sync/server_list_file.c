@@ -1,6 +1,6 @@
 /* Reads and writes the file `doors` in the data directory, which lists the agent ports of the known
  * servers, one per line. The file is only a hint, so unreadable content is ignored. */
-#include "agent_sync/roster.h"
+#include "agent_sync/server_list.h"
 
 #include "agent_sync/agent_sync.h"
 #include "file/file.h"

@@ -1,6 +1,6 @@
 /* Declares the Consul frontend's handlers for events, operator requests and Consul's web UI. */
-#ifndef CONSUL_OPERATOR_CONSUL_OPERATE_H
-#define CONSUL_OPERATOR_CONSUL_OPERATE_H
+#ifndef CONSUL_OPERATOR_CONSUL_OPERATOR_H
+#define CONSUL_OPERATOR_CONSUL_OPERATOR_H
 
 #include "consul_common/consul_common.h"
 
@@ -32,7 +32,7 @@ struct consul_autopilot {
 ERR_CHECKED enum err consul_autopilot_get(struct node_edge *edge,
                                           struct consul_autopilot *ret_autopilot);
 
-/* Defined in consul_observe.c. */
+/* Defined in consul_metrics_monitor.c. */
 void consul_agent_metrics(const struct web_ask *ask);
 void consul_agent_monitor(const struct web_ask *ask);
 void consul_agent_host(const struct web_ask *ask);
