@@ -1,4 +1,5 @@
-/* Implements the keeper: the controller that holds the leases of Consul sessions and ends sessions.
+/* Implements the lease manager: the controller that holds the leases of Consul sessions and ends
+ * sessions.
  *
  * Each relevant change is recorded as a selection of sessions (lock_sessions), and the selected
  * sessions are examined after the current loop turn. A session without a lease gets a lease. A
@@ -6,7 +7,7 @@
  * proposes, and retries, the end of every session. A selection may cover all sessions, so the scan
  * uses one millisecond per turn and continues on the next turn's state.
  *
- *   change --> `notes` --when all selections in `due` have been examined--> `due` */
+ *   change --> `queued` --when all selections in `due` have been examined--> `due` */
 #include "lock_expiry/lock_expiry.h"
 
 #include "catalog/catalog.h"
@@ -35,14 +36,15 @@ enum {
 
 _Static_assert(LOCK_UNFINISHED == TREE_UNFINISHED, "sessions_keep goes on with both");
 
+/* The controller's state, which belongs to the controller thread. */
 struct lock_expiry {
     struct controller controller;
     struct loop_timer timer;
     struct lanes_handler renewals;
     clk_ns awake_until;
 
-    /* State used while this node is the keeper, which holds the session leases. */
-    uint64_t epoch; /* 0 if this node is not the keeper */
+    /* State used while this node is the lease manager, which holds the session leases. */
+    uint64_t epoch; /* 0 if this node is not the lease manager */
     struct sessions_keep keep;
     struct buf notes; /* queued selections of sessions, as blobs */
     bool all_noted;
@@ -84,7 +86,7 @@ static void note_bound(struct lock_expiry *locks, uint32_t node, struct bytes ch
     note_sessions(locks, lock_key_bytes(&key));
 }
 
-/* ---- acting as the keeper -------------------------------------------------------------------- */
+/* ---- acting as the lease manager ------------------------------------------------------------- */
 
 static void resign(struct lock_expiry *locks)
 {
@@ -138,9 +140,9 @@ static bool may_end_now(struct sessions_keep *keep, uint64_t number)
     return true;
 }
 
-/* Handles a renewal request on the keeper. A session without a lease needs no action: either it has
- * not been examined yet and will get a full lease later, or the requester's consistent read will
- * not find it. */
+/* Handles a renewal request on the lease manager. A session without a lease needs no action: either
+ * it has not been examined yet and will get a full lease later, or the requester's consistent read
+ * will not find it. */
 static void on_renewal(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
 {
     struct lock_expiry *locks = CONTAINER_OF(handler, struct lock_expiry, renewals);

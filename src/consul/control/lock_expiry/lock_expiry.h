@@ -2,18 +2,18 @@
  * or node fail.
  *
  * This is a controller. lock.h owns the session rows, and sessions.h runs the leases. As soon as
- * sessions exist, the leader of the meta group proposes a command that makes it the *keeper*: the
- * node that holds all leases. A new keeper gives each session a full lease of twice its TTL, so no
- * session ends only because the previous keeper died.
+ * sessions exist, the leader of the meta group proposes a command that makes it the *lease
+ * manager*: the node that holds all leases. A new lease manager gives each session a full lease of
+ * twice its TTL, so no session ends only because the previous lease manager died.
  *
- *   edge thread --LANES_KEEP: number--> the keeper's controller thread, which restarts the lease
+ *   edge thread --LANES_KEEP: number--> the lease manager, which restarts the lease
  *               <--LANES_KEPT: epoch--
  *
- * Invariant: a renewal is successful only if a consistent read, started after the keeper's
- * response, shows the session and a keeper with the same epoch. Any later keeper starts its leases
- * after that read, and proposals of an earlier keeper are rejected. So after each successful
- * renewal a session lives for at least its TTL, measured on the renewing client's clock, regardless
- * of which node is the leader or believes that it is. */
+ * Invariant: a renewal is successful only if a consistent read, started after the lease manager's
+ * response, shows the session and a lease manager with the same epoch. Any later lease manager
+ * starts its leases after that read, and proposals of an earlier lease manager are rejected. So
+ * after each successful renewal a session lives for at least its TTL, measured on the renewing
+ * client's clock, regardless of which node is the leader or believes that it is. */
 #ifndef LOCK_EXPIRY_LOCK_EXPIRY_H
 #define LOCK_EXPIRY_LOCK_EXPIRY_H
 
@@ -45,9 +45,9 @@ void lock_expiry_renewals_init(struct lock_expiry_renewals *renewals, struct nod
 
 struct lock_expiry_renewal {
     /* Called when the renewal finishes, never before lock_expiry_renew has returned. `epoch` is the
-     * epoch of the keeper that responded, or 0 if no keeper responded, in which case a short delay
-     * has already passed. `is_ending` is true if the keeper has already proposed to end the
-     * session. */
+     * epoch of the lease manager that responded, or 0 if no lease manager responded, in which case
+     * a short delay has already passed. `is_ending` is true if the lease manager has already
+     * proposed to end the session. */
     void (*done)(struct lock_expiry_renewal *renewal, uint64_t epoch, bool is_ending);
     /* The remaining fields are private. */
     struct lock_expiry_renewals *renewals;
@@ -55,7 +55,7 @@ struct lock_expiry_renewal {
     struct loop_timer timer;
 };
 
-/* Requests a renewal of the lease of session `number`. `keeper` is the node that holds the leases
+/* Requests a renewal of the lease of session `number`. `manager` is the node that holds the leases
  * according to the table, and may be 0. */
 void lock_expiry_renew(struct lock_expiry_renewals *renewals, uint32_t keeper, uint64_t number,
                        struct lock_expiry_renewal *renewal);

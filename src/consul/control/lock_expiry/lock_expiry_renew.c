@@ -1,13 +1,14 @@
-/* Sends a session renewal from an edge thread to the keeper (the node that holds the leases), and
- * handles the response.
+/* Sends a session renewal from an edge thread to the lease manager (the node that holds the
+ * leases), and handles the response.
  *
  *   LANES_KEEP:  tag u64 | number u64
  *   LANES_KEPT:  tag u64 | epoch u64 | is ending u8 */
 #include "lock_expiry/lock_expiry.h"
 #include "node/node_ext.h"
 
-#define PATIENCE CLK_S(1) /* timeout for the keeper's response; by then there may be a new leader */
-#define PAUSE    CLK_MS(50) /* delay before reporting that there is currently no keeper */
+/* timeout for the lease manager's response; by then there may be a new leader */
+#define PATIENCE CLK_S(1)
+#define PAUSE    CLK_MS(50) /* delay before reporting that there is currently no lease manager */
 
 void lock_expiry_renew_cancel(struct lock_expiry_renewal *renewal)
 {
@@ -33,7 +34,7 @@ static void give_up_in(struct lock_expiry_renewal *renewal, clk_ns time)
     loop_timer_after(loop, &renewal->timer, time, on_no_answer);
 }
 
-/* Handles the keeper's response to a renewal. */
+/* Handles the lease manager's response to a renewal. */
 static void on_kept(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
 {
     struct lock_expiry_renewals *renewals =

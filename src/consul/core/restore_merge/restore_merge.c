@@ -77,6 +77,7 @@ bool restore_told_next(struct reader *told, struct restore_item *ret_item)
 
 /* ---- running nested commands ----------------------------------------------------------------- */
 
+/* The state of a merge, which lasts for the application of one log entry. */
 struct merging {
     struct apply a; /* apply context for the nested commands */
     struct apply_result verdict;

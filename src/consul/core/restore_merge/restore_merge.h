@@ -67,7 +67,7 @@ const char *restore_thing_name(enum restore_thing thing);
  * ERR_FULL (buffer), ERR_TOO_LARGE. */
 ERR_CHECKED enum err restore_piece_encode(uint64_t number, struct bytes piece, struct buf *to);
 
-/* Opens the reply of a merge and returns the number of skipped items. Pass *ret_told to
+/* Opens the reply of a merge and returns the number of skipped items. Pass *ret_skipped to
  * restore_told_next to read the reported items. */
 uint64_t restore_reply_open(struct bytes reply, struct reader *ret_told);
 /* Reads the next skipped item from a merge's reply; ret_item->body is the reason. Returns false at

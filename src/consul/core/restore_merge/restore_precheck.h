@@ -17,11 +17,11 @@ struct restore_lacked {
     struct access_id ids[RESTORE_LACKED_MAX];
 };
 
-/* Adds `id` to `lacked` if no such policy or role exists in the state. */
+/* Adds `id` to `missing` if no such policy or role exists in the state. */
 ERR_CHECKED enum err restore_need(struct restore_lacked *lacked, struct table_txn *txn,
                                   enum access_kind kind, const struct access_id *id);
 /* Appends to `ids` the ids of the roles or tokens (selected by `kind`) that link to an object in
- * `lacked`. */
+ * `missing`. */
 ERR_CHECKED enum err restore_lacking(const struct restore_lacked *lacked, struct table_txn *txn,
                                      enum access_kind kind, struct buf *ids);
 

@@ -13,7 +13,7 @@
  *      transaction that exceeds the total limits for changes or scans is rejected.
  *   3. Read-only operations give the same result on a snapshot (txn_read).
  *   4. If a transaction removes the node or check of a session on an external node, it also ends
- *      that session, as far as one step of the lock module can. The session keeper (lock_expiry.h)
+ *      that session, as far as one step of the lock module can. The lease manager (lock_expiry.h)
  *      ends the remaining sessions.
  *
  * Command body (txn_reply.c describes the reply):

@@ -5,6 +5,7 @@
 
 #include "txn/txn.h"
 
+/* The state of one transaction while it is applied or read. */
 struct txn_run {
     struct apply a; /* context for the sub-commands; its result points to `verdict` */
     struct apply_result verdict;

@@ -41,6 +41,7 @@ struct asker {
     bool ended; /* true once the client has finished sending */
 };
 
+/* A DNS query in progress. It is freed when it has a response, even if its client is gone. */
 struct question {
     struct agent_ask ask;
     struct agent *agent;

@@ -174,7 +174,7 @@ static void pass_refuse(struct http_request *request, enum err err)
     }
 }
 
-/* Returns the server's response `said` with "DebugConfig" replaced by the agent's own settings,
+/* Returns the server's response `response` with "DebugConfig" replaced by the agent's own settings,
  * which the server does not know. */
 static struct bytes pass_own_settings(const struct agent *agent, struct http_request *request,
                                       struct bytes said)

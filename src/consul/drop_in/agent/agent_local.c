@@ -10,7 +10,7 @@
 #define CHECK_PATH   "/v1/agent/check/"
 #define SERVICE_PATH "/v1/agent/service/"
 
-/* The change that a request asks for. */
+/* The change that a request describes. */
 struct local_change {
     json_t *entries;         /* entries to store */
     char key[AGENT_KEY_MAX]; /* entry to remove, or an empty string */

@@ -1,7 +1,7 @@
 /* Declares the internal state and functions of the client agent.
  *
- * All state belongs to the loop's thread, except `roster` and `told`, which the syncer thread also
- * uses. */
+ * All state belongs to the loop's thread, except `servers` and `sync_round_done`, which the syncer
+ * thread also uses. */
 #ifndef AGENT_AGENT_PRIV_H
 #define AGENT_AGENT_PRIV_H
 
@@ -43,7 +43,7 @@ struct agent_ask {
 
     /* The remaining members are private. */
     struct agent *agent;
-    struct list link; /* in agent->asks, from start to on_done */
+    struct list link; /* in agent->rpcs, from start to on_done */
     struct loop_timer pause;
     clk_ns began; /* start time of the current attempt */
     clk_ns until;
@@ -72,7 +72,7 @@ struct agent_call {
     struct buf text;
 };
 
-/* Starts one of the agent's own requests. The first `target_len` bytes of `errand->text` are the
+/* Starts one of the agent's own requests. The first `target_len` bytes of `call->text` are the
  * request target, and the rest is the body. */
 void agent_call_start(struct agent *agent, struct agent_call *call, enum http1_method method,
                       size_t target_len, void (*on_done)(struct agent_ask *ask, enum err err));
@@ -82,6 +82,8 @@ void agent_call_report(struct agent *agent, struct agent_call *call, struct byte
                        enum registry_status status, struct bytes output,
                        void (*on_done)(struct agent_ask *ask, enum err err));
 
+/* The steps of joining, in order. Each successful request advances one step. The agent returns to
+ * the first step when the servers do not know its node. */
 enum agent_step {
     AGENT_ASKS_NAME,
     AGENT_REGISTERS,
@@ -121,6 +123,7 @@ struct agent_store {
     uint64_t sweep_ms; /* when to deregister unknown entries next */
 };
 
+/* A running client agent. agent_run creates and frees it. */
 struct agent {
     const struct agent_conf *conf;
     const struct agent_conf_plan *plan;
@@ -144,7 +147,7 @@ struct agent {
     struct keyring *keyring;
     struct tls_context *keys; /* NULL if connections are unencrypted */
     struct net_addr server;   /* the current server; len is 0 if none is chosen */
-    size_t choices;           /* the number of available servers at the last look */
+    size_t choices;           /* the number of available servers when last counted */
     struct list asks;
     struct http_field own_fields[2]; /* headers with the agent's name and token */
     struct bytes default_token;      /* used for clients that send no token */

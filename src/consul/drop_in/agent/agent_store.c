@@ -15,7 +15,7 @@ enum {
     /* Limit (bytes): The registrations that a Consul client agent stores, together with the body of
      * a new registration. */
     AGENT_STORE_BYTES_MAX = 16 * 1024 * 1024,
-    /* also has room for the largest output of every check */
+    /* also has space for the largest output of every check */
     STORE_FILE_MAX = 128 * 1024 * 1024
 };
 

@@ -3,9 +3,9 @@
  *
  * Files and directories are read first, in the order given, then -hcl, then the other flags. A
  * later value overrides an earlier value; lists are appended to. No setting is dropped silently:
- * unsupported settings are listed in `passed`, and a setting is rejected if ignoring it would allow
- * more access than its author intended. A value outside Flotilla's limits is capped and listed in
- * `warnings`. Settings of `flotilla server` go in a "flotilla" block, or
+ * unsupported settings are listed in `ignored`, and a setting is rejected if ignoring it would
+ * allow more access than its author intended. A value outside Flotilla's limits is capped and
+ * listed in `warnings`. Settings of `flotilla server` go in a "flotilla" block, or
  * are given as flags under their usual names.
  *
  * Source: Consul's "Agent configuration", "Define services", "Define health checks". */

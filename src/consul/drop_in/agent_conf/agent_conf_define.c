@@ -252,7 +252,7 @@ static enum err define_unknown(const struct doc *name, const struct part *parts,
     return doc_refuse(name, note);
 }
 
-/* Converts a block into the JSON object `to`, using the field table `parts`. The tables bound the
+/* Converts a block into the JSON object `to`, using the field table `fields`. The tables bound the
  * recursion: service, check, header. */
 static enum err define_block(struct defining *self, const struct doc *block,
                              const struct part *parts, json_t *to)

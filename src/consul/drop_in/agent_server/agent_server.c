@@ -32,12 +32,18 @@
 
 #define JOIN_PATH "/v1/agent/join/"
 
+/* The routes and TLS keys of the agent port on one edge thread. */
 struct host_edge {
     struct web_frontend frontend;
     struct host *host;
     struct host_keys keys;
 };
 
+/* A server in agent mode, from its start until the process exits:
+ *
+ *   waiting (temporary listeners) --the syncer sets `runs`--> running (the node serves)
+ *
+ * A server whose data directory already belongs to a cluster starts as running. */
 struct host {
     struct server_guest guest;
     struct health_files files;
@@ -61,7 +67,7 @@ struct host {
     struct loop *loop;
     struct http_server lobby;
     struct process_signals signals;
-    unsigned open; /* how many of `lobby` and `signals` are still open */
+    unsigned open; /* how many of `startup_http` and `signals` are still open */
     bool stopped;
 };
 
@@ -237,7 +243,7 @@ static enum err founding_write(const struct host *host, struct err_note *note)
     return agent_sync_write_file(founding_path(host, "founding", path), bytes_of_str(text), note);
 }
 
-/* Reads the file "founding", and sets host->runs if the data directory already belongs to a
+/* Reads the file "founding", and sets self->runs if the data directory already belongs to a
  * cluster. Sets `*ret_moved` if the node's address has changed since the file was written. */
 static enum err founding_read(struct host *host, bool *ret_moved, struct err_note *note)
 {

@@ -52,7 +52,7 @@ static void agent_sync_note_named(struct agent_sync *syncer, const struct net_ad
     }
 }
 
-/* Resolves the join addresses and adds the results to the roster. Names are resolved in every
+/* Resolves the join addresses and adds the results to the server list. Names are resolved in every
  * round, so that servers are found after their addresses change. */
 static void agent_sync_look_up(struct agent_sync *syncer, struct err_note *note)
 {

@@ -7,6 +7,8 @@
 #include "http/http_call.h"
 #include "token_cache/token_cache.h"
 
+/* The syncer. Its thread repeats one round: reload the files if requested, update the
+ * registrations, contact the servers, and then wait for a delay or until `due` is set. */
 struct agent_sync {
     struct agent_sync_cfg cfg;
     pthread_t thread;

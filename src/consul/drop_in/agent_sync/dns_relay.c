@@ -11,6 +11,8 @@ struct relay_op {
     struct relay *relay;
 };
 
+/* One relayed query, owned by the loop of its request. `op` is NULL once the request has ended;
+ * the struct is freed when its socket has closed. */
 struct relay {
     struct relay_op *op;
     struct loop *loop;

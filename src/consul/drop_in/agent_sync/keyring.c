@@ -28,6 +28,7 @@ struct gossip_ring {
     char texts[TLS_KEYS_MAX][KEY_TEXT_MAX];
 };
 
+/* This process's keys, and the keys that other nodes reported. See keyring.h for the invariants. */
 struct keyring {
     const struct agent_conf *conf;
     char path[PATH_MAX];  /* the keyring file; "" if the keyring is not saved */
@@ -216,8 +217,8 @@ static void keyring_forget_silent(struct keyring *keyring)
     }
 }
 
-/* Records the role and key fingerprints that another node reported in `said`. The caller must hold
- * the lock. */
+/* Records the role and key fingerprints that another node reported in `reported`. The caller must
+ * hold the lock. */
 static void keyring_note(struct keyring *keyring, struct bytes said)
 {
     char name[KEYRING_TEXT_MAX];

@@ -44,9 +44,9 @@ static struct roster_server *roster_find(struct roster *roster, const struct net
     return NULL;
 }
 
-/* Returns the roster entry for the address `frontend`, adding it if needed. Returns NULL if the
- * address is empty, is this server's own or is unreachable from a loopback-only server, or if the
- * roster is full. */
+/* Returns the server list entry for the address `frontend`, adding it if needed. Returns NULL if
+ * the address is empty, is this server's own or is unreachable from a loopback-only server, or if
+ * the server list is full. */
 static struct roster_server *roster_enter(struct roster *roster, const struct net_addr *frontend,
                                           clk_ns now)
 {
@@ -196,8 +196,8 @@ static enum err roster_parse(const struct roster *roster, struct bytes text, jso
     return err;
 }
 
-/* Updates the roster from a server's message about itself and the servers it can reach. Returns the
- * sender's entry, or NULL if the sender cannot be added. */
+/* Updates the server list from a server's message about itself and the servers it can reach.
+ * Returns the sender's entry, or NULL if the sender cannot be added. */
 static struct roster_server *roster_learn(struct roster *roster, const json_t *message, clk_ns now)
 {
     const json_t *hears = json_object_get(message, "hears");

@@ -1,7 +1,6 @@
-/* Maintains the roster, the list of known servers that servers exchange with each other and with
- * their agents. Also decides how servers without a cluster agree on one.
- *
- * The functions may be called from any thread. Servers are discovered through "greetings". A
+/* Maintains the list of known servers, which servers exchange with each other and with their
+ * agents. Also decides how servers without a cluster agree on one. The functions may be called
+ * from any thread. Servers are discovered through "greetings". A
  * greeting and its response have the same format, JSON sent over the agent port, which describes
  * the sender and lists the servers it can reach. For the design and its guarantees see
  * docs/adr/0036-consuls-agent.md.
@@ -67,7 +66,7 @@ struct roster {
     struct roster_cluster cluster;
 };
 
-/* Initializes an empty roster. In `self`, set `frontend`, `peer`, `expects` and `never_votes`.
+/* Initializes an empty server list. In `self`, set `frontend`, `peer`, `expects` and `never_votes`.
  * `datacenter` is borrowed. */
 void roster_init(struct roster *roster, const struct roster_server *self, const char *datacenter);
 void roster_done(struct roster *roster);
@@ -81,11 +80,11 @@ size_t roster_frontends(struct roster *roster, bool running,
 /* Saves the server addresses to a file in `directory`, unless they equal the cached contents in
  * `written`. Updates `written`. */
 void roster_file_write(struct roster *roster, const char *directory, struct buf *written);
-/* Adds the servers saved in `directory` to the roster. `text` receives the file's contents; it must
- * be empty and have the limit ROSTER_FILE_MAX. */
+/* Adds the servers saved in `directory` to the server list. `text` receives the file's contents; it
+ * must be empty and have the limit ROSTER_FILE_MAX. */
 void roster_file_read(struct roster *roster, const char *directory, struct buf *text);
 
-/* Returns whether the roster has only one server although that server reports other cluster
+/* Returns whether the server list has only one server although that server reports other cluster
  * members. */
 bool roster_lacks_spare(struct roster *roster);
 

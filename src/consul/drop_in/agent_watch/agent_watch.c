@@ -7,6 +7,7 @@
 #include <pthread.h>
 #include <stdio.h>
 
+/* What the thread of the watches shares with the threads that control it. */
 struct agent_watches {
     char origin[sizeof("https://") + NET_ADDR_TEXT_MAX]; /* empty if the API has no listener */
     pthread_t thread;

@@ -109,8 +109,8 @@ static enum err look_at(void *context, const struct member *member)
     return ERR_OK;
 }
 
-/* Sets `l->caller` to the caller's address. A caller on loopback is on this node's machine, so it
- * gets this node's address. */
+/* Sets `search->caller` to the caller's address. A caller on loopback is on this node's machine, so
+ * it gets this node's address. */
 static enum err take_caller(struct looking *l, char text[NET_IP_TEXT_MAX])
 {
     struct member self;

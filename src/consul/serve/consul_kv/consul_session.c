@@ -264,7 +264,7 @@ struct session_op {
     /* The remaining fields are used only for renewals. */
     struct web_op wait;
     struct lock_expiry_renewal renewal;
-    uint64_t epoch; /* epoch of the keeper (lease holder) that responded */
+    uint64_t epoch; /* epoch of the lease manager (lease holder) that responded */
     bool is_ending;
     clk_ns deadline;
 };
@@ -662,8 +662,8 @@ static void answer_renewed(const struct web_ask *ask, const struct lock_session 
     web_answer_json(ask, &out, NULL, 0);
 }
 
-/* Advances a session renewal. The local state only determines which node (the keeper) receives the
- * renewal; a consistent read decides the result (lock_expiry.h). */
+/* Advances a session renewal. The local state only determines which node (the lease manager)
+ * receives the renewal; a consistent read decides the result (lock_expiry.h). */
 static void renew_session(struct web_read *read, const struct node_snapshot *snapshot,
                           uint64_t index)
 {

@@ -104,9 +104,9 @@ void migration_reader_free(struct migration_reader *reader);
 /* Adds a snapshot record to the migration. The record's kind must be below MIGRATION_KINDS. */
 void migration_add_record(struct migration *migration, const struct migration_record *record);
 
-/* ---- calling an API (a `side` holds its address and the token to use) ------------------------ */
+/* ---- calling an API (`api` holds its address and the token to use) --------------------------- */
 
-/* Counts the sessions of the cluster at `side`. Returns the same errors as migration_read. */
+/* Counts the sessions of the cluster at `api`. Returns the same errors as migration_read. */
 ERR_CHECKED enum err migration_count_sessions(const struct http_call *side, size_t *ret_count,
                                               struct err_note *note);
 
@@ -126,7 +126,7 @@ struct migration_source {
     size_t probes;    /* requests made so far to find exact keys */
 };
 
-/* The slices of `side` are borrowed until migration_source_done. */
+/* The slices of `api` are borrowed until migration_source_done. */
 void migration_source_init(struct migration_source *source, const struct http_call *side);
 void migration_source_done(struct migration_source *source);
 /* Writes a fingerprint to `dest` that changes whenever the area's data changes. Returns the same
@@ -151,7 +151,7 @@ ERR_CHECKED enum err migration_report_scopes(const struct http_call *side,
                                              struct migration_report *report,
                                              struct err_note *note);
 /* Reports each key, node, service and check of the area that is in `copied` but is not listed by
- * the cluster at `side`. Returns the same errors as migration_read. */
+ * the cluster at `api`. Returns the same errors as migration_read. */
 ERR_CHECKED enum err migration_verify(const struct http_call *side, enum migration_area area,
                                       const struct migration *copied,
                                       struct migration_report *report, struct err_note *note);
@@ -170,7 +170,7 @@ struct migration_move {
     struct migration_report *report;
 };
 
-/* Writes one area of `move->wanted` to the cluster at `side`. Skips and reports any object that is
+/* Writes one area of `import->wanted` to the cluster at `api`. Skips and reports any object that is
  * rejected because of its content. Does not touch registrations on the cluster's own nodes and
  * agents, and never removes the caller's own token. Returns the same errors as migration_read;
  * after an error the work is partly done, and repeating the call completes it. */

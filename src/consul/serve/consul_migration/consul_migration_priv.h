@@ -21,12 +21,12 @@ const char *migration_kind_name(enum migration_kind kind);
  * key, Flags is a string and Value is base64. */
 void migration_add(struct migration *migration, enum migration_kind kind, const json_t *thing,
                    const json_t *node);
-/* Returns a string field of `thing` (borrowed), or "" if the field is missing or not a string. */
+/* Returns a string field of `object` (borrowed), or "" if the field is missing or not a string. */
 const char *migration_text(const json_t *thing, const char *field);
 /* True for the built-in objects that every cluster has: the service "consul" and the management
  * policy. */
 bool migration_is_own(enum migration_kind kind, const json_t *thing);
-/* Returns a new JSON object with the fields of `thing` that are migrated, omitting empty and zero
+/* Returns a new JSON object with the fields of `object` that are migrated, omitting empty and zero
  * values. The caller owns the result. */
 json_t *migration_pick(enum migration_kind kind, const json_t *thing);
 /* Returns whether a policy or identity applies in `datacenter`. */
@@ -43,7 +43,7 @@ json_t *migration_access_name(const char *name);
 json_t *migration_access_here(enum migration_kind kind, const json_t *body, const char *datacenter,
                               const char **ret_why);
 
-/* A batch of requests that are sent concurrently. To initialize it, zero it and set `side` and
+/* A batch of requests that are sent concurrently. To initialize it, zero it and set `api` and
  * `on_answer`. */
 struct migration_batch {
     const struct http_call *side;
@@ -90,7 +90,7 @@ struct migration_getting *migration_getting_new(const struct http_call *side,
  * percent-encoded and appended to the path. `query` may be NULL. */
 void migration_getting_add(struct migration_getting *getting, const char *path, struct bytes rest,
                            const char *query);
-/* Sends the remaining requests and frees `getting`. The caller owns `*ret_answers`, even after an
+/* Sends the remaining requests and frees `batch`. The caller owns `*ret_answers`, even after an
  * error. */
 ERR_CHECKED enum err migration_getting_end(struct migration_getting *getting, json_t **ret_answers);
 /* Performs one GET request. The caller owns `*ret_json`, which is NULL for status 404, and for 401
@@ -111,7 +111,7 @@ ERR_CHECKED enum err migration_add_keys(struct migration_source *source, const j
  * migration_read. */
 ERR_CHECKED enum err migration_check_token(struct migration_source *source,
                                            enum migration_area area, struct err_note *note);
-/* Calls migration_note_idle for each policy in the array, with the data center of `side`. Returns
+/* Calls migration_note_idle for each policy in the array, with the data center of `api`. Returns
  * the same errors as migration_read. */
 ERR_CHECKED enum err migration_note_all_idle(const struct http_call *side, json_t *policies,
                                              struct err_note *note);

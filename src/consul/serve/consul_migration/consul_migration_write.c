@@ -14,6 +14,7 @@ static const char *const ACCESS_PATHS[MIGRATION_KINDS] = {
     [MIGRATION_BINDING] = "/v1/acl/binding-rule",
     [MIGRATION_TOKEN] = "/v1/acl/token"};
 
+/* The state of importing one area. `kind` and `removes` describe the current pass. */
 struct bringing {
     struct migration_batch batch;
     const struct migration_move *move;
@@ -374,7 +375,7 @@ static enum err bring_kind(struct bringing *self, enum migration_kind kind, bool
     return err;
 }
 
-/* Removes from `move->told` the objects that no longer exist at the source. */
+/* Removes from `import->reported` the objects that no longer exist at the source. */
 static void bring_forget_told(const struct migration_move *move, enum migration_kind kind)
 {
     json_t *told = move->told->of[kind];

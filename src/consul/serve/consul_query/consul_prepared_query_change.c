@@ -14,7 +14,8 @@ struct query_change {
     uint16_t kind;
 };
 
-/* A decoded request body. The slices borrow from its JSON tree and from the buffers in `room`. */
+/* A decoded request body. The slices borrow from its JSON tree and from the buffers in
+ * `buffers`. */
 struct query_wish {
     struct prepared_query query;
     struct bytes id;
