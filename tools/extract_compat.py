@@ -407,11 +407,11 @@ def names(subject: Subject) -> list[Item]:
                       + re.findall(r'[{,]\\"(\w+)\\":', code),
         "parameter-name": re.findall(rf"\bweb_(?:param|flag)\w*\(\s*[^,()]+,\s*{NAME}", code),
         "header-name": re.findall(r'"(X-(?:Flotilla|Consul)-[\w-]+)"', code),
-        "path-name": re.findall(r'\{"(/v1/[^"]+)", WEB_', read(subject, "agent_server/agent_server.c"))  # of flotilla consul agent
-                     + re.findall(r'#define (?:ROSTER_PATH|RELAY_PATH|CONSUL_AGENT_\w+) +"(/[^"]+)"', code),
+        "path-name": re.findall(r'\{"(/v1/[^"]+)", WEB_', read(subject, "agent_server/*.c"))  # of flotilla consul agent
+                     + re.findall(r'#define (?:ROSTER_PATH|SERVER_DISCOVERY_PATH|(?:DNS_)?RELAY_PATH|CONSUL_AGENT_\w+) +"(/[^"]+)"', code),
         "variable-name": re.findall(r'"(FLOTILLA_[A-Z_]+)"', code),
         "finding-name": re.findall(rf"\bDOCTOR_\w+,\s*{NAME}", code),
-        "consul-key-name": re.findall(rf"\{{{NAME},[^{{}}]*\b(?:AS|PART)_", read(subject, "agent_conf/*.c")),
+        "consul-key-name": re.findall(rf"\{{{NAME},[^{{}}]*\b(?:AS|PART|FIELD)_", read(subject, "agent_conf/*.c")),
         "nats-key-name": "|".join(re.findall(r'\{"[\w.|]*", +"([\w|]+)", +AS_', read(subject, "nats_conf/*_keys.c"))).split("|"),
         "zookeeper-key-name": re.findall(r'\{"([\w.*]+)",\s+(?:KEEP|PASS|NUMBER)', read(subject, "zoo/zoo.c")),
         "metric-name": [name for name, symbol in rows if symbol.startswith("METRIC_")],
