@@ -53,13 +53,13 @@ static struct machine_result apply(enum err encoded, uint16_t kind, struct buf *
         .body = buf_bytes(body)};
     struct machine_result result = {.duplicate = false};
     buf_clear(&world.command);
-    enum err err = encoded == ERR_OK
-                       ? machine_command_encode(&APP_MACHINE, &command, &world.command)
-                       : encoded;
+    CHECK(encoded == ERR_OK);
+    enum err err = machine_command_encode(&APP_MACHINE, &command, &world.command);
+    CHECK(err == ERR_OK);
     const struct machine_entry entry = {.index = world.index,
                                         .time_ms = FIRST_MS + 1000 * world.index,
                                         .command = buf_bytes(&world.command)};
-    err = err == ERR_OK ? machine_apply(&world.machine, &world.txn, &entry, NULL, &result) : err;
+    err = machine_apply(&world.machine, &world.txn, &entry, NULL, &result);
     CHECK(err == ERR_OK && result.result.err == ERR_OK);
     buf_clear(&world.body);
     return result;
@@ -77,7 +77,9 @@ static struct stream_result first_result(struct machine_result result)
 /* Of the one operation that was written. */
 static struct stream_result apply_batch(enum err written)
 {
-    written = written == ERR_OK ? stream_write_tick(&world.batch) : written;
+    if (written == ERR_OK) {
+        written = stream_write_tick(&world.batch);
+    }
     struct stream_result result = first_result(apply(written, STREAM_CMD_BATCH, &world.batch.body));
     stream_batch_clear(&world.batch);
     CHECK(result.error != STREAM_E_BAD_REQUEST);

@@ -22,7 +22,11 @@ enum err traffic_add_fleets(struct table_txn *txn, uint32_t *routes)
 
 enum err traffic_put_fleets(struct apply *a, struct bytes key, struct bytes row)
 {
-    TRY(row.len > 0 ? apply_put(a, TABLE_ROUTES, key, row) : apply_delete(a, TABLE_ROUTES, key));
+    if (row.len > 0) {
+        TRY(apply_put(a, TABLE_ROUTES, key, row));
+    } else {
+        TRY(apply_delete(a, TABLE_ROUTES, key));
+    }
     return apply_area_bump(a, APPLY_AREA_ROUTES);
 }
 
@@ -43,7 +47,8 @@ static enum err change_fleet_route(struct apply *a, struct bytes key, struct byt
         write_varint(&w, a->index);
         write_raw(&w, fields);
     }
-    return w.err == ERR_OK ? traffic_put_fleets(a, key, buf_bytes(a->record)) : w.err;
+    TRY(w.err);
+    return traffic_put_fleets(a, key, buf_bytes(a->record));
 }
 
 enum err traffic_set_fleets(struct apply *a, struct bytes service, const struct shape_list *match,
@@ -61,8 +66,10 @@ enum err traffic_set_fleets(struct apply *a, struct bytes service, const struct 
                                                TRAFFIC_BODY_NEWEST) != NULL)) {
         buf_clear(&fields);
     }
-    enum err err =
-        w.err == ERR_OK ? change_fleet_route(a, buf_bytes(&key), buf_bytes(&fields)) : w.err;
+    enum err err = w.err;
+    if (err == ERR_OK) {
+        err = change_fleet_route(a, buf_bytes(&key), buf_bytes(&fields));
+    }
     buf_done(&key);
     buf_done(&fields);
     return err;

@@ -19,8 +19,8 @@ static const struct local_node_setting JOINING[] = {
 
 static enum err edit(const char *text, struct buf *to, struct err_note *note)
 {
-    enum err err = local_node_settings_edit(bytes_of_str(text), JOINING, 3, to, note);
-    return err == ERR_OK ? buf_append(to, bytes_of("", 1)) : err;
+    TRY(local_node_settings_edit(bytes_of_str(text), JOINING, 3, to, note));
+    return buf_append(to, bytes_of("", 1));
 }
 
 static void becomes(const char *text, const char *expected)

@@ -432,9 +432,9 @@ static enum err save_tables(void *self, struct table_txn *txn)
 {
     struct saved *saved = self;
     saved->table = TABLE_STREAMS;
-    enum err err = table_each(txn, saved->table, bytes_of(NULL, 0), save_row, saved);
+    TRY(table_each(txn, saved->table, bytes_of(NULL, 0), save_row, saved));
     saved->table = TABLE_STREAM_PARTS;
-    return err == ERR_OK ? table_each(txn, saved->table, bytes_of(NULL, 0), save_row, saved) : err;
+    return table_each(txn, saved->table, bytes_of(NULL, 0), save_row, saved);
 }
 
 static struct store *open_state(struct rig *rig, uint32_t n)
@@ -635,9 +635,9 @@ static enum err copy_tables(void *self, struct table_txn *txn)
 {
     struct copy *copy = self;
     copy->table = TABLE_STREAMS;
-    enum err err = table_each(txn, copy->table, bytes_of(NULL, 0), copy_row, copy);
+    TRY(table_each(txn, copy->table, bytes_of(NULL, 0), copy_row, copy));
     copy->table = TABLE_STREAM_PARTS;
-    return err == ERR_OK ? table_each(txn, copy->table, bytes_of(NULL, 0), copy_row, copy) : err;
+    return table_each(txn, copy->table, bytes_of(NULL, 0), copy_row, copy);
 }
 
 static void copy_on_edge(void *self)
