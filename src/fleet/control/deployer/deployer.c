@@ -511,7 +511,8 @@ static void on_deployer_upset(struct controller *controller, enum node_event eve
     look_at_all_services(deployer, 0);
 }
 
-static void on_deployer_backlog(void *self, struct bytes service, const struct backlog *backlog)
+static void on_deployer_backlog(void *self, struct bytes service,
+                                const struct backlog_counts *backlog)
 {
     const struct deployer *deployer = self;
     if (deployer->advice != NULL) {
@@ -526,7 +527,7 @@ static void open_deployer(struct controller *controller)
     struct deployer *deployer = CONTAINER_OF(controller, struct deployer, controller);
     deployer->release_analysis_cfg.edge = controller->edge;
     deployer->release_analysis_cfg.backlogs =
-        backlogs_open(controller->edge, on_deployer_backlog, deployer);
+        backlog_service_open(controller->edge, on_deployer_backlog, deployer);
     controller_watch(controller, 0, TABLE_FLEET, bytes_of(NULL, 0), on_fleet_change);
     controller_watch(controller, 0, TABLE_MEMBERS, bytes_of(NULL, 0), on_fleet_ground);
     controller_watch(controller, 0, TABLE_SETTINGS, BYTES_LITERAL("fleet."), on_fleet_ground);
@@ -538,7 +539,7 @@ static void close_deployer(struct controller *controller)
     struct deployer *deployer = CONTAINER_OF(controller, struct deployer, controller);
     stop_deploying(deployer);
     loop_timer_cancel(controller->loop, &deployer->look_timer);
-    backlogs_close(deployer->release_analysis_cfg.backlogs);
+    backlog_service_close(deployer->release_analysis_cfg.backlogs);
     controller_end(controller);
 }
 

@@ -73,7 +73,7 @@ void release_analysis_tick(struct release_analysis *advice, bool is_whole)
 }
 
 void release_analysis_take_backlog(struct release_analysis *advice, struct bytes name,
-                                   const struct backlog *backlog)
+                                   const struct backlog_counts *backlog)
 {
     struct advised *advised = find_advised(advice, name);
     if (advised != NULL) {

@@ -23,7 +23,7 @@ struct release_analysis_cfg {
     struct node_edge *edge;
     struct load_report *gauges;
     struct searches *searches;
-    struct backlogs *backlogs;
+    struct backlog_service *backlogs;
     /* Called when release_analysis_give would now return a different result for the service
      * `name`. */
     void (*changed)(void *self, struct bytes name);
@@ -45,8 +45,8 @@ void release_analysis_forget(struct release_analysis *advice, struct bytes name)
  * that is not lost was reachable in the last second and is sending load reports. */
 void release_analysis_tick(struct release_analysis *advice, bool is_whole);
 /* Records the backlog of the queue by which the service `name` is scaled. The arguments are those
- * of backlog_told_fn. */
+ * of backlog_response_fn. */
 void release_analysis_take_backlog(struct release_analysis *advice, struct bytes name,
-                                   const struct backlog *backlog);
+                                   const struct backlog_counts *backlog);
 
 #endif

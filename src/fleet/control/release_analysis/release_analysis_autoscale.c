@@ -110,27 +110,27 @@ void release_analysis_count_wake(struct advised *advised)
     }
 }
 
-void release_analysis_count_backlog(struct advised *advised, const struct backlog *backlog)
+void release_analysis_count_backlog(struct advised *advised, const struct backlog_counts *backlog)
 {
     struct release_analysis_count *count = advised->count;
     if (count == NULL || backlog == NULL) {
         return;
     }
-    const struct backlog *old = &count->backlog;
+    const struct backlog_counts *old = &count->backlog;
     const clk_ns now = loop_now(advised_loop(advised));
-    const uint64_t came = backlog->taken + backlog->waiting;
-    const uint64_t went = backlog->taken - backlog->out;
+    const uint64_t came = backlog->delivered + backlog->waiting;
+    const uint64_t went = backlog->delivered - backlog->in_flight;
     count->sample.waits = false;
     if (count->backlog_at > 0 && now - count->backlog_at < BACKLOG_HOLDS) {
-        const uint64_t had_come = old->taken + old->waiting;
-        const uint64_t had_gone = old->taken - old->out;
+        const uint64_t had_come = old->delivered + old->waiting;
+        const uint64_t had_gone = old->delivered - old->in_flight;
         count->sample.arrived += came > had_come ? came - had_come : 0;
         count->sample.done += went > had_gone ? went - had_gone : 0;
         /* Count only messages that were already there at the last poll: a new message waits briefly
          * even if the consumers are idle. */
-        count->sample.waits = backlog->waiting > 0 && backlog->taken < had_come;
+        count->sample.waits = backlog->waiting > 0 && backlog->delivered < had_come;
     }
-    count->sample.values[SCALE_QUEUE] = (double)(backlog->waiting + backlog->out);
+    count->sample.values[SCALE_QUEUE] = (double)(backlog->waiting + backlog->in_flight);
     count->backlog = *backlog;
     count->backlog_at = now;
 }
@@ -139,7 +139,8 @@ static void ask_for_backlog(struct advised *advised)
 {
     struct release_analysis_count *count = advised->count;
     const struct bytes queue = buf_bytes(&count->queue);
-    bool lacks = backlog_ask(advised->advice->cfg.backlogs, advised->name, queue) == ERR_NOT_FOUND;
+    bool lacks =
+        backlog_request(advised->advice->cfg.backlogs, advised->name, queue) == ERR_NOT_FOUND;
     if (lacks && !count->lacks_queue) {
         log_event(LOG_SIGNAL_UNREADABLE, "service=%.*s queue=%.*s reason=%s",
                   BYTES_PRINT(advised->name), BYTES_PRINT(queue), "the stream does not exist");

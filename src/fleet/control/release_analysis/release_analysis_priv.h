@@ -52,7 +52,7 @@ struct release_analysis_count {
     struct scaler *scaler;
     struct scale_sample sample; /* the next sample, filled in as data arrives */
     struct buf queue;
-    struct backlog backlog;
+    struct backlog_counts backlog;
     clk_ns backlog_at; /* when `backlog` was received; 0 if it never was */
     bool lacks_queue;
     struct release_analysis_query query;
@@ -192,7 +192,7 @@ void release_analysis_count_end(struct advised *advised);
 void release_analysis_count_add(struct advised *advised, raft_node_id node,
                                 const struct counts_load *load);
 void release_analysis_count_wake(struct advised *advised);
-void release_analysis_count_backlog(struct advised *advised, const struct backlog *backlog);
+void release_analysis_count_backlog(struct advised *advised, const struct backlog_counts *backlog);
 void release_analysis_count_tick(struct advised *advised);
 
 void release_analysis_trial_give(struct advised *advised, const struct rollout_subject *subject,

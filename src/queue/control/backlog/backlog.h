@@ -7,26 +7,29 @@
 
 #include "node/node.h"
 
-struct backlogs;
+struct backlog_service;
 
-struct backlog {
-    uint64_t waiting; /* messages not currently delivered to a worker */
-    uint64_t out;     /* messages delivered to a worker but not acknowledged */
-    uint64_t taken;   /* total messages ever delivered; decreases only if a consumer is deleted */
+struct backlog_counts {
+    uint64_t waiting;   /* messages not currently delivered to a worker */
+    uint64_t in_flight; /* messages delivered to a worker but not acknowledged */
+    /* total messages ever delivered; decreases only if a consumer is deleted */
+    uint64_t delivered;
 };
 
-/* Callback for a response. `service` is the value passed to backlog_ask, and is borrowed. `backlog`
- * is NULL if the queried node has no such stream or consumer. */
-typedef void backlog_told_fn(void *self, struct bytes service, const struct backlog *backlog);
+/* Callback for a response. `service` is the value passed to backlog_request, and is borrowed.
+ * `backlog` is NULL if the queried node has no such stream or consumer. */
+typedef void backlog_response_fn(void *self, struct bytes service,
+                                 const struct backlog_counts *backlog);
 
 /* Starts serving backlog requests from other nodes. The caller owns the result. */
-struct backlogs *backlogs_open(struct node_edge *edge, backlog_told_fn *told, void *self);
-void backlogs_close(struct backlogs *backlogs);
+struct backlog_service *backlog_service_open(struct node_edge *edge,
+                                             backlog_response_fn *on_response, void *self);
+void backlog_service_close(struct backlog_service *backlogs);
 
 /* Requests the backlog of `queue`, which is "STREAM/CONSUMER" or "STREAM". The second form sums all
  * consumers of the stream, or counts its messages if it has no consumer. Returns ERR_NOT_FOUND if
  * the stream does not exist. Other errors mean that no node can be queried now. */
-ERR_CHECKED enum err backlog_ask(struct backlogs *backlogs, struct bytes service,
-                                 struct bytes queue);
+ERR_CHECKED enum err backlog_request(struct backlog_service *backlogs, struct bytes service,
+                                     struct bytes queue);
 
 #endif

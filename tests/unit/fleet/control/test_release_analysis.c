@@ -35,7 +35,7 @@ __typeof__(load_report_listen) __wrap_load_report_listen;
 __typeof__(load_report_is_current) __wrap_load_report_is_current;
 __typeof__(search_start) __wrap_search_start;
 __typeof__(search_cancel) __wrap_search_cancel;
-__typeof__(backlog_ask) __wrap_backlog_ask;
+__typeof__(backlog_request) __wrap_backlog_ask;
 
 struct loop *__wrap_node_edge_loop(struct node_edge *edge)
 {
@@ -82,7 +82,8 @@ void __wrap_search_cancel(struct search *search)
     (void)search;
 }
 
-enum err __wrap_backlog_ask(struct backlogs *backlogs, struct bytes service, struct bytes queue)
+enum err __wrap_backlog_ask(struct backlog_service *backlogs, struct bytes service,
+                            struct bytes queue)
 {
     (void)backlogs;
     (void)service;
@@ -175,13 +176,13 @@ static void hurried_reports_tell_the_same_rates(void **state)
 static void messages_that_have_just_come_show_no_slow_workers(void **state)
 {
     (void)state;
-    struct backlog backlog = {.waiting = 2010};
+    struct backlog_counts backlog = {.waiting = 2010};
     the.manifest.scale.on = (struct manifest_targets){.queue = SHOP, .behind = CLK_S(10)};
     (void)advice_of(SHOP);
     for (uint32_t second = 0; second < 30; second++) {
         release_analysis_take_backlog(the.advice, SHOP, &backlog);
         (void)pass_seconds(1);
-        backlog.taken += second < 5 ? 400 : 40;
+        backlog.delivered += second < 5 ? 400 : 40;
         backlog.waiting -= second < 5 ? 400 : 0;
     }
     assert_int_equal(the.deployment.count, 1);
