@@ -38,13 +38,13 @@ enum step {
     STEPS
 };
 
-static const struct blocks_key KEY = {.group = 2, .stream = 1, .born = 5};
+static const struct blocks_stream_key KEY = {.group = 2, .stream = 1, .born = 5};
 
 struct run {
     struct mem_disk *disk;
     struct blocks *blocks;
     struct blocks_reader reader;
-    struct blocks_judge judge;
+    struct blocks_liveness judge;
     bool damaged;
     bool appended[SEQS + 1];
     bool found[SEQS + 1]; /* by the last read */
@@ -77,7 +77,7 @@ static void expect(const struct run *run, enum err err)
     CHECK(err == ERR_OK || run->damaged);
 }
 
-static enum err append(struct run *run, uint64_t seq, enum blocks_age age)
+static enum err append(struct run *run, uint64_t seq, enum blocks_age_class age)
 {
     uint8_t room[MESSAGE_MAX];
     const struct blocks_message message = {seq, message_of(seq, room)};
@@ -102,39 +102,39 @@ static void read_all(struct run *run)
     for (size_t i = 0; i < SEQS; i++) {
         seqs[i] = i + 1;
     }
-    run->reader = (struct blocks_reader){.seqs = seqs, .count = SEQS, .take = take};
+    run->reader = (struct blocks_reader){.seqs = seqs, .count = SEQS, .on_message = take};
     enum err err = blocks_read(run->blocks, &KEY, &run->reader);
     CHECK(err == ERR_OK);
 }
 
-static bool want_all(struct blocks_judge *judge, uint64_t from, struct blocks_span *ret_span)
+static bool want_all(struct blocks_liveness *judge, uint64_t from, struct blocks_seq_mask *ret_span)
 {
     (void)judge;
-    *ret_span = (struct blocks_span){from, UINT64_MAX};
+    *ret_span = (struct blocks_seq_mask){from, UINT64_MAX};
     return true;
 }
 
 static void tidy(struct run *run, bool whole)
 {
-    run->judge = (struct blocks_judge){.next = want_all, .whole = whole};
-    expect(run, blocks_tidy(run->blocks, &KEY, &run->judge, NULL));
+    run->judge = (struct blocks_liveness){.next = want_all, .is_complete = whole};
+    expect(run, blocks_compact(run->blocks, &KEY, &run->judge, NULL));
 }
 
 static void mend(struct run *run)
 {
-    struct blocks_span spans[SEQS / BLOCKS_SPAN];
-    for (struct blocks_scrub scrub = {.over = false}; !scrub.over;) {
+    struct blocks_seq_mask spans[SEQS / BLOCKS_SPAN];
+    for (struct blocks_scrub_cursor scrub = {.is_finished = false}; !scrub.is_finished;) {
         enum err err = blocks_scrub(run->blocks, &KEY, &scrub, SCRUB_BYTES);
         CHECK(err == ERR_OK);
     }
     for (size_t i = 0; i < SEQS / BLOCKS_SPAN; i++) {
-        spans[i] = (struct blocks_span){1 + i * BLOCKS_SPAN, UINT64_MAX};
+        spans[i] = (struct blocks_seq_mask){1 + i * BLOCKS_SPAN, UINT64_MAX};
     }
-    enum err err = blocks_lacks(run->blocks, &KEY, spans, SEQS / BLOCKS_SPAN);
+    enum err err = blocks_find_missing(run->blocks, &KEY, spans, SEQS / BLOCKS_SPAN);
     CHECK(err == ERR_OK);
     read_all(run);
     for (uint64_t seq = 1; seq <= SEQS; seq++) {
-        bool lacks = (blocks_span_at(spans[(seq - 1) / BLOCKS_SPAN], seq) & 1) != 0;
+        bool lacks = (blocks_seq_mask_at(spans[(seq - 1) / BLOCKS_SPAN], seq) & 1) != 0;
         CHECK(lacks || run->found[seq]);
         err = lacks && run->appended[seq] ? append(run, seq, BLOCKS_OLD) : ERR_OK;
         CHECK(err == ERR_OK);

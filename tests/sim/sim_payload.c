@@ -17,7 +17,7 @@ enum {
 };
 
 struct sim_kept {
-    struct blocks_key key;
+    struct blocks_stream_key key;
     uint64_t seq;
     size_t len;
     uint8_t bytes[SIM_MESSAGE_MAX];
@@ -122,7 +122,7 @@ static bool is_wanted(struct sim_node *node, const struct sim_kept *kept)
     struct table_txn txn = sim_state_txn(node, kept->key.group - 1, true);
     struct payloads_rows rows;
     payloads_rows_init(&rows, &txn, &kept->key);
-    return payloads_rows_want(&rows, &(struct blocks_span){0}, kept->seq);
+    return payloads_rows_want(&rows, &(struct blocks_seq_mask){0}, kept->seq);
 }
 
 /* The oldest `count`; of one group only, unless that is SIM_GROUPS_MAX. */
@@ -260,11 +260,11 @@ static bool mend_stream(struct sim_node *node, uint32_t group, struct table_txn 
                         const struct stream *stream, uint64_t *budget)
 {
     struct sim_kept message = {.key = {group + 1, stream->id, stream->born}};
-    struct blocks_span span;
+    struct blocks_seq_mask span;
     bool whole = true;
     for (uint64_t from = 1; stream_live(txn, stream, from, &span.first, &span.mask) == ERR_OK;
          from = span.first + BLOCKS_SPAN) {
-        if (blocks_lacks(node->payloads->blocks, &message.key, &span, 1) != ERR_OK) {
+        if (blocks_find_missing(node->payloads->blocks, &message.key, &span, 1) != ERR_OK) {
             return false;
         }
         for (; span.mask != 0; span.mask &= span.mask - 1) {
@@ -295,7 +295,7 @@ static void mend_group(struct sim_node *node, uint32_t group)
 
 static void mind_doubts(struct sim_payloads *p)
 {
-    uint64_t doubts = blocks_stats(p->blocks).doubts;
+    uint64_t doubts = blocks_stats(p->blocks).suspicions;
     for (uint32_t g = 0; g < SIM_GROUPS_MAX && doubts != p->doubts; g++) {
         p->compares[g] = true;
     }
@@ -312,19 +312,19 @@ static bool is_comparing(const struct sim_node *node)
     return false;
 }
 
-static void tidy_shelf(struct sim_node *node, const struct blocks_key *key)
+static void tidy_shelf(struct sim_node *node, const struct blocks_stream_key *key)
 {
     struct sim_payloads *p = node->payloads;
     struct table_txn txn = sim_state_txn(node, key->group - 1, true);
     struct payloads_rows rows;
-    struct blocks_span any;
+    struct blocks_seq_mask any;
     struct err_note note = {""};
     payloads_rows_init(&rows, &txn, key);
-    rows.judge.whole = rows.fate == PAYLOADS_THERE && !p->compares[key->group - 1];
+    rows.judge.is_complete = rows.fate == PAYLOADS_THERE && !p->compares[key->group - 1];
     if (rows.judge.next(&rows.judge, 1, &any)) {
-        (void)went_well(node, blocks_tidy(p->blocks, key, &rows.judge, &note), &note);
+        (void)went_well(node, blocks_compact(p->blocks, key, &rows.judge, &note), &note);
     } else {
-        blocks_forget(p->blocks, key);
+        blocks_discard_stream(p->blocks, key);
     }
 }
 
@@ -333,11 +333,11 @@ static void go_through_shelves(struct sim_node *node, bool scrubs)
 {
     struct sim_payloads *p = node->payloads;
     size_t count = 0;
-    struct blocks_key *keys = blocks_keys(p->blocks, &count);
+    struct blocks_stream_key *keys = blocks_list_streams(p->blocks, &count);
     bool all = true;
     for (size_t i = 0; i < count && !node->fatal; i++) {
-        struct blocks_scrub scrub = {.over = !scrubs};
-        while (all && !scrub.over) {
+        struct blocks_scrub_cursor scrub = {.is_finished = !scrubs};
+        while (all && !scrub.is_finished) {
             all = blocks_scrub(p->blocks, &keys[i], &scrub, FILE_BYTES) == ERR_OK;
         }
         mind_doubts(p);
@@ -352,14 +352,14 @@ static void check_promise(struct sim_node *node, uint32_t group, const struct st
                           struct blocks *after)
 {
     struct table_txn txn = sim_state_txn(node, group, true);
-    struct blocks_key key = {group + 1, stream->id, stream->born};
+    struct blocks_stream_key key = {group + 1, stream->id, stream->born};
     struct promise promise = node->payloads->promised[group][stream->id];
     uint64_t promised = promise.born == stream->born ? promise.last : 0;
-    struct blocks_span span;
+    struct blocks_seq_mask span;
     for (uint64_t from = 1;
          from <= promised && stream_live(&txn, stream, from, &span.first, &span.mask) == ERR_OK;
          from = span.first + BLOCKS_SPAN) {
-        enum err err = blocks_lacks(after, &key, &span, 1);
+        enum err err = blocks_find_missing(after, &key, &span, 1);
         CHECK(err == ERR_OK);
         uint64_t seq = span.mask != 0 ? span.first + (uint64_t)__builtin_ctzll(span.mask) : 0;
         if (seq != 0 && seq <= promised) {
@@ -410,7 +410,7 @@ static void care(struct sim *sim, struct sim_event *event)
     }
     if (sim_chance(sim, 50)) {
         go_through_shelves(node, sim_chance(sim, node->dir.blocks_rotten ? 50 : 5));
-        (void)blocks_sweep(p->blocks);
+        (void)blocks_delete_discarded(p->blocks);
     }
     if (sim_chance(sim, 10) && !node->fatal) {
         check_promises(node);
@@ -473,17 +473,17 @@ void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
     table_txn_init(&txn, table_mem_backend(), snapshot->state, group + 1, true);
     for (size_t i = 0; i < known->brought_count; i++) {
         const struct sim_brought *message = &known->brought[i];
-        const struct blocks_key key = {group + 1, message->stream, message->born};
-        struct blocks_span lacks = {message->seq, 1};
+        const struct blocks_stream_key key = {group + 1, message->stream, message->born};
+        struct blocks_seq_mask lacks = {message->seq, 1};
         struct payloads_rows rows;
         if (message->index < p->had[group].first || message->index > p->had[group].last) {
             continue;
         }
         payloads_rows_init(&rows, &txn, &key);
-        if (!payloads_rows_want(&rows, &(struct blocks_span){0}, message->seq)) {
+        if (!payloads_rows_want(&rows, &(struct blocks_seq_mask){0}, message->seq)) {
             continue;
         }
-        if (blocks_lacks(after, &key, &lacks, 1) != ERR_OK || lacks.mask != 0) {
+        if (blocks_find_missing(after, &key, &lacks, 1) != ERR_OK || lacks.mask != 0) {
             sim_violation(node->sim, "node %u group %u stream %llu: message %llu went with the log",
                           node->id, group + 1, (unsigned long long)message->stream,
                           (unsigned long long)message->seq);
@@ -575,7 +575,7 @@ void sim_payloads_drop(struct sim_node *node, uint32_t group)
     }
     p->count = left;
     memset(p->promised[group], 0, sizeof(p->promised[group]));
-    blocks_forget_group(p->blocks, group + 1);
+    blocks_discard_group(p->blocks, group + 1);
 }
 
 bool sim_payloads_are_at(struct sim_node *node, uint32_t group, raft_index index)

@@ -9,42 +9,43 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-void shelf_lock(struct shelf *shelf)
+void stream_files_lock(struct stream_files *owner)
 {
-    mutex_lock(&shelf->lock);
+    mutex_lock(&owner->lock);
 }
 
-void shelf_unlock(struct shelf *shelf)
+void stream_files_unlock(struct stream_files *owner)
 {
-    mutex_unlock(&shelf->lock);
+    mutex_unlock(&owner->lock);
 }
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-static void block_name(char name[DISK_NAME_MAX], const struct blocks_key *key, uint64_t number)
+static void block_file_name(char name[DISK_NAME_MAX], const struct blocks_stream_key *key,
+                            uint64_t number)
 {
     (void)snprintf(name, DISK_NAME_MAX, "%x-%llx-%llx-%llx.blk", key->group,
                    (unsigned long long)key->stream, (unsigned long long)key->born,
                    (unsigned long long)number);
 }
 
-struct block *block_new(struct shelf *shelf, uint64_t number)
+struct block *block_new(struct stream_files *owner, uint64_t number)
 {
     struct block *block = mem_alloc(sizeof(*block));
-    struct list *before = &shelf->files;
-    while (before->prev != &shelf->files && BLOCK_OF(before->prev)->number > number) {
+    struct list *before = &owner->files;
+    while (before->prev != &owner->files && BLOCK_OF(before->prev)->number > number) {
         before = before->prev;
     }
     block->number = number;
-    block->seed = block_file_seed(&shelf->key, number);
+    block->seed = block_checksum_seed(&owner->key, number);
     list_insert_before(&block->link, before);
-    shelf->blocks->files++;
+    owner->blocks->files++;
     return block;
 }
 
-struct block *shelf_after(struct shelf *shelf, uint64_t number)
+struct block *stream_files_next(struct stream_files *owner, uint64_t number)
 {
-    LIST_FOREACH (link, &shelf->files) {
+    LIST_FOREACH (link, &owner->files) {
         if (BLOCK_OF(link)->number > number) {
             return BLOCK_OF(link);
         }
@@ -52,194 +53,198 @@ struct block *shelf_after(struct shelf *shelf, uint64_t number)
     return NULL;
 }
 
-enum err block_file(const struct shelf *shelf, const struct block *block, bool create,
-                    struct disk_file **ret_file, struct err_note *note)
+enum err block_open_file(const struct stream_files *owner, const struct block *block, bool create,
+                         struct disk_file **ret_file, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
-    block_name(name, &shelf->key, block->number);
-    return create ? disk_create(shelf->blocks->disk, name, ret_file, note)
-                  : disk_open(shelf->blocks->disk, name, ret_file, note);
+    block_file_name(name, &owner->key, block->number);
+    return create ? disk_create(owner->blocks->disk, name, ret_file, note)
+                  : disk_open(owner->blocks->disk, name, ret_file, note);
 }
 
-void block_resize(struct shelf *shelf, struct block *block, uint32_t bytes)
+void block_set_size(struct stream_files *owner, struct block *block, uint32_t bytes)
 {
-    shelf->blocks->bytes += (uint64_t)bytes - block->bytes;
+    owner->blocks->bytes += (uint64_t)bytes - block->bytes;
     block->bytes = bytes;
 }
 
-void block_close(struct shelf *shelf, struct block *block)
+void block_end_appending(struct stream_files *owner, struct block *block)
 {
     for (int age = 0; age < BLOCKS_AGES; age++) {
-        if (block != NULL && shelf->open[age] == block) {
-            shelf->open[age] = NULL;
+        if (block != NULL && owner->open[age] == block) {
+            owner->open[age] = NULL;
             block->state = BLOCK_CLOSED;
         }
     }
 }
 
-void block_distrust(struct shelf *shelf, struct block *block)
+void block_mark_corrupt(struct stream_files *owner, struct block *block)
 {
-    shelf->blocks->damaged_files += block->damaged ? 0 : 1;
-    shelf->blocks->doubts++;
+    owner->blocks->damaged_files += block->damaged ? 0 : 1;
+    owner->blocks->suspicions++;
     block->damaged = true;
-    block_close(shelf, block);
-    if (shelf->open[BLOCKS_OLD] != NULL && shelf->open[BLOCKS_OLD]->number < block->number) {
+    block_end_appending(owner, block);
+    if (owner->open[BLOCKS_OLD] != NULL && owner->open[BLOCKS_OLD]->number < block->number) {
         /* Repaired messages must go to a newer file than the corrupt one, because compaction keeps
          * the copy in the newer file. */
-        block_close(shelf, shelf->open[BLOCKS_OLD]);
+        block_end_appending(owner, owner->open[BLOCKS_OLD]);
     }
 }
 
-static void block_free(struct shelf *shelf, struct block *block)
+static void block_free(struct stream_files *owner, struct block *block)
 {
-    block_close(shelf, block);
-    block_resize(shelf, block, 0);
-    shelf->blocks->files--;
-    shelf->blocks->damaged_files -= block->damaged ? 1 : 0;
+    block_end_appending(owner, block);
+    block_set_size(owner, block, 0);
+    owner->blocks->files--;
+    owner->blocks->damaged_files -= block->damaged ? 1 : 0;
     list_remove(&block->link);
     block_index_done(&block->index);
     mem_free(block);
 }
 
-void block_remove(struct shelf *shelf, struct block *block)
+void block_remove(struct stream_files *owner, struct block *block)
 {
     char name[DISK_NAME_MAX];
-    block_name(name, &shelf->key, block->number);
-    block_free(shelf, block);
-    if (disk_remove(shelf->blocks->disk, name, NULL) != ERR_OK) {
+    block_file_name(name, &owner->key, block->number);
+    block_free(owner, block);
+    if (disk_remove(owner->blocks->disk, name, NULL) != ERR_OK) {
         return;
     }
 }
 
 /* ---- streams --------------------------------------------------------------------------------- */
 
-uint64_t blocks_key_hash(const struct blocks_key *key)
+uint64_t blocks_key_hash(const struct blocks_stream_key *key)
 {
     return hash_u64(hash_u64(hash_u64(key->group) ^ key->stream) ^ key->born);
 }
 
-static bool shelf_is(const struct map_node *node, const void *key)
+static bool stream_files_has_key(const struct map_node *node, const void *key)
 {
-    return blocks_key_eq(&CONTAINER_OF_CONST(node, struct shelf, by_key)->key, key);
+    return blocks_key_eq(&CONTAINER_OF_CONST(node, struct stream_files, by_key)->key, key);
 }
 
-static struct shelf *shelf_find(struct blocks *blocks, const struct blocks_key *key)
+static struct stream_files *stream_files_find(struct blocks *blocks,
+                                              const struct blocks_stream_key *key)
 {
-    struct map_node *node = map_find(&blocks->shelves, blocks_key_hash(key), shelf_is, key);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct shelf, by_key);
+    struct map_node *node =
+        map_find(&blocks->streams, blocks_key_hash(key), stream_files_has_key, key);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct stream_files, by_key);
 }
 
-static struct shelf *shelf_new(struct blocks *blocks, const struct blocks_key *key)
+static struct stream_files *stream_files_new(struct blocks *blocks,
+                                             const struct blocks_stream_key *key)
 {
-    struct shelf *shelf = mem_alloc(sizeof(*shelf));
-    shelf->blocks = blocks;
-    shelf->key = *key;
-    list_init(&shelf->files);
-    list_init(&shelf->trashed);
-    (void)pthread_mutex_init(&shelf->lock, NULL);
-    map_insert(&blocks->shelves, &shelf->by_key, blocks_key_hash(key));
-    return shelf;
+    struct stream_files *owner = mem_alloc(sizeof(*owner));
+    owner->blocks = blocks;
+    owner->key = *key;
+    list_init(&owner->files);
+    list_init(&owner->trashed);
+    (void)pthread_mutex_init(&owner->lock, NULL);
+    map_insert(&blocks->streams, &owner->by_key, blocks_key_hash(key));
+    return owner;
 }
 
-static void shelf_trash(struct shelf *shelf)
+static void stream_files_discard(struct stream_files *owner)
 {
-    map_remove(&shelf->blocks->shelves, &shelf->by_key);
-    list_push_back(&shelf->blocks->trash, &shelf->trashed);
+    map_remove(&owner->blocks->streams, &owner->by_key);
+    list_push_back(&owner->blocks->trash, &owner->trashed);
 }
 
 /* Frees a stream's file set, which must be on the trash list and have no users. */
-static void shelf_free(struct shelf *shelf)
+static void stream_files_free(struct stream_files *owner)
 {
-    LIST_FOREACH_SAFE (link, after, &shelf->files) {
-        block_free(shelf, BLOCK_OF(link));
+    LIST_FOREACH_SAFE (link, after, &owner->files) {
+        block_free(owner, BLOCK_OF(link));
     }
-    list_remove(&shelf->trashed);
-    (void)pthread_mutex_destroy(&shelf->lock);
-    mem_free(shelf);
+    list_remove(&owner->trashed);
+    (void)pthread_mutex_destroy(&owner->lock);
+    mem_free(owner);
 }
 
-struct shelf *shelf_take(struct blocks *blocks, const struct blocks_key *key, bool make)
+struct stream_files *stream_files_acquire(struct blocks *blocks,
+                                          const struct blocks_stream_key *key, bool make)
 {
     mutex_lock(&blocks->lock);
-    struct shelf *shelf = shelf_find(blocks, key);
-    shelf = shelf == NULL && make ? shelf_new(blocks, key) : shelf;
-    if (shelf != NULL) {
-        shelf->users++;
+    struct stream_files *owner = stream_files_find(blocks, key);
+    owner = owner == NULL && make ? stream_files_new(blocks, key) : owner;
+    if (owner != NULL) {
+        owner->users++;
     }
     mutex_unlock(&blocks->lock);
-    if (shelf != NULL) {
-        shelf_lock(shelf);
+    if (owner != NULL) {
+        stream_files_lock(owner);
     }
-    return shelf;
+    return owner;
 }
 
-void shelf_give(struct shelf *shelf)
+void stream_files_release(struct stream_files *owner)
 {
-    struct blocks *blocks = shelf->blocks;
-    shelf_unlock(shelf);
+    struct blocks *blocks = owner->blocks;
+    stream_files_unlock(owner);
     mutex_lock(&blocks->lock);
-    if (--shelf->users == 0 && list_empty(&shelf->files)) {
-        if (!list_linked(&shelf->trashed)) {
-            shelf_trash(shelf);
+    if (--owner->users == 0 && list_empty(&owner->files)) {
+        if (!list_linked(&owner->trashed)) {
+            stream_files_discard(owner);
         }
-        shelf_free(shelf);
+        stream_files_free(owner);
     }
     mutex_unlock(&blocks->lock);
 }
 
-struct blocks_key *blocks_keys(struct blocks *blocks, size_t *ret_count)
+struct blocks_stream_key *blocks_list_streams(struct blocks *blocks, size_t *ret_count)
 {
     mutex_lock(&blocks->lock);
-    struct blocks_key *keys = mem_alloc_array(blocks->shelves.count, sizeof(*keys));
+    struct blocks_stream_key *keys = mem_alloc_array(blocks->streams.count, sizeof(*keys));
     size_t count = 0;
-    MAP_FOREACH (node, &blocks->shelves) {
-        keys[count++] = CONTAINER_OF(node, struct shelf, by_key)->key;
+    MAP_FOREACH (node, &blocks->streams) {
+        keys[count++] = CONTAINER_OF(node, struct stream_files, by_key)->key;
     }
     mutex_unlock(&blocks->lock);
     *ret_count = count;
     return keys;
 }
 
-void blocks_forget(struct blocks *blocks, const struct blocks_key *key)
+void blocks_discard_stream(struct blocks *blocks, const struct blocks_stream_key *key)
 {
     mutex_lock(&blocks->lock);
-    struct shelf *shelf = shelf_find(blocks, key);
-    if (shelf != NULL) {
-        shelf_trash(shelf);
+    struct stream_files *owner = stream_files_find(blocks, key);
+    if (owner != NULL) {
+        stream_files_discard(owner);
     }
     mutex_unlock(&blocks->lock);
 }
 
-void blocks_forget_group(struct blocks *blocks, uint32_t group)
+void blocks_discard_group(struct blocks *blocks, uint32_t group)
 {
     size_t count = 0;
-    struct blocks_key *keys = blocks_keys(blocks, &count);
+    struct blocks_stream_key *keys = blocks_list_streams(blocks, &count);
     for (size_t i = 0; i < count; i++) {
         if (group == 0 || keys[i].group == group) {
-            blocks_forget(blocks, &keys[i]);
+            blocks_discard_stream(blocks, &keys[i]);
         }
     }
     mem_free(keys);
 }
 
-bool blocks_sweep(struct blocks *blocks)
+bool blocks_delete_discarded(struct blocks *blocks)
 {
-    struct shelf *shelf = NULL;
+    struct stream_files *owner = NULL;
     mutex_lock(&blocks->lock);
     LIST_FOREACH (link, &blocks->trash) {
-        if (CONTAINER_OF(link, struct shelf, trashed)->users == 0) {
-            shelf = CONTAINER_OF(link, struct shelf, trashed);
-            shelf->users++;
+        if (CONTAINER_OF(link, struct stream_files, trashed)->users == 0) {
+            owner = CONTAINER_OF(link, struct stream_files, trashed);
+            owner->users++;
             break;
         }
     }
     mutex_unlock(&blocks->lock);
-    if (shelf == NULL) {
+    if (owner == NULL) {
         return false;
     }
-    shelf_lock(shelf);
-    block_remove(shelf, BLOCK_OF(shelf->files.next));
-    shelf_give(shelf);
+    stream_files_lock(owner);
+    block_remove(owner, BLOCK_OF(owner->files.next));
+    stream_files_release(owner);
     return true;
 }
 
@@ -247,7 +252,7 @@ bool blocks_sweep(struct blocks *blocks)
 
 /* Registers a file found in the directory at startup. Ignores any name that is not exactly a block
  * file name. */
-static void blocks_meet(void *context, const char *name)
+static void register_found_file(void *context, const char *name)
 {
     struct blocks *blocks = context;
     uint64_t parts[4] = {0};
@@ -257,18 +262,18 @@ static void blocks_meet(void *context, const char *name)
         parts[i] = strtoull(at, &end, 16);
         at = *end == '-' ? end + 1 : end;
     }
-    const struct blocks_key key = {(uint32_t)parts[0], parts[1], parts[2]};
+    const struct blocks_stream_key key = {(uint32_t)parts[0], parts[1], parts[2]};
     char same[DISK_NAME_MAX];
-    block_name(same, &key, parts[3]);
+    block_file_name(same, &key, parts[3]);
     if (strcmp(same, name) != 0 || key.group == 0 || parts[3] == 0 || parts[3] > INT64_MAX) {
         return;
     }
-    struct shelf *shelf = shelf_find(blocks, &key);
-    (void)block_new(shelf != NULL ? shelf : shelf_new(blocks, &key), parts[3]);
+    struct stream_files *owner = stream_files_find(blocks, &key);
+    (void)block_new(owner != NULL ? owner : stream_files_new(blocks, &key), parts[3]);
     blocks->numbers = parts[3] > blocks->numbers ? parts[3] : blocks->numbers;
 }
 
-enum err blocks_open(struct disk *disk, uint32_t file_bytes, uint32_t leap,
+enum err blocks_open(struct disk *disk, uint32_t file_bytes, uint32_t skip_count,
                      struct blocks **ret_blocks, struct err_note *note)
 {
     CHECK(file_bytes > BLOCK_HEAD_BYTES && file_bytes <= BLOCKS_FILE_BYTES);
@@ -277,14 +282,14 @@ enum err blocks_open(struct disk *disk, uint32_t file_bytes, uint32_t leap,
     blocks->file_bytes = file_bytes;
     list_init(&blocks->trash);
     (void)pthread_mutex_init(&blocks->lock, NULL);
-    enum err err = disk_list(disk, blocks_meet, blocks, note);
+    enum err err = disk_list(disk, register_found_file, blocks, note);
     if (err != ERR_OK) {
         blocks_close(blocks);
         return err;
     }
-    blocks->numbers += leap;
+    blocks->numbers += skip_count;
     /* Force a directory sync, because a killed process may not have synced the file names. */
-    blocks->names = blocks->files;
+    blocks->created_files = blocks->files;
     *ret_blocks = blocks;
     return ERR_OK;
 }
@@ -294,11 +299,11 @@ void blocks_close(struct blocks *blocks)
     if (blocks == NULL) {
         return;
     }
-    blocks_forget_group(blocks, 0);
+    blocks_discard_group(blocks, 0);
     LIST_FOREACH_SAFE (link, after, &blocks->trash) {
-        shelf_free(CONTAINER_OF(link, struct shelf, trashed));
+        stream_files_free(CONTAINER_OF(link, struct stream_files, trashed));
     }
-    map_done(&blocks->shelves);
+    map_done(&blocks->streams);
     (void)pthread_mutex_destroy(&blocks->lock);
     mem_free(blocks);
 }
@@ -310,6 +315,6 @@ struct blocks_stats blocks_stats(struct blocks *blocks)
                                  .written = blocks->written,
                                  .syncs = blocks->syncs,
                                  .damages = blocks->damages,
-                                 .doubts = blocks->doubts,
+                                 .suspicions = blocks->suspicions,
                                  .damaged_files = blocks->damaged_files};
 }

@@ -8,7 +8,7 @@
 #include "mem/mem.h"
 
 enum {
-    WEIGH_FILES = 8, /* files checked for compaction per call */
+    CHECKED_FILES = 8, /* files checked for compaction per call */
     SPARSE_PART = 4,
     SMALL_PART = 16, /* a file is small if it is below 1/SMALL_PART of the full size */
     SMALL_FILES = 8, /* small files tolerated per stream; every restart leaves one behind */
@@ -17,56 +17,56 @@ enum {
 };
 
 /* The messages of a file that are still needed and have no copy in a newer file. */
-struct weight {
-    struct blocks_span *spans;
+struct live_records {
+    struct blocks_seq_mask *spans;
     size_t count;
     uint32_t bytes;
 };
 
-static enum err block_weigh(struct shelf *shelf, struct block *block, struct blocks_judge *judge,
-                            struct weight *weight)
+static enum err block_find_live_records(struct stream_files *owner, struct block *block,
+                                        struct blocks_liveness *liveness, struct live_records *live)
 {
-    enum err err = block_wake(shelf, block);
-    const struct block_stretch *stretches = block->index.at;
-    weight->count = block->index.count;
-    weight->spans = mem_alloc_array(weight->count, sizeof(weight->spans[0]));
-    for (size_t i = 0; i < weight->count; i++) {
-        struct blocks_span wanted = {0};
-        struct blocks_span span = stretches[i].span;
-        span.mask &=
-            judge->next(judge, span.first, &wanted) ? blocks_span_at(wanted, span.first) : 0;
-        weight->spans[i] = span;
+    enum err err = block_load_index(owner, block);
+    const struct block_run *runs = block->index.at;
+    live->count = block->index.count;
+    live->spans = mem_alloc_array(live->count, sizeof(live->spans[0]));
+    for (size_t i = 0; i < live->count; i++) {
+        struct blocks_seq_mask wanted = {0};
+        struct blocks_seq_mask span = runs[i].span;
+        span.mask &= liveness->next(liveness, span.first, &wanted)
+                         ? blocks_seq_mask_at(wanted, span.first)
+                         : 0;
+        live->spans[i] = span;
     }
     if (err == ERR_OK) {
-        err = shelf_lacks(shelf, block->number, weight->spans, weight->count);
+        err = stream_files_find_missing(owner, block->number, live->spans, live->count);
     }
-    for (size_t i = 0; i < weight->count; i++) {
-        if (weight->spans[i].mask != 0) {
-            weight->bytes += stretches[i].bytes /
-                             (uint32_t)__builtin_popcountll(stretches[i].span.mask) *
-                             (uint32_t)__builtin_popcountll(weight->spans[i].mask);
+    for (size_t i = 0; i < live->count; i++) {
+        if (live->spans[i].mask != 0) {
+            live->bytes += runs[i].bytes / (uint32_t)__builtin_popcountll(runs[i].span.mask) *
+                           (uint32_t)__builtin_popcountll(live->spans[i].mask);
         }
     }
-    block_rest(block);
+    block_unload_index(block);
     return err;
 }
 
 /* ---- moving messages ------------------------------------------------------------------------- */
 
-struct moving {
+struct compaction_copy {
     struct blocks_reader reader;
     uint64_t seqs[MOVE_SPANS * BLOCKS_SPAN];
     struct blocks_message messages[MOVE_SPANS * BLOCKS_SPAN];
     size_t taken;
-    bool lacks;
+    bool has_missing;
     struct arena bytes;
 };
 
-static bool moving_take(struct blocks_reader *reader, size_t at, const struct bytes *message)
+static bool on_record_to_move(struct blocks_reader *reader, size_t at, const struct bytes *message)
 {
-    struct moving *m = CONTAINER_OF(reader, struct moving, reader);
+    struct compaction_copy *m = CONTAINER_OF(reader, struct compaction_copy, reader);
     if (message == NULL) {
-        m->lacks = true;
+        m->has_missing = true;
         return false;
     }
     m->messages[m->taken++] = (struct blocks_message){
@@ -74,23 +74,24 @@ static bool moving_take(struct blocks_reader *reader, size_t at, const struct by
     return m->bytes.used < MOVE_BYTES;
 }
 
-static enum err move_spans(struct shelf *shelf, struct moving *m, const struct blocks_span *spans,
-                           size_t count, struct err_note *note)
+static enum err copy_live_messages(struct stream_files *owner, struct compaction_copy *m,
+                                   const struct blocks_seq_mask *spans, size_t count,
+                                   struct err_note *note)
 {
-    m->reader = (struct blocks_reader){.seqs = m->seqs, .take = moving_take};
+    m->reader = (struct blocks_reader){.seqs = m->seqs, .on_message = on_record_to_move};
     for (size_t i = 0; i < count; i++) {
         for (uint64_t left = spans[i].mask; left != 0; left &= left - 1) {
             m->seqs[m->reader.count++] = spans[i].first + (uint64_t)__builtin_ctzll(left);
         }
     }
     enum err err = ERR_OK;
-    while (err == ERR_OK && m->reader.count > 0 && !m->lacks) {
+    while (err == ERR_OK && m->reader.count > 0 && !m->has_missing) {
         m->taken = 0;
         arena_reset(&m->bytes);
-        err = blocks_read(shelf->blocks, &shelf->key, &m->reader);
+        err = blocks_read(owner->blocks, &owner->key, &m->reader);
         if (err == ERR_OK) {
             err =
-                blocks_append(shelf->blocks, &shelf->key, BLOCKS_OLD, m->messages, m->taken, note);
+                blocks_append(owner->blocks, &owner->key, BLOCKS_OLD, m->messages, m->taken, note);
         }
         m->reader.seqs += m->taken;
         m->reader.count -= m->taken;
@@ -101,29 +102,30 @@ static enum err move_spans(struct shelf *shelf, struct moving *m, const struct b
 /* Moves the file's needed messages to another file, then deletes the file. The file set is unlocked
  * during the copy, so other threads may use it. If corruption is found, the file is kept until it
  * has been repaired. */
-static enum err block_move(struct shelf *shelf, struct block *block, const struct weight *weight,
-                           struct err_note *note)
+static enum err block_move_live_records(struct stream_files *owner, struct block *block,
+                                        const struct live_records *live, struct err_note *note)
 {
-    struct moving *m = mem_alloc(sizeof(*m));
-    arena_init(&m->bytes, BLOCK_STRETCH_BYTES, MOVE_BYTES + 2 * BLOCKS_MESSAGE_MAX);
-    block_close(shelf, block);
-    shelf_unlock(shelf);
+    struct compaction_copy *m = mem_alloc(sizeof(*m));
+    arena_init(&m->bytes, BLOCK_RUN_BYTES, MOVE_BYTES + 2 * BLOCKS_MESSAGE_MAX);
+    block_end_appending(owner, block);
+    stream_files_unlock(owner);
     enum err err = ERR_OK;
-    for (size_t i = 0; i < weight->count && err == ERR_OK; i += MOVE_SPANS) {
-        size_t left = weight->count - i;
-        err = move_spans(shelf, m, weight->spans + i, left < MOVE_SPANS ? left : MOVE_SPANS, note);
+    for (size_t i = 0; i < live->count && err == ERR_OK; i += MOVE_SPANS) {
+        size_t left = live->count - i;
+        err = copy_live_messages(owner, m, live->spans + i, left < MOVE_SPANS ? left : MOVE_SPANS,
+                                 note);
     }
-    shelf_lock(shelf);
+    stream_files_lock(owner);
     if (err == ERR_OK) {
-        err = shelf_sync(shelf, note);
+        err = stream_files_sync(owner, note);
     }
-    shelf_unlock(shelf);
+    stream_files_unlock(owner);
     if (err == ERR_OK) {
-        err = blocks_sync_names(shelf->blocks, note);
+        err = blocks_sync_directory(owner->blocks, note);
     }
-    shelf_lock(shelf);
-    if (err == ERR_OK && !m->lacks) {
-        block_remove(shelf, block);
+    stream_files_lock(owner);
+    if (err == ERR_OK && !m->has_missing) {
+        block_remove(owner, block);
     }
     arena_done(&m->bytes);
     mem_free(m);
@@ -132,61 +134,63 @@ static enum err block_move(struct shelf *shelf, struct block *block, const struc
 
 /* ---- choosing files to compact --------------------------------------------------------------- */
 
-static bool block_is_small(const struct shelf *shelf, const struct block *block)
+static bool block_is_small(const struct stream_files *owner, const struct block *block)
 {
-    return block->state != BLOCK_OPEN && block->bytes < shelf->blocks->file_bytes / SMALL_PART;
+    return block->state != BLOCK_OPEN && block->bytes < owner->blocks->file_bytes / SMALL_PART;
 }
 
-static bool shelf_is_crowded(struct shelf *shelf)
+static bool has_too_many_small_files(struct stream_files *owner)
 {
     uint32_t small = 0;
-    LIST_FOREACH (link, &shelf->files) {
-        small += block_is_small(shelf, BLOCK_OF(link)) ? 1 : 0;
+    LIST_FOREACH (link, &owner->files) {
+        small += block_is_small(owner, BLOCK_OF(link)) ? 1 : 0;
     }
     return small > SMALL_FILES;
 }
 
 /* Deletes one file that holds no needed message, and returns whether there was such a file. Only
  * one is deleted per call, because a deletion takes milliseconds while the file set is locked. */
-static bool remove_unwanted(struct shelf *shelf, struct blocks_judge *judge)
+static bool remove_unneeded_file(struct stream_files *owner, struct blocks_liveness *liveness)
 {
-    LIST_FOREACH (link, &shelf->files) {
+    LIST_FOREACH (link, &owner->files) {
         struct block *block = BLOCK_OF(link);
-        struct blocks_span wanted = {0};
-        if ((!block->damaged || judge->whole) &&
-            (!judge->next(judge, block->head.first, &wanted) || wanted.first > block->head.last)) {
-            block_remove(shelf, block);
+        struct blocks_seq_mask wanted = {0};
+        if ((!block->damaged || liveness->is_complete) &&
+            (!liveness->next(liveness, block->head.first, &wanted) ||
+             wanted.first > block->head.last)) {
+            block_remove(owner, block);
             return true;
         }
     }
     return false;
 }
 
-static enum err block_tidy(struct shelf *shelf, struct block *block, struct blocks_judge *judge,
-                           bool crowded, struct err_note *note)
+static enum err block_compact_if_needed(struct stream_files *owner, struct block *block,
+                                        struct blocks_liveness *liveness, bool crowded,
+                                        struct err_note *note)
 {
-    struct weight weight = {0};
-    enum err err = block_weigh(shelf, block, judge, &weight);
-    bool sparse = weight.bytes < block->bytes / SPARSE_PART &&
-                  block->bytes - weight.bytes > shelf->blocks->file_bytes / SMALL_PART / SMALL_PART;
-    bool rests = block->weighed == weight.bytes + 1;
+    struct live_records live = {0};
+    enum err err = block_find_live_records(owner, block, liveness, &live);
+    bool sparse = live.bytes < block->bytes / SPARSE_PART &&
+                  block->bytes - live.bytes > owner->blocks->file_bytes / SMALL_PART / SMALL_PART;
+    bool is_stable = block->last_live_bytes == live.bytes + 1;
     bool moves =
-        weight.bytes == 0 || (sparse && rests) || (crowded && block_is_small(shelf, block));
-    block->weighed = weight.bytes + 1;
-    if (err == ERR_OK && (block->damaged ? judge->whole : moves)) {
-        err = block_move(shelf, block, &weight, note);
+        live.bytes == 0 || (sparse && is_stable) || (crowded && block_is_small(owner, block));
+    block->last_live_bytes = live.bytes + 1;
+    if (err == ERR_OK && (block->damaged ? liveness->is_complete : moves)) {
+        err = block_move_live_records(owner, block, &live, note);
     } else if (sparse && !block->damaged) {
-        shelf->restless = true;
+        owner->saw_changing_file = true;
     }
-    mem_free(weight.spans);
+    mem_free(live.spans);
     return err;
 }
 
 /* True if a closed, intact file is not yet sealed. Files from earlier starts count too: sealing
  * them saves the next start from scanning them. */
-static bool shelf_has_unsealed(struct shelf *shelf)
+static bool has_unsealed_file(struct stream_files *owner)
 {
-    LIST_FOREACH (link, &shelf->files) {
+    LIST_FOREACH (link, &owner->files) {
         if (BLOCK_OF(link)->state == BLOCK_CLOSED && !BLOCK_OF(link)->damaged) {
             return true;
         }
@@ -194,71 +198,72 @@ static bool shelf_has_unsealed(struct shelf *shelf)
     return false;
 }
 
-enum err blocks_tidy(struct blocks *blocks, const struct blocks_key *key,
-                     struct blocks_judge *judge, struct err_note *note)
+enum err blocks_compact(struct blocks *blocks, const struct blocks_stream_key *key,
+                        struct blocks_liveness *liveness, struct err_note *note)
 {
-    struct shelf *shelf = shelf_take(blocks, key, true);
-    enum err err = shelf_see(shelf);
-    bool crowded = shelf_is_crowded(shelf);
-    judge->busy = err == ERR_OK && remove_unwanted(shelf, judge);
-    judge->again = true;
-    for (int i = 0; i < WEIGH_FILES && err == ERR_OK && !judge->busy; i++) {
-        struct block *block = shelf_after(shelf, shelf->weighed);
-        shelf->weighed = block != NULL ? block->number : 0;
+    struct stream_files *owner = stream_files_acquire(blocks, key, true);
+    enum err err = stream_files_examine(owner);
+    bool crowded = has_too_many_small_files(owner);
+    liveness->busy = err == ERR_OK && remove_unneeded_file(owner, liveness);
+    liveness->again = true;
+    for (int i = 0; i < CHECKED_FILES && err == ERR_OK && !liveness->busy; i++) {
+        struct block *block = stream_files_next(owner, owner->last_checked);
+        owner->last_checked = block != NULL ? block->number : 0;
         if (block == NULL) {
-            judge->again = shelf->restless;
-            shelf->restless = false;
+            liveness->again = owner->saw_changing_file;
+            owner->saw_changing_file = false;
             break;
         }
-        err = block_tidy(shelf, block, judge, crowded, note);
+        err = block_compact_if_needed(owner, block, liveness, crowded, note);
     }
-    if (err == ERR_OK && !judge->busy && shelf_has_unsealed(shelf)) {
-        err = shelf_sync(shelf, note);
+    if (err == ERR_OK && !liveness->busy && has_unsealed_file(owner)) {
+        err = stream_files_sync(owner, note);
     }
-    shelf_give(shelf);
+    stream_files_release(owner);
     return err;
 }
 
 /* ---- truncating a stream --------------------------------------------------------------------- */
 
-struct cutting {
-    struct blocks_judge judge;
+struct truncation {
+    struct blocks_liveness liveness;
     uint64_t last;
 };
 
-static bool cutting_next(struct blocks_judge *judge, uint64_t from, struct blocks_span *ret_span)
+static bool truncation_next_live(struct blocks_liveness *liveness, uint64_t from,
+                                 struct blocks_seq_mask *ret_span)
 {
-    uint64_t last = CONTAINER_OF(judge, struct cutting, judge)->last;
+    uint64_t last = CONTAINER_OF(liveness, struct truncation, liveness)->last;
     uint64_t more = last - from;
-    *ret_span = (struct blocks_span){
+    *ret_span = (struct blocks_seq_mask){
         from, more < BLOCKS_SPAN ? UINT64_MAX >> (BLOCKS_SPAN - 1 - more) : UINT64_MAX};
     return from <= last;
 }
 
-enum err blocks_cut(struct blocks *blocks, const struct blocks_key *key, uint64_t last,
-                    struct err_note *note)
+enum err blocks_truncate(struct blocks *blocks, const struct blocks_stream_key *key, uint64_t last,
+                         struct err_note *note)
 {
-    struct cutting cutting = {.judge.next = cutting_next, .last = last};
-    struct shelf *shelf = shelf_take(blocks, key, true);
-    enum err err = shelf_see(shelf);
+    struct truncation truncation = {.liveness.next = truncation_next_live, .last = last};
+    struct stream_files *owner = stream_files_acquire(blocks, key, true);
+    enum err err = stream_files_examine(owner);
     struct block *block = NULL;
     uint64_t number = 0;
-    block_close(shelf, shelf->open[BLOCKS_OLD]);
-    while (err == ERR_OK && (block = shelf_after(shelf, number)) != NULL) {
-        struct weight weight = {0};
+    block_end_appending(owner, owner->open[BLOCKS_OLD]);
+    while (err == ERR_OK && (block = stream_files_next(owner, number)) != NULL) {
+        struct live_records live = {0};
         number = block->number;
         if (block->head.last > last) {
-            err = block_weigh(shelf, block, &cutting.judge, &weight);
+            err = block_find_live_records(owner, block, &truncation.liveness, &live);
             if (err == ERR_OK) {
-                err = block_move(shelf, block, &weight, note);
+                err = block_move_live_records(owner, block, &live, note);
             }
             /* Visit this number again. If the move found corruption, the file still exists, and the
              * next attempt moves it without the corrupt records. */
             number--;
         }
-        mem_free(weight.spans);
+        mem_free(live.spans);
     }
-    blocks->names++;
-    shelf_give(shelf);
+    blocks->created_files++;
+    stream_files_release(owner);
     return err;
 }

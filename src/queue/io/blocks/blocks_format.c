@@ -23,7 +23,7 @@ enum {
     TRIES_TIMES = 8
 };
 
-uint64_t blocks_span_at(struct blocks_span span, uint64_t first)
+uint64_t blocks_seq_mask_at(struct blocks_seq_mask span, uint64_t first)
 {
     if (span.first >= first) {
         return span.first - first < BLOCKS_SPAN ? span.mask << (span.first - first) : 0;
@@ -33,7 +33,7 @@ uint64_t blocks_span_at(struct blocks_span span, uint64_t first)
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-static uint32_t block_seed(const struct blocks_key *key)
+static uint32_t key_checksum_seed(const struct blocks_stream_key *key)
 {
     uint8_t name[20];
     put_u32(name, key->group);
@@ -42,11 +42,11 @@ static uint32_t block_seed(const struct blocks_key *key)
     return crc32c(0, name, sizeof(name));
 }
 
-uint32_t block_file_seed(const struct blocks_key *key, uint64_t number)
+uint32_t block_checksum_seed(const struct blocks_stream_key *key, uint64_t number)
 {
     uint8_t bytes[8];
     put_u64(bytes, number);
-    return crc32c(block_seed(key), bytes, sizeof(bytes));
+    return crc32c(key_checksum_seed(key), bytes, sizeof(bytes));
 }
 
 void block_record_write(struct writer *w, uint32_t seed, const struct blocks_message *message)
@@ -70,7 +70,7 @@ bool block_record_next(struct bytes from, uint32_t seed, size_t *at, struct bloc
         const uint8_t *record = from.data + i;
         size_t size = get_u32(record + 4);
         uint64_t seq = get_u64(record + 8);
-        bool affordable = size < BLOCK_STRETCH_BYTES / 16 || tried <= TRIES_TIMES * from.len;
+        bool affordable = size < BLOCK_RUN_BYTES / 16 || tried <= TRIES_TIMES * from.len;
         if (seq == 0 || size > from.len - i - BLOCKS_RECORD_HEAD || !affordable) {
             continue;
         }
@@ -84,11 +84,11 @@ bool block_record_next(struct bytes from, uint32_t seed, size_t *at, struct bloc
     return false;
 }
 
-enum err blocks_record_encode(const struct blocks_key *key, const struct blocks_message *message,
-                              struct buf *to)
+enum err blocks_record_encode(const struct blocks_stream_key *key,
+                              const struct blocks_message *message, struct buf *to)
 {
     struct writer w = writer_of(to);
-    block_record_write(&w, block_seed(key), message);
+    block_record_write(&w, key_checksum_seed(key), message);
     return w.err;
 }
 
@@ -97,37 +97,39 @@ uint64_t blocks_record_bytes(const uint8_t head[BLOCKS_RECORD_HEAD])
     return BLOCKS_RECORD_HEAD + (uint64_t)get_u32(head + 4);
 }
 
-bool blocks_record_decode(const struct blocks_key *key, struct bytes record,
+bool blocks_record_decode(const struct blocks_stream_key *key, struct bytes record,
                           struct blocks_message *ret_message)
 {
     size_t at = 0;
-    return block_record_next(record, block_seed(key), &at, ret_message) &&
+    return block_record_next(record, key_checksum_seed(key), &at, ret_message) &&
            BLOCKS_RECORD_HEAD + ret_message->bytes.len == record.len;
 }
 
 /* ---- file headers ---------------------------------------------------------------------------- */
 
-void block_head_put(uint8_t to[BLOCK_HEAD_BYTES], uint32_t seed, const struct block_head *head)
+void block_header_encode(uint8_t to[BLOCK_HEAD_BYTES], uint32_t seed,
+                         const struct block_header *head)
 {
     memcpy(to, BLOCK_MAGIC, sizeof(BLOCK_MAGIC) - 1);
     put_u64(to + 8, head->first);
     put_u64(to + 16, head->last);
     put_u32(to + 24, head->index_at);
-    put_u32(to + 28, head->stretches);
+    put_u32(to + 28, head->run_count);
     put_u32(to + 32, head->index_crc);
     put_u32(to + HEAD_CRC_AT, crc32c(seed, to, HEAD_CRC_AT));
 }
 
-bool block_head_get(const uint8_t from[BLOCK_HEAD_BYTES], uint32_t seed, struct block_head *ret)
+bool block_header_decode(const uint8_t from[BLOCK_HEAD_BYTES], uint32_t seed,
+                         struct block_header *ret)
 {
-    const struct block_head head = {.first = get_u64(from + 8),
-                                    .last = get_u64(from + 16),
-                                    .index_at = get_u32(from + 24),
-                                    .stretches = get_u32(from + 28),
-                                    .index_crc = get_u32(from + 32)};
+    const struct block_header head = {.first = get_u64(from + 8),
+                                      .last = get_u64(from + 16),
+                                      .index_at = get_u32(from + 24),
+                                      .run_count = get_u32(from + 28),
+                                      .index_crc = get_u32(from + 32)};
     if (memcmp(from, BLOCK_MAGIC, sizeof(BLOCK_MAGIC) - 1) != 0 ||
         get_u32(from + HEAD_CRC_AT) != crc32c(seed, from, HEAD_CRC_AT) ||
-        head.index_at + (uint64_t)head.stretches * sizeof(struct block_stretch) > BLOCK_BYTES_MAX) {
+        head.index_at + (uint64_t)head.run_count * sizeof(struct block_run) > BLOCK_BYTES_MAX) {
         return false;
     }
     *ret = head;
@@ -137,7 +139,7 @@ bool block_head_get(const uint8_t from[BLOCK_HEAD_BYTES], uint32_t seed, struct 
 /* ---- indexes --------------------------------------------------------------------------------- */
 
 /* Returns the position of the first index entry that starts at or after `seq`. */
-static uint32_t stretch_from(const struct block_index *index, uint64_t seq)
+static uint32_t first_run_at_or_after(const struct block_index *index, uint64_t seq)
 {
     uint32_t low = 0;
     uint32_t high = index->count;
@@ -154,39 +156,38 @@ static uint32_t stretch_from(const struct block_index *index, uint64_t seq)
 
 /* Returns the position of the first index entry that could contain `seq` or a later sequence
  * number. */
-static uint32_t stretch_near(const struct block_index *index, uint64_t seq)
+static uint32_t first_run_covering(const struct block_index *index, uint64_t seq)
 {
-    return stretch_from(index, seq < BLOCKS_SPAN ? 0 : seq - (BLOCKS_SPAN - 1));
+    return first_run_at_or_after(index, seq < BLOCKS_SPAN ? 0 : seq - (BLOCKS_SPAN - 1));
 }
 
-static bool stretch_takes(const struct block_stretch *stretch, uint64_t seq, uint32_t offset,
-                          uint32_t bytes)
+static bool run_can_append(const struct block_run *run, uint64_t seq, uint32_t offset,
+                           uint32_t bytes)
 {
-    uint64_t bit = seq - stretch->span.first;
-    return seq > stretch->span.first && bit < BLOCKS_SPAN && stretch->span.mask >> bit == 0 &&
-           stretch->offset + stretch->bytes == offset &&
-           stretch->bytes + bytes <= BLOCK_STRETCH_BYTES;
+    uint64_t bit = seq - run->span.first;
+    return seq > run->span.first && bit < BLOCKS_SPAN && run->span.mask >> bit == 0 &&
+           run->offset + run->bytes == offset && run->bytes + bytes <= BLOCK_RUN_BYTES;
 }
 
-void block_note(struct block *block, const struct blocks_message *message, uint32_t offset)
+void block_index_add(struct block *block, const struct blocks_message *message, uint32_t offset)
 {
     struct block_index *index = &block->index;
     uint64_t seq = message->seq;
     uint32_t bytes = (uint32_t)(BLOCKS_RECORD_HEAD + message->bytes.len);
-    if (index->count == 0 || !stretch_takes(&index->at[index->newest], seq, offset, bytes)) {
+    if (index->count == 0 || !run_can_append(&index->at[index->newest], seq, offset, bytes)) {
         if (index->count == index->size) {
             index->size = index->size == 0 ? 2 : index->size * 2;
             index->at = mem_resize(index->at, index->size * sizeof(index->at[0]));
         }
-        uint32_t at = stretch_from(index, seq);
+        uint32_t at = first_run_at_or_after(index, seq);
         memmove(&index->at[at + 1], &index->at[at], (index->count - at) * sizeof(index->at[0]));
-        index->at[at] = (struct block_stretch){.span.first = seq, .offset = offset};
+        index->at[at] = (struct block_run){.span.first = seq, .offset = offset};
         index->newest = at;
         index->count++;
     }
-    struct block_stretch *stretch = &index->at[index->newest];
-    stretch->span.mask |= UINT64_C(1) << (seq - stretch->span.first);
-    stretch->bytes += bytes;
+    struct block_run *run = &index->at[index->newest];
+    run->span.mask |= UINT64_C(1) << (seq - run->span.first);
+    run->bytes += bytes;
     block->head.first = index->at[0].span.first;
     block->head.last = seq > block->head.last ? seq : block->head.last;
 }
@@ -199,21 +200,21 @@ struct bytes block_index_bytes(const struct block_index *index)
 uint64_t block_index_mask(const struct block_index *index, uint64_t first)
 {
     uint64_t mask = 0;
-    for (uint32_t i = stretch_near(index, first); i < index->count; i++) {
-        struct blocks_span span = index->at[i].span;
+    for (uint32_t i = first_run_covering(index, first); i < index->count; i++) {
+        struct blocks_seq_mask span = index->at[i].span;
         if (span.first > first && span.first - first >= BLOCKS_SPAN) {
             break;
         }
-        mask |= blocks_span_at(span, first);
+        mask |= blocks_seq_mask_at(span, first);
     }
     return mask;
 }
 
-struct block_stretch *block_index_find(const struct block_index *index, uint64_t seq)
+struct block_run *block_index_find(const struct block_index *index, uint64_t seq)
 {
-    for (uint32_t i = stretch_near(index, seq); i < index->count && index->at[i].span.first <= seq;
-         i++) {
-        if ((blocks_span_at(index->at[i].span, seq) & 1) != 0) {
+    for (uint32_t i = first_run_covering(index, seq);
+         i < index->count && index->at[i].span.first <= seq; i++) {
+        if ((blocks_seq_mask_at(index->at[i].span, seq) & 1) != 0) {
             return &index->at[i];
         }
     }

@@ -13,43 +13,43 @@ enum {
 
 /* ---- appending ------------------------------------------------------------------------------- */
 
-struct appending {
-    struct shelf *shelf;
-    enum blocks_age age;
+struct block_append_state {
+    struct stream_files *owner;
+    enum blocks_age_class age;
     const struct blocks_message *next;
     const struct blocks_message *end;
     struct buf records;
 };
 
-static enum err open_for_append(struct appending *a, struct disk_file **ret_file,
+static enum err open_for_append(struct block_append_state *a, struct disk_file **ret_file,
                                 struct err_note *note)
 {
-    struct shelf *shelf = a->shelf;
-    struct block *block = shelf->open[a->age];
+    struct stream_files *owner = a->owner;
+    struct block *block = owner->open[a->age];
     if (block != NULL) {
-        enum err err = block_file(shelf, block, false, ret_file, note);
+        enum err err = block_open_file(owner, block, false, ret_file, note);
         if (err == ERR_OK || err == ERR_FULL) {
             return err;
         }
-        block_distrust(shelf, block);
+        block_mark_corrupt(owner, block);
     }
-    block = block_new(shelf, ++shelf->blocks->numbers);
-    enum err err = block_file(shelf, block, true, ret_file, note);
+    block = block_new(owner, ++owner->blocks->numbers);
+    enum err err = block_open_file(owner, block, true, ret_file, note);
     if (err != ERR_OK) {
-        block_remove(shelf, block);
+        block_remove(owner, block);
         return err;
     }
-    shelf->blocks->names++;
+    owner->blocks->created_files++;
     block->state = BLOCK_OPEN;
-    shelf->open[a->age] = block;
+    owner->open[a->age] = block;
     return ERR_OK;
 }
 
-static enum err append_some(struct appending *a, struct block *block, struct disk_file *file,
-                            struct err_note *note)
+static enum err append_record_batch(struct block_append_state *a, struct block *block,
+                                    struct disk_file *file, struct err_note *note)
 {
     static const uint8_t no_head[BLOCK_HEAD_BYTES];
-    struct blocks *blocks = a->shelf->blocks;
+    struct blocks *blocks = a->owner->blocks;
     struct writer w = writer_from_start(&a->records);
     write_raw(&w, bytes_of(no_head, block->bytes == 0 ? sizeof(no_head) : 0));
     uint32_t offset = block->bytes + (uint32_t)a->records.len;
@@ -61,50 +61,51 @@ static enum err append_some(struct appending *a, struct block *block, struct dis
     CHECK(w.err == ERR_OK);
     TRY(disk_write(file, block->bytes, buf_bytes(&a->records), note));
     for (; a->next < upto; a->next++) {
-        block_note(block, a->next, offset);
+        block_index_add(block, a->next, offset);
         offset += (uint32_t)(BLOCKS_RECORD_HEAD + a->next->bytes.len);
     }
     blocks->written += a->records.len;
-    block_resize(a->shelf, block, offset);
+    block_set_size(a->owner, block, offset);
     return ERR_OK;
 }
 
-static enum err append_to_one(struct appending *a, struct err_note *note)
+static enum err append_to_one_file(struct block_append_state *a, struct err_note *note)
 {
-    struct shelf *shelf = a->shelf;
+    struct stream_files *owner = a->owner;
     struct disk_file *file = NULL;
     TRY(open_for_append(a, &file, note));
-    struct block *block = shelf->open[a->age];
+    struct block *block = owner->open[a->age];
     enum err err = ERR_OK;
-    while (err == ERR_OK && a->next < a->end && block->bytes < shelf->blocks->file_bytes) {
-        err = append_some(a, block, file, note);
+    while (err == ERR_OK && a->next < a->end && block->bytes < owner->blocks->file_bytes) {
+        err = append_record_batch(a, block, file, note);
     }
     disk_close(file);
     if (block->bytes == 0) {
-        block_remove(shelf, block);
-    } else if (err != ERR_OK || block->bytes >= shelf->blocks->file_bytes) {
-        block_close(shelf, block);
+        block_remove(owner, block);
+    } else if (err != ERR_OK || block->bytes >= owner->blocks->file_bytes) {
+        block_end_appending(owner, block);
     }
     return err;
 }
 
-enum err blocks_append(struct blocks *blocks, const struct blocks_key *key, enum blocks_age age,
-                       const struct blocks_message *messages, size_t count, struct err_note *note)
+enum err blocks_append(struct blocks *blocks, const struct blocks_stream_key *key,
+                       enum blocks_age_class age, const struct blocks_message *messages,
+                       size_t count, struct err_note *note)
 {
     CHECK(key->group != 0);
     if (count == 0) {
         return ERR_OK;
     }
-    struct appending a = {.shelf = shelf_take(blocks, key, true),
-                          .age = age,
-                          .next = messages,
-                          .end = messages + count};
+    struct block_append_state a = {.owner = stream_files_acquire(blocks, key, true),
+                                   .age = age,
+                                   .next = messages,
+                                   .end = messages + count};
     buf_init(&a.records, WRITE_BYTES + BLOCKS_RECORD_HEAD + BLOCKS_MESSAGE_MAX);
     enum err err = ERR_OK;
     while (err == ERR_OK && a.next < a.end) {
-        err = append_to_one(&a, note);
+        err = append_to_one_file(&a, note);
     }
-    shelf_give(a.shelf);
+    stream_files_release(a.owner);
     buf_done(&a.records);
     return err;
 }
@@ -112,16 +113,16 @@ enum err blocks_append(struct blocks *blocks, const struct blocks_key *key, enum
 /* ---- syncing --------------------------------------------------------------------------------- */
 
 /* Seals the file by writing its index and header. If that fails, the next sync retries. */
-static void block_seal(struct shelf *shelf, struct block *block)
+static void block_seal(struct stream_files *owner, struct block *block)
 {
     struct bytes index = block_index_bytes(&block->index);
     struct disk_file *file = NULL;
     uint8_t head[BLOCK_HEAD_BYTES];
     block->head.index_at = block->bytes;
-    block->head.stretches = block->index.count;
+    block->head.run_count = block->index.count;
     block->head.index_crc = crc32c(block->seed, index.data, index.len);
-    block_head_put(head, block->seed, &block->head);
-    enum err err = block_file(shelf, block, false, &file, NULL);
+    block_header_encode(head, block->seed, &block->head);
+    enum err err = block_open_file(owner, block, false, &file, NULL);
     if (err == ERR_OK) {
         err = disk_write(file, block->bytes, index, NULL);
     }
@@ -130,96 +131,97 @@ static void block_seal(struct shelf *shelf, struct block *block)
     }
     disk_close(file);
     if (err == ERR_OK) {
-        shelf->blocks->written += index.len + sizeof(head);
-        block_resize(shelf, block, block->bytes + (uint32_t)index.len);
+        owner->blocks->written += index.len + sizeof(head);
+        block_set_size(owner, block, block->bytes + (uint32_t)index.len);
         block->synced = block->bytes;
         block->state = BLOCK_SEALED;
-        block_rest(block);
+        block_unload_index(block);
     }
 }
 
 /* Syncs one file. The file set is unlocked during the sync, so `block` may have been freed on
  * return. */
-static enum err block_sync(struct shelf *shelf, struct block *block, struct err_note *note)
+static enum err block_sync(struct stream_files *owner, struct block *block, struct err_note *note)
 {
     uint64_t number = block->number;
     uint32_t bytes = block->bytes;
     struct disk_file *file = NULL;
-    enum err err = block_file(shelf, block, false, &file, note);
+    enum err err = block_open_file(owner, block, false, &file, note);
     if (err == ERR_FULL) {
         return err;
     }
     if (err == ERR_OK) {
-        shelf_unlock(shelf);
+        stream_files_unlock(owner);
         err = disk_sync(file, note);
         disk_close(file);
-        shelf_lock(shelf);
-        shelf->blocks->syncs++;
+        stream_files_lock(owner);
+        owner->blocks->syncs++;
     }
     if (err != ERR_OK) {
-        shelf->blocks->poisoned = true;
+        owner->blocks->poisoned = true;
         return ERR_POISONED;
     }
-    block = shelf_after(shelf, number - 1);
+    block = stream_files_next(owner, number - 1);
     if (block != NULL && block->number == number && block->synced < bytes) {
         block->synced = bytes;
     }
     return ERR_OK;
 }
 
-enum err shelf_sync(struct shelf *shelf, struct err_note *note)
+enum err stream_files_sync(struct stream_files *owner, struct err_note *note)
 {
-    uint64_t highest = shelf->blocks->numbers;
-    struct block *block = shelf_after(shelf, 0);
+    uint64_t highest = owner->blocks->numbers;
+    struct block *block = stream_files_next(owner, 0);
     while (block != NULL && block->number <= highest) {
         if (block->synced == block->bytes) {
-            block = block->link.next == &shelf->files ? NULL : BLOCK_OF(block->link.next);
+            block = block->link.next == &owner->files ? NULL : BLOCK_OF(block->link.next);
             continue;
         }
         uint64_t number = block->number;
-        TRY(block_sync(shelf, block, note));
-        block = shelf_after(shelf, number);
+        TRY(block_sync(owner, block, note));
+        block = stream_files_next(owner, number);
     }
-    LIST_FOREACH (link, &shelf->files) {
+    LIST_FOREACH (link, &owner->files) {
         block = BLOCK_OF(link);
         if (block->state == BLOCK_CLOSED && !block->damaged && block->synced == block->bytes) {
-            block_seal(shelf, block);
+            block_seal(owner, block);
         }
     }
     return ERR_OK;
 }
 
-enum err blocks_sync_names(struct blocks *blocks, struct err_note *note)
+enum err blocks_sync_directory(struct blocks *blocks, struct err_note *note)
 {
-    uint64_t names = blocks->names;
+    uint64_t names = blocks->created_files;
     if (blocks->poisoned) {
         return err_note_set(note, ERR_POISONED, "an earlier sync of a message block failed");
     }
-    if (names == blocks->names_synced) {
+    if (names == blocks->synced_files) {
         return ERR_OK;
     }
     if (disk_sync_dir(blocks->disk, note) != ERR_OK) {
         blocks->poisoned = true;
         return ERR_POISONED;
     }
-    blocks->names_synced = names;
+    blocks->synced_files = names;
     return ERR_OK;
 }
 
 enum err blocks_sync(struct blocks *blocks, uint32_t group, struct err_note *note)
 {
     size_t count = 0;
-    struct blocks_key *keys = blocks_keys(blocks, &count);
+    struct blocks_stream_key *keys = blocks_list_streams(blocks, &count);
     enum err err = ERR_OK;
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         bool is_meant = group == 0 || keys[i].group == group;
-        struct shelf *shelf = is_meant ? shelf_take(blocks, &keys[i], false) : NULL;
-        if (shelf != NULL) {
-            err = shelf_sync(shelf, note);
-            shelf_give(shelf);
+        struct stream_files *owner =
+            is_meant ? stream_files_acquire(blocks, &keys[i], false) : NULL;
+        if (owner != NULL) {
+            err = stream_files_sync(owner, note);
+            stream_files_release(owner);
         }
     }
     mem_free(keys);
     TRY(err);
-    return blocks_sync_names(blocks, note);
+    return blocks_sync_directory(blocks, note);
 }

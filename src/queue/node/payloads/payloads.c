@@ -22,7 +22,7 @@ struct payloads_edge *payloads_of(struct node_edge *edge)
 void payloads_drop(struct payloads *payloads, raft_group_id group)
 {
     payloads_tail_drop(payloads, group);
-    blocks_forget_group(payloads->blocks, group);
+    blocks_discard_group(payloads->blocks, group);
     payloads_doubts_drop(payloads, group);
 }
 
@@ -107,10 +107,10 @@ enum err payloads_blocks_open(struct disk_loop *disk, struct blocks **ret_blocks
 static void forget_strangers(struct payloads *payloads, const struct payloads_cfg *cfg)
 {
     size_t count = 0;
-    struct blocks_key *keys = blocks_keys(payloads->blocks, &count);
+    struct blocks_stream_key *keys = blocks_list_streams(payloads->blocks, &count);
     for (size_t i = 0; i < count; i++) {
         if (!cfg->has_replica(cfg->node, keys[i].group)) {
-            blocks_forget(payloads->blocks, &keys[i]);
+            blocks_discard_stream(payloads->blocks, &keys[i]);
         }
     }
     mem_free(keys);

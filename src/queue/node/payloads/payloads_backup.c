@@ -27,7 +27,7 @@ struct live_list {
     uint8_t side;
     struct listed_stream *streams;
     size_t stream_count;
-    struct blocks_span *spans;
+    struct blocks_seq_mask *spans;
     size_t span_count;
 };
 
@@ -87,7 +87,8 @@ static enum err list_row(void *context, enum table_id stored, struct bytes key, 
         if (row.live[i] != 0) {
             list->spans = with_room(list->spans, list->span_count, sizeof(list->spans[0]));
             listed->begin = listed->end == 0 ? list->span_count : listed->begin;
-            list->spans[list->span_count++] = (struct blocks_span){row.first + 64 * i, row.live[i]};
+            list->spans[list->span_count++] =
+                (struct blocks_seq_mask){row.first + 64 * i, row.live[i]};
             listed->end = list->span_count;
         }
     }
@@ -104,7 +105,7 @@ static bool list_next(const struct live_list *list, struct list_place *place, ui
     while (list->streams[place->stream].end <= place->span) {
         place->stream++;
     }
-    const struct blocks_span *span = &list->spans[place->span];
+    const struct blocks_seq_mask *span = &list->spans[place->span];
     int bit = __builtin_ctzll(span->mask & ~place->done);
     *ret_seq = span->first + (uint64_t)bit;
     place->done |= UINT64_C(1) << bit;
@@ -116,17 +117,17 @@ static bool list_next(const struct live_list *list, struct list_place *place, ui
 }
 
 /* Returns the stream key of the message that list_next returned last. */
-static struct blocks_key key_at(const struct live_list *list, const struct list_place *place,
-                                raft_group_id group)
+static struct blocks_stream_key key_at(const struct live_list *list, const struct list_place *place,
+                                       raft_group_id group)
 {
-    return (struct blocks_key){group, list->streams[place->stream].id,
-                               list->streams[place->stream].born};
+    return (struct blocks_stream_key){group, list->streams[place->stream].id,
+                                      list->streams[place->stream].born};
 }
 
 /* Returns a span that starts at the stream's first listed message at or after `from`, like
- * blocks_judge.next. Returns false if there is none. */
-static bool list_from(const struct live_list *list, const struct blocks_key *key, uint64_t from,
-                      struct blocks_span *ret_span)
+ * blocks_liveness.next. Returns false if there is none. */
+static bool list_from(const struct live_list *list, const struct blocks_stream_key *key,
+                      uint64_t from, struct blocks_seq_mask *ret_span)
 {
     const struct listed_stream *listed = listed_of(list, key->stream);
     if (listed == NULL || listed->born != key->born) {
@@ -136,8 +137,8 @@ static bool list_from(const struct live_list *list, const struct blocks_key *key
     size_t high = listed->end;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        struct blocks_span span = list->spans[middle];
-        bool before = span.first < from && blocks_span_at(span, from) == 0;
+        struct blocks_seq_mask span = list->spans[middle];
+        bool before = span.first < from && blocks_seq_mask_at(span, from) == 0;
         low = before ? middle + 1 : low;
         high = before ? high : middle;
     }
@@ -145,9 +146,9 @@ static bool list_from(const struct live_list *list, const struct blocks_key *key
         return false;
     }
     uint64_t first = list->spans[low].first > from ? list->spans[low].first : from;
-    first += (uint64_t)__builtin_ctzll(blocks_span_at(list->spans[low], first));
-    *ret_span = (struct blocks_span){first, blocks_span_at(list->spans[low], first)};
-    ret_span->mask |= low + 1 < listed->end ? blocks_span_at(list->spans[low + 1], first) : 0;
+    first += (uint64_t)__builtin_ctzll(blocks_seq_mask_at(list->spans[low], first));
+    *ret_span = (struct blocks_seq_mask){first, blocks_seq_mask_at(list->spans[low], first)};
+    ret_span->mask |= low + 1 < listed->end ? blocks_seq_mask_at(list->spans[low + 1], first) : 0;
     return true;
 }
 
@@ -170,7 +171,7 @@ struct payloads_export {
     struct buf records;
     size_t given;
     /* The following fields are used while reading from block files. */
-    struct blocks_key key;
+    struct blocks_stream_key key;
     struct blocks_reader reader;
     bool lacks; /* the next message is missing on this node */
 };
@@ -202,18 +203,18 @@ void payloads_export_free(struct payloads_export *export)
     mem_free(export);
 }
 
-bool payloads_exports_next(struct payloads *payloads, const struct blocks_key *key, uint64_t from,
-                           bool any, struct blocks_span *span)
+bool payloads_exports_next(struct payloads *payloads, const struct blocks_stream_key *key,
+                           uint64_t from, bool any, struct blocks_seq_mask *span)
 {
     mutex_lock(&payloads->lock);
     LIST_FOREACH_ENTRY (const struct payloads_export, export, &payloads->exports, link) {
-        struct blocks_span kept = {from, UINT64_MAX};
+        struct blocks_seq_mask kept = {from, UINT64_MAX};
         if (export->group != key->group ||
             (export->chosen && !list_from(&export->list, key, from, &kept))) {
             continue;
         }
         uint64_t first = any && span->first < kept.first ? span->first : kept.first;
-        span->mask = (any ? blocks_span_at(*span, first) : 0) | blocks_span_at(kept, first);
+        span->mask = (any ? blocks_seq_mask_at(*span, first) : 0) | blocks_seq_mask_at(kept, first);
         span->first = first;
         any = true;
     }
@@ -276,7 +277,8 @@ static enum err export_more(struct payloads_export *export)
     }
     buf_clear(&export->records);
     export->given = 0;
-    export->reader = (struct blocks_reader){.seqs = seqs, .count = count, .take = export_take};
+    export->reader =
+        (struct blocks_reader){.seqs = seqs, .count = count, .on_message = export_take};
     enum err err =
         count > 0 ? blocks_read(export->payloads->blocks, &export->key, &export->reader) : ERR_OK;
     export->reader.seqs = NULL;
@@ -370,7 +372,7 @@ static enum err import_fill(struct payloads_import *import, uint64_t bytes, stru
 }
 
 static enum err import_record(struct payloads_import *import, raft_group_id group,
-                              struct blocks_key *ret_key, struct blocks_message *ret_message,
+                              struct blocks_stream_key *ret_key, struct blocks_message *ret_message,
                               struct err_note *note)
 {
     uint64_t seq = 0;
@@ -406,7 +408,7 @@ static enum err import_record(struct payloads_import *import, raft_group_id grou
 enum err payloads_import_next(struct payloads_import *import, raft_group_id group,
                               struct apply_message *ret_message, struct err_note *note)
 {
-    struct blocks_key key = {0};
+    struct blocks_stream_key key = {0};
     struct blocks_message message = {0};
     TRY(import_record(import, group, &key, &message, note));
     *ret_message = (struct apply_message){key.stream, key.born, message.seq, message.bytes};
@@ -416,7 +418,7 @@ enum err payloads_import_next(struct payloads_import *import, raft_group_id grou
 /* A batch of one stream's messages, collected for appending to block files. */
 struct gathered {
     struct blocks *blocks; /* NULL if the messages are only verified, not stored */
-    struct blocks_key key;
+    struct blocks_stream_key key;
     struct arena bytes;
     size_t count;
     struct blocks_message messages[PAYLOADS_READ_MAX];
@@ -426,7 +428,7 @@ static enum err import_into(struct payloads_import *import, raft_group_id group,
                             struct err_note *note)
 {
     for (;;) {
-        struct blocks_key key = {0};
+        struct blocks_stream_key key = {0};
         struct blocks_message message = {0};
         enum err err = import_record(import, group, &key, &message, note);
         bool over = err == ERR_NOT_FOUND;

@@ -27,7 +27,7 @@ struct round {
     struct job job;
     bool working;
     clk_ns due;
-    struct blocks_key *keys; /* the streams to visit; NULL between passes */
+    struct blocks_stream_key *keys; /* the streams to visit; NULL between passes */
     size_t count;
     size_t at;
 };
@@ -57,7 +57,7 @@ struct payloads_care {
     struct err_note tidy_note;
 
     struct round scrub;
-    struct blocks_scrub place;
+    struct blocks_scrub_cursor place;
     uint64_t scrubbed; /* bytes scrubbed in the current step */
 };
 
@@ -114,7 +114,7 @@ static void on_tail_written(struct job *job)
 static void round_go_on(struct payloads_care *care, struct round *round)
 {
     if (round->keys == NULL) {
-        round->keys = blocks_keys(care->payloads->blocks, &round->count);
+        round->keys = blocks_list_streams(care->payloads->blocks, &round->count);
         round->at = 0;
     }
     round->working = jobs_run(node_jobs(care->edge), &round->job) == ERR_OK;
@@ -145,21 +145,21 @@ static enum err tidy_shelf(void *context, struct table_txn *txn)
 {
     struct payloads_care *care = context;
     struct payloads *payloads = care->payloads;
-    const struct blocks_key *key = &care->tidy.keys[care->tidy.at];
+    const struct blocks_stream_key *key = &care->tidy.keys[care->tidy.at];
     struct payloads_rows rows;
-    struct blocks_span any;
+    struct blocks_seq_mask any;
     payloads_rows_init(&rows, txn, key);
     payloads_rows_mind_backups(&rows, payloads);
     care->again = care->again || rows.backups != NULL;
     if (!rows.judge.next(&rows.judge, 1, &any)) {
-        blocks_forget(payloads->blocks, key);
+        blocks_discard_stream(payloads->blocks, key);
         care->removes = true;
         care->tidy.at++;
         return ERR_OK;
     }
-    rows.judge.whole =
+    rows.judge.is_complete =
         rows.fate == PAYLOADS_THERE && payloads_is_whole(payloads, key->group, false);
-    enum err err = blocks_tidy(payloads->blocks, key, &rows.judge, &care->tidy_note);
+    enum err err = blocks_compact(payloads->blocks, key, &rows.judge, &care->tidy_note);
     care->again = care->again || rows.judge.again;
     care->removes = rows.judge.busy;
     care->tidy.at += care->removes ? 0 : 1;
@@ -176,7 +176,7 @@ static void tidy_some(struct job *job)
     care->tidy_err = ERR_OK;
     for (clk_ns until = now + PAYLOADS_STEP; now < until && care->tidy_err == ERR_OK;) {
         clk_ns before = now;
-        care->removes = blocks_sweep(care->payloads->blocks);
+        care->removes = blocks_delete_discarded(care->payloads->blocks);
         if (!care->removes && round->at == round->count) {
             return;
         }
@@ -240,8 +240,8 @@ static void scrub_some(struct job *job)
         care->payloads->scrub_bytes += care->place.bytes - before;
         care->scrubbed += SHELF_COST + care->place.bytes - before;
         /* After an error, skip the stream; the next pass retries it. */
-        if (err != ERR_OK || care->place.over) {
-            care->place = (struct blocks_scrub){0};
+        if (err != ERR_OK || care->place.is_finished) {
+            care->place = (struct blocks_scrub_cursor){0};
             round->at++;
         }
     }

@@ -30,7 +30,7 @@ enum {
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
 /* Opens the payload store. Call it before the node's threads start. Returns the errors of
- * disk_loop_open and blocks_cut. */
+ * disk_loop_open and blocks_truncate. */
 ERR_CHECKED enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_payloads,
                                    struct err_note *note);
 /* Registers an edge thread. Call it for each edge thread before that thread runs. */

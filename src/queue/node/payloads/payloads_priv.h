@@ -132,12 +132,12 @@ void payloads_count(struct payloads *payloads);
 /* payloads_tail.c */
 /* Looks up a message in the in-memory buffer (the tail), and copies it into `to` unless `to` is
  * NULL. Returns false if the message is not there. The caller holds payloads->lock. */
-bool payloads_tail_get(struct payloads *payloads, const struct blocks_key *key, uint64_t seq,
+bool payloads_tail_get(struct payloads *payloads, const struct blocks_stream_key *key, uint64_t seq,
                        struct arena *to, struct bytes *ret_message);
 /* Clears the bits of all messages that are in the in-memory buffer (the tail), so that only the
  * other messages remain in `spans`. */
-void payloads_tail_lacks(struct payloads *payloads, const struct blocks_key *key,
-                         struct blocks_span *spans, size_t count);
+void payloads_tail_lacks(struct payloads *payloads, const struct blocks_stream_key *key,
+                         struct blocks_seq_mask *spans, size_t count);
 /* Flushes messages of `group` (0 means every group) from the in-memory buffer to block files.
  * Covers the committed messages that were added before put_bytes reached `upto`. This call blocks,
  * and returns the errors of blocks_append. */
@@ -163,7 +163,7 @@ struct payloads_run {
     struct payloads_edge *at;
     struct payloads_read *read; /* the caller's request; NULL if the read was cancelled */
     enum payloads_reach reach;
-    struct blocks_key key;
+    struct blocks_stream_key key;
     struct arena bytes;
     struct job job;
     bool working;
@@ -229,14 +229,14 @@ bool payloads_is_whole(struct payloads *payloads, raft_group_id group, bool or_h
 
 /* payloads_truncate.c */
 /* Truncates the block files as the "doubted" marker files require, then deletes the markers. Call
- * it before the node's threads start. Returns the errors of blocks_cut. */
+ * it before the node's threads start. Returns the errors of blocks_truncate. */
 ERR_CHECKED enum err payloads_cut(struct payloads *payloads, struct err_note *note);
 
 /* payloads_backup.c */
-/* Works like blocks_judge.next for the messages that running backups need. If `any` is set, merges
- * them with the messages already in *span. */
-bool payloads_exports_next(struct payloads *payloads, const struct blocks_key *key, uint64_t from,
-                           bool any, struct blocks_span *span);
+/* Works like blocks_liveness.next for the messages that running backups need. If `any` is set,
+ * merges them with the messages already in *span. */
+bool payloads_exports_next(struct payloads *payloads, const struct blocks_stream_key *key,
+                           uint64_t from, bool any, struct blocks_seq_mask *span);
 
 /* payloads_maintenance.c */
 void payloads_care_start(struct payloads *payloads);

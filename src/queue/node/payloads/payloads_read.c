@@ -131,7 +131,7 @@ static enum err note_removed(void *context, struct table_txn *txn)
 {
     struct payloads_run *run = context;
     struct payloads_rows rows;
-    struct blocks_span known = {0};
+    struct blocks_seq_mask known = {0};
     payloads_rows_init(&rows, txn, &run->key);
     for (uint32_t i = 0; i < run->count; i++) {
         struct payloads_item *item = &run->items[i];
@@ -302,7 +302,8 @@ static void read_stored(struct job *job)
     for (uint32_t i = 0; i < run->count; i++) {
         seqs[i] = run->items[i].seq;
     }
-    run->reader = (struct blocks_reader){.seqs = seqs, .count = run->count, .take = take_stored};
+    run->reader =
+        (struct blocks_reader){.seqs = seqs, .count = run->count, .on_message = take_stored};
     run->unheard = blocks_read(run->at->payloads->blocks, &run->key, &run->reader) != ERR_OK;
     run->reader.seqs = NULL;
 }

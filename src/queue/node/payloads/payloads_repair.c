@@ -36,7 +36,7 @@ struct payloads_mend {
     struct job job;
     struct loop_timer pause;
     uint64_t version; /* version of the payloads_doubt being handled; 0 if no repair is running */
-    struct blocks_key key; /* the current stream; key.stream is 0 before the first */
+    struct blocks_stream_key key; /* the current stream; key.stream is 0 before the first */
     uint64_t below; /* sequence numbers from here up are compared; 0 when the stream is finished */
     uint64_t width; /* sequence numbers in the next window */
     bool restored;  /* now checking the streams of a running restore */
@@ -49,7 +49,7 @@ struct payloads_mend {
     uint64_t lacking;
     bool unheard;
     size_t span_count; /* number of `spans`, which hold the missing messages */
-    struct blocks_span spans[WINDOW_SPANS];
+    struct blocks_seq_mask spans[WINDOW_SPANS];
     struct payloads_read read;
     struct payloads_item items[PAYLOADS_READ_MAX];
 };
@@ -121,7 +121,7 @@ bool payloads_is_whole(struct payloads *payloads, raft_group_id group, bool or_h
     const struct payloads_doubt *doubt = doubt_of(payloads, group);
     bool whole = payloads->loading != group &&
                  (doubt == NULL || (or_hopeless && doubt->hopeless)) &&
-                 blocks_stats(payloads->blocks).doubts == payloads->blocks_doubts;
+                 blocks_stats(payloads->blocks).suspicions == payloads->blocks_doubts;
     mutex_unlock(&payloads->lock);
     return whole;
 }
@@ -130,12 +130,12 @@ bool payloads_is_whole(struct payloads *payloads, raft_group_id group, bool or_h
  * rare enough that checking every replica is acceptable. */
 static void look_for_damage(struct payloads *payloads)
 {
-    uint64_t doubts = blocks_stats(payloads->blocks).doubts;
+    uint64_t doubts = blocks_stats(payloads->blocks).suspicions;
     if (doubts == payloads->blocks_doubts) {
         return;
     }
     size_t count = 0;
-    struct blocks_key *keys = blocks_keys(payloads->blocks, &count);
+    struct blocks_stream_key *keys = blocks_list_streams(payloads->blocks, &count);
     for (size_t i = 0; i < count; i++) {
         payloads_compare(payloads, keys[i].group);
     }
@@ -154,7 +154,7 @@ static enum err list_window(struct payloads_mend *mend, struct table_txn *txn,
 {
     mend->span_count = 0;
     for (uint64_t from = low; from < mend->below;) {
-        struct blocks_span span;
+        struct blocks_seq_mask span;
         enum err err = stream_live(txn, stream, from, &span.first, &span.mask);
         if (err != ERR_OK || span.first >= mend->below) {
             return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -185,7 +185,7 @@ static enum err compare_window(struct payloads_mend *mend, struct table_txn *txn
     mend->below = low > stream->first ? low : 0;
     payloads_tail_lacks(mend->payloads, &mend->key, mend->spans, listed);
     if (err == ERR_OK) {
-        err = blocks_lacks(mend->payloads->blocks, &mend->key, mend->spans, listed);
+        err = blocks_find_missing(mend->payloads->blocks, &mend->key, mend->spans, listed);
     }
     for (size_t i = 0; i < listed && err == ERR_OK; i++) {
         if (mend->spans[i].mask != 0) {
@@ -362,7 +362,7 @@ static bool mend_begin(struct payloads_mend *mend)
         const struct payloads_doubt *doubt = CONTAINER_OF(link, struct payloads_doubt, link);
         if (doubt->due <= now) {
             mend->version = doubt->version;
-            mend->key = (struct blocks_key){.group = doubt->group};
+            mend->key = (struct blocks_stream_key){.group = doubt->group};
             list_move_back(&payloads->doubts, link);
             break;
         }

@@ -14,10 +14,11 @@ static uint64_t mask_above(uint64_t last, uint64_t first)
     return last - first < BLOCKS_SPAN - 1 ? UINT64_MAX << (last - first + 1) : 0;
 }
 
-static bool rows_next(struct blocks_judge *judge, uint64_t from, struct blocks_span *ret_span)
+static bool rows_next(struct blocks_liveness *judge, uint64_t from,
+                      struct blocks_seq_mask *ret_span)
 {
     struct payloads_rows *rows = CONTAINER_OF(judge, struct payloads_rows, judge);
-    struct blocks_span span = {from, UINT64_MAX};
+    struct blocks_seq_mask span = {from, UINT64_MAX};
     if (rows->fate == PAYLOADS_THERE && from <= rows->stream.last) {
         enum err err = stream_live(rows->txn, &rows->stream, from, &span.first, &span.mask);
         if (err != ERR_OK) {
@@ -57,7 +58,7 @@ enum err payloads_rows_any(struct table_txn *txn)
 }
 
 /* Returns ERR_OK if a running restore has created the stream `key`, and ERR_NOT_FOUND if not. */
-static enum err find_restored(struct table_txn *txn, const struct blocks_key *key)
+static enum err find_restored(struct table_txn *txn, const struct blocks_stream_key *key)
 {
     struct stream stream;
     TRY(payloads_rows_filling(txn));
@@ -68,7 +69,7 @@ static enum err find_restored(struct table_txn *txn, const struct blocks_key *ke
 }
 
 void payloads_rows_init(struct payloads_rows *rows, struct table_txn *txn,
-                        const struct blocks_key *key)
+                        const struct blocks_stream_key *key)
 {
     uint64_t applied = 0;
     *rows = (struct payloads_rows){
@@ -90,12 +91,13 @@ void payloads_rows_mind_backups(struct payloads_rows *rows, struct payloads *pay
     rows->backups = payloads->export_count > 0 ? payloads : NULL;
 }
 
-bool payloads_rows_want(struct payloads_rows *rows, struct blocks_span *known, uint64_t seq)
+bool payloads_rows_want(struct payloads_rows *rows, struct blocks_seq_mask *known, uint64_t seq)
 {
     if (known->first == 0 || seq < known->first || seq - known->first >= BLOCKS_SPAN) {
-        struct blocks_span next;
+        struct blocks_seq_mask next;
         known->first = seq;
-        known->mask = rows->judge.next(&rows->judge, seq, &next) ? blocks_span_at(next, seq) : 0;
+        known->mask =
+            rows->judge.next(&rows->judge, seq, &next) ? blocks_seq_mask_at(next, seq) : 0;
     }
-    return (blocks_span_at(*known, seq) & 1) != 0;
+    return (blocks_seq_mask_at(*known, seq) & 1) != 0;
 }

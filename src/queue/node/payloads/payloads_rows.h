@@ -17,12 +17,12 @@ enum payloads_fate {
 };
 
 struct payloads_rows {
-    struct blocks_judge judge;
+    struct blocks_liveness judge;
     struct table_txn *txn;
     enum payloads_fate fate;
     struct stream stream;     /* valid only if `status` is PAYLOADS_THERE */
     struct payloads *backups; /* NULL if no running backup needs to be considered */
-    struct blocks_key key;
+    struct blocks_stream_key key;
 };
 
 /* Returns ERR_OK if a restore is filling the group's inactive set of tables (see table_turn), and
@@ -34,12 +34,12 @@ ERR_CHECKED enum err payloads_rows_any(struct table_txn *txn);
 /* Initializes `rows` for the stream `key`. `txn` must belong to the key's group, and is
  * borrowed. */
 void payloads_rows_init(struct payloads_rows *rows, struct table_txn *txn,
-                        const struct blocks_key *key);
+                        const struct blocks_stream_key *key);
 /* Also counts the messages that running backups have yet to read as needed. Call it after the
  * snapshot of the transaction was taken. */
 void payloads_rows_mind_backups(struct payloads_rows *rows, struct payloads *payloads);
 /* True if message `seq` is still needed. *known is a cache: zero it at first and keep it between
  * calls, so that ascending sequence numbers share one lookup. */
-bool payloads_rows_want(struct payloads_rows *rows, struct blocks_span *known, uint64_t seq);
+bool payloads_rows_want(struct payloads_rows *rows, struct blocks_seq_mask *known, uint64_t seq);
 
 #endif

@@ -22,7 +22,7 @@ struct kept {
 struct tail {
     struct map_node by_key;
     struct list link;
-    struct blocks_key key;
+    struct blocks_stream_key key;
     struct kept **kept; /* sorted by sequence number; valid from index `begin` up to `end` - 1 */
     size_t begin;
     size_t end;
@@ -39,7 +39,7 @@ static bool tail_is(const struct map_node *node, const void *key)
     return blocks_key_eq(&CONTAINER_OF_CONST(node, struct tail, by_key)->key, key);
 }
 
-static struct tail *tail_find(struct payloads *payloads, const struct blocks_key *key)
+static struct tail *tail_find(struct payloads *payloads, const struct blocks_stream_key *key)
 {
     if (payloads->last_tail == NULL || !blocks_key_eq(&payloads->last_tail->key, key)) {
         struct map_node *node = map_find(&payloads->tails, blocks_key_hash(key), tail_is, key);
@@ -88,7 +88,7 @@ static void tail_push(struct tail *tail, struct kept *kept)
 void payloads_put(struct payloads *payloads, raft_group_id group,
                   const struct apply_message *message)
 {
-    const struct blocks_key key = {group, message->stream, message->born};
+    const struct blocks_stream_key key = {group, message->stream, message->born};
     struct kept *kept = mem_resize(NULL, sizeof(*kept) + message->bytes.len);
     *kept = (struct kept){.seq = message->seq,
                           .transaction = store_write_number(payloads->store),
@@ -119,7 +119,7 @@ void payloads_put(struct payloads *payloads, raft_group_id group,
 
 /* ---- lookups --------------------------------------------------------------------------------- */
 
-bool payloads_tail_get(struct payloads *payloads, const struct blocks_key *key, uint64_t seq,
+bool payloads_tail_get(struct payloads *payloads, const struct blocks_stream_key *key, uint64_t seq,
                        struct arena *to, struct bytes *ret_message)
 {
     const struct tail *tail = tail_find(payloads, key);
@@ -137,8 +137,8 @@ bool payloads_tail_get(struct payloads *payloads, const struct blocks_key *key, 
     return true;
 }
 
-void payloads_tail_lacks(struct payloads *payloads, const struct blocks_key *key,
-                         struct blocks_span *spans, size_t count)
+void payloads_tail_lacks(struct payloads *payloads, const struct blocks_stream_key *key,
+                         struct blocks_seq_mask *spans, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         mutex_lock(&payloads->lock);
@@ -205,11 +205,12 @@ static bool remove_front(struct writing *w, struct tail *tail)
     return stays;
 }
 
-static enum err write_front(struct writing *w, const struct blocks_key *key, struct err_note *note)
+static enum err write_front(struct writing *w, const struct blocks_stream_key *key,
+                            struct err_note *note)
 {
     struct table_txn txn;
     struct payloads_rows rows;
-    struct blocks_span known = {0};
+    struct blocks_seq_mask known = {0};
     size_t live = 0;
     store_read_tables(w->payloads->writer_view, key->group, &txn);
     payloads_rows_init(&rows, &txn, key);

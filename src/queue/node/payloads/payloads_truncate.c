@@ -65,7 +65,7 @@ bool payloads_are_distrusted(struct payloads *payloads, raft_group_id group)
 
 struct cut {
     struct blocks *blocks;
-    const struct blocks_key *key;
+    const struct blocks_stream_key *key;
     raft_index sound;
     struct err_note *note;
 };
@@ -81,8 +81,9 @@ static enum err cut_shelf(void *context, struct table_txn *txn)
     if (err != ERR_OK || (is_sound && rows.fate != PAYLOADS_THERE && applied >= cut->key->born)) {
         return err;
     }
-    return blocks_cut(cut->blocks, cut->key,
-                      is_sound && rows.fate == PAYLOADS_THERE ? rows.stream.last : 0, cut->note);
+    return blocks_truncate(cut->blocks, cut->key,
+                           is_sound && rows.fate == PAYLOADS_THERE ? rows.stream.last : 0,
+                           cut->note);
 }
 
 /* Returns the Raft index stored in a marker file, up to which the state is correct. Returns 0
@@ -104,7 +105,7 @@ static enum err cut_group(struct payloads *payloads, raft_group_id group, struct
     struct disk *disk = disk_loop_base(payloads->disk);
     raft_index sound = group == 0 ? UINT64_MAX : sound_upto(disk, name);
     size_t count = 0;
-    struct blocks_key *keys = blocks_keys(payloads->blocks, &count);
+    struct blocks_stream_key *keys = blocks_list_streams(payloads->blocks, &count);
     enum err err = ERR_OK;
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         struct cut cut = {payloads->blocks, &keys[i], sound, note};

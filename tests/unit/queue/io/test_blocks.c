@@ -14,20 +14,20 @@ enum {
     TEXT_MAX = 200
 };
 
-static const struct blocks_key orders = {.group = 2, .stream = 7, .born = 11};
+static const struct blocks_stream_key orders = {.group = 2, .stream = 7, .born = 11};
 
 struct rig {
     struct mem_disk *disk;
     struct blocks *blocks;
-    struct blocks_judge judge;
+    struct blocks_liveness judge;
     struct blocks_reader reader;
-    const struct blocks_key *key;
+    const struct blocks_stream_key *key;
     bool dead[SEQS];
     bool found[SEQS];
 };
 
 /* Of a size of its own, now and then empty. */
-static struct bytes text_of(const struct blocks_key *key, uint64_t seq, uint8_t to[TEXT_MAX])
+static struct bytes text_of(const struct blocks_stream_key *key, uint64_t seq, uint8_t to[TEXT_MAX])
 {
     size_t len = seq % 17 == 0 ? 0 : 20 + seq * 37 % 100;
     for (size_t i = 0; i < len; i++) {
@@ -36,13 +36,14 @@ static struct bytes text_of(const struct blocks_key *key, uint64_t seq, uint8_t 
     return bytes_of(to, len);
 }
 
-static bool next_alive(struct blocks_judge *judge, uint64_t from, struct blocks_span *ret_span)
+static bool next_alive(struct blocks_liveness *judge, uint64_t from,
+                       struct blocks_seq_mask *ret_span)
 {
     const struct rig *rig = CONTAINER_OF(judge, struct rig, judge);
     while (from < SEQS && rig->dead[from]) {
         from++;
     }
-    *ret_span = (struct blocks_span){.first = from};
+    *ret_span = (struct blocks_seq_mask){.first = from};
     for (uint64_t i = 0; i < BLOCKS_SPAN && from + i < SEQS; i++) {
         ret_span->mask |= (uint64_t)!rig->dead[from + i] << i;
     }
@@ -61,7 +62,7 @@ static struct rig *rig_on(struct mem_disk *disk)
     struct rig *rig = mem_alloc(sizeof(*rig));
     rig->disk = disk;
     rig->key = &orders;
-    rig->judge = (struct blocks_judge){.next = next_alive, .whole = true};
+    rig->judge = (struct blocks_liveness){.next = next_alive, .is_complete = true};
     reopen(rig);
     return rig;
 }
@@ -73,7 +74,8 @@ static void rig_free(struct rig *rig)
     mem_free(rig);
 }
 
-static enum err try_append(struct rig *rig, enum blocks_age age, uint64_t first, uint64_t last)
+static enum err try_append(struct rig *rig, enum blocks_age_class age, uint64_t first,
+                           uint64_t last)
 {
     uint8_t(*texts)[TEXT_MAX] = mem_alloc_array(last - first + 1, TEXT_MAX);
     struct blocks_message *messages = mem_alloc_array(last - first + 1, sizeof(*messages));
@@ -117,8 +119,8 @@ static uint64_t present(struct rig *rig, uint64_t first, uint64_t last)
     rig->reader = (struct blocks_reader){seqs, last - first + 1, compare};
     assert_int_equal(blocks_read(rig->blocks, rig->key, &rig->reader), ERR_OK);
     for (uint64_t from = first; from <= last; from += BLOCKS_SPAN) {
-        struct blocks_span span = {from, UINT64_MAX};
-        assert_int_equal(blocks_lacks(rig->blocks, rig->key, &span, 1), ERR_OK);
+        struct blocks_seq_mask span = {from, UINT64_MAX};
+        assert_int_equal(blocks_find_missing(rig->blocks, rig->key, &span, 1), ERR_OK);
         for (uint64_t i = 0; i < BLOCKS_SPAN && from + i <= last; i++) {
             assert_int_equal(span.mask >> i & 1, !rig->found[from + i]);
             count += rig->found[from + i];
@@ -138,7 +140,7 @@ static void tidy(struct rig *rig)
 {
     int calls = 0;
     do {
-        assert_int_equal(blocks_tidy(rig->blocks, rig->key, &rig->judge, NULL), ERR_OK);
+        assert_int_equal(blocks_compact(rig->blocks, rig->key, &rig->judge, NULL), ERR_OK);
         assert_true(++calls < 100);
     } while (rig->judge.again);
 }
@@ -241,7 +243,7 @@ static void a_flipped_bit_costs_one_message_at_most(void **state)
 static void a_file_under_another_name_gives_nothing(void **state)
 {
     (void)state;
-    static const struct blocks_key others[] = {{3, 7, 11}, {2, 8, 11}, {2, 7, 12}};
+    static const struct blocks_stream_key others[] = {{3, 7, 11}, {2, 8, 11}, {2, 7, 12}};
     static const char *const names[] = {"3-7-b-9.blk", "2-8-b-9.blk", "2-7-c-9.blk"};
     struct rig *rig = rig_on(mem_disk_new(1));
     append(rig, 1, 220);
@@ -285,8 +287,8 @@ static void a_record_inside_of_a_torn_message_is_no_message(void **state)
 
 static void scrub_all(struct rig *rig)
 {
-    struct blocks_scrub scrub = {0};
-    while (!scrub.over) {
+    struct blocks_scrub_cursor scrub = {0};
+    while (!scrub.is_finished) {
         assert_int_equal(blocks_scrub(rig->blocks, rig->key, &scrub, 5000), ERR_OK);
     }
 }
@@ -304,14 +306,14 @@ static void the_scrubber_finds_damage_and_the_file_goes_once_it_is_mended(void *
     assert_true(mem_disk_forget(rig->disk, "2-7-b-3.blk"));
     scrub_all(rig);
     assert_int_equal(blocks_stats(rig->blocks).damaged_files, 3);
-    rig->judge.whole = false;
+    rig->judge.is_complete = false;
     tidy(rig);
     assert_int_equal(blocks_stats(rig->blocks).damaged_files, 3);
     assert_in_range(present(rig, 1, 1000), 700, 800);
     for (uint64_t seq = 1; seq <= 1000; seq++) {
         assert_true(rig->found[seq] || try_append(rig, BLOCKS_OLD, seq, seq) == ERR_OK);
     }
-    rig->judge.whole = true;
+    rig->judge.is_complete = true;
     tidy(rig);
     assert_int_equal(blocks_stats(rig->blocks).damaged_files, 0);
     mem_disk_crash(rig->disk, MEM_DISK_LOST);
@@ -329,7 +331,7 @@ static void files_go_whole_when_their_messages_have_gone(void **state)
     uint64_t written = blocks_stats(rig->blocks).written;
     for (uint64_t upto = 10; upto <= 3000; upto += 10) { /* a queue at work */
         remove_all_but_each(rig, upto, 0);
-        assert_int_equal(blocks_tidy(rig->blocks, rig->key, &rig->judge, NULL), ERR_OK);
+        assert_int_equal(blocks_compact(rig->blocks, rig->key, &rig->judge, NULL), ERR_OK);
     }
     assert_int_equal(blocks_stats(rig->blocks).written, written);
     assert_in_range(used(rig), written / 4, written / 4 + FILE_BYTES);
@@ -356,7 +358,7 @@ static void sparse_files_are_compacted_and_no_failure_of_that_loses_anything(voi
             mem_disk_fail(tried->disk, step % MEM_DISK_FAULTS, (int)step / MEM_DISK_FAULTS);
         }
         for (int i = 0;
-             i < 4 && blocks_tidy(tried->blocks, &orders, &tried->judge, NULL) == ERR_OK;) {
+             i < 4 && blocks_compact(tried->blocks, &orders, &tried->judge, NULL) == ERR_OK;) {
             i++;
         }
         mem_disk_fail(tried->disk, step % MEM_DISK_FAULTS, -1);
@@ -414,7 +416,7 @@ static void a_group_is_synced_and_forgotten_by_itself(void **state)
 {
     (void)state;
     struct rig *rig = rig_on(mem_disk_new(1));
-    struct blocks_key key = {.born = 1};
+    struct blocks_stream_key key = {.born = 1};
     rig->key = &key;
     for (key.stream = 1; key.stream <= 100; key.stream++) {
         key.group = 2 + key.stream % 2;
@@ -423,11 +425,11 @@ static void a_group_is_synced_and_forgotten_by_itself(void **state)
     assert_int_equal(blocks_sync(rig->blocks, 2, NULL), ERR_OK);
     assert_int_equal(blocks_sync(rig->blocks, 2, NULL), ERR_OK);
     assert_int_equal(blocks_stats(rig->blocks).syncs, 50);
-    blocks_forget_group(rig->blocks, 3);
-    key = (struct blocks_key){3, 1, 1};
+    blocks_discard_group(rig->blocks, 3);
+    key = (struct blocks_stream_key){3, 1, 1};
     assert_int_equal(present(rig, 1, 2), 0);
     append(rig, 3, 3); /* the replica is back before its files have gone */
-    while (blocks_sweep(rig->blocks)) {
+    while (blocks_delete_discarded(rig->blocks)) {
     }
     assert_int_equal(present(rig, 1, 3), 1);
     assert_non_null(mem_disk_name(rig->disk, 50));
@@ -443,7 +445,7 @@ static void nothing_above_a_cut_comes_back(void **state)
     sync_all(rig);
     assert_true(mem_disk_flip(rig->disk, "2-7-b-3.blk", 45, 1));
     reopen(rig);
-    assert_int_equal(blocks_cut(rig->blocks, &orders, 500, NULL), ERR_OK);
+    assert_int_equal(blocks_truncate(rig->blocks, &orders, 500, NULL), ERR_OK);
     sync_all(rig);
     mem_disk_crash(rig->disk, MEM_DISK_LOST);
     reopen(rig);
@@ -455,7 +457,7 @@ static void nothing_above_a_cut_comes_back(void **state)
 static void a_record_by_itself_is_bound_to_its_stream(void **state)
 {
     (void)state;
-    const struct blocks_key reborn = {2, 7, 12};
+    const struct blocks_stream_key reborn = {2, 7, 12};
     struct blocks_message message = {5, BYTES_LITERAL("five")};
     struct buf record;
     buf_init(&record, 100);
@@ -491,7 +493,7 @@ static void random_stories_lose_nothing_that_was_synced(void **state)
                     rig->dead[at + i] |= at + i <= synced && rnd_below(&rnd, 10) > 0;
                 }
             } else if (what < 8) {
-                assert_int_equal(blocks_tidy(rig->blocks, &orders, &rig->judge, NULL), ERR_OK);
+                assert_int_equal(blocks_compact(rig->blocks, &orders, &rig->judge, NULL), ERR_OK);
             } else if (what < 9) {
                 sync_all(rig);
                 synced = last;
