@@ -30,7 +30,8 @@ struct delivery {
     size_t first;                /* index in broker.matched of its first plain interest */
     size_t queues;               /* index of its first interest with a queue group */
     size_t end;
-    uint64_t not_to; /* the no-echo tag that arrived with the message; see struct broker_aim */
+    /* the no-echo tag that arrived with the message; see struct broker_recipients */
+    uint64_t no_echo_tag;
 };
 
 /* ---- opening and closing --------------------------------------------------------------------- */
@@ -40,7 +41,7 @@ static void add_broker_metrics(struct broker *broker, struct metrics_set *set)
     const enum metric_id ids[] = {METRIC_BROKER_FILTERS, METRIC_BROKER_PASSED,
                                   METRIC_BROKER_DROPPED};
 
-    const void *const metrics[] = {&broker->filters, &broker->passed, &broker->dropped};
+    const void *const metrics[] = {&broker->filters, &broker->forwarded, &broker->dropped};
     (void)snprintf(broker->labels, sizeof(broker->labels), "edge=\"%u\"", broker->self.edge);
     for (size_t i = 0; i < COUNT_OF(ids); i++) {
         broker->entries[i] = metric_of(ids[i]);
@@ -84,7 +85,7 @@ void broker_close(struct node_edge *edge)
     for (size_t i = 0; i < COUNT_OF(broker->entries); i++) {
         list_remove(&broker->entries[i].link);
     }
-    loop_call_cancel(&broker->tell_watches);
+    loop_call_cancel(&broker->notify_watches);
     subject_tree_free(broker->tree);
     subject_tree_free(broker->watches);
     map_done(&broker->interests);
@@ -102,10 +103,10 @@ struct broker *broker_of(struct node_edge *edge)
 
 /* ---- the stack of matched interests ---------------------------------------------------------- */
 
-static int compare_queues(const void *a, const void *b)
+static int compare_queue_names(const void *a, const void *b)
 {
-    return bytes_cmp(broker_queue_of(*(struct broker_interest *const *)a),
-                     broker_queue_of(*(struct broker_interest *const *)b));
+    return bytes_cmp(broker_interest_queue(*(struct broker_interest *const *)a),
+                     broker_interest_queue(*(struct broker_interest *const *)b));
 }
 
 static inline struct delivery begin_delivery(struct broker *broker, struct broker_client *from,
@@ -126,7 +127,7 @@ static inline struct delivery begin_delivery(struct broker *broker, struct broke
         broker->matched[interest->queue_len == 0 ? plain++ : --queues] = interest;
     }
     if (end - queues > 1) {
-        qsort(broker->matched + queues, end - queues, sizeof(void *), compare_queues);
+        qsort(broker->matched + queues, end - queues, sizeof(void *), compare_queue_names);
     }
     const struct delivery delivery = {msg, from, broker->publisher, first, queues, end, 0};
     broker->matched_count = end;
@@ -148,27 +149,27 @@ static inline void end_delivery(struct broker *broker, const struct delivery *de
 
 /* ---- subscriptions of this edge -------------------------------------------------------------- */
 
-static inline bool offer(struct broker_sub *sub, const struct delivery *delivery)
+static inline bool offer_to_sub(struct broker_sub *sub, const struct delivery *delivery)
 {
     if (delivery->from == NULL || delivery->from->is_answering
             ? sub->local
             : sub->client == delivery->from && sub->client->no_echo) {
         return false;
     }
-    bool is_echo = delivery->not_to != 0 && sub->client->tag == delivery->not_to;
+    bool is_echo = delivery->no_echo_tag != 0 && sub->client->tag == delivery->no_echo_tag;
     return !is_echo && sub->deliver(sub, delivery->msg);
 }
 
-static inline bool offer_to_all(struct broker *broker, const struct delivery *delivery)
+static inline bool deliver_to_plain_subs(struct broker *broker, const struct delivery *delivery)
 {
     bool taken = false;
-    struct broker_cursor cursor = {.outer = broker->cursor};
+    struct broker_sub_cursor cursor = {.outer = broker->cursor};
     broker->cursor = &cursor;
     for (size_t i = delivery->first; i < delivery->queues; i++) {
         struct list *subs = &broker->matched[i]->subs;
         for (struct list *link = subs->next; link != subs; link = cursor.next) {
             cursor.next = link->next;
-            taken |= offer(CONTAINER_OF(link, struct broker_sub, link), delivery);
+            taken |= offer_to_sub(CONTAINER_OF(link, struct broker_sub, link), delivery);
         }
     }
     broker->cursor = cursor.outer;
@@ -177,12 +178,12 @@ static inline bool offer_to_all(struct broker *broker, const struct delivery *de
 
 /* Offers the message to the group's members on this edge in round-robin order. True if a member
  * accepts it. */
-static bool offer_to_one(struct broker_interest *interest, const struct delivery *delivery)
+static bool offer_to_local_member(struct broker_interest *interest, const struct delivery *delivery)
 {
     for (uint32_t left = interest->sub_count; left > 0 && interest->sub_count > 0; left--) {
         struct list *link = list_pop_front(&interest->subs);
         list_push_back(&interest->subs, link);
-        if (offer(CONTAINER_OF(link, struct broker_sub, link), delivery)) {
+        if (offer_to_sub(CONTAINER_OF(link, struct broker_sub, link), delivery)) {
             return true;
         }
     }
@@ -192,10 +193,10 @@ static bool offer_to_one(struct broker_interest *interest, const struct delivery
 /* ---- queue groups ---------------------------------------------------------------------------- */
 
 /* Returns the stack index just past the queue group that starts at index `first`. */
-static size_t end_of_group(const struct broker *broker, size_t first, size_t end)
+static size_t end_of_queue_group(const struct broker *broker, size_t first, size_t end)
 {
     size_t at = first + 1;
-    while (at < end && compare_queues(&broker->matched[first], &broker->matched[at]) == 0) {
+    while (at < end && compare_queue_names(&broker->matched[first], &broker->matched[at]) == 0) {
         at++;
     }
     return at;
@@ -203,44 +204,46 @@ static size_t end_of_group(const struct broker *broker, size_t first, size_t end
 
 /* Returns the edge that owns `remote`, to which a message is about to be sent. Pauses the publisher
  * if that edge has asked for backpressure. */
-static inline struct broker_peer *heed_claim(struct broker *broker,
-                                             const struct broker_claim *claim)
+static inline struct broker_peer *
+peer_with_backpressure(struct broker *broker, const struct broker_remote_interest *remote)
 {
-    if (claim->hold == claim->peer->hold) {
-        broker_hold_here(broker, &claim->peer->gate);
+    if (remote->hold == remote->peer->hold) {
+        broker_pause_local_publisher(broker, &remote->peer->gate);
     }
-    return claim->peer;
+    return remote->peer;
 }
 
 /* Returns the remote interest that contains member number `member`, counting only members on other
  * edges. Returns NULL if there are not that many members. */
-static const struct broker_claim *claim_of_member(const struct broker_interest *interest,
-                                                  uint64_t member)
+static const struct broker_remote_interest *
+find_remote_member(const struct broker_interest *interest, uint64_t member)
 {
-    LIST_FOREACH_ENTRY (const struct broker_claim, claim, &interest->claims, of_interest) {
-        if (member < claim->count) {
-            return claim;
+    LIST_FOREACH_ENTRY (const struct broker_remote_interest, remote, &interest->remotes,
+                        of_interest) {
+        if (member < remote->count) {
+            return remote;
         }
-        member -= claim->count;
+        member -= remote->count;
     }
     return NULL;
 }
 
 /* The members of a queue group that are candidates for a message. */
-struct members {
+struct queue_group_range {
     size_t first; /* start of the group's range in broker.matched */
     size_t end;
     bool here_only;
 };
 
-static uint64_t weight_in(const struct members *members, const struct broker_interest *interest)
+static uint64_t count_candidate_members(const struct queue_group_range *members,
+                                        const struct broker_interest *interest)
 {
     return members->here_only ? interest->sub_count : interest->weight;
 }
 
 /* Returns the publisher's tag if it has no_echo set, else 0. The tag is needed because a queue
  * group message can return to this edge when members elsewhere decline it. */
-static uint64_t tag_against_echo(struct broker *broker, struct broker_client *from)
+static uint64_t no_echo_tag(struct broker *broker, struct broker_client *from)
 {
     if (from == NULL || !from->no_echo) {
         return 0;
@@ -253,34 +256,36 @@ static uint64_t tag_against_echo(struct broker *broker, struct broker_client *fr
 
 /* Offers the message to a random member of the queue group; members on all edges are equally
  * likely. If the members on this edge decline, any other member is tried. */
-static bool offer_to_group(struct broker *broker, const struct delivery *delivery,
-                           struct members members)
+static bool deliver_to_queue_group(struct broker *broker, const struct delivery *delivery,
+                                   struct queue_group_range members)
 {
     uint64_t total = 0;
     for (size_t i = members.first; i < members.end; i++) {
-        total += weight_in(&members, broker->matched[i]);
+        total += count_candidate_members(&members, broker->matched[i]);
     }
     if (total == 0) {
         return false;
     }
     uint64_t member = total > 1 ? rnd_below(loop_rnd(broker->loop), total) : 0;
     size_t at = members.first;
-    while (member >= weight_in(&members, broker->matched[at])) {
-        member -= weight_in(&members, broker->matched[at++]);
+    while (member >= count_candidate_members(&members, broker->matched[at])) {
+        member -= count_candidate_members(&members, broker->matched[at++]);
     }
     for (size_t left = members.end - members.first; left > 0; left--) {
         struct broker_interest *interest = broker->matched[at];
         bool is_here = member < interest->sub_count;
         member = is_here ? 0 : member - interest->sub_count;
-        if (is_here && offer_to_one(interest, delivery)) {
+        if (is_here && offer_to_local_member(interest, delivery)) {
             return true;
         }
-        const struct broker_claim *claim =
-            members.here_only ? NULL : claim_of_member(interest, member);
-        if (claim != NULL) {
-            const struct broker_aim aim = {.queue = broker_queue_of(interest),
-                                           .not_to = tag_against_echo(broker, delivery->from)};
-            broker_pass(broker, heed_claim(broker, claim), delivery->msg, aim);
+        const struct broker_remote_interest *remote =
+            members.here_only ? NULL : find_remote_member(interest, member);
+        if (remote != NULL) {
+            const struct broker_recipients recipients = {.queue = broker_interest_queue(interest),
+                                                         .no_echo_tag =
+                                                             no_echo_tag(broker, delivery->from)};
+            broker_forward(broker, peer_with_backpressure(broker, remote), delivery->msg,
+                           recipients);
             return true;
         }
         member = 0;
@@ -291,7 +296,7 @@ static bool offer_to_group(struct broker *broker, const struct delivery *deliver
 
 /* Returns the offset of `edge` in the trail of missed edges, or the trail's length if it is
  * absent. */
-static size_t place_in_trail(struct bytes trail, struct lanes_at edge)
+static size_t find_edge_in_trail(struct bytes trail, struct lanes_at edge)
 {
     size_t at = 0;
     while (at < trail.len && (trail.data[at] != edge.node || trail.data[at + 1] != edge.edge)) {
@@ -303,21 +308,21 @@ static size_t place_in_trail(struct bytes trail, struct lanes_at edge)
 /* Picks a random member among the edges that have failed to deliver the message least often, so
  * that every edge is tried before any is retried. Returns NULL if all edges have reached
  * MISSES_MAX. */
-static const struct broker_claim *claim_after_miss(struct broker *broker, struct members members,
-                                                   struct bytes trail)
+static const struct broker_remote_interest *
+pick_retry_member(struct broker *broker, struct queue_group_range members, struct bytes trail)
 {
-    const struct broker_claim *chosen = NULL;
+    const struct broker_remote_interest *chosen = NULL;
     uint8_t fewest = MISSES_MAX - 1;
     uint64_t total = 0;
     for (size_t i = members.first; i < members.end; i++) {
-        LIST_FOREACH_ENTRY (const struct broker_claim, claim, &broker->matched[i]->claims,
-                            of_interest) {
-            size_t at = place_in_trail(trail, claim->peer->at);
+        LIST_FOREACH_ENTRY (const struct broker_remote_interest, remote,
+                            &broker->matched[i]->remotes, of_interest) {
+            size_t at = find_edge_in_trail(trail, remote->peer->at);
             uint8_t misses = at < trail.len ? trail.data[at + 2] : 0;
             if (misses <= fewest) {
-                total = (misses < fewest ? 0 : total) + claim->count;
+                total = (misses < fewest ? 0 : total) + remote->count;
                 fewest = misses;
-                chosen = rnd_below(loop_rnd(broker->loop), total) < claim->count ? claim : chosen;
+                chosen = rnd_below(loop_rnd(broker->loop), total) < remote->count ? remote : chosen;
             }
         }
     }
@@ -326,44 +331,48 @@ static const struct broker_claim *claim_after_miss(struct broker *broker, struct
 
 /* Forwards a queue group message that no member on this edge accepted. If members here declined it,
  * this edge is not tried again, since they would decline again. */
-static void pass_missed(struct broker *broker, const struct broker_msg *msg, struct members members,
-                        struct broker_aim aim)
+static void forward_undelivered(struct broker *broker, const struct broker_msg *msg,
+                                struct queue_group_range members,
+                                struct broker_recipients recipients)
 {
-    if (aim.trail.len % TRAIL_STEP != 0 || aim.trail.len + TRAIL_STEP > UINT16_MAX) {
+    if (recipients.trail.len % TRAIL_STEP != 0 || recipients.trail.len + TRAIL_STEP > UINT16_MAX) {
         return; /* malformed: no edge writes such a trail */
     }
-    const struct broker_claim *claim = claim_after_miss(broker, members, aim.trail);
-    if (claim == NULL) {
+    const struct broker_remote_interest *remote =
+        pick_retry_member(broker, members, recipients.trail);
+    if (remote == NULL) {
         return;
     }
     bool is_declined = false;
     for (size_t i = members.first; i < members.end; i++) {
         is_declined = is_declined || broker->matched[i]->sub_count > 0;
     }
-    size_t at = place_in_trail(aim.trail, broker->self);
-    uint8_t *trail = mem_alloc(aim.trail.len + TRAIL_STEP);
-    memcpy(trail, aim.trail.data, aim.trail.len);
+    size_t at = find_edge_in_trail(recipients.trail, broker->self);
+    uint8_t *trail = mem_alloc(recipients.trail.len + TRAIL_STEP);
+    memcpy(trail, recipients.trail.data, recipients.trail.len);
     trail[at] = (uint8_t)broker->self.node;
     trail[at + 1] = (uint8_t)broker->self.edge;
     trail[at + 2] = is_declined ? MISSES_MAX : (uint8_t)(trail[at + 2] + 1);
-    aim.trail = bytes_of(trail, at < aim.trail.len ? aim.trail.len : at + TRAIL_STEP);
-    broker_pass(broker, claim->peer, msg, aim);
+    recipients.trail =
+        bytes_of(trail, at < recipients.trail.len ? recipients.trail.len : at + TRAIL_STEP);
+    broker_forward(broker, remote->peer, msg, recipients);
     mem_free(trail);
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-static inline bool pass_to_all(struct broker *broker, const struct delivery *delivery)
+static inline bool forward_to_interested_peers(struct broker *broker,
+                                               const struct delivery *delivery)
 {
     bool passed = false;
     broker->stamp++;
     for (size_t i = delivery->first; i < delivery->queues; i++) {
-        LIST_FOREACH (link, &broker->matched[i]->claims) {
-            struct broker_peer *peer =
-                heed_claim(broker, CONTAINER_OF(link, struct broker_claim, of_interest));
+        LIST_FOREACH (link, &broker->matched[i]->remotes) {
+            struct broker_peer *peer = peer_with_backpressure(
+                broker, CONTAINER_OF(link, struct broker_remote_interest, of_interest));
             if (peer->stamp != broker->stamp) {
                 peer->stamp = broker->stamp;
-                broker_pass(broker, peer, delivery->msg, (struct broker_aim){0});
+                broker_forward(broker, peer, delivery->msg, (struct broker_recipients){0});
                 passed = true;
             }
         }
@@ -374,38 +383,40 @@ static inline bool pass_to_all(struct broker *broker, const struct delivery *del
 bool broker_publish(struct broker *broker, struct broker_client *from, const struct broker_msg *msg)
 {
     const struct delivery delivery = begin_delivery(broker, from, msg);
-    bool taken = pass_to_all(broker, &delivery);
-    taken |= offer_to_all(broker, &delivery);
+    bool taken = forward_to_interested_peers(broker, &delivery);
+    taken |= deliver_to_plain_subs(broker, &delivery);
     for (size_t first = delivery.queues, end = 0; first < delivery.end; first = end) {
-        end = end_of_group(broker, first, delivery.end);
-        taken |= offer_to_group(broker, &delivery, (struct members){.first = first, .end = end});
+        end = end_of_queue_group(broker, first, delivery.end);
+        taken |= deliver_to_queue_group(broker, &delivery,
+                                        (struct queue_group_range){.first = first, .end = end});
     }
     end_delivery(broker, &delivery);
     return taken;
 }
 
-bool broker_publisher_may(struct broker *broker, struct bytes subject)
+bool broker_publisher_is_allowed(struct broker *broker, struct bytes subject)
 {
     struct broker_client *client = broker->publisher;
     CHECK(client != NULL);
     return client->may_publish == NULL || client->may_publish(client, subject);
 }
 
-void broker_arrived(struct broker *broker, const struct broker_msg *msg, struct broker_aim aim)
+void broker_deliver_forwarded(struct broker *broker, const struct broker_msg *msg,
+                              struct broker_recipients recipients)
 {
-    struct bytes queue = aim.queue;
+    struct bytes queue = recipients.queue;
     struct delivery delivery = begin_delivery(broker, NULL, msg);
-    delivery.not_to = aim.not_to;
+    delivery.no_echo_tag = recipients.no_echo_tag;
     if (queue.len == 0) {
-        (void)offer_to_all(broker, &delivery);
+        (void)deliver_to_plain_subs(broker, &delivery);
     }
     for (size_t first = delivery.queues, end = 0; queue.len > 0 && first < delivery.end;
          first = end) {
-        end = end_of_group(broker, first, delivery.end);
-        const struct members here = {first, end, true};
-        if (bytes_eq(broker_queue_of(broker->matched[first]), queue) &&
-            !offer_to_group(broker, &delivery, here)) {
-            pass_missed(broker, msg, here, aim);
+        end = end_of_queue_group(broker, first, delivery.end);
+        const struct queue_group_range here = {first, end, true};
+        if (bytes_eq(broker_interest_queue(broker->matched[first]), queue) &&
+            !deliver_to_queue_group(broker, &delivery, here)) {
+            forward_undelivered(broker, msg, here, recipients);
         }
     }
     end_delivery(broker, &delivery);
@@ -422,8 +433,8 @@ static struct broker_sub *sub_of_client(const struct broker_interest *interest,
     return NULL;
 }
 
-void broker_tell(struct broker *broker, const struct broker_client *client,
-                 const struct broker_msg *msg)
+void broker_deliver_to_client(struct broker *broker, const struct broker_client *client,
+                              const struct broker_msg *msg)
 {
     const struct delivery delivery = begin_delivery(broker, NULL, msg);
     for (size_t i = delivery.first; i < delivery.end; i++) {

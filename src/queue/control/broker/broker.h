@@ -62,25 +62,26 @@ struct broker_client {
     /* Called after broker_must_wait returned true, when the client should call it again. Never
      * called from inside a broker function. */
     void (*resume)(struct broker_client *client);
-    /* Permission check used by broker_publisher_may. NULL allows publishing to any subject. */
+    /* Permission check used by broker_publisher_is_allowed. NULL allows publishing to any
+     * subject. */
     bool (*may_publish)(struct broker_client *client, struct bytes subject);
     bool no_echo;      /* the client's subscriptions do not receive its own messages */
     bool is_answering; /* its messages count as replies, which local subscriptions do not receive */
     /* The remaining fields are private to the broker. */
     bool may_wait;
     bool is_held;
-    bool has_passed;
+    bool has_forwarded;
     uint64_t change;
     /* identifies the client as publisher if a message returns to this edge; 0 until first needed */
     uint64_t tag;
     const struct broker_peer *full;
-    uint64_t cause;     /* from the latest broker_note_cause */
+    uint64_t cause;     /* from the latest broker_set_barrier_cause */
     clk_ns cause_until; /* when `cause` expires */
     struct list link;
 };
 
 /* The slow path of broker_must_wait. */
-bool broker_wait(struct broker *broker, struct broker_client *client);
+bool broker_check_wait(struct broker *broker, struct broker_client *client);
 
 /* True if the caller must stop reading from the client until resume() is called. Call it before
  * each publish and before replying to a PING. A client must wait while other edges have not
@@ -88,7 +89,7 @@ bool broker_wait(struct broker *broker, struct broker_client *client);
  * published to is full, or while a slow subscriber holds it back. */
 static inline bool broker_must_wait(struct broker *broker, struct broker_client *client)
 {
-    return client->may_wait && broker_wait(broker, client);
+    return client->may_wait && broker_check_wait(broker, client);
 }
 
 /* Makes the client also wait until everything it has published has arrived. Call it on a PING,
@@ -96,46 +97,48 @@ static inline bool broker_must_wait(struct broker *broker, struct broker_client 
 void broker_flush(struct broker *broker, struct broker_client *client);
 /* Detaches the client, so that resume() is no longer called. Call it after the client's
  * subscriptions have ended and before the client is freed. */
-void broker_leave(struct broker_client *client);
+void broker_detach_client(struct broker_client *client);
 
 /* True if the publisher of the current message is also allowed to publish to `subject`. Call it
  * only inside deliver() of a local subscription. */
-bool broker_publisher_may(struct broker *broker, struct bytes subject);
+bool broker_publisher_is_allowed(struct broker *broker, struct bytes subject);
 
 /* The set of publishers that a slow subscriber has paused (backpressure). */
-struct broker_gate {
+struct broker_pause_gate {
     struct list held; /* private to the broker */
 };
 
 /* Pauses the publisher of the current message until `gate` is released. If the publisher is on
  * another edge, all clients there that publish to the matching filter are paused. Call it only
  * inside deliver(). */
-void broker_hold(struct broker *broker, struct broker_gate *gate);
+void broker_pause_publisher(struct broker *broker, struct broker_pause_gate *gate);
 /* Resumes the publishers that wait at `gate`. Must also be called before the gate is freed. */
-void broker_release(struct broker *broker, struct broker_gate *gate);
+void broker_resume_publishers(struct broker *broker, struct broker_pause_gate *gate);
 
 /* ---- barriers (ADR 0097) --------------------------------------------------------------------- */
 
 /* A frontend that responds to a request before it publishes the messages that the request
  * causes. */
-struct broker_source {
+struct broker_barrier_source {
     /* Returns a gate that the source releases when the messages for `subject` that follow from
      * `cause` have arrived, and at `until` at the latest. Returns NULL if there is no wait. */
-    struct broker_gate *(*begin_barrier)(struct broker_source *source, uint64_t cause,
-                                         struct bytes subject, clk_ns until);
+    struct broker_pause_gate *(*begin_barrier)(struct broker_barrier_source *source, uint64_t cause,
+                                               struct bytes subject, clk_ns until);
 };
 
 /* Sets the edge's only source, or removes it if `source` is NULL. */
-void broker_set_source(struct broker *broker, struct broker_source *source);
+void broker_set_barrier_source(struct broker *broker, struct broker_barrier_source *source);
 /* Notes that the current message may make the source publish messages later. `cause` has a meaning
  * only for the source, and replaces the publisher's earlier cause. Call it only inside deliver() of
  * a local subscription. */
-void broker_note_cause(struct broker *broker, uint64_t cause);
+void broker_set_barrier_cause(struct broker *broker, uint64_t cause);
 /* True if the client has a cause that has not expired. */
-bool broker_has_cause(const struct broker *broker, const struct broker_client *client);
+bool broker_has_barrier_cause(const struct broker *broker, const struct broker_client *client);
 /* Makes the client wait for the messages to `subject` that follow from its cause. Call it only if
- * broker_has_cause is true and broker_must_wait is false. Returns false if there is no wait. */
-bool broker_barrier(struct broker *broker, struct broker_client *client, struct bytes subject);
+ * broker_has_barrier_cause is true and broker_must_wait is false. Returns false if there is no
+ * wait. */
+bool broker_wait_at_barrier(struct broker *broker, struct broker_client *client,
+                            struct bytes subject);
 
 /* ---- subscriptions --------------------------------------------------------------------------- */
 
@@ -173,8 +176,8 @@ bool broker_publish(struct broker *broker, struct broker_client *from,
                     const struct broker_msg *msg);
 /* Delivers `msg` to just one of the client's own subscriptions. Used for the "no responders"
  * status. */
-void broker_tell(struct broker *broker, const struct broker_client *client,
-                 const struct broker_msg *msg);
+void broker_deliver_to_client(struct broker *broker, const struct broker_client *client,
+                              const struct broker_msg *msg);
 
 /* ---- interest -------------------------------------------------------------------------------- */
 
@@ -182,10 +185,10 @@ void broker_tell(struct broker *broker, const struct broker_client *client,
  * `queue` is not empty, only members of that queue group count. */
 bool broker_has_interest(struct broker *broker, struct bytes subject, struct bytes queue);
 
-struct broker_watch {
+struct broker_interest_watch {
     /* Called when the result of broker_has_interest for the watched subject may have changed, for
      * any queue group. Runs at the end of the event loop turn, never inside a broker function. */
-    void (*changed)(struct broker_watch *watch);
+    void (*changed)(struct broker_interest_watch *watch);
     /* The remaining fields are private to the broker. */
     struct subject_entry entry;
     struct list due;
@@ -193,22 +196,23 @@ struct broker_watch {
 
 /* Starts watching for changes of interest in `subject`, which must have no wildcards
  * (subject_is_literal). The subject is copied. */
-void broker_watch_add(struct broker *broker, struct broker_watch *watch, struct bytes subject);
+void broker_watch_add(struct broker *broker, struct broker_interest_watch *watch,
+                      struct bytes subject);
 /* Stops the watch. Does nothing if the watch was not added. */
-void broker_watch_remove(struct broker *broker, struct broker_watch *watch);
+void broker_watch_remove(struct broker *broker, struct broker_interest_watch *watch);
 
 /* ---- other nodes ----------------------------------------------------------------------------- */
 
-enum broker_reach {
+enum broker_node_link {
     BROKER_UNKNOWN, /* this edge has not been connected to the node yet */
     BROKER_CONNECTED,
     BROKER_LOST
 };
 
 /* Returns whether this edge exchanges messages with another node. This needs no quorum. */
-enum broker_reach broker_reach_of(struct broker *broker, uint32_t node);
-/* Sets the one function that is called when a result of broker_reach_of may have changed. The
- * function must not call the broker. NULL removes it. */
-void broker_on_reach(struct broker *broker, void (*changed)(void *self), void *self);
+enum broker_node_link broker_node_link_state(struct broker *broker, uint32_t node);
+/* Sets the one function that is called when a result of broker_node_link_state may have changed.
+ * The function must not call the broker. NULL removes it. */
+void broker_watch_node_links(struct broker *broker, void (*changed)(void *self), void *self);
 
 #endif

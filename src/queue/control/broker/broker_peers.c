@@ -11,7 +11,8 @@
  *   MARK      change u64           Requests a confirmation.
  *   SEEN      change u64           Confirms a MARK.
  *   MESSAGE   lengths: u16 of queue, subject, shown and reply, u32 of headers and data, u16 of the
- *             trail (struct broker_aim); then these seven fields; with a queue also not_to u64
+ *             trail (struct broker_recipients); then these seven fields; with a queue also not_to
+ *             u64
  *   HOLD      length u16, subject  A subscriber is falling behind on this subject. Clients that
  *                                  publish to any matching interest of the sender must wait.
  *   GO                             Ends the wait, as does HELLO. A subscriber that is still
@@ -30,7 +31,7 @@
 #include "mem/mem.h"
 #include "node/node.h"
 
-enum record {
+enum record_type {
     RECORD_HELLO = 1,
     RECORD_INTEREST,
     RECORD_WHOLE,
@@ -57,10 +58,10 @@ enum {
     BACKLOG_MAX = 128 * 1024 * 1024 /* above this, the queue is discarded and HELLO is sent again */
 };
 
-#define PATIENCE   CLK_S(1)
-#define CAUSE_TIME CLK_S(2) /* all barriers of a client end this long after its latest cause */
+#define CONFIRM_TIMEOUT CLK_S(1)
+#define CAUSE_TIME      CLK_S(2) /* all barriers of a client end this long after its latest cause */
 
-struct late_batch {
+struct queued_batch {
     struct list link;
     size_t len;
     uint8_t data[];
@@ -68,60 +69,62 @@ struct late_batch {
 
 /* ---- clients that wait ----------------------------------------------------------------------- */
 
-static void on_wake(struct loop_call *call);
+static void resume_ready_clients(struct loop_call *call);
 
 static void wake_clients(struct broker *broker)
 {
     if (!list_empty(&broker->waiting)) {
-        loop_defer(broker->loop, &broker->wake, on_wake);
+        loop_defer(broker->loop, &broker->wake, resume_ready_clients);
     }
 }
 
-static void on_patience_over(struct loop_timer *timer)
+static void on_confirm_timeout(struct loop_timer *timer)
 {
-    wake_clients(CONTAINER_OF(timer, struct broker, patience));
+    wake_clients(CONTAINER_OF(timer, struct broker, confirm_timer));
 }
 
 /* Returns the latest change number that all responsive edges have confirmed. */
-static uint64_t settled_change(struct broker *broker)
+static uint64_t last_confirmed_change(struct broker *broker)
 {
     uint64_t settled = broker->change;
     clk_ns now = loop_now(broker->loop);
-    clk_ns first_asked = now;
+    clk_ns first_marked = now;
     LIST_FOREACH_ENTRY (const struct broker_peer, peer, &broker->peers, link) {
-        clk_ns asked_at = peer->seen < peer->marked ? peer->asked_at : now;
-        if (peer->is_heard && peer->seen < broker->change && now - asked_at < PATIENCE) {
+        clk_ns marked_at = peer->seen < peer->marked ? peer->marked_at : now;
+        if (peer->is_connected && peer->seen < broker->change &&
+            now - marked_at < CONFIRM_TIMEOUT) {
             settled = peer->seen < settled ? peer->seen : settled;
-            first_asked = asked_at < first_asked ? asked_at : first_asked;
+            first_marked = marked_at < first_marked ? marked_at : first_marked;
         }
     }
     if (settled < broker->change) {
-        loop_timer_set(broker->loop, &broker->patience, first_asked + PATIENCE, on_patience_over);
+        loop_timer_set(broker->loop, &broker->confirm_timer, first_marked + CONFIRM_TIMEOUT,
+                       on_confirm_timeout);
     }
     return settled;
 }
 
-static bool is_kept_waiting(const struct broker_client *client, uint64_t settled)
+static bool client_must_keep_waiting(const struct broker_client *client, uint64_t settled)
 {
     return client->change > settled ||
            (client->full != NULL && client->full->backlog_bytes > BACKLOG_WAIT / 2);
 }
 
-static void move_client(struct broker_client *client, struct list *to)
+static void move_client_to_list(struct broker_client *client, struct list *to)
 {
-    broker_leave(client);
+    broker_detach_client(client);
     list_push_back(to, &client->link);
 }
 
-static void on_wake(struct loop_call *call)
+static void resume_ready_clients(struct loop_call *call)
 {
     struct broker *broker = CONTAINER_OF(call, struct broker, wake);
-    uint64_t settled = settled_change(broker);
+    uint64_t settled = last_confirmed_change(broker);
     struct list ready;
     list_init(&ready);
     LIST_FOREACH_ENTRY_SAFE (struct broker_client, client, &broker->waiting, link) {
-        if (!is_kept_waiting(client, settled)) {
-            move_client(client, &ready);
+        if (!client_must_keep_waiting(client, settled)) {
+            move_client_to_list(client, &ready);
         }
     }
     LIST_DRAIN (struct broker_client, client, &ready, link) {
@@ -129,14 +132,14 @@ static void on_wake(struct loop_call *call)
     }
 }
 
-bool broker_wait(struct broker *broker, struct broker_client *client)
+bool broker_check_wait(struct broker *broker, struct broker_client *client)
 {
     CHECK(client->resume != NULL);
     if (client->is_held) {
         return true;
     }
-    if (is_kept_waiting(client, settled_change(broker))) {
-        move_client(client, &broker->waiting);
+    if (client_must_keep_waiting(client, last_confirmed_change(broker))) {
+        move_client_to_list(client, &broker->waiting);
         return true;
     }
     client->may_wait = false;
@@ -145,7 +148,7 @@ bool broker_wait(struct broker *broker, struct broker_client *client)
     return false;
 }
 
-void broker_leave(struct broker_client *client)
+void broker_detach_client(struct broker_client *client)
 {
     if (client->link.next != NULL) {
         list_remove(&client->link);
@@ -153,55 +156,57 @@ void broker_leave(struct broker_client *client)
     client->is_held = false;
 }
 
-static void hold_client(struct broker_client *client, struct broker_gate *gate)
+static void pause_client(struct broker_client *client, struct broker_pause_gate *gate)
 {
     if (gate->held.next == NULL) {
         list_init(&gate->held);
     }
-    move_client(client, &gate->held);
+    move_client_to_list(client, &gate->held);
     client->is_held = true;
     client->may_wait = true;
 }
 
-void broker_hold_here(struct broker *broker, struct broker_gate *gate)
+void broker_pause_local_publisher(struct broker *broker, struct broker_pause_gate *gate)
 {
     struct broker_client *client = broker->publisher;
     if (client != NULL && !client->is_held && client->resume != NULL) {
-        hold_client(client, gate);
+        pause_client(client, gate);
     }
 }
 
-void broker_set_source(struct broker *broker, struct broker_source *source)
+void broker_set_barrier_source(struct broker *broker, struct broker_barrier_source *source)
 {
     broker->source = source;
 }
 
-void broker_note_cause(struct broker *broker, uint64_t cause)
+void broker_set_barrier_cause(struct broker *broker, uint64_t cause)
 {
     CHECK(broker->publisher != NULL);
     broker->publisher->cause = cause;
     broker->publisher->cause_until = loop_now(broker->loop) + CAUSE_TIME;
 }
 
-bool broker_has_cause(const struct broker *broker, const struct broker_client *client)
+bool broker_has_barrier_cause(const struct broker *broker, const struct broker_client *client)
 {
     return broker->source != NULL && loop_now(broker->loop) < client->cause_until;
 }
 
-bool broker_barrier(struct broker *broker, struct broker_client *client, struct bytes subject)
+bool broker_wait_at_barrier(struct broker *broker, struct broker_client *client,
+                            struct bytes subject)
 {
-    struct broker_gate *gate =
+    struct broker_pause_gate *gate =
         broker->source->begin_barrier(broker->source, client->cause, subject, client->cause_until);
     if (gate != NULL) {
-        hold_client(client, gate);
+        pause_client(client, gate);
     }
     return gate != NULL;
 }
 
-static void open_gate(struct broker *broker, struct broker_gate *gate)
+static void release_paused_clients(struct broker *broker, struct broker_pause_gate *gate)
 {
     while (gate->held.next != NULL && !list_empty(&gate->held)) {
-        move_client(CONTAINER_OF(gate->held.next, struct broker_client, link), &broker->waiting);
+        move_client_to_list(CONTAINER_OF(gate->held.next, struct broker_client, link),
+                            &broker->waiting);
         wake_clients(broker);
     }
 }
@@ -212,7 +217,7 @@ static void drop_backlog(struct broker_peer *peer)
 {
     struct list *link = NULL;
     while ((link = list_pop_front(&peer->backlog)) != NULL) {
-        mem_free(CONTAINER_OF(link, struct late_batch, link));
+        mem_free(CONTAINER_OF(link, struct queued_batch, link));
     }
     peer->backlog_bytes = 0;
     peer->backlog_part_bytes = 0;
@@ -220,7 +225,8 @@ static void drop_backlog(struct broker_peer *peer)
 
 /* Sends a batch to the peer. Returns false if the lane is full. A missing lane counts as success:
  * lost() has already been called, and found() will resynchronize the peer. */
-static bool hand_to_lane(struct broker *broker, const struct broker_peer *peer, struct bytes batch)
+static bool try_send_batch(struct broker *broker, const struct broker_peer *peer,
+                           struct bytes batch)
 {
     return lanes_send(broker->lanes, peer->at, LANES_BROKER, batch) != ERR_FULL;
 }
@@ -228,61 +234,61 @@ static bool hand_to_lane(struct broker *broker, const struct broker_peer *peer, 
 static void send_backlog(struct broker *broker, struct broker_peer *peer)
 {
     LIST_FOREACH_SAFE (link, after, &peer->backlog) {
-        struct late_batch *late = CONTAINER_OF(link, struct late_batch, link);
-        if (!hand_to_lane(broker, peer, bytes_of(late->data, late->len))) {
+        struct queued_batch *queued = CONTAINER_OF(link, struct queued_batch, link);
+        if (!try_send_batch(broker, peer, bytes_of(queued->data, queued->len))) {
             return;
         }
-        peer->backlog_bytes -= late->len;
-        peer->backlog_part_bytes -= late->data[0] == RECORD_PART ? late->len : 0;
+        peer->backlog_bytes -= queued->len;
+        peer->backlog_part_bytes -= queued->data[0] == RECORD_PART ? queued->len : 0;
         list_remove(link);
-        mem_free(late);
+        mem_free(queued);
     }
 }
 
-static void end_batch(struct broker *broker, struct broker_peer *peer)
+static void flush_batch(struct broker *broker, struct broker_peer *peer)
 {
     struct bytes batch = buf_bytes(&peer->batch);
-    if (batch.len > 0 && (peer->backlog_bytes > 0 || !hand_to_lane(broker, peer, batch))) {
-        struct late_batch *late = mem_resize(NULL, sizeof(*late) + batch.len);
-        late->len = batch.len;
-        memcpy(late->data, batch.data, batch.len);
-        list_push_back(&peer->backlog, &late->link);
+    if (batch.len > 0 && (peer->backlog_bytes > 0 || !try_send_batch(broker, peer, batch))) {
+        struct queued_batch *queued = mem_resize(NULL, sizeof(*queued) + batch.len);
+        queued->len = batch.len;
+        memcpy(queued->data, batch.data, batch.len);
+        list_push_back(&peer->backlog, &queued->link);
         peer->backlog_bytes += batch.len;
     }
     buf_recycle(&peer->batch, 4 * BATCH_BYTES);
 }
 
 /* Sends the peer's batch, which holds a single MESSAGE record, as PART records. */
-static void end_batch_in_parts(struct broker *broker, struct broker_peer *peer)
+static void send_batch_in_parts(struct broker *broker, struct broker_peer *peer)
 {
     struct bytes record = bytes_from(buf_bytes(&peer->batch), 1);
     for (size_t offset = 0; offset < record.len; offset += PART_BYTES) {
         size_t len = record.len - offset < PART_BYTES ? record.len - offset : PART_BYTES;
-        struct late_batch *late = mem_resize(NULL, sizeof(*late) + PART_HEAD + len);
-        late->len = PART_HEAD + len;
-        late->data[0] = RECORD_PART;
-        put_u32(late->data + 1, (uint32_t)offset);
-        put_u32(late->data + 5, (uint32_t)record.len);
-        memcpy(late->data + PART_HEAD, record.data + offset, len);
-        list_push_back(&peer->backlog, &late->link);
-        peer->backlog_bytes += late->len;
-        peer->backlog_part_bytes += late->len;
+        struct queued_batch *queued = mem_resize(NULL, sizeof(*queued) + PART_HEAD + len);
+        queued->len = PART_HEAD + len;
+        queued->data[0] = RECORD_PART;
+        put_u32(queued->data + 1, (uint32_t)offset);
+        put_u32(queued->data + 5, (uint32_t)record.len);
+        memcpy(queued->data + PART_HEAD, record.data + offset, len);
+        list_push_back(&peer->backlog, &queued->link);
+        peer->backlog_bytes += queued->len;
+        peer->backlog_part_bytes += queued->len;
     }
     buf_recycle(&peer->batch, 4 * BATCH_BYTES);
     send_backlog(broker, peer);
 }
 
-static void on_flush(struct loop_call *call);
+static void flush_all_peers(struct loop_call *call);
 
 /* Appends a record of `type` to the peer's batch and returns space for its `len` payload bytes. */
-static inline uint8_t *add_record(struct broker *broker, struct broker_peer *peer, enum record type,
-                                  size_t len)
+static inline uint8_t *add_record(struct broker *broker, struct broker_peer *peer,
+                                  enum record_type type, size_t len)
 {
     if (peer->batch.len + 1 + len > BATCH_BYTES) {
-        end_batch(broker, peer);
+        flush_batch(broker, peer);
     }
     if (peer->batch.len == 0) {
-        loop_defer(broker->loop, &broker->flush, on_flush);
+        loop_defer(broker->loop, &broker->flush, flush_all_peers);
     }
     struct writer out = writer_of(&peer->batch);
     uint8_t *at = writer_take(&out, 1 + len);
@@ -297,8 +303,8 @@ static inline uint8_t *put_text(uint8_t *at, struct bytes text)
     return at + text.len;
 }
 
-static void add_interest(struct broker *broker, struct broker_peer *peer,
-                         const struct broker_interest *interest)
+static void add_interest_record(struct broker *broker, struct broker_peer *peer,
+                                const struct broker_interest *interest)
 {
     struct bytes text =
         bytes_of(interest->text, (size_t)interest->filter_len + interest->queue_len);
@@ -309,58 +315,58 @@ static void add_interest(struct broker *broker, struct broker_peer *peer,
     (void)put_text(at + 8, text);
 }
 
-static void greet(struct broker *broker, struct broker_peer *peer, bool asks)
+static void send_hello(struct broker *broker, struct broker_peer *peer, bool wants_hello)
 {
     uint8_t *at = add_record(broker, peer, RECORD_HELLO, 2);
     at[0] = (uint8_t)broker->edge_count;
-    at[1] = asks;
+    at[1] = wants_hello;
     LIST_FOREACH (link, &broker->own) {
-        add_interest(broker, peer, CONTAINER_OF(link, struct broker_interest, link));
+        add_interest_record(broker, peer, CONTAINER_OF(link, struct broker_interest, link));
     }
     (void)add_record(broker, peer, RECORD_WHOLE, 0);
-    peer->is_greeted = true;
+    peer->hello_sent = true;
     peer->marked = peer->seen; /* a MARK or its SEEN may have been lost */
 }
 
-static void on_flush(struct loop_call *call)
+static void flush_all_peers(struct loop_call *call)
 {
     struct broker *broker = CONTAINER_OF(call, struct broker, flush);
     LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
         if (peer->backlog_bytes - peer->backlog_part_bytes > BACKLOG_MAX) {
             drop_backlog(peer);
             buf_clear(&peer->batch);
-            greet(broker, peer, true);
+            send_hello(broker, peer, true);
         }
-        if (peer->is_greeted && peer->marked < broker->change) {
-            peer->asked_at = peer->seen < peer->marked ? peer->asked_at : loop_now(broker->loop);
+        if (peer->hello_sent && peer->marked < broker->change) {
+            peer->marked_at = peer->seen < peer->marked ? peer->marked_at : loop_now(broker->loop);
             peer->marked = broker->change;
             put_u64(add_record(broker, peer, RECORD_MARK, 8), peer->marked);
         }
-        end_batch(broker, peer);
+        flush_batch(broker, peer);
     }
 }
 
 void broker_flush(struct broker *broker, struct broker_client *client)
 {
-    if (client->has_passed) {
-        client->has_passed = false;
+    if (client->has_forwarded) {
+        client->has_forwarded = false;
         client->change = ++broker->change;
         client->may_wait = true;
-        loop_defer(broker->loop, &broker->flush, on_flush);
+        loop_defer(broker->loop, &broker->flush, flush_all_peers);
     }
 }
 
-void broker_announce(struct broker *broker, const struct broker_interest *interest)
+void broker_announce_interest(struct broker *broker, const struct broker_interest *interest)
 {
     broker->change++;
     LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
-        if (peer->is_greeted) {
-            add_interest(broker, peer, interest);
+        if (peer->hello_sent) {
+            add_interest_record(broker, peer, interest);
         }
     }
 }
 
-static bool can_pass(const struct broker *broker, const struct broker_peer *peer, size_t payload)
+static bool can_forward(const struct broker *broker, const struct broker_peer *peer, size_t payload)
 {
     if (payload <= UNSPLIT_MAX) {
         return peer->backlog_bytes - peer->backlog_part_bytes <= BACKLOG_DROP;
@@ -369,26 +375,26 @@ static bool can_pass(const struct broker *broker, const struct broker_peer *peer
            (peer->at.node == broker->self.node || node_level(broker->node) >= LEVEL_THIRD);
 }
 
-void broker_pass(struct broker *broker, struct broker_peer *peer, const struct broker_msg *msg,
-                 struct broker_aim aim)
+void broker_forward(struct broker *broker, struct broker_peer *peer, const struct broker_msg *msg,
+                    struct broker_recipients recipients)
 {
-    struct bytes queue = aim.queue;
+    struct bytes queue = recipients.queue;
     size_t payload = msg->headers.len + msg->data.len;
     struct broker_client *publisher = broker->publisher;
     if (publisher != NULL) {
-        publisher->has_passed = true;
+        publisher->has_forwarded = true;
         if (peer->backlog_bytes > BACKLOG_WAIT || payload > UNSPLIT_MAX) {
             publisher->may_wait = true;
             publisher->full = peer;
         }
     }
-    if (!can_pass(broker, peer, payload) ||
+    if (!can_forward(broker, peer, payload) ||
         (msg->subject.len | msg->shown.len | msg->reply.len) > UINT16_MAX) {
         metric_add(&broker->dropped, 1);
         return;
     }
     size_t names = queue.len + msg->subject.len + msg->shown.len + msg->reply.len;
-    size_t tail = aim.trail.len + (queue.len > 0 ? sizeof(aim.not_to) : 0);
+    size_t tail = recipients.trail.len + (queue.len > 0 ? sizeof(recipients.no_echo_tag) : 0);
     uint8_t *at = add_record(broker, peer, RECORD_MESSAGE, MESSAGE_HEAD + names + payload + tail);
     put_u16(at, (uint16_t)queue.len);
     put_u16(at + 2, (uint16_t)msg->subject.len);
@@ -396,25 +402,25 @@ void broker_pass(struct broker *broker, struct broker_peer *peer, const struct b
     put_u16(at + 6, (uint16_t)msg->reply.len);
     put_u32(at + 8, (uint32_t)msg->headers.len);
     put_u32(at + 12, (uint32_t)msg->data.len);
-    put_u16(at + 16, (uint16_t)aim.trail.len);
+    put_u16(at + 16, (uint16_t)recipients.trail.len);
     at = put_text(put_text(at + MESSAGE_HEAD, queue), msg->subject);
     at = put_text(put_text(at, msg->shown), msg->reply);
-    at = put_text(put_text(put_text(at, msg->headers), msg->data), aim.trail);
+    at = put_text(put_text(put_text(at, msg->headers), msg->data), recipients.trail);
     if (queue.len > 0) {
-        put_u64(at, aim.not_to);
+        put_u64(at, recipients.no_echo_tag);
     }
     if (payload > UNSPLIT_MAX) {
-        end_batch_in_parts(broker, peer);
+        send_batch_in_parts(broker, peer);
     }
-    metric_add(&broker->passed, 1);
+    metric_add(&broker->forwarded, 1);
 }
 
 /* ---- pausing publishers on other edges ------------------------------------------------------- */
 
-void broker_hold(struct broker *broker, struct broker_gate *gate)
+void broker_pause_publisher(struct broker *broker, struct broker_pause_gate *gate)
 {
     if (broker->sender == NULL || broker->depth > 1) {
-        broker_hold_here(broker, gate);
+        broker_pause_local_publisher(broker, gate);
         return;
     }
     uint8_t *at = add_record(broker, broker->sender, RECORD_HOLD, 2 + broker->sent.len);
@@ -423,9 +429,9 @@ void broker_hold(struct broker *broker, struct broker_gate *gate)
     broker->sender->held_for = gate;
 }
 
-void broker_release(struct broker *broker, struct broker_gate *gate)
+void broker_resume_publishers(struct broker *broker, struct broker_pause_gate *gate)
 {
-    open_gate(broker, gate);
+    release_paused_clients(broker, gate);
     LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
         if (peer->held_for == gate) {
             peer->held_for = NULL;
@@ -434,28 +440,29 @@ void broker_release(struct broker *broker, struct broker_gate *gate)
     }
 }
 
-static void take_hold(struct broker *broker, struct broker_peer *peer, struct reader *in)
+static void on_hold_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
 {
     uint16_t len = read_u16(in);
     struct subject_found found = subject_tree_match(broker->tree, read_raw(in, len));
     for (size_t i = 0; i < found.count; i++) {
         struct broker_interest *interest =
             CONTAINER_OF(found.entries[i], struct broker_interest, entry);
-        LIST_FOREACH_ENTRY (struct broker_claim, claim, &interest->claims, of_interest) {
-            claim->hold = claim->peer == peer ? peer->hold : claim->hold;
+        LIST_FOREACH_ENTRY (struct broker_remote_interest, remote, &interest->remotes,
+                            of_interest) {
+            remote->hold = remote->peer == peer ? peer->hold : remote->hold;
         }
     }
 }
 
-static void end_hold(struct broker *broker, struct broker_peer *peer)
+static void end_peer_hold(struct broker *broker, struct broker_peer *peer)
 {
     peer->hold++;
-    open_gate(broker, &peer->gate);
+    release_paused_clients(broker, &peer->gate);
 }
 
 /* ---- peers ----------------------------------------------------------------------------------- */
 
-static struct broker_peer *obtain_peer(struct broker *broker, struct lanes_at at)
+static struct broker_peer *get_or_create_peer(struct broker *broker, struct lanes_at at)
 {
     LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
         if (peer->at.node == at.node && peer->at.edge == at.edge) {
@@ -466,7 +473,7 @@ static struct broker_peer *obtain_peer(struct broker *broker, struct lanes_at at
     peer->at = at;
     peer->hold = 1;
     peer->marked = peer->seen = broker->first_change;
-    list_init(&peer->claims);
+    list_init(&peer->remotes);
     list_init(&peer->backlog);
     buf_init(&peer->batch, 1 + RECORD_MAX);
     buf_init(&peer->parts, RECORD_MAX);
@@ -475,53 +482,53 @@ static struct broker_peer *obtain_peer(struct broker *broker, struct lanes_at at
 }
 
 /* Sends HELLO to each of the node's first `edges` edges that has not been sent one yet. */
-static void greet_node(struct broker *broker, raft_node_id node, uint32_t edges)
+static void send_hello_to_node(struct broker *broker, raft_node_id node, uint32_t edges)
 {
     for (uint32_t edge = 0; edge < edges; edge++) {
         if (node != broker->self.node || edge != broker->self.edge) {
-            struct broker_peer *peer = obtain_peer(broker, (struct lanes_at){node, edge});
-            if (!peer->is_greeted) {
-                greet(broker, peer, true);
+            struct broker_peer *peer = get_or_create_peer(broker, (struct lanes_at){node, edge});
+            if (!peer->hello_sent) {
+                send_hello(broker, peer, true);
             }
         }
     }
 }
 
-static void forget_peer(struct broker *broker, struct broker_peer *peer)
+static void reset_peer(struct broker *broker, struct broker_peer *peer)
 {
-    peer->is_heard = false;
-    peer->is_greeted = false;
+    peer->is_connected = false;
+    peer->hello_sent = false;
     peer->held_for = NULL;
-    end_hold(broker, peer);
+    end_peer_hold(broker, peer);
     peer->round++;
-    broker_claims_sweep(broker, peer);
+    broker_drop_stale_interests(broker, peer);
     drop_backlog(peer);
     buf_done(&peer->batch);
     buf_done(&peer->parts);
 }
 
-enum broker_reach broker_reach_of(struct broker *broker, uint32_t node)
+enum broker_node_link broker_node_link_state(struct broker *broker, uint32_t node)
 {
-    enum broker_reach reach = BROKER_UNKNOWN;
+    enum broker_node_link reach = BROKER_UNKNOWN;
     LIST_FOREACH_ENTRY (const struct broker_peer, peer, &broker->peers, link) {
-        if (peer->at.node == node && peer->is_heard) {
+        if (peer->at.node == node && peer->is_connected) {
             return BROKER_CONNECTED;
         }
-        reach = peer->at.node == node && peer->was_heard ? BROKER_LOST : reach;
+        reach = peer->at.node == node && peer->was_connected ? BROKER_LOST : reach;
     }
     return reach;
 }
 
-void broker_on_reach(struct broker *broker, void (*changed)(void *self), void *self)
+void broker_watch_node_links(struct broker *broker, void (*changed)(void *self), void *self)
 {
-    broker->on_reach = changed;
-    broker->on_reach_self = self;
+    broker->on_link_change = changed;
+    broker->on_link_change_self = self;
 }
 
-static void report_reach(const struct broker *broker)
+static void notify_link_change(const struct broker *broker)
 {
-    if (broker->on_reach != NULL) {
-        broker->on_reach(broker->on_reach_self);
+    if (broker->on_link_change != NULL) {
+        broker->on_link_change(broker->on_link_change_self);
     }
 }
 
@@ -530,10 +537,10 @@ static void on_lane_lost(struct lanes_handler *handler, raft_node_id node)
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
     LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
         if (peer->at.node == node) {
-            forget_peer(broker, peer);
+            reset_peer(broker, peer);
         }
     }
-    report_reach(broker);
+    notify_link_change(broker);
     wake_clients(broker);
 }
 
@@ -543,14 +550,14 @@ static void on_lane_found(struct lanes_handler *handler, raft_node_id node)
 {
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
     LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
-        if (peer->at.node == node && peer->is_greeted) {
-            greet(broker, peer, true);
+        if (peer->at.node == node && peer->hello_sent) {
+            send_hello(broker, peer, true);
         }
     }
-    greet_node(broker, node, 1);
+    send_hello_to_node(broker, node, 1);
 }
 
-static void on_lane_room(struct lanes_handler *handler, raft_node_id node)
+static void on_lane_writable(struct lanes_handler *handler, raft_node_id node)
 {
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
     LIST_FOREACH_ENTRY (struct broker_peer, peer, &broker->peers, link) {
@@ -563,45 +570,45 @@ static void on_lane_room(struct lanes_handler *handler, raft_node_id node)
 
 /* ---- receiving ------------------------------------------------------------------------------- */
 
-static void take_hello(struct broker *broker, struct broker_peer *peer, struct reader *in)
+static void on_hello_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
 {
     uint8_t edges = read_u8(in);
-    bool asks = read_u8(in) != 0;
+    bool wants_hello = read_u8(in) != 0;
     if (!reader_ok(in) || edges > LANES_EDGES_MAX) {
         return;
     }
-    peer->is_heard = true;
-    peer->was_heard = true;
-    report_reach(broker);
-    end_hold(broker, peer); /* a GO record may have been lost */
+    peer->is_connected = true;
+    peer->was_connected = true;
+    notify_link_change(broker);
+    end_peer_hold(broker, peer); /* a GO record may have been lost */
     peer->round++;
     peer->marked = peer->seen; /* a SEEN record may have been lost */
-    loop_defer(broker->loop, &broker->flush, on_flush);
-    if (asks || !peer->is_greeted) {
-        greet(broker, peer, false);
+    loop_defer(broker->loop, &broker->flush, flush_all_peers);
+    if (wants_hello || !peer->hello_sent) {
+        send_hello(broker, peer, false);
     }
-    greet_node(broker, peer->at.node, edges);
+    send_hello_to_node(broker, peer->at.node, edges);
 }
 
-static void take_interest(struct broker *broker, struct broker_peer *peer, struct reader *in)
+static void on_interest_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
 {
     uint32_t count = read_u32(in);
     uint16_t filter_len = read_u16(in);
     uint16_t queue_len = read_u16(in);
     struct bytes filter = read_raw(in, filter_len);
     struct bytes queue = read_raw(in, queue_len);
-    if (reader_ok(in) && peer->is_heard && subject_is_filter(filter)) {
-        broker_claim_set(broker, peer, filter, queue, count);
+    if (reader_ok(in) && peer->is_connected && subject_is_filter(filter)) {
+        broker_set_remote_interest(broker, peer, filter, queue, count);
     }
 }
 
-static inline struct bytes next_text(const uint8_t **at, size_t len)
+static inline struct bytes next_record_field(const uint8_t **at, size_t len)
 {
     *at += len;
     return bytes_of(*at - len, len);
 }
 
-static void take_passed(struct broker *broker, struct broker_peer *peer, struct reader *in)
+static void on_message_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
 {
     const uint8_t *head = reader_take(in, MESSAGE_HEAD);
     if (head == NULL) {
@@ -614,23 +621,23 @@ static void take_passed(struct broker *broker, struct broker_peer *peer, struct 
     if (at == NULL) {
         return;
     }
-    struct bytes queue = next_text(&at, get_u16(head));
+    struct bytes queue = next_record_field(&at, get_u16(head));
     struct broker_msg msg = {0};
-    msg.subject = next_text(&at, get_u16(head + 2));
-    msg.shown = next_text(&at, get_u16(head + 4));
-    msg.reply = next_text(&at, get_u16(head + 6));
-    msg.headers = next_text(&at, get_u32(head + 8));
-    msg.data = next_text(&at, get_u32(head + 12));
-    struct bytes trail = next_text(&at, get_u16(head + 16));
+    msg.subject = next_record_field(&at, get_u16(head + 2));
+    msg.shown = next_record_field(&at, get_u16(head + 4));
+    msg.reply = next_record_field(&at, get_u16(head + 6));
+    msg.headers = next_record_field(&at, get_u32(head + 8));
+    msg.data = next_record_field(&at, get_u32(head + 12));
+    struct bytes trail = next_record_field(&at, get_u16(head + 16));
     uint64_t not_to = queue.len > 0 ? read_u64(in) : 0;
     broker->sender = peer;
     broker->sent = msg.subject;
-    broker_arrived(broker, &msg, (struct broker_aim){queue, trail, not_to});
+    broker_deliver_forwarded(broker, &msg, (struct broker_recipients){queue, trail, not_to});
     broker->sender = NULL;
 }
 
 /* Collects the parts of a large message. A gap, left by a lost lane, discards the message. */
-static void take_part(struct broker *broker, struct broker_peer *peer, struct reader *in)
+static void on_part_record(struct broker *broker, struct broker_peer *peer, struct reader *in)
 {
     uint32_t offset = read_u32(in);
     uint32_t total = read_u32(in);
@@ -642,53 +649,53 @@ static void take_part(struct broker *broker, struct broker_peer *peer, struct re
         buf_done(&peer->parts);
     } else if (peer->parts.len >= total) {
         struct reader whole = reader_of(buf_bytes(&peer->parts));
-        take_passed(broker, peer, &whole);
+        on_message_record(broker, peer, &whole);
         buf_done(&peer->parts);
     }
 }
 
-static void take_seen(struct broker *broker, struct broker_peer *peer, uint64_t change)
+static void on_seen_record(struct broker *broker, struct broker_peer *peer, uint64_t change)
 {
     if (change > peer->seen && change <= peer->marked) {
         peer->seen = change;
-        peer->asked_at = loop_now(broker->loop);
+        peer->marked_at = loop_now(broker->loop);
         wake_clients(broker);
     }
 }
 
-static void on_batch(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+static void on_peer_batch(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
 {
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
-    struct broker_peer *peer = obtain_peer(broker, from);
+    struct broker_peer *peer = get_or_create_peer(broker, from);
     struct reader in = reader_of(body);
     while (reader_left(&in) > 0) {
         switch (read_u8(&in)) {
         case RECORD_MESSAGE:
-            take_passed(broker, peer, &in);
+            on_message_record(broker, peer, &in);
             break;
         case RECORD_PART:
-            take_part(broker, peer, &in);
+            on_part_record(broker, peer, &in);
             break;
         case RECORD_HELLO:
-            take_hello(broker, peer, &in);
+            on_hello_record(broker, peer, &in);
             break;
         case RECORD_INTEREST:
-            take_interest(broker, peer, &in);
+            on_interest_record(broker, peer, &in);
             break;
         case RECORD_WHOLE:
-            broker_claims_sweep(broker, peer);
+            broker_drop_stale_interests(broker, peer);
             break;
         case RECORD_MARK:
             put_u64(add_record(broker, peer, RECORD_SEEN, 8), read_u64(&in));
             break;
         case RECORD_SEEN:
-            take_seen(broker, peer, read_u64(&in));
+            on_seen_record(broker, peer, read_u64(&in));
             break;
         case RECORD_HOLD:
-            take_hold(broker, peer, &in);
+            on_hold_record(broker, peer, &in);
             break;
         case RECORD_GO:
-            end_hold(broker, peer);
+            end_peer_hold(broker, peer);
             break;
         default:
             return;
@@ -702,15 +709,17 @@ void broker_peers_open(struct broker *broker)
 {
     list_init(&broker->peers);
     list_init(&broker->waiting);
-    broker->handler = (struct lanes_handler){
-        .message = on_batch, .room = on_lane_room, .lost = on_lane_lost, .found = on_lane_found};
+    broker->handler = (struct lanes_handler){.message = on_peer_batch,
+                                             .room = on_lane_writable,
+                                             .lost = on_lane_lost,
+                                             .found = on_lane_found};
     lanes_handle(broker->lanes, LANES_BROKER, &broker->handler);
-    greet_node(broker, broker->self.node, broker->edge_count);
+    send_hello_to_node(broker, broker->self.node, broker->edge_count);
     for (raft_node_id node = 1; node <= RAFT_NODE_ID_MAX; node++) {
         /* An empty batch has no effect, but sending it shows whether a lane to the node exists. */
         if (node != broker->self.node && lanes_send(broker->lanes, (struct lanes_at){node, 0},
                                                     LANES_BROKER, (struct bytes){0}) == ERR_OK) {
-            greet_node(broker, node, 1);
+            send_hello_to_node(broker, node, 1);
         }
     }
 }
@@ -720,11 +729,11 @@ void broker_peers_close(struct broker *broker)
     CHECK(list_empty(&broker->waiting));
     lanes_handle(broker->lanes, LANES_BROKER, NULL);
     LIST_DRAIN (struct broker_peer, peer, &broker->peers, link) {
-        end_batch(broker, peer); /* announces that the last subscriptions have ended */
-        forget_peer(broker, peer);
+        flush_batch(broker, peer); /* announces that the last subscriptions have ended */
+        reset_peer(broker, peer);
         mem_free(peer);
     }
     loop_call_cancel(&broker->flush);
     loop_call_cancel(&broker->wake);
-    loop_timer_cancel(broker->loop, &broker->patience);
+    loop_timer_cancel(broker->loop, &broker->confirm_timer);
 }

@@ -16,8 +16,8 @@
 struct broker_interest {
     struct map_node by_name;
     struct subject_entry entry;
-    struct list subs;   /* subscriptions on this edge */
-    struct list claims; /* one broker_claim per other edge that subscribes */
+    struct list subs;    /* subscriptions on this edge */
+    struct list remotes; /* one broker_remote_interest per other edge that subscribes */
     /* in broker.own while it has subscriptions and is not local; in broker.dead once removed */
     struct list link;
     uint32_t sub_count;
@@ -29,7 +29,7 @@ struct broker_interest {
 };
 
 /* Records that another edge has subscriptions to a filter and queue group (an interest). */
-struct broker_claim {
+struct broker_remote_interest {
     struct list of_interest;
     struct list of_peer;
     struct broker_interest *interest;
@@ -44,21 +44,21 @@ struct broker_peer {
     struct list link;
     struct lanes_at at;
     /* State received from the peer: */
-    bool is_heard;  /* its HELLO has arrived and the lane has not been lost since */
-    bool was_heard; /* its HELLO has arrived at least once */
+    bool is_connected;  /* its HELLO has arrived and the lane has not been lost since */
+    bool was_connected; /* its HELLO has arrived at least once */
     uint32_t round;
-    struct list claims;
+    struct list remotes;
     uint64_t hold; /* incremented whenever the peer resumes publishers; never 0 */
-    struct broker_gate gate;
+    struct broker_pause_gate gate;
     struct buf parts; /* the received parts of a large MESSAGE record */
     /* State of what is sent to the peer: */
-    bool is_greeted;
+    bool hello_sent;
     /* the gate that the peer's publishers wait for; compared, never dereferenced */
-    const struct broker_gate *held_for;
-    uint64_t marked; /* the last change number that the peer was asked to confirm */
-    uint64_t seen;   /* the last change number that the peer has confirmed */
-    clk_ns asked_at; /* since when a confirmation has been outstanding */
-    uint64_t stamp;  /* broker.stamp of the last message forwarded for its plain subscriptions */
+    const struct broker_pause_gate *held_for;
+    uint64_t marked;  /* the last change number that the peer was asked to confirm */
+    uint64_t seen;    /* the last change number that the peer has confirmed */
+    clk_ns marked_at; /* since when a confirmation has been outstanding */
+    uint64_t stamp;   /* broker.stamp of the last message forwarded for its plain subscriptions */
     struct buf batch;
     struct list backlog; /* batches that are queued because the lane was full */
     size_t backlog_bytes;
@@ -66,19 +66,19 @@ struct broker_peer {
 };
 
 /* The intended recipients of a message that is forwarded to another edge. */
-struct broker_aim {
+struct broker_recipients {
     /* deliver to one member of this queue group; if empty, to all plain subscriptions */
     struct bytes queue;
     /* edges where no member accepted the message, each listed once as node u8, edge u8, misses
      * u8 */
     struct bytes trail;
-    uint64_t not_to; /* the publisher's tag if it must not receive its own message, else 0 */
+    uint64_t no_echo_tag; /* the publisher's tag if it must not receive its own message, else 0 */
 };
 
 /* An iterator over subscriptions that stays valid if any of them is removed. */
-struct broker_cursor {
+struct broker_sub_cursor {
     struct list *next;
-    struct broker_cursor *outer;
+    struct broker_sub_cursor *outer;
 };
 
 /* The broker of one edge thread. Only that thread uses it. */
@@ -101,7 +101,7 @@ struct broker {
 
     struct subject_tree *watches;
     struct list due;
-    struct loop_call tell_watches;
+    struct loop_call notify_watches;
 
     /* State of the deliveries in progress. They nest when a subscriber publishes from its
      * callback. */
@@ -110,7 +110,7 @@ struct broker {
     /* edge that forwarded the outermost message; NULL if it was published here */
     struct broker_peer *sender;
     struct bytes sent; /* subject of the outermost message, if `sender` is set */
-    struct broker_cursor *cursor;
+    struct broker_sub_cursor *cursor;
     struct broker_interest **matched; /* stack of the interests that these messages match */
     size_t matched_count;
     size_t matched_cap;
@@ -119,52 +119,53 @@ struct broker {
 
     struct lanes_handler handler;
     struct list peers;
-    void (*on_reach)(void *self); /* see broker_on_reach */
-    void *on_reach_self;
+    void (*on_link_change)(void *self); /* see broker_watch_node_links */
+    void *on_link_change_self;
     struct loop_call flush;
     struct list waiting; /* paused clients */
-    struct broker_source *source;
+    struct broker_barrier_source *source;
     struct loop_call wake;
-    struct loop_timer patience;
+    struct loop_timer confirm_timer;
 
     struct metric_gauge filters;
-    struct metric_counter passed;
+    struct metric_counter forwarded;
     struct metric_counter dropped;
     struct metric_entry entries[3];
     char labels[16];
 };
 
-static inline struct bytes broker_filter_of(const struct broker_interest *interest)
+static inline struct bytes broker_interest_filter(const struct broker_interest *interest)
 {
     return bytes_of(interest->text, interest->filter_len);
 }
 
-static inline struct bytes broker_queue_of(const struct broker_interest *interest)
+static inline struct bytes broker_interest_queue(const struct broker_interest *interest)
 {
     return bytes_of(interest->text + interest->filter_len, interest->queue_len);
 }
 
 /* broker.c */
 /* Delivers a message that another edge has forwarded to this edge. */
-void broker_arrived(struct broker *broker, const struct broker_msg *msg, struct broker_aim aim);
+void broker_deliver_forwarded(struct broker *broker, const struct broker_msg *msg,
+                              struct broker_recipients recipients);
 
 /* broker_interest.c */
 /* Records that the peer now has `count` subscriptions to `filter` and `queue`. The filter must be
  * valid. */
-void broker_claim_set(struct broker *broker, struct broker_peer *peer, struct bytes filter,
-                      struct bytes queue, uint32_t count);
+void broker_set_remote_interest(struct broker *broker, struct broker_peer *peer,
+                                struct bytes filter, struct bytes queue, uint32_t count);
 /* Removes the remote interests that the peer has not announced again since its last HELLO. */
-void broker_claims_sweep(struct broker *broker, struct broker_peer *peer);
+void broker_drop_stale_interests(struct broker *broker, struct broker_peer *peer);
 
 /* broker_peers.c */
 void broker_peers_open(struct broker *broker);
 void broker_peers_close(struct broker *broker);
 /* Sends all other edges the number of subscriptions that this edge has to `interest`. */
-void broker_announce(struct broker *broker, const struct broker_interest *interest);
-void broker_pass(struct broker *broker, struct broker_peer *peer, const struct broker_msg *msg,
-                 struct broker_aim aim);
+void broker_announce_interest(struct broker *broker, const struct broker_interest *interest);
+void broker_forward(struct broker *broker, struct broker_peer *peer, const struct broker_msg *msg,
+                    struct broker_recipients recipients);
 /* Pauses the publisher of the current message at `gate`, if the publisher is a client of this
  * edge. */
-void broker_hold_here(struct broker *broker, struct broker_gate *gate);
+void broker_pause_local_publisher(struct broker *broker, struct broker_pause_gate *gate);
 
 #endif

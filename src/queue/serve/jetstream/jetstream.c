@@ -69,7 +69,7 @@ static void close_js_edge(void *self)
     deliver_close(edge);
     js_publish_close(edge);
     js_usage_close(edge);
-    broker_leave(&edge->client);
+    broker_detach_client(&edge->client);
     buf_done(&edge->answer);
     buf_done(&edge->scratch);
     buf_done(&edge->letter);

@@ -125,7 +125,7 @@ static void note_consumer_creation(const struct js_request *request)
     }
     const struct js_stream *stream = js_stream_named(request->edge, request->stream_name);
     if (stream != NULL) {
-        broker_note_cause(request->edge->broker, stream->id);
+        broker_set_barrier_cause(request->edge->broker, stream->id);
     }
 }
 

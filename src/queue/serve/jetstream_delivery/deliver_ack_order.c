@@ -105,7 +105,7 @@ static void kept_free(struct kept_ack *kept)
     const bool was_pausing = deliver->kept_bytes > KEPT_PAUSE_BYTES;
     deliver->kept_bytes -= kept_size(kept->request);
     if (was_pausing && deliver->kept_bytes <= KEPT_PAUSE_BYTES) {
-        broker_release(deliver->edge->broker, &deliver->kept_gate);
+        broker_resume_publishers(deliver->edge->broker, &deliver->kept_gate);
     }
     request_table_remove(&deliver->forwarded, &kept->pending);
     loop_timer_cancel(deliver->edge->loop, &kept->timer);
@@ -255,7 +255,7 @@ static void order_enqueue(struct ack_order *order, const struct js_request *requ
     list_push_back(&order->waiting, &kept->link);
     deliver->kept_bytes += kept_size(request);
     if (deliver->kept_bytes > KEPT_PAUSE_BYTES) {
-        broker_hold(deliver->edge->broker, &deliver->kept_gate);
+        broker_pause_publisher(deliver->edge->broker, &deliver->kept_gate);
     }
 }
 

@@ -20,7 +20,7 @@ enum {
 struct barrier {
     struct pending_request request;
     struct deliver *deliver;
-    struct broker_gate gate;
+    struct broker_pause_gate gate;
     struct loop_timer deadline;
 };
 
@@ -28,7 +28,7 @@ static void barrier_end(struct barrier *barrier)
 {
     struct deliver *deliver = barrier->deliver;
     loop_timer_cancel(deliver->edge->loop, &barrier->deadline);
-    broker_release(deliver->edge->broker, &barrier->gate);
+    broker_resume_publishers(deliver->edge->broker, &barrier->gate);
     request_table_remove(&deliver->barriers, &barrier->request);
     mem_free(barrier);
 }
@@ -38,8 +38,9 @@ static void barrier_on_deadline(struct loop_timer *timer)
     barrier_end(CONTAINER_OF(timer, struct barrier, deadline));
 }
 
-static struct broker_gate *barrier_begin(struct broker_source *source, uint64_t stream_id,
-                                         struct bytes subject, clk_ns until)
+static struct broker_pause_gate *barrier_begin(struct broker_barrier_source *source,
+                                               uint64_t stream_id, struct bytes subject,
+                                               clk_ns until)
 {
     struct deliver *deliver = CONTAINER_OF(source, struct deliver, source);
     struct js_edge *edge = deliver->edge;
@@ -78,12 +79,12 @@ void barriers_open(struct deliver *deliver)
 {
     request_table_init(&deliver->barriers, loop_rnd(deliver->edge->loop));
     deliver->source.begin_barrier = barrier_begin;
-    broker_set_source(deliver->edge->broker, &deliver->source);
+    broker_set_barrier_source(deliver->edge->broker, &deliver->source);
 }
 
 void barriers_close(struct deliver *deliver)
 {
-    broker_set_source(deliver->edge->broker, NULL);
+    broker_set_barrier_source(deliver->edge->broker, NULL);
     LIST_FOREACH_ENTRY_SAFE (struct barrier, barrier, &deliver->barriers.entries, request.link) {
         barrier_end(barrier);
     }

@@ -47,7 +47,7 @@ struct ticket {
     clk_ns expires_at; /* CLK_NEVER if the pull does not expire */
     clk_ns homeless_at;
     struct loop_timer timer;
-    struct broker_watch watch;
+    struct broker_interest_watch watch;
     raft_group_id group;
     uint64_t stream;
     struct bytes consumer; /* `consumer` and `reply` are stored after this struct */
@@ -305,7 +305,7 @@ static void ticket_park(struct ticket *ticket)
                    ticket_on_abandoned);
 }
 
-static void ticket_on_interest(struct broker_watch *watch)
+static void ticket_on_interest(struct broker_interest_watch *watch)
 {
     struct ticket *ticket = CONTAINER_OF(watch, struct ticket, watch);
     struct deliver *deliver = ticket->deliver;

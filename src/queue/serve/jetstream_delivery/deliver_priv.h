@@ -85,10 +85,10 @@ struct deliver {
     struct map orders;       /* a struct ack_order per message with acknowledgements in flight */
     uint32_t naks_in_flight; /* NAKs without a delay that are proposed but not yet applied */
     size_t kept_bytes;       /* memory of the waiting and the forwarded acknowledgements */
-    struct broker_gate kept_gate;
+    struct broker_pause_gate kept_gate;
 
     /* State for the barriers of this edge's own clients. */
-    struct broker_source source;
+    struct broker_barrier_source source;
     struct request_table barriers;
 
     /* State for the consumers whose home is this edge. */
@@ -168,7 +168,7 @@ struct push {
     char *subject;
     char *group;
     struct broker_client client;
-    struct broker_watch watch;
+    struct broker_interest_watch watch;
     bool is_bound;
     struct loop_timer beat;
     clk_ns sent_at;   /* when the last message or heartbeat was sent */

@@ -55,7 +55,7 @@ static void push_on_beat(struct loop_timer *timer)
 
 /* Handles a subscriber arriving or leaving. Flow control is reset, because a new subscriber cannot
  * confirm what an earlier one received. */
-static void push_on_interest(struct broker_watch *watch)
+static void push_on_interest(struct broker_interest_watch *watch)
 {
     struct push *push = CONTAINER_OF(watch, struct push, watch);
     struct outlet *outlet = push->outlet;
@@ -114,7 +114,7 @@ void push_free(struct outlet *outlet)
     }
     barriers_drop(push);
     broker_watch_remove(outlet_edge(outlet)->broker, &push->watch);
-    broker_leave(&push->client);
+    broker_detach_client(&push->client);
     loop_timer_cancel(outlet_edge(outlet)->loop, &push->beat);
     mem_free(push->subject);
     mem_free(push->group);

@@ -40,7 +40,7 @@ static void release_call(struct web_op *op)
     struct js_web_call *call = CONTAINER_OF(op, struct js_web_call, op);
     loop_timer_cancel(op->frontend->web->loop, &call->timer);
     broker_unsubscribe(js_web_edge(&call->ask)->broker, &call->sub);
-    broker_leave(&call->client);
+    broker_detach_client(&call->client);
     buf_done(&call->headers);
     buf_done(&call->data);
     buf_done(&call->room);

@@ -134,7 +134,7 @@ static void end_entry(struct js_entry *entry, struct bytes reply)
     }
     if (queue->holds && queue->bytes <= QUEUE_HOLD_BYTES * 3 / 4) {
         queue->holds = false;
-        broker_release(edge->broker, &queue->gate);
+        broker_resume_publishers(edge->broker, &queue->gate);
     }
 }
 
@@ -402,7 +402,7 @@ void js_queue_pace(struct js_group *group)
         (edge->queued_bytes > EDGE_HOLD_BYTES && group->queue.bytes > 0)) {
         group->queue.holds = true;
         metric_add(&edge->counts.held, 1);
-        broker_hold(edge->broker, &group->queue.gate);
+        broker_pause_publisher(edge->broker, &group->queue.gate);
     }
 }
 

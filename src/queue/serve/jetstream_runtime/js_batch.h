@@ -71,7 +71,7 @@ struct js_queue {
     uint32_t refused; /* number of entries that the node has rejected */
     raft_node_id via; /* node through which the sent entries were forwarded; 0 for this node */
     bool holds;       /* some publisher is paused at `gate` */
-    struct broker_gate gate;
+    struct broker_pause_gate gate;
     struct loop_call flush;
     struct loop_timer pause;
 };

@@ -369,7 +369,7 @@ bool js_publish_take(struct broker_sub *sub, const struct broker_msg *msg)
     }
     const struct stream_publish publish = js_publish_of(subject, msg->headers, msg->data);
     if (msg->reply.len > 0) {
-        broker_note_cause(stream->place->edge->broker, stream->id);
+        broker_set_barrier_cause(stream->place->edge->broker, stream->id);
     }
     js_publish_to(stream, &publish, reply);
     js_usage_pace(stream);

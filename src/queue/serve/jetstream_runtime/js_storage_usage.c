@@ -40,7 +40,7 @@ struct js_usage {
     struct store_usage stores[2]; /* indexed by stream_config.in_memory */
     struct stream_size *sizes;    /* the last known size of each stream of the last query */
     size_t size_count;
-    struct broker_gate gate; /* publishers that wait for the next measurement */
+    struct broker_pause_gate gate; /* publishers that wait for the next measurement */
     clk_ns rest_until;
     struct loop_timer timer;
 };
@@ -128,7 +128,7 @@ static void on_usage_measured(struct js_survey *survey)
     }
     usage->is_measuring = false;
     usage->rest_until = loop_now(survey->edge->loop) + survey->count * REST_PER_STREAM;
-    broker_release(survey->edge->broker, &usage->gate);
+    broker_resume_publishers(survey->edge->broker, &usage->gate);
     plan_measurement(usage);
 }
 
@@ -158,7 +158,7 @@ void js_usage_open(struct js_edge *edge)
 
 void js_usage_close(struct js_edge *edge)
 {
-    broker_release(edge->broker, &edge->usage->gate);
+    broker_resume_publishers(edge->broker, &edge->usage->gate);
     loop_timer_cancel(edge->loop, &edge->usage->timer);
     mem_free(edge->usage->sizes);
     mem_free(edge->usage);
@@ -189,7 +189,7 @@ void js_usage_pace(const struct js_stream *stream)
 {
     struct js_edge *edge = stream->place->edge;
     if (has_used_share(edge, &edge->usage->stores[stream->config.in_memory])) {
-        broker_hold(edge->broker, &edge->usage->gate);
+        broker_pause_publisher(edge->broker, &edge->usage->gate);
         plan_measurement(edge->usage);
     }
 }

@@ -127,7 +127,7 @@ static void on_client_closed(struct conn *net)
     struct nats_edge *edge = conn->edge;
     CHECK(conn->out.sending == 0 && conn->memory == 0);
     nats_subs_end(conn);
-    broker_leave(&conn->client);
+    broker_detach_client(&conn->client);
     nats_access_end(conn);
     loop_call_cancel(&conn->resume);
     list_remove(&conn->dirty);

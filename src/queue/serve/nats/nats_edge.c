@@ -41,7 +41,7 @@ static enum err list_member(void *context, const struct member *member)
     const struct nats_edge *edge = listing->edge;
     const struct node_cfg *cfg = node_config(edge->nats->node);
     bool is_self = member->node == cfg->id;
-    enum broker_reach reach = broker_reach_of(edge->broker, member->node);
+    enum broker_node_link reach = broker_node_link_state(edge->broker, member->node);
     bool is_alive = member->state == MEMBER_ALIVE;
     if (is_self) {
         listing->has_self = is_alive && bytes_eq_str(member->nats_address, cfg->nats_advertised);
@@ -218,7 +218,7 @@ void nats_edge_open(struct nats_edge *edge)
             node_watch_add(edge->node, &edge->members, TABLE_MEMBERS, bytes_of(NULL, 0), true);
     }
     if (nats->err == ERR_OK) {
-        broker_on_reach(edge->broker, look_at_members_soon, edge);
+        broker_watch_node_links(edge->broker, look_at_members_soon, edge);
         look_at_members(&edge->look);
     }
     if (!nats->cfg.listens_late) {
@@ -236,7 +236,7 @@ static void end_nats_edge(struct loop_call *call)
     loop_call_cancel(&edge->awake);
     loop_hook_remove(&edge->hook);
     nats_passwords_end(edge);
-    broker_on_reach(edge->broker, NULL, NULL);
+    broker_watch_node_links(edge->broker, NULL, NULL);
     node_unlisten(edge->node, &edge->events);
     node_watch_remove(edge->node, &edge->members);
     if (atomic_fetch_sub(&nats->running, 1) == 1) {

@@ -268,7 +268,7 @@ static void publish_message(struct nats_conn *conn, struct natsmsg_op *op)
     if (!broker_publish(edge->broker, &conn->client, &msg) && op->reply.len > 0 &&
         conn->no_responders) {
         const struct broker_msg none = {.subject = op->reply, .headers = NATSMSG_NO_RESPONDERS};
-        broker_tell(edge->broker, &conn->client, &none);
+        broker_deliver_to_client(edge->broker, &conn->client, &none);
     }
 }
 
@@ -338,7 +338,7 @@ static struct bytes push_subject_of(const struct nats_conn *conn, const struct n
 static bool waits_for_deliveries(struct nats_conn *conn, const struct natsmsg_op *op)
 {
     struct broker *broker = conn->edge->broker;
-    if (!broker_has_cause(broker, &conn->client)) {
+    if (!broker_has_barrier_cause(broker, &conn->client)) {
         return false;
     }
     struct bytes subject = push_subject_of(conn, op);
@@ -348,7 +348,7 @@ static bool waits_for_deliveries(struct nats_conn *conn, const struct natsmsg_op
     if (broker_must_wait(broker, &conn->client)) {
         return true;
     }
-    conn->at_barrier = broker_barrier(broker, &conn->client, subject);
+    conn->at_barrier = broker_wait_at_barrier(broker, &conn->client, subject);
     return conn->at_barrier;
 }
 

@@ -129,7 +129,7 @@ static void let_held_go(struct nats_conn *conn)
 {
     if (loop_timer_is_set(&conn->out.hold)) {
         loop_timer_cancel(conn->edge->loop, &conn->out.hold);
-        broker_release(conn->edge->broker, &conn->out.gate);
+        broker_resume_publishers(conn->edge->broker, &conn->out.gate);
     }
 }
 
@@ -153,7 +153,7 @@ static void on_hold_tick(struct loop_timer *timer)
         return;
     }
     conn->out.hold_above *= 2;
-    broker_release(conn->edge->broker, &conn->out.gate);
+    broker_resume_publishers(conn->edge->broker, &conn->out.gate);
 }
 
 static void hold_publisher(struct nats_conn *conn)
@@ -163,7 +163,7 @@ static void hold_publisher(struct nats_conn *conn)
         conn->out.held_since = loop_now(loop);
         loop_timer_after(loop, &conn->out.hold, HOLD_TICK, on_hold_tick);
     }
-    broker_hold(conn->edge->broker, &conn->out.gate);
+    broker_pause_publisher(conn->edge->broker, &conn->out.gate);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */

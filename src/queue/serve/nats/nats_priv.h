@@ -135,7 +135,7 @@ struct nats_out {
     clk_ns moved_at;    /* when the client last accepted data */
     struct loop_timer deadline;
     /* Publishers that are paused until this client has read more of its output. */
-    struct broker_gate gate;
+    struct broker_pause_gate gate;
     size_t hold_above;
     clk_ns held_since;
     struct loop_timer hold;
@@ -192,7 +192,7 @@ struct nats_conn {
     bool has_ended;  /* the client has closed its sending side */
     bool is_shut;    /* the server has shut down its sending side */
     bool is_heard;   /* data has arrived since the last PING interval */
-    bool at_barrier; /* the first operation in `in` waits for deliveries (broker_barrier) */
+    bool at_barrier; /* the first operation in `in` waits for deliveries (broker_wait_at_barrier) */
     uint32_t pings;  /* number of unanswered PINGs */
     struct nats_facts facts;
     struct nats_who who;

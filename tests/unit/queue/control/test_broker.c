@@ -40,8 +40,8 @@ struct instance_key {
     struct broker *broker;
     struct broker_client client;
     struct ear ears[SUBS];
-    struct broker_gate gate;
-    struct broker_watch watch;
+    struct broker_pause_gate gate;
+    struct broker_interest_watch watch;
     _Atomic uint64_t stirred;
     _Atomic uint64_t waits;
     void (*fn)(struct instance_key *instance_key);
@@ -77,7 +77,7 @@ static bool on_deliver(struct broker_sub *sub, const struct broker_msg *msg)
         broker_unsubscribe(ear->instance_key->broker, &ear->instance_key->ears[i].sub);
     }
     if (ear->holds) {
-        broker_hold(ear->instance_key->broker, &ear->instance_key->gate);
+        broker_pause_publisher(ear->instance_key->broker, &ear->instance_key->gate);
     }
     ear->heard++;
     return true;
@@ -194,7 +194,7 @@ static void do_open(struct instance_key *instance_key)
 static void do_close(struct instance_key *instance_key)
 {
     do_unsubscribe(instance_key);
-    broker_leave(&instance_key->client);
+    broker_detach_client(&instance_key->client);
     broker_close(instance_key->edge);
     instance_key->broker = NULL;
 }
@@ -380,7 +380,7 @@ static void subscriptions_may_end_while_a_message_is_delivered(void **state)
     assert_int_equal(ears[0].heard + ears[1].heard + ears[2].heard + ears[3].heard, 1);
 }
 
-static void on_changed(struct broker_watch *watch)
+static void on_changed(struct broker_interest_watch *watch)
 {
     CONTAINER_OF(watch, struct instance_key, watch)->stirred++;
 }
@@ -413,7 +413,7 @@ static void do_release(void *self)
 {
     struct instance_key *instance_key = self;
     instance_key->ears[0].holds = false;
-    broker_release(instance_key->broker, &instance_key->gate);
+    broker_resume_publishers(instance_key->broker, &instance_key->gate);
 }
 
 static void a_subscriber_can_hold_a_publisher(void **state)

@@ -62,14 +62,14 @@ bool js_group_is_there(const struct js_edge *edge, const struct group *row)
     return world.is_there;
 }
 
-void broker_hold(struct broker *broker, struct broker_gate *gate)
+void broker_pause_publisher(struct broker *broker, struct broker_pause_gate *gate)
 {
     (void)broker;
     (void)gate;
     world.holds++;
 }
 
-void broker_release(struct broker *broker, struct broker_gate *gate)
+void broker_resume_publishers(struct broker *broker, struct broker_pause_gate *gate)
 {
     (void)broker;
     (void)gate;
