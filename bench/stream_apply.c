@@ -172,7 +172,7 @@ static void consumers_do(struct bench *b, uint32_t consumers, uint32_t times, st
         char name[TEXT_U64_MAX];
         op.name = config.name = text_u64(i % consumers, name);
         op.config = &config;
-        CHECK(consumer_write(&b->batch, b->stream, &op) == ERR_OK);
+        CHECK(consumer_write_batch_op(&b->batch, b->stream, &op) == ERR_OK);
     }
     (void)apply_batch(b);
 }

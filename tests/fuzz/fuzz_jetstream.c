@@ -86,11 +86,12 @@ static struct stream_result apply_batch(enum err written)
     return result;
 }
 
-static enum consumer_verdict apply_to_consumer(struct consumer_op op)
+static enum consumer_result_code apply_to_consumer(struct consumer_op op)
 {
     struct consumer_result result = {.verdict = CONSUMER_NOT_FOUND};
     op.name = CONSUMER_NAME;
-    struct stream_result outer = apply_batch(consumer_write(&world.batch, world.stream.id, &op));
+    struct stream_result outer =
+        apply_batch(consumer_write_batch_op(&world.batch, world.stream.id, &op));
     enum err err = outer.error == 0 ? consumer_result_decode(outer.more, &result) : ERR_OK;
     CHECK(err == ERR_OK && result.verdict != CONSUMER_MALFORMED);
     return result.verdict;

@@ -50,7 +50,7 @@ static void add_consumer_op(struct sim_streams *s, struct step step, struct cons
     op.name = CONSUMER_NAME;
     op.seq = step.seq;
     step.op = (uint8_t)(STREAM_OP_CONSUMER + op.kind);
-    note_step(s, consumer_write(&s->batch, step.stream, &op), step);
+    note_step(s, consumer_write_batch_op(&s->batch, step.stream, &op), step);
 }
 
 static void add_publish(struct sim_streams *s, struct step step)
@@ -236,13 +236,13 @@ static void add_burials(struct sim_node *node, uint32_t group, const struct stre
     struct sim *sim = node->sim;
     struct table_txn txn = sim_state_txn(node, group, true);
     struct consumer consumer;
-    struct consumer_pending dying = {.seq = 0};
+    struct consumer_pending_msg dying = {.seq = 0};
     uint8_t room[SIM_MESSAGE_MAX];
     enum err err = consumer_get(&txn, stream->id, CONSUMER_NAME, &consumer);
     CHECK(err == ERR_OK);
     for (int i = 0; i < BURIALS_MAX; i++) {
-        if (consumer_dying(&txn, &consumer, sim_clock_group_ms(node, group), dying.seq, &dying) !=
-                ERR_OK ||
+        if (consumer_next_dead_letter(&txn, &consumer, sim_clock_group_ms(node, group), dying.seq,
+                                      &dying) != ERR_OK ||
             !sim_payloads_read(node, group, stream, dying.seq, true)) {
             return;
         }
@@ -251,10 +251,10 @@ static void add_burials(struct sim_node *node, uint32_t group, const struct stre
                                   .seq = (uint32_t)dying.seq,
                                   .letter = stream_model_letter(sim, group, stream, dying.seq)};
         struct stream_message message = stream_model_message(step.letter, room);
-        const struct consumer_letter letter = {
+        const struct consumer_dead_letter letter = {
             .stream = step.other, .subject = message.subject, .data = message.data};
         add_consumer_op(sim->streams, step,
-                        (struct consumer_op){.kind = CONSUMER_OP_BURY, .letter = letter});
+                        (struct consumer_op){.kind = CONSUMER_OP_DEAD_LETTER, .letter = letter});
     }
 }
 

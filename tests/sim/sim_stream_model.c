@@ -300,7 +300,7 @@ static void judge_delivery(const struct trial *t, const struct consumer_delivery
 
 /* False: there is no stream for the letter, and the message stays. */
 static bool judge_burial(const struct trial *t, const struct step *step,
-                         enum consumer_verdict verdict)
+                         enum consumer_result_code verdict)
 {
     const struct trial dead = trial_of(t->sim, t->group, step->other);
     demand(t, dead.known->there == (verdict == CONSUMER_DONE), step->seq,
@@ -314,19 +314,20 @@ static bool judge_burial(const struct trial *t, const struct step *step,
 
 /* A consumer may or may not have noticed that a message which was out has gone. */
 static void judge_answer(const struct trial *t, const struct step *step,
-                         enum consumer_verdict verdict)
+                         enum consumer_result_code verdict)
 {
     enum consumer_op_kind kind = (enum consumer_op_kind)(step->op - STREAM_OP_CONSUMER);
     struct place *place = step->seq <= t->known->last ? &t->known->places[step->seq] : NULL;
     bool is_out = place != NULL && place->deliveries > 0 && !place->ended;
-    bool ends = kind == CONSUMER_OP_ACK || kind == CONSUMER_OP_BURY;
+    bool ends = kind == CONSUMER_OP_ACK || kind == CONSUMER_OP_DEAD_LETTER;
     if (verdict == CONSUMER_NOT_PENDING) {
         demand(t, !is_out || !place->live || (!ends && place->terminated), step->seq,
                "is out, and its answer is not taken");
         return;
     }
     demand(t, is_out, step->seq, "is not out, and its answer is taken");
-    if (kind == CONSUMER_OP_ACK || (kind == CONSUMER_OP_BURY && judge_burial(t, step, verdict))) {
+    if (kind == CONSUMER_OP_ACK ||
+        (kind == CONSUMER_OP_DEAD_LETTER && judge_burial(t, step, verdict))) {
         place->ended = true;
         if (kind_of(t->id) != LOG) {
             take_out(t->known, step->seq);
@@ -343,7 +344,7 @@ static void judge_consumer(const struct trial *t, const struct step *step, struc
     demand(t,
            consumer_result_decode(more, &result) == ERR_OK &&
                (result.verdict <= CONSUMER_NOT_PENDING ||
-                (result.verdict == CONSUMER_LETTER_REFUSED && step->other != 0)),
+                (result.verdict == CONSUMER_DEAD_LETTER_REJECTED && step->other != 0)),
            step->seq, "is refused by its consumer");
     if (step->op == STREAM_OP_CONSUMER + CONSUMER_OP_DELIVER) {
         while (consumer_result_next(&result, &delivery)) {

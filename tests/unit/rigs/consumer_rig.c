@@ -90,7 +90,7 @@ void rig_publish(struct rig *r, const char *subject, size_t size)
 
 void rig_add(struct rig *r, const struct consumer_op *op)
 {
-    assert_int_equal(consumer_write(&r->batch, RIG_STREAM, op), ERR_OK);
+    assert_int_equal(consumer_write_batch_op(&r->batch, RIG_STREAM, op), ERR_OK);
 }
 
 static void apply_batch(struct rig *r, struct buf *reply)
@@ -183,10 +183,10 @@ struct consumer rig_consumer(struct rig *r, struct bytes name)
     return consumer;
 }
 
-struct consumer_outlook rig_look(struct rig *r, struct bytes name)
+struct consumer_status rig_look(struct rig *r, struct bytes name)
 {
     struct consumer consumer = rig_consumer(r, name);
-    struct consumer_outlook outlook;
-    assert_int_equal(consumer_look(&r->txn, &consumer, r->now_ms, &outlook), ERR_OK);
+    struct consumer_status outlook;
+    assert_int_equal(consumer_get_status(&r->txn, &consumer, r->now_ms, &outlook), ERR_OK);
     return outlook;
 }

@@ -34,7 +34,7 @@ struct backlog_service {
      * not recounted for every request. NULL until the first request. */
     struct cached_count {
         uint64_t stream;
-        struct consumer_tally tally;
+        struct consumer_count_cache tally;
     } * tallies;
 };
 
@@ -47,7 +47,7 @@ struct backlog_query {
     uint64_t stream;
     uint32_t consumers;
     clk_ns until;
-    uint32_t extra_steps; /* for consumer_count_soon */
+    uint32_t extra_steps; /* for consumer_estimate_pending */
     struct backlog_counts backlog;
 };
 
@@ -55,7 +55,7 @@ static enum err add_consumer_backlog(void *context, struct bytes name)
 {
     struct backlog_query *query = context;
     struct consumer consumer;
-    struct consumer_outlook status;
+    struct consumer_status status;
     uint64_t waiting = 0;
     if (query->consumers++ > 0 && loop_clock() > query->until) {
         return ERR_TIMEOUT;
@@ -71,8 +71,9 @@ static enum err add_consumer_backlog(void *context, struct bytes name)
     }
     clk_ms now_ms =
         cluster_clock_now_ms(node_clock(node_edge_node(query->backlogs->edge)), query->group);
-    TRY(consumer_look(query->txn, &consumer, now_ms, &status));
-    TRY(consumer_count_soon(query->txn, &consumer, &kept->tally, &query->extra_steps, &waiting));
+    TRY(consumer_get_status(query->txn, &consumer, now_ms, &status));
+    TRY(consumer_estimate_pending(query->txn, &consumer, &kept->tally, &query->extra_steps,
+                                  &waiting));
     query->backlog.waiting += waiting + status.held;
     query->backlog.in_flight += status.ack_pending;
     query->backlog.delivered += consumer.taken - status.held;

@@ -51,7 +51,7 @@ enum {
 
 /* ---- configuration --------------------------------------------------------------------------- */
 
-enum consumer_start {
+enum consumer_deliver_policy {
     CONSUMER_START_ALL,
     CONSUMER_START_LAST,
     CONSUMER_START_NEW,
@@ -60,13 +60,13 @@ enum consumer_start {
     CONSUMER_START_LAST_PER_SUBJECT
 };
 
-enum consumer_acks {
+enum consumer_ack_policy {
     CONSUMER_ACKS_NONE,
     CONSUMER_ACKS_ALL,
     CONSUMER_ACKS_EXPLICIT
 };
 
-enum consumer_dead {
+enum consumer_dead_letter_mode {
     CONSUMER_DEAD_NONE, /* undeliverable messages are abandoned, and an advisory is sent */
     /* move dead letters to the stream NAME-dead (metadata "dead_letter": "true") */
     CONSUMER_DEAD_STREAM,
@@ -91,9 +91,9 @@ struct consumer_config {
     bool headers_only;
     bool mem_storage;
     bool replay_original;
-    enum consumer_start start;
-    enum consumer_acks acks;
-    enum consumer_dead dead;
+    enum consumer_deliver_policy start;
+    enum consumer_ack_policy acks;
+    enum consumer_dead_letter_mode dead;
     uint64_t start_seq;
     uint64_t start_time_ns;
     uint64_t ack_wait_ns;
@@ -121,7 +121,7 @@ bool consumer_config_needs_level_4(const struct consumer_config *config);
 
 /* Returns the consumer's weight: roughly the bytes of memory that it needs on the edge thread that
  * delivers its group's messages. Compare stream_config_weight. */
-uint64_t consumer_weight(const struct consumer_config *config);
+uint64_t consumer_memory_weight(const struct consumer_config *config);
 
 /* ---- operations ------------------------------------------------------------------------------ */
 
@@ -141,7 +141,8 @@ enum consumer_op_kind {
     /* Undoes a delivery (`seq`, `consumer_seq`) that was never sent. The message is due again, and
      * the attempt is not counted. */
     CONSUMER_OP_RETURN,
-    CONSUMER_OP_BURY, /* finishes pending message `seq` and appends its dead letter, `letter` */
+    /* finishes pending message `seq` and appends its dead letter, `letter` */
+    CONSUMER_OP_DEAD_LETTER,
     /* Sets the consumer's position to `seq` (the next message) and `consumer_seq`. For a consumer
      * with is_cursor set, this saves its progress for a failover. For any other consumer it sets
      * the start position, and fails with CONSUMER_EXISTS once anything has been delivered. */
@@ -153,14 +154,14 @@ enum consumer_op_kind {
     CONSUMER_OP_ACK_LIVE
 };
 
-enum consumer_put {
+enum consumer_put_mode {
     CONSUMER_PUT_ANY,
     CONSUMER_PUT_CREATE, /* if the consumer exists, its configuration must be the same */
     CONSUMER_PUT_UPDATE
 };
 
 /* The message that CONSUMER_OP_DEAD_LETTER stores. */
-struct consumer_letter {
+struct consumer_dead_letter {
     /* ID of the target stream in this group; 0 if the dead letter is already stored elsewhere */
     uint64_t stream;
     struct bytes subject;
@@ -171,7 +172,7 @@ struct consumer_letter {
 /* An interval of sequence numbers in which no message matches a consumer's filters. The caller
  * finds such gaps by examining each message once for all consumers, so that each consumer need not
  * scan the message again. */
-struct consumer_gap {
+struct consumer_filter_gap {
     uint64_t version; /* consumer version that the gap applies to; 0 if no gap is known */
     uint64_t after;
     uint64_t upto;
@@ -179,7 +180,7 @@ struct consumer_gap {
 
 /* Returns the sequence number after which a search can start: the end of the gap if `seq` lies in
  * the gap and `version` matches, otherwise `seq`. */
-static inline uint64_t consumer_gap_end(const struct consumer_gap *gap, uint64_t version,
+static inline uint64_t consumer_gap_end(const struct consumer_filter_gap *gap, uint64_t version,
                                         uint64_t seq)
 {
     return gap->version == version && seq >= gap->after && seq < gap->upto ? gap->upto : seq;
@@ -196,24 +197,24 @@ struct consumer_op {
     uint32_t count;    /* maximum number of deliveries, at most CONSUMER_BATCH_MAX */
     uint32_t overhead; /* bytes added to each message's size when applying the `bytes` limit */
     uint64_t bytes;    /* limit on the total size of the delivered messages; 0 means unlimited */
-    struct consumer_gap gap; /* used by CONSUMER_OP_DELIVER */
+    struct consumer_filter_gap gap; /* used by CONSUMER_OP_DELIVER */
     /* Used by CONSUMER_OP_PAUSE, and by a CONSUMER_OP_PUT that creates the consumer. A value other
      * than 0 needs feature level 3. */
     uint64_t pause_until_ns;
-    enum consumer_put put;
+    enum consumer_put_mode put;
     const struct consumer_config *config;
     /* Private to this module: for CONSUMER_OP_PUT, the progress of the search for the consumer's
      * start position. */
     struct bytes search;
-    struct consumer_letter letter;
+    struct consumer_dead_letter letter;
 };
 
 /* Appends a consumer operation to the batch, like stream_write. Also returns ERR_TOO_LARGE if the
  * name, count or configuration exceeds its limit. */
-ERR_CHECKED enum err consumer_write(struct stream_batch *batch, uint64_t stream,
-                                    const struct consumer_op *op);
+ERR_CHECKED enum err consumer_write_batch_op(struct stream_batch *batch, uint64_t stream,
+                                             const struct consumer_op *op);
 
-enum consumer_verdict {
+enum consumer_result_code {
     CONSUMER_DONE,
     CONSUMER_CREATED,
     CONSUMER_NOT_PENDING, /* the message was already acknowledged or removed; a harmless no-op */
@@ -223,7 +224,8 @@ enum consumer_verdict {
     CONSUMER_TOO_MANY,
     /* the total weight of the group's consumers would exceed STREAM_WEIGHT_MAX */
     CONSUMER_TOO_HEAVY,
-    CONSUMER_FIXED, /* the update changes an immutable setting; `value` is an enum consumer_fixed */
+    /* the update changes an immutable setting; `value` is an enum consumer_immutable_field */
+    CONSUMER_FIXED,
     /* this and the next three verdicts: a rule for work queues is violated */
     CONSUMER_QUEUE_NEEDS_ACKS,
     CONSUMER_QUEUE_NEEDS_ALL,
@@ -233,10 +235,10 @@ enum consumer_verdict {
     CONSUMER_QUEUE_CROWDED,
     /* The dead-letter stream is full or does not exist. The message stays pending, and
      * dead-lettering is retried later. */
-    CONSUMER_LETTER_REFUSED
+    CONSUMER_DEAD_LETTER_REJECTED
 };
 
-enum consumer_fixed {
+enum consumer_immutable_field {
     CONSUMER_FIXED_NOTHING,
     CONSUMER_FIXED_DURABLE,
     CONSUMER_FIXED_START,
@@ -251,7 +253,7 @@ enum consumer_fixed {
 };
 
 /* The reason why a DELIVER operation stopped choosing messages. */
-enum consumer_stop {
+enum consumer_stop_reason {
     CONSUMER_STOP_COUNT,
     CONSUMER_STOP_BYTES,   /* the next message exceeds the remaining byte limit */
     CONSUMER_STOP_END,     /* no more messages are available */
@@ -268,8 +270,8 @@ struct consumer_delivery {
 };
 
 struct consumer_result {
-    enum consumer_verdict verdict;
-    /* For PUT, the consumer ID. For DELIVER, an enum consumer_stop. For ACK, NAK, TERM and
+    enum consumer_result_code verdict;
+    /* For PUT, the consumer ID. For DELIVER, an enum consumer_stop_reason. For ACK, NAK, TERM and
      * DEAD_LETTER, the message's delivery count. */
     uint64_t value;
     /* For an ACK selected by sample_percent: 1 + the milliseconds since the message was sent or
@@ -306,10 +308,10 @@ struct consumer {
     uint64_t lasts_upto;
     uint64_t taken; /* number of distinct messages delivered or held back */
     /* the stream's counter of this name when the pending messages were last checked */
-    uint64_t erased;
+    uint64_t interior_removals;
     uint64_t pages_from;     /* private to the consumer module */
     uint64_t pause_until_ns; /* no deliveries before this time of the group; 0 if not set */
-    /* True if deliveries bypass the Raft log (see consumer_cursor_next). This applies to an
+    /* True if deliveries bypass the Raft log (see consumer_cursor_fetch). This applies to an
      * ephemeral consumer without acks on a stream with limits retention. */
     bool is_cursor;
     /* True for a consumer without acks on a stream with interest retention. The sending node then
@@ -332,17 +334,18 @@ ERR_CHECKED enum err consumer_get(struct table_txn *view, uint64_t stream, struc
                                   struct consumer *ret_consumer);
 /* Extracts the stream ID and consumer name from the key of a TABLE_CONSUMERS change. Returns false
  * if the key does not identify a consumer. */
-bool consumer_of_change(struct bytes key, uint64_t *ret_stream, struct bytes *ret_name);
+bool consumer_parse_change_key(struct bytes key, uint64_t *ret_stream, struct bytes *ret_name);
 /* consumer_each calls this visitor for every consumer name of a stream, in sorted order. Any result
  * but ERR_OK stops the iteration and is returned. */
 typedef enum err consumer_name_fn(void *context, struct bytes name);
 ERR_CHECKED enum err consumer_each(struct table_txn *view, uint64_t stream, consumer_name_fn *visit,
                                    void *context);
-ERR_CHECKED enum err consumer_total(struct table_txn *view, uint64_t stream, uint64_t *ret_total);
+ERR_CHECKED enum err consumer_total_in_stream(struct table_txn *view, uint64_t stream,
+                                              uint64_t *ret_total);
 
 /* A summary of a consumer's pending messages and of the work that is possible at a given time.
  * Computing it reads the header of each page of pending messages. */
-struct consumer_outlook {
+struct consumer_status {
     uint64_t ack_pending;
     uint64_t redelivered; /* how many of the ack_pending messages were redelivered */
     uint64_t held;        /* messages held back for key ordering; add these to num_pending */
@@ -350,58 +353,59 @@ struct consumer_outlook {
     bool can_deliver;     /* DELIVER would return a message or advance its search */
     bool is_full;         /* max_ack_pending blocks the delivery of new messages */
     bool can_give_up;     /* DELIVER would abandon a message, even with a count of 0 */
-    bool can_bury;        /* consumer_dying would find a message to dead-letter */
+    bool has_dead_letter; /* consumer_next_dead_letter would find a message to dead-letter */
     clk_ms due_ms; /* next future time at which a pending message becomes due, or CLK_NEVER */
     struct consumer_position floor; /* the ack floor, ignoring messages removed from the stream */
 };
 
-ERR_CHECKED enum err consumer_look(struct table_txn *view, const struct consumer *consumer,
-                                   clk_ms now_ms, struct consumer_outlook *ret_outlook);
+ERR_CHECKED enum err consumer_get_status(struct table_txn *view, const struct consumer *consumer,
+                                         clk_ms now_ms, struct consumer_status *ret_status);
 
-enum consumer_cause {
+enum consumer_dead_reason {
     CONSUMER_CAUSE_MAX_DELIVER,
     CONSUMER_CAUSE_TERMINATED
 };
 
-struct consumer_pending {
+struct consumer_pending_msg {
     uint64_t seq;
     uint64_t consumer_seq; /* consumer sequence number of the message's latest delivery */
     uint64_t deliveries;
     clk_ms due_ms;
     /* No redelivery follows a NAK. With dead letters enabled, propose DEAD_LETTER instead. */
     bool is_last;
-    enum consumer_cause cause;
+    enum consumer_dead_reason cause;
 };
 
 /* Reads the delivery state of a message. Returns ERR_NOT_FOUND if the message is not in flight. */
 ERR_CHECKED enum err consumer_pending_get(struct table_txn *view, const struct consumer *consumer,
-                                          uint64_t seq, struct consumer_pending *ret_pending);
+                                          uint64_t seq, struct consumer_pending_msg *ret_pending);
 /* Finds the first message after sequence number `after` that is waiting to be dead-lettered with
- * CONSUMER_OP_BURY. Returns ERR_NOT_FOUND if there is none. */
-ERR_CHECKED enum err consumer_dying(struct table_txn *view, const struct consumer *consumer,
-                                    clk_ms now_ms, uint64_t after,
-                                    struct consumer_pending *ret_pending);
+ * CONSUMER_OP_DEAD_LETTER. Returns ERR_NOT_FOUND if there is none. */
+ERR_CHECKED enum err consumer_next_dead_letter(struct table_txn *view,
+                                               const struct consumer *consumer, clk_ms now_ms,
+                                               uint64_t after,
+                                               struct consumer_pending_msg *ret_pending);
 
-/* Arguments and results of consumer_cursor_next, which chooses deliveries without using the Raft
+/* Arguments and results of consumer_cursor_fetch, which chooses deliveries without using the Raft
  * log. The caller keeps the cursor position, and initializes it from consumer->delivered. */
-struct consumer_take {
+struct consumer_fetch {
     uint32_t count; /* capacity of `deliveries` */
     uint32_t overhead;
     uint64_t bytes;   /* limit on the total size of the messages; 0 means unlimited */
     uint64_t seq_max; /* highest sequence number to deliver; 0 means unlimited */
     struct consumer_delivery *deliveries;
-    uint32_t taken;          /* output: number of deliveries stored */
-    enum consumer_stop stop; /* output: why no more messages were chosen */
+    uint32_t taken;                 /* output: number of deliveries stored */
+    enum consumer_stop_reason stop; /* output: why no more messages were chosen */
 };
 
-ERR_CHECKED enum err consumer_cursor_next(struct table_txn *view, const struct consumer *consumer,
-                                          struct consumer_position *cursor,
-                                          struct consumer_take *take);
+ERR_CHECKED enum err consumer_cursor_fetch(struct table_txn *view, const struct consumer *consumer,
+                                           struct consumer_position *cursor,
+                                           struct consumer_fetch *fetch);
 
 /* A cached count from which num_pending is computed, since num_pending is not part of the
  * replicated state. The caller keeps the cache and zeroes it initially. New messages are counted
  * incrementally; a full recount happens only if a counted message may have been removed. */
-struct consumer_tally {
+struct consumer_count_cache {
     uint64_t born; /* the stream's `born` index */
     uint64_t id;
     uint64_t version;
@@ -410,8 +414,8 @@ struct consumer_tally {
     uint64_t wanted; /* number of matching messages between `after` and `upto` */
     uint64_t taken;
     uint64_t last; /* this field and the next two are the stream's, as of the previous call */
-    uint64_t cut;
-    uint64_t erased;
+    uint64_t front_removals;
+    uint64_t interior_removals;
     uint64_t counted; /* result of the last finished count, if has_counted is set */
     bool has_counted;
     bool is_partial; /* a count is in progress, and has reached `upto` */
@@ -420,8 +424,8 @@ struct consumer_tally {
 
 /* Finds the timestamp of the consumer's first matching message after sequence number `after`.
  * Returns ERR_NOT_FOUND if there is none, or ERR_INCOMPLETE if a bounded search found none. */
-ERR_CHECKED enum err consumer_next_time(struct table_txn *view, const struct consumer *consumer,
-                                        uint64_t after, uint64_t *ret_time_ns);
+ERR_CHECKED enum err consumer_next_msg_time(struct table_txn *view, const struct consumer *consumer,
+                                            uint64_t after, uint64_t *ret_time_ns);
 
 /* Counts exactly how many messages after `after` (delivered.seq, or the cursor's position) the
  * consumer will receive. In a batch, the last first-time delivery reports this number as its
@@ -431,17 +435,18 @@ ERR_CHECKED enum err consumer_next_time(struct table_txn *view, const struct con
  * the same cache, in this or a later transaction. *ret_count is then an estimate: the previous
  * count (or more, if more messages have been found), or an upper bound if there is none. A count
  * that took several calls may include messages that were removed between the calls. */
-ERR_CHECKED enum err consumer_count(struct table_txn *view, const struct consumer *consumer,
-                                    uint64_t after, struct consumer_tally *tally,
-                                    uint64_t *ret_count);
+ERR_CHECKED enum err consumer_count_pending(struct table_txn *view, const struct consumer *consumer,
+                                            uint64_t after, struct consumer_count_cache *cache,
+                                            uint64_t *ret_count);
 
-/* Counts like consumer_count from delivered.seq, for a caller that samples many consumers at
- * intervals and cannot wait. All counts of one sample share `*extra_steps`, which starts at 0 and
- * limits the steps beyond each count's first. If a count is unfinished, cache->is_partial is set,
- * and *ret_count is the previous count or the messages found so far, whichever is higher. */
-ERR_CHECKED enum err consumer_count_soon(struct table_txn *view, const struct consumer *consumer,
-                                         struct consumer_tally *tally, uint32_t *extra_steps,
-                                         uint64_t *ret_count);
+/* Counts like consumer_count_pending from delivered.seq, for a caller that samples many consumers
+ * at intervals and cannot wait. All counts of one sample share `*extra_steps`, which starts at 0
+ * and limits the steps beyond each count's first. If a count is unfinished, cache->is_partial is
+ * set, and *ret_count is the previous count or the messages found so far, whichever is higher. */
+ERR_CHECKED enum err consumer_estimate_pending(struct table_txn *view,
+                                               const struct consumer *consumer,
+                                               struct consumer_count_cache *cache,
+                                               uint32_t *extra_steps, uint64_t *ret_count);
 
 /* ---- entry points for the machine module ----------------------------------------------------- */
 

@@ -8,51 +8,53 @@
 #define DELAY_MAX_MS (UINT64_MAX / CLK_MS(1))
 
 enum {
-    BURY_AGAIN_MS = 5000,
+    DEAD_LETTER_RETRY_MS = 5000,
     ACKED_PAGES = 64 /* pages that one Raft entry processes individually for cumulative acks */
 };
 
-static enum err end_entry(struct consumer_slot *slot, struct consumer_entry *entry)
+static enum err finish_entry(struct consumer_cache_slot *slot, struct consumer_page_entry *entry)
 {
     entry->state = CONSUMER_ENDED;
     slot->page.is_dirty = true;
     slot->is_dirty = true;
-    return stream_release(slot->open, entry->seq);
+    return stream_release(slot->handle, entry->seq);
 }
 
-static void note_answered(struct consumer_work *work, const struct consumer_config *config,
-                          const struct consumer_entry *entry)
+static void record_ack_outcome(struct consumer_apply_ctx *ctx, const struct consumer_config *config,
+                               const struct consumer_page_entry *entry)
 {
-    work->outcome->verdict = CONSUMER_DONE;
-    work->outcome->value = entry->deliveries;
-    work->outcome->sampled_ms = 0;
+    ctx->outcome->verdict = CONSUMER_DONE;
+    ctx->outcome->value = entry->deliveries;
+    ctx->outcome->sampled_ms = 0;
     if (entry->consumer_seq % 100 < config->sample_percent) {
-        clk_ms anew_ms = consumer_deadline(config, entry->deliveries, work->a->time_ms);
-        work->outcome->sampled_ms = 1 + (anew_ms > entry->due_ms ? anew_ms - entry->due_ms : 0);
+        clk_ms fresh_deadline_ms =
+            consumer_ack_deadline(config, entry->deliveries, ctx->a->time_ms);
+        ctx->outcome->sampled_ms =
+            1 + (fresh_deadline_ms > entry->due_ms ? fresh_deadline_ms - entry->due_ms : 0);
     }
 }
 
 /* Acknowledges all pages below `below` without reading them. Later ticks delete the pages and check
  * whether other consumers still need their messages. */
-static enum err ack_pages_below(struct consumer_work *work, struct consumer_slot *slot,
+static enum err ack_pages_below(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot,
                                 uint64_t first, uint64_t below)
 {
-    work->outcome->verdict = CONSUMER_DONE;
+    ctx->outcome->verdict = CONSUMER_DONE;
     slot->page.top = 0;
     slot->page.count = 0;
     slot->is_dirty = true;
-    TRY(consumer_pages_drop(slot->open, &slot->consumer, below));
-    return stream_review(slot->open, first, below);
+    TRY(consumer_pages_discard_below(slot->handle, &slot->consumer, below));
+    return stream_review(slot->handle, first, below);
 }
 
-static enum err ack_in_page(struct consumer_work *work, struct consumer_slot *slot,
-                            const struct consumer_head *head, uint64_t seq)
+static enum err ack_in_page(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot,
+                            const struct consumer_page_header *head, uint64_t seq)
 {
-    struct consumer_page *page = &slot->page;
+    struct consumer_pending_page *page = &slot->page;
     enum err err = consumer_page_read(head, page);
     for (uint32_t i = 0; err == ERR_OK && i < page->count && page->entries[i].seq <= seq; i++) {
-        note_answered(work, &slot->consumer.config, &page->entries[i]);
-        err = end_entry(slot, &page->entries[i]);
+        record_ack_outcome(ctx, &slot->consumer.config, &page->entries[i]);
+        err = finish_entry(slot, &page->entries[i]);
     }
     return err;
 }
@@ -60,34 +62,35 @@ static enum err ack_in_page(struct consumer_work *work, struct consumer_slot *sl
 /* Applies a cumulative ack up to `seq`, page by page from the oldest. Releasing a message queries
  * this consumer only about that same message, so the cached page is not replaced during the
  * loop. */
-static enum err ack_up_to(struct consumer_work *work, struct consumer_slot *slot, uint64_t seq)
+static enum err ack_up_to(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot,
+                          uint64_t seq)
 {
-    struct apply *a = work->a;
+    struct apply *a = ctx->a;
     seq = seq < slot->consumer.delivered.seq ? seq : slot->consumer.delivered.seq;
     for (;;) {
-        struct consumer_head head;
+        struct consumer_page_header head;
         enum err err = consumer_page_store(a, &slot->consumer, &slot->page);
         if (err == ERR_OK) {
-            err = consumer_head_seek(a->txn, &slot->consumer, 0, &head);
+            err = consumer_page_header_seek(a->txn, &slot->consumer, 0, &head);
         }
         if (err != ERR_OK || head.first_seq > seq) {
             return err == ERR_NOT_FOUND ? ERR_OK : err;
         }
-        if (head.top < seq && work->pages_acked++ >= ACKED_PAGES) {
-            TRY(ack_pages_below(work, slot, head.first_seq, seq));
+        if (head.top < seq && ctx->pages_acked++ >= ACKED_PAGES) {
+            TRY(ack_pages_below(ctx, slot, head.first_seq, seq));
         } else {
-            TRY(ack_in_page(work, slot, &head, seq));
+            TRY(ack_in_page(ctx, slot, &head, seq));
         }
     }
 }
 
-static enum err store_letter(struct consumer_slot *slot, const struct consumer_letter *letter,
-                             bool *ret_stored)
+static enum err store_dead_letter(struct consumer_cache_slot *slot,
+                                  const struct consumer_dead_letter *letter, bool *ret_stored)
 {
     struct stream_open *target;
     struct stream_result result = {0};
     struct stream_publish publish = {.message = {letter->subject, letter->headers, letter->data}};
-    enum err err = stream_open_other(slot->open, letter->stream, &target);
+    enum err err = stream_open_other(slot->handle, letter->stream, &target);
     if (err == ERR_OK) {
         err = stream_store(target, &publish, &result);
     }
@@ -95,41 +98,41 @@ static enum err store_letter(struct consumer_slot *slot, const struct consumer_l
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err bury_message(struct consumer_work *work, struct consumer_slot *slot,
-                             const struct consumer_op *op)
+static enum err dead_letter_message(struct consumer_apply_ctx *ctx,
+                                    struct consumer_cache_slot *slot, const struct consumer_op *op)
 {
     bool is_safe = true;
-    struct consumer_entry *entry = NULL;
+    struct consumer_page_entry *entry = NULL;
     if (op->letter.stream != 0) {
-        TRY(store_letter(slot, &op->letter, &is_safe));
+        TRY(store_dead_letter(slot, &op->letter, &is_safe));
     }
     /* Look up the entry after storing the dead letter: storing may have queried this consumer about
      * another message and replaced its cached page. */
-    TRY(consumer_page_find(work->a->txn, work->a, &slot->consumer, &slot->page, op->seq, &entry));
+    TRY(consumer_page_find(ctx->a->txn, ctx->a, &slot->consumer, &slot->page, op->seq, &entry));
     if (is_safe) {
-        return end_entry(slot, entry);
+        return finish_entry(slot, entry);
     }
-    if (!consumer_is_exhausted(&slot->consumer, entry)) {
+    if (!consumer_retries_exhausted(&slot->consumer, entry)) {
         entry->state = CONSUMER_TERMINATED;
     }
-    entry->due_ms = work->a->time_ms + BURY_AGAIN_MS;
+    entry->due_ms = ctx->a->time_ms + DEAD_LETTER_RETRY_MS;
     slot->page.is_dirty = true;
     slot->is_dirty = true;
-    work->outcome->verdict = CONSUMER_LETTER_REFUSED;
+    ctx->outcome->verdict = CONSUMER_DEAD_LETTER_REJECTED;
     return ERR_OK;
 }
 
 /* Updates a pending message for a PROGRESS, TERM, RETURN or NAK. Returns false if the operation
  * refers to an earlier delivery, or the message is waiting to be dead-lettered. */
-static bool reschedule_entry(const struct consumer *consumer, struct consumer_entry *entry,
+static bool reschedule_entry(const struct consumer *consumer, struct consumer_page_entry *entry,
                              const struct consumer_op *op, clk_ms now_ms)
 {
     bool is_newest = op->consumer_seq == 0 || op->consumer_seq == entry->consumer_seq;
-    if (entry->state != CONSUMER_OUT || entry->deliveries == 0) {
+    if (entry->state != CONSUMER_IN_FLIGHT || entry->deliveries == 0) {
         return false;
     }
     if (op->kind == CONSUMER_OP_PROGRESS) {
-        entry->due_ms = consumer_deadline(&consumer->config, entry->deliveries, now_ms);
+        entry->due_ms = consumer_ack_deadline(&consumer->config, entry->deliveries, now_ms);
     } else if (op->kind == CONSUMER_OP_TERM) {
         entry->state = CONSUMER_TERMINATED;
         entry->due_ms = now_ms;
@@ -140,42 +143,41 @@ static bool reschedule_entry(const struct consumer *consumer, struct consumer_en
         entry->due_ms = now_ms;
     } else {
         uint64_t delay_ms = op->delay_ms < DELAY_MAX_MS ? op->delay_ms : DELAY_MAX_MS;
-        entry->due_ms = now_ms + (consumer_is_exhausted(consumer, entry) ? 0 : delay_ms);
+        entry->due_ms = now_ms + (consumer_retries_exhausted(consumer, entry) ? 0 : delay_ms);
     }
     return true;
 }
 
-enum err consumer_answer(struct consumer_work *work, struct consumer_slot *slot,
-                         const struct consumer_op *op)
+enum err consumer_apply_ack(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot,
+                            const struct consumer_op *op)
 {
     const struct consumer *consumer = &slot->consumer;
-    work->outcome->verdict = CONSUMER_NOT_PENDING;
+    ctx->outcome->verdict = CONSUMER_NOT_PENDING;
     bool is_ack = op->kind == CONSUMER_OP_ACK || op->kind == CONSUMER_OP_ACK_LIVE;
     bool is_done = is_ack || op->kind == CONSUMER_OP_TERM;
     if (is_done && consumer->config.acks != CONSUMER_ACKS_EXPLICIT) {
-        return ack_up_to(work, slot, op->seq);
+        return ack_up_to(ctx, slot, op->seq);
     }
-    struct consumer_entry *entry;
-    enum err err =
-        consumer_page_find(work->a->txn, work->a, consumer, &slot->page, op->seq, &entry);
+    struct consumer_page_entry *entry;
+    enum err err = consumer_page_find(ctx->a->txn, ctx->a, consumer, &slot->page, op->seq, &entry);
     if (err != ERR_OK || entry->state == CONSUMER_HELD ||
         (op->kind == CONSUMER_OP_ACK_LIVE && entry->state == CONSUMER_TERMINATED &&
          consumer->config.dead != CONSUMER_DEAD_NONE)) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    note_answered(work, &consumer->config, entry);
+    record_ack_outcome(ctx, &consumer->config, entry);
     bool keeps_dead = consumer->config.dead != CONSUMER_DEAD_NONE;
-    bool is_burial = op->kind == CONSUMER_OP_BURY;
-    if (is_burial || is_ack || (op->kind == CONSUMER_OP_TERM && !keeps_dead)) {
-        err = stream_prepare_release(slot->open, op->seq);
-        work->outcome->again = err == ERR_INCOMPLETE;
+    bool is_dead_letter = op->kind == CONSUMER_OP_DEAD_LETTER;
+    if (is_dead_letter || is_ack || (op->kind == CONSUMER_OP_TERM && !keeps_dead)) {
+        err = stream_prepare_release(slot->handle, op->seq);
+        ctx->outcome->again = err == ERR_INCOMPLETE;
         if (err != ERR_OK) {
-            return work->outcome->again ? ERR_OK : err;
+            return ctx->outcome->again ? ERR_OK : err;
         }
-        return is_burial ? bury_message(work, slot, op) : end_entry(slot, entry);
+        return is_dead_letter ? dead_letter_message(ctx, slot, op) : finish_entry(slot, entry);
     }
-    if (!reschedule_entry(consumer, entry, op, work->a->time_ms)) {
-        work->outcome->verdict = CONSUMER_NOT_PENDING;
+    if (!reschedule_entry(consumer, entry, op, ctx->a->time_ms)) {
+        ctx->outcome->verdict = CONSUMER_NOT_PENDING;
         return ERR_OK;
     }
     slot->page.is_dirty = true;

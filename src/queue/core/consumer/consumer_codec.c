@@ -9,7 +9,7 @@
 #define AT(field) offsetof(struct consumer_config, field)
 
 enum {
-    PUT_HAS_PAUSE = 0x80 /* added to a PUT's enum consumer_put if pause_until_ns follows */
+    PUT_HAS_PAUSE = 0x80 /* added to a PUT's enum consumer_put_mode if pause_until_ns follows */
 };
 
 /* These tables list the configuration's fields in the order in which they are encoded. */
@@ -62,9 +62,9 @@ bool consumer_config_read(struct bytes bytes, struct consumer_config *config)
     for (size_t i = 0; i < FIELDS(config_flags); i++) {
         *(bool *)(base + config_flags[i]) = (flags >> i & 1) != 0;
     }
-    config->start = (enum consumer_start)read_u8(&r);
-    config->acks = (enum consumer_acks)read_u8(&r);
-    config->dead = (enum consumer_dead)read_u8(&r);
+    config->start = (enum consumer_deliver_policy)read_u8(&r);
+    config->acks = (enum consumer_ack_policy)read_u8(&r);
+    config->dead = (enum consumer_dead_letter_mode)read_u8(&r);
     for (size_t i = 0; i < FIELDS(config_numbers); i++) {
         *(uint64_t *)(void *)(base + config_numbers[i]) = read_varint(&r);
     }
@@ -130,7 +130,7 @@ static void write_op_fields(struct writer *w, const struct consumer_op *op)
         write_varint(w, op->gap.version);
         write_varint(w, op->gap.after);
         write_varint(w, op->gap.upto);
-    } else if (op->kind == CONSUMER_OP_BURY) {
+    } else if (op->kind == CONSUMER_OP_DEAD_LETTER) {
         write_varint(w, op->letter.stream);
         write_blob(w, op->letter.subject);
         write_blob(w, op->letter.headers);
@@ -150,7 +150,8 @@ enum err consumer_op_write(const struct consumer_op *op, struct buf *to)
     return w.err;
 }
 
-enum err consumer_write(struct stream_batch *batch, uint64_t stream, const struct consumer_op *op)
+enum err consumer_write_batch_op(struct stream_batch *batch, uint64_t stream,
+                                 const struct consumer_op *op)
 {
     if (op->name.len > CONSUMER_NAME_MAX || op->count > CONSUMER_BATCH_MAX) {
         return ERR_TOO_LARGE;
@@ -159,7 +160,7 @@ enum err consumer_write(struct stream_batch *batch, uint64_t stream, const struc
      * allocates no memory. */
     uint8_t small[CONSUMER_NAME_MAX + 96];
     struct buf body = {.data = small, .cap = sizeof(small), .max = sizeof(small)};
-    bool is_large = op->kind == CONSUMER_OP_PUT || op->kind == CONSUMER_OP_BURY;
+    bool is_large = op->kind == CONSUMER_OP_PUT || op->kind == CONSUMER_OP_DEAD_LETTER;
     if (is_large) {
         buf_init(&body, op->kind == CONSUMER_OP_PUT ? CONSUMER_CONFIG_MAX : STREAM_BATCH_BYTES);
     }
@@ -177,7 +178,7 @@ static bool read_op_fields(struct reader *r, struct consumer_op *op, struct byte
 {
     if (op->kind == CONSUMER_OP_PUT) {
         const uint8_t put = read_u8(r);
-        op->put = (enum consumer_put)(put & ~PUT_HAS_PAUSE);
+        op->put = (enum consumer_put_mode)(put & ~PUT_HAS_PAUSE);
         op->pause_until_ns = (put & PUT_HAS_PAUSE) != 0 ? read_varint(r) : 0;
         op->search = read_blob(r, CONSUMER_CONFIG_MAX);
         *ret_config = read_raw(r, reader_left(r));
@@ -199,7 +200,7 @@ static bool read_op_fields(struct reader *r, struct consumer_op *op, struct byte
         op->gap.upto = read_varint(r);
         return count <= CONSUMER_BATCH_MAX && overhead <= UINT32_MAX;
     }
-    if (op->kind == CONSUMER_OP_BURY) {
+    if (op->kind == CONSUMER_OP_DEAD_LETTER) {
         op->letter.stream = read_varint(r);
         op->letter.subject = read_blob(r, TABLE_VALUE_MAX);
         op->letter.headers = read_blob(r, TABLE_VALUE_MAX);
@@ -222,7 +223,7 @@ bool consumer_op_read(uint8_t number, struct bytes body, struct consumer_op *op,
            read_op_fields(&r, op, ret_config) && apply_body_whole(&r);
 }
 
-enum err consumer_result_write(const struct consumer_outcome *outcome, struct buf *to)
+enum err consumer_result_write(const struct consumer_op_outcome *outcome, struct buf *to)
 {
     struct writer w = writer_from_start(to);
     write_u8(&w, (uint8_t)outcome->verdict);
@@ -242,10 +243,11 @@ enum err consumer_result_decode(struct bytes bytes, struct consumer_result *ret_
     uint8_t verdict = read_u8(&r);
     uint64_t value = read_varint(&r);
     uint64_t sampled_ms = read_varint(&r);
-    if (!reader_ok(&r) || verdict > CONSUMER_LETTER_REFUSED) {
+    if (!reader_ok(&r) || verdict > CONSUMER_DEAD_LETTER_REJECTED) {
         return ERR_BAD_INPUT;
     }
-    *ret_result = (struct consumer_result){(enum consumer_verdict)verdict, value, sampled_ms, r};
+    *ret_result =
+        (struct consumer_result){(enum consumer_result_code)verdict, value, sampled_ms, r};
     return ERR_OK;
 }
 

@@ -9,46 +9,46 @@ enum {
     SEEK_ROWS = 32 /* cost in rows of a binary search, or of a cursor's initial reads */
 };
 
-uint64_t consumer_weight(const struct consumer_config *config)
+uint64_t consumer_memory_weight(const struct consumer_config *config)
 {
     return OWN_WEIGHT + config->name.len + config->deliver_group.len +
            stream_list_weight(config->filters) + stream_list_weight(config->deliver_subject);
 }
 
-static enum err judge_weight(struct consumer_work *work, struct stream_open *open, uint64_t before,
-                             const struct consumer_config *config)
+static enum err check_memory_limit(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+                                   uint64_t before, const struct consumer_config *config)
 {
-    enum err err = stream_weigh_consumer(open, before, consumer_weight(config));
-    work->outcome->verdict = err == ERR_FULL ? CONSUMER_TOO_HEAVY : CONSUMER_DONE;
+    enum err err = stream_weigh_consumer(handle, before, consumer_memory_weight(config));
+    ctx->outcome->verdict = err == ERR_FULL ? CONSUMER_TOO_HEAVY : CONSUMER_DONE;
     return err == ERR_FULL ? ERR_OK : err;
 }
 
-static bool depends_on_consumers(const struct stream_open *open)
+static bool retention_uses_consumers(const struct stream_open *handle)
 {
-    return stream_rules(open)->retention != STREAM_LIMITS;
+    return stream_rules(handle)->retention != STREAM_LIMITS;
 }
 
 /* Under interest retention, removes the messages that are no longer needed after a consumer was
  * deleted or its filters changed. A work queue keeps such messages for a future consumer. */
-static enum err review_interest(struct stream_open *open)
+static enum err remove_unneeded_messages(struct stream_open *handle)
 {
-    const struct stream *stream = stream_state(open);
-    bool by_interest = stream_rules(open)->retention == STREAM_INTEREST;
-    return by_interest && stream->messages > 0 ? stream_review(open, stream->first, stream->last)
+    const struct stream *stream = stream_state(handle);
+    bool by_interest = stream_rules(handle)->retention == STREAM_INTEREST;
+    return by_interest && stream->messages > 0 ? stream_review(handle, stream->first, stream->last)
                                                : ERR_OK;
 }
 
 /* Checks a configuration against the rules for consumers of a work queue, and sets the verdict on a
  * violation. `others` is the number of the stream's consumers with other names. */
-static enum err judge_for_queue(struct consumer_work *work, struct stream_open *open,
-                                const struct consumer_config *config, uint64_t others)
+static enum err check_work_queue_rules(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+                                       const struct consumer_config *config, uint64_t others)
 {
-    enum consumer_verdict *verdict = &work->outcome->verdict;
-    if (stream_rules(open)->retention != STREAM_WORK_QUEUE) {
+    enum consumer_result_code *verdict = &ctx->outcome->verdict;
+    if (stream_rules(handle)->retention != STREAM_WORK_QUEUE) {
         return ERR_OK;
     }
     bool overlaps = false;
-    enum err err = consumer_index_overlaps(work, stream_state(open)->id, config, &overlaps);
+    enum err err = consumer_index_overlaps(ctx, stream_state(handle)->id, config, &overlaps);
     if (config->acks != CONSUMER_ACKS_EXPLICIT) {
         *verdict = CONSUMER_QUEUE_NEEDS_ACKS;
     } else if (others > 0 && config->filters.len == 0) {
@@ -66,7 +66,7 @@ static enum err judge_for_queue(struct consumer_work *work, struct stream_open *
 /* Progress of the search for a CONSUMER_START_LAST consumer's start position. Between steps it is
  * encoded as the varints `filters`, `none` and `last.found`, then the subject at which to
  * resume. */
-struct start_search {
+struct start_seq_search {
     uint64_t filters;
     /* Start position if nothing matches. It is fixed when the search begins, so messages published
      * during the search are not skipped. */
@@ -75,7 +75,7 @@ struct start_search {
 };
 
 static void start_search_read(struct bytes from, const struct stream *stream,
-                              struct start_search *search)
+                              struct start_seq_search *search)
 {
     struct reader r = reader_of(from);
     search->filters = read_varint(&r);
@@ -83,7 +83,7 @@ static void start_search_read(struct bytes from, const struct stream *stream,
     search->last.found = read_varint(&r);
     struct bytes subject = read_blob(&r, STREAM_SUBJECT_MAX);
     if (!reader_ok(&r)) {
-        *search = (struct start_search){.none = stream->last + 1};
+        *search = (struct start_seq_search){.none = stream->last + 1};
         return;
     }
     search->last.len = (uint32_t)subject.len;
@@ -92,57 +92,59 @@ static void start_search_read(struct bytes from, const struct stream *stream,
 
 /* Marks a PUT as unfinished and encodes its continuation, including the search progress. If that
  * does not fit in the reply, the original operation is retried unchanged. */
-static enum err put_again(struct consumer_work *work, struct stream_open *open,
-                          struct consumer_op op, const struct start_search *search)
+static enum err encode_put_continuation(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+                                        struct consumer_op op,
+                                        const struct start_seq_search *search)
 {
-    struct writer w = writer_from_start(work->a->record);
+    struct writer w = writer_from_start(ctx->a->record);
     write_varint(&w, search->filters);
     write_varint(&w, search->none);
     write_varint(&w, search->last.found);
     write_blob(&w, bytes_of(search->last.subject, search->last.len));
     op.search = buf_bytes(w.to);
-    work->outcome->again = true;
+    ctx->outcome->again = true;
     enum err err = w.err;
     if (err == ERR_OK) {
-        err = consumer_op_write(&op, &work->result);
+        err = consumer_op_write(&op, &ctx->result);
     }
-    if (work->result.len > stream_reply_room(open)) {
-        buf_clear(&work->result);
+    if (ctx->result.len > stream_reply_room(handle)) {
+        buf_clear(&ctx->result);
     }
     return err;
 }
 
-static enum err last_of_filters(struct consumer_work *work, struct stream_open *open,
-                                const struct consumer_op *op, uint64_t *ret_seq)
+static enum err find_last_matching_seq(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+                                       const struct consumer_op *op, uint64_t *ret_seq)
 {
-    const struct stream *stream = stream_state(open);
+    const struct stream *stream = stream_state(handle);
     struct bytes rest = op->config->filters.len > 0 ? op->config->filters : BYTES_LITERAL(">");
     struct bytes filter;
-    struct start_search search;
+    struct start_seq_search search;
     enum err err = ERR_OK;
     start_search_read(op->search, stream, &search);
     search.last.rows = STREAM_STEP_ROWS;
     for (uint64_t i = 0; err == ERR_OK && stream_list_next(&rest, &filter); i++) {
         if (i == search.filters) {
-            err = stream_last_of(work->a->txn, stream, filter, &search.last);
+            err = stream_last_of(ctx->a->txn, stream, filter, &search.last);
             search.filters += err == ERR_OK ? 1 : 0;
         }
     }
-    work->arranged += STREAM_STEP_ROWS - search.last.rows;
+    ctx->admin_rows += STREAM_STEP_ROWS - search.last.rows;
     *ret_seq = search.last.found > 0 ? search.last.found : search.none;
-    return err == ERR_INCOMPLETE ? put_again(work, open, *op, &search) : err;
+    return err == ERR_INCOMPLETE ? encode_put_continuation(ctx, handle, *op, &search) : err;
 }
 
 /* Finds the first message for a last-per-subject consumer. If one bounded search does not find it,
  * stores the position that the search reached. */
-static enum err first_of_lasts(struct consumer_work *work, const struct stream *stream,
-                               const struct consumer *consumer, uint64_t *ret_seq)
+static enum err find_last_per_subject_start(struct consumer_apply_ctx *ctx,
+                                            const struct stream *stream,
+                                            const struct consumer *consumer, uint64_t *ret_seq)
 {
     struct stream_cursor search;
     struct stream_item item;
-    consumer_search(&search, work->a->txn, stream, consumer, 0, 0);
+    consumer_search_begin(&search, ctx->a->txn, stream, consumer, 0, 0);
     enum err err = stream_cursor_next(&search, &item);
-    work->arranged += SEEK_ROWS + 2 * (CONSUMER_SEARCH_ROWS - search.effort);
+    ctx->admin_rows += SEEK_ROWS + 2 * (CONSUMER_SEARCH_ROWS - search.effort);
     if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
         return err;
     }
@@ -150,19 +152,19 @@ static enum err first_of_lasts(struct consumer_work *work, const struct stream *
     return ERR_OK;
 }
 
-static enum err choose_start(struct consumer_work *work, struct stream_open *open,
-                             const struct consumer_op *op, struct consumer *consumer)
+static enum err choose_start_position(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+                                      const struct consumer_op *op, struct consumer *consumer)
 {
-    const struct stream *stream = stream_state(open);
+    const struct stream *stream = stream_state(handle);
     const struct consumer_config *config = &consumer->config;
     uint64_t next = stream->first;
-    enum err err = stream_flush(open);
+    enum err err = stream_flush(handle);
     TRY(err);
     switch (config->start) {
     case CONSUMER_START_ALL:
         break;
     case CONSUMER_START_LAST:
-        err = last_of_filters(work, open, op, &next);
+        err = find_last_matching_seq(ctx, handle, op, &next);
         break;
     case CONSUMER_START_NEW:
         next = stream->last + 1;
@@ -171,12 +173,12 @@ static enum err choose_start(struct consumer_work *work, struct stream_open *ope
         next = config->start_seq;
         break;
     case CONSUMER_START_TIME:
-        work->arranged += SEEK_ROWS;
-        err = stream_first_at(work->a->txn, stream, config->start_time_ns, &next);
+        ctx->admin_rows += SEEK_ROWS;
+        err = stream_first_at(ctx->a->txn, stream, config->start_time_ns, &next);
         break;
     case CONSUMER_START_LAST_PER_SUBJECT:
         consumer->lasts_upto = stream->messages > stream->subjects ? stream->last : 0;
-        err = first_of_lasts(work, stream, consumer, &next);
+        err = find_last_per_subject_start(ctx, stream, consumer, &next);
         break;
     }
     next = next < stream->first ? stream->first : next;
@@ -184,35 +186,35 @@ static enum err choose_start(struct consumer_work *work, struct stream_open *ope
     return err;
 }
 
-static enum err store_definition(struct consumer_work *work, struct stream_open *open,
-                                 const struct consumer *consumer, struct bytes config_row)
+static enum err store_consumer_rows(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+                                    const struct consumer *consumer, struct bytes config_row)
 {
-    struct apply *a = work->a;
-    struct consumer_key room;
-    struct bytes key =
-        consumer_key_of(&room, consumer->stream, CONSUMER_ROW_CONFIG, consumer->config.name);
+    struct apply *a = ctx->a;
+    struct consumer_row_key key_buffer;
+    struct bytes key = consumer_make_key(&key_buffer, consumer->stream, CONSUMER_ROW_CONFIG,
+                                         consumer->config.name);
     TRY(table_put(a->txn, TABLE_CONSUMERS, key, config_row));
-    if (depends_on_consumers(open)) {
-        TRY(consumer_index_add(work, consumer));
+    if (retention_uses_consumers(handle)) {
+        TRY(consumer_index_add(ctx, consumer));
     }
     return consumer_state_put(a, consumer);
 }
 
-static enum err create_consumer(struct consumer_work *work, struct stream_open *open,
+static enum err create_consumer(struct consumer_apply_ctx *ctx, struct stream_open *handle,
                                 const struct consumer_op *op, struct bytes config_row)
 {
-    struct apply *a = work->a;
+    struct apply *a = ctx->a;
     const struct consumer_config *config = op->config;
-    const struct stream *stream = stream_state(open);
-    uint64_t most = stream_rules(open)->max_consumers;
+    const struct stream *stream = stream_state(handle);
+    uint64_t most = stream_rules(handle)->max_consumers;
     struct consumer_totals totals;
     TRY(consumer_totals_get(a->txn, stream->id, &totals));
     if (totals.count >= CONSUMER_PER_STREAM_MAX || (most > 0 && totals.count >= most)) {
-        work->outcome->verdict = CONSUMER_TOO_MANY;
+        ctx->outcome->verdict = CONSUMER_TOO_MANY;
         return ERR_OK;
     }
-    TRY(judge_for_queue(work, open, config, totals.count));
-    if (work->outcome->verdict != CONSUMER_DONE) {
+    TRY(check_work_queue_rules(ctx, handle, config, totals.count));
+    if (ctx->outcome->verdict != CONSUMER_DONE) {
         return ERR_OK;
     }
     bool has_no_acks = config->acks == CONSUMER_ACKS_NONE;
@@ -221,27 +223,27 @@ static enum err create_consumer(struct consumer_work *work, struct stream_open *
                                 .version = 1,
                                 .created_ms = a->time_ms,
                                 .config = *config,
-                                .erased = stream->erased,
+                                .interior_removals = stream->erased,
                                 .pause_until_ns = op->pause_until_ns,
                                 .is_cursor = has_no_acks && !config->is_durable &&
-                                             !depends_on_consumers(open),
-                                .sender_acks = has_no_acks && depends_on_consumers(open)};
-    TRY(choose_start(work, open, op, &consumer));
-    if (!work->outcome->again) {
-        TRY(judge_weight(work, open, 0, config));
+                                             !retention_uses_consumers(handle),
+                                .sender_acks = has_no_acks && retention_uses_consumers(handle)};
+    TRY(choose_start_position(ctx, handle, op, &consumer));
+    if (!ctx->outcome->again) {
+        TRY(check_memory_limit(ctx, handle, 0, config));
     }
-    if (work->outcome->again || work->outcome->verdict != CONSUMER_DONE) {
+    if (ctx->outcome->again || ctx->outcome->verdict != CONSUMER_DONE) {
         return ERR_OK;
     }
     totals.count++;
-    work->outcome->verdict = CONSUMER_CREATED;
-    work->outcome->value = consumer.id;
+    ctx->outcome->verdict = CONSUMER_CREATED;
+    ctx->outcome->value = consumer.id;
     TRY(consumer_totals_put(a, stream->id, &totals));
-    return store_definition(work, open, &consumer, config_row);
+    return store_consumer_rows(ctx, handle, &consumer, config_row);
 }
 
-static enum consumer_fixed fixed_difference(const struct consumer_config *old,
-                                            const struct consumer_config *config)
+static enum consumer_immutable_field changed_immutable_field(const struct consumer_config *old,
+                                                             const struct consumer_config *config)
 {
     const bool differs[] = {
         [CONSUMER_FIXED_DURABLE] = old->is_durable != config->is_durable,
@@ -258,56 +260,57 @@ static enum consumer_fixed fixed_difference(const struct consumer_config *old,
         [CONSUMER_FIXED_KEYS] = old->key_tokens != config->key_tokens};
     for (size_t i = 0; i < sizeof(differs); i++) {
         if (differs[i]) {
-            return (enum consumer_fixed)i;
+            return (enum consumer_immutable_field)i;
         }
     }
     return CONSUMER_FIXED_NOTHING;
 }
 
-static __attribute__((noinline)) enum err update_consumer(struct consumer_work *work,
-                                                          struct consumer_slot *slot,
+static __attribute__((noinline)) enum err update_consumer(struct consumer_apply_ctx *ctx,
+                                                          struct consumer_cache_slot *slot,
                                                           const struct consumer_config *config,
                                                           struct bytes config_row)
 {
-    struct stream_open *open = slot->open;
-    enum consumer_fixed fixed = fixed_difference(&slot->consumer.config, config);
+    struct stream_open *handle = slot->handle;
+    enum consumer_immutable_field fixed = changed_immutable_field(&slot->consumer.config, config);
     if (fixed != CONSUMER_FIXED_NOTHING) {
-        work->outcome->verdict = CONSUMER_FIXED;
-        work->outcome->value = fixed;
+        ctx->outcome->verdict = CONSUMER_FIXED;
+        ctx->outcome->value = fixed;
         return ERR_OK;
     }
     struct consumer_totals totals;
-    TRY(consumer_totals_get(work->a->txn, slot->consumer.stream, &totals));
-    TRY(judge_for_queue(work, open, config, totals.count - 1));
-    if (work->outcome->verdict == CONSUMER_DONE) {
-        TRY(judge_weight(work, open, consumer_weight(&slot->consumer.config), config));
+    TRY(consumer_totals_get(ctx->a->txn, slot->consumer.stream, &totals));
+    TRY(check_work_queue_rules(ctx, handle, config, totals.count - 1));
+    if (ctx->outcome->verdict == CONSUMER_DONE) {
+        TRY(check_memory_limit(ctx, handle, consumer_memory_weight(&slot->consumer.config),
+                               config));
     }
-    if (work->outcome->verdict != CONSUMER_DONE) {
+    if (ctx->outcome->verdict != CONSUMER_DONE) {
         return ERR_OK;
     }
     bool has_other_filters = !bytes_eq(slot->consumer.config.filters, config->filters);
-    if (depends_on_consumers(open)) {
-        TRY(consumer_index_remove(work, &slot->consumer));
+    if (retention_uses_consumers(handle)) {
+        TRY(consumer_index_remove(ctx, &slot->consumer));
     }
-    TRY(consumer_slot_close(work, slot));
+    TRY(consumer_slot_close(ctx, slot));
     struct consumer consumer = slot->consumer;
     consumer.config = *config;
     consumer.version++;
-    TRY(store_definition(work, open, &consumer, config_row));
-    return has_other_filters ? review_interest(open) : ERR_OK;
+    TRY(store_consumer_rows(ctx, handle, &consumer, config_row));
+    return has_other_filters ? remove_unneeded_messages(handle) : ERR_OK;
 }
 
-enum err consumer_put(struct consumer_work *work, struct stream_open *open,
-                      const struct consumer_op *op, struct bytes config_row)
+enum err consumer_create_or_update(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+                                   const struct consumer_op *op, struct bytes config_row)
 {
-    struct consumer_outcome *outcome = work->outcome;
+    struct consumer_op_outcome *outcome = ctx->outcome;
     struct consumer_config config;
     if (!consumer_config_read(config_row, &config) || !consumer_config_is_valid(&config)) {
         outcome->verdict = CONSUMER_MALFORMED;
         return ERR_OK;
     }
-    struct consumer_slot *slot;
-    enum err err = consumer_slot_open(work, open, config.name, &slot);
+    struct consumer_cache_slot *slot;
+    enum err err = consumer_slot_open(ctx, handle, config.name, &slot);
     if (err == ERR_NOT_FOUND && op->put == CONSUMER_PUT_UPDATE) {
         outcome->verdict = CONSUMER_NOT_FOUND;
         return ERR_OK;
@@ -315,7 +318,7 @@ enum err consumer_put(struct consumer_work *work, struct stream_open *open,
     if (err != ERR_OK) {
         struct consumer_op whole = *op;
         whole.config = &config;
-        return err == ERR_NOT_FOUND ? create_consumer(work, open, &whole, config_row) : err;
+        return err == ERR_NOT_FOUND ? create_consumer(ctx, handle, &whole, config_row) : err;
     }
     outcome->value = slot->consumer.id;
     if (bytes_eq(buf_bytes(&slot->config_row), config_row)) {
@@ -325,46 +328,47 @@ enum err consumer_put(struct consumer_work *work, struct stream_open *open,
         outcome->verdict = CONSUMER_EXISTS;
         return ERR_OK;
     }
-    return update_consumer(work, slot, &config, config_row);
+    return update_consumer(ctx, slot, &config, config_row);
 }
 
-enum err consumer_delete(struct consumer_work *work, struct consumer_slot *slot)
+enum err consumer_delete(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot)
 {
-    struct apply *a = work->a;
-    struct stream_open *open = slot->open;
+    struct apply *a = ctx->a;
+    struct stream_open *handle = slot->handle;
     const struct consumer *consumer = &slot->consumer;
-    struct consumer_key room;
+    struct consumer_row_key key_buffer;
     struct consumer_totals totals;
-    slot->open = NULL;
+    slot->handle = NULL;
     TRY(consumer_totals_get(a->txn, consumer->stream, &totals));
     totals.count--;
     TRY(consumer_totals_put(a, consumer->stream, &totals));
-    TRY(stream_weigh_consumer(open, consumer_weight(&consumer->config), 0));
-    TRY(consumer_pages_delete(a, consumer, &work->arranged));
-    if (depends_on_consumers(open)) {
-        TRY(consumer_index_remove(work, consumer));
+    TRY(stream_weigh_consumer(handle, consumer_memory_weight(&consumer->config), 0));
+    TRY(consumer_pages_delete(a, consumer, &ctx->admin_rows));
+    if (retention_uses_consumers(handle)) {
+        TRY(consumer_index_remove(ctx, consumer));
     }
-    struct bytes key =
-        consumer_key_of(&room, consumer->stream, CONSUMER_ROW_CONFIG, consumer->config.name);
+    struct bytes key = consumer_make_key(&key_buffer, consumer->stream, CONSUMER_ROW_CONFIG,
+                                         consumer->config.name);
     TRY(table_delete(a->txn, TABLE_CONSUMERS, key));
-    key = consumer_key_of(&room, consumer->stream, CONSUMER_ROW_STATE, consumer->config.name);
+    key =
+        consumer_make_key(&key_buffer, consumer->stream, CONSUMER_ROW_STATE, consumer->config.name);
     TRY(apply_delete(a, TABLE_CONSUMERS, key));
-    return review_interest(open);
+    return remove_unneeded_messages(handle);
 }
 
-enum err consumer_move(struct consumer_work *work, struct consumer_slot *slot,
-                       const struct consumer_op *op)
+enum err consumer_set_position(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot,
+                               const struct consumer_op *op)
 {
     struct consumer *consumer = &slot->consumer;
     struct consumer_position *delivered = &consumer->delivered;
     if (op->seq == 0 || op->seq > INT64_MAX || op->consumer_seq > INT64_MAX) {
-        work->outcome->verdict = CONSUMER_MALFORMED;
+        ctx->outcome->verdict = CONSUMER_MALFORMED;
         return ERR_OK;
     }
     struct consumer_position place = {.consumer_seq = op->consumer_seq, .seq = op->seq - 1};
     if (consumer->is_cursor) {
         place.time_ms =
-            place.consumer_seq > delivered->consumer_seq ? work->a->time_ms : delivered->time_ms;
+            place.consumer_seq > delivered->consumer_seq ? ctx->a->time_ms : delivered->time_ms;
         if (place.seq >= delivered->seq && place.consumer_seq >= delivered->consumer_seq) {
             *delivered = place;
         }
@@ -375,10 +379,10 @@ enum err consumer_move(struct consumer_work *work, struct consumer_slot *slot,
          * message of each subject, so it now needs all later messages. */
         consumer->lasts_upto = place.consumer_seq > 0 ? 0 : consumer->lasts_upto;
         /* The consumer skipped messages without counting them in `taken`, so cached counts (struct
-         * consumer_tally) must be recomputed. */
+         * consumer_count_cache) must be recomputed. */
         consumer->version++;
     } else {
-        work->outcome->verdict = CONSUMER_EXISTS;
+        ctx->outcome->verdict = CONSUMER_EXISTS;
         return ERR_OK;
     }
     slot->is_dirty = true;

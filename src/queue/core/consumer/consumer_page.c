@@ -11,19 +11,21 @@ enum {
     PAGE_PREFIX = CONSUMER_KEY_HEAD + 8
 };
 
-static struct bytes page_key(struct consumer_key *key, const struct consumer *consumer,
+static struct bytes page_key(struct consumer_row_key *key, const struct consumer *consumer,
                              uint64_t top)
 {
     uint8_t rest[16];
     put_u64_be(rest, consumer->id);
     put_u64_be(rest + 8, top);
-    return consumer_key_of(key, consumer->stream, CONSUMER_ROW_PAGE, bytes_of(rest, sizeof(rest)));
+    return consumer_make_key(key, consumer->stream, CONSUMER_ROW_PAGE,
+                             bytes_of(rest, sizeof(rest)));
 }
 
-enum err consumer_head_read(struct bytes key, struct bytes value, struct consumer_head *ret_head)
+enum err consumer_page_header_read(struct bytes key, struct bytes value,
+                                   struct consumer_page_header *ret_head)
 {
     struct reader r = reader_of(value);
-    struct consumer_head head;
+    struct consumer_page_header head;
     uint8_t version = read_u8(&r);
     head.count = read_varint(&r);
     head.held = read_varint(&r);
@@ -41,55 +43,56 @@ enum err consumer_head_read(struct bytes key, struct bytes value, struct consume
     return ERR_OK;
 }
 
-enum err consumer_head_seek(struct table_txn *txn, const struct consumer *consumer, uint64_t seq,
-                            struct consumer_head *ret_head)
+enum err consumer_page_header_seek(struct table_txn *txn, const struct consumer *consumer,
+                                   uint64_t seq, struct consumer_page_header *ret_head)
 {
-    struct consumer_key key;
+    struct consumer_row_key key;
     struct bytes from =
         page_key(&key, consumer, seq > consumer->pages_from ? seq : consumer->pages_from);
     struct table_scan scan;
     enum err err =
         table_scan_from(&scan, txn, TABLE_CONSUMERS, bytes_of(from.data, PAGE_PREFIX), from);
     if (err == ERR_OK) {
-        err = consumer_head_read(scan.key, scan.value, ret_head);
+        err = consumer_page_header_read(scan.key, scan.value, ret_head);
     }
     table_scan_end(&scan);
     return err;
 }
 
-enum err consumer_head_next(struct table_txn *txn, const struct consumer *consumer,
-                            struct consumer_head *head)
+enum err consumer_page_header_next(struct table_txn *txn, const struct consumer *consumer,
+                                   struct consumer_page_header *head)
 {
     return head->top == OPEN_TOP ? ERR_NOT_FOUND
-                                 : consumer_head_seek(txn, consumer, head->top + 1, head);
+                                 : consumer_page_header_seek(txn, consumer, head->top + 1, head);
 }
 
 /* Writes the signed difference `to - from` as a zigzag varint, so that small differences of either
  * sign are short. */
-static void write_step(struct writer *w, uint64_t from, uint64_t to)
+static void write_zigzag_delta(struct writer *w, uint64_t from, uint64_t to)
 {
     uint64_t step = to - from;
     write_varint(w, step << 1 ^ (0 - (step >> 63)));
 }
 
-static uint64_t read_step(struct reader *r, uint64_t from)
+static uint64_t read_zigzag_delta(struct reader *r, uint64_t from)
 {
     uint64_t folded = read_varint(r);
     return from + (folded >> 1 ^ (0 - (folded & 1)));
 }
 
-enum err consumer_page_read(const struct consumer_head *head, struct consumer_page *page)
+enum err consumer_page_read(const struct consumer_page_header *head,
+                            struct consumer_pending_page *page)
 {
     struct reader r = reader_of(head->entries);
-    struct consumer_entry entry = {.seq = head->first_seq};
+    struct consumer_page_entry entry = {.seq = head->first_seq};
     for (uint32_t i = 0; i < head->count; i++) {
         entry.seq += read_varint(&r);
-        entry.consumer_seq = read_step(&r, entry.consumer_seq);
-        entry.first_consumer_seq = read_step(&r, entry.consumer_seq);
-        entry.due_ms = read_step(&r, entry.due_ms);
+        entry.consumer_seq = read_zigzag_delta(&r, entry.consumer_seq);
+        entry.first_consumer_seq = read_zigzag_delta(&r, entry.consumer_seq);
+        entry.due_ms = read_zigzag_delta(&r, entry.due_ms);
         uint64_t both = read_varint(&r);
         entry.deliveries = both >> 2;
-        entry.state = (enum consumer_state)(both & 3);
+        entry.state = (enum consumer_msg_state)(both & 3);
         entry.key = (uint32_t)read_varint(&r);
         page->entries[i] = entry;
     }
@@ -100,7 +103,7 @@ enum err consumer_page_read(const struct consumer_head *head, struct consumer_pa
     return apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
-static void drop_ended(struct consumer_page *page)
+static void drop_finished_entries(struct consumer_pending_page *page)
 {
     uint32_t kept = 0;
     for (uint32_t i = 0; i < page->count; i++) {
@@ -111,11 +114,11 @@ static void drop_ended(struct consumer_page *page)
     page->count = kept;
 }
 
-static void write_page_head(struct writer *w, const struct consumer_page *page)
+static void write_page_header(struct writer *w, const struct consumer_pending_page *page)
 {
-    struct consumer_head head = {.due_ms = CLK_NEVER};
+    struct consumer_page_header head = {.due_ms = CLK_NEVER};
     for (uint32_t i = 0; i < page->count; i++) {
-        const struct consumer_entry *entry = &page->entries[i];
+        const struct consumer_page_entry *entry = &page->entries[i];
         head.redelivered += entry->deliveries > 1;
         if (entry->state == CONSUMER_HELD) {
             head.held++;
@@ -132,17 +135,17 @@ static void write_page_head(struct writer *w, const struct consumer_page *page)
     write_varint(w, head.due_ms);
 }
 
-static enum err encode_pending_page(const struct consumer_page *page, struct buf *to)
+static enum err encode_pending_page(const struct consumer_pending_page *page, struct buf *to)
 {
     struct writer w = writer_from_start(to);
-    write_page_head(&w, page);
-    struct consumer_entry before = {.seq = page->entries[0].seq};
+    write_page_header(&w, page);
+    struct consumer_page_entry before = {.seq = page->entries[0].seq};
     for (uint32_t i = 0; i < page->count; i++) {
-        const struct consumer_entry *entry = &page->entries[i];
+        const struct consumer_page_entry *entry = &page->entries[i];
         write_varint(&w, entry->seq - before.seq);
-        write_step(&w, before.consumer_seq, entry->consumer_seq);
-        write_step(&w, entry->consumer_seq, entry->first_consumer_seq);
-        write_step(&w, before.due_ms, entry->due_ms);
+        write_zigzag_delta(&w, before.consumer_seq, entry->consumer_seq);
+        write_zigzag_delta(&w, entry->consumer_seq, entry->first_consumer_seq);
+        write_zigzag_delta(&w, before.due_ms, entry->due_ms);
         write_varint(&w, entry->deliveries << 2 | entry->state);
         write_varint(&w, entry->key);
         before = *entry;
@@ -151,14 +154,14 @@ static enum err encode_pending_page(const struct consumer_page *page, struct buf
 }
 
 enum err consumer_page_store(struct apply *a, const struct consumer *consumer,
-                             struct consumer_page *page)
+                             struct consumer_pending_page *page)
 {
     if (!page->is_dirty) {
         return ERR_OK;
     }
-    drop_ended(page);
-    struct consumer_key room;
-    struct bytes key = page_key(&room, consumer, page->top);
+    drop_finished_entries(page);
+    struct consumer_row_key key_buffer;
+    struct bytes key = page_key(&key_buffer, consumer, page->top);
     bool was_stored = page->is_stored;
     page->is_dirty = false;
     page->is_stored = page->count > 0;
@@ -169,7 +172,7 @@ enum err consumer_page_store(struct apply *a, const struct consumer *consumer,
     return table_put(a->txn, TABLE_CONSUMERS, key, buf_bytes(a->record));
 }
 
-static struct consumer_entry *entry_in_page(struct consumer_page *page, uint64_t seq)
+static struct consumer_page_entry *entry_in_page(struct consumer_pending_page *page, uint64_t seq)
 {
     uint32_t low = 0;
     uint32_t high = page->count;
@@ -186,24 +189,24 @@ static struct consumer_entry *entry_in_page(struct consumer_page *page, uint64_t
 }
 
 enum err consumer_page_find(struct table_txn *txn, struct apply *a, const struct consumer *consumer,
-                            struct consumer_page *page, uint64_t seq,
-                            struct consumer_entry **ret_entry)
+                            struct consumer_pending_page *page, uint64_t seq,
+                            struct consumer_page_entry **ret_entry)
 {
     if (seq <= consumer->floor.seq || seq > consumer->delivered.seq) {
         return ERR_NOT_FOUND;
     }
     if (page->count == 0 || seq < page->entries[0].seq || seq > page->top) {
-        struct consumer_head head;
+        struct consumer_page_header head;
         if (a != NULL) {
             TRY(consumer_page_store(a, consumer, page));
         }
-        TRY(consumer_head_seek(txn, consumer, seq, &head));
+        TRY(consumer_page_header_seek(txn, consumer, seq, &head));
         if (seq < head.first_seq) {
             return ERR_NOT_FOUND;
         }
         TRY(consumer_page_read(&head, page));
     }
-    struct consumer_entry *entry = entry_in_page(page, seq);
+    struct consumer_page_entry *entry = entry_in_page(page, seq);
     if (entry == NULL) {
         return ERR_NOT_FOUND;
     }
@@ -212,12 +215,12 @@ enum err consumer_page_find(struct table_txn *txn, struct apply *a, const struct
 }
 
 static enum err load_open_page(struct apply *a, const struct consumer *consumer,
-                               struct consumer_page *page)
+                               struct consumer_pending_page *page)
 {
-    struct consumer_head head;
+    struct consumer_page_header head;
     enum err err = consumer_page_store(a, consumer, page);
     if (err == ERR_OK) {
-        err = consumer_head_seek(a->txn, consumer, OPEN_TOP, &head);
+        err = consumer_page_header_seek(a->txn, consumer, OPEN_TOP, &head);
     }
     if (err != ERR_NOT_FOUND) {
         TRY(err);
@@ -232,7 +235,7 @@ static enum err load_open_page(struct apply *a, const struct consumer *consumer,
 /* Writes the full last page to a row of its own and starts an empty page. The row of the open page
  * (the page that takes new messages) is rewritten with the next message. */
 static enum err seal_open_page(struct apply *a, const struct consumer *consumer,
-                               struct consumer_page *page)
+                               struct consumer_pending_page *page)
 {
     bool was_stored = page->is_stored;
     page->top = page->entries[page->count - 1].seq;
@@ -245,13 +248,14 @@ static enum err seal_open_page(struct apply *a, const struct consumer *consumer,
 }
 
 enum err consumer_page_append(struct apply *a, const struct consumer *consumer,
-                              struct consumer_page *page, const struct consumer_entry *entry)
+                              struct consumer_pending_page *page,
+                              const struct consumer_page_entry *entry)
 {
     if (page->top != OPEN_TOP) {
         TRY(load_open_page(a, consumer, page));
     }
     if (page->count == CONSUMER_PAGE_ENTRIES) {
-        drop_ended(page);
+        drop_finished_entries(page);
         if (page->count == CONSUMER_PAGE_ENTRIES) {
             TRY(seal_open_page(a, consumer, page));
         }
@@ -261,12 +265,13 @@ enum err consumer_page_append(struct apply *a, const struct consumer *consumer,
     return ERR_OK;
 }
 
-enum err consumer_pages_drop(struct stream_open *open, struct consumer *consumer, uint64_t below)
+enum err consumer_pages_discard_below(struct stream_open *handle, struct consumer *consumer,
+                                      uint64_t below)
 {
-    struct consumer_key key;
+    struct consumer_row_key key;
     struct bytes prefix = bytes_of(page_key(&key, consumer, 0).data, PAGE_PREFIX);
     consumer->pages_from = below;
-    return stream_consumer_garbage_below(open, prefix, below);
+    return stream_consumer_garbage_below(handle, prefix, below);
 }
 
 /* Also deletes the pages already marked as garbage, so that a backup never contains pages without
@@ -274,14 +279,14 @@ enum err consumer_pages_drop(struct stream_open *open, struct consumer *consumer
 enum err consumer_pages_delete(struct apply *a, const struct consumer *consumer, uint64_t *rows)
 {
     const struct consumer whole = {.stream = consumer->stream, .id = consumer->id};
-    struct consumer_head head;
-    enum err err = consumer_head_seek(a->txn, &whole, 0, &head);
+    struct consumer_page_header head;
+    enum err err = consumer_page_header_seek(a->txn, &whole, 0, &head);
     while (err == ERR_OK) {
-        struct consumer_key key;
+        struct consumer_row_key key;
         *rows += CONSUMER_WRITE_ROWS;
         err = table_delete(a->txn, TABLE_CONSUMERS, page_key(&key, &whole, head.top));
         if (err == ERR_OK) {
-            err = consumer_head_next(a->txn, &whole, &head);
+            err = consumer_page_header_next(a->txn, &whole, &head);
         }
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;

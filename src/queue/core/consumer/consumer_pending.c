@@ -8,18 +8,18 @@
 #include "mem/mem.h"
 
 enum {
-    KEYS_ROOM_MIN = 256,
-    /* Maximum rows that consumer_look scans for a new message. If it finds none, it leaves the
-     * search to a DELIVER operation, which permanently advances the consumer past the scanned
+    KEYS_CAPACITY_MIN = 256,
+    /* Maximum rows that consumer_get_status scans for a new message. If it finds none, it leaves
+     * the search to a DELIVER operation, which permanently advances the consumer past the scanned
      * rows. */
-    LOOK_ROWS = 64
+    STATUS_SCAN_ROWS = 64
 };
 
-static bool keys_insert(struct consumer_keys *keys, uint32_t key)
+static bool keys_insert(struct consumer_key_set *keys, uint32_t key)
 {
-    size_t at = hash_u64(key) & (keys->room - 1);
+    size_t at = hash_u64(key) & (keys->capacity - 1);
     while (keys->slots[at] != 0 && keys->slots[at] != key) {
-        at = (at + 1) & (keys->room - 1);
+        at = (at + 1) & (keys->capacity - 1);
     }
     bool is_new = keys->slots[at] == 0;
     keys->slots[at] = key;
@@ -27,12 +27,13 @@ static bool keys_insert(struct consumer_keys *keys, uint32_t key)
     return is_new;
 }
 
-bool consumer_keys_add(struct consumer_keys *keys, uint32_t key)
+bool consumer_keys_add(struct consumer_key_set *keys, uint32_t key)
 {
-    if (2 * keys->count >= keys->room) {
-        struct consumer_keys larger = {.room = keys->room == 0 ? KEYS_ROOM_MIN : 4 * keys->room};
-        larger.slots = mem_alloc_array(larger.room, sizeof(*larger.slots));
-        for (size_t i = 0; i < keys->room; i++) {
+    if (2 * keys->count >= keys->capacity) {
+        struct consumer_key_set larger = {.capacity = keys->capacity == 0 ? KEYS_CAPACITY_MIN
+                                                                          : 4 * keys->capacity};
+        larger.slots = mem_alloc_array(larger.capacity, sizeof(*larger.slots));
+        for (size_t i = 0; i < keys->capacity; i++) {
             if (keys->slots[i] != 0) {
                 keys_insert(&larger, keys->slots[i]);
             }
@@ -43,20 +44,21 @@ bool consumer_keys_add(struct consumer_keys *keys, uint32_t key)
     return keys_insert(keys, key);
 }
 
-bool consumer_is_exhausted(const struct consumer *consumer, const struct consumer_entry *entry)
+bool consumer_retries_exhausted(const struct consumer *consumer,
+                                const struct consumer_page_entry *entry)
 {
     uint64_t most = consumer->config.max_deliver;
     return entry->state == CONSUMER_TERMINATED || (most > 0 && entry->deliveries >= most);
 }
 
-uint64_t consumer_window(const struct consumer *consumer)
+uint64_t consumer_max_in_flight(const struct consumer *consumer)
 {
-    uint64_t asked = consumer->config.max_ack_pending;
-    return asked == 0 || asked > CONSUMER_PENDING_MAX ? CONSUMER_PENDING_MAX : asked;
+    uint64_t requested = consumer->config.max_ack_pending;
+    return requested == 0 || requested > CONSUMER_PENDING_MAX ? CONSUMER_PENDING_MAX : requested;
 }
 
-struct consumer_position consumer_floor(const struct consumer *consumer,
-                                        const struct consumer_position *first, clk_ms now_ms)
+struct consumer_position consumer_ack_floor(const struct consumer *consumer,
+                                            const struct consumer_position *first, clk_ms now_ms)
 {
     struct consumer_position floor = {consumer->delivered.consumer_seq, consumer->delivered.seq,
                                       now_ms};
@@ -67,227 +69,228 @@ struct consumer_position consumer_floor(const struct consumer *consumer,
     return floor.consumer_seq > consumer->floor.consumer_seq ? floor : consumer->floor;
 }
 
-void consumer_judge_init(struct consumer_judge *judge, struct table_txn *txn,
-                         const struct stream *stream, const struct consumer *consumer,
-                         clk_ms now_ms)
+void consumer_scan_init(struct consumer_pending_scan *scan, struct table_txn *txn,
+                        const struct stream *stream, const struct consumer *consumer, clk_ms now_ms)
 {
-    judge->txn = txn;
-    judge->stream = stream;
-    judge->consumer = consumer;
-    judge->now_ms = now_ms;
-    judge->keys = (struct consumer_keys){0};
-    judge->live_seq = 0;
+    scan->txn = txn;
+    scan->stream = stream;
+    scan->consumer = consumer;
+    scan->now_ms = now_ms;
+    scan->keys = (struct consumer_key_set){0};
+    scan->live_seq = 0;
 }
 
-void consumer_judge_done(struct consumer_judge *judge)
+void consumer_scan_done(struct consumer_pending_scan *scan)
 {
-    mem_free(judge->keys.slots);
+    mem_free(scan->keys.slots);
 }
 
-static bool may_have_holes(const struct consumer_judge *judge)
+static bool may_have_deleted_msgs(const struct consumer_pending_scan *scan)
 {
-    return judge->consumer->erased != judge->stream->erased;
+    return scan->consumer->interior_removals != scan->stream->erased;
 }
 
-bool consumer_judge_minds(const struct consumer_judge *judge, const struct consumer_head *head)
+bool consumer_page_needs_scan(const struct consumer_pending_scan *scan,
+                              const struct consumer_page_header *head)
 {
-    return head->due_ms <= judge->now_ms || head->first_seq < judge->stream->first ||
-           may_have_holes(judge) || judge->consumer->config.key_tokens != 0;
+    return head->due_ms <= scan->now_ms || head->first_seq < scan->stream->first ||
+           may_have_deleted_msgs(scan) || scan->consumer->config.key_tokens != 0;
 }
 
 /* Checks whether message `seq` is still in the stream. Calls must use increasing sequence numbers,
  * so that neighboring messages share one row lookup. */
-static enum err is_still_stored(struct consumer_judge *judge, uint64_t seq, bool *ret_stored)
+static enum err is_still_stored(struct consumer_pending_scan *scan, uint64_t seq, bool *ret_stored)
 {
-    if (judge->live_seq == 0 || (seq > judge->live_seq && seq - judge->live_seq > STREAM_RANGE)) {
-        stream_cursor_init(&judge->cursor, judge->txn, judge->stream,
+    if (scan->live_seq == 0 || (seq > scan->live_seq && seq - scan->live_seq > STREAM_RANGE)) {
+        stream_cursor_init(&scan->cursor, scan->txn, scan->stream,
                            &(struct stream_choice){.from = seq});
     }
-    while (judge->live_seq < seq) {
+    while (scan->live_seq < seq) {
         struct stream_item item;
-        enum err err = stream_cursor_next(&judge->cursor, &item);
+        enum err err = stream_cursor_next(&scan->cursor, &item);
         TRY(err_ignore(err, ERR_NOT_FOUND));
-        judge->live_seq = err == ERR_OK ? item.sequence : UINT64_MAX;
+        scan->live_seq = err == ERR_OK ? item.sequence : UINT64_MAX;
     }
-    *ret_stored = judge->live_seq == seq;
+    *ret_stored = scan->live_seq == seq;
     return ERR_OK;
 }
 
-enum err consumer_judge(struct consumer_judge *judge, const struct consumer_entry *entry,
-                        enum consumer_fate *ret_fate)
+enum err consumer_classify_entry(struct consumer_pending_scan *scan,
+                                 const struct consumer_page_entry *entry,
+                                 enum consumer_msg_action *ret_action)
 {
-    const struct consumer_config *config = &judge->consumer->config;
+    const struct consumer_config *config = &scan->consumer->config;
     bool is_held = entry->state == CONSUMER_HELD;
-    bool is_due = !is_held && entry->due_ms <= judge->now_ms;
-    bool is_stored = entry->seq >= judge->stream->first;
+    bool is_due = !is_held && entry->due_ms <= scan->now_ms;
+    bool is_stored = entry->seq >= scan->stream->first;
     /* Always look up a message that is due: a change of filters may have caused its removal from
      * the stream. */
-    if (is_stored && (is_due || may_have_holes(judge))) {
-        TRY(is_still_stored(judge, entry->seq, &is_stored));
+    if (is_stored && (is_due || may_have_deleted_msgs(scan))) {
+        TRY(is_still_stored(scan, entry->seq, &is_stored));
     }
-    bool is_over = is_due && consumer_is_exhausted(judge->consumer, entry);
+    bool is_over = is_due && consumer_retries_exhausted(scan->consumer, entry);
     if (!is_stored || (is_over && config->dead == CONSUMER_DEAD_NONE)) {
-        *ret_fate = is_stored ? CONSUMER_FATE_GIVE_UP : CONSUMER_FATE_GONE;
+        *ret_action = is_stored ? CONSUMER_ACTION_GIVE_UP : CONSUMER_ACTION_DROP;
         return ERR_OK;
     }
-    bool is_first = entry->key != 0 && consumer_keys_add(&judge->keys, entry->key);
+    bool is_first = entry->key != 0 && consumer_keys_add(&scan->keys, entry->key);
     if (is_held) {
-        *ret_fate = is_first ? CONSUMER_FATE_RELEASE : CONSUMER_FATE_STAY_HELD;
+        *ret_action = is_first ? CONSUMER_ACTION_RELEASE : CONSUMER_ACTION_STAY_HELD;
     } else if (is_due) {
-        *ret_fate = is_over ? CONSUMER_FATE_BURY : CONSUMER_FATE_AGAIN;
+        *ret_action = is_over ? CONSUMER_ACTION_DEAD_LETTER : CONSUMER_ACTION_REDELIVER;
     } else {
-        *ret_fate = CONSUMER_FATE_WAIT;
+        *ret_action = CONSUMER_ACTION_WAIT;
     }
     return ERR_OK;
 }
 
-struct surveying {
-    struct consumer_judge judge;
-    struct consumer_survey survey;
+struct summary_builder {
+    struct consumer_pending_scan scan;
+    struct consumer_pending_summary summary;
     struct consumer_position first; /* the oldest pending message; seq is 0 until one is found */
-    struct consumer_page page;
+    struct consumer_pending_page page;
 };
 
-static void survey_oldest(struct surveying *s, uint64_t seq, uint64_t consumer_seq)
+static void record_oldest_pending(struct summary_builder *s, uint64_t seq, uint64_t consumer_seq)
 {
     if (s->first.seq == 0) {
         s->first = (struct consumer_position){.consumer_seq = consumer_seq, .seq = seq};
     }
 }
 
-static void survey_entry(struct surveying *s, const struct consumer_entry *entry,
-                         enum consumer_fate fate)
+static void summarize_entry(struct summary_builder *s, const struct consumer_page_entry *entry,
+                            enum consumer_msg_action action)
 {
-    struct consumer_outlook *outlook = &s->survey.outlook;
-    if (fate == CONSUMER_FATE_GONE) {
-        s->survey.has_gone = true;
+    struct consumer_status *status = &s->summary.status;
+    if (action == CONSUMER_ACTION_DROP) {
+        s->summary.has_removed = true;
         return;
     }
-    if (fate == CONSUMER_FATE_GIVE_UP) {
-        outlook->can_give_up = true;
+    if (action == CONSUMER_ACTION_GIVE_UP) {
+        status->can_give_up = true;
         return;
     }
-    survey_oldest(s, entry->seq, entry->first_consumer_seq);
-    outlook->held += entry->state == CONSUMER_HELD;
-    outlook->ack_pending += entry->state != CONSUMER_HELD;
-    outlook->redelivered += entry->deliveries > 1;
-    outlook->can_bury |= fate == CONSUMER_FATE_BURY;
-    s->survey.has_again |= fate == CONSUMER_FATE_AGAIN;
-    s->survey.has_release |= fate == CONSUMER_FATE_RELEASE;
-    if (fate == CONSUMER_FATE_WAIT && entry->due_ms < outlook->due_ms) {
-        outlook->due_ms = entry->due_ms;
+    record_oldest_pending(s, entry->seq, entry->first_consumer_seq);
+    status->held += entry->state == CONSUMER_HELD;
+    status->ack_pending += entry->state != CONSUMER_HELD;
+    status->redelivered += entry->deliveries > 1;
+    status->has_dead_letter |= action == CONSUMER_ACTION_DEAD_LETTER;
+    s->summary.has_redelivery |= action == CONSUMER_ACTION_REDELIVER;
+    s->summary.has_release |= action == CONSUMER_ACTION_RELEASE;
+    if (action == CONSUMER_ACTION_WAIT && entry->due_ms < status->due_ms) {
+        status->due_ms = entry->due_ms;
     }
 }
 
-static enum err survey_page(struct surveying *s, const struct consumer_head *head)
+static enum err summarize_page(struct summary_builder *s, const struct consumer_page_header *head)
 {
-    if (!consumer_judge_minds(&s->judge, head)) {
-        struct consumer_outlook *outlook = &s->survey.outlook;
-        survey_oldest(s, head->first_seq, head->first_consumer_seq);
-        outlook->ack_pending += head->count;
-        outlook->redelivered += head->redelivered;
-        outlook->due_ms = head->due_ms < outlook->due_ms ? head->due_ms : outlook->due_ms;
+    if (!consumer_page_needs_scan(&s->scan, head)) {
+        struct consumer_status *status = &s->summary.status;
+        record_oldest_pending(s, head->first_seq, head->first_consumer_seq);
+        status->ack_pending += head->count;
+        status->redelivered += head->redelivered;
+        status->due_ms = head->due_ms < status->due_ms ? head->due_ms : status->due_ms;
         return ERR_OK;
     }
     TRY(consumer_page_read(head, &s->page));
     for (uint32_t i = 0; i < s->page.count; i++) {
-        enum consumer_fate fate;
-        TRY(consumer_judge(&s->judge, &s->page.entries[i], &fate));
-        survey_entry(s, &s->page.entries[i], fate);
+        enum consumer_msg_action action;
+        TRY(consumer_classify_entry(&s->scan, &s->page.entries[i], &action));
+        summarize_entry(s, &s->page.entries[i], action);
     }
     return ERR_OK;
 }
 
-enum err consumer_survey(struct table_txn *txn, const struct stream *stream,
-                         const struct consumer *consumer, clk_ms now_ms, uint64_t effort_max,
-                         struct consumer_survey *ret_survey)
+enum err consumer_summarize_pending(struct table_txn *txn, const struct stream *stream,
+                                    const struct consumer *consumer, clk_ms now_ms,
+                                    uint64_t cost_max, struct consumer_pending_summary *ret_summary)
 {
-    struct surveying s;
-    s.survey = (struct consumer_survey){.outlook.due_ms = CLK_NEVER};
+    struct summary_builder s;
+    s.summary = (struct consumer_pending_summary){.status.due_ms = CLK_NEVER};
     s.first = (struct consumer_position){0};
-    consumer_judge_init(&s.judge, txn, stream, consumer, now_ms);
-    struct consumer_head head;
-    enum err err = consumer_head_seek(txn, consumer, 0, &head);
+    consumer_scan_init(&s.scan, txn, stream, consumer, now_ms);
+    struct consumer_page_header head;
+    enum err err = consumer_page_header_seek(txn, consumer, 0, &head);
     while (err == ERR_OK) {
-        s.survey.effort +=
-            CONSUMER_ROW_EFFORT + (consumer_judge_minds(&s.judge, &head) ? head.count : 0);
-        err = s.survey.effort <= effort_max ? survey_page(&s, &head) : ERR_INCOMPLETE;
+        s.summary.cost +=
+            CONSUMER_ROW_COST + (consumer_page_needs_scan(&s.scan, &head) ? head.count : 0);
+        err = s.summary.cost <= cost_max ? summarize_page(&s, &head) : ERR_INCOMPLETE;
         if (err == ERR_OK) {
-            err = consumer_head_next(txn, consumer, &head);
+            err = consumer_page_header_next(txn, consumer, &head);
         }
     }
-    consumer_judge_done(&s.judge);
+    consumer_scan_done(&s.scan);
     if (err != ERR_NOT_FOUND) {
         return err;
     }
-    struct consumer_outlook *outlook = &s.survey.outlook;
-    outlook->first = s.first.seq;
-    outlook->floor = consumer_floor(consumer, s.first.seq == 0 ? NULL : &s.first, now_ms);
-    outlook->floor.time_ms = consumer->floor.time_ms;
-    bool has_room = outlook->ack_pending < consumer_window(consumer);
-    outlook->is_full = !has_room || outlook->held >= CONSUMER_HELD_MAX;
-    outlook->can_deliver = s.survey.has_again || (s.survey.has_release && has_room);
-    *ret_survey = s.survey;
+    struct consumer_status *status = &s.summary.status;
+    status->first = s.first.seq;
+    status->floor = consumer_ack_floor(consumer, s.first.seq == 0 ? NULL : &s.first, now_ms);
+    status->floor.time_ms = consumer->floor.time_ms;
+    bool has_capacity = status->ack_pending < consumer_max_in_flight(consumer);
+    status->is_full = !has_capacity || status->held >= CONSUMER_HELD_MAX;
+    status->can_deliver = s.summary.has_redelivery || (s.summary.has_release && has_capacity);
+    *ret_summary = s.summary;
     return ERR_OK;
 }
 
-enum err consumer_look(struct table_txn *view, const struct consumer *consumer, clk_ms now_ms,
-                       struct consumer_outlook *ret_outlook)
+enum err consumer_get_status(struct table_txn *view, const struct consumer *consumer, clk_ms now_ms,
+                             struct consumer_status *ret_status)
 {
     struct stream stream;
-    struct consumer_survey survey;
+    struct consumer_pending_summary summary;
     TRY(stream_get(view, consumer->stream, &stream));
-    TRY(consumer_survey(view, &stream, consumer, now_ms, UINT64_MAX, &survey));
+    TRY(consumer_summarize_pending(view, &stream, consumer, now_ms, UINT64_MAX, &summary));
     enum err err = ERR_OK;
-    if (!survey.outlook.can_deliver && !survey.outlook.is_full &&
+    if (!summary.status.can_deliver && !summary.status.is_full &&
         consumer->delivered.seq < stream.last) {
         struct stream_cursor search;
         struct stream_item item;
-        consumer_search(&search, view, &stream, consumer, consumer->delivered.seq, 0);
-        search.effort = LOOK_ROWS;
+        consumer_search_begin(&search, view, &stream, consumer, consumer->delivered.seq, 0);
+        search.effort = STATUS_SCAN_ROWS;
         err = stream_cursor_next(&search, &item);
         if (err != ERR_OK && err != ERR_INCOMPLETE && err != ERR_NOT_FOUND) {
             return err;
         }
-        survey.outlook.can_deliver = err != ERR_NOT_FOUND;
+        summary.status.can_deliver = err != ERR_NOT_FOUND;
     }
-    *ret_outlook = survey.outlook;
+    *ret_status = summary.status;
     return ERR_OK;
 }
 
-enum err consumer_next_time(struct table_txn *view, const struct consumer *consumer, uint64_t after,
-                            uint64_t *ret_time_ns)
+enum err consumer_next_msg_time(struct table_txn *view, const struct consumer *consumer,
+                                uint64_t after, uint64_t *ret_time_ns)
 {
     struct stream stream;
     struct stream_cursor search;
     struct stream_item item;
     TRY(stream_get(view, consumer->stream, &stream));
-    consumer_search(&search, view, &stream, consumer, after, 0);
+    consumer_search_begin(&search, view, &stream, consumer, after, 0);
     TRY(stream_cursor_next(&search, &item));
     *ret_time_ns = item.time_ns;
     return ERR_OK;
 }
 
-static struct consumer_pending pending_of(const struct consumer *consumer,
-                                          const struct consumer_entry *entry)
+static struct consumer_pending_msg entry_to_pending_msg(const struct consumer *consumer,
+                                                        const struct consumer_page_entry *entry)
 {
-    return (struct consumer_pending){.seq = entry->seq,
-                                     .consumer_seq = entry->consumer_seq,
-                                     .deliveries = entry->deliveries,
-                                     .due_ms = entry->due_ms,
-                                     .is_last = consumer_is_exhausted(consumer, entry),
-                                     .cause = entry->state == CONSUMER_TERMINATED
-                                                  ? CONSUMER_CAUSE_TERMINATED
-                                                  : CONSUMER_CAUSE_MAX_DELIVER};
+    return (struct consumer_pending_msg){.seq = entry->seq,
+                                         .consumer_seq = entry->consumer_seq,
+                                         .deliveries = entry->deliveries,
+                                         .due_ms = entry->due_ms,
+                                         .is_last = consumer_retries_exhausted(consumer, entry),
+                                         .cause = entry->state == CONSUMER_TERMINATED
+                                                      ? CONSUMER_CAUSE_TERMINATED
+                                                      : CONSUMER_CAUSE_MAX_DELIVER};
 }
 
 enum err consumer_pending_get(struct table_txn *view, const struct consumer *consumer, uint64_t seq,
-                              struct consumer_pending *ret_pending)
+                              struct consumer_pending_msg *ret_pending)
 {
     struct stream stream;
     struct stream_item item;
-    struct consumer_entry *entry;
-    struct consumer_page page;
+    struct consumer_page_entry *entry;
+    struct consumer_pending_page page;
     page.count = 0;
     TRY(consumer_page_find(view, NULL, consumer, &page, seq, &entry));
     if (entry->state == CONSUMER_HELD) {
@@ -295,51 +298,53 @@ enum err consumer_pending_get(struct table_txn *view, const struct consumer *con
     }
     TRY(stream_get(view, consumer->stream, &stream));
     TRY(stream_item_get(view, &stream, seq, &item));
-    *ret_pending = pending_of(consumer, entry);
+    *ret_pending = entry_to_pending_msg(consumer, entry);
     return ERR_OK;
 }
 
 /* Finds the page's first message after `after` that is waiting to be dead-lettered. Returns
  * ERR_NOT_FOUND if there is none. */
-static enum err dying_in_page(struct consumer_judge *judge, const struct consumer_head *head,
-                              uint64_t after, struct consumer_pending *ret_pending)
+static enum err find_dead_letter_in_page(struct consumer_pending_scan *scan,
+                                         const struct consumer_page_header *head, uint64_t after,
+                                         struct consumer_pending_msg *ret_pending)
 {
-    if (head->due_ms > judge->now_ms) {
+    if (head->due_ms > scan->now_ms) {
         return ERR_NOT_FOUND;
     }
-    struct consumer_page page;
+    struct consumer_pending_page page;
     enum err err = consumer_page_read(head, &page);
     for (uint32_t i = 0; err == ERR_OK && i < page.count; i++) {
-        enum consumer_fate fate = CONSUMER_FATE_WAIT;
+        enum consumer_msg_action action = CONSUMER_ACTION_WAIT;
         if (page.entries[i].seq > after) {
-            err = consumer_judge(judge, &page.entries[i], &fate);
+            err = consumer_classify_entry(scan, &page.entries[i], &action);
         }
-        if (fate == CONSUMER_FATE_BURY) {
-            *ret_pending = pending_of(judge->consumer, &page.entries[i]);
+        if (action == CONSUMER_ACTION_DEAD_LETTER) {
+            *ret_pending = entry_to_pending_msg(scan->consumer, &page.entries[i]);
             return ERR_OK;
         }
     }
     return err == ERR_OK ? ERR_NOT_FOUND : err;
 }
 
-enum err consumer_dying(struct table_txn *view, const struct consumer *consumer, clk_ms now_ms,
-                        uint64_t after, struct consumer_pending *ret_pending)
+enum err consumer_next_dead_letter(struct table_txn *view, const struct consumer *consumer,
+                                   clk_ms now_ms, uint64_t after,
+                                   struct consumer_pending_msg *ret_pending)
 {
     struct stream stream = {0};
-    struct consumer_head head;
-    struct consumer_judge judge;
-    consumer_judge_init(&judge, view, &stream, consumer, now_ms);
+    struct consumer_page_header head;
+    struct consumer_pending_scan scan;
+    consumer_scan_init(&scan, view, &stream, consumer, now_ms);
     enum err err = stream_get(view, consumer->stream, &stream);
     if (err == ERR_OK) {
-        err = consumer_head_seek(view, consumer, after + 1, &head);
+        err = consumer_page_header_seek(view, consumer, after + 1, &head);
     }
     while (err == ERR_OK) {
-        err = dying_in_page(&judge, &head, after, ret_pending);
+        err = find_dead_letter_in_page(&scan, &head, after, ret_pending);
         if (err != ERR_NOT_FOUND) {
             break;
         }
-        err = consumer_head_next(view, consumer, &head);
+        err = consumer_page_header_next(view, consumer, &head);
     }
-    consumer_judge_done(&judge);
+    consumer_scan_done(&scan);
     return err;
 }

@@ -8,8 +8,8 @@ enum {
     STATE_HAS_PAUSE = 4 /* since feature level 3 */
 };
 
-struct bytes consumer_key_of(struct consumer_key *key, uint64_t stream, uint8_t row,
-                             struct bytes rest)
+struct bytes consumer_make_key(struct consumer_row_key *key, uint64_t stream, uint8_t row,
+                               struct bytes rest)
 {
     CHECK(rest.len <= CONSUMER_NAME_MAX);
     put_u64_be(key->data, stream);
@@ -19,7 +19,7 @@ struct bytes consumer_key_of(struct consumer_key *key, uint64_t stream, uint8_t 
     return bytes_of(key->data, key->len);
 }
 
-bool consumer_of_change(struct bytes key, uint64_t *ret_stream, struct bytes *ret_name)
+bool consumer_parse_change_key(struct bytes key, uint64_t *ret_stream, struct bytes *ret_name)
 {
     if (key.len <= CONSUMER_KEY_HEAD || key.data[CONSUMER_KEY_HEAD - 1] != CONSUMER_ROW_STATE) {
         return false;
@@ -32,11 +32,11 @@ bool consumer_of_change(struct bytes key, uint64_t *ret_stream, struct bytes *re
 static enum err get_named_row(struct table_txn *txn, uint64_t stream, uint8_t row,
                               struct bytes name, struct bytes *ret_value)
 {
-    struct consumer_key key;
+    struct consumer_row_key key;
     if (name.len > CONSUMER_NAME_MAX) {
         return ERR_NOT_FOUND;
     }
-    return table_get(txn, TABLE_CONSUMERS, consumer_key_of(&key, stream, row, name), ret_value);
+    return table_get(txn, TABLE_CONSUMERS, consumer_make_key(&key, stream, row, name), ret_value);
 }
 
 static void read_consumer_position(struct reader *r, struct consumer_position *position)
@@ -72,7 +72,7 @@ enum err consumer_state_get(struct table_txn *txn, uint64_t stream, struct bytes
     read_consumer_position(&r, &consumer->floor);
     consumer->lasts_upto = read_varint(&r);
     consumer->taken = read_varint(&r);
-    consumer->erased = read_varint(&r);
+    consumer->interior_removals = read_varint(&r);
     consumer->pages_from = read_varint(&r);
     consumer->pause_until_ns = (flags & STATE_HAS_PAUSE) != 0 ? read_varint(&r) : 0;
     return version == CONSUMER_ROW_VERSION && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
@@ -92,14 +92,14 @@ enum err consumer_state_put(struct apply *a, const struct consumer *consumer)
     write_consumer_position(&w, &consumer->floor);
     write_varint(&w, consumer->lasts_upto);
     write_varint(&w, consumer->taken);
-    write_varint(&w, consumer->erased);
+    write_varint(&w, consumer->interior_removals);
     write_varint(&w, consumer->pages_from);
     if (consumer->pause_until_ns != 0) {
         write_varint(&w, consumer->pause_until_ns);
     }
-    struct consumer_key room;
+    struct consumer_row_key key_buffer;
     struct bytes key =
-        consumer_key_of(&room, consumer->stream, CONSUMER_ROW_STATE, consumer->config.name);
+        consumer_make_key(&key_buffer, consumer->stream, CONSUMER_ROW_STATE, consumer->config.name);
     TRY(w.err);
     return apply_put(a, TABLE_CONSUMERS, key, buf_bytes(a->record));
 }
@@ -119,8 +119,8 @@ bool consumer_row_needs_level_4(enum table_id table, struct bytes key, struct by
            consumer_config_read(value, &config) && consumer_config_needs_level_4(&config);
 }
 
-enum err consumer_config_row(struct table_txn *txn, uint64_t stream, struct bytes name,
-                             struct bytes *ret_row)
+enum err consumer_get_config_row(struct table_txn *txn, uint64_t stream, struct bytes name,
+                                 struct bytes *ret_row)
 {
     enum err err = get_named_row(txn, stream, CONSUMER_ROW_CONFIG, name, ret_row);
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
@@ -136,7 +136,7 @@ enum err consumer_get(struct table_txn *view, uint64_t stream, struct bytes name
      * are garbage-collected. */
     TRY(stream_get(view, stream, &state));
     TRY(consumer_state_get(view, stream, name, &consumer));
-    TRY(consumer_config_row(view, stream, name, &row));
+    TRY(consumer_get_config_row(view, stream, name, &row));
     if (!consumer_config_read(row, &consumer.config)) {
         return ERR_CORRUPT;
     }
@@ -144,7 +144,7 @@ enum err consumer_get(struct table_txn *view, uint64_t stream, struct bytes name
     return ERR_OK;
 }
 
-struct name_visit {
+struct name_visitor {
     consumer_name_fn *visit;
     void *context;
 };
@@ -152,7 +152,7 @@ struct name_visit {
 static enum err visit_consumer_row(void *context, struct bytes key, struct bytes value)
 {
     (void)value;
-    const struct name_visit *names = context;
+    const struct name_visitor *names = context;
     return names->visit(names->context, bytes_from(key, CONSUMER_KEY_HEAD));
 }
 
@@ -160,9 +160,9 @@ enum err consumer_each(struct table_txn *view, uint64_t stream, consumer_name_fn
                        void *context)
 {
     struct stream state;
-    struct consumer_key key;
-    struct bytes prefix = consumer_key_of(&key, stream, CONSUMER_ROW_STATE, (struct bytes){0});
-    struct name_visit names = {visit, context};
+    struct consumer_row_key key;
+    struct bytes prefix = consumer_make_key(&key, stream, CONSUMER_ROW_STATE, (struct bytes){0});
+    struct name_visitor names = {visit, context};
     TRY(stream_get(view, stream, &state));
     return table_each(view, TABLE_CONSUMERS, prefix, visit_consumer_row, &names);
 }
@@ -194,13 +194,14 @@ enum err consumer_totals_put(struct apply *a, uint64_t stream, const struct cons
     write_u8(&w, CONSUMER_ROW_VERSION);
     write_varint(&w, totals->count);
     write_varint(&w, totals->last_id);
-    struct consumer_key room;
-    struct bytes key = consumer_key_of(&room, stream, CONSUMER_ROW_TOTALS, (struct bytes){0});
+    struct consumer_row_key key_buffer;
+    struct bytes key =
+        consumer_make_key(&key_buffer, stream, CONSUMER_ROW_TOTALS, (struct bytes){0});
     TRY(w.err);
     return table_put(a->txn, TABLE_CONSUMERS, key, buf_bytes(a->record));
 }
 
-enum err consumer_total(struct table_txn *view, uint64_t stream, uint64_t *ret_total)
+enum err consumer_total_in_stream(struct table_txn *view, uint64_t stream, uint64_t *ret_total)
 {
     struct consumer_totals totals;
     TRY(consumer_totals_get(view, stream, &totals));
@@ -208,8 +209,8 @@ enum err consumer_total(struct table_txn *view, uint64_t stream, uint64_t *ret_t
     return ERR_OK;
 }
 
-static struct stream_choice choice_after(const struct consumer *consumer, uint64_t after,
-                                         uint64_t to)
+static struct stream_choice selection_after_seq(const struct consumer *consumer, uint64_t after,
+                                                uint64_t to)
 {
     return (struct stream_choice){.filters = consumer->config.filters,
                                   .from = after + 1,
@@ -218,17 +219,18 @@ static struct stream_choice choice_after(const struct consumer *consumer, uint64
                                       after < consumer->lasts_upto ? consumer->lasts_upto : 0};
 }
 
-void consumer_search(struct stream_cursor *cursor, struct table_txn *txn,
-                     const struct stream *stream, const struct consumer *consumer, uint64_t after,
-                     uint64_t to)
+void consumer_search_begin(struct stream_cursor *cursor, struct table_txn *txn,
+                           const struct stream *stream, const struct consumer *consumer,
+                           uint64_t after, uint64_t to)
 {
-    struct stream_choice choice = choice_after(consumer, after, to);
-    stream_cursor_init(cursor, txn, stream, &choice);
+    struct stream_choice selection = selection_after_seq(consumer, after, to);
+    stream_cursor_init(cursor, txn, stream, &selection);
     cursor->effort = CONSUMER_SEARCH_ROWS;
 }
 
 enum err consumer_search_end(const struct stream_cursor *cursor, enum err err,
-                             struct consumer_position *position, enum consumer_stop *ret_stop)
+                             struct consumer_position *position,
+                             enum consumer_stop_reason *ret_stop)
 {
     if (err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
         return err;
@@ -240,7 +242,7 @@ enum err consumer_search_end(const struct stream_cursor *cursor, enum err err,
     return ERR_OK;
 }
 
-bool consumer_fits(const struct stream_item *item, uint32_t overhead, uint64_t *bytes_left)
+bool consumer_charge_bytes(const struct stream_item *item, uint32_t overhead, uint64_t *bytes_left)
 {
     uint64_t size = (uint64_t)item->size - STREAM_STORED_HEAD + overhead;
     if (size > *bytes_left) {
@@ -250,29 +252,29 @@ bool consumer_fits(const struct stream_item *item, uint32_t overhead, uint64_t *
     return true;
 }
 
-enum err consumer_cursor_next(struct table_txn *view, const struct consumer *consumer,
-                              struct consumer_position *cursor, struct consumer_take *take)
+enum err consumer_cursor_fetch(struct table_txn *view, const struct consumer *consumer,
+                               struct consumer_position *cursor, struct consumer_fetch *fetch)
 {
     struct stream stream;
     TRY(stream_get(view, consumer->stream, &stream));
     struct stream_cursor search;
-    consumer_search(&search, view, &stream, consumer, cursor->seq, take->seq_max);
-    uint64_t bytes_left = take->bytes == 0 ? UINT64_MAX : take->bytes;
-    take->stop = CONSUMER_STOP_COUNT;
+    consumer_search_begin(&search, view, &stream, consumer, cursor->seq, fetch->seq_max);
+    uint64_t bytes_left = fetch->bytes == 0 ? UINT64_MAX : fetch->bytes;
+    fetch->stop = CONSUMER_STOP_COUNT;
     enum err err = ERR_OK;
-    for (take->taken = 0; take->taken < take->count; take->taken++) {
+    for (fetch->taken = 0; fetch->taken < fetch->count; fetch->taken++) {
         struct stream_item item;
         err = stream_cursor_next(&search, &item);
         if (err != ERR_OK) {
-            return consumer_search_end(&search, err, cursor, &take->stop);
+            return consumer_search_end(&search, err, cursor, &fetch->stop);
         }
-        if (!consumer_fits(&item, take->overhead, &bytes_left)) {
-            take->stop = CONSUMER_STOP_BYTES;
+        if (!consumer_charge_bytes(&item, fetch->overhead, &bytes_left)) {
+            fetch->stop = CONSUMER_STOP_BYTES;
             break;
         }
         cursor->seq = item.sequence;
         cursor->consumer_seq++;
-        take->deliveries[take->taken] =
+        fetch->deliveries[fetch->taken] =
             (struct consumer_delivery){item.sequence, cursor->consumer_seq, 1};
     }
     return ERR_OK;
@@ -280,16 +282,16 @@ enum err consumer_cursor_next(struct table_txn *view, const struct consumer *con
 
 /* Counts the consumer's matching messages after `after` and up to `to`, one by one. Intended for
  * short intervals. */
-static enum err count_stretch(struct table_txn *view, const struct stream *stream,
-                              const struct consumer *consumer, uint64_t after, uint64_t to,
-                              uint64_t *ret_count)
+static enum err count_matching_between(struct table_txn *view, const struct stream *stream,
+                                       const struct consumer *consumer, uint64_t after, uint64_t to,
+                                       uint64_t *ret_count)
 {
     uint64_t count = 0;
     enum err err = ERR_NOT_FOUND;
     if (after < to) {
         struct stream_cursor search;
         struct stream_item item;
-        consumer_search(&search, view, stream, consumer, after, to);
+        consumer_search_begin(&search, view, stream, consumer, after, to);
         search.effort = UINT32_MAX;
         while ((err = stream_cursor_next(&search, &item)) == ERR_OK) {
             count++;
@@ -299,79 +301,80 @@ static enum err count_stretch(struct table_txn *view, const struct stream *strea
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static bool tally_is_of(const struct consumer_tally *tally, const struct stream *stream,
-                        const struct consumer *consumer)
+static bool count_cache_matches(const struct consumer_count_cache *cache,
+                                const struct stream *stream, const struct consumer *consumer)
 {
-    return tally->born == stream->born && tally->id == consumer->id &&
-           tally->version == consumer->version;
+    return cache->born == stream->born && cache->id == consumer->id &&
+           cache->version == consumer->version;
 }
 
 /* True if a counted message may no longer be pending. Removals caused by acknowledgements are
  * irrelevant: they never affect a message that a consumer has yet to receive, and the stream does
  * not count them in `front_removals` or `interior_removals`. */
-static bool tally_is_stale(const struct consumer_tally *tally, const struct stream *stream,
-                           const struct consumer *consumer)
+static bool count_cache_is_stale(const struct consumer_count_cache *cache,
+                                 const struct stream *stream, const struct consumer *consumer)
 {
-    bool front_came = tally->cut != stream->cut && stream->first > tally->after + 1;
-    bool hole_came = tally->erased != stream->erased;
+    bool front_came = cache->front_removals != stream->cut && stream->first > cache->after + 1;
+    bool hole_came = cache->interior_removals != stream->erased;
     /* A new message replaces the previous last message of its subject, which changes the count for
      * a last-per-subject consumer. */
-    bool lasts_changed = tally->after < consumer->lasts_upto && tally->last != stream->last;
-    return tally->is_stale || front_came || hole_came || lasts_changed;
+    bool lasts_changed = cache->after < consumer->lasts_upto && cache->last != stream->last;
+    return cache->is_stale || front_came || hole_came || lasts_changed;
 }
 
 /* Moves the start of the cached count to `after`, or empties the cached count if it cannot be
  * updated. A count in progress continues despite removals; in a busy stream it would otherwise
  * never finish. */
-static enum err tally_follow(struct table_txn *view, const struct stream *stream,
-                             const struct consumer *consumer, uint64_t after,
-                             struct consumer_tally *tally)
+static enum err count_cache_advance(struct table_txn *view, const struct stream *stream,
+                                    const struct consumer *consumer, uint64_t after,
+                                    struct consumer_count_cache *cache)
 {
-    const bool is_same = tally_is_of(tally, stream, consumer);
-    const bool is_stale = tally_is_stale(tally, stream, consumer);
-    const bool holds = is_same && after >= tally->after && after < tally->upto &&
-                       tally->upto <= stream->last &&
-                       (!is_stale || (tally->is_partial && stream->first <= tally->upto));
-    uint64_t passed = consumer->taken - tally->taken;
+    const bool is_same = count_cache_matches(cache, stream, consumer);
+    const bool is_stale = count_cache_is_stale(cache, stream, consumer);
+    const bool holds = is_same && after >= cache->after && after < cache->upto &&
+                       cache->upto <= stream->last &&
+                       (!is_stale || (cache->is_partial && stream->first <= cache->upto));
+    uint64_t passed = consumer->taken - cache->taken;
     if (holds && consumer->is_cursor) {
-        TRY(count_stretch(view, stream, consumer, tally->after, after, &passed));
+        TRY(count_matching_between(view, stream, consumer, cache->after, after, &passed));
     }
-    *tally = (struct consumer_tally){.born = stream->born,
-                                     .id = consumer->id,
-                                     .version = consumer->version,
-                                     .after = after,
-                                     .upto = holds ? tally->upto : after,
-                                     .wanted =
-                                         holds ? tally->wanted - min_u64(passed, tally->wanted) : 0,
-                                     .taken = consumer->taken,
-                                     .last = stream->last,
-                                     .cut = stream->cut,
-                                     .erased = stream->erased,
-                                     .counted = tally->counted,
-                                     .has_counted = is_same && tally->has_counted,
-                                     .is_partial = holds && tally->is_partial,
-                                     .is_stale = holds && is_stale};
+    *cache = (struct consumer_count_cache){
+        .born = stream->born,
+        .id = consumer->id,
+        .version = consumer->version,
+        .after = after,
+        .upto = holds ? cache->upto : after,
+        .wanted = holds ? cache->wanted - min_u64(passed, cache->wanted) : 0,
+        .taken = consumer->taken,
+        .last = stream->last,
+        .front_removals = stream->cut,
+        .interior_removals = stream->erased,
+        .counted = cache->counted,
+        .has_counted = is_same && cache->has_counted,
+        .is_partial = holds && cache->is_partial,
+        .is_stale = holds && is_stale};
     return ERR_OK;
 }
 
 /* Adds the messages after cache->upto. The subjects' counters usually give their number at once. If
  * that is too much work for one step, the messages are counted in sequence order, and
  * ERR_INCOMPLETE is returned until the end of the stream is reached. */
-static enum err tally_extend(struct table_txn *view, const struct stream *stream,
-                             const struct consumer *consumer, struct consumer_tally *tally)
+static enum err count_cache_extend(struct table_txn *view, const struct stream *stream,
+                                   const struct consumer *consumer,
+                                   struct consumer_count_cache *cache)
 {
-    struct stream_choice choice = choice_after(consumer, tally->upto, 0);
+    struct stream_choice selection = selection_after_seq(consumer, cache->upto, 0);
     uint64_t count = 0;
     enum err err = ERR_OK;
-    choice.max_rows = STREAM_STEP_ROWS;
-    if (choice.from <= stream->last) {
-        err = tally->is_partial ? ERR_INCOMPLETE : stream_count(view, stream, &choice, &count);
+    selection.max_rows = STREAM_STEP_ROWS;
+    if (selection.from <= stream->last) {
+        err = cache->is_partial ? ERR_INCOMPLETE : stream_count(view, stream, &selection, &count);
     }
     uint64_t upto = stream->last;
     if (err == ERR_INCOMPLETE) {
         struct stream_cursor search;
         struct stream_item item;
-        consumer_search(&search, view, stream, consumer, tally->upto, 0);
+        consumer_search_begin(&search, view, stream, consumer, cache->upto, 0);
         while ((err = stream_cursor_next(&search, &item)) == ERR_OK) {
             count++;
         }
@@ -379,14 +382,15 @@ static enum err tally_extend(struct table_txn *view, const struct stream *stream
         err = err_ignore(err, ERR_NOT_FOUND);
     }
     TRY(err_ignore(err, ERR_INCOMPLETE));
-    tally->wanted += count;
-    tally->upto = upto;
-    tally->is_partial = err == ERR_INCOMPLETE;
+    cache->wanted += count;
+    cache->upto = upto;
+    cache->is_partial = err == ERR_INCOMPLETE;
     return err;
 }
 
-enum err consumer_count(struct table_txn *view, const struct consumer *consumer, uint64_t after,
-                        struct consumer_tally *tally, uint64_t *ret_count)
+enum err consumer_count_pending(struct table_txn *view, const struct consumer *consumer,
+                                uint64_t after, struct consumer_count_cache *cache,
+                                uint64_t *ret_count)
 {
     struct stream stream;
     /* The consumer's `taken` counter refers to delivered.seq, so the cached count is anchored at
@@ -395,35 +399,35 @@ enum err consumer_count(struct table_txn *view, const struct consumer *consumer,
     uint64_t before = 0;
     uint64_t beyond = 0;
     TRY(stream_get(view, consumer->stream, &stream));
-    TRY(tally_follow(view, &stream, consumer, base, tally));
-    const enum err err = tally_extend(view, &stream, consumer, tally);
+    TRY(count_cache_advance(view, &stream, consumer, base, cache));
+    const enum err err = count_cache_extend(view, &stream, consumer, cache);
     if (err == ERR_INCOMPLETE) {
-        *ret_count = tally->has_counted
-                         ? max_u64(tally->counted, tally->wanted)
-                         : tally->wanted + min_u64(stream.messages, stream.last - tally->upto);
+        *ret_count = cache->has_counted
+                         ? max_u64(cache->counted, cache->wanted)
+                         : cache->wanted + min_u64(stream.messages, stream.last - cache->upto);
     }
     TRY(err);
-    tally->counted = tally->wanted;
-    tally->has_counted = true;
-    TRY(count_stretch(view, &stream, consumer, after, base, &before));
-    TRY(count_stretch(view, &stream, consumer, base, after, &beyond));
-    *ret_count = tally->wanted + before - beyond;
+    cache->counted = cache->wanted;
+    cache->has_counted = true;
+    TRY(count_matching_between(view, &stream, consumer, after, base, &before));
+    TRY(count_matching_between(view, &stream, consumer, base, after, &beyond));
+    *ret_count = cache->wanted + before - beyond;
     return ERR_OK;
 }
 
-enum err consumer_count_soon(struct table_txn *view, const struct consumer *consumer,
-                             struct consumer_tally *tally, uint32_t *extra_steps,
-                             uint64_t *ret_count)
+enum err consumer_estimate_pending(struct table_txn *view, const struct consumer *consumer,
+                                   struct consumer_count_cache *cache, uint32_t *extra_steps,
+                                   uint64_t *ret_count)
 {
     enum {
         EXTRA_STEPS_MAX = 8
     };
     enum err err = ERR_OK;
     do {
-        err = consumer_count(view, consumer, consumer->delivered.seq, tally, ret_count);
+        err = consumer_count_pending(view, consumer, consumer->delivered.seq, cache, ret_count);
     } while (err == ERR_INCOMPLETE && (*extra_steps)++ < EXTRA_STEPS_MAX);
-    if (err == ERR_INCOMPLETE && !tally->has_counted) {
-        *ret_count = tally->wanted;
+    if (err == ERR_INCOMPLETE && !cache->has_counted) {
+        *ret_count = cache->wanted;
     }
     return err_ignore(err, ERR_INCOMPLETE);
 }

@@ -10,32 +10,33 @@
 #include "consumer/consumer_priv.h"
 
 enum {
-    ASIDE_STATE = 'a',
-    ASIDE_NAME = 'b',
+    STAGING_STATE = 'a',
+    STAGING_NAME = 'b',
     ID_BYTES = sizeof(uint64_t)
 };
 
 #define POSITION_MAX (UINT64_C(1) << 63)
 
-static struct bytes key_by_id(struct consumer_key *key, const struct consumer *consumer)
+static struct bytes staging_key_by_id(struct consumer_row_key *key, const struct consumer *consumer)
 {
     uint8_t id[ID_BYTES];
     put_u64_be(id, consumer->id);
-    return consumer_key_of(key, consumer->stream, ASIDE_NAME, bytes_of(id, sizeof(id)));
+    return consumer_make_key(key, consumer->stream, STAGING_NAME, bytes_of(id, sizeof(id)));
 }
 
-static enum err note_highest(struct apply *a, const struct consumer *consumer, struct bytes name,
-                             uint64_t highest)
+static enum err stage_highest_pending(struct apply *a, const struct consumer *consumer,
+                                      struct bytes name, uint64_t highest)
 {
-    struct consumer_key key;
+    struct consumer_row_key key;
     struct writer w = writer_from_start(a->record);
     write_u64(&w, highest);
     write_raw(&w, name);
     TRY(w.err);
-    return table_put(a->txn, TABLE_CONSUMERS, key_by_id(&key, consumer), buf_bytes(a->record));
+    return table_put(a->txn, TABLE_CONSUMERS, staging_key_by_id(&key, consumer),
+                     buf_bytes(a->record));
 }
 
-static enum err raise_totals(struct apply *a, uint64_t stream, uint64_t more, uint64_t id)
+static enum err add_to_consumer_totals(struct apply *a, uint64_t stream, uint64_t more, uint64_t id)
 {
     struct consumer_totals totals = {0};
     if (id >= POSITION_MAX) {
@@ -48,35 +49,36 @@ static enum err raise_totals(struct apply *a, uint64_t stream, uint64_t more, ui
 }
 
 /* Checks that no row has this key. Returns ERR_EXISTS if such a row exists. */
-static enum err be_new(struct table_txn *txn, struct bytes key)
+static enum err check_row_absent(struct table_txn *txn, struct bytes key)
 {
     struct bytes row;
     enum err err = table_get(txn, TABLE_CONSUMERS, key, &row);
     return err == ERR_OK ? ERR_EXISTS : (err == ERR_NOT_FOUND ? ERR_OK : err);
 }
 
-static enum err take_state_back(struct apply *a, struct bytes name, struct consumer *consumer)
+static enum err restore_staged_state(struct apply *a, struct bytes name, struct consumer *consumer)
 {
-    struct consumer_key key;
+    struct consumer_row_key key;
     struct bytes row = {0};
     uint64_t stream = consumer->stream;
-    TRY(table_get(a->txn, TABLE_CONSUMERS, consumer_key_of(&key, stream, ASIDE_STATE, name), &row));
+    TRY(table_get(a->txn, TABLE_CONSUMERS, consumer_make_key(&key, stream, STAGING_STATE, name),
+                  &row));
     buf_clear(a->record);
     TRY(buf_append(a->record, row));
-    struct bytes place = consumer_key_of(&key, stream, CONSUMER_ROW_STATE, name);
-    TRY(be_new(a->txn, place));
+    struct bytes place = consumer_make_key(&key, stream, CONSUMER_ROW_STATE, name);
+    TRY(check_row_absent(a->txn, place));
     TRY(table_put(a->txn, TABLE_CONSUMERS, place, buf_bytes(a->record)));
     TRY(consumer_state_get(a->txn, stream, name, consumer));
-    return be_new(a->txn, key_by_id(&key, consumer));
+    return check_row_absent(a->txn, staging_key_by_id(&key, consumer));
 }
 
-static enum err consumer_made_again(struct consumer_work *work, struct stream_open *open,
-                                    struct bytes key, struct bytes config_row)
+static enum err restore_consumer(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+                                 struct bytes key, struct bytes config_row)
 {
-    struct apply *a = work->a;
-    struct consumer consumer = {.stream = stream_state(open)->id};
+    struct apply *a = ctx->a;
+    struct consumer consumer = {.stream = stream_state(handle)->id};
     struct bytes name = bytes_from(key, CONSUMER_KEY_HEAD);
-    TRY(take_state_back(a, name, &consumer));
+    TRY(restore_staged_state(a, name, &consumer));
     if (config_row.len > CONSUMER_CONFIG_MAX ||
         !consumer_config_read(config_row, &consumer.config) ||
         !consumer_config_is_valid(&consumer.config) || !bytes_eq(consumer.config.name, name) ||
@@ -84,20 +86,20 @@ static enum err consumer_made_again(struct consumer_work *work, struct stream_op
         return ERR_CORRUPT;
     }
     TRY(table_put(a->txn, TABLE_CONSUMERS, key, config_row));
-    TRY(stream_weigh_consumer(open, 0, consumer_weight(&consumer.config)));
-    if (stream_rules(open)->retention != STREAM_LIMITS) {
-        TRY(consumer_index_add(work, &consumer));
+    TRY(stream_weigh_consumer(handle, 0, consumer_memory_weight(&consumer.config)));
+    if (stream_rules(handle)->retention != STREAM_LIMITS) {
+        TRY(consumer_index_add(ctx, &consumer));
     }
-    TRY(raise_totals(a, consumer.stream, 1, consumer.id));
-    return note_highest(a, &consumer, name, 0);
+    TRY(add_to_consumer_totals(a, consumer.stream, 1, consumer.id));
+    return stage_highest_pending(a, &consumer, name, 0);
 }
 
-static enum err append_again(struct apply *a, const struct consumer *consumer,
-                             const struct consumer_page *old, uint64_t *highest)
+static enum err restore_page_entries(struct apply *a, const struct consumer *consumer,
+                                     const struct consumer_pending_page *old, uint64_t *highest)
 {
-    struct consumer_page page = {.top = 0};
+    struct consumer_pending_page page = {.top = 0};
     for (uint32_t i = 0; i < old->count; i++) {
-        const struct consumer_entry *entry = &old->entries[i];
+        const struct consumer_page_entry *entry = &old->entries[i];
         bool fits = entry->seq > *highest && entry->seq >= consumer->pages_from &&
                     entry->seq <= consumer->delivered.seq && entry->state != CONSUMER_ENDED;
         *highest = entry->seq;
@@ -109,72 +111,75 @@ static enum err append_again(struct apply *a, const struct consumer *consumer,
     return consumer_page_store(a, consumer, &page);
 }
 
-static enum err page_again(struct apply *a, uint64_t stream, struct bytes key, struct bytes value)
+static enum err restore_pending_page(struct apply *a, uint64_t stream, struct bytes key,
+                                     struct bytes value)
 {
     struct consumer consumer = {.stream = stream};
-    struct consumer_head head;
-    struct consumer_page old;
-    struct consumer_key room;
+    struct consumer_page_header head;
+    struct consumer_pending_page old;
+    struct consumer_row_key key_buffer;
     struct bytes noted = {0};
-    TRY(consumer_head_read(key, value, &head));
+    TRY(consumer_page_header_read(key, value, &head));
     TRY(consumer_page_read(&head, &old));
     consumer.id = get_u64_be(key.data + CONSUMER_KEY_HEAD);
-    TRY(table_get(a->txn, TABLE_CONSUMERS, key_by_id(&room, &consumer), &noted));
+    TRY(table_get(a->txn, TABLE_CONSUMERS, staging_key_by_id(&key_buffer, &consumer), &noted));
     uint64_t highest = get_u64(noted.data);
-    struct bytes name =
-        bytes_from(consumer_key_of(&room, stream, ASIDE_STATE, bytes_from(noted, ID_BYTES)),
-                   CONSUMER_KEY_HEAD);
+    struct bytes name = bytes_from(
+        consumer_make_key(&key_buffer, stream, STAGING_STATE, bytes_from(noted, ID_BYTES)),
+        CONSUMER_KEY_HEAD);
     TRY(consumer_state_get(a->txn, stream, name, &consumer));
     if (head.top >= consumer.pages_from) {
-        TRY(append_again(a, &consumer, &old, &highest));
+        TRY(restore_page_entries(a, &consumer, &old, &highest));
     }
-    return note_highest(a, &consumer, name, highest);
+    return stage_highest_pending(a, &consumer, name, highest);
 }
 
-static enum err put_state_aside(struct apply *a, struct stream_open *open, struct bytes name,
+static enum err stage_state_row(struct apply *a, struct stream_open *handle, struct bytes name,
                                 struct bytes value)
 {
-    struct consumer_key key;
-    uint64_t stream = stream_state(open)->id;
-    TRY(stream_consumer_garbage(open, ASIDE_STATE));
-    TRY(stream_consumer_garbage(open, ASIDE_NAME));
-    return table_put(a->txn, TABLE_CONSUMERS, consumer_key_of(&key, stream, ASIDE_STATE, name),
+    struct consumer_row_key key;
+    uint64_t stream = stream_state(handle)->id;
+    TRY(stream_consumer_garbage(handle, STAGING_STATE));
+    TRY(stream_consumer_garbage(handle, STAGING_NAME));
+    return table_put(a->txn, TABLE_CONSUMERS, consumer_make_key(&key, stream, STAGING_STATE, name),
                      value);
 }
 
-static enum err totals_again(struct apply *a, uint64_t stream, struct bytes value)
+static enum err restore_totals_row(struct apply *a, uint64_t stream, struct bytes value)
 {
     struct consumer_totals totals;
-    return consumer_totals_read(value, &totals) ? raise_totals(a, stream, 0, totals.last_id)
-                                                : ERR_CORRUPT;
+    return consumer_totals_read(value, &totals)
+               ? add_to_consumer_totals(a, stream, 0, totals.last_id)
+               : ERR_CORRUPT;
 }
 
-static enum err consumer_row_again(struct consumer_work *work, struct stream_open *open,
-                                   struct bytes key, struct bytes value)
+static enum err restore_row_by_kind(struct consumer_apply_ctx *ctx, struct stream_open *handle,
+                                    struct bytes key, struct bytes value)
 {
-    struct apply *a = work->a;
+    struct apply *a = ctx->a;
     switch (key.data[CONSUMER_KEY_HEAD - 1]) {
     case CONSUMER_ROW_STATE:
-        return put_state_aside(a, open, bytes_from(key, CONSUMER_KEY_HEAD), value);
+        return stage_state_row(a, handle, bytes_from(key, CONSUMER_KEY_HEAD), value);
     case CONSUMER_ROW_CONFIG:
-        return consumer_made_again(work, open, key, value);
+        return restore_consumer(ctx, handle, key, value);
     case CONSUMER_ROW_TOTALS:
-        return totals_again(a, stream_state(open)->id, value);
+        return restore_totals_row(a, stream_state(handle)->id, value);
     case CONSUMER_ROW_PAGE:
-        return page_again(a, stream_state(open)->id, key, value);
+        return restore_pending_page(a, stream_state(handle)->id, key, value);
     case CONSUMER_ROW_FILTER:
-    case ASIDE_STATE:
-    case ASIDE_NAME:
+    case STAGING_STATE:
+    case STAGING_NAME:
         return ERR_OK;
     default:
         return ERR_CORRUPT;
     }
 }
 
-enum err consumer_again(void *self, struct stream_open *open, struct bytes key, struct bytes value)
+enum err consumer_restore_row(void *self, struct stream_open *handle, struct bytes key,
+                              struct bytes value)
 {
     enum err err = key.len <= CONSUMER_KEY_HEAD + CONSUMER_NAME_MAX
-                       ? consumer_row_again(self, open, key, value)
+                       ? restore_row_by_kind(self, handle, key, value)
                        : ERR_CORRUPT;
     /* Everything read here came from the backup, so these errors mean that the backup is
      * invalid. */

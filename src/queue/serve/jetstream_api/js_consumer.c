@@ -39,7 +39,7 @@ static enum err out_oldest_waiting(struct json_out *out, const struct js_request
                                    const struct consumer *consumer, uint64_t after)
 {
     uint64_t time_ns = 0;
-    enum err err = consumer_next_time(request->txn, consumer, after, &time_ns);
+    enum err err = consumer_next_msg_time(request->txn, consumer, after, &time_ns);
     if (err == ERR_OK) {
         clk_ms then_ms = time_ns / CLK_MS(1);
         clk_ms now_ms = js_home_now_ms(request->home);
@@ -80,21 +80,22 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
                                   struct bytes name, bool with_oldest, bool may_wait)
 {
     struct consumer consumer;
-    struct consumer_outlook outlook;
+    struct consumer_status outlook;
     uint64_t coming = 0;
     TRY(consumer_get(request->txn, request->stream->id, name, &consumer));
     /* Pass time 0 so that nothing is due: an unacknowledged message counts as pending until a
      * logged operation gives up on it. */
-    TRY(consumer_look(request->txn, &consumer, 0, &outlook));
+    TRY(consumer_get_status(request->txn, &consumer, 0, &outlook));
     struct deliver_view view = deliver_view(request->home, &consumer);
-    enum err err = consumer_count(request->txn, &consumer, view.position.seq, view.tally, &coming);
+    enum err err =
+        consumer_count_pending(request->txn, &consumer, view.position.seq, view.tally, &coming);
     if (!may_wait) {
         err = err_ignore(err, ERR_INCOMPLETE);
     }
     TRY(err);
     if (consumer.config.acks == CONSUMER_ACKS_NONE) {
         bool has_sent = view.position.consumer_seq > 0;
-        outlook = (struct consumer_outlook){.floor = has_sent ? view.position : outlook.floor};
+        outlook = (struct consumer_status){.floor = has_sent ? view.position : outlook.floor};
         outlook.floor.time_ms = 0;
     }
     json_out_field_bytes(out, "stream_name", request->stream->name);
@@ -234,7 +235,7 @@ static void answer_consumer_page(const struct js_request *request, uint64_t limi
         return;
     }
     uint64_t total = 0;
-    enum err err = consumer_total(request->txn, request->stream->id, &total);
+    enum err err = consumer_total_in_stream(request->txn, request->stream->id, &total);
     struct json_out *out = js_answer_begin(request);
     struct consumer_listing listing = {.request = request,
                                        .out = out,
@@ -290,9 +291,9 @@ static const char *fixed_text(uint64_t fixed)
     return texts[fixed <= CONSUMER_FIXED_KEYS ? fixed : CONSUMER_FIXED_NOTHING];
 }
 
-static enum js_error error_of_verdict(enum consumer_verdict verdict)
+static enum js_error error_of_verdict(enum consumer_result_code verdict)
 {
-    static const enum js_error errors[CONSUMER_LETTER_REFUSED + 1] = {
+    static const enum js_error errors[CONSUMER_DEAD_LETTER_REJECTED + 1] = {
         [CONSUMER_NOT_FOUND] = JS_ERR_CONSUMER_NOT_FOUND,
         [CONSUMER_EXISTS] = JS_ERR_CONSUMER_EXISTS,
         [CONSUMER_TOO_MANY] = JS_ERR_CONSUMERS_LIMIT,
@@ -307,7 +308,7 @@ static enum js_error error_of_verdict(enum consumer_verdict verdict)
 /* True if the operation succeeded. Otherwise rejects the request and returns false; `missing` is
  * the error to use if the consumer does not exist. */
 static bool was_done(const struct js_request *request, const struct stream_result *result,
-                     enum js_error missing, enum consumer_verdict *ret_verdict)
+                     enum js_error missing, enum consumer_result_code *ret_verdict)
 {
     struct consumer_result told = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
@@ -346,7 +347,7 @@ static void propose_for(const struct js_request *request, const struct consumer_
                         js_answer_fn *answer)
 {
     struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-    js_op_end_for(request, consumer_write(batch, request->stream->id, op), answer);
+    js_op_end_for(request, consumer_write_batch_op(batch, request->stream->id, op), answer);
 }
 
 /* ---- DELETE ---------------------------------------------------------------------------------- */
@@ -354,7 +355,7 @@ static void propose_for(const struct js_request *request, const struct consumer_
 static void on_consumer_deleted(const struct js_request *request,
                                 const struct stream_result *result)
 {
-    enum consumer_verdict verdict;
+    enum consumer_result_code verdict;
     if (was_done(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
         js_answer_success(request);
         advisory_action(request->edge, ADVISORY_DELETED, request->stream_name,
@@ -376,7 +377,7 @@ void js_consumer_on_delete(const struct js_request *request)
 
 static void on_consumer_paused(const struct js_request *request, const struct stream_result *result)
 {
-    enum consumer_verdict verdict;
+    enum consumer_result_code verdict;
     if (!was_done(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
         return;
     }
@@ -412,7 +413,7 @@ void js_consumer_on_pause(const struct js_request *request)
 
 static void on_consumer_put(const struct js_request *request, const struct stream_result *result)
 {
-    enum consumer_verdict verdict;
+    enum consumer_result_code verdict;
     if (!was_done(request, result, JS_ERR_CONSUMER_MISSING, &verdict)) {
         return;
     }
@@ -496,7 +497,7 @@ static enum js_error judge_names(const struct js_request *request,
 /* Proposes creating or updating a consumer. A second subscriber must not take over a push consumer
  * that already has an active subscriber. */
 static void propose_put(const struct js_request *request, const struct js_consumer_config *draft,
-                        enum consumer_put put)
+                        enum consumer_put_mode put)
 {
     const struct consumer_config *config = &draft->config;
     struct consumer_op op = {.kind = CONSUMER_OP_PUT,
@@ -533,7 +534,7 @@ static bool predates_stream_default(const struct js_request *request,
 }
 
 static void put_draft(const struct js_request *request, struct js_consumer_config *draft,
-                      enum consumer_put put, bool must_be_durable)
+                      enum consumer_put_mode put, bool must_be_durable)
 {
     struct consumer_config *config = &draft->config;
     enum js_error error = judge_names(request, draft, must_be_durable);
@@ -574,9 +575,9 @@ static void create_from_json(const struct js_request *request, bool must_be_dura
         return;
     }
     struct bytes action = json_in_text(json_object_get(root, "action"));
-    enum consumer_put put = bytes_eq_str(action, "create")   ? CONSUMER_PUT_CREATE
-                            : bytes_eq_str(action, "update") ? CONSUMER_PUT_UPDATE
-                                                             : CONSUMER_PUT_ANY;
+    enum consumer_put_mode put = bytes_eq_str(action, "create")   ? CONSUMER_PUT_CREATE
+                                 : bytes_eq_str(action, "update") ? CONSUMER_PUT_UPDATE
+                                                                  : CONSUMER_PUT_ANY;
     if (text_trim(request->msg.data).len == 0 || (put == CONSUMER_PUT_ANY && action.len > 0)) {
         js_refuse(request, JS_ERR_INVALID_JSON, NULL);
     } else if (!bytes_eq(json_in_text(json_object_get(root, "stream_name")),

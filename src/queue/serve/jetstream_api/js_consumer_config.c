@@ -128,10 +128,10 @@ static void read_plain_fields(struct draft_source *source, struct js_consumer_co
     draft->durable_name = draft_text(source, "durable_name");
     config->name = draft_text(source, "name");
     config->is_durable = draft->durable_name.len > 0;
-    config->start = (enum consumer_start)js_field_word(source->object, "deliver_policy",
-                                                       start_words, &source->ok);
-    config->acks =
-        (enum consumer_acks)js_field_word(source->object, "ack_policy", acks_words, &source->ok);
+    config->start = (enum consumer_deliver_policy)js_field_word(source->object, "deliver_policy",
+                                                                start_words, &source->ok);
+    config->acks = (enum consumer_ack_policy)js_field_word(source->object, "ack_policy", acks_words,
+                                                           &source->ok);
     config->replay_original =
         js_field_word(source->object, "replay_policy", replay_words, &source->ok) != 0;
     config->start_time_ns = draft_time(source, "opt_start_time");

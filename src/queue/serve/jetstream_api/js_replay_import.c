@@ -85,6 +85,6 @@ void js_on_place(const struct js_request *request)
                                        .seq = (uint64_t)done + 1,
                                        .consumer_seq = (uint64_t)count};
         struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for(request, consumer_write(batch, request->stream->id, &op), on_placed);
+        js_op_end_for(request, consumer_write_batch_op(batch, request->stream->id, &op), on_placed);
     }
 }

@@ -49,8 +49,8 @@ struct deliver_view {
     bool is_bound;    /* a push consumer's delivery subject has a subscriber */
     /* from the in-memory cursor if there is one, else from the row */
     struct consumer_position position;
-    /* cache for consumer_count; valid until control returns to the loop */
-    struct consumer_tally *tally;
+    /* cache for consumer_count_pending; valid until control returns to the loop */
+    struct consumer_count_cache *tally;
 };
 
 struct deliver_view deliver_view(struct js_home *home, const struct consumer *consumer);

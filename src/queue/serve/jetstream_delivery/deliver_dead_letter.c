@@ -29,7 +29,7 @@ struct grave {
     struct list link;
     struct address address;
     uint64_t burial; /* the `number` of its queue */
-    struct consumer_pending pending;
+    struct consumer_pending_msg pending;
     struct js_request *request; /* the NAK or TERM request to reply to, or NULL; owned */
     size_t size;
 };
@@ -66,7 +66,7 @@ static struct burial *burial_of(struct outlet *outlet, const struct consumer_con
     return burial;
 }
 
-static struct grave *grave_add(struct burial *burial, const struct consumer_pending *pending)
+static struct grave *grave_add(struct burial *burial, const struct consumer_pending_msg *pending)
 {
     struct grave *grave = mem_alloc(sizeof(*grave));
     grave->address = address_of(burial->outlet);
@@ -158,10 +158,11 @@ static void grave_on_buried(struct js_edge *edge, const struct js_outcome *outco
     grave_free(edge, grave, !is_over);
 }
 
-static enum err grave_bury(struct js_edge *edge, struct grave *grave, struct consumer_letter letter)
+static enum err grave_bury(struct js_edge *edge, struct grave *grave,
+                           struct consumer_dead_letter letter)
 {
     const struct consumer_op op = {
-        .kind = CONSUMER_OP_BURY, .seq = grave->pending.seq, .letter = letter};
+        .kind = CONSUMER_OP_DEAD_LETTER, .seq = grave->pending.seq, .letter = letter};
     return address_propose(edge, &grave->address, op, grave_on_buried,
                            bytes_of(&grave, sizeof(struct grave *)));
 }
@@ -170,7 +171,7 @@ static void grave_on_copied(struct js_edge *edge, const struct js_outcome *outco
 {
     struct grave *grave = grave_of(outcome);
     if (outcome->err != ERR_OK || outcome->result->error != 0 ||
-        grave_bury(edge, grave, (struct consumer_letter){0}) != ERR_OK) {
+        grave_bury(edge, grave, (struct consumer_dead_letter){0}) != ERR_OK) {
         grave_free(edge, grave, true);
     }
 }
@@ -260,8 +261,9 @@ static enum err letter_write(struct burial *burial, struct grave *grave,
                          .data = message->data};
     if (dead != NULL && dead->group == grave->address.group) {
         msg.headers = letter_headers(outlet, grave, message, (struct bytes){0});
-        return grave_bury(edge, grave,
-                          (struct consumer_letter){dead->id, msg.subject, msg.headers, msg.data});
+        return grave_bury(
+            edge, grave,
+            (struct consumer_dead_letter){dead->id, msg.subject, msg.headers, msg.data});
     }
     (void)snprintf(id, sizeof(id), "dead.%" PRIu64 ".%" PRIu64 ".%" PRIu64 ".%" PRIu64,
                    outlet->feed->id, outlet->born, outlet->id, grave->pending.seq);
@@ -358,14 +360,14 @@ void burial_drop(struct outlet *outlet)
 enum err burial_see(struct outlet *outlet, const struct sight *sight)
 {
     struct burial *burial = burial_of(outlet, &sight->consumer.config);
-    struct consumer_pending pending = {0};
+    struct consumer_pending_msg pending = {0};
     enum err err = ERR_OK;
     if (burial->count > 0 || sight->now < burial->not_before) {
         return ERR_OK;
     }
     while (burial->count < GRAVES_AT_ONCE &&
-           (err = consumer_dying(sight->txn, &sight->consumer, sight->now_ms, pending.seq,
-                                 &pending)) == ERR_OK) {
+           (err = consumer_next_dead_letter(sight->txn, &sight->consumer, sight->now_ms,
+                                            pending.seq, &pending)) == ERR_OK) {
         (void)grave_add(burial, &pending);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -385,7 +387,7 @@ static enum err refusal_judge(void *context, struct table_txn *txn)
     const struct ack *ack = refusal->ack;
     struct outlet *outlet = outlet_at(refusal->request->edge, refusal->address);
     struct consumer consumer;
-    struct consumer_pending pending;
+    struct consumer_pending_msg pending;
     enum err err = consumer_get(txn, refusal->address->stream, ack->of.consumer, &consumer);
     if (err != ERR_OK || consumer.config.dead == CONSUMER_DEAD_NONE ||
         consumer_pending_get(txn, &consumer, ack->of.seq, &pending) != ERR_OK) {

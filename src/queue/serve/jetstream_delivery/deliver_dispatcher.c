@@ -20,8 +20,8 @@ enum err outlet_count(struct outlet *outlet, const struct sight *sight, uint64_t
 {
     outlet_keep_tally(outlet);
     uint64_t count = 0;
-    enum err err =
-        consumer_count(sight->txn, &sight->consumer, outlet->position.seq, outlet->tally, &count);
+    enum err err = consumer_count_pending(sight->txn, &sight->consumer, outlet->position.seq,
+                                          outlet->tally, &count);
     *ret_count = count + sight->outlook.held;
     /* A recount does not hold up deliveries while it has found more messages than a round takes.
      * The estimate then cannot hide the end of the backlog, for which key-value watches wait. */
@@ -46,7 +46,7 @@ void outlet_clear(struct outlet *outlet, enum pull_end why)
     feed_forget(outlet);
     mem_free(outlet->tally);
     outlet->tally = NULL;
-    outlet->gap = (struct consumer_gap){0};
+    outlet->gap = (struct consumer_filter_gap){0};
     outlet_weigh(outlet, 0);
     outlet->refusals = 0;
     outlet->paused_until_ns = 0;
@@ -70,7 +70,7 @@ static void outlet_configure(struct outlet *outlet, const struct consumer *consu
                                           .is_cursor = consumer->is_cursor,
                                           .sender_acks = consumer->sender_acks};
     outlet->active_at = loop_now(outlet_edge(outlet)->loop);
-    outlet_weigh(outlet, consumer_weight(config));
+    outlet_weigh(outlet, consumer_memory_weight(config));
     feed_forget(outlet);
     push_configure(outlet, config);
 }
@@ -241,12 +241,12 @@ static void outlet_note_cursor(struct outlet *outlet, const struct sight *sight)
 
 static enum err outlet_look_out(struct outlet *outlet, struct sight *sight)
 {
-    struct consumer_outlook *outlook = &sight->outlook;
+    struct consumer_status *outlook = &sight->outlook;
     if (outlet->rules.is_cursor) {
         outlet_note_cursor(outlet, sight);
         return ERR_OK;
     }
-    enum err err = consumer_look(sight->txn, &sight->consumer, sight->now_ms, outlook);
+    enum err err = consumer_get_status(sight->txn, &sight->consumer, sight->now_ms, outlook);
     if (err == ERR_OK && outlook->due_ms != CLK_NEVER) {
         clk_ms in_ms = outlook->due_ms > sight->now_ms ? outlook->due_ms - sight->now_ms : 1;
         outlet_wake_at(
@@ -273,7 +273,7 @@ static void outlet_warn_of_limit(struct outlet *outlet, const struct sight *sigh
 
 static enum err outlet_serve(struct outlet *outlet, struct sight *sight)
 {
-    struct consumer_outlook *outlook = &sight->outlook;
+    struct consumer_status *outlook = &sight->outlook;
     if (outlet->paused_until_ns != 0) {
         pulls_settle(outlet, sight);
         return ERR_OK;
@@ -322,7 +322,7 @@ static enum err outlet_see(void *context, struct table_txn *txn)
         return ERR_OK; /* the end of the round wakes the dispatcher */
     }
     TRY(outlet_look_out(outlet, &sight));
-    if (sight.outlook.can_bury) {
+    if (sight.outlook.has_dead_letter) {
         TRY(burial_see(outlet, &sight));
     }
     if (outlet->round != NULL) {

@@ -37,7 +37,7 @@ enum err address_write(struct js_edge *edge, const struct address *address, stru
 {
     op.name = bytes_of(address->name, address->name_len);
     op.id = address->id;
-    return consumer_write(js_op_begin(edge, address->group), address->stream, &op);
+    return consumer_write_batch_op(js_op_begin(edge, address->group), address->stream, &op);
 }
 
 enum err address_propose(struct js_edge *edge, const struct address *address, struct consumer_op op,
@@ -251,7 +251,7 @@ static void feed_wake_all(struct feed *feed)
  * row lags behind and needs the whole range. */
 static void feed_begin_gap(struct outlet *outlet, uint64_t upto)
 {
-    struct consumer_gap *gap = &outlet->gap;
+    struct consumer_filter_gap *gap = &outlet->gap;
     if (gap->version != outlet->version || gap->upto != outlet->position.seq) {
         gap->after = outlet->position.seq;
     }
@@ -585,7 +585,7 @@ static void home_on_consumer(struct node_watch *watch, const struct apply_change
     struct bytes name;
     if (change->below) {
         home_reload(home);
-    } else if (consumer_of_change(change->key, &stream, &name)) {
+    } else if (consumer_parse_change_key(change->key, &stream, &name)) {
         struct outlet *outlet = outlet_ensure(home, stream, name);
         if (!outlet->rules.is_cursor && outlet->push == NULL) {
             /* a changed row means that a client has responded */

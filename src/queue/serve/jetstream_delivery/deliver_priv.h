@@ -210,7 +210,7 @@ struct outlet {
     /* like `position`, but without the messages that the current round has yet to send */
     struct consumer_position told;
     clk_ns note_at; /* when to save the in-memory cursor to the row; 0 if it is saved */
-    struct consumer_tally *tally;
+    struct consumer_count_cache *tally;
 
     struct list hungry;
 
@@ -220,8 +220,9 @@ struct outlet {
     } * filters;
 
     uint32_t filter_count;
-    struct consumer_gap gap; /* range of sequences known not to match the consumer's filters */
-    uint64_t last_match;     /* newest matching sequence after `gap`; 0 if none */
+    /* range of sequences known not to match the consumer's filters */
+    struct consumer_filter_gap gap;
+    uint64_t last_match; /* newest matching sequence after `gap`; 0 if none */
     bool is_awaiting;
     bool has_warned; /* a fixed limit has been logged for this consumer */
     struct heap_node blocked;
@@ -347,7 +348,7 @@ struct sight {
     struct table_txn *txn;
     struct stream stream;
     struct consumer consumer;
-    struct consumer_outlook outlook;
+    struct consumer_status outlook;
     uint64_t pending; /* messages not yet delivered to the consumer */
     clk_ns now;
     clk_ms now_ms;

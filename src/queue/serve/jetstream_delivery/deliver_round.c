@@ -154,7 +154,8 @@ void round_drop(struct outlet *outlet)
 
 /* Records that a byte limit stopped the delivery. For a push consumer, the message that did not fit
  * is sent alone in the next round. */
-static void round_note_stop(struct round *round, struct round_ask *ask, enum consumer_stop stop)
+static void round_note_stop(struct round *round, struct round_ask *ask,
+                            enum consumer_stop_reason stop)
 {
     if (stop == CONSUMER_STOP_BYTES && ask->pull != NULL) {
         ask->is_too_small = true;
@@ -206,7 +207,8 @@ static void round_on_granted(struct js_edge *edge, const struct js_outcome *outc
     if (!is_done) {
         outlet_pause(outlet);
     } else {
-        round_note_stop(round, &round->asks[round->answered], (enum consumer_stop)result.value);
+        round_note_stop(round, &round->asks[round->answered],
+                        (enum consumer_stop_reason)result.value);
     }
     /* Nothing was delivered, possibly because the log entry's clock lags behind the local clock. A
      * message that is due here will be due there shortly, so retry after a brief delay. */
@@ -306,7 +308,7 @@ static struct pull *round_next_pull(struct outlet *outlet)
 static void round_ask_all(struct outlet *outlet, const struct sight *sight, uint64_t most,
                           uint64_t allowance)
 {
-    const struct consumer_outlook *outlook = &sight->outlook;
+    const struct consumer_status *outlook = &sight->outlook;
     uint64_t takers = outlet->push != NULL ? 1 : min_u64(outlet->pull_count, ROUND_ASKS_MAX);
     uint64_t fresh = outlook->is_full ? 0 : sight->pending;
     uint64_t limit = sight->consumer.config.max_ack_pending;
@@ -396,11 +398,11 @@ static enum err round_take(struct outlet *outlet, const struct sight *sight, uin
     most = min_u64(min_u64(most, ROUND_OF_CURSOR), sight->pending);
     struct consumer_op share = round_share(outlet, pull, most, allowance);
     struct consumer_position cursor = outlet->position;
-    struct consumer_take take = {.count = share.count,
-                                 .overhead = round_overhead(outlet, sight),
-                                 .bytes = share.bytes,
-                                 .deliveries = deliveries};
-    TRY(consumer_cursor_next(sight->txn, &sight->consumer, &cursor, &take));
+    struct consumer_fetch take = {.count = share.count,
+                                  .overhead = round_overhead(outlet, sight),
+                                  .bytes = share.bytes,
+                                  .deliveries = deliveries};
+    TRY(consumer_cursor_fetch(sight->txn, &sight->consumer, &cursor, &take));
     if (take.taken == 0 && take.stop == CONSUMER_STOP_END) {
         /* The pending count said that messages exist, which only a stale count may get wrong. */
         return outlet->tally->is_stale ? ERR_INCOMPLETE : ERR_CORRUPT;
@@ -426,8 +428,8 @@ static enum err round_pace(struct outlet *outlet, const struct sight *sight, uin
 {
     struct consumer_delivery next[ROUND_ASKS_MAX];
     struct consumer_position cursor = outlet->position;
-    struct consumer_take take = {.count = ROUND_ASKS_MAX, .deliveries = next};
-    enum err err = consumer_cursor_next(sight->txn, &sight->consumer, &cursor, &take);
+    struct consumer_fetch take = {.count = ROUND_ASKS_MAX, .deliveries = next};
+    enum err err = consumer_cursor_fetch(sight->txn, &sight->consumer, &cursor, &take);
     uint32_t ripe = 0;
     for (; err == ERR_OK && outlet->replayed_ns != 0 && ripe < take.taken; ripe++) {
         struct stream_item item = {0};

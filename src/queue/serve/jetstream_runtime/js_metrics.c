@@ -72,7 +72,7 @@ struct consumer_gauge {
     raft_group_id group;
     uint64_t refresh; /* the last refresh that found the consumer */
     uint64_t stream;
-    struct consumer_tally tally;
+    struct consumer_count_cache tally;
     struct consumer_numbers numbers;
     char labels[];
 };
@@ -186,7 +186,7 @@ struct consumer_refresh {
     struct table_txn *txn;
     const struct js_stream *stream;
     uint32_t examined;
-    uint32_t extra_steps; /* for consumer_count_soon */
+    uint32_t extra_steps; /* for consumer_estimate_pending */
     bool is_unfinished;   /* some count needs another refresh */
 };
 
@@ -229,19 +229,20 @@ static struct consumer_gauge *consumer_gauge_for(const struct consumer_refresh *
 
 /* Computes the same numbers as the consumer's info in the JetStream API. */
 static enum err count_consumer(struct consumer_refresh *refresh, const struct consumer *consumer,
-                               struct consumer_tally *tally, struct consumer_numbers *ret_numbers)
+                               struct consumer_count_cache *tally,
+                               struct consumer_numbers *ret_numbers)
 {
-    struct consumer_outlook outlook = {.first = 0};
+    struct consumer_status outlook = {.first = 0};
     uint64_t coming = 0;
     uint64_t oldest_ns = 0;
     if (consumer->config.acks != CONSUMER_ACKS_NONE) {
-        TRY(consumer_look(refresh->txn, consumer, 0, &outlook));
+        TRY(consumer_get_status(refresh->txn, consumer, 0, &outlook));
     }
-    TRY(consumer_count_soon(refresh->txn, consumer, tally, &refresh->extra_steps, &coming));
+    TRY(consumer_estimate_pending(refresh->txn, consumer, tally, &refresh->extra_steps, &coming));
     refresh->is_unfinished |= tally->is_partial || tally->is_stale;
     if (coming + outlook.first > 0) {
         const uint64_t after = outlook.first > 0 ? outlook.first - 1 : consumer->delivered.seq;
-        const enum err err = consumer_next_time(refresh->txn, consumer, after, &oldest_ns);
+        const enum err err = consumer_next_msg_time(refresh->txn, consumer, after, &oldest_ns);
         if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
             return err;
         }
@@ -276,7 +277,7 @@ static enum err refresh_consumer(void *context, struct bytes name)
     gauge->group = refresh->home->group;
     if (gauge->stream != consumer.stream) {
         gauge->stream = consumer.stream;
-        gauge->tally = (struct consumer_tally){.id = 0};
+        gauge->tally = (struct consumer_count_cache){.id = 0};
     }
     if (count_consumer(refresh, &consumer, &gauge->tally, &numbers) == ERR_OK) {
         gauge->refresh = gauges->refreshes;

@@ -34,7 +34,7 @@ enum err js_state_read(const struct js_request *request, uint64_t id, struct str
 {
     uint64_t consumers = 0;
     TRY(stream_get(request->txn, id, ret_stream));
-    TRY(consumer_total(request->txn, id, &consumers));
+    TRY(consumer_total_in_stream(request->txn, id, &consumers));
     *ret_state = (struct js_state){.id = id,
                                    .messages = ret_stream->messages,
                                    .bytes = ret_stream->bytes,

@@ -15,7 +15,7 @@ static struct consumer_config worker(const char *name, const char *filters)
                                     .ack_wait_ns = CLK_S(1)};
 }
 
-static enum consumer_verdict put_worker(struct rig *r, const char *name, const char *filters)
+static enum consumer_result_code put_worker(struct rig *r, const char *name, const char *filters)
 {
     struct consumer_config config = worker(name, filters);
     return rig_put(r, &config).verdict;
@@ -37,7 +37,7 @@ static struct consumer_result pull(struct rig *r, uint32_t count)
                   &(struct consumer_op){.kind = CONSUMER_OP_DELIVER, .name = NAME, .count = count});
 }
 
-static enum consumer_verdict say(struct rig *r, enum consumer_op_kind kind, uint64_t seq)
+static enum consumer_result_code say(struct rig *r, enum consumer_op_kind kind, uint64_t seq)
 {
     return rig_do(r, &(struct consumer_op){.kind = kind, .name = NAME, .seq = seq}).verdict;
 }
@@ -84,7 +84,8 @@ static void a_gap_is_passed_from_inside_and_with_the_same_filters(void **state)
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
     assert_int_equal(put_worker(r, "c", "s.*"), CONSUMER_CREATED);
     publish_many(r, "s.a", 9);
-    const struct consumer_gap gaps[] = {{2, 0, 5}, {1, 1, 5}, {1, 0, 10}, {1, 0, 5}, {1, 0, 3}};
+    const struct consumer_filter_gap gaps[] = {
+        {2, 0, 5}, {1, 1, 5}, {1, 0, 10}, {1, 0, 5}, {1, 0, 3}};
     const uint64_t ends[] = {0, 0, 0, 5, 5};
     for (size_t i = 0; i < sizeof(gaps) / sizeof(gaps[0]); i++) {
         (void)rig_do(
@@ -211,23 +212,23 @@ static void a_letter_that_finds_no_room_loses_nothing(void **state)
     rig_put(r, &config);
     publish_many(r, "s.a", 2);
     expect_pull(r, 2, "1 2");
-    struct consumer_op bury = {.kind = CONSUMER_OP_BURY,
+    struct consumer_op bury = {.kind = CONSUMER_OP_DEAD_LETTER,
                                .name = NAME,
                                .seq = 1,
                                .letter = {.stream = RIG_DEAD, .subject = BYTES_LITERAL("dead.c")}};
     assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_DONE);
     assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_NOT_PENDING);
     bury.seq = 2;
-    assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_LETTER_REFUSED);
+    assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_DEAD_LETTER_REJECTED);
     assert_int_equal(rig_state(r, RIG_STREAM).messages, 1);
-    assert_false(rig_look(r, NAME).can_bury);
+    assert_false(rig_look(r, NAME).has_dead_letter);
     assert_int_equal(say(r, CONSUMER_OP_ACK_LIVE, 2), CONSUMER_NOT_PENDING);
 
     r->now_ms = rig_look(r, NAME).due_ms;
     expect_pull(r, 2, "");
     struct consumer consumer = rig_consumer(r, NAME);
-    struct consumer_pending dying;
-    assert_int_equal(consumer_dying(&r->txn, &consumer, r->now_ms, 0, &dying), ERR_OK);
+    struct consumer_pending_msg dying;
+    assert_int_equal(consumer_next_dead_letter(&r->txn, &consumer, r->now_ms, 0, &dying), ERR_OK);
     assert_int_equal(dying.cause, CONSUMER_CAUSE_TERMINATED);
     rig_stream(r, RIG_DEAD, (struct stream_config){0});
     assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_DONE);
@@ -302,7 +303,7 @@ static void operations_cut_short_or_unknown_are_refused(void **state)
         struct consumer_op op = {
             .kind = (enum consumer_op_kind)kind, .name = NAME, .config = &config};
         stream_batch_clear(&whole);
-        assert_int_equal(consumer_write(&whole, RIG_STREAM, &op), ERR_OK);
+        assert_int_equal(consumer_write_batch_op(&whole, RIG_STREAM, &op), ERR_OK);
         struct bytes body = bytes_from(buf_bytes(&whole.body), 7); /* behind the batch's heads */
         size_t cuts = body.len + (kind == 0 || kind > CONSUMER_OP_ACK_LIVE);
         for (size_t len = 0; len < cuts; len++) {
@@ -325,9 +326,10 @@ static uint64_t odd_number(struct rnd *rnd)
 static void add_odd_operation(struct rig *r, struct rnd *rnd)
 {
     struct consumer_config config = worker("c", rnd_below(rnd, 2) == 0 ? "" : "s.* s.a");
-    config.start = (enum consumer_start)rnd_below(rnd, 6);
-    config.acks = rnd_below(rnd, 2) == 0 ? config.acks : (enum consumer_acks)rnd_below(rnd, 2);
-    config.dead = (enum consumer_dead)rnd_below(rnd, 2);
+    config.start = (enum consumer_deliver_policy)rnd_below(rnd, 6);
+    config.acks =
+        rnd_below(rnd, 2) == 0 ? config.acks : (enum consumer_ack_policy)rnd_below(rnd, 2);
+    config.dead = (enum consumer_dead_letter_mode)rnd_below(rnd, 2);
     config.start_seq = odd_number(rnd);
     config.start_time_ns = odd_number(rnd);
     config.ack_wait_ns = odd_number(rnd);
@@ -436,7 +438,7 @@ static void a_tally_does_not_count_a_backlog_twice(void **state)
     put_worker(r, "c", "s.*.x");
     publish_many(r, "s.other", 10000);
     publish_many(r, "s.a.x", 10000);
-    struct consumer_tally tally = {0};
+    struct consumer_count_cache tally = {0};
     for (uint64_t round = 1; round <= 3; round++) {
         pull(r, 1);
         say(r, CONSUMER_OP_ACK, 10000 + round);
@@ -444,8 +446,9 @@ static void a_tally_does_not_count_a_backlog_twice(void **state)
         struct consumer consumer = rig_consumer(r, NAME);
         uint64_t count;
         rig_cost.reads = 0;
-        assert_int_equal(consumer_count(&r->txn, &consumer, consumer.delivered.seq, &tally, &count),
-                         ERR_OK);
+        assert_int_equal(
+            consumer_count_pending(&r->txn, &consumer, consumer.delivered.seq, &tally, &count),
+            ERR_OK);
         assert_int_equal(count, 10000 + round);
         assert_true(round == 1 || rig_cost.reads < 12);
     }
@@ -467,7 +470,7 @@ static void a_count_over_many_subjects_takes_steps_and_ends_in_a_busy_stream(voi
             rig_run(r);
         }
     }
-    struct consumer_tally tally = {0};
+    struct consumer_count_cache tally = {0};
     for (int pass = 0; pass < 2; pass++) {
         uint64_t count = 0;
         uint32_t steps = 0;
@@ -476,7 +479,7 @@ static void a_count_over_many_subjects_takes_steps_and_ends_in_a_busy_stream(voi
             publish_many(r, "s.2.0", 1); /* replaces a message */
             const struct consumer consumer = rig_consumer(r, NAME);
             rig_cost.reads = 0;
-            err = consumer_count(&r->txn, &consumer, 0, &tally, &count);
+            err = consumer_count_pending(&r->txn, &consumer, 0, &tally, &count);
             assert_in_range(rig_cost.reads, 1, STREAM_STEP_ROWS + STREAM_STEP_ROWS / 2);
             assert_in_range(count, KEYS / 2, pass == 0 ? KEYS + 100 : KEYS / 2);
         }

@@ -35,15 +35,15 @@ struct naive_consumer {
     uint64_t lasts_upto;
     struct naive_pending pending[MESSAGES_MAX + 1];
     /* What a home keeps. */
-    struct consumer_tally tally;
+    struct consumer_count_cache tally;
     struct consumer_position cursor;
 };
 
 struct expected {
     bool is_consumers;
     bool is_open; /* about a message that is gone: either answer is right */
-    enum consumer_verdict verdict;
-    enum consumer_stop stop;
+    enum consumer_result_code verdict;
+    enum consumer_stop_reason stop;
     bool has_stop;
     uint32_t count;
     struct consumer_delivery deliveries[2 * CONSUMER_BATCH_MAX];
@@ -322,13 +322,13 @@ static void naive_answer(struct story *s, struct naive_consumer *c, const struct
     struct naive_pending *p = &c->pending[op->seq];
     bool is_stale = op->consumer_seq != p->consumer_seq && op->kind != CONSUMER_OP_PROGRESS &&
                     op->kind != CONSUMER_OP_TERM;
-    bool ends = op->kind == CONSUMER_OP_ACK || op->kind == CONSUMER_OP_BURY ||
+    bool ends = op->kind == CONSUMER_OP_ACK || op->kind == CONSUMER_OP_DEAD_LETTER ||
                 (op->kind == CONSUMER_OP_TERM && c->config.dead == CONSUMER_DEAD_NONE);
     if (!p->is_there || p->is_held ||
         (!ends && (is_stale || p->is_terminated || p->deliveries == 0))) {
         e->verdict = CONSUMER_NOT_PENDING;
     } else if (ends) {
-        s->letters += op->kind == CONSUMER_OP_BURY;
+        s->letters += op->kind == CONSUMER_OP_DEAD_LETTER;
         finish_message(s, c, op->seq);
     } else if (op->kind == CONSUMER_OP_PROGRESS) {
         p->due_ms = deadline(s, c, p->deliveries);
@@ -344,7 +344,7 @@ static void answer(struct story *s, struct naive_consumer *c)
 {
     static const enum consumer_op_kind kinds[] = {
         CONSUMER_OP_ACK,      CONSUMER_OP_ACK,  CONSUMER_OP_ACK,    CONSUMER_OP_NAK,
-        CONSUMER_OP_PROGRESS, CONSUMER_OP_TERM, CONSUMER_OP_RETURN, CONSUMER_OP_BURY};
+        CONSUMER_OP_PROGRESS, CONSUMER_OP_TERM, CONSUMER_OP_RETURN, CONSUMER_OP_DEAD_LETTER};
     struct consumer_op op = {.kind = kinds[pick(s, 8)],
                              .name = c->config.name,
                              .seq = 1 + pick(s, c->seq + 1),
@@ -354,7 +354,7 @@ static void answer(struct story *s, struct naive_consumer *c)
     while (seeks && op.seq < c->seq && !c->pending[op.seq].is_there) {
         op.seq++;
     }
-    if (op.seq > s->last || (op.kind == CONSUMER_OP_BURY && !s->messages[op.seq].is_live)) {
+    if (op.seq > s->last || (op.kind == CONSUMER_OP_DEAD_LETTER && !s->messages[op.seq].is_live)) {
         return;
     }
     op.consumer_seq = c->pending[op.seq].consumer_seq + (pick(s, 8) == 0);
@@ -382,10 +382,10 @@ static void invent_config(struct story *s, size_t number, struct consumer_config
         .name = bytes_of_str(names[number]),
         .filters = bytes_of_str(is_queue ? subjects[number] : filters[pick(s, 6)]),
         .is_durable = pick(s, 2) == 0,
-        .start = is_queue ? CONSUMER_START_ALL : (enum consumer_start)pick(s, 6),
+        .start = is_queue ? CONSUMER_START_ALL : (enum consumer_deliver_policy)pick(s, 6),
         .start_seq = 1 + pick(s, s->last + 5),
-        .acks =
-            is_queue || pick(s, 2) == 0 ? CONSUMER_ACKS_EXPLICIT : (enum consumer_acks)pick(s, 2),
+        .acks = is_queue || pick(s, 2) == 0 ? CONSUMER_ACKS_EXPLICIT
+                                            : (enum consumer_ack_policy)pick(s, 2),
         .ack_wait_ns = CLK_MS(50 + pick(s, 2000)),
         .max_deliver = pick(s, 4),
         .max_ack_pending = pick(s, 2) == 0 ? 1 + pick(s, 20) : 1000,
@@ -471,20 +471,20 @@ static void compare_results(struct story *s)
 static void move_cursor(struct story *s, struct naive_consumer *c, const struct consumer *real)
 {
     struct consumer_delivery deliveries[20];
-    struct consumer_take take = {.count = (uint32_t)pick(s, 20), .deliveries = deliveries};
+    struct consumer_fetch take = {.count = (uint32_t)pick(s, 20), .deliveries = deliveries};
     struct round r = {.c = c, .e = expect_next(s, true), .count = take.count, .bytes = UINT64_MAX};
     naive_deliver(s, &r);
-    assert_int_equal(consumer_cursor_next(&s->rig->txn, real, &c->cursor, &take), ERR_OK);
+    assert_int_equal(consumer_cursor_fetch(&s->rig->txn, real, &c->cursor, &take), ERR_OK);
     assert_int_equal(take.taken, r.e->count);
     assert_int_equal(take.stop, r.e->stop);
     assert_memory_equal(deliveries, r.e->deliveries, take.taken * sizeof(deliveries[0]));
     s->count = 0;
 }
 
-static struct consumer_outlook naive_look(const struct story *s, const struct naive_consumer *c,
-                                          uint64_t wanted, uint64_t *ret_oldest)
+static struct consumer_status naive_look(const struct story *s, const struct naive_consumer *c,
+                                         uint64_t wanted, uint64_t *ret_oldest)
 {
-    struct consumer_outlook o = {
+    struct consumer_status o = {
         .ack_pending = count_out(s, c, false), .held = count_out(s, c, true), .due_ms = CLK_NEVER};
     o.is_full = o.ack_pending >= c->config.max_ack_pending;
     o.can_deliver = wanted > 0 && !o.is_full;
@@ -496,7 +496,7 @@ static struct consumer_outlook naive_look(const struct story *s, const struct na
         }
         *ret_oldest = seq;
         o.redelivered += p->deliveries > 1;
-        o.can_bury |= is_due(s, p) && is_exhausted(c, p);
+        o.has_dead_letter |= is_due(s, p) && is_exhausted(c, p);
         o.can_deliver |= p->is_held ? !o.is_full && !key_is_busy(s, c, seq)
                                     : is_due(s, p) && !is_exhausted(c, p);
         if (!p->is_held && !is_due(s, p) && p->due_ms < o.due_ms) {
@@ -519,27 +519,27 @@ static void compare_consumer(struct story *s, struct naive_consumer *c)
     }
     uint64_t told;
     uint64_t after = real.is_cursor ? c->cursor.seq : real.delivered.seq;
-    assert_int_equal(consumer_count(&s->rig->txn, &real, after, &c->tally, &told), ERR_OK);
+    assert_int_equal(consumer_count_pending(&s->rig->txn, &real, after, &c->tally, &told), ERR_OK);
     assert_int_equal(told, wanted);
     if (real.is_cursor) {
         return;
     }
     uint64_t oldest = UINT64_MAX;
-    struct consumer_outlook naive = naive_look(s, c, wanted, &oldest);
-    struct consumer_outlook outlook = rig_look(s->rig, c->config.name);
+    struct consumer_status naive = naive_look(s, c, wanted, &oldest);
+    struct consumer_status outlook = rig_look(s->rig, c->config.name);
     assert_int_equal(outlook.ack_pending, naive.ack_pending);
     assert_int_equal(outlook.redelivered, naive.redelivered);
     assert_int_equal(outlook.held, naive.held);
     assert_int_equal(outlook.is_full, naive.is_full);
     assert_int_equal(outlook.can_deliver, naive.can_deliver);
     assert_int_equal(outlook.can_give_up, naive.can_give_up);
-    assert_int_equal(outlook.can_bury, naive.can_bury);
+    assert_int_equal(outlook.has_dead_letter, naive.has_dead_letter);
     assert_int_equal(outlook.due_ms, naive.due_ms);
     assert_true(outlook.floor.seq < oldest);
     assert_true(oldest != UINT64_MAX || outlook.floor.consumer_seq == c->consumer_seq);
-    struct consumer_pending dying;
-    assert_int_equal(consumer_dying(&s->rig->txn, &real, s->rig->now_ms, 0, &dying),
-                     naive.can_bury ? ERR_OK : ERR_NOT_FOUND);
+    struct consumer_pending_msg dying;
+    assert_int_equal(consumer_next_dead_letter(&s->rig->txn, &real, s->rig->now_ms, 0, &dying),
+                     naive.has_dead_letter ? ERR_OK : ERR_NOT_FOUND);
 }
 
 static void one_entry(struct story *s)

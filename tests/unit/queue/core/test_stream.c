@@ -741,7 +741,7 @@ static struct consumer_result consume(struct world *w, struct consumer_op op)
     struct consumer_result result = {.verdict = CONSUMER_NOT_FOUND};
     op.name = str("c");
     stream_batch_init(&batch);
-    assert_int_equal(consumer_write(&batch, ID, &op), ERR_OK);
+    assert_int_equal(consumer_write_batch_op(&batch, ID, &op), ERR_OK);
     struct stream_result got = stream_test_one(w, &batch);
     assert_true(got.error != 0 || consumer_result_decode(got.more, &result) == ERR_OK);
     return result;

@@ -210,7 +210,7 @@ static void costly_consumers_are_made_by_several_entries(void **state)
         add_put(r, &config);
     }
     run_steps(r, 40000);
-    assert_int_equal(consumer_total(&r->txn, RIG_STREAM, &total), ERR_OK);
+    assert_int_equal(consumer_total_in_stream(&r->txn, RIG_STREAM, &total), ERR_OK);
     assert_int_equal(total, 30);
 }
 
@@ -269,7 +269,7 @@ static void acks_of_all_leave_their_pages_to_ticks(void **state)
     rig_run(r);
     assert_in_range(rig_cost.consumer_writes, 1, 80);
     for (size_t i = 0; i < 4; i++) {
-        struct consumer_outlook outlook = rig_look(r, bytes_of_str(names[i]));
+        struct consumer_status outlook = rig_look(r, bytes_of_str(names[i]));
         assert_int_equal(rig_result(r).verdict, CONSUMER_DONE);
         assert_int_equal(outlook.ack_pending, 100 - i);
         assert_int_equal(outlook.floor.seq, 7900 + i);
@@ -281,8 +281,8 @@ static void acks_of_all_leave_their_pages_to_ticks(void **state)
 }
 
 /* With so many filters: the head, and a number. */
-static enum consumer_verdict put_many(struct rig *r, const char *name, const char *head, int from,
-                                      int count)
+static enum consumer_result_code put_many(struct rig *r, const char *name, const char *head,
+                                          int from, int count)
 {
     struct buf filters;
     struct consumer_config config = worker(name, "");
@@ -291,7 +291,7 @@ static enum consumer_verdict put_many(struct rig *r, const char *name, const cha
         assert_int_equal(buf_printf(&filters, "%s%s.%d", i > 0 ? " " : "", head, from + i), ERR_OK);
     }
     config.filters = buf_bytes(&filters);
-    enum consumer_verdict verdict = rig_put(r, &config).verdict;
+    enum consumer_result_code verdict = rig_put(r, &config).verdict;
     buf_done(&filters);
     return verdict;
 }
@@ -329,7 +329,7 @@ static int fill_with_heavy_consumers(struct rig *r, const char *head)
     for (int count = 0;; count++) {
         char name[16];
         (void)snprintf(name, sizeof(name), "%02d", count);
-        enum consumer_verdict verdict = put_many(r, name, head, 0, 16);
+        enum consumer_result_code verdict = put_many(r, name, head, 0, 16);
         if (verdict == CONSUMER_TOO_HEAVY) {
             return count;
         }
