@@ -18,7 +18,7 @@
 
 enum {
     JS_SCRATCH_MAX = 1024 * 1024,
-    JS_LETTER_MAX = JS_ANSWER_MAX + 256 * 1024
+    JS_LANE_FRAME_MAX = JS_ANSWER_MAX + 256 * 1024
 };
 
 struct jetstream {
@@ -44,7 +44,7 @@ static void open_js_edge(void *self)
     process_random(&edge->seed, sizeof(edge->seed));
     buf_init(&edge->answer, JS_ANSWER_MAX);
     buf_init(&edge->scratch, JS_SCRATCH_MAX);
-    buf_init(&edge->letter, JS_LETTER_MAX);
+    buf_init(&edge->letter, JS_LANE_FRAME_MAX);
     list_init(&edge->held);
     list_init(&edge->gets);
     request_table_init(&edge->surveys, loop_rnd(edge->loop));
@@ -76,7 +76,7 @@ static void close_js_edge(void *self)
     (void)sem_post(&edge->frontend->done);
 }
 
-static void on_each_js_edge(struct jetstream *jetstream, void (*step)(void *self))
+static void run_on_each_js_edge(struct jetstream *jetstream, void (*step)(void *self))
 {
     for (uint32_t i = 0; i < jetstream->count; i++) {
         NODE_EDGE_MUST_POST(jetstream->edges[i].node_edge, step, &jetstream->edges[i]);
@@ -103,7 +103,7 @@ struct jetstream *jetstream_start(struct node *node, const struct jetstream_cfg 
         edge->self = (struct lanes_at){node_config(node)->id, i};
     }
     jetstream->metrics = js_metrics_new(jetstream->edges, jetstream->count, node_metrics(node));
-    on_each_js_edge(jetstream, open_js_edge);
+    run_on_each_js_edge(jetstream, open_js_edge);
     return jetstream;
 }
 
@@ -124,7 +124,7 @@ void jetstream_mount_queues(struct jetstream *jetstream, struct web *web,
 
 void jetstream_stop(struct jetstream *jetstream)
 {
-    on_each_js_edge(jetstream, close_js_edge);
+    run_on_each_js_edge(jetstream, close_js_edge);
 }
 
 void jetstream_free(struct jetstream *jetstream)
