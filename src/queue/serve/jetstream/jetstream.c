@@ -29,7 +29,7 @@ struct jetstream {
 };
 
 static const struct js_hooks JS_HOOKS = {
-    .read_request = js_request_read,
+    .read_request = js_request_from_msg,
     .home_open = deliver_home_open,
     .home_close = deliver_home_close,
     .homes_changed = deliver_homes_changed,
@@ -62,7 +62,7 @@ static void close_js_edge(void *self)
     edge->closing = true;
     js_pass_close(edge);
     js_surveys_close(edge);
-    js_gets_close(edge);
+    js_message_gets_close(edge);
     js_hold_close(edge);
     js_directory_close(edge);
     js_api_close(edge);

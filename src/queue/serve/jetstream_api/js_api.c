@@ -19,7 +19,7 @@
 #define API "$JS.API."
 
 enum {
-    READS = JS_AT_HOME | JS_FRESH,
+    HOME_READ = JS_AT_HOME | JS_FRESH,
     ROUTE_FILTER_MAX = 64
 };
 
@@ -28,34 +28,34 @@ static const struct js_route JS_ROUTES[] = {
     {"$JS.ACK.>",                      NULL,                        JS_NO_REPLY_OK, deliver_on_ack},
     {"$JS.FC.%s.%c.>",                 NULL,           JS_AT_HOME | JS_NO_REPLY_OK, deliver_on_flow},
     {API "CONSUMER.MSG.NEXT.%s.%c",    NULL,                              0,        deliver_on_pull},
-    {API "DIRECT.GET.%s.>",            NULL,                              READS,    js_on_direct},
-    {API "DIRECT.GET.%s",              NULL,                              READS,    js_on_direct},
-    {API "INFO",                       "account_info_response",           0,        js_on_account},
-    {API "STREAM.CREATE.%s",           "stream_create_response",          JS_FRESH, js_on_create},
-    {API "STREAM.UPDATE.%s",           "stream_update_response",          JS_FRESH, js_on_update},
-    {API "STREAM.DELETE.%s",           "stream_delete_response",          0,        js_on_delete},
-    {API "STREAM.INFO.%s",             "stream_info_response",            READS,    js_on_info},
-    {API "STREAM.NAMES",               "stream_names_response",           0,        js_on_names},
-    {API "STREAM.LIST",                "stream_list_response",            0,        js_on_list},
-    {API "STREAM.PURGE.%s",            "stream_purge_response",           READS,    js_on_purge},
-    {API "STREAM.MSG.GET.%s",          "stream_msg_get_response",         READS,    js_on_get},
-    {API "STREAM.MSG.DELETE.%s",       "stream_msg_delete_response",      READS,    js_on_erase},
-    {API "STREAM.LEADER.STEPDOWN.%s",  "stream_leader_stepdown_response", READS,    js_on_step_down},
+    {API "DIRECT.GET.%s.>",            NULL,                              HOME_READ,    js_on_direct_get},
+    {API "DIRECT.GET.%s",              NULL,                              HOME_READ,    js_on_direct_get},
+    {API "INFO",                       "account_info_response",           0,        js_on_account_info},
+    {API "STREAM.CREATE.%s",           "stream_create_response",          JS_FRESH, js_on_stream_create},
+    {API "STREAM.UPDATE.%s",           "stream_update_response",          JS_FRESH, js_on_stream_update},
+    {API "STREAM.DELETE.%s",           "stream_delete_response",          0,        js_on_stream_delete},
+    {API "STREAM.INFO.%s",             "stream_info_response",            HOME_READ,    js_on_stream_info},
+    {API "STREAM.NAMES",               "stream_names_response",           0,        js_on_stream_names},
+    {API "STREAM.LIST",                "stream_list_response",            0,        js_on_stream_list},
+    {API "STREAM.PURGE.%s",            "stream_purge_response",           HOME_READ,    js_on_stream_purge},
+    {API "STREAM.MSG.GET.%s",          "stream_msg_get_response",         HOME_READ,    js_on_message_get},
+    {API "STREAM.MSG.DELETE.%s",       "stream_msg_delete_response",      HOME_READ,    js_on_message_delete},
+    {API "STREAM.LEADER.STEPDOWN.%s",  "stream_leader_stepdown_response", HOME_READ,    js_on_leader_step_down},
     {API "STREAM.COPY.%s.>",           "pub_ack_response",                0,        js_on_copy},
     {API "STREAM.SKIP.%s.>",           "pub_ack_response",                0,        js_on_skip},
-    {API "CONSUMER.CREATE.%s",         "consumer_create_response",        READS,    js_consumer_on_create},
-    {API "CONSUMER.CREATE.%s.%c",      "consumer_create_response",        READS,    js_consumer_on_create},
-    {API "CONSUMER.CREATE.%s.%c.>",    "consumer_create_response",        READS,    js_consumer_on_create},
-    {API "CONSUMER.DURABLE.CREATE.%s.%c", "consumer_create_response",     READS,    js_consumer_on_durable},
-    {API "CONSUMER.INFO.%s.%c",        "consumer_info_response",          READS,    js_consumer_on_info},
-    {API "CONSUMER.NAMES.%s",          "consumer_names_response",         READS,    js_consumer_on_names},
-    {API "CONSUMER.LIST.%s",           "consumer_list_response",          READS,    js_consumer_on_list},
-    {API "CONSUMER.DELETE.%s.%c",      "consumer_delete_response",        READS,    js_consumer_on_delete},
-    {API "CONSUMER.PAUSE.%s.%c",       "consumer_pause_response",         READS,    js_consumer_on_pause},
-    {API "STREAM.REPLAY.%s.>",         "pub_ack_response",                0,        js_on_replay},
-    {API "CONSUMER.PLACE.%s.%c",       "consumer_place_response",         READS,    js_on_place},
+    {API "CONSUMER.CREATE.%s",         "consumer_create_response",        HOME_READ,    js_consumer_on_create},
+    {API "CONSUMER.CREATE.%s.%c",      "consumer_create_response",        HOME_READ,    js_consumer_on_create},
+    {API "CONSUMER.CREATE.%s.%c.>",    "consumer_create_response",        HOME_READ,    js_consumer_on_create},
+    {API "CONSUMER.DURABLE.CREATE.%s.%c", "consumer_create_response",     HOME_READ,    js_consumer_on_create_durable},
+    {API "CONSUMER.INFO.%s.%c",        "consumer_info_response",          HOME_READ,    js_consumer_on_info},
+    {API "CONSUMER.NAMES.%s",          "consumer_names_response",         HOME_READ,    js_consumer_on_names},
+    {API "CONSUMER.LIST.%s",           "consumer_list_response",          HOME_READ,    js_consumer_on_list},
+    {API "CONSUMER.DELETE.%s.%c",      "consumer_delete_response",        HOME_READ,    js_consumer_on_delete},
+    {API "CONSUMER.PAUSE.%s.%c",       "consumer_pause_response",         HOME_READ,    js_consumer_on_pause},
+    {API "STREAM.REPLAY.%s.>",         "pub_ack_response",                0,        js_on_dead_letter_replay},
+    {API "CONSUMER.PLACE.%s.%c",       "consumer_place_response",         HOME_READ,    js_on_consumer_place},
     {JS_CATCH_UP_SUBJECT,              NULL,                JS_OF_EDGES,            js_on_catch_up},
-    {JS_STATES_SUBJECT,                NULL,                READS | JS_OF_EDGES,    js_on_states},
+    {JS_STATES_SUBJECT,                NULL,                HOME_READ | JS_OF_EDGES,    js_on_states},
 };
 
 /* clang-format on */
@@ -65,7 +65,7 @@ enum {
     REQUEST_BYTES_MAX = 8 * 1024 * 1024 /* a request must fit into a lane to be forwarded */
 };
 
-struct js_listener {
+struct js_route_subscription {
     struct broker_sub sub;
     struct js_edge *edge;
     const struct js_route *route;
@@ -76,17 +76,17 @@ struct js_listener {
 
 /* Builds a request by splitting the subject according to the route's pattern. The route's filter
  * must match the subject. */
-static struct js_request request_by_row(const struct js_listener *listener,
-                                        const struct js_msg *msg)
+static struct js_request request_from_route(const struct js_route_subscription *route_sub,
+                                            const struct js_msg *msg)
 {
-    struct js_edge *edge = listener->edge;
+    struct js_edge *edge = route_sub->edge;
     struct js_request request = {.edge = edge,
-                                 .route = listener->route,
+                                 .route = route_sub->route,
                                  .from = edge->self,
                                  .msg = *msg,
                                  .until = loop_now(edge->loop) + JS_PATIENCE};
-    struct bytes rest = bytes_from(msg->subject, listener->head.len);
-    for (const char *at = listener->route->pattern + listener->head.len; *at != '\0';) {
+    struct bytes rest = bytes_from(msg->subject, route_sub->head.len);
+    for (const char *at = route_sub->route->pattern + route_sub->head.len; *at != '\0';) {
         if (*at == '>') {
             request.rest = rest;
             break;
@@ -103,13 +103,14 @@ static struct js_request request_by_row(const struct js_listener *listener,
     return request;
 }
 
-bool js_request_read(struct js_edge *edge, const struct js_msg *msg, struct js_request *ret_request)
+bool js_request_from_msg(struct js_edge *edge, const struct js_msg *msg,
+                         struct js_request *ret_request)
 {
     for (size_t i = 0; i < JS_ROUTE_COUNT; i++) {
-        const struct js_listener *listener = &edge->listeners[i];
-        if (bytes_has_prefix(msg->subject, listener->head) &&
-            subject_matches(listener->filter, msg->subject)) {
-            *ret_request = request_by_row(listener, msg);
+        const struct js_route_subscription *route_sub = &edge->listeners[i];
+        if (bytes_has_prefix(msg->subject, route_sub->head) &&
+            subject_matches(route_sub->filter, msg->subject)) {
+            *ret_request = request_from_route(route_sub, msg);
             return true;
         }
     }
@@ -120,7 +121,7 @@ bool js_request_read(struct js_edge *edge, const struct js_msg *msg, struct js_r
 static void note_consumer_creation(const struct js_request *request)
 {
     if (request->route->handle != js_consumer_on_create &&
-        request->route->handle != js_consumer_on_durable) {
+        request->route->handle != js_consumer_on_create_durable) {
         return;
     }
     const struct js_stream *stream = js_stream_named(request->edge, request->stream_name);
@@ -129,19 +130,21 @@ static void note_consumer_creation(const struct js_request *request)
     }
 }
 
-static bool take_api_request(struct broker_sub *sub, const struct broker_msg *heard)
+static bool on_api_message(struct broker_sub *sub, const struct broker_msg *received)
 {
-    const struct js_listener *listener = CONTAINER_OF(sub, struct js_listener, sub);
-    const struct js_route *route = listener->route;
-    const struct js_msg msg = {heard->subject, heard->reply, heard->headers, heard->data};
+    const struct js_route_subscription *route_sub =
+        CONTAINER_OF(sub, struct js_route_subscription, sub);
+    const struct js_route *route = route_sub->route;
+    const struct js_msg msg = {received->subject, received->reply, received->headers,
+                               received->data};
     if (msg.reply.len == 0 && (route->flags & JS_NO_REPLY_OK) == 0) {
         return false;
     }
-    const struct js_request request = request_by_row(listener, &msg);
+    const struct js_request request = request_from_route(route_sub, &msg);
     if (route->type != NULL) {
-        metric_add(&listener->edge->counts.api_requests, 1);
+        metric_add(&route_sub->edge->counts.api_requests, 1);
     }
-    if (js_refuse_rights(&request)) {
+    if (js_reject_if_forbidden(&request)) {
         return true;
     }
     if (msg.headers.len + msg.data.len > REQUEST_BYTES_MAX) {
@@ -155,32 +158,32 @@ static bool take_api_request(struct broker_sub *sub, const struct broker_msg *he
     return true;
 }
 
-static void make_route_filter(struct js_listener *listener)
+static void make_route_filter(struct js_route_subscription *route_sub)
 {
-    const char *pattern = listener->route->pattern;
+    const char *pattern = route_sub->route->pattern;
     size_t len = 0;
     CHECK(strlen(pattern) <= ROUTE_FILTER_MAX);
     for (const char *at = pattern; *at != '\0'; at += *at == '%' ? 2 : 1) {
-        listener->text[len++] = *at == '%' ? '*' : (uint8_t)*at;
+        route_sub->text[len++] = *at == '%' ? '*' : (uint8_t)*at;
     }
-    listener->filter = bytes_of(listener->text, len);
-    listener->head = bytes_of(listener->text, strcspn(pattern, "%*>"));
+    route_sub->filter = bytes_of(route_sub->text, len);
+    route_sub->head = bytes_of(route_sub->text, strcspn(pattern, "%*>"));
 }
 
 void js_api_open(struct js_edge *edge)
 {
     edge->listeners = mem_alloc_array(JS_ROUTE_COUNT, sizeof(*edge->listeners));
     for (size_t i = 0; i < JS_ROUTE_COUNT; i++) {
-        struct js_listener *listener = &edge->listeners[i];
-        listener->edge = edge;
-        listener->route = &JS_ROUTES[i];
-        listener->sub.deliver = take_api_request;
-        listener->sub.client = &edge->client;
-        listener->sub.local = true;
-        make_route_filter(listener);
-        if ((listener->route->flags & JS_OF_EDGES) == 0 && !edge->is_disabled) {
+        struct js_route_subscription *route_sub = &edge->listeners[i];
+        route_sub->edge = edge;
+        route_sub->route = &JS_ROUTES[i];
+        route_sub->sub.deliver = on_api_message;
+        route_sub->sub.client = &edge->client;
+        route_sub->sub.local = true;
+        make_route_filter(route_sub);
+        if ((route_sub->route->flags & JS_OF_EDGES) == 0 && !edge->is_disabled) {
             /* cannot be full: no client has subscribed yet */
-            CHECK_OK(broker_subscribe(edge->broker, &listener->sub, listener->filter,
+            CHECK_OK(broker_subscribe(edge->broker, &route_sub->sub, route_sub->filter,
                                       bytes_of(NULL, 0)));
         }
     }

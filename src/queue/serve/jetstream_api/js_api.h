@@ -9,11 +9,11 @@ void js_api_close(struct js_edge *edge);
 
 /* Builds a request from `msg`, using the route that matches its subject. Returns false if no route
  * matches. */
-bool js_request_read(struct js_edge *edge, const struct js_msg *msg,
-                     struct js_request *ret_request);
+bool js_request_from_msg(struct js_edge *edge, const struct js_msg *msg,
+                         struct js_request *ret_request);
 
 /* Returns true, after sending an error response, if the client lacks a permission that the request
  * needs. Call it inside the broker's delivery callback for the request. */
-bool js_refuse_rights(const struct js_request *request);
+bool js_reject_if_forbidden(const struct js_request *request);
 
 #endif

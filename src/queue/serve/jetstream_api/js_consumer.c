@@ -12,7 +12,7 @@
 #include "text/text.h"
 
 enum {
-    GIVEN_NAME_LEN = 8,
+    GENERATED_NAME_LEN = 8,
     CONSUMER_NAMES_PAGE = 1024,
     CONSUMER_LIST_PAGE = 256,
     /* A page ends early at this size, which leaves space for the largest consumer. */
@@ -21,8 +21,8 @@ enum {
 
 /* ---- INFO ------------------------------------------------------------------------------------ */
 
-static void out_position(struct json_out *out, const struct js_home *home, const char *key,
-                         const struct consumer_position *position)
+static void out_consumer_position(struct json_out *out, const struct js_home *home, const char *key,
+                                  const struct consumer_position *position)
 {
     json_out_field_object(out, key);
     json_out_field_u64(out, "consumer_seq", position->consumer_seq);
@@ -49,8 +49,8 @@ static enum err out_oldest_waiting(struct json_out *out, const struct js_request
 }
 
 /* Writes "paused" and "pause_remaining", and returns true, if the consumer is paused. */
-static bool out_pause(struct json_out *out, const struct js_home *home,
-                      const struct consumer *consumer)
+static bool out_pause_state(struct json_out *out, const struct js_home *home,
+                            const struct consumer *consumer)
 {
     const uint64_t left_ns = consumer_pause_left_ns(consumer, js_home_now_ms(home));
     if (left_ns > 0) {
@@ -80,23 +80,23 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
                                   struct bytes name, bool with_oldest, bool may_wait)
 {
     struct consumer consumer;
-    struct consumer_status outlook;
-    uint64_t coming = 0;
+    struct consumer_status status;
+    uint64_t undelivered = 0;
     TRY(consumer_get(request->txn, request->stream->id, name, &consumer));
     /* Pass time 0 so that nothing is due: an unacknowledged message counts as pending until a
      * logged operation gives up on it. */
-    TRY(consumer_get_status(request->txn, &consumer, 0, &outlook));
+    TRY(consumer_get_status(request->txn, &consumer, 0, &status));
     struct deliver_view view = deliver_view(request->home, &consumer);
-    enum err err =
-        consumer_count_pending(request->txn, &consumer, view.position.seq, view.tally, &coming);
+    enum err err = consumer_count_pending(request->txn, &consumer, view.position.seq, view.tally,
+                                          &undelivered);
     if (!may_wait) {
         err = err_ignore(err, ERR_INCOMPLETE);
     }
     TRY(err);
     if (consumer.config.acks == CONSUMER_ACKS_NONE) {
         bool has_sent = view.position.consumer_seq > 0;
-        outlook = (struct consumer_status){.floor = has_sent ? view.position : outlook.floor};
-        outlook.floor.time_ms = 0;
+        status = (struct consumer_status){.floor = has_sent ? view.position : status.floor};
+        status.floor.time_ms = 0;
     }
     json_out_field_bytes(out, "stream_name", request->stream->name);
     json_out_field_bytes(out, "name", consumer.config.name);
@@ -109,25 +109,25 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
                            "max_ack_pending exceeds the limit of 65536; deliveries wait while that "
                            "many messages are unacknowledged");
     }
-    (void)out_pause(out, request->home, &consumer);
-    out_position(out, request->home, "delivered", &view.position);
-    out_position(out, request->home, "ack_floor", &outlook.floor);
-    json_out_field_u64(out, "num_ack_pending", outlook.ack_pending);
-    json_out_field_u64(out, "num_redelivered", outlook.redelivered);
+    (void)out_pause_state(out, request->home, &consumer);
+    out_consumer_position(out, request->home, "delivered", &view.position);
+    out_consumer_position(out, request->home, "ack_floor", &status.floor);
+    json_out_field_u64(out, "num_ack_pending", status.ack_pending);
+    json_out_field_u64(out, "num_redelivered", status.redelivered);
     json_out_field_u64(out, "num_waiting", view.waiting);
-    json_out_field_u64(out, "num_pending", coming + outlook.held);
+    json_out_field_u64(out, "num_pending", undelivered + status.held);
     js_out_cluster(out, request->edge, request->stream->group);
     if (view.is_bound) {
         json_out_field_bool(out, "push_bound", true);
     }
-    if (with_oldest && coming + outlook.first > 0) {
-        uint64_t after = outlook.first > 0 ? outlook.first - 1 : view.position.seq;
+    if (with_oldest && undelivered + status.first > 0) {
+        uint64_t after = status.first > 0 ? status.first - 1 : view.position.seq;
         TRY(out_oldest_waiting(out, request, &consumer, after));
     }
     return ERR_OK;
 }
 
-static void answer_consumer_info(const struct js_request *request);
+static void respond_consumer_info(const struct js_request *request);
 
 /* Continues a response without running the route's handler again, which for CREATE would repeat the
  * change. */
@@ -135,13 +135,13 @@ static void resume_consumer_info(const struct js_request *request)
 {
     struct js_request entered = *request;
     if (js_pass_enter(&entered)) {
-        answer_consumer_info(&entered);
+        respond_consumer_info(&entered);
     } else {
         js_refuse_err(request, ERR_NO_LEADER);
     }
 }
 
-static void answer_consumer_info(const struct js_request *request)
+static void respond_consumer_info(const struct js_request *request)
 {
     enum err err = out_consumer_info(js_answer_begin(request), request, request->consumer_name,
                                      false, may_wait_for_count(request));
@@ -158,7 +158,7 @@ static void answer_consumer_info(const struct js_request *request)
 
 /* True if the request's body is empty or an empty object. Otherwise rejects the request and returns
  * false. */
-static bool comes_without_body(const struct js_request *request)
+static bool require_empty_body(const struct js_request *request)
 {
     json_t *root = js_body_parse(request->msg.data);
     bool is_empty = root != NULL && json_object_size(root) == 0;
@@ -171,8 +171,8 @@ static bool comes_without_body(const struct js_request *request)
 
 void js_consumer_on_info(const struct js_request *request)
 {
-    if (comes_without_body(request)) {
-        answer_consumer_info(request);
+    if (require_empty_body(request)) {
+        respond_consumer_info(request);
     }
 }
 
@@ -182,8 +182,8 @@ struct consumer_listing {
     const struct js_request *request;
     struct json_out *out;
     uint64_t skip;
-    uint64_t room;
-    bool is_whole;
+    uint64_t remaining;
+    bool with_info;
     bool with_oldest;
     /* Consumers written so far. If a count needs another step, the page is started again with this
      * number in request->memo, and does not wait for those consumers a second time. */
@@ -198,7 +198,7 @@ static enum err list_one_consumer(void *context, struct bytes name)
         return ERR_OK;
     }
     enum err err = ERR_OK;
-    if (listing->is_whole) {
+    if (listing->with_info) {
         json_out_object(listing->out);
         const struct js_request *request = listing->request;
         err = out_consumer_info(listing->out, request, name, listing->with_oldest,
@@ -210,21 +210,21 @@ static enum err list_one_consumer(void *context, struct bytes name)
     }
     TRY(err);
     if (listing->request->edge->answer.len > CONSUMER_PAGE_BYTES) {
-        listing->room = 1;
+        listing->remaining = 1;
     }
-    return --listing->room == 0 ? ERR_FULL : ERR_OK;
+    return --listing->remaining == 0 ? ERR_FULL : ERR_OK;
 }
 
-static void answer_consumer_page(const struct js_request *request, uint64_t limit, bool is_whole)
+static void respond_consumer_page(const struct js_request *request, uint64_t limit, bool with_info)
 {
     json_t *root = js_request_json(request);
     if (root == NULL) {
         return;
     }
-    int64_t asked = 0;
+    int64_t requested = 0;
     bool is_number = true;
-    js_field_number(root, "offset", &asked, &is_number);
-    uint64_t offset = asked > 0 ? (uint64_t)asked : 0;
+    js_field_number(root, "offset", &requested, &is_number);
+    uint64_t offset = requested > 0 ? (uint64_t)requested : 0;
     bool with_oldest = json_is_true(json_object_get(root, "oldest"));
     if (json_is_true(json_object_get(root, "long_page"))) {
         limit = JS_LISTED_CONSUMERS_MAX;
@@ -240,8 +240,8 @@ static void answer_consumer_page(const struct js_request *request, uint64_t limi
     struct consumer_listing listing = {.request = request,
                                        .out = out,
                                        .skip = offset,
-                                       .room = limit,
-                                       .is_whole = is_whole,
+                                       .remaining = limit,
+                                       .with_info = with_info,
                                        .with_oldest = with_oldest};
     json_out_field_u64(out, "total", total);
     json_out_field_u64(out, "offset", offset < total ? offset : total);
@@ -251,7 +251,7 @@ static void answer_consumer_page(const struct js_request *request, uint64_t limi
         err = consumer_each(request->txn, request->stream->id, list_one_consumer, &listing);
     }
     json_out_array_end(out);
-    if (err == ERR_OK || listing.room == 0) {
+    if (err == ERR_OK || listing.remaining == 0) {
         js_answer_end(request);
     } else if (err == ERR_INCOMPLETE) {
         struct js_request next = *request;
@@ -264,17 +264,17 @@ static void answer_consumer_page(const struct js_request *request, uint64_t limi
 
 void js_consumer_on_names(const struct js_request *request)
 {
-    answer_consumer_page(request, CONSUMER_NAMES_PAGE, false);
+    respond_consumer_page(request, CONSUMER_NAMES_PAGE, false);
 }
 
 void js_consumer_on_list(const struct js_request *request)
 {
-    answer_consumer_page(request, CONSUMER_LIST_PAGE, true);
+    respond_consumer_page(request, CONSUMER_LIST_PAGE, true);
 }
 
 /* ---- results from the state machine ---------------------------------------------------------- */
 
-static const char *fixed_text(uint64_t fixed)
+static const char *immutable_setting_error(uint64_t fixed)
 {
     static const char *const texts[] = {
         [CONSUMER_FIXED_NOTHING] = "the consumer can not be updated",
@@ -291,7 +291,7 @@ static const char *fixed_text(uint64_t fixed)
     return texts[fixed <= CONSUMER_FIXED_KEYS ? fixed : CONSUMER_FIXED_NOTHING];
 }
 
-static enum js_error error_of_verdict(enum consumer_result_code verdict)
+static enum js_error js_error_from_verdict(enum consumer_result_code verdict)
 {
     static const enum js_error errors[CONSUMER_DEAD_LETTER_REJECTED + 1] = {
         [CONSUMER_NOT_FOUND] = JS_ERR_CONSUMER_NOT_FOUND,
@@ -307,47 +307,49 @@ static enum js_error error_of_verdict(enum consumer_result_code verdict)
 
 /* True if the operation succeeded. Otherwise rejects the request and returns false; `missing` is
  * the error to use if the consumer does not exist. */
-static bool was_done(const struct js_request *request, const struct stream_result *result,
-                     enum js_error missing, enum consumer_result_code *ret_verdict)
+static bool check_consumer_result(const struct js_request *request,
+                                  const struct stream_result *result, enum js_error missing,
+                                  enum consumer_result_code *ret_verdict)
 {
-    struct consumer_result told = {.verdict = CONSUMER_MALFORMED};
+    struct consumer_result decoded = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
         js_refuse_result(request, result);
-    } else if (consumer_result_decode(result->more, &told) == ERR_OK &&
-               (told.verdict == CONSUMER_DONE || told.verdict == CONSUMER_CREATED)) {
-        *ret_verdict = told.verdict;
+    } else if (consumer_result_decode(result->more, &decoded) == ERR_OK &&
+               (decoded.verdict == CONSUMER_DONE || decoded.verdict == CONSUMER_CREATED)) {
+        *ret_verdict = decoded.verdict;
         return true;
-    } else if (told.verdict == CONSUMER_FIXED) {
-        js_refuse(request, JS_ERR_CONSUMER_CREATE, "%s", fixed_text(told.value));
-    } else if (told.verdict == CONSUMER_TOO_MANY &&
+    } else if (decoded.verdict == CONSUMER_FIXED) {
+        js_refuse(request, JS_ERR_CONSUMER_CREATE, "%s", immutable_setting_error(decoded.value));
+    } else if (decoded.verdict == CONSUMER_TOO_MANY &&
                (request->stream->config.max_consumers == 0 ||
                 request->stream->config.max_consumers > CONSUMER_PER_STREAM_MAX)) {
         js_refuse(request, JS_ERR_CONSUMERS_LIMIT,
                   "maximum consumers limit reached: a stream can have at most %d consumers",
                   CONSUMER_PER_STREAM_MAX);
-    } else if (told.verdict == CONSUMER_TOO_HEAVY) {
+    } else if (decoded.verdict == CONSUMER_TOO_HEAVY) {
         js_refuse(request, JS_ERR_NO_MEMORY,
                   "insufficient memory resources available: the consumers of a data group may use "
                   "%d MiB together",
                   STREAM_WEIGHT_MAX >> 20);
-    } else if (told.verdict == CONSUMER_QUEUE_CROWDED) {
+    } else if (decoded.verdict == CONSUMER_QUEUE_CROWDED) {
         js_refuse(request, JS_ERR_NO_RESOURCES,
                   "insufficient resources: more than %d pairs of filters may overlap; use fewer "
                   "wildcards",
                   STREAM_COMPARED_MAX);
     } else {
         js_refuse(request,
-                  told.verdict == CONSUMER_NOT_FOUND ? missing : error_of_verdict(told.verdict),
+                  decoded.verdict == CONSUMER_NOT_FOUND ? missing
+                                                        : js_error_from_verdict(decoded.verdict),
                   NULL);
     }
     return false;
 }
 
-static void propose_for(const struct js_request *request, const struct consumer_op *op,
-                        js_answer_fn *answer)
+static void propose_op_for_request(const struct js_request *request, const struct consumer_op *op,
+                                   js_answer_fn *respond)
 {
     struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-    js_op_end_for(request, consumer_write_batch_op(batch, request->stream->id, op), answer);
+    js_op_end_for(request, consumer_write_batch_op(batch, request->stream->id, op), respond);
 }
 
 /* ---- DELETE ---------------------------------------------------------------------------------- */
@@ -356,7 +358,7 @@ static void on_consumer_deleted(const struct js_request *request,
                                 const struct stream_result *result)
 {
     enum consumer_result_code verdict;
-    if (was_done(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
+    if (check_consumer_result(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
         js_answer_success(request);
         advisory_action(request->edge, ADVISORY_DELETED, request->stream_name,
                         request->consumer_name);
@@ -368,8 +370,8 @@ void js_consumer_on_delete(const struct js_request *request)
     const struct consumer_op op = {.kind = CONSUMER_OP_DELETE, .name = request->consumer_name};
     if (op.name.len > CONSUMER_NAME_MAX) {
         js_refuse(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
-    } else if (comes_without_body(request)) {
-        propose_for(request, &op, on_consumer_deleted);
+    } else if (require_empty_body(request)) {
+        propose_op_for_request(request, &op, on_consumer_deleted);
     }
 }
 
@@ -378,11 +380,11 @@ void js_consumer_on_delete(const struct js_request *request)
 static void on_consumer_paused(const struct js_request *request, const struct stream_result *result)
 {
     enum consumer_result_code verdict;
-    if (!was_done(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
+    if (!check_consumer_result(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
         return;
     }
     struct json_out *out = js_answer_begin(request);
-    if (!out_pause(out, request->home, &(struct consumer){.pause_until_ns = request->memo})) {
+    if (!out_pause_state(out, request->home, &(struct consumer){.pause_until_ns = request->memo})) {
         json_out_field_bool(out, "paused", false);
     }
     js_out_time(out, "pause_until", js_home_date_ns(request->home, request->memo));
@@ -393,7 +395,7 @@ void js_consumer_on_pause(const struct js_request *request)
 {
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
-    const uint64_t date_ns = js_field_pause_until(root, &ok);
+    const uint64_t date_ns = js_read_pause_until(root, &ok);
     json_decref(root);
     struct js_request pausing = *request;
     pausing.memo = js_group_time_ns(request->edge, request->stream->group, date_ns);
@@ -403,9 +405,9 @@ void js_consumer_on_pause(const struct js_request *request)
         js_refuse(request, JS_ERR_INVALID_JSON, NULL);
     } else if (op.name.len > CONSUMER_NAME_MAX) {
         js_refuse(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
-    } else if (!js_refuse_before_level(request, LEVEL_THIRD, JS_ERR_BAD_REQUEST,
-                                       "pausing a consumer")) {
-        propose_for(&pausing, &op, on_consumer_paused);
+    } else if (!js_reject_below_level(request, LEVEL_THIRD, JS_ERR_BAD_REQUEST,
+                                      "pausing a consumer")) {
+        propose_op_for_request(&pausing, &op, on_consumer_paused);
     }
 }
 
@@ -414,7 +416,7 @@ void js_consumer_on_pause(const struct js_request *request)
 static void on_consumer_put(const struct js_request *request, const struct stream_result *result)
 {
     enum consumer_result_code verdict;
-    if (!was_done(request, result, JS_ERR_CONSUMER_MISSING, &verdict)) {
+    if (!check_consumer_result(request, result, JS_ERR_CONSUMER_MISSING, &verdict)) {
         return;
     }
     /* Many client libraries drop the response's `warning`. */
@@ -426,7 +428,7 @@ static void on_consumer_put(const struct js_request *request, const struct strea
                   BYTES_PRINT(request->stream_name), BYTES_PRINT(request->consumer_name),
                   CONSUMER_PENDING_MAX, "unacknowledged messages; max_ack_pending is higher");
     }
-    answer_consumer_info(request);
+    respond_consumer_info(request);
     if (verdict == CONSUMER_CREATED) {
         advisory_action(request->edge, ADVISORY_CREATED, request->stream_name,
                         request->consumer_name);
@@ -435,34 +437,36 @@ static void on_consumer_put(const struct js_request *request, const struct strea
 
 /* Completes the creation of a push consumer. If another request created it in the meantime, this
  * request is handled again as an update. */
-static void on_push_consumer_made(const struct js_request *request,
-                                  const struct stream_result *result)
+static void on_push_consumer_created(const struct js_request *request,
+                                     const struct stream_result *result)
 {
-    struct consumer_result told;
-    if (result->error == 0 && consumer_result_decode(result->more, &told) == ERR_OK &&
-        told.verdict == CONSUMER_EXISTS && loop_now(request->edge->loop) < request->until) {
+    struct consumer_result decoded;
+    if (result->error == 0 && consumer_result_decode(result->more, &decoded) == ERR_OK &&
+        decoded.verdict == CONSUMER_EXISTS && loop_now(request->edge->loop) < request->until) {
         js_pass_named(request);
     } else {
         on_consumer_put(request, result);
     }
 }
 
-static struct bytes invent_name(const struct js_request *request, char name[GIVEN_NAME_LEN])
+static struct bytes generate_consumer_name(const struct js_request *request,
+                                           char name[GENERATED_NAME_LEN])
 {
     static const char letters[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
     uint64_t count = ++request->edge->names_given;
     uint64_t number = hash_bytes(request->edge->seed, bytes_of(&count, sizeof(count)));
-    for (size_t i = 0; i < GIVEN_NAME_LEN; i++) {
+    for (size_t i = 0; i < GENERATED_NAME_LEN; i++) {
         name[i] = letters[number % (sizeof(letters) - 1)];
         number /= sizeof(letters) - 1;
     }
-    return bytes_of(name, GIVEN_NAME_LEN);
+    return bytes_of(name, GENERATED_NAME_LEN);
 }
 
 /* Returns 0 if the consumer names in the subject and in the configuration are valid and consistent,
  * or else the error. */
-static enum js_error judge_names(const struct js_request *request,
-                                 const struct js_consumer_config *draft, bool must_be_durable)
+static enum js_error validate_consumer_names(const struct js_request *request,
+                                             const struct js_consumer_config *draft,
+                                             bool must_be_durable)
 {
     struct bytes durable = draft->durable_name;
     struct bytes name =
@@ -496,8 +500,8 @@ static enum js_error judge_names(const struct js_request *request,
 
 /* Proposes creating or updating a consumer. A second subscriber must not take over a push consumer
  * that already has an active subscriber. */
-static void propose_put(const struct js_request *request, const struct js_consumer_config *draft,
-                        enum consumer_put_mode put)
+static void propose_consumer_put(const struct js_request *request,
+                                 const struct js_consumer_config *draft, enum consumer_put_mode put)
 {
     const struct consumer_config *config = &draft->config;
     struct consumer_op op = {.kind = CONSUMER_OP_PUT,
@@ -514,9 +518,9 @@ static void propose_put(const struct js_request *request, const struct js_consum
         js_refuse(request, JS_ERR_CONSUMER_IN_USE, NULL);
     } else if (may_take && !is_there && put == CONSUMER_PUT_ANY) {
         op.put = CONSUMER_PUT_CREATE;
-        propose_for(request, &op, on_push_consumer_made);
+        propose_op_for_request(request, &op, on_push_consumer_created);
     } else {
-        propose_for(request, &op, on_consumer_put);
+        propose_op_for_request(request, &op, on_consumer_put);
     }
 }
 
@@ -533,42 +537,44 @@ static bool predates_stream_default(const struct js_request *request,
            old.config.max_ack_pending == 0;
 }
 
-static void put_draft(const struct js_request *request, struct js_consumer_config *draft,
-                      enum consumer_put_mode put, bool must_be_durable)
+static void validate_and_put_consumer(const struct js_request *request,
+                                      struct js_consumer_config *draft, enum consumer_put_mode put,
+                                      bool must_be_durable)
 {
     struct consumer_config *config = &draft->config;
-    enum js_error error = judge_names(request, draft, must_be_durable);
+    enum js_error error = validate_consumer_names(request, draft, must_be_durable);
     if (error != 0) {
         js_refuse(request, error, NULL);
         return;
     }
     if (draft->pause_until_ns != 0 &&
-        js_refuse_before_level(request, LEVEL_THIRD, JS_ERR_CONSUMER_CREATE, "pause_until")) {
+        js_reject_below_level(request, LEVEL_THIRD, JS_ERR_CONSUMER_CREATE, "pause_until")) {
         return;
     }
     if (consumer_config_needs_level_4(config) &&
-        js_refuse_before_level(
+        js_reject_below_level(
             request, LEVEL_FOURTH, JS_ERR_CONSUMER_CREATE,
             "a consumer with more than 256 filter subjects or 64 backoff values")) {
         return;
     }
-    char given[GIVEN_NAME_LEN];
+    char given[GENERATED_NAME_LEN];
     struct js_request named = *request;
     config->is_named = config->name.len > 0 || (named.consumer_name.len > 0 && !must_be_durable);
     if (named.consumer_name.len == 0) {
-        named.consumer_name = config->is_named ? config->name : invent_name(request, given);
+        named.consumer_name =
+            config->is_named ? config->name : generate_consumer_name(request, given);
     }
     config->name = named.consumer_name;
     if (put == CONSUMER_PUT_CREATE && predates_stream_default(request, config)) {
         config->max_ack_pending = 0;
     }
-    if (config->dead == CONSUMER_DEAD_STREAM && js_awaits_dead_stream(request)) {
+    if (config->dead == CONSUMER_DEAD_STREAM && js_await_dead_letter_stream(request)) {
         return;
     }
-    propose_put(&named, draft, put);
+    propose_consumer_put(&named, draft, put);
 }
 
-static void create_from_json(const struct js_request *request, bool must_be_durable)
+static void create_consumer_from_json(const struct js_request *request, bool must_be_durable)
 {
     json_t *root = js_request_json(request);
     if (root == NULL) {
@@ -588,7 +594,7 @@ static void create_from_json(const struct js_request *request, bool must_be_dura
         if (js_consumer_config_read(&draft, request, json_object_get(root, "config"))) {
             draft.config.start_time_ns =
                 js_group_time_ns(request->edge, request->stream->group, draft.config.start_time_ns);
-            put_draft(request, &draft, put, must_be_durable);
+            validate_and_put_consumer(request, &draft, put, must_be_durable);
         }
         js_consumer_config_done(&draft);
     }
@@ -597,10 +603,10 @@ static void create_from_json(const struct js_request *request, bool must_be_dura
 
 void js_consumer_on_create(const struct js_request *request)
 {
-    create_from_json(request, false);
+    create_consumer_from_json(request, false);
 }
 
-void js_consumer_on_durable(const struct js_request *request)
+void js_consumer_on_create_durable(const struct js_request *request)
 {
-    create_from_json(request, true);
+    create_consumer_from_json(request, true);
 }

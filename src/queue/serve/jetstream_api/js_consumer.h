@@ -14,7 +14,7 @@
  * filter. */
 void js_consumer_on_create(const struct js_request *request);
 /* Handles CONSUMER.DURABLE.CREATE.stream.name. */
-void js_consumer_on_durable(const struct js_request *request);
+void js_consumer_on_create_durable(const struct js_request *request);
 void js_consumer_on_info(const struct js_request *request);
 void js_consumer_on_names(const struct js_request *request);
 void js_consumer_on_list(const struct js_request *request);
@@ -38,7 +38,7 @@ bool js_consumer_config_read(struct js_consumer_config *draft, const struct js_r
 void js_consumer_config_done(struct js_consumer_config *draft);
 /* Reads the field "pause_until" as a date. Returns 0 if the field is absent or before 1970, like
  * the zero time of Go. A date after April 2262 is capped. A malformed field sets `*ok` to false. */
-uint64_t js_field_pause_until(const json_t *object, bool *ok);
+uint64_t js_read_pause_until(const json_t *object, bool *ok);
 /* Writes the consumer's configuration as the JSON field "config". `pause_until_ns` is a date, or
  * 0. */
 void js_out_consumer_config(struct json_out *out, const struct consumer_config *config,

@@ -26,49 +26,49 @@ enum {
 
 /* The fields that are read and written without conversion. Zero and empty values are omitted from
  * responses. */
-static const struct draft_field {
+static const struct consumer_config_field {
     const char *key;
 
     enum {
-        DRAFT_TEXT,
-        DRAFT_FLAG,
-        DRAFT_NUMBER
+        CONFIG_FIELD_TEXT,
+        CONFIG_FIELD_FLAG,
+        CONFIG_FIELD_NUMBER
     } kind;
 
     size_t at;
-} draft_fields[] = {
-    {"description", DRAFT_TEXT, AT(description)},
-    {"opt_start_seq", DRAFT_NUMBER, AT(start_seq)},
-    {"ack_wait", DRAFT_NUMBER, AT(ack_wait_ns)},
-    {"rate_limit_bps", DRAFT_NUMBER, AT(rate_limit_bps)},
-    {"sample_freq", DRAFT_TEXT, AT(sample)},
-    {"max_waiting", DRAFT_NUMBER, AT(max_waiting)},
-    {"idle_heartbeat", DRAFT_NUMBER, AT(heartbeat_ns)},
-    {"flow_control", DRAFT_FLAG, AT(flow_control)},
-    {"headers_only", DRAFT_FLAG, AT(headers_only)},
-    {"max_batch", DRAFT_NUMBER, AT(max_batch)},
-    {"max_expires", DRAFT_NUMBER, AT(max_expires_ns)},
-    {"max_bytes", DRAFT_NUMBER, AT(max_bytes)},
-    {"deliver_subject", DRAFT_TEXT, AT(deliver_subject)},
-    {"deliver_group", DRAFT_TEXT, AT(deliver_group)},
-    {"inactive_threshold", DRAFT_NUMBER, AT(inactive_ns)},
-    {"mem_storage", DRAFT_FLAG, AT(mem_storage)},
+} config_fields[] = {
+    {"description", CONFIG_FIELD_TEXT, AT(description)},
+    {"opt_start_seq", CONFIG_FIELD_NUMBER, AT(start_seq)},
+    {"ack_wait", CONFIG_FIELD_NUMBER, AT(ack_wait_ns)},
+    {"rate_limit_bps", CONFIG_FIELD_NUMBER, AT(rate_limit_bps)},
+    {"sample_freq", CONFIG_FIELD_TEXT, AT(sample)},
+    {"max_waiting", CONFIG_FIELD_NUMBER, AT(max_waiting)},
+    {"idle_heartbeat", CONFIG_FIELD_NUMBER, AT(heartbeat_ns)},
+    {"flow_control", CONFIG_FIELD_FLAG, AT(flow_control)},
+    {"headers_only", CONFIG_FIELD_FLAG, AT(headers_only)},
+    {"max_batch", CONFIG_FIELD_NUMBER, AT(max_batch)},
+    {"max_expires", CONFIG_FIELD_NUMBER, AT(max_expires_ns)},
+    {"max_bytes", CONFIG_FIELD_NUMBER, AT(max_bytes)},
+    {"deliver_subject", CONFIG_FIELD_TEXT, AT(deliver_subject)},
+    {"deliver_group", CONFIG_FIELD_TEXT, AT(deliver_group)},
+    {"inactive_threshold", CONFIG_FIELD_NUMBER, AT(inactive_ns)},
+    {"mem_storage", CONFIG_FIELD_FLAG, AT(mem_storage)},
 };
 
 /* JSON names of the policies, in the order of their enum values. */
-static const char *const start_words[] = {
+static const char *const start_names[] = {
     "all", "last", "new", "by_start_sequence", "by_start_time", "last_per_subject", NULL};
-static const char *const acks_words[] = {"none", "all", "explicit", NULL};
-static const char *const replay_words[] = {"instant", "original", NULL};
+static const char *const acks_names[] = {"none", "all", "explicit", NULL};
+static const char *const replay_names[] = {"instant", "original", NULL};
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-struct draft_source {
+struct config_reader {
     json_t *object;
     bool ok; /* all fields read so far had the expected type */
 };
 
-static struct bytes draft_text(struct draft_source *source, const char *key)
+static struct bytes read_config_string(struct config_reader *source, const char *key)
 {
     struct bytes text = {0};
     js_field_text(source->object, key, &text, &source->ok);
@@ -77,7 +77,7 @@ static struct bytes draft_text(struct draft_source *source, const char *key)
 
 /* Reads an integer field. A negative value is kept in two's complement, so that is_below_zero can
  * detect it during validation. */
-static uint64_t draft_number(struct draft_source *source, const char *key)
+static uint64_t read_config_number(struct config_reader *source, const char *key)
 {
     int64_t number = 0;
     js_field_number(source->object, key, &number, &source->ok);
@@ -91,14 +91,14 @@ static bool is_below_zero(uint64_t number)
 
 /* Reads a timestamp field, returning 0 if it is absent. No message predates 1970, so all earlier
  * times are equivalent and become 1. */
-static uint64_t draft_time(struct draft_source *source, const char *key)
+static uint64_t read_config_time(struct config_reader *source, const char *key)
 {
     uint64_t time_ns = 0;
     js_field_time(source->object, key, &time_ns, &source->ok);
     return time_ns;
 }
 
-uint64_t js_field_pause_until(const json_t *object, bool *ok)
+uint64_t js_read_pause_until(const json_t *object, bool *ok)
 {
     struct bytes text = {0};
     uint64_t time_ns = 0;
@@ -111,40 +111,41 @@ uint64_t js_field_pause_until(const json_t *object, bool *ok)
     return err == ERR_OK ? min_u64(time_ns, INT64_MAX) : INT64_MAX;
 }
 
-static void read_plain_fields(struct draft_source *source, struct js_consumer_config *draft)
+static void read_plain_fields(struct config_reader *source, struct js_consumer_config *draft)
 {
     struct consumer_config *config = &draft->config;
-    for (size_t i = 0; i < COUNT_OF(draft_fields); i++) {
-        const struct draft_field *field = &draft_fields[i];
+    for (size_t i = 0; i < COUNT_OF(config_fields); i++) {
+        const struct consumer_config_field *field = &config_fields[i];
         void *at = (char *)config + field->at;
-        if (field->kind == DRAFT_TEXT) {
-            *(struct bytes *)at = draft_text(source, field->key);
-        } else if (field->kind == DRAFT_FLAG) {
+        if (field->kind == CONFIG_FIELD_TEXT) {
+            *(struct bytes *)at = read_config_string(source, field->key);
+        } else if (field->kind == CONFIG_FIELD_FLAG) {
             js_field_flag(source->object, field->key, at, &source->ok);
         } else {
-            *(uint64_t *)at = draft_number(source, field->key);
+            *(uint64_t *)at = read_config_number(source, field->key);
         }
     }
-    draft->durable_name = draft_text(source, "durable_name");
-    config->name = draft_text(source, "name");
+    draft->durable_name = read_config_string(source, "durable_name");
+    config->name = read_config_string(source, "name");
     config->is_durable = draft->durable_name.len > 0;
     config->start = (enum consumer_deliver_policy)js_field_word(source->object, "deliver_policy",
-                                                                start_words, &source->ok);
-    config->acks = (enum consumer_ack_policy)js_field_word(source->object, "ack_policy", acks_words,
+                                                                start_names, &source->ok);
+    config->acks = (enum consumer_ack_policy)js_field_word(source->object, "ack_policy", acks_names,
                                                            &source->ok);
     config->replay_original =
-        js_field_word(source->object, "replay_policy", replay_words, &source->ok) != 0;
-    config->start_time_ns = draft_time(source, "opt_start_time");
-    draft->pause_until_ns = js_field_pause_until(source->object, &source->ok);
-    config->max_deliver = draft_number(source, "max_deliver");
-    config->max_ack_pending = draft_number(source, "max_ack_pending");
-    config->replicas = draft_number(source, "num_replicas");
+        js_field_word(source->object, "replay_policy", replay_names, &source->ok) != 0;
+    config->start_time_ns = read_config_time(source, "opt_start_time");
+    draft->pause_until_ns = js_read_pause_until(source->object, &source->ok);
+    config->max_deliver = read_config_number(source, "max_deliver");
+    config->max_ack_pending = read_config_number(source, "max_ack_pending");
+    config->replicas = read_config_number(source, "num_replicas");
     source->ok &= !is_below_zero(config->start_seq) && !is_below_zero(config->rate_limit_bps);
 }
 
 /* Rejects the request and returns false. The functions below also return false after rejecting the
  * request. */
-static bool refuse_draft(const struct js_request *request, enum js_error error, const char *text)
+static bool reject_consumer_config(const struct js_request *request, enum js_error error,
+                                   const char *text)
 {
     if (text == NULL) {
         js_refuse(request, error, NULL);
@@ -164,14 +165,14 @@ static bool read_backoff(const struct js_request *request, const json_t *list,
     }
     JSON_IN_FOREACH (step, list) {
         if (!json_is_integer(step) || json_integer_value(step) < 0) {
-            return refuse_draft(request, JS_ERR_INVALID_JSON, NULL);
+            return reject_consumer_config(request, JS_ERR_INVALID_JSON, NULL);
         }
         config->backoff_ns[config->backoff_count++] = (uint64_t)json_integer_value(step);
     }
     return true;
 }
 
-static bool overlaps_one_of(struct bytes list, struct bytes filter)
+static bool overlaps_any_subject(struct bytes list, struct bytes filter)
 {
     struct bytes other;
     while (stream_list_next(&list, &other)) {
@@ -182,22 +183,22 @@ static bool overlaps_one_of(struct bytes list, struct bytes filter)
     return false;
 }
 
-static bool add_draft_filter(const struct js_request *request, struct js_consumer_config *draft,
-                             struct bytes filter)
+static bool add_filter_subject(const struct js_request *request, struct js_consumer_config *draft,
+                               struct bytes filter)
 {
     if (filter.len == 0) {
-        return refuse_draft(request, JS_ERR_FILTER_EMPTY, NULL);
+        return reject_consumer_config(request, JS_ERR_FILTER_EMPTY, NULL);
     }
     /* Since NATS 2.10 a filter need not match the stream's subjects, which may change or be
      * transformed. */
     if (!subject_is_filter(filter)) {
-        return refuse_draft(request, JS_ERR_STREAM_CONFIG, "invalid subject");
+        return reject_consumer_config(request, JS_ERR_STREAM_CONFIG, "invalid subject");
     }
     struct bytes rest = buf_bytes(&draft->filters);
     struct bytes other;
     while (stream_list_next(&rest, &other)) {
         if (subject_is_subset(filter, other) || subject_is_subset(other, filter)) {
-            return refuse_draft(request, JS_ERR_FILTERS_OVERLAP, NULL);
+            return reject_consumer_config(request, JS_ERR_FILTERS_OVERLAP, NULL);
         }
     }
     struct writer w = writer_of(&draft->filters);
@@ -205,7 +206,7 @@ static bool add_draft_filter(const struct js_request *request, struct js_consume
     write_raw(&w, filter);
     draft->config.filters = buf_bytes(&draft->filters);
     return w.err == ERR_OK ||
-           refuse_draft(request, JS_ERR_CONSUMER_CREATE, "filter subjects exceed 64 KiB");
+           reject_consumer_config(request, JS_ERR_CONSUMER_CREATE, "filter subjects exceed 64 KiB");
 }
 
 static bool read_filters(const struct js_request *request, struct js_consumer_config *draft,
@@ -214,8 +215,8 @@ static bool read_filters(const struct js_request *request, struct js_consumer_co
     size_t count = json_array_size(list);
     draft->config.has_filter_list = count > 0;
     if (one.len > 0) {
-        return count > 0 ? refuse_draft(request, JS_ERR_FILTERS_TWICE, NULL)
-                         : add_draft_filter(request, draft, one);
+        return count > 0 ? reject_consumer_config(request, JS_ERR_FILTERS_TWICE, NULL)
+                         : add_filter_subject(request, draft, one);
     }
     if (count > CONSUMER_FILTERS_MAX) {
         js_refuse(request, JS_ERR_CONSUMER_CREATE, "more than %d filter subjects",
@@ -223,7 +224,7 @@ static bool read_filters(const struct js_request *request, struct js_consumer_co
         return false;
     }
     for (size_t i = 0; i < count; i++) {
-        if (!add_draft_filter(request, draft, json_in_text(json_array_get(list, i)))) {
+        if (!add_filter_subject(request, draft, json_in_text(json_array_get(list, i)))) {
             return false;
         }
     }
@@ -255,8 +256,8 @@ static uint64_t parse_key_tokens(struct bytes text)
 
 /* Reads Flotilla's extensions (dead letters, key_shared) from the consumer's metadata. Returns NULL
  * on success, or an error text. */
-static const char *read_extensions(const json_t *metadata, const struct js_stream *stream,
-                                   struct consumer_config *config)
+static const char *read_metadata_extensions(const json_t *metadata, const struct js_stream *stream,
+                                            struct consumer_config *config)
 {
     struct bytes dead = json_in_text(json_object_get(metadata, "dead_letter"));
     struct bytes keys = json_in_text(json_object_get(metadata, "key_shared"));
@@ -277,7 +278,7 @@ static const char *read_extensions(const json_t *metadata, const struct js_strea
         if (!subject_is_literal(to) || to.len > STREAM_SUBJECT_MAX) {
             return "metadata dead_letter_subject must be a subject without wildcards";
         }
-        if (overlaps_one_of(stream->config.subjects, to) &&
+        if (overlaps_any_subject(stream->config.subjects, to) &&
             stream_list_matches(config->filters, to)) {
             return "metadata dead_letter_subject forms a cycle";
         }
@@ -292,18 +293,19 @@ static const char *read_extensions(const json_t *metadata, const struct js_strea
                : NULL;
 }
 
-static bool read_draft_metadata(const struct js_request *request, struct js_consumer_config *draft,
-                                const json_t *metadata)
+static bool read_consumer_metadata(const struct js_request *request,
+                                   struct js_consumer_config *draft, const json_t *metadata)
 {
     if (!js_metadata_write(metadata, &draft->metadata)) {
-        return refuse_draft(request, JS_ERR_METADATA_TOO_LARGE, NULL);
+        return reject_consumer_config(request, JS_ERR_METADATA_TOO_LARGE, NULL);
     }
     draft->config.metadata = buf_bytes(&draft->metadata);
-    const char *flaw = read_extensions(metadata, request->stream, &draft->config);
-    return flaw == NULL || refuse_draft(request, JS_ERR_CONSUMER_CREATE, flaw);
+    const char *error_text = read_metadata_extensions(metadata, request->stream, &draft->config);
+    return error_text == NULL ||
+           reject_consumer_config(request, JS_ERR_CONSUMER_CREATE, error_text);
 }
 
-static bool asks_for_nothing_unbuilt(const struct js_request *request, json_t *config)
+static bool check_options_supported(const struct js_request *request, json_t *config)
 {
     static const char *const keys[] = {"direct", "priority_groups", "priority_policy"};
     for (size_t i = 0; i < COUNT_OF(keys); i++) {
@@ -320,8 +322,8 @@ static bool asks_for_nothing_unbuilt(const struct js_request *request, json_t *c
 
 /* ---- validation (each function returns the error, or 0) -------------------------------------- */
 
-static enum js_error judge_pushed(const struct consumer_config *config,
-                                  const struct js_stream *stream)
+static enum js_error validate_push_config(const struct consumer_config *config,
+                                          const struct js_stream *stream)
 {
     struct bytes to = config->deliver_subject;
     if (!subject_is_filter(to) || to.len > STREAM_SUBJECT_MAX) {
@@ -330,7 +332,7 @@ static enum js_error judge_pushed(const struct consumer_config *config,
     if (!subject_is_literal(to)) {
         return JS_ERR_DELIVER_WILDCARDS;
     }
-    if (overlaps_one_of(stream->config.subjects, to)) {
+    if (overlaps_any_subject(stream->config.subjects, to)) {
         return JS_ERR_DELIVER_CYCLE;
     }
     if (config->max_waiting != 0) {
@@ -345,7 +347,7 @@ static enum js_error judge_pushed(const struct consumer_config *config,
     return config->flow_control && config->heartbeat_ns == 0 ? JS_ERR_FLOW_NEEDS_HEARTBEAT : 0;
 }
 
-static enum js_error judge_pulled(const struct consumer_config *config)
+static enum js_error validate_pull_config(const struct consumer_config *config)
 {
     if (config->rate_limit_bps != 0) {
         return JS_ERR_PULL_RATE_LIMIT;
@@ -367,8 +369,8 @@ static enum js_error judge_pulled(const struct consumer_config *config)
     return is_short ? JS_ERR_MAX_EXPIRES_SMALL : 0;
 }
 
-static enum js_error judge_draft(const struct js_request *request,
-                                 const struct consumer_config *config)
+static enum js_error validate_consumer_config(const struct js_request *request,
+                                              const struct consumer_config *config)
 {
     const struct stream_config *stream = &request->stream->config;
     if (is_below_zero(config->replicas)) {
@@ -386,37 +388,38 @@ static enum js_error judge_draft(const struct js_request *request,
     if (config->description.len > CONSUMER_DESCRIPTION_MAX) {
         return JS_ERR_DESCRIPTION_TOO_LONG;
     }
-    return config->deliver_subject.len > 0 ? judge_pushed(config, request->stream)
-                                           : judge_pulled(config);
+    return config->deliver_subject.len > 0 ? validate_push_config(config, request->stream)
+                                           : validate_pull_config(config);
 }
 
-static bool start_is_whole(const struct js_request *request, const struct consumer_config *config)
+static bool check_deliver_policy(const struct js_request *request,
+                                 const struct consumer_config *config)
 {
     static const char *const policies[] = {
         "all", "last", "new", "by start sequence", "by start time", "last per subject"};
     bool by_seq = config->start == CONSUMER_START_SEQUENCE;
     bool by_time = config->start == CONSUMER_START_TIME;
-    const char *flaw = NULL;
+    const char *error_text = NULL;
     if (by_time && config->start_time_ns == 0) {
-        flaw = "start time is not set";
+        error_text = "start time is not set";
     } else if (by_seq && config->start_seq == 0) {
-        flaw = "start sequence is not set";
+        error_text = "start sequence is not set";
     } else if (!by_seq && config->start_seq != 0) {
-        flaw = by_time ? "start start sequence is also set" : "start sequence is also set";
+        error_text = by_time ? "start start sequence is also set" : "start sequence is also set";
     } else if (!by_time && config->start_time_ns != 0) {
-        flaw = "start time is also set";
+        error_text = "start time is also set";
     } else if (config->start == CONSUMER_START_LAST_PER_SUBJECT && config->filters.len == 0) {
-        flaw = "filter subject is not set";
+        error_text = "filter subject is not set";
     }
-    if (flaw != NULL) {
+    if (error_text != NULL) {
         js_refuse(request, JS_ERR_INVALID_POLICY,
                   "consumer delivery policy is deliver %s, but optional %s",
-                  policies[config->start], flaw);
+                  policies[config->start], error_text);
     }
-    return flaw == NULL;
+    return error_text == NULL;
 }
 
-static bool read_sample(const struct js_request *request, struct consumer_config *config)
+static bool parse_sample_frequency(const struct js_request *request, struct consumer_config *config)
 {
     struct bytes number = config->sample;
     number.len -= number.len > 0 && number.data[number.len - 1] == '%';
@@ -430,8 +433,8 @@ static bool read_sample(const struct js_request *request, struct consumer_config
     return false;
 }
 
-static bool keeps_stream_limits(const struct js_request *request,
-                                const struct consumer_config *config)
+static bool check_stream_consumer_limits(const struct js_request *request,
+                                         const struct consumer_config *config)
 {
     const struct js_extra *most = &request->stream->extra;
     if (most->max_ack_pending > 0 && config->max_ack_pending > most->max_ack_pending) {
@@ -453,7 +456,7 @@ static bool keeps_stream_limits(const struct js_request *request,
 static void fill_in_defaults(struct consumer_config *config, const struct js_extra *stream)
 {
     bool has_acks = config->acks != CONSUMER_ACKS_NONE;
-    /* A push consumer without acks must not have max_ack_pending (see judge_pushed). */
+    /* A push consumer without acks must not have max_ack_pending (see validate_push_config). */
     if (config->max_ack_pending == 0 && (has_acks || config->deliver_subject.len == 0)) {
         config->max_ack_pending = stream->max_ack_pending;
     }
@@ -489,31 +492,32 @@ bool js_consumer_config_read(struct js_consumer_config *draft, const struct js_r
     *draft = (struct js_consumer_config){0};
     buf_init(&draft->filters, CONSUMER_FILTERS_BYTES_MAX);
     buf_init(&draft->metadata, JS_METADATA_MAX);
-    struct draft_source source = {config,
-                                  config == NULL || json_is_null(config) || json_is_object(config)};
+    struct config_reader source = {config, config == NULL || json_is_null(config) ||
+                                               json_is_object(config)};
     read_plain_fields(&source, draft);
-    struct bytes filter = draft_text(&source, "filter_subject");
+    struct bytes filter = read_config_string(&source, "filter_subject");
     const json_t *filters = js_field_of_type(config, "filter_subjects", JSON_ARRAY, &source.ok);
     const json_t *backoff = js_field_of_type(config, "backoff", JSON_ARRAY, &source.ok);
     const json_t *metadata = js_field_metadata(config, &source.ok);
     if (!source.ok) {
-        return refuse_draft(request, JS_ERR_INVALID_JSON, NULL);
+        return reject_consumer_config(request, JS_ERR_INVALID_JSON, NULL);
     }
-    if (!asks_for_nothing_unbuilt(request, config) ||
+    if (!check_options_supported(request, config) ||
         !read_backoff(request, backoff, &draft->config)) {
         return false;
     }
-    enum js_error error = judge_draft(request, &draft->config);
+    enum js_error error = validate_consumer_config(request, &draft->config);
     if (error != 0) {
-        return refuse_draft(request, error, NULL);
+        return reject_consumer_config(request, error, NULL);
     }
     if (!read_filters(request, draft, filter, filters) ||
-        !start_is_whole(request, &draft->config) || !read_sample(request, &draft->config) ||
-        !read_draft_metadata(request, draft, metadata)) {
+        !check_deliver_policy(request, &draft->config) ||
+        !parse_sample_frequency(request, &draft->config) ||
+        !read_consumer_metadata(request, draft, metadata)) {
         return false;
     }
     fill_in_defaults(&draft->config, &request->stream->extra);
-    return keeps_stream_limits(request, &draft->config);
+    return check_stream_consumer_limits(request, &draft->config);
 }
 
 void js_consumer_config_done(struct js_consumer_config *draft)
@@ -526,20 +530,20 @@ void js_consumer_config_done(struct js_consumer_config *draft)
 
 static void out_plain_fields(struct json_out *out, const struct consumer_config *config)
 {
-    for (size_t i = 0; i < COUNT_OF(draft_fields); i++) {
-        const struct draft_field *field = &draft_fields[i];
+    for (size_t i = 0; i < COUNT_OF(config_fields); i++) {
+        const struct consumer_config_field *field = &config_fields[i];
         const void *at = (const char *)config + field->at;
-        if (field->kind == DRAFT_TEXT && ((const struct bytes *)at)->len > 0) {
+        if (field->kind == CONFIG_FIELD_TEXT && ((const struct bytes *)at)->len > 0) {
             json_out_field_bytes(out, field->key, *(const struct bytes *)at);
-        } else if (field->kind == DRAFT_FLAG && *(const bool *)at) {
+        } else if (field->kind == CONFIG_FIELD_FLAG && *(const bool *)at) {
             json_out_field_bool(out, field->key, true);
-        } else if (field->kind == DRAFT_NUMBER && *(const uint64_t *)at != 0) {
+        } else if (field->kind == CONFIG_FIELD_NUMBER && *(const uint64_t *)at != 0) {
             json_out_field_u64(out, field->key, *(const uint64_t *)at);
         }
     }
 }
 
-static void out_draft_lists(struct json_out *out, const struct consumer_config *config)
+static void out_backoff_and_filters(struct json_out *out, const struct consumer_config *config)
 {
     if (config->backoff_count > 0) {
         json_out_field_array(out, "backoff");
@@ -571,15 +575,15 @@ void js_out_consumer_config(struct json_out *out, const struct consumer_config *
     if (config->is_named) {
         json_out_field_bytes(out, "name", config->name);
     }
-    json_out_field_str(out, "deliver_policy", start_words[config->start]);
+    json_out_field_str(out, "deliver_policy", start_names[config->start]);
     if (config->start_time_ns != 0) {
         js_out_time(out, "opt_start_time", config->start_time_ns);
     }
-    json_out_field_str(out, "ack_policy", acks_words[config->acks]);
+    json_out_field_str(out, "ack_policy", acks_names[config->acks]);
     json_out_field_i64(out, "max_deliver",
                        config->max_deliver == 0 ? -1 : (int64_t)config->max_deliver);
-    out_draft_lists(out, config);
-    json_out_field_str(out, "replay_policy", replay_words[config->replay_original]);
+    out_backoff_and_filters(out, config);
+    json_out_field_str(out, "replay_policy", replay_names[config->replay_original]);
     if (config->acks != CONSUMER_ACKS_NONE || config->max_ack_pending != 0) {
         json_out_field_i64(out, "max_ack_pending",
                            config->max_ack_pending == 0 ? -1 : (int64_t)config->max_ack_pending);

@@ -9,8 +9,8 @@
 #include "payloads/payloads.h"
 #include "subject/subject.h"
 
-enum get_fault {
-    GET_FINE,
+enum message_get_error {
+    GET_OK,
     GET_EMPTY,
     GET_MALFORMED,
     GET_BAD,
@@ -22,7 +22,7 @@ static const struct {
     enum js_error error;
     unsigned status;
     const char *text;
-} GET_FAULTS[] = {
+} GET_ERRORS[] = {
     [GET_EMPTY]      = {JS_ERR_BAD_REQUEST,  408, "Empty Request"},
     [GET_MALFORMED]  = {JS_ERR_INVALID_JSON, 408, "Malformed Request"},
     [GET_BAD]        = {JS_ERR_BAD_REQUEST,  408, "Bad Request"},
@@ -31,15 +31,15 @@ static const struct {
 
 /* clang-format on */
 
-struct get_wish {
+struct message_selector {
     uint64_t sequence;
     struct bytes last_of;
     struct bytes next_of;
 };
 
-struct message_get {
+struct pending_message_get {
     struct list link; /* in edge->gets */
-    struct js_held *held;
+    struct js_held *suspended;
     uint64_t time_ns;
     struct payloads_item item;
     struct payloads_read read;
@@ -50,22 +50,23 @@ static bool is_direct_get(const struct js_request *request)
     return request->route->type == NULL;
 }
 
-static void refuse_get(const struct js_request *request, enum get_fault fault)
+static void reject_message_get(const struct js_request *request, enum message_get_error fault)
 {
     if (!is_direct_get(request)) {
-        js_refuse(request, GET_FAULTS[fault].error, NULL);
+        js_refuse(request, GET_ERRORS[fault].error, NULL);
         return;
     }
     struct buf *block = js_command_begin(request->edge);
     struct writer w = writer_of(block);
-    natsmsg_header_begin(&w, GET_FAULTS[fault].status, GET_FAULTS[fault].text);
+    natsmsg_header_begin(&w, GET_ERRORS[fault].status, GET_ERRORS[fault].text);
     natsmsg_header_end(&w);
     js_answer_raw(request, buf_bytes(block), bytes_of(NULL, 0));
 }
 
-static void answer_direct(const struct message_get *get, const struct stream_message *message)
+static void respond_direct_get(const struct pending_message_get *get,
+                               const struct stream_message *message)
 {
-    const struct js_request *request = get->held->request;
+    const struct js_request *request = get->suspended->request;
     char time[JS_TIME_MAX];
     struct buf *block = js_command_begin(request->edge);
     struct writer w = writer_of(block);
@@ -88,9 +89,10 @@ static void answer_direct(const struct message_get *get, const struct stream_mes
     js_answer_raw(request, buf_bytes(block), message->data);
 }
 
-static void answer_stored(const struct message_get *get, const struct stream_message *message)
+static void respond_stored_message(const struct pending_message_get *get,
+                                   const struct stream_message *message)
 {
-    struct json_out *out = js_answer_begin(get->held->request);
+    struct json_out *out = js_answer_begin(get->suspended->request);
     json_out_field_object(out, "message");
     json_out_field_bytes(out, "subject", message->subject);
     json_out_field_u64(out, "seq", get->item.seq);
@@ -102,30 +104,30 @@ static void answer_stored(const struct message_get *get, const struct stream_mes
     }
     js_out_time(out, "time", get->time_ns);
     json_out_object_end(out);
-    js_answer_end(get->held->request);
+    js_answer_end(get->suspended->request);
 }
 
-static void free_message_get(struct message_get *get)
+static void free_message_get(struct pending_message_get *get)
 {
     payloads_read_end(&get->read);
     list_remove(&get->link);
-    js_held_free(get->held);
+    js_held_free(get->suspended);
     mem_free(get);
 }
 
-static void on_payload_got(struct payloads_read *read)
+static void on_payload_read(struct payloads_read *read)
 {
-    struct message_get *get = CONTAINER_OF(read, struct message_get, read);
-    const struct js_request *request = get->held->request;
+    struct pending_message_get *get = CONTAINER_OF(read, struct pending_message_get, read);
+    const struct js_request *request = get->suspended->request;
     struct stream_message message;
     if (get->item.err == ERR_NOT_FOUND && loop_now(request->edge->loop) < request->until) {
         js_pass_named(request); /* retry: a newer message may have replaced the deleted one */
     } else if (get->item.err != ERR_OK || !stream_message_decode(get->item.message, &message)) {
         js_refuse(request, JS_ERR_UNAVAILABLE, NULL);
     } else if (is_direct_get(request)) {
-        answer_direct(get, &message);
+        respond_direct_get(get, &message);
     } else {
-        answer_stored(get, &message);
+        respond_stored_message(get, &message);
     }
     free_message_get(get);
 }
@@ -137,52 +139,56 @@ static void read_get_progress(struct bytes progress, const struct stream *stream
                               struct stream_last_search *search)
 {
     struct reader r = reader_of(progress);
-    bool goes_on = read_u64(&r) == stream->id && read_u64(&r) == stream->born;
-    search->found = goes_on ? read_u64(&r) : 0;
-    search->len = goes_on ? (uint32_t)reader_left(&r) : 0;
+    bool continues = read_u64(&r) == stream->id && read_u64(&r) == stream->born;
+    search->found = continues ? read_u64(&r) : 0;
+    search->len = continues ? (uint32_t)reader_left(&r) : 0;
     search->rows = STREAM_STEP_ROWS;
     if (search->len > 0) {
         memcpy(search->subject, reader_take(&r, search->len), search->len);
     }
 }
 
-static void go_on_getting(const struct js_request *request, const struct stream *stream,
-                          const struct stream_last_search *search)
+static void continue_message_search(const struct js_request *request, const struct stream *stream,
+                                    const struct stream_last_search *search)
 {
-    uint8_t room[3 * sizeof(uint64_t) + STREAM_SUBJECT_MAX];
-    put_u64(room, stream->id);
-    put_u64(room + 8, stream->born);
-    put_u64(room + 16, search->found);
-    memcpy(room + 24, search->subject, search->len);
+    uint8_t buffer[3 * sizeof(uint64_t) + STREAM_SUBJECT_MAX];
+    put_u64(buffer, stream->id);
+    put_u64(buffer + 8, stream->born);
+    put_u64(buffer + 16, search->found);
+    memcpy(buffer + 24, search->subject, search->len);
     struct js_request next = *request;
-    next.progress = bytes_of(room, 24 + search->len);
+    next.progress = bytes_of(buffer, 24 + search->len);
     js_pass_named(&next);
 }
 
 /* Finds the requested message. Returns ERR_INCOMPLETE if another step is needed; `search` then
  * holds the position to resume at. */
-static enum err find_wished(struct table_txn *txn, const struct stream *stream,
-                            const struct get_wish *wish, struct stream_last_search *search,
-                            struct stream_item *ret_item)
+static enum err find_selected_message(struct table_txn *txn, const struct stream *stream,
+                                      const struct message_selector *selector,
+                                      struct stream_last_search *search,
+                                      struct stream_item *ret_item)
 {
-    if (wish->next_of.len > 0) {
+    if (selector->next_of.len > 0) {
         struct stream_cursor cursor;
-        const struct stream_choice choice = {
-            .filters = wish->next_of, .from = search->found > 0 ? search->found : wish->sequence};
+        const struct stream_choice choice = {.filters = selector->next_of,
+                                             .from = search->found > 0 ? search->found
+                                                                       : selector->sequence};
         stream_cursor_init(&cursor, txn, stream, &choice);
         cursor.effort = search->rows;
         enum err err = stream_cursor_next(&cursor, ret_item);
         search->found = cursor.next;
         return err;
     }
-    return wish->last_of.len > 0 ? stream_last_get(txn, stream, wish->last_of, search, ret_item)
-                                 : stream_item_get(txn, stream, wish->sequence, ret_item);
+    return selector->last_of.len > 0
+               ? stream_last_get(txn, stream, selector->last_of, search, ret_item)
+               : stream_item_get(txn, stream, selector->sequence, ret_item);
 }
 
-static void get_wished(const struct js_request *request, const struct get_wish *wish)
+static void fetch_selected_message(const struct js_request *request,
+                                   const struct message_selector *selector)
 {
     struct js_edge *edge = request->edge;
-    struct bytes filter = wish->next_of.len > 0 ? wish->next_of : wish->last_of;
+    struct bytes filter = selector->next_of.len > 0 ? selector->next_of : selector->last_of;
     struct stream stream;
     struct stream_item item;
     struct stream_last_search search;
@@ -192,26 +198,26 @@ static void get_wished(const struct js_request *request, const struct get_wish *
             : ERR_NOT_FOUND;
     if (err == ERR_OK) {
         read_get_progress(request->progress, &stream, &search);
-        err = find_wished(request->txn, &stream, wish, &search, &item);
+        err = find_selected_message(request->txn, &stream, selector, &search, &item);
         if (err == ERR_INCOMPLETE && loop_now(edge->loop) < request->until) {
-            go_on_getting(request, &stream, &search);
+            continue_message_search(request, &stream, &search);
             return;
         }
     }
     if (err == ERR_NOT_FOUND) {
-        refuse_get(request, GET_NO_MESSAGE);
+        reject_message_get(request, GET_NO_MESSAGE);
         return;
     }
     if (err != ERR_OK) {
         js_refuse_err(request, err);
         return;
     }
-    struct js_held *held = js_held_new(request);
-    if (held == NULL) {
+    struct js_held *suspended = js_held_new(request);
+    if (suspended == NULL) {
         return;
     }
-    struct message_get *get = mem_alloc(sizeof(*get));
-    get->held = held;
+    struct pending_message_get *get = mem_alloc(sizeof(*get));
+    get->suspended = suspended;
     get->time_ns = js_home_date_ns(request->home, item.time_ns);
     get->item.seq = item.sequence;
     get->read = (struct payloads_read){.group = request->stream->group,
@@ -219,67 +225,68 @@ static void get_wished(const struct js_request *request, const struct get_wish *
                                        .born = stream.born,
                                        .items = &get->item,
                                        .count = 1,
-                                       .done = on_payload_got};
+                                       .done = on_payload_read};
     list_push_back(&edge->gets, &get->link);
     if (payloads_read(edge->node_edge, &get->read)) {
-        on_payload_got(&get->read);
+        on_payload_read(&get->read);
     }
 }
 
-static enum get_fault read_get_wish(json_t *root, struct get_wish *wish)
+static enum message_get_error parse_message_selector(json_t *root,
+                                                     struct message_selector *selector)
 {
     /* Options of newer NATS servers. They are rejected, because ignoring them would give a
      * different result than the client requested. */
-    static const char *const lacking[] = {"batch", "multi_last", "start_time", "up_to_seq"};
+    static const char *const unsupported[] = {"batch", "multi_last", "start_time", "up_to_seq"};
     bool ok = root != NULL;
-    js_field_count(root, "seq", &wish->sequence, &ok);
-    js_field_text(root, "last_by_subj", &wish->last_of, &ok);
-    js_field_text(root, "next_by_subj", &wish->next_of, &ok);
+    js_field_count(root, "seq", &selector->sequence, &ok);
+    js_field_text(root, "last_by_subj", &selector->last_of, &ok);
+    js_field_text(root, "next_by_subj", &selector->next_of, &ok);
     if (!ok) {
         return GET_MALFORMED;
     }
-    for (size_t i = 0; i < COUNT_OF(lacking); i++) {
-        if (!js_is_default(json_object_get(root, lacking[i]))) {
+    for (size_t i = 0; i < COUNT_OF(unsupported); i++) {
+        if (!js_is_default(json_object_get(root, unsupported[i]))) {
             return GET_BAD;
         }
     }
-    bool has_other = wish->sequence > 0 || wish->next_of.len > 0;
-    if (wish->last_of.len > 0) {
-        return has_other ? GET_BAD : GET_FINE;
+    bool has_other = selector->sequence > 0 || selector->next_of.len > 0;
+    if (selector->last_of.len > 0) {
+        return has_other ? GET_BAD : GET_OK;
     }
-    return has_other ? GET_FINE : GET_EMPTY;
+    return has_other ? GET_OK : GET_EMPTY;
 }
 
-void js_on_get(const struct js_request *request)
+void js_on_message_get(const struct js_request *request)
 {
-    struct get_wish wish = {.sequence = 0};
+    struct message_selector selector = {.sequence = 0};
     json_t *root = js_body_parse(request->msg.data);
-    enum get_fault fault = read_get_wish(root, &wish);
-    if (fault == GET_FINE) {
-        get_wished(request, &wish);
+    enum message_get_error fault = parse_message_selector(root, &selector);
+    if (fault == GET_OK) {
+        fetch_selected_message(request, &selector);
     } else {
-        refuse_get(request, fault);
+        reject_message_get(request, fault);
     }
     json_decref(root);
 }
 
-void js_on_direct(const struct js_request *request)
+void js_on_direct_get(const struct js_request *request)
 {
     if (!request->stream->config.allow_direct) {
         js_refuse(request, JS_ERR_UNAVAILABLE, NULL);
     } else if (request->rest.len == 0) {
-        js_on_get(request);
+        js_on_message_get(request);
     } else if (request->msg.data.len > 0) {
-        refuse_get(request, GET_BAD);
+        reject_message_get(request, GET_BAD);
     } else {
-        get_wished(request, &(struct get_wish){.last_of = request->rest});
+        fetch_selected_message(request, &(struct message_selector){.last_of = request->rest});
     }
 }
 
-void js_gets_close(struct js_edge *edge)
+void js_message_gets_close(struct js_edge *edge)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct message_get, get, &edge->gets, link) {
-        js_refuse_err(get->held->request, ERR_STOPPING);
+    LIST_FOREACH_ENTRY_SAFE (struct pending_message_get, get, &edge->gets, link) {
+        js_refuse_err(get->suspended->request, ERR_STOPPING);
         free_message_get(get);
     }
 }

@@ -17,7 +17,7 @@
 
 /* True if the client may publish to the subject that follows the first `numbers` tokens of
  * request->rest. Also true if no subject follows, because the handler rejects that request. */
-static bool may_store_rest(const struct js_request *request, size_t numbers)
+static bool may_publish_trailing_subject(const struct js_request *request, size_t numbers)
 {
     struct bytes subject = request->rest;
     struct bytes token;
@@ -29,7 +29,7 @@ static bool may_store_rest(const struct js_request *request, size_t numbers)
 
 /* True if the client may create the stream or consumer that the request names. Truncation is
  * harmless, because a name that long cannot exist. */
-static bool may_create_named(const struct js_request *request)
+static bool may_create_stream_or_consumer(const struct js_request *request)
 {
     char subject[2 * JS_NAME_MAX + 48];
     if (request->consumer_name.len == 0) {
@@ -42,7 +42,7 @@ static bool may_create_named(const struct js_request *request)
     return broker_publisher_is_allowed(request->edge->broker, bytes_of_str(subject));
 }
 
-static bool may_send_letters(const struct js_request *request)
+static bool may_publish_dead_letters(const struct js_request *request)
 {
     json_t *root = js_body_parse(request->msg.data);
     const json_t *metadata = json_object_get(json_object_get(root, "config"), "metadata");
@@ -77,33 +77,34 @@ static bool may_read_origins(const struct js_request *request)
 }
 
 /* Returns a description of the permission that the client lacks, or NULL if it lacks none. */
-static const char *right_lacking(const struct js_request *request)
+static const char *find_missing_permission(const struct js_request *request)
 {
     void (*handle)(const struct js_request *request) = request->route->handle;
-    if ((handle == js_on_copy || handle == js_on_skip || handle == js_on_place) &&
-        !may_create_named(request)) {
+    if ((handle == js_on_copy || handle == js_on_skip || handle == js_on_consumer_place) &&
+        !may_create_stream_or_consumer(request)) {
         return "create the stream or consumer named in the request";
     }
-    if ((handle == js_on_copy && !may_store_rest(request, 3)) ||
-        (handle == js_on_replay && !may_store_rest(request, 1))) {
+    if ((handle == js_on_copy && !may_publish_trailing_subject(request, 3)) ||
+        (handle == js_on_dead_letter_replay && !may_publish_trailing_subject(request, 1))) {
         return "publish to the message's subject";
     }
-    if ((handle == js_consumer_on_create || handle == js_consumer_on_durable) &&
-        !may_send_letters(request)) {
+    if ((handle == js_consumer_on_create || handle == js_consumer_on_create_durable) &&
+        !may_publish_dead_letters(request)) {
         return "publish to dead_letter_subject";
     }
-    if ((handle == js_on_create || handle == js_on_update) && !may_read_origins(request)) {
+    if ((handle == js_on_stream_create || handle == js_on_stream_update) &&
+        !may_read_origins(request)) {
         return "read the origin of a mirror or source ($JS.API.STREAM.MSG.GET.<origin>)";
     }
     return NULL;
 }
 
-bool js_refuse_rights(const struct js_request *request)
+bool js_reject_if_forbidden(const struct js_request *request)
 {
-    const char *lacking = right_lacking(request);
-    if (lacking != NULL) {
+    const char *missing = find_missing_permission(request);
+    if (missing != NULL) {
         js_refuse(request, JS_ERR_BAD_REQUEST, "permissions violation: the client may not %s",
-                  lacking);
+                  missing);
     }
-    return lacking != NULL;
+    return missing != NULL;
 }

@@ -8,7 +8,7 @@
 
 #include <stdio.h>
 
-void js_on_replay(const struct js_request *request)
+void js_on_dead_letter_replay(const struct js_request *request)
 {
     struct bytes subject = request->rest;
     struct bytes token;
@@ -40,26 +40,26 @@ void js_on_replay(const struct js_request *request)
     }
 }
 
-static void on_placed(const struct js_request *request, const struct stream_result *result)
+static void on_consumer_placed(const struct js_request *request, const struct stream_result *result)
 {
-    struct consumer_result told = {.verdict = CONSUMER_MALFORMED};
+    struct consumer_result decoded = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
         js_refuse_result(request, result);
-    } else if (consumer_result_decode(result->more, &told) == ERR_OK &&
-               told.verdict == CONSUMER_DONE) {
+    } else if (consumer_result_decode(result->more, &decoded) == ERR_OK &&
+               decoded.verdict == CONSUMER_DONE) {
         js_answer_success(request);
-    } else if (told.verdict == CONSUMER_EXISTS) {
+    } else if (decoded.verdict == CONSUMER_EXISTS) {
         js_refuse(request, JS_ERR_BAD_REQUEST,
                   "the consumer has already started delivering messages");
     } else {
         js_refuse(request,
-                  told.verdict == CONSUMER_NOT_FOUND ? JS_ERR_CONSUMER_NOT_FOUND
-                                                     : JS_ERR_BAD_REQUEST,
+                  decoded.verdict == CONSUMER_NOT_FOUND ? JS_ERR_CONSUMER_NOT_FOUND
+                                                        : JS_ERR_BAD_REQUEST,
                   NULL);
     }
 }
 
-void js_on_place(const struct js_request *request)
+void js_on_consumer_place(const struct js_request *request)
 {
     json_int_t done = 0;
     json_int_t count = 0;
@@ -85,6 +85,7 @@ void js_on_place(const struct js_request *request)
                                        .seq = (uint64_t)done + 1,
                                        .consumer_seq = (uint64_t)count};
         struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for(request, consumer_write_batch_op(batch, request->stream->id, &op), on_placed);
+        js_op_end_for(request, consumer_write_batch_op(batch, request->stream->id, &op),
+                      on_consumer_placed);
     }
 }

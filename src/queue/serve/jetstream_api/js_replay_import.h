@@ -11,9 +11,9 @@
  * a message of the stream, and deletes message number LETTER from its dead-letter stream. Headers
  * are not interpreted, because the message was checked when it was first published. The response is
  * a PubAck; error 10043 or 10057 means that the dead letter no longer exists. */
-void js_on_replay(const struct js_request *request);
+void js_on_dead_letter_replay(const struct js_request *request);
 /* Handles CONSUMER.PLACE.stream.consumer with the body {"stream_seq", "consumer_seq"}. A consumer
  * that has not delivered anything yet then treats all messages up to that position as done. */
-void js_on_place(const struct js_request *request);
+void js_on_consumer_place(const struct js_request *request);
 
 #endif

@@ -17,7 +17,7 @@
 #include "node/node_ext.h"
 #include "subject/subject.h"
 
-bool js_refuse_level(const struct js_request *request)
+bool js_reject_if_no_stream_support(const struct js_request *request)
 {
     const struct node *node = request->edge->node;
     if (node_level(node) >= machine_kind_level(node_config(node)->machine, STREAM_CMD_CREATE)) {
@@ -32,8 +32,8 @@ bool js_refuse_level(const struct js_request *request)
     return true;
 }
 
-bool js_refuse_before_level(const struct js_request *request, uint32_t needed, enum js_error error,
-                            const char *feature)
+bool js_reject_below_level(const struct js_request *request, uint32_t needed, enum js_error error,
+                           const char *feature)
 {
     const uint32_t level = node_level(request->edge->node);
     if (level < needed) {
@@ -57,7 +57,8 @@ static void on_group_configured(const struct js_request *request,
     }
 }
 
-static void configure_group(const struct js_request *request, const struct stream_result *result)
+static void configure_stream_in_group(const struct js_request *request,
+                                      const struct stream_result *result)
 {
     struct stream_entry entry;
     if (!stream_entry_decode(result->more, &entry)) {
@@ -73,20 +74,20 @@ static void on_stream_created(const struct js_request *request, const struct str
     if (result->flag) {
         advisory_action(request->edge, ADVISORY_CREATED, request->stream_name, (struct bytes){0});
     }
-    configure_group(request, result);
+    configure_stream_in_group(request, result);
 }
 
 static void on_stream_updated(const struct js_request *request, const struct stream_result *result)
 {
     advisory_action(request->edge, ADVISORY_UPDATED, request->stream_name, (struct bytes){0});
-    configure_group(request, result);
+    configure_stream_in_group(request, result);
 }
 
 /* Returns true, and rejects or postpones the request, if it asks for more replicas than the cluster
  * has nodes. Like nats-server, a single server accepts any number in an update. Call it inside a
  * read of the replicated state. */
-static bool refuse_replicas(const struct js_request *request, const struct stream_config *config,
-                            bool is_update)
+static bool reject_excess_replicas(const struct js_request *request,
+                                   const struct stream_config *config, bool is_update)
 {
     struct js_edge *edge = request->edge;
     enum err err = js_directory_read_cluster(edge, request->txn);
@@ -108,7 +109,8 @@ static bool refuse_replicas(const struct js_request *request, const struct strea
 }
 
 /* Returns true, and rejects the request, if the stream's max_bytes does not fit the store limit. */
-static bool refuse_reservation(const struct js_request *request, const struct stream_config *config)
+static bool reject_excess_reservation(const struct js_request *request,
+                                      const struct stream_config *config)
 {
     if (js_usage_can_reserve(request->edge, config)) {
         return false;
@@ -117,20 +119,23 @@ static bool refuse_reservation(const struct js_request *request, const struct st
     return true;
 }
 
-static bool refuse_markers(const struct js_request *request, const struct stream_config *config)
+static bool reject_unsupported_markers(const struct js_request *request,
+                                       const struct stream_config *config)
 {
     return config->marker_ttl_ns > 0 &&
-           js_refuse_before_level(request, LEVEL_THIRD, JS_ERR_STREAM_CONFIG,
-                                  "subject_delete_marker_ttl");
+           js_reject_below_level(request, LEVEL_THIRD, JS_ERR_STREAM_CONFIG,
+                                 "subject_delete_marker_ttl");
 }
 
-static bool refuse_origins(const struct js_request *request, const struct stream_config *config)
+static bool reject_unsupported_origins(const struct js_request *request,
+                                       const struct stream_config *config)
 {
     return config->origins.len > 0 &&
-           js_refuse_before_level(request, LEVEL_THIRD, JS_ERR_STREAM_CONFIG, "a mirror or source");
+           js_reject_below_level(request, LEVEL_THIRD, JS_ERR_STREAM_CONFIG, "a mirror or source");
 }
 
-static void place_and_create(const struct js_request *request, const struct stream_config *config)
+static void place_and_create_stream(const struct js_request *request,
+                                    const struct stream_config *config)
 {
     struct js_edge *edge = request->edge;
     struct stream_entry old = {.group = 0};
@@ -147,7 +152,7 @@ static void place_and_create(const struct js_request *request, const struct stre
                         on_stream_created);
     } else if (err != ERR_OK && err != ERR_NOT_FOUND) {
         js_refuse_err(request, err);
-    } else if (!js_hold_moment(request, js_on_create)) {
+    } else if (!js_hold_moment(request, js_on_stream_create)) {
         js_refuse(request, JS_ERR_UNAVAILABLE, "JetStream system temporarily unavailable: %s",
                   err == ERR_OK
                       ? "a stream of this name is being deleted"
@@ -155,27 +160,28 @@ static void place_and_create(const struct js_request *request, const struct stre
     }
 }
 
-static void create_by_directory(const struct js_request *request)
+static void validate_and_create_stream(const struct js_request *request)
 {
     struct js_config read;
-    if (js_config_read(request, &read) && !refuse_markers(request, &read.config) &&
-        !refuse_origins(request, &read.config) && !refuse_reservation(request, &read.config) &&
-        !refuse_replicas(request, &read.config, false)) {
-        place_and_create(request, &read.config);
+    if (js_config_read(request, &read) && !reject_unsupported_markers(request, &read.config) &&
+        !reject_unsupported_origins(request, &read.config) &&
+        !reject_excess_reservation(request, &read.config) &&
+        !reject_excess_replicas(request, &read.config, false)) {
+        place_and_create_stream(request, &read.config);
     }
     js_config_done(&read);
 }
 
-void js_on_create(const struct js_request *request)
+void js_on_stream_create(const struct js_request *request)
 {
     if (request->home != NULL) {
-        js_answer_info(request, true);
-    } else if (!js_refuse_level(request)) {
-        js_hold_directory(request, create_by_directory);
+        js_respond_stream_info(request, true);
+    } else if (!js_reject_if_no_stream_support(request)) {
+        js_hold_directory(request, validate_and_create_stream);
     }
 }
 
-bool js_awaits_dead_stream(const struct js_request *request)
+bool js_await_dead_letter_stream(const struct js_request *request)
 {
     struct dead_names names;
     const struct stream_config config = deliver_dead_config(request->stream, &names);
@@ -184,7 +190,7 @@ bool js_awaits_dead_stream(const struct js_request *request)
         struct buf *command = js_command_begin(request->edge);
         js_hold_command(request, STREAM_CMD_CREATE,
                         stream_create_encode(&config, request->stream->group, command),
-                        configure_group);
+                        configure_stream_in_group);
     }
     return is_missing;
 }
@@ -195,48 +201,50 @@ static void update_stream(const struct js_request *request, const struct stream_
     if (old == NULL) {
         js_refuse(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (config->replicas <= old->config.replicas ||
-               !refuse_replicas(request, config, true)) {
+               !reject_excess_replicas(request, config, true)) {
         js_hold_command(request, STREAM_CMD_UPDATE,
                         stream_update_encode(config, js_command_begin(request->edge)),
                         on_stream_updated);
     }
 }
 
-static void update_by_directory(const struct js_request *request)
+static void validate_and_update_stream(const struct js_request *request)
 {
     struct js_config read;
-    if (js_config_read(request, &read) && !refuse_markers(request, &read.config) &&
-        !refuse_origins(request, &read.config) && !refuse_reservation(request, &read.config)) {
+    if (js_config_read(request, &read) && !reject_unsupported_markers(request, &read.config) &&
+        !reject_unsupported_origins(request, &read.config) &&
+        !reject_excess_reservation(request, &read.config)) {
         update_stream(request, &read.config);
     }
     js_config_done(&read);
 }
 
-void js_on_update(const struct js_request *request)
+void js_on_stream_update(const struct js_request *request)
 {
     if (request->home != NULL) {
-        js_answer_info(request, false);
+        js_respond_stream_info(request, false);
     } else {
-        js_hold_directory(request, update_by_directory);
+        js_hold_directory(request, validate_and_update_stream);
     }
 }
 
 /* ---- DELETE (request->memo holds the stream's ID) -------------------------------------------- */
 
-static void on_stream_forgotten(const struct js_request *request,
-                                const struct stream_result *result)
+static void on_directory_entry_removed(const struct js_request *request,
+                                       const struct stream_result *result)
 {
     (void)result;
     js_answer_success(request);
 }
 
-static void forget_stream(const struct js_request *request, const struct stream_result *dropped)
+static void remove_directory_entry(const struct js_request *request,
+                                   const struct stream_result *dropped)
 {
     (void)dropped;
     js_hold_command(
         request, STREAM_CMD_FORGET,
         stream_forget_encode(request->stream_name, request->memo, js_command_begin(request->edge)),
-        on_stream_forgotten);
+        on_directory_entry_removed);
 }
 
 static void on_stream_deleting(const struct js_request *request, const struct stream_result *result)
@@ -254,14 +262,14 @@ static void on_stream_deleting(const struct js_request *request, const struct st
     const struct js_group *group = js_group_find(edge, entry.group);
     next.memo = entry.id;
     if (group != NULL && group->row.id == 0) {
-        forget_stream(&next, NULL); /* an operator has removed the stream's group */
+        remove_directory_entry(&next, NULL); /* an operator has removed the stream's group */
     } else {
         js_op_end_for(&next, stream_write_drop(js_op_begin(edge, entry.group), entry.id),
-                      forget_stream);
+                      remove_directory_entry);
     }
 }
 
-static void delete_by_directory(const struct js_request *request)
+static void begin_stream_deletion(const struct js_request *request)
 {
     struct stream_entry entry;
     enum err err = stream_name_is_valid(request->stream_name)
@@ -278,20 +286,20 @@ static void delete_by_directory(const struct js_request *request)
     }
 }
 
-void js_on_delete(const struct js_request *request)
+void js_on_stream_delete(const struct js_request *request)
 {
     json_t *root = js_body_parse(request->msg.data);
     if (root == NULL || json_object_size(root) > 0) {
         js_refuse(request, JS_ERR_NOT_EMPTY, NULL);
     } else {
-        js_hold_directory(request, delete_by_directory);
+        js_hold_directory(request, begin_stream_deletion);
     }
     json_decref(root);
 }
 
 /* ---- requests handled on the home edge ------------------------------------------------------- */
 
-static void on_purged(const struct js_request *request, const struct stream_result *result)
+static void on_stream_purged(const struct js_request *request, const struct stream_result *result)
 {
     if (result->error != 0) {
         js_refuse_result(request, result);
@@ -303,7 +311,7 @@ static void on_purged(const struct js_request *request, const struct stream_resu
     }
 }
 
-void js_on_purge(const struct js_request *request)
+void js_on_stream_purge(const struct js_request *request)
 {
     struct stream_purge purge = {.keep = 0};
     json_t *root = js_body_parse(request->msg.data);
@@ -318,12 +326,13 @@ void js_on_purge(const struct js_request *request)
         js_refuse(request, JS_ERR_BAD_REQUEST, NULL);
     } else {
         struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for(request, stream_write_purge(batch, request->stream->id, &purge), on_purged);
+        js_op_end_for(request, stream_write_purge(batch, request->stream->id, &purge),
+                      on_stream_purged);
     }
     json_decref(root);
 }
 
-static void on_message_erased(const struct js_request *request, const struct stream_result *result)
+static void on_message_deleted(const struct js_request *request, const struct stream_result *result)
 {
     if (result->error != 0) {
         js_refuse_result(request, result);
@@ -332,7 +341,7 @@ static void on_message_erased(const struct js_request *request, const struct str
     }
 }
 
-void js_on_erase(const struct js_request *request)
+void js_on_message_delete(const struct js_request *request)
 {
     uint64_t sequence = 0;
     json_t *root = js_body_parse(request->msg.data);
@@ -345,14 +354,14 @@ void js_on_erase(const struct js_request *request)
     } else {
         struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
         js_op_end_for(request, stream_write_erase(batch, request->stream->id, sequence),
-                      on_message_erased);
+                      on_message_deleted);
     }
     json_decref(root);
 }
 
 /* Returns the next reachable voter after this node in ID order, wrapping around, or 0 if there is
  * none. */
-static raft_node_id next_leader(const struct js_edge *edge, const struct group *row)
+static raft_node_id choose_next_leader(const struct js_edge *edge, const struct group *row)
 {
     raft_node_id best = 0;
     for (uint32_t i = 0; i < row->replica_count; i++) {
@@ -367,18 +376,20 @@ static raft_node_id next_leader(const struct js_edge *edge, const struct group *
     return best;
 }
 
-void js_on_step_down(const struct js_request *request)
+void js_on_leader_step_down(const struct js_request *request)
 {
     struct js_edge *edge = request->edge;
     const struct group *row = &request->stream->place->row;
-    const struct group_wish wish = {.group = row->id, .leader = next_leader(edge, row)};
+    const struct group_wish preference = {.group = row->id,
+                                          .leader = choose_next_leader(edge, row)};
     if (edge->directory.members <= 1) {
         js_refuse(request, JS_ERR_NEEDS_CLUSTER, NULL);
-    } else if (wish.leader == 0) {
+    } else if (preference.leader == 0) {
         js_refuse(request, JS_ERR_NO_RESOURCES,
                   "insufficient resources: no other replica can become leader");
     } else {
-        js_command_end(edge, GROUP_CMD_WISH, group_wish_encode(&wish, js_command_begin(edge)));
+        js_command_end(edge, GROUP_CMD_WISH,
+                       group_wish_encode(&preference, js_command_begin(edge)));
         js_answer_success(request);
     }
 }

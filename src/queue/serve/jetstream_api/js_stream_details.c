@@ -12,7 +12,7 @@ enum {
     PROGRESS_MAX = 3 * JS_ANSWER_MAX
 };
 
-static enum err read_details_progress(struct js_details *details, struct bytes progress,
+static enum err read_details_progress(struct js_stream_details *details, struct bytes progress,
                                       const struct stream *stream,
                                       struct stream_last_search *search)
 {
@@ -30,8 +30,10 @@ static enum err read_details_progress(struct js_details *details, struct bytes p
     return buf_append(&details->gaps, read_blob(&r, JS_ANSWER_MAX));
 }
 
-static void continue_details(const struct js_details *details, const struct js_request *request,
-                             const struct stream *stream, const struct stream_last_search *search)
+static void schedule_next_details_step(const struct js_stream_details *details,
+                                       const struct js_request *request,
+                                       const struct stream *stream,
+                                       const struct stream_last_search *search)
 {
     struct buf progress;
     buf_init(&progress, PROGRESS_MAX);
@@ -53,7 +55,7 @@ static void continue_details(const struct js_details *details, const struct js_r
 
 static enum err collect_subject(void *context, const struct stream_subject *subject)
 {
-    struct js_details *details = context;
+    struct js_stream_details *details = context;
     struct writer w = writer_of(&details->subjects);
     if (details->total >= details->offset && details->total - details->offset < JS_SUBJECTS_PAGE) {
         write_blob(&w, subject->name);
@@ -64,7 +66,8 @@ static enum err collect_subject(void *context, const struct stream_subject *subj
 }
 
 /* Records the gap before a live message, if there is one. */
-static void collect_live(struct js_details *details, struct writer *w, uint64_t sequence)
+static void record_gap_before(struct js_stream_details *details, struct writer *w,
+                              uint64_t sequence)
 {
     if (sequence > details->next) {
         write_varint(w, details->next);
@@ -73,7 +76,7 @@ static void collect_live(struct js_details *details, struct writer *w, uint64_t 
     details->next = sequence + 1;
 }
 
-static enum err collect_gaps(struct js_details *details, struct table_txn *txn,
+static enum err collect_gaps(struct js_stream_details *details, struct table_txn *txn,
                              const struct stream *stream)
 {
     struct writer w = writer_of(&details->gaps);
@@ -83,25 +86,26 @@ static enum err collect_gaps(struct js_details *details, struct table_txn *txn,
         uint64_t mask = 0;
         const enum err err = stream_live(txn, stream, details->next, &first, &mask);
         if (err == ERR_NOT_FOUND) {
-            collect_live(details, &w, stream->last + 1);
+            record_gap_before(details, &w, stream->last + 1);
             return w.err;
         }
         TRY(err);
         for (; mask != 0; mask &= mask - 1) {
-            collect_live(details, &w, first + (uint64_t)__builtin_ctzll(mask));
+            record_gap_before(details, &w, first + (uint64_t)__builtin_ctzll(mask));
         }
     }
     TRY(w.err);
     return ERR_INCOMPLETE;
 }
 
-static bool lists_gaps(const struct js_details *details, const struct stream *stream)
+static bool should_list_deleted(const struct js_stream_details *details,
+                                const struct stream *stream)
 {
     return details->lists_deleted && stream->messages > 0 &&
            stream->last - stream->first >= stream->messages;
 }
 
-bool js_details_collect(struct js_details *details, const struct js_request *request,
+bool js_details_collect(struct js_stream_details *details, const struct js_request *request,
                         const struct stream *stream)
 {
     struct stream_last_search search = {.rows = STREAM_STEP_ROWS};
@@ -113,11 +117,11 @@ bool js_details_collect(struct js_details *details, const struct js_request *req
                                   details);
         details->has_subjects = err == ERR_OK;
     }
-    if (err == ERR_OK && lists_gaps(details, stream)) {
+    if (err == ERR_OK && should_list_deleted(details, stream)) {
         err = collect_gaps(details, request->txn, stream);
     }
     if (err == ERR_INCOMPLETE && loop_now(request->edge->loop) < request->until) {
-        continue_details(details, request, stream, &search);
+        schedule_next_details_step(details, request, stream, &search);
     } else if (err == ERR_FULL) {
         js_refuse(request, JS_ERR_NO_RESOURCES, "the response is too large");
     } else if (err != ERR_OK) {
@@ -126,7 +130,7 @@ bool js_details_collect(struct js_details *details, const struct js_request *req
     return err == ERR_OK;
 }
 
-void js_out_details(struct json_out *out, const struct js_details *details,
+void js_out_details(struct json_out *out, const struct js_stream_details *details,
                     const struct stream *stream)
 {
     if (details->subjects.len > 0) {
@@ -137,7 +141,7 @@ void js_out_details(struct json_out *out, const struct js_details *details,
         }
         json_out_object_end(out);
     }
-    if (!lists_gaps(details, stream)) {
+    if (!should_list_deleted(details, stream)) {
         return;
     }
     json_out_field_array(out, "deleted");
@@ -151,7 +155,7 @@ void js_out_details(struct json_out *out, const struct js_details *details,
     json_out_array_end(out);
 }
 
-void js_details_done(struct js_details *details)
+void js_details_done(struct js_stream_details *details)
 {
     buf_done(&details->subjects);
     buf_done(&details->gaps);

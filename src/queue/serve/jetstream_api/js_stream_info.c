@@ -14,7 +14,7 @@ enum {
     STREAM_LIST_PAGE = 256
 };
 
-static uint64_t deleted_within(const struct js_state *state)
+static uint64_t count_deleted_messages(const struct js_state *state)
 {
     return state->messages > 0 ? state->last - state->first + 1 - state->messages : 0;
 }
@@ -32,33 +32,33 @@ static void out_stream_state(struct json_out *out, const struct js_state *state)
     if (state->subjects > 0) {
         json_out_field_u64(out, "num_subjects", state->subjects);
     }
-    if (deleted_within(state) > 0) {
-        json_out_field_u64(out, "num_deleted", deleted_within(state));
+    if (count_deleted_messages(state) > 0) {
+        json_out_field_u64(out, "num_deleted", count_deleted_messages(state));
     }
     json_out_field_u64(out, "consumer_count", state->consumers);
 }
 
-static void out_stream_head(struct json_out *out, struct js_edge *edge,
-                            const struct stream_entry *entry)
+static void out_stream_config_and_cluster(struct json_out *out, struct js_edge *edge,
+                                          const struct stream_entry *entry)
 {
     js_out_config(out, &entry->config);
     js_out_time(out, "created", CLK_MS(clk_meta_date(entry->created_ms)));
     js_out_cluster(out, edge, entry->group);
 }
 
-void js_out_surveyed(struct json_out *out, const struct js_stream *stream,
-                     const struct js_state *state)
+void js_out_stream_info(struct json_out *out, const struct js_stream *stream,
+                        const struct js_state *state)
 {
     const struct stream_entry entry = {
         .group = stream->group, .created_ms = stream->created_ms, .config = stream->config};
-    out_stream_head(out, stream->place->edge, &entry);
+    out_stream_config_and_cluster(out, stream->place->edge, &entry);
     out_stream_state(out, state);
     json_out_object_end(out);
 }
 
 /* ---- one stream ------------------------------------------------------------------------------ */
 
-struct stream_view {
+struct stream_info_response {
     struct table_txn *txn;
     struct stream_entry entry;
     struct stream stream;
@@ -68,7 +68,7 @@ struct stream_view {
 
 /* Starts a stream info response and leaves its "state" object open. Returns false if the request
  * was rejected, or postponed until the group has the stream. */
-static bool begin_stream_info(const struct js_request *request, struct stream_view *view)
+static bool begin_stream_info(const struct js_request *request, struct stream_info_response *view)
 {
     uint64_t id = request->stream->id;
     view->txn = request->txn;
@@ -84,7 +84,7 @@ static bool begin_stream_info(const struct js_request *request, struct stream_vi
     }
     view->entry.group = request->stream->group;
     view->out = js_answer_begin(request);
-    out_stream_head(view->out, request->edge, &view->entry);
+    out_stream_config_and_cluster(view->out, request->edge, &view->entry);
     js_out_origin_states(view->out, request, &view->entry);
     if (view->stream.has_excess_ids) {
         json_out_field_str(
@@ -96,9 +96,9 @@ static bool begin_stream_info(const struct js_request *request, struct stream_vi
     return true;
 }
 
-void js_answer_info(const struct js_request *request, bool did_create)
+void js_respond_stream_info(const struct js_request *request, bool did_create)
 {
-    struct stream_view view = {.txn = NULL};
+    struct stream_info_response view = {.txn = NULL};
     if (!begin_stream_info(request, &view)) {
         return;
     }
@@ -109,17 +109,17 @@ void js_answer_info(const struct js_request *request, bool did_create)
     js_answer_end(request);
 }
 
-static void out_page(struct json_out *out, uint64_t total, uint64_t offset, uint64_t limit)
+static void out_paging_fields(struct json_out *out, uint64_t total, uint64_t offset, uint64_t limit)
 {
     json_out_field_u64(out, "total", total);
     json_out_field_u64(out, "offset", offset < total ? offset : total);
     json_out_field_u64(out, "limit", limit);
 }
 
-void js_on_info(const struct js_request *request)
+void js_on_stream_info(const struct js_request *request)
 {
-    struct stream_view view = {.txn = NULL};
-    struct js_details details = {.offset = 0};
+    struct stream_info_response view = {.txn = NULL};
+    struct js_stream_details details = {.offset = 0};
     struct bytes filter = {NULL, 0};
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
@@ -137,8 +137,8 @@ void js_on_info(const struct js_request *request)
             js_out_details(view.out, &details, &view.stream);
             json_out_object_end(view.out);
             js_out_alternates(view.out, request);
-            out_page(view.out, details.total, details.offset,
-                     details.total > 0 ? JS_SUBJECTS_PAGE : 0);
+            out_paging_fields(view.out, details.total, details.offset,
+                              details.total > 0 ? JS_SUBJECTS_PAGE : 0);
             js_answer_end(request);
         }
         js_details_done(&details);
@@ -150,8 +150,8 @@ void js_on_info(const struct js_request *request)
 
 /* One page of the stream directory, sorted by name. */
 struct stream_page {
-    struct js_survey survey;
-    struct js_held *held;
+    struct js_survey query;
+    struct js_held *suspended;
     struct bytes subject;
     uint64_t offset;
     uint64_t limit;
@@ -168,8 +168,8 @@ static enum err add_to_stream_page(void *context, const struct stream_entry *ent
         fits = subject_overlaps(subject, page->subject);
     }
     if (fits && !entry->deleting && page->total++ >= page->offset &&
-        page->survey.count < page->limit) {
-        page->survey.states[page->survey.count++].id = entry->id;
+        page->query.count < page->limit) {
+        page->query.states[page->query.count++].id = entry->id;
     }
     return ERR_OK;
 }
@@ -182,88 +182,88 @@ static bool read_stream_page(const struct js_request *request, struct stream_pag
     bool ok = root != NULL;
     js_field_count(root, "offset", &page->offset, &ok);
     js_field_text(root, "subject", &page->subject, &ok);
-    page->survey.edge = request->edge;
-    page->survey.states = mem_alloc_array(page->limit, sizeof(*page->survey.states));
+    page->query.edge = request->edge;
+    page->query.states = mem_alloc_array(page->limit, sizeof(*page->query.states));
     enum err err = ok && page->subject.len <= STREAM_SUBJECT_MAX
                        ? stream_entry_each(request->txn, add_to_stream_page, page)
                        : ERR_BAD_INPUT;
     json_decref(root);
     if (err != ERR_OK) {
-        mem_free(page->survey.states);
+        mem_free(page->query.states);
         js_refuse(request, ok ? js_error_of(err) : JS_ERR_INVALID_JSON, NULL);
     }
     return err == ERR_OK;
 }
 
-static void answer_stream_names(const struct js_request *request)
+static void respond_stream_names(const struct js_request *request)
 {
     struct stream_page page = {.limit = STREAM_NAMES_PAGE};
     if (!read_stream_page(request, &page)) {
         return;
     }
     struct json_out *out = js_answer_begin(request);
-    out_page(out, page.total, page.offset, page.limit);
+    out_paging_fields(out, page.total, page.offset, page.limit);
     json_out_key(out, "streams");
-    if (page.survey.count == 0) {
+    if (page.query.count == 0) {
         json_out_null(out);
     } else {
         json_out_array(out);
-        for (size_t i = 0; i < page.survey.count; i++) {
-            const struct js_stream *stream = js_stream_of(request->edge, page.survey.states[i].id);
+        for (size_t i = 0; i < page.query.count; i++) {
+            const struct js_stream *stream = js_stream_of(request->edge, page.query.states[i].id);
             CHECK(stream != NULL);
             json_out_bytes(out, stream->name);
         }
         json_out_array_end(out);
     }
-    mem_free(page.survey.states);
+    mem_free(page.query.states);
     js_answer_end(request);
 }
 
-void js_on_names(const struct js_request *request)
+void js_on_stream_names(const struct js_request *request)
 {
-    js_hold_directory(request, answer_stream_names);
+    js_hold_directory(request, respond_stream_names);
 }
 
-static void start_stream_page(const struct js_request *request, struct stream_page *page)
+static void start_stream_page_query(const struct js_request *request, struct stream_page *page)
 {
-    page->held = js_held_new(request);
-    if (page->held == NULL) {
-        mem_free(page->survey.states);
-    } else if (js_survey_start(&page->survey)) {
+    page->suspended = js_held_new(request);
+    if (page->suspended == NULL) {
+        mem_free(page->query.states);
+    } else if (js_survey_start(&page->query)) {
         return;
     } else {
         js_refuse_err(request, ERR_FULL);
-        js_held_free(page->held);
+        js_held_free(page->suspended);
     }
     mem_free(page);
 }
 
 static void end_stream_page(struct stream_page *page)
 {
-    js_answer_end(page->held->request);
-    js_held_free(page->held);
+    js_answer_end(page->suspended->request);
+    js_held_free(page->suspended);
     mem_free(page);
 }
 
-static void answer_stream_list(struct js_survey *survey)
+static void respond_stream_list(struct js_survey *query)
 {
-    struct stream_page *page = CONTAINER_OF(survey, struct stream_page, survey);
-    struct json_out *out = js_answer_begin(page->held->request);
+    struct stream_page *page = CONTAINER_OF(query, struct stream_page, query);
+    struct json_out *out = js_answer_begin(page->suspended->request);
     size_t missing = 0;
-    out_page(out, page->total, page->offset, page->limit);
+    out_paging_fields(out, page->total, page->offset, page->limit);
     json_out_field_array(out, "streams");
-    for (size_t i = 0; i < survey->count; i++) {
-        const struct js_stream *stream = js_stream_of(survey->edge, survey->states[i].id);
-        if (stream != NULL && survey->states[i].is_known) {
+    for (size_t i = 0; i < query->count; i++) {
+        const struct js_stream *stream = js_stream_of(query->edge, query->states[i].id);
+        if (stream != NULL && query->states[i].is_known) {
             json_out_object(out);
-            js_out_surveyed(out, stream, &survey->states[i]);
+            js_out_stream_info(out, stream, &query->states[i]);
             json_out_object_end(out);
         }
     }
     json_out_array_end(out);
-    for (size_t i = 0; i < survey->count; i++) {
-        const struct js_stream *stream = js_stream_of(survey->edge, survey->states[i].id);
-        if (stream == NULL || survey->states[i].is_known) {
+    for (size_t i = 0; i < query->count; i++) {
+        const struct js_stream *stream = js_stream_of(query->edge, query->states[i].id);
+        if (stream == NULL || query->states[i].is_known) {
             continue;
         }
         if (missing++ == 0) {
@@ -277,24 +277,24 @@ static void answer_stream_list(struct js_survey *survey)
     end_stream_page(page);
 }
 
-static void survey_stream_list(const struct js_request *request)
+static void query_stream_list(const struct js_request *request)
 {
     struct stream_page *page = mem_alloc(sizeof(*page));
     page->limit = STREAM_LIST_PAGE;
-    page->survey.done = answer_stream_list;
+    page->query.done = respond_stream_list;
     if (read_stream_page(request, page)) {
-        start_stream_page(request, page);
+        start_stream_page_query(request, page);
     } else {
         mem_free(page);
     }
 }
 
-void js_on_list(const struct js_request *request)
+void js_on_stream_list(const struct js_request *request)
 {
-    js_hold_directory(request, survey_stream_list);
+    js_hold_directory(request, query_stream_list);
 }
 
-static void answer_account(struct js_survey *survey)
+static void respond_account_info(struct js_survey *query)
 {
     static const char *const unlimited[] = {"max_memory",
                                             "max_storage",
@@ -303,14 +303,14 @@ static void answer_account(struct js_survey *survey)
                                             "max_ack_pending",
                                             "memory_max_stream_bytes",
                                             "storage_max_stream_bytes"};
-    struct stream_page *page = CONTAINER_OF(survey, struct stream_page, survey);
-    struct json_out *out = js_answer_begin(page->held->request);
-    const struct js_totals totals = js_survey_totals(survey);
+    struct stream_page *page = CONTAINER_OF(query, struct stream_page, query);
+    struct json_out *out = js_answer_begin(page->suspended->request);
+    const struct js_totals totals = js_survey_totals(query);
     json_out_field_u64(out, "memory", totals.memory);
     json_out_field_u64(out, "storage", totals.storage);
     json_out_field_u64(out, "reserved_memory", 0);
     json_out_field_u64(out, "reserved_storage", 0);
-    json_out_field_u64(out, "streams", survey->count);
+    json_out_field_u64(out, "streams", query->count);
     json_out_field_u64(out, "consumers", totals.consumers);
     json_out_field_object(out, "limits");
     for (size_t i = 0; i < COUNT_OF(unlimited); i++) {
@@ -318,25 +318,25 @@ static void answer_account(struct js_survey *survey)
     }
     json_out_field_bool(out, "max_bytes_required", false);
     json_out_object_end(out);
-    if (survey->edge->domain != NULL) {
-        json_out_field_str(out, "domain", survey->edge->domain);
+    if (query->edge->domain != NULL) {
+        json_out_field_str(out, "domain", query->edge->domain);
     }
-    js_out_api(out, survey->edge);
+    js_out_api(out, query->edge);
     end_stream_page(page);
 }
 
-static void survey_account(const struct js_request *request)
+static void query_account_info(const struct js_request *request)
 {
     struct stream_page *page = mem_alloc(sizeof(*page));
-    page->survey.edge = request->edge;
-    page->survey.done = answer_account;
-    js_survey_all(&page->survey);
-    start_stream_page(request, page);
+    page->query.edge = request->edge;
+    page->query.done = respond_account_info;
+    js_survey_all(&page->query);
+    start_stream_page_query(request, page);
 }
 
-void js_on_account(const struct js_request *request)
+void js_on_account_info(const struct js_request *request)
 {
-    if (!js_refuse_level(request)) {
-        js_hold_directory(request, survey_account);
+    if (!js_reject_if_no_stream_support(request)) {
+        js_hold_directory(request, query_account_info);
     }
 }

@@ -8,39 +8,39 @@
 
 /* Defined in js_stream_admin.c. CREATE, UPDATE and DELETE start on the client's edge thread; CREATE
  * and UPDATE finish on the stream's home edge. */
-void js_on_create(const struct js_request *request);
-void js_on_update(const struct js_request *request);
-void js_on_delete(const struct js_request *request);
-void js_on_purge(const struct js_request *request);
-void js_on_erase(const struct js_request *request);
-void js_on_step_down(const struct js_request *request);
+void js_on_stream_create(const struct js_request *request);
+void js_on_stream_update(const struct js_request *request);
+void js_on_stream_delete(const struct js_request *request);
+void js_on_stream_purge(const struct js_request *request);
+void js_on_message_delete(const struct js_request *request);
+void js_on_leader_step_down(const struct js_request *request);
 /* Returns true if the request's stream has no dead-letter stream yet. In that case the dead-letter
  * stream is created and the request is handled again afterwards, or fails if the creation fails.
  * Call it on the stream's home edge. */
-bool js_awaits_dead_stream(const struct js_request *request);
+bool js_await_dead_letter_stream(const struct js_request *request);
 /* Returns true, and rejects or postpones the request, if the cluster's feature level does not
  * support streams. */
-bool js_refuse_level(const struct js_request *request);
+bool js_reject_if_no_stream_support(const struct js_request *request);
 /* Returns true, and rejects the request with `error`, if the cluster's feature level is below
  * `needed`. `feature` names what the request needs that level for. */
-bool js_refuse_before_level(const struct js_request *request, uint32_t needed, enum js_error error,
-                            const char *feature);
+bool js_reject_below_level(const struct js_request *request, uint32_t needed, enum js_error error,
+                           const char *feature);
 
 /* Defined in js_stream_info.c: */
-void js_on_info(const struct js_request *request);
-void js_on_names(const struct js_request *request);
-void js_on_list(const struct js_request *request);
-void js_on_account(const struct js_request *request);
+void js_on_stream_info(const struct js_request *request);
+void js_on_stream_names(const struct js_request *request);
+void js_on_stream_list(const struct js_request *request);
+void js_on_account_info(const struct js_request *request);
 /* Sends the stream info that is the response to CREATE and UPDATE. Runs on the stream's home
  * edge. */
-void js_answer_info(const struct js_request *request, bool did_create);
+void js_respond_stream_info(const struct js_request *request, bool did_create);
 /* Writes the JSON fields of a stream's info from its queried state. */
-void js_out_surveyed(struct json_out *out, const struct js_stream *stream,
-                     const struct js_state *state);
+void js_out_stream_info(struct json_out *out, const struct js_stream *stream,
+                        const struct js_state *state);
 
 /* Defined in js_message_get.c: */
-void js_on_get(const struct js_request *request);
-void js_on_direct(const struct js_request *request);
-void js_gets_close(struct js_edge *edge);
+void js_on_message_get(const struct js_request *request);
+void js_on_direct_get(const struct js_request *request);
+void js_message_gets_close(struct js_edge *edge);
 
 #endif

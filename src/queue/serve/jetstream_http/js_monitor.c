@@ -37,7 +37,7 @@ static void out_jsz_stream(struct json_out *out, const struct js_survey *survey,
     }
     json_out_object(out);
     json_out_field_bytes(out, "name", stream->name);
-    js_out_surveyed(out, stream, state);
+    js_out_stream_info(out, stream, state);
     if (state->list_len > 0) {
         json_out_field_raw(out, "consumer_detail",
                            bytes_of(survey->lists.data + state->list_at, state->list_len));

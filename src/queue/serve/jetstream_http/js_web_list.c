@@ -220,7 +220,7 @@ static void answer_queue(struct js_survey *survey)
     }
     web_object_begin(&queues->ask, &out);
     out_queue_row(&out, &queues->ask, stream, survey->states);
-    js_out_surveyed(&out, stream, state);
+    js_out_stream_info(&out, stream, state);
     if (shows_consumers(&queues->ask, stream, state)) {
         json_out_field_raw(&out, "consumer_detail",
                            state->list_len == 0

@@ -22,7 +22,7 @@ struct deliver;
 struct jetstream;
 struct js_entry;
 struct js_gauges;
-struct js_listener;
+struct js_route_subscription;
 struct js_usage;
 
 enum {
@@ -119,7 +119,7 @@ struct js_directory {
 
 /* The calls from this module into the API and delivery modules, which are built on top of it. */
 struct js_hooks {
-    /* js_request_read in js_api.h */
+    /* js_request_from_msg in js_api.h */
     bool (*read_request)(struct js_edge *edge, const struct js_msg *msg,
                          struct js_request *ret_request);
     /* deliver_home_open, deliver_home_close and deliver_homes_changed in deliver.h */
@@ -161,7 +161,7 @@ struct js_edge {
 
     /* The remaining fields are private. */
     struct js_directory directory;
-    struct js_listener *listeners; /* one for each route */
+    struct js_route_subscription *listeners; /* one for each route */
     struct buf answer;
     struct json_out out;
     struct buf scratch; /* holds a command or headers until they are sent */
